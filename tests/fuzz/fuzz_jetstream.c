@@ -254,9 +254,9 @@ static void on_message(struct bytes subject)
 
 static void on_pull(struct bytes body)
 {
-    struct wish wish;
+    struct pull_remainder wish;
     struct err_note note = {{0}};
-    if (wish_parse(body, &wish, &note) == NULL) {
+    if (pull_request_parse(body, &wish, &note) == NULL) {
         CHECK(wish.count > 0 && wish.heartbeat_ns <= wish.expires_ns);
         (void)apply_to_consumer((struct consumer_op){
             .kind = CONSUMER_OP_DELIVER,
@@ -270,13 +270,13 @@ static void on_ack(struct bytes line)
     size_t space = bytes_find(line, ' ');
     const struct js_msg msg = {.subject = bytes_of(line.data, space),
                                .data = bytes_from(line, space < line.len ? space + 1 : space)};
-    struct ack ack;
+    struct parsed_ack ack;
     if (!ack_parse(&msg, &ack) || ack.kind == 0) {
         return;
     }
     (void)apply_to_consumer((struct consumer_op){.kind = ack.kind,
-                                                 .seq = ack.of.seq,
-                                                 .consumer_seq = ack.of.consumer_seq,
+                                                 .seq = ack.delivery.seq,
+                                                 .consumer_seq = ack.delivery.consumer_seq,
                                                  .delay_ms = ack.delay_ms});
     if (ack.wants_next) {
         on_pull(ack.next);

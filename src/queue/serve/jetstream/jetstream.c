@@ -33,7 +33,7 @@ static const struct js_hooks JS_HOOKS = {
     .home_open = deliver_home_open,
     .home_close = deliver_home_close,
     .homes_changed = deliver_homes_changed,
-    .on_response = deliver_on_response,
+    .on_response = deliver_on_ack_response,
 };
 
 static void open_js_edge(void *self)

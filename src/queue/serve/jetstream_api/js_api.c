@@ -26,7 +26,7 @@ enum {
 /* clang-format off */
 static const struct js_route JS_ROUTES[] = {
     {"$JS.ACK.>",                      NULL,                        JS_NO_REPLY_OK, deliver_on_ack},
-    {"$JS.FC.%s.%c.>",                 NULL,           JS_AT_HOME | JS_NO_REPLY_OK, deliver_on_flow},
+    {"$JS.FC.%s.%c.>",                 NULL,           JS_AT_HOME | JS_NO_REPLY_OK, deliver_on_flow_control},
     {API "CONSUMER.MSG.NEXT.%s.%c",    NULL,                              0,        deliver_on_pull},
     {API "DIRECT.GET.%s.>",            NULL,                              HOME_READ,    js_on_direct_get},
     {API "DIRECT.GET.%s",              NULL,                              HOME_READ,    js_on_direct_get},

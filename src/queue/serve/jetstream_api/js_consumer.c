@@ -86,7 +86,7 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
     /* Pass time 0 so that nothing is due: an unacknowledged message counts as pending until a
      * logged operation gives up on it. */
     TRY(consumer_get_status(request->txn, &consumer, 0, &status));
-    struct deliver_view view = deliver_view(request->home, &consumer);
+    struct consumer_live_state view = deliver_live_state(request->home, &consumer);
     enum err err = consumer_count_pending(request->txn, &consumer, view.position.seq, view.tally,
                                           &undelivered);
     if (!may_wait) {
@@ -514,7 +514,7 @@ static void propose_consumer_put(const struct js_request *request,
     bool is_there =
         may_take && consumer_get(request->txn, request->stream->id, config->name, &old) == ERR_OK;
     if (is_there && !bytes_eq(old.config.deliver_subject, config->deliver_subject) &&
-        deliver_view(request->home, &old).is_bound) {
+        deliver_live_state(request->home, &old).is_bound) {
         js_refuse(request, JS_ERR_CONSUMER_IN_USE, NULL);
     } else if (may_take && !is_there && put == CONSUMER_PUT_ANY) {
         op.put = CONSUMER_PUT_CREATE;

@@ -183,8 +183,8 @@ void js_on_stream_create(const struct js_request *request)
 
 bool js_await_dead_letter_stream(const struct js_request *request)
 {
-    struct dead_names names;
-    const struct stream_config config = deliver_dead_config(request->stream, &names);
+    struct dead_letter_stream_names names;
+    const struct stream_config config = deliver_dead_stream_config(request->stream, &names);
     bool is_missing = js_stream_named(request->edge, config.name) == NULL;
     if (is_missing) {
         struct buf *command = js_command_begin(request->edge);

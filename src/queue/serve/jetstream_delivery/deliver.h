@@ -29,22 +29,23 @@ void deliver_homes_changed(struct js_edge *edge);
  * control) runs on the stream's home edge. */
 void deliver_on_pull(const struct js_request *request);
 void deliver_on_ack(const struct js_request *request);
-void deliver_on_flow(const struct js_request *request);
+void deliver_on_flow_control(const struct js_request *request);
 /* Handles a home edge's response to an acknowledgement that this edge has forwarded. Returns false
  * if `to` is not the reply subject of such an acknowledgement. */
-bool deliver_on_response(struct js_edge *edge, struct bytes to, const struct js_msg *msg);
+bool deliver_on_ack_response(struct js_edge *edge, struct bytes to, const struct js_msg *msg);
 
-struct dead_names {
+struct dead_letter_stream_names {
     char name[STREAM_NAME_MAX + sizeof("-dead")];
     char subjects[STREAM_NAME_MAX + sizeof("$DEAD..>")];
 };
 
 /* Returns the configuration of the dead-letter stream for `stream`. The result borrows from
  * `names`. */
-struct stream_config deliver_dead_config(const struct js_stream *stream, struct dead_names *names);
+struct stream_config deliver_dead_stream_config(const struct js_stream *stream,
+                                                struct dead_letter_stream_names *names);
 
 /* The state of a consumer that its home edge keeps in memory, in addition to the replicated row. */
-struct deliver_view {
+struct consumer_live_state {
     uint32_t waiting; /* number of waiting pull requests */
     bool is_bound;    /* a push consumer's delivery subject has a subscriber */
     /* from the in-memory cursor if there is one, else from the row */
@@ -53,7 +54,8 @@ struct deliver_view {
     struct consumer_count_cache *tally;
 };
 
-struct deliver_view deliver_view(struct js_home *home, const struct consumer *consumer);
+struct consumer_live_state deliver_live_state(struct js_home *home,
+                                              const struct consumer *consumer);
 
 /* ---- parsing client messages (pure functions) ------------------------------------------------ */
 
@@ -61,12 +63,12 @@ enum pull_flag {
     PULL_NO_WAIT = 1,
     PULL_HAS_BYTES = 2,
     PULL_SERVED = 4, /* at least one message was delivered for this pull */
-    PULL_AGAIN = 8   /* resent: a previous home edge may have received this pull */
+    PULL_RESENT = 8  /* resent: a previous home edge may have received this pull */
 };
 
 /* The unfulfilled remainder of a pull request. The client's edge and the home edge both count it
  * down by the same messages. */
-struct wish {
+struct pull_remainder {
     uint64_t count;
     uint64_t bytes;
     uint64_t expires_ns; /* time left until expiry; 0 for never */
@@ -76,11 +78,12 @@ struct wish {
 
 /* Parses the body of a pull request. Returns NULL on success, or an error text that may point into
  * `note`. */
-const char *wish_parse(struct bytes text, struct wish *ret_wish, struct err_note *note);
+const char *pull_request_parse(struct bytes text, struct pull_remainder *ret_remaining,
+                               struct err_note *note);
 
 /* A parsed acknowledgement. The names and the reason are borrowed from the message. */
-struct ack {
-    struct advisory_delivery of;
+struct parsed_ack {
+    struct advisory_delivery delivery;
     enum consumer_op_kind kind; /* 0 if the body is not recognized */
     uint64_t delay_ms;
     bool wants_next; /* the body is +NXT, and `next` holds a pull request */
@@ -88,6 +91,6 @@ struct ack {
 };
 
 /* Parses a message sent to $JS.ACK. Returns false if it is not a valid acknowledgement. */
-bool ack_parse(const struct js_msg *msg, struct ack *ret_ack);
+bool ack_parse(const struct js_msg *msg, struct parsed_ack *ret_ack);
 
 #endif

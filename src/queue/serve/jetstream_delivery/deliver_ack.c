@@ -26,30 +26,30 @@ enum {
     ACK_BODY_MAX = sizeof("+TERM ") - 1 + ACK_REASON_MAX
 };
 
-static uint8_t *ack_put_token(uint8_t *at, struct bytes token)
+static uint8_t *append_subject_token(uint8_t *at, struct bytes token)
 {
     *at = '.';
     memcpy(at + 1, token.data, token.len);
     return at + 1 + token.len;
 }
 
-struct bytes ack_subject(const struct outlet *outlet, const uint64_t numbers[ACK_NUMBERS],
-                         uint8_t dest[ACK_SUBJECT_MAX])
+struct bytes ack_subject_build(const struct consumer_dispatcher *dispatcher,
+                               const uint64_t numbers[ACK_NUMBERS], uint8_t dest[ACK_SUBJECT_MAX])
 {
     const struct bytes head = BYTES_LITERAL("$JS.ACK");
     char digits[TEXT_U64_MAX];
     memcpy(dest, head.data, head.len);
-    uint8_t *at = ack_put_token(dest + head.len, feed_name(outlet->feed));
-    at = ack_put_token(at, outlet_name(outlet));
+    uint8_t *at = append_subject_token(dest + head.len, watcher_stream_name(dispatcher->watcher));
+    at = append_subject_token(at, dispatcher_name(dispatcher));
     for (size_t i = 0; i < ACK_NUMBERS; i++) {
-        at = ack_put_token(at, text_u64(numbers[i], digits));
+        at = append_subject_token(at, text_u64(numbers[i], digits));
     }
     return bytes_of(dest, (size_t)(at - dest));
 }
 
 /* Parses a NAK's delay, which is {"delay": nanoseconds} or a Go duration. Returns 0 for anything
  * else. */
-static uint64_t ack_delay_ms(struct bytes text)
+static uint64_t parse_nak_delay_ms(struct bytes text)
 {
     uint64_t delay_ms = 0;
     json_t *object = NULL;
@@ -68,7 +68,7 @@ static uint64_t ack_delay_ms(struct bytes text)
     return delay_ns > 0 ? ((uint64_t)delay_ns + CLK_MS(1) - 1) / CLK_MS(1) : 0;
 }
 
-static bool ack_has_word(struct bytes body, struct bytes word, struct bytes *ret_rest)
+static bool ack_body_starts_with(struct bytes body, struct bytes word, struct bytes *ret_rest)
 {
     if (!bytes_has_prefix(body, word)) {
         return false;
@@ -77,26 +77,26 @@ static bool ack_has_word(struct bytes body, struct bytes word, struct bytes *ret
     return true;
 }
 
-static void ack_parse_body(struct bytes body, struct ack *ack)
+static void ack_parse_body(struct bytes body, struct parsed_ack *ack)
 {
     struct bytes rest;
     if (body.len == 0 || bytes_eq_str(body, "+ACK") || bytes_eq_str(body, "+OK")) {
         ack->kind = CONSUMER_OP_ACK;
-    } else if (ack_has_word(body, BYTES_LITERAL("+NXT"), &ack->next)) {
+    } else if (ack_body_starts_with(body, BYTES_LITERAL("+NXT"), &ack->next)) {
         ack->kind = CONSUMER_OP_ACK;
         ack->wants_next = true;
-    } else if (ack_has_word(body, BYTES_LITERAL("-NAK"), &rest)) {
+    } else if (ack_body_starts_with(body, BYTES_LITERAL("-NAK"), &rest)) {
         ack->kind = CONSUMER_OP_NAK;
-        ack->delay_ms = ack_delay_ms(rest);
+        ack->delay_ms = parse_nak_delay_ms(rest);
     } else if (bytes_eq_str(body, "+WPI")) {
         ack->kind = CONSUMER_OP_PROGRESS;
-    } else if (ack_has_word(body, BYTES_LITERAL("+TERM"), &rest)) {
+    } else if (ack_body_starts_with(body, BYTES_LITERAL("+TERM"), &rest)) {
         ack->kind = CONSUMER_OP_TERM;
-        ack->of.reason = rest;
+        ack->delivery.reason = rest;
     }
 }
 
-bool ack_parse(const struct js_msg *msg, struct ack *ret_ack)
+bool ack_parse(const struct js_msg *msg, struct parsed_ack *ret_ack)
 {
     struct bytes tokens[ACK_TOKENS];
     struct bytes rest = msg->subject;
@@ -108,13 +108,13 @@ bool ack_parse(const struct js_msg *msg, struct ack *ret_ack)
         return false;
     }
     const struct bytes *numbers = &tokens[count - ACK_NUMBERS];
-    struct ack ack = {.of = {.stream = numbers[-2], .consumer = numbers[-1]}};
-    if (!stream_name_is_valid(ack.of.consumer)) {
+    struct parsed_ack ack = {.delivery = {.stream = numbers[-2], .consumer = numbers[-1]}};
+    if (!stream_name_is_valid(ack.delivery.consumer)) {
         return false;
     }
-    if (text_parse_u64(numbers[0], &ack.of.deliveries) == ERR_OK &&
-        text_parse_u64(numbers[1], &ack.of.seq) == ERR_OK &&
-        text_parse_u64(numbers[2], &ack.of.consumer_seq) == ERR_OK && ack.of.seq != 0) {
+    if (text_parse_u64(numbers[0], &ack.delivery.deliveries) == ERR_OK &&
+        text_parse_u64(numbers[1], &ack.delivery.seq) == ERR_OK &&
+        text_parse_u64(numbers[2], &ack.delivery.consumer_seq) == ERR_OK && ack.delivery.seq != 0) {
         ack_parse_body(msg->data, &ack);
     }
     *ret_ack = ack;
@@ -123,50 +123,50 @@ bool ack_parse(const struct js_msg *msg, struct ack *ret_ack)
 
 /* ---- after the commit ------------------------------------------------------------------------ */
 
-static void ack_tell(struct js_edge *edge, const struct js_msg *msg,
-                     const struct consumer_result *result)
+static void ack_publish_advisory(struct js_edge *edge, const struct js_msg *msg,
+                                 const struct consumer_result *result)
 {
-    struct ack ack;
+    struct parsed_ack ack;
     if (result->verdict != CONSUMER_DONE || !ack_parse(msg, &ack)) {
         return;
     }
     if (ack.kind == CONSUMER_OP_NAK || ack.kind == CONSUMER_OP_TERM) {
         advisory_delivery(edge, ack.kind == CONSUMER_OP_NAK ? ADVISORY_NAKED : ADVISORY_TERMINATED,
-                          &ack.of);
+                          &ack.delivery);
     } else if (ack.kind == CONSUMER_OP_ACK && result->sampled_ms != 0) {
-        ack.of.ack_time_ns = CLK_MS(result->sampled_ms - 1);
-        advisory_delivery(edge, ADVISORY_ACKED, &ack.of);
+        ack.delivery.ack_time_ns = CLK_MS(result->sampled_ms - 1);
+        advisory_delivery(edge, ADVISORY_ACKED, &ack.delivery);
     }
 }
 
 /* The callback data of an ack that needs no reply. */
-struct plain_note {
-    struct ack_order *order;
+struct no_reply_ack_note {
+    struct message_ack_queue *order;
     uint8_t subject[];
 };
 
-static void ack_on_plain(struct js_edge *edge, const struct js_outcome *outcome)
+static void ack_on_applied_no_reply(struct js_edge *edge, const struct js_outcome *outcome)
 {
-    const struct plain_note *note = (const void *)outcome->note.data;
+    const struct no_reply_ack_note *note = (const void *)outcome->note.data;
     struct consumer_result result;
-    if (outcome_result(outcome, &result) == ERR_OK && result.verdict == CONSUMER_DONE) {
+    if (decode_consumer_result(outcome, &result) == ERR_OK && result.verdict == CONSUMER_DONE) {
         metric_add(&edge->counts.acked, 1);
         if (result.sampled_ms != 0) {
             const struct bytes subject = bytes_from(outcome->note, sizeof(*note));
-            ack_tell(edge, &(struct js_msg){.subject = subject}, &result);
+            ack_publish_advisory(edge, &(struct js_msg){.subject = subject}, &result);
         }
     }
-    order_on_completed(note->order);
+    ack_order_on_completed(note->order);
 }
 
 /* Proposes an ack that needs no reply. If it is lost, the message is only delivered again. */
-static bool ack_propose_plain(const struct js_request *request, const struct address *address,
-                              struct consumer_op op, struct ack_order *order)
+static bool ack_propose_no_reply(const struct js_request *request, const struct consumer_ref *ref,
+                                 struct consumer_op op, struct message_ack_queue *order)
 {
     const struct bytes subject = request->msg.subject;
-    enum err err = address_write(request->edge, address, op);
-    struct plain_note *note =
-        js_op_end_noted(request->edge, err, ack_on_plain, sizeof(*note) + subject.len, &err);
+    enum err err = write_consumer_op(request->edge, ref, op);
+    struct no_reply_ack_note *note = js_op_end_noted(request->edge, err, ack_on_applied_no_reply,
+                                                     sizeof(*note) + subject.len, &err);
     if (note != NULL) {
         note->order = order;
         memcpy(note->subject, subject.data, subject.len);
@@ -187,134 +187,137 @@ static void ack_reply_at_home(const struct js_request *request, uint64_t stream_
         js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
         return;
     }
-    struct js_request passed = *request;
-    passed.memo = ACK_NEEDS_REPLY;
-    passed.until = loop_now(edge->loop) + JS_PATIENCE;
-    js_home_pass(&passed, stream);
+    struct js_request forwarded = *request;
+    forwarded.memo = ACK_NEEDS_REPLY;
+    forwarded.until = loop_now(edge->loop) + JS_PATIENCE;
+    js_home_pass(&forwarded, stream);
 }
 
 /* Returns ERR_OK if the consumer that `context` refers to exists and expects acks. */
-static enum err ack_is_expected(void *context, struct table_txn *txn)
+static enum err check_consumer_expects_acks(void *context, struct table_txn *txn)
 {
-    const struct address *address = context;
+    const struct consumer_ref *ref = context;
     struct consumer consumer;
-    TRY(consumer_get(txn, address->stream, bytes_of(address->name, address->name_len), &consumer));
+    TRY(consumer_get(txn, ref->stream, bytes_of(ref->name, ref->name_len), &consumer));
     return consumer.config.acks != CONSUMER_ACKS_NONE ? ERR_OK : ERR_NOT_FOUND;
 }
 
 /* From version 2.10 on, nats-server does not subscribe to the acks of a consumer that expects none,
  * so the client gets "no responders". */
-static void ack_answer_ineffective(const struct js_request *request, struct address address)
+static void reply_to_ineffective_ack(const struct js_request *request, struct consumer_ref ref)
 {
-    if (js_home_peek(request->home, ack_is_expected, &address) == ERR_OK) {
+    if (js_home_peek(request->home, check_consumer_expects_acks, &ref) == ERR_OK) {
         js_answer_raw(request, (struct bytes){0}, (struct bytes){0});
     } else {
-        order_reject(request);
+        reject_ack(request);
     }
 }
 
-struct ack_note {
+struct proposed_ack {
     struct js_request *request; /* a copy, owned by this struct */
     enum consumer_op_kind kind;
     bool holds_pulls; /* counted in deliver->naks_in_flight */
     /* ID of the consumer whose dispatcher->naks_in_flight counts this NAK; 0 if none */
     uint64_t id;
-    struct address address;
-    struct ack_order *order;
+    struct consumer_ref ref;
+    struct message_ack_queue *order;
 };
 
 static void ack_on_applied(struct js_edge *edge, const struct js_outcome *outcome)
 {
-    const struct ack_note *note = (const void *)outcome->note.data;
-    struct outlet *outlet = note->id != 0 ? outlet_at(edge, &note->address) : NULL;
+    const struct proposed_ack *note = (const void *)outcome->note.data;
+    struct consumer_dispatcher *dispatcher =
+        note->id != 0 ? dispatcher_find_by_ref(edge, &note->ref) : NULL;
     struct consumer_result result = {0};
-    enum err err = outcome_result(outcome, &result);
+    enum err err = decode_consumer_result(outcome, &result);
     const bool is_own_nak = note->kind == CONSUMER_OP_NAK && note->order != NULL;
     edge->deliver->naks_in_flight -= note->holds_pulls;
-    if (outlet != NULL && outlet->id == note->id && outlet->refusals > 0) {
-        outlet->refusals--;
-        outlet_wake(outlet);
+    if (dispatcher != NULL && dispatcher->id == note->id && dispatcher->naks_in_flight > 0) {
+        dispatcher->naks_in_flight--;
+        dispatcher_wake(dispatcher);
     }
     if (err == ERR_OK) {
         metric_add(&edge->counts.acked,
                    note->kind == CONSUMER_OP_ACK && result.verdict == CONSUMER_DONE);
-        ack_tell(edge, &note->request->msg, &result);
+        ack_publish_advisory(edge, &note->request->msg, &result);
     }
     if (err == ERR_OK && result.verdict == CONSUMER_DONE && (!is_own_nak || edge->closing)) {
         js_answer_raw(note->request, (struct bytes){0}, (struct bytes){0});
     } else if (err == ERR_OK &&
                (result.verdict == CONSUMER_DONE || result.verdict == CONSUMER_NOT_PENDING)) {
-        ack_reply_at_home(note->request, note->address.stream);
+        ack_reply_at_home(note->request, note->ref.stream);
     } else if (err == ERR_OK) {
-        order_reject(note->request);
+        reject_ack(note->request);
     } else if (err != ERR_UNKNOWN) {
         js_answer_raw(note->request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
     }
     mem_free(note->request);
-    order_on_completed(note->order);
+    ack_order_on_completed(note->order);
 }
 
-bool ack_propose(const struct js_request *request, const struct ack *ack,
-                 const struct address *address, struct ack_order *order)
+bool ack_propose(const struct js_request *request, const struct parsed_ack *ack,
+                 const struct consumer_ref *ref, struct message_ack_queue *order)
 {
     struct js_edge *edge = request->edge;
     const bool spares_terminated =
         ack->kind == CONSUMER_OP_ACK && node_level(edge->node) >= LEVEL_FOURTH;
     const struct consumer_op op = {.kind = spares_terminated ? CONSUMER_OP_ACK_LIVE : ack->kind,
-                                   .seq = ack->of.seq,
-                                   .consumer_seq = ack->of.consumer_seq,
+                                   .seq = ack->delivery.seq,
+                                   .consumer_seq = ack->delivery.consumer_seq,
                                    .delay_ms = ack->delay_ms};
     if (ack->kind == CONSUMER_OP_ACK && (request->msg.reply.len == 0 || ack->wants_next)) {
-        return ack_propose_plain(request, address, op, order);
+        return ack_propose_no_reply(request, ref, op, order);
     }
-    struct outlet *outlet = ack->kind == CONSUMER_OP_NAK ? outlet_at(edge, address) : NULL;
+    struct consumer_dispatcher *dispatcher =
+        ack->kind == CONSUMER_OP_NAK ? dispatcher_find_by_ref(edge, ref) : NULL;
     /* The note is enlarged by the request's size, so that the retained request counts against the
      * queue's memory limit. */
-    enum err err = address_write(edge, address, op);
-    struct ack_note *note =
+    enum err err = write_consumer_op(edge, ref, op);
+    struct proposed_ack *note =
         js_op_end_noted(edge, err, ack_on_applied, sizeof(*note) + js_request_size(request), &err);
     if (note == NULL) {
         js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
         return false;
     }
-    *note = (struct ack_note){.request = js_request_keep(request),
-                              .kind = ack->kind,
-                              .holds_pulls = ack->kind == CONSUMER_OP_NAK && ack->delay_ms == 0 &&
-                                             order != NULL,
-                              .id = outlet != NULL ? outlet->id : 0,
-                              .address = *address,
-                              .order = order};
+    *note = (struct proposed_ack){.request = js_request_keep(request),
+                                  .kind = ack->kind,
+                                  .holds_pulls = ack->kind == CONSUMER_OP_NAK &&
+                                                 ack->delay_ms == 0 && order != NULL,
+                                  .id = dispatcher != NULL ? dispatcher->id : 0,
+                                  .ref = *ref,
+                                  .order = order};
     edge->deliver->naks_in_flight += note->holds_pulls;
-    if (outlet != NULL && note->id != 0) {
-        outlet->refusals++;
+    if (dispatcher != NULL && note->id != 0) {
+        dispatcher->naks_in_flight++;
     }
     return true;
 }
 
-static void ack_take(const struct js_request *request)
+static void handle_ack(const struct js_request *request)
 {
-    struct ack ack;
+    struct parsed_ack ack;
     const struct js_stream *stream = NULL;
     if (ack_parse(&request->msg, &ack)) {
-        stream = js_stream_named(request->edge, ack.of.stream);
+        stream = js_stream_named(request->edge, ack.delivery.stream);
     }
     if (stream == NULL) {
         js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
         return;
     }
-    const struct address address = address_named(stream->group, stream->id, ack.of.consumer);
+    const struct consumer_ref ref =
+        consumer_ref_from_name(stream->group, stream->id, ack.delivery.consumer);
     if (request->memo == ACK_NEEDS_REPLY) {
-        if (ack.kind != CONSUMER_OP_NAK || !burial_take(request, &ack, &address)) {
-            ack_answer_ineffective(request, address);
+        if (ack.kind != CONSUMER_OP_NAK || !dead_letters_handle_ack(request, &ack, &ref)) {
+            reply_to_ineffective_ack(request, ref);
         }
     } else if (ack.kind == 0) {
         /* nats-server treats an unknown body as an ack without effect */
         ack_reply_at_home(request, stream->id);
     } else if (request->home == NULL) {
-        order_take(request, &ack, &address);
+        ack_order_submit(request, &ack, &ref);
     } else if ((ack.kind != CONSUMER_OP_NAK && ack.kind != CONSUMER_OP_TERM) ||
-               !burial_take(request, &ack, &address)) {
-        (void)ack_propose(request, &ack, &address, NULL);
+               !dead_letters_handle_ack(request, &ack, &ref)) {
+        (void)ack_propose(request, &ack, &ref, NULL);
     }
 }
 
@@ -322,18 +325,18 @@ static void ack_take(const struct js_request *request)
  * disks are slow, so they must not hold large unused payloads. */
 void deliver_on_ack(const struct js_request *request)
 {
-    struct js_request lean = *request;
-    lean.msg.headers = (struct bytes){0};
+    struct js_request trimmed = *request;
+    trimmed.msg.headers = (struct bytes){0};
     uint8_t *body = NULL;
-    if (lean.msg.data.len > ACK_BODY_MAX) {
+    if (trimmed.msg.data.len > ACK_BODY_MAX) {
         char note[64];
         const size_t len = (size_t)snprintf(
             note, sizeof(note), " [truncated: a reason may have at most %d bytes]", ACK_REASON_MAX);
         body = mem_alloc(ACK_BODY_MAX);
-        memcpy(body, lean.msg.data.data, ACK_BODY_MAX - len);
+        memcpy(body, trimmed.msg.data.data, ACK_BODY_MAX - len);
         memcpy(body + ACK_BODY_MAX - len, note, len);
-        lean.msg.data = bytes_of(body, ACK_BODY_MAX);
+        trimmed.msg.data = bytes_of(body, ACK_BODY_MAX);
     }
-    ack_take(&lean);
+    handle_ack(&trimmed);
     mem_free(body);
 }

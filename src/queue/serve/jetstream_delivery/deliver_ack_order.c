@@ -31,59 +31,63 @@
 #define FORWARD_RETRY   CLK_MS(500) /* after the home has responded that it cannot apply it now */
 
 enum {
-    FORWARD_ATTEMPTS = 20,              /* afterwards this edge proposes the TERM itself */
-    KEPT_PAUSE_BYTES = 8 * 1024 * 1024, /* above this, clients that acknowledge are paused */
-    KEPT_BYTES_MAX = 64 * 1024 * 1024
+    FORWARD_ATTEMPTS = 20,                    /* afterwards this edge proposes the TERM itself */
+    QUEUED_ACK_PAUSE_BYTES = 8 * 1024 * 1024, /* above this, clients that acknowledge are paused */
+    QUEUED_ACK_BYTES_MAX = 64 * 1024 * 1024
 };
 
-enum kept_state {
-    KEPT_UNSENT,
-    KEPT_FORWARDED,
-    KEPT_APPLIED,
-    KEPT_REJECTED
+enum queued_ack_state {
+    QUEUED_ACK_UNSENT,
+    QUEUED_ACK_FORWARDED,
+    QUEUED_ACK_APPLIED,
+    QUEUED_ACK_REJECTED
 };
 
 /* An acknowledgement that waits for earlier ones, or for the response of the home. */
-struct kept_ack {
+struct queued_ack {
     struct list link;
-    struct ack_order *order;
+    struct message_ack_queue *order;
     struct js_request *request; /* owned */
-    struct ack ack;             /* borrows from `request` */
-    struct address address;
+    struct parsed_ack ack;      /* borrows from `request` */
+    struct consumer_ref ref;
     /* The remaining fields are used for a TERM. */
-    enum kept_state state;
+    enum queued_ack_state state;
     uint32_t attempts;
     struct pending_request pending; /* all attempts share its ID */
     struct loop_timer timer;
 };
 
 /* One message's acknowledgements in flight. It is freed when none is proposed or waiting. */
-struct ack_order {
+struct message_ack_queue {
     struct map_node by_key;
-    struct deliver *deliver;
+    struct edge_delivery_state *deliver;
     uint64_t key;
     uint32_t proposed; /* number of this edge's own operations that have not completed */
     bool is_busy;
     struct list waiting; /* a forwarded TERM stays first until it has its response */
 };
 
-static bool order_has_key(const struct map_node *node, const void *key)
+static bool ack_order_has_key(const struct map_node *node, const void *key)
 {
-    return CONTAINER_OF_CONST(node, struct ack_order, by_key)->key == *(const uint64_t *)key;
+    return CONTAINER_OF_CONST(node, struct message_ack_queue, by_key)->key ==
+           *(const uint64_t *)key;
 }
 
-static struct ack_order *order_find(const struct deliver *deliver, uint64_t key)
+static struct message_ack_queue *ack_order_find(const struct edge_delivery_state *deliver,
+                                                uint64_t key)
 {
-    struct map_node *node = map_find(&deliver->orders, key, order_has_key, &key);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct ack_order, by_key);
+    struct map_node *node = map_find(&deliver->orders, key, ack_order_has_key, &key);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct message_ack_queue, by_key);
 }
 
-static struct ack_order *order_ensure(struct deliver *deliver, uint64_t stream,
-                                      const struct ack *ack)
+static struct message_ack_queue *ack_order_find_or_add(struct edge_delivery_state *deliver,
+                                                       uint64_t stream,
+                                                       const struct parsed_ack *ack)
 {
-    const uint64_t consumer = hash_bytes(deliver->edge->seed, ack->of.consumer) ^ hash_u64(stream);
-    const uint64_t key = hash_u64(consumer + ack->of.seq);
-    struct ack_order *order = order_find(deliver, key);
+    const uint64_t consumer =
+        hash_bytes(deliver->edge->seed, ack->delivery.consumer) ^ hash_u64(stream);
+    const uint64_t key = hash_u64(consumer + ack->delivery.seq);
+    struct message_ack_queue *order = ack_order_find(deliver, key);
     if (order == NULL) {
         order = mem_alloc(sizeof(*order));
         order->deliver = deliver;
@@ -94,87 +98,87 @@ static struct ack_order *order_ensure(struct deliver *deliver, uint64_t stream,
     return order;
 }
 
-static size_t kept_size(const struct js_request *request)
+static size_t queued_ack_size(const struct js_request *request)
 {
-    return sizeof(struct kept_ack) + js_request_size(request);
+    return sizeof(struct queued_ack) + js_request_size(request);
 }
 
-static void kept_free(struct kept_ack *kept)
+static void queued_ack_free(struct queued_ack *queued)
 {
-    struct deliver *deliver = kept->order->deliver;
-    const bool was_pausing = deliver->kept_bytes > KEPT_PAUSE_BYTES;
-    deliver->kept_bytes -= kept_size(kept->request);
-    if (was_pausing && deliver->kept_bytes <= KEPT_PAUSE_BYTES) {
-        broker_resume_publishers(deliver->edge->broker, &deliver->kept_gate);
+    struct edge_delivery_state *deliver = queued->order->deliver;
+    const bool was_pausing = deliver->queued_ack_bytes > QUEUED_ACK_PAUSE_BYTES;
+    deliver->queued_ack_bytes -= queued_ack_size(queued->request);
+    if (was_pausing && deliver->queued_ack_bytes <= QUEUED_ACK_PAUSE_BYTES) {
+        broker_resume_publishers(deliver->edge->broker, &deliver->queued_ack_gate);
     }
-    request_table_remove(&deliver->forwarded, &kept->pending);
-    loop_timer_cancel(deliver->edge->loop, &kept->timer);
-    list_remove(&kept->link);
-    mem_free(kept->request);
-    mem_free(kept);
+    request_table_remove(&deliver->forwarded, &queued->pending);
+    loop_timer_cancel(deliver->edge->loop, &queued->timer);
+    list_remove(&queued->link);
+    mem_free(queued->request);
+    mem_free(queued);
 }
 
-static void order_propose(struct ack_order *order, const struct js_request *request,
-                          const struct ack *ack, const struct address *address)
+static void ack_order_propose(struct message_ack_queue *order, const struct js_request *request,
+                              const struct parsed_ack *ack, const struct consumer_ref *ref)
 {
-    order->proposed += ack_propose(request, ack, address, order);
+    order->proposed += ack_propose(request, ack, ref, order);
     if (ack->wants_next) {
         struct js_request pull = *request;
-        pull.stream_name = ack->of.stream;
-        pull.consumer_name = ack->of.consumer;
+        pull.stream_name = ack->delivery.stream;
+        pull.consumer_name = ack->delivery.consumer;
         pull.msg.data = ack->next;
         deliver_on_pull(&pull);
     }
 }
 
-static struct kept_ack *order_first(const struct ack_order *order)
+static struct queued_ack *ack_order_first(const struct message_ack_queue *order)
 {
     return list_empty(&order->waiting) ? NULL
-                                       : CONTAINER_OF(order->waiting.next, struct kept_ack, link);
+                                       : CONTAINER_OF(order->waiting.next, struct queued_ack, link);
 }
 
 /* ---- forwarding ------------------------------------------------------------------------------ */
 
-static void order_advance(struct ack_order *order);
+static void ack_order_advance(struct message_ack_queue *order);
 
-static void forward_on_timeout(struct loop_timer *timer)
+static void on_forwarded_term_timeout(struct loop_timer *timer)
 {
-    struct kept_ack *kept = CONTAINER_OF(timer, struct kept_ack, timer);
-    kept->state = KEPT_UNSENT;
-    order_advance(kept->order);
+    struct queued_ack *queued = CONTAINER_OF(timer, struct queued_ack, timer);
+    queued->state = QUEUED_ACK_UNSENT;
+    ack_order_advance(queued->order);
 }
 
 /* Forwards a TERM. The response may arrive before this call returns. */
-static void forward(struct kept_ack *kept, const struct js_stream *stream)
+static void forward_term_to_home(struct queued_ack *queued, const struct js_stream *stream)
 {
-    struct deliver *deliver = kept->order->deliver;
+    struct edge_delivery_state *deliver = queued->order->deliver;
     struct loop *loop = deliver->edge->loop;
     char reply[sizeof(REPLY_PREFIX) + TEXT_U64_MAX];
-    if (kept->attempts++ == 0) {
+    if (queued->attempts++ == 0) {
         /* The request follows a home that moves, so any node may respond. */
-        (void)request_table_add(&deliver->forwarded, &kept->pending, REQUEST_PEER_ANY);
+        (void)request_table_add(&deliver->forwarded, &queued->pending, REQUEST_PEER_ANY);
     }
-    kept->state = KEPT_FORWARDED;
-    loop_timer_after(loop, &kept->timer, FORWARD_TIMEOUT, forward_on_timeout);
-    (void)snprintf(reply, sizeof(reply), REPLY_PREFIX "%" PRIu64, kept->pending.id);
-    struct js_request passed = *kept->request;
-    passed.msg.reply = bytes_of_str(reply);
-    passed.until = loop_now(loop) + FORWARD_TIMEOUT - FORWARD_RETRY;
-    js_home_pass(&passed, stream);
+    queued->state = QUEUED_ACK_FORWARDED;
+    loop_timer_after(loop, &queued->timer, FORWARD_TIMEOUT, on_forwarded_term_timeout);
+    (void)snprintf(reply, sizeof(reply), REPLY_PREFIX "%" PRIu64, queued->pending.id);
+    struct js_request forwarded = *queued->request;
+    forwarded.msg.reply = bytes_of_str(reply);
+    forwarded.until = loop_now(loop) + FORWARD_TIMEOUT - FORWARD_RETRY;
+    js_home_pass(&forwarded, stream);
 }
 
-bool order_can_repeat(const struct js_request *request)
+bool is_retryable_term(const struct js_request *request)
 {
     return bytes_has_prefix(request->msg.reply, BYTES_LITERAL(REPLY_PREFIX));
 }
 
-void order_reject(const struct js_request *request)
+void reject_ack(const struct js_request *request)
 {
     js_answer_raw(request, NATSMSG_NO_RESPONDERS,
-                  order_can_repeat(request) ? BYTES_LITERAL(FINAL_REJECTION) : (struct bytes){0});
+                  is_retryable_term(request) ? BYTES_LITERAL(FINAL_REJECTION) : (struct bytes){0});
 }
 
-bool deliver_on_response(struct js_edge *edge, struct bytes to, const struct js_msg *msg)
+bool deliver_on_ack_response(struct js_edge *edge, struct bytes to, const struct js_msg *msg)
 {
     const struct bytes prefix = BYTES_LITERAL(REPLY_PREFIX);
     if (!bytes_has_prefix(to, prefix)) {
@@ -186,16 +190,16 @@ bool deliver_on_response(struct js_edge *edge, struct bytes to, const struct js_
     }
     struct pending_request *pending =
         edge->closing ? NULL : request_table_find(&edge->deliver->forwarded, REQUEST_PEER_ANY, id);
-    struct kept_ack *kept =
-        pending != NULL ? CONTAINER_OF(pending, struct kept_ack, pending) : NULL;
-    if (kept == NULL || kept->state != KEPT_FORWARDED) {
+    struct queued_ack *queued =
+        pending != NULL ? CONTAINER_OF(pending, struct queued_ack, pending) : NULL;
+    if (queued == NULL || queued->state != QUEUED_ACK_FORWARDED) {
         return true;
     }
     if (msg->headers.len == 0 || bytes_eq_str(msg->data, FINAL_REJECTION)) {
-        kept->state = msg->headers.len == 0 ? KEPT_APPLIED : KEPT_REJECTED;
-        order_advance(kept->order);
+        queued->state = msg->headers.len == 0 ? QUEUED_ACK_APPLIED : QUEUED_ACK_REJECTED;
+        ack_order_advance(queued->order);
     } else {
-        loop_timer_after(edge->loop, &kept->timer, FORWARD_RETRY, forward_on_timeout);
+        loop_timer_after(edge->loop, &queued->timer, FORWARD_RETRY, on_forwarded_term_timeout);
     }
     return true;
 }
@@ -204,37 +208,39 @@ bool deliver_on_response(struct js_edge *edge, struct bytes to, const struct js_
 
 /* Takes the next step for the first waiting acknowledgement. Returns false if later ones must keep
  * waiting. */
-static bool kept_advance(struct kept_ack *kept)
+static bool queued_ack_advance(struct queued_ack *queued)
 {
-    struct ack_order *order = kept->order;
-    if (kept->ack.kind == CONSUMER_OP_TERM && order->proposed > 0) {
+    struct message_ack_queue *order = queued->order;
+    if (queued->ack.kind == CONSUMER_OP_TERM && order->proposed > 0) {
         return false;
     }
-    const struct js_stream *stream = js_stream_of(order->deliver->edge, kept->address.stream);
-    if (kept->ack.kind == CONSUMER_OP_TERM && kept->state == KEPT_UNSENT && stream != NULL &&
-        kept->attempts < FORWARD_ATTEMPTS) {
-        forward(kept, stream);
+    const struct js_stream *stream = js_stream_of(order->deliver->edge, queued->ref.stream);
+    if (queued->ack.kind == CONSUMER_OP_TERM && queued->state == QUEUED_ACK_UNSENT &&
+        stream != NULL && queued->attempts < FORWARD_ATTEMPTS) {
+        forward_term_to_home(queued, stream);
     }
-    if (kept->state == KEPT_UNSENT) {
-        order_propose(order, kept->request, &kept->ack, &kept->address);
-    } else if (kept->state != KEPT_FORWARDED) {
-        js_answer_raw(kept->request,
-                      kept->state == KEPT_REJECTED ? NATSMSG_NO_RESPONDERS : (struct bytes){0},
+    if (queued->state == QUEUED_ACK_UNSENT) {
+        ack_order_propose(order, queued->request, &queued->ack, &queued->ref);
+    } else if (queued->state != QUEUED_ACK_FORWARDED) {
+        js_answer_raw(queued->request,
+                      queued->state == QUEUED_ACK_REJECTED ? NATSMSG_NO_RESPONDERS
+                                                           : (struct bytes){0},
                       (struct bytes){0});
     }
-    return kept->state != KEPT_FORWARDED;
+    return queued->state != QUEUED_ACK_FORWARDED;
 }
 
 /* Starts the waiting acknowledgements whose turn has come, and frees `order` if it is idle. */
-static void order_advance(struct ack_order *order)
+static void ack_order_advance(struct message_ack_queue *order)
 {
-    struct deliver *deliver = order->deliver;
+    struct edge_delivery_state *deliver = order->deliver;
     if (order->is_busy || deliver->edge->closing) {
         return;
     }
     order->is_busy = true;
-    for (struct kept_ack *kept; (kept = order_first(order)) != NULL && kept_advance(kept);) {
-        kept_free(kept);
+    for (struct queued_ack *queued;
+         (queued = ack_order_first(order)) != NULL && queued_ack_advance(queued);) {
+        queued_ack_free(queued);
     }
     order->is_busy = false;
     if (order->proposed == 0 && list_empty(&order->waiting)) {
@@ -243,59 +249,58 @@ static void order_advance(struct ack_order *order)
     }
 }
 
-static void order_enqueue(struct ack_order *order, const struct js_request *request,
-                          const struct address *address)
+static void ack_order_enqueue(struct message_ack_queue *order, const struct js_request *request,
+                              const struct consumer_ref *ref)
 {
-    struct deliver *deliver = order->deliver;
-    struct kept_ack *kept = mem_alloc(sizeof(*kept));
-    *kept =
-        (struct kept_ack){.order = order, .request = js_request_keep(request), .address = *address};
-    const bool is_ack = ack_parse(&kept->request->msg, &kept->ack);
+    struct edge_delivery_state *deliver = order->deliver;
+    struct queued_ack *queued = mem_alloc(sizeof(*queued));
+    *queued = (struct queued_ack){.order = order, .request = js_request_keep(request), .ref = *ref};
+    const bool is_ack = ack_parse(&queued->request->msg, &queued->ack);
     CHECK(is_ack);
-    list_push_back(&order->waiting, &kept->link);
-    deliver->kept_bytes += kept_size(request);
-    if (deliver->kept_bytes > KEPT_PAUSE_BYTES) {
-        broker_pause_publisher(deliver->edge->broker, &deliver->kept_gate);
+    list_push_back(&order->waiting, &queued->link);
+    deliver->queued_ack_bytes += queued_ack_size(request);
+    if (deliver->queued_ack_bytes > QUEUED_ACK_PAUSE_BYTES) {
+        broker_pause_publisher(deliver->edge->broker, &deliver->queued_ack_gate);
     }
 }
 
-void order_take(const struct js_request *request, const struct ack *ack,
-                const struct address *address)
+void ack_order_submit(const struct js_request *request, const struct parsed_ack *ack,
+                      const struct consumer_ref *ref)
 {
-    struct deliver *deliver = request->edge->deliver;
-    struct ack_order *order = order_ensure(deliver, address->stream, ack);
+    struct edge_delivery_state *deliver = request->edge->deliver;
+    struct message_ack_queue *order = ack_order_find_or_add(deliver, ref->stream, ack);
     const bool was_busy = order->is_busy;
     order->is_busy = true;
     if (ack->kind != CONSUMER_OP_TERM && list_empty(&order->waiting)) {
-        order_propose(order, request, ack, address);
-    } else if (deliver->kept_bytes < KEPT_BYTES_MAX) {
-        order_enqueue(order, request, address);
+        ack_order_propose(order, request, ack, ref);
+    } else if (deliver->queued_ack_bytes < QUEUED_ACK_BYTES_MAX) {
+        ack_order_enqueue(order, request, ref);
     } else {
         js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
     }
     order->is_busy = was_busy;
-    order_advance(order);
+    ack_order_advance(order);
 }
 
-void order_on_completed(struct ack_order *order)
+void ack_order_on_completed(struct message_ack_queue *order)
 {
     if (order != NULL) {
         order->proposed--;
-        order_advance(order);
+        ack_order_advance(order);
     }
 }
 
-void orders_close(struct deliver *deliver)
+void ack_orders_close(struct edge_delivery_state *deliver)
 {
     for (struct map_node *at = map_next(&deliver->orders, NULL), *next = NULL; at != NULL;
          at = next) {
-        struct ack_order *order = CONTAINER_OF(at, struct ack_order, by_key);
+        struct message_ack_queue *order = CONTAINER_OF(at, struct message_ack_queue, by_key);
         next = map_next(&deliver->orders, at);
-        LIST_FOREACH_ENTRY_SAFE (struct kept_ack, kept, &order->waiting, link) {
-            if (kept->attempts == 0) {
-                js_answer_raw(kept->request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
+        LIST_FOREACH_ENTRY_SAFE (struct queued_ack, queued, &order->waiting, link) {
+            if (queued->attempts == 0) {
+                js_answer_raw(queued->request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
             }
-            kept_free(kept);
+            queued_ack_free(queued);
         }
         map_remove(&deliver->orders, at);
         mem_free(order);

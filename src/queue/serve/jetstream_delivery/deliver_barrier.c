@@ -17,16 +17,16 @@ enum {
 
 /* ---- on the client's edge -------------------------------------------------------------------- */
 
-struct barrier {
+struct client_barrier {
     struct pending_request request;
-    struct deliver *deliver;
+    struct edge_delivery_state *deliver;
     struct broker_pause_gate gate;
     struct loop_timer deadline;
 };
 
-static void barrier_end(struct barrier *barrier)
+static void barrier_end(struct client_barrier *barrier)
 {
-    struct deliver *deliver = barrier->deliver;
+    struct edge_delivery_state *deliver = barrier->deliver;
     loop_timer_cancel(deliver->edge->loop, &barrier->deadline);
     broker_resume_publishers(deliver->edge->broker, &barrier->gate);
     request_table_remove(&deliver->barriers, &barrier->request);
@@ -35,14 +35,14 @@ static void barrier_end(struct barrier *barrier)
 
 static void barrier_on_deadline(struct loop_timer *timer)
 {
-    barrier_end(CONTAINER_OF(timer, struct barrier, deadline));
+    barrier_end(CONTAINER_OF(timer, struct client_barrier, deadline));
 }
 
 static struct broker_pause_gate *barrier_begin(struct broker_barrier_source *source,
                                                uint64_t stream_id, struct bytes subject,
                                                clk_ns until)
 {
-    struct deliver *deliver = CONTAINER_OF(source, struct deliver, source);
+    struct edge_delivery_state *deliver = CONTAINER_OF(source, struct edge_delivery_state, source);
     struct js_edge *edge = deliver->edge;
     const struct js_stream *stream = js_stream_of(edge, stream_id);
     struct lanes_at home;
@@ -51,7 +51,7 @@ static struct broker_pause_gate *barrier_begin(struct broker_barrier_source *sou
         (home.node != edge->self.node && node_level(edge->node) < LEVEL_THIRD)) {
         return NULL;
     }
-    struct barrier *barrier = mem_alloc(sizeof(*barrier));
+    struct client_barrier *barrier = mem_alloc(sizeof(*barrier));
     const uint64_t id = request_table_add(&deliver->barriers, &barrier->request, home.node);
     struct writer w = pull_frame_begin(deliver, PULL_BARRIER, id);
     write_varint(&w, stream->group);
@@ -67,25 +67,26 @@ static struct broker_pause_gate *barrier_begin(struct broker_barrier_source *sou
     return &barrier->gate;
 }
 
-void barrier_on_passed(struct deliver *deliver, raft_node_id from, uint64_t id)
+void barrier_on_passed(struct edge_delivery_state *deliver, raft_node_id from, uint64_t id)
 {
     struct pending_request *request = request_table_find(&deliver->barriers, from, id);
     if (request != NULL) {
-        barrier_end(CONTAINER_OF(request, struct barrier, request));
+        barrier_end(CONTAINER_OF(request, struct client_barrier, request));
     }
 }
 
-void barriers_open(struct deliver *deliver)
+void barriers_open(struct edge_delivery_state *deliver)
 {
     request_table_init(&deliver->barriers, loop_rnd(deliver->edge->loop));
     deliver->source.begin_barrier = barrier_begin;
     broker_set_barrier_source(deliver->edge->broker, &deliver->source);
 }
 
-void barriers_close(struct deliver *deliver)
+void barriers_close(struct edge_delivery_state *deliver)
 {
     broker_set_barrier_source(deliver->edge->broker, NULL);
-    LIST_FOREACH_ENTRY_SAFE (struct barrier, barrier, &deliver->barriers.entries, request.link) {
+    LIST_FOREACH_ENTRY_SAFE (struct client_barrier, barrier, &deliver->barriers.entries,
+                             request.link) {
         barrier_end(barrier);
     }
     request_table_clear(&deliver->barriers);
@@ -93,7 +94,7 @@ void barriers_close(struct deliver *deliver)
 
 /* ---- on the home edge ------------------------------------------------------------------------ */
 
-struct awaited {
+struct home_barrier {
     struct list link; /* in push->barriers */
     struct lanes_at from;
     uint64_t id;
@@ -102,82 +103,84 @@ struct awaited {
     bool is_sent;    /* the deliveries were sent, and only their confirmation is missing */
 };
 
-static void tell_passed(struct deliver *deliver, struct lanes_at to, uint64_t id)
+static void send_barrier_passed(struct edge_delivery_state *deliver, struct lanes_at to,
+                                uint64_t id)
 {
     const struct writer w = pull_frame_begin(deliver, PULL_BARRIER_PASSED, id);
     enum err err = pull_frame_send(deliver, to, &w);
     (void)err; /* the client continues at its deadline */
 }
 
-static void awaited_pass(struct deliver *deliver, struct awaited *awaited)
+static void home_barrier_pass(struct edge_delivery_state *deliver, struct home_barrier *barrier)
 {
-    tell_passed(deliver, awaited->from, awaited->id);
-    list_remove(&awaited->link);
-    deliver->awaited--;
-    mem_free(awaited);
+    send_barrier_passed(deliver, barrier->from, barrier->id);
+    list_remove(&barrier->link);
+    deliver->home_barriers--;
+    mem_free(barrier);
 }
 
-void barrier_on_request(struct deliver *deliver, struct lanes_at from, uint64_t id,
+void barrier_on_request(struct edge_delivery_state *deliver, struct lanes_at from, uint64_t id,
                         struct reader *r)
 {
     const struct js_home *home = js_home_of(deliver->edge, (raft_group_id)read_varint(r));
     const uint64_t stream = read_varint(r);
     const struct bytes subject = read_blob(r, BROKER_SUBJECT_MAX);
-    struct outlet *outlet = reader_ok(r) && home != NULL && home->deliver != NULL
-                                ? outlet_pushing_to(home->deliver, stream, subject)
-                                : NULL;
-    if (outlet == NULL || deliver->awaited >= BARRIERS_MAX) {
-        tell_passed(deliver, from, id);
+    struct consumer_dispatcher *dispatcher =
+        reader_ok(r) && home != NULL && home->deliver != NULL
+            ? dispatcher_find_by_subject(home->deliver, stream, subject)
+            : NULL;
+    if (dispatcher == NULL || deliver->home_barriers >= BARRIERS_MAX) {
+        send_barrier_passed(deliver, from, id);
         return;
     }
-    struct awaited *awaited = mem_alloc(sizeof(*awaited));
-    *awaited =
-        (struct awaited){.from = from, .id = id, .fence = fence_next(&outlet->feed->home->fresh)};
-    list_push_back(&outlet->push->barriers, &awaited->link);
-    deliver->awaited++;
-    outlet_wake(outlet);
+    struct home_barrier *barrier = mem_alloc(sizeof(*barrier));
+    *barrier = (struct home_barrier){
+        .from = from, .id = id, .fence = fence_next_read(&dispatcher->watcher->home->data_fence)};
+    list_push_back(&dispatcher->push->barriers, &barrier->link);
+    deliver->home_barriers++;
+    dispatcher_wake(dispatcher);
 }
 
-void barriers_prepare(struct outlet *outlet)
+void barriers_await_read(struct consumer_dispatcher *dispatcher)
 {
-    if (outlet->push == NULL) {
+    if (dispatcher->push == NULL) {
         return;
     }
-    LIST_FOREACH_ENTRY (struct awaited, awaited, &outlet->push->barriers, link) {
-        if (!fence_has_passed(&outlet->feed->home->fresh, awaited->fence, outlet)) {
+    LIST_FOREACH_ENTRY (struct home_barrier, barrier, &dispatcher->push->barriers, link) {
+        if (!fence_has_passed(&dispatcher->watcher->home->data_fence, barrier->fence, dispatcher)) {
             return;
         }
-        if (awaited->rounds == 0) {
+        if (barrier->rounds == 0) {
             /* a round in progress may have chosen its messages before the read */
-            awaited->rounds = outlet->rounds_ended + (outlet->round != NULL ? 2 : 1);
+            barrier->rounds = dispatcher->rounds_ended + (dispatcher->round != NULL ? 2 : 1);
         }
     }
 }
 
-void barriers_settle(struct outlet *outlet)
+void barriers_pass_completed(struct consumer_dispatcher *dispatcher)
 {
-    struct push *push = outlet->push;
-    struct broker *broker = outlet_edge(outlet)->broker;
+    struct push_consumer *push = dispatcher->push;
+    struct broker *broker = dispatcher_edge(dispatcher)->broker;
     if (push == NULL) {
         return;
     }
-    LIST_FOREACH_ENTRY_SAFE (struct awaited, awaited, &push->barriers, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct home_barrier, barrier, &push->barriers, link) {
         /* A consumer that waits for the broker is not idle: it could not begin a round. */
-        bool is_idle = outlet->round == NULL && !broker_must_wait(broker, &push->client);
-        if (!awaited->is_sent && awaited->rounds != 0 &&
-            (is_idle || outlet->rounds_ended >= awaited->rounds)) {
-            awaited->is_sent = true;
+        bool is_idle = dispatcher->round == NULL && !broker_must_wait(broker, &push->client);
+        if (!barrier->is_sent && barrier->rounds != 0 &&
+            (is_idle || dispatcher->rounds_ended >= barrier->rounds)) {
+            barrier->is_sent = true;
             broker_flush(broker, &push->client);
         }
-        if (awaited->is_sent && !broker_must_wait(broker, &push->client)) {
-            awaited_pass(outlet_deliver(outlet), awaited);
+        if (barrier->is_sent && !broker_must_wait(broker, &push->client)) {
+            home_barrier_pass(dispatcher_delivery_state(dispatcher), barrier);
         }
     }
 }
 
-void barriers_drop(struct push *push)
+void barriers_pass_all(struct push_consumer *push)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct awaited, awaited, &push->barriers, link) {
-        awaited_pass(outlet_deliver(push->outlet), awaited);
+    LIST_FOREACH_ENTRY_SAFE (struct home_barrier, barrier, &push->barriers, link) {
+        home_barrier_pass(dispatcher_delivery_state(push->dispatcher), barrier);
     }
 }

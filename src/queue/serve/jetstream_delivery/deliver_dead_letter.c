@@ -14,32 +14,32 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define BURIAL_RETRY CLK_S(1)
+#define DEAD_LETTER_RETRY CLK_S(1)
 
 enum {
-    GRAVES_MAX = 1024, /* most queued dead letters per consumer; the rest wait in its rows */
-    GRAVES_AT_ONCE = 64,
+    DEAD_LETTERS_MAX = 1024, /* most queued dead letters per consumer; the rest wait in its rows */
+    DEAD_LETTERS_AT_ONCE = 64,
     /* no new dead letter is started while this many bytes are in flight */
-    BURIAL_BYTES_MAX = 1024 * 1024
+    DEAD_LETTER_BYTES_MAX = 1024 * 1024
 };
 
 /* A message that needs a dead letter. Its queue owns it until the letter is proposed;
  * afterwards the operation owns it. */
-struct grave {
+struct dead_letter {
     struct list link;
-    struct address address;
-    uint64_t burial; /* the `number` of its queue */
+    struct consumer_ref ref;
+    uint64_t queue_number; /* the `number` of its queue */
     struct consumer_pending_msg pending;
     struct js_request *request; /* the NAK or TERM request to reply to, or NULL; owned */
     size_t size;
 };
 
 /* The dead letters that one consumer has yet to write. Its dispatcher owns the queue. */
-struct burial {
-    struct outlet *outlet;
+struct dead_letter_queue {
+    struct consumer_dispatcher *dispatcher;
     uint64_t number;
     char *subject; /* subject for dead letters; NULL for the stream NAME-dead */
-    struct list graves;
+    struct list letters;
     uint32_t count; /* dead letters queued in `letters` or in flight */
     size_t bytes;   /* bytes of dead letters in flight */
     clk_ns not_before;
@@ -51,134 +51,138 @@ struct burial {
 
 /* ---- messages that await a dead letter ------------------------------------------------------- */
 
-static struct burial *burial_of(struct outlet *outlet, const struct consumer_config *config)
+static struct dead_letter_queue *dead_letter_queue_ensure(struct consumer_dispatcher *dispatcher,
+                                                          const struct consumer_config *config)
 {
-    if (outlet->burial == NULL) {
-        outlet->burial = mem_alloc(sizeof(*outlet->burial));
-        outlet->burial->outlet = outlet;
-        outlet->burial->number = ++outlet_deliver(outlet)->next_round;
-        list_init(&outlet->burial->graves);
+    if (dispatcher->dead_letters == NULL) {
+        dispatcher->dead_letters = mem_alloc(sizeof(*dispatcher->dead_letters));
+        dispatcher->dead_letters->dispatcher = dispatcher;
+        dispatcher->dead_letters->number = ++dispatcher_delivery_state(dispatcher)->next_round;
+        list_init(&dispatcher->dead_letters->letters);
     }
-    struct burial *burial = outlet->burial;
-    mem_free(burial->subject);
-    burial->subject =
+    struct dead_letter_queue *queue = dispatcher->dead_letters;
+    mem_free(queue->subject);
+    queue->subject =
         config->dead == CONSUMER_DEAD_SUBJECT ? mem_dup_bytes(config->dead_subject) : NULL;
-    return burial;
+    return queue;
 }
 
-static struct grave *grave_add(struct burial *burial, const struct consumer_pending_msg *pending)
+static struct dead_letter *dead_letter_enqueue(struct dead_letter_queue *queue,
+                                               const struct consumer_pending_msg *pending)
 {
-    struct grave *grave = mem_alloc(sizeof(*grave));
-    grave->address = address_of(burial->outlet);
-    grave->burial = burial->number;
-    grave->pending = *pending;
-    list_push_back(&burial->graves, &grave->link);
-    burial->count++;
-    return grave;
+    struct dead_letter *letter = mem_alloc(sizeof(*letter));
+    letter->ref = dispatcher_consumer_ref(queue->dispatcher);
+    letter->queue_number = queue->number;
+    letter->pending = *pending;
+    list_push_back(&queue->letters, &letter->link);
+    queue->count++;
+    return letter;
 }
 
 /* Returns the parsed NAK or TERM of `letter`, whose `request` must not be NULL. */
-static struct ack grave_ack(const struct grave *grave)
+static struct parsed_ack dead_letter_parse_ack(const struct dead_letter *letter)
 {
-    struct ack ack = {0};
-    bool is_ack = ack_parse(&grave->request->msg, &ack);
+    struct parsed_ack ack = {0};
+    bool is_ack = ack_parse(&letter->request->msg, &ack);
     CHECK(is_ack);
     return ack;
 }
 
 /* Handles the NAK or TERM of a dead letter that could not be written. */
-static void grave_fail(const struct grave *grave, bool is_dropped)
+static void dead_letter_handle_failure(const struct dead_letter *letter, bool is_dropped)
 {
-    const struct ack ack = grave_ack(grave);
-    if (grave->request->memo == ACK_NEEDS_REPLY) {
-        js_answer_raw(grave->request, (struct bytes){0}, (struct bytes){0});
-    } else if (is_dropped && order_can_repeat(grave->request)) {
-        js_refuse_err(grave->request, ERR_NO_LEADER);
+    const struct parsed_ack ack = dead_letter_parse_ack(letter);
+    if (letter->request->memo == ACK_NEEDS_REPLY) {
+        js_answer_raw(letter->request, (struct bytes){0}, (struct bytes){0});
+    } else if (is_dropped && is_retryable_term(letter->request)) {
+        js_refuse_err(letter->request, ERR_NO_LEADER);
     } else {
-        (void)ack_propose(grave->request, &ack, &grave->address, NULL);
+        (void)ack_propose(letter->request, &ack, &letter->ref, NULL);
     }
 }
 
-static void grave_free(struct js_edge *edge, struct grave *grave, bool has_failed)
+static void dead_letter_free(struct js_edge *edge, struct dead_letter *letter, bool has_failed)
 {
-    struct outlet *outlet = outlet_at(edge, &grave->address);
-    struct burial *burial = outlet != NULL ? outlet->burial : NULL;
-    const bool is_dropped = burial == NULL || burial->number != grave->burial;
+    struct consumer_dispatcher *dispatcher = dispatcher_find_by_ref(edge, &letter->ref);
+    struct dead_letter_queue *queue = dispatcher != NULL ? dispatcher->dead_letters : NULL;
+    const bool is_dropped = queue == NULL || queue->number != letter->queue_number;
     if (!is_dropped) {
-        burial->count--;
-        burial->bytes -= grave->size;
-        burial->not_before = has_failed ? loop_now(edge->loop) + BURIAL_RETRY : burial->not_before;
-        outlet_wake(outlet);
+        queue->count--;
+        queue->bytes -= letter->size;
+        queue->not_before =
+            has_failed ? loop_now(edge->loop) + DEAD_LETTER_RETRY : queue->not_before;
+        dispatcher_wake(dispatcher);
     }
-    if (has_failed && grave->request != NULL) {
-        grave_fail(grave, is_dropped);
+    if (has_failed && letter->request != NULL) {
+        dead_letter_handle_failure(letter, is_dropped);
     }
     metric_add(&edge->counts.refused, has_failed);
-    list_remove(&grave->link);
-    mem_free(grave->request);
-    mem_free(grave);
+    list_remove(&letter->link);
+    mem_free(letter->request);
+    mem_free(letter);
 }
 
-static void grave_tell(struct js_edge *edge, const struct grave *grave)
+static void dead_letter_publish_advisories(struct js_edge *edge, const struct dead_letter *letter)
 {
-    const struct js_stream *stream = js_stream_of(edge, grave->address.stream);
+    const struct js_stream *stream = js_stream_of(edge, letter->ref.stream);
     metric_add(&edge->counts.dead_letters, 1);
-    if (grave->request != NULL && grave->request->memo != ACK_NEEDS_REPLY) {
-        const struct ack ack = grave_ack(grave);
+    if (letter->request != NULL && letter->request->memo != ACK_NEEDS_REPLY) {
+        const struct parsed_ack ack = dead_letter_parse_ack(letter);
         advisory_delivery(edge, ack.kind == CONSUMER_OP_NAK ? ADVISORY_NAKED : ADVISORY_TERMINATED,
-                          &ack.of);
+                          &ack.delivery);
     }
-    if (stream != NULL && grave->pending.cause == CONSUMER_CAUSE_MAX_DELIVER) {
+    if (stream != NULL && letter->pending.cause == CONSUMER_CAUSE_MAX_DELIVER) {
         advisory_delivery(edge, ADVISORY_MAX_DELIVERIES,
                           &(struct advisory_delivery){
                               .stream = stream->name,
-                              .consumer = bytes_of(grave->address.name, grave->address.name_len),
-                              .seq = grave->pending.seq,
-                              .deliveries = grave->pending.deliveries});
+                              .consumer = bytes_of(letter->ref.name, letter->ref.name_len),
+                              .seq = letter->pending.seq,
+                              .deliveries = letter->pending.deliveries});
     }
 }
 
-static struct grave *grave_of(const struct js_outcome *outcome)
+static struct dead_letter *dead_letter_from_outcome(const struct js_outcome *outcome)
 {
-    return *(struct grave *const *)(const void *)outcome->note.data;
+    return *(struct dead_letter *const *)(const void *)outcome->note.data;
 }
 
-static void grave_on_buried(struct js_edge *edge, const struct js_outcome *outcome)
+static void dead_letter_on_applied(struct js_edge *edge, const struct js_outcome *outcome)
 {
-    struct grave *grave = grave_of(outcome);
+    struct dead_letter *letter = dead_letter_from_outcome(outcome);
     struct consumer_result result = {0};
-    bool is_over = outcome_result(outcome, &result) == ERR_OK &&
+    bool is_over = decode_consumer_result(outcome, &result) == ERR_OK &&
                    (result.verdict == CONSUMER_DONE || result.verdict == CONSUMER_NOT_PENDING);
     if (is_over && result.verdict == CONSUMER_DONE) {
-        grave_tell(edge, grave);
+        dead_letter_publish_advisories(edge, letter);
     }
-    if (is_over && grave->request != NULL) {
-        js_answer_raw(grave->request, (struct bytes){0}, (struct bytes){0});
+    if (is_over && letter->request != NULL) {
+        js_answer_raw(letter->request, (struct bytes){0}, (struct bytes){0});
     }
-    grave_free(edge, grave, !is_over);
+    dead_letter_free(edge, letter, !is_over);
 }
 
-static enum err grave_bury(struct js_edge *edge, struct grave *grave,
-                           struct consumer_dead_letter letter)
+static enum err dead_letter_propose(struct js_edge *edge, struct dead_letter *dead_letter,
+                                    struct consumer_dead_letter content)
 {
     const struct consumer_op op = {
-        .kind = CONSUMER_OP_DEAD_LETTER, .seq = grave->pending.seq, .letter = letter};
-    return address_propose(edge, &grave->address, op, grave_on_buried,
-                           bytes_of(&grave, sizeof(struct grave *)));
+        .kind = CONSUMER_OP_DEAD_LETTER, .seq = dead_letter->pending.seq, .letter = content};
+    return propose_consumer_op(edge, &dead_letter->ref, op, dead_letter_on_applied,
+                               bytes_of(&dead_letter, sizeof(struct dead_letter *)));
 }
 
-static void grave_on_copied(struct js_edge *edge, const struct js_outcome *outcome)
+static void dead_letter_on_copied(struct js_edge *edge, const struct js_outcome *outcome)
 {
-    struct grave *grave = grave_of(outcome);
+    struct dead_letter *letter = dead_letter_from_outcome(outcome);
     if (outcome->err != ERR_OK || outcome->result->error != 0 ||
-        grave_bury(edge, grave, (struct consumer_dead_letter){0}) != ERR_OK) {
-        grave_free(edge, grave, true);
+        dead_letter_propose(edge, letter, (struct consumer_dead_letter){0}) != ERR_OK) {
+        dead_letter_free(edge, letter, true);
     }
 }
 
 /* ---- building a dead letter ------------------------------------------------------------------ */
 
-struct stream_config deliver_dead_config(const struct js_stream *stream, struct dead_names *names)
+struct stream_config deliver_dead_stream_config(const struct js_stream *stream,
+                                                struct dead_letter_stream_names *names)
 {
     (void)snprintf(names->name, sizeof(names->name), "%.*s-dead", BYTES_PRINT(stream->name));
     (void)snprintf(names->subjects, sizeof(names->subjects), "$DEAD.%.*s.>",
@@ -190,38 +194,42 @@ struct stream_config deliver_dead_config(const struct js_stream *stream, struct 
 
 /* Returns the dead-letter stream of stream `id`. Returns NULL if stream `id` is gone, or if the
  * dead-letter stream was deleted and is being recreated. */
-static const struct js_stream *dead_stream_of(struct js_edge *edge, uint64_t id)
+static const struct js_stream *find_dead_letter_stream(struct js_edge *edge, uint64_t id)
 {
     const struct js_stream *stream = js_stream_of(edge, id);
     if (stream == NULL) {
         return NULL;
     }
-    struct dead_names names;
-    const struct stream_config config = deliver_dead_config(stream, &names);
+    struct dead_letter_stream_names names;
+    const struct stream_config config = deliver_dead_stream_config(stream, &names);
     js_stream_ensure(edge, &config, stream->group);
     return js_stream_named(edge, config.name);
 }
 
 /* Builds a dead letter's headers. The original's Nats- headers are dropped: they were meant for the
  * original stream, and the dead-letter stream would act on them. */
-static struct bytes letter_headers(const struct outlet *outlet, const struct grave *grave,
-                                   const struct stream_message *message, struct bytes id)
+static struct bytes dead_letter_build_headers(const struct consumer_dispatcher *dispatcher,
+                                              const struct dead_letter *letter,
+                                              const struct stream_message *message, struct bytes id)
 {
-    struct buf *to = &outlet_deliver(outlet)->headers;
+    struct buf *to = &dispatcher_delivery_state(dispatcher)->headers;
     struct bytes value;
     buf_recycle(to, DELIVER_SCRATCH_KEEP);
     struct writer w = writer_of(to);
     natsmsg_header_begin(&w, 0, "");
     natsmsg_header_field(&w, BYTES_LITERAL("Flotilla-Dead-Reason"),
-                         grave->pending.cause == CONSUMER_CAUSE_TERMINATED
+                         letter->pending.cause == CONSUMER_CAUSE_TERMINATED
                              ? BYTES_LITERAL("terminated")
                              : BYTES_LITERAL("max_deliver"));
-    natsmsg_header_field(&w, BYTES_LITERAL("Flotilla-Dead-Stream"), feed_name(outlet->feed));
+    natsmsg_header_field(&w, BYTES_LITERAL("Flotilla-Dead-Stream"),
+                         watcher_stream_name(dispatcher->watcher));
     natsmsg_header_field(&w, BYTES_LITERAL("Flotilla-Dead-Subject"), message->subject);
-    natsmsg_header_number(&w, BYTES_LITERAL("Flotilla-Dead-Sequence"), grave->pending.seq);
-    natsmsg_header_field(&w, BYTES_LITERAL("Flotilla-Dead-Consumer"), outlet_name(outlet));
-    natsmsg_header_number(&w, BYTES_LITERAL("Flotilla-Dead-Deliveries"), grave->pending.deliveries);
-    if (grave->request != NULL && (value = grave_ack(grave).of.reason).len > 0) {
+    natsmsg_header_number(&w, BYTES_LITERAL("Flotilla-Dead-Sequence"), letter->pending.seq);
+    natsmsg_header_field(&w, BYTES_LITERAL("Flotilla-Dead-Consumer"), dispatcher_name(dispatcher));
+    natsmsg_header_number(&w, BYTES_LITERAL("Flotilla-Dead-Deliveries"),
+                          letter->pending.deliveries);
+    if (letter->request != NULL &&
+        (value = dead_letter_parse_ack(letter).delivery.reason).len > 0) {
         natsmsg_header_field(&w, BYTES_LITERAL("Flotilla-Dead-Detail"), value);
     }
     if (natsmsg_find_field(message->headers, BYTES_LITERAL("Nats-Msg-Id"), &value) &&
@@ -243,177 +251,183 @@ static struct bytes letter_headers(const struct outlet *outlet, const struct gra
     return buf_bytes(to);
 }
 
-static enum err letter_write(struct burial *burial, struct grave *grave,
-                             const struct stream_message *message)
+static enum err write_dead_letter(struct dead_letter_queue *queue, struct dead_letter *letter,
+                                  const struct stream_message *message)
 {
-    struct outlet *outlet = burial->outlet;
-    struct js_edge *edge = outlet_edge(outlet);
+    struct consumer_dispatcher *dispatcher = queue->dispatcher;
+    struct js_edge *edge = dispatcher_edge(dispatcher);
     char subject[ACK_SUBJECT_MAX];
     char id[4 * (TEXT_U64_MAX + 1) + 8];
     const struct js_stream *dead = NULL;
-    if (burial->subject == NULL) {
-        dead = dead_stream_of(edge, grave->address.stream);
+    if (queue->subject == NULL) {
+        dead = find_dead_letter_stream(edge, letter->ref.stream);
         (void)snprintf(subject, sizeof(subject), "$DEAD.%.*s.%.*s",
-                       BYTES_PRINT(feed_name(outlet->feed)), BYTES_PRINT(outlet_name(outlet)));
+                       BYTES_PRINT(watcher_stream_name(dispatcher->watcher)),
+                       BYTES_PRINT(dispatcher_name(dispatcher)));
     }
-    struct js_msg msg = {.subject =
-                             bytes_of_str(burial->subject != NULL ? burial->subject : subject),
+    struct js_msg msg = {.subject = bytes_of_str(queue->subject != NULL ? queue->subject : subject),
                          .data = message->data};
-    if (dead != NULL && dead->group == grave->address.group) {
-        msg.headers = letter_headers(outlet, grave, message, (struct bytes){0});
-        return grave_bury(
-            edge, grave,
+    if (dead != NULL && dead->group == letter->ref.group) {
+        msg.headers = dead_letter_build_headers(dispatcher, letter, message, (struct bytes){0});
+        return dead_letter_propose(
+            edge, letter,
             (struct consumer_dead_letter){dead->id, msg.subject, msg.headers, msg.data});
     }
     (void)snprintf(id, sizeof(id), "dead.%" PRIu64 ".%" PRIu64 ".%" PRIu64 ".%" PRIu64,
-                   outlet->feed->id, outlet->born, outlet->id, grave->pending.seq);
-    msg.headers = letter_headers(outlet, grave, message, bytes_of_str(id));
-    return js_publish(edge, &msg, grave_on_copied, bytes_of(&grave, sizeof(struct grave *)));
+                   dispatcher->watcher->id, dispatcher->born, dispatcher->id, letter->pending.seq);
+    msg.headers = dead_letter_build_headers(dispatcher, letter, message, bytes_of_str(id));
+    return js_publish(edge, &msg, dead_letter_on_copied,
+                      bytes_of(&letter, sizeof(struct dead_letter *)));
 }
 
 /* ---- a consumer's queue of dead letters ------------------------------------------------------ */
 
-static void burial_end_read(struct burial *burial)
+static void dead_letters_end_read(struct dead_letter_queue *queue)
 {
-    if (burial->has_read) {
-        payloads_read_end(&burial->read);
-        burial->has_read = false;
-        burial->is_reading = false;
-        reader_leave(outlet_deliver(burial->outlet));
+    if (queue->has_read) {
+        payloads_read_end(&queue->read);
+        queue->has_read = false;
+        queue->is_reading = false;
+        release_read_slot(dispatcher_delivery_state(queue->dispatcher));
     }
 }
 
-static void burial_on_read(struct payloads_read *read)
+static void dead_letters_on_payload_read(struct payloads_read *read)
 {
-    struct burial *burial = CONTAINER_OF(read, struct burial, read);
-    burial->is_reading = false;
-    outlet_wake(burial->outlet);
+    struct dead_letter_queue *queue = CONTAINER_OF(read, struct dead_letter_queue, read);
+    queue->is_reading = false;
+    dispatcher_wake(queue->dispatcher);
 }
 
 /* Reads the payload of `letter`, the first message in the queue. Returns false if the payload is
  * not available yet. */
-static bool burial_read(struct burial *burial, const struct grave *grave)
+static bool dead_letters_read_payload(struct dead_letter_queue *queue,
+                                      const struct dead_letter *letter)
 {
-    struct outlet *outlet = burial->outlet;
-    if (!burial->has_read) {
-        if (!reader_enter(outlet)) {
+    struct consumer_dispatcher *dispatcher = queue->dispatcher;
+    if (!queue->has_read) {
+        if (!acquire_read_slot(dispatcher)) {
             return false;
         }
-        burial->item = (struct payloads_item){.seq = grave->pending.seq};
-        burial->read = (struct payloads_read){.group = grave->address.group,
-                                              .stream = grave->address.stream,
-                                              .born = outlet->born,
-                                              .items = &burial->item,
-                                              .count = 1,
-                                              .done = burial_on_read};
-        burial->has_read = true;
-        burial->is_reading = !payloads_read(outlet_edge(outlet)->node_edge, &burial->read);
+        queue->item = (struct payloads_item){.seq = letter->pending.seq};
+        queue->read = (struct payloads_read){.group = letter->ref.group,
+                                             .stream = letter->ref.stream,
+                                             .born = dispatcher->born,
+                                             .items = &queue->item,
+                                             .count = 1,
+                                             .done = dead_letters_on_payload_read};
+        queue->has_read = true;
+        queue->is_reading = !payloads_read(dispatcher_edge(dispatcher)->node_edge, &queue->read);
     }
-    return !burial->is_reading;
+    return !queue->is_reading;
 }
 
-void burial_work(struct outlet *outlet)
+void dead_letters_write_queued(struct consumer_dispatcher *dispatcher)
 {
-    struct burial *burial = outlet->burial;
-    struct js_edge *edge = outlet_edge(outlet);
-    if (burial == NULL) {
+    struct dead_letter_queue *queue = dispatcher->dead_letters;
+    struct js_edge *edge = dispatcher_edge(dispatcher);
+    if (queue == NULL) {
         return;
     }
-    while (!list_empty(&burial->graves) && burial->bytes < BURIAL_BYTES_MAX) {
-        struct grave *grave = CONTAINER_OF(burial->graves.next, struct grave, link);
+    while (!list_empty(&queue->letters) && queue->bytes < DEAD_LETTER_BYTES_MAX) {
+        struct dead_letter *letter = CONTAINER_OF(queue->letters.next, struct dead_letter, link);
         struct stream_message message;
-        if (!burial_read(burial, grave)) {
+        if (!dead_letters_read_payload(queue, letter)) {
             return;
         }
-        list_remove(&grave->link);
-        if (burial->item.err == ERR_OK && stream_message_decode(burial->item.message, &message) &&
-            letter_write(burial, grave, &message) == ERR_OK) {
-            grave->size = burial->item.message.len;
-            burial->bytes += grave->size;
+        list_remove(&letter->link);
+        if (queue->item.err == ERR_OK && stream_message_decode(queue->item.message, &message) &&
+            write_dead_letter(queue, letter, &message) == ERR_OK) {
+            letter->size = queue->item.message.len;
+            queue->bytes += letter->size;
         } else {
-            grave_free(edge, grave, true);
+            dead_letter_free(edge, letter, true);
         }
-        burial_end_read(burial);
+        dead_letters_end_read(queue);
     }
-    if (burial->count == 0 && loop_now(edge->loop) < burial->not_before) {
-        outlet_wake_at(outlet, burial->not_before);
-    } else if (burial->count == 0) {
-        burial_drop(outlet);
+    if (queue->count == 0 && loop_now(edge->loop) < queue->not_before) {
+        dispatcher_wake_at(dispatcher, queue->not_before);
+    } else if (queue->count == 0) {
+        dead_letter_queue_free(dispatcher);
     }
 }
 
-void burial_drop(struct outlet *outlet)
+void dead_letter_queue_free(struct consumer_dispatcher *dispatcher)
 {
-    struct burial *burial = outlet->burial;
-    if (burial == NULL) {
+    struct dead_letter_queue *queue = dispatcher->dead_letters;
+    if (queue == NULL) {
         return;
     }
-    burial_end_read(burial);
-    outlet->burial = NULL;
-    LIST_FOREACH_SAFE (link, after, &burial->graves) {
-        grave_free(outlet_edge(outlet), CONTAINER_OF(link, struct grave, link), true);
+    dead_letters_end_read(queue);
+    dispatcher->dead_letters = NULL;
+    LIST_FOREACH_SAFE (link, after, &queue->letters) {
+        dead_letter_free(dispatcher_edge(dispatcher), CONTAINER_OF(link, struct dead_letter, link),
+                         true);
     }
-    mem_free(burial->subject);
-    mem_free(burial);
+    mem_free(queue->subject);
+    mem_free(queue);
 }
 
-enum err burial_see(struct outlet *outlet, const struct sight *sight)
+enum err dead_letters_queue_due(struct consumer_dispatcher *dispatcher,
+                                const struct consumer_snapshot *snapshot)
 {
-    struct burial *burial = burial_of(outlet, &sight->consumer.config);
+    struct dead_letter_queue *queue =
+        dead_letter_queue_ensure(dispatcher, &snapshot->consumer.config);
     struct consumer_pending_msg pending = {0};
     enum err err = ERR_OK;
-    if (burial->count > 0 || sight->now < burial->not_before) {
+    if (queue->count > 0 || snapshot->now < queue->not_before) {
         return ERR_OK;
     }
-    while (burial->count < GRAVES_AT_ONCE &&
-           (err = consumer_next_dead_letter(sight->txn, &sight->consumer, sight->now_ms,
+    while (queue->count < DEAD_LETTERS_AT_ONCE &&
+           (err = consumer_next_dead_letter(snapshot->txn, &snapshot->consumer, snapshot->now_ms,
                                             pending.seq, &pending)) == ERR_OK) {
-        (void)grave_add(burial, &pending);
+        (void)dead_letter_enqueue(queue, &pending);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-struct refusal {
+struct negative_ack {
     const struct js_request *request;
-    const struct ack *ack;
-    const struct address *address;
+    const struct parsed_ack *ack;
+    const struct consumer_ref *ref;
 };
 
 /* Queues a dead letter for a NAK or TERM. Returns ERR_NOT_FOUND if none is needed, and ERR_FULL
  * if none can be queued now. */
-static enum err refusal_judge(void *context, struct table_txn *txn)
+static enum err queue_dead_letter_for_ack(void *context, struct table_txn *txn)
 {
-    const struct refusal *refusal = context;
-    const struct ack *ack = refusal->ack;
-    struct outlet *outlet = outlet_at(refusal->request->edge, refusal->address);
+    const struct negative_ack *negative = context;
+    const struct parsed_ack *ack = negative->ack;
+    struct consumer_dispatcher *dispatcher =
+        dispatcher_find_by_ref(negative->request->edge, negative->ref);
     struct consumer consumer;
     struct consumer_pending_msg pending;
-    enum err err = consumer_get(txn, refusal->address->stream, ack->of.consumer, &consumer);
+    enum err err = consumer_get(txn, negative->ref->stream, ack->delivery.consumer, &consumer);
     if (err != ERR_OK || consumer.config.dead == CONSUMER_DEAD_NONE ||
-        consumer_pending_get(txn, &consumer, ack->of.seq, &pending) != ERR_OK) {
+        consumer_pending_get(txn, &consumer, ack->delivery.seq, &pending) != ERR_OK) {
         return ERR_NOT_FOUND;
     }
-    if (outlet == NULL || outlet->id != consumer.id ||
-        (outlet->burial != NULL && outlet->burial->count >= GRAVES_MAX)) {
+    if (dispatcher == NULL || dispatcher->id != consumer.id ||
+        (dispatcher->dead_letters != NULL && dispatcher->dead_letters->count >= DEAD_LETTERS_MAX)) {
         return ERR_FULL;
     }
     if (ack->kind == CONSUMER_OP_TERM) {
         pending.cause = CONSUMER_CAUSE_TERMINATED;
-    } else if (!pending.is_last || pending.consumer_seq != ack->of.consumer_seq) {
+    } else if (!pending.is_last || pending.consumer_seq != ack->delivery.consumer_seq) {
         return ERR_NOT_FOUND;
     }
-    grave_add(burial_of(outlet, &consumer.config), &pending)->request =
-        js_request_keep(refusal->request);
-    outlet_wake(outlet);
+    dead_letter_enqueue(dead_letter_queue_ensure(dispatcher, &consumer.config), &pending)->request =
+        js_request_keep(negative->request);
+    dispatcher_wake(dispatcher);
     return ERR_OK;
 }
 
-bool burial_take(const struct js_request *request, const struct ack *ack,
-                 const struct address *address)
+bool dead_letters_handle_ack(const struct js_request *request, const struct parsed_ack *ack,
+                             const struct consumer_ref *ref)
 {
-    enum err err =
-        js_home_peek(request->home, refusal_judge, &(struct refusal){request, ack, address});
-    if (err != ERR_OK && err != ERR_NOT_FOUND && order_can_repeat(request)) {
+    enum err err = js_home_peek(request->home, queue_dead_letter_for_ack,
+                                &(struct negative_ack){request, ack, ref});
+    if (err != ERR_OK && err != ERR_NOT_FOUND && is_retryable_term(request)) {
         js_refuse_err(request, ERR_FULL);
         return true;
     }

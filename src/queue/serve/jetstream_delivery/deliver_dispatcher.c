@@ -5,371 +5,394 @@
 #include "log/log.h"
 #include "mem/mem.h"
 
-#define NOTE_EVERY CLK_S(5) /* interval at which a moved in-memory cursor is saved to its row */
+/* interval at which a moved in-memory cursor is saved to its row */
+#define SAVE_CURSOR_EVERY CLK_S(5)
 /* The group's clock can step forward, so a long pause is compared with it at this interval. */
 #define PAUSE_CHECK_EVERY CLK_S(60)
 
-static void outlet_keep_tally(struct outlet *outlet)
+static void dispatcher_alloc_tally(struct consumer_dispatcher *dispatcher)
 {
-    if (outlet->tally == NULL) {
-        outlet->tally = mem_alloc(sizeof(*outlet->tally));
+    if (dispatcher->tally == NULL) {
+        dispatcher->tally = mem_alloc(sizeof(*dispatcher->tally));
     }
 }
 
-enum err outlet_count(struct outlet *outlet, const struct sight *sight, uint64_t *ret_count)
+enum err dispatcher_count_pending(struct consumer_dispatcher *dispatcher,
+                                  const struct consumer_snapshot *snapshot, uint64_t *ret_count)
 {
-    outlet_keep_tally(outlet);
+    dispatcher_alloc_tally(dispatcher);
     uint64_t count = 0;
-    enum err err = consumer_count_pending(sight->txn, &sight->consumer, outlet->position.seq,
-                                          outlet->tally, &count);
-    *ret_count = count + sight->outlook.held;
+    enum err err = consumer_count_pending(snapshot->txn, &snapshot->consumer,
+                                          dispatcher->position.seq, dispatcher->tally, &count);
+    *ret_count = count + snapshot->status.held;
     /* A recount does not hold up deliveries while it has found more messages than a round takes.
      * The estimate then cannot hide the end of the backlog, for which key-value watches wait. */
     const bool may_estimate =
-        outlet->tally->has_counted && outlet->tally->wanted > CONSUMER_BATCH_MAX;
+        dispatcher->tally->has_counted && dispatcher->tally->wanted > CONSUMER_BATCH_MAX;
     return err == ERR_INCOMPLETE && may_estimate ? ERR_OK : err;
 }
 
-static void outlet_weigh(struct outlet *outlet, uint64_t weight)
+static void dispatcher_account_memory(struct consumer_dispatcher *dispatcher, uint64_t weight)
 {
-    js_weigh(outlet_edge(outlet), outlet->weight, weight);
-    outlet->weight = weight;
+    js_weigh(dispatcher_edge(dispatcher), dispatcher->weight, weight);
+    dispatcher->weight = weight;
 }
 
-void outlet_clear(struct outlet *outlet, enum pull_end why)
+void dispatcher_clear(struct consumer_dispatcher *dispatcher, enum pull_end_reason why)
 {
-    round_drop(outlet);
-    burial_drop(outlet);
-    pulls_end_all(&outlet->pulls, why);
-    push_free(outlet);
-    feed_stop_awaiting(outlet);
-    feed_forget(outlet);
-    mem_free(outlet->tally);
-    outlet->tally = NULL;
-    outlet->gap = (struct consumer_filter_gap){0};
-    outlet_weigh(outlet, 0);
-    outlet->refusals = 0;
-    outlet->paused_until_ns = 0;
-    outlet->id = 0;
+    round_end(dispatcher);
+    dead_letter_queue_free(dispatcher);
+    pulls_end_all(&dispatcher->pulls, why);
+    push_free(dispatcher);
+    dispatcher_stop_awaiting(dispatcher);
+    dispatcher_remove_filters(dispatcher);
+    mem_free(dispatcher->tally);
+    dispatcher->tally = NULL;
+    dispatcher->gap = (struct consumer_filter_gap){0};
+    dispatcher_account_memory(dispatcher, 0);
+    dispatcher->naks_in_flight = 0;
+    dispatcher->paused_until_ns = 0;
+    dispatcher->id = 0;
 }
 
 /* ---- loading the consumer's row -------------------------------------------------------------- */
 
-static void outlet_configure(struct outlet *outlet, const struct consumer *consumer)
+static void dispatcher_configure(struct consumer_dispatcher *dispatcher,
+                                 const struct consumer *consumer)
 {
     const struct consumer_config *config = &consumer->config;
-    outlet->version = consumer->version;
-    outlet->rules = (struct outlet_rules){.max_waiting = config->max_waiting,
-                                          .max_batch = config->max_batch,
-                                          .max_bytes = config->max_bytes,
-                                          .max_expires_ns = config->max_expires_ns,
-                                          .heartbeat_ns = config->heartbeat_ns,
-                                          .inactive_ns = config->inactive_ns,
-                                          .rate_limit_bps = config->rate_limit_bps,
-                                          .headers_only = config->headers_only,
-                                          .is_cursor = consumer->is_cursor,
-                                          .sender_acks = consumer->sender_acks};
-    outlet->active_at = loop_now(outlet_edge(outlet)->loop);
-    outlet_weigh(outlet, consumer_memory_weight(config));
-    feed_forget(outlet);
-    push_configure(outlet, config);
+    dispatcher->version = consumer->version;
+    dispatcher->settings = (struct dispatcher_settings){.max_waiting = config->max_waiting,
+                                                        .max_batch = config->max_batch,
+                                                        .max_bytes = config->max_bytes,
+                                                        .max_expires_ns = config->max_expires_ns,
+                                                        .heartbeat_ns = config->heartbeat_ns,
+                                                        .inactive_ns = config->inactive_ns,
+                                                        .rate_limit_bps = config->rate_limit_bps,
+                                                        .headers_only = config->headers_only,
+                                                        .is_cursor = consumer->is_cursor,
+                                                        .sender_acks = consumer->sender_acks};
+    dispatcher->active_at = loop_now(dispatcher_edge(dispatcher)->loop);
+    dispatcher_account_memory(dispatcher, consumer_memory_weight(config));
+    dispatcher_remove_filters(dispatcher);
+    push_configure(dispatcher, config);
 }
 
-static void outlet_load(struct outlet *outlet, struct sight *sight)
+static void dispatcher_apply_row(struct consumer_dispatcher *dispatcher,
+                                 struct consumer_snapshot *snapshot)
 {
-    struct consumer *consumer = &sight->consumer;
-    if (outlet->id != 0 && (outlet->id != consumer->id || outlet->born != sight->stream.born)) {
-        outlet_clear(outlet, PULL_DELETED);
+    struct consumer *consumer = &snapshot->consumer;
+    if (dispatcher->id != 0 &&
+        (dispatcher->id != consumer->id || dispatcher->born != snapshot->stream.born)) {
+        dispatcher_clear(dispatcher, PULL_DELETED);
     }
-    if (outlet->id == 0) {
-        outlet->id = consumer->id;
-        outlet->born = sight->stream.born;
-        outlet->position = consumer->delivered;
-        outlet->note_at = 0;
-        outlet->replay_upto = consumer->config.replay_original ? sight->stream.last : 0;
-        outlet->replayed_ns = 0;
-        outlet_configure(outlet, consumer);
-    } else if (outlet->version != consumer->version) {
-        outlet_configure(outlet, consumer);
+    if (dispatcher->id == 0) {
+        dispatcher->id = consumer->id;
+        dispatcher->born = snapshot->stream.born;
+        dispatcher->position = consumer->delivered;
+        dispatcher->save_cursor_at = 0;
+        dispatcher->replay_upto = consumer->config.replay_original ? snapshot->stream.last : 0;
+        dispatcher->replayed_ns = 0;
+        dispatcher_configure(dispatcher, consumer);
+    } else if (dispatcher->version != consumer->version) {
+        dispatcher_configure(dispatcher, consumer);
     }
     if (!consumer->is_cursor) {
-        outlet->position = consumer->delivered;
+        dispatcher->position = consumer->delivered;
     }
-    consumer->none_after = feed_update_gap(outlet, sight);
-    outlet->position.seq = consumer_gap_end(&outlet->gap, outlet->version, outlet->position.seq);
+    consumer->none_after = dispatcher_update_gap(dispatcher, snapshot);
+    dispatcher->position.seq =
+        consumer_gap_end(&dispatcher->gap, dispatcher->version, dispatcher->position.seq);
     if (!consumer->is_cursor) {
-        consumer->delivered.seq = outlet->position.seq;
+        consumer->delivered.seq = dispatcher->position.seq;
     }
-    if (outlet->round == NULL) {
-        outlet->told = outlet->position;
+    if (dispatcher->round == NULL) {
+        dispatcher->sent_position = dispatcher->position;
     }
 }
 
 /* Publishes an advisory when a pause begins, changes or ends, and wakes the dispatcher at the
  * end. */
-static void outlet_follow_pause(struct outlet *outlet, const struct sight *sight)
+static void dispatcher_update_pause(struct consumer_dispatcher *dispatcher,
+                                    const struct consumer_snapshot *snapshot)
 {
-    const uint64_t until_ns = sight->consumer.pause_until_ns;
-    const uint64_t left_ns = consumer_pause_left_ns(&sight->consumer, sight->now_ms);
+    const uint64_t until_ns = snapshot->consumer.pause_until_ns;
+    const uint64_t left_ns = consumer_pause_left_ns(&snapshot->consumer, snapshot->now_ms);
     const uint64_t paused_until_ns = left_ns > 0 ? until_ns : 0;
-    if (paused_until_ns != outlet->paused_until_ns) {
-        outlet->paused_until_ns = paused_until_ns;
-        advisory_pause(outlet_edge(outlet), feed_name(outlet->feed), outlet_name(outlet),
-                       left_ns > 0, js_home_date_ns(outlet->feed->home->home, until_ns));
+    if (paused_until_ns != dispatcher->paused_until_ns) {
+        dispatcher->paused_until_ns = paused_until_ns;
+        advisory_pause(dispatcher_edge(dispatcher), watcher_stream_name(dispatcher->watcher),
+                       dispatcher_name(dispatcher), left_ns > 0,
+                       js_home_date_ns(dispatcher->watcher->home->home, until_ns));
     }
     if (left_ns > 0) {
-        outlet_wake_at(outlet, sight->now + min_u64(left_ns, PAUSE_CHECK_EVERY));
+        dispatcher_wake_at(dispatcher, snapshot->now + min_u64(left_ns, PAUSE_CHECK_EVERY));
     }
 }
 
-static enum err outlet_read(struct outlet *outlet, struct sight *sight)
+static enum err dispatcher_read_snapshot(struct consumer_dispatcher *dispatcher,
+                                         struct consumer_snapshot *snapshot)
 {
-    struct feed *feed = outlet->feed;
-    TRY(stream_get(sight->txn, feed->id, &sight->stream));
-    if (feed->name_len == 0) {
+    struct stream_watcher *watcher = dispatcher->watcher;
+    TRY(stream_get(snapshot->txn, watcher->id, &snapshot->stream));
+    if (watcher->name_len == 0) {
         struct stream_entry entry;
-        TRY(stream_get_entry(sight->txn, feed->id, &entry));
-        feed->name_len = (uint8_t)entry.config.name.len;
-        memcpy(feed->name, entry.config.name.data, feed->name_len);
+        TRY(stream_get_entry(snapshot->txn, watcher->id, &entry));
+        watcher->name_len = (uint8_t)entry.config.name.len;
+        memcpy(watcher->name, entry.config.name.data, watcher->name_len);
     }
-    TRY(consumer_get(sight->txn, feed->id, outlet_name(outlet), &sight->consumer));
-    outlet_load(outlet, sight);
-    outlet_follow_pause(outlet, sight);
+    TRY(consumer_get(snapshot->txn, watcher->id, dispatcher_name(dispatcher), &snapshot->consumer));
+    dispatcher_apply_row(dispatcher, snapshot);
+    dispatcher_update_pause(dispatcher, snapshot);
     return ERR_OK;
 }
 
-struct deliver_view deliver_view(struct js_home *home, const struct consumer *consumer)
+struct consumer_live_state deliver_live_state(struct js_home *home, const struct consumer *consumer)
 {
-    struct outlet *outlet = outlet_ensure(home->deliver, consumer->stream, consumer->config.name);
+    struct consumer_dispatcher *dispatcher =
+        dispatcher_find_or_add(home->deliver, consumer->stream, consumer->config.name);
     const struct consumer_config *config = &consumer->config;
-    bool is_loaded = outlet->id == consumer->id;
-    outlet_keep_tally(outlet);
-    return (struct deliver_view){
-        .waiting = is_loaded ? outlet->pull_count : 0,
+    bool is_loaded = dispatcher->id == consumer->id;
+    dispatcher_alloc_tally(dispatcher);
+    return (struct consumer_live_state){
+        .waiting = is_loaded ? dispatcher->pull_count : 0,
         .is_bound =
             config->deliver_subject.len > 0 &&
             broker_has_interest(home->edge->broker, config->deliver_subject, config->deliver_group),
-        .position = is_loaded && consumer->is_cursor ? outlet->position : consumer->delivered,
-        .tally = outlet->tally};
+        .position = is_loaded && consumer->is_cursor ? dispatcher->position : consumer->delivered,
+        .tally = dispatcher->tally};
 }
 
 /* ---- inactivity and saving cursors ----------------------------------------------------------- */
 
-static bool outlet_has_takers(const struct outlet *outlet)
+static bool dispatcher_has_recipients(const struct consumer_dispatcher *dispatcher)
 {
-    return outlet->push != NULL ? outlet->push->is_bound : !list_empty(&outlet->pulls);
+    return dispatcher->push != NULL ? dispatcher->push->is_bound : !list_empty(&dispatcher->pulls);
 }
 
-static void outlet_on_deleted(struct js_edge *edge, const struct js_outcome *outcome)
+static void on_inactive_consumer_deleted(struct js_edge *edge, const struct js_outcome *outcome)
 {
-    const struct address *address = (const void *)outcome->note.data;
-    const struct js_stream *stream = js_stream_of(edge, address->stream);
+    const struct consumer_ref *ref = (const void *)outcome->note.data;
+    const struct js_stream *stream = js_stream_of(edge, ref->stream);
     struct consumer_result result;
-    if (stream != NULL && outcome_result(outcome, &result) == ERR_OK &&
+    if (stream != NULL && decode_consumer_result(outcome, &result) == ERR_OK &&
         result.verdict == CONSUMER_DONE) {
-        advisory_action(edge, ADVISORY_DELETED, stream->name,
-                        bytes_of(address->name, address->name_len));
+        advisory_action(edge, ADVISORY_DELETED, stream->name, bytes_of(ref->name, ref->name_len));
     }
 }
 
 /* Proposes deleting an inactive consumer. If it still exists after another inactivity period, the
  * deletion is proposed again. */
-static void outlet_delete(struct outlet *outlet, clk_ns now)
+static void delete_inactive_consumer(struct consumer_dispatcher *dispatcher, clk_ns now)
 {
-    const struct address address = address_of(outlet);
-    enum err err = address_propose(outlet_edge(outlet), &address,
-                                   (struct consumer_op){.kind = CONSUMER_OP_DELETE},
-                                   outlet_on_deleted, bytes_of(&address, sizeof(address)));
+    const struct consumer_ref ref = dispatcher_consumer_ref(dispatcher);
+    enum err err = propose_consumer_op(dispatcher_edge(dispatcher), &ref,
+                                       (struct consumer_op){.kind = CONSUMER_OP_DELETE},
+                                       on_inactive_consumer_deleted, bytes_of(&ref, sizeof(ref)));
     if (err == ERR_OK) {
-        outlet->active_at = now;
+        dispatcher->active_at = now;
     }
-    outlet_wake_at(outlet, now + DELIVER_RETRY);
+    dispatcher_wake_at(dispatcher, now + DELIVER_RETRY);
 }
 
 /* Deletes the consumer once it has been inactive for too long. A partitioned home edge receives no
  * pulls, so it first confirms with a linearizable read that it is still the home. If it is not,
  * that read reveals it, and the home closes during the short delay before the deletion. */
-static void outlet_see_to_idleness(struct outlet *outlet, clk_ns now)
+static void dispatcher_check_inactivity(struct consumer_dispatcher *dispatcher, clk_ns now)
 {
-    struct fence *here = &outlet->feed->home->here;
-    clk_ns ends_at = clk_after(outlet->active_at, outlet->rules.inactive_ns);
-    if (outlet->rules.inactive_ns == 0 || outlet_has_takers(outlet) || now < ends_at) {
-        outlet->idle_fence = 0;
-        outlet->delete_at = 0;
-        if (outlet->rules.inactive_ns != 0 && !outlet_has_takers(outlet)) {
-            outlet_wake_at(outlet, ends_at);
+    struct read_fence *meta_fence = &dispatcher->watcher->home->meta_fence;
+    clk_ns ends_at = clk_after(dispatcher->active_at, dispatcher->settings.inactive_ns);
+    if (dispatcher->settings.inactive_ns == 0 || dispatcher_has_recipients(dispatcher) ||
+        now < ends_at) {
+        dispatcher->idle_fence = 0;
+        dispatcher->delete_at = 0;
+        if (dispatcher->settings.inactive_ns != 0 && !dispatcher_has_recipients(dispatcher)) {
+            dispatcher_wake_at(dispatcher, ends_at);
         }
         return;
     }
-    if (outlet->idle_fence == 0) {
-        outlet->idle_fence = fence_next(here);
+    if (dispatcher->idle_fence == 0) {
+        dispatcher->idle_fence = fence_next_read(meta_fence);
     }
-    if (!fence_has_passed(here, outlet->idle_fence, outlet)) {
+    if (!fence_has_passed(meta_fence, dispatcher->idle_fence, dispatcher)) {
         return;
     }
-    if (outlet->delete_at == 0) {
-        outlet->delete_at = now + CLK_MS(1);
+    if (dispatcher->delete_at == 0) {
+        dispatcher->delete_at = now + CLK_MS(1);
     }
-    if (now < outlet->delete_at) {
-        outlet_wake_at(outlet, outlet->delete_at);
+    if (now < dispatcher->delete_at) {
+        dispatcher_wake_at(dispatcher, dispatcher->delete_at);
         return;
     }
-    outlet_delete(outlet, now);
+    delete_inactive_consumer(dispatcher, now);
 }
 
-static void outlet_note_cursor(struct outlet *outlet, const struct sight *sight)
+static void dispatcher_save_cursor(struct consumer_dispatcher *dispatcher,
+                                   const struct consumer_snapshot *snapshot)
 {
-    if (outlet->position.consumer_seq <= sight->consumer.delivered.consumer_seq) {
-        outlet->note_at = 0;
+    if (dispatcher->position.consumer_seq <= snapshot->consumer.delivered.consumer_seq) {
+        dispatcher->save_cursor_at = 0;
         return;
     }
-    if (outlet->note_at != 0 && sight->now >= outlet->note_at) {
-        const struct address address = address_of(outlet);
-        address_tell(outlet_edge(outlet), &address,
-                     (struct consumer_op){.kind = CONSUMER_OP_MOVE,
-                                          .seq = outlet->position.seq + 1,
-                                          .consumer_seq = outlet->position.consumer_seq});
-        outlet->note_at = 0;
+    if (dispatcher->save_cursor_at != 0 && snapshot->now >= dispatcher->save_cursor_at) {
+        const struct consumer_ref ref = dispatcher_consumer_ref(dispatcher);
+        propose_without_callback(
+            dispatcher_edge(dispatcher), &ref,
+            (struct consumer_op){.kind = CONSUMER_OP_MOVE,
+                                 .seq = dispatcher->position.seq + 1,
+                                 .consumer_seq = dispatcher->position.consumer_seq});
+        dispatcher->save_cursor_at = 0;
     }
-    if (outlet->note_at == 0) {
-        outlet->note_at = sight->now + NOTE_EVERY;
+    if (dispatcher->save_cursor_at == 0) {
+        dispatcher->save_cursor_at = snapshot->now + SAVE_CURSOR_EVERY;
     }
-    outlet_wake_at(outlet, outlet->note_at);
+    dispatcher_wake_at(dispatcher, dispatcher->save_cursor_at);
 }
 
 /* ---- the step -------------------------------------------------------------------------------- */
 
-static enum err outlet_look_out(struct outlet *outlet, struct sight *sight)
+static enum err dispatcher_read_ack_state(struct consumer_dispatcher *dispatcher,
+                                          struct consumer_snapshot *snapshot)
 {
-    struct consumer_status *outlook = &sight->outlook;
-    if (outlet->rules.is_cursor) {
-        outlet_note_cursor(outlet, sight);
+    struct consumer_status *status = &snapshot->status;
+    if (dispatcher->settings.is_cursor) {
+        dispatcher_save_cursor(dispatcher, snapshot);
         return ERR_OK;
     }
-    enum err err = consumer_get_status(sight->txn, &sight->consumer, sight->now_ms, outlook);
-    if (err == ERR_OK && outlook->due_ms != CLK_NEVER) {
-        clk_ms in_ms = outlook->due_ms > sight->now_ms ? outlook->due_ms - sight->now_ms : 1;
-        outlet_wake_at(
-            outlet, clk_after(sight->now, in_ms < INT32_MAX ? CLK_MS(in_ms) : CLK_MS(INT32_MAX)));
+    enum err err =
+        consumer_get_status(snapshot->txn, &snapshot->consumer, snapshot->now_ms, status);
+    if (err == ERR_OK && status->due_ms != CLK_NEVER) {
+        clk_ms in_ms = status->due_ms > snapshot->now_ms ? status->due_ms - snapshot->now_ms : 1;
+        dispatcher_wake_at(
+            dispatcher,
+            clk_after(snapshot->now, in_ms < INT32_MAX ? CLK_MS(in_ms) : CLK_MS(INT32_MAX)));
     }
     return err;
 }
 
 /* Logs, once, that deliveries wait because of a limit that the consumer did not set. */
-static void outlet_warn_of_limit(struct outlet *outlet, const struct sight *sight)
+static void dispatcher_warn_of_limit(struct consumer_dispatcher *dispatcher,
+                                     const struct consumer_snapshot *snapshot)
 {
-    const bool is_held = sight->outlook.held >= CONSUMER_HELD_MAX;
-    const bool is_capped = sight->outlook.ack_pending >= CONSUMER_PENDING_MAX &&
-                           sight->consumer.config.max_ack_pending != CONSUMER_PENDING_MAX;
-    if (!outlet->has_warned && (is_held || is_capped)) {
-        outlet->has_warned = true;
+    const bool is_held = snapshot->status.held >= CONSUMER_HELD_MAX;
+    const bool is_capped = snapshot->status.ack_pending >= CONSUMER_PENDING_MAX &&
+                           snapshot->consumer.config.max_ack_pending != CONSUMER_PENDING_MAX;
+    if (!dispatcher->has_warned && (is_held || is_capped)) {
+        dispatcher->has_warned = true;
         log_event(LOG_QUEUE_LIMIT_REACHED, "stream=%.*s consumer=%.*s limit=%d detail=%s",
-                  BYTES_PRINT(feed_name(outlet->feed)), BYTES_PRINT(outlet_name(outlet)),
+                  BYTES_PRINT(watcher_stream_name(dispatcher->watcher)),
+                  BYTES_PRINT(dispatcher_name(dispatcher)),
                   is_held ? CONSUMER_HELD_MAX : CONSUMER_PENDING_MAX,
                   is_held ? "messages that wait for an earlier message with the same key"
                           : "unacknowledged messages");
     }
 }
 
-static enum err outlet_serve(struct outlet *outlet, struct sight *sight)
+static enum err dispatcher_deliver_or_wait(struct consumer_dispatcher *dispatcher,
+                                           struct consumer_snapshot *snapshot)
 {
-    struct consumer_status *outlook = &sight->outlook;
-    if (outlet->paused_until_ns != 0) {
-        pulls_settle(outlet, sight);
+    struct consumer_status *status = &snapshot->status;
+    if (dispatcher->paused_until_ns != 0) {
+        pulls_end_no_wait(dispatcher, snapshot);
         return ERR_OK;
     }
-    if (outlet->rules.is_cursor || outlook->can_deliver || outlook->is_full) {
-        TRY(outlet_count(outlet, sight, &sight->pending));
+    if (dispatcher->settings.is_cursor || status->can_deliver || status->is_full) {
+        TRY(dispatcher_count_pending(dispatcher, snapshot, &snapshot->pending));
         /* Do not propose a delivery whose search would find no message. */
-        if (outlook->ack_pending == 0) {
-            outlook->can_deliver = sight->pending > 0;
+        if (status->ack_pending == 0) {
+            status->can_deliver = snapshot->pending > 0;
         }
     }
-    if (outlook->can_deliver) {
-        return round_begin(outlet, sight);
+    if (status->can_deliver) {
+        return round_begin(dispatcher, snapshot);
     }
-    outlet_warn_of_limit(outlet, sight);
-    pulls_settle(outlet, sight);
-    if (outlook->is_full || outlook->held > 0) {
-        feed_await_removal(outlet, outlook->floor.seq + 1);
+    dispatcher_warn_of_limit(dispatcher, snapshot);
+    pulls_end_no_wait(dispatcher, snapshot);
+    if (status->is_full || status->held > 0) {
+        dispatcher_await_removal(dispatcher, status->floor.seq + 1);
     }
-    if (!outlook->is_full) {
-        feed_await(outlet, sight->consumer.config.filters, sight->stream.last);
+    if (!status->is_full) {
+        dispatcher_await_message(dispatcher, snapshot->consumer.config.filters,
+                                 snapshot->stream.last);
     }
     return ERR_OK;
 }
 
-static enum err outlet_see(void *context, struct table_txn *txn)
+static enum err dispatcher_step_in_txn(void *context, struct table_txn *txn)
 {
-    struct outlet *outlet = context;
-    struct loop *loop = outlet_edge(outlet)->loop;
-    struct sight sight = {
-        .txn = txn, .now = loop_now(loop), .now_ms = js_home_now_ms(outlet->feed->home->home)};
-    feed_stop_awaiting(outlet);
-    enum err err = outlet_read(outlet, &sight);
+    struct consumer_dispatcher *dispatcher = context;
+    struct loop *loop = dispatcher_edge(dispatcher)->loop;
+    struct consumer_snapshot snapshot = {.txn = txn,
+                                         .now = loop_now(loop),
+                                         .now_ms = js_home_now_ms(dispatcher->watcher->home->home)};
+    dispatcher_stop_awaiting(dispatcher);
+    enum err err = dispatcher_read_snapshot(dispatcher, &snapshot);
     if (err == ERR_NOT_FOUND) {
-        outlet_clear(outlet, PULL_DELETED);
-        pulls_end_all(&outlet->arrived, PULL_NO_CONSUMER);
+        dispatcher_clear(dispatcher, PULL_DELETED);
+        pulls_end_all(&dispatcher->arrived, PULL_NO_CONSUMER);
         return ERR_OK;
     }
     TRY(err);
-    pulls_admit(outlet);
-    if (sight.now < outlet->not_before) {
-        outlet_wake_at(outlet, outlet->not_before);
+    pulls_admit(dispatcher);
+    if (snapshot.now < dispatcher->not_before) {
+        dispatcher_wake_at(dispatcher, dispatcher->not_before);
         return ERR_OK;
     }
-    if (outlet->round != NULL && !round_wants_sight(outlet->round) && outlet->burial == NULL) {
+    if (dispatcher->round != NULL && !round_needs_snapshot(dispatcher->round) &&
+        dispatcher->dead_letters == NULL) {
         return ERR_OK; /* the end of the round wakes the dispatcher */
     }
-    TRY(outlet_look_out(outlet, &sight));
-    if (sight.outlook.has_dead_letter) {
-        TRY(burial_see(outlet, &sight));
+    TRY(dispatcher_read_ack_state(dispatcher, &snapshot));
+    if (snapshot.status.has_dead_letter) {
+        TRY(dead_letters_queue_due(dispatcher, &snapshot));
     }
-    if (outlet->round != NULL) {
-        return round_wants_sight(outlet->round) ? round_see(outlet, &sight) : ERR_OK;
+    if (dispatcher->round != NULL) {
+        return round_needs_snapshot(dispatcher->round) ? round_load_metadata(dispatcher, &snapshot)
+                                                       : ERR_OK;
     }
-    if (outlet_has_takers(outlet)) {
-        TRY(outlet_serve(outlet, &sight));
+    if (dispatcher_has_recipients(dispatcher)) {
+        TRY(dispatcher_deliver_or_wait(dispatcher, &snapshot));
     }
-    if (outlet->round == NULL && sight.outlook.can_give_up) {
-        round_give_up(outlet);
+    if (dispatcher->round == NULL && snapshot.status.can_give_up) {
+        round_expire_max_deliver(dispatcher);
     }
     return ERR_OK;
 }
 
-void outlet_pause(struct outlet *outlet)
+void dispatcher_back_off(struct consumer_dispatcher *dispatcher)
 {
-    outlet->not_before = loop_now(outlet_edge(outlet)->loop) + DELIVER_RETRY;
-    outlet_wake_at(outlet, outlet->not_before);
+    dispatcher->not_before = loop_now(dispatcher_edge(dispatcher)->loop) + DELIVER_RETRY;
+    dispatcher_wake_at(dispatcher, dispatcher->not_before);
 }
 
-void outlet_step(struct outlet *outlet)
+void dispatcher_step(struct consumer_dispatcher *dispatcher)
 {
-    if (outlet_edge(outlet)->is_disabled) {
+    if (dispatcher_edge(dispatcher)->is_disabled) {
         return; /* clients could neither ack a delivery nor keep the consumer active */
     }
-    barriers_prepare(outlet);
-    enum err err = js_home_peek(outlet->feed->home->home, outlet_see, outlet);
-    clk_ns now = loop_now(outlet_edge(outlet)->loop);
-    if (err == ERR_OK && outlet->id == 0 && list_empty(&outlet->arrived)) {
-        outlet_free(outlet);
+    barriers_await_read(dispatcher);
+    enum err err =
+        js_home_peek(dispatcher->watcher->home->home, dispatcher_step_in_txn, dispatcher);
+    clk_ns now = loop_now(dispatcher_edge(dispatcher)->loop);
+    if (err == ERR_OK && dispatcher->id == 0 && list_empty(&dispatcher->arrived)) {
+        dispatcher_free(dispatcher);
         return;
     }
     if (err == ERR_INCOMPLETE) {
-        outlet_wake(outlet); /* the count of pending messages continues in the next step */
+        dispatcher_wake(dispatcher); /* the count of pending messages continues in the next step */
     } else if (err != ERR_OK) {
-        outlet_pause(outlet);
+        dispatcher_back_off(dispatcher);
     }
-    if (!outlet->is_awaiting && outlet->round == NULL) {
-        feed_forget(outlet);
+    if (!dispatcher->is_awaiting && dispatcher->round == NULL) {
+        dispatcher_remove_filters(dispatcher);
     }
-    if (outlet->id == 0 || now < outlet->not_before) {
+    if (dispatcher->id == 0 || now < dispatcher->not_before) {
         return;
     }
     if (err == ERR_OK) {
-        barriers_settle(outlet);
+        barriers_pass_completed(dispatcher);
     }
-    round_send(outlet);
-    burial_work(outlet);
-    outlet_see_to_idleness(outlet, now);
+    round_send_messages(dispatcher);
+    dead_letters_write_queued(dispatcher);
+    dispatcher_check_inactivity(dispatcher, now);
 }

@@ -15,44 +15,48 @@ enum {
 
 /* ---- operations ------------------------------------------------------------------------------ */
 
-struct address address_named(raft_group_id group, uint64_t stream, struct bytes name)
+struct consumer_ref consumer_ref_from_name(raft_group_id group, uint64_t stream, struct bytes name)
 {
-    struct address address = {
+    struct consumer_ref ref = {
         .stream = stream,
         .group = group,
         .name_len = (uint8_t)(name.len < STREAM_NAME_MAX ? name.len : STREAM_NAME_MAX)};
-    memcpy(address.name, name.data, address.name_len);
-    return address;
+    memcpy(ref.name, name.data, ref.name_len);
+    return ref;
 }
 
-struct address address_of(const struct outlet *outlet)
+struct consumer_ref dispatcher_consumer_ref(const struct consumer_dispatcher *dispatcher)
 {
-    struct address address =
-        address_named(outlet->feed->home->home->group, outlet->feed->id, outlet_name(outlet));
-    address.id = outlet->id;
-    return address;
+    struct consumer_ref ref =
+        consumer_ref_from_name(dispatcher->watcher->home->home->group, dispatcher->watcher->id,
+                               dispatcher_name(dispatcher));
+    ref.id = dispatcher->id;
+    return ref;
 }
 
-enum err address_write(struct js_edge *edge, const struct address *address, struct consumer_op op)
+enum err write_consumer_op(struct js_edge *edge, const struct consumer_ref *ref,
+                           struct consumer_op op)
 {
-    op.name = bytes_of(address->name, address->name_len);
-    op.id = address->id;
-    return consumer_write_batch_op(js_op_begin(edge, address->group), address->stream, &op);
+    op.name = bytes_of(ref->name, ref->name_len);
+    op.id = ref->id;
+    return consumer_write_batch_op(js_op_begin(edge, ref->group), ref->stream, &op);
 }
 
-enum err address_propose(struct js_edge *edge, const struct address *address, struct consumer_op op,
-                         js_done_fn *done, struct bytes note)
+enum err propose_consumer_op(struct js_edge *edge, const struct consumer_ref *ref,
+                             struct consumer_op op, js_done_fn *done, struct bytes note)
 {
-    return js_op_end(edge, address_write(edge, address, op), done, note);
+    return js_op_end(edge, write_consumer_op(edge, ref, op), done, note);
 }
 
-void address_tell(struct js_edge *edge, const struct address *address, struct consumer_op op)
+void propose_without_callback(struct js_edge *edge, const struct consumer_ref *ref,
+                              struct consumer_op op)
 {
-    enum err err = address_propose(edge, address, op, NULL, (struct bytes){0});
+    enum err err = propose_consumer_op(edge, ref, op, NULL, (struct bytes){0});
     (void)err;
 }
 
-enum err outcome_result(const struct js_outcome *outcome, struct consumer_result *ret_result)
+enum err decode_consumer_result(const struct js_outcome *outcome,
+                                struct consumer_result *ret_result)
 {
     if (outcome->err != ERR_OK) {
         return outcome->err;
@@ -67,21 +71,21 @@ enum err outcome_result(const struct js_outcome *outcome, struct consumer_result
 
 /* ---- waking ---------------------------------------------------------------------------------- */
 
-static void outlets_run(struct deliver *deliver);
+static void dispatchers_run(struct edge_delivery_state *deliver);
 
-static void outlets_run_deferred(struct loop_call *call)
+static void dispatchers_run_deferred(struct loop_call *call)
 {
-    outlets_run(CONTAINER_OF(call, struct deliver, run));
+    dispatchers_run(CONTAINER_OF(call, struct edge_delivery_state, run));
 }
 
-static void outlets_run_timed(struct loop_timer *timer)
+static void dispatchers_run_on_timer(struct loop_timer *timer)
 {
-    outlets_run(CONTAINER_OF(timer, struct deliver, run_on));
+    dispatchers_run(CONTAINER_OF(timer, struct edge_delivery_state, run_timer));
 }
 
 /* Steps the woken dispatchers for up to RUN_TIME. The remaining dispatchers run in the next loop
  * turn, after the connections have been served. */
-static void outlets_run(struct deliver *deliver)
+static void dispatchers_run(struct edge_delivery_state *deliver)
 {
     struct loop *loop = deliver->edge->loop;
     clk_ns until = loop_clock() + RUN_TIME;
@@ -90,53 +94,55 @@ static void outlets_run(struct deliver *deliver)
         if (link == NULL) {
             return;
         }
-        outlet_step(CONTAINER_OF(link, struct outlet, ready));
+        dispatcher_step(CONTAINER_OF(link, struct consumer_dispatcher, ready));
     } while (loop_clock() < until);
     loop_call_cancel(&deliver->run);
-    loop_timer_after(loop, &deliver->run_on, 1, outlets_run_timed);
+    loop_timer_after(loop, &deliver->run_timer, 1, dispatchers_run_on_timer);
 }
 
-void outlet_wake(struct outlet *outlet)
+void dispatcher_wake(struct consumer_dispatcher *dispatcher)
 {
-    struct deliver *deliver = outlet_deliver(outlet);
-    if (!list_linked(&outlet->ready)) {
-        list_push_back(&deliver->ready, &outlet->ready);
+    struct edge_delivery_state *deliver = dispatcher_delivery_state(dispatcher);
+    if (!list_linked(&dispatcher->ready)) {
+        list_push_back(&deliver->ready, &dispatcher->ready);
     }
-    if (!loop_timer_is_set(&deliver->run_on)) {
-        loop_defer(deliver->edge->loop, &deliver->run, outlets_run_deferred);
+    if (!loop_timer_is_set(&deliver->run_timer)) {
+        loop_defer(deliver->edge->loop, &deliver->run, dispatchers_run_deferred);
     }
 }
 
-static void outlet_on_time(struct loop_timer *timer)
+static void dispatcher_on_timer(struct loop_timer *timer)
 {
-    outlet_wake(CONTAINER_OF(timer, struct outlet, timer));
+    dispatcher_wake(CONTAINER_OF(timer, struct consumer_dispatcher, timer));
 }
 
-void outlet_wake_at(struct outlet *outlet, clk_ns at)
+void dispatcher_wake_at(struct consumer_dispatcher *dispatcher, clk_ns at)
 {
-    if (at != CLK_NEVER && (!loop_timer_is_set(&outlet->timer) || at < outlet->timer.node.key)) {
-        loop_timer_set(outlet_edge(outlet)->loop, &outlet->timer, at, outlet_on_time);
+    if (at != CLK_NEVER &&
+        (!loop_timer_is_set(&dispatcher->timer) || at < dispatcher->timer.node.key)) {
+        loop_timer_set(dispatcher_edge(dispatcher)->loop, &dispatcher->timer, at,
+                       dispatcher_on_timer);
     }
 }
 
 /* A dispatcher can be on only one wait list. If it is moved off another list, a timer makes it
  * retry later what it was waiting for there. */
-void outlet_wait_in(struct outlet *outlet, struct list *waiting)
+void dispatcher_join_wait_list(struct consumer_dispatcher *dispatcher, struct list *waiting)
 {
-    if (list_linked(&outlet->waits) && outlet->waits_in != waiting) {
-        outlet_wake_at(outlet, loop_now(outlet_edge(outlet)->loop) + DELIVER_RETRY);
-        list_remove(&outlet->waits);
+    if (list_linked(&dispatcher->waits) && dispatcher->waits_in != waiting) {
+        dispatcher_wake_at(dispatcher, loop_now(dispatcher_edge(dispatcher)->loop) + DELIVER_RETRY);
+        list_remove(&dispatcher->waits);
     }
-    if (!list_linked(&outlet->waits)) {
-        list_push_back(waiting, &outlet->waits);
-        outlet->waits_in = waiting;
+    if (!list_linked(&dispatcher->waits)) {
+        list_push_back(waiting, &dispatcher->waits);
+        dispatcher->waits_in = waiting;
     }
 }
 
-void outlets_wake(struct list *waiting)
+void dispatchers_wake_all(struct list *waiting)
 {
     for (struct list *link = NULL; (link = list_pop_front(waiting)) != NULL;) {
-        outlet_wake(CONTAINER_OF(link, struct outlet, waits));
+        dispatcher_wake(CONTAINER_OF(link, struct consumer_dispatcher, waits));
     }
 }
 
@@ -144,20 +150,21 @@ void outlets_wake(struct list *waiting)
 
 /* Handles a failed read. Resets the inactivity time of the waiting dispatchers, so that no consumer
  * is deleted as inactive while the cluster is unavailable. */
-static void fence_fail(struct fence *fence)
+static void fence_fail(struct read_fence *fence)
 {
     clk_ns now = loop_now(fence->deliver->edge->loop);
     for (struct list *link = NULL; (link = list_pop_front(&fence->waiting)) != NULL;) {
-        struct outlet *outlet = CONTAINER_OF(link, struct outlet, waits);
-        outlet->active_at = now;
-        outlet_wake_at(outlet, now + DELIVER_RETRY);
+        struct consumer_dispatcher *dispatcher =
+            CONTAINER_OF(link, struct consumer_dispatcher, waits);
+        dispatcher->active_at = now;
+        dispatcher_wake_at(dispatcher, now + DELIVER_RETRY);
     }
 }
 
 static void fence_on_read(struct node_reading *reading, enum err err,
                           const struct node_snapshot *snapshot)
 {
-    struct fence *fence = CONTAINER_OF(reading, struct fence, reading);
+    struct read_fence *fence = CONTAINER_OF(reading, struct read_fence, reading);
     (void)snapshot;
     fence->is_reading = false;
     if (err != ERR_OK) {
@@ -165,15 +172,16 @@ static void fence_on_read(struct node_reading *reading, enum err err,
         return;
     }
     fence->passed = fence->begun;
-    outlets_wake(&fence->waiting);
+    dispatchers_wake_all(&fence->waiting);
 }
 
-bool fence_has_passed(struct fence *fence, uint64_t number, struct outlet *outlet)
+bool fence_has_passed(struct read_fence *fence, uint64_t number,
+                      struct consumer_dispatcher *dispatcher)
 {
     if (fence->passed >= number) {
         return true;
     }
-    outlet_wait_in(outlet, &fence->waiting);
+    dispatcher_join_wait_list(dispatcher, &fence->waiting);
     if (!fence->is_reading) {
         const struct node_call call = {.principal = BYTES_LITERAL("system:jetstream"),
                                        .group = fence->group};
@@ -188,13 +196,14 @@ bool fence_has_passed(struct fence *fence, uint64_t number, struct outlet *outle
     return false;
 }
 
-static void fence_init(struct fence *fence, struct deliver *deliver, raft_group_id group)
+static void fence_init(struct read_fence *fence, struct edge_delivery_state *deliver,
+                       raft_group_id group)
 {
-    *fence = (struct fence){.deliver = deliver, .group = group, .reading.done = fence_on_read};
+    *fence = (struct read_fence){.deliver = deliver, .group = group, .reading.done = fence_on_read};
     list_init(&fence->waiting);
 }
 
-static void fence_done(struct fence *fence)
+static void fence_done(struct read_fence *fence)
 {
     if (fence->is_reading) {
         node_read_cancel(fence->deliver->edge->node_edge, &fence->reading);
@@ -203,421 +212,441 @@ static void fence_done(struct fence *fence)
 
 /* ---- stream watchers ------------------------------------------------------------------------- */
 
-static bool feed_has_id(const struct map_node *node, const void *key)
+static bool stream_watcher_has_id(const struct map_node *node, const void *key)
 {
-    return CONTAINER_OF_CONST(node, struct feed, by_id)->id == *(const uint64_t *)key;
+    return CONTAINER_OF_CONST(node, struct stream_watcher, by_id)->id == *(const uint64_t *)key;
 }
 
-static struct feed *feed_find(const struct deliver_home *home, uint64_t id)
+static struct stream_watcher *stream_watcher_find(const struct home_delivery_state *home,
+                                                  uint64_t id)
 {
-    struct map_node *node = map_find(&home->feeds, hash_u64(id), feed_has_id, &id);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct feed, by_id);
+    struct map_node *node = map_find(&home->watchers, hash_u64(id), stream_watcher_has_id, &id);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct stream_watcher, by_id);
 }
 
-static struct feed *feed_ensure(struct deliver_home *home, uint64_t id)
+static struct stream_watcher *stream_watcher_find_or_add(struct home_delivery_state *home,
+                                                         uint64_t id)
 {
-    struct feed *feed = feed_find(home, id);
-    if (feed == NULL) {
-        feed = mem_alloc(sizeof(*feed));
-        feed->home = home;
-        feed->id = id;
-        list_init(&feed->outlets);
-        list_init(&feed->moved);
-        list_init(&feed->hungry);
-        heap_init(&feed->blocked);
-        map_insert(&home->feeds, &feed->by_id, hash_u64(id));
+    struct stream_watcher *watcher = stream_watcher_find(home, id);
+    if (watcher == NULL) {
+        watcher = mem_alloc(sizeof(*watcher));
+        watcher->home = home;
+        watcher->id = id;
+        list_init(&watcher->dispatchers);
+        list_init(&watcher->in_changed);
+        list_init(&watcher->unfiltered);
+        heap_init(&watcher->blocked);
+        map_insert(&home->watchers, &watcher->by_id, hash_u64(id));
     }
-    return feed;
+    return watcher;
 }
 
-static void feed_free(struct feed *feed)
+static void stream_watcher_free(struct stream_watcher *watcher)
 {
-    map_remove(&feed->home->feeds, &feed->by_id);
-    list_remove(&feed->moved);
-    subject_tree_free(feed->filters);
-    heap_done(&feed->blocked);
-    mem_free(feed);
+    map_remove(&watcher->home->watchers, &watcher->by_id);
+    list_remove(&watcher->in_changed);
+    subject_tree_free(watcher->filters);
+    heap_done(&watcher->blocked);
+    mem_free(watcher);
 }
 
-static void feed_wake_all(struct feed *feed)
+static void stream_watcher_wake_all(struct stream_watcher *watcher)
 {
-    LIST_FOREACH (link, &feed->outlets) {
-        outlet_wake(CONTAINER_OF(link, struct outlet, of_feed));
+    LIST_FOREACH (link, &watcher->dispatchers) {
+        dispatcher_wake(CONTAINER_OF(link, struct consumer_dispatcher, in_watcher));
     }
 }
 
 /* Sets the dispatcher's gap (sequences known not to match) to end at `upto`. If the position is at
  * the end of the old gap, the gap is extended rather than restarted, because the position in the
  * row lags behind and needs the whole range. */
-static void feed_begin_gap(struct outlet *outlet, uint64_t upto)
+static void dispatcher_begin_gap(struct consumer_dispatcher *dispatcher, uint64_t upto)
 {
-    struct consumer_filter_gap *gap = &outlet->gap;
-    if (gap->version != outlet->version || gap->upto != outlet->position.seq) {
-        gap->after = outlet->position.seq;
+    struct consumer_filter_gap *gap = &dispatcher->gap;
+    if (gap->version != dispatcher->version || gap->upto != dispatcher->position.seq) {
+        gap->after = dispatcher->position.seq;
     }
-    gap->version = outlet->version;
+    gap->version = dispatcher->version;
     gap->upto = upto;
-    outlet->last_match = 0;
+    dispatcher->last_match = 0;
 }
 
-void feed_await(struct outlet *outlet, struct bytes filters, uint64_t last)
+void dispatcher_await_message(struct consumer_dispatcher *dispatcher, struct bytes filters,
+                              uint64_t last)
 {
-    struct feed *feed = outlet->feed;
+    struct stream_watcher *watcher = dispatcher->watcher;
     struct bytes filter;
-    outlet->is_awaiting = true;
+    dispatcher->is_awaiting = true;
     if (filters.len == 0) {
-        list_push_back(&feed->hungry, &outlet->hungry);
+        list_push_back(&watcher->unfiltered, &dispatcher->unfiltered_link);
         return;
     }
-    feed_begin_gap(outlet, last);
-    if (outlet->filter_count > 0) {
+    dispatcher_begin_gap(dispatcher, last);
+    if (dispatcher->filter_count > 0) {
         return;
     }
-    if (feed->filters == NULL) {
-        feed->filters = subject_tree_new(outlet_edge(outlet)->seed);
+    if (watcher->filters == NULL) {
+        watcher->filters = subject_tree_new(dispatcher_edge(dispatcher)->seed);
     }
-    if (feed->filter_count == 0 || last < feed->seen) {
-        feed->seen = last;
+    if (watcher->filter_count == 0 || last < watcher->seen) {
+        watcher->seen = last;
     }
     size_t count = 0;
     for (struct bytes rest = filters; stream_list_next(&rest, &filter);) {
         count++;
     }
-    outlet->filters = mem_alloc_array(count, sizeof(*outlet->filters));
+    dispatcher->filters = mem_alloc_array(count, sizeof(*dispatcher->filters));
     while (stream_list_next(&filters, &filter)) {
-        struct hunger *hunger = &outlet->filters[outlet->filter_count++];
-        hunger->outlet = outlet;
-        subject_tree_add(feed->filters, &hunger->entry, filter);
+        struct dispatcher_filter *indexed = &dispatcher->filters[dispatcher->filter_count++];
+        indexed->dispatcher = dispatcher;
+        subject_tree_add(watcher->filters, &indexed->entry, filter);
     }
-    feed->filter_count += count;
+    watcher->filter_count += count;
 }
 
-void feed_await_removal(struct outlet *outlet, uint64_t first)
+void dispatcher_await_removal(struct consumer_dispatcher *dispatcher, uint64_t first)
 {
-    heap_set(&outlet->feed->blocked, &outlet->blocked, first);
+    heap_set(&dispatcher->watcher->blocked, &dispatcher->blocked, first);
 }
 
-void feed_stop_awaiting(struct outlet *outlet)
+void dispatcher_stop_awaiting(struct consumer_dispatcher *dispatcher)
 {
-    outlet->is_awaiting = false;
-    list_remove(&outlet->hungry);
-    heap_remove(&outlet->feed->blocked, &outlet->blocked);
+    dispatcher->is_awaiting = false;
+    list_remove(&dispatcher->unfiltered_link);
+    heap_remove(&dispatcher->watcher->blocked, &dispatcher->blocked);
 }
 
-void feed_forget(struct outlet *outlet)
+void dispatcher_remove_filters(struct consumer_dispatcher *dispatcher)
 {
-    struct feed *feed = outlet->feed;
-    for (uint32_t i = 0; i < outlet->filter_count; i++) {
-        subject_tree_remove(feed->filters, &outlet->filters[i].entry);
+    struct stream_watcher *watcher = dispatcher->watcher;
+    for (uint32_t i = 0; i < dispatcher->filter_count; i++) {
+        subject_tree_remove(watcher->filters, &dispatcher->filters[i].entry);
     }
-    feed->filter_count -= outlet->filter_count;
-    outlet->filter_count = 0;
-    mem_free(outlet->filters);
-    outlet->filters = NULL;
+    watcher->filter_count -= dispatcher->filter_count;
+    dispatcher->filter_count = 0;
+    mem_free(dispatcher->filters);
+    dispatcher->filters = NULL;
 }
 
-static void feed_serve(struct outlet *outlet, uint64_t seq)
+static void dispatcher_on_filter_match(struct consumer_dispatcher *dispatcher, uint64_t seq)
 {
-    if (seq <= outlet->gap.upto) {
+    if (seq <= dispatcher->gap.upto) {
         return; /* the dispatcher saw this message before it began to wait */
     }
-    if (outlet->last_match == 0) {
-        outlet->gap.upto = seq - 1;
+    if (dispatcher->last_match == 0) {
+        dispatcher->gap.upto = seq - 1;
     }
-    outlet->last_match = seq;
-    if (outlet->is_awaiting) {
-        outlet_wake(outlet);
+    dispatcher->last_match = seq;
+    if (dispatcher->is_awaiting) {
+        dispatcher_wake(dispatcher);
     }
 }
 
 /* Matches new messages against the waiting dispatchers' filters. Returns ERR_INCOMPLETE if more
  * messages remain. */
-static enum err feed_match(struct feed *feed, struct table_txn *txn, const struct stream *stream)
+static enum err stream_watcher_match_filters(struct stream_watcher *watcher, struct table_txn *txn,
+                                             const struct stream *stream)
 {
     struct stream_cursor cursor;
     struct subject_found found = {0};
     uint64_t matched = UINT64_MAX; /* ID of the subject that `found` was computed for */
-    stream_cursor_init(&cursor, txn, stream, &(struct stream_choice){.from = feed->seen + 1});
+    stream_cursor_init(&cursor, txn, stream, &(struct stream_choice){.from = watcher->seen + 1});
     for (uint32_t i = 0; i < MATCHES_AT_ONCE; i++) {
         struct stream_item item;
         enum err err = stream_cursor_next(&cursor, &item);
         if (err != ERR_OK) {
-            feed->seen = err == ERR_NOT_FOUND ? stream->last : feed->seen;
+            watcher->seen = err == ERR_NOT_FOUND ? stream->last : watcher->seen;
             return err == ERR_NOT_FOUND ? ERR_OK : err;
         }
         if (item.subject != matched) {
             struct bytes subject;
             TRY(stream_subject_name(txn, stream, item.subject, &subject));
-            found = subject_tree_match(feed->filters, subject);
+            found = subject_tree_match(watcher->filters, subject);
             matched = item.subject;
         }
-        feed->seen = item.sequence;
+        watcher->seen = item.sequence;
         for (size_t k = 0; k < found.count; k++) {
-            feed_serve(CONTAINER_OF(found.entries[k], struct hunger, entry)->outlet, item.sequence);
+            dispatcher_on_filter_match(
+                CONTAINER_OF(found.entries[k], struct dispatcher_filter, entry)->dispatcher,
+                item.sequence);
         }
     }
     return ERR_INCOMPLETE;
 }
 
-uint64_t feed_update_gap(struct outlet *outlet, const struct sight *sight)
+uint64_t dispatcher_update_gap(struct consumer_dispatcher *dispatcher,
+                               const struct consumer_snapshot *snapshot)
 {
-    struct feed *feed = outlet->feed;
-    if (outlet->filter_count == 0) {
+    struct stream_watcher *watcher = dispatcher->watcher;
+    if (dispatcher->filter_count == 0) {
         return 0;
     }
     bool is_whole =
-        feed->seen >= sight->stream.last || feed_match(feed, sight->txn, &sight->stream) == ERR_OK;
-    if (outlet->last_match == 0 && feed->seen > outlet->gap.upto) {
-        outlet->gap.upto = feed->seen;
-    } else if (outlet->last_match != 0 && outlet->position.seq >= outlet->last_match) {
-        feed_begin_gap(outlet,
-                       feed->seen > outlet->position.seq ? feed->seen : outlet->position.seq);
+        watcher->seen >= snapshot->stream.last ||
+        stream_watcher_match_filters(watcher, snapshot->txn, &snapshot->stream) == ERR_OK;
+    if (dispatcher->last_match == 0 && watcher->seen > dispatcher->gap.upto) {
+        dispatcher->gap.upto = watcher->seen;
+    } else if (dispatcher->last_match != 0 && dispatcher->position.seq >= dispatcher->last_match) {
+        dispatcher_begin_gap(dispatcher, watcher->seen > dispatcher->position.seq
+                                             ? watcher->seen
+                                             : dispatcher->position.seq);
     }
-    return is_whole ? outlet->last_match : 0;
+    return is_whole ? dispatcher->last_match : 0;
 }
 
-static enum err feed_look(struct feed *feed, struct table_txn *txn)
+static enum err stream_watcher_check_changes(struct stream_watcher *watcher, struct table_txn *txn)
 {
     struct stream stream;
-    TRY(stream_get(txn, feed->id, &stream));
+    TRY(stream_get(txn, watcher->id, &stream));
     for (struct heap_node *first = NULL;
-         (first = heap_min(&feed->blocked)) != NULL &&
-         (first->key < stream.first || stream.erased != feed->erased);) {
-        heap_remove(&feed->blocked, first);
-        outlet_wake(CONTAINER_OF(first, struct outlet, blocked));
+         (first = heap_min(&watcher->blocked)) != NULL &&
+         (first->key < stream.first || stream.erased != watcher->erased);) {
+        heap_remove(&watcher->blocked, first);
+        dispatcher_wake(CONTAINER_OF(first, struct consumer_dispatcher, blocked));
     }
-    feed->erased = stream.erased;
-    return feed->filter_count > 0 && stream.last > feed->seen ? feed_match(feed, txn, &stream)
-                                                              : ERR_OK;
+    watcher->erased = stream.erased;
+    return watcher->filter_count > 0 && stream.last > watcher->seen
+               ? stream_watcher_match_filters(watcher, txn, &stream)
+               : ERR_OK;
 }
 
 /* ---- dispatchers ----------------------------------------------------------------------------- */
 
-struct outlet_key {
+struct dispatcher_key {
     uint64_t stream;
     struct bytes name;
 };
 
-static bool outlet_has_key(const struct map_node *node, const void *key)
+static bool dispatcher_has_key(const struct map_node *node, const void *key)
 {
-    const struct outlet *outlet = CONTAINER_OF_CONST(node, struct outlet, by_name);
-    const struct outlet_key *wanted = key;
-    return outlet->feed->id == wanted->stream && bytes_eq(outlet_name(outlet), wanted->name);
+    const struct consumer_dispatcher *dispatcher =
+        CONTAINER_OF_CONST(node, struct consumer_dispatcher, by_name);
+    const struct dispatcher_key *wanted = key;
+    return dispatcher->watcher->id == wanted->stream &&
+           bytes_eq(dispatcher_name(dispatcher), wanted->name);
 }
 
-static uint64_t outlet_hash(const struct deliver_home *home, const struct outlet_key *key)
+static uint64_t dispatcher_hash(const struct home_delivery_state *home,
+                                const struct dispatcher_key *key)
 {
     return hash_bytes(home->deliver->edge->seed, key->name) ^ hash_u64(key->stream);
 }
 
-static struct outlet *outlet_find(const struct deliver_home *home, const struct outlet_key *key)
+static struct consumer_dispatcher *dispatcher_find(const struct home_delivery_state *home,
+                                                   const struct dispatcher_key *key)
 {
-    struct map_node *node = map_find(&home->outlets, outlet_hash(home, key), outlet_has_key, key);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct outlet, by_name);
+    struct map_node *node =
+        map_find(&home->dispatchers, dispatcher_hash(home, key), dispatcher_has_key, key);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct consumer_dispatcher, by_name);
 }
 
-struct outlet *outlet_at(struct js_edge *edge, const struct address *address)
+struct consumer_dispatcher *dispatcher_find_by_ref(struct js_edge *edge,
+                                                   const struct consumer_ref *ref)
 {
-    const struct js_home *home = js_home_of(edge, address->group);
-    const struct outlet_key key = {address->stream, bytes_of(address->name, address->name_len)};
-    return home == NULL || home->deliver == NULL ? NULL : outlet_find(home->deliver, &key);
+    const struct js_home *home = js_home_of(edge, ref->group);
+    const struct dispatcher_key key = {ref->stream, bytes_of(ref->name, ref->name_len)};
+    return home == NULL || home->deliver == NULL ? NULL : dispatcher_find(home->deliver, &key);
 }
 
-struct outlet *outlet_ensure(struct deliver_home *home, uint64_t stream, struct bytes name)
+struct consumer_dispatcher *dispatcher_find_or_add(struct home_delivery_state *home,
+                                                   uint64_t stream, struct bytes name)
 {
     CHECK(name.len > 0 && name.len <= STREAM_NAME_MAX);
-    const struct outlet_key key = {stream, name};
-    struct outlet *outlet = outlet_find(home, &key);
-    if (outlet != NULL) {
-        return outlet;
+    const struct dispatcher_key key = {stream, name};
+    struct consumer_dispatcher *dispatcher = dispatcher_find(home, &key);
+    if (dispatcher != NULL) {
+        return dispatcher;
     }
-    outlet = mem_alloc(sizeof(*outlet) + name.len);
-    outlet->feed = feed_ensure(home, stream);
-    outlet->name_len = (uint8_t)name.len;
-    memcpy(outlet->name, name.data, name.len);
-    list_init(&outlet->ready);
-    list_init(&outlet->waits);
-    list_init(&outlet->hungry);
-    list_init(&outlet->arrived);
-    list_init(&outlet->pulls);
-    list_push_back(&outlet->feed->outlets, &outlet->of_feed);
-    map_insert(&home->outlets, &outlet->by_name, outlet_hash(home, &key));
-    outlet_wake(outlet);
-    return outlet;
+    dispatcher = mem_alloc(sizeof(*dispatcher) + name.len);
+    dispatcher->watcher = stream_watcher_find_or_add(home, stream);
+    dispatcher->name_len = (uint8_t)name.len;
+    memcpy(dispatcher->name, name.data, name.len);
+    list_init(&dispatcher->ready);
+    list_init(&dispatcher->waits);
+    list_init(&dispatcher->unfiltered_link);
+    list_init(&dispatcher->arrived);
+    list_init(&dispatcher->pulls);
+    list_push_back(&dispatcher->watcher->dispatchers, &dispatcher->in_watcher);
+    map_insert(&home->dispatchers, &dispatcher->by_name, dispatcher_hash(home, &key));
+    dispatcher_wake(dispatcher);
+    return dispatcher;
 }
 
-struct outlet *outlet_pushing_to(const struct deliver_home *home, uint64_t stream,
-                                 struct bytes subject)
+struct consumer_dispatcher *dispatcher_find_by_subject(const struct home_delivery_state *home,
+                                                       uint64_t stream, struct bytes subject)
 {
-    struct feed *feed = feed_find(home, stream);
-    if (feed == NULL) {
+    struct stream_watcher *watcher = stream_watcher_find(home, stream);
+    if (watcher == NULL) {
         return NULL;
     }
-    LIST_FOREACH_ENTRY (struct outlet, outlet, &feed->outlets, of_feed) {
-        if (outlet->push != NULL && bytes_eq_str(subject, outlet->push->subject)) {
-            return outlet;
+    LIST_FOREACH_ENTRY (struct consumer_dispatcher, dispatcher, &watcher->dispatchers, in_watcher) {
+        if (dispatcher->push != NULL && bytes_eq_str(subject, dispatcher->push->subject)) {
+            return dispatcher;
         }
     }
     return NULL;
 }
 
-void outlet_free(struct outlet *outlet)
+void dispatcher_free(struct consumer_dispatcher *dispatcher)
 {
-    struct feed *feed = outlet->feed;
-    CHECK(list_empty(&outlet->arrived) && outlet->id == 0);
-    loop_timer_cancel(outlet_edge(outlet)->loop, &outlet->timer);
-    list_remove(&outlet->ready);
-    list_remove(&outlet->waits);
-    list_remove(&outlet->of_feed);
-    map_remove(&feed->home->outlets, &outlet->by_name);
-    mem_free(outlet->tally);
-    mem_free(outlet);
-    if (list_empty(&feed->outlets)) {
-        feed_free(feed);
+    struct stream_watcher *watcher = dispatcher->watcher;
+    CHECK(list_empty(&dispatcher->arrived) && dispatcher->id == 0);
+    loop_timer_cancel(dispatcher_edge(dispatcher)->loop, &dispatcher->timer);
+    list_remove(&dispatcher->ready);
+    list_remove(&dispatcher->waits);
+    list_remove(&dispatcher->in_watcher);
+    map_remove(&watcher->home->dispatchers, &dispatcher->by_name);
+    mem_free(dispatcher->tally);
+    mem_free(dispatcher);
+    if (list_empty(&watcher->dispatchers)) {
+        stream_watcher_free(watcher);
     }
 }
 
 /* ---- watching the group's tables ------------------------------------------------------------- */
 
-struct loading {
-    struct deliver_home *home;
+struct consumer_load_context {
+    struct home_delivery_state *home;
     struct table_txn *txn;
     uint64_t stream;
 };
 
 static enum err home_load_consumer(void *context, struct bytes name)
 {
-    const struct loading *loading = context;
-    (void)outlet_ensure(loading->home, loading->stream, name);
+    const struct consumer_load_context *loading = context;
+    (void)dispatcher_find_or_add(loading->home, loading->stream, name);
     return ERR_OK;
 }
 
-static enum err home_load_stream(void *context, const struct stream *stream)
+static enum err home_load_stream_consumers(void *context, const struct stream *stream)
 {
-    struct loading *loading = context;
+    struct consumer_load_context *loading = context;
     loading->stream = stream->id;
     return consumer_each(loading->txn, stream->id, home_load_consumer, loading);
 }
 
-static void home_look_soon(struct deliver_home *home);
+static void home_schedule_scan(struct home_delivery_state *home);
 
-static enum err home_see(void *context, struct table_txn *txn)
+static enum err home_scan_changes(void *context, struct table_txn *txn)
 {
-    struct deliver_home *home = context;
+    struct home_delivery_state *home = context;
     if (home->must_load) {
-        TRY(stream_each(txn, home_load_stream, &(struct loading){home, txn, 0}));
+        TRY(stream_each(txn, home_load_stream_consumers,
+                        &(struct consumer_load_context){home, txn, 0}));
         home->must_load = false;
-        MAP_FOREACH (node, &home->feeds) {
-            feed_wake_all(CONTAINER_OF(node, struct feed, by_id));
+        MAP_FOREACH (node, &home->watchers) {
+            stream_watcher_wake_all(CONTAINER_OF(node, struct stream_watcher, by_id));
         }
     }
-    LIST_FOREACH_SAFE (link, after, &home->moved) {
-        struct feed *feed = CONTAINER_OF(link, struct feed, moved);
-        enum err err = feed_look(feed, txn);
+    LIST_FOREACH_SAFE (link, after, &home->changed) {
+        struct stream_watcher *watcher = CONTAINER_OF(link, struct stream_watcher, in_changed);
+        enum err err = stream_watcher_check_changes(watcher, txn);
         if (err == ERR_INCOMPLETE) {
-            home_look_soon(home);
+            home_schedule_scan(home);
             continue;
         }
         if (err != ERR_OK) {
-            feed_wake_all(feed); /* each dispatcher then checks the stream on its own */
+            /* each dispatcher then checks the stream on its own */
+            stream_watcher_wake_all(watcher);
         }
         list_remove(link);
     }
     return ERR_OK;
 }
 
-static void home_look_later(struct loop_timer *timer)
+static void home_on_scan_retry(struct loop_timer *timer)
 {
-    home_look_soon(CONTAINER_OF(timer, struct deliver_home, look_again));
+    home_schedule_scan(CONTAINER_OF(timer, struct home_delivery_state, scan_retry));
 }
 
-static void home_look(struct loop_call *call)
+static void home_on_scan(struct loop_call *call)
 {
-    struct deliver_home *home = CONTAINER_OF(call, struct deliver_home, look);
+    struct home_delivery_state *home = CONTAINER_OF(call, struct home_delivery_state, scan);
     struct loop *loop = home->deliver->edge->loop;
-    if (js_home_peek(home->home, home_see, home) != ERR_OK) {
-        loop_timer_after(loop, &home->look_again, DELIVER_RETRY, home_look_later);
+    if (js_home_peek(home->home, home_scan_changes, home) != ERR_OK) {
+        loop_timer_after(loop, &home->scan_retry, DELIVER_RETRY, home_on_scan_retry);
     }
 }
 
-static void home_look_soon(struct deliver_home *home)
+static void home_schedule_scan(struct home_delivery_state *home)
 {
-    loop_defer(home->deliver->edge->loop, &home->look, home_look);
+    loop_defer(home->deliver->edge->loop, &home->scan, home_on_scan);
 }
 
-static void home_reload(struct deliver_home *home)
+static void home_reload_consumers(struct home_delivery_state *home)
 {
     home->must_load = true;
-    home_look_soon(home);
+    home_schedule_scan(home);
 }
 
-static void home_on_stream(struct node_watch *watch, const struct apply_change *change)
+static void home_on_stream_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct deliver_home *home = CONTAINER_OF(watch, struct deliver_home, streams);
+    struct home_delivery_state *home = CONTAINER_OF(watch, struct home_delivery_state, streams);
     if (change->key.len != sizeof(uint64_t)) {
-        home_reload(home);
+        home_reload_consumers(home);
         return;
     }
-    struct feed *feed = feed_find(home, get_u64_be(change->key.data));
-    if (feed == NULL) {
+    struct stream_watcher *watcher = stream_watcher_find(home, get_u64_be(change->key.data));
+    if (watcher == NULL) {
         return;
     }
     if (change->deleted) {
-        feed_wake_all(feed);
+        stream_watcher_wake_all(watcher);
         return;
     }
     bool stored = (change->what & STREAM_CHANGE_STORED) != 0;
     bool removed = (change->what & STREAM_CHANGE_REMOVED) != 0;
-    for (struct list *link = NULL; stored && (link = list_pop_front(&feed->hungry)) != NULL;) {
-        outlet_wake(CONTAINER_OF(link, struct outlet, hungry));
+    for (struct list *link = NULL;
+         stored && (link = list_pop_front(&watcher->unfiltered)) != NULL;) {
+        dispatcher_wake(CONTAINER_OF(link, struct consumer_dispatcher, unfiltered_link));
     }
-    if (((stored && feed->filter_count > 0) || (removed && feed->blocked.count > 0)) &&
-        !list_linked(&feed->moved)) {
-        list_push_back(&home->moved, &feed->moved);
-        home_look_soon(home);
+    if (((stored && watcher->filter_count > 0) || (removed && watcher->blocked.count > 0)) &&
+        !list_linked(&watcher->in_changed)) {
+        list_push_back(&home->changed, &watcher->in_changed);
+        home_schedule_scan(home);
     }
 }
 
-static void home_on_consumer(struct node_watch *watch, const struct apply_change *change)
+static void home_on_consumer_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct deliver_home *home = CONTAINER_OF(watch, struct deliver_home, consumers);
+    struct home_delivery_state *home = CONTAINER_OF(watch, struct home_delivery_state, consumers);
     uint64_t stream = 0;
     struct bytes name;
     if (change->below) {
-        home_reload(home);
+        home_reload_consumers(home);
     } else if (consumer_parse_change_key(change->key, &stream, &name)) {
-        struct outlet *outlet = outlet_ensure(home, stream, name);
-        if (!outlet->rules.is_cursor && outlet->push == NULL) {
+        struct consumer_dispatcher *dispatcher = dispatcher_find_or_add(home, stream, name);
+        if (!dispatcher->settings.is_cursor && dispatcher->push == NULL) {
             /* a changed row means that a client has responded */
-            outlet->active_at = loop_now(home->deliver->edge->loop);
+            dispatcher->active_at = loop_now(home->deliver->edge->loop);
         }
-        outlet_wake(outlet);
+        dispatcher_wake(dispatcher);
     }
 }
 
-static void home_on_event(struct node_listener *listener, enum node_event event)
+static void home_on_node_event(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
-        home_reload(CONTAINER_OF(listener, struct deliver_home, listener));
+        home_reload_consumers(CONTAINER_OF(listener, struct home_delivery_state, listener));
     }
 }
 
 enum err deliver_home_open(struct js_home *js_home)
 {
     struct js_edge *edge = js_home->edge;
-    struct deliver_home *home = mem_alloc(sizeof(*home));
-    *home =
-        (struct deliver_home){.deliver = edge->deliver,
-                              .home = js_home,
-                              .streams = {.changed = home_on_stream, .group = js_home->group},
-                              .consumers = {.changed = home_on_consumer, .group = js_home->group},
-                              .listener.event = home_on_event};
+    struct home_delivery_state *home = mem_alloc(sizeof(*home));
+    *home = (struct home_delivery_state){
+        .deliver = edge->deliver,
+        .home = js_home,
+        .streams = {.changed = home_on_stream_changed, .group = js_home->group},
+        .consumers = {.changed = home_on_consumer_changed, .group = js_home->group},
+        .listener.event = home_on_node_event};
     js_home->deliver = home;
-    list_init(&home->moved);
-    fence_init(&home->fresh, edge->deliver, js_home->group);
-    fence_init(&home->here, edge->deliver, 0);
+    list_init(&home->changed);
+    fence_init(&home->data_fence, edge->deliver, js_home->group);
+    fence_init(&home->meta_fence, edge->deliver, 0);
     node_listen(edge->node_edge, &home->listener);
-    home_reload(home);
+    home_reload_consumers(home);
     const struct bytes all = {0};
     enum err err = node_watch_add(edge->node_edge, &home->streams, TABLE_STREAMS, all, true);
     if (err == ERR_OK) {
@@ -631,32 +660,33 @@ enum err deliver_home_open(struct js_home *js_home)
 
 void deliver_home_close(struct js_home *js_home)
 {
-    struct deliver_home *home = js_home->deliver;
+    struct home_delivery_state *home = js_home->deliver;
     struct js_edge *edge = js_home->edge;
     node_watch_remove(edge->node_edge, &home->streams);
     node_watch_remove(edge->node_edge, &home->consumers);
     node_unlisten(edge->node_edge, &home->listener);
-    for (struct map_node *node = map_next(&home->outlets, NULL), *next = NULL; node != NULL;
+    for (struct map_node *node = map_next(&home->dispatchers, NULL), *next = NULL; node != NULL;
          node = next) {
-        struct outlet *outlet = CONTAINER_OF(node, struct outlet, by_name);
-        next = map_next(&home->outlets, node);
-        outlet_clear(outlet, PULL_AWAY);
-        pulls_end_all(&outlet->arrived, PULL_AWAY);
-        outlet_free(outlet);
+        struct consumer_dispatcher *dispatcher =
+            CONTAINER_OF(node, struct consumer_dispatcher, by_name);
+        next = map_next(&home->dispatchers, node);
+        dispatcher_clear(dispatcher, PULL_NOT_HOME);
+        pulls_end_all(&dispatcher->arrived, PULL_NOT_HOME);
+        dispatcher_free(dispatcher);
     }
-    fence_done(&home->fresh);
-    fence_done(&home->here);
-    loop_call_cancel(&home->look);
-    loop_timer_cancel(edge->loop, &home->look_again);
-    map_done(&home->outlets);
-    map_done(&home->feeds);
+    fence_done(&home->data_fence);
+    fence_done(&home->meta_fence);
+    loop_call_cancel(&home->scan);
+    loop_timer_cancel(edge->loop, &home->scan_retry);
+    map_done(&home->dispatchers);
+    map_done(&home->watchers);
     mem_free(home);
     js_home->deliver = NULL;
 }
 
 void deliver_open(struct js_edge *edge)
 {
-    struct deliver *deliver = mem_alloc(sizeof(*deliver));
+    struct edge_delivery_state *deliver = mem_alloc(sizeof(*deliver));
     edge->deliver = deliver;
     deliver->edge = edge;
     deliver->lanes = node_lanes(edge->node_edge);
@@ -668,21 +698,21 @@ void deliver_open(struct js_edge *edge)
     list_init(&deliver->parked);
     list_init(&deliver->ended);
     list_init(&deliver->ready);
-    list_init(&deliver->choked);
-    list_init(&deliver->unread);
+    list_init(&deliver->lane_waiters);
+    list_init(&deliver->read_slot_waiters);
     pulls_open(deliver);
     barriers_open(deliver);
 }
 
 void deliver_close(struct js_edge *edge)
 {
-    struct deliver *deliver = edge->deliver;
-    orders_close(deliver);
+    struct edge_delivery_state *deliver = edge->deliver;
+    ack_orders_close(deliver);
     barriers_close(deliver);
-    tickets_close(deliver);
+    client_pulls_close(deliver);
     pulls_close(deliver);
     loop_call_cancel(&deliver->run);
-    loop_timer_cancel(edge->loop, &deliver->run_on);
+    loop_timer_cancel(edge->loop, &deliver->run_timer);
     buf_done(&deliver->frame);
     buf_done(&deliver->headers);
     mem_free(deliver);

@@ -47,14 +47,14 @@ enum {
 };
 
 /* Why a pull request ends. The values are sent between nodes: never change their meaning. */
-enum pull_end {
-    PULL_AWAY, /* this edge is not the consumer's home; resend the pull */
+enum pull_end_reason {
+    PULL_NOT_HOME, /* this edge is not the consumer's home; resend the pull */
     PULL_NO_CONSUMER,
     PULL_DELETED,
     PULL_IS_PUSH,
     PULL_NO_MESSAGES,
     PULL_TIMEOUT,
-    PULL_OTHERS_FIRST,
+    PULL_REQUESTS_PENDING,
     PULL_TOO_LARGE,
     PULL_MAX_WAITING,
     PULL_MAX_BATCH,
@@ -65,7 +65,7 @@ enum pull_end {
 };
 
 /* The delivery state of one edge thread. */
-struct deliver {
+struct edge_delivery_state {
     struct js_edge *edge;
     struct lanes *lanes;
     struct lanes_handler handler;
@@ -77,40 +77,41 @@ struct deliver {
     struct list unsent;        /* client pulls that wait for a home edge */
     /* client pulls that wait for their client to reconnect, oldest first */
     struct list parked;
-    size_t ticket_bytes;
+    size_t client_pull_bytes;
     struct loop_timer resend;
 
     /* State for the acknowledgements of this edge's own clients. */
     struct request_table forwarded; /* TERMs that wait for their home edge */
-    struct map orders;       /* a struct ack_order per message with acknowledgements in flight */
+    /* a struct message_ack_queue per message with acknowledgements in flight */
+    struct map orders;
     uint32_t naks_in_flight; /* NAKs without a delay that are proposed but not yet applied */
-    size_t kept_bytes;       /* memory of the waiting and the forwarded acknowledgements */
-    struct broker_pause_gate kept_gate;
+    size_t queued_ack_bytes; /* memory of the waiting and the forwarded acknowledgements */
+    struct broker_pause_gate queued_ack_gate;
 
     /* State for the barriers of this edge's own clients. */
     struct broker_barrier_source source;
     struct request_table barriers;
 
     /* State for the consumers whose home is this edge. */
-    struct map pulls;   /* keyed by the client's edge and pull ID */
-    struct list ended;  /* ended pulls whose client's edge has not been notified yet */
-    struct list ready;  /* dispatchers that were woken and wait to run */
-    struct list choked; /* dispatchers that wait because a lane is full */
-    struct list unread; /* dispatchers that wait for a slot to read payloads */
+    struct map pulls;              /* keyed by the client's edge and pull ID */
+    struct list ended;             /* ended pulls whose client's edge has not been notified yet */
+    struct list ready;             /* dispatchers that were woken and wait to run */
+    struct list lane_waiters;      /* dispatchers that wait because a lane is full */
+    struct list read_slot_waiters; /* dispatchers that wait for a slot to read payloads */
     struct loop_call run;
-    struct loop_timer run_on;
+    struct loop_timer run_timer;
     uint64_t next_round;
-    uint32_t parcels; /* total message capacity of all rounds in progress */
-    uint32_t readers; /* number of payload reads in progress */
-    uint32_t awaited; /* number of barriers in the lists of all push consumers */
+    uint32_t round_capacity; /* total message capacity of all rounds in progress */
+    uint32_t readers;        /* number of payload reads in progress */
+    uint32_t home_barriers;  /* number of barriers in the lists of all push consumers */
 };
 
 /* ---- deliver_home.c -------------------------------------------------------------------------- */
 
 /* A series of numbered linearizable reads. Each read serves all dispatchers that requested one
  * before it began. */
-struct fence {
-    struct deliver *deliver;
+struct read_fence {
+    struct edge_delivery_state *deliver;
     raft_group_id group;
     struct node_reading reading;
     struct list waiting; /* dispatchers that wait for a read */
@@ -120,32 +121,34 @@ struct fence {
 };
 
 /* The delivery state of one data group on its home edge. It owns the watchers and dispatchers. */
-struct deliver_home {
-    struct deliver *deliver;
+struct home_delivery_state {
+    struct edge_delivery_state *deliver;
     struct js_home *home;
-    struct map feeds;   /* keyed by stream ID */
-    struct map outlets; /* keyed by stream ID and consumer name */
+    struct map watchers;    /* keyed by stream ID */
+    struct map dispatchers; /* keyed by stream ID and consumer name */
     struct node_watch streams;
     struct node_watch consumers;
     struct node_listener listener;
-    struct list moved; /* stream watchers whose streams have changed */
-    struct loop_call look;
-    struct loop_timer look_again;
-    bool must_load;     /* some consumers may have no dispatcher yet */
-    struct fence fresh; /* reads of the data group, which make all acknowledged writes visible */
-    struct fence here;  /* reads of Raft group 1, which confirm that this edge is still the home */
+    struct list changed; /* stream watchers whose streams have changed */
+    struct loop_call scan;
+    struct loop_timer scan_retry;
+    bool must_load; /* some consumers may have no dispatcher yet */
+    /* reads of the data group, which make all acknowledged writes visible */
+    struct read_fence data_fence;
+    /* reads of Raft group 1, which confirm that this edge is still the home */
+    struct read_fence meta_fence;
 };
 
 /* Wakes the dispatchers of one stream when it changes. It is freed with its last dispatcher. */
-struct feed {
+struct stream_watcher {
     struct map_node by_id;
-    struct deliver_home *home;
+    struct home_delivery_state *home;
     uint64_t id;
-    struct list outlets;
-    struct list moved;
+    struct list dispatchers;
+    struct list in_changed;
     /* Dispatchers that wait for a new message: `unfiltered` holds those without filters, and
      * `filters` indexes the filters of the others. */
-    struct list hungry;
+    struct list unfiltered;
     struct subject_tree *filters;
     size_t filter_count;
     uint64_t seen; /* messages up to this sequence have been matched against `filters` */
@@ -157,35 +160,35 @@ struct feed {
     uint8_t name[STREAM_NAME_MAX];
 };
 
-struct outlet;
-struct round;
-struct sight;
-struct burial;
+struct consumer_dispatcher;
+struct delivery_round;
+struct consumer_snapshot;
+struct dead_letter_queue;
 
 /* The interest, flow control and heartbeat state of a push consumer. Its dispatcher owns it. */
-struct push {
-    struct outlet *outlet;
+struct push_consumer {
+    struct consumer_dispatcher *dispatcher;
     char *subject;
     char *group;
     struct broker_client client;
     struct broker_interest_watch watch;
     bool is_bound;
-    struct loop_timer beat;
-    clk_ns sent_at;   /* when the last message or heartbeat was sent */
-    clk_ns rate_at;   /* when the rate limit allows the next message */
-    uint64_t window;  /* most bytes that may be unconfirmed; 0 if flow control is off */
-    uint64_t flowing; /* bytes sent but not yet confirmed */
+    struct loop_timer heartbeat_timer;
+    clk_ns sent_at;             /* when the last message or heartbeat was sent */
+    clk_ns rate_at;             /* when the rate limit allows the next message */
+    uint64_t window;            /* most bytes that may be unconfirmed; 0 if flow control is off */
+    uint64_t unconfirmed_bytes; /* bytes sent but not yet confirmed */
     /* bytes that the outstanding flow control request would confirm; 0 if there is none */
-    uint64_t asked;
+    uint64_t flow_request_bytes;
     char token[17];       /* last subject token of the outstanding flow control request */
     struct list barriers; /* barriers that wait for this consumer, oldest first */
 };
 
 /* The in-memory state of one consumer on its home edge. It decides when to deliver, and to whom. */
-struct outlet {
+struct consumer_dispatcher {
     struct map_node by_name;
-    struct feed *feed;
-    struct list of_feed;
+    struct stream_watcher *watcher;
+    struct list in_watcher;
     struct list ready;
     struct list waits; /* link in a wait list of the edge or of a fence */
     const struct list *waits_in;
@@ -197,26 +200,26 @@ struct outlet {
     uint64_t born; /* copy of stream.born, which changes when the stream is restored */
     uint64_t weight;
 
-    struct outlet_rules {
+    struct dispatcher_settings {
         uint64_t max_waiting, max_batch, max_bytes, max_expires_ns;
         uint64_t heartbeat_ns, inactive_ns, rate_limit_bps;
         bool headers_only, is_cursor, sender_acks;
-    } rules;
+    } settings;
 
     uint64_t paused_until_ns; /* deadline of the client's pause; 0 if the consumer is not paused */
 
     /* last delivered position, from the row or from the in-memory cursor */
     struct consumer_position position;
     /* like `position`, but without the messages that the current round has yet to send */
-    struct consumer_position told;
-    clk_ns note_at; /* when to save the in-memory cursor to the row; 0 if it is saved */
+    struct consumer_position sent_position;
+    clk_ns save_cursor_at; /* when to save the in-memory cursor to the row; 0 if it is saved */
     struct consumer_count_cache *tally;
 
-    struct list hungry;
+    struct list unfiltered_link;
 
-    struct hunger {
+    struct dispatcher_filter {
         struct subject_entry entry; /* entry in watcher->filters */
-        struct outlet *outlet;
+        struct consumer_dispatcher *dispatcher;
     } * filters;
 
     uint32_t filter_count;
@@ -230,11 +233,11 @@ struct outlet {
     struct list arrived; /* new pull requests, not yet checked against the consumer's limits */
     struct list pulls;   /* waiting pull requests, in the order in which they are served */
     uint32_t pull_count;
-    uint32_t refusals; /* NAKs that are proposed but not yet applied */
-    struct push *push;
-    struct round *round;
+    uint32_t naks_in_flight; /* NAKs that are proposed but not yet applied */
+    struct push_consumer *push;
+    struct delivery_round *round;
     uint64_t rounds_ended;
-    struct burial *burial;
+    struct dead_letter_queue *dead_letters;
 
     /* size of the last message, used to detect messages larger than the window or rate allows */
     uint64_t last_size;
@@ -251,28 +254,29 @@ struct outlet {
     uint8_t name[];
 };
 
-static inline struct deliver *outlet_deliver(const struct outlet *outlet)
+static inline struct edge_delivery_state *
+dispatcher_delivery_state(const struct consumer_dispatcher *dispatcher)
 {
-    return outlet->feed->home->deliver;
+    return dispatcher->watcher->home->deliver;
 }
 
-static inline struct js_edge *outlet_edge(const struct outlet *outlet)
+static inline struct js_edge *dispatcher_edge(const struct consumer_dispatcher *dispatcher)
 {
-    return outlet_deliver(outlet)->edge;
+    return dispatcher_delivery_state(dispatcher)->edge;
 }
 
-static inline struct bytes outlet_name(const struct outlet *outlet)
+static inline struct bytes dispatcher_name(const struct consumer_dispatcher *dispatcher)
 {
-    return bytes_of(outlet->name, outlet->name_len);
+    return bytes_of(dispatcher->name, dispatcher->name_len);
 }
 
-static inline struct bytes feed_name(const struct feed *feed)
+static inline struct bytes watcher_stream_name(const struct stream_watcher *watcher)
 {
-    return bytes_of(feed->name, feed->name_len);
+    return bytes_of(watcher->name, watcher->name_len);
 }
 
 /* Identifies a consumer by value, so that operations and their callback data need no pointers. */
-struct address {
+struct consumer_ref {
     uint64_t stream;
     uint64_t id; /* consumer ID; 0 matches any consumer with this name */
     raft_group_id group;
@@ -282,248 +286,264 @@ struct address {
 
 /* Builds a reference from a consumer name. An overlong name is truncated; such a name was either
  * rejected earlier or matches no dispatcher. */
-struct address address_named(raft_group_id group, uint64_t stream, struct bytes name);
-struct address address_of(const struct outlet *outlet);
+struct consumer_ref consumer_ref_from_name(raft_group_id group, uint64_t stream, struct bytes name);
+struct consumer_ref dispatcher_consumer_ref(const struct consumer_dispatcher *dispatcher);
 /* Starts an operation on the consumer, filling in op.name and op.id from `ref`. The caller must
  * call js_op_end next. */
-ERR_CHECKED enum err address_write(struct js_edge *edge, const struct address *address,
-                                   struct consumer_op op);
-/* Proposes an operation on the consumer by calling address_write and js_op_end. Returns the errors
- * of js_op_end. */
-ERR_CHECKED enum err address_propose(struct js_edge *edge, const struct address *address,
-                                     struct consumer_op op, js_done_fn *done, struct bytes note);
+ERR_CHECKED enum err write_consumer_op(struct js_edge *edge, const struct consumer_ref *ref,
+                                       struct consumer_op op);
+/* Proposes an operation on the consumer by calling write_consumer_op and js_op_end. Returns the
+ * errors of js_op_end. */
+ERR_CHECKED enum err propose_consumer_op(struct js_edge *edge, const struct consumer_ref *ref,
+                                         struct consumer_op op, js_done_fn *done,
+                                         struct bytes note);
 /* Proposes an operation and ignores the outcome. Use it only if ack_wait or the next attempt makes
  * up for a lost operation. */
-void address_tell(struct js_edge *edge, const struct address *address, struct consumer_op op);
+void propose_without_callback(struct js_edge *edge, const struct consumer_ref *ref,
+                              struct consumer_op op);
 /* Decodes the consumer's result from an operation's outcome. If the stream no longer exists,
  * returns ERR_OK with the verdict CONSUMER_NOT_FOUND. */
-ERR_CHECKED enum err outcome_result(const struct js_outcome *outcome,
-                                    struct consumer_result *ret_result);
+ERR_CHECKED enum err decode_consumer_result(const struct js_outcome *outcome,
+                                            struct consumer_result *ret_result);
 
 /* Returns the dispatcher (in-memory state) of a consumer, or NULL if it has none or this edge is
  * not its home. */
-struct outlet *outlet_at(struct js_edge *edge, const struct address *address);
+struct consumer_dispatcher *dispatcher_find_by_ref(struct js_edge *edge,
+                                                   const struct consumer_ref *ref);
 /* Returns the consumer's dispatcher, creating and waking it if necessary. The dispatcher's next
  * step checks whether the consumer really exists. */
-struct outlet *outlet_ensure(struct deliver_home *home, uint64_t stream, struct bytes name);
+struct consumer_dispatcher *dispatcher_find_or_add(struct home_delivery_state *home,
+                                                   uint64_t stream, struct bytes name);
 /* Returns the dispatcher of a push consumer of `stream` that delivers to `subject`, or NULL. */
-struct outlet *outlet_pushing_to(const struct deliver_home *home, uint64_t stream,
-                                 struct bytes subject);
-void outlet_free(struct outlet *outlet);
-void outlet_wake(struct outlet *outlet);
+struct consumer_dispatcher *dispatcher_find_by_subject(const struct home_delivery_state *home,
+                                                       uint64_t stream, struct bytes subject);
+void dispatcher_free(struct consumer_dispatcher *dispatcher);
+void dispatcher_wake(struct consumer_dispatcher *dispatcher);
 /* Makes sure that the dispatcher is woken no later than `at`. */
-void outlet_wake_at(struct outlet *outlet, clk_ns at);
-void outlet_wait_in(struct outlet *outlet, struct list *waiting);
-void outlets_wake(struct list *waiting);
+void dispatcher_wake_at(struct consumer_dispatcher *dispatcher, clk_ns at);
+void dispatcher_join_wait_list(struct consumer_dispatcher *dispatcher, struct list *waiting);
+void dispatchers_wake_all(struct list *waiting);
 
 /* Makes the dispatcher wait for the next message that matches `filters`. The caller has found no
  * match between the dispatcher's position and sequence `last`. */
-void feed_await(struct outlet *outlet, struct bytes filters, uint64_t last);
+void dispatcher_await_message(struct consumer_dispatcher *dispatcher, struct bytes filters,
+                              uint64_t last);
 /* Also wakes the dispatcher when a message with sequence `first` or higher is removed from the
  * stream. */
-void feed_await_removal(struct outlet *outlet, uint64_t first);
-/* Cancels feed_await and feed_await_removal. New messages are still matched against the
- * dispatcher's filters, which saves a search after its round. */
-void feed_stop_awaiting(struct outlet *outlet);
+void dispatcher_await_removal(struct consumer_dispatcher *dispatcher, uint64_t first);
+/* Cancels dispatcher_await_message and dispatcher_await_removal. New messages are still matched
+ * against the dispatcher's filters, which saves a search after its round. */
+void dispatcher_stop_awaiting(struct consumer_dispatcher *dispatcher);
 /* Stops matching new messages against the dispatcher's filters. */
-void feed_forget(struct outlet *outlet);
+void dispatcher_remove_filters(struct consumer_dispatcher *dispatcher);
 /* Updates dispatcher->gap to `snapshot`. Returns the sequence of the consumer's
  * last matching message in that snapshot, or 0 if it is unknown. */
-uint64_t feed_update_gap(struct outlet *outlet, const struct sight *sight);
+uint64_t dispatcher_update_gap(struct consumer_dispatcher *dispatcher,
+                               const struct consumer_snapshot *snapshot);
 
 /* Returns the number that the fence's next read will have. */
-static inline uint64_t fence_next(const struct fence *fence)
+static inline uint64_t fence_next_read(const struct read_fence *fence)
 {
     return fence->begun + 1;
 }
 
 /* True if read `number` of the fence, or a later read, has succeeded. Otherwise returns false, and
  * the dispatcher is woken when it should check again. */
-bool fence_has_passed(struct fence *fence, uint64_t number, struct outlet *outlet);
+bool fence_has_passed(struct read_fence *fence, uint64_t number,
+                      struct consumer_dispatcher *dispatcher);
 
 /* ---- deliver_dispatcher.c -------------------------------------------------------------------- */
 
 /* The snapshot of stream and consumer that a dispatcher works with during one step. */
-struct sight {
+struct consumer_snapshot {
     struct table_txn *txn;
     struct stream stream;
     struct consumer consumer;
-    struct consumer_status outlook;
+    struct consumer_status status;
     uint64_t pending; /* messages not yet delivered to the consumer */
     clk_ns now;
     clk_ms now_ms;
 };
 
 /* Does the dispatcher's pending work, or a bounded part of it. May free the dispatcher. */
-void outlet_step(struct outlet *outlet);
+void dispatcher_step(struct consumer_dispatcher *dispatcher);
 /* Ends the dispatcher's waiting pull requests with reason `why`, and cancels all its other work in
  * progress. */
-void outlet_clear(struct outlet *outlet, enum pull_end why);
+void dispatcher_clear(struct consumer_dispatcher *dispatcher, enum pull_end_reason why);
 /* Backs off after a failure: the dispatcher starts nothing for DELIVER_RETRY. */
-void outlet_pause(struct outlet *outlet);
+void dispatcher_back_off(struct consumer_dispatcher *dispatcher);
 /* Counts the messages that the consumer has yet to receive after its current position. Returns
  * ERR_INCOMPLETE if the count needs another step. */
-ERR_CHECKED enum err outlet_count(struct outlet *outlet, const struct sight *sight,
-                                  uint64_t *ret_count);
+ERR_CHECKED enum err dispatcher_count_pending(struct consumer_dispatcher *dispatcher,
+                                              const struct consumer_snapshot *snapshot,
+                                              uint64_t *ret_count);
 
 /* ---- deliver_round.c ------------------------------------------------------------------------- */
 
-enum handed {
-    HANDED_OVER,
-    HANDED_LATER, /* cannot be sent now; the dispatcher is woken for a retry */
-    HANDED_BACK   /* no recipient accepts this message or the messages after it */
+enum send_result {
+    SEND_DONE,
+    SEND_RETRY_LATER, /* cannot be sent now; the dispatcher is woken for a retry */
+    SEND_REJECTED     /* no recipient accepts this message or the messages after it */
 };
 
 /* Starts a delivery round for the dispatcher's pull requests or subscribers, if they can accept
  * messages now. */
-ERR_CHECKED enum err round_begin(struct outlet *outlet, const struct sight *sight);
+ERR_CHECKED enum err round_begin(struct consumer_dispatcher *dispatcher,
+                                 const struct consumer_snapshot *snapshot);
 /* Starts a round that delivers nothing and only gives up on messages that have reached their
  * maximum number of deliveries. */
-void round_give_up(struct outlet *outlet);
-/* True if the round's operations have been applied and round_see must now read the tables. */
-bool round_wants_sight(const struct round *round);
-ERR_CHECKED enum err round_see(struct outlet *outlet, const struct sight *sight);
+void round_expire_max_deliver(struct consumer_dispatcher *dispatcher);
+/* True if the round's operations have been applied and round_load_metadata must now read the
+ * tables. */
+bool round_needs_snapshot(const struct delivery_round *round);
+ERR_CHECKED enum err round_load_metadata(struct consumer_dispatcher *dispatcher,
+                                         const struct consumer_snapshot *snapshot);
 /* Sends as many of the round's messages as possible, and ends the round after the last one. Must
  * not be called inside a read of the tables. */
-void round_send(struct outlet *outlet);
+void round_send_messages(struct consumer_dispatcher *dispatcher);
 /* Ends the dispatcher's round and returns its unsent messages for redelivery. Does nothing if there
  * is no round. */
-void round_drop(struct outlet *outlet);
+void round_end(struct consumer_dispatcher *dispatcher);
 
-/* Acquires a slot for reading payloads; release it with reader_leave. Returns false if no slot is
- * free, and the dispatcher is woken later. */
-bool reader_enter(struct outlet *outlet);
-void reader_leave(struct deliver *deliver);
+/* Acquires a slot for reading payloads; release it with release_read_slot. Returns false if no slot
+ * is free, and the dispatcher is woken later. */
+bool acquire_read_slot(struct consumer_dispatcher *dispatcher);
+void release_read_slot(struct edge_delivery_state *deliver);
 
 /* ---- pull requests (home edge: deliver_pull.c; client's edge: deliver_client_pull.c) --------- */
 
 /* Kinds of LANES_PULL frames. A frame is: kind u8 | pull ID u64 | fields that depend on the kind.
  * Never change the meaning of a value. */
-enum pull_frame {
+enum pull_frame_kind {
     /* group varint | stream varint | consumer blob | remainder as varints and flags u8 */
-    PULL_ASK = 1,
+    PULL_REQUEST = 1,
     PULL_CANCEL,
-    PULL_MESSAGE, /* from the home edge: subject, reply and headers as blobs | data */
-    PULL_IDLE,    /* heartbeat: consumer sequence varint | stream sequence varint */
-    PULL_END,     /* enum pull_end u8 | the exceeded limit as a varint */
+    PULL_MESSAGE,   /* from the home edge: subject, reply and headers as blobs | data */
+    PULL_HEARTBEAT, /* heartbeat: consumer sequence varint | stream sequence varint */
+    PULL_END,       /* enum pull_end_reason u8 | the exceeded limit as a varint */
     /* group varint | stream varint | delivery subject blob; sent from feature level 3 on */
     PULL_BARRIER,
     PULL_BARRIER_PASSED /* from the home edge; no fields */
 };
 
 /* Returns the size of a message as clients count it against a pull's byte limit. */
-static inline uint64_t wish_size(const struct js_msg *msg)
+static inline uint64_t delivery_size(const struct js_msg *msg)
 {
     return msg->subject.len + msg->reply.len + msg->headers.len + msg->data.len;
 }
 
-static inline bool wish_has_room(const struct wish *wish, const struct js_msg *msg)
+static inline bool pull_remainder_fits(const struct pull_remainder *remaining,
+                                       const struct js_msg *msg)
 {
-    return (wish->flags & PULL_HAS_BYTES) == 0 || wish_size(msg) <= wish->bytes;
+    return (remaining->flags & PULL_HAS_BYTES) == 0 || delivery_size(msg) <= remaining->bytes;
 }
 
 /* Subtracts `msg` from the pull's remaining count and bytes. Returns true if the pull is now
  * fulfilled. */
-bool wish_take(struct wish *wish, const struct js_msg *msg);
+bool pull_remainder_subtract(struct pull_remainder *remaining, const struct js_msg *msg);
 
 /* A pull request on the consumer's home edge. See deliver_pull.c for its states. */
-struct pull {
-    struct map_node by_ticket;
+struct waiting_pull {
+    struct map_node by_id;
     struct list link; /* in a list of its dispatcher, or in deliver->ended */
-    struct deliver *deliver;
-    struct outlet *outlet; /* NULL once the pull has ended */
+    struct edge_delivery_state *deliver;
+    struct consumer_dispatcher *dispatcher; /* NULL once the pull has ended */
     struct lanes_at from;
-    uint64_t ticket;
-    struct wish wish;
-    clk_ns expires_at; /* CLK_NEVER if the pull does not expire */
-    clk_ns beat_at;    /* when the next heartbeat is due; CLK_NEVER for none */
+    uint64_t id;
+    struct pull_remainder remaining;
+    clk_ns expires_at;   /* CLK_NEVER if the pull does not expire */
+    clk_ns heartbeat_at; /* when the next heartbeat is due; CLK_NEVER for none */
     struct loop_timer timer;
     /* number of the home->data_fence read that must succeed before replying "no messages" */
     uint64_t fence;
     bool is_waiting; /* was admitted, and is counted in dispatcher->pull_count */
     bool in_round;   /* takes part in a round, and cannot end until the round does */
     bool is_over;    /* the client's edge needs no further frames for this pull */
-    enum pull_end end;
+    enum pull_end_reason end;
     uint64_t limit;
 };
 
-void pulls_open(struct deliver *deliver);
-void pulls_close(struct deliver *deliver);
+void pulls_open(struct edge_delivery_state *deliver);
+void pulls_close(struct edge_delivery_state *deliver);
 /* Starts a LANES_PULL frame in deliver->frame. */
-struct writer pull_frame_begin(struct deliver *deliver, enum pull_frame kind, uint64_t ticket);
-ERR_CHECKED enum err pull_frame_send(struct deliver *deliver, struct lanes_at to,
+struct writer pull_frame_begin(struct edge_delivery_state *deliver, enum pull_frame_kind kind,
+                               uint64_t id);
+ERR_CHECKED enum err pull_frame_send(struct edge_delivery_state *deliver, struct lanes_at to,
                                      const struct writer *frame);
 /* Moves the dispatcher's newly arrived pull requests to its waiting list, or rejects them. */
-void pulls_admit(struct outlet *outlet);
+void pulls_admit(struct consumer_dispatcher *dispatcher);
 /* Ends the no_wait pull requests for which no message is available. */
-void pulls_settle(struct outlet *outlet, const struct sight *sight);
-void pulls_end_all(struct list *pulls, enum pull_end why);
-enum handed pull_hand(struct pull *pull, const struct js_msg *msg);
+void pulls_end_no_wait(struct consumer_dispatcher *dispatcher,
+                       const struct consumer_snapshot *snapshot);
+void pulls_end_all(struct list *pulls, enum pull_end_reason why);
+enum send_result pull_send_message(struct waiting_pull *pull, const struct js_msg *msg);
 /* Removes the pull from its finished round. `is_too_small` means that the next message exceeds the
  * pull's remaining bytes. */
-void pull_leave_round(struct pull *pull, bool is_too_small);
+void pull_leave_round(struct waiting_pull *pull, bool is_too_small);
 
-void tickets_close(struct deliver *deliver);
-void ticket_on_frame(struct deliver *deliver, struct lanes_at from, enum pull_frame kind,
-                     uint64_t id, struct reader *r);
+void client_pulls_close(struct edge_delivery_state *deliver);
+void client_pull_on_frame(struct edge_delivery_state *deliver, struct lanes_at from,
+                          enum pull_frame_kind kind, uint64_t id, struct reader *r);
 /* Resends the pull requests that were sent to `node`, after the lane to it was lost. */
-void tickets_lost(struct deliver *deliver, raft_node_id node);
+void client_pulls_on_lane_lost(struct edge_delivery_state *deliver, raft_node_id node);
 /* Writes the headers of an idle heartbeat into deliver->headers. The caller terminates the header
  * block. */
-struct writer heartbeat_begin(struct deliver *deliver, struct consumer_position told);
+struct writer heartbeat_headers_begin(struct edge_delivery_state *deliver,
+                                      struct consumer_position sent_position);
 
 /* ---- deliver_push.c -------------------------------------------------------------------------- */
 
 /* Creates, replaces or frees dispatcher->push to match the consumer's configuration. */
-void push_configure(struct outlet *outlet, const struct consumer_config *config);
-void push_free(struct outlet *outlet);
+void push_configure(struct consumer_dispatcher *dispatcher, const struct consumer_config *config);
+void push_free(struct consumer_dispatcher *dispatcher);
 /* Returns how many bytes the push consumer may send now, or UINT64_MAX for no limit. If the result
  * is 0, the dispatcher is woken when it may send again. */
-uint64_t push_allowance(struct outlet *outlet);
-enum handed push_hand(struct outlet *outlet, const struct js_msg *msg);
+uint64_t push_sendable_bytes(struct consumer_dispatcher *dispatcher);
+enum send_result push_send_message(struct consumer_dispatcher *dispatcher,
+                                   const struct js_msg *msg);
 
 /* ---- deliver_barrier.c ----------------------------------------------------------------------- */
 
-void barriers_open(struct deliver *deliver);
-void barriers_close(struct deliver *deliver);
+void barriers_open(struct edge_delivery_state *deliver);
+void barriers_close(struct edge_delivery_state *deliver);
 /* Handle the frames PULL_BARRIER and PULL_BARRIER_PASSED. */
-void barrier_on_request(struct deliver *deliver, struct lanes_at from, uint64_t id,
+void barrier_on_request(struct edge_delivery_state *deliver, struct lanes_at from, uint64_t id,
                         struct reader *r);
-void barrier_on_passed(struct deliver *deliver, raft_node_id from, uint64_t id);
+void barrier_on_passed(struct edge_delivery_state *deliver, raft_node_id from, uint64_t id);
 /* Call at the start of a step, before the dispatcher reads the tables. */
-void barriers_prepare(struct outlet *outlet);
+void barriers_await_read(struct consumer_dispatcher *dispatcher);
 /* Passes the barriers whose deliveries have arrived. Call it after the dispatcher has read the
  * tables and has had the chance to begin a round. */
-void barriers_settle(struct outlet *outlet);
+void barriers_pass_completed(struct consumer_dispatcher *dispatcher);
 /* Passes all barriers of a push consumer that is about to be freed. */
-void barriers_drop(struct push *push);
+void barriers_pass_all(struct push_consumer *push);
 
 /* ---- deliver_ack_order.c --------------------------------------------------------------------- */
 
-struct ack_order;
+struct message_ack_queue;
 
 /* Accepts an acknowledgement from a client of this edge. Call it inside the broker's delivery
  * callback. */
-void order_take(const struct js_request *request, const struct ack *ack,
-                const struct address *address);
+void ack_order_submit(const struct js_request *request, const struct parsed_ack *ack,
+                      const struct consumer_ref *ref);
 /* Call when an operation of ack_propose has completed. `order` may be NULL. */
-void order_on_completed(struct ack_order *order);
+void ack_order_on_completed(struct message_ack_queue *order);
 /* True if `request` is a forwarded TERM that its edge repeats after an error. */
-bool order_can_repeat(const struct js_request *request);
+bool is_retryable_term(const struct js_request *request);
 /* Responds that the consumer does not exist or expects no acks, which ends such repetitions. */
-void order_reject(const struct js_request *request);
-void orders_close(struct deliver *deliver);
+void reject_ack(const struct js_request *request);
+void ack_orders_close(struct edge_delivery_state *deliver);
 
 /* ---- deliver_ack.c --------------------------------------------------------------------------- */
 
 /* Builds a message's ack subject in `dest` and returns a view of it. `numbers` holds the delivery
  * count, stream sequence, consumer sequence, timestamp and pending count. */
-struct bytes ack_subject(const struct outlet *outlet, const uint64_t numbers[ACK_NUMBERS],
-                         uint8_t dest[ACK_SUBJECT_MAX]);
+struct bytes ack_subject_build(const struct consumer_dispatcher *dispatcher,
+                               const uint64_t numbers[ACK_NUMBERS], uint8_t dest[ACK_SUBJECT_MAX]);
 /* Proposes the acknowledgement. After the commit, replies to the request and calls
- * order_on_completed for `order`. Returns false if nothing was proposed. */
-bool ack_propose(const struct js_request *request, const struct ack *ack,
-                 const struct address *address, struct ack_order *order);
+ * ack_order_on_completed for `order`. Returns false if nothing was proposed. */
+bool ack_propose(const struct js_request *request, const struct parsed_ack *ack,
+                 const struct consumer_ref *ref, struct message_ack_queue *order);
 
 /* request->memo of an acknowledgement that has been applied or has no effect. It only needs its
  * reply from the home edge. */
@@ -533,12 +553,13 @@ bool ack_propose(const struct js_request *request, const struct ack *ack,
 
 /* Returns true if this NAK or TERM produces a dead letter, in which case this function takes over
  * the request. Call it on the stream's home edge. */
-bool burial_take(const struct js_request *request, const struct ack *ack,
-                 const struct address *address);
+bool dead_letters_handle_ack(const struct js_request *request, const struct parsed_ack *ack,
+                             const struct consumer_ref *ref);
 /* Queues the consumer's messages that still need a dead letter written. */
-ERR_CHECKED enum err burial_see(struct outlet *outlet, const struct sight *sight);
+ERR_CHECKED enum err dead_letters_queue_due(struct consumer_dispatcher *dispatcher,
+                                            const struct consumer_snapshot *snapshot);
 /* Writes the dispatcher's queued dead letters. Must not be called inside a read of the tables. */
-void burial_work(struct outlet *outlet);
-void burial_drop(struct outlet *outlet);
+void dead_letters_write_queued(struct consumer_dispatcher *dispatcher);
+void dead_letter_queue_free(struct consumer_dispatcher *dispatcher);
 
 #endif

@@ -18,153 +18,157 @@ enum {
     WINDOW_MAX = 16 * 1024 * 1024
 };
 
-static struct bytes push_flow_subject(const struct push *push, char dest[ACK_SUBJECT_MAX])
+static struct bytes push_flow_control_subject(const struct push_consumer *push,
+                                              char dest[ACK_SUBJECT_MAX])
 {
     (void)snprintf(dest, ACK_SUBJECT_MAX, "$JS.FC.%.*s.%.*s.%s",
-                   BYTES_PRINT(feed_name(push->outlet->feed)),
-                   BYTES_PRINT(outlet_name(push->outlet)), push->token);
+                   BYTES_PRINT(watcher_stream_name(push->dispatcher->watcher)),
+                   BYTES_PRINT(dispatcher_name(push->dispatcher)), push->token);
     return bytes_of_str(dest);
 }
 
-static void push_status(struct push *push, struct bytes headers, struct bytes reply)
+static void push_send_status(struct push_consumer *push, struct bytes headers, struct bytes reply)
 {
     const struct broker_msg msg = {
         .subject = bytes_of_str(push->subject), .reply = reply, .headers = headers};
-    (void)broker_publish(outlet_edge(push->outlet)->broker, &push->client, &msg);
+    (void)broker_publish(dispatcher_edge(push->dispatcher)->broker, &push->client, &msg);
 }
 
-static void push_on_beat(struct loop_timer *timer)
+static void push_on_heartbeat_timer(struct loop_timer *timer)
 {
-    struct push *push = CONTAINER_OF(timer, struct push, beat);
-    struct outlet *outlet = push->outlet;
-    struct deliver *deliver = outlet_deliver(outlet);
+    struct push_consumer *push = CONTAINER_OF(timer, struct push_consumer, heartbeat_timer);
+    struct consumer_dispatcher *dispatcher = push->dispatcher;
+    struct edge_delivery_state *deliver = dispatcher_delivery_state(dispatcher);
     struct loop *loop = deliver->edge->loop;
-    if (loop_now(loop) >= clk_after(push->sent_at, outlet->rules.heartbeat_ns)) {
+    if (loop_now(loop) >= clk_after(push->sent_at, dispatcher->settings.heartbeat_ns)) {
         char subject[ACK_SUBJECT_MAX];
-        struct writer w = heartbeat_begin(deliver, outlet->told);
-        if (push->asked != 0) {
+        struct writer w = heartbeat_headers_begin(deliver, dispatcher->sent_position);
+        if (push->flow_request_bytes != 0) {
             natsmsg_header_field(&w, BYTES_LITERAL("Nats-Consumer-Stalled"),
-                                 push_flow_subject(push, subject));
+                                 push_flow_control_subject(push, subject));
         }
         natsmsg_header_end(&w);
-        push_status(push, buf_bytes(w.to), (struct bytes){0});
+        push_send_status(push, buf_bytes(w.to), (struct bytes){0});
         push->sent_at = loop_now(loop);
     }
-    loop_timer_set(loop, timer, clk_after(push->sent_at, outlet->rules.heartbeat_ns), push_on_beat);
+    loop_timer_set(loop, timer, clk_after(push->sent_at, dispatcher->settings.heartbeat_ns),
+                   push_on_heartbeat_timer);
 }
 
 /* Handles a subscriber arriving or leaving. Flow control is reset, because a new subscriber cannot
  * confirm what an earlier one received. */
 static void push_on_interest(struct broker_interest_watch *watch)
 {
-    struct push *push = CONTAINER_OF(watch, struct push, watch);
-    struct outlet *outlet = push->outlet;
-    struct js_edge *edge = outlet_edge(outlet);
+    struct push_consumer *push = CONTAINER_OF(watch, struct push_consumer, watch);
+    struct consumer_dispatcher *dispatcher = push->dispatcher;
+    struct js_edge *edge = dispatcher_edge(dispatcher);
     bool is_bound =
         broker_has_interest(edge->broker, bytes_of_str(push->subject), bytes_of_str(push->group));
     if (is_bound == push->is_bound) {
         return;
     }
     push->is_bound = is_bound;
-    push->flowing = 0;
-    push->asked = 0;
+    push->unconfirmed_bytes = 0;
+    push->flow_request_bytes = 0;
     push->sent_at = loop_now(edge->loop);
-    outlet->active_at = push->sent_at;
-    loop_timer_cancel(edge->loop, &push->beat);
-    if (is_bound && outlet->rules.heartbeat_ns != 0) {
-        push_on_beat(&push->beat);
+    dispatcher->active_at = push->sent_at;
+    loop_timer_cancel(edge->loop, &push->heartbeat_timer);
+    if (is_bound && dispatcher->settings.heartbeat_ns != 0) {
+        push_on_heartbeat_timer(&push->heartbeat_timer);
     }
-    outlet_wake(outlet);
+    dispatcher_wake(dispatcher);
 }
 
 static void push_on_resume(struct broker_client *client)
 {
-    outlet_wake(CONTAINER_OF(client, struct push, client)->outlet);
+    dispatcher_wake(CONTAINER_OF(client, struct push_consumer, client)->dispatcher);
 }
 
-void push_configure(struct outlet *outlet, const struct consumer_config *config)
+void push_configure(struct consumer_dispatcher *dispatcher, const struct consumer_config *config)
 {
-    struct push *push = outlet->push;
+    struct push_consumer *push = dispatcher->push;
     if (push != NULL && bytes_eq_str(config->deliver_subject, push->subject) &&
         bytes_eq_str(config->deliver_group, push->group)) {
         return;
     }
-    push_free(outlet);
+    push_free(dispatcher);
     if (config->deliver_subject.len == 0) {
         return;
     }
     push = mem_alloc(sizeof(*push));
-    *push = (struct push){.outlet = outlet,
-                          .subject = mem_dup_bytes(config->deliver_subject),
-                          .group = mem_dup_bytes(config->deliver_group),
-                          .client = {.resume = push_on_resume, .is_answering = true},
-                          .watch.changed = push_on_interest,
-                          .window = config->flow_control ? WINDOW_FIRST : 0};
+    *push = (struct push_consumer){.dispatcher = dispatcher,
+                                   .subject = mem_dup_bytes(config->deliver_subject),
+                                   .group = mem_dup_bytes(config->deliver_group),
+                                   .client = {.resume = push_on_resume, .is_answering = true},
+                                   .watch.changed = push_on_interest,
+                                   .window = config->flow_control ? WINDOW_FIRST : 0};
     list_init(&push->barriers);
-    outlet->push = push;
-    broker_watch_add(outlet_edge(outlet)->broker, &push->watch, config->deliver_subject);
+    dispatcher->push = push;
+    broker_watch_add(dispatcher_edge(dispatcher)->broker, &push->watch, config->deliver_subject);
     push_on_interest(&push->watch);
 }
 
-void push_free(struct outlet *outlet)
+void push_free(struct consumer_dispatcher *dispatcher)
 {
-    struct push *push = outlet->push;
+    struct push_consumer *push = dispatcher->push;
     if (push == NULL) {
         return;
     }
-    barriers_drop(push);
-    broker_watch_remove(outlet_edge(outlet)->broker, &push->watch);
+    barriers_pass_all(push);
+    broker_watch_remove(dispatcher_edge(dispatcher)->broker, &push->watch);
     broker_detach_client(&push->client);
-    loop_timer_cancel(outlet_edge(outlet)->loop, &push->beat);
+    loop_timer_cancel(dispatcher_edge(dispatcher)->loop, &push->heartbeat_timer);
     mem_free(push->subject);
     mem_free(push->group);
     mem_free(push);
-    outlet->push = NULL;
+    dispatcher->push = NULL;
 }
 
-uint64_t push_allowance(struct outlet *outlet)
+uint64_t push_sendable_bytes(struct consumer_dispatcher *dispatcher)
 {
-    struct push *push = outlet->push;
-    struct js_edge *edge = outlet_edge(outlet);
+    struct push_consumer *push = dispatcher->push;
+    struct js_edge *edge = dispatcher_edge(dispatcher);
     uint64_t allowance = UINT64_MAX;
     if (broker_must_wait(edge->broker, &push->client)) {
         return 0;
     }
     if (push->window != 0) {
-        allowance = push->window > push->flowing ? push->window - push->flowing : 0;
+        allowance =
+            push->window > push->unconfirmed_bytes ? push->window - push->unconfirmed_bytes : 0;
     }
-    if (outlet->rules.rate_limit_bps == 0) {
+    if (dispatcher->settings.rate_limit_bps == 0) {
         return allowance;
     }
     if (loop_now(edge->loop) < push->rate_at) {
-        outlet_wake_at(outlet, push->rate_at);
+        dispatcher_wake_at(dispatcher, push->rate_at);
         return 0;
     }
-    uint64_t slice = 1 + outlet->rules.rate_limit_bps / 8 / (CLK_S(1) / RATE_SLICE);
+    uint64_t slice = 1 + dispatcher->settings.rate_limit_bps / 8 / (CLK_S(1) / RATE_SLICE);
     return slice < allowance ? slice : allowance;
 }
 
-static void push_ask_for_flow(struct push *push)
+static void push_request_flow_control(struct push_consumer *push)
 {
     char subject[ACK_SUBJECT_MAX];
-    if (push->window == 0 || push->asked != 0 || push->flowing <= push->window / 2) {
+    if (push->window == 0 || push->flow_request_bytes != 0 ||
+        push->unconfirmed_bytes <= push->window / 2) {
         return;
     }
-    push->asked = push->flowing;
-    text_hex64(rnd_u64(loop_rnd(outlet_edge(push->outlet)->loop)), push->token);
-    push_status(push, BYTES_LITERAL("NATS/1.0 100 FlowControl Request\r\n\r\n"),
-                push_flow_subject(push, subject));
+    push->flow_request_bytes = push->unconfirmed_bytes;
+    text_hex64(rnd_u64(loop_rnd(dispatcher_edge(push->dispatcher)->loop)), push->token);
+    push_send_status(push, BYTES_LITERAL("NATS/1.0 100 FlowControl Request\r\n\r\n"),
+                     push_flow_control_subject(push, subject));
 }
 
-enum handed push_hand(struct outlet *outlet, const struct js_msg *msg)
+enum send_result push_send_message(struct consumer_dispatcher *dispatcher, const struct js_msg *msg)
 {
-    struct push *push = outlet->push;
-    struct js_edge *edge = outlet_edge(outlet);
+    struct push_consumer *push = dispatcher->push;
+    struct js_edge *edge = dispatcher_edge(dispatcher);
     if (push == NULL || !push->is_bound) {
-        return HANDED_BACK;
+        return SEND_REJECTED;
     }
     if (broker_must_wait(edge->broker, &push->client)) {
-        return HANDED_LATER;
+        return SEND_RETRY_LATER;
     }
     const struct broker_msg out = {.subject = bytes_of_str(push->subject),
                                    .shown = msg->subject,
@@ -173,31 +177,32 @@ enum handed push_hand(struct outlet *outlet, const struct js_msg *msg)
                                    .data = msg->data};
     if (!broker_publish(edge->broker, &push->client, &out)) {
         /* back off: a subscriber without permission for this message stays subscribed */
-        outlet_pause(outlet);
-        return HANDED_BACK;
+        dispatcher_back_off(dispatcher);
+        return SEND_REJECTED;
     }
     push->sent_at = loop_now(edge->loop);
-    push->flowing += wish_size(msg);
-    push_ask_for_flow(push);
-    if (outlet->rules.rate_limit_bps != 0) {
+    push->unconfirmed_bytes += delivery_size(msg);
+    push_request_flow_control(push);
+    if (dispatcher->settings.rate_limit_bps != 0) {
         clk_ns from = push->rate_at + RATE_SLICE > push->sent_at ? push->rate_at : push->sent_at;
-        push->rate_at = from + CLK_S(8 * wish_size(msg)) / outlet->rules.rate_limit_bps;
+        push->rate_at = from + CLK_S(8 * delivery_size(msg)) / dispatcher->settings.rate_limit_bps;
     }
-    return HANDED_OVER;
+    return SEND_DONE;
 }
 
-void deliver_on_flow(const struct js_request *request)
+void deliver_on_flow_control(const struct js_request *request)
 {
-    const struct address address =
-        address_named(request->stream->group, request->stream->id, request->consumer_name);
-    struct outlet *outlet = outlet_at(request->edge, &address);
-    struct push *push = outlet != NULL ? outlet->push : NULL;
-    if (push == NULL || push->asked == 0 || !bytes_eq_str(request->rest, push->token)) {
+    const struct consumer_ref ref =
+        consumer_ref_from_name(request->stream->group, request->stream->id, request->consumer_name);
+    struct consumer_dispatcher *dispatcher = dispatcher_find_by_ref(request->edge, &ref);
+    struct push_consumer *push = dispatcher != NULL ? dispatcher->push : NULL;
+    if (push == NULL || push->flow_request_bytes == 0 ||
+        !bytes_eq_str(request->rest, push->token)) {
         return;
     }
-    push->flowing -= push->asked;
-    push->asked = 0;
+    push->unconfirmed_bytes -= push->flow_request_bytes;
+    push->flow_request_bytes = 0;
     push->window = push->window < WINDOW_MAX ? 2 * push->window : WINDOW_MAX;
-    push_ask_for_flow(push);
-    outlet_wake(outlet);
+    push_request_flow_control(push);
+    dispatcher_wake(dispatcher);
 }

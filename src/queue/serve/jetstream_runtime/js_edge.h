@@ -18,7 +18,7 @@
 #include "stream/stream.h"
 #include "web/web.h"
 
-struct deliver;
+struct edge_delivery_state;
 struct jetstream;
 struct js_entry;
 struct js_gauges;
@@ -126,7 +126,7 @@ struct js_hooks {
     enum err (*home_open)(struct js_home *home);
     void (*home_close)(struct js_home *home);
     void (*homes_changed)(struct js_edge *edge);
-    /* deliver_on_response in deliver.h */
+    /* deliver_on_ack_response in deliver.h */
     bool (*on_response)(struct js_edge *edge, struct bytes to, const struct js_msg *msg);
 };
 
@@ -152,7 +152,7 @@ struct js_edge {
         struct loop_timer expiry;
     } full;
 
-    struct deliver *deliver;
+    struct edge_delivery_state *deliver;
     const char *domain; /* the JetStream domain, or NULL */
     const char *account;
     struct js_store_bytes store_max;
