@@ -9,29 +9,29 @@
 #include "web/web_route.h"
 
 /* The state of a /jsz request, allocated by web_op_new. */
-struct jsz_ask {
+struct jsz_request {
     struct web_op op; /* must be the first field */
-    struct web_ask ask;
-    struct js_survey survey;
+    struct web_ask request;
+    struct js_survey query;
 };
 
-static void out_jsz_usage(struct json_out *out, const struct js_survey *survey,
+static void out_jsz_usage(struct json_out *out, const struct js_survey *query,
                           const struct js_totals *totals)
 {
-    const struct js_store_bytes reserved = js_usage_reserved(survey->edge);
+    const struct js_store_bytes reserved = js_usage_reserved(query->edge);
     json_out_field_u64(out, "memory", totals->memory);
     json_out_field_u64(out, "storage", totals->storage);
     json_out_field_u64(out, "reserved_memory", reserved.memory);
     json_out_field_u64(out, "reserved_storage", reserved.storage);
     json_out_field_u64(out, "accounts", 1);
-    json_out_field_u64(out, "ha_assets", survey->edge->directory.groups.count);
-    js_out_api(out, survey->edge);
+    json_out_field_u64(out, "ha_assets", query->edge->directory.groups.count);
+    js_out_api(out, query->edge);
 }
 
-static void out_jsz_stream(struct json_out *out, const struct js_survey *survey,
+static void out_jsz_stream(struct json_out *out, const struct js_survey *query,
                            const struct js_state *state)
 {
-    const struct js_stream *stream = js_stream_of(survey->edge, state->id);
+    const struct js_stream *stream = js_stream_of(query->edge, state->id);
     if (stream == NULL || !state->is_known) {
         return;
     }
@@ -40,27 +40,27 @@ static void out_jsz_stream(struct json_out *out, const struct js_survey *survey,
     js_out_stream_info(out, stream, state);
     if (state->list_len > 0) {
         json_out_field_raw(out, "consumer_detail",
-                           bytes_of(survey->lists.data + state->list_at, state->list_len));
+                           bytes_of(query->lists.data + state->list_at, state->list_len));
     }
     const uint64_t listed = state->list_len > 0 ? state->backlog.consumers : 0;
-    if (survey->with_consumers && listed < state->consumers) {
+    if (query->with_consumers && listed < state->consumers) {
         json_out_field_u64(out, "consumers_omitted", state->consumers - listed);
     }
     json_out_object_end(out);
 }
 
-static void out_jsz_account(struct json_out *out, const struct js_survey *survey,
+static void out_jsz_account(struct json_out *out, const struct js_survey *query,
                             const struct js_totals *totals, bool with_streams)
 {
     json_out_field_array(out, "account_details");
     json_out_object(out);
-    json_out_field_str(out, "name", survey->edge->account);
-    json_out_field_str(out, "id", survey->edge->account);
-    out_jsz_usage(out, survey, totals);
+    json_out_field_str(out, "name", query->edge->account);
+    json_out_field_str(out, "id", query->edge->account);
+    out_jsz_usage(out, query, totals);
     if (with_streams) {
         json_out_field_array(out, "stream_detail");
-        for (size_t i = 0; i < survey->count; i++) {
-            out_jsz_stream(out, survey, &survey->states[i]);
+        for (size_t i = 0; i < query->count; i++) {
+            out_jsz_stream(out, query, &query->states[i]);
         }
         json_out_array_end(out);
     }
@@ -86,20 +86,20 @@ static void out_jsz_meta_cluster(struct json_out *out, const struct js_edge *edg
     json_out_object_end(out);
 }
 
-static void answer_jsz(struct js_survey *survey)
+static void respond_jsz(struct js_survey *query)
 {
-    struct jsz_ask *jsz = CONTAINER_OF(survey, struct jsz_ask, survey);
-    const struct web_ask *ask = &jsz->ask;
-    struct js_edge *edge = survey->edge;
-    const struct js_totals totals = js_survey_totals(survey);
-    bool with_streams =
-        web_flag(ask, "streams") || web_flag(ask, "consumers") || web_flag(ask, "config");
+    struct jsz_request *jsz = CONTAINER_OF(query, struct jsz_request, query);
+    const struct web_ask *request = &jsz->request;
+    struct js_edge *edge = query->edge;
+    const struct js_totals totals = js_survey_totals(query);
+    bool with_streams = web_flag(request, "streams") || web_flag(request, "consumers") ||
+                        web_flag(request, "config");
     struct node_status *status = mem_alloc(sizeof(*status));
     struct bytes account;
     struct json_out out;
     node_status_get(edge->node_edge, status);
     web_op_end(&jsz->op);
-    web_object_begin(ask, &out);
+    web_object_begin(request, &out);
     json_out_field_str(&out, "server_id", edge->server_id);
     js_out_time(&out, "now", CLK_MS(loop_wall_ms(edge->loop)));
     json_out_field_object(&out, "config");
@@ -109,24 +109,24 @@ static void answer_jsz(struct js_survey *survey)
                                                     : status->room.free_bytes + totals.storage);
     json_out_field_str(&out, "store_dir", node_config(edge->node)->data_dir);
     json_out_object_end(&out);
-    out_jsz_usage(&out, survey, &totals);
-    json_out_field_u64(&out, "streams", survey->count);
+    out_jsz_usage(&out, query, &totals);
+    json_out_field_u64(&out, "streams", query->count);
     json_out_field_u64(&out, "consumers", totals.consumers);
     json_out_field_u64(&out, "messages", totals.messages);
     json_out_field_u64(&out, "bytes", totals.memory + totals.storage);
     out_jsz_meta_cluster(&out, edge, status);
-    if (with_streams || web_flag(ask, "accounts") ||
-        (web_param(ask, "acc", &account) && bytes_eq_str(account, edge->account))) {
-        out_jsz_account(&out, survey, &totals, with_streams);
+    if (with_streams || web_flag(request, "accounts") ||
+        (web_param(request, "acc", &account) && bytes_eq_str(account, edge->account))) {
+        out_jsz_account(&out, query, &totals, with_streams);
     }
     json_out_object_end(&out);
     mem_free(status);
-    web_answer_json(ask, &out, NULL, 0);
+    web_answer_json(request, &out, NULL, 0);
 }
 
 static void cancel_jsz(struct web_op *op)
 {
-    js_survey_cancel(&CONTAINER_OF(op, struct jsz_ask, op)->survey);
+    js_survey_cancel(&CONTAINER_OF(op, struct jsz_request, op)->query);
 }
 
 static enum err read_members(void *edge, struct table_txn *txn)
@@ -134,36 +134,37 @@ static enum err read_members(void *edge, struct table_txn *txn)
     return js_directory_read_cluster(edge, txn);
 }
 
-static void on_jsz(const struct web_ask *ask)
+static void handle_jsz(const struct web_ask *request)
 {
-    struct js_edge *edge = CONTAINER_OF(ask->frontend, struct js_edge, monitor);
+    struct js_edge *edge = CONTAINER_OF(request->frontend, struct js_edge, monitor);
     if (edge->directory.groups.count == 0) {
         /* The directory follows the members only while streams exist. */
         enum err err = node_peek(edge->node_edge, 0, read_members, edge);
         (void)err; /* the members that were read last are reported */
     }
-    struct jsz_ask *jsz = web_op_new(ask->frontend, ask->http, sizeof(*jsz));
+    struct jsz_request *jsz = web_op_new(request->frontend, request->http, sizeof(*jsz));
     if (jsz == NULL) {
         return;
     }
-    jsz->ask = *ask;
+    jsz->request = *request;
     jsz->op.cancel = cancel_jsz;
     jsz->op.for_client_only = true;
-    jsz->survey.edge = edge;
-    jsz->survey.done = answer_jsz;
-    jsz->survey.with_consumers = web_flag(ask, "consumers");
-    jsz->survey.consumers_wish = BYTES_LITERAL("{\"long_page\":true}");
-    js_survey_all(&jsz->survey);
-    if (js_survey_start(&jsz->survey)) {
+    jsz->query.edge = edge;
+    jsz->query.done = respond_jsz;
+    jsz->query.with_consumers = web_flag(request, "consumers");
+    jsz->query.consumers_wish = BYTES_LITERAL("{\"long_page\":true}");
+    js_survey_all(&jsz->query);
+    if (js_survey_start(&jsz->query)) {
         web_op_begin(&jsz->op);
     } else {
-        web_refuse(ask->frontend, ask->http, ERR_FULL, NULL);
+        web_refuse(request->frontend, request->http, ERR_FULL, NULL);
     }
 }
 
 void js_monitor_mount(struct js_edge *edge, struct web *web, const char *server_id)
 {
-    static const struct web_route routes[] = {{"/jsz", WEB_GET, ACCESS_AGENT, WEB_READS, on_jsz}};
+    static const struct web_route routes[] = {
+        {"/jsz", WEB_GET, ACCESS_AGENT, WEB_READS, handle_jsz}};
     edge->server_id = server_id;
     edge->monitor =
         (struct web_frontend){.errors = WEB_ERRORS_JSON, .routes = routes, .route_count = 1};

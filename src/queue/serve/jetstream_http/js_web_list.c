@@ -18,28 +18,30 @@ enum {
 
 /* The state of a list or info request, allocated by web_op_new. Its state query has two states per
  * stream: the stream's own, and that of its dead-letter stream (ID 0 if there is none). */
-struct queues_ask {
+struct queues_request {
     struct web_op op; /* must be the first field */
-    struct web_ask ask;
-    struct js_survey survey;
+    struct web_ask request;
+    struct js_survey query;
     uint64_t total;
     struct bytes next;
     /* a list request; STREAM.LIST permission covers all streams, including dead-letter streams */
     bool is_list;
 };
 
-static bool may_ask_of(const struct web_ask *ask, const char *verb, struct bytes stream)
+static bool may_call_stream_api(const struct web_ask *request, const char *verb,
+                                struct bytes stream)
 {
     char subject[JS_WEB_SUBJECT_MAX];
-    return web_may(ask, ACCESS_SUBJECT, ACCESS_WRITE, js_web_subject(verb, stream, subject));
+    return web_may(request, ACCESS_SUBJECT, ACCESS_WRITE,
+                   js_web_api_subject(verb, stream, subject));
 }
 
 /* ---- a stream's row -------------------------------------------------------------------------- */
 
-static bool shows_consumers(const struct web_ask *ask, const struct js_stream *stream,
-                            const struct js_state *state)
+static bool may_show_consumers(const struct web_ask *request, const struct js_stream *stream,
+                               const struct js_state *state)
 {
-    return state->backlog.is_known && may_ask_of(ask, "CONSUMER.LIST", stream->name);
+    return state->backlog.is_known && may_call_stream_api(request, "CONSUMER.LIST", stream->name);
 }
 
 static void out_backlog(struct json_out *out, const struct js_backlog *backlog)
@@ -52,7 +54,7 @@ static void out_backlog(struct json_out *out, const struct js_backlog *backlog)
     }
 }
 
-static void out_dead_of(struct json_out *out, const struct js_stream *stream)
+static void out_dead_letter_origin(struct json_out *out, const struct js_stream *stream)
 {
     size_t suffix = strlen(DEAD_SUFFIX);
     struct bytes of = {stream->name.data,
@@ -63,7 +65,7 @@ static void out_dead_of(struct json_out *out, const struct js_stream *stream)
     }
 }
 
-static void out_queue_row(struct json_out *out, const struct web_ask *ask,
+static void out_queue_row(struct json_out *out, const struct web_ask *request,
                           const struct js_stream *stream, const struct js_state states[2])
 {
     struct bytes subject;
@@ -77,7 +79,7 @@ static void out_queue_row(struct json_out *out, const struct web_ask *ask,
                        stream->config.retention == STREAM_LIMITS     ? "limits"
                        : stream->config.retention == STREAM_INTEREST ? "interest"
                                                                      : "workqueue");
-    out_dead_of(out, stream);
+    out_dead_letter_origin(out, stream);
     json_out_field_bool(out, "known", states[0].is_known);
     if (!states[0].is_known) {
         return;
@@ -94,7 +96,7 @@ static void out_queue_row(struct json_out *out, const struct web_ask *ask,
         text_utc(states[1].first_ns / CLK_MS(1), first);
         json_out_field_str(out, "first_letter_time", first);
     }
-    if (shows_consumers(ask, stream, &states[0])) {
+    if (may_show_consumers(request, stream, &states[0])) {
         out_backlog(out, &states[0].backlog);
         if (states[0].backlog.consumers < states[0].consumers) {
             json_out_field_u64(out, "consumers_omitted",
@@ -105,83 +107,84 @@ static void out_queue_row(struct json_out *out, const struct web_ask *ask,
 
 /* ---- state queries --------------------------------------------------------------------------- */
 
-static void cancel_queues(struct web_op *op)
+static void cancel_queues_request(struct web_op *op)
 {
-    js_survey_cancel(&CONTAINER_OF(op, struct queues_ask, op)->survey);
+    js_survey_cancel(&CONTAINER_OF(op, struct queues_request, op)->query);
 }
 
-static void survey_queues(struct queues_ask *queues, const struct js_stream *const *streams,
-                          size_t count, void (*done)(struct js_survey *survey))
+static void query_queue_states(struct queues_request *queues,
+                               const struct js_stream *const *streams, size_t count,
+                               void (*done)(struct js_survey *query))
 {
-    struct js_survey *survey = &queues->survey;
-    survey->edge = js_web_edge(&queues->ask);
-    survey->done = done;
-    survey->with_consumers = true;
-    survey->sums_only = queues->is_list;
-    survey->consumers_wish = BYTES_LITERAL("{\"oldest\":true,\"long_page\":true}");
-    survey->count = 2 * count;
-    survey->states = mem_alloc_array(survey->count, sizeof(*survey->states));
+    struct js_survey *query = &queues->query;
+    query->edge = js_web_edge(&queues->request);
+    query->done = done;
+    query->with_consumers = true;
+    query->sums_only = queues->is_list;
+    query->consumers_wish = BYTES_LITERAL("{\"oldest\":true,\"long_page\":true}");
+    query->count = 2 * count;
+    query->states = mem_alloc_array(query->count, sizeof(*query->states));
     for (size_t i = 0; i < count; i++) {
         char name[STREAM_NAME_MAX + sizeof(DEAD_SUFFIX)];
         (void)snprintf(name, sizeof(name), "%.*s" DEAD_SUFFIX, BYTES_PRINT(streams[i]->name));
-        const struct js_stream *dead = js_stream_named(survey->edge, bytes_of_str(name));
-        survey->states[2 * i].id = streams[i]->id;
+        const struct js_stream *dead = js_stream_named(query->edge, bytes_of_str(name));
+        query->states[2 * i].id = streams[i]->id;
         if (dead != NULL &&
-            (queues->is_list || may_ask_of(&queues->ask, "STREAM.INFO", dead->name))) {
-            survey->states[2 * i + 1].id = dead->id;
+            (queues->is_list || may_call_stream_api(&queues->request, "STREAM.INFO", dead->name))) {
+            query->states[2 * i + 1].id = dead->id;
         }
     }
-    queues->op.cancel = cancel_queues;
+    queues->op.cancel = cancel_queues_request;
     queues->op.for_client_only = true;
-    if (js_survey_start(survey)) {
+    if (js_survey_start(query)) {
         web_op_begin(&queues->op);
     } else {
-        web_refuse(queues->ask.frontend, queues->ask.http, ERR_FULL, NULL);
+        web_refuse(queues->request.frontend, queues->request.http, ERR_FULL, NULL);
     }
 }
 
-static void answer_queues(struct js_survey *survey)
+static void respond_queue_list(struct js_survey *query)
 {
-    struct queues_ask *queues = CONTAINER_OF(survey, struct queues_ask, survey);
+    struct queues_request *queues = CONTAINER_OF(query, struct queues_request, query);
     struct json_out out;
     web_op_end(&queues->op);
-    web_object_begin(&queues->ask, &out);
+    web_object_begin(&queues->request, &out);
     json_out_field_u64(&out, "total", queues->total);
     if (queues->next.len > 0) {
         json_out_field_bytes(&out, "next", queues->next);
     }
     json_out_field_array(&out, "streams");
-    for (size_t i = 0; i < survey->count; i += 2) {
-        const struct js_stream *stream = js_stream_of(survey->edge, survey->states[i].id);
+    for (size_t i = 0; i < query->count; i += 2) {
+        const struct js_stream *stream = js_stream_of(query->edge, query->states[i].id);
         if (stream != NULL) {
             json_out_object(&out);
-            out_queue_row(&out, &queues->ask, stream, &survey->states[i]);
+            out_queue_row(&out, &queues->request, stream, &query->states[i]);
             json_out_object_end(&out);
         }
     }
     json_out_array_end(&out);
-    web_answer_object(&queues->ask, &out);
+    web_answer_object(&queues->request, &out);
 }
 
-static int by_name_of_stream(const void *a, const void *b)
+static int compare_streams_by_name(const void *a, const void *b)
 {
     return bytes_cmp((*(const struct js_stream *const *)a)->name,
                      (*(const struct js_stream *const *)b)->name);
 }
 
-void js_web_list(const struct web_ask *ask)
+void js_web_list_streams(const struct web_ask *request)
 {
-    struct map *all = &js_web_edge(ask)->directory.by_id;
+    struct map *all = &js_web_edge(request)->directory.by_id;
     struct bytes from = {NULL, 0};
     uint64_t limit = QUEUES_LISTED_MAX;
-    if (web_refuse_access(ask, ACCESS_SUBJECT, ACCESS_WRITE,
+    if (web_refuse_access(request, ACCESS_SUBJECT, ACCESS_WRITE,
                           BYTES_LITERAL("$JS.API.STREAM.LIST")) ||
-        !web_params_text(ask, "from", STREAM_NAME_MAX, &from) ||
-        !web_params_count(ask, "limit", QUEUES_LISTED_MAX, &limit)) {
+        !web_params_text(request, "from", STREAM_NAME_MAX, &from) ||
+        !web_params_count(request, "limit", QUEUES_LISTED_MAX, &limit)) {
         return;
     }
-    struct queues_ask *queues =
-        web_op_new(ask->frontend, ask->http, sizeof(*queues) + STREAM_NAME_MAX);
+    struct queues_request *queues =
+        web_op_new(request->frontend, request->http, sizeof(*queues) + STREAM_NAME_MAX);
     if (queues == NULL) {
         return;
     }
@@ -192,56 +195,56 @@ void js_web_list(const struct web_ask *ask)
         queues->total += !streams[count]->deleting;
         count += !streams[count]->deleting && bytes_cmp(streams[count]->name, from) >= 0;
     }
-    qsort(streams, count, sizeof(struct js_stream *), by_name_of_stream);
+    qsort(streams, count, sizeof(struct js_stream *), compare_streams_by_name);
     if (count > limit) {
         uint8_t *behind = (uint8_t *)(queues + 1);
         queues->next = js_keep_bytes(&behind, streams[limit]->name);
     }
-    queues->ask = *ask;
+    queues->request = *request;
     queues->is_list = true;
-    survey_queues(queues, streams, count < limit ? count : limit, answer_queues);
+    query_queue_states(queues, streams, count < limit ? count : limit, respond_queue_list);
     mem_free(streams);
 }
 
-static void answer_queue(struct js_survey *survey)
+static void respond_queue_info(struct js_survey *query)
 {
-    struct queues_ask *queues = CONTAINER_OF(survey, struct queues_ask, survey);
-    const struct js_state *state = &survey->states[0];
-    const struct js_stream *stream = js_stream_of(survey->edge, state->id);
+    struct queues_request *queues = CONTAINER_OF(query, struct queues_request, query);
+    const struct js_state *state = &query->states[0];
+    const struct js_stream *stream = js_stream_of(query->edge, state->id);
     struct json_out out;
     web_op_end(&queues->op);
     if (stream == NULL || !state->is_known) {
-        web_refuse(queues->ask.frontend, queues->ask.http,
+        web_refuse(queues->request.frontend, queues->request.http,
                    stream == NULL ? ERR_NOT_FOUND : ERR_NO_LEADER, "%s",
                    stream == NULL
                        ? "the stream has just been deleted"
                        : "the stream's data group is not responding: see flotilla groups");
         return;
     }
-    web_object_begin(&queues->ask, &out);
-    out_queue_row(&out, &queues->ask, stream, survey->states);
+    web_object_begin(&queues->request, &out);
+    out_queue_row(&out, &queues->request, stream, query->states);
     js_out_stream_info(&out, stream, state);
-    if (shows_consumers(&queues->ask, stream, state)) {
+    if (may_show_consumers(&queues->request, stream, state)) {
         json_out_field_raw(&out, "consumer_detail",
                            state->list_len == 0
                                ? BYTES_LITERAL("[]")
-                               : bytes_of(survey->lists.data + state->list_at, state->list_len));
+                               : bytes_of(query->lists.data + state->list_at, state->list_len));
     }
-    web_answer_object(&queues->ask, &out);
+    web_answer_object(&queues->request, &out);
 }
 
-void js_web_info(const struct web_ask *ask, struct bytes name)
+void js_web_stream_info(const struct web_ask *request, struct bytes name)
 {
     char subject[JS_WEB_SUBJECT_MAX];
-    if (web_refuse_access(ask, ACCESS_SUBJECT, ACCESS_WRITE,
-                          js_web_subject("STREAM.INFO", name, subject))) {
+    if (web_refuse_access(request, ACCESS_SUBJECT, ACCESS_WRITE,
+                          js_web_api_subject("STREAM.INFO", name, subject))) {
         return;
     }
-    const struct js_stream *stream = js_web_stream(ask, name);
-    struct queues_ask *queues =
-        stream != NULL ? web_op_new(ask->frontend, ask->http, sizeof(*queues)) : NULL;
+    const struct js_stream *stream = js_web_find_stream(request, name);
+    struct queues_request *queues =
+        stream != NULL ? web_op_new(request->frontend, request->http, sizeof(*queues)) : NULL;
     if (queues != NULL) {
-        queues->ask = *ask;
-        survey_queues(queues, &stream, 1, answer_queue);
+        queues->request = *request;
+        query_queue_states(queues, &stream, 1, respond_queue_info);
     }
 }
