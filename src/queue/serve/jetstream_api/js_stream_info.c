@@ -190,7 +190,7 @@ static bool read_stream_page(const struct js_request *request, struct stream_pag
     json_decref(root);
     if (err != ERR_OK) {
         mem_free(page->query.states);
-        js_refuse(request, ok ? js_error_of(err) : JS_ERR_INVALID_JSON, NULL);
+        js_refuse(request, ok ? js_error_from_err(err) : JS_ERR_INVALID_JSON, NULL);
     }
     return err == ERR_OK;
 }

@@ -14,7 +14,7 @@ static const struct js_error_row {
 #undef JS_ERROR_ROW
 };
 
-void js_out_refusal(struct json_out *out, const struct stream_result *result)
+void js_out_result_error(struct json_out *out, const struct stream_result *result)
 {
     json_out_field_object(out, "error");
     json_out_field_u64(out, "code", result->status);
@@ -35,10 +35,10 @@ void js_out_error(struct json_out *out, enum js_error error, const char *descrip
         .error = (uint16_t)error,
         .status = row->code,
         .more = bytes_of_str(description != NULL ? description : row->description)};
-    js_out_refusal(out, &result);
+    js_out_result_error(out, &result);
 }
 
-enum js_error js_error_of(enum err err)
+enum js_error js_error_from_err(enum err err)
 {
     if (err == ERR_NO_SPACE || err == ERR_TOO_LARGE) {
         return err == ERR_NO_SPACE ? JS_ERR_NO_STORAGE : JS_ERR_MESSAGE_TOO_LARGE;

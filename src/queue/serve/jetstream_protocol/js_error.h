@@ -117,10 +117,11 @@ enum js_error {
 /* Writes the JSON field "error":{"code":..,"err_code":..,"description":..}. If `description` is
  * NULL, the error's standard text is used. */
 void js_out_error(struct json_out *out, enum js_error error, const char *description);
-/* js_out_refusal writes the JSON field "error" for an operation that the state machine rejected. */
+/* js_out_result_error writes the JSON field "error" for an operation that the state machine
+ * rejected. */
 struct stream_result;
-void js_out_refusal(struct json_out *out, const struct stream_result *result);
+void js_out_result_error(struct json_out *out, const struct stream_result *result);
 /* Returns the API error to report for an operation that certainly failed with `err`. */
-enum js_error js_error_of(enum err err);
+enum js_error js_error_from_err(enum err err);
 
 #endif

@@ -25,14 +25,14 @@ struct mapping_token {
 };
 
 /* What the wildcards have matched. */
-struct mapping_match {
+struct wildcard_captures {
     size_t count;
     struct bytes stars[MAPPING_STARS_MAX];
     struct bytes rest;
 };
 
 /* Parses a mapping function call of the form "name(1, 2)". */
-static struct mapping_token read_mapping_call(struct bytes call)
+static struct mapping_token parse_mapping_function(struct bytes call)
 {
     struct mapping_token token = {.kind = MAPPING_BAD};
     size_t open = bytes_find(call, '(');
@@ -62,14 +62,14 @@ static struct mapping_token read_mapping_call(struct bytes call)
     return token;
 }
 
-static struct mapping_token read_mapping_token(struct bytes text)
+static struct mapping_token parse_mapping_token(struct bytes text)
 {
     struct mapping_token token = {.kind = subject_is_literal(text) ? MAPPING_TEXT : MAPPING_BAD};
     if (bytes_eq_str(text, ">")) {
         token.kind = MAPPING_REST;
     } else if (text.len > 4 && bytes_has_prefix(text, BYTES_LITERAL("{{")) &&
                bytes_eq_str(bytes_from(text, text.len - 2), "}}")) {
-        return read_mapping_call(text_trim(bytes_of(text.data + 2, text.len - 4)));
+        return parse_mapping_function(text_trim(bytes_of(text.data + 2, text.len - 4)));
     } else if (bytes_has_prefix(text, BYTES_LITERAL("$")) &&
                text_parse_u64(bytes_from(text, 1), &token.stars[0]) == ERR_OK) {
         token.kind = MAPPING_STAR;
@@ -80,11 +80,12 @@ static struct mapping_token read_mapping_token(struct bytes text)
 
 /* Captures what each wildcard matches; `filter` must match `subject`. Returns false if the filter
  * has too many `*` wildcards. */
-static bool match_mapping(struct bytes filter, struct bytes subject, struct mapping_match *match)
+static bool capture_wildcards(struct bytes filter, struct bytes subject,
+                              struct wildcard_captures *match)
 {
     struct bytes wanted;
     struct bytes token;
-    *match = (struct mapping_match){.count = 0};
+    *match = (struct wildcard_captures){.count = 0};
     while (subject_next_token(&filter, &wanted)) {
         if (bytes_eq_str(wanted, ">")) {
             match->rest = subject;
@@ -111,17 +112,17 @@ bool js_mapping_is_too_large(const struct js_mapping *mapping)
 
 bool js_mapping_is_valid(const struct js_mapping *mapping)
 {
-    struct mapping_match match;
+    struct wildcard_captures match;
     struct bytes to = mapping->to;
     struct bytes text;
     uint64_t used = 0;
     bool has_rest = false;
     if (!subject_is_filter(mapping->from) || js_mapping_is_too_large(mapping) || to.len == 0 ||
-        to.data[to.len - 1] == '.' || !match_mapping(mapping->from, mapping->from, &match)) {
+        to.data[to.len - 1] == '.' || !capture_wildcards(mapping->from, mapping->from, &match)) {
         return false;
     }
     while (subject_next_token(&to, &text)) {
-        const struct mapping_token token = read_mapping_token(text);
+        const struct mapping_token token = parse_mapping_token(text);
         if (token.kind == MAPPING_BAD || has_rest) {
             return false;
         }
@@ -136,7 +137,8 @@ bool js_mapping_is_valid(const struct js_mapping *mapping)
     return has_rest == (match.rest.len > 0) && used == (UINT64_C(1) << match.count) - 1;
 }
 
-static uint64_t partition_of(const struct mapping_token *token, const struct mapping_match *match)
+static uint64_t compute_partition(const struct mapping_token *token,
+                                  const struct wildcard_captures *match)
 {
     uint32_t hash = 2166136261u;
     for (size_t i = 0; i < token->count; i++) {
@@ -150,19 +152,20 @@ static uint64_t partition_of(const struct mapping_token *token, const struct map
 
 /* Builds a subject in `dest` from the template `to`. If `match` is NULL, the variable tokens become
  * wildcards. */
-static struct bytes fill_mapping(struct bytes to, const struct mapping_match *match, uint8_t *dest)
+static struct bytes expand_mapping_template(struct bytes to, const struct wildcard_captures *match,
+                                            uint8_t *dest)
 {
     struct bytes text;
     size_t len = 0;
     while (subject_next_token(&to, &text)) {
-        const struct mapping_token token = read_mapping_token(text);
+        const struct mapping_token token = parse_mapping_token(text);
         char digits[TEXT_U64_MAX];
         if (match == NULL) {
             text = token.count > 0 ? BYTES_LITERAL("*") : text;
         } else if (token.kind == MAPPING_STAR) {
             text = match->stars[token.stars[0] - 1];
         } else if (token.kind == MAPPING_PARTITION) {
-            text = text_u64(partition_of(&token, match), digits);
+            text = text_u64(compute_partition(&token, match), digits);
         } else if (token.kind == MAPPING_REST) {
             text = match->rest;
         }
@@ -177,18 +180,19 @@ static struct bytes fill_mapping(struct bytes to, const struct mapping_match *ma
     return bytes_of(dest, len);
 }
 
-struct bytes js_mapping_shape(const struct js_mapping *mapping, uint8_t dest[JS_MAPPING_MAX])
+struct bytes js_mapping_output_filter(const struct js_mapping *mapping,
+                                      uint8_t dest[JS_MAPPING_MAX])
 {
-    return fill_mapping(mapping->to, NULL, dest);
+    return expand_mapping_template(mapping->to, NULL, dest);
 }
 
 struct bytes js_mapping_apply(const struct js_mapping *mapping, struct bytes subject,
                               uint8_t dest[JS_MAPPING_MAX])
 {
-    struct mapping_match match;
+    struct wildcard_captures match;
     if (!subject_matches(mapping->from, subject) ||
-        !match_mapping(mapping->from, subject, &match)) {
+        !capture_wildcards(mapping->from, subject, &match)) {
         return bytes_of(NULL, 0);
     }
-    return fill_mapping(mapping->to, &match, dest);
+    return expand_mapping_template(mapping->to, &match, dest);
 }

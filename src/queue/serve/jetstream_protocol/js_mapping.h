@@ -30,7 +30,8 @@ bool js_mapping_is_valid(const struct js_mapping *mapping);
 bool js_mapping_is_too_large(const struct js_mapping *mapping);
 /* Returns a filter that matches every subject that this valid mapping can produce. The result
  * points into `dest`. */
-struct bytes js_mapping_shape(const struct js_mapping *mapping, uint8_t dest[JS_MAPPING_MAX]);
+struct bytes js_mapping_output_filter(const struct js_mapping *mapping,
+                                      uint8_t dest[JS_MAPPING_MAX]);
 /* Applies a valid mapping to `subject`. The result points into `dest`, and is empty if the subject
  * does not match or the result is too long. */
 struct bytes js_mapping_apply(const struct js_mapping *mapping, struct bytes subject,

@@ -301,7 +301,7 @@ static const char *fault_of_mappings(const struct stream_config *config,
         return "stream configuration for republish not valid";
     }
     uint8_t shape[JS_MAPPING_MAX];
-    if (overlaps_stream(config, js_mapping_shape(again, shape))) {
+    if (overlaps_stream(config, js_mapping_output_filter(again, shape))) {
         return "stream configuration for republish destination forms a cycle";
     }
     return NULL;

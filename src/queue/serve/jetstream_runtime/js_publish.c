@@ -115,7 +115,7 @@ static void acknowledge_publish(struct js_edge *edge, struct bytes name, struct 
     if (result == NULL) {
         js_out_error(&out, error, NULL);
     } else if (!is_done) {
-        js_out_refusal(&out, result);
+        js_out_result_error(&out, result);
     }
     json_out_field_bytes(&out, "stream", name);
     if (edge->domain != NULL) {
@@ -182,7 +182,7 @@ static void on_published(struct js_edge *edge, const struct js_outcome *outcome)
             republish_stored(edge, note, name, &parts, result);
         }
     }
-    acknowledge_publish(edge, name, reply, result, js_error_of(outcome->err));
+    acknowledge_publish(edge, name, reply, result, js_error_from_err(outcome->err));
 }
 
 /* ---- accepting messages ---------------------------------------------------------------------- */
@@ -274,7 +274,7 @@ static void refuse_unproposed(const struct js_stream *stream, const struct strea
         refuse_too_large(stream, reply, "Nats-Msg-Id", STREAM_MSG_ID_MAX);
     } else {
         acknowledge_publish(stream->place->edge, stream->name, reply, NULL,
-                            is_of_headers ? JS_ERR_HEADERS_TOO_LARGE : js_error_of(err));
+                            is_of_headers ? JS_ERR_HEADERS_TOO_LARGE : js_error_from_err(err));
     }
 }
 

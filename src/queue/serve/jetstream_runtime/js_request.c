@@ -169,7 +169,7 @@ void js_refuse(const struct js_request *request, enum js_error error, const char
 void js_refuse_err(const struct js_request *request, enum err err)
 {
     if (err != ERR_UNKNOWN) {
-        js_refuse(request, js_error_of(err), NULL);
+        js_refuse(request, js_error_from_err(err), NULL);
     }
 }
 
@@ -201,7 +201,7 @@ void js_refuse_result(const struct js_request *request, const struct stream_resu
             told.more = bytes_of_str(text);
         }
     }
-    js_out_refusal(js_answer_begin(request), &told);
+    js_out_result_error(js_answer_begin(request), &told);
     end_refusal(request);
 }
 
