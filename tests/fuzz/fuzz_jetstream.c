@@ -140,11 +140,11 @@ static struct buf tell(const struct stream_config *stream, const struct consumer
 {
     struct buf text;
     struct json_out out;
-    buf_init(&text, JS_ANSWER_MAX);
+    buf_init(&text, JS_RESPONSE_MAX);
     json_out_init(&out, &text, false);
     json_out_object(&out);
     if (stream != NULL) {
-        js_out_config(&out, stream);
+        js_out_stream_config(&out, stream);
     } else {
         js_out_consumer_config(&out, consumer, 0);
     }
@@ -163,14 +163,14 @@ static void expect_same(struct buf first, struct buf second)
 static void keep_stream(struct bytes row)
 {
     struct stream_entry entry;
-    struct js_config again;
+    struct js_parsed_config again;
     buf_clear(&world.entry);
     bool sound = buf_append(&world.entry, row) == ERR_OK &&
                  stream_entry_decode(buf_bytes(&world.entry), &entry);
     CHECK(sound);
     world.stream.id = entry.id;
     world.stream.config = entry.config;
-    world.stream.extra = js_extra_of(&entry.config);
+    world.stream.extra = js_extra_config_decode(&entry.config);
     struct stream_result result = apply_batch(stream_write_configure(&world.batch, &entry));
     struct buf told = tell(&entry.config, NULL);
     const struct js_request request = request_of(buf_bytes(&told));
@@ -183,7 +183,7 @@ static void keep_stream(struct bytes row)
 static void on_stream(struct bytes body)
 {
     const struct js_request request = request_of(body);
-    struct js_config read;
+    struct js_parsed_config read;
     if (is_taken(js_config_read(&request, &read))) {
         bool is_new = world.stream.id == 0;
         enum err err = is_new ? stream_create_encode(&read.config, world.stream.group, &world.body)
@@ -203,7 +203,7 @@ static bool read_consumer(struct bytes body, json_t **ret_root,
 {
     const struct js_request request = request_of(body);
     *ret_draft = (struct js_consumer_config){.durable_name = {NULL, 0}};
-    *ret_root = js_request_json(&request);
+    *ret_root = js_request_parse_json(&request);
     bool taken =
         is_taken(*ret_root != NULL && js_consumer_config_read(ret_draft, &request, *ret_root));
     ret_draft->config.name = CONSUMER_NAME;
@@ -304,7 +304,7 @@ static void on_line(uint8_t what, struct bytes rest)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct buf *const bufs[] = {&world.body, &world.command, &world.entry, &world.edge.answer};
+    struct buf *const bufs[] = {&world.body, &world.command, &world.entry, &world.edge.response};
     for (size_t i = 0; i < sizeof(bufs) / sizeof(bufs[0]); i++) {
         buf_init(bufs[i], MACHINE_COMMAND_MAX);
     }

@@ -18,7 +18,7 @@
 
 enum {
     JS_SCRATCH_MAX = 1024 * 1024,
-    JS_LANE_FRAME_MAX = JS_ANSWER_MAX + 256 * 1024
+    JS_LANE_FRAME_MAX = JS_RESPONSE_MAX + 256 * 1024
 };
 
 struct jetstream {
@@ -42,16 +42,16 @@ static void open_js_edge(void *self)
     edge->loop = node_edge_loop(edge->node_edge);
     edge->broker = broker_of(edge->node_edge);
     process_random(&edge->seed, sizeof(edge->seed));
-    buf_init(&edge->answer, JS_ANSWER_MAX);
+    buf_init(&edge->response, JS_RESPONSE_MAX);
     buf_init(&edge->scratch, JS_SCRATCH_MAX);
-    buf_init(&edge->letter, JS_LANE_FRAME_MAX);
-    list_init(&edge->held);
+    buf_init(&edge->lane_frame, JS_LANE_FRAME_MAX);
+    list_init(&edge->suspended);
     list_init(&edge->gets);
-    request_table_init(&edge->surveys, loop_rnd(edge->loop));
+    request_table_init(&edge->state_queries, loop_rnd(edge->loop));
     js_usage_open(edge);
     deliver_open(edge);
     js_api_open(edge);
-    js_pass_open(edge);
+    js_forward_open(edge);
     js_directory_open(edge);
     (void)sem_post(&edge->frontend->done);
 }
@@ -60,19 +60,19 @@ static void close_js_edge(void *self)
 {
     struct js_edge *edge = self;
     edge->closing = true;
-    js_pass_close(edge);
-    js_surveys_close(edge);
+    js_forward_close(edge);
+    js_state_queries_close(edge);
     js_message_gets_close(edge);
-    js_hold_close(edge);
+    js_suspend_close(edge);
     js_directory_close(edge);
     js_api_close(edge);
     deliver_close(edge);
     js_publish_close(edge);
     js_usage_close(edge);
     broker_detach_client(&edge->client);
-    buf_done(&edge->answer);
+    buf_done(&edge->response);
     buf_done(&edge->scratch);
-    buf_done(&edge->letter);
+    buf_done(&edge->lane_frame);
     (void)sem_post(&edge->frontend->done);
 }
 
@@ -114,7 +114,7 @@ void jetstream_mount(struct jetstream *jetstream, struct web *web, const char *s
 }
 
 void jetstream_mount_queues(struct jetstream *jetstream, struct web *web,
-                            const struct jetstream_port *port)
+                            const struct jetstream_port_settings *port)
 {
     CHECK(node_edge_number(web->edge) < jetstream->count);
     struct js_edge *edge = &jetstream->edges[node_edge_number(web->edge)];

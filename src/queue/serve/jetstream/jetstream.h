@@ -31,7 +31,7 @@ void jetstream_mount(struct jetstream *jetstream, struct web *web, const char *s
 /* Mounts /v1/flotilla/queues on `web`. Call it on the edge thread of `web`, and close `web` before
  * jetstream_free. `port` is copied. */
 void jetstream_mount_queues(struct jetstream *jetstream, struct web *web,
-                            const struct jetstream_port *port);
+                            const struct jetstream_port_settings *port);
 /* Stops JetStream. Call it after the NATS frontend has closed. Blocks like jetstream_start. */
 void jetstream_stop(struct jetstream *jetstream);
 /* Frees the frontend. Call it after the node's metrics were last exported. Accepts NULL. */

@@ -19,7 +19,7 @@
 #define API "$JS.API."
 
 enum {
-    HOME_READ = JS_AT_HOME | JS_FRESH,
+    HOME_READ = JS_AT_HOME | JS_LINEARIZABLE,
     ROUTE_FILTER_MAX = 64
 };
 
@@ -31,8 +31,8 @@ static const struct js_route JS_ROUTES[] = {
     {API "DIRECT.GET.%s.>",            NULL,                              HOME_READ,    js_on_direct_get},
     {API "DIRECT.GET.%s",              NULL,                              HOME_READ,    js_on_direct_get},
     {API "INFO",                       "account_info_response",           0,        js_on_account_info},
-    {API "STREAM.CREATE.%s",           "stream_create_response",          JS_FRESH, js_on_stream_create},
-    {API "STREAM.UPDATE.%s",           "stream_update_response",          JS_FRESH, js_on_stream_update},
+    {API "STREAM.CREATE.%s",           "stream_create_response",          JS_LINEARIZABLE, js_on_stream_create},
+    {API "STREAM.UPDATE.%s",           "stream_update_response",          JS_LINEARIZABLE, js_on_stream_update},
     {API "STREAM.DELETE.%s",           "stream_delete_response",          0,        js_on_stream_delete},
     {API "STREAM.INFO.%s",             "stream_info_response",            HOME_READ,    js_on_stream_info},
     {API "STREAM.NAMES",               "stream_names_response",           0,        js_on_stream_names},
@@ -41,8 +41,8 @@ static const struct js_route JS_ROUTES[] = {
     {API "STREAM.MSG.GET.%s",          "stream_msg_get_response",         HOME_READ,    js_on_message_get},
     {API "STREAM.MSG.DELETE.%s",       "stream_msg_delete_response",      HOME_READ,    js_on_message_delete},
     {API "STREAM.LEADER.STEPDOWN.%s",  "stream_leader_stepdown_response", HOME_READ,    js_on_leader_step_down},
-    {API "STREAM.COPY.%s.>",           "pub_ack_response",                0,        js_on_copy},
-    {API "STREAM.SKIP.%s.>",           "pub_ack_response",                0,        js_on_skip},
+    {API "STREAM.COPY.%s.>",           "pub_ack_response",                0,        js_on_import_copy},
+    {API "STREAM.SKIP.%s.>",           "pub_ack_response",                0,        js_on_import_skip},
     {API "CONSUMER.CREATE.%s",         "consumer_create_response",        HOME_READ,    js_consumer_on_create},
     {API "CONSUMER.CREATE.%s.%c",      "consumer_create_response",        HOME_READ,    js_consumer_on_create},
     {API "CONSUMER.CREATE.%s.%c.>",    "consumer_create_response",        HOME_READ,    js_consumer_on_create},
@@ -54,8 +54,8 @@ static const struct js_route JS_ROUTES[] = {
     {API "CONSUMER.PAUSE.%s.%c",       "consumer_pause_response",         HOME_READ,    js_consumer_on_pause},
     {API "STREAM.REPLAY.%s.>",         "pub_ack_response",                0,        js_on_dead_letter_replay},
     {API "CONSUMER.PLACE.%s.%c",       "consumer_place_response",         HOME_READ,    js_on_consumer_place},
-    {JS_CATCH_UP_SUBJECT,              NULL,                JS_OF_EDGES,            js_on_catch_up},
-    {JS_STATES_SUBJECT,                NULL,                HOME_READ | JS_OF_EDGES,    js_on_states},
+    {JS_CATCH_UP_SUBJECT,              NULL,                JS_INTERNAL,            js_on_directory_sync},
+    {JS_STATES_SUBJECT,                NULL,                HOME_READ | JS_INTERNAL,    js_on_stream_states},
 };
 
 /* clang-format on */
@@ -84,7 +84,7 @@ static struct js_request request_from_route(const struct js_route_subscription *
                                  .route = route_sub->route,
                                  .from = edge->self,
                                  .msg = *msg,
-                                 .until = loop_now(edge->loop) + JS_PATIENCE};
+                                 .until = loop_now(edge->loop) + JS_REQUEST_TIMEOUT};
     struct bytes rest = bytes_from(msg->subject, route_sub->head.len);
     for (const char *at = route_sub->route->pattern + route_sub->head.len; *at != '\0';) {
         if (*at == '>') {
@@ -107,7 +107,7 @@ bool js_request_from_msg(struct js_edge *edge, const struct js_msg *msg,
                          struct js_request *ret_request)
 {
     for (size_t i = 0; i < JS_ROUTE_COUNT; i++) {
-        const struct js_route_subscription *route_sub = &edge->listeners[i];
+        const struct js_route_subscription *route_sub = &edge->route_subs[i];
         if (bytes_has_prefix(msg->subject, route_sub->head) &&
             subject_matches(route_sub->filter, msg->subject)) {
             *ret_request = request_from_route(route_sub, msg);
@@ -124,7 +124,7 @@ static void note_consumer_creation(const struct js_request *request)
         request->route->handle != js_consumer_on_create_durable) {
         return;
     }
-    const struct js_stream *stream = js_stream_named(request->edge, request->stream_name);
+    const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     if (stream != NULL) {
         broker_set_barrier_cause(request->edge->broker, stream->id);
     }
@@ -148,10 +148,10 @@ static bool on_api_message(struct broker_sub *sub, const struct broker_msg *rece
         return true;
     }
     if (msg.headers.len + msg.data.len > REQUEST_BYTES_MAX) {
-        js_refuse_err(&request, ERR_TOO_LARGE);
+        js_reject_err(&request, ERR_TOO_LARGE);
     } else if ((route->flags & JS_AT_HOME) != 0) {
         note_consumer_creation(&request);
-        js_pass_named(&request);
+        js_forward_by_stream_name(&request);
     } else {
         route->handle(&request);
     }
@@ -172,16 +172,16 @@ static void make_route_filter(struct js_route_subscription *route_sub)
 
 void js_api_open(struct js_edge *edge)
 {
-    edge->listeners = mem_alloc_array(JS_ROUTE_COUNT, sizeof(*edge->listeners));
+    edge->route_subs = mem_alloc_array(JS_ROUTE_COUNT, sizeof(*edge->route_subs));
     for (size_t i = 0; i < JS_ROUTE_COUNT; i++) {
-        struct js_route_subscription *route_sub = &edge->listeners[i];
+        struct js_route_subscription *route_sub = &edge->route_subs[i];
         route_sub->edge = edge;
         route_sub->route = &JS_ROUTES[i];
         route_sub->sub.deliver = on_api_message;
         route_sub->sub.client = &edge->client;
         route_sub->sub.local = true;
         make_route_filter(route_sub);
-        if ((route_sub->route->flags & JS_OF_EDGES) == 0 && !edge->is_disabled) {
+        if ((route_sub->route->flags & JS_INTERNAL) == 0 && !edge->is_disabled) {
             /* cannot be full: no client has subscribed yet */
             CHECK_OK(broker_subscribe(edge->broker, &route_sub->sub, route_sub->filter,
                                       bytes_of(NULL, 0)));
@@ -192,7 +192,7 @@ void js_api_open(struct js_edge *edge)
 void js_api_close(struct js_edge *edge)
 {
     for (size_t i = 0; i < JS_ROUTE_COUNT; i++) {
-        broker_unsubscribe(edge->broker, &edge->listeners[i].sub);
+        broker_unsubscribe(edge->broker, &edge->route_subs[i].sub);
     }
-    mem_free(edge->listeners);
+    mem_free(edge->route_subs);
 }

@@ -16,13 +16,13 @@ enum {
     CONSUMER_NAMES_PAGE = 1024,
     CONSUMER_LIST_PAGE = 256,
     /* A page ends early at this size, which leaves space for the largest consumer. */
-    CONSUMER_PAGE_BYTES = JS_ANSWER_MAX - 1024 * 1024
+    CONSUMER_PAGE_BYTES = JS_RESPONSE_MAX - 1024 * 1024
 };
 
 /* ---- INFO ------------------------------------------------------------------------------------ */
 
-static void out_consumer_position(struct json_out *out, const struct js_home *home, const char *key,
-                                  const struct consumer_position *position)
+static void out_consumer_position(struct json_out *out, const struct js_group_home *home,
+                                  const char *key, const struct consumer_position *position)
 {
     json_out_field_object(out, key);
     json_out_field_u64(out, "consumer_seq", position->consumer_seq);
@@ -49,7 +49,7 @@ static enum err out_oldest_waiting(struct json_out *out, const struct js_request
 }
 
 /* Writes "paused" and "pause_remaining", and returns true, if the consumer is paused. */
-static bool out_pause_state(struct json_out *out, const struct js_home *home,
+static bool out_pause_state(struct json_out *out, const struct js_group_home *home,
                             const struct consumer *consumer)
 {
     const uint64_t left_ns = consumer_pause_left_ns(consumer, js_home_now_ms(home));
@@ -64,7 +64,7 @@ static bool out_pause_state(struct json_out *out, const struct js_home *home,
  * in time for a client that waits only a few seconds. */
 static bool may_wait_for_count(const struct js_request *request)
 {
-    return loop_now(request->edge->loop) + JS_PATIENCE / 2 < request->until;
+    return loop_now(request->edge->loop) + JS_REQUEST_TIMEOUT / 2 < request->until;
 }
 
 /* True if the configuration allows more unacknowledged messages than a consumer can have. */
@@ -134,25 +134,25 @@ static void respond_consumer_info(const struct js_request *request);
 static void resume_consumer_info(const struct js_request *request)
 {
     struct js_request entered = *request;
-    if (js_pass_enter(&entered)) {
+    if (js_request_resolve_home(&entered)) {
         respond_consumer_info(&entered);
     } else {
-        js_refuse_err(request, ERR_NO_LEADER);
+        js_reject_err(request, ERR_NO_LEADER);
     }
 }
 
 static void respond_consumer_info(const struct js_request *request)
 {
-    enum err err = out_consumer_info(js_answer_begin(request), request, request->consumer_name,
+    enum err err = out_consumer_info(js_response_begin(request), request, request->consumer_name,
                                      false, may_wait_for_count(request));
     if (err == ERR_OK) {
-        js_answer_end(request);
+        js_response_end(request);
     } else if (err == ERR_INCOMPLETE) {
-        js_hold_group(request, request->stream->group, resume_consumer_info);
+        js_await_group_read(request, request->stream->group, resume_consumer_info);
     } else if (err == ERR_NOT_FOUND) {
-        js_refuse(request, JS_ERR_CONSUMER_NOT_FOUND, NULL);
+        js_reject(request, JS_ERR_CONSUMER_NOT_FOUND, NULL);
     } else {
-        js_refuse_err(request, err);
+        js_reject_err(request, err);
     }
 }
 
@@ -164,7 +164,7 @@ static bool require_empty_body(const struct js_request *request)
     bool is_empty = root != NULL && json_object_size(root) == 0;
     json_decref(root);
     if (!is_empty) {
-        js_refuse(request, JS_ERR_NOT_EMPTY, NULL);
+        js_reject(request, JS_ERR_NOT_EMPTY, NULL);
     }
     return is_empty;
 }
@@ -209,7 +209,7 @@ static enum err list_one_consumer(void *context, struct bytes name)
         json_out_bytes(listing->out, name);
     }
     TRY(err);
-    if (listing->request->edge->answer.len > CONSUMER_PAGE_BYTES) {
+    if (listing->request->edge->response.len > CONSUMER_PAGE_BYTES) {
         listing->remaining = 1;
     }
     return --listing->remaining == 0 ? ERR_FULL : ERR_OK;
@@ -217,13 +217,13 @@ static enum err list_one_consumer(void *context, struct bytes name)
 
 static void respond_consumer_page(const struct js_request *request, uint64_t limit, bool with_info)
 {
-    json_t *root = js_request_json(request);
+    json_t *root = js_request_parse_json(request);
     if (root == NULL) {
         return;
     }
     int64_t requested = 0;
     bool is_number = true;
-    js_field_number(root, "offset", &requested, &is_number);
+    js_read_int_field(root, "offset", &requested, &is_number);
     uint64_t offset = requested > 0 ? (uint64_t)requested : 0;
     bool with_oldest = json_is_true(json_object_get(root, "oldest"));
     if (json_is_true(json_object_get(root, "long_page"))) {
@@ -231,12 +231,12 @@ static void respond_consumer_page(const struct js_request *request, uint64_t lim
     }
     json_decref(root);
     if (!is_number) {
-        js_refuse(request, JS_ERR_INVALID_JSON, NULL);
+        js_reject(request, JS_ERR_INVALID_JSON, NULL);
         return;
     }
     uint64_t total = 0;
     enum err err = consumer_total_in_stream(request->txn, request->stream->id, &total);
-    struct json_out *out = js_answer_begin(request);
+    struct json_out *out = js_response_begin(request);
     struct consumer_listing listing = {.request = request,
                                        .out = out,
                                        .skip = offset,
@@ -252,13 +252,13 @@ static void respond_consumer_page(const struct js_request *request, uint64_t lim
     }
     json_out_array_end(out);
     if (err == ERR_OK || listing.remaining == 0) {
-        js_answer_end(request);
+        js_response_end(request);
     } else if (err == ERR_INCOMPLETE) {
         struct js_request next = *request;
         next.memo = listing.written;
-        js_pass_named(&next);
+        js_forward_by_stream_name(&next);
     } else {
-        js_refuse_err(request, err);
+        js_reject_err(request, err);
     }
 }
 
@@ -313,31 +313,31 @@ static bool check_consumer_result(const struct js_request *request,
 {
     struct consumer_result decoded = {.verdict = CONSUMER_MALFORMED};
     if (result->error != 0) {
-        js_refuse_result(request, result);
+        js_reject_result(request, result);
     } else if (consumer_result_decode(result->more, &decoded) == ERR_OK &&
                (decoded.verdict == CONSUMER_DONE || decoded.verdict == CONSUMER_CREATED)) {
         *ret_verdict = decoded.verdict;
         return true;
     } else if (decoded.verdict == CONSUMER_FIXED) {
-        js_refuse(request, JS_ERR_CONSUMER_CREATE, "%s", immutable_setting_error(decoded.value));
+        js_reject(request, JS_ERR_CONSUMER_CREATE, "%s", immutable_setting_error(decoded.value));
     } else if (decoded.verdict == CONSUMER_TOO_MANY &&
                (request->stream->config.max_consumers == 0 ||
                 request->stream->config.max_consumers > CONSUMER_PER_STREAM_MAX)) {
-        js_refuse(request, JS_ERR_CONSUMERS_LIMIT,
+        js_reject(request, JS_ERR_CONSUMERS_LIMIT,
                   "maximum consumers limit reached: a stream can have at most %d consumers",
                   CONSUMER_PER_STREAM_MAX);
     } else if (decoded.verdict == CONSUMER_TOO_HEAVY) {
-        js_refuse(request, JS_ERR_NO_MEMORY,
+        js_reject(request, JS_ERR_NO_MEMORY,
                   "insufficient memory resources available: the consumers of a data group may use "
                   "%d MiB together",
                   STREAM_WEIGHT_MAX >> 20);
     } else if (decoded.verdict == CONSUMER_QUEUE_CROWDED) {
-        js_refuse(request, JS_ERR_NO_RESOURCES,
+        js_reject(request, JS_ERR_NO_RESOURCES,
                   "insufficient resources: more than %d pairs of filters may overlap; use fewer "
                   "wildcards",
                   STREAM_COMPARED_MAX);
     } else {
-        js_refuse(request,
+        js_reject(request,
                   decoded.verdict == CONSUMER_NOT_FOUND ? missing
                                                         : js_error_from_verdict(decoded.verdict),
                   NULL);
@@ -346,10 +346,11 @@ static bool check_consumer_result(const struct js_request *request,
 }
 
 static void propose_op_for_request(const struct js_request *request, const struct consumer_op *op,
-                                   js_answer_fn *respond)
+                                   js_respond_fn *respond)
 {
     struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
-    js_op_end_for(request, consumer_write_batch_op(batch, request->stream->id, op), respond);
+    js_op_end_for_request(request, consumer_write_batch_op(batch, request->stream->id, op),
+                          respond);
 }
 
 /* ---- DELETE ---------------------------------------------------------------------------------- */
@@ -359,9 +360,9 @@ static void on_consumer_deleted(const struct js_request *request,
 {
     enum consumer_result_code verdict;
     if (check_consumer_result(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
-        js_answer_success(request);
-        advisory_action(request->edge, ADVISORY_DELETED, request->stream_name,
-                        request->consumer_name);
+        js_respond_success(request);
+        advisory_publish_action(request->edge, ADVISORY_DELETED, request->stream_name,
+                                request->consumer_name);
     }
 }
 
@@ -369,7 +370,7 @@ void js_consumer_on_delete(const struct js_request *request)
 {
     const struct consumer_op op = {.kind = CONSUMER_OP_DELETE, .name = request->consumer_name};
     if (op.name.len > CONSUMER_NAME_MAX) {
-        js_refuse(request, JS_ERR_CONSUMER_NOT_FOUND, NULL);
+        js_reject(request, JS_ERR_CONSUMER_NOT_FOUND, NULL);
     } else if (require_empty_body(request)) {
         propose_op_for_request(request, &op, on_consumer_deleted);
     }
@@ -383,12 +384,12 @@ static void on_consumer_paused(const struct js_request *request, const struct st
     if (!check_consumer_result(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
         return;
     }
-    struct json_out *out = js_answer_begin(request);
+    struct json_out *out = js_response_begin(request);
     if (!out_pause_state(out, request->home, &(struct consumer){.pause_until_ns = request->memo})) {
         json_out_field_bool(out, "paused", false);
     }
     js_out_time(out, "pause_until", js_home_date_ns(request->home, request->memo));
-    js_answer_end(request);
+    js_response_end(request);
 }
 
 void js_consumer_on_pause(const struct js_request *request)
@@ -402,9 +403,9 @@ void js_consumer_on_pause(const struct js_request *request)
     const struct consumer_op op = {
         .kind = CONSUMER_OP_PAUSE, .name = request->consumer_name, .pause_until_ns = pausing.memo};
     if (!ok) {
-        js_refuse(request, JS_ERR_INVALID_JSON, NULL);
+        js_reject(request, JS_ERR_INVALID_JSON, NULL);
     } else if (op.name.len > CONSUMER_NAME_MAX) {
-        js_refuse(request, JS_ERR_CONSUMER_NOT_FOUND, NULL);
+        js_reject(request, JS_ERR_CONSUMER_NOT_FOUND, NULL);
     } else if (!js_reject_below_level(request, LEVEL_THIRD, JS_ERR_BAD_REQUEST,
                                       "pausing a consumer")) {
         propose_op_for_request(&pausing, &op, on_consumer_paused);
@@ -430,8 +431,8 @@ static void on_consumer_put(const struct js_request *request, const struct strea
     }
     respond_consumer_info(request);
     if (verdict == CONSUMER_CREATED) {
-        advisory_action(request->edge, ADVISORY_CREATED, request->stream_name,
-                        request->consumer_name);
+        advisory_publish_action(request->edge, ADVISORY_CREATED, request->stream_name,
+                                request->consumer_name);
     }
 }
 
@@ -443,7 +444,7 @@ static void on_push_consumer_created(const struct js_request *request,
     struct consumer_result decoded;
     if (result->error == 0 && consumer_result_decode(result->more, &decoded) == ERR_OK &&
         decoded.verdict == CONSUMER_EXISTS && loop_now(request->edge->loop) < request->until) {
-        js_pass_named(request);
+        js_forward_by_stream_name(request);
     } else {
         on_consumer_put(request, result);
     }
@@ -453,7 +454,7 @@ static struct bytes generate_consumer_name(const struct js_request *request,
                                            char name[GENERATED_NAME_LEN])
 {
     static const char letters[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-    uint64_t count = ++request->edge->names_given;
+    uint64_t count = ++request->edge->generated_names;
     uint64_t number = hash_bytes(request->edge->seed, bytes_of(&count, sizeof(count)));
     for (size_t i = 0; i < GENERATED_NAME_LEN; i++) {
         name[i] = letters[number % (sizeof(letters) - 1)];
@@ -515,7 +516,7 @@ static void propose_consumer_put(const struct js_request *request,
         may_take && consumer_get(request->txn, request->stream->id, config->name, &old) == ERR_OK;
     if (is_there && !bytes_eq(old.config.deliver_subject, config->deliver_subject) &&
         deliver_live_state(request->home, &old).is_bound) {
-        js_refuse(request, JS_ERR_CONSUMER_IN_USE, NULL);
+        js_reject(request, JS_ERR_CONSUMER_IN_USE, NULL);
     } else if (may_take && !is_there && put == CONSUMER_PUT_ANY) {
         op.put = CONSUMER_PUT_CREATE;
         propose_op_for_request(request, &op, on_push_consumer_created);
@@ -544,7 +545,7 @@ static void validate_and_put_consumer(const struct js_request *request,
     struct consumer_config *config = &draft->config;
     enum js_error error = validate_consumer_names(request, draft, must_be_durable);
     if (error != 0) {
-        js_refuse(request, error, NULL);
+        js_reject(request, error, NULL);
         return;
     }
     if (draft->pause_until_ns != 0 &&
@@ -576,7 +577,7 @@ static void validate_and_put_consumer(const struct js_request *request,
 
 static void create_consumer_from_json(const struct js_request *request, bool must_be_durable)
 {
-    json_t *root = js_request_json(request);
+    json_t *root = js_request_parse_json(request);
     if (root == NULL) {
         return;
     }
@@ -585,10 +586,10 @@ static void create_consumer_from_json(const struct js_request *request, bool mus
                                  : bytes_eq_str(action, "update") ? CONSUMER_PUT_UPDATE
                                                                   : CONSUMER_PUT_ANY;
     if (text_trim(request->msg.data).len == 0 || (put == CONSUMER_PUT_ANY && action.len > 0)) {
-        js_refuse(request, JS_ERR_INVALID_JSON, NULL);
+        js_reject(request, JS_ERR_INVALID_JSON, NULL);
     } else if (!bytes_eq(json_in_text(json_object_get(root, "stream_name")),
                          request->stream_name)) {
-        js_refuse(request, JS_ERR_NAME_MISMATCH, NULL);
+        js_reject(request, JS_ERR_NAME_MISMATCH, NULL);
     } else {
         struct js_consumer_config draft;
         if (js_consumer_config_read(&draft, request, json_object_get(root, "config"))) {

@@ -71,7 +71,7 @@ struct config_reader {
 static struct bytes read_config_string(struct config_reader *source, const char *key)
 {
     struct bytes text = {0};
-    js_field_text(source->object, key, &text, &source->ok);
+    js_read_string_field(source->object, key, &text, &source->ok);
     return text;
 }
 
@@ -80,7 +80,7 @@ static struct bytes read_config_string(struct config_reader *source, const char 
 static uint64_t read_config_number(struct config_reader *source, const char *key)
 {
     int64_t number = 0;
-    js_field_number(source->object, key, &number, &source->ok);
+    js_read_int_field(source->object, key, &number, &source->ok);
     return (uint64_t)number;
 }
 
@@ -94,7 +94,7 @@ static bool is_below_zero(uint64_t number)
 static uint64_t read_config_time(struct config_reader *source, const char *key)
 {
     uint64_t time_ns = 0;
-    js_field_time(source->object, key, &time_ns, &source->ok);
+    js_read_time_field(source->object, key, &time_ns, &source->ok);
     return time_ns;
 }
 
@@ -102,8 +102,8 @@ uint64_t js_read_pause_until(const json_t *object, bool *ok)
 {
     struct bytes text = {0};
     uint64_t time_ns = 0;
-    js_field_text(object, "pause_until", &text, ok);
-    if (text.len == 0 || js_is_early_time(text)) {
+    js_read_string_field(object, "pause_until", &text, ok);
+    if (text.len == 0 || js_is_zero_time(text)) {
         return 0;
     }
     const enum err err = text_parse_utc_ns(text, &time_ns);
@@ -120,7 +120,7 @@ static void read_plain_fields(struct config_reader *source, struct js_consumer_c
         if (field->kind == CONFIG_FIELD_TEXT) {
             *(struct bytes *)at = read_config_string(source, field->key);
         } else if (field->kind == CONFIG_FIELD_FLAG) {
-            js_field_flag(source->object, field->key, at, &source->ok);
+            js_read_bool_field(source->object, field->key, at, &source->ok);
         } else {
             *(uint64_t *)at = read_config_number(source, field->key);
         }
@@ -128,12 +128,12 @@ static void read_plain_fields(struct config_reader *source, struct js_consumer_c
     draft->durable_name = read_config_string(source, "durable_name");
     config->name = read_config_string(source, "name");
     config->is_durable = draft->durable_name.len > 0;
-    config->start = (enum consumer_deliver_policy)js_field_word(source->object, "deliver_policy",
-                                                                start_names, &source->ok);
-    config->acks = (enum consumer_ack_policy)js_field_word(source->object, "ack_policy", acks_names,
-                                                           &source->ok);
+    config->start = (enum consumer_deliver_policy)js_read_enum_field(
+        source->object, "deliver_policy", start_names, &source->ok);
+    config->acks = (enum consumer_ack_policy)js_read_enum_field(source->object, "ack_policy",
+                                                                acks_names, &source->ok);
     config->replay_original =
-        js_field_word(source->object, "replay_policy", replay_names, &source->ok) != 0;
+        js_read_enum_field(source->object, "replay_policy", replay_names, &source->ok) != 0;
     config->start_time_ns = read_config_time(source, "opt_start_time");
     draft->pause_until_ns = js_read_pause_until(source->object, &source->ok);
     config->max_deliver = read_config_number(source, "max_deliver");
@@ -148,9 +148,9 @@ static bool reject_consumer_config(const struct js_request *request, enum js_err
                                    const char *text)
 {
     if (text == NULL) {
-        js_refuse(request, error, NULL);
+        js_reject(request, error, NULL);
     } else {
-        js_refuse(request, error, "%s", text);
+        js_reject(request, error, "%s", text);
     }
     return false;
 }
@@ -159,7 +159,7 @@ static bool read_backoff(const struct js_request *request, const json_t *list,
                          struct consumer_config *config)
 {
     if (json_array_size(list) > CONSUMER_BACKOFF_MAX) {
-        js_refuse(request, JS_ERR_CONSUMER_CREATE, "backoff has more than %d values",
+        js_reject(request, JS_ERR_CONSUMER_CREATE, "backoff has more than %d values",
                   CONSUMER_BACKOFF_MAX);
         return false;
     }
@@ -219,7 +219,7 @@ static bool read_filters(const struct js_request *request, struct js_consumer_co
                          : add_filter_subject(request, draft, one);
     }
     if (count > CONSUMER_FILTERS_MAX) {
-        js_refuse(request, JS_ERR_CONSUMER_CREATE, "more than %d filter subjects",
+        js_reject(request, JS_ERR_CONSUMER_CREATE, "more than %d filter subjects",
                   CONSUMER_FILTERS_MAX);
         return false;
     }
@@ -311,8 +311,8 @@ static bool check_options_supported(const struct js_request *request, json_t *co
     for (size_t i = 0; i < COUNT_OF(keys); i++) {
         json_t *value = json_object_get(config, keys[i]);
         struct bytes text = json_in_text(value);
-        if (!js_is_default(value) && !bytes_eq_str(text, "none")) {
-            js_refuse(request, JS_ERR_CONSUMER_CREATE, "%s is not supported by this server",
+        if (!js_is_default_value(value) && !bytes_eq_str(text, "none")) {
+            js_reject(request, JS_ERR_CONSUMER_CREATE, "%s is not supported by this server",
                       keys[i]);
             return false;
         }
@@ -412,7 +412,7 @@ static bool check_deliver_policy(const struct js_request *request,
         error_text = "filter subject is not set";
     }
     if (error_text != NULL) {
-        js_refuse(request, JS_ERR_INVALID_POLICY,
+        js_reject(request, JS_ERR_INVALID_POLICY,
                   "consumer delivery policy is deliver %s, but optional %s",
                   policies[config->start], error_text);
     }
@@ -426,7 +426,7 @@ static bool parse_sample_frequency(const struct js_request *request, struct cons
     if (config->sample.len == 0 || text_parse_u64(number, &config->sample_percent) == ERR_OK) {
         return true;
     }
-    js_refuse(request, JS_ERR_INVALID_SAMPLING,
+    js_reject(request, JS_ERR_INVALID_SAMPLING,
               "failed to parse consumer sampling configuration: strconv.Atoi: parsing \"%.*s\": "
               "invalid syntax",
               BYTES_PRINT(number));
@@ -436,9 +436,9 @@ static bool parse_sample_frequency(const struct js_request *request, struct cons
 static bool check_stream_consumer_limits(const struct js_request *request,
                                          const struct consumer_config *config)
 {
-    const struct js_extra *most = &request->stream->extra;
+    const struct js_extra_config *most = &request->stream->extra;
     if (most->max_ack_pending > 0 && config->max_ack_pending > most->max_ack_pending) {
-        js_refuse(request, JS_ERR_PENDING_EXCEEDS,
+        js_reject(request, JS_ERR_PENDING_EXCEEDS,
                   "consumer max ack pending exceeds system limit of %" PRIu64,
                   most->max_ack_pending);
         return false;
@@ -446,14 +446,14 @@ static bool check_stream_consumer_limits(const struct js_request *request,
     if (most->inactive_ns > 0 && config->inactive_ns > most->inactive_ns) {
         char limit[TEXT_DURATION_MAX];
         text_duration(most->inactive_ns / CLK_MS(1), limit);
-        js_refuse(request, JS_ERR_INACTIVE_EXCEEDS,
+        js_reject(request, JS_ERR_INACTIVE_EXCEEDS,
                   "consumer inactive threshold exceeds system limit of %s", limit);
         return false;
     }
     return true;
 }
 
-static void fill_in_defaults(struct consumer_config *config, const struct js_extra *stream)
+static void fill_in_defaults(struct consumer_config *config, const struct js_extra_config *stream)
 {
     bool has_acks = config->acks != CONSUMER_ACKS_NONE;
     /* A push consumer without acks must not have max_ack_pending (see validate_push_config). */
@@ -496,9 +496,9 @@ bool js_consumer_config_read(struct js_consumer_config *draft, const struct js_r
                                                json_is_object(config)};
     read_plain_fields(&source, draft);
     struct bytes filter = read_config_string(&source, "filter_subject");
-    const json_t *filters = js_field_of_type(config, "filter_subjects", JSON_ARRAY, &source.ok);
-    const json_t *backoff = js_field_of_type(config, "backoff", JSON_ARRAY, &source.ok);
-    const json_t *metadata = js_field_metadata(config, &source.ok);
+    const json_t *filters = js_read_typed_field(config, "filter_subjects", JSON_ARRAY, &source.ok);
+    const json_t *backoff = js_read_typed_field(config, "backoff", JSON_ARRAY, &source.ok);
+    const json_t *metadata = js_read_metadata_field(config, &source.ok);
     if (!source.ok) {
         return reject_consumer_config(request, JS_ERR_INVALID_JSON, NULL);
     }

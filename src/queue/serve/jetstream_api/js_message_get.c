@@ -39,7 +39,7 @@ struct message_selector {
 
 struct pending_message_get {
     struct list link; /* in edge->gets */
-    struct js_held *suspended;
+    struct js_suspended_request *suspended;
     uint64_t time_ns;
     struct payloads_item item;
     struct payloads_read read;
@@ -53,14 +53,14 @@ static bool is_direct_get(const struct js_request *request)
 static void reject_message_get(const struct js_request *request, enum message_get_error fault)
 {
     if (!is_direct_get(request)) {
-        js_refuse(request, GET_ERRORS[fault].error, NULL);
+        js_reject(request, GET_ERRORS[fault].error, NULL);
         return;
     }
     struct buf *block = js_command_begin(request->edge);
     struct writer w = writer_of(block);
     natsmsg_header_begin(&w, GET_ERRORS[fault].status, GET_ERRORS[fault].text);
     natsmsg_header_end(&w);
-    js_answer_raw(request, buf_bytes(block), bytes_of(NULL, 0));
+    js_respond_raw(request, buf_bytes(block), bytes_of(NULL, 0));
 }
 
 static void respond_direct_get(const struct pending_message_get *get,
@@ -84,15 +84,15 @@ static void respond_direct_get(const struct pending_message_get *get,
     natsmsg_header_field(&w, BYTES_LITERAL("Nats-Stream"), request->stream_name);
     natsmsg_header_field(&w, BYTES_LITERAL("Nats-Subject"), message->subject);
     natsmsg_header_number(&w, BYTES_LITERAL("Nats-Sequence"), get->item.seq);
-    natsmsg_header_field(&w, BYTES_LITERAL("Nats-Time-Stamp"), js_time_text(get->time_ns, time));
+    natsmsg_header_field(&w, BYTES_LITERAL("Nats-Time-Stamp"), js_format_time(get->time_ns, time));
     natsmsg_header_end(&w);
-    js_answer_raw(request, buf_bytes(block), message->data);
+    js_respond_raw(request, buf_bytes(block), message->data);
 }
 
 static void respond_stored_message(const struct pending_message_get *get,
                                    const struct stream_message *message)
 {
-    struct json_out *out = js_answer_begin(get->suspended->request);
+    struct json_out *out = js_response_begin(get->suspended->request);
     json_out_field_object(out, "message");
     json_out_field_bytes(out, "subject", message->subject);
     json_out_field_u64(out, "seq", get->item.seq);
@@ -104,14 +104,14 @@ static void respond_stored_message(const struct pending_message_get *get,
     }
     js_out_time(out, "time", get->time_ns);
     json_out_object_end(out);
-    js_answer_end(get->suspended->request);
+    js_response_end(get->suspended->request);
 }
 
 static void free_message_get(struct pending_message_get *get)
 {
     payloads_read_end(&get->read);
     list_remove(&get->link);
-    js_held_free(get->suspended);
+    js_suspended_free(get->suspended);
     mem_free(get);
 }
 
@@ -121,9 +121,10 @@ static void on_payload_read(struct payloads_read *read)
     const struct js_request *request = get->suspended->request;
     struct stream_message message;
     if (get->item.err == ERR_NOT_FOUND && loop_now(request->edge->loop) < request->until) {
-        js_pass_named(request); /* retry: a newer message may have replaced the deleted one */
+        /* retry: a newer message may have replaced the deleted one */
+        js_forward_by_stream_name(request);
     } else if (get->item.err != ERR_OK || !stream_message_decode(get->item.message, &message)) {
-        js_refuse(request, JS_ERR_UNAVAILABLE, NULL);
+        js_reject(request, JS_ERR_UNAVAILABLE, NULL);
     } else if (is_direct_get(request)) {
         respond_direct_get(get, &message);
     } else {
@@ -158,7 +159,7 @@ static void continue_message_search(const struct js_request *request, const stru
     memcpy(buffer + 24, search->subject, search->len);
     struct js_request next = *request;
     next.progress = bytes_of(buffer, 24 + search->len);
-    js_pass_named(&next);
+    js_forward_by_stream_name(&next);
 }
 
 /* Finds the requested message. Returns ERR_INCOMPLETE if another step is needed; `search` then
@@ -209,10 +210,10 @@ static void fetch_selected_message(const struct js_request *request,
         return;
     }
     if (err != ERR_OK) {
-        js_refuse_err(request, err);
+        js_reject_err(request, err);
         return;
     }
-    struct js_held *suspended = js_held_new(request);
+    struct js_suspended_request *suspended = js_suspended_new(request);
     if (suspended == NULL) {
         return;
     }
@@ -239,14 +240,14 @@ static enum message_get_error parse_message_selector(json_t *root,
      * different result than the client requested. */
     static const char *const unsupported[] = {"batch", "multi_last", "start_time", "up_to_seq"};
     bool ok = root != NULL;
-    js_field_count(root, "seq", &selector->sequence, &ok);
-    js_field_text(root, "last_by_subj", &selector->last_of, &ok);
-    js_field_text(root, "next_by_subj", &selector->next_of, &ok);
+    js_read_uint_field(root, "seq", &selector->sequence, &ok);
+    js_read_string_field(root, "last_by_subj", &selector->last_of, &ok);
+    js_read_string_field(root, "next_by_subj", &selector->next_of, &ok);
     if (!ok) {
         return GET_MALFORMED;
     }
     for (size_t i = 0; i < COUNT_OF(unsupported); i++) {
-        if (!js_is_default(json_object_get(root, unsupported[i]))) {
+        if (!js_is_default_value(json_object_get(root, unsupported[i]))) {
             return GET_BAD;
         }
     }
@@ -273,7 +274,7 @@ void js_on_message_get(const struct js_request *request)
 void js_on_direct_get(const struct js_request *request)
 {
     if (!request->stream->config.allow_direct) {
-        js_refuse(request, JS_ERR_UNAVAILABLE, NULL);
+        js_reject(request, JS_ERR_UNAVAILABLE, NULL);
     } else if (request->rest.len == 0) {
         js_on_message_get(request);
     } else if (request->msg.data.len > 0) {
@@ -286,7 +287,7 @@ void js_on_direct_get(const struct js_request *request)
 void js_message_gets_close(struct js_edge *edge)
 {
     LIST_FOREACH_ENTRY_SAFE (struct pending_message_get, get, &edge->gets, link) {
-        js_refuse_err(get->suspended->request, ERR_STOPPING);
+        js_reject_err(get->suspended->request, ERR_STOPPING);
         free_message_get(get);
     }
 }

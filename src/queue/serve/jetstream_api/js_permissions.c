@@ -80,11 +80,12 @@ static bool may_read_origins(const struct js_request *request)
 static const char *find_missing_permission(const struct js_request *request)
 {
     void (*handle)(const struct js_request *request) = request->route->handle;
-    if ((handle == js_on_copy || handle == js_on_skip || handle == js_on_consumer_place) &&
+    if ((handle == js_on_import_copy || handle == js_on_import_skip ||
+         handle == js_on_consumer_place) &&
         !may_create_stream_or_consumer(request)) {
         return "create the stream or consumer named in the request";
     }
-    if ((handle == js_on_copy && !may_publish_trailing_subject(request, 3)) ||
+    if ((handle == js_on_import_copy && !may_publish_trailing_subject(request, 3)) ||
         (handle == js_on_dead_letter_replay && !may_publish_trailing_subject(request, 1))) {
         return "publish to the message's subject";
     }
@@ -103,7 +104,7 @@ bool js_reject_if_forbidden(const struct js_request *request)
 {
     const char *missing = find_missing_permission(request);
     if (missing != NULL) {
-        js_refuse(request, JS_ERR_BAD_REQUEST, "permissions violation: the client may not %s",
+        js_reject(request, JS_ERR_BAD_REQUEST, "permissions violation: the client may not %s",
                   missing);
     }
     return missing != NULL;

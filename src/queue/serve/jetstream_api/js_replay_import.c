@@ -14,29 +14,29 @@ void js_on_dead_letter_replay(const struct js_request *request)
     struct bytes token;
     uint64_t letter = 0;
     char name[STREAM_NAME_MAX + sizeof("-dead")];
-    const struct js_stream *stream = js_stream_named(request->edge, request->stream_name);
+    const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     if (!subject_next_token(&subject, &token) || text_parse_u64(token, &letter) != ERR_OK ||
         letter == 0 || subject.len == 0) {
-        js_refuse(request, JS_ERR_BAD_REQUEST, NULL);
+        js_reject(request, JS_ERR_BAD_REQUEST, NULL);
         return;
     }
     (void)snprintf(name, sizeof(name), "%.*s-dead", BYTES_PRINT(request->stream_name));
-    const struct js_stream *dead = js_stream_named(request->edge, bytes_of_str(name));
+    const struct js_stream *dead = js_stream_by_name(request->edge, bytes_of_str(name));
     if (stream == NULL || dead == NULL) {
-        js_refuse(request, JS_ERR_STREAM_NOT_FOUND, NULL);
+        js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else if (dead->group != stream->group) {
-        js_refuse(request, JS_ERR_BAD_REQUEST,
+        js_reject(request, JS_ERR_BAD_REQUEST,
                   "the dead-letter stream is in a different data group than the stream");
     } else if (!stream_list_matches(stream->config.subjects, subject) &&
                stream->extra.transform.from.len == 0 && stream->config.origins.len == 0) {
-        js_refuse(request, JS_ERR_BAD_REQUEST, "the stream no longer accepts this subject");
+        js_reject(request, JS_ERR_BAD_REQUEST, "the stream no longer accepts this subject");
     } else {
         const struct stream_publish publish = {
             .message = {subject, request->msg.headers, request->msg.data},
             .take_stream = dead->id,
             .take_sequence = letter};
-        js_publish_to(stream, &publish, request->msg.reply);
-        js_queue_pace(stream->place);
+        js_publish_to_stream(stream, &publish, request->msg.reply);
+        js_queue_apply_backpressure(stream->group_state);
     }
 }
 
@@ -44,15 +44,15 @@ static void on_consumer_placed(const struct js_request *request, const struct st
 {
     struct consumer_result decoded = {.verdict = CONSUMER_MALFORMED};
     if (result->error != 0) {
-        js_refuse_result(request, result);
+        js_reject_result(request, result);
     } else if (consumer_result_decode(result->more, &decoded) == ERR_OK &&
                decoded.verdict == CONSUMER_DONE) {
-        js_answer_success(request);
+        js_respond_success(request);
     } else if (decoded.verdict == CONSUMER_EXISTS) {
-        js_refuse(request, JS_ERR_BAD_REQUEST,
+        js_reject(request, JS_ERR_BAD_REQUEST,
                   "the consumer has already started delivering messages");
     } else {
-        js_refuse(request,
+        js_reject(request,
                   decoded.verdict == CONSUMER_NOT_FOUND ? JS_ERR_CONSUMER_NOT_FOUND
                                                         : JS_ERR_BAD_REQUEST,
                   NULL);
@@ -64,7 +64,7 @@ void js_on_consumer_place(const struct js_request *request)
     json_int_t done = 0;
     json_int_t count = 0;
     struct stream stream;
-    json_t *body = js_request_json(request);
+    json_t *body = js_request_parse_json(request);
     if (body == NULL) {
         return;
     }
@@ -73,19 +73,19 @@ void js_on_consumer_place(const struct js_request *request)
     json_decref(body);
     enum err err = stream_get(request->txn, request->stream->id, &stream);
     if (err != ERR_OK) {
-        js_refuse_err(request, err);
+        js_reject_err(request, err);
     } else if (!is_whole || done < 0 || count < 0 ||
                request->consumer_name.len > CONSUMER_NAME_MAX) {
-        js_refuse(request, JS_ERR_BAD_REQUEST, NULL);
+        js_reject(request, JS_ERR_BAD_REQUEST, NULL);
     } else if ((uint64_t)done > stream.last) { /* the consumer would skip future messages */
-        js_refuse(request, JS_ERR_BAD_REQUEST, "the sequence is beyond the stream's last message");
+        js_reject(request, JS_ERR_BAD_REQUEST, "the sequence is beyond the stream's last message");
     } else {
         const struct consumer_op op = {.kind = CONSUMER_OP_MOVE,
                                        .name = request->consumer_name,
                                        .seq = (uint64_t)done + 1,
                                        .consumer_seq = (uint64_t)count};
         struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
-        js_op_end_for(request, consumer_write_batch_op(batch, request->stream->id, &op),
-                      on_consumer_placed);
+        js_op_end_for_request(request, consumer_write_batch_op(batch, request->stream->id, &op),
+                              on_consumer_placed);
     }
 }

@@ -23,8 +23,8 @@ bool js_reject_if_no_stream_support(const struct js_request *request)
     if (node_level(node) >= machine_kind_level(node_config(node)->machine, STREAM_CMD_CREATE)) {
         return false;
     }
-    if (!node_is_young(node) || !js_hold_moment(request, request->route->handle)) {
-        js_refuse(request, JS_ERR_NOT_ENABLED,
+    if (!node_is_young(node) || !js_retry_after_delay(request, request->route->handle)) {
+        js_reject(request, JS_ERR_NOT_ENABLED,
                   "JetStream not enabled: the cluster is at feature version %u, but streams "
                   "require version 2 (see flotilla members level)",
                   node_level(node));
@@ -37,7 +37,7 @@ bool js_reject_below_level(const struct js_request *request, uint32_t needed, en
 {
     const uint32_t level = node_level(request->edge->node);
     if (level < needed) {
-        js_refuse(request, error,
+        js_reject(request, error,
                   "%s requires feature version %u, but the cluster is at version %u (see flotilla "
                   "members level)",
                   feature, needed, level);
@@ -51,9 +51,9 @@ static void on_group_configured(const struct js_request *request,
                                 const struct stream_result *result)
 {
     if (result->error != 0) {
-        js_refuse_result(request, result);
+        js_reject_result(request, result);
     } else {
-        js_survey_catch_up(request, js_pass_named);
+        js_await_directory_sync(request, js_forward_by_stream_name);
     }
 }
 
@@ -62,24 +62,27 @@ static void configure_stream_in_group(const struct js_request *request,
 {
     struct stream_entry entry;
     if (!stream_entry_decode(result->more, &entry)) {
-        js_refuse_err(request, ERR_UNKNOWN);
+        js_reject_err(request, ERR_UNKNOWN);
         return;
     }
-    js_op_end_for(request, stream_write_configure(js_op_begin(request->edge, entry.group), &entry),
-                  on_group_configured);
+    js_op_end_for_request(request,
+                          stream_write_configure(js_op_begin(request->edge, entry.group), &entry),
+                          on_group_configured);
 }
 
 static void on_stream_created(const struct js_request *request, const struct stream_result *result)
 {
     if (result->flag) {
-        advisory_action(request->edge, ADVISORY_CREATED, request->stream_name, (struct bytes){0});
+        advisory_publish_action(request->edge, ADVISORY_CREATED, request->stream_name,
+                                (struct bytes){0});
     }
     configure_stream_in_group(request, result);
 }
 
 static void on_stream_updated(const struct js_request *request, const struct stream_result *result)
 {
-    advisory_action(request->edge, ADVISORY_UPDATED, request->stream_name, (struct bytes){0});
+    advisory_publish_action(request->edge, ADVISORY_UPDATED, request->stream_name,
+                            (struct bytes){0});
     configure_stream_in_group(request, result);
 }
 
@@ -93,15 +96,15 @@ static bool reject_excess_replicas(const struct js_request *request,
     enum err err = js_directory_read_cluster(edge, request->txn);
     uint32_t members = edge->directory.members;
     if (err != ERR_OK) {
-        js_refuse_err(request, err);
+        js_reject_err(request, err);
     } else if (config->replicas <= members || (is_update && members <= 1)) {
         return false;
-    } else if (node_is_young(edge->node) && js_hold_moment(request, request->route->handle)) {
+    } else if (node_is_young(edge->node) && js_retry_after_delay(request, request->route->handle)) {
         return true;
     } else if (members <= 1) {
-        js_refuse(request, JS_ERR_NOT_CLUSTERED, NULL);
+        js_reject(request, JS_ERR_NOT_CLUSTERED, NULL);
     } else {
-        js_refuse(request, JS_ERR_NO_RESOURCES,
+        js_reject(request, JS_ERR_NO_RESOURCES,
                   "insufficient resources: %u replicas requested, but the cluster has %u nodes",
                   config->replicas, members);
     }
@@ -115,7 +118,7 @@ static bool reject_excess_reservation(const struct js_request *request,
     if (js_usage_can_reserve(request->edge, config)) {
         return false;
     }
-    js_refuse(request, config->in_memory ? JS_ERR_NO_MEMORY : JS_ERR_NO_STORAGE, NULL);
+    js_reject(request, config->in_memory ? JS_ERR_NO_MEMORY : JS_ERR_NO_STORAGE, NULL);
     return true;
 }
 
@@ -144,16 +147,16 @@ static void place_and_create_stream(const struct js_request *request,
     if (err == ERR_NOT_FOUND && node_refuses_data(edge->node) != NODE_LACKS_NOTHING) {
         err = ERR_NO_SPACE;
     } else if (err == ERR_NOT_FOUND) {
-        err = js_place(edge, request->txn, config, &group);
+        err = js_place_stream(edge, request->txn, config, &group);
     }
     if (err == ERR_OK && !old.deleting) {
-        js_hold_command(request, STREAM_CMD_CREATE,
-                        stream_create_encode(config, group, js_command_begin(edge)),
-                        on_stream_created);
+        js_await_command(request, STREAM_CMD_CREATE,
+                         stream_create_encode(config, group, js_command_begin(edge)),
+                         on_stream_created);
     } else if (err != ERR_OK && err != ERR_NOT_FOUND) {
-        js_refuse_err(request, err);
-    } else if (!js_hold_moment(request, js_on_stream_create)) {
-        js_refuse(request, JS_ERR_UNAVAILABLE, "JetStream system temporarily unavailable: %s",
+        js_reject_err(request, err);
+    } else if (!js_retry_after_delay(request, js_on_stream_create)) {
+        js_reject(request, JS_ERR_UNAVAILABLE, "JetStream system temporarily unavailable: %s",
                   err == ERR_OK
                       ? "a stream of this name is being deleted"
                       : "no data group is ready for the stream yet (see flotilla groups)");
@@ -162,7 +165,7 @@ static void place_and_create_stream(const struct js_request *request,
 
 static void validate_and_create_stream(const struct js_request *request)
 {
-    struct js_config read;
+    struct js_parsed_config read;
     if (js_config_read(request, &read) && !reject_unsupported_markers(request, &read.config) &&
         !reject_unsupported_origins(request, &read.config) &&
         !reject_excess_reservation(request, &read.config) &&
@@ -177,7 +180,7 @@ void js_on_stream_create(const struct js_request *request)
     if (request->home != NULL) {
         js_respond_stream_info(request, true);
     } else if (!js_reject_if_no_stream_support(request)) {
-        js_hold_directory(request, validate_and_create_stream);
+        js_await_directory_read(request, validate_and_create_stream);
     }
 }
 
@@ -185,32 +188,32 @@ bool js_await_dead_letter_stream(const struct js_request *request)
 {
     struct dead_letter_stream_names names;
     const struct stream_config config = deliver_dead_stream_config(request->stream, &names);
-    bool is_missing = js_stream_named(request->edge, config.name) == NULL;
+    bool is_missing = js_stream_by_name(request->edge, config.name) == NULL;
     if (is_missing) {
         struct buf *command = js_command_begin(request->edge);
-        js_hold_command(request, STREAM_CMD_CREATE,
-                        stream_create_encode(&config, request->stream->group, command),
-                        configure_stream_in_group);
+        js_await_command(request, STREAM_CMD_CREATE,
+                         stream_create_encode(&config, request->stream->group, command),
+                         configure_stream_in_group);
     }
     return is_missing;
 }
 
 static void update_stream(const struct js_request *request, const struct stream_config *config)
 {
-    const struct js_stream *old = js_stream_named(request->edge, config->name);
+    const struct js_stream *old = js_stream_by_name(request->edge, config->name);
     if (old == NULL) {
-        js_refuse(request, JS_ERR_STREAM_NOT_FOUND, NULL);
+        js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else if (config->replicas <= old->config.replicas ||
                !reject_excess_replicas(request, config, true)) {
-        js_hold_command(request, STREAM_CMD_UPDATE,
-                        stream_update_encode(config, js_command_begin(request->edge)),
-                        on_stream_updated);
+        js_await_command(request, STREAM_CMD_UPDATE,
+                         stream_update_encode(config, js_command_begin(request->edge)),
+                         on_stream_updated);
     }
 }
 
 static void validate_and_update_stream(const struct js_request *request)
 {
-    struct js_config read;
+    struct js_parsed_config read;
     if (js_config_read(request, &read) && !reject_unsupported_markers(request, &read.config) &&
         !reject_unsupported_origins(request, &read.config) &&
         !reject_excess_reservation(request, &read.config)) {
@@ -224,7 +227,7 @@ void js_on_stream_update(const struct js_request *request)
     if (request->home != NULL) {
         js_respond_stream_info(request, false);
     } else {
-        js_hold_directory(request, validate_and_update_stream);
+        js_await_directory_read(request, validate_and_update_stream);
     }
 }
 
@@ -234,14 +237,14 @@ static void on_directory_entry_removed(const struct js_request *request,
                                        const struct stream_result *result)
 {
     (void)result;
-    js_answer_success(request);
+    js_respond_success(request);
 }
 
 static void remove_directory_entry(const struct js_request *request,
                                    const struct stream_result *dropped)
 {
     (void)dropped;
-    js_hold_command(
+    js_await_command(
         request, STREAM_CMD_FORGET,
         stream_forget_encode(request->stream_name, request->memo, js_command_begin(request->edge)),
         on_directory_entry_removed);
@@ -253,19 +256,19 @@ static void on_stream_deleting(const struct js_request *request, const struct st
     struct js_request next = *request;
     struct stream_entry entry;
     if (!stream_entry_decode(result->more, &entry)) {
-        js_refuse_err(request, ERR_UNKNOWN);
+        js_reject_err(request, ERR_UNKNOWN);
         return;
     }
     if (result->flag) {
-        advisory_action(edge, ADVISORY_DELETED, request->stream_name, (struct bytes){0});
+        advisory_publish_action(edge, ADVISORY_DELETED, request->stream_name, (struct bytes){0});
     }
     const struct js_group *group = js_group_find(edge, entry.group);
     next.memo = entry.id;
     if (group != NULL && group->row.id == 0) {
         remove_directory_entry(&next, NULL); /* an operator has removed the stream's group */
     } else {
-        js_op_end_for(&next, stream_write_drop(js_op_begin(edge, entry.group), entry.id),
-                      remove_directory_entry);
+        js_op_end_for_request(&next, stream_write_drop(js_op_begin(edge, entry.group), entry.id),
+                              remove_directory_entry);
     }
 }
 
@@ -276,13 +279,14 @@ static void begin_stream_deletion(const struct js_request *request)
                        ? stream_entry_get(request->txn, request->stream_name, &entry)
                        : ERR_NOT_FOUND;
     if (err == ERR_NOT_FOUND) {
-        js_refuse(request, JS_ERR_STREAM_NOT_FOUND, NULL);
+        js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else if (err != ERR_OK) {
-        js_refuse_err(request, err);
+        js_reject_err(request, err);
     } else {
-        js_hold_command(request, STREAM_CMD_DELETE,
-                        stream_delete_encode(request->stream_name, js_command_begin(request->edge)),
-                        on_stream_deleting);
+        js_await_command(
+            request, STREAM_CMD_DELETE,
+            stream_delete_encode(request->stream_name, js_command_begin(request->edge)),
+            on_stream_deleting);
     }
 }
 
@@ -290,9 +294,9 @@ void js_on_stream_delete(const struct js_request *request)
 {
     json_t *root = js_body_parse(request->msg.data);
     if (root == NULL || json_object_size(root) > 0) {
-        js_refuse(request, JS_ERR_NOT_EMPTY, NULL);
+        js_reject(request, JS_ERR_NOT_EMPTY, NULL);
     } else {
-        js_hold_directory(request, begin_stream_deletion);
+        js_await_directory_read(request, begin_stream_deletion);
     }
     json_decref(root);
 }
@@ -302,12 +306,12 @@ void js_on_stream_delete(const struct js_request *request)
 static void on_stream_purged(const struct js_request *request, const struct stream_result *result)
 {
     if (result->error != 0) {
-        js_refuse_result(request, result);
+        js_reject_result(request, result);
     } else {
-        struct json_out *out = js_answer_begin(request);
+        struct json_out *out = js_response_begin(request);
         json_out_field_bool(out, "success", true);
         json_out_field_u64(out, "purged", result->value);
-        js_answer_end(request);
+        js_response_end(request);
     }
 }
 
@@ -316,18 +320,18 @@ void js_on_stream_purge(const struct js_request *request)
     struct stream_purge purge = {.keep = 0};
     json_t *root = js_body_parse(request->msg.data);
     bool ok = root != NULL;
-    js_field_text(root, "filter", &purge.filter, &ok);
-    js_field_count(root, "seq", &purge.below, &ok);
-    js_field_count(root, "keep", &purge.keep, &ok);
+    js_read_string_field(root, "filter", &purge.filter, &ok);
+    js_read_uint_field(root, "seq", &purge.below, &ok);
+    js_read_uint_field(root, "keep", &purge.keep, &ok);
     if (!ok) {
-        js_refuse(request, JS_ERR_INVALID_JSON, NULL);
+        js_reject(request, JS_ERR_INVALID_JSON, NULL);
     } else if ((purge.below > 0 && purge.keep > 0) ||
                (purge.filter.len > 0 && !subject_is_filter(purge.filter))) {
-        js_refuse(request, JS_ERR_BAD_REQUEST, NULL);
+        js_reject(request, JS_ERR_BAD_REQUEST, NULL);
     } else {
         struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
-        js_op_end_for(request, stream_write_purge(batch, request->stream->id, &purge),
-                      on_stream_purged);
+        js_op_end_for_request(request, stream_write_purge(batch, request->stream->id, &purge),
+                              on_stream_purged);
     }
     json_decref(root);
 }
@@ -335,9 +339,9 @@ void js_on_stream_purge(const struct js_request *request)
 static void on_message_deleted(const struct js_request *request, const struct stream_result *result)
 {
     if (result->error != 0) {
-        js_refuse_result(request, result);
+        js_reject_result(request, result);
     } else {
-        js_answer_success(request);
+        js_respond_success(request);
     }
 }
 
@@ -346,15 +350,15 @@ void js_on_message_delete(const struct js_request *request)
     uint64_t sequence = 0;
     json_t *root = js_body_parse(request->msg.data);
     bool ok = root != NULL;
-    js_field_count(root, "seq", &sequence, &ok);
+    js_read_uint_field(root, "seq", &sequence, &ok);
     if (!ok) {
-        js_refuse(request, JS_ERR_INVALID_JSON, NULL);
+        js_reject(request, JS_ERR_INVALID_JSON, NULL);
     } else if (json_object_size(root) == 0) {
-        js_refuse(request, JS_ERR_BAD_REQUEST, NULL);
+        js_reject(request, JS_ERR_BAD_REQUEST, NULL);
     } else {
         struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
-        js_op_end_for(request, stream_write_erase(batch, request->stream->id, sequence),
-                      on_message_deleted);
+        js_op_end_for_request(request, stream_write_erase(batch, request->stream->id, sequence),
+                              on_message_deleted);
     }
     json_decref(root);
 }
@@ -379,17 +383,17 @@ static raft_node_id choose_next_leader(const struct js_edge *edge, const struct 
 void js_on_leader_step_down(const struct js_request *request)
 {
     struct js_edge *edge = request->edge;
-    const struct group *row = &request->stream->place->row;
+    const struct group *row = &request->stream->group_state->row;
     const struct group_wish preference = {.group = row->id,
                                           .leader = choose_next_leader(edge, row)};
     if (edge->directory.members <= 1) {
-        js_refuse(request, JS_ERR_NEEDS_CLUSTER, NULL);
+        js_reject(request, JS_ERR_NEEDS_CLUSTER, NULL);
     } else if (preference.leader == 0) {
-        js_refuse(request, JS_ERR_NO_RESOURCES,
+        js_reject(request, JS_ERR_NO_RESOURCES,
                   "insufficient resources: no other replica can become leader");
     } else {
         js_command_end(edge, GROUP_CMD_WISH,
                        group_wish_encode(&preference, js_command_begin(edge)));
-        js_answer_success(request);
+        js_respond_success(request);
     }
 }

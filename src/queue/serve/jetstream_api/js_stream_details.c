@@ -9,7 +9,7 @@
 
 enum {
     GAP_LOOKUPS = STREAM_STEP_ROWS / 4, /* per step; each covers at least 64 sequence numbers */
-    PROGRESS_MAX = 3 * JS_ANSWER_MAX
+    PROGRESS_MAX = 3 * JS_RESPONSE_MAX
 };
 
 static enum err read_details_progress(struct js_stream_details *details, struct bytes progress,
@@ -26,8 +26,8 @@ static enum err read_details_progress(struct js_stream_details *details, struct 
     const struct bytes subject = read_blob(&r, STREAM_SUBJECT_MAX);
     search->len = (uint32_t)subject.len;
     bytes_copy(search->subject, subject);
-    TRY(buf_append(&details->subjects, read_blob(&r, JS_ANSWER_MAX)));
-    return buf_append(&details->gaps, read_blob(&r, JS_ANSWER_MAX));
+    TRY(buf_append(&details->subjects, read_blob(&r, JS_RESPONSE_MAX)));
+    return buf_append(&details->gaps, read_blob(&r, JS_RESPONSE_MAX));
 }
 
 static void schedule_next_details_step(const struct js_stream_details *details,
@@ -49,7 +49,7 @@ static void schedule_next_details_step(const struct js_stream_details *details,
     CHECK_OK(w.err);
     struct js_request next = *request;
     next.progress = buf_bytes(&progress);
-    js_pass_named(&next);
+    js_forward_by_stream_name(&next);
     buf_done(&progress);
 }
 
@@ -109,8 +109,8 @@ bool js_details_collect(struct js_stream_details *details, const struct js_reque
                         const struct stream *stream)
 {
     struct stream_last_search search = {.rows = STREAM_STEP_ROWS};
-    buf_init(&details->subjects, JS_ANSWER_MAX);
-    buf_init(&details->gaps, JS_ANSWER_MAX);
+    buf_init(&details->subjects, JS_RESPONSE_MAX);
+    buf_init(&details->gaps, JS_RESPONSE_MAX);
     enum err err = read_details_progress(details, request->progress, stream, &search);
     if (err == ERR_OK && details->filter.len > 0 && !details->has_subjects) {
         err = stream_subject_step(request->txn, stream, details->filter, &search, collect_subject,
@@ -123,9 +123,9 @@ bool js_details_collect(struct js_stream_details *details, const struct js_reque
     if (err == ERR_INCOMPLETE && loop_now(request->edge->loop) < request->until) {
         schedule_next_details_step(details, request, stream, &search);
     } else if (err == ERR_FULL) {
-        js_refuse(request, JS_ERR_NO_RESOURCES, "the response is too large");
+        js_reject(request, JS_ERR_NO_RESOURCES, "the response is too large");
     } else if (err != ERR_OK) {
-        js_refuse_err(request, err);
+        js_reject_err(request, err);
     }
     return err == ERR_OK;
 }

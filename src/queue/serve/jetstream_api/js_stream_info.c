@@ -14,13 +14,13 @@ enum {
     STREAM_LIST_PAGE = 256
 };
 
-static uint64_t count_deleted_messages(const struct js_state *state)
+static uint64_t count_deleted_messages(const struct js_stream_state *state)
 {
     return state->messages > 0 ? state->last - state->first + 1 - state->messages : 0;
 }
 
 /* Writes the JSON object "state" and leaves it open for more fields. */
-static void out_stream_state(struct json_out *out, const struct js_state *state)
+static void out_stream_state(struct json_out *out, const struct js_stream_state *state)
 {
     json_out_field_object(out, "state");
     json_out_field_u64(out, "messages", state->messages);
@@ -41,17 +41,17 @@ static void out_stream_state(struct json_out *out, const struct js_state *state)
 static void out_stream_config_and_cluster(struct json_out *out, struct js_edge *edge,
                                           const struct stream_entry *entry)
 {
-    js_out_config(out, &entry->config);
+    js_out_stream_config(out, &entry->config);
     js_out_time(out, "created", CLK_MS(clk_meta_date(entry->created_ms)));
     js_out_cluster(out, edge, entry->group);
 }
 
 void js_out_stream_info(struct json_out *out, const struct js_stream *stream,
-                        const struct js_state *state)
+                        const struct js_stream_state *state)
 {
     const struct stream_entry entry = {
         .group = stream->group, .created_ms = stream->created_ms, .config = stream->config};
-    out_stream_config_and_cluster(out, stream->place->edge, &entry);
+    out_stream_config_and_cluster(out, stream->group_state->edge, &entry);
     out_stream_state(out, state);
     json_out_object_end(out);
 }
@@ -62,7 +62,7 @@ struct stream_info_response {
     struct table_txn *txn;
     struct stream_entry entry;
     struct stream stream;
-    struct js_state state;
+    struct js_stream_state state;
     struct json_out *out;
 };
 
@@ -72,18 +72,18 @@ static bool begin_stream_info(const struct js_request *request, struct stream_in
 {
     uint64_t id = request->stream->id;
     view->txn = request->txn;
-    enum err err = js_state_read(request, id, &view->stream, &view->state);
+    enum err err = js_stream_state_read(request, id, &view->stream, &view->state);
     if (err == ERR_OK) {
         err = stream_get_entry(view->txn, id, &view->entry);
     }
     if (err != ERR_OK) {
-        if (err != ERR_NOT_FOUND || !js_hold_moment(request, js_pass_named)) {
-            js_refuse_err(request, err);
+        if (err != ERR_NOT_FOUND || !js_retry_after_delay(request, js_forward_by_stream_name)) {
+            js_reject_err(request, err);
         }
         return false;
     }
     view->entry.group = request->stream->group;
-    view->out = js_answer_begin(request);
+    view->out = js_response_begin(request);
     out_stream_config_and_cluster(view->out, request->edge, &view->entry);
     js_out_origin_states(view->out, request, &view->entry);
     if (view->stream.has_excess_ids) {
@@ -106,7 +106,7 @@ void js_respond_stream_info(const struct js_request *request, bool did_create)
     if (did_create) {
         json_out_field_bool(view.out, "did_create", true);
     }
-    js_answer_end(request);
+    js_response_end(request);
 }
 
 static void out_paging_fields(struct json_out *out, uint64_t total, uint64_t offset, uint64_t limit)
@@ -123,14 +123,14 @@ void js_on_stream_info(const struct js_request *request)
     struct bytes filter = {NULL, 0};
     json_t *root = js_body_parse(request->msg.data);
     bool ok = root != NULL;
-    js_field_count(root, "offset", &details.offset, &ok);
-    js_field_text(root, "subjects_filter", &filter, &ok);
-    js_field_flag(root, "deleted_details", &details.lists_deleted, &ok);
+    js_read_uint_field(root, "offset", &details.offset, &ok);
+    js_read_string_field(root, "subjects_filter", &filter, &ok);
+    js_read_bool_field(root, "deleted_details", &details.lists_deleted, &ok);
     if (!ok) {
-        js_refuse(request, JS_ERR_INVALID_JSON, NULL);
+        js_reject(request, JS_ERR_INVALID_JSON, NULL);
     } else if (filter.len > STREAM_SUBJECT_MAX) {
         /* limited because the filter is matched against every subject */
-        js_refuse(request, JS_ERR_BAD_REQUEST, NULL);
+        js_reject(request, JS_ERR_BAD_REQUEST, NULL);
     } else if (begin_stream_info(request, &view)) {
         details.filter = subject_is_filter(filter) ? filter : bytes_of(NULL, 0);
         if (js_details_collect(&details, request, &view.stream)) {
@@ -139,7 +139,7 @@ void js_on_stream_info(const struct js_request *request)
             js_out_alternates(view.out, request);
             out_paging_fields(view.out, details.total, details.offset,
                               details.total > 0 ? JS_SUBJECTS_PAGE : 0);
-            js_answer_end(request);
+            js_response_end(request);
         }
         js_details_done(&details);
     }
@@ -150,8 +150,8 @@ void js_on_stream_info(const struct js_request *request)
 
 /* One page of the stream directory, sorted by name. */
 struct stream_page {
-    struct js_survey query;
-    struct js_held *suspended;
+    struct js_state_query query;
+    struct js_suspended_request *suspended;
     struct bytes subject;
     uint64_t offset;
     uint64_t limit;
@@ -180,8 +180,8 @@ static bool read_stream_page(const struct js_request *request, struct stream_pag
 {
     json_t *root = js_body_parse(request->msg.data);
     bool ok = root != NULL;
-    js_field_count(root, "offset", &page->offset, &ok);
-    js_field_text(root, "subject", &page->subject, &ok);
+    js_read_uint_field(root, "offset", &page->offset, &ok);
+    js_read_string_field(root, "subject", &page->subject, &ok);
     page->query.edge = request->edge;
     page->query.states = mem_alloc_array(page->limit, sizeof(*page->query.states));
     enum err err = ok && page->subject.len <= STREAM_SUBJECT_MAX
@@ -190,7 +190,7 @@ static bool read_stream_page(const struct js_request *request, struct stream_pag
     json_decref(root);
     if (err != ERR_OK) {
         mem_free(page->query.states);
-        js_refuse(request, ok ? js_error_from_err(err) : JS_ERR_INVALID_JSON, NULL);
+        js_reject(request, ok ? js_error_from_err(err) : JS_ERR_INVALID_JSON, NULL);
     }
     return err == ERR_OK;
 }
@@ -201,7 +201,7 @@ static void respond_stream_names(const struct js_request *request)
     if (!read_stream_page(request, &page)) {
         return;
     }
-    struct json_out *out = js_answer_begin(request);
+    struct json_out *out = js_response_begin(request);
     out_paging_fields(out, page.total, page.offset, page.limit);
     json_out_key(out, "streams");
     if (page.query.count == 0) {
@@ -209,51 +209,52 @@ static void respond_stream_names(const struct js_request *request)
     } else {
         json_out_array(out);
         for (size_t i = 0; i < page.query.count; i++) {
-            const struct js_stream *stream = js_stream_of(request->edge, page.query.states[i].id);
+            const struct js_stream *stream =
+                js_stream_by_id(request->edge, page.query.states[i].id);
             CHECK(stream != NULL);
             json_out_bytes(out, stream->name);
         }
         json_out_array_end(out);
     }
     mem_free(page.query.states);
-    js_answer_end(request);
+    js_response_end(request);
 }
 
 void js_on_stream_names(const struct js_request *request)
 {
-    js_hold_directory(request, respond_stream_names);
+    js_await_directory_read(request, respond_stream_names);
 }
 
 static void start_stream_page_query(const struct js_request *request, struct stream_page *page)
 {
-    page->suspended = js_held_new(request);
+    page->suspended = js_suspended_new(request);
     if (page->suspended == NULL) {
         mem_free(page->query.states);
-    } else if (js_survey_start(&page->query)) {
+    } else if (js_state_query_start(&page->query)) {
         return;
     } else {
-        js_refuse_err(request, ERR_FULL);
-        js_held_free(page->suspended);
+        js_reject_err(request, ERR_FULL);
+        js_suspended_free(page->suspended);
     }
     mem_free(page);
 }
 
 static void end_stream_page(struct stream_page *page)
 {
-    js_answer_end(page->suspended->request);
-    js_held_free(page->suspended);
+    js_response_end(page->suspended->request);
+    js_suspended_free(page->suspended);
     mem_free(page);
 }
 
-static void respond_stream_list(struct js_survey *query)
+static void respond_stream_list(struct js_state_query *query)
 {
     struct stream_page *page = CONTAINER_OF(query, struct stream_page, query);
-    struct json_out *out = js_answer_begin(page->suspended->request);
+    struct json_out *out = js_response_begin(page->suspended->request);
     size_t missing = 0;
     out_paging_fields(out, page->total, page->offset, page->limit);
     json_out_field_array(out, "streams");
     for (size_t i = 0; i < query->count; i++) {
-        const struct js_stream *stream = js_stream_of(query->edge, query->states[i].id);
+        const struct js_stream *stream = js_stream_by_id(query->edge, query->states[i].id);
         if (stream != NULL && query->states[i].is_known) {
             json_out_object(out);
             js_out_stream_info(out, stream, &query->states[i]);
@@ -262,7 +263,7 @@ static void respond_stream_list(struct js_survey *query)
     }
     json_out_array_end(out);
     for (size_t i = 0; i < query->count; i++) {
-        const struct js_stream *stream = js_stream_of(query->edge, query->states[i].id);
+        const struct js_stream *stream = js_stream_by_id(query->edge, query->states[i].id);
         if (stream == NULL || query->states[i].is_known) {
             continue;
         }
@@ -291,10 +292,10 @@ static void query_stream_list(const struct js_request *request)
 
 void js_on_stream_list(const struct js_request *request)
 {
-    js_hold_directory(request, query_stream_list);
+    js_await_directory_read(request, query_stream_list);
 }
 
-static void respond_account_info(struct js_survey *query)
+static void respond_account_info(struct js_state_query *query)
 {
     static const char *const unlimited[] = {"max_memory",
                                             "max_storage",
@@ -304,8 +305,8 @@ static void respond_account_info(struct js_survey *query)
                                             "memory_max_stream_bytes",
                                             "storage_max_stream_bytes"};
     struct stream_page *page = CONTAINER_OF(query, struct stream_page, query);
-    struct json_out *out = js_answer_begin(page->suspended->request);
-    const struct js_totals totals = js_survey_totals(query);
+    struct json_out *out = js_response_begin(page->suspended->request);
+    const struct js_stream_totals totals = js_state_query_totals(query);
     json_out_field_u64(out, "memory", totals.memory);
     json_out_field_u64(out, "storage", totals.storage);
     json_out_field_u64(out, "reserved_memory", 0);
@@ -321,7 +322,7 @@ static void respond_account_info(struct js_survey *query)
     if (query->edge->domain != NULL) {
         json_out_field_str(out, "domain", query->edge->domain);
     }
-    js_out_api(out, query->edge);
+    js_out_api_stats(out, query->edge);
     end_stream_page(page);
 }
 
@@ -330,13 +331,13 @@ static void query_account_info(const struct js_request *request)
     struct stream_page *page = mem_alloc(sizeof(*page));
     page->query.edge = request->edge;
     page->query.done = respond_account_info;
-    js_survey_all(&page->query);
+    js_state_query_select_all(&page->query);
     start_stream_page_query(request, page);
 }
 
 void js_on_account_info(const struct js_request *request)
 {
     if (!js_reject_if_no_stream_support(request)) {
-        js_hold_directory(request, query_account_info);
+        js_await_directory_read(request, query_account_info);
     }
 }

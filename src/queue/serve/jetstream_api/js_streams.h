@@ -36,7 +36,7 @@ void js_on_account_info(const struct js_request *request);
 void js_respond_stream_info(const struct js_request *request, bool did_create);
 /* Writes the JSON fields of a stream's info from its queried state. */
 void js_out_stream_info(struct json_out *out, const struct js_stream *stream,
-                        const struct js_state *state);
+                        const struct js_stream_state *state);
 
 /* Defined in js_message_get.c: */
 void js_on_message_get(const struct js_request *request);

@@ -18,10 +18,10 @@ void deliver_close(struct js_edge *edge);
 
 /* Starts deliveries for the group that this edge thread has become the home of. Returns ERR_FULL if
  * the edge cannot add more table watches. */
-ERR_CHECKED enum err deliver_home_open(struct js_home *home);
+ERR_CHECKED enum err deliver_home_open(struct js_group_home *home);
 /* Stops deliveries for the home's group. Must not be called inside a read of the tables. */
-void deliver_home_close(struct js_home *home);
-/* Call when the result of js_home_where may have changed for some group, so that pull requests
+void deliver_home_close(struct js_group_home *home);
+/* Call when the result of js_home_locate may have changed for some group, so that pull requests
  * follow the move. */
 void deliver_homes_changed(struct js_edge *edge);
 
@@ -54,7 +54,7 @@ struct consumer_live_state {
     struct consumer_count_cache *tally;
 };
 
-struct consumer_live_state deliver_live_state(struct js_home *home,
+struct consumer_live_state deliver_live_state(struct js_group_home *home,
                                               const struct consumer *consumer);
 
 /* ---- parsing client messages (pure functions) ------------------------------------------------ */

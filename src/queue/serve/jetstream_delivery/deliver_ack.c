@@ -131,11 +131,12 @@ static void ack_publish_advisory(struct js_edge *edge, const struct js_msg *msg,
         return;
     }
     if (ack.kind == CONSUMER_OP_NAK || ack.kind == CONSUMER_OP_TERM) {
-        advisory_delivery(edge, ack.kind == CONSUMER_OP_NAK ? ADVISORY_NAKED : ADVISORY_TERMINATED,
-                          &ack.delivery);
+        advisory_publish_delivery(
+            edge, ack.kind == CONSUMER_OP_NAK ? ADVISORY_NAKED : ADVISORY_TERMINATED,
+            &ack.delivery);
     } else if (ack.kind == CONSUMER_OP_ACK && result->sampled_ms != 0) {
         ack.delivery.ack_time_ns = CLK_MS(result->sampled_ms - 1);
-        advisory_delivery(edge, ADVISORY_ACKED, &ack.delivery);
+        advisory_publish_delivery(edge, ADVISORY_ACKED, &ack.delivery);
     }
 }
 
@@ -145,7 +146,7 @@ struct no_reply_ack_note {
     uint8_t subject[];
 };
 
-static void ack_on_applied_no_reply(struct js_edge *edge, const struct js_outcome *outcome)
+static void ack_on_applied_no_reply(struct js_edge *edge, const struct js_op_outcome *outcome)
 {
     const struct no_reply_ack_note *note = (const void *)outcome->note.data;
     struct consumer_result result;
@@ -165,8 +166,8 @@ static bool ack_propose_no_reply(const struct js_request *request, const struct 
 {
     const struct bytes subject = request->msg.subject;
     enum err err = write_consumer_op(request->edge, ref, op);
-    struct no_reply_ack_note *note = js_op_end_noted(request->edge, err, ack_on_applied_no_reply,
-                                                     sizeof(*note) + subject.len, &err);
+    struct no_reply_ack_note *note = js_op_end_alloc_note(
+        request->edge, err, ack_on_applied_no_reply, sizeof(*note) + subject.len, &err);
     if (note != NULL) {
         note->order = order;
         memcpy(note->subject, subject.data, subject.len);
@@ -182,15 +183,15 @@ static void ack_reply_at_home(const struct js_request *request, uint64_t stream_
     if (request->msg.reply.len == 0) {
         return;
     }
-    const struct js_stream *stream = edge->closing ? NULL : js_stream_of(edge, stream_id);
+    const struct js_stream *stream = edge->closing ? NULL : js_stream_by_id(edge, stream_id);
     if (stream == NULL) {
-        js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
+        js_respond_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
         return;
     }
     struct js_request forwarded = *request;
     forwarded.memo = ACK_NEEDS_REPLY;
-    forwarded.until = loop_now(edge->loop) + JS_PATIENCE;
-    js_home_pass(&forwarded, stream);
+    forwarded.until = loop_now(edge->loop) + JS_REQUEST_TIMEOUT;
+    js_forward_to_home(&forwarded, stream);
 }
 
 /* Returns ERR_OK if the consumer that `context` refers to exists and expects acks. */
@@ -206,8 +207,8 @@ static enum err check_consumer_expects_acks(void *context, struct table_txn *txn
  * so the client gets "no responders". */
 static void reply_to_ineffective_ack(const struct js_request *request, struct consumer_ref ref)
 {
-    if (js_home_peek(request->home, check_consumer_expects_acks, &ref) == ERR_OK) {
-        js_answer_raw(request, (struct bytes){0}, (struct bytes){0});
+    if (js_home_read_tables(request->home, check_consumer_expects_acks, &ref) == ERR_OK) {
+        js_respond_raw(request, (struct bytes){0}, (struct bytes){0});
     } else {
         reject_ack(request);
     }
@@ -223,7 +224,7 @@ struct proposed_ack {
     struct message_ack_queue *order;
 };
 
-static void ack_on_applied(struct js_edge *edge, const struct js_outcome *outcome)
+static void ack_on_applied(struct js_edge *edge, const struct js_op_outcome *outcome)
 {
     const struct proposed_ack *note = (const void *)outcome->note.data;
     struct consumer_dispatcher *dispatcher =
@@ -242,14 +243,14 @@ static void ack_on_applied(struct js_edge *edge, const struct js_outcome *outcom
         ack_publish_advisory(edge, &note->request->msg, &result);
     }
     if (err == ERR_OK && result.verdict == CONSUMER_DONE && (!is_own_nak || edge->closing)) {
-        js_answer_raw(note->request, (struct bytes){0}, (struct bytes){0});
+        js_respond_raw(note->request, (struct bytes){0}, (struct bytes){0});
     } else if (err == ERR_OK &&
                (result.verdict == CONSUMER_DONE || result.verdict == CONSUMER_NOT_PENDING)) {
         ack_reply_at_home(note->request, note->ref.stream);
     } else if (err == ERR_OK) {
         reject_ack(note->request);
     } else if (err != ERR_UNKNOWN) {
-        js_answer_raw(note->request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
+        js_respond_raw(note->request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
     }
     mem_free(note->request);
     ack_order_on_completed(note->order);
@@ -273,13 +274,13 @@ bool ack_propose(const struct js_request *request, const struct parsed_ack *ack,
     /* The note is enlarged by the request's size, so that the retained request counts against the
      * queue's memory limit. */
     enum err err = write_consumer_op(edge, ref, op);
-    struct proposed_ack *note =
-        js_op_end_noted(edge, err, ack_on_applied, sizeof(*note) + js_request_size(request), &err);
+    struct proposed_ack *note = js_op_end_alloc_note(
+        edge, err, ack_on_applied, sizeof(*note) + js_request_size(request), &err);
     if (note == NULL) {
-        js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
+        js_respond_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
         return false;
     }
-    *note = (struct proposed_ack){.request = js_request_keep(request),
+    *note = (struct proposed_ack){.request = js_request_copy(request),
                                   .kind = ack->kind,
                                   .holds_pulls = ack->kind == CONSUMER_OP_NAK &&
                                                  ack->delay_ms == 0 && order != NULL,
@@ -298,10 +299,10 @@ static void handle_ack(const struct js_request *request)
     struct parsed_ack ack;
     const struct js_stream *stream = NULL;
     if (ack_parse(&request->msg, &ack)) {
-        stream = js_stream_named(request->edge, ack.delivery.stream);
+        stream = js_stream_by_name(request->edge, ack.delivery.stream);
     }
     if (stream == NULL) {
-        js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
+        js_respond_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
         return;
     }
     const struct consumer_ref ref =

@@ -164,7 +164,7 @@ static void forward_term_to_home(struct queued_ack *queued, const struct js_stre
     struct js_request forwarded = *queued->request;
     forwarded.msg.reply = bytes_of_str(reply);
     forwarded.until = loop_now(loop) + FORWARD_TIMEOUT - FORWARD_RETRY;
-    js_home_pass(&forwarded, stream);
+    js_forward_to_home(&forwarded, stream);
 }
 
 bool is_retryable_term(const struct js_request *request)
@@ -174,8 +174,8 @@ bool is_retryable_term(const struct js_request *request)
 
 void reject_ack(const struct js_request *request)
 {
-    js_answer_raw(request, NATSMSG_NO_RESPONDERS,
-                  is_retryable_term(request) ? BYTES_LITERAL(FINAL_REJECTION) : (struct bytes){0});
+    js_respond_raw(request, NATSMSG_NO_RESPONDERS,
+                   is_retryable_term(request) ? BYTES_LITERAL(FINAL_REJECTION) : (struct bytes){0});
 }
 
 bool deliver_on_ack_response(struct js_edge *edge, struct bytes to, const struct js_msg *msg)
@@ -214,7 +214,7 @@ static bool queued_ack_advance(struct queued_ack *queued)
     if (queued->ack.kind == CONSUMER_OP_TERM && order->proposed > 0) {
         return false;
     }
-    const struct js_stream *stream = js_stream_of(order->deliver->edge, queued->ref.stream);
+    const struct js_stream *stream = js_stream_by_id(order->deliver->edge, queued->ref.stream);
     if (queued->ack.kind == CONSUMER_OP_TERM && queued->state == QUEUED_ACK_UNSENT &&
         stream != NULL && queued->attempts < FORWARD_ATTEMPTS) {
         forward_term_to_home(queued, stream);
@@ -222,10 +222,10 @@ static bool queued_ack_advance(struct queued_ack *queued)
     if (queued->state == QUEUED_ACK_UNSENT) {
         ack_order_propose(order, queued->request, &queued->ack, &queued->ref);
     } else if (queued->state != QUEUED_ACK_FORWARDED) {
-        js_answer_raw(queued->request,
-                      queued->state == QUEUED_ACK_REJECTED ? NATSMSG_NO_RESPONDERS
-                                                           : (struct bytes){0},
-                      (struct bytes){0});
+        js_respond_raw(queued->request,
+                       queued->state == QUEUED_ACK_REJECTED ? NATSMSG_NO_RESPONDERS
+                                                            : (struct bytes){0},
+                       (struct bytes){0});
     }
     return queued->state != QUEUED_ACK_FORWARDED;
 }
@@ -254,7 +254,7 @@ static void ack_order_enqueue(struct message_ack_queue *order, const struct js_r
 {
     struct edge_delivery_state *deliver = order->deliver;
     struct queued_ack *queued = mem_alloc(sizeof(*queued));
-    *queued = (struct queued_ack){.order = order, .request = js_request_keep(request), .ref = *ref};
+    *queued = (struct queued_ack){.order = order, .request = js_request_copy(request), .ref = *ref};
     const bool is_ack = ack_parse(&queued->request->msg, &queued->ack);
     CHECK(is_ack);
     list_push_back(&order->waiting, &queued->link);
@@ -276,7 +276,7 @@ void ack_order_submit(const struct js_request *request, const struct parsed_ack 
     } else if (deliver->queued_ack_bytes < QUEUED_ACK_BYTES_MAX) {
         ack_order_enqueue(order, request, ref);
     } else {
-        js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
+        js_respond_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
     }
     order->is_busy = was_busy;
     ack_order_advance(order);
@@ -298,7 +298,7 @@ void ack_orders_close(struct edge_delivery_state *deliver)
         next = map_next(&deliver->orders, at);
         LIST_FOREACH_ENTRY_SAFE (struct queued_ack, queued, &order->waiting, link) {
             if (queued->attempts == 0) {
-                js_answer_raw(queued->request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
+                js_respond_raw(queued->request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
             }
             queued_ack_free(queued);
         }

@@ -44,10 +44,10 @@ static struct broker_pause_gate *barrier_begin(struct broker_barrier_source *sou
 {
     struct edge_delivery_state *deliver = CONTAINER_OF(source, struct edge_delivery_state, source);
     struct js_edge *edge = deliver->edge;
-    const struct js_stream *stream = js_stream_of(edge, stream_id);
+    const struct js_stream *stream = js_stream_by_id(edge, stream_id);
     struct lanes_at home;
     if (stream == NULL || request_table_count(&deliver->barriers) >= BARRIERS_MAX ||
-        !js_home_where(edge, stream->group, &home) ||
+        !js_home_locate(edge, stream->group, &home) ||
         (home.node != edge->self.node && node_level(edge->node) < LEVEL_THIRD)) {
         return NULL;
     }
@@ -122,7 +122,7 @@ static void home_barrier_pass(struct edge_delivery_state *deliver, struct home_b
 void barrier_on_request(struct edge_delivery_state *deliver, struct lanes_at from, uint64_t id,
                         struct reader *r)
 {
-    const struct js_home *home = js_home_of(deliver->edge, (raft_group_id)read_varint(r));
+    const struct js_group_home *home = js_local_home(deliver->edge, (raft_group_id)read_varint(r));
     const uint64_t stream = read_varint(r);
     const struct bytes subject = read_blob(r, BROKER_SUBJECT_MAX);
     struct consumer_dispatcher *dispatcher =

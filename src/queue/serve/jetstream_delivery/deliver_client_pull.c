@@ -145,7 +145,7 @@ static void client_pull_free(struct client_pull *pull)
     loop_timer_cancel(deliver->edge->loop, &pull->timer);
     broker_watch_remove(deliver->edge->broker, &pull->watch);
     deliver->client_pull_bytes -= client_pull_memory(pull);
-    js_weigh(deliver->edge, client_pull_memory(pull), 0);
+    js_update_memory_gauge(deliver->edge, client_pull_memory(pull), 0);
     mem_free(pull);
 }
 
@@ -170,7 +170,7 @@ static bool client_pull_send_to_home(struct client_pull *pull, clk_ns now)
 {
     struct edge_delivery_state *deliver = pull->deliver;
     const struct pull_remainder *remaining = &pull->remaining;
-    if (!js_home_where(deliver->edge, pull->group, &pull->home)) {
+    if (!js_home_locate(deliver->edge, pull->group, &pull->home)) {
         return false;
     }
     const uint64_t id = request_table_add(&deliver->sent, &pull->request, pull->home.node);
@@ -209,7 +209,7 @@ static void client_pull_send_or_end(struct client_pull *pull)
     bool is_no_wait = (pull->remaining.flags & PULL_NO_WAIT) != 0 && pull->expires_at == CLK_NEVER;
     if (now >= pull->expires_at) {
         client_pull_end(pull, PULL_TIMEOUT, 0);
-    } else if (js_stream_of(edge, pull->stream) == NULL) {
+    } else if (js_stream_by_id(edge, pull->stream) == NULL) {
         client_pull_end(pull, PULL_DELETED, 0);
     } else if (is_no_wait && now >= pull->no_home_since + NO_HOME_TIMEOUT) {
         client_pull_end(pull, PULL_NOT_HOME, 0);
@@ -255,7 +255,7 @@ void deliver_homes_changed(struct js_edge *edge)
     struct edge_delivery_state *deliver = edge->deliver;
     LIST_FOREACH_ENTRY_SAFE (struct client_pull, pull, &deliver->sent.entries, request.link) {
         struct lanes_at home;
-        if (js_home_where(edge, pull->group, &home) && home.node != pull->home.node) {
+        if (js_home_locate(edge, pull->group, &home) && home.node != pull->home.node) {
             send_pull_cancel(deliver, pull->home, pull->request.id);
             client_pull_queue_resend(pull);
         }
@@ -346,7 +346,7 @@ static void return_by_ack_subject(struct js_edge *edge, struct bytes ack_subject
 {
     struct parsed_ack ack;
     const struct js_stream *stream = ack_parse(&(struct js_msg){.subject = ack_subject}, &ack)
-                                         ? js_stream_named(edge, ack.delivery.stream)
+                                         ? js_stream_by_name(edge, ack.delivery.stream)
                                          : NULL;
     if (stream != NULL) {
         const struct consumer_ref ref =
@@ -517,7 +517,7 @@ static struct client_pull *client_pull_new(struct edge_delivery_state *deliver,
         .consumer = bytes_of(texts, consumer.len),
         .reply = bytes_of(texts + consumer.len, reply.len)};
     deliver->client_pull_bytes += client_pull_memory(pull);
-    js_weigh(deliver->edge, 0, client_pull_memory(pull));
+    js_update_memory_gauge(deliver->edge, 0, client_pull_memory(pull));
     list_push_back(&deliver->unsent, &pull->link);
     broker_watch_add(deliver->edge->broker, &pull->watch, reply);
     client_pull_set_expiry(pull);
@@ -527,7 +527,7 @@ static struct client_pull *client_pull_new(struct edge_delivery_state *deliver,
 static void handle_pull_request(const struct js_request *request)
 {
     struct edge_delivery_state *deliver = request->edge->deliver;
-    const struct js_stream *stream = js_stream_named(request->edge, request->stream_name);
+    const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     const struct bytes consumer = request->consumer_name;
     struct bytes reply = request->msg.reply;
     struct pull_remainder remaining = {0};
@@ -563,9 +563,9 @@ void deliver_on_pull(const struct js_request *request)
 {
     struct js_edge *edge = request->edge;
     const struct js_stream *stream =
-        edge->deliver->naks_in_flight > 0 ? js_stream_named(edge, request->stream_name) : NULL;
+        edge->deliver->naks_in_flight > 0 ? js_stream_by_name(edge, request->stream_name) : NULL;
     if (stream != NULL) {
-        js_hold_behind(request, stream->place, handle_pull_request);
+        js_await_queued_ops(request, stream->group_state, handle_pull_request);
     } else {
         handle_pull_request(request);
     }

@@ -93,9 +93,9 @@ static void dead_letter_handle_failure(const struct dead_letter *letter, bool is
 {
     const struct parsed_ack ack = dead_letter_parse_ack(letter);
     if (letter->request->memo == ACK_NEEDS_REPLY) {
-        js_answer_raw(letter->request, (struct bytes){0}, (struct bytes){0});
+        js_respond_raw(letter->request, (struct bytes){0}, (struct bytes){0});
     } else if (is_dropped && is_retryable_term(letter->request)) {
-        js_refuse_err(letter->request, ERR_NO_LEADER);
+        js_reject_err(letter->request, ERR_NO_LEADER);
     } else {
         (void)ack_propose(letter->request, &ack, &letter->ref, NULL);
     }
@@ -124,29 +124,30 @@ static void dead_letter_free(struct js_edge *edge, struct dead_letter *letter, b
 
 static void dead_letter_publish_advisories(struct js_edge *edge, const struct dead_letter *letter)
 {
-    const struct js_stream *stream = js_stream_of(edge, letter->ref.stream);
+    const struct js_stream *stream = js_stream_by_id(edge, letter->ref.stream);
     metric_add(&edge->counts.dead_letters, 1);
     if (letter->request != NULL && letter->request->memo != ACK_NEEDS_REPLY) {
         const struct parsed_ack ack = dead_letter_parse_ack(letter);
-        advisory_delivery(edge, ack.kind == CONSUMER_OP_NAK ? ADVISORY_NAKED : ADVISORY_TERMINATED,
-                          &ack.delivery);
+        advisory_publish_delivery(
+            edge, ack.kind == CONSUMER_OP_NAK ? ADVISORY_NAKED : ADVISORY_TERMINATED,
+            &ack.delivery);
     }
     if (stream != NULL && letter->pending.cause == CONSUMER_CAUSE_MAX_DELIVER) {
-        advisory_delivery(edge, ADVISORY_MAX_DELIVERIES,
-                          &(struct advisory_delivery){
-                              .stream = stream->name,
-                              .consumer = bytes_of(letter->ref.name, letter->ref.name_len),
-                              .seq = letter->pending.seq,
-                              .deliveries = letter->pending.deliveries});
+        advisory_publish_delivery(edge, ADVISORY_MAX_DELIVERIES,
+                                  &(struct advisory_delivery){
+                                      .stream = stream->name,
+                                      .consumer = bytes_of(letter->ref.name, letter->ref.name_len),
+                                      .seq = letter->pending.seq,
+                                      .deliveries = letter->pending.deliveries});
     }
 }
 
-static struct dead_letter *dead_letter_from_outcome(const struct js_outcome *outcome)
+static struct dead_letter *dead_letter_from_outcome(const struct js_op_outcome *outcome)
 {
     return *(struct dead_letter *const *)(const void *)outcome->note.data;
 }
 
-static void dead_letter_on_applied(struct js_edge *edge, const struct js_outcome *outcome)
+static void dead_letter_on_applied(struct js_edge *edge, const struct js_op_outcome *outcome)
 {
     struct dead_letter *letter = dead_letter_from_outcome(outcome);
     struct consumer_result result = {0};
@@ -156,7 +157,7 @@ static void dead_letter_on_applied(struct js_edge *edge, const struct js_outcome
         dead_letter_publish_advisories(edge, letter);
     }
     if (is_over && letter->request != NULL) {
-        js_answer_raw(letter->request, (struct bytes){0}, (struct bytes){0});
+        js_respond_raw(letter->request, (struct bytes){0}, (struct bytes){0});
     }
     dead_letter_free(edge, letter, !is_over);
 }
@@ -170,7 +171,7 @@ static enum err dead_letter_propose(struct js_edge *edge, struct dead_letter *de
                                bytes_of(&dead_letter, sizeof(struct dead_letter *)));
 }
 
-static void dead_letter_on_copied(struct js_edge *edge, const struct js_outcome *outcome)
+static void dead_letter_on_copied(struct js_edge *edge, const struct js_op_outcome *outcome)
 {
     struct dead_letter *letter = dead_letter_from_outcome(outcome);
     if (outcome->err != ERR_OK || outcome->result->error != 0 ||
@@ -196,14 +197,14 @@ struct stream_config deliver_dead_stream_config(const struct js_stream *stream,
  * dead-letter stream was deleted and is being recreated. */
 static const struct js_stream *find_dead_letter_stream(struct js_edge *edge, uint64_t id)
 {
-    const struct js_stream *stream = js_stream_of(edge, id);
+    const struct js_stream *stream = js_stream_by_id(edge, id);
     if (stream == NULL) {
         return NULL;
     }
     struct dead_letter_stream_names names;
     const struct stream_config config = deliver_dead_stream_config(stream, &names);
-    js_stream_ensure(edge, &config, stream->group);
-    return js_stream_named(edge, config.name);
+    js_stream_create_if_missing(edge, &config, stream->group);
+    return js_stream_by_name(edge, config.name);
 }
 
 /* Builds a dead letter's headers. The original's Nats- headers are dropped: they were meant for the
@@ -276,8 +277,8 @@ static enum err write_dead_letter(struct dead_letter_queue *queue, struct dead_l
     (void)snprintf(id, sizeof(id), "dead.%" PRIu64 ".%" PRIu64 ".%" PRIu64 ".%" PRIu64,
                    dispatcher->watcher->id, dispatcher->born, dispatcher->id, letter->pending.seq);
     msg.headers = dead_letter_build_headers(dispatcher, letter, message, bytes_of_str(id));
-    return js_publish(edge, &msg, dead_letter_on_copied,
-                      bytes_of(&letter, sizeof(struct dead_letter *)));
+    return js_publish_by_subject(edge, &msg, dead_letter_on_copied,
+                                 bytes_of(&letter, sizeof(struct dead_letter *)));
 }
 
 /* ---- a consumer's queue of dead letters ------------------------------------------------------ */
@@ -417,7 +418,7 @@ static enum err queue_dead_letter_for_ack(void *context, struct table_txn *txn)
         return ERR_NOT_FOUND;
     }
     dead_letter_enqueue(dead_letter_queue_ensure(dispatcher, &consumer.config), &pending)->request =
-        js_request_keep(negative->request);
+        js_request_copy(negative->request);
     dispatcher_wake(dispatcher);
     return ERR_OK;
 }
@@ -425,10 +426,10 @@ static enum err queue_dead_letter_for_ack(void *context, struct table_txn *txn)
 bool dead_letters_handle_ack(const struct js_request *request, const struct parsed_ack *ack,
                              const struct consumer_ref *ref)
 {
-    enum err err = js_home_peek(request->home, queue_dead_letter_for_ack,
-                                &(struct negative_ack){request, ack, ref});
+    enum err err = js_home_read_tables(request->home, queue_dead_letter_for_ack,
+                                       &(struct negative_ack){request, ack, ref});
     if (err != ERR_OK && err != ERR_NOT_FOUND && is_retryable_term(request)) {
-        js_refuse_err(request, ERR_FULL);
+        js_reject_err(request, ERR_FULL);
         return true;
     }
     return err == ERR_OK;

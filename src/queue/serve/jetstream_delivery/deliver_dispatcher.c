@@ -34,7 +34,7 @@ enum err dispatcher_count_pending(struct consumer_dispatcher *dispatcher,
 
 static void dispatcher_account_memory(struct consumer_dispatcher *dispatcher, uint64_t weight)
 {
-    js_weigh(dispatcher_edge(dispatcher), dispatcher->weight, weight);
+    js_update_memory_gauge(dispatcher_edge(dispatcher), dispatcher->weight, weight);
     dispatcher->weight = weight;
 }
 
@@ -121,9 +121,10 @@ static void dispatcher_update_pause(struct consumer_dispatcher *dispatcher,
     const uint64_t paused_until_ns = left_ns > 0 ? until_ns : 0;
     if (paused_until_ns != dispatcher->paused_until_ns) {
         dispatcher->paused_until_ns = paused_until_ns;
-        advisory_pause(dispatcher_edge(dispatcher), watcher_stream_name(dispatcher->watcher),
-                       dispatcher_name(dispatcher), left_ns > 0,
-                       js_home_date_ns(dispatcher->watcher->home->home, until_ns));
+        advisory_publish_pause(dispatcher_edge(dispatcher),
+                               watcher_stream_name(dispatcher->watcher),
+                               dispatcher_name(dispatcher), left_ns > 0,
+                               js_home_date_ns(dispatcher->watcher->home->home, until_ns));
     }
     if (left_ns > 0) {
         dispatcher_wake_at(dispatcher, snapshot->now + min_u64(left_ns, PAUSE_CHECK_EVERY));
@@ -147,7 +148,8 @@ static enum err dispatcher_read_snapshot(struct consumer_dispatcher *dispatcher,
     return ERR_OK;
 }
 
-struct consumer_live_state deliver_live_state(struct js_home *home, const struct consumer *consumer)
+struct consumer_live_state deliver_live_state(struct js_group_home *home,
+                                              const struct consumer *consumer)
 {
     struct consumer_dispatcher *dispatcher =
         dispatcher_find_or_add(home->deliver, consumer->stream, consumer->config.name);
@@ -170,14 +172,15 @@ static bool dispatcher_has_recipients(const struct consumer_dispatcher *dispatch
     return dispatcher->push != NULL ? dispatcher->push->is_bound : !list_empty(&dispatcher->pulls);
 }
 
-static void on_inactive_consumer_deleted(struct js_edge *edge, const struct js_outcome *outcome)
+static void on_inactive_consumer_deleted(struct js_edge *edge, const struct js_op_outcome *outcome)
 {
     const struct consumer_ref *ref = (const void *)outcome->note.data;
-    const struct js_stream *stream = js_stream_of(edge, ref->stream);
+    const struct js_stream *stream = js_stream_by_id(edge, ref->stream);
     struct consumer_result result;
     if (stream != NULL && decode_consumer_result(outcome, &result) == ERR_OK &&
         result.verdict == CONSUMER_DONE) {
-        advisory_action(edge, ADVISORY_DELETED, stream->name, bytes_of(ref->name, ref->name_len));
+        advisory_publish_action(edge, ADVISORY_DELETED, stream->name,
+                                bytes_of(ref->name, ref->name_len));
     }
 }
 
@@ -372,7 +375,7 @@ void dispatcher_step(struct consumer_dispatcher *dispatcher)
     }
     barriers_await_read(dispatcher);
     enum err err =
-        js_home_peek(dispatcher->watcher->home->home, dispatcher_step_in_txn, dispatcher);
+        js_home_read_tables(dispatcher->watcher->home->home, dispatcher_step_in_txn, dispatcher);
     clk_ns now = loop_now(dispatcher_edge(dispatcher)->loop);
     if (err == ERR_OK && dispatcher->id == 0 && list_empty(&dispatcher->arrived)) {
         dispatcher_free(dispatcher);

@@ -43,7 +43,7 @@ enum err write_consumer_op(struct js_edge *edge, const struct consumer_ref *ref,
 }
 
 enum err propose_consumer_op(struct js_edge *edge, const struct consumer_ref *ref,
-                             struct consumer_op op, js_done_fn *done, struct bytes note)
+                             struct consumer_op op, js_op_done_fn *done, struct bytes note)
 {
     return js_op_end(edge, write_consumer_op(edge, ref, op), done, note);
 }
@@ -55,7 +55,7 @@ void propose_without_callback(struct js_edge *edge, const struct consumer_ref *r
     (void)err;
 }
 
-enum err decode_consumer_result(const struct js_outcome *outcome,
+enum err decode_consumer_result(const struct js_op_outcome *outcome,
                                 struct consumer_result *ret_result)
 {
     if (outcome->err != ERR_OK) {
@@ -443,7 +443,7 @@ static struct consumer_dispatcher *dispatcher_find(const struct home_delivery_st
 struct consumer_dispatcher *dispatcher_find_by_ref(struct js_edge *edge,
                                                    const struct consumer_ref *ref)
 {
-    const struct js_home *home = js_home_of(edge, ref->group);
+    const struct js_group_home *home = js_local_home(edge, ref->group);
     const struct dispatcher_key key = {ref->stream, bytes_of(ref->name, ref->name_len)};
     return home == NULL || home->deliver == NULL ? NULL : dispatcher_find(home->deliver, &key);
 }
@@ -563,7 +563,7 @@ static void home_on_scan(struct loop_call *call)
 {
     struct home_delivery_state *home = CONTAINER_OF(call, struct home_delivery_state, scan);
     struct loop *loop = home->deliver->edge->loop;
-    if (js_home_peek(home->home, home_scan_changes, home) != ERR_OK) {
+    if (js_home_read_tables(home->home, home_scan_changes, home) != ERR_OK) {
         loop_timer_after(loop, &home->scan_retry, DELIVER_RETRY, home_on_scan_retry);
     }
 }
@@ -631,7 +631,7 @@ static void home_on_node_event(struct node_listener *listener, enum node_event e
     }
 }
 
-enum err deliver_home_open(struct js_home *js_home)
+enum err deliver_home_open(struct js_group_home *js_home)
 {
     struct js_edge *edge = js_home->edge;
     struct home_delivery_state *home = mem_alloc(sizeof(*home));
@@ -658,7 +658,7 @@ enum err deliver_home_open(struct js_home *js_home)
     return err;
 }
 
-void deliver_home_close(struct js_home *js_home)
+void deliver_home_close(struct js_group_home *js_home)
 {
     struct home_delivery_state *home = js_home->deliver;
     struct js_edge *edge = js_home->edge;

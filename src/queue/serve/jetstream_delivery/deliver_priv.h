@@ -123,7 +123,7 @@ struct read_fence {
 /* The delivery state of one data group on its home edge. It owns the watchers and dispatchers. */
 struct home_delivery_state {
     struct edge_delivery_state *deliver;
-    struct js_home *home;
+    struct js_group_home *home;
     struct map watchers;    /* keyed by stream ID */
     struct map dispatchers; /* keyed by stream ID and consumer name */
     struct node_watch streams;
@@ -295,7 +295,7 @@ ERR_CHECKED enum err write_consumer_op(struct js_edge *edge, const struct consum
 /* Proposes an operation on the consumer by calling write_consumer_op and js_op_end. Returns the
  * errors of js_op_end. */
 ERR_CHECKED enum err propose_consumer_op(struct js_edge *edge, const struct consumer_ref *ref,
-                                         struct consumer_op op, js_done_fn *done,
+                                         struct consumer_op op, js_op_done_fn *done,
                                          struct bytes note);
 /* Proposes an operation and ignores the outcome. Use it only if ack_wait or the next attempt makes
  * up for a lost operation. */
@@ -303,7 +303,7 @@ void propose_without_callback(struct js_edge *edge, const struct consumer_ref *r
                               struct consumer_op op);
 /* Decodes the consumer's result from an operation's outcome. If the stream no longer exists,
  * returns ERR_OK with the verdict CONSUMER_NOT_FOUND. */
-ERR_CHECKED enum err decode_consumer_result(const struct js_outcome *outcome,
+ERR_CHECKED enum err decode_consumer_result(const struct js_op_outcome *outcome,
                                             struct consumer_result *ret_result);
 
 /* Returns the dispatcher (in-memory state) of a consumer, or NULL if it has none or this edge is

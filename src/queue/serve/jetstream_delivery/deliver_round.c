@@ -169,9 +169,9 @@ static void round_record_byte_limit(struct delivery_round *round, struct round_r
 static void publish_max_deliver_advisory(struct js_edge *edge, const struct consumer_ref *ref,
                                          const struct consumer_delivery *delivery)
 {
-    const struct js_stream *stream = js_stream_of(edge, ref->stream);
+    const struct js_stream *stream = js_stream_by_id(edge, ref->stream);
     if (stream != NULL) {
-        advisory_delivery(
+        advisory_publish_delivery(
             edge, ADVISORY_MAX_DELIVERIES,
             &(struct advisory_delivery){.stream = stream->name,
                                         .consumer = bytes_of(ref->name, ref->name_len),
@@ -180,7 +180,7 @@ static void publish_max_deliver_advisory(struct js_edge *edge, const struct cons
     }
 }
 
-static void round_on_delivery_applied(struct js_edge *edge, const struct js_outcome *outcome)
+static void round_on_delivery_applied(struct js_edge *edge, const struct js_op_outcome *outcome)
 {
     const struct round_op_note *note = (const void *)outcome->note.data;
     struct consumer_dispatcher *dispatcher = dispatcher_find_by_ref(edge, &note->ref);

@@ -12,26 +12,26 @@
 struct jsz_request {
     struct web_op op; /* must be the first field */
     struct web_ask request;
-    struct js_survey query;
+    struct js_state_query query;
 };
 
-static void out_jsz_usage(struct json_out *out, const struct js_survey *query,
-                          const struct js_totals *totals)
+static void out_jsz_usage(struct json_out *out, const struct js_state_query *query,
+                          const struct js_stream_totals *totals)
 {
-    const struct js_store_bytes reserved = js_usage_reserved(query->edge);
+    const struct js_store_bytes reserved = js_usage_reserved_bytes(query->edge);
     json_out_field_u64(out, "memory", totals->memory);
     json_out_field_u64(out, "storage", totals->storage);
     json_out_field_u64(out, "reserved_memory", reserved.memory);
     json_out_field_u64(out, "reserved_storage", reserved.storage);
     json_out_field_u64(out, "accounts", 1);
     json_out_field_u64(out, "ha_assets", query->edge->directory.groups.count);
-    js_out_api(out, query->edge);
+    js_out_api_stats(out, query->edge);
 }
 
-static void out_jsz_stream(struct json_out *out, const struct js_survey *query,
-                           const struct js_state *state)
+static void out_jsz_stream(struct json_out *out, const struct js_state_query *query,
+                           const struct js_stream_state *state)
 {
-    const struct js_stream *stream = js_stream_of(query->edge, state->id);
+    const struct js_stream *stream = js_stream_by_id(query->edge, state->id);
     if (stream == NULL || !state->is_known) {
         return;
     }
@@ -49,8 +49,8 @@ static void out_jsz_stream(struct json_out *out, const struct js_survey *query,
     json_out_object_end(out);
 }
 
-static void out_jsz_account(struct json_out *out, const struct js_survey *query,
-                            const struct js_totals *totals, bool with_streams)
+static void out_jsz_account(struct json_out *out, const struct js_state_query *query,
+                            const struct js_stream_totals *totals, bool with_streams)
 {
     json_out_field_array(out, "account_details");
     json_out_object(out);
@@ -86,12 +86,12 @@ static void out_jsz_meta_cluster(struct json_out *out, const struct js_edge *edg
     json_out_object_end(out);
 }
 
-static void respond_jsz(struct js_survey *query)
+static void respond_jsz(struct js_state_query *query)
 {
     struct jsz_request *jsz = CONTAINER_OF(query, struct jsz_request, query);
     const struct web_ask *request = &jsz->request;
     struct js_edge *edge = query->edge;
-    const struct js_totals totals = js_survey_totals(query);
+    const struct js_stream_totals totals = js_state_query_totals(query);
     bool with_streams = web_flag(request, "streams") || web_flag(request, "consumers") ||
                         web_flag(request, "config");
     struct node_status *status = mem_alloc(sizeof(*status));
@@ -126,7 +126,7 @@ static void respond_jsz(struct js_survey *query)
 
 static void cancel_jsz(struct web_op *op)
 {
-    js_survey_cancel(&CONTAINER_OF(op, struct jsz_request, op)->query);
+    js_state_query_cancel(&CONTAINER_OF(op, struct jsz_request, op)->query);
 }
 
 static enum err read_members(void *edge, struct table_txn *txn)
@@ -152,9 +152,9 @@ static void handle_jsz(const struct web_ask *request)
     jsz->query.edge = edge;
     jsz->query.done = respond_jsz;
     jsz->query.with_consumers = web_flag(request, "consumers");
-    jsz->query.consumers_wish = BYTES_LITERAL("{\"long_page\":true}");
-    js_survey_all(&jsz->query);
-    if (js_survey_start(&jsz->query)) {
+    jsz->query.consumer_list_body = BYTES_LITERAL("{\"long_page\":true}");
+    js_state_query_select_all(&jsz->query);
+    if (js_state_query_start(&jsz->query)) {
         web_op_begin(&jsz->op);
     } else {
         web_refuse(request->frontend, request->http, ERR_FULL, NULL);

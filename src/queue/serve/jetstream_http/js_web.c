@@ -9,11 +9,11 @@
 
 #include <stdio.h>
 
-#define API_RESPONSE_TIMEOUT (JS_PATIENCE + CLK_S(2)) /* timeout for one API response */
+#define API_RESPONSE_TIMEOUT (JS_REQUEST_TIMEOUT + CLK_S(2)) /* timeout for one API response */
 #define CALL_TIME            CLK_S(1)
 
 enum {
-    CALL_BUFFER_MAX = 2 * JS_ANSWER_MAX
+    CALL_BUFFER_MAX = 2 * JS_RESPONSE_MAX
 };
 
 struct bytes js_web_api_subject(const char *verb, struct bytes stream,
@@ -25,7 +25,7 @@ struct bytes js_web_api_subject(const char *verb, struct bytes stream,
 
 const struct js_stream *js_web_find_stream(const struct web_ask *request, struct bytes name)
 {
-    const struct js_stream *stream = js_stream_named(js_web_edge(request), name);
+    const struct js_stream *stream = js_stream_by_name(js_web_edge(request), name);
     if (stream == NULL) {
         web_refuse(request->frontend, request->http, ERR_NOT_FOUND,
                    "stream %.*s does not exist: list streams with flotilla queue ls",

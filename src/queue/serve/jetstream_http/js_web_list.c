@@ -21,7 +21,7 @@ enum {
 struct queues_request {
     struct web_op op; /* must be the first field */
     struct web_ask request;
-    struct js_survey query;
+    struct js_state_query query;
     uint64_t total;
     struct bytes next;
     /* a list request; STREAM.LIST permission covers all streams, including dead-letter streams */
@@ -39,7 +39,7 @@ static bool may_call_stream_api(const struct web_ask *request, const char *verb,
 /* ---- a stream's row -------------------------------------------------------------------------- */
 
 static bool may_show_consumers(const struct web_ask *request, const struct js_stream *stream,
-                               const struct js_state *state)
+                               const struct js_stream_state *state)
 {
     return state->backlog.is_known && may_call_stream_api(request, "CONSUMER.LIST", stream->name);
 }
@@ -60,13 +60,13 @@ static void out_dead_letter_origin(struct json_out *out, const struct js_stream 
     struct bytes of = {stream->name.data,
                        stream->name.len > suffix ? stream->name.len - suffix : 0};
     if (bytes_eq_str(bytes_from(stream->name, of.len), DEAD_SUFFIX) &&
-        js_stream_named(stream->place->edge, of) != NULL) {
+        js_stream_by_name(stream->group_state->edge, of) != NULL) {
         json_out_field_bytes(out, "dead_of", of);
     }
 }
 
 static void out_queue_row(struct json_out *out, const struct web_ask *request,
-                          const struct js_stream *stream, const struct js_state states[2])
+                          const struct js_stream *stream, const struct js_stream_state states[2])
 {
     struct bytes subject;
     json_out_field_bytes(out, "name", stream->name);
@@ -109,25 +109,25 @@ static void out_queue_row(struct json_out *out, const struct web_ask *request,
 
 static void cancel_queues_request(struct web_op *op)
 {
-    js_survey_cancel(&CONTAINER_OF(op, struct queues_request, op)->query);
+    js_state_query_cancel(&CONTAINER_OF(op, struct queues_request, op)->query);
 }
 
 static void query_queue_states(struct queues_request *queues,
                                const struct js_stream *const *streams, size_t count,
-                               void (*done)(struct js_survey *query))
+                               void (*done)(struct js_state_query *query))
 {
-    struct js_survey *query = &queues->query;
+    struct js_state_query *query = &queues->query;
     query->edge = js_web_edge(&queues->request);
     query->done = done;
     query->with_consumers = true;
     query->sums_only = queues->is_list;
-    query->consumers_wish = BYTES_LITERAL("{\"oldest\":true,\"long_page\":true}");
+    query->consumer_list_body = BYTES_LITERAL("{\"oldest\":true,\"long_page\":true}");
     query->count = 2 * count;
     query->states = mem_alloc_array(query->count, sizeof(*query->states));
     for (size_t i = 0; i < count; i++) {
         char name[STREAM_NAME_MAX + sizeof(DEAD_SUFFIX)];
         (void)snprintf(name, sizeof(name), "%.*s" DEAD_SUFFIX, BYTES_PRINT(streams[i]->name));
-        const struct js_stream *dead = js_stream_named(query->edge, bytes_of_str(name));
+        const struct js_stream *dead = js_stream_by_name(query->edge, bytes_of_str(name));
         query->states[2 * i].id = streams[i]->id;
         if (dead != NULL &&
             (queues->is_list || may_call_stream_api(&queues->request, "STREAM.INFO", dead->name))) {
@@ -136,14 +136,14 @@ static void query_queue_states(struct queues_request *queues,
     }
     queues->op.cancel = cancel_queues_request;
     queues->op.for_client_only = true;
-    if (js_survey_start(query)) {
+    if (js_state_query_start(query)) {
         web_op_begin(&queues->op);
     } else {
         web_refuse(queues->request.frontend, queues->request.http, ERR_FULL, NULL);
     }
 }
 
-static void respond_queue_list(struct js_survey *query)
+static void respond_queue_list(struct js_state_query *query)
 {
     struct queues_request *queues = CONTAINER_OF(query, struct queues_request, query);
     struct json_out out;
@@ -155,7 +155,7 @@ static void respond_queue_list(struct js_survey *query)
     }
     json_out_field_array(&out, "streams");
     for (size_t i = 0; i < query->count; i += 2) {
-        const struct js_stream *stream = js_stream_of(query->edge, query->states[i].id);
+        const struct js_stream *stream = js_stream_by_id(query->edge, query->states[i].id);
         if (stream != NULL) {
             json_out_object(&out);
             out_queue_row(&out, &queues->request, stream, &query->states[i]);
@@ -198,7 +198,7 @@ void js_web_list_streams(const struct web_ask *request)
     qsort(streams, count, sizeof(struct js_stream *), compare_streams_by_name);
     if (count > limit) {
         uint8_t *behind = (uint8_t *)(queues + 1);
-        queues->next = js_keep_bytes(&behind, streams[limit]->name);
+        queues->next = js_append_bytes(&behind, streams[limit]->name);
     }
     queues->request = *request;
     queues->is_list = true;
@@ -206,11 +206,11 @@ void js_web_list_streams(const struct web_ask *request)
     mem_free(streams);
 }
 
-static void respond_queue_info(struct js_survey *query)
+static void respond_queue_info(struct js_state_query *query)
 {
     struct queues_request *queues = CONTAINER_OF(query, struct queues_request, query);
-    const struct js_state *state = &query->states[0];
-    const struct js_stream *stream = js_stream_of(query->edge, state->id);
+    const struct js_stream_state *state = &query->states[0];
+    const struct js_stream *stream = js_stream_by_id(query->edge, state->id);
     struct json_out out;
     web_op_end(&queues->op);
     if (stream == NULL || !state->is_known) {

@@ -12,7 +12,7 @@ enum {
     ADVISORY_BODY_MAX = 128 * 1024 /* fits the longest reason of a TERM, with every byte escaped */
 };
 
-struct advisory {
+struct advisory_builder {
     const char *subject; /* the subject's part between "$JS.EVENT." and the names */
     const char *type;    /* the event type without the prefix "io.nats.jetstream." */
     struct bytes stream;
@@ -21,7 +21,7 @@ struct advisory {
     struct json_out out;
 };
 
-static void advisory_begin(struct js_edge *edge, struct advisory *a)
+static void advisory_begin(struct js_edge *edge, struct advisory_builder *a)
 {
     static const char LETTERS[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
     char id[ADVISORY_ID_LEN];
@@ -42,7 +42,7 @@ static void advisory_begin(struct js_edge *edge, struct advisory *a)
     }
 }
 
-static void advisory_end(struct js_edge *edge, struct advisory *a)
+static void advisory_finish_and_publish(struct js_edge *edge, struct advisory_builder *a)
 {
     char subject[ADVISORY_SUBJECT_MAX];
     (void)snprintf(subject, sizeof(subject), "$JS.EVENT.%s.%.*s%s%.*s", a->subject,
@@ -57,8 +57,8 @@ static void advisory_end(struct js_edge *edge, struct advisory *a)
     buf_done(&a->body);
 }
 
-void advisory_action(struct js_edge *edge, enum advisory_action action, struct bytes stream,
-                     struct bytes consumer)
+void advisory_publish_action(struct js_edge *edge, enum advisory_action action, struct bytes stream,
+                             struct bytes consumer)
 {
     static const struct {
         const char *word, *of_stream, *of_consumer;
@@ -68,55 +68,55 @@ void advisory_action(struct js_edge *edge, enum advisory_action action, struct b
         [ADVISORY_DELETED] = {"delete", "ADVISORY.STREAM.DELETED", "ADVISORY.CONSUMER.DELETED"}};
 
     bool is_stream = consumer.len == 0;
-    struct advisory a = {
+    struct advisory_builder a = {
         .subject = is_stream ? ACTIONS[action].of_stream : ACTIONS[action].of_consumer,
         .type = is_stream ? "advisory.v1.stream_action" : "advisory.v1.consumer_action",
         .stream = stream,
         .consumer = consumer};
     advisory_begin(edge, &a);
     json_out_field_str(&a.out, "action", ACTIONS[action].word);
-    advisory_end(edge, &a);
+    advisory_finish_and_publish(edge, &a);
 }
 
-void advisory_pause(struct js_edge *edge, struct bytes stream, struct bytes consumer,
-                    bool is_paused, uint64_t until_ns)
+void advisory_publish_pause(struct js_edge *edge, struct bytes stream, struct bytes consumer,
+                            bool is_paused, uint64_t until_ns)
 {
-    struct advisory a = {.subject = "ADVISORY.CONSUMER.PAUSE",
-                         .type = "advisory.v1.consumer_pause",
-                         .stream = stream,
-                         .consumer = consumer};
+    struct advisory_builder a = {.subject = "ADVISORY.CONSUMER.PAUSE",
+                                 .type = "advisory.v1.consumer_pause",
+                                 .stream = stream,
+                                 .consumer = consumer};
     advisory_begin(edge, &a);
     json_out_field_bool(&a.out, "paused", is_paused);
     js_out_time(&a.out, "pause_until", until_ns);
-    advisory_end(edge, &a);
+    advisory_finish_and_publish(edge, &a);
 }
 
-void advisory_delivery(struct js_edge *edge, enum advisory_fate fate,
-                       const struct advisory_delivery *delivery)
+void advisory_publish_delivery(struct js_edge *edge, enum advisory_delivery_kind kind,
+                               const struct advisory_delivery *delivery)
 {
     static const struct {
         const char *subject, *type;
-    } FATES[] = {
+    } KINDS[] = {
         [ADVISORY_NAKED] = {"ADVISORY.CONSUMER.MSG_NAKED", "advisory.v1.nak"},
         [ADVISORY_TERMINATED] = {"ADVISORY.CONSUMER.MSG_TERMINATED", "advisory.v1.terminated"},
         [ADVISORY_MAX_DELIVERIES] = {"ADVISORY.CONSUMER.MAX_DELIVERIES", "advisory.v1.max_deliver"},
         [ADVISORY_ACKED] = {"METRIC.CONSUMER.ACK", "metric.v1.consumer_ack"}};
 
-    struct advisory a = {.subject = FATES[fate].subject,
-                         .type = FATES[fate].type,
-                         .stream = delivery->stream,
-                         .consumer = delivery->consumer};
+    struct advisory_builder a = {.subject = KINDS[kind].subject,
+                                 .type = KINDS[kind].type,
+                                 .stream = delivery->stream,
+                                 .consumer = delivery->consumer};
     advisory_begin(edge, &a);
-    if (fate != ADVISORY_MAX_DELIVERIES) {
+    if (kind != ADVISORY_MAX_DELIVERIES) {
         json_out_field_u64(&a.out, "consumer_seq", delivery->consumer_seq);
     }
     json_out_field_u64(&a.out, "stream_seq", delivery->seq);
-    if (fate == ADVISORY_ACKED) {
+    if (kind == ADVISORY_ACKED) {
         json_out_field_u64(&a.out, "ack_time", delivery->ack_time_ns);
     }
     json_out_field_u64(&a.out, "deliveries", delivery->deliveries);
     if (delivery->reason.len > 0) {
         json_out_field_bytes(&a.out, "reason", delivery->reason);
     }
-    advisory_end(edge, &a);
+    advisory_finish_and_publish(edge, &a);
 }

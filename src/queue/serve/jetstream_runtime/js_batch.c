@@ -26,26 +26,26 @@ enum {
     EDGE_BYTES_MAX = 128 * 1024 * 1024
 };
 
-#define ENTRY_TIME     CLK_S(10) /* after this time an entry's outcome counts as unknown */
-#define ENTRY_WAY_TIME CLK_S(2)  /* how long an entry waits for an unavailable group */
-#define QUEUE_PAUSE    CLK_MS(20)
+#define ENTRY_TIMEOUT           CLK_S(10) /* after this time an entry's outcome counts as unknown */
+#define ENTRY_NO_LEADER_TIMEOUT CLK_S(2)  /* how long an entry waits for an unavailable group */
+#define QUEUE_RETRY             CLK_MS(20)
 
 enum entry_state {
     ENTRY_WAITING,
     ENTRY_SENT,
-    ENTRY_REFUSED,
+    ENTRY_REJECTED,
     ENTRY_ENDED
 };
 
 /* The callback of one operation. Its note of `size` bytes follows, padded to a multiple of 8. */
-struct entry_op {
-    js_done_fn *done;
+struct op_callback {
+    js_op_done_fn *done;
     uint32_t size;
-    bool is_mark;
+    bool is_marker;
 };
 
 /* One Raft log entry with a batch of operations and their callbacks. */
-struct js_entry {
+struct js_batch_entry {
     struct list link;
     struct js_group *group;
     enum entry_state state;
@@ -61,17 +61,17 @@ struct js_entry {
     struct node_proposal proposal;
 };
 
-static struct js_entry *entry_at(struct list *link)
+static struct js_batch_entry *entry_from_link(struct list *link)
 {
-    return CONTAINER_OF(link, struct js_entry, link);
+    return CONTAINER_OF(link, struct js_batch_entry, link);
 }
 
-static size_t padded_note(size_t size)
+static size_t padded_note_size(size_t size)
 {
     return (size + 7) & ~(size_t)7;
 }
 
-static void free_js_entry(struct js_entry *entry)
+static void free_js_entry(struct js_batch_entry *entry)
 {
     stream_batch_done(&entry->batch);
     buf_done(&entry->ops);
@@ -82,8 +82,9 @@ static void free_js_entry(struct js_entry *entry)
 
 /* Queues an unfinished operation again. Returns false if that fails, with the error in
  * `outcome`. */
-static bool add_again(const struct js_entry *entry, const struct stream_operation *operation,
-                      js_done_fn *done, struct js_outcome *outcome)
+static bool requeue_unfinished_op(const struct js_batch_entry *entry,
+                                  const struct stream_operation *operation, js_op_done_fn *done,
+                                  struct js_op_outcome *outcome)
 {
     struct js_edge *edge = entry->group->edge;
     enum err encoded =
@@ -93,38 +94,39 @@ static bool add_again(const struct js_entry *entry, const struct stream_operatio
     return outcome->err == ERR_OK;
 }
 
-static void tell_ops(struct js_edge *edge, const struct js_entry *entry, struct bytes reply)
+static void run_op_callbacks(struct js_edge *edge, const struct js_batch_entry *entry,
+                             struct bytes reply)
 {
     struct reader results = reader_of(reply);
     struct reader operations = stream_batch_reader(&entry->batch);
     for (size_t at = 0; at < entry->ops.len;) {
-        const struct entry_op *op = (const void *)(entry->ops.data + at);
+        const struct op_callback *op = (const void *)(entry->ops.data + at);
         struct stream_result result;
-        struct js_outcome outcome = {.err = entry->err, .note = bytes_of(op + 1, op->size)};
-        bool goes_on = false;
-        if (entry->err == ERR_OK && !op->is_mark) {
+        struct js_op_outcome outcome = {.err = entry->err, .note = bytes_of(op + 1, op->size)};
+        bool continues = false;
+        if (entry->err == ERR_OK && !op->is_marker) {
             struct stream_operation operation = stream_operation_read(&operations);
             outcome.result = stream_result_next(&results, &result) ? &result : NULL;
             outcome.err = outcome.result != NULL ? ERR_OK : ERR_UNKNOWN;
-            goes_on = outcome.result != NULL && result.again &&
-                      add_again(entry, &operation, op->done, &outcome);
+            continues = outcome.result != NULL && result.again &&
+                        requeue_unfinished_op(entry, &operation, op->done, &outcome);
         }
-        if (op->done != NULL && !goes_on) {
+        if (op->done != NULL && !continues) {
             op->done(edge, &outcome);
         }
-        at += sizeof(*op) + padded_note(op->size);
+        at += sizeof(*op) + padded_note_size(op->size);
     }
 }
 
-static void end_entry(struct js_entry *entry, struct bytes reply)
+static void complete_entry(struct js_batch_entry *entry, struct bytes reply)
 {
     struct js_group *group = entry->group;
     struct js_edge *edge = group->edge;
-    struct js_queue *queue = &group->queue;
+    struct js_batch_queue *queue = &group->queue;
     list_remove(&entry->link);
     queue->bytes -= entry->bytes;
     edge->queued_bytes -= entry->bytes;
-    tell_ops(edge, entry, reply);
+    run_op_callbacks(edge, entry, reply);
     buf_done(&entry->reply);
     if (edge->spare == NULL && !edge->closing &&
         entry->batch.body.cap + entry->ops.cap <= ENTRY_KEPT_BYTES) {
@@ -132,66 +134,66 @@ static void end_entry(struct js_entry *entry, struct bytes reply)
     } else {
         free_js_entry(entry);
     }
-    if (queue->holds && queue->bytes <= QUEUE_HOLD_BYTES * 3 / 4) {
-        queue->holds = false;
+    if (queue->pauses_publishers && queue->bytes <= QUEUE_HOLD_BYTES * 3 / 4) {
+        queue->pauses_publishers = false;
         broker_resume_publishers(edge->broker, &queue->gate);
     }
 }
 
-static void on_queue_pause(struct loop_timer *timer);
+static void on_queue_retry(struct loop_timer *timer);
 
-static void pause_queue(struct js_group *group)
+static void schedule_queue_retry(struct js_group *group)
 {
     struct loop *loop = group->edge->loop;
-    loop_timer_after(loop, &group->queue.pause, QUEUE_PAUSE, on_queue_pause);
+    loop_timer_after(loop, &group->queue.retry_timer, QUEUE_RETRY, on_queue_retry);
 }
 
 /* Handles a rejected entry at the head of the queue. Returns true if it has failed for good, and
  * false if it stays queued for a retry. */
-static bool settle_refused(struct js_group *group, struct js_entry *first)
+static bool retry_or_fail_rejected(struct js_group *group, struct js_batch_entry *first)
 {
-    struct js_queue *queue = &group->queue;
-    bool is_over = loop_now(group->edge->loop) >= first->since + ENTRY_TIME;
+    struct js_batch_queue *queue = &group->queue;
+    bool is_over = loop_now(group->edge->loop) >= first->since + ENTRY_TIMEOUT;
     LIST_FOREACH (link, &queue->entries) {
-        const struct js_entry *entry = entry_at(link);
+        const struct js_batch_entry *entry = entry_from_link(link);
         is_over = is_over || (entry->state == ENTRY_ENDED &&
                               (entry->err == ERR_OK || entry->err == ERR_UNKNOWN));
     }
     if (is_over) {
-        queue->refused--;
+        queue->rejected--;
         first->state = ENTRY_ENDED;
     } else if (queue->sent == 0) {
         LIST_FOREACH (link, &queue->entries) {
-            struct js_entry *entry = entry_at(link);
-            entry->state = entry->state == ENTRY_REFUSED ? ENTRY_WAITING : entry->state;
+            struct js_batch_entry *entry = entry_from_link(link);
+            entry->state = entry->state == ENTRY_REJECTED ? ENTRY_WAITING : entry->state;
         }
-        queue->refused = 0;
-        pause_queue(group);
+        queue->rejected = 0;
+        schedule_queue_retry(group);
     }
     return is_over;
 }
 
 static void on_queue_flush(struct loop_call *call);
 
-static void settle_queue(struct js_group *group)
+static void complete_ended_entries(struct js_group *group)
 {
-    struct js_queue *queue = &group->queue;
+    struct js_batch_queue *queue = &group->queue;
     while (!list_empty(&queue->entries)) {
-        struct js_entry *first = entry_at(queue->entries.next);
+        struct js_batch_entry *first = entry_from_link(queue->entries.next);
         if (first->state != ENTRY_ENDED &&
-            (first->state != ENTRY_REFUSED || !settle_refused(group, first))) {
+            (first->state != ENTRY_REJECTED || !retry_or_fail_rejected(group, first))) {
             return;
         }
-        end_entry(first, buf_bytes(&first->reply));
+        complete_entry(first, buf_bytes(&first->reply));
     }
 }
 
 static void on_entry_done(struct node_proposal *proposal, enum err err,
                           const struct node_result *result)
 {
-    struct js_entry *entry = CONTAINER_OF(proposal, struct js_entry, proposal);
+    struct js_batch_entry *entry = CONTAINER_OF(proposal, struct js_batch_entry, proposal);
     struct js_group *group = entry->group;
-    struct js_queue *queue = &group->queue;
+    struct js_batch_queue *queue = &group->queue;
     queue->sent--;
     entry->state = ENTRY_ENDED;
     entry->err = err == ERR_STOPPING ? ERR_UNKNOWN : err;
@@ -199,16 +201,17 @@ static void on_entry_done(struct node_proposal *proposal, enum err err,
         entry->err = result->duplicate ? ERR_UNKNOWN : result->verdict.err;
     } else if (err == ERR_FULL || err == ERR_NO_LEADER || err == ERR_NOT_FOUND) {
         entry->err = err == ERR_FULL ? err : ERR_NO_LEADER;
-        entry->state = ENTRY_REFUSED;
-        queue->refused++;
+        entry->state = ENTRY_REJECTED;
+        queue->rejected++;
     }
     if (err == ERR_OK && queue->entries.next == &entry->link) {
-        end_entry(entry, result->reply);
+        complete_entry(entry, result->reply);
     } else if (err == ERR_OK && buf_append(&entry->reply, result->reply) != ERR_OK) {
         entry->err = ERR_UNKNOWN;
     }
-    settle_queue(group);
-    if (!list_empty(&queue->entries) && entry_at(queue->entries.prev)->state == ENTRY_WAITING) {
+    complete_ended_entries(group);
+    if (!list_empty(&queue->entries) &&
+        entry_from_link(queue->entries.prev)->state == ENTRY_WAITING) {
         loop_defer(group->edge->loop, &queue->flush, on_queue_flush);
     }
 }
@@ -217,12 +220,12 @@ static void on_entry_done(struct node_proposal *proposal, enum err err,
 
 /* Chooses the node through which to propose to the group; 0 means this node. Returns false if the
  * group is unreachable now. */
-static bool find_way(struct js_group *group, raft_node_id *ret_via)
+static bool choose_forwarding_node(struct js_group *group, raft_node_id *ret_via)
 {
     struct js_edge *edge = group->edge;
     bool other = false;
     bool is_here = group_role_seen(&group->row, edge->self.node) == RAFT_VOTER;
-    if (!js_group_is_there(edge, &group->row)) {
+    if (!js_group_is_available(edge, &group->row)) {
         return false;
     }
     *ret_via = is_here ? 0 : node_group_via(edge->node_edge, &group->row, &other);
@@ -230,13 +233,13 @@ static bool find_way(struct js_group *group, raft_node_id *ret_via)
 }
 
 /* Proposes the entry. Returns false if it has to wait, and with it all later entries. */
-static bool send_entry(struct js_group *group, struct js_entry *entry)
+static bool propose_entry(struct js_group *group, struct js_batch_entry *entry)
 {
     struct js_edge *edge = group->edge;
-    struct js_queue *queue = &group->queue;
+    struct js_batch_queue *queue = &group->queue;
     clk_ns now = loop_now(edge->loop);
-    struct node_call call = {.group = group->id, .deadline = now + ENTRY_TIME};
-    enum err err = find_way(group, &call.via) ? ERR_OK : ERR_NO_LEADER;
+    struct node_call call = {.group = group->id, .deadline = now + ENTRY_TIMEOUT};
+    enum err err = choose_forwarding_node(group, &call.via) ? ERR_OK : ERR_NO_LEADER;
     if (err == ERR_OK && queue->sent > 0 && call.via != queue->via) {
         return false;
     }
@@ -245,10 +248,11 @@ static bool send_entry(struct js_group *group, struct js_entry *entry)
         err = node_propose(edge->node_edge, &call, STREAM_CMD_BATCH, buf_bytes(&entry->batch.body),
                            &entry->proposal);
     }
-    bool may_pass = err == ERR_FULL || err == ERR_NO_LEADER;
-    if (may_pass && now < entry->since + (err == ERR_FULL ? ENTRY_TIME : ENTRY_WAY_TIME)) {
-        entry->is_sealed = entry->is_sealed || now >= entry->since + ENTRY_WAY_TIME / 4;
-        pause_queue(group);
+    bool is_transient = err == ERR_FULL || err == ERR_NO_LEADER;
+    if (is_transient &&
+        now < entry->since + (err == ERR_FULL ? ENTRY_TIMEOUT : ENTRY_NO_LEADER_TIMEOUT)) {
+        entry->is_sealed = entry->is_sealed || now >= entry->since + ENTRY_NO_LEADER_TIMEOUT / 4;
+        schedule_queue_retry(group);
         return false;
     }
     entry->is_sealed = true;
@@ -262,42 +266,43 @@ static bool send_entry(struct js_group *group, struct js_entry *entry)
     return true;
 }
 
-static void send_entries(struct js_group *group)
+static void propose_waiting_entries(struct js_group *group)
 {
-    struct js_queue *queue = &group->queue;
-    if (queue->refused > 0 || loop_timer_is_set(&queue->pause)) {
+    struct js_batch_queue *queue = &group->queue;
+    if (queue->rejected > 0 || loop_timer_is_set(&queue->retry_timer)) {
         return;
     }
     /* Search from the tail, because usually only the last entry is unsent, behind hundreds of sent
      * entries. */
     struct list *link = &queue->entries;
-    while (link->prev != &queue->entries && entry_at(link->prev)->state != ENTRY_SENT) {
+    while (link->prev != &queue->entries && entry_from_link(link->prev)->state != ENTRY_SENT) {
         link = link->prev;
     }
     for (; link != &queue->entries; link = link->next) {
-        if (entry_at(link)->state == ENTRY_WAITING && !send_entry(group, entry_at(link))) {
+        if (entry_from_link(link)->state == ENTRY_WAITING &&
+            !propose_entry(group, entry_from_link(link))) {
             break;
         }
     }
-    settle_queue(group);
+    complete_ended_entries(group);
 }
 
 static void on_queue_flush(struct loop_call *call)
 {
-    send_entries(CONTAINER_OF(call, struct js_group, queue.flush));
+    propose_waiting_entries(CONTAINER_OF(call, struct js_group, queue.flush));
 }
 
-static void on_queue_pause(struct loop_timer *timer)
+static void on_queue_retry(struct loop_timer *timer)
 {
-    send_entries(CONTAINER_OF(timer, struct js_group, queue.pause));
+    propose_waiting_entries(CONTAINER_OF(timer, struct js_group, queue.retry_timer));
 }
 
 /* ---- adding ---------------------------------------------------------------------------------- */
 
-static struct js_entry *new_js_entry(struct js_group *group)
+static struct js_batch_entry *new_js_entry(struct js_group *group)
 {
     struct js_edge *edge = group->edge;
-    struct js_entry *entry = edge->spare;
+    struct js_batch_entry *entry = edge->spare;
     edge->spare = NULL;
     if (entry == NULL) {
         entry = mem_alloc(sizeof(*entry));
@@ -319,24 +324,24 @@ static struct js_entry *new_js_entry(struct js_group *group)
 
 struct stream_batch *js_op_begin(struct js_edge *edge, raft_group_id group)
 {
-    struct js_group *place = js_group_get(edge, group);
-    struct list *entries = &place->queue.entries;
-    struct js_entry *entry = list_empty(entries) ? NULL : entry_at(entries->prev);
+    struct js_group *js_group = js_group_find_or_add(edge, group);
+    struct list *entries = &js_group->queue.entries;
+    struct js_batch_entry *entry = list_empty(entries) ? NULL : entry_from_link(entries->prev);
     CHECK(edge->adding == NULL);
     if (entry == NULL || entry->is_sealed || entry->batch.count == STREAM_BATCH_OPS ||
         entry->batch.body.len >= ENTRY_FULL_BYTES) {
-        entry = new_js_entry(place);
+        entry = new_js_entry(js_group);
     }
     entry->before = entry->batch.body.len;
     edge->adding = entry;
     return &entry->batch;
 }
 
-static void *add_entry_op(struct js_entry *entry, struct entry_op op, size_t more)
+static void *add_op_callback(struct js_batch_entry *entry, struct op_callback op, size_t more)
 {
-    size_t size = sizeof(op) + padded_note(op.size);
+    size_t size = sizeof(op) + padded_note_size(op.size);
     struct writer w = writer_of(&entry->ops);
-    struct entry_op *added = (void *)writer_take(&w, size);
+    struct op_callback *added = (void *)writer_take(&w, size);
     CHECK(added != NULL);
     *added = op;
     entry->bytes += size + more;
@@ -345,11 +350,11 @@ static void *add_entry_op(struct js_entry *entry, struct entry_op op, size_t mor
     return added + 1;
 }
 
-void *js_op_end_noted(struct js_edge *edge, enum err encoded, js_done_fn *done, size_t size,
-                      enum err *ret_err)
+void *js_op_end_alloc_note(struct js_edge *edge, enum err encoded, js_op_done_fn *done, size_t size,
+                           enum err *ret_err)
 {
-    struct js_entry *entry = edge->adding;
-    struct js_queue *queue = &entry->group->queue;
+    struct js_batch_entry *entry = edge->adding;
+    struct js_batch_queue *queue = &entry->group->queue;
     bool is_new = !list_linked(&entry->link);
     bool is_full = queue->bytes > QUEUE_BYTES_MAX || edge->queued_bytes > EDGE_BYTES_MAX;
     edge->adding = NULL;
@@ -375,32 +380,32 @@ void *js_op_end_noted(struct js_edge *edge, enum err encoded, js_done_fn *done, 
         loop_defer(edge->loop, &queue->flush, on_queue_flush);
         more += sizeof(*entry) + entry->batch.body.cap + entry->ops.cap;
     }
-    return add_entry_op(entry, (struct entry_op){.done = done, .size = (uint32_t)size}, more);
+    return add_op_callback(entry, (struct op_callback){.done = done, .size = (uint32_t)size}, more);
 }
 
-enum err js_op_end(struct js_edge *edge, enum err encoded, js_done_fn *done, struct bytes note)
+enum err js_op_end(struct js_edge *edge, enum err encoded, js_op_done_fn *done, struct bytes note)
 {
     enum err err = ERR_OK;
-    void *copy = js_op_end_noted(edge, encoded, done, note.len, &err);
+    void *copy = js_op_end_alloc_note(edge, encoded, done, note.len, &err);
     if (copy != NULL && note.len > 0) {
         memcpy(copy, note.data, note.len);
     }
     return err;
 }
 
-void js_queue_mark(struct js_group *group, js_done_fn *done, struct bytes note)
+void js_queue_add_marker(struct js_group *group, js_op_done_fn *done, struct bytes note)
 {
     CHECK(!list_empty(&group->queue.entries) && note.len > 0);
-    const struct entry_op op = {.done = done, .size = (uint32_t)note.len, .is_mark = true};
-    memcpy(add_entry_op(entry_at(group->queue.entries.prev), op, 0), note.data, note.len);
+    const struct op_callback op = {.done = done, .size = (uint32_t)note.len, .is_marker = true};
+    memcpy(add_op_callback(entry_from_link(group->queue.entries.prev), op, 0), note.data, note.len);
 }
 
-void js_queue_pace(struct js_group *group)
+void js_queue_apply_backpressure(struct js_group *group)
 {
     struct js_edge *edge = group->edge;
     if (group->queue.bytes > QUEUE_HOLD_BYTES ||
         (edge->queued_bytes > EDGE_HOLD_BYTES && group->queue.bytes > 0)) {
-        group->queue.holds = true;
+        group->queue.pauses_publishers = true;
         metric_add(&edge->counts.held, 1);
         broker_pause_publisher(edge->broker, &group->queue.gate);
     }
@@ -409,20 +414,20 @@ void js_queue_pace(struct js_group *group)
 void js_queue_close(struct js_group *group)
 {
     struct js_edge *edge = group->edge;
-    struct js_queue *queue = &group->queue;
+    struct js_batch_queue *queue = &group->queue;
     CHECK(edge->closing);
     while (!list_empty(&queue->entries)) {
-        struct js_entry *entry = entry_at(queue->entries.next);
+        struct js_batch_entry *entry = entry_from_link(queue->entries.next);
         if (entry->state == ENTRY_SENT) {
             node_propose_cancel(edge->node_edge, &entry->proposal);
         }
         if (entry->state != ENTRY_ENDED) {
             entry->err = entry->state == ENTRY_SENT ? ERR_UNKNOWN : ERR_STOPPING;
         }
-        end_entry(entry, buf_bytes(&entry->reply));
+        complete_entry(entry, buf_bytes(&entry->reply));
     }
     loop_call_cancel(&queue->flush);
-    loop_timer_cancel(edge->loop, &queue->pause);
+    loop_timer_cancel(edge->loop, &queue->retry_timer);
 }
 
 void js_spare_entry_free(struct js_edge *edge)

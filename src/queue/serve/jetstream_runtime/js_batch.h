@@ -24,7 +24,7 @@
 
 struct js_edge;
 
-struct js_outcome {
+struct js_op_outcome {
     /* ERR_OK if the operation was applied; `result` then holds its result. ERR_UNKNOWN if it may
      * have been applied or may still be. Any other error (ERR_NO_LEADER, ERR_FULL, ERR_TOO_LARGE,
      * ERR_STOPPING) means that it was certainly not applied. */
@@ -34,8 +34,8 @@ struct js_outcome {
 };
 
 /* Completion callback of an operation. On the group's home edge the tables already show the
- * operation, so the callback may call js_home_peek. It may also call js_op_begin. */
-typedef void js_done_fn(struct js_edge *edge, const struct js_outcome *outcome);
+ * operation, so the callback may call js_home_read_tables. It may also call js_op_begin. */
+typedef void js_op_done_fn(struct js_edge *edge, const struct js_op_outcome *outcome);
 
 /* Returns the batch to which the caller appends exactly one operation, using an encoder of the
  * stream or consumer module. The caller must call js_op_end immediately afterwards. */
@@ -43,45 +43,46 @@ struct stream_batch *js_op_begin(struct js_edge *edge, raft_group_id group);
 /* Finishes adding an operation. `encoded` is the encoder's return value. If it is an error, or the
  * queue is full (ERR_FULL), nothing is added, `done` is not called, and the error is returned.
  * `done` may be NULL. `note` is copied and passed to `done`. */
-ERR_CHECKED enum err js_op_end(struct js_edge *edge, enum err encoded, js_done_fn *done,
+ERR_CHECKED enum err js_op_end(struct js_edge *edge, enum err encoded, js_op_done_fn *done,
                                struct bytes note);
 /* Like js_op_end, but returns space for a note of `size` bytes, which the caller fills in
  * immediately. Returns NULL and sets `*ret_err` if nothing was added. */
-void *js_op_end_noted(struct js_edge *edge, enum err encoded, js_done_fn *done, size_t size,
-                      enum err *ret_err);
+void *js_op_end_alloc_note(struct js_edge *edge, enum err encoded, js_op_done_fn *done, size_t size,
+                           enum err *ret_err);
 
-/* js_op_end_for is like js_op_end, but keeps a copy of `request` and calls `respond` to respond to
- * it. If the operation was not applied, the request is rejected (js_refuse_err) and `respond` is
- * not called. If the route has JS_AT_HOME, the request's `stream`, `home` and `txn` are set inside
- * `respond`. If the stream is gone by then, the request is rejected; if the home is gone, no
- * response is sent. */
+/* js_op_end_for_request is like js_op_end, but keeps a copy of `request` and calls `respond` to
+ * respond to it. If the operation was not applied, the request is rejected (js_reject_err) and
+ * `respond` is not called. If the route has JS_AT_HOME, the request's `stream`, `home` and `txn`
+ * are set inside `respond`. If the stream is gone by then, the request is rejected; if the home is
+ * gone, no response is sent. */
 struct js_request;
-typedef void js_answer_fn(const struct js_request *request, const struct stream_result *result);
-void js_op_end_for(const struct js_request *request, enum err encoded, js_answer_fn *answer);
+typedef void js_respond_fn(const struct js_request *request, const struct stream_result *result);
+void js_op_end_for_request(const struct js_request *request, enum err encoded,
+                           js_respond_fn *respond);
 
 /* ---- internal to the JetStream frontend ------------------------------------------------------ */
 
 struct js_group;
 
 /* The batched log entries of one group whose callbacks have not run yet. */
-struct js_queue {
+struct js_batch_queue {
     struct list entries;
     size_t bytes;
-    uint32_t sent;    /* number of entries proposed and awaiting a result */
-    uint32_t refused; /* number of entries that the node has rejected */
-    raft_node_id via; /* node through which the sent entries were forwarded; 0 for this node */
-    bool holds;       /* some publisher is paused at `gate` */
+    uint32_t sent;     /* number of entries proposed and awaiting a result */
+    uint32_t rejected; /* number of entries that the node has rejected */
+    raft_node_id via;  /* node through which the sent entries were forwarded; 0 for this node */
+    bool pauses_publishers; /* some publisher is paused at `gate` */
     struct broker_pause_gate gate;
     struct loop_call flush;
-    struct loop_timer pause;
+    struct loop_timer retry_timer;
 };
 
 /* Calls `done` after the callbacks of all operations added so far have run. The queue must not be
  * empty. */
-void js_queue_mark(struct js_group *group, js_done_fn *done, struct bytes note);
+void js_queue_add_marker(struct js_group *group, js_op_done_fn *done, struct bytes note);
 /* Applies backpressure: pauses the publishing client if too many bytes are queued. Call it after
  * adding the client's operation, inside the broker's delivery callback. */
-void js_queue_pace(struct js_group *group);
+void js_queue_apply_backpressure(struct js_group *group);
 /* Completes all queued operations; those without a result fail with ERR_UNKNOWN or ERR_STOPPING. */
 void js_queue_close(struct js_group *group);
 /* Frees the entry that the edge caches for reuse. That entry can exist even when the edge has no

@@ -29,7 +29,7 @@ static const struct stream_limit_field {
 static const struct stream_flag_field {
     const char *key;
     size_t offset;
-    bool is_always_told;
+    bool is_always_written;
 } STREAM_FLAG_FIELDS[] = {
     {"no_ack", CONFIG_AT(no_ack), false},
     {"allow_direct", CONFIG_AT(allow_direct), true},
@@ -43,20 +43,20 @@ static const struct stream_flag_field {
 /* Settings that nats-server supports and Flotilla rejects unless they have their default value.
  * `allow_msg_ttl` is ignored instead, because the Python client sets it on every bucket; a message
  * that uses a TTL is rejected at publish time (js_publish.c). */
-static const char *const STREAM_FIELDS_LACKING[] = {"placement",         "template_owner",
-                                                    "allow_msg_counter", "allow_atomic",
-                                                    "allow_batched",     "allow_msg_schedules"};
+static const char *const UNSUPPORTED_STREAM_FIELDS[] = {"placement",         "template_owner",
+                                                        "allow_msg_counter", "allow_atomic",
+                                                        "allow_batched",     "allow_msg_schedules"};
 
-static const char *const RETENTION_WORDS[] = {"limits", "interest", "workqueue", NULL};
-static const char *const DISCARD_WORDS[] = {"old", "new", NULL};
-static const char *const STORAGE_WORDS[] = {"file", "memory", NULL};
-static const char *const COMPRESSION_WORDS[] = {"none", "s2", NULL};
+static const char *const RETENTION_NAMES[] = {"limits", "interest", "workqueue", NULL};
+static const char *const DISCARD_NAMES[] = {"old", "new", NULL};
+static const char *const STORAGE_NAMES[] = {"file", "memory", NULL};
+static const char *const COMPRESSION_NAMES[] = {"none", "s2", NULL};
 
 #define ROWS_OF(table) (COUNT_OF(table))
 
 /* ---- fields ---------------------------------------------------------------------------------- */
 
-const json_t *js_field_of_type(const json_t *object, const char *key, json_type type, bool *ok)
+const json_t *js_read_typed_field(const json_t *object, const char *key, json_type type, bool *ok)
 {
     const json_t *value = json_object_get(object, key);
     if (value == NULL || json_is_null(value)) {
@@ -67,56 +67,57 @@ const json_t *js_field_of_type(const json_t *object, const char *key, json_type 
     return fits ? value : NULL;
 }
 
-void js_field_text(const json_t *object, const char *key, struct bytes *value, bool *ok)
+void js_read_string_field(const json_t *object, const char *key, struct bytes *value, bool *ok)
 {
-    const json_t *field = js_field_of_type(object, key, JSON_STRING, ok);
+    const json_t *field = js_read_typed_field(object, key, JSON_STRING, ok);
     *value = field != NULL ? json_in_text(field) : *value;
 }
 
-void js_field_flag(const json_t *object, const char *key, bool *value, bool *ok)
+void js_read_bool_field(const json_t *object, const char *key, bool *value, bool *ok)
 {
-    const json_t *field = js_field_of_type(object, key, JSON_TRUE, ok);
+    const json_t *field = js_read_typed_field(object, key, JSON_TRUE, ok);
     *value = field != NULL ? json_is_true(field) : *value;
 }
 
-void js_field_number(const json_t *object, const char *key, int64_t *value, bool *ok)
+void js_read_int_field(const json_t *object, const char *key, int64_t *value, bool *ok)
 {
-    const json_t *field = js_field_of_type(object, key, JSON_INTEGER, ok);
+    const json_t *field = js_read_typed_field(object, key, JSON_INTEGER, ok);
     *value = field != NULL ? json_integer_value(field) : *value;
 }
 
-void js_field_count(const json_t *object, const char *key, uint64_t *value, bool *ok)
+void js_read_uint_field(const json_t *object, const char *key, uint64_t *value, bool *ok)
 {
     int64_t number = (int64_t)*value;
-    js_field_number(object, key, &number, ok);
+    js_read_int_field(object, key, &number, ok);
     *ok = *ok && number >= 0;
     *value = (uint64_t)number;
 }
 
-bool js_is_early_time(struct bytes text)
+bool js_is_zero_time(struct bytes text)
 {
     return text.len >= sizeof("1970-01-01T00:00:00Z") - 1 && text.data[4] == '-' &&
            bytes_cmp(text, BYTES_LITERAL("1970-01-02")) < 0;
 }
 
-void js_field_time(const json_t *object, const char *key, uint64_t *value, bool *ok)
+void js_read_time_field(const json_t *object, const char *key, uint64_t *value, bool *ok)
 {
     struct bytes text = {NULL, 0};
     uint64_t time_ns = 0;
-    js_field_text(object, key, &text, ok);
+    js_read_string_field(object, key, &text, ok);
     if (text.len == 0) {
         return;
     }
-    *ok &= text_parse_utc_ns(text, &time_ns) == ERR_OK || js_is_early_time(text);
+    *ok &= text_parse_utc_ns(text, &time_ns) == ERR_OK || js_is_zero_time(text);
     *value = time_ns == 0 ? 1 : time_ns;
 }
 
-unsigned js_field_word(const json_t *object, const char *key, const char *const *words, bool *ok)
+unsigned js_read_enum_field(const json_t *object, const char *key, const char *const *names,
+                            bool *ok)
 {
-    struct bytes text = bytes_of_str(words[0]);
-    js_field_text(object, key, &text, ok);
-    for (unsigned i = 0; words[i] != NULL; i++) {
-        if (bytes_eq_str(text, words[i])) {
+    struct bytes text = bytes_of_str(names[0]);
+    js_read_string_field(object, key, &text, ok);
+    for (unsigned i = 0; names[i] != NULL; i++) {
+        if (bytes_eq_str(text, names[i])) {
             return i;
         }
     }
@@ -124,9 +125,9 @@ unsigned js_field_word(const json_t *object, const char *key, const char *const 
     return 0;
 }
 
-const json_t *js_field_metadata(json_t *object, bool *ok)
+const json_t *js_read_metadata_field(json_t *object, bool *ok)
 {
-    if (json_object_size(js_field_of_type(object, "metadata", JSON_OBJECT, ok)) == 0) {
+    if (json_object_size(js_read_typed_field(object, "metadata", JSON_OBJECT, ok)) == 0) {
         return NULL;
     }
     json_t *metadata = json_object_get(object, "metadata");
@@ -137,18 +138,18 @@ const json_t *js_field_metadata(json_t *object, bool *ok)
     return metadata;
 }
 
-static int add_metadata_text(const char *text, size_t size, void *to)
+static int append_metadata_json(const char *text, size_t size, void *to)
 {
     return buf_append(to, bytes_of(text, size)) == ERR_OK ? 0 : -1;
 }
 
 bool js_metadata_write(const json_t *metadata, struct buf *to)
 {
-    return metadata == NULL ||
-           json_dump_callback(metadata, add_metadata_text, to, JSON_COMPACT | JSON_SORT_KEYS) == 0;
+    return metadata == NULL || json_dump_callback(metadata, append_metadata_json, to,
+                                                  JSON_COMPACT | JSON_SORT_KEYS) == 0;
 }
 
-static bool is_plain_default(const json_t *value)
+static bool is_zero_value(const json_t *value)
 {
     return value == NULL || json_is_null(value) || json_is_false(value) ||
            (json_is_integer(value) && json_integer_value(value) == 0) ||
@@ -157,34 +158,35 @@ static bool is_plain_default(const json_t *value)
 }
 
 /* An object of default values also counts, because clients send whole objects of zeros. */
-bool js_is_default(json_t *value)
+bool js_is_default_value(json_t *value)
 {
     for (void *at = json_object_iter(value); at != NULL; at = json_object_iter_next(value, at)) {
-        if (!is_plain_default(json_object_iter_value(at))) {
+        if (!is_zero_value(json_object_iter_value(at))) {
             return false;
         }
     }
-    return json_is_object(value) || is_plain_default(value);
+    return json_is_object(value) || is_zero_value(value);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
 /* Fields that are parsed but not yet validated. */
-struct config_draft {
-    struct js_extra extra;
+struct unvalidated_config {
+    struct js_extra_config extra;
     const json_t *metadata;
     int64_t max_age;
     int64_t window;
     int64_t marker_ttl;
     int64_t replicas;
-    struct js_origins_fault origins_fault;
+    struct js_origins_error origins_error;
     bool has_long_subjects;
     bool has_bad_subject;
 };
 
-static void read_stream_subjects(struct js_config *read, struct config_draft *draft, bool *ok)
+static void read_stream_subjects(struct js_parsed_config *read, struct unvalidated_config *draft,
+                                 bool *ok)
 {
-    const json_t *list = js_field_of_type(read->root, "subjects", JSON_ARRAY, ok);
+    const json_t *list = js_read_typed_field(read->root, "subjects", JSON_ARRAY, ok);
     struct writer w = writer_of(&read->subjects);
     for (size_t i = 0; i < json_array_size(list); i++) {
         struct bytes subject = json_in_text(json_array_get(list, i));
@@ -198,10 +200,10 @@ static void read_stream_subjects(struct js_config *read, struct config_draft *dr
     read->config.subjects = buf_bytes(&read->subjects);
 }
 
-void js_field_mapping(const json_t *object, struct js_mapping *mapping, bool *ok)
+void js_read_mapping_fields(const json_t *object, struct js_mapping *mapping, bool *ok)
 {
-    js_field_text(object, "src", &mapping->from, ok);
-    js_field_text(object, "dest", &mapping->to, ok);
+    js_read_string_field(object, "src", &mapping->from, ok);
+    js_read_string_field(object, "dest", &mapping->to, ok);
     if (mapping->from.len == 0 && mapping->to.len > 0) {
         mapping->from = BYTES_LITERAL(">");
     }
@@ -210,50 +212,50 @@ void js_field_mapping(const json_t *object, struct js_mapping *mapping, bool *ok
 static uint64_t read_stream_limit(const json_t *object, const char *key, bool *ok)
 {
     int64_t limit = 0;
-    js_field_number(object, key, &limit, ok);
+    js_read_int_field(object, key, &limit, ok);
     return limit > 0 ? (uint64_t)limit : 0;
 }
 
-static void read_stream_extra(json_t *root, struct config_draft *draft, bool *ok)
+static void read_stream_extra(json_t *root, struct unvalidated_config *draft, bool *ok)
 {
-    const json_t *republish = js_field_of_type(root, "republish", JSON_OBJECT, ok);
-    js_field_mapping(republish, &draft->extra.republish, ok);
-    js_field_flag(republish, "headers_only", &draft->extra.headers_only, ok);
-    js_field_mapping(js_field_of_type(root, "subject_transform", JSON_OBJECT, ok),
-                     &draft->extra.transform, ok);
-    js_field_text(root, "description", &draft->extra.description, ok);
-    draft->extra.compressed = js_field_word(root, "compression", COMPRESSION_WORDS, ok) == 1;
-    draft->metadata = js_field_metadata(root, ok);
-    const json_t *limits = js_field_of_type(root, "consumer_limits", JSON_OBJECT, ok);
+    const json_t *republish = js_read_typed_field(root, "republish", JSON_OBJECT, ok);
+    js_read_mapping_fields(republish, &draft->extra.republish, ok);
+    js_read_bool_field(republish, "headers_only", &draft->extra.headers_only, ok);
+    js_read_mapping_fields(js_read_typed_field(root, "subject_transform", JSON_OBJECT, ok),
+                           &draft->extra.transform, ok);
+    js_read_string_field(root, "description", &draft->extra.description, ok);
+    draft->extra.compressed = js_read_enum_field(root, "compression", COMPRESSION_NAMES, ok) == 1;
+    draft->metadata = js_read_metadata_field(root, ok);
+    const json_t *limits = js_read_typed_field(root, "consumer_limits", JSON_OBJECT, ok);
     draft->extra.max_ack_pending = read_stream_limit(limits, "max_ack_pending", ok);
     draft->extra.inactive_ns = read_stream_limit(limits, "inactive_threshold", ok);
 }
 
-static bool read_stream_fields(struct js_config *read, struct config_draft *draft)
+static bool read_stream_fields(struct js_parsed_config *read, struct unvalidated_config *draft)
 {
     struct stream_config *config = &read->config;
     json_t *root = read->root;
     bool ok = true;
-    js_field_text(root, "name", &config->name, &ok);
+    js_read_string_field(root, "name", &config->name, &ok);
     read_stream_subjects(read, draft, &ok);
     for (size_t i = 0; i < ROWS_OF(STREAM_LIMIT_FIELDS); i++) {
         put_u64((uint8_t *)config + STREAM_LIMIT_FIELDS[i].offset,
                 read_stream_limit(root, STREAM_LIMIT_FIELDS[i].key, &ok));
     }
     for (size_t i = 0; i < ROWS_OF(STREAM_FLAG_FIELDS); i++) {
-        js_field_flag(root, STREAM_FLAG_FIELDS[i].key,
-                      (bool *)((char *)config + STREAM_FLAG_FIELDS[i].offset), &ok);
+        js_read_bool_field(root, STREAM_FLAG_FIELDS[i].key,
+                           (bool *)((char *)config + STREAM_FLAG_FIELDS[i].offset), &ok);
     }
     config->retention =
-        (enum stream_retention)js_field_word(root, "retention", RETENTION_WORDS, &ok);
-    config->discard_new = js_field_word(root, "discard", DISCARD_WORDS, &ok) == 1;
-    config->in_memory = js_field_word(root, "storage", STORAGE_WORDS, &ok) == 1;
-    js_field_count(root, "first_seq", &config->first_sequence, &ok);
-    js_field_number(root, "max_age", &draft->max_age, &ok);
-    js_field_number(root, "duplicate_window", &draft->window, &ok);
-    js_field_number(root, "num_replicas", &draft->replicas, &ok);
-    draft->origins_fault = js_origins_read(read, &ok);
-    js_field_number(root, "subject_delete_marker_ttl", &draft->marker_ttl, &ok);
+        (enum stream_retention)js_read_enum_field(root, "retention", RETENTION_NAMES, &ok);
+    config->discard_new = js_read_enum_field(root, "discard", DISCARD_NAMES, &ok) == 1;
+    config->in_memory = js_read_enum_field(root, "storage", STORAGE_NAMES, &ok) == 1;
+    js_read_uint_field(root, "first_seq", &config->first_sequence, &ok);
+    js_read_int_field(root, "max_age", &draft->max_age, &ok);
+    js_read_int_field(root, "duplicate_window", &draft->window, &ok);
+    js_read_int_field(root, "num_replicas", &draft->replicas, &ok);
+    draft->origins_error = js_origins_read(read, &ok);
+    js_read_int_field(root, "subject_delete_marker_ttl", &draft->marker_ttl, &ok);
     config->marker_ttl_ns = (uint64_t)draft->marker_ttl;
     config->max_age_ns = (uint64_t)draft->max_age;
     config->duplicate_window_ns = (uint64_t)draft->window;
@@ -262,7 +264,7 @@ static bool read_stream_fields(struct js_config *read, struct config_draft *draf
     return ok;
 }
 
-static bool overlaps_stream(const struct stream_config *config, struct bytes filter)
+static bool overlaps_stream_subjects(const struct stream_config *config, struct bytes filter)
 {
     struct bytes subject;
     struct bytes list = config->subjects.len > 0 ? config->subjects : config->name;
@@ -276,12 +278,12 @@ static bool overlaps_stream(const struct stream_config *config, struct bytes fil
 
 /* Validates the transform and republish mappings. Returns an error text, or NULL if they are
  * valid. */
-static const char *fault_of_mappings(const struct stream_config *config,
-                                     const struct js_extra *extra)
+static const char *validate_mappings(const struct stream_config *config,
+                                     const struct js_extra_config *extra)
 {
-    const struct js_mapping *again = &extra->republish;
+    const struct js_mapping *republish = &extra->republish;
     const struct js_mapping *transform = &extra->transform;
-    if (js_mapping_is_too_large(transform) || js_mapping_is_too_large(again)) {
+    if (js_mapping_is_too_large(transform) || js_mapping_is_too_large(republish)) {
         return "the src and dest of a subject transform or republish can have at most 4096 bytes "
                "each, and src at most 32 wildcards";
     }
@@ -291,24 +293,24 @@ static const char *fault_of_mappings(const struct stream_config *config,
     if (transform->from.len > 0 && config->is_mirror) {
         return "subject_transform on a mirror is not supported by this server";
     }
-    if (again->from.len == 0) {
+    if (republish->from.len == 0) {
         return NULL;
     }
     if (config->origins.len > 0) {
         return "republish with a mirror or sources is not supported by this server";
     }
-    if (!js_mapping_is_valid(again)) {
+    if (!js_mapping_is_valid(republish)) {
         return "stream configuration for republish not valid";
     }
     uint8_t shape[JS_MAPPING_MAX];
-    if (overlaps_stream(config, js_mapping_output_filter(again, shape))) {
+    if (overlaps_stream_subjects(config, js_mapping_output_filter(republish, shape))) {
         return "stream configuration for republish destination forms a cycle";
     }
     return NULL;
 }
 
-static const char *fault_of_draft(const struct stream_config *config,
-                                  const struct config_draft *draft)
+static const char *validate_stream_config(const struct stream_config *config,
+                                          const struct unvalidated_config *draft)
 {
     if (config->name.len > STREAM_NAME_MAX) {
         return "stream name is too long, maximum allowed is 255";
@@ -332,14 +334,15 @@ static const char *fault_of_draft(const struct stream_config *config,
     if (draft->marker_ttl < 0) {
         return "subject delete marker TTL must not be negative";
     }
-    return draft->has_bad_subject ? "invalid subject" : fault_of_mappings(config, &draft->extra);
+    return draft->has_bad_subject ? "invalid subject" : validate_mappings(config, &draft->extra);
 }
 
 /* Encodes the settings that are stored in config.extra. Returns false if the metadata is too
  * large. */
-static bool pack_stream_extra(struct js_config *read, const struct config_draft *draft)
+static bool encode_extra_config(struct js_parsed_config *read,
+                                const struct unvalidated_config *draft)
 {
-    const struct js_extra *extra = &draft->extra;
+    const struct js_extra_config *extra = &draft->extra;
     struct buf metadata;
     buf_init(&metadata, JS_METADATA_MAX);
     bool fits = js_metadata_write(draft->metadata, &metadata);
@@ -362,56 +365,56 @@ static bool pack_stream_extra(struct js_config *read, const struct config_draft 
     return fits && w.err == ERR_OK;
 }
 
-static bool refuse_lacking(const struct js_request *request, json_t *root)
+static bool reject_unsupported_fields(const struct js_request *request, json_t *root)
 {
-    for (size_t i = 0; i < ROWS_OF(STREAM_FIELDS_LACKING); i++) {
-        if (!js_is_default(json_object_get(root, STREAM_FIELDS_LACKING[i]))) {
-            js_refuse(request, JS_ERR_STREAM_CONFIG, "%s is not supported by this server",
-                      STREAM_FIELDS_LACKING[i]);
+    for (size_t i = 0; i < ROWS_OF(UNSUPPORTED_STREAM_FIELDS); i++) {
+        if (!js_is_default_value(json_object_get(root, UNSUPPORTED_STREAM_FIELDS[i]))) {
+            js_reject(request, JS_ERR_STREAM_CONFIG, "%s is not supported by this server",
+                      UNSUPPORTED_STREAM_FIELDS[i]);
             return true;
         }
     }
     return false;
 }
 
-bool js_config_read(const struct js_request *request, struct js_config *ret_config)
+bool js_config_read(const struct js_request *request, struct js_parsed_config *ret_config)
 {
-    struct config_draft draft = {.metadata = NULL};
+    struct unvalidated_config draft = {.metadata = NULL};
     const struct stream_config *config = &ret_config->config;
-    *ret_config = (struct js_config){.root = js_body_parse(request->msg.data)};
+    *ret_config = (struct js_parsed_config){.root = js_body_parse(request->msg.data)};
     buf_init(&ret_config->subjects, STREAM_SUBJECTS_BYTES);
     buf_init(&ret_config->origins, STREAM_ORIGINS_BYTES);
     buf_init(&ret_config->extra, STREAM_EXTRA_MAX);
     if (ret_config->root == NULL || text_trim(request->msg.data).len == 0 ||
         !read_stream_fields(ret_config, &draft)) {
-        js_refuse(request, JS_ERR_INVALID_JSON, NULL);
+        js_reject(request, JS_ERR_INVALID_JSON, NULL);
         return false;
     }
     struct bytes name = config->name;
-    const char *fault = fault_of_draft(config, &draft);
+    const char *fault = validate_stream_config(config, &draft);
     if (!bytes_eq(name, request->stream_name)) {
-        js_refuse(request, JS_ERR_NAME_MISMATCH, NULL);
+        js_reject(request, JS_ERR_NAME_MISMATCH, NULL);
     } else if (bytes_find(name, '/') < name.len || bytes_find(name, '\\') < name.len) {
-        js_refuse(request, JS_ERR_NAME_HAS_PATH, NULL);
+        js_reject(request, JS_ERR_NAME_HAS_PATH, NULL);
     } else if (draft.replicas < 0) {
-        js_refuse(request, JS_ERR_NEGATIVE_REPLICAS, NULL);
-    } else if (refuse_lacking(request, ret_config->root)) {
+        js_reject(request, JS_ERR_NEGATIVE_REPLICAS, NULL);
+    } else if (reject_unsupported_fields(request, ret_config->root)) {
         return false;
-    } else if (draft.origins_fault.text != NULL) {
-        js_refuse(request, draft.origins_fault.error, "%s", draft.origins_fault.text);
-    } else if (draft.origins_fault.error != 0) {
-        js_refuse(request, draft.origins_fault.error, NULL);
+    } else if (draft.origins_error.text != NULL) {
+        js_reject(request, draft.origins_error.error, "%s", draft.origins_error.text);
+    } else if (draft.origins_error.error != 0) {
+        js_reject(request, draft.origins_error.error, NULL);
     } else if (fault != NULL) {
-        js_refuse(request, JS_ERR_STREAM_CONFIG, "%s", fault);
-    } else if (!pack_stream_extra(ret_config, &draft)) {
-        js_refuse(request, JS_ERR_STREAM_CONFIG, "stream metadata exceeds maximum size of 128KB");
+        js_reject(request, JS_ERR_STREAM_CONFIG, "%s", fault);
+    } else if (!encode_extra_config(ret_config, &draft)) {
+        js_reject(request, JS_ERR_STREAM_CONFIG, "stream metadata exceeds maximum size of 128KB");
     } else {
         return true;
     }
     return false;
 }
 
-void js_config_done(struct js_config *config)
+void js_config_done(struct js_parsed_config *config)
 {
     json_decref(config->root);
     buf_done(&config->subjects);
@@ -421,10 +424,10 @@ void js_config_done(struct js_config *config)
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-struct js_extra js_extra_of(const struct stream_config *config)
+struct js_extra_config js_extra_config_decode(const struct stream_config *config)
 {
     struct reader r = reader_of(config->extra);
-    struct js_extra extra;
+    struct js_extra_config extra;
     struct bytes *const blobs[] = {&extra.description,    &extra.metadata,
                                    &extra.republish.from, &extra.republish.to,
                                    &extra.transform.from, &extra.transform.to};
@@ -454,7 +457,7 @@ static void out_stream_mapping(struct json_out *out, const char *key,
     json_out_object_end(out);
 }
 
-static void out_consumer_limits(struct json_out *out, const struct js_extra *extra)
+static void out_consumer_limits(struct json_out *out, const struct js_extra_config *extra)
 {
     json_out_field_object(out, "consumer_limits");
     if (extra->inactive_ns > 0) {
@@ -468,11 +471,11 @@ static void out_consumer_limits(struct json_out *out, const struct js_extra *ext
 
 static void out_stream_extra(struct json_out *out, const struct stream_config *config)
 {
-    const struct js_extra extra = js_extra_of(config);
+    const struct js_extra_config extra = js_extra_config_decode(config);
     if (extra.description.len > 0) {
         json_out_field_bytes(out, "description", extra.description);
     }
-    json_out_field_str(out, "compression", COMPRESSION_WORDS[extra.compressed]);
+    json_out_field_str(out, "compression", COMPRESSION_NAMES[extra.compressed]);
     out_stream_mapping(out, "republish", &extra.republish, extra.headers_only);
     out_stream_mapping(out, "subject_transform", &extra.transform, false);
     if (extra.inactive_ns > 0 || extra.max_ack_pending > 0) {
@@ -483,7 +486,7 @@ static void out_stream_extra(struct json_out *out, const struct stream_config *c
     }
 }
 
-void js_out_config(struct json_out *out, const struct stream_config *config)
+void js_out_stream_config(struct json_out *out, const struct stream_config *config)
 {
     struct bytes subject;
     json_out_field_object(out, "config");
@@ -496,14 +499,14 @@ void js_out_config(struct json_out *out, const struct stream_config *config)
         json_out_array_end(out);
     }
     js_out_origins(out, config);
-    json_out_field_str(out, "retention", RETENTION_WORDS[config->retention]);
+    json_out_field_str(out, "retention", RETENTION_NAMES[config->retention]);
     for (size_t i = 0; i < ROWS_OF(STREAM_LIMIT_FIELDS); i++) {
         uint64_t limit = get_u64((const uint8_t *)config + STREAM_LIMIT_FIELDS[i].offset);
         json_out_field_i64(out, STREAM_LIMIT_FIELDS[i].key, limit > 0 ? (int64_t)limit : -1);
     }
     json_out_field_u64(out, "max_age", config->max_age_ns);
-    json_out_field_str(out, "discard", DISCARD_WORDS[config->discard_new]);
-    json_out_field_str(out, "storage", STORAGE_WORDS[config->in_memory]);
+    json_out_field_str(out, "discard", DISCARD_NAMES[config->discard_new]);
+    json_out_field_str(out, "storage", STORAGE_NAMES[config->in_memory]);
     json_out_field_u64(out, "num_replicas", config->replicas);
     json_out_field_u64(out, "duplicate_window", config->duplicate_window_ns);
     if (config->marker_ttl_ns > 0) {
@@ -515,7 +518,7 @@ void js_out_config(struct json_out *out, const struct stream_config *config)
     json_out_field_bool(out, "mirror_direct", config->mirror_direct);
     for (size_t i = 0; i < ROWS_OF(STREAM_FLAG_FIELDS); i++) {
         bool is_set = *(const bool *)((const char *)config + STREAM_FLAG_FIELDS[i].offset);
-        if (is_set || STREAM_FLAG_FIELDS[i].is_always_told) {
+        if (is_set || STREAM_FLAG_FIELDS[i].is_always_written) {
             json_out_field_bool(out, STREAM_FLAG_FIELDS[i].key, is_set);
         }
     }

@@ -20,7 +20,7 @@ enum {
     JS_METADATA_MAX = 128 * 1024
 };
 
-struct js_extra {
+struct js_extra_config {
     struct bytes description;
     struct bytes metadata; /* a JSON object with sorted keys, or empty */
     struct js_mapping republish;
@@ -33,10 +33,10 @@ struct js_extra {
 };
 
 /* Decodes config->extra. The result borrows from `config`. */
-struct js_extra js_extra_of(const struct stream_config *config);
+struct js_extra_config js_extra_config_decode(const struct stream_config *config);
 
 /* A parsed stream configuration and the memory that it points into. */
-struct js_config {
+struct js_parsed_config {
     struct stream_config config;
     json_t *root;
     struct buf subjects;
@@ -46,56 +46,57 @@ struct js_config {
 
 /* Parses the configuration in a STREAM.CREATE or STREAM.UPDATE request. Returns false after
  * rejecting the request. Call js_config_done in either case. */
-bool js_config_read(const struct js_request *request, struct js_config *ret_config);
-void js_config_done(struct js_config *config);
+bool js_config_read(const struct js_request *request, struct js_parsed_config *ret_config);
+void js_config_done(struct js_parsed_config *config);
 
 /* Writes the stream's configuration as the JSON field "config". */
-void js_out_config(struct json_out *out, const struct stream_config *config);
+void js_out_stream_config(struct json_out *out, const struct stream_config *config);
 
 /* These functions read one field of a JSON request. A missing or null field leaves `*value`
  * unchanged. A field of the wrong type sets `*ok` to false. */
-void js_field_text(const json_t *object, const char *key, struct bytes *value, bool *ok);
-void js_field_flag(const json_t *object, const char *key, bool *value, bool *ok);
-void js_field_number(const json_t *object, const char *key, int64_t *value, bool *ok);
-void js_field_count(const json_t *object, const char *key, uint64_t *value, bool *ok);
+void js_read_string_field(const json_t *object, const char *key, struct bytes *value, bool *ok);
+void js_read_bool_field(const json_t *object, const char *key, bool *value, bool *ok);
+void js_read_int_field(const json_t *object, const char *key, int64_t *value, bool *ok);
+void js_read_uint_field(const json_t *object, const char *key, uint64_t *value, bool *ok);
 /* True if the RFC 3339 time is before 1970-01-02, as the zero time of clients is. */
-bool js_is_early_time(struct bytes text);
+bool js_is_zero_time(struct bytes text);
 /* Reads an RFC 3339 time as Unix nanoseconds. A time up to the epoch reads as 1. */
-void js_field_time(const json_t *object, const char *key, uint64_t *value, bool *ok);
+void js_read_time_field(const json_t *object, const char *key, uint64_t *value, bool *ok);
 /* Returns the field `key` if it exists and has the given type, else NULL. A field of another type
  * sets `*ok` to false. */
-const json_t *js_field_of_type(const json_t *object, const char *key, json_type type, bool *ok);
+const json_t *js_read_typed_field(const json_t *object, const char *key, json_type type, bool *ok);
 /* Reads the fields "src" and "dest". If only "dest" is set, "src" is ">". */
-void js_field_mapping(const json_t *object, struct js_mapping *mapping, bool *ok);
+void js_read_mapping_fields(const json_t *object, struct js_mapping *mapping, bool *ok);
 /* Returns the index of the field's value in the NULL-terminated list `names`, or 0 if the field is
  * missing. */
-unsigned js_field_word(const json_t *object, const char *key, const char *const *words, bool *ok);
+unsigned js_read_enum_field(const json_t *object, const char *key, const char *const *names,
+                            bool *ok);
 /* Returns the "metadata" field, which must be an object of strings, or NULL if there is no
  * metadata. */
-const json_t *js_field_metadata(json_t *object, bool *ok);
+const json_t *js_read_metadata_field(json_t *object, bool *ok);
 /* Serializes metadata with sorted keys, so that equal objects give equal bytes. Writes nothing if
  * `metadata` is NULL. Returns false if `to` is full. */
 bool js_metadata_write(const json_t *metadata, struct buf *to);
 /* True if `value` is missing, null, false, 0 or empty, or is an object with only such values. */
-bool js_is_default(json_t *value);
+bool js_is_default_value(json_t *value);
 
 /* ---- mirrors and sources (js_mirror_config.c) ------------------------------------------------ */
 
 /* The reason why a stream's origins cannot be used. */
-struct js_origins_fault {
+struct js_origins_error {
     enum js_error error; /* 0 if they can be used */
     const char *text;    /* NULL means the error's standard text */
 };
 
 /* Reads the origins in read->root into read->config. A field of the wrong type sets `*ok` to
  * false. */
-struct js_origins_fault js_origins_read(struct js_config *read, bool *ok);
+struct js_origins_error js_origins_read(struct js_parsed_config *read, bool *ok);
 /* Applies the origin's first matching subject transform. Returns `subject` if there is none or the
  * result is not a usable subject, an empty slice if the result is too long, and otherwise a slice
  * of `dest`. */
 struct stream_origin;
-struct bytes js_origin_subject(const struct stream_origin *origin, struct bytes subject,
-                               uint8_t dest[JS_MAPPING_MAX]);
+struct bytes js_origin_transform_subject(const struct stream_origin *origin, struct bytes subject,
+                                         uint8_t dest[JS_MAPPING_MAX]);
 /* Writes the configuration's JSON field "mirror" or "sources", if the stream has origins. */
 void js_out_origins(struct json_out *out, const struct stream_config *config);
 /* Writes the stream info's JSON field "mirror" or "sources", if the stream has origins.

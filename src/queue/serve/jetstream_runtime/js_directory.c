@@ -21,20 +21,20 @@ enum {
 
 /* ---- groups ---------------------------------------------------------------------------------- */
 
-static bool is_js_group(const struct map_node *node, const void *key)
+static bool js_group_has_id(const struct map_node *node, const void *key)
 {
     return CONTAINER_OF_CONST(node, struct js_group, by_id)->id == *(const raft_group_id *)key;
 }
 
 struct js_group *js_group_find(struct js_edge *edge, raft_group_id id)
 {
-    struct map_node *node = map_find(&edge->directory.groups, hash_u64(id), is_js_group, &id);
+    struct map_node *node = map_find(&edge->directory.groups, hash_u64(id), js_group_has_id, &id);
     return node == NULL ? NULL : CONTAINER_OF(node, struct js_group, by_id);
 }
 
-static void look_soon(struct js_edge *edge);
+static void schedule_directory_refresh(struct js_edge *edge);
 
-struct js_group *js_group_get(struct js_edge *edge, raft_group_id id)
+struct js_group *js_group_find_or_add(struct js_edge *edge, raft_group_id id)
 {
     struct js_group *group = js_group_find(edge, id);
     if (group == NULL) {
@@ -46,7 +46,7 @@ struct js_group *js_group_get(struct js_edge *edge, raft_group_id id)
         list_init(&group->queue.entries);
         map_insert(&edge->directory.groups, &group->by_id, hash_u64(id));
         edge->directory.cluster_changed = true;
-        look_soon(edge);
+        schedule_directory_refresh(edge);
     }
     return group;
 }
@@ -56,28 +56,28 @@ static void free_js_group(struct js_group *group)
     struct js_edge *edge = group->edge;
     CHECK(group->home == NULL && list_empty(&group->queue.entries));
     loop_call_cancel(&group->queue.flush);
-    loop_timer_cancel(edge->loop, &group->queue.pause);
-    loop_timer_cancel(edge->loop, &group->patience);
+    loop_timer_cancel(edge->loop, &group->queue.retry_timer);
+    loop_timer_cancel(edge->loop, &group->forward_retry);
     map_remove(&edge->directory.groups, &group->by_id);
     mem_free(group);
 }
 
-bool js_group_is_there(const struct js_edge *edge, const struct group *row)
+bool js_group_is_available(const struct js_edge *edge, const struct group *row)
 {
     uint32_t voters = 0;
-    uint32_t heard = 0;
+    uint32_t reachable = 0;
     for (uint32_t i = 0; i < row->seen.member_count; i++) {
         raft_node_id node = row->seen.members[i].node;
         if (row->seen.members[i].role == RAFT_VOTER) {
             voters++;
-            heard +=
+            reachable +=
                 node == edge->self.node || node_peer_silence_ms(edge->node, node) < NODE_SILENT_MS;
         }
     }
-    return row->state == GROUP_SERVING && 2 * heard > voters;
+    return row->state == GROUP_SERVING && 2 * reachable > voters;
 }
 
-static enum err note_member_name(void *context, const struct member *member)
+static enum err store_member_name(void *context, const struct member *member)
 {
     struct js_directory *directory = context;
     if (member->node <= NODE_ID_MAX) {
@@ -92,7 +92,7 @@ enum err js_directory_read_cluster(struct js_edge *edge, struct table_txn *txn)
 {
     struct js_directory *directory = &edge->directory;
     directory->members = 0;
-    enum err err = member_each(txn, note_member_name, directory);
+    enum err err = member_each(txn, store_member_name, directory);
     if (err == ERR_OK) {
         err = setting_u64(txn, SETTING_QUEUE_MIN_REPLICAS, &directory->min_replicas);
     }
@@ -115,12 +115,12 @@ enum err js_directory_read_cluster(struct js_edge *edge, struct table_txn *txn)
 
 void js_out_cluster(struct json_out *out, struct js_edge *edge, raft_group_id group)
 {
-    const struct js_group *place = js_group_find(edge, group);
+    const struct js_group *js_group = js_group_find(edge, group);
     char *const *names = edge->directory.names;
-    if (place == NULL || edge->directory.members <= 1) {
+    if (js_group == NULL || edge->directory.members <= 1) {
         return;
     }
-    const struct group_observed *seen = &place->row.seen;
+    const struct group_observed *seen = &js_group->row.seen;
     char name[sizeof("group-") + 10];
     (void)snprintf(name, sizeof(name), "group-%u", (unsigned)group);
     json_out_field_object(out, "cluster");
@@ -150,13 +150,13 @@ void js_out_cluster(struct json_out *out, struct js_edge *edge, raft_group_id gr
 
 /* ---- streams --------------------------------------------------------------------------------- */
 
-static bool is_stream_named(const struct map_node *node, const void *key)
+static bool js_stream_has_name(const struct map_node *node, const void *key)
 {
     return bytes_eq(CONTAINER_OF_CONST(node, struct js_stream, by_name)->name,
                     *(const struct bytes *)key);
 }
 
-static bool is_stream_of(const struct map_node *node, const void *key)
+static bool js_stream_has_id(const struct map_node *node, const void *key)
 {
     return CONTAINER_OF_CONST(node, struct js_stream, by_id)->id == *(const uint64_t *)key;
 }
@@ -164,19 +164,19 @@ static bool is_stream_of(const struct map_node *node, const void *key)
 static struct js_stream *find_js_stream(struct js_edge *edge, struct bytes name)
 {
     struct map_node *node =
-        map_find(&edge->directory.by_name, hash_bytes(edge->seed, name), is_stream_named, &name);
+        map_find(&edge->directory.by_name, hash_bytes(edge->seed, name), js_stream_has_name, &name);
     return node == NULL ? NULL : CONTAINER_OF(node, struct js_stream, by_name);
 }
 
-const struct js_stream *js_stream_named(struct js_edge *edge, struct bytes name)
+const struct js_stream *js_stream_by_name(struct js_edge *edge, struct bytes name)
 {
     const struct js_stream *stream = find_js_stream(edge, name);
     return stream != NULL && !stream->deleting ? stream : NULL;
 }
 
-const struct js_stream *js_stream_of(struct js_edge *edge, uint64_t id)
+const struct js_stream *js_stream_by_id(struct js_edge *edge, uint64_t id)
 {
-    struct map_node *node = map_find(&edge->directory.by_id, hash_u64(id), is_stream_of, &id);
+    struct map_node *node = map_find(&edge->directory.by_id, hash_u64(id), js_stream_has_id, &id);
     const struct js_stream *stream =
         node == NULL ? NULL : CONTAINER_OF(node, struct js_stream, by_id);
     return stream != NULL && !stream->deleting ? stream : NULL;
@@ -184,7 +184,7 @@ const struct js_stream *js_stream_of(struct js_edge *edge, uint64_t id)
 
 bool js_stream_is_listed(struct js_edge *edge, uint64_t id)
 {
-    return map_find(&edge->directory.by_id, hash_u64(id), is_stream_of, &id) != NULL;
+    return map_find(&edge->directory.by_id, hash_u64(id), js_stream_has_id, &id) != NULL;
 }
 
 static void remove_js_stream(struct js_edge *edge, struct js_stream *stream)
@@ -196,7 +196,7 @@ static void remove_js_stream(struct js_edge *edge, struct js_stream *stream)
     map_remove(&edge->directory.by_id, &stream->by_id);
     list_remove(&stream->in_group);
     list_remove(&stream->in_mirrors);
-    js_weigh(edge, stream_config_weight(&stream->config), 0);
+    js_update_memory_gauge(edge, stream_config_weight(&stream->config), 0);
     mem_free(stream->subs);
     mem_free(stream);
 }
@@ -214,7 +214,7 @@ static enum err subscribe_stream(struct js_edge *edge, struct js_stream *stream)
     for (struct bytes list = stream->config.subjects; stream_list_next(&list, &subject);) {
         struct js_stream_sub *sub = &stream->subs[stream->sub_count++];
         sub->stream = stream;
-        sub->sub.deliver = js_publish_take;
+        sub->sub.deliver = js_publish_on_message;
         sub->sub.client = &edge->client;
         sub->sub.local = true;
         if (broker_subscribe(edge->broker, &sub->sub, subject, bytes_of(NULL, 0)) == ERR_FULL) {
@@ -236,20 +236,20 @@ static enum err put_js_stream(void *context, const struct stream_entry *entry)
                        config->extra.len + config->origins.len);
     uint8_t *at = (uint8_t *)(stream + 1);
     stream->config = *config;
-    stream->config.name = js_keep_bytes(&at, config->name);
-    stream->config.subjects = js_keep_bytes(&at, config->subjects);
-    stream->config.extra = js_keep_bytes(&at, config->extra);
-    stream->config.origins = js_keep_bytes(&at, config->origins);
-    stream->extra = js_extra_of(&stream->config);
-    js_weigh(edge, 0, stream_config_weight(config));
+    stream->config.name = js_append_bytes(&at, config->name);
+    stream->config.subjects = js_append_bytes(&at, config->subjects);
+    stream->config.extra = js_append_bytes(&at, config->extra);
+    stream->config.origins = js_append_bytes(&at, config->origins);
+    stream->extra = js_extra_config_decode(&stream->config);
+    js_update_memory_gauge(edge, 0, stream_config_weight(config));
     stream->name = stream->config.name;
     stream->id = entry->id;
     stream->group = entry->group;
     stream->version = entry->version;
     stream->created_ms = entry->created_ms;
     stream->deleting = entry->deleting;
-    stream->place = js_group_get(edge, entry->group);
-    list_push_back(&stream->place->streams, &stream->in_group);
+    stream->group_state = js_group_find_or_add(edge, entry->group);
+    list_push_back(&stream->group_state->streams, &stream->in_group);
     list_init(&stream->in_mirrors);
     if (config->is_mirror && !entry->deleting) {
         list_push_back(&edge->directory.mirrors, &stream->in_mirrors);
@@ -257,7 +257,7 @@ static enum err put_js_stream(void *context, const struct stream_entry *entry)
     map_insert(&edge->directory.by_name, &stream->by_name, hash_bytes(edge->seed, stream->name));
     map_insert(&edge->directory.by_id, &stream->by_id, hash_u64(stream->id));
     if (!entry->deleting && !edge->is_disabled && subscribe_stream(edge, stream) != ERR_OK) {
-        edge->directory.lacks_room = true;
+        edge->directory.is_broker_full = true;
     }
     return ERR_OK;
 }
@@ -271,7 +271,7 @@ static void remove_js_streams(struct js_edge *edge)
     }
 }
 
-static enum err read_changed_names(struct js_edge *edge, struct table_txn *txn)
+static enum err reload_changed_streams(struct js_edge *edge, struct table_txn *txn)
 {
     struct reader r = reader_of(buf_bytes(&edge->directory.changed));
     enum err err = ERR_OK;
@@ -290,17 +290,17 @@ static enum err read_changed_names(struct js_edge *edge, struct table_txn *txn)
     return err;
 }
 
-enum err js_directory_read(struct js_edge *edge, struct table_txn *txn)
+enum err js_directory_refresh(struct js_edge *edge, struct table_txn *txn)
 {
     struct js_directory *directory = &edge->directory;
     enum err err = ERR_OK;
     if (directory->all_changed) {
-        directory->lacks_room = false;
+        directory->is_broker_full = false;
         directory->reloads++;
         remove_js_streams(edge);
         err = stream_entry_each(txn, put_js_stream, edge);
     } else {
-        err = read_changed_names(edge, txn);
+        err = reload_changed_streams(edge, txn);
     }
     directory->all_changed = err != ERR_OK;
     buf_clear(&directory->changed);
@@ -310,9 +310,10 @@ enum err js_directory_read(struct js_edge *edge, struct table_txn *txn)
     return err;
 }
 
-void js_stream_ensure(struct js_edge *edge, const struct stream_config *config, raft_group_id group)
+void js_stream_create_if_missing(struct js_edge *edge, const struct stream_config *config,
+                                 raft_group_id group)
 {
-    if (js_stream_named(edge, config->name) == NULL) {
+    if (js_stream_by_name(edge, config->name) == NULL) {
         js_command_end(edge, STREAM_CMD_CREATE,
                        stream_create_encode(config, group, js_command_begin(edge)));
     }
@@ -320,21 +321,21 @@ void js_stream_ensure(struct js_edge *edge, const struct stream_config *config, 
 
 /* ---- watching for changes -------------------------------------------------------------------- */
 
-static enum err peek_directory(void *context, struct table_txn *txn)
+static enum err refresh_directory_in_txn(void *context, struct table_txn *txn)
 {
-    return js_directory_read(context, txn);
+    return js_directory_refresh(context, txn);
 }
 
-static void on_directory_again(struct loop_timer *timer)
+static void on_directory_retry(struct loop_timer *timer)
 {
-    struct js_edge *edge = CONTAINER_OF(timer, struct js_edge, directory.again);
-    edge->directory.all_changed = edge->directory.all_changed || edge->directory.lacks_room;
-    look_soon(edge);
+    struct js_edge *edge = CONTAINER_OF(timer, struct js_edge, directory.retry_timer);
+    edge->directory.all_changed = edge->directory.all_changed || edge->directory.is_broker_full;
+    schedule_directory_refresh(edge);
 }
 
 /* Opens or closes each group's home and frees unused groups. Iterates over a copy, because
  * callbacks may add groups to the map. */
-static void follow_groups(struct js_edge *edge)
+static void update_group_homes(struct js_edge *edge)
 {
     size_t count = 0;
     struct js_group **all = mem_alloc_array(edge->directory.groups.count, sizeof(void *));
@@ -342,7 +343,7 @@ static void follow_groups(struct js_edge *edge)
         all[count++] = CONTAINER_OF(node, struct js_group, by_id);
     }
     for (size_t i = 0; i < count; i++) {
-        js_home_follow(all[i]);
+        js_home_open_or_close(all[i]);
         if (list_empty(&all[i]->streams) && list_empty(&all[i]->waiting) &&
             list_empty(&all[i]->queue.entries)) {
             free_js_group(all[i]);
@@ -352,34 +353,35 @@ static void follow_groups(struct js_edge *edge)
     edge->hooks->homes_changed(edge);
 }
 
-static void on_directory_look(struct loop_call *call)
+static void on_directory_refresh(struct loop_call *call)
 {
-    struct js_edge *edge = CONTAINER_OF(call, struct js_edge, directory.look);
+    struct js_edge *edge = CONTAINER_OF(call, struct js_edge, directory.refresh);
     struct js_directory *directory = &edge->directory;
-    enum err err = node_peek(edge->node_edge, 0, peek_directory, edge);
-    if (err != ERR_OK || (directory->lacks_room && !loop_timer_is_set(&directory->again))) {
+    enum err err = node_peek(edge->node_edge, 0, refresh_directory_in_txn, edge);
+    if (err != ERR_OK ||
+        (directory->is_broker_full && !loop_timer_is_set(&directory->retry_timer))) {
         clk_ns pause = err != ERR_OK ? DIRECTORY_RETRY : 100 * DIRECTORY_RETRY;
-        loop_timer_after(edge->loop, &directory->again, pause, on_directory_again);
+        loop_timer_after(edge->loop, &directory->retry_timer, pause, on_directory_retry);
     }
     if (err == ERR_OK) {
-        follow_groups(edge);
+        update_group_homes(edge);
     }
 }
 
-static void look_soon(struct js_edge *edge)
+static void schedule_directory_refresh(struct js_edge *edge)
 {
     if (!edge->closing) {
-        loop_defer(edge->loop, &edge->directory.look, on_directory_look);
+        loop_defer(edge->loop, &edge->directory.refresh, on_directory_refresh);
     }
 }
 
-static void on_name_changed(struct node_watch *watch, const struct apply_change *change)
+static void on_stream_entry_changed(struct node_watch *watch, const struct apply_change *change)
 {
     struct js_edge *edge = CONTAINER_OF(watch, struct js_edge, directory.streams_watch);
     struct writer w = writer_of(&edge->directory.changed);
     write_blob(&w, change->key);
     edge->directory.all_changed = edge->directory.all_changed || change->below || w.err != ERR_OK;
-    look_soon(edge);
+    schedule_directory_refresh(edge);
 }
 
 static void on_cluster_changed(struct node_watch *watch, const struct apply_change *change)
@@ -388,7 +390,7 @@ static void on_cluster_changed(struct node_watch *watch, const struct apply_chan
     (void)change;
     edge->directory.cluster_changed = true;
     if (edge->directory.groups.count > 0) {
-        look_soon(edge);
+        schedule_directory_refresh(edge);
     }
 }
 
@@ -398,7 +400,7 @@ static void on_directory_event(struct node_listener *listener, enum node_event e
     if (event == NODE_EVENT_LAGGED) {
         edge->directory.all_changed = true;
         edge->directory.cluster_changed = true;
-        look_soon(edge);
+        schedule_directory_refresh(edge);
     }
 }
 
@@ -410,7 +412,7 @@ void js_directory_open(struct js_edge *edge)
     const struct bytes all = {NULL, 0};
     list_init(&directory->mirrors);
     buf_init(&directory->changed, CHANGED_NAMES_BYTES);
-    directory->streams_watch.changed = on_name_changed;
+    directory->streams_watch.changed = on_stream_entry_changed;
     enum err err =
         node_watch_add(edge->node_edge, &directory->streams_watch, TABLE_STREAM_NAMES, all, true);
     for (size_t i = 0; i < JS_CLUSTER_TABLES && err == ERR_OK; i++) {
@@ -423,7 +425,7 @@ void js_directory_open(struct js_edge *edge)
     directory->listener.event = on_directory_event;
     node_listen(edge->node_edge, &directory->listener);
     directory->all_changed = true;
-    on_directory_look(&directory->look);
+    on_directory_refresh(&directory->refresh);
 }
 
 void js_directory_close(struct js_edge *edge)
@@ -435,17 +437,17 @@ void js_directory_close(struct js_edge *edge)
     for (size_t i = 0; i < JS_CLUSTER_TABLES; i++) {
         node_watch_remove(edge->node_edge, &directory->cluster_watches[i].watch);
     }
-    loop_call_cancel(&directory->look);
-    loop_timer_cancel(edge->loop, &directory->again);
+    loop_call_cancel(&directory->refresh);
+    loop_timer_cancel(edge->loop, &directory->retry_timer);
     MAP_FOREACH (node, &directory->groups) {
         js_queue_close(CONTAINER_OF(node, struct js_group, by_id));
-        js_pass_waiting(CONTAINER_OF(node, struct js_group, by_id));
+        js_forward_retry_waiting(CONTAINER_OF(node, struct js_group, by_id));
     }
     MAP_FOREACH (node, &directory->groups) {
         js_home_close(CONTAINER_OF(node, struct js_group, by_id));
     }
     remove_js_streams(edge);
-    follow_groups(edge);
+    update_group_homes(edge);
     js_spare_entry_free(edge);
     map_done(&directory->groups);
     map_done(&directory->by_name);

@@ -2,7 +2,7 @@
  * of the streams' Raft groups.
  *
  * The copy changes only in its own callback from the event loop, and just before the handlers of
- * js_hold_directory run. It never changes while other code is using it. */
+ * js_await_directory_read run. It never changes while other code is using it. */
 #ifndef JETSTREAM_RUNTIME_JS_EDGE_H
 #define JETSTREAM_RUNTIME_JS_EDGE_H
 
@@ -20,16 +20,16 @@
 
 struct edge_delivery_state;
 struct jetstream;
-struct js_entry;
+struct js_batch_entry;
 struct js_gauges;
 struct js_route_subscription;
-struct js_usage;
+struct js_storage_usage;
 
 enum {
     JS_CLUSTER_TABLES = 3 /* number of watched cluster tables: groups, members, settings */
 };
 
-struct js_counts {
+struct js_counters {
     struct metric_counter published;
     struct metric_counter published_bytes;
     struct metric_counter refused;
@@ -52,13 +52,14 @@ struct js_group {
     raft_group_id id;
     struct group row;    /* the group's row; row.id is 0 if the group does not exist */
     struct list streams; /* includes streams that are being deleted */
-    struct js_queue queue;
-    struct js_home *home; /* NULL unless this edge is the group's home; may not be open yet */
-    struct list waiting;  /* requests (struct js_held) that wait for the group to have a home */
-    struct loop_timer patience;
-    uint32_t tended; /* number of maintenance operations (js_maintenance) in progress */
-    clk_ns room_at;  /* when has_room, the disk space check, was last computed */
-    bool has_room;
+    struct js_batch_queue queue;
+    struct js_group_home *home; /* NULL unless this edge is the group's home; may not be open yet */
+    /* requests (struct js_suspended_request) that wait for the group to have a home */
+    struct list waiting;
+    struct loop_timer forward_retry;
+    uint32_t maintenance_ops; /* number of maintenance operations (js_maintenance) in progress */
+    clk_ns disk_checked_at;   /* when has_disk_space, the disk space check, was last computed */
+    bool has_disk_space;
 };
 
 /* A stream in the edge's copy of the directory. The pointer is valid only until control returns to
@@ -68,14 +69,14 @@ struct js_stream {
     raft_group_id group;
     struct bytes name;
     struct stream_config config;
-    struct js_extra extra;
+    struct js_extra_config extra;
     uint64_t version;
     clk_ms created_ms;
     /* The remaining fields are private. */
     bool deleting;
     /* on the home edge: the configuration version that the group is known to have */
-    uint64_t settled;
-    struct js_group *place;
+    uint64_t reconciled_version;
+    struct js_group *group_state;
     struct map_node by_name;
     struct map_node by_id;
     struct list in_group;
@@ -105,7 +106,7 @@ struct js_directory {
     struct buf changed; /* stream names, encoded as blobs */
     bool all_changed;
     bool cluster_changed;
-    bool lacks_room; /* the broker was too full to subscribe to all stream subjects */
+    bool is_broker_full; /* the broker was too full to subscribe to all stream subjects */
     struct node_watch streams_watch;
 
     struct js_cluster_watch {
@@ -113,8 +114,8 @@ struct js_directory {
         struct js_edge *edge;
     } cluster_watches[JS_CLUSTER_TABLES];
     struct node_listener listener;
-    struct loop_call look;
-    struct loop_timer again;
+    struct loop_call refresh;
+    struct loop_timer retry_timer;
 };
 
 /* The calls from this module into the API and delivery modules, which are built on top of it. */
@@ -123,8 +124,8 @@ struct js_hooks {
     bool (*read_request)(struct js_edge *edge, const struct js_msg *msg,
                          struct js_request *ret_request);
     /* deliver_home_open, deliver_home_close and deliver_homes_changed in deliver.h */
-    enum err (*home_open)(struct js_home *home);
-    void (*home_close)(struct js_home *home);
+    enum err (*home_open)(struct js_group_home *home);
+    void (*home_close)(struct js_group_home *home);
     void (*homes_changed)(struct js_edge *edge);
     /* deliver_on_ack_response in deliver.h */
     bool (*on_response)(struct js_edge *edge, struct bytes to, const struct js_msg *msg);
@@ -142,7 +143,7 @@ struct js_edge {
     struct broker_client client;
     struct lanes_at self;
     struct hash_seed seed;
-    struct js_counts counts;
+    struct js_counters counts;
 
     /* The last stream whose limit rejected a publish, as reported in NEWS_STREAM_FULL. */
     struct {
@@ -161,34 +162,35 @@ struct js_edge {
 
     /* The remaining fields are private. */
     struct js_directory directory;
-    struct js_route_subscription *listeners; /* one for each route */
-    struct buf answer;
+    struct js_route_subscription *route_subs; /* one for each route */
+    struct buf response;
     struct json_out out;
-    struct buf scratch; /* holds a command or headers until they are sent */
-    struct buf letter;  /* buffer for a message to send on a lane; empty between sends */
+    struct buf scratch;    /* holds a command or headers until they are sent */
+    struct buf lane_frame; /* buffer for a message to send on a lane; empty between sends */
     /* during a republish: u64 IDs of the streams that have republished the message */
     struct bytes republishers;
     struct lanes_handler lane;
-    struct list held; /* waiting requests (struct js_held) */
-    size_t held_bytes;
-    struct js_entry *adding; /* the entry being appended to, between js_op_begin and js_op_end */
-    struct js_entry *spare;
+    struct list suspended; /* waiting requests (struct js_suspended_request) */
+    size_t suspended_bytes;
+    /* the entry being appended to, between js_op_begin and js_op_end */
+    struct js_batch_entry *adding;
+    struct js_batch_entry *spare;
     size_t queued_bytes;
     struct list gets;
-    struct request_table surveys;
-    size_t surveyed;      /* total number of streams in all running state queries */
-    uint64_t names_given; /* number of names generated for unnamed consumers */
+    struct request_table state_queries;
+    size_t queried_streams;   /* total number of streams in all running state queries */
+    uint64_t generated_names; /* number of names generated for unnamed consumers */
     struct js_gauges *gauges;
-    struct js_usage *usage;
+    struct js_storage_usage *usage;
     struct web_frontend monitor;
     const char *server_id;
     struct web_frontend queues;
-    struct jetstream_port port;
+    struct jetstream_port_settings port;
 };
 
 /* Updates the edge's memory gauge when the size of a stream, consumer or pull changes from `before`
  * to `after`. */
-static inline void js_weigh(struct js_edge *edge, uint64_t before, uint64_t after)
+static inline void js_update_memory_gauge(struct js_edge *edge, uint64_t before, uint64_t after)
 {
     struct metric_gauge *memory = &edge->counts.memory;
     metric_gauge_set(memory, metric_gauge_get(memory) + (int64_t)after - (int64_t)before);
@@ -197,22 +199,22 @@ static inline void js_weigh(struct js_edge *edge, uint64_t before, uint64_t afte
 /* Publishes `msg` to the broker's subscribers of `to`. JetStream's own subscriptions do not receive
  * it, so a client cannot use a reply subject to reach a stream or API subject that it may not
  * publish to. */
-void js_tell(struct js_edge *edge, struct bytes to, const struct js_msg *msg);
+void js_publish_to_subscribers(struct js_edge *edge, struct bytes to, const struct js_msg *msg);
 
 /* Returns the stream with this name, or NULL if this edge's copy of the directory has none. */
-const struct js_stream *js_stream_named(struct js_edge *edge, struct bytes name);
-const struct js_stream *js_stream_of(struct js_edge *edge, uint64_t id);
+const struct js_stream *js_stream_by_name(struct js_edge *edge, struct bytes name);
+const struct js_stream *js_stream_by_id(struct js_edge *edge, uint64_t id);
 
 /* Creates the stream config->name in `group` unless it exists; used for NAME-dead streams. There is
- * no completion callback: the stream soon appears in js_stream_named, and otherwise the caller
+ * no completion callback: the stream soon appears in js_stream_by_name, and otherwise the caller
  * calls again. */
-void js_stream_ensure(struct js_edge *edge, const struct stream_config *config,
-                      raft_group_id group);
+void js_stream_create_if_missing(struct js_edge *edge, const struct stream_config *config,
+                                 raft_group_id group);
 
 /* Publishes `msg` like a client message into the stream that matches msg->subject. `done` and
  * `note` are as for js_op_end. Returns ERR_NOT_FOUND if no stream matches. */
-ERR_CHECKED enum err js_publish(struct js_edge *edge, const struct js_msg *msg, js_done_fn *done,
-                                struct bytes note);
+ERR_CHECKED enum err js_publish_by_subject(struct js_edge *edge, const struct js_msg *msg,
+                                           js_op_done_fn *done, struct bytes note);
 
 /* ---- internal to the JetStream frontend ------------------------------------------------------ */
 
@@ -221,37 +223,38 @@ void js_directory_open(struct js_edge *edge);
 void js_directory_close(struct js_edge *edge);
 /* Updates the edge's copy of the directory from `txn`, which must be the edge's newest snapshot of
  * the replicated state. */
-ERR_CHECKED enum err js_directory_read(struct js_edge *edge, struct table_txn *txn);
+ERR_CHECKED enum err js_directory_refresh(struct js_edge *edge, struct table_txn *txn);
 /* Loads the members and settings, which the directory otherwise keeps only while streams exist. */
 ERR_CHECKED enum err js_directory_read_cluster(struct js_edge *edge, struct table_txn *txn);
 /* True if the directory has the stream `id`, even if it is being deleted. */
 bool js_stream_is_listed(struct js_edge *edge, uint64_t id);
 /* Returns the edge's state for group `id`, or NULL if the edge has not used that group. */
 struct js_group *js_group_find(struct js_edge *edge, raft_group_id id);
-struct js_group *js_group_get(struct js_edge *edge, raft_group_id id);
+struct js_group *js_group_find_or_add(struct js_edge *edge, raft_group_id id);
 /* True if the group is serving and a quorum of its voters has been reachable recently. */
-bool js_group_is_there(const struct js_edge *edge, const struct group *row);
+bool js_group_is_available(const struct js_edge *edge, const struct group *row);
 
 /* Defined in js_storage_usage.c: */
 void js_usage_open(struct js_edge *edge);
-/* Call it after js_surveys_close. */
+/* Call it after js_state_queries_close. */
 void js_usage_close(struct js_edge *edge);
 /* Record that this edge has proposed a message of `size` bytes, and that the operation has ended
- * with any outcome. Each js_usage_begin needs one js_usage_end with the same arguments. */
-void js_usage_begin(struct js_edge *edge, bool in_memory, uint64_t size);
-void js_usage_end(struct js_edge *edge, bool in_memory, uint64_t size);
+ * with any outcome. Each js_usage_begin_publish needs one js_usage_end_publish with the same
+ * arguments. */
+void js_usage_begin_publish(struct js_edge *edge, bool in_memory, uint64_t size);
+void js_usage_end_publish(struct js_edge *edge, bool in_memory, uint64_t size);
 /* Pauses the publishing client until the next measurement if this edge has used its share of the
- * free space. Call it like js_queue_pace. */
-void js_usage_pace(const struct js_stream *stream);
+ * free space. Call it like js_queue_apply_backpressure. */
+void js_usage_apply_backpressure(const struct js_stream *stream);
 /* True if the streams of this stream's storage type were last measured above edge->store_max. */
 bool js_usage_is_exceeded(const struct js_stream *stream);
 /* Returns the sums of the streams' `max_bytes`. */
-struct js_store_bytes js_usage_reserved(const struct js_edge *edge);
+struct js_store_bytes js_usage_reserved_bytes(const struct js_edge *edge);
 /* True if a stream can be created with `config`, or updated to it, without reserving more than
  * edge->store_max. */
 bool js_usage_can_reserve(struct js_edge *edge, const struct stream_config *config);
 
 /* Writes this node's API counters as the JSON field "api":{total, errors}. */
-void js_out_api(struct json_out *out, const struct js_edge *edge);
+void js_out_api_stats(struct json_out *out, const struct js_edge *edge);
 
 #endif

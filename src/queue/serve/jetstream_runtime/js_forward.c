@@ -13,13 +13,13 @@
 #include "node/node_ext.h"
 
 enum {
-    PASS_REQUEST = 1,
-    PASS_TELL = 2,
-    PASS_HOPS_MAX = 4,
-    PASS_KEPT_BYTES = 256 * 1024
+    FORWARD_FRAME_REQUEST = 1,
+    FORWARD_FRAME_PUBLISH = 2,
+    FORWARD_HOPS_MAX = 4,
+    FORWARD_KEPT_BYTES = 256 * 1024
 };
 
-#define PASS_RETRY CLK_MS(20)
+#define FORWARD_RETRY_DELAY CLK_MS(20)
 
 static bool is_this_edge(const struct js_edge *edge, struct lanes_at at)
 {
@@ -28,8 +28,8 @@ static bool is_this_edge(const struct js_edge *edge, struct lanes_at at)
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static enum err send_passed(struct js_edge *edge, struct lanes_at to, struct writer *w,
-                            const struct js_msg *msg)
+static enum err send_forward_frame(struct js_edge *edge, struct lanes_at to, struct writer *w,
+                                   const struct js_msg *msg)
 {
     write_blob(w, msg->subject);
     write_blob(w, msg->reply);
@@ -37,201 +37,206 @@ static enum err send_passed(struct js_edge *edge, struct lanes_at to, struct wri
     write_blob(w, msg->data);
     enum err err = w->err;
     if (err == ERR_OK) {
-        err = lanes_send(node_lanes(edge->node_edge), to, LANES_STREAM, buf_bytes(&edge->letter));
+        err =
+            lanes_send(node_lanes(edge->node_edge), to, LANES_STREAM, buf_bytes(&edge->lane_frame));
     }
-    buf_recycle(&edge->letter, PASS_KEPT_BYTES);
+    buf_recycle(&edge->lane_frame, FORWARD_KEPT_BYTES);
     return err;
 }
 
-void js_tell(struct js_edge *edge, struct bytes to, const struct js_msg *msg)
+void js_publish_to_subscribers(struct js_edge *edge, struct bytes to, const struct js_msg *msg)
 {
     const struct broker_msg out = {.subject = to,
                                    .shown = msg->subject,
                                    .reply = msg->reply,
                                    .headers = msg->headers,
                                    .data = msg->data};
-    if (!js_survey_hear(edge, to, msg->data) && !edge->hooks->on_response(edge, to, msg)) {
+    if (!js_state_query_on_response(edge, to, msg->data) &&
+        !edge->hooks->on_response(edge, to, msg)) {
         (void)broker_publish(edge->broker, NULL, &out);
     }
 }
 
-enum err js_send(struct js_edge *edge, struct lanes_at via, struct bytes to,
-                 const struct js_msg *msg)
+enum err js_publish_via_edge(struct js_edge *edge, struct lanes_at via, struct bytes to,
+                             const struct js_msg *msg)
 {
     if (is_this_edge(edge, via)) {
-        js_tell(edge, to, msg);
+        js_publish_to_subscribers(edge, to, msg);
         return ERR_OK;
     }
-    struct writer w = writer_of(&edge->letter);
-    write_u8(&w, PASS_TELL);
+    struct writer w = writer_of(&edge->lane_frame);
+    write_u8(&w, FORWARD_FRAME_PUBLISH);
     write_blob(&w, to);
-    return send_passed(edge, via, &w, msg);
+    return send_forward_frame(edge, via, &w, msg);
 }
 
-bool js_pass_to(const struct js_request *request, struct lanes_at to)
+bool js_forward_to_edge(const struct js_request *request, struct lanes_at to)
 {
     struct js_edge *edge = request->edge;
     if (is_this_edge(edge, to)) {
         return false;
     }
-    struct writer w = writer_of(&edge->letter);
-    write_u8(&w, PASS_REQUEST);
+    struct writer w = writer_of(&edge->lane_frame);
+    write_u8(&w, FORWARD_FRAME_REQUEST);
     write_u32(&w, request->from.node);
     write_u8(&w, (uint8_t)request->from.edge);
     write_u8(&w, (uint8_t)(request->hops + 1));
     write_u64(&w, request->memo);
     write_blob(&w, request->stream_name);
-    return send_passed(edge, to, &w, &request->msg) == ERR_OK;
+    return send_forward_frame(edge, to, &w, &request->msg) == ERR_OK;
 }
 
-static bool send_request(const struct js_request *request, const struct js_group *group)
+static bool send_to_remote_home(const struct js_request *request, const struct js_group *group)
 {
     struct lanes_at to;
-    return request->hops < PASS_HOPS_MAX && js_home_where(request->edge, group->id, &to) &&
-           js_pass_to(request, to);
+    return request->hops < FORWARD_HOPS_MAX && js_home_locate(request->edge, group->id, &to) &&
+           js_forward_to_edge(request, to);
 }
 
 /* ---- on the home edge ------------------------------------------------------------------------ */
 
-bool js_pass_enter(struct js_request *request)
+bool js_request_resolve_home(struct js_request *request)
 {
-    request->stream = js_stream_named(request->edge, request->stream_name);
+    request->stream = js_stream_by_name(request->edge, request->stream_name);
     request->home =
-        request->stream != NULL ? js_home_of(request->edge, request->stream->group) : NULL;
+        request->stream != NULL ? js_local_home(request->edge, request->stream->group) : NULL;
     return request->home != NULL;
 }
 
 static void handle_at_home(const struct js_request *request)
 {
     struct js_request entered = *request;
-    if (js_pass_enter(&entered)) {
+    if (js_request_resolve_home(&entered)) {
         entered.route->handle(&entered);
     } else if (loop_now(request->edge->loop) < request->until) {
         entered.txn = NULL;
-        js_pass_named(&entered);
+        js_forward_by_stream_name(&entered);
     } else {
-        js_refuse_err(request, ERR_NO_LEADER);
+        js_reject_err(request, ERR_NO_LEADER);
     }
 }
 
-static void read_at_home(const struct js_request *request)
+static void handle_after_group_read(const struct js_request *request)
 {
-    const struct js_stream *stream = js_stream_named(request->edge, request->stream_name);
+    const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     if (stream == NULL) {
-        js_refuse(request, JS_ERR_STREAM_NOT_FOUND, NULL);
+        js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else {
-        js_hold_group(request, stream->group, handle_at_home);
+        js_await_group_read(request, stream->group, handle_at_home);
     }
 }
 
-/* Handles the request if this edge is the group's home, and otherwise forwards it if `may_leave` is
- * true. Returns false if the request has to wait. */
-static bool move_request(const struct js_request *request, struct js_group *group, bool may_leave)
+/* Handles the request if this edge is the group's home, and otherwise forwards it if `may_forward`
+ * is true. Returns false if the request has to wait. */
+static bool handle_or_forward(const struct js_request *request, struct js_group *group,
+                              bool may_forward)
 {
-    if (js_home_of(group->edge, group->id) == NULL) {
-        return may_leave && send_request(request, group);
+    if (js_local_home(group->edge, group->id) == NULL) {
+        return may_forward && send_to_remote_home(request, group);
     }
-    if ((request->route->flags & JS_FRESH) == 0) {
+    if ((request->route->flags & JS_LINEARIZABLE) == 0) {
         handle_at_home(request);
     } else if (is_this_edge(group->edge, request->from)) {
-        read_at_home(request);
+        handle_after_group_read(request);
     } else {
         /* wait for the operations forwarded here before this request */
-        js_hold_behind(request, group, read_at_home);
+        js_await_queued_ops(request, group, handle_after_group_read);
     }
     return true;
 }
 
 /* ---- waiting --------------------------------------------------------------------------------- */
 
-static void on_pass_patience(struct loop_timer *timer)
+static void on_forward_retry(struct loop_timer *timer)
 {
-    js_pass_waiting(CONTAINER_OF(timer, struct js_group, patience));
+    js_forward_retry_waiting(CONTAINER_OF(timer, struct js_group, forward_retry));
 }
 
-void js_pass_waiting(struct js_group *group)
+void js_forward_retry_waiting(struct js_group *group)
 {
     struct js_edge *edge = group->edge;
     clk_ns now = loop_now(edge->loop);
     struct list *link = NULL;
     while ((link = list_pop_front(&group->waiting)) != NULL) {
-        struct js_held *held = CONTAINER_OF(link, struct js_held, link);
-        const struct js_stream *stream = js_stream_named(edge, held->request->stream_name);
+        struct js_suspended_request *suspended =
+            CONTAINER_OF(link, struct js_suspended_request, link);
+        const struct js_stream *stream = js_stream_by_name(edge, suspended->request->stream_name);
         if (stream == NULL) {
-            js_pass_named(held->request);
-        } else if (edge->closing || now >= held->request->until) {
-            js_refuse_err(held->request, ERR_NO_LEADER);
-        } else if (!move_request(held->request, stream->place, true)) {
+            js_forward_by_stream_name(suspended->request);
+        } else if (edge->closing || now >= suspended->request->until) {
+            js_reject_err(suspended->request, ERR_NO_LEADER);
+        } else if (!handle_or_forward(suspended->request, stream->group_state, true)) {
             list_push_front(&group->waiting, link);
-            loop_timer_set(edge->loop, &group->patience, now + PASS_RETRY, on_pass_patience);
+            loop_timer_set(edge->loop, &group->forward_retry, now + FORWARD_RETRY_DELAY,
+                           on_forward_retry);
             return;
         }
-        js_held_free(held);
+        js_suspended_free(suspended);
     }
-    loop_timer_cancel(edge->loop, &group->patience);
+    loop_timer_cancel(edge->loop, &group->forward_retry);
 }
 
-static void move_or_wait(const struct js_request *request, struct js_group *group)
+static void forward_or_wait(const struct js_request *request, struct js_group *group)
 {
     struct loop *loop = group->edge->loop;
     /* A request that was already forwarded more than once waits first, so that it does not bounce
      * rapidly between nodes. */
-    if (list_empty(&group->waiting) && move_request(request, group, request->hops <= 1)) {
+    if (list_empty(&group->waiting) && handle_or_forward(request, group, request->hops <= 1)) {
         return;
     }
-    struct js_held *held = js_held_new(request);
-    if (held != NULL) {
-        list_push_back(&group->waiting, &held->link);
+    struct js_suspended_request *suspended = js_suspended_new(request);
+    if (suspended != NULL) {
+        list_push_back(&group->waiting, &suspended->link);
     }
-    if (held != NULL && !loop_timer_is_set(&group->patience)) {
-        loop_timer_after(loop, &group->patience, PASS_RETRY, on_pass_patience);
+    if (suspended != NULL && !loop_timer_is_set(&group->forward_retry)) {
+        loop_timer_after(loop, &group->forward_retry, FORWARD_RETRY_DELAY, on_forward_retry);
     }
 }
 
-static void move_named(const struct js_request *request)
+static void resume_forwarding(const struct js_request *request)
 {
-    const struct js_stream *stream = js_stream_named(request->edge, request->stream_name);
+    const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     if (stream == NULL) {
-        js_refuse(request, JS_ERR_STREAM_NOT_FOUND, NULL);
+        js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else {
-        move_or_wait(request, stream->place);
+        forward_or_wait(request, stream->group_state);
     }
 }
 
-void js_home_pass(const struct js_request *request, const struct js_stream *stream)
+void js_forward_to_home(const struct js_request *request, const struct js_stream *stream)
 {
-    struct js_request passed = *request;
-    passed.stream_name = stream->name;
-    passed.txn = NULL;
-    if ((request->route->flags & JS_FRESH) != 0 && request->hops == 0) {
-        js_hold_behind(&passed, stream->place, move_named);
+    struct js_request forwarded = *request;
+    forwarded.stream_name = stream->name;
+    forwarded.txn = NULL;
+    if ((request->route->flags & JS_LINEARIZABLE) != 0 && request->hops == 0) {
+        js_await_queued_ops(&forwarded, stream->group_state, resume_forwarding);
     } else {
-        move_or_wait(&passed, stream->place);
+        forward_or_wait(&forwarded, stream->group_state);
     }
 }
 
-static void pass_if_named(const struct js_request *request)
+static void forward_if_stream_exists(const struct js_request *request)
 {
-    const struct js_stream *stream = js_stream_named(request->edge, request->stream_name);
+    const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     if (stream == NULL) {
-        js_refuse(request, JS_ERR_STREAM_NOT_FOUND, NULL);
+        js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else {
-        js_home_pass(request, stream);
+        js_forward_to_home(request, stream);
     }
 }
 
-void js_pass_named(const struct js_request *request)
+void js_forward_by_stream_name(const struct js_request *request)
 {
-    if (js_stream_named(request->edge, request->stream_name) == NULL) {
-        js_hold_directory(request, pass_if_named);
+    if (js_stream_by_name(request->edge, request->stream_name) == NULL) {
+        js_await_directory_read(request, forward_if_stream_exists);
     } else {
-        pass_if_named(request);
+        forward_if_stream_exists(request);
     }
 }
 
 /* ---- receiving ------------------------------------------------------------------------------- */
 
-static bool read_passed(struct reader *r, struct js_msg *ret_msg)
+static bool decode_forwarded_message(struct reader *r, struct js_msg *ret_msg)
 {
     ret_msg->subject = read_blob(r, reader_left(r));
     ret_msg->reply = read_blob(r, BROKER_SUBJECT_MAX);
@@ -240,7 +245,7 @@ static bool read_passed(struct reader *r, struct js_msg *ret_msg)
     return reader_ok(r);
 }
 
-static void take_passed_request(struct js_edge *edge, struct reader *r)
+static void handle_forwarded_request(struct js_edge *edge, struct reader *r)
 {
     struct lanes_at from = {.node = read_u32(r)};
     from.edge = read_u8(r);
@@ -250,44 +255,44 @@ static void take_passed_request(struct js_edge *edge, struct reader *r)
     struct js_msg msg;
     struct js_request request;
     uint32_t edges = from.node == edge->self.node ? node_edge_count(edge->node) : NODE_EDGES_MAX;
-    if (read_passed(r, &msg) && from.node > 0 && from.node <= NODE_ID_MAX && from.edge < edges &&
-        edge->hooks->read_request(edge, &msg, &request)) {
+    if (decode_forwarded_message(r, &msg) && from.node > 0 && from.node <= NODE_ID_MAX &&
+        from.edge < edges && edge->hooks->read_request(edge, &msg, &request)) {
         request.from = from;
         request.hops = hops;
         request.memo = memo;
         request.stream_name = stream_name;
         if (stream_name.len > 0) {
-            js_pass_named(&request);
-        } else if (request.route->flags == JS_OF_EDGES) {
+            js_forward_by_stream_name(&request);
+        } else if (request.route->flags == JS_INTERNAL) {
             request.route->handle(&request);
         }
     }
 }
 
-static void on_passed(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_forward_frame(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
 {
     struct js_edge *edge = CONTAINER_OF(handler, struct js_edge, lane);
     struct reader r = reader_of(body);
     uint8_t kind = read_u8(&r);
     (void)from;
-    if (kind == PASS_REQUEST) {
-        take_passed_request(edge, &r);
+    if (kind == FORWARD_FRAME_REQUEST) {
+        handle_forwarded_request(edge, &r);
         return;
     }
     struct js_msg msg;
     struct bytes to = read_blob(&r, BROKER_SUBJECT_MAX);
-    if (kind == PASS_TELL && read_passed(&r, &msg)) {
-        js_tell(edge, to, &msg);
+    if (kind == FORWARD_FRAME_PUBLISH && decode_forwarded_message(&r, &msg)) {
+        js_publish_to_subscribers(edge, to, &msg);
     }
 }
 
-void js_pass_open(struct js_edge *edge)
+void js_forward_open(struct js_edge *edge)
 {
-    edge->lane.message = on_passed;
+    edge->lane.message = on_forward_frame;
     lanes_handle(node_lanes(edge->node_edge), LANES_STREAM, &edge->lane);
 }
 
-void js_pass_close(struct js_edge *edge)
+void js_forward_close(struct js_edge *edge)
 {
     lanes_handle(node_lanes(edge->node_edge), LANES_STREAM, NULL);
 }

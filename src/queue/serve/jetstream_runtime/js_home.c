@@ -12,38 +12,40 @@ enum {
 
 #define HOME_RETRY CLK_MS(50)
 
-struct js_home *js_home_of(struct js_edge *edge, raft_group_id group)
+struct js_group_home *js_local_home(struct js_edge *edge, raft_group_id group)
 {
-    struct js_group *place = js_group_find(edge, group);
-    return place != NULL && place->home != NULL && place->home->is_open ? place->home : NULL;
+    struct js_group *js_group = js_group_find(edge, group);
+    return js_group != NULL && js_group->home != NULL && js_group->home->is_open ? js_group->home
+                                                                                 : NULL;
 }
 
-bool js_home_where(struct js_edge *edge, raft_group_id group, struct lanes_at *ret_at)
+bool js_home_locate(struct js_edge *edge, raft_group_id group, struct lanes_at *ret_at)
 {
-    const struct js_group *place = js_group_find(edge, group);
-    if (place == NULL || place->row.state != GROUP_SERVING || place->row.seen.leader == 0) {
+    const struct js_group *js_group = js_group_find(edge, group);
+    if (js_group == NULL || js_group->row.state != GROUP_SERVING ||
+        js_group->row.seen.leader == 0) {
         return false;
     }
     uint32_t spread = group % HOME_SPREAD;
-    bool is_here = place->row.seen.leader == edge->self.node;
+    bool is_here = js_group->row.seen.leader == edge->self.node;
     *ret_at =
-        (struct lanes_at){place->row.seen.leader,
+        (struct lanes_at){js_group->row.seen.leader,
                           is_here ? spread % node_edge_count(edge->node) : LANES_SPREAD + spread};
     return true;
 }
 
-enum err js_home_peek(struct js_home *home, node_peek_fn *fn, void *context)
+enum err js_home_read_tables(struct js_group_home *home, node_peek_fn *fn, void *context)
 {
     return node_peek(home->edge->node_edge, home->group, fn, context);
 }
 
-static void catch_home_up(struct loop_timer *timer);
+static void start_home_catch_up(struct loop_timer *timer);
 
 /* Opens the home. Runs from a timer, outside any read, so that the code that it notifies may read
  * the tables. */
 static void open_home(struct loop_timer *timer)
 {
-    struct js_home *home = CONTAINER_OF(timer, struct js_home, again);
+    struct js_group_home *home = CONTAINER_OF(timer, struct js_group_home, retry_timer);
     if (home->edge->hooks->home_open(home) != ERR_OK) {
         loop_timer_after(home->edge->loop, timer, HOME_RETRY, open_home);
         return;
@@ -51,35 +53,35 @@ static void open_home(struct loop_timer *timer)
     home->is_open = true;
     js_relays_open(home);
     js_maintenance_open(home);
-    js_pass_waiting(home->place);
+    js_forward_retry_waiting(home->group_state);
 }
 
-static void on_home_read(struct node_reading *reading, enum err err,
-                         const struct node_snapshot *snapshot)
+static void on_home_caught_up(struct node_reading *reading, enum err err,
+                              const struct node_snapshot *snapshot)
 {
-    struct js_home *home = CONTAINER_OF(reading, struct js_home, reading);
+    struct js_group_home *home = CONTAINER_OF(reading, struct js_group_home, reading);
     struct loop *loop = home->edge->loop;
     (void)snapshot;
     home->is_reading = false;
-    loop_timer_after(loop, &home->again, err == ERR_OK ? 0 : HOME_RETRY,
-                     err == ERR_OK ? open_home : catch_home_up);
+    loop_timer_after(loop, &home->retry_timer, err == ERR_OK ? 0 : HOME_RETRY,
+                     err == ERR_OK ? open_home : start_home_catch_up);
 }
 
-static void catch_home_up(struct loop_timer *timer)
+static void start_home_catch_up(struct loop_timer *timer)
 {
-    struct js_home *home = CONTAINER_OF(timer, struct js_home, again);
+    struct js_group_home *home = CONTAINER_OF(timer, struct js_group_home, retry_timer);
     const struct node_call call = {.group = home->group};
     home->is_reading = true;
-    home->reading.done = on_home_read;
+    home->reading.done = on_home_caught_up;
     enum err err = node_read(home->edge->node_edge, &call, NODE_CONSISTENT, &home->reading);
     if (err != ERR_OK) {
-        on_home_read(&home->reading, err, NULL);
+        on_home_caught_up(&home->reading, err, NULL);
     }
 }
 
 void js_home_close(struct js_group *group)
 {
-    struct js_home *home = group->home;
+    struct js_group_home *home = group->home;
     if (home == NULL) {
         return;
     }
@@ -91,26 +93,27 @@ void js_home_close(struct js_group *group)
     if (home->is_reading) {
         node_read_cancel(group->edge->node_edge, &home->reading);
     }
-    loop_timer_cancel(group->edge->loop, &home->again);
+    loop_timer_cancel(group->edge->loop, &home->retry_timer);
     group->home = NULL;
     mem_free(home);
 }
 
-void js_home_follow(struct js_group *group)
+void js_home_open_or_close(struct js_group *group)
 {
     struct js_edge *edge = group->edge;
     struct lanes_at at;
-    if (list_empty(&group->streams) || !js_home_where(edge, group->id, &at) ||
+    if (list_empty(&group->streams) || !js_home_locate(edge, group->id, &at) ||
         at.node != edge->self.node || at.edge != edge->self.edge) {
         js_home_close(group);
     } else if (group->home == NULL) {
         group->home = mem_alloc(sizeof(*group->home));
-        *group->home = (struct js_home){.edge = edge, .group = group->id, .place = group};
-        catch_home_up(&group->home->again);
+        *group->home =
+            (struct js_group_home){.edge = edge, .group = group->id, .group_state = group};
+        start_home_catch_up(&group->home->retry_timer);
     } else if (group->home->is_open) {
-        js_maintenance_directory(group->home);
+        js_maintenance_schedule(group->home);
     }
-    js_pass_waiting(group);
+    js_forward_retry_waiting(group);
 }
 
 /* ---- time ------------------------------------------------------------------------------------ */
@@ -120,12 +123,12 @@ static int64_t date_offset_ns(const struct js_edge *edge, raft_group_id group)
     return cluster_clock_offset_ms(node_clock(edge->node), group) * (int64_t)CLK_MS(1);
 }
 
-clk_ms js_home_now_ms(const struct js_home *home)
+clk_ms js_home_now_ms(const struct js_group_home *home)
 {
     return cluster_clock_now_ms(node_clock(home->edge->node), home->group);
 }
 
-uint64_t js_home_date_ns(const struct js_home *home, uint64_t time_ns)
+uint64_t js_home_date_ns(const struct js_group_home *home, uint64_t time_ns)
 {
     return clk_shift(time_ns, date_offset_ns(home->edge, home->group));
 }

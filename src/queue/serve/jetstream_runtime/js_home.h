@@ -17,42 +17,43 @@ struct home_delivery_state;
 struct js_group;
 
 /* A group's state on its home edge. It handles requests only while `is_open` is set. */
-struct js_home {
+struct js_group_home {
     struct js_edge *edge;
     raft_group_id group;
     /* State of the delivery module. deliver_home_open creates it when the home opens, before any
      * request is handled. deliver_home_close frees it before the home is freed. */
     struct home_delivery_state *deliver;
     /* The remaining fields are private. */
-    struct js_group *place;
+    struct js_group *group_state;
     bool is_open;
     bool is_reading;
     struct node_reading reading;
-    struct loop_timer again;
-    struct js_maintenance tend;
+    struct loop_timer retry_timer;
+    struct js_maintenance maintenance;
     struct js_relays relays;
 };
 
 /* Returns the group's home, or NULL if this edge thread is not currently its home. */
-struct js_home *js_home_of(struct js_edge *edge, raft_group_id group);
+struct js_group_home *js_local_home(struct js_edge *edge, raft_group_id group);
 
 /* Finds the edge thread that is, or is about to be, the group's home, according to this edge's
  * view. Returns false if the group has no home. */
-bool js_home_where(struct js_edge *edge, raft_group_id group, struct lanes_at *ret_at);
+bool js_home_locate(struct js_edge *edge, raft_group_id group, struct lanes_at *ret_at);
 
 /* Calls `fn` with the local replica's current snapshot of the group's tables, like node_peek. */
-ERR_CHECKED enum err js_home_peek(struct js_home *home, node_peek_fn *fn, void *context);
+ERR_CHECKED enum err js_home_read_tables(struct js_group_home *home, node_peek_fn *fn,
+                                         void *context);
 
 /* Forwards a request received on this edge to its stream's home edge, where route->handle is
  * called; this may happen here and immediately. If there is no home, the request waits a few
  * seconds and is then rejected. Meant for routes without JS_AT_HOME whose handler decides whether
  * to forward (acks): the handler runs a second time on the home edge, with request->home set. */
-void js_home_pass(const struct js_request *request, const struct js_stream *stream);
+void js_forward_to_home(const struct js_request *request, const struct js_stream *stream);
 
 /* Returns the timestamp that a log entry of the home's group would get now. */
-clk_ms js_home_now_ms(const struct js_home *home);
+clk_ms js_home_now_ms(const struct js_group_home *home);
 /* Converts a time that is stored in the home's group to the date that clients see. 0 stays 0. */
-uint64_t js_home_date_ns(const struct js_home *home, uint64_t time_ns);
+uint64_t js_home_date_ns(const struct js_group_home *home, uint64_t time_ns);
 /* Converts a client's date to the time of the group. 0 stays 0. */
 uint64_t js_group_time_ns(const struct js_edge *edge, raft_group_id group, uint64_t date_ns);
 
@@ -60,23 +61,23 @@ uint64_t js_group_time_ns(const struct js_edge *edge, raft_group_id group, uint6
 
 /* Opens or closes the group's home on this edge, according to the group's row and its streams. Must
  * not be called inside a read of the tables. */
-void js_home_follow(struct js_group *group);
+void js_home_open_or_close(struct js_group *group);
 void js_home_close(struct js_group *group);
 
 /* Defined in js_forward.c: */
-void js_pass_open(struct js_edge *edge);
-void js_pass_close(struct js_edge *edge);
+void js_forward_open(struct js_edge *edge);
+void js_forward_close(struct js_edge *edge);
 /* Forwards the request to the home edge of the stream that it names. If this edge does not know the
  * stream, it first refreshes its directory. */
-void js_pass_named(const struct js_request *request);
+void js_forward_by_stream_name(const struct js_request *request);
 /* Sends the request to edge `to`. A request that names no stream is handled there. Returns false if
  * the request was not sent. */
-bool js_pass_to(const struct js_request *request, struct lanes_at to);
+bool js_forward_to_edge(const struct js_request *request, struct lanes_at to);
 /* Retries the requests that wait for the group's home. Call it when the group may have a home
  * again. */
-void js_pass_waiting(struct js_group *group);
+void js_forward_retry_waiting(struct js_group *group);
 /* Looks up request->stream and request->home again. Returns false if the stream is gone or this
  * edge is no longer its home. */
-bool js_pass_enter(struct js_request *request);
+bool js_request_resolve_home(struct js_request *request);
 
 #endif

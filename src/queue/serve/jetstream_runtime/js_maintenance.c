@@ -10,42 +10,43 @@
 #include "log/log.h"
 
 enum {
-    SETTLED_AT_ONCE = 64,
+    RECONCILED_AT_ONCE = 64,
     /* The pause after a refresh of the consumers' gauges is at least this multiple of its
      * duration. */
     CONSUMER_GAUGES_REST = 20
 };
 
-#define TEND_PAUSE    CLK_MS(25) /* minimum time between passes, however many entries are applied */
-#define SETTLE_PAUSE  CLK_MS(250)
-#define GAUGES_PAUSE  CLK_S(1)
-#define SEARCH_DELAY  CLK_S(5)  /* by this age a stream has certainly reached the local directory */
-#define TICK_WAIT_MAX CLK_S(60) /* bounded because the wall clock may be adjusted */
+/* minimum time between passes, however many entries are applied */
+#define MAINTENANCE_PAUSE CLK_MS(25)
+#define RECONCILE_PAUSE   CLK_MS(250)
+#define GAUGES_PAUSE      CLK_S(1)
+#define SEARCH_DELAY      CLK_S(5) /* by this age a stream has certainly reached the local directory */
+#define TICK_WAIT_MAX     CLK_S(60) /* bounded because the wall clock may be adjusted */
 
-static void on_tend_timer(struct loop_timer *timer);
+static void on_maintenance_timer(struct loop_timer *timer);
 
-static void tend_by(struct js_home *home, clk_ns at)
+static void schedule_pass_by(struct js_group_home *home, clk_ns at)
 {
-    struct js_maintenance *tend = &home->tend;
-    if (at != CLK_NEVER && (!loop_timer_is_set(&tend->timer) || at < tend->at)) {
-        tend->at = at;
-        loop_timer_set(home->edge->loop, &tend->timer, at, on_tend_timer);
+    struct js_maintenance *maintenance = &home->maintenance;
+    if (at != CLK_NEVER && (!loop_timer_is_set(&maintenance->timer) || at < maintenance->at)) {
+        maintenance->at = at;
+        loop_timer_set(home->edge->loop, &maintenance->timer, at, on_maintenance_timer);
     }
 }
 
 /* Callback data of a maintenance operation. If a stream is dropped, its name follows this
  * struct. */
-struct tend_note {
+struct maintenance_op_note {
     raft_group_id group;
     uint64_t dropped;
 };
 
-static void on_tended(struct js_edge *edge, const struct js_outcome *outcome)
+static void on_maintenance_op_done(struct js_edge *edge, const struct js_op_outcome *outcome)
 {
-    const struct tend_note *note = (const void *)outcome->note.data;
-    struct js_home *home = js_home_of(edge, note->group);
+    const struct maintenance_op_note *note = (const void *)outcome->note.data;
+    struct js_group_home *home = js_local_home(edge, note->group);
     bool is_done = outcome->err == ERR_OK && outcome->result->error == 0;
-    js_group_find(edge, note->group)->tended--;
+    js_group_find(edge, note->group)->maintenance_ops--;
     if (is_done && note->dropped != 0) {
         struct bytes name = bytes_from(outcome->note, sizeof(*note));
         js_command_end(edge, STREAM_CMD_FORGET,
@@ -53,38 +54,41 @@ static void on_tended(struct js_edge *edge, const struct js_outcome *outcome)
     }
     if (home != NULL) {
         bool has_more = is_done && outcome->result->flag;
-        tend_by(home, loop_now(edge->loop) + (has_more ? 0 : TEND_PAUSE));
+        schedule_pass_by(home, loop_now(edge->loop) + (has_more ? 0 : MAINTENANCE_PAUSE));
     }
 }
 
-static void end_tend_op(struct js_home *home, enum err err, const struct js_stream *dropped)
+static void end_maintenance_op(struct js_group_home *home, enum err err,
+                               const struct js_stream *dropped)
 {
-    const struct tend_note note = {home->group, dropped != NULL ? dropped->id : 0};
+    const struct maintenance_op_note note = {home->group, dropped != NULL ? dropped->id : 0};
     struct bytes name = dropped != NULL ? dropped->name : bytes_of(NULL, 0);
-    uint8_t *at = js_op_end_noted(home->edge, err, on_tended, sizeof(note) + name.len, &err);
+    uint8_t *at = js_op_end_alloc_note(home->edge, err, on_maintenance_op_done,
+                                       sizeof(note) + name.len, &err);
     if (at == NULL) {
-        tend_by(home, loop_now(home->edge->loop) + SETTLE_PAUSE);
+        schedule_pass_by(home, loop_now(home->edge->loop) + RECONCILE_PAUSE);
         return;
     }
-    (void)js_keep_bytes(&at, bytes_of(&note, sizeof(note)));
-    (void)js_keep_bytes(&at, name);
-    home->place->tended++;
+    (void)js_append_bytes(&at, bytes_of(&note, sizeof(note)));
+    (void)js_append_bytes(&at, name);
+    home->group_state->maintenance_ops++;
 }
 
 /* ---- reconciling the group with the directory ------------------------------------------------ */
 
 /* Returns true if the group's copy of the stream matches the directory. Otherwise proposes the
  * operation that updates or drops it. */
-static bool settle_stream(struct js_home *home, struct table_txn *txn, struct js_stream *stream)
+static bool reconcile_stream(struct js_group_home *home, struct table_txn *txn,
+                             struct js_stream *stream)
 {
     struct stream_entry entry;
     if (stream->deleting) {
-        end_tend_op(home, stream_write_drop(js_op_begin(home->edge, home->group), stream->id),
-                    stream);
+        end_maintenance_op(
+            home, stream_write_drop(js_op_begin(home->edge, home->group), stream->id), stream);
         return false;
     }
     if (stream_get_entry(txn, stream->id, &entry) == ERR_OK && entry.version >= stream->version) {
-        stream->settled = stream->version;
+        stream->reconciled_version = stream->version;
         return true;
     }
     entry = (struct stream_entry){.id = stream->id,
@@ -92,39 +96,41 @@ static bool settle_stream(struct js_home *home, struct table_txn *txn, struct js
                                   .version = stream->version,
                                   .created_ms = stream->created_ms,
                                   .config = stream->config};
-    end_tend_op(home, stream_write_configure(js_op_begin(home->edge, home->group), &entry), NULL);
+    end_maintenance_op(home, stream_write_configure(js_op_begin(home->edge, home->group), &entry),
+                       NULL);
     return false;
 }
 
-static void settle_streams(struct js_home *home, struct table_txn *txn)
+static void reconcile_streams(struct js_group_home *home, struct table_txn *txn)
 {
     struct js_edge *edge = home->edge;
-    uint32_t asked = 1;
-    uint32_t unsettled = 0;
-    LIST_FOREACH_ENTRY (struct js_stream, stream, &home->place->streams, in_group) {
-        asked = stream->config.replicas > asked ? stream->config.replicas : asked;
-        if (stream->settled != stream->version && unsettled < SETTLED_AT_ONCE) {
-            unsettled += !settle_stream(home, txn, stream);
+    uint32_t requested = 1;
+    uint32_t unreconciled = 0;
+    LIST_FOREACH_ENTRY (struct js_stream, stream, &home->group_state->streams, in_group) {
+        requested = stream->config.replicas > requested ? stream->config.replicas : requested;
+        if (stream->reconciled_version != stream->version && unreconciled < RECONCILED_AT_ONCE) {
+            unreconciled += !reconcile_stream(home, txn, stream);
         }
     }
-    uint32_t size = js_replicas_kept(edge, asked);
-    if (size > js_replicas_of(edge, &home->place->row)) {
+    uint32_t size = js_effective_replicas(edge, requested);
+    if (size > js_group_target_replicas(edge, &home->group_state->row)) {
         js_command_end(edge, GROUP_CMD_SIZE,
                        group_size_encode(home->group, size, js_command_begin(edge)));
-        unsettled++;
+        unreconciled++;
     }
-    home->tend.is_unsettled = unsettled > 0;
-    home->tend.settle_at = loop_now(edge->loop) + (unsettled > 0 ? SETTLE_PAUSE : 0);
+    home->maintenance.needs_reconcile = unreconciled > 0;
+    home->maintenance.reconcile_at =
+        loop_now(edge->loop) + (unreconciled > 0 ? RECONCILE_PAUSE : 0);
 }
 
-struct unlisted_search {
-    struct js_home *home;
+struct unlisted_stream_search {
+    struct js_group_home *home;
     struct table_txn *txn;
 };
 
-static enum err report_unlisted(void *context, const struct stream *stream)
+static enum err log_unlisted_stream(void *context, const struct stream *stream)
 {
-    const struct unlisted_search *search = context;
+    const struct unlisted_stream_search *search = context;
     struct js_edge *edge = search->home->edge;
     struct stream_entry entry;
     if (!js_stream_is_listed(edge, stream->id) &&
@@ -138,141 +144,146 @@ static enum err report_unlisted(void *context, const struct stream *stream)
 
 /* ---- the maintenance pass -------------------------------------------------------------------- */
 
-static enum err tick_if_due(struct js_home *home, struct table_txn *txn)
+static enum err propose_expiry_if_due(struct js_group_home *home, struct table_txn *txn)
 {
     struct loop *loop = home->edge->loop;
     clk_ms due_ms = 0;
     clk_ms now_ms = js_home_now_ms(home);
     enum err err = stream_due(txn, &due_ms);
     if (err == ERR_OK && due_ms <= now_ms) {
-        end_tend_op(home, stream_write_tick(js_op_begin(home->edge, home->group)), NULL);
+        end_maintenance_op(home, stream_write_tick(js_op_begin(home->edge, home->group)), NULL);
     } else if (err == ERR_OK && due_ms != UINT64_MAX) {
         bool is_far = due_ms - now_ms > TICK_WAIT_MAX / CLK_MS(1);
-        tend_by(home, loop_now(loop) + (is_far ? TICK_WAIT_MAX : CLK_MS(due_ms - now_ms)));
+        schedule_pass_by(home, loop_now(loop) + (is_far ? TICK_WAIT_MAX : CLK_MS(due_ms - now_ms)));
     }
     return err;
 }
 
-static enum err tend_group(void *context, struct table_txn *txn)
+static enum err run_maintenance_pass(void *context, struct table_txn *txn)
 {
-    struct js_home *home = context;
-    struct js_maintenance *tend = &home->tend;
+    struct js_group_home *home = context;
+    struct js_maintenance *maintenance = &home->maintenance;
     clk_ns now = loop_now(home->edge->loop);
     enum err err = ERR_OK;
     /* otherwise the completion of these operations triggers another pass */
-    if (home->place->tended == 0) {
-        if (tend->is_unsettled && now >= tend->settle_at) {
-            settle_streams(home, txn);
+    if (home->group_state->maintenance_ops == 0) {
+        if (maintenance->needs_reconcile && now >= maintenance->reconcile_at) {
+            reconcile_streams(home, txn);
         }
-        err = tick_if_due(home, txn);
-        tend_by(home, tend->is_unsettled ? tend->settle_at : CLK_NEVER);
+        err = propose_expiry_if_due(home, txn);
+        schedule_pass_by(home,
+                         maintenance->needs_reconcile ? maintenance->reconcile_at : CLK_NEVER);
     }
-    if (err == ERR_OK && tend->has_news && now >= tend->gauges_at) {
-        tend->has_news = false;
-        tend->gauges_at = now + GAUGES_PAUSE;
-        tend->has_consumer_news = true;
-        js_gauges_renew(home, txn);
+    if (err == ERR_OK && maintenance->has_stale_gauges && now >= maintenance->gauges_at) {
+        maintenance->has_stale_gauges = false;
+        maintenance->gauges_at = now + GAUGES_PAUSE;
+        maintenance->has_stale_consumer_gauges = true;
+        js_stream_gauges_refresh(home, txn);
     }
-    if (err == ERR_OK && tend->has_consumer_news && now >= tend->consumer_gauges_at) {
+    if (err == ERR_OK && maintenance->has_stale_consumer_gauges &&
+        now >= maintenance->consumer_gauges_at) {
         const int64_t began_us = clk_uptime_us();
-        js_consumer_gauges_renew(home, txn);
+        js_consumer_gauges_refresh(home, txn);
         const clk_ns took = CLK_US((uint64_t)(clk_uptime_us() - began_us));
-        tend->consumer_gauges_at = now + max_u64(GAUGES_PAUSE, CONSUMER_GAUGES_REST * took);
+        maintenance->consumer_gauges_at = now + max_u64(GAUGES_PAUSE, CONSUMER_GAUGES_REST * took);
     }
-    if (err == ERR_OK && now >= tend->search_at) {
-        tend->search_at = CLK_NEVER;
-        err = stream_each(txn, report_unlisted, &(struct unlisted_search){home, txn});
+    if (err == ERR_OK && now >= maintenance->search_at) {
+        maintenance->search_at = CLK_NEVER;
+        err = stream_each(txn, log_unlisted_stream, &(struct unlisted_stream_search){home, txn});
     }
-    tend_by(home, tend->has_news ? tend->gauges_at : CLK_NEVER);
-    tend_by(home, tend->has_consumer_news ? tend->consumer_gauges_at : CLK_NEVER);
-    tend_by(home, tend->search_at);
+    schedule_pass_by(home, maintenance->has_stale_gauges ? maintenance->gauges_at : CLK_NEVER);
+    schedule_pass_by(home, maintenance->has_stale_consumer_gauges ? maintenance->consumer_gauges_at
+                                                                  : CLK_NEVER);
+    schedule_pass_by(home, maintenance->search_at);
     return err;
 }
 
 /* Discards what is known about the group's streams, and schedules a full recheck. */
-static void doubt_group(struct js_home *home)
+static void schedule_full_recheck(struct js_group_home *home)
 {
-    LIST_FOREACH (link, &home->place->streams) {
-        CONTAINER_OF(link, struct js_stream, in_group)->settled = 0;
+    LIST_FOREACH (link, &home->group_state->streams) {
+        CONTAINER_OF(link, struct js_stream, in_group)->reconciled_version = 0;
     }
-    home->tend.search_at = loop_now(home->edge->loop) + SEARCH_DELAY;
-    js_relays_doubt(home);
-    js_maintenance_directory(home);
+    home->maintenance.search_at = loop_now(home->edge->loop) + SEARCH_DELAY;
+    js_relays_recheck(home);
+    js_maintenance_schedule(home);
 }
 
 static void on_group_streams_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct js_home *home = CONTAINER_OF(watch, struct js_home, tend.watch);
+    struct js_group_home *home = CONTAINER_OF(watch, struct js_group_home, maintenance.watch);
     if (change->below) {
-        doubt_group(home);
+        schedule_full_recheck(home);
     }
-    home->tend.has_news = true;
-    tend_by(home, loop_now(home->edge->loop) + TEND_PAUSE);
+    home->maintenance.has_stale_gauges = true;
+    schedule_pass_by(home, loop_now(home->edge->loop) + MAINTENANCE_PAUSE);
 }
 
 static void on_group_consumers_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct js_home *home = CONTAINER_OF(watch, struct js_home, tend.consumer_watch);
+    struct js_group_home *home =
+        CONTAINER_OF(watch, struct js_group_home, maintenance.consumer_watch);
     (void)change;
-    home->tend.has_consumer_news = true;
-    tend_by(home, max_u64(home->tend.consumer_gauges_at, loop_now(home->edge->loop) + TEND_PAUSE));
+    home->maintenance.has_stale_consumer_gauges = true;
+    schedule_pass_by(home, max_u64(home->maintenance.consumer_gauges_at,
+                                   loop_now(home->edge->loop) + MAINTENANCE_PAUSE));
 }
 
-static void on_tend_event(struct node_listener *listener, enum node_event event)
+static void on_maintenance_node_event(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
-        doubt_group(CONTAINER_OF(listener, struct js_home, tend.listener));
+        schedule_full_recheck(CONTAINER_OF(listener, struct js_group_home, maintenance.listener));
     }
 }
 
-static void on_tend_timer(struct loop_timer *timer)
+static void on_maintenance_timer(struct loop_timer *timer)
 {
-    struct js_home *home = CONTAINER_OF(timer, struct js_home, tend.timer);
-    struct js_maintenance *tend = &home->tend;
+    struct js_group_home *home = CONTAINER_OF(timer, struct js_group_home, maintenance.timer);
+    struct js_maintenance *maintenance = &home->maintenance;
     struct js_edge *edge = home->edge;
-    if (!tend->is_watching) {
-        tend->is_watching = node_watch_add(edge->node_edge, &tend->watch, TABLE_STREAMS,
-                                           bytes_of(NULL, 0), true) == ERR_OK;
+    if (!maintenance->is_watching) {
+        maintenance->is_watching = node_watch_add(edge->node_edge, &maintenance->watch,
+                                                  TABLE_STREAMS, bytes_of(NULL, 0), true) == ERR_OK;
     }
-    if (!tend->is_watching_consumers) {
-        tend->is_watching_consumers =
-            node_watch_add(edge->node_edge, &tend->consumer_watch, TABLE_CONSUMERS,
+    if (!maintenance->is_watching_consumers) {
+        maintenance->is_watching_consumers =
+            node_watch_add(edge->node_edge, &maintenance->consumer_watch, TABLE_CONSUMERS,
                            bytes_of(NULL, 0), true) == ERR_OK;
     }
-    if (js_home_peek(home, tend_group, home) != ERR_OK || !tend->is_watching ||
-        !tend->is_watching_consumers) {
-        tend->at = loop_now(edge->loop) + SETTLE_PAUSE;
-        loop_timer_set(edge->loop, &tend->timer, tend->at, on_tend_timer);
+    if (js_home_read_tables(home, run_maintenance_pass, home) != ERR_OK ||
+        !maintenance->is_watching || !maintenance->is_watching_consumers) {
+        maintenance->at = loop_now(edge->loop) + RECONCILE_PAUSE;
+        loop_timer_set(edge->loop, &maintenance->timer, maintenance->at, on_maintenance_timer);
     }
 }
 
-void js_maintenance_directory(struct js_home *home)
+void js_maintenance_schedule(struct js_group_home *home)
 {
-    js_relays_follow(home);
-    home->tend.is_unsettled = true;
-    home->tend.has_news = true;
-    tend_by(home, loop_now(home->edge->loop));
+    js_relays_schedule_sync(home);
+    home->maintenance.needs_reconcile = true;
+    home->maintenance.has_stale_gauges = true;
+    schedule_pass_by(home, loop_now(home->edge->loop));
 }
 
-void js_maintenance_open(struct js_home *home)
+void js_maintenance_open(struct js_group_home *home)
 {
-    struct js_maintenance *tend = &home->tend;
-    tend->watch.changed = on_group_streams_changed;
-    tend->watch.group = home->group;
-    tend->consumer_watch.changed = on_group_consumers_changed;
-    tend->consumer_watch.group = home->group;
-    tend->listener.event = on_tend_event;
-    node_listen(home->edge->node_edge, &tend->listener);
-    doubt_group(home);
+    struct js_maintenance *maintenance = &home->maintenance;
+    maintenance->watch.changed = on_group_streams_changed;
+    maintenance->watch.group = home->group;
+    maintenance->consumer_watch.changed = on_group_consumers_changed;
+    maintenance->consumer_watch.group = home->group;
+    maintenance->listener.event = on_maintenance_node_event;
+    node_listen(home->edge->node_edge, &maintenance->listener);
+    schedule_full_recheck(home);
 }
 
-void js_maintenance_close(struct js_home *home)
+void js_maintenance_close(struct js_group_home *home)
 {
     struct js_edge *edge = home->edge;
-    node_unlisten(edge->node_edge, &home->tend.listener);
-    node_watch_remove(edge->node_edge, &home->tend.watch);
-    node_watch_remove(edge->node_edge, &home->tend.consumer_watch);
-    loop_timer_cancel(edge->loop, &home->tend.timer);
-    js_gauges_renew(home, NULL);
-    js_consumer_gauges_renew(home, NULL);
+    node_unlisten(edge->node_edge, &home->maintenance.listener);
+    node_watch_remove(edge->node_edge, &home->maintenance.watch);
+    node_watch_remove(edge->node_edge, &home->maintenance.consumer_watch);
+    loop_timer_cancel(edge->loop, &home->maintenance.timer);
+    js_stream_gauges_refresh(home, NULL);
+    js_consumer_gauges_refresh(home, NULL);
 }

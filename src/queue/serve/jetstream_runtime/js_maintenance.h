@@ -9,7 +9,7 @@
 
 #include "node/node.h"
 
-struct js_home;
+struct js_group_home;
 
 struct js_maintenance {
     struct node_watch watch;
@@ -19,10 +19,10 @@ struct js_maintenance {
     clk_ns at; /* when `timer` fires */
     bool is_watching;
     bool is_watching_consumers;
-    bool is_unsettled;      /* the group's streams may differ from the directory */
-    bool has_news;          /* the gauges need refreshing */
-    bool has_consumer_news; /* likewise the gauges of the consumers */
-    clk_ns settle_at;
+    bool needs_reconcile;           /* the group's streams may differ from the directory */
+    bool has_stale_gauges;          /* the gauges need refreshing */
+    bool has_stale_consumer_gauges; /* likewise the gauges of the consumers */
+    clk_ns reconcile_at;
     clk_ns gauges_at;
     clk_ns consumer_gauges_at;
     /* when to search for streams that are missing from the directory; CLK_NEVER once done */
@@ -30,10 +30,10 @@ struct js_maintenance {
     clk_ns search_at;
 };
 
-void js_maintenance_open(struct js_home *home);
-void js_maintenance_close(struct js_home *home);
+void js_maintenance_open(struct js_group_home *home);
+void js_maintenance_close(struct js_group_home *home);
 /* Schedules a maintenance pass. Call it when the stream directory or the cluster may have
  * changed. */
-void js_maintenance_directory(struct js_home *home);
+void js_maintenance_schedule(struct js_group_home *home);
 
 #endif

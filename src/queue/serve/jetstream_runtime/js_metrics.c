@@ -23,7 +23,7 @@ enum {
     CONSUMER_LABELS_MAX = 2 * (STREAM_NAME_MAX + CONSUMER_NAME_MAX) + 32
 };
 
-#define COUNT_AT(field) offsetof(struct js_counts, field)
+#define COUNT_AT(field) offsetof(struct js_counters, field)
 
 static const struct {
     enum metric_id id;
@@ -57,7 +57,7 @@ struct stream_gauge {
     char label[2 * STREAM_NAME_MAX + 16];
 };
 
-struct consumer_numbers {
+struct consumer_gauge_values {
     bool is_counted; /* false while a new gauge is being computed */
     uint64_t pending;
     uint64_t ack_pending;
@@ -73,7 +73,7 @@ struct consumer_gauge {
     uint64_t refresh; /* the last refresh that found the consumer */
     uint64_t stream;
     struct consumer_count_cache tally;
-    struct consumer_numbers numbers;
+    struct consumer_gauge_values numbers;
     char labels[];
 };
 
@@ -103,21 +103,21 @@ struct js_metrics {
 static char *write_label(char *dest, const char *prefix, struct bytes name)
 {
     uint8_t *at = (uint8_t *)dest;
-    (void)js_keep_bytes(&at, bytes_of_str(prefix));
-    (void)js_keep_bytes(&at, BYTES_LITERAL("\""));
+    (void)js_append_bytes(&at, bytes_of_str(prefix));
+    (void)js_append_bytes(&at, BYTES_LITERAL("\""));
     while (name.len > 0) {
         size_t len = text_letter_len(name);
-        (void)js_keep_bytes(&at, bytes_of("\\", name.data[0] == '"' || name.data[0] == '\\'));
-        (void)js_keep_bytes(&at, len > 0 ? bytes_of(name.data, len) : BYTES_LITERAL("?"));
+        (void)js_append_bytes(&at, bytes_of("\\", name.data[0] == '"' || name.data[0] == '\\'));
+        (void)js_append_bytes(&at, len > 0 ? bytes_of(name.data, len) : BYTES_LITERAL("?"));
         name = bytes_from(name, len > 0 ? len : 1);
     }
-    (void)js_keep_bytes(&at, bytes_of("\"", 2));
+    (void)js_append_bytes(&at, bytes_of("\"", 2));
     return (char *)at - 1;
 }
 
 /* Returns a gauge for a stream with this many messages. If all gauges are in use, reuses the gauge
  * of the smallest stream, or returns NULL if none has fewer messages. */
-static struct stream_gauge *gauge_for(struct js_gauges *gauges, uint64_t messages)
+static struct stream_gauge *claim_stream_gauge(struct js_gauges *gauges, uint64_t messages)
 {
     if (gauges->count < GAUGED_STREAMS_MAX) {
         gauges->streams[gauges->count] = mem_alloc(sizeof(struct stream_gauge));
@@ -131,27 +131,27 @@ static struct stream_gauge *gauge_for(struct js_gauges *gauges, uint64_t message
 }
 
 /* Logs excess message IDs, for all streams in one pass and then not for an hour. */
-static void log_excess_ids(struct js_home *home, const struct js_stream *stream)
+static void log_excess_ids(struct js_group_home *home, const struct js_stream *stream)
 {
     const clk_ns now = loop_now(home->edge->loop);
-    const clk_ns last = home->tend.ids_logged_at;
+    const clk_ns last = home->maintenance.ids_logged_at;
     if (last == 0 || last == now || now - last >= CLK_S(3600)) {
-        home->tend.ids_logged_at = now;
+        home->maintenance.ids_logged_at = now;
         log_event(LOG_QUEUE_LIMIT_REACHED, "stream=%.*s limit=%d detail=%s",
                   BYTES_PRINT(stream->name), STREAM_MSG_IDS,
                   "message IDs within duplicate_window; older duplicates may be stored again");
     }
 }
 
-static enum err note_stream_gauge(void *context, const struct stream *state)
+static enum err update_stream_gauge(void *context, const struct stream *state)
 {
-    struct js_home *home = context;
-    const struct js_stream *stream = js_stream_of(home->edge, state->id);
+    struct js_group_home *home = context;
+    const struct js_stream *stream = js_stream_by_id(home->edge, state->id);
     if (stream != NULL && state->has_excess_ids) {
         log_excess_ids(home, stream);
     }
     struct stream_gauge *gauge =
-        stream != NULL ? gauge_for(home->edge->gauges, state->messages) : NULL;
+        stream != NULL ? claim_stream_gauge(home->edge->gauges, state->messages) : NULL;
     if (gauge != NULL) {
         gauge->group = home->group;
         gauge->messages = state->messages;
@@ -163,7 +163,7 @@ static enum err note_stream_gauge(void *context, const struct stream *state)
     return ERR_OK;
 }
 
-void js_gauges_renew(struct js_home *home, struct table_txn *txn)
+void js_stream_gauges_refresh(struct js_group_home *home, struct table_txn *txn)
 {
     struct js_gauges *gauges = home->edge->gauges;
     (void)pthread_mutex_lock(&gauges->lock);
@@ -173,16 +173,16 @@ void js_gauges_renew(struct js_home *home, struct table_txn *txn)
             gauges->streams[i] = gauges->streams[--gauges->count];
         }
     }
-    if (txn != NULL && stream_each(txn, note_stream_gauge, home) != ERR_OK) {
-        home->tend.has_news = true;
+    if (txn != NULL && stream_each(txn, update_stream_gauge, home) != ERR_OK) {
+        home->maintenance.has_stale_gauges = true;
     }
     (void)pthread_mutex_unlock(&gauges->lock);
 }
 
 /* ---- refreshing the gauges of consumers ------------------------------------------------------ */
 
-struct consumer_refresh {
-    struct js_home *home;
+struct consumer_gauge_refresh {
+    struct js_group_home *home;
     struct table_txn *txn;
     const struct js_stream *stream;
     uint32_t examined;
@@ -190,19 +190,19 @@ struct consumer_refresh {
     bool is_unfinished;   /* some count needs another refresh */
 };
 
-static bool has_labels(const struct map_node *node, const void *labels)
+static bool gauge_has_labels(const struct map_node *node, const void *labels)
 {
     return strcmp(CONTAINER_OF_CONST(node, struct consumer_gauge, by_labels)->labels, labels) == 0;
 }
 
-static size_t output_of_consumer(const char *labels)
+static size_t consumer_output_bytes(const char *labels)
 {
     return CONSUMER_METRICS * (strlen(labels) + SAMPLE_OVERHEAD);
 }
 
 /* Finds or adds the consumer's gauge. Returns NULL if there is no capacity for another. */
-static struct consumer_gauge *consumer_gauge_for(const struct consumer_refresh *refresh,
-                                                 struct bytes name)
+static struct consumer_gauge *
+find_or_add_consumer_gauge(const struct consumer_gauge_refresh *refresh, struct bytes name)
 {
     struct js_gauges *gauges = refresh->home->edge->gauges;
     char labels[CONSUMER_LABELS_MAX];
@@ -210,11 +210,11 @@ static struct consumer_gauge *consumer_gauge_for(const struct consumer_refresh *
         write_label(write_label(labels, "stream=", refresh->stream->name), ",consumer=", name);
     const size_t len = (size_t)(end - labels);
     const uint64_t hash = hash_bytes(refresh->home->edge->seed, bytes_of(labels, len));
-    struct map_node *node = map_find(&gauges->consumers, hash, has_labels, labels);
+    struct map_node *node = map_find(&gauges->consumers, hash, gauge_has_labels, labels);
     if (node != NULL || gauges->consumers.count == GAUGED_CONSUMERS_MAX) {
         return node != NULL ? CONTAINER_OF(node, struct consumer_gauge, by_labels) : NULL;
     }
-    const size_t output = output_of_consumer(labels);
+    const size_t output = consumer_output_bytes(labels);
     if (atomic_fetch_add(gauges->consumers_output, output) + output > CONSUMERS_OUTPUT_MAX) {
         atomic_fetch_sub(gauges->consumers_output, output);
         return NULL;
@@ -228,49 +228,51 @@ static struct consumer_gauge *consumer_gauge_for(const struct consumer_refresh *
 }
 
 /* Computes the same numbers as the consumer's info in the JetStream API. */
-static enum err count_consumer(struct consumer_refresh *refresh, const struct consumer *consumer,
-                               struct consumer_count_cache *tally,
-                               struct consumer_numbers *ret_numbers)
+static enum err compute_consumer_gauges(struct consumer_gauge_refresh *refresh,
+                                        const struct consumer *consumer,
+                                        struct consumer_count_cache *tally,
+                                        struct consumer_gauge_values *ret_numbers)
 {
-    struct consumer_status outlook = {.first = 0};
-    uint64_t coming = 0;
+    struct consumer_status status = {.first = 0};
+    uint64_t undelivered = 0;
     uint64_t oldest_ns = 0;
     if (consumer->config.acks != CONSUMER_ACKS_NONE) {
-        TRY(consumer_get_status(refresh->txn, consumer, 0, &outlook));
+        TRY(consumer_get_status(refresh->txn, consumer, 0, &status));
     }
-    TRY(consumer_estimate_pending(refresh->txn, consumer, tally, &refresh->extra_steps, &coming));
+    TRY(consumer_estimate_pending(refresh->txn, consumer, tally, &refresh->extra_steps,
+                                  &undelivered));
     refresh->is_unfinished |= tally->is_partial || tally->is_stale;
-    if (coming + outlook.first > 0) {
-        const uint64_t after = outlook.first > 0 ? outlook.first - 1 : consumer->delivered.seq;
+    if (undelivered + status.first > 0) {
+        const uint64_t after = status.first > 0 ? status.first - 1 : consumer->delivered.seq;
         const enum err err = consumer_next_msg_time(refresh->txn, consumer, after, &oldest_ns);
         if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
             return err;
         }
     }
     *ret_numbers =
-        (struct consumer_numbers){.is_counted = true,
-                                  .pending = coming + outlook.held,
-                                  .ack_pending = outlook.ack_pending,
-                                  .redelivered = outlook.redelivered,
-                                  .deliveries = consumer->delivered.consumer_seq,
-                                  .oldest_ns = js_home_date_ns(refresh->home, oldest_ns)};
+        (struct consumer_gauge_values){.is_counted = true,
+                                       .pending = undelivered + status.held,
+                                       .ack_pending = status.ack_pending,
+                                       .redelivered = status.redelivered,
+                                       .deliveries = consumer->delivered.consumer_seq,
+                                       .oldest_ns = js_home_date_ns(refresh->home, oldest_ns)};
     return ERR_OK;
 }
 
 /* A consumer that cannot be read loses its gauge, and the refresh continues. */
-static enum err refresh_consumer(void *context, struct bytes name)
+static enum err refresh_consumer_gauge(void *context, struct bytes name)
 {
-    struct consumer_refresh *refresh = context;
+    struct consumer_gauge_refresh *refresh = context;
     struct js_gauges *gauges = refresh->home->edge->gauges;
     struct consumer consumer;
-    struct consumer_numbers numbers;
+    struct consumer_gauge_values numbers;
     if (++refresh->examined > EXAMINED_CONSUMERS_MAX) {
         return ERR_FULL;
     }
     const bool is_durable =
         consumer_get(refresh->txn, refresh->stream->id, name, &consumer) == ERR_OK &&
         consumer.config.is_durable;
-    struct consumer_gauge *gauge = is_durable ? consumer_gauge_for(refresh, name) : NULL;
+    struct consumer_gauge *gauge = is_durable ? find_or_add_consumer_gauge(refresh, name) : NULL;
     if (gauge == NULL) {
         return ERR_OK;
     }
@@ -279,7 +281,7 @@ static enum err refresh_consumer(void *context, struct bytes name)
         gauge->stream = consumer.stream;
         gauge->tally = (struct consumer_count_cache){.id = 0};
     }
-    if (count_consumer(refresh, &consumer, &gauge->tally, &numbers) == ERR_OK) {
+    if (compute_consumer_gauges(refresh, &consumer, &gauge->tally, &numbers) == ERR_OK) {
         gauge->refresh = gauges->refreshes;
         (void)pthread_mutex_lock(&gauges->lock);
         gauge->numbers = numbers;
@@ -288,29 +290,31 @@ static enum err refresh_consumer(void *context, struct bytes name)
     return ERR_OK;
 }
 
-static enum err refresh_consumers_of(void *context, const struct stream *state)
+static enum err refresh_stream_consumers(void *context, const struct stream *state)
 {
-    struct consumer_refresh *refresh = context;
-    refresh->stream = js_stream_of(refresh->home->edge, state->id);
+    struct consumer_gauge_refresh *refresh = context;
+    refresh->stream = js_stream_by_id(refresh->home->edge, state->id);
     return refresh->stream != NULL
-               ? consumer_each(refresh->txn, state->id, refresh_consumer, refresh)
+               ? consumer_each(refresh->txn, state->id, refresh_consumer_gauge, refresh)
                : ERR_OK;
 }
 
-void js_consumer_gauges_renew(struct js_home *home, struct table_txn *txn)
+void js_consumer_gauges_refresh(struct js_group_home *home, struct table_txn *txn)
 {
     struct js_gauges *gauges = home->edge->gauges;
-    struct consumer_refresh refresh = {.home = home, .txn = txn};
+    struct consumer_gauge_refresh refresh = {.home = home, .txn = txn};
     gauges->refreshes++;
-    const enum err err = txn != NULL ? stream_each(txn, refresh_consumers_of, &refresh) : ERR_OK;
-    home->tend.has_consumer_news = refresh.is_unfinished || (err != ERR_OK && err != ERR_FULL);
+    const enum err err =
+        txn != NULL ? stream_each(txn, refresh_stream_consumers, &refresh) : ERR_OK;
+    home->maintenance.has_stale_consumer_gauges =
+        refresh.is_unfinished || (err != ERR_OK && err != ERR_FULL);
     (void)pthread_mutex_lock(&gauges->lock);
     for (struct map_node *node = map_next(&gauges->consumers, NULL); node != NULL;) {
         struct consumer_gauge *gauge = CONTAINER_OF(node, struct consumer_gauge, by_labels);
         node = map_next(&gauges->consumers, node);
         if (gauge->group == home->group && gauge->refresh != gauges->refreshes) {
             map_remove(&gauges->consumers, &gauge->by_labels);
-            atomic_fetch_sub(gauges->consumers_output, output_of_consumer(gauge->labels));
+            atomic_fetch_sub(gauges->consumers_output, consumer_output_bytes(gauge->labels));
             mem_free(gauge);
         }
     }
@@ -337,7 +341,7 @@ static uint64_t stream_gauge_value(const struct stream_gauge *gauge, enum metric
     return id == METRIC_QUEUE_BYTES ? gauge->bytes : gauge->messages;
 }
 
-static uint64_t consumer_gauge_value(const struct consumer_numbers *numbers, enum metric_id id)
+static uint64_t consumer_gauge_value(const struct consumer_gauge_values *numbers, enum metric_id id)
 {
     return id == METRIC_CONSUMER_PENDING       ? numbers->pending
            : id == METRIC_CONSUMER_ACK_PENDING ? numbers->ack_pending
@@ -363,7 +367,7 @@ static enum err print_sample(struct gauge_output *output, const char *labels, ui
     return buf_printf(output->to, "%s{%s} %llu\n", entry.name, labels, (unsigned long long)value);
 }
 
-static enum err print_streams(const struct js_gauges *gauges, struct gauge_output *output)
+static enum err print_stream_gauges(const struct js_gauges *gauges, struct gauge_output *output)
 {
     for (size_t i = 0; i < gauges->count; i++) {
         const struct stream_gauge *gauge = gauges->streams[i];
@@ -372,7 +376,7 @@ static enum err print_streams(const struct js_gauges *gauges, struct gauge_outpu
     return ERR_OK;
 }
 
-static enum err print_consumers(const struct js_gauges *gauges, struct gauge_output *output)
+static enum err print_consumer_gauges(const struct js_gauges *gauges, struct gauge_output *output)
 {
     MAP_FOREACH (node, &gauges->consumers) {
         const struct consumer_gauge *gauge = CONTAINER_OF(node, struct consumer_gauge, by_labels);
@@ -390,15 +394,15 @@ static enum err print_gauges(struct metrics_source *source, struct buf *to)
         enum metric_id id;
         enum err (*print)(const struct js_gauges *gauges, struct gauge_output *output);
     } GAUGES[] = {
-        {METRIC_QUEUE_MESSAGES, print_streams},
-        {METRIC_QUEUE_BYTES, print_streams},
-        {METRIC_QUEUE_OLDEST, print_streams},
-        {METRIC_QUEUE_LAST, print_streams},
-        {METRIC_CONSUMER_PENDING, print_consumers},
-        {METRIC_CONSUMER_ACK_PENDING, print_consumers},
-        {METRIC_CONSUMER_REDELIVERED, print_consumers},
-        {METRIC_CONSUMER_DELIVERIES, print_consumers},
-        {METRIC_CONSUMER_LAG, print_consumers},
+        {METRIC_QUEUE_MESSAGES, print_stream_gauges},
+        {METRIC_QUEUE_BYTES, print_stream_gauges},
+        {METRIC_QUEUE_OLDEST, print_stream_gauges},
+        {METRIC_QUEUE_LAST, print_stream_gauges},
+        {METRIC_CONSUMER_PENDING, print_consumer_gauges},
+        {METRIC_CONSUMER_ACK_PENDING, print_consumer_gauges},
+        {METRIC_CONSUMER_REDELIVERED, print_consumer_gauges},
+        {METRIC_CONSUMER_DELIVERIES, print_consumer_gauges},
+        {METRIC_CONSUMER_LAG, print_consumer_gauges},
     };
 
     struct js_metrics *metrics = CONTAINER_OF(source, struct js_metrics, source);
@@ -415,7 +419,7 @@ static enum err print_gauges(struct metrics_source *source, struct buf *to)
     return ERR_OK;
 }
 
-void js_out_api(struct json_out *out, const struct js_edge *edge)
+void js_out_api_stats(struct json_out *out, const struct js_edge *edge)
 {
     const struct js_edge *first = edge - edge->self.edge;
     uint64_t total = 0;

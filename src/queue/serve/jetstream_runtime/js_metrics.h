@@ -16,8 +16,8 @@ void js_metrics_free(struct js_metrics *metrics);
 
 /* Refreshes the gauges of the home's streams from `txn`. Pass NULL when the home closes, to remove
  * them. */
-void js_gauges_renew(struct js_home *home, struct table_txn *txn);
+void js_stream_gauges_refresh(struct js_group_home *home, struct table_txn *txn);
 /* Likewise for the durable consumers of these streams. */
-void js_consumer_gauges_renew(struct js_home *home, struct table_txn *txn);
+void js_consumer_gauges_refresh(struct js_group_home *home, struct table_txn *txn);
 
 #endif

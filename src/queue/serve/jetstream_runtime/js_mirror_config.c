@@ -25,8 +25,8 @@ static bool next_transform(struct stream_origin *rest, struct js_mapping *ret_ma
     return stream_list_next(&rest->filter, &ret_mapping->from);
 }
 
-struct bytes js_origin_subject(const struct stream_origin *origin, struct bytes subject,
-                               uint8_t dest[JS_MAPPING_MAX])
+struct bytes js_origin_transform_subject(const struct stream_origin *origin, struct bytes subject,
+                                         uint8_t dest[JS_MAPPING_MAX])
 {
     struct js_mapping mapping;
     for (struct stream_origin rest = *origin; next_transform(&rest, &mapping);) {
@@ -39,39 +39,43 @@ struct bytes js_origin_subject(const struct stream_origin *origin, struct bytes 
     return subject;
 }
 
-static struct js_origins_fault fault_of(enum js_error error)
+static struct js_origins_error origins_error_from_code(enum js_error error)
 {
-    return (struct js_origins_fault){.error = error};
+    return (struct js_origins_error){.error = error};
 }
 
 /* Validates a transform against the filters of the earlier ones. */
-static struct js_origins_fault check_transform(const struct js_mapping *mapping,
+static struct js_origins_error check_transform(const struct js_mapping *mapping,
                                                struct bytes earlier, bool is_mirror)
 {
     if (!subject_is_filter(mapping->from)) {
-        return fault_of(is_mirror ? JS_ERR_MIRROR_FILTER : JS_ERR_SOURCE_FILTER);
+        return origins_error_from_code(is_mirror ? JS_ERR_MIRROR_FILTER : JS_ERR_SOURCE_FILTER);
     }
     if (mapping->to.len > 0 && !js_mapping_is_valid(mapping)) {
-        return fault_of(is_mirror ? JS_ERR_MIRROR_DESTINATION : JS_ERR_SOURCE_DESTINATION);
+        return origins_error_from_code(is_mirror ? JS_ERR_MIRROR_DESTINATION
+                                                 : JS_ERR_SOURCE_DESTINATION);
     }
     for (struct bytes other; stream_list_next(&earlier, &other);) {
         if (subject_is_subset(other, mapping->from) || subject_is_subset(mapping->from, other)) {
-            return fault_of(is_mirror ? JS_ERR_MIRROR_OVERLAP : JS_ERR_SOURCE_OVERLAP);
+            return origins_error_from_code(is_mirror ? JS_ERR_MIRROR_OVERLAP
+                                                     : JS_ERR_SOURCE_OVERLAP);
         }
     }
-    return (struct js_origins_fault){.text = NULL};
+    return (struct js_origins_error){.text = NULL};
 }
 
-static struct js_origins_fault invalid_config(const char *text)
+static struct js_origins_error invalid_config_error(const char *text)
 {
-    return (struct js_origins_fault){.error = JS_ERR_STREAM_CONFIG, .text = text};
+    return (struct js_origins_error){.error = JS_ERR_STREAM_CONFIG, .text = text};
 }
 
 /* Appends an origin that has the subject transforms in `list`. */
-static struct js_origins_fault write_with_transforms(struct writer *w, struct stream_origin origin,
-                                                     const json_t *list, bool is_mirror, bool *ok)
+static struct js_origins_error write_origin_with_transforms(struct writer *w,
+                                                            struct stream_origin origin,
+                                                            const json_t *list, bool is_mirror,
+                                                            bool *ok)
 {
-    struct js_origins_fault fault = {.text = NULL};
+    struct js_origins_error fault = {.text = NULL};
     struct buf filters;
     struct buf destinations;
     buf_init(&filters, STREAM_ORIGIN_FILTER_MAX);
@@ -84,16 +88,16 @@ static struct js_origins_fault write_with_transforms(struct writer *w, struct st
     for (size_t i = 0; i < json_array_size(list) && fault.error == 0; i++) {
         struct js_mapping mapping = {.from = {NULL, 0}};
         *ok = *ok && json_is_object(json_array_get(list, i));
-        js_field_mapping(json_array_get(list, i), &mapping, ok);
+        js_read_mapping_fields(json_array_get(list, i), &mapping, ok);
         mapping.from = mapping.from.len > 0 ? mapping.from : BYTES_LITERAL(">");
         fault = check_transform(&mapping, buf_bytes(&filters), is_mirror);
         write_raw(&from, bytes_of(" ", i > 0 ? 1 : 0));
         write_raw(&from, mapping.from);
         write_blob(&to, mapping.to);
         if (i == ORIGIN_TRANSFORMS_MAX || from.err != ERR_OK || to.err != ERR_OK) {
-            fault =
-                invalid_config("a mirror or source can have at most 64 subject_transforms, with "
-                               "1 KiB of src and 2 KiB of dest in total");
+            fault = invalid_config_error(
+                "a mirror or source can have at most 64 subject_transforms, with "
+                "1 KiB of src and 2 KiB of dest in total");
         }
     }
     origin.filter = buf_bytes(&filters);
@@ -119,44 +123,44 @@ static void out_transforms(struct json_out *out, const struct stream_origin *ori
 
 /* ---- the configuration ----------------------------------------------------------------------- */
 
-static struct js_origins_fault read_origin(json_t *object, bool is_mirror, struct writer *w,
+static struct js_origins_error read_origin(json_t *object, bool is_mirror, struct writer *w,
                                            bool *ok)
 {
     struct stream_origin origin = {.start_sequence = 0};
-    struct js_origins_fault fault = {.text = NULL};
+    struct js_origins_error fault = {.text = NULL};
     *ok = *ok && json_is_object(object);
-    js_field_text(object, "name", &origin.name, ok);
-    js_field_text(object, "filter_subject", &origin.filter, ok);
-    js_field_count(object, "opt_start_seq", &origin.start_sequence, ok);
-    js_field_time(object, "opt_start_time", &origin.start_time_ns, ok);
-    const json_t *transforms = js_field_of_type(object, "subject_transforms", JSON_ARRAY, ok);
-    if (!js_is_default(json_object_get(object, "external")) ||
-        !js_is_default(json_object_get(object, "domain"))) {
-        return invalid_config(
+    js_read_string_field(object, "name", &origin.name, ok);
+    js_read_string_field(object, "filter_subject", &origin.filter, ok);
+    js_read_uint_field(object, "opt_start_seq", &origin.start_sequence, ok);
+    js_read_time_field(object, "opt_start_time", &origin.start_time_ns, ok);
+    const json_t *transforms = js_read_typed_field(object, "subject_transforms", JSON_ARRAY, ok);
+    if (!js_is_default_value(json_object_get(object, "external")) ||
+        !js_is_default_value(json_object_get(object, "domain"))) {
+        return invalid_config_error(
             "a mirror or source in another domain or account is not supported by this server");
     }
     if (origin.name.len > STREAM_NAME_MAX || origin.filter.len > STREAM_ORIGIN_FILTER_MAX) {
-        return invalid_config(
+        return invalid_config_error(
             "a mirror or source can have a name of 255 bytes and a filter of 1024 bytes at most");
     }
     if (json_array_size(transforms) > 0) {
-        fault = write_with_transforms(w, origin, transforms, is_mirror, ok);
+        fault = write_origin_with_transforms(w, origin, transforms, is_mirror, ok);
     } else {
         stream_origin_write(w, &origin);
     }
-    return w->err != ERR_OK ? invalid_config("stream sources exceed the maximum size of 64KB")
+    return w->err != ERR_OK ? invalid_config_error("stream sources exceed the maximum size of 64KB")
                             : fault;
 }
 
-struct js_origins_fault js_origins_read(struct js_config *read, bool *ok)
+struct js_origins_error js_origins_read(struct js_parsed_config *read, bool *ok)
 {
     struct stream_config *config = &read->config;
-    struct js_origins_fault fault = {.text = NULL};
+    struct js_origins_error fault = {.text = NULL};
     json_t *mirror = json_object_get(read->root, "mirror");
-    const json_t *sources = js_field_of_type(read->root, "sources", JSON_ARRAY, ok);
+    const json_t *sources = js_read_typed_field(read->root, "sources", JSON_ARRAY, ok);
     struct writer w = writer_of(&read->origins);
-    js_field_flag(read->root, "mirror_direct", &config->mirror_direct, ok);
-    config->is_mirror = !js_is_default(mirror);
+    js_read_bool_field(read->root, "mirror_direct", &config->mirror_direct, ok);
+    config->is_mirror = !js_is_default_value(mirror);
     if (config->is_mirror) {
         fault = read_origin(mirror, true, &w, ok);
     }
@@ -165,12 +169,12 @@ struct js_origins_fault js_origins_read(struct js_config *read, bool *ok)
     }
     config->origins = buf_bytes(&read->origins);
     return config->mirror_direct && !config->is_mirror
-               ? invalid_config("stream has no mirror but does have mirror direct")
+               ? invalid_config_error("stream has no mirror but does have mirror direct")
                : fault;
 }
 
 /* Opens the field "mirror" or "sources". Returns false if the stream has no origins. */
-static bool begin_origins(struct json_out *out, const struct stream_config *config)
+static bool out_origins_begin(struct json_out *out, const struct stream_config *config)
 {
     if (config->is_mirror) {
         json_out_key(out, "mirror");
@@ -180,7 +184,7 @@ static bool begin_origins(struct json_out *out, const struct stream_config *conf
     return config->origins.len > 0;
 }
 
-static void end_origins(struct json_out *out, const struct stream_config *config)
+static void out_origins_end(struct json_out *out, const struct stream_config *config)
 {
     if (!config->is_mirror) {
         json_out_array_end(out);
@@ -188,7 +192,7 @@ static void end_origins(struct json_out *out, const struct stream_config *config
 }
 
 /* Opens an origin's object and writes the fields that identify the origin. */
-static void begin_origin(struct json_out *out, const struct stream_origin *origin)
+static void out_origin_begin(struct json_out *out, const struct stream_origin *origin)
 {
     json_out_object(out);
     json_out_field_bytes(out, "name", origin->name);
@@ -202,11 +206,11 @@ static void begin_origin(struct json_out *out, const struct stream_origin *origi
 void js_out_origins(struct json_out *out, const struct stream_config *config)
 {
     struct stream_origin origin;
-    if (!begin_origins(out, config)) {
+    if (!out_origins_begin(out, config)) {
         return;
     }
     for (struct bytes list = config->origins; stream_origin_next(&list, &origin);) {
-        begin_origin(out, &origin);
+        out_origin_begin(out, &origin);
         if (origin.start_sequence > 0) {
             json_out_field_u64(out, "opt_start_seq", origin.start_sequence);
         }
@@ -215,7 +219,7 @@ void js_out_origins(struct json_out *out, const struct stream_config *config)
         }
         json_out_object_end(out);
     }
-    end_origins(out, config);
+    out_origins_end(out, config);
 }
 
 /* ---- the state ------------------------------------------------------------------------------- */
@@ -223,7 +227,7 @@ void js_out_origins(struct json_out *out, const struct stream_config *config)
 /* Returns the nanoseconds since the last contact with the origin's leader, or -1 if none. */
 static int64_t origin_silence_ns(const struct js_edge *edge, const struct js_stream *origin)
 {
-    raft_node_id leader = origin != NULL ? origin->place->row.seen.leader : 0;
+    raft_node_id leader = origin != NULL ? origin->group_state->row.seen.leader : 0;
     if (leader == 0 || leader == edge->self.node) {
         return leader == 0 ? -1 : 0;
     }
@@ -234,20 +238,20 @@ static int64_t origin_silence_ns(const struct js_edge *edge, const struct js_str
 static void out_origin_state(struct json_out *out, const struct js_request *request, uint64_t id,
                              const struct stream_origin *origin)
 {
-    const struct js_stream *stream = js_stream_named(request->edge, origin->name);
+    const struct js_stream *stream = js_stream_by_name(request->edge, origin->name);
     struct stream_position position;
     enum err err = stream_position_get(request->txn, id, origin, &position);
     bool is_current = err == ERR_OK && stream != NULL && position.origin == stream->id;
-    begin_origin(out, origin);
+    out_origin_begin(out, origin);
     json_out_field_u64(out, "lag", is_current ? position.lag : 0);
     json_out_field_i64(out, "active", is_current ? origin_silence_ns(request->edge, stream) : -1);
     if (stream == NULL) {
         js_out_error(out, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else if (stream->config.retention != STREAM_LIMITS) {
         js_out_error(out, JS_ERR_STREAM_CONFIG, STREAM_ORIGIN_NEEDS_LIMITS);
-    } else if (err != ERR_OK || !js_group_is_there(request->edge, &stream->place->row)) {
+    } else if (err != ERR_OK || !js_group_is_available(request->edge, &stream->group_state->row)) {
         js_out_error(out, JS_ERR_UNAVAILABLE, NULL);
-    } else if (!js_has_room(request->stream) || js_usage_is_exceeded(request->stream)) {
+    } else if (!js_has_disk_space(request->stream) || js_usage_is_exceeded(request->stream)) {
         js_out_error(out, JS_ERR_NO_STORAGE, NULL);
     } else if (is_current && position.is_blocked) {
         js_out_error(out, JS_ERR_STORE_FAILED, "the stream's limits reject the next message");
@@ -267,13 +271,13 @@ void js_out_origin_states(struct json_out *out, const struct js_request *request
                           const struct stream_entry *entry)
 {
     struct stream_origin origin;
-    if (!begin_origins(out, &entry->config)) {
+    if (!out_origins_begin(out, &entry->config)) {
         return;
     }
     for (struct bytes list = entry->config.origins; stream_origin_next(&list, &origin);) {
         out_origin_state(out, request, entry->id, &origin);
     }
-    end_origins(out, &entry->config);
+    out_origins_end(out, &entry->config);
 }
 
 /* ---- a stream's mirrors ---------------------------------------------------------------------- */

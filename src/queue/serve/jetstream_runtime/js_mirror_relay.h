@@ -10,7 +10,7 @@
 #include "loop/loop.h"
 #include "map/map.h"
 
-struct js_home;
+struct js_group_home;
 
 /* The relays of one home. The fields are private. */
 struct js_relays {
@@ -23,11 +23,11 @@ struct js_relays {
     struct loop_timer timer;
 };
 
-void js_relays_open(struct js_home *home);
-void js_relays_close(struct js_home *home);
+void js_relays_open(struct js_group_home *home);
+void js_relays_close(struct js_group_home *home);
 /* Starts and ends relays according to the stream directory, in a later turn of the loop. */
-void js_relays_follow(struct js_home *home);
+void js_relays_schedule_sync(struct js_group_home *home);
 /* Makes all relays check their origin and their position. Call it if changes were missed. */
-void js_relays_doubt(struct js_home *home);
+void js_relays_recheck(struct js_group_home *home);
 
 #endif

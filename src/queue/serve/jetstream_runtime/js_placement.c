@@ -13,11 +13,11 @@
 #include "jetstream_runtime/js_suspend.h"
 #include "setting/setting.h"
 
-struct placing_stream {
+struct stream_placement {
     struct js_edge *edge;
     uint32_t size;
-    uint32_t sized;  /* number of groups that have the wanted size */
-    uint32_t coming; /* groups that are still forming, or resizing to the wanted size */
+    uint32_t sized;   /* number of groups that have the wanted size */
+    uint32_t forming; /* groups that are still forming, or resizing to the wanted size */
     raft_group_id best;
     uint32_t best_streams;
     uint32_t empties; /* number of empty groups of the default size */
@@ -25,13 +25,13 @@ struct placing_stream {
     struct table_txn *txn;
 };
 
-uint32_t js_replicas_kept(const struct js_edge *edge, uint32_t asked)
+uint32_t js_effective_replicas(const struct js_edge *edge, uint32_t requested)
 {
     uint32_t least = (uint32_t)edge->directory.min_replicas;
-    return (asked > least ? asked : least) | 1;
+    return (requested > least ? requested : least) | 1;
 }
 
-uint32_t js_replicas_of(const struct js_edge *edge, const struct group *row)
+uint32_t js_group_target_replicas(const struct js_edge *edge, const struct group *row)
 {
     uint32_t size = row->size != 0 ? row->size : (uint32_t)edge->directory.group_replicas;
     return (size - 1) | 1;
@@ -39,7 +39,7 @@ uint32_t js_replicas_of(const struct js_edge *edge, const struct group *row)
 
 /* True if the group has at least `size` voters, or as many as the cluster allows. For a size of 1
  * it must have exactly one voter. */
-static bool has_its_size(const struct js_edge *edge, const struct group *row, uint32_t size)
+static bool has_enough_voters(const struct js_edge *edge, const struct group *row, uint32_t size)
 {
     uint32_t most = (edge->directory.members - 1) | 1;
     uint32_t voters = 0;
@@ -49,77 +49,78 @@ static bool has_its_size(const struct js_edge *edge, const struct group *row, ui
     return voters >= (size < most ? size : most) && (size > 1 || voters == 1);
 }
 
-static enum err weigh_for_stream(void *context, const struct group *row)
+static enum err consider_group(void *context, const struct group *row)
 {
-    struct placing_stream *placing = context;
-    struct js_edge *edge = placing->edge;
-    uint32_t size = js_replicas_of(edge, row);
+    struct stream_placement *placement = context;
+    struct js_edge *edge = placement->edge;
+    uint32_t size = js_group_target_replicas(edge, row);
     uint32_t streams = 0;
     /* A larger group also fits if its size is the default that the operator set for all groups. */
-    bool fits =
-        size == placing->size || (row->size == 0 && size > placing->size && placing->size > 1);
-    if (row->state != GROUP_SERVING || (fits && !has_its_size(edge, row, size))) {
-        placing->coming++;
+    bool fits = size == placement->size ||
+                (row->size == 0 && size > placement->size && placement->size > 1);
+    if (row->state != GROUP_SERVING || (fits && !has_enough_voters(edge, row, size))) {
+        placement->forming++;
         return ERR_OK;
     }
-    if (!js_group_is_there(edge, row)) {
+    if (!js_group_is_available(edge, row)) {
         return ERR_OK;
     }
-    enum err err = stream_entry_count(placing->txn, row->id, &streams);
-    placing->sized += fits;
-    if (fits && (placing->best == 0 || streams < placing->best_streams)) {
-        placing->best = row->id;
-        placing->best_streams = streams;
+    enum err err = stream_entry_count(placement->txn, row->id, &streams);
+    placement->sized += fits;
+    if (fits && (placement->best == 0 || streams < placement->best_streams)) {
+        placement->best = row->id;
+        placement->best_streams = streams;
     } else if (!fits && streams == 0 && row->size == 0) {
-        placing->empties++;
-        placing->last_empty = row->id;
+        placement->empties++;
+        placement->last_empty = row->id;
     }
     return err;
 }
 
-static enum err place_anywhere(struct js_edge *edge, struct table_txn *txn, uint32_t size,
-                               raft_group_id *ret_group)
+static enum err place_in_best_group(struct js_edge *edge, struct table_txn *txn, uint32_t size,
+                                    raft_group_id *ret_group)
 {
-    struct placing_stream placing = {.edge = edge, .size = size, .txn = txn};
+    struct stream_placement placement = {.edge = edge, .size = size, .txn = txn};
     raft_group_id next = 0;
     uint32_t count = 0;
     uint64_t wanted = 0;
-    TRY(group_each(txn, weigh_for_stream, &placing));
+    TRY(group_each(txn, consider_group, &placement));
     TRY(group_numbers(txn, &next, &count));
     TRY(setting_u64(txn, SETTING_GROUPS, &wanted));
-    bool needs_one =
-        placing.best == 0 || (placing.best_streams > 0 && placing.sized < edge->directory.members);
-    if (needs_one && placing.coming == 0 && placing.empties > 1) {
-        js_command_end(edge, GROUP_CMD_SIZE,
-                       group_size_encode(placing.last_empty, placing.size, js_command_begin(edge)));
-    } else if (placing.best == 0 && placing.coming == 0 && wanted <= count &&
+    bool needs_one = placement.best == 0 ||
+                     (placement.best_streams > 0 && placement.sized < edge->directory.members);
+    if (needs_one && placement.forming == 0 && placement.empties > 1) {
+        js_command_end(
+            edge, GROUP_CMD_SIZE,
+            group_size_encode(placement.last_empty, placement.size, js_command_begin(edge)));
+    } else if (placement.best == 0 && placement.forming == 0 && wanted <= count &&
                edge->directory.added_to != next) {
         /* request the group only once, however many requests wait for it */
         edge->directory.added_to = next;
         js_command_end(edge, GROUP_CMD_ADD, group_add_encode(1, js_command_begin(edge)));
     }
-    if (placing.best == 0) {
+    if (placement.best == 0) {
         return ERR_NOT_FOUND;
     }
-    *ret_group = placing.best;
+    *ret_group = placement.best;
     return ERR_OK;
 }
 
-enum err js_place(struct js_edge *edge, struct table_txn *txn, const struct stream_config *config,
-                  raft_group_id *ret_group)
+enum err js_place_stream(struct js_edge *edge, struct table_txn *txn,
+                         const struct stream_config *config, raft_group_id *ret_group)
 {
-    uint32_t size = js_replicas_kept(edge, config->replicas);
+    uint32_t size = js_effective_replicas(edge, config->replicas);
     struct group row;
     enum err err = stream_partner_group(txn, config->name, &row);
     if (err != ERR_OK) {
-        return err == ERR_NOT_FOUND ? place_anywhere(edge, txn, size, ret_group) : err;
+        return err == ERR_NOT_FOUND ? place_in_best_group(edge, txn, size, ret_group) : err;
     }
-    if (size > js_replicas_of(edge, &row)) {
+    if (size > js_group_target_replicas(edge, &row)) {
         js_command_end(edge, GROUP_CMD_SIZE,
                        group_size_encode(row.id, size, js_command_begin(edge)));
         return ERR_NOT_FOUND;
     }
-    if (!js_group_is_there(edge, &row) || (size > 1 && !has_its_size(edge, &row, size))) {
+    if (!js_group_is_available(edge, &row) || (size > 1 && !has_enough_voters(edge, &row, size))) {
         return ERR_NOT_FOUND;
     }
     *ret_group = row.id;

@@ -18,11 +18,11 @@ enum {
 /* The data kept for a published message until its outcome is known. The variable-length fields
  * follow this struct in the order of their lengths below; the last five only if the message is to
  * be republished. */
-struct publish_note {
+struct pending_publish {
     uint32_t size; /* size of the whole message */
     uint16_t name_len;
     uint16_t reply_len;
-    uint16_t again_len; /* length of the subject to republish to */
+    uint16_t republish_len; /* length of the subject to republish to */
     uint16_t subject_len;
     uint32_t headers_len;
     uint32_t data_len;
@@ -40,14 +40,14 @@ void js_publish_close(struct js_edge *edge)
     news_drop(edge->node_edge, NEWS_STREAM_FULL, bytes_of(edge->full.name, edge->full.name_len));
 }
 
-static void on_full_expired(struct loop_timer *timer)
+static void on_full_report_expired(struct loop_timer *timer)
 {
     js_publish_close(CONTAINER_OF(timer, struct js_edge, full.expiry));
 }
 
 /* Reports a rejection by a limit under the discard policy "new", once a second at most. */
-static void note_full_stream(struct js_edge *edge, struct bytes name,
-                             const struct stream_result *result)
+static void report_full_stream(struct js_edge *edge, struct bytes name,
+                               const struct stream_result *result)
 {
     clk_ns now = loop_now(edge->loop);
     if (result == NULL || result->error != STREAM_E_STORE_FAILED || now < edge->full.quiet_until ||
@@ -59,13 +59,14 @@ static void note_full_stream(struct js_edge *edge, struct bytes name,
     edge->full.name_len = name.len;
     edge->full.quiet_until = now + CLK_S(1);
     if (news_put(edge->node_edge, NEWS_STREAM_FULL, name, result->more) == ERR_OK) {
-        loop_timer_set(edge->loop, &edge->full.expiry, now + FULL_SHOWN_FOR, on_full_expired);
+        loop_timer_set(edge->loop, &edge->full.expiry, now + FULL_SHOWN_FOR,
+                       on_full_report_expired);
     }
 }
 
 /* ---- acknowledgements ------------------------------------------------------------------------ */
 
-static bool needs_escapes(struct bytes name)
+static bool needs_json_escapes(struct bytes name)
 {
     bool needs = false;
     for (size_t i = 0; i < name.len; i++) {
@@ -76,35 +77,36 @@ static bool needs_escapes(struct bytes name)
 
 /* Sends a plain successful PubAck. This is a fast path, because nearly all JetStream responses are
  * of this kind. */
-static void acknowledge_stored(struct js_edge *edge, struct bytes name, struct bytes reply,
-                               uint64_t sequence)
+static void send_success_puback(struct js_edge *edge, struct bytes name, struct bytes reply,
+                                uint64_t sequence)
 {
     uint8_t text[STREAM_NAME_MAX + 64];
     char digits[TEXT_U64_MAX];
     uint8_t *at = text;
-    (void)js_keep_bytes(&at, BYTES_LITERAL("{\"stream\":\""));
-    (void)js_keep_bytes(&at, name);
-    (void)js_keep_bytes(&at, BYTES_LITERAL("\",\"seq\":"));
-    (void)js_keep_bytes(&at, text_u64(sequence, digits));
+    (void)js_append_bytes(&at, BYTES_LITERAL("{\"stream\":\""));
+    (void)js_append_bytes(&at, name);
+    (void)js_append_bytes(&at, BYTES_LITERAL("\",\"seq\":"));
+    (void)js_append_bytes(&at, text_u64(sequence, digits));
     *at++ = '}';
-    js_tell(edge, reply, &(struct js_msg){.data = bytes_of(text, (size_t)(at - text))});
+    js_publish_to_subscribers(edge, reply,
+                              &(struct js_msg){.data = bytes_of(text, (size_t)(at - text))});
 }
 
 /* Sends the PubAck for a publish. If `result` is NULL, the message was not proposed or not
  * accepted, and `error` gives the reason. */
-static void acknowledge_publish(struct js_edge *edge, struct bytes name, struct bytes reply,
-                                const struct stream_result *result, enum js_error error)
+static void send_puback(struct js_edge *edge, struct bytes name, struct bytes reply,
+                        const struct stream_result *result, enum js_error error)
 {
     bool is_done = result != NULL && result->error == 0;
     if (!is_done) {
         metric_add(&edge->counts.refused, 1);
-        note_full_stream(edge, name, result);
+        report_full_stream(edge, name, result);
     }
     if (reply.len == 0) {
         return;
     }
-    if (is_done && !result->flag && edge->domain == NULL && !needs_escapes(name)) {
-        acknowledge_stored(edge, name, reply, result->value);
+    if (is_done && !result->flag && edge->domain == NULL && !needs_json_escapes(name)) {
+        send_success_puback(edge, name, reply, result->value);
         return;
     }
     struct buf text;
@@ -126,16 +128,16 @@ static void acknowledge_publish(struct js_edge *edge, struct bytes name, struct 
         json_out_field_bool(&out, "duplicate", true);
     }
     json_out_object_end(&out);
-    js_tell(edge, reply, &(struct js_msg){.data = buf_bytes(&text)});
+    js_publish_to_subscribers(edge, reply, &(struct js_msg){.data = buf_bytes(&text)});
     buf_done(&text);
 }
 
-static void republish_stored(struct js_edge *edge, const struct publish_note *note,
-                             struct bytes name, struct reader *parts,
-                             const struct stream_result *result)
+static void republish_message(struct js_edge *edge, const struct pending_publish *note,
+                              struct bytes name, struct reader *parts,
+                              const struct stream_result *result)
 {
     struct reader more = reader_of(result->more);
-    struct broker_msg msg = {.subject = read_raw(parts, note->again_len)};
+    struct broker_msg msg = {.subject = read_raw(parts, note->republish_len)};
     struct bytes republishers = read_raw(parts, note->republishers_len);
     struct bytes subject = read_raw(parts, note->subject_len);
     struct bytes headers = read_raw(parts, note->headers_len);
@@ -163,14 +165,14 @@ static void republish_stored(struct js_edge *edge, const struct publish_note *no
     buf_done(&block);
 }
 
-static void on_published(struct js_edge *edge, const struct js_outcome *outcome)
+static void on_publish_done(struct js_edge *edge, const struct js_op_outcome *outcome)
 {
-    const struct publish_note *note = (const void *)outcome->note.data;
+    const struct pending_publish *note = (const void *)outcome->note.data;
     const struct stream_result *result = outcome->result;
     struct reader parts = reader_of(bytes_from(outcome->note, sizeof(*note)));
     struct bytes name = read_raw(&parts, note->name_len);
     struct bytes reply = read_raw(&parts, note->reply_len);
-    js_usage_end(edge, note->in_memory, note->size);
+    js_usage_end_publish(edge, note->in_memory, note->size);
     if (outcome->err == ERR_UNKNOWN) {
         metric_add(&edge->counts.unknown, 1);
         return;
@@ -178,16 +180,17 @@ static void on_published(struct js_edge *edge, const struct js_outcome *outcome)
     if (result != NULL && result->error == 0 && !result->flag) {
         metric_add(&edge->counts.published, 1);
         metric_add(&edge->counts.published_bytes, note->size);
-        if (note->again_len > 0) {
-            republish_stored(edge, note, name, &parts, result);
+        if (note->republish_len > 0) {
+            republish_message(edge, note, name, &parts, result);
         }
     }
-    acknowledge_publish(edge, name, reply, result, js_error_from_err(outcome->err));
+    send_puback(edge, name, reply, result, js_error_from_err(outcome->err));
 }
 
 /* ---- accepting messages ---------------------------------------------------------------------- */
 
-struct stream_publish js_publish_of(struct bytes subject, struct bytes headers, struct bytes data)
+struct stream_publish js_publish_build_op(struct bytes subject, struct bytes headers,
+                                          struct bytes data)
 {
     struct stream_publish publish = {.message = {subject, headers, data}};
     struct natsmsg_field field;
@@ -197,22 +200,22 @@ struct stream_publish js_publish_of(struct bytes subject, struct bytes headers, 
     return publish;
 }
 
-bool js_has_room(const struct js_stream *stream)
+bool js_has_disk_space(const struct js_stream *stream)
 {
-    struct js_group *group = stream->place;
+    struct js_group *group = stream->group_state;
     struct js_edge *edge = group->edge;
     clk_ns now = loop_now(edge->loop);
-    if (group->room_at != now) {
+    if (group->disk_checked_at != now) {
         raft_node_id voters[GROUP_MEMBERS_MAX];
         uint32_t count = 0;
         for (uint32_t i = 0; i < group->row.seen.member_count; i++) {
             voters[count] = group->row.seen.members[i].node;
             count += group->row.seen.members[i].role == RAFT_VOTER;
         }
-        group->has_room = !node_refuses_messages(edge->node, voters, count);
-        group->room_at = now;
+        group->has_disk_space = !node_refuses_messages(edge->node, voters, count);
+        group->disk_checked_at = now;
     }
-    return group->has_room;
+    return group->has_disk_space;
 }
 
 /* Starts a publish operation, or returns ERR_NO_SPACE if disk space is low. The caller must call
@@ -220,15 +223,16 @@ bool js_has_room(const struct js_stream *stream)
 static enum err write_publish_op(const struct js_stream *stream,
                                  const struct stream_publish *publish)
 {
-    struct stream_batch *batch = js_op_begin(stream->place->edge, stream->group);
-    return js_has_room(stream) ? stream_write_publish(batch, stream->id, publish) : ERR_NO_SPACE;
+    struct stream_batch *batch = js_op_begin(stream->group_state->edge, stream->group);
+    return js_has_disk_space(stream) ? stream_write_publish(batch, stream->id, publish)
+                                     : ERR_NO_SPACE;
 }
 
 /* True if `stream` has already republished the current message, which has returned to it through
  * other streams. */
 static bool has_republished(const struct js_stream *stream)
 {
-    struct reader ids = reader_of(stream->place->edge->republishers);
+    struct reader ids = reader_of(stream->group_state->edge->republishers);
     while (reader_left(&ids) > 0) {
         if (read_u64(&ids) == stream->id) {
             return true;
@@ -238,19 +242,19 @@ static bool has_republished(const struct js_stream *stream)
 }
 
 /* Rejects a publish, and reports the stream as full with the name of the limit. */
-static void refuse_over_store_limit(const struct js_stream *stream, struct bytes reply)
+static void reject_over_store_limit(const struct js_stream *stream, struct bytes reply)
 {
     const struct stream_result full = {
         .error = STREAM_E_STORE_FAILED,
         .more =
             bytes_of_str(stream->config.in_memory ? "maximum size of all memory streams exceeded"
                                                   : "maximum size of all file streams exceeded")};
-    note_full_stream(stream->place->edge, stream->name, &full);
-    acknowledge_publish(stream->place->edge, stream->name, reply, NULL, JS_ERR_NO_RESOURCES);
+    report_full_stream(stream->group_state->edge, stream->name, &full);
+    send_puback(stream->group_state->edge, stream->name, reply, NULL, JS_ERR_NO_RESOURCES);
 }
 
 /* Rejects a publish because `what` has more than `limit` bytes. */
-static void refuse_too_large(const struct js_stream *stream, struct bytes reply, const char *what,
+static void reject_too_large(const struct js_stream *stream, struct bytes reply, const char *what,
                              int limit)
 {
     char text[128];
@@ -259,43 +263,43 @@ static void refuse_too_large(const struct js_stream *stream, struct bytes reply,
                    limit);
     const struct stream_result result = {
         .error = STREAM_E_MESSAGE_SIZE, .status = 400, .more = bytes_of_str(text)};
-    acknowledge_publish(stream->place->edge, stream->name, reply, &result, JS_ERR_UNAVAILABLE);
+    send_puback(stream->group_state->edge, stream->name, reply, &result, JS_ERR_UNAVAILABLE);
 }
 
 /* Rejects a publish that could not be proposed. */
-static void refuse_unproposed(const struct js_stream *stream, const struct stream_publish *publish,
+static void reject_unproposed(const struct js_stream *stream, const struct stream_publish *publish,
                               struct bytes reply, enum err err)
 {
     const struct stream_message *message = &publish->message;
     const bool is_of_headers = message->headers.len > STREAM_HEADERS_MAX;
     if (!is_of_headers && message->headers.len + message->data.len > STREAM_MESSAGE_MAX) {
-        refuse_too_large(stream, reply, "a stored message", STREAM_MESSAGE_MAX);
+        reject_too_large(stream, reply, "a stored message", STREAM_MESSAGE_MAX);
     } else if (!is_of_headers && publish->msg_id.len > STREAM_MSG_ID_MAX) {
-        refuse_too_large(stream, reply, "Nats-Msg-Id", STREAM_MSG_ID_MAX);
+        reject_too_large(stream, reply, "Nats-Msg-Id", STREAM_MSG_ID_MAX);
     } else {
-        acknowledge_publish(stream->place->edge, stream->name, reply, NULL,
-                            is_of_headers ? JS_ERR_HEADERS_TOO_LARGE : js_error_from_err(err));
+        send_puback(stream->group_state->edge, stream->name, reply, NULL,
+                    is_of_headers ? JS_ERR_HEADERS_TOO_LARGE : js_error_from_err(err));
     }
 }
 
-void js_publish_to(const struct js_stream *stream, const struct stream_publish *publish,
-                   struct bytes reply)
+void js_publish_to_stream(const struct js_stream *stream, const struct stream_publish *publish,
+                          struct bytes reply)
 {
-    struct js_edge *edge = stream->place->edge;
+    struct js_edge *edge = stream->group_state->edge;
     if (publish->asks_ttl || (publish->expects_of_other && publish->copy_sequence == 0)) {
-        acknowledge_publish(edge, stream->name, reply, NULL,
-                            publish->asks_ttl ? JS_ERR_NO_MESSAGE_TTL : JS_ERR_BAD_REQUEST);
+        send_puback(edge, stream->name, reply, NULL,
+                    publish->asks_ttl ? JS_ERR_NO_MESSAGE_TTL : JS_ERR_BAD_REQUEST);
         return;
     }
     /* A move is allowed, because it removes the original message. */
     if (publish->take_stream == 0 && js_usage_is_exceeded(stream)) {
-        refuse_over_store_limit(stream, reply);
+        reject_over_store_limit(stream, reply);
         return;
     }
     const struct stream_message *message = &publish->message;
     uint8_t mapped[JS_MAPPING_MAX];
-    struct bytes again = {NULL, 0};
-    struct publish_note note = {
+    struct bytes republish_subject = {NULL, 0};
+    struct pending_publish note = {
         .size = (uint32_t)(message->subject.len + message->headers.len + message->data.len),
         .name_len = (uint16_t)stream->name.len,
         .reply_len = (uint16_t)reply.len,
@@ -303,43 +307,44 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
     size_t size = sizeof(note) + stream->name.len + reply.len;
     if (stream->extra.republish.from.len > 0 && publish->copy_sequence == 0 &&
         !has_republished(stream)) {
-        again = js_mapping_apply(&stream->extra.republish, message->subject, mapped);
-        if (again.len == 0 && subject_matches(stream->extra.republish.from, message->subject)) {
-            refuse_too_large(stream, reply, "a republished subject", JS_MAPPING_MAX);
+        republish_subject = js_mapping_apply(&stream->extra.republish, message->subject, mapped);
+        if (republish_subject.len == 0 &&
+            subject_matches(stream->extra.republish.from, message->subject)) {
+            reject_too_large(stream, reply, "a republished subject", JS_MAPPING_MAX);
             return;
         }
     }
-    struct stream_publish asking;
-    if (again.len > 0) {
-        asking = *publish;
-        asking.asks_previous = true;
-        publish = &asking;
-        note.again_len = (uint16_t)again.len;
+    struct stream_publish with_previous;
+    if (republish_subject.len > 0) {
+        with_previous = *publish;
+        with_previous.asks_previous = true;
+        publish = &with_previous;
+        note.republish_len = (uint16_t)republish_subject.len;
         note.republishers_len = (uint16_t)(edge->republishers.len + sizeof(stream->id));
         note.subject_len = (uint16_t)message->subject.len;
         note.headers_len = (uint32_t)message->headers.len;
         note.data_len = (uint32_t)message->data.len;
         note.headers_only = stream->extra.headers_only;
-        size += again.len + note.republishers_len + note.size;
+        size += republish_subject.len + note.republishers_len + note.size;
     }
     enum err err = write_publish_op(stream, publish);
-    uint8_t *at = js_op_end_noted(edge, err, on_published, size, &err);
+    uint8_t *at = js_op_end_alloc_note(edge, err, on_publish_done, size, &err);
     if (at == NULL) {
-        refuse_unproposed(stream, publish, reply, err);
+        reject_unproposed(stream, publish, reply, err);
         return;
     }
-    js_usage_begin(edge, note.in_memory, note.size);
-    (void)js_keep_bytes(&at, bytes_of(&note, sizeof(note)));
-    (void)js_keep_bytes(&at, stream->name);
-    (void)js_keep_bytes(&at, reply);
-    if (again.len > 0) {
-        (void)js_keep_bytes(&at, again);
-        (void)js_keep_bytes(&at, edge->republishers);
+    js_usage_begin_publish(edge, note.in_memory, note.size);
+    (void)js_append_bytes(&at, bytes_of(&note, sizeof(note)));
+    (void)js_append_bytes(&at, stream->name);
+    (void)js_append_bytes(&at, reply);
+    if (republish_subject.len > 0) {
+        (void)js_append_bytes(&at, republish_subject);
+        (void)js_append_bytes(&at, edge->republishers);
         put_u64(at, stream->id);
         at += sizeof(stream->id);
-        (void)js_keep_bytes(&at, message->subject);
-        (void)js_keep_bytes(&at, message->headers);
-        (void)js_keep_bytes(&at, message->data);
+        (void)js_append_bytes(&at, message->subject);
+        (void)js_append_bytes(&at, message->headers);
+        (void)js_append_bytes(&at, message->data);
     }
 }
 
@@ -352,7 +357,7 @@ struct bytes js_stored_subject(const struct js_stream *stream, struct bytes subj
                : subject;
 }
 
-bool js_publish_take(struct broker_sub *sub, const struct broker_msg *msg)
+bool js_publish_on_message(struct broker_sub *sub, const struct broker_msg *msg)
 {
     const struct js_stream *stream = CONTAINER_OF(sub, struct js_stream_sub, sub)->stream;
     uint8_t mapped[JS_MAPPING_MAX];
@@ -364,28 +369,29 @@ bool js_publish_take(struct broker_sub *sub, const struct broker_msg *msg)
     const struct bytes reply = stream->config.no_ack ? bytes_of(NULL, 0) : msg->reply;
     const struct bytes subject = js_stored_subject(stream, msg->subject, mapped);
     if (subject.len == 0) {
-        refuse_too_large(stream, reply, "a transformed subject", JS_MAPPING_MAX);
+        reject_too_large(stream, reply, "a transformed subject", JS_MAPPING_MAX);
         return true;
     }
-    const struct stream_publish publish = js_publish_of(subject, msg->headers, msg->data);
+    const struct stream_publish publish = js_publish_build_op(subject, msg->headers, msg->data);
     if (msg->reply.len > 0) {
-        broker_set_barrier_cause(stream->place->edge->broker, stream->id);
+        broker_set_barrier_cause(stream->group_state->edge->broker, stream->id);
     }
-    js_publish_to(stream, &publish, reply);
-    js_usage_pace(stream);
-    js_queue_pace(stream->place);
+    js_publish_to_stream(stream, &publish, reply);
+    js_usage_apply_backpressure(stream);
+    js_queue_apply_backpressure(stream->group_state);
     return true;
 }
 
-enum err js_publish(struct js_edge *edge, const struct js_msg *msg, js_done_fn *done,
-                    struct bytes note)
+enum err js_publish_by_subject(struct js_edge *edge, const struct js_msg *msg, js_op_done_fn *done,
+                               struct bytes note)
 {
     MAP_FOREACH (node, &edge->directory.by_id) {
         const struct js_stream *stream = CONTAINER_OF(node, struct js_stream, by_id);
         uint8_t mapped[JS_MAPPING_MAX];
         if (!stream->deleting && stream_captures(&stream->config, msg->subject)) {
             const struct bytes subject = js_stored_subject(stream, msg->subject, mapped);
-            const struct stream_publish publish = js_publish_of(subject, msg->headers, msg->data);
+            const struct stream_publish publish =
+                js_publish_build_op(subject, msg->headers, msg->data);
             return subject.len > 0 ? js_op_end(edge, write_publish_op(stream, &publish), done, note)
                                    : ERR_TOO_LARGE;
         }
@@ -397,56 +403,58 @@ enum err js_publish(struct js_edge *edge, const struct js_msg *msg, js_done_fn *
 
 /* Parses `count` numeric tokens from the front of `*rest` and returns the request's stream. Returns
  * NULL after rejecting the request. */
-static const struct js_stream *read_copy(const struct js_request *request, struct bytes *rest,
-                                         uint64_t *numbers, size_t count)
+static const struct js_stream *parse_import_subject(const struct js_request *request,
+                                                    struct bytes *rest, uint64_t *numbers,
+                                                    size_t count)
 {
-    const struct js_stream *stream = js_stream_named(request->edge, request->stream_name);
+    const struct js_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     bool ok = true;
     for (size_t i = 0; i < count && ok; i++) {
         struct bytes token;
         ok = subject_next_token(rest, &token) && text_parse_u64(token, &numbers[i]) == ERR_OK;
     }
     if (!ok || stream == NULL) {
-        js_refuse(request, ok ? JS_ERR_STREAM_NOT_FOUND : JS_ERR_BAD_REQUEST, NULL);
+        js_reject(request, ok ? JS_ERR_STREAM_NOT_FOUND : JS_ERR_BAD_REQUEST, NULL);
     }
     return ok ? stream : NULL;
 }
 
-void js_on_copy(const struct js_request *request)
+void js_on_import_copy(const struct js_request *request)
 {
     uint64_t numbers[3];
     struct bytes subject = request->rest;
-    const struct js_stream *stream = read_copy(request, &subject, numbers, 3);
+    const struct js_stream *stream = parse_import_subject(request, &subject, numbers, 3);
     if (stream == NULL) {
         return;
     }
     if (subject.len == 0 || numbers[1] == 0) {
-        js_refuse(request, JS_ERR_BAD_REQUEST, NULL);
+        js_reject(request, JS_ERR_BAD_REQUEST, NULL);
         return;
     }
-    struct stream_publish publish = js_publish_of(subject, request->msg.headers, request->msg.data);
+    struct stream_publish publish =
+        js_publish_build_op(subject, request->msg.headers, request->msg.data);
     publish.expects_last = true;
     publish.expected_last = numbers[0];
     publish.copy_sequence = numbers[1];
     publish.copy_time_ns = js_group_time_ns(request->edge, stream->group, numbers[2]);
-    js_publish_to(stream, &publish, request->msg.reply);
-    js_usage_pace(stream);
-    js_queue_pace(stream->place);
+    js_publish_to_stream(stream, &publish, request->msg.reply);
+    js_usage_apply_backpressure(stream);
+    js_queue_apply_backpressure(stream->group_state);
 }
 
-static void on_skipped(const struct js_request *request, const struct stream_result *result)
+static void on_skip_applied(const struct js_request *request, const struct stream_result *result)
 {
-    acknowledge_publish(request->edge, request->stream_name, request->msg.reply, result,
-                        JS_ERR_UNAVAILABLE);
+    send_puback(request->edge, request->stream_name, request->msg.reply, result,
+                JS_ERR_UNAVAILABLE);
 }
 
-void js_on_skip(const struct js_request *request)
+void js_on_import_skip(const struct js_request *request)
 {
     uint64_t last = 0;
     struct bytes rest = request->rest;
-    const struct js_stream *stream = read_copy(request, &rest, &last, 1);
+    const struct js_stream *stream = parse_import_subject(request, &rest, &last, 1);
     if (stream != NULL) {
         struct stream_batch *batch = js_op_begin(request->edge, stream->group);
-        js_op_end_for(request, stream_write_skip(batch, stream->id, last), on_skipped);
+        js_op_end_for_request(request, stream_write_skip(batch, stream->id, last), on_skip_applied);
     }
 }

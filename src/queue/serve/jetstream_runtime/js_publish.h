@@ -10,16 +10,17 @@
 #include "jetstream_runtime/js_edge.h"
 
 /* The broker's callback for the subjects of streams (struct js_stream_sub). */
-bool js_publish_take(struct broker_sub *sub, const struct broker_msg *msg);
+bool js_publish_on_message(struct broker_sub *sub, const struct broker_msg *msg);
 
 /* Builds a publish operation, including the options that the message's headers request. */
-struct stream_publish js_publish_of(struct bytes subject, struct bytes headers, struct bytes data);
+struct stream_publish js_publish_build_op(struct bytes subject, struct bytes headers,
+                                          struct bytes data);
 /* Adds the publish to this loop turn's batch. The PubAck is sent to `reply` unless that is
  * empty. */
-void js_publish_to(const struct js_stream *stream, const struct stream_publish *publish,
-                   struct bytes reply);
+void js_publish_to_stream(const struct js_stream *stream, const struct stream_publish *publish,
+                          struct bytes reply);
 /* True if the stream's replicas have disk space for more messages. */
-bool js_has_room(const struct js_stream *stream);
+bool js_has_disk_space(const struct js_stream *stream);
 /* Returns the subject under which the stream stores a message, after its subject transform. The
  * result may point into `dest`, and is empty if it would be too long. */
 struct bytes js_stored_subject(const struct js_stream *stream, struct bytes subject,
@@ -32,7 +33,7 @@ void js_publish_close(struct js_edge *edge);
  *       stores a message from another server, if the stream's last sequence is AFTER
  *   STREAM.SKIP.stream.LAST
  *       raises the stream's last sequence to at least LAST */
-void js_on_copy(const struct js_request *request);
-void js_on_skip(const struct js_request *request);
+void js_on_import_copy(const struct js_request *request);
+void js_on_import_skip(const struct js_request *request);
 
 #endif

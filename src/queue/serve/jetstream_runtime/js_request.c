@@ -12,11 +12,11 @@
 
 enum {
     REQUEST_DEPTH_MAX = 16,
-    REFUSAL_MAX = 512,
-    ANSWER_KEPT_BYTES = 64 * 1024
+    ERROR_TEXT_MAX = 512,
+    RESPONSE_KEPT_BYTES = 64 * 1024
 };
 
-struct bytes js_keep_bytes(uint8_t **at, struct bytes from)
+struct bytes js_append_bytes(uint8_t **at, struct bytes from)
 {
     struct bytes copy = {*at, from.len};
     if (from.len > 0) {
@@ -34,7 +34,7 @@ size_t js_request_size(const struct js_request *request)
            request->progress.len;
 }
 
-struct js_request *js_request_keep(const struct js_request *request)
+struct js_request *js_request_copy(const struct js_request *request)
 {
     const struct js_msg *msg = &request->msg;
     struct js_request *kept = mem_resize(NULL, js_request_size(request));
@@ -45,14 +45,14 @@ struct js_request *js_request_keep(const struct js_request *request)
                                 .memo = request->memo,
                                 .until = request->until,
                                 .hops = request->hops};
-    kept->msg.subject = js_keep_bytes(&at, msg->subject);
-    kept->msg.reply = js_keep_bytes(&at, msg->reply);
-    kept->msg.headers = js_keep_bytes(&at, msg->headers);
-    kept->msg.data = js_keep_bytes(&at, msg->data);
-    kept->stream_name = js_keep_bytes(&at, request->stream_name);
-    kept->consumer_name = js_keep_bytes(&at, request->consumer_name);
-    kept->rest = js_keep_bytes(&at, request->rest);
-    kept->progress = js_keep_bytes(&at, request->progress);
+    kept->msg.subject = js_append_bytes(&at, msg->subject);
+    kept->msg.reply = js_append_bytes(&at, msg->reply);
+    kept->msg.headers = js_append_bytes(&at, msg->headers);
+    kept->msg.data = js_append_bytes(&at, msg->data);
+    kept->stream_name = js_append_bytes(&at, request->stream_name);
+    kept->consumer_name = js_append_bytes(&at, request->consumer_name);
+    kept->rest = js_append_bytes(&at, request->rest);
+    kept->progress = js_append_bytes(&at, request->progress);
     return kept;
 }
 
@@ -74,61 +74,62 @@ json_t *js_body_parse(struct bytes body)
     return is_null ? json_object() : NULL;
 }
 
-json_t *js_request_json(const struct js_request *request)
+json_t *js_request_parse_json(const struct js_request *request)
 {
     json_t *root = js_body_parse(request->msg.data);
     if (root == NULL) {
-        js_refuse(request, JS_ERR_INVALID_JSON, NULL);
+        js_reject(request, JS_ERR_INVALID_JSON, NULL);
     }
     return root;
 }
 
 /* ---- responses ------------------------------------------------------------------------------- */
 
-void js_answer_raw(const struct js_request *request, struct bytes headers, struct bytes data)
+void js_respond_raw(const struct js_request *request, struct bytes headers, struct bytes data)
 {
     const struct js_msg msg = {.subject = request->msg.reply, .headers = headers, .data = data};
-    if (msg.subject.len > 0 && js_send(request->edge, request->from, msg.subject, &msg) != ERR_OK) {
+    if (msg.subject.len > 0 &&
+        js_publish_via_edge(request->edge, request->from, msg.subject, &msg) != ERR_OK) {
         /* the lane failed, but the broker may have another path to the client */
-        js_tell(request->edge, msg.subject, &msg);
+        js_publish_to_subscribers(request->edge, msg.subject, &msg);
     }
 }
 
-struct json_out *js_answer_begin(const struct js_request *request)
+struct json_out *js_response_begin(const struct js_request *request)
 {
     struct js_edge *edge = request->edge;
     char type[128];
     CHECK(request->route->type != NULL);
     (void)snprintf(type, sizeof(type), "io.nats.jetstream.api.v1.%s", request->route->type);
-    buf_clear(&edge->answer);
-    json_out_init(&edge->out, &edge->answer, false);
+    buf_clear(&edge->response);
+    json_out_init(&edge->out, &edge->response, false);
     json_out_object(&edge->out);
     json_out_field_str(&edge->out, "type", type);
     return &edge->out;
 }
 
-void js_answer_end(const struct js_request *request)
+void js_response_end(const struct js_request *request)
 {
     struct js_edge *edge = request->edge;
     json_out_object_end(&edge->out);
     if (edge->out.err != ERR_OK) {
         metric_add(&edge->counts.api_errors, 1);
-        js_out_error(js_answer_begin(request), JS_ERR_NO_RESOURCES, "the response is too large");
+        js_out_error(js_response_begin(request), JS_ERR_NO_RESOURCES, "the response is too large");
         json_out_object_end(&edge->out);
     }
-    js_answer_raw(request, bytes_of(NULL, 0), buf_bytes(&edge->answer));
-    buf_recycle(&edge->answer, ANSWER_KEPT_BYTES);
+    js_respond_raw(request, bytes_of(NULL, 0), buf_bytes(&edge->response));
+    buf_recycle(&edge->response, RESPONSE_KEPT_BYTES);
 }
 
-void js_answer_success(const struct js_request *request)
+void js_respond_success(const struct js_request *request)
 {
-    json_out_field_bool(js_answer_begin(request), "success", true);
-    js_answer_end(request);
+    json_out_field_bool(js_response_begin(request), "success", true);
+    js_response_end(request);
 }
 
 /* Finishes and sends an error response. Like nats-server, it includes the fields that this response
  * type never omits. */
-static void end_refusal(const struct js_request *request)
+static void end_error_response(const struct js_request *request)
 {
     struct json_out *out = &request->edge->out;
     const char *type = request->route->type;
@@ -146,14 +147,14 @@ static void end_refusal(const struct js_request *request)
         json_out_field_u64(out, "purged", 0);
     }
     metric_add(&request->edge->counts.api_errors, 1);
-    js_answer_end(request);
+    js_response_end(request);
 }
 
-void js_refuse(const struct js_request *request, enum js_error error, const char *description, ...)
+void js_reject(const struct js_request *request, enum js_error error, const char *description, ...)
 {
-    char text[REFUSAL_MAX];
+    char text[ERROR_TEXT_MAX];
     if (request->route->type == NULL) {
-        js_answer_raw(request, NATSMSG_NO_RESPONDERS, bytes_of(NULL, 0));
+        js_respond_raw(request, NATSMSG_NO_RESPONDERS, bytes_of(NULL, 0));
         return;
     }
     if (description != NULL) {
@@ -162,52 +163,52 @@ void js_refuse(const struct js_request *request, enum js_error error, const char
         (void)vsnprintf(text, sizeof(text), description, args);
         va_end(args);
     }
-    js_out_error(js_answer_begin(request), error, description != NULL ? text : NULL);
-    end_refusal(request);
+    js_out_error(js_response_begin(request), error, description != NULL ? text : NULL);
+    end_error_response(request);
 }
 
-void js_refuse_err(const struct js_request *request, enum err err)
+void js_reject_err(const struct js_request *request, enum err err)
 {
     if (err != ERR_UNKNOWN) {
-        js_refuse(request, js_error_from_err(err), NULL);
+        js_reject(request, js_error_from_err(err), NULL);
     }
 }
 
 /* Errors of the state machine that lack their limit. Its results cannot change after a release. */
-static const struct unnamed_limit {
+static const struct error_limit_detail {
     const char *prefix;
     int value;
     const char *unit;
-} UNNAMED_LIMITS[] = {
+} ERROR_LIMIT_DETAILS[] = {
     {"maximum number of streams", STREAM_COUNT_MAX, "streams"},
     {"insufficient memory", STREAM_WEIGHT_MAX >> 20, "MiB for all stream configurations"},
     {"insufficient resources: too many", STREAM_COMPARED_MAX, "pairs of subjects"},
     {"the chains of mirrors", STREAM_CHAIN_MAX, "origins in a chain, and 8192 in all chains"},
 };
 
-void js_refuse_result(const struct js_request *request, const struct stream_result *result)
+void js_reject_result(const struct js_request *request, const struct stream_result *result)
 {
     if (request->route->type == NULL) {
-        js_refuse(request, JS_ERR_UNAVAILABLE, NULL);
+        js_reject(request, JS_ERR_UNAVAILABLE, NULL);
         return;
     }
-    struct stream_result told = *result;
-    char text[REFUSAL_MAX];
-    for (size_t i = 0; i < COUNT_OF(UNNAMED_LIMITS); i++) {
-        const struct unnamed_limit *limit = &UNNAMED_LIMITS[i];
+    struct stream_result detailed = *result;
+    char text[ERROR_TEXT_MAX];
+    for (size_t i = 0; i < COUNT_OF(ERROR_LIMIT_DETAILS); i++) {
+        const struct error_limit_detail *limit = &ERROR_LIMIT_DETAILS[i];
         if (bytes_has_prefix(result->more, bytes_of_str(limit->prefix))) {
             (void)snprintf(text, sizeof(text), "%.*s: the limit is %d %s",
                            BYTES_PRINT(result->more), limit->value, limit->unit);
-            told.more = bytes_of_str(text);
+            detailed.more = bytes_of_str(text);
         }
     }
-    js_out_result_error(js_answer_begin(request), &told);
-    end_refusal(request);
+    js_out_result_error(js_response_begin(request), &detailed);
+    end_error_response(request);
 }
 
 /* ---- formatting times ------------------------------------------------------------------------ */
 
-struct bytes js_time_text(uint64_t time_ns, char dest[JS_TIME_MAX])
+struct bytes js_format_time(uint64_t time_ns, char dest[JS_TIME_MAX])
 {
     char utc[25];
     if (time_ns == 0) {
@@ -227,5 +228,5 @@ struct bytes js_time_text(uint64_t time_ns, char dest[JS_TIME_MAX])
 void js_out_time(struct json_out *out, const char *key, uint64_t time_ns)
 {
     char text[JS_TIME_MAX];
-    json_out_field_bytes(out, key, js_time_text(time_ns, text));
+    json_out_field_bytes(out, key, js_format_time(time_ns, text));
 }

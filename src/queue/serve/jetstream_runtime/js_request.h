@@ -17,13 +17,13 @@
 #include "json/json_out.h"
 
 struct js_edge;
-struct js_home;
+struct js_group_home;
 struct js_stream;
 struct stream_result;
 struct table_txn;
 
 enum {
-    JS_ANSWER_MAX = 8 * 1024 * 1024,
+    JS_RESPONSE_MAX = 8 * 1024 * 1024,
     JS_NAME_MAX = 255, /* longest stream or consumer name */
     JS_TIME_MAX = 32
 };
@@ -55,17 +55,18 @@ struct js_request {
     /* These fields are set only inside the handler of a JS_AT_HOME route, and are NULL
      * otherwise. */
     const struct js_stream *stream;
-    struct js_home *home;
-    /* with JS_FRESH: a snapshot of the group that shows all acknowledged writes */
+    struct js_group_home *home;
+    /* with JS_LINEARIZABLE: a snapshot of the group that shows all acknowledged writes */
     struct table_txn *txn;
 };
 
 enum js_route_flag {
     /* the handler runs on the stream's home edge; a missing stream gives error 10059 */
     JS_AT_HOME = 1,
-    JS_FRESH = 2, /* runs after this edge's earlier operations and after a linearizable read */
+    /* runs after this edge's earlier operations and after a linearizable read */
+    JS_LINEARIZABLE = 2,
     JS_NO_REPLY_OK = 4, /* handled even without a reply subject */
-    JS_OF_EDGES = 8     /* internal request between edges; clients cannot send it */
+    JS_INTERNAL = 8     /* internal request between edges; clients cannot send it */
 };
 
 /* One route in the table in js_api.c: a subject pattern and its handler. */
@@ -78,55 +79,55 @@ struct js_route {
      * responders". */
     const char *type;
     unsigned flags;
-    /* Handles the request, which is borrowed. Use js_request_keep to respond later. */
+    /* Handles the request, which is borrowed. Use js_request_copy to respond later. */
     void (*handle)(const struct js_request *request);
 };
 
 /* Copies `from` to `*at`, which must have enough space, and advances `*at`. Returns the copy. */
-struct bytes js_keep_bytes(uint8_t **at, struct bytes from);
-/* Returns the number of bytes that js_request_keep allocates for the request. */
+struct bytes js_append_bytes(uint8_t **at, struct bytes from);
+/* Returns the number of bytes that js_request_copy allocates for the request. */
 size_t js_request_size(const struct js_request *request);
 /* Returns a copy of the request in a single allocation, which the caller frees with mem_free.
  * `stream`, `home` and `txn` are not copied. */
-struct js_request *js_request_keep(const struct js_request *request);
+struct js_request *js_request_copy(const struct js_request *request);
 
 /* Parses the request's body as a JSON object, which the caller releases with json_decref. An empty
  * body gives an empty object. If the body is not an object, rejects the request with error 10025
  * and returns NULL. */
-json_t *js_request_json(const struct js_request *request);
-/* Like js_request_json, but sends no error response. */
+json_t *js_request_parse_json(const struct js_request *request);
+/* Like js_request_parse_json, but sends no error response. */
 json_t *js_body_parse(struct bytes body);
 
 /* Opens the response's JSON object and writes its "type". The edge has only one response buffer, so
- * no other response may be started until js_answer_end closes and sends this one. */
-struct json_out *js_answer_begin(const struct js_request *request);
-void js_answer_end(const struct js_request *request);
+ * no other response may be started until js_response_end closes and sends this one. */
+struct json_out *js_response_begin(const struct js_request *request);
+void js_response_end(const struct js_request *request);
 /* Sends the response {"type":..., "success":true}. */
-void js_answer_success(const struct js_request *request);
+void js_respond_success(const struct js_request *request);
 /* Sends the response {"type":..., "error":{...}}. If `description` is NULL, the error's standard
  * text is used. */
-void js_refuse(const struct js_request *request, enum js_error error, const char *description, ...)
+void js_reject(const struct js_request *request, enum js_error error, const char *description, ...)
     __attribute__((format(printf, 3, 4)));
 /* Sends the API error (10008, 10047, ...) for a node failure. Sends nothing for ERR_UNKNOWN,
  * because the protocol cannot express an unknown outcome. */
-void js_refuse_err(const struct js_request *request, enum err err);
+void js_reject_err(const struct js_request *request, enum err err);
 /* Sends the error with which the state machine rejected the operation, using its text. */
-void js_refuse_result(const struct js_request *request, const struct stream_result *result);
+void js_reject_result(const struct js_request *request, const struct stream_result *result);
 /* Sends a response with arbitrary headers and data. Does nothing if the request has no reply
  * subject. */
-void js_answer_raw(const struct js_request *request, struct bytes headers, struct bytes data);
+void js_respond_raw(const struct js_request *request, struct bytes headers, struct bytes data);
 
 /* Makes edge `via`, which may be this edge, publish `msg` to the subscribers of `to`. They see
  * msg->subject as its subject. Returns ERR_FULL or ERR_CLOSED if the lane did not accept the
  * message. */
-ERR_CHECKED enum err js_send(struct js_edge *edge, struct lanes_at via, struct bytes to,
-                             const struct js_msg *msg);
+ERR_CHECKED enum err js_publish_via_edge(struct js_edge *edge, struct lanes_at via, struct bytes to,
+                                         const struct js_msg *msg);
 
 /* Writes a JSON time field in Go's format, such as "key":"2026-01-02T03:04:05.678Z". A `time_ns` of
  * 0 is written as "0001-01-01T00:00:00Z". */
 void js_out_time(struct json_out *out, const char *key, uint64_t time_ns);
 /* Formats a time like js_out_time, but without a key. The result may point into `dest`. */
-struct bytes js_time_text(uint64_t time_ns, char dest[JS_TIME_MAX]);
+struct bytes js_format_time(uint64_t time_ns, char dest[JS_TIME_MAX]);
 /* Writes the JSON field "cluster":{name, leader, replicas} for a group. Writes nothing in a
  * single-node cluster. */
 void js_out_cluster(struct json_out *out, struct js_edge *edge, raft_group_id group);

@@ -19,7 +19,7 @@ struct jetstream_cfg {
 };
 
 /* Settings of the NATS port that also apply to clients of the HTTP queue API. */
-struct jetstream_port {
+struct jetstream_port_settings {
     uint64_t payload_max; /* maximum message size in bytes */
     /* Returns whether the NATS port has users from a configuration file. Called on the thread of
      * edge number `edge`. */

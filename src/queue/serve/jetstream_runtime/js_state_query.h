@@ -4,7 +4,7 @@
  * linearizable read. If a home does not respond in time, the states of its streams stay unknown.
  *
  *   request:  {index u32 | stream ID u64} ...
- *   response: {index u32 | the numeric fields of a js_state} ... */
+ *   response: {index u32 | the numeric fields of a js_stream_state} ... */
 #ifndef JETSTREAM_RUNTIME_JS_STATE_QUERY_H
 #define JETSTREAM_RUNTIME_JS_STATE_QUERY_H
 
@@ -29,7 +29,7 @@ struct js_backlog {
     int64_t oldest_ms; /* age of the oldest waiting message; -1 if no consumer reported one */
 };
 
-struct js_state {
+struct js_stream_state {
     uint64_t id;
     uint64_t messages;
     uint64_t bytes;
@@ -50,23 +50,24 @@ struct js_state {
 /* Reads the state of stream `id` from request->txn. `ret_stream` receives the row. The times in
  * `ret_state` are converted to wall-clock time. Returns ERR_NOT_FOUND, ERR_CORRUPT or ERR_IO on
  * failure. */
-ERR_CHECKED enum err js_state_read(const struct js_request *request, uint64_t id,
-                                   struct stream *ret_stream, struct js_state *ret_state);
+ERR_CHECKED enum err js_stream_state_read(const struct js_request *request, uint64_t id,
+                                          struct stream *ret_stream,
+                                          struct js_stream_state *ret_state);
 
 /* One state query in progress. The caller owns this struct. */
-struct js_survey {
+struct js_state_query {
     /* Called from the event loop when the query ends, and also when the frontend closes. It may
      * free the query. `states` is freed after it returns. */
-    void (*done)(struct js_survey *survey);
+    void (*done)(struct js_state_query *query);
     struct js_edge *edge;
     /* allocated with mem_alloc and with the IDs filled in; the query takes ownership */
-    struct js_state *states;
+    struct js_stream_state *states;
     size_t count;
     /* also fetch the first page of each stream's consumers, as memory allows */
     bool with_consumers;
-    bool sums_only;              /* keep only the summed backlog of the consumers */
-    struct bytes consumers_wish; /* body of the CONSUMER.LIST requests; borrowed */
-    struct buf lists;            /* the consumer lists; valid only inside done() */
+    bool sums_only;                  /* keep only the summed backlog of the consumers */
+    struct bytes consumer_list_body; /* body of the CONSUMER.LIST requests; borrowed */
+    struct buf lists;                /* the consumer lists; valid only inside done() */
     /* The remaining fields are private. */
     struct pending_request request;
     size_t awaited;
@@ -75,33 +76,33 @@ struct js_survey {
 
 /* Starts the query. Returns false if too many are in progress; `states` is then freed and done()
  * is not called. */
-bool js_survey_start(struct js_survey *survey);
+bool js_state_query_start(struct js_state_query *query);
 /* Fills query->states with all streams in the edge's directory. */
-void js_survey_all(struct js_survey *survey);
+void js_state_query_select_all(struct js_state_query *query);
 /* Cancels the query and frees its states. done() is not called. */
-void js_survey_cancel(struct js_survey *survey);
-void js_surveys_close(struct js_edge *edge);
+void js_state_query_cancel(struct js_state_query *query);
+void js_state_queries_close(struct js_edge *edge);
 
 /* Totals over the streams whose state is known. */
-struct js_totals {
+struct js_stream_totals {
     uint64_t memory;
     uint64_t storage;
     uint64_t messages;
     uint64_t consumers;
 };
 
-struct js_totals js_survey_totals(const struct js_survey *survey);
+struct js_stream_totals js_state_query_totals(const struct js_state_query *query);
 
 /* Calls `next` with a copy of the request once all other edge threads of the live nodes have the
  * current stream directory, or after one second. This ensures that a stream accepts messages on
  * every node by the time its creation is confirmed to the client. On each other node, the first
  * edge is queried first and replies with the number of edges: node u32 | edges u8. */
-void js_survey_catch_up(const struct js_request *request, js_next_fn *next);
+void js_await_directory_sync(const struct js_request *request, js_resume_fn *next);
 
-/* Handlers of the two internal query requests. js_survey_hear consumes their responses, and
- * returns false if `to` is not a query's reply subject. */
-void js_on_catch_up(const struct js_request *request);
-void js_on_states(const struct js_request *request);
-bool js_survey_hear(struct js_edge *edge, struct bytes to, struct bytes data);
+/* Handlers of the two internal query requests. js_state_query_on_response consumes their responses,
+ * and returns false if `to` is not a query's reply subject. */
+void js_on_directory_sync(const struct js_request *request);
+void js_on_stream_states(const struct js_request *request);
+bool js_state_query_on_response(struct js_edge *edge, struct bytes to, struct bytes data);
 
 #endif

@@ -25,7 +25,7 @@ struct store_usage {
     /* This edge's messages that `used` may not include. They pass through these stages in order. */
     uint64_t in_flight;
     uint64_t added;
-    uint64_t in_survey; /* added before the running query began */
+    uint64_t in_query; /* added before the running query began */
 };
 
 struct stream_size {
@@ -34,8 +34,8 @@ struct stream_size {
 };
 
 /* An edge thread's measurement of the space that all streams use. */
-struct js_usage {
-    struct js_survey survey;
+struct js_storage_usage {
+    struct js_state_query query;
     bool is_measuring;
     struct store_usage stores[2]; /* indexed by stream_config.in_memory */
     struct stream_size *sizes;    /* the last known size of each stream of the last query */
@@ -52,20 +52,20 @@ static bool is_over_limit(const struct store_usage *store)
 
 /* True if the edge's unmeasured messages exceed its share of the free space. Other nodes are
  * assumed to have as many edges as this node. */
-static bool has_used_share(const struct js_edge *edge, const struct store_usage *store)
+static bool has_used_space_share(const struct js_edge *edge, const struct store_usage *store)
 {
     uint64_t edges = max_u64(edge->directory.members, 1) * node_edge_count(edge->node);
     return store->max != 0 && !is_over_limit(store) &&
-           store->in_flight + store->added + store->in_survey > (store->max - store->used) / edges;
+           store->in_flight + store->added + store->in_query > (store->max - store->used) / edges;
 }
 
 /* ---- measuring ------------------------------------------------------------------------------- */
 
 static void measure_usage(struct loop_timer *timer);
 
-static void plan_measurement(struct js_usage *usage)
+static void schedule_measurement(struct js_storage_usage *usage)
 {
-    struct js_edge *edge = usage->survey.edge;
+    struct js_edge *edge = usage->query.edge;
     bool is_urgent = false;
     bool is_due = false;
     if (usage->is_measuring || edge->closing) {
@@ -73,7 +73,7 @@ static void plan_measurement(struct js_usage *usage)
     }
     for (size_t i = 0; i < COUNT_OF(usage->stores); i++) {
         const struct store_usage *store = &usage->stores[i];
-        is_urgent = is_urgent || (store->added > 0 && has_used_share(edge, store));
+        is_urgent = is_urgent || (store->added > 0 && has_used_space_share(edge, store));
         is_due = is_due || store->added > 0 || is_over_limit(store);
     }
     if (is_urgent) {
@@ -83,7 +83,7 @@ static void plan_measurement(struct js_usage *usage)
     }
 }
 
-static int by_id_of_size(const void *a, const void *b)
+static int compare_sizes_by_id(const void *a, const void *b)
 {
     uint64_t left = ((const struct stream_size *)a)->id;
     uint64_t right = ((const struct stream_size *)b)->id;
@@ -91,67 +91,67 @@ static int by_id_of_size(const void *a, const void *b)
 }
 
 /* Gives each stream whose group did not respond its last known size, and remembers all sizes. */
-static void carry_sizes_over(struct js_usage *usage)
+static void fill_in_last_known_sizes(struct js_storage_usage *usage)
 {
-    struct js_survey *survey = &usage->survey;
-    struct stream_size *sizes = mem_alloc_array(survey->count, sizeof(*sizes));
+    struct js_state_query *query = &usage->query;
+    struct stream_size *sizes = mem_alloc_array(query->count, sizeof(*sizes));
     bool is_sorted = false;
-    for (size_t i = 0; i < survey->count; i++) {
-        struct js_state *state = &survey->states[i];
+    for (size_t i = 0; i < query->count; i++) {
+        struct js_stream_state *state = &query->states[i];
         sizes[i].id = state->id;
-        if (js_stream_of(survey->edge, state->id) == NULL) {
+        if (js_stream_by_id(query->edge, state->id) == NULL) {
             state->bytes = 0; /* deleted during the query */
         } else if (!state->is_known && usage->size_count > 0) {
             if (!is_sorted) {
-                qsort(usage->sizes, usage->size_count, sizeof(*sizes), by_id_of_size);
+                qsort(usage->sizes, usage->size_count, sizeof(*sizes), compare_sizes_by_id);
                 is_sorted = true;
             }
-            const struct stream_size *last =
-                bsearch(&sizes[i], usage->sizes, usage->size_count, sizeof(*sizes), by_id_of_size);
+            const struct stream_size *last = bsearch(&sizes[i], usage->sizes, usage->size_count,
+                                                     sizeof(*sizes), compare_sizes_by_id);
             state->bytes = last != NULL ? last->bytes : 0;
         }
         sizes[i].bytes = state->bytes;
     }
     mem_free(usage->sizes);
     usage->sizes = sizes;
-    usage->size_count = survey->count;
+    usage->size_count = query->count;
 }
 
-static void on_usage_measured(struct js_survey *survey)
+static void on_usage_measured(struct js_state_query *query)
 {
-    struct js_usage *usage = CONTAINER_OF(survey, struct js_usage, survey);
-    carry_sizes_over(usage);
-    const struct js_totals totals = js_survey_totals(survey);
+    struct js_storage_usage *usage = CONTAINER_OF(query, struct js_storage_usage, query);
+    fill_in_last_known_sizes(usage);
+    const struct js_stream_totals totals = js_state_query_totals(query);
     for (size_t i = 0; i < COUNT_OF(usage->stores); i++) {
         usage->stores[i].used = i == 0 ? totals.storage : totals.memory;
-        usage->stores[i].in_survey = 0;
+        usage->stores[i].in_query = 0;
     }
     usage->is_measuring = false;
-    usage->rest_until = loop_now(survey->edge->loop) + survey->count * REST_PER_STREAM;
-    broker_resume_publishers(survey->edge->broker, &usage->gate);
-    plan_measurement(usage);
+    usage->rest_until = loop_now(query->edge->loop) + query->count * REST_PER_STREAM;
+    broker_resume_publishers(query->edge->broker, &usage->gate);
+    schedule_measurement(usage);
 }
 
 static void measure_usage(struct loop_timer *timer)
 {
-    struct js_usage *usage = CONTAINER_OF(timer, struct js_usage, timer);
+    struct js_storage_usage *usage = CONTAINER_OF(timer, struct js_storage_usage, timer);
     for (size_t i = 0; i < COUNT_OF(usage->stores); i++) {
-        usage->stores[i].in_survey += usage->stores[i].added;
+        usage->stores[i].in_query += usage->stores[i].added;
         usage->stores[i].added = 0;
     }
-    js_survey_all(&usage->survey);
+    js_state_query_select_all(&usage->query);
     usage->is_measuring = true;
-    if (!js_survey_start(&usage->survey)) {
+    if (!js_state_query_start(&usage->query)) {
         usage->is_measuring = false;
-        loop_timer_after(usage->survey.edge->loop, timer, MEASURE_EVERY, measure_usage);
+        loop_timer_after(usage->query.edge->loop, timer, MEASURE_EVERY, measure_usage);
     }
 }
 
 void js_usage_open(struct js_edge *edge)
 {
     edge->usage = mem_alloc(sizeof(*edge->usage));
-    edge->usage->survey.edge = edge;
-    edge->usage->survey.done = on_usage_measured;
+    edge->usage->query.edge = edge;
+    edge->usage->query.done = on_usage_measured;
     edge->usage->stores[0].max = edge->store_max.storage;
     edge->usage->stores[1].max = edge->store_max.memory;
 }
@@ -167,7 +167,7 @@ void js_usage_close(struct js_edge *edge)
 
 /* ---- storing messages ------------------------------------------------------------------------ */
 
-void js_usage_begin(struct js_edge *edge, bool in_memory, uint64_t size)
+void js_usage_begin_publish(struct js_edge *edge, bool in_memory, uint64_t size)
 {
     struct store_usage *store = &edge->usage->stores[in_memory];
     if (store->max != 0) {
@@ -175,59 +175,61 @@ void js_usage_begin(struct js_edge *edge, bool in_memory, uint64_t size)
     }
 }
 
-void js_usage_end(struct js_edge *edge, bool in_memory, uint64_t size)
+void js_usage_end_publish(struct js_edge *edge, bool in_memory, uint64_t size)
 {
     struct store_usage *store = &edge->usage->stores[in_memory];
     if (store->max != 0) {
         store->in_flight -= size + MESSAGE_OVERHEAD;
         store->added += size + MESSAGE_OVERHEAD;
-        plan_measurement(edge->usage);
+        schedule_measurement(edge->usage);
     }
 }
 
-void js_usage_pace(const struct js_stream *stream)
+void js_usage_apply_backpressure(const struct js_stream *stream)
 {
-    struct js_edge *edge = stream->place->edge;
-    if (has_used_share(edge, &edge->usage->stores[stream->config.in_memory])) {
+    struct js_edge *edge = stream->group_state->edge;
+    if (has_used_space_share(edge, &edge->usage->stores[stream->config.in_memory])) {
         broker_pause_publisher(edge->broker, &edge->usage->gate);
-        plan_measurement(edge->usage);
+        schedule_measurement(edge->usage);
     }
 }
 
 bool js_usage_is_exceeded(const struct js_stream *stream)
 {
-    return is_over_limit(&stream->place->edge->usage->stores[stream->config.in_memory]);
+    return is_over_limit(&stream->group_state->edge->usage->stores[stream->config.in_memory]);
 }
 
 /* ---- reservations ---------------------------------------------------------------------------- */
 
-static uint64_t bytes_for(struct js_store_bytes bytes, const struct stream_config *config)
+static uint64_t bytes_for_storage_type(struct js_store_bytes bytes,
+                                       const struct stream_config *config)
 {
     return config->in_memory ? bytes.memory : bytes.storage;
 }
 
 /* Adds two sizes. The sum stays within the signed integers that clients parse. */
-static uint64_t add_sizes(uint64_t a, uint64_t b)
+static uint64_t add_sizes_saturating(uint64_t a, uint64_t b)
 {
     return a < INT64_MAX && b < INT64_MAX - a ? a + b : INT64_MAX;
 }
 
-struct js_store_bytes js_usage_reserved(const struct js_edge *edge)
+struct js_store_bytes js_usage_reserved_bytes(const struct js_edge *edge)
 {
     struct js_store_bytes reserved = {.storage = 0};
     MAP_FOREACH (node, &edge->directory.by_id) {
         const struct js_stream *stream = CONTAINER_OF(node, struct js_stream, by_id);
         uint64_t *sum = stream->config.in_memory ? &reserved.memory : &reserved.storage;
-        *sum = add_sizes(*sum, stream->deleting ? 0 : stream->config.max_bytes);
+        *sum = add_sizes_saturating(*sum, stream->deleting ? 0 : stream->config.max_bytes);
     }
     return reserved;
 }
 
 bool js_usage_can_reserve(struct js_edge *edge, const struct stream_config *config)
 {
-    const struct js_stream *old = js_stream_named(edge, config->name);
-    const uint64_t held = old != NULL ? old->config.max_bytes : 0;
-    const uint64_t max = bytes_for(edge->store_max, config);
-    return max == 0 || config->max_bytes <= held ||
-           add_sizes(bytes_for(js_usage_reserved(edge), config), config->max_bytes - held) <= max;
+    const struct js_stream *old = js_stream_by_name(edge, config->name);
+    const uint64_t reserved = old != NULL ? old->config.max_bytes : 0;
+    const uint64_t max = bytes_for_storage_type(edge->store_max, config);
+    return max == 0 || config->max_bytes <= reserved ||
+           add_sizes_saturating(bytes_for_storage_type(js_usage_reserved_bytes(edge), config),
+                                config->max_bytes - reserved) <= max;
 }

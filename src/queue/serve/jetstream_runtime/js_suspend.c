@@ -5,192 +5,198 @@
 #include "mem/mem.h"
 
 enum {
-    HELD_BYTES_MAX = 32 * 1024 * 1024
+    SUSPENDED_BYTES_MAX = 32 * 1024 * 1024
 };
 
-#define HELD_MOMENT CLK_MS(50)
+#define REQUEST_RETRY_DELAY CLK_MS(50)
 
 static const struct node_call JS_CALLER = {.principal = {(const uint8_t *)"system:queue", 12}};
 
-static struct js_held *make_held(struct js_edge *edge, size_t size)
+static struct js_suspended_request *alloc_suspended(struct js_edge *edge, size_t size)
 {
-    if (edge->closing || edge->held_bytes + size > HELD_BYTES_MAX) {
+    if (edge->closing || edge->suspended_bytes + size > SUSPENDED_BYTES_MAX) {
         return NULL;
     }
-    struct js_held *held = mem_alloc(sizeof(*held));
-    held->edge = edge;
-    held->size = size + sizeof(*held);
-    list_init(&held->link);
-    list_init(&held->reading.link);
-    edge->held_bytes += held->size;
-    return held;
+    struct js_suspended_request *suspended = mem_alloc(sizeof(*suspended));
+    suspended->edge = edge;
+    suspended->size = size + sizeof(*suspended);
+    list_init(&suspended->link);
+    list_init(&suspended->reading.link);
+    edge->suspended_bytes += suspended->size;
+    return suspended;
 }
 
-struct js_held *js_held_new(const struct js_request *request)
+struct js_suspended_request *js_suspended_new(const struct js_request *request)
 {
-    struct js_held *held = make_held(request->edge, js_request_size(request));
-    if (held == NULL) {
-        js_refuse_err(request, ERR_FULL);
+    struct js_suspended_request *suspended =
+        alloc_suspended(request->edge, js_request_size(request));
+    if (suspended == NULL) {
+        js_reject_err(request, ERR_FULL);
         return NULL;
     }
-    held->request = js_request_keep(request);
-    return held;
+    suspended->request = js_request_copy(request);
+    return suspended;
 }
 
-void js_held_free(struct js_held *held)
+void js_suspended_free(struct js_suspended_request *suspended)
 {
-    list_remove(&held->link);
-    held->edge->held_bytes -= held->size;
-    mem_free(held->request);
-    mem_free(held);
+    list_remove(&suspended->link);
+    suspended->edge->suspended_bytes -= suspended->size;
+    mem_free(suspended->request);
+    mem_free(suspended);
 }
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 
-static void on_held_read(struct node_reading *reading, enum err err,
-                         const struct node_snapshot *snapshot)
+static void on_awaited_read(struct node_reading *reading, enum err err,
+                            const struct node_snapshot *snapshot)
 {
-    struct js_held *held = CONTAINER_OF(reading, struct js_held, reading);
-    if (err == ERR_OK && held->is_of_directory) {
-        err = js_directory_read(held->edge, snapshot->txn);
+    struct js_suspended_request *suspended =
+        CONTAINER_OF(reading, struct js_suspended_request, reading);
+    if (err == ERR_OK && suspended->is_of_directory) {
+        err = js_directory_refresh(suspended->edge, snapshot->txn);
     }
     if (err == ERR_OK) {
-        held->request->txn = snapshot->txn;
-        held->next(held->request);
+        suspended->request->txn = snapshot->txn;
+        suspended->next(suspended->request);
     } else {
-        js_refuse_err(held->request, err);
+        js_reject_err(suspended->request, err);
     }
-    js_held_free(held);
+    js_suspended_free(suspended);
 }
 
-void js_hold_group(const struct js_request *request, raft_group_id group, js_next_fn *next)
+void js_await_group_read(const struct js_request *request, raft_group_id group, js_resume_fn *next)
 {
     struct js_edge *edge = request->edge;
-    struct js_held *held = js_held_new(request);
-    if (held == NULL) {
+    struct js_suspended_request *suspended = js_suspended_new(request);
+    if (suspended == NULL) {
         return;
     }
     struct node_call call = JS_CALLER;
     call.group = group;
-    call.deadline = loop_now(edge->loop) + JS_PATIENCE;
-    held->next = next;
-    held->is_of_directory = group == 0;
-    held->reading.done = on_held_read;
-    list_push_back(&edge->held, &held->link);
-    enum err err = node_read(edge->node_edge, &call, NODE_CONSISTENT, &held->reading);
+    call.deadline = loop_now(edge->loop) + JS_REQUEST_TIMEOUT;
+    suspended->next = next;
+    suspended->is_of_directory = group == 0;
+    suspended->reading.done = on_awaited_read;
+    list_push_back(&edge->suspended, &suspended->link);
+    enum err err = node_read(edge->node_edge, &call, NODE_CONSISTENT, &suspended->reading);
     if (err != ERR_OK) {
-        on_held_read(&held->reading, err, NULL);
+        on_awaited_read(&suspended->reading, err, NULL);
     }
 }
 
-void js_hold_directory(const struct js_request *request, js_next_fn *next)
+void js_await_directory_read(const struct js_request *request, js_resume_fn *next)
 {
-    js_hold_group(request, 0, next);
+    js_await_group_read(request, 0, next);
 }
 
 /* ---- timers and operations ------------------------------------------------------------------- */
 
-static struct js_held *held_of_note(const struct js_outcome *outcome)
+static struct js_suspended_request *suspended_from_outcome(const struct js_op_outcome *outcome)
 {
-    return *(struct js_held *const *)(const void *)outcome->note.data;
+    return *(struct js_suspended_request *const *)(const void *)outcome->note.data;
 }
 
-static void on_held_mark(struct js_edge *edge, const struct js_outcome *outcome)
+static void on_queued_ops_done(struct js_edge *edge, const struct js_op_outcome *outcome)
 {
-    struct js_held *held = held_of_note(outcome);
+    struct js_suspended_request *suspended = suspended_from_outcome(outcome);
     if (edge->closing) {
-        js_refuse_err(held->request, ERR_STOPPING);
+        js_reject_err(suspended->request, ERR_STOPPING);
     } else {
-        held->next(held->request);
+        suspended->next(suspended->request);
     }
-    js_held_free(held);
+    js_suspended_free(suspended);
 }
 
-void js_hold_behind(const struct js_request *request, struct js_group *group, js_next_fn *next)
+void js_await_queued_ops(const struct js_request *request, struct js_group *group,
+                         js_resume_fn *next)
 {
     if (list_empty(&group->queue.entries)) {
         next(request);
         return;
     }
-    struct js_held *held = js_held_new(request);
-    if (held != NULL) {
-        held->next = next;
-        js_queue_mark(group, on_held_mark, bytes_of(&held, sizeof(void *)));
+    struct js_suspended_request *suspended = js_suspended_new(request);
+    if (suspended != NULL) {
+        suspended->next = next;
+        js_queue_add_marker(group, on_queued_ops_done, bytes_of(&suspended, sizeof(void *)));
     }
 }
 
-static void on_held_timer(struct loop_timer *timer)
+static void on_request_retry(struct loop_timer *timer)
 {
-    struct js_held *held = CONTAINER_OF(timer, struct js_held, timer);
-    held->next(held->request);
-    js_held_free(held);
+    struct js_suspended_request *suspended =
+        CONTAINER_OF(timer, struct js_suspended_request, timer);
+    suspended->next(suspended->request);
+    js_suspended_free(suspended);
 }
 
-bool js_hold_moment(const struct js_request *request, js_next_fn *next)
+bool js_retry_after_delay(const struct js_request *request, js_resume_fn *next)
 {
     struct js_edge *edge = request->edge;
     if (loop_now(edge->loop) >= request->until) {
         return false;
     }
-    struct js_held *held = js_held_new(request);
-    if (held != NULL) {
-        held->next = next;
-        list_push_back(&edge->held, &held->link);
-        loop_timer_after(edge->loop, &held->timer, HELD_MOMENT, on_held_timer);
+    struct js_suspended_request *suspended = js_suspended_new(request);
+    if (suspended != NULL) {
+        suspended->next = next;
+        list_push_back(&edge->suspended, &suspended->link);
+        loop_timer_after(edge->loop, &suspended->timer, REQUEST_RETRY_DELAY, on_request_retry);
     }
     return true;
 }
 
-struct held_answer {
-    struct js_held *held;
+struct pending_response {
+    struct js_suspended_request *suspended;
     const struct stream_result *result;
 };
 
-static enum err answer_in_view(void *context, struct table_txn *txn)
+static enum err respond_with_snapshot(void *context, struct table_txn *txn)
 {
-    const struct held_answer *call = context;
-    call->held->request->txn = txn;
-    call->held->answer(call->held->request, call->result);
+    const struct pending_response *call = context;
+    call->suspended->request->txn = txn;
+    call->suspended->respond(call->suspended->request, call->result);
     return ERR_OK;
 }
 
-static void on_held_op(struct js_edge *edge, const struct js_outcome *outcome)
+static void on_awaited_op(struct js_edge *edge, const struct js_op_outcome *outcome)
 {
-    struct js_held *held = held_of_note(outcome);
-    struct js_request *request = held->request;
-    struct held_answer call = {held, outcome->result};
+    struct js_suspended_request *suspended = suspended_from_outcome(outcome);
+    struct js_request *request = suspended->request;
+    struct pending_response call = {suspended, outcome->result};
     if (outcome->err != ERR_OK) {
-        js_refuse_err(request, outcome->err);
+        js_reject_err(request, outcome->err);
     } else if ((request->route->flags & JS_AT_HOME) == 0) {
-        held->answer(request, outcome->result);
-    } else if (js_stream_named(edge, request->stream_name) == NULL) {
-        js_refuse(request, JS_ERR_STREAM_NOT_FOUND, NULL);
-    } else if (!js_pass_enter(request) ||
-               js_home_peek(request->home, answer_in_view, &call) != ERR_OK) {
+        suspended->respond(request, outcome->result);
+    } else if (js_stream_by_name(edge, request->stream_name) == NULL) {
+        js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
+    } else if (!js_request_resolve_home(request) ||
+               js_home_read_tables(request->home, respond_with_snapshot, &call) != ERR_OK) {
         /* the operation was applied, but its result cannot be read here */
-        js_refuse_err(request, ERR_UNKNOWN);
+        js_reject_err(request, ERR_UNKNOWN);
     }
-    js_held_free(held);
+    js_suspended_free(suspended);
 }
 
-void js_op_end_for(const struct js_request *request, enum err encoded, js_answer_fn *answer)
+void js_op_end_for_request(const struct js_request *request, enum err encoded,
+                           js_respond_fn *respond)
 {
     struct js_edge *edge = request->edge;
     enum err err = encoded;
     /* Charge the suspended request to the operation queue, whose limit is the only one that can
      * still reject the operation at this point. */
-    size_t size = sizeof(struct js_held) + js_request_size(request);
-    struct js_held **note = js_op_end_noted(edge, encoded, on_held_op, size, &err);
+    size_t size = sizeof(struct js_suspended_request) + js_request_size(request);
+    struct js_suspended_request **note =
+        js_op_end_alloc_note(edge, encoded, on_awaited_op, size, &err);
     if (note == NULL) {
-        js_refuse_err(request, err == ERR_TOO_LARGE ? ERR_BAD_INPUT : err);
+        js_reject_err(request, err == ERR_TOO_LARGE ? ERR_BAD_INPUT : err);
         return;
     }
-    struct js_held *held = mem_alloc(sizeof(*held));
-    list_init(&held->link);
-    held->edge = edge;
-    held->request = js_request_keep(request);
-    held->answer = answer;
-    *note = held;
+    struct js_suspended_request *suspended = mem_alloc(sizeof(*suspended));
+    list_init(&suspended->link);
+    suspended->edge = edge;
+    suspended->request = js_request_copy(request);
+    suspended->respond = respond;
+    *note = suspended;
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
@@ -201,80 +207,83 @@ struct buf *js_command_begin(struct js_edge *edge)
     return &edge->scratch;
 }
 
-static void answer_command(struct js_held *held, enum err err, const struct node_result *result)
+static void respond_to_command(struct js_suspended_request *suspended, enum err err,
+                               const struct node_result *result)
 {
-    struct stream_result said;
+    struct stream_result decoded;
     struct reader reply = reader_of(err == ERR_OK ? result->reply : bytes_of(NULL, 0));
     if (err != ERR_OK) {
-        js_refuse_err(held->request, err);
+        js_reject_err(suspended->request, err);
     } else if (result->verdict.err != ERR_OK) {
-        js_refuse(held->request, JS_ERR_BAD_REQUEST, "%s", result->verdict.reason);
-    } else if (!stream_result_next(&reply, &said)) {
-        js_refuse_err(held->request, ERR_UNKNOWN);
-    } else if (said.error != 0) {
-        js_refuse_result(held->request, &said);
+        js_reject(suspended->request, JS_ERR_BAD_REQUEST, "%s", result->verdict.reason);
+    } else if (!stream_result_next(&reply, &decoded)) {
+        js_reject_err(suspended->request, ERR_UNKNOWN);
+    } else if (decoded.error != 0) {
+        js_reject_result(suspended->request, &decoded);
     } else {
-        held->answer(held->request, &said);
+        suspended->respond(suspended->request, &decoded);
     }
 }
 
-static void on_held_command(struct node_proposal *proposal, enum err err,
-                            const struct node_result *result)
+static void on_awaited_command(struct node_proposal *proposal, enum err err,
+                               const struct node_result *result)
 {
-    struct js_held *held = CONTAINER_OF(proposal, struct js_held, proposal);
-    if (held->request != NULL) {
-        answer_command(held, err, result);
+    struct js_suspended_request *suspended =
+        CONTAINER_OF(proposal, struct js_suspended_request, proposal);
+    if (suspended->request != NULL) {
+        respond_to_command(suspended, err, result);
     }
-    js_held_free(held);
+    js_suspended_free(suspended);
 }
 
-static void propose_held(struct js_held *held, uint16_t kind, enum err err)
+static void propose_awaited_command(struct js_suspended_request *suspended, uint16_t kind,
+                                    enum err err)
 {
-    struct js_edge *edge = held->edge;
+    struct js_edge *edge = suspended->edge;
     struct node_call call = JS_CALLER;
     call.leaves_room = true;
-    call.deadline = loop_now(edge->loop) + 2 * JS_PATIENCE;
-    held->proposal.done = on_held_command;
-    list_push_back(&edge->held, &held->link);
+    call.deadline = loop_now(edge->loop) + 2 * JS_REQUEST_TIMEOUT;
+    suspended->proposal.done = on_awaited_command;
+    list_push_back(&edge->suspended, &suspended->link);
     if (err == ERR_OK) {
-        err =
-            node_propose(edge->node_edge, &call, kind, buf_bytes(&edge->scratch), &held->proposal);
+        err = node_propose(edge->node_edge, &call, kind, buf_bytes(&edge->scratch),
+                           &suspended->proposal);
     }
     if (err != ERR_OK) {
-        on_held_command(&held->proposal, err == ERR_TOO_LARGE ? ERR_BAD_INPUT : err, NULL);
+        on_awaited_command(&suspended->proposal, err == ERR_TOO_LARGE ? ERR_BAD_INPUT : err, NULL);
     }
 }
 
-void js_hold_command(const struct js_request *request, uint16_t kind, enum err encoded,
-                     js_answer_fn *answer)
+void js_await_command(const struct js_request *request, uint16_t kind, enum err encoded,
+                      js_respond_fn *respond)
 {
-    struct js_held *held = js_held_new(request);
-    if (held != NULL) {
-        held->answer = answer;
-        propose_held(held, kind, encoded);
+    struct js_suspended_request *suspended = js_suspended_new(request);
+    if (suspended != NULL) {
+        suspended->respond = respond;
+        propose_awaited_command(suspended, kind, encoded);
     }
 }
 
 void js_command_end(struct js_edge *edge, uint16_t kind, enum err encoded)
 {
-    struct js_held *held = make_held(edge, edge->scratch.len);
-    if (held != NULL) {
-        propose_held(held, kind, encoded);
+    struct js_suspended_request *suspended = alloc_suspended(edge, edge->scratch.len);
+    if (suspended != NULL) {
+        propose_awaited_command(suspended, kind, encoded);
     }
 }
 
-void js_hold_close(struct js_edge *edge)
+void js_suspend_close(struct js_edge *edge)
 {
-    LIST_DRAIN (struct js_held, held, &edge->held, link) {
-        bool is_proposed = held->proposal.done != NULL;
+    LIST_DRAIN (struct js_suspended_request, suspended, &edge->suspended, link) {
+        bool is_proposed = suspended->proposal.done != NULL;
         if (is_proposed) {
-            node_propose_cancel(edge->node_edge, &held->proposal);
+            node_propose_cancel(edge->node_edge, &suspended->proposal);
         }
-        node_read_cancel(edge->node_edge, &held->reading);
-        loop_timer_cancel(edge->loop, &held->timer);
-        if (held->request != NULL) {
-            js_refuse_err(held->request, is_proposed ? ERR_UNKNOWN : ERR_STOPPING);
+        node_read_cancel(edge->node_edge, &suspended->reading);
+        loop_timer_cancel(edge->loop, &suspended->timer);
+        if (suspended->request != NULL) {
+            js_reject_err(suspended->request, is_proposed ? ERR_UNKNOWN : ERR_STOPPING);
         }
-        js_held_free(held);
+        js_suspended_free(suspended);
     }
 }

@@ -285,9 +285,9 @@ static bool has_nats_users(const void *nats, uint32_t edge)
 static void mount_queues(const struct frontend_edge *at)
 {
     const struct queue_server *self = at->self;
-    const struct jetstream_port port = {.payload_max = self->cfg->limits.payload_max,
-                                        .has_users = has_nats_users,
-                                        .self = self->nats};
+    const struct jetstream_port_settings port = {.payload_max = self->cfg->limits.payload_max,
+                                                 .has_users = has_nats_users,
+                                                 .self = self->nats};
     jetstream_mount_queues(self->jetstream, at->web, &port);
 }
 

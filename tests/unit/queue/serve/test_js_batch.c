@@ -48,14 +48,14 @@ raft_node_id node_group_via(struct node_edge *edge, const struct group *group, b
     return world.via;
 }
 
-struct js_group *js_group_get(struct js_edge *edge, raft_group_id id)
+struct js_group *js_group_find_or_add(struct js_edge *edge, raft_group_id id)
 {
     (void)edge;
     (void)id;
     return &world.group;
 }
 
-bool js_group_is_there(const struct js_edge *edge, const struct group *row)
+bool js_group_is_available(const struct js_edge *edge, const struct group *row)
 {
     (void)edge;
     (void)row;
@@ -96,7 +96,7 @@ static int close_world(void **state)
     return 0;
 }
 
-static void on_told(struct js_edge *edge, const struct js_outcome *outcome)
+static void on_told(struct js_edge *edge, const struct js_op_outcome *outcome)
 {
     size_t len = strlen(world.told);
     (void)edge;
@@ -194,7 +194,7 @@ static void publishers_are_held_long_before_anything_is_refused(void **state)
     size_t taken = 0;
     for (; world.holds == 0; taken++) {
         assert_int_equal(add_sized('a', 1024 * 1024), ERR_OK);
-        js_queue_pace(&world.group);
+        js_queue_apply_backpressure(&world.group);
     }
     loop_turn(world.edge.loop, 0);
     assert_int_equal(world.sent, taken);
