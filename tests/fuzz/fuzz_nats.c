@@ -180,11 +180,11 @@ static void check_still_serving(const struct net_addr *addr)
 static enum err read_users(struct nats_users_source *source, struct nats_users **ret_users,
                            struct err_note *note)
 {
-    static struct nats_rule secrets;
+    static struct nats_permission_rule secrets;
     static struct nats_user user;
     (void)source;
     (void)note;
-    secrets = (struct nats_rule){.filter = BYTES_LITERAL("secret.>")};
+    secrets = (struct nats_permission_rule){.filter = BYTES_LITERAL("secret.>")};
     user = (struct nats_user){.name = BYTES_LITERAL("u"),
                               .secret = BYTES_LITERAL("p"),
                               .publish.deny = &secrets,
@@ -194,13 +194,13 @@ static enum err read_users(struct nats_users_source *source, struct nats_users *
     return ERR_OK;
 }
 
-static struct nats *start_server(bool has_users, struct net_addr *ret_addr)
+static struct nats_frontend *start_server(bool has_users, struct net_addr *ret_addr)
 {
     static struct nats_users_source users = {.read = read_users};
     const struct loop_config config = {.backend = LOOP_BACKEND_EPOLL, .seed = 1};
     struct nats_cfg cfg = {.limits = NATS_LIMITS_DEFAULT, .users = has_users ? &users : NULL};
     struct err_note note = {{0}};
-    struct nats *nats = NULL;
+    struct nats_frontend *nats = NULL;
     cfg.limits.payload_max = 256;
     cfg.limits.line_max = 256;
     cfg.limits.subscriptions_max = 8;
@@ -211,7 +211,7 @@ static struct nats *start_server(bool has_users, struct net_addr *ret_addr)
     broker_open(node_edge_at(memory_node, 0));
     CHECK_OK(net_addr_parse(BYTES_LITERAL("127.0.0.1:0"), &cfg.addr));
     CHECK_OK(net_settle(&cfg.addr, &note));
-    CHECK_OK(nats_start(memory_node, &cfg, &(struct nats_beside){.tls = NULL}, &nats, &note));
+    CHECK_OK(nats_start(memory_node, &cfg, &(struct nats_dependencies){.tls = NULL}, &nats, &note));
     *ret_addr = cfg.addr;
     return nats;
 }
@@ -222,7 +222,7 @@ static void on_stopped(void *self)
     is_stopped = true;
 }
 
-static void stop_server(struct nats *nats)
+static void stop_server(struct nats_frontend *nats)
 {
     is_stopped = false;
     nats_stop(nats, on_stopped, NULL);
@@ -244,7 +244,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size == 0 || size > INPUT_MAX) {
         return 0;
     }
-    struct nats *nats = start_server((data[0] & LOGIN_BIT) != 0, &addr);
+    struct nats_frontend *nats = start_server((data[0] & LOGIN_BIT) != 0, &addr);
     open_client(&clients[0], &addr);
     open_client(&clients[1], &addr);
     struct bytes rest = bytes_of(data + 1, size - 1);

@@ -14,7 +14,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     CHECK(err == ERR_OK || strncmp(note.text, "text:", 5) == 0);
     for (const struct nats_user *user = conf.users->first; user != NULL; user = user->next) {
         CHECK(user->name.len > 0 || user->secret.len > 0);
-        for (const struct nats_rule *rule = user->publish.allow; rule != NULL; rule = rule->next) {
+        for (const struct nats_permission_rule *rule = user->publish.allow; rule != NULL;
+             rule = rule->next) {
             CHECK(subject_is_filter(rule->filter));
         }
     }

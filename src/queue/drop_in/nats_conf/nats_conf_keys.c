@@ -199,8 +199,8 @@ void conf_cap_limit(struct nats_conf *conf, const struct conf_value *value, uint
 {
     size_t offset = (size_t)((char *)limit - (char *)&conf->config.queue.limits);
     CHECK(offset < sizeof(conf->config.queue.limits));
-    uint64_t least = *(const uint64_t *)(const void *)((const char *)&NATS_LIMITS_LEAST + offset);
-    uint64_t most = *(const uint64_t *)(const void *)((const char *)&NATS_LIMITS_MOST + offset);
+    uint64_t least = *(const uint64_t *)(const void *)((const char *)&NATS_LIMITS_MIN + offset);
+    uint64_t most = *(const uint64_t *)(const void *)((const char *)&NATS_LIMITS_MAX + offset);
     if (*limit < least || *limit > most) {
         *limit = *limit < least ? least : most;
         warn_of_cap(conf, value, *limit, unit);

@@ -38,10 +38,10 @@ static enum err check_names(const struct conf_value *map, const char *known, str
 /* ---- permissions ----------------------------------------------------------------------------- */
 
 static enum err add_subject_rule(struct gathering *g, const struct conf_value *value,
-                                 const struct nats_rule **list)
+                                 const struct nats_permission_rule **list)
 {
     struct bytes text = text_trim(bytes_of_str(value->text));
-    struct nats_rule *rule = conf_alloc(g->conf, sizeof(*rule));
+    struct nats_permission_rule *rule = conf_alloc(g->conf, sizeof(*rule));
     if (rule == NULL) {
         return conf_refuse(value, g->note, "the file is too large");
     }
@@ -59,7 +59,7 @@ static enum err add_subject_rule(struct gathering *g, const struct conf_value *v
 /* Adds a rule to `list` for each subject in `value`, which is one subject, a list of subjects, or
  * NULL. */
 static enum err add_subject_rules(struct gathering *g, const struct conf_value *value,
-                                  const struct nats_rule **list)
+                                  const struct nats_permission_rule **list)
 {
     if (value == NULL || value->kind != CONF_LIST) {
         return value == NULL ? ERR_OK : add_subject_rule(g, value, list);
@@ -71,7 +71,7 @@ static enum err add_subject_rules(struct gathering *g, const struct conf_value *
 }
 
 static enum err take_rights(struct gathering *g, const struct conf_value *value,
-                            struct nats_rights *rights)
+                            struct nats_permissions *rights)
 {
     bool is_map = value != NULL && value->kind == CONF_MAP;
     if (is_map) {
@@ -104,8 +104,8 @@ static enum err take_answers(const struct conf_value *value, struct nats_user *u
         ms = UINT32_MAX;
         err = time->text[0] == '-' ? ERR_OK : conf_time(time, &ms, note);
     }
-    user->answers_max = !on ? 0 : count > 0 ? count : 1;
-    user->answer_ms = ms > 0 ? ms : ANSWER_MS_DEFAULT;
+    user->replies_max = !on ? 0 : count > 0 ? count : 1;
+    user->reply_ttl_ms = ms > 0 ? ms : ANSWER_MS_DEFAULT;
     /* With responses allowed, other publishes need an explicit allow rule. */
     user->publish.is_listed = user->publish.is_listed || on;
     return err;
@@ -169,7 +169,7 @@ static enum err take_user(struct gathering *g, const struct conf_value *map,
     if (err == ERR_OK && user.name.len == 0) {
         return conf_refuse(map, g->note, "a user needs a name or an nkey");
     }
-    if (err == ERR_OK && user.is_key && (!nats_is_key(key) || password != NULL)) {
+    if (err == ERR_OK && user.is_key && (!nats_is_user_nkey(key) || password != NULL)) {
         return conf_refuse(map, g->note,
                            "an nkey must be a user's public key (U...), without a password");
     }
@@ -268,10 +268,12 @@ enum err conf_take_users(struct nats_conf *conf, struct err_note *note)
         return err;
     }
     for (const struct nats_user *user = users->first; user != NULL; user = user->next) {
-        users->nameless =
-            bytes_eq_str(user->name, nameless->text) && user->name.len > 0 ? user : users->nameless;
+        users->default_user = bytes_eq_str(user->name, nameless->text) && user->name.len > 0
+                                  ? user
+                                  : users->default_user;
     }
-    return users->nameless != NULL ? ERR_OK : conf_refuse(nameless, note, "there is no such user");
+    return users->default_user != NULL ? ERR_OK
+                                       : conf_refuse(nameless, note, "there is no such user");
 }
 
 bool nats_conf_has_users(const struct nats_conf *conf)

@@ -13,7 +13,7 @@
 #define DAY_MS (86400 * 1000ULL)
 #define TIB    (1ULL << 40)
 
-const struct nats_limits NATS_LIMITS_LEAST = {
+const struct nats_limits NATS_LIMITS_MIN = {
     .payload_max = 1,
     .line_max = 32,
     .pending_max = 1,
@@ -25,7 +25,7 @@ const struct nats_limits NATS_LIMITS_LEAST = {
     .hello_ms = 10,
 };
 
-const struct nats_limits NATS_LIMITS_MOST = {
+const struct nats_limits NATS_LIMITS_MAX = {
     .payload_max = 64 << 20,
     .line_max = 32 << 10,
     .pending_max = TIB,
@@ -83,18 +83,18 @@ static void post_to_edge(struct nats_edge *edge, void (*fn)(void *self))
     NODE_EDGE_MUST_POST(edge->node, fn, edge);
 }
 
-static void nats_answered(void *self)
+static void signal_edge_done(void *self)
 {
-    (void)sem_post(&((struct nats *)self)->answered);
+    (void)sem_post(&((struct nats_frontend *)self)->edge_done);
 }
 
 /* Runs `fn` on each edge thread in turn and waits for it. `fn` must end by calling
- * nats_answered. */
-static void run_on_edges(struct nats *nats, void (*fn)(void *self))
+ * signal_edge_done. */
+static void run_on_edges(struct nats_frontend *nats, void (*fn)(void *self))
 {
     for (uint32_t i = 0; i < nats->count; i++) {
         post_to_edge(&nats->edges[i], fn);
-        semaphore_wait(&nats->answered);
+        semaphore_wait(&nats->edge_done);
     }
 }
 
@@ -103,7 +103,7 @@ static void run_on_edges(struct nats *nats, void (*fn)(void *self))
 static void open_on_edge(void *self)
 {
     struct nats_edge *edge = self;
-    struct nats *nats = edge->nats;
+    struct nats_frontend *nats = edge->nats;
     if (edge == &nats->edges[0]) {
         uint64_t random = rnd_u64(loop_rnd(node_edge_loop(edge->node)));
         nats->start_ms = loop_wall_clock();
@@ -111,16 +111,16 @@ static void open_on_edge(void *self)
                        (unsigned long long)nats->start_ms, (unsigned long long)random);
     }
     nats_edge_open(edge);
-    nats_answered(nats);
+    signal_edge_done(nats);
 }
 
 /* Opens the monitoring port. Runs after all edge threads have started, because the port queries
  * them. */
 static void open_monitor(void *self)
 {
-    struct nats *nats = ((struct nats_edge *)self)->nats;
+    struct nats_frontend *nats = ((struct nats_edge *)self)->nats;
     nats->err = nats_monitor_open(nats, &nats->note);
-    nats_answered(nats);
+    signal_edge_done(nats);
 }
 
 static void register_metrics(struct nats_edge *edge, struct metrics_set *set)
@@ -134,14 +134,15 @@ static void register_metrics(struct nats_edge *edge, struct metrics_set *set)
     }
 }
 
-enum err nats_start(struct node *node, const struct nats_cfg *cfg, const struct nats_beside *beside,
-                    struct nats **ret_nats, struct err_note *note)
+enum err nats_start(struct node *node, const struct nats_cfg *cfg,
+                    const struct nats_dependencies *dependencies, struct nats_frontend **ret_nats,
+                    struct err_note *note)
 {
-    struct nats *nats = mem_alloc_aligned(64, sizeof(*nats));
-    CHECK(sem_init(&nats->answered, 0, 0) == 0);
+    struct nats_frontend *nats = mem_alloc_aligned(64, sizeof(*nats));
+    CHECK(sem_init(&nats->edge_done, 0, 0) == 0);
     nats->node = node;
     nats->cfg = *cfg;
-    nats->beside = *beside;
+    nats->dependencies = *dependencies;
     enum err err = net_settle(&nats->cfg.addr, note);
     if (err == ERR_OK && cfg->websocket.len > 0) {
         err = net_settle(&nats->cfg.websocket, note);
@@ -155,7 +156,7 @@ enum err nats_start(struct node *node, const struct nats_cfg *cfg, const struct 
     }
     nats->count = node_edge_count(node);
     atomic_store(&nats->running, nats->count);
-    atomic_store(&nats->filled, nats->count);
+    atomic_store(&nats->draining, nats->count);
     for (uint32_t i = 0; i < nats->count; i++) {
         nats->edges[i].nats = nats;
         nats->edges[i].node = node_edge_at(node, i);
@@ -163,13 +164,13 @@ enum err nats_start(struct node *node, const struct nats_cfg *cfg, const struct 
     run_on_edges(nats, open_on_edge);
     if (nats->err == ERR_OK && cfg->monitor.len > 0) {
         post_to_edge(&nats->edges[0], open_monitor);
-        semaphore_wait(&nats->answered);
+        semaphore_wait(&nats->edge_done);
     }
     err = nats->err;
     if (err != ERR_OK) {
         *note = nats->note;
-        nats_stop(nats, nats_answered, nats);
-        semaphore_wait(&nats->answered);
+        nats_stop(nats, signal_edge_done, nats);
+        semaphore_wait(&nats->edge_done);
         nats_free(nats);
         return err_note_wrap(note, err, "nats");
     }
@@ -184,17 +185,17 @@ static void check_announced(void *self)
 {
     struct nats_edge *edge = self;
     edge->nats->is_announced = edge->nats->is_announced && edge->is_announced;
-    nats_answered(edge->nats);
+    signal_edge_done(edge->nats);
 }
 
 static void listen_on_edge(void *self)
 {
     struct nats_edge *edge = self;
     nats_edge_listen(edge);
-    nats_answered(edge->nats);
+    signal_edge_done(edge->nats);
 }
 
-enum err nats_listen_late(struct nats *nats, struct err_note *note)
+enum err nats_listen_late(struct nats_frontend *nats, struct err_note *note)
 {
     CHECK(nats->cfg.listens_late);
     clk_ns until = loop_clock() + ANNOUNCE_WAIT;
@@ -213,24 +214,24 @@ enum err nats_listen_late(struct nats *nats, struct err_note *note)
 
 /* ---- reloading users ------------------------------------------------------------------------- */
 
-static void take_users(void *self)
+static void apply_reloaded_users(void *self)
 {
     struct nats_edge *edge = self;
     edge->users = edge->nats->users;
     edge->users_ms = loop_wall_ms(edge->loop);
     LIST_FOREACH (link, &edge->conns) {
-        nats_judge_anew(CONTAINER_OF(link, struct nats_conn, link));
+        nats_reauthorize(CONTAINER_OF(link, struct nats_conn, link));
     }
-    nats_answered(edge->nats);
+    signal_edge_done(edge->nats);
 }
 
-enum err nats_reload(struct nats *nats, struct err_note *note)
+enum err nats_reload(struct nats_frontend *nats, struct err_note *note)
 {
     struct nats_users_source *source = nats->cfg.users;
     struct nats_users *before = nats->users;
     enum err err = source == NULL ? ERR_OK : source->read(source, &nats->users, note);
     if (nats->users != before) {
-        run_on_edges(nats, take_users);
+        run_on_edges(nats, apply_reloaded_users);
         nats_users_free(before);
     }
     return err;
@@ -244,7 +245,7 @@ static void drain_on_edge(void *self)
     nats_edge_drain(edge, CLK_MS(edge->limits->lame_duck_ms));
 }
 
-void nats_drain(struct nats *nats, void (*on_empty)(void *self), void *self)
+void nats_drain(struct nats_frontend *nats, void (*on_empty)(void *self), void *self)
 {
     if (nats->on_empty != NULL || nats->on_stopped != NULL) {
         return;
@@ -261,7 +262,7 @@ static void stop_on_edge(void *self)
     nats_edge_stop(self);
 }
 
-void nats_stop(struct nats *nats, void (*on_stopped)(void *self), void *self)
+void nats_stop(struct nats_frontend *nats, void (*on_stopped)(void *self), void *self)
 {
     CHECK(on_stopped != NULL && nats->on_stopped == NULL);
     nats->on_stopped = on_stopped;
@@ -271,7 +272,7 @@ void nats_stop(struct nats *nats, void (*on_stopped)(void *self), void *self)
     }
 }
 
-void nats_free(struct nats *nats)
+void nats_free(struct nats_frontend *nats)
 {
     if (nats == NULL) {
         return;
@@ -291,6 +292,6 @@ void nats_free(struct nats *nats)
         buf_done(&edge->urls);
     }
     nats_users_free(nats->users);
-    (void)sem_destroy(&nats->answered);
+    (void)sem_destroy(&nats->edge_done);
     mem_free(nats);
 }

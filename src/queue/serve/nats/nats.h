@@ -9,14 +9,14 @@
 
 #include "nats/nats_settings.h"
 
-struct nats;
+struct nats_frontend;
 struct node;
 struct tls_context;
 struct web;
 
 /* What other components of the node supply to the NATS frontend. All of it is borrowed until
  * nats_free. */
-struct nats_beside {
+struct nats_dependencies {
     /* one context per edge thread, if the configuration enables TLS */
     struct tls_context *const *tls;
     /* Optional hook (may be NULL) that mounts more handlers on the monitoring port. It runs on that
@@ -31,27 +31,27 @@ struct nats_beside {
  * not run on one of them. On failure everything is cleaned up and `note` gives the address and the
  * cause: ERR_IN_USE, ERR_DENIED, ERR_BAD_INPUT, ERR_FULL or ERR_IO. */
 ERR_CHECKED enum err nats_start(struct node *node, const struct nats_cfg *cfg,
-                                const struct nats_beside *beside, struct nats **ret_nats,
-                                struct err_note *note);
+                                const struct nats_dependencies *dependencies,
+                                struct nats_frontend **ret_nats, struct err_note *note);
 /* Opens the client ports; cfg.listens_late must be set. Waits up to a second for this node to
  * appear in the connect_urls of its cluster, so the members controller must be running. Blocks and
  * fails like nats_start, but the caller must stop the frontend after a failure. */
-ERR_CHECKED enum err nats_listen_late(struct nats *nats, struct err_note *note);
+ERR_CHECKED enum err nats_listen_late(struct nats_frontend *nats, struct err_note *note);
 /* Reloads the users and reauthorizes the open connections. On failure nothing changes. Blocks like
  * nats_start. */
-ERR_CHECKED enum err nats_reload(struct nats *nats, struct err_note *note);
+ERR_CHECKED enum err nats_reload(struct nats_frontend *nats, struct err_note *note);
 /* True if users from a configuration file are defined. Call it on the thread of edge number `edge`,
  * before nats_free. */
-bool nats_has_users(const struct nats *nats, uint32_t edge);
+bool nats_has_users(const struct nats_frontend *nats, uint32_t edge);
 /* Enters lame duck mode: stops accepting clients, notifies the connected clients, and disconnects
  * them gradually within limits.lame_duck_ms. `on_empty` is called on an edge thread when the last
  * client has gone, unless nats_stop is called first. A second call does nothing. */
-void nats_drain(struct nats *nats, void (*on_empty)(void *self), void *self);
+void nats_drain(struct nats_frontend *nats, void (*on_empty)(void *self), void *self);
 /* Disconnects all clients like nats_drain but almost immediately, and shuts the frontend down. Call
  * it once. `on_stopped` is called on an edge thread. */
-void nats_stop(struct nats *nats, void (*on_stopped)(void *self), void *self);
+void nats_stop(struct nats_frontend *nats, void (*on_stopped)(void *self), void *self);
 /* Frees the frontend. Call it after `on_stopped` and after the node's metrics were last exported.
  * Accepts NULL. */
-void nats_free(struct nats *nats);
+void nats_free(struct nats_frontend *nats);
 
 #endif

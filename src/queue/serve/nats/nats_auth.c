@@ -10,12 +10,12 @@
 #include "process/process.h"
 #include "text/text.h"
 
-#define LOGIN_PATIENCE CLK_S(15)
+#define LOGIN_TIMEOUT CLK_S(15)
 
 /* ---- users from the configuration file ------------------------------------------------------- */
 
-static const struct nats_user *user_called(const struct nats_users *users, struct bytes name,
-                                           bool is_key)
+static const struct nats_user *find_user_by_name(const struct nats_users *users, struct bytes name,
+                                                 bool is_key)
 {
     const struct nats_user *user = users == NULL ? NULL : users->first;
     while (user != NULL && (user->is_key != is_key || !bytes_eq(user->name, name))) {
@@ -24,58 +24,63 @@ static const struct nats_user *user_called(const struct nats_users *users, struc
     return user;
 }
 
-struct certified {
+struct certificate_lookup {
     const struct nats_conn *conn;
     const struct access_table *table; /* tokens to search; if NULL, the file's users are searched */
     const struct nats_user *user;
     const struct access_holder *holder;
 };
 
-static void on_certified_name(void *self, enum tls_name kind, struct bytes name)
+static void on_certificate_name(void *self, enum tls_name kind, struct bytes name)
 {
-    struct certified *found = self;
+    struct certificate_lookup *found = self;
     const struct nats_edge *edge = found->conn->edge;
     uint8_t hash[ACCESS_HASH_BYTES];
     (void)kind;
     if (found->table == NULL && found->user == NULL && name.len > 0) {
-        found->user = user_called(edge->users, name, false);
+        found->user = find_user_by_name(edge->users, name, false);
     } else if (found->table != NULL && found->holder == NULL && name.len <= ACCESS_NAME_MAX) {
         token_cache_hash_name(name, hash);
         found->holder = access_by_secret(found->table, hash, clk_cluster_ms());
     }
 }
 
-static struct certified by_certificate(const struct nats_conn *conn,
-                                       const struct access_table *table)
+static struct certificate_lookup identify_by_certificate(const struct nats_conn *conn,
+                                                         const struct access_table *table)
 {
-    struct certified found = {.conn = conn, .table = table};
+    struct certificate_lookup found = {.conn = conn, .table = table};
     if (conn_tls(&conn->net) != NULL) {
-        tls_names(conn_tls(&conn->net), on_certified_name, &found);
+        tls_names(conn_tls(&conn->net), on_certificate_name, &found);
     }
     return found;
 }
 
 /* Returns the user that the client's credentials identify, or NULL. Sets `*ret_slow` if the
  * password still has to be checked with bcrypt. */
-static const struct nats_user *user_shown(const struct nats_conn *conn,
-                                          const struct nats_shown *shown, bool *ret_slow)
+static const struct nats_user *find_user_by_credentials(const struct nats_conn *conn,
+                                                        const struct nats_credentials *credentials,
+                                                        bool *ret_slow)
 {
     const struct nats_users *users = conn->edge->users;
     const struct nats_user *user = NULL;
     if (users->by_certificate) {
-        return by_certificate(conn, NULL).user;
+        return identify_by_certificate(conn, NULL).user;
     }
-    if (shown->key.len > 0) {
-        user = user_called(users, shown->key, true);
-        struct bytes nonce = bytes_of_str(conn->who.nonce);
-        return user != NULL && nats_is_signed(shown->key, nonce, shown->signature) ? user : NULL;
+    if (credentials->key.len > 0) {
+        user = find_user_by_name(users, credentials->key, true);
+        struct bytes nonce = bytes_of_str(conn->identity.nonce);
+        return user != NULL &&
+                       nats_verify_nkey_signature(credentials->key, nonce, credentials->signature)
+                   ? user
+                   : NULL;
     }
-    if (shown->user.len == 0 && shown->token.len == 0) {
-        return shown->password.len == 0 ? users->nameless : NULL;
+    if (credentials->user.len == 0 && credentials->token.len == 0) {
+        return credentials->password.len == 0 ? users->default_user : NULL;
     }
-    user = user_called(users, shown->token.len > 0 ? bytes_of(NULL, 0) : shown->user, false);
-    *ret_slow = user != NULL && nats_is_hashed(user->secret);
-    struct bytes secret = shown->token.len > 0 ? shown->token : shown->password;
+    user = find_user_by_name(
+        users, credentials->token.len > 0 ? bytes_of(NULL, 0) : credentials->user, false);
+    *ret_slow = user != NULL && nats_is_bcrypt_hash(user->secret);
+    struct bytes secret = credentials->token.len > 0 ? credentials->token : credentials->password;
     return user != NULL && (*ret_slow || nats_is_same_secret(user->secret, secret)) ? user : NULL;
 }
 
@@ -83,10 +88,10 @@ static const struct nats_user *user_shown(const struct nats_conn *conn,
 
 /* True if the client connects from another machine and this node rejects remote clients until
  * tokens are required. */
-static bool is_nats_stranger(const struct nats_conn *conn)
+static bool is_forbidden_remote_client(const struct nats_conn *conn)
 {
     const struct nats_cfg *cfg = &conn->edge->nats->cfg;
-    const struct net_addr *peer = &conn->facts.peer;
+    const struct net_addr *peer = &conn->stats.peer;
     struct net_addr here;
     if (!node_config(conn->edge->nats->node)->http_closed || cfg->verifies ||
         (peer->len > 0 && net_addr_is_loopback(peer))) {
@@ -99,13 +104,13 @@ static bool is_nats_stranger(const struct nats_conn *conn)
     return !net_addr_eq(&here, peer);
 }
 
-static const struct access_holder *holder_shown(const struct nats_conn *conn,
-                                                const struct access_table *table)
+static const struct access_holder *find_token_holder(const struct nats_conn *conn,
+                                                     const struct access_table *table)
 {
-    if (conn->who.has_secret) {
-        return access_by_secret(table, conn->who.secret, clk_cluster_ms());
+    if (conn->identity.has_secret) {
+        return access_by_secret(table, conn->identity.secret, clk_cluster_ms());
     }
-    const struct access_holder *holder = by_certificate(conn, table).holder;
+    const struct access_holder *holder = identify_by_certificate(conn, table).holder;
     if (holder != NULL || conn->edge->users != NULL) {
         return holder;
     }
@@ -115,51 +120,51 @@ static const struct access_holder *holder_shown(const struct nats_conn *conn,
 
 /* Authenticates the client by token, or anonymously if no credentials are required. Returns false
  * if the client is rejected. */
-static bool take_token(struct nats_conn *conn)
+static bool authenticate_by_token(struct nats_conn *conn)
 {
     const struct nats_edge *edge = conn->edge;
     const struct access_table *table = token_cache_table_here(edge->node);
     bool is_on = access_is_on(table);
-    const struct access_holder *holder = is_on ? holder_shown(conn, table) : NULL;
-    if ((!is_on || token_cache_unmet(edge->node) != NULL) && is_nats_stranger(conn)) {
+    const struct access_holder *holder = is_on ? find_token_holder(conn, table) : NULL;
+    if ((!is_on || token_cache_unmet(edge->node) != NULL) && is_forbidden_remote_client(conn)) {
         return false;
     }
     if (holder == NULL && (is_on || edge->users != NULL)) {
         return false;
     }
-    conn->who.has_token = holder != NULL;
-    conn->who.expires_ms = holder != NULL ? holder->expires_ms : 0;
+    conn->identity.has_token = holder != NULL;
+    conn->identity.expires_ms = holder != NULL ? holder->expires_ms : 0;
     if (holder != NULL) {
-        conn->who.token = holder->id;
+        conn->identity.token = holder->id;
     }
     return true;
 }
 
-const struct access_holder *nats_holder(const struct nats_conn *conn)
+const struct access_holder *nats_token_holder(const struct nats_conn *conn)
 {
     const struct nats_edge *edge = conn->edge;
-    return conn->who.has_token ? access_by_id(token_cache_table_here(edge->node), &conn->who.token,
-                                              clk_cluster_ms())
-                               : NULL;
+    return conn->identity.has_token ? access_by_id(token_cache_table_here(edge->node),
+                                                   &conn->identity.token, clk_cluster_ms())
+                                    : NULL;
 }
 
 struct bytes nats_principal(const struct nats_conn *conn)
 {
-    const struct access_holder *holder = nats_holder(conn);
-    if (conn->who.user != NULL && conn->who.is_in) {
-        return conn->who.user->name;
+    const struct access_holder *holder = nats_token_holder(conn);
+    if (conn->identity.user != NULL && conn->identity.is_admitted) {
+        return conn->identity.user->name;
     }
     return bytes_of_str(holder != NULL ? holder->text : "");
 }
 
 /* ---- logging in ------------------------------------------------------------------------------ */
 
-bool nats_asks(const struct nats_edge *edge)
+bool nats_requires_auth(const struct nats_edge *edge)
 {
     return edge->users != NULL || access_is_on(token_cache_table_here(edge->node));
 }
 
-bool nats_has_users(const struct nats *nats, uint32_t edge)
+bool nats_has_users(const struct nats_frontend *nats, uint32_t edge)
 {
     return nats->edges[edge].users != NULL;
 }
@@ -171,111 +176,114 @@ static void make_nonce(struct nats_conn *conn)
     while (user != NULL && !user->is_key) {
         user = user->next;
     }
-    if (user != NULL && conn->who.nonce[0] == '\0') {
+    if (user != NULL && conn->identity.nonce[0] == '\0') {
         process_random(&random, sizeof(random));
-        text_hex64(random, conn->who.nonce);
+        text_hex64(random, conn->identity.nonce);
     }
 }
 
-void nats_access_begin(struct nats_conn *conn)
+void nats_auth_begin(struct nats_conn *conn)
 {
     const struct nats_edge *edge = conn->edge;
-    enum nats_tls tls = conn->tls;
+    enum nats_tls_mode tls = conn->tls;
     clk_ns time = CLK_MS(edge->limits->hello_ms);
-    conn->who.is_in = conn->who.publishes_all =
-        !conn->is_early && !nats_asks(edge) && !is_nats_stranger(conn);
-    bool needs_hello = !conn->who.is_in || tls == NATS_TLS_REQUIRED || tls == NATS_TLS_FIRST;
+    conn->identity.is_admitted = conn->identity.publishes_all =
+        !conn->is_early && !nats_requires_auth(edge) && !is_forbidden_remote_client(conn);
+    bool needs_hello =
+        !conn->identity.is_admitted || tls == NATS_TLS_REQUIRED || tls == NATS_TLS_FIRST;
     if (needs_hello && !conn->is_early) {
-        conn->hello_by = loop_now(edge->loop) + (tls == NATS_TLS_OFF ? time : 2 * time);
+        conn->connect_deadline = loop_now(edge->loop) + (tls == NATS_TLS_OFF ? time : 2 * time);
     }
     make_nonce(conn);
 }
 
-void nats_access_catch_up(struct nats_conn *conn)
+void nats_auth_on_tokens_loaded(struct nats_conn *conn)
 {
     conn->is_early = false;
     if (conn->has_connected) {
-        nats_judge_anew(conn);
+        nats_reauthorize(conn);
     } else {
-        nats_access_begin(conn);
+        nats_auth_begin(conn);
     }
     nats_conn_set_timer(conn);
     nats_conn_resume(conn);
 }
 
-void nats_login_end(struct nats_conn *conn, bool is_in)
+void nats_login_end(struct nats_conn *conn, bool is_admitted)
 {
     if (conn->is_waiting) {
         nats_conn_resume(conn);
     }
     conn->is_waiting = false;
-    conn->hello_by = 0;
-    if (!is_in) {
-        nats_conn_leave(conn, NATS_END_DENIED);
+    conn->connect_deadline = 0;
+    if (!is_admitted) {
+        nats_conn_close(conn, NATS_END_DENIED);
         return;
     }
-    conn->who.is_in = true;
-    conn->who.publishes_all = nats_publishes_all(conn);
+    conn->identity.is_admitted = true;
+    conn->identity.publishes_all = nats_may_publish_anywhere(conn);
     nats_conn_set_timer(conn);
     if (conn->verbose) {
-        nats_say(conn, BYTES_LITERAL("+OK\r\n"));
+        nats_send(conn, BYTES_LITERAL("+OK\r\n"));
     }
 }
 
-static void on_tokens_known(struct token_cache_wait *wait, enum err err)
+static void on_login_tokens_refreshed(struct token_cache_wait *wait, enum err err)
 {
     struct nats_conn *conn = CONTAINER_OF(wait, struct nats_conn, wait);
-    bool is_in = conn->state == NATS_OPEN && take_token(conn);
-    if (!is_in && err != ERR_OK) {
-        nats_conn_leave(conn, NATS_END_NO_LEADER);
+    bool is_admitted = conn->state == NATS_OPEN && authenticate_by_token(conn);
+    if (!is_admitted && err != ERR_OK) {
+        nats_conn_close(conn, NATS_END_NO_LEADER);
     } else {
-        nats_login_end(conn, is_in);
+        nats_login_end(conn, is_admitted);
     }
 }
 
-static void let_login_wait(struct nats_conn *conn)
+static void suspend_login(struct nats_conn *conn)
 {
     conn->is_waiting = true;
-    conn->hello_by = loop_now(conn->edge->loop) + LOGIN_PATIENCE;
+    conn->connect_deadline = loop_now(conn->edge->loop) + LOGIN_TIMEOUT;
     nats_conn_set_timer(conn);
 }
 
-void nats_login(struct nats_conn *conn, const struct nats_shown *shown)
+void nats_login(struct nats_conn *conn, const struct nats_credentials *credentials)
 {
     const struct nats_users *users = conn->edge->users;
     const struct access_table *table = token_cache_table_here(conn->edge->node);
-    struct nats_who *who = &conn->who;
-    struct bytes secret = shown->token.len > 0 ? shown->token : shown->password;
+    struct nats_identity *identity = &conn->identity;
+    struct bytes secret = credentials->token.len > 0 ? credentials->token : credentials->password;
     bool is_slow = false;
-    if (nats_asks(conn->edge)) { /* the client's identity may change */
-        nats_subs_end(conn);
-        nats_answers_forget(conn);
+    if (nats_requires_auth(conn->edge)) { /* the client's identity may change */
+        nats_unsubscribe_all(conn);
+        nats_clear_reply_grants(conn);
     }
-    who->is_in = who->has_token = false;
-    who->expires_ms = 0;
+    identity->is_admitted = identity->has_token = false;
+    identity->expires_ms = 0;
     /* a leading zero byte is reserved for token_cache_hash_name */
-    who->has_secret = secret.len > 0 && secret.data[0] != 0;
-    if (who->has_secret) {
-        token_cache_hash(secret, who->secret);
+    identity->has_secret = secret.len > 0 && secret.data[0] != 0;
+    if (identity->has_secret) {
+        token_cache_hash(secret, identity->secret);
     }
-    who->user = users == NULL ? NULL : user_shown(conn, shown, &is_slow);
-    who->is_nameless = who->user != NULL && !users->by_certificate &&
-                       secret.len + shown->user.len + shown->key.len == 0;
-    if (is_slow && who->has_secret && access_is_on(table) && holder_shown(conn, table) != NULL) {
-        who->user = NULL; /* the secret belongs to a token, not to the file's user */
+    identity->user = users == NULL ? NULL : find_user_by_credentials(conn, credentials, &is_slow);
+    identity->is_default_user = identity->user != NULL && !users->by_certificate &&
+                                secret.len + credentials->user.len + credentials->key.len == 0;
+    if (is_slow && identity->has_secret && access_is_on(table) &&
+        find_token_holder(conn, table) != NULL) {
+        identity->user = NULL; /* the secret belongs to a token, not to the file's user */
         is_slow = false;
     }
-    bool may_have_token = users == NULL || who->has_secret;
+    bool may_have_token = users == NULL || identity->has_secret;
     if (is_slow) {
-        let_login_wait(conn);
-        nats_try_password(conn, secret);
-    } else if (who->user != NULL || (conn->is_early ? may_have_token : take_token(conn))) {
+        suspend_login(conn);
+        nats_verify_bcrypt_password(conn, secret);
+    } else if (identity->user != NULL ||
+               (conn->is_early ? may_have_token : authenticate_by_token(conn))) {
         nats_login_end(conn, true);
     } else if (conn->is_early) {
-        nats_conn_leave(conn, NATS_END_NO_LEADER);
+        nats_conn_close(conn, NATS_END_NO_LEADER);
     } else if (access_is_on(table)) {
-        let_login_wait(conn); /* another node may have just created the token */
-        conn->wait.done = on_tokens_known;
+        suspend_login(conn); /* another node may have just created the token */
+        conn->wait.done = on_login_tokens_refreshed;
         token_cache_catch_up(conn->edge->node, &conn->wait);
     } else {
         nats_login_end(conn, false);
@@ -284,62 +292,63 @@ void nats_login(struct nats_conn *conn, const struct nats_shown *shown)
 
 /* ---- reauthorizing open connections ---------------------------------------------------------- */
 
-static void judge_subscriptions(struct nats_conn *conn)
+static void reauthorize_subscriptions(struct nats_conn *conn)
 {
     LIST_FOREACH_ENTRY_SAFE (struct nats_sub, sub, &conn->subs, link) {
         struct bytes filter = broker_sub_filter(&sub->sub);
         struct bytes queue = broker_sub_queue(&sub->sub);
-        enum nats_sight sight = nats_may_subscribe(conn, filter, queue);
-        sub->is_sifted = sight == NATS_SEES_SOME;
-        if (sight == NATS_SEES_NONE) {
-            nats_refuse_sub(conn, filter, queue, bytes_of(sub->sid, sub->sid_len));
-            nats_sub_end(conn, sub);
+        enum nats_subject_access access = nats_may_subscribe(conn, filter, queue);
+        sub->checks_each_message = access == NATS_ACCESS_SOME;
+        if (access == NATS_ACCESS_NONE) {
+            nats_reject_subscription(conn, filter, queue, bytes_of(sub->sid, sub->sid_len));
+            nats_sub_free(conn, sub);
         }
     }
 }
 
 /* Looks up the connection's user in the reloaded users. Returns false if the user was removed, has
  * a different secret, or is no longer the default for clients without credentials. */
-static bool follow_user(struct nats_conn *conn)
+static bool rebind_reloaded_user(struct nats_conn *conn)
 {
     const struct nats_users *users = conn->edge->users;
-    const struct nats_user *was = conn->who.user;
+    const struct nats_user *was = conn->identity.user;
     if (was == NULL) {
-        bool shows_none =
-            users != NULL && conn->who.is_in && !conn->who.has_secret && !conn->who.has_token;
-        conn->who.user = shows_none ? users->nameless : NULL;
-        conn->who.is_nameless = conn->who.user != NULL;
+        bool shows_none = users != NULL && conn->identity.is_admitted &&
+                          !conn->identity.has_secret && !conn->identity.has_token;
+        conn->identity.user = shows_none ? users->default_user : NULL;
+        conn->identity.is_default_user = conn->identity.user != NULL;
         return true;
     }
-    const struct nats_user *user = user_called(users, was->name, was->is_key);
-    bool is_same = user != NULL && (conn->who.is_nameless ? user == users->nameless
-                                                          : bytes_eq(user->secret, was->secret));
-    conn->who.user = is_same ? user : NULL;
-    return conn->who.user != NULL || (users == NULL && conn->who.is_in);
+    const struct nats_user *user = find_user_by_name(users, was->name, was->is_key);
+    bool is_same =
+        user != NULL && (conn->identity.is_default_user ? user == users->default_user
+                                                        : bytes_eq(user->secret, was->secret));
+    conn->identity.user = is_same ? user : NULL;
+    return conn->identity.user != NULL || (users == NULL && conn->identity.is_admitted);
 }
 
-void nats_judge_anew(struct nats_conn *conn)
+void nats_reauthorize(struct nats_conn *conn)
 {
-    struct nats_who *who = &conn->who;
-    if (!follow_user(conn)) {
-        nats_conn_leave(conn, NATS_END_DENIED);
+    struct nats_identity *identity = &conn->identity;
+    if (!rebind_reloaded_user(conn)) {
+        nats_conn_close(conn, NATS_END_DENIED);
     }
-    if (conn->state != NATS_OPEN || !who->is_in || conn->is_early) {
+    if (conn->state != NATS_OPEN || !identity->is_admitted || conn->is_early) {
         return;
     }
-    if (who->user == NULL && !take_token(conn)) {
-        bool is_over = who->expires_ms > 0 && who->expires_ms <= clk_cluster_ms();
-        enum nats_end end = is_over ? NATS_END_EXPIRED : NATS_END_REVOKED;
-        nats_conn_leave(conn, who->has_token ? end : NATS_END_DENIED);
+    if (identity->user == NULL && !authenticate_by_token(conn)) {
+        bool is_over = identity->expires_ms > 0 && identity->expires_ms <= clk_cluster_ms();
+        enum nats_close_reason end = is_over ? NATS_END_EXPIRED : NATS_END_REVOKED;
+        nats_conn_close(conn, identity->has_token ? end : NATS_END_DENIED);
         return;
     }
-    who->publishes_all = nats_publishes_all(conn);
-    judge_subscriptions(conn);
+    identity->publishes_all = nats_may_publish_anywhere(conn);
+    reauthorize_subscriptions(conn);
 }
 
-void nats_access_end(struct nats_conn *conn)
+void nats_auth_end(struct nats_conn *conn)
 {
     token_cache_cancel(&conn->wait);
-    nats_password_forget(conn);
-    nats_answers_forget(conn);
+    nats_bcrypt_request_free(conn);
+    nats_clear_reply_grants(conn);
 }

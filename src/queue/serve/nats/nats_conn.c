@@ -27,96 +27,97 @@ enum {
     TLS_HANDSHAKE = 0x16 /* first byte of a TLS handshake record (RFC 8446, section 5.1) */
 };
 
-enum blame {
-    NOBODY,
-    SLOW,
-    REFUSED
+enum close_metric {
+    CLOSE_NORMAL,
+    CLOSE_SLOW_CONSUMER,
+    CLOSE_REJECTED
 };
 
 /* Log code, metric, monitoring text and -ERR text for each close reason. Clients stop reconnecting
  * after an -ERR that they do not know, so an -ERR is sent only where nats-server sends it too. */
 static const struct {
     const char *code;
-    enum blame blame;
+    enum close_metric metric;
     const char *text;
     const char *error;
 } ENDS[] = {
     /* clang-format off */
-    [NATS_END_NONE]       = {"", NOBODY, "", NULL},
-    [NATS_END_CLIENT]     = {"", NOBODY, "Client Closed", NULL},
-    [NATS_END_READ]       = {"", NOBODY, "Read Error", NULL},
-    [NATS_END_WRITE]      = {"", NOBODY, "Write Error", NULL},
-    [NATS_END_SHUTDOWN]   = {"", NOBODY, "Server Shutdown", NULL},
-    [NATS_END_PENDING]    = {"too_much_pending", SLOW, "Slow Consumer (Pending Bytes)", NULL},
-    [NATS_END_MEMORY]     = {"memory_full", SLOW, "Slow Consumer (Pending Bytes)", NULL},
-    [NATS_END_DEADLINE]   = {"write_deadline", SLOW, "Slow Consumer (Write Deadline)", NULL},
-    [NATS_END_INFLOW]     = {"slow_sender", REFUSED, "Read Error", NULL},
-    [NATS_END_STALE]      = {"stale", REFUSED, "Stale Connection", "Stale Connection"},
-    [NATS_END_CLIENTS]    = {"too_many_clients", REFUSED, "Maximum Connections Exceeded",
+    [NATS_END_NONE]       = {"", CLOSE_NORMAL, "", NULL},
+    [NATS_END_CLIENT]     = {"", CLOSE_NORMAL, "Client Closed", NULL},
+    [NATS_END_READ]       = {"", CLOSE_NORMAL, "Read Error", NULL},
+    [NATS_END_WRITE]      = {"", CLOSE_NORMAL, "Write Error", NULL},
+    [NATS_END_SHUTDOWN]   = {"", CLOSE_NORMAL, "Server Shutdown", NULL},
+    [NATS_END_PENDING]    = {"too_much_pending", CLOSE_SLOW_CONSUMER, "Slow Consumer (Pending Bytes)", NULL},
+    [NATS_END_MEMORY]     = {"memory_full", CLOSE_SLOW_CONSUMER, "Slow Consumer (Pending Bytes)", NULL},
+    [NATS_END_DEADLINE]   = {"write_deadline", CLOSE_SLOW_CONSUMER, "Slow Consumer (Write Deadline)", NULL},
+    [NATS_END_INFLOW]     = {"slow_sender", CLOSE_REJECTED, "Read Error", NULL},
+    [NATS_END_STALE]      = {"stale", CLOSE_REJECTED, "Stale Connection", "Stale Connection"},
+    [NATS_END_CLIENTS]    = {"too_many_clients", CLOSE_REJECTED, "Maximum Connections Exceeded",
                              "maximum connections exceeded"},
-    [NATS_END_NO_LEADER]  = {"no_leader", REFUSED, "Authentication Timeout", NULL},
-    [NATS_END_BUSY]       = {"busy", REFUSED, "Authentication Timeout", NULL},
-    [NATS_END_TLS_NEEDED] = {"tls_needed", REFUSED, "TLS Handshake Failure",
+    [NATS_END_NO_LEADER]  = {"no_leader", CLOSE_REJECTED, "Authentication Timeout", NULL},
+    [NATS_END_BUSY]       = {"busy", CLOSE_REJECTED, "Authentication Timeout", NULL},
+    [NATS_END_TLS_NEEDED] = {"tls_needed", CLOSE_REJECTED, "TLS Handshake Failure",
                              "Secure Connection - TLS Required"},
-    [NATS_END_TLS]        = {"tls_failed", REFUSED, "TLS Handshake Failure", NULL},
-    [NATS_END_HELLO_LATE] = {"no_connect", REFUSED, "Authentication Timeout",
+    [NATS_END_TLS]        = {"tls_failed", CLOSE_REJECTED, "TLS Handshake Failure", NULL},
+    [NATS_END_HELLO_LATE] = {"no_connect", CLOSE_REJECTED, "Authentication Timeout",
                              "Authentication Timeout"},
-    [NATS_END_DENIED]     = {"denied", REFUSED, "Authentication Failure",
+    [NATS_END_DENIED]     = {"denied", CLOSE_REJECTED, "Authentication Failure",
                              "Authorization Violation"},
-    [NATS_END_REVOKED]    = {"revoked", REFUSED, "Credentials Revoked",
+    [NATS_END_REVOKED]    = {"revoked", CLOSE_REJECTED, "Credentials Revoked",
                              "User Authentication Revoked"},
-    [NATS_END_EXPIRED]    = {"expired", REFUSED, "Authentication Expired",
+    [NATS_END_EXPIRED]    = {"expired", CLOSE_REJECTED, "Authentication Expired",
                              "User Authentication Expired"},
-    [NATS_END_VERB]       = {"unknown_operation", REFUSED, "Protocol Violation",
+    [NATS_END_VERB]       = {"unknown_operation", CLOSE_REJECTED, "Protocol Violation",
                              "Unknown Protocol Operation"},
-    [NATS_END_ARGUMENTS]  = {"bad_arguments", REFUSED, "Protocol Violation", NULL},
-    [NATS_END_LINE]       = {"line_too_long", REFUSED, "Maximum Control Line Exceeded",
+    [NATS_END_ARGUMENTS]  = {"bad_arguments", CLOSE_REJECTED, "Protocol Violation", NULL},
+    [NATS_END_LINE]       = {"line_too_long", CLOSE_REJECTED, "Maximum Control Line Exceeded",
                              "maximum control line exceeded"},
-    [NATS_END_PAYLOAD]    = {"payload_too_large", REFUSED, "Maximum Message Payload Exceeded",
+    [NATS_END_PAYLOAD]    = {"payload_too_large", CLOSE_REJECTED, "Maximum Message Payload Exceeded",
                              "Maximum Payload Violation"},
-    [NATS_END_PROTOCOL]   = {"bad_protocol", REFUSED, "Bad Client Protocol Version",
+    [NATS_END_PROTOCOL]   = {"bad_protocol", CLOSE_REJECTED, "Bad Client Protocol Version",
                              "invalid client protocol"},
-    [NATS_END_HEADERS]    = {"headers_not_agreed", REFUSED, "Message Header Violation",
+    [NATS_END_HEADERS]    = {"headers_not_agreed", CLOSE_REJECTED, "Message Header Violation",
                              "message headers not supported"},
-    [NATS_END_RESPONDERS] = {"headers_not_agreed", REFUSED, "No Responders Requires Headers",
+    [NATS_END_RESPONDERS] = {"headers_not_agreed", CLOSE_REJECTED, "No Responders Requires Headers",
                              "no responders requires headers support"},
-    [NATS_END_WEBSOCKET]  = {"bad_websocket", REFUSED, "Protocol Violation", NULL},
-    [NATS_END_ORIGIN]     = {"foreign_origin", REFUSED, "Protocol Violation", NULL},
+    [NATS_END_WEBSOCKET]  = {"bad_websocket", CLOSE_REJECTED, "Protocol Violation", NULL},
+    [NATS_END_ORIGIN]     = {"foreign_origin", CLOSE_REJECTED, "Protocol Violation", NULL},
     /* clang-format on */
 };
 
-const char *nats_end_text(enum nats_end end)
+const char *nats_close_reason_text(enum nats_close_reason end)
 {
     return ENDS[end].text;
 }
 
 /* ---- closing --------------------------------------------------------------------------------- */
 
-static void note_end(struct nats_conn *conn, enum nats_end end)
+static void record_close_reason(struct nats_conn *conn, enum nats_close_reason end)
 {
     struct nats_edge *edge = conn->edge;
-    struct nats_facts *facts = &conn->facts;
-    if (facts->end != NATS_END_NONE) {
+    struct nats_conn_stats *stats = &conn->stats;
+    if (stats->end != NATS_END_NONE) {
         return;
     }
-    facts->end = end;
-    facts->stop_ms = loop_wall_ms(edge->loop);
-    facts->pending = nats_out_pending(conn);
-    facts->subs = conn->subs_by_sid.count;
-    if (ENDS[end].blame == NOBODY) {
+    stats->end = end;
+    stats->stop_ms = loop_wall_ms(edge->loop);
+    stats->pending = nats_output_pending_bytes(conn);
+    stats->subs = conn->subs_by_sid.count;
+    if (ENDS[end].metric == CLOSE_NORMAL) {
         return;
     }
-    metric_add(ENDS[end].blame == SLOW ? &edge->metrics.slow : &edge->metrics.refused, 1);
+    metric_add(
+        ENDS[end].metric == CLOSE_SLOW_CONSUMER ? &edge->metrics.slow : &edge->metrics.refused, 1);
     if (loop_now(edge->loop) >= edge->logs_until) {
         edge->logs_until = loop_now(edge->loop) + CLK_S(1);
         edge->logs = 0;
     }
     if (edge->logs++ < LOGS_PER_S) {
         char peer[NET_ADDR_TEXT_MAX];
-        struct reader texts = reader_of(buf_bytes(&facts->texts));
-        struct bytes name = read_blob(&texts, facts->texts.len);
+        struct reader texts = reader_of(buf_bytes(&stats->texts));
+        struct bytes name = read_blob(&texts, stats->texts.len);
         log_event(LOG_NATS_CLIENT_CLOSED, "reason=%s cid=%llu from=%s name=%.*s", ENDS[end].code,
-                  (unsigned long long)facts->cid, net_addr_format(&facts->peer, peer),
+                  (unsigned long long)stats->cid, net_addr_format(&stats->peer, peer),
                   (int)name.len, name.len > 0 ? (const char *)name.data : "");
     }
 }
@@ -126,68 +127,68 @@ static void on_client_closed(struct conn *net)
     struct nats_conn *conn = CONTAINER_OF(net, struct nats_conn, net);
     struct nats_edge *edge = conn->edge;
     CHECK(conn->out.sending == 0 && conn->memory == 0);
-    nats_subs_end(conn);
+    nats_unsubscribe_all(conn);
     broker_detach_client(&conn->client);
-    nats_access_end(conn);
+    nats_auth_end(conn);
     loop_call_cancel(&conn->resume);
     list_remove(&conn->dirty);
     list_remove(&conn->link);
     if (edge->ended == NULL) {
         edge->ended = mem_alloc_array(NATS_ENDED_KEPT, sizeof(*edge->ended));
     }
-    struct nats_facts *kept = &edge->ended[edge->ended_count++ % NATS_ENDED_KEPT];
+    struct nats_conn_stats *kept = &edge->ended[edge->ended_count++ % NATS_ENDED_KEPT];
     buf_done(&kept->texts);
-    *kept = conn->facts;
+    *kept = conn->stats;
     map_done(&conn->subs_by_sid);
     buf_done(&conn->in);
     nats_websocket_free(conn->websocket);
     mem_free(conn);
     edge->conn_count--;
     atomic_fetch_sub(&edge->nats->clients, 1);
-    nats_edge_check_end(edge);
+    nats_edge_check_drained(edge);
 }
 
-void nats_conn_cut(struct nats_conn *conn, enum nats_end end)
+void nats_conn_abort(struct nats_conn *conn, enum nats_close_reason end)
 {
     if (conn->state == NATS_CLOSING) {
         return;
     }
-    note_end(conn, end);
+    record_close_reason(conn, end);
     conn->state = NATS_CLOSING;
     inflow_release(&conn->inflow);
     loop_timer_cancel(conn->edge->loop, &conn->timer);
-    nats_out_end(conn, true);
-    (void)nats_memory_count(conn, 0);
-    if (ENDS[end].blame == SLOW) {
+    nats_output_stop(conn, true);
+    (void)nats_account_memory(conn, 0);
+    if (ENDS[end].metric == CLOSE_SLOW_CONSUMER) {
         conn_abort(&conn->net, on_client_closed); /* also discards the kernel's send buffer */
     } else {
         conn_close(&conn->net, on_client_closed);
     }
 }
 
-static void on_linger_over(struct loop_timer *timer)
+static void on_linger_timeout(struct loop_timer *timer)
 {
-    nats_conn_cut(CONTAINER_OF(timer, struct nats_conn, timer), NATS_END_WRITE);
+    nats_conn_abort(CONTAINER_OF(timer, struct nats_conn, timer), NATS_END_WRITE);
 }
 
-void nats_conn_leave(struct nats_conn *conn, enum nats_end end)
+void nats_conn_close(struct nats_conn *conn, enum nats_close_reason end)
 {
     struct nats_edge *edge = conn->edge;
     if (conn->state < NATS_LEAVING && ENDS[end].error != NULL) {
-        nats_say_error(conn, bytes_of_str(ENDS[end].error));
+        nats_send_error(conn, bytes_of_str(ENDS[end].error));
     }
-    if (nats_is_framed(conn)) {
-        nats_websocket_say_close(conn, end);
+    if (nats_websocket_is_upgraded(conn)) {
+        nats_websocket_send_close(conn, end);
     }
     if (conn->state >= NATS_LEAVING) {
         return;
     }
-    note_end(conn, end);
+    record_close_reason(conn, end);
     conn->state = NATS_LEAVING;
-    nats_out_end(conn, false);
-    nats_edge_touch(conn);
+    nats_output_stop(conn, false);
+    nats_conn_mark_dirty(conn);
     clk_ns linger = edge->is_stopping ? LINGER_STOP : LINGER;
-    loop_timer_after(edge->loop, &conn->timer, linger, on_linger_over);
+    loop_timer_after(edge->loop, &conn->timer, linger, on_linger_timeout);
 }
 
 /* ---- input ----------------------------------------------------------------------------------- */
@@ -207,7 +208,7 @@ static void set_receiving(struct nats_conn *conn, bool on)
     }
 }
 
-static void keep_input(struct nats_conn *conn, struct bytes data)
+static void buffer_input(struct nats_conn *conn, struct bytes data)
 {
     size_t before = conn->in.cap;
     if (conn->state >= NATS_LEAVING) {
@@ -216,16 +217,16 @@ static void keep_input(struct nats_conn *conn, struct bytes data)
     /* the parser has already rejected longer input */
     CHECK_OK(buf_append(&conn->in, data));
     if (conn->in.cap > before) {
-        (void)nats_memory_count(conn, 1);
+        (void)nats_account_memory(conn, 1);
     }
 }
 
 /* Executes the operations buffered in conn->in. Returns false if the connection has to wait. */
-static bool run_kept(struct nats_conn *conn)
+static bool execute_buffered_input(struct nats_conn *conn)
 {
     bool waits = conn->is_waiting;
     if (conn->in.len > 0 && conn->in.len >= conn->need) {
-        size_t done = nats_run(conn, buf_bytes(&conn->in), &waits);
+        size_t done = nats_execute_operations(conn, buf_bytes(&conn->in), &waits);
         buf_consume(&conn->in, done);
         if (done > 0) {
             inflow_release(&conn->inflow);
@@ -234,55 +235,55 @@ static bool run_kept(struct nats_conn *conn)
     return !waits;
 }
 
-static void rest_or_wait(struct nats_conn *conn, bool goes_on)
+static void update_receive_state(struct nats_conn *conn, bool continues)
 {
     if (conn->in.len == 0 && conn->in.cap > IN_KEPT) {
         buf_done(&conn->in);
-        (void)nats_memory_count(conn, 0);
+        (void)nats_account_memory(conn, 0);
     }
-    if (goes_on && conn->end_behind != NATS_END_NONE) {
-        nats_conn_leave(conn, conn->end_behind);
+    if (continues && conn->pending_close != NATS_END_NONE) {
+        nats_conn_close(conn, conn->pending_close);
     }
     if (conn->state == NATS_OPEN) {
-        inflow_update(&conn->inflow, goes_on ? conn->in.len : 0, conn->need);
+        inflow_update(&conn->inflow, continues ? conn->in.len : 0, conn->need);
     }
-    set_receiving(conn, (goes_on && !inflow_waits(&conn->inflow)) || conn->state != NATS_OPEN);
+    set_receiving(conn, (continues && !inflow_waits(&conn->inflow)) || conn->state != NATS_OPEN);
 }
 
-static void take_input(struct nats_conn *conn, struct bytes data)
+static void process_input(struct nats_conn *conn, struct bytes data)
 {
     bool waits = false;
-    size_t came = data.len;
+    size_t received = data.len;
     while (conn->in.len > 0 && data.len > 0 && !waits && conn->state == NATS_OPEN) {
         size_t len = conn->need > 0 ? conn->need - conn->in.len : bytes_find(data, '\n') + 1;
         len = len < data.len ? len : data.len;
-        keep_input(conn, bytes_of(data.data, len));
+        buffer_input(conn, bytes_of(data.data, len));
         data = bytes_from(data, len);
-        waits = !run_kept(conn);
+        waits = !execute_buffered_input(conn);
     }
     if (!waits && data.len > 0) {
-        data = bytes_from(data, nats_run(conn, data, &waits));
+        data = bytes_from(data, nats_execute_operations(conn, data, &waits));
     }
-    keep_input(conn, data);
+    buffer_input(conn, data);
     /* The client wrote a small message in pieces, so acknowledge now to avoid a Nagle delay. Larger
      * messages fill whole TCP segments and are not delayed. */
-    if (!waits && conn->in.len > 0 && came < IN_KEPT && conn->state == NATS_OPEN) {
+    if (!waits && conn->in.len > 0 && received < IN_KEPT && conn->state == NATS_OPEN) {
         conn_recv_awaits_more(&conn->net);
     }
-    rest_or_wait(conn, !waits);
+    update_receive_state(conn, !waits);
 }
 
-static void go_on_reading(struct loop_call *call)
+static void resume_input(struct loop_call *call)
 {
     struct nats_conn *conn = CONTAINER_OF(call, struct nats_conn, resume);
     if (conn->state == NATS_OPEN) {
-        rest_or_wait(conn, run_kept(conn));
+        update_receive_state(conn, execute_buffered_input(conn));
     }
 }
 
 void nats_conn_resume(struct nats_conn *conn)
 {
-    loop_defer(conn->edge->loop, &conn->resume, go_on_reading);
+    loop_defer(conn->edge->loop, &conn->resume, resume_input);
 }
 
 static void on_inflow_resume(struct inflow *inflow)
@@ -292,7 +293,7 @@ static void on_inflow_resume(struct inflow *inflow)
 
 static void on_inflow_evict(struct inflow *inflow)
 {
-    nats_conn_cut(CONTAINER_OF(inflow, struct nats_conn, inflow), NATS_END_INFLOW);
+    nats_conn_abort(CONTAINER_OF(inflow, struct nats_conn, inflow), NATS_END_INFLOW);
 }
 
 static const struct inflow_ops CLIENT_INFLOW = {
@@ -301,53 +302,53 @@ static const struct inflow_ops CLIENT_INFLOW = {
 static bool client_may_publish(struct broker_client *client, struct bytes subject)
 {
     struct nats_conn *conn = CONTAINER_OF(client, struct nats_conn, client);
-    return conn->who.publishes_all || nats_may_publish(conn, subject);
+    return conn->identity.publishes_all || nats_may_publish(conn, subject);
 }
 
-static void on_broker_room(struct broker_client *client)
+static void on_broker_resume(struct broker_client *client)
 {
     nats_conn_resume(CONTAINER_OF(client, struct nats_conn, client));
 }
 
-static struct tls *new_session(const struct nats_edge *edge)
+static struct tls *new_tls_session(const struct nats_edge *edge)
 {
-    return tls_new(edge->nats->beside.tls[node_edge_number(edge->node)], false);
+    return tls_new(edge->nats->dependencies.tls[node_edge_number(edge->node)], false);
 }
 
-static void take_first_bytes(struct nats_conn *conn, struct bytes data)
+static void detect_tls_handshake(struct nats_conn *conn, struct bytes data)
 {
-    conn->may_secure = false;
+    conn->may_start_tls = false;
     if (data.data[0] != TLS_HANDSHAKE && conn->tls == NATS_TLS_REQUIRED) {
-        nats_conn_leave(conn, NATS_END_TLS_NEEDED);
+        nats_conn_close(conn, NATS_END_TLS_NEEDED);
     } else if (data.data[0] != TLS_HANDSHAKE) {
-        take_input(conn, data);
+        process_input(conn, data);
     } else {
-        conn_secure(&conn->net, new_session(conn->edge), data);
+        conn_secure(&conn->net, new_tls_session(conn->edge), data);
     }
 }
 
 static void admit_client(struct nats_conn *conn);
 
-static void take_upgrade(struct nats_conn *conn, struct bytes data)
+static void process_websocket_upgrade(struct nats_conn *conn, struct bytes data)
 {
-    keep_input(conn, data);
+    buffer_input(conn, data);
     if (conn->state == NATS_NEW) {
         nats_websocket_upgrade(conn);
     }
-    if (conn->state == NATS_NEW && nats_is_framed(conn)) {
+    if (conn->state == NATS_NEW && nats_websocket_is_upgraded(conn)) {
         loop_timer_cancel(conn->edge->loop, &conn->timer);
         set_receiving(conn, false);
         admit_client(conn);
     }
 }
 
-static void take_frames(struct nats_conn *conn, struct bytes data)
+static void process_websocket_frames(struct nats_conn *conn, struct bytes data)
 {
-    conn->end_behind = nats_websocket_open(conn, data, &data);
+    conn->pending_close = nats_websocket_decode_frames(conn, data, &data);
     if (data.len > 0 && conn->state == NATS_OPEN) {
-        take_input(conn, data);
+        process_input(conn, data);
     } else {
-        rest_or_wait(conn, true);
+        update_receive_state(conn, true);
     }
 }
 
@@ -356,39 +357,39 @@ static void on_client_bytes(struct conn *net, enum err err, struct bytes data)
     struct nats_conn *conn = CONTAINER_OF(net, struct nats_conn, net);
     const struct tls *tls = conn_tls(net);
     if (err != ERR_OK) {
-        bool shook = tls == NULL || conn->has_connected || err == ERR_CLOSED;
-        nats_conn_cut(conn, shook ? NATS_END_READ : NATS_END_TLS);
+        bool is_established = tls == NULL || conn->has_connected || err == ERR_CLOSED;
+        nats_conn_abort(conn, is_established ? NATS_END_READ : NATS_END_TLS);
     } else if (data.len == 0) {
         conn->has_ended = true;
-        nats_conn_leave(conn, NATS_END_CLIENT);
-        nats_edge_touch(conn);
+        nats_conn_close(conn, NATS_END_CLIENT);
+        nats_conn_mark_dirty(conn);
     } else if (conn->state == NATS_NEW) {
-        take_upgrade(conn, data);
-    } else if (conn->state == NATS_OPEN && conn->may_secure) {
-        take_first_bytes(conn, data);
+        process_websocket_upgrade(conn, data);
+    } else if (conn->state == NATS_OPEN && conn->may_start_tls) {
+        detect_tls_handshake(conn, data);
     } else if (conn->state == NATS_OPEN) {
-        conn->is_heard = true;
-        conn->facts.active_ms = loop_wall_ms(conn->edge->loop);
-        (conn->websocket != NULL ? take_frames : take_input)(conn, data);
+        conn->has_received = true;
+        conn->stats.active_ms = loop_wall_ms(conn->edge->loop);
+        (conn->websocket != NULL ? process_websocket_frames : process_input)(conn, data);
     }
 }
 
-void nats_conn_settle(struct nats_conn *conn)
+void nats_conn_end_turn(struct nats_conn *conn)
 {
     if (conn->state == NATS_CLOSING) {
         return;
     }
-    nats_out_flush(conn);
-    if (conn->may_secure && conn->out.sending == 0) {
+    nats_output_flush(conn);
+    if (conn->may_start_tls && conn->out.sending == 0) {
         set_receiving(conn, true); /* the TLS handshake starts once INFO is sent */
     }
     if (conn->state != NATS_LEAVING) {
         return;
     }
-    nats_subs_end(conn);
+    nats_unsubscribe_all(conn);
     set_receiving(conn, true);
     if (conn->out.sending == 0 && conn->has_ended) {
-        nats_conn_cut(conn, NATS_END_CLIENT);
+        nats_conn_abort(conn, NATS_END_CLIENT);
     } else if (conn->out.sending == 0 && !conn->is_shut) {
         conn->is_shut = true;
         conn_shutdown(&conn->net);
@@ -400,14 +401,15 @@ void nats_conn_settle(struct nats_conn *conn)
 static void ping_if_silent(struct nats_conn *conn, clk_ns now)
 {
     const struct nats_limits *limits = conn->edge->limits;
-    bool is_silent = !conn->is_heard && !conn->is_stopped && conn->who.is_in && !conn->may_secure;
-    conn->is_heard = false;
+    bool is_silent = !conn->has_received && !conn->is_stopped && conn->identity.is_admitted &&
+                     !conn->may_start_tls;
+    conn->has_received = false;
     conn->ping_at = now + CLK_MS(limits->ping_ms);
     if (is_silent && conn->pings++ >= limits->pings_max) {
-        nats_conn_leave(conn, NATS_END_STALE);
+        nats_conn_close(conn, NATS_END_STALE);
     } else if (is_silent) {
         conn->pinged_at = now;
-        nats_say(conn, BYTES_LITERAL("PING\r\n"));
+        nats_send(conn, BYTES_LITERAL("PING\r\n"));
     }
 }
 
@@ -415,10 +417,10 @@ static void on_client_timer(struct loop_timer *timer)
 {
     struct nats_conn *conn = CONTAINER_OF(timer, struct nats_conn, timer);
     struct loop *loop = conn->edge->loop;
-    if (conn->hello_by > 0 && loop_now(loop) >= conn->hello_by) {
-        nats_conn_leave(conn, NATS_END_HELLO_LATE);
-    } else if (conn->who.expires_ms > 0 && clk_cluster_ms() >= conn->who.expires_ms) {
-        nats_judge_anew(conn);
+    if (conn->connect_deadline > 0 && loop_now(loop) >= conn->connect_deadline) {
+        nats_conn_close(conn, NATS_END_HELLO_LATE);
+    } else if (conn->identity.expires_ms > 0 && clk_cluster_ms() >= conn->identity.expires_ms) {
+        nats_reauthorize(conn);
     } else if (loop_now(loop) >= conn->ping_at) {
         ping_if_silent(conn, loop_now(loop));
     }
@@ -432,11 +434,11 @@ void nats_conn_set_timer(struct nats_conn *conn)
     if (conn->state != NATS_OPEN) {
         return;
     }
-    if (conn->hello_by > 0 && conn->hello_by < at) {
-        at = conn->hello_by;
+    if (conn->connect_deadline > 0 && conn->connect_deadline < at) {
+        at = conn->connect_deadline;
     }
     clk_ms now_ms = clk_cluster_ms();
-    clk_ms ends_ms = conn->who.expires_ms;
+    clk_ms ends_ms = conn->identity.expires_ms;
     if (ends_ms > 0 && ends_ms < now_ms + conn->edge->limits->ping_ms) {
         clk_ns ends = loop_now(loop) + CLK_MS(ends_ms > now_ms ? ends_ms - now_ms : 0);
         at = ends < at ? ends : at;
@@ -451,10 +453,10 @@ static void greet_client(struct nats_conn *conn)
     struct nats_edge *edge = conn->edge;
     conn->state = NATS_OPEN;
     conn->ping_at = loop_now(edge->loop) + CLK_MS(edge->limits->ping_ms);
-    nats_access_begin(conn);
-    nats_tell_info(conn);
+    nats_auth_begin(conn);
+    nats_send_info(conn);
     nats_conn_set_timer(conn);
-    set_receiving(conn, !conn->may_secure);
+    set_receiving(conn, !conn->may_start_tls);
 }
 
 static void on_greeting_due(struct loop_timer *timer)
@@ -464,16 +466,16 @@ static void on_greeting_due(struct loop_timer *timer)
     greet_client(conn);
 }
 
-static void on_tokens_believed(struct token_cache_wait *wait, enum err err)
+static void on_tokens_loaded(struct token_cache_wait *wait, enum err err)
 {
     struct nats_conn *conn = CONTAINER_OF(wait, struct nats_conn, wait);
     if (conn->state >= NATS_LEAVING) {
         return;
     }
     if (err != ERR_OK || token_cache_table(conn->edge->node) == NULL) {
-        nats_conn_cut(conn, NATS_END_NO_LEADER);
+        nats_conn_abort(conn, NATS_END_NO_LEADER);
     } else if (conn->is_early) {
-        nats_access_catch_up(conn);
+        nats_auth_on_tokens_loaded(conn);
     } else {
         greet_client(conn);
     }
@@ -482,10 +484,10 @@ static void on_tokens_believed(struct token_cache_wait *wait, enum err err)
 static void admit_client(struct nats_conn *conn)
 {
     struct nats_edge *edge = conn->edge;
-    conn->wait.done = on_tokens_believed;
-    if (conn->is_surplus) {
-        nats_tell_info(conn);
-        nats_conn_leave(conn, NATS_END_CLIENTS);
+    conn->wait.done = on_tokens_loaded;
+    if (conn->is_over_limit) {
+        nats_send_info(conn);
+        nats_conn_close(conn, NATS_END_CLIENTS);
     } else if (token_cache_table(edge->node) == NULL) {
         loop_timer_after(edge->loop, &conn->timer, GREET_EARLY, on_greeting_due);
         token_cache_catch_up(edge->node, &conn->wait);
@@ -494,14 +496,14 @@ static void admit_client(struct nats_conn *conn)
     }
 }
 
-static void on_upgrade_late(struct loop_timer *timer)
+static void on_upgrade_timeout(struct loop_timer *timer)
 {
-    nats_conn_cut(CONTAINER_OF(timer, struct nats_conn, timer), NATS_END_HELLO_LATE);
+    nats_conn_abort(CONTAINER_OF(timer, struct nats_conn, timer), NATS_END_HELLO_LATE);
 }
 
 void nats_conn_open(struct nats_edge *edge, int fd, bool is_websocket)
 {
-    struct nats *nats = edge->nats;
+    struct nats_frontend *nats = edge->nats;
     uint64_t others = atomic_fetch_add(&nats->clients, 1);
     if (others >= edge->limits->clients_max + REFUSED_MAX || edge->is_lame) {
         atomic_fetch_sub(&nats->clients, 1);
@@ -511,35 +513,36 @@ void nats_conn_open(struct nats_edge *edge, int fd, bool is_websocket)
     }
     struct nats_conn *conn = mem_alloc(sizeof(*conn));
     conn->edge = edge;
-    conn->client.resume = on_broker_room;
+    conn->client.resume = on_broker_resume;
     conn->client.may_publish = client_may_publish;
     conn->verbose = conn->pedantic = conn->is_stopped = true;
-    conn->is_surplus = others >= edge->limits->clients_max;
+    conn->is_over_limit = others >= edge->limits->clients_max;
     conn->tls = !is_websocket             ? nats->cfg.tls
                 : nats->cfg.websocket_tls ? NATS_TLS_FIRST
                                           : NATS_TLS_OFF;
-    conn->may_secure = conn->tls == NATS_TLS_REQUIRED || conn->tls == NATS_TLS_OPTIONAL;
-    conn->facts.cid = atomic_fetch_add(&nats->last_cid, 1) + 1;
-    conn->facts.start_ms = conn->facts.active_ms = loop_wall_ms(edge->loop);
-    if (net_peer_addr(fd, &conn->facts.peer) != ERR_OK) {
-        conn->facts.peer.len = 0; /* the client has already disconnected */
+    conn->may_start_tls = conn->tls == NATS_TLS_REQUIRED || conn->tls == NATS_TLS_OPTIONAL;
+    conn->stats.cid = atomic_fetch_add(&nats->last_cid, 1) + 1;
+    conn->stats.start_ms = conn->stats.active_ms = loop_wall_ms(edge->loop);
+    if (net_peer_addr(fd, &conn->stats.peer) != ERR_OK) {
+        conn->stats.peer.len = 0; /* the client has already disconnected */
     }
     buf_init(&conn->in, edge->limits->payload_max + edge->limits->line_max + IN_SLACK);
     inflow_init(&conn->inflow, edge->loop, &CLIENT_INFLOW);
     list_init(&conn->subs);
     list_init(&conn->dirty);
     list_init(&conn->wait.link);
-    list_init(&conn->who.answers_by_age);
-    nats_out_init(conn);
+    list_init(&conn->identity.reply_grants_by_age);
+    nats_output_init_conn(conn);
     list_push_back(&edge->conns, &conn->link);
     edge->conn_count++;
     metric_add(&edge->metrics.accepted, 1);
-    conn_open(&conn->net, edge->loop, fd, conn->tls == NATS_TLS_FIRST ? new_session(edge) : NULL);
+    conn_open(&conn->net, edge->loop, fd,
+              conn->tls == NATS_TLS_FIRST ? new_tls_session(edge) : NULL);
     if (is_websocket) {
         conn->websocket = nats_websocket_new();
-        conn->facts.is_websocket = true;
+        conn->stats.is_websocket = true;
         loop_timer_after(edge->loop, &conn->timer, 2 * CLK_MS(edge->limits->hello_ms),
-                         on_upgrade_late);
+                         on_upgrade_timeout);
         set_receiving(conn, true);
     } else {
         admit_client(conn);

@@ -21,70 +21,73 @@
 enum {
     PASSWORD_MAX = 72, /* bcrypt ignores further bytes */
     HASHED_LEN = 60,
-    RIGHT_KEPT = 256,
+    VERIFIED_CACHE_SIZE = 256,
     KEY_TEXT_LEN = 56,
     KEY_BYTES = 32,
     USER_KEY = 0xa0
 };
 
 /* A bcrypt hash and the password to check against it, both NUL-terminated. */
-struct attempt {
+struct bcrypt_attempt {
     char hashed[HASHED_LEN + 1];
     char password[PASSWORD_MAX + 1];
 };
 
-struct nats_password {
+struct nats_bcrypt_request {
     struct list link;
     struct nats_conn *conn;
-    struct attempt attempt;
+    struct bcrypt_attempt attempt;
     struct net_addr from; /* the client's address without the port */
 };
 
-struct nats_passwords {
+struct nats_bcrypt_verifier {
     struct job job;
-    bool works;
-    struct attempt attempt; /* the attempt that the running job checks */
-    struct net_addr from;   /* client address of the running job's attempt */
-    bool is_right;
+    bool is_running;
+    struct bcrypt_attempt attempt; /* the attempt that the running job checks */
+    struct net_addr from;          /* client address of the running job's attempt */
+    bool is_correct;
     struct list waiting;
-    uint8_t right[RIGHT_KEPT][ACCESS_HASH_BYTES];
+    uint8_t verified[VERIFIED_CACHE_SIZE][ACCESS_HASH_BYTES];
 };
 
-bool nats_is_hashed(struct bytes secret)
+bool nats_is_bcrypt_hash(struct bytes secret)
 {
     return secret.len == HASHED_LEN && secret.data[0] == '$' && secret.data[1] == '2' &&
            secret.data[3] == '$' && secret.data[6] == '$';
 }
 
-bool nats_is_same_secret(struct bytes known, struct bytes shown)
+bool nats_is_same_secret(struct bytes known, struct bytes given)
 {
-    return known.len == shown.len &&
-           (known.len == 0 || CRYPTO_memcmp(known.data, shown.data, known.len) == 0);
+    return known.len == given.len &&
+           (known.len == 0 || CRYPTO_memcmp(known.data, given.data, known.len) == 0);
 }
 
 /* ---- bcrypt ---------------------------------------------------------------------------------- */
 
 /* True if this hash and password were verified before. The cache is indexed by the first byte of
  * their digest. */
-static bool was_right(struct nats_passwords *all, const struct attempt *attempt,
-                      uint8_t ret_digest[ACCESS_HASH_BYTES])
+static bool is_cached_as_correct(struct nats_bcrypt_verifier *verifier,
+                                 const struct bcrypt_attempt *attempt,
+                                 uint8_t ret_digest[ACCESS_HASH_BYTES])
 {
     token_cache_hash(bytes_of(attempt, sizeof(*attempt)), ret_digest);
-    return CRYPTO_memcmp(all->right[ret_digest[0]], ret_digest, ACCESS_HASH_BYTES) == 0;
+    return CRYPTO_memcmp(verifier->verified[ret_digest[0]], ret_digest, ACCESS_HASH_BYTES) == 0;
 }
 
 static void run_bcrypt(struct job *job)
 {
-    struct nats_passwords *all = CONTAINER_OF(job, struct nats_passwords, job);
-    struct crypt_data *room = mem_alloc(sizeof(*room));
-    const char *hashed = crypt_rn(all->attempt.password, all->attempt.hashed, room, sizeof(*room));
-    all->is_right = hashed != NULL &&
-                    nats_is_same_secret(bytes_of_str(all->attempt.hashed), bytes_of_str(hashed));
-    OPENSSL_cleanse(room, sizeof(*room));
-    mem_free(room);
+    struct nats_bcrypt_verifier *verifier = CONTAINER_OF(job, struct nats_bcrypt_verifier, job);
+    struct crypt_data *scratch = mem_alloc(sizeof(*scratch));
+    const char *hashed =
+        crypt_rn(verifier->attempt.password, verifier->attempt.hashed, scratch, sizeof(*scratch));
+    verifier->is_correct =
+        hashed != NULL &&
+        nats_is_same_secret(bytes_of_str(verifier->attempt.hashed), bytes_of_str(hashed));
+    OPENSSL_cleanse(scratch, sizeof(*scratch));
+    mem_free(scratch);
 }
 
-void nats_password_forget(struct nats_conn *conn)
+void nats_bcrypt_request_free(struct nats_conn *conn)
 {
     if (conn->password != NULL) {
         list_remove(&conn->password->link);
@@ -94,38 +97,40 @@ void nats_password_forget(struct nats_conn *conn)
     }
 }
 
-static void try_next_password(struct nats_passwords *all)
+static void start_next_bcrypt_job(struct nats_bcrypt_verifier *verifier)
 {
-    while (!all->works && !list_empty(&all->waiting)) {
-        struct nats_password *next = CONTAINER_OF(all->waiting.next, struct nats_password, link);
+    while (!verifier->is_running && !list_empty(&verifier->waiting)) {
+        struct nats_bcrypt_request *next =
+            CONTAINER_OF(verifier->waiting.next, struct nats_bcrypt_request, link);
         struct nats_conn *conn = next->conn;
-        all->attempt = next->attempt;
-        all->from = next->from;
-        all->works =
-            conn->state == NATS_OPEN && jobs_run(node_jobs(conn->edge->node), &all->job) == ERR_OK;
-        if (!all->works) {
-            nats_password_forget(conn);
-            nats_conn_leave(conn, NATS_END_BUSY);
+        verifier->attempt = next->attempt;
+        verifier->from = next->from;
+        verifier->is_running = conn->state == NATS_OPEN &&
+                               jobs_run(node_jobs(conn->edge->node), &verifier->job) == ERR_OK;
+        if (!verifier->is_running) {
+            nats_bcrypt_request_free(conn);
+            nats_conn_close(conn, NATS_END_BUSY);
         }
     }
 }
 
 /* Moves the attempts from the machine whose attempt just failed to the back of the queue. With
  * `of_user`, moves only its attempts for the same user. */
-static void send_to_the_end(struct nats_passwords *all, bool of_user)
+static void deprioritize_failed_client(struct nats_bcrypt_verifier *verifier, bool of_user)
 {
     struct list last;
     list_init(&last);
-    LIST_FOREACH_SAFE (link, after, &all->waiting) {
-        const struct nats_password *each = CONTAINER_OF(link, struct nats_password, link);
-        if (net_addr_eq(&each->from, &all->from) &&
-            (!of_user || strcmp(each->attempt.hashed, all->attempt.hashed) == 0)) {
+    LIST_FOREACH_SAFE (link, after, &verifier->waiting) {
+        const struct nats_bcrypt_request *each =
+            CONTAINER_OF(link, struct nats_bcrypt_request, link);
+        if (net_addr_eq(&each->from, &verifier->from) &&
+            (!of_user || strcmp(each->attempt.hashed, verifier->attempt.hashed) == 0)) {
             list_move_back(&last, link);
         }
     }
     struct list *link = NULL;
     while ((link = list_pop_front(&last)) != NULL) {
-        list_push_back(&all->waiting, link);
+        list_push_back(&verifier->waiting, link);
     }
 }
 
@@ -133,28 +138,28 @@ static void send_to_the_end(struct nats_passwords *all, bool of_user)
  * job. */
 static void on_bcrypt_done(struct job *job)
 {
-    struct nats_passwords *all = CONTAINER_OF(job, struct nats_passwords, job);
+    struct nats_bcrypt_verifier *verifier = CONTAINER_OF(job, struct nats_bcrypt_verifier, job);
     uint8_t digest[ACCESS_HASH_BYTES];
-    all->works = false;
-    if (all->is_right && !was_right(all, &all->attempt, digest)) {
-        memcpy(all->right[digest[0]], digest, sizeof(digest));
+    verifier->is_running = false;
+    if (verifier->is_correct && !is_cached_as_correct(verifier, &verifier->attempt, digest)) {
+        memcpy(verifier->verified[digest[0]], digest, sizeof(digest));
     }
-    LIST_FOREACH_ENTRY_SAFE (struct nats_password, each, &all->waiting, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct nats_bcrypt_request, each, &verifier->waiting, link) {
         struct nats_conn *conn = each->conn;
-        if (CRYPTO_memcmp(&each->attempt, &all->attempt, sizeof(all->attempt)) == 0) {
-            nats_password_forget(conn);
-            nats_login_end(conn, all->is_right && conn->state == NATS_OPEN);
+        if (CRYPTO_memcmp(&each->attempt, &verifier->attempt, sizeof(verifier->attempt)) == 0) {
+            nats_bcrypt_request_free(conn);
+            nats_login_end(conn, verifier->is_correct && conn->state == NATS_OPEN);
         }
     }
-    if (!all->is_right) {
-        send_to_the_end(all, false);
-        send_to_the_end(all, true);
+    if (!verifier->is_correct) {
+        deprioritize_failed_client(verifier, false);
+        deprioritize_failed_client(verifier, true);
     }
-    OPENSSL_cleanse(&all->attempt, sizeof(all->attempt));
-    try_next_password(all);
+    OPENSSL_cleanse(&verifier->attempt, sizeof(verifier->attempt));
+    start_next_bcrypt_job(verifier);
 }
 
-void nats_try_password(struct nats_conn *conn, struct bytes password)
+void nats_verify_bcrypt_password(struct nats_conn *conn, struct bytes password)
 {
     struct nats_edge *edge = conn->edge;
     uint8_t digest[ACCESS_HASH_BYTES];
@@ -164,25 +169,25 @@ void nats_try_password(struct nats_conn *conn, struct bytes password)
             (struct job){.work = run_bcrypt, .done = on_bcrypt_done, .rank = JOB_LOOK};
         list_init(&edge->passwords->waiting);
     }
-    struct nats_password *mine = conn->password = mem_alloc(sizeof(*mine));
-    mine->conn = conn;
-    mine->from = net_addr_with_port(&conn->facts.peer, 0);
-    list_init(&mine->link);
-    memcpy(mine->attempt.hashed, conn->who.user->secret.data, HASHED_LEN);
+    struct nats_bcrypt_request *pending = conn->password = mem_alloc(sizeof(*pending));
+    pending->conn = conn;
+    pending->from = net_addr_with_port(&conn->stats.peer, 0);
+    list_init(&pending->link);
+    memcpy(pending->attempt.hashed, conn->identity.user->secret.data, HASHED_LEN);
     if (password.len > 0) {
-        memcpy(mine->attempt.password, password.data,
+        memcpy(pending->attempt.password, password.data,
                password.len < PASSWORD_MAX ? password.len : PASSWORD_MAX);
     }
-    if (was_right(edge->passwords, &mine->attempt, digest)) {
-        nats_password_forget(conn);
+    if (is_cached_as_correct(edge->passwords, &pending->attempt, digest)) {
+        nats_bcrypt_request_free(conn);
         nats_login_end(conn, true);
         return;
     }
-    list_push_back(&edge->passwords->waiting, &mine->link);
-    try_next_password(edge->passwords);
+    list_push_back(&edge->passwords->waiting, &pending->link);
+    start_next_bcrypt_job(edge->passwords);
 }
 
-void nats_passwords_end(struct nats_edge *edge)
+void nats_bcrypt_verifier_free(struct nats_edge *edge)
 {
     if (edge->passwords != NULL) {
         jobs_stop(&edge->passwords->job);
@@ -195,7 +200,7 @@ void nats_passwords_end(struct nats_edge *edge)
 
 /* Decodes and validates a public user nkey. The encoding is base32 (RFC 4648 section 6), and the
  * checksum is CRC-16/XMODEM, low byte first. */
-static bool decode_key(struct bytes text, uint8_t ret_raw[KEY_BYTES + 3])
+static bool decode_user_nkey(struct bytes text, uint8_t ret_raw[KEY_BYTES + 3])
 {
     uint32_t bits = 0;
     size_t len = 0;
@@ -218,19 +223,19 @@ static bool decode_key(struct bytes text, uint8_t ret_raw[KEY_BYTES + 3])
     return len > 0 && ret_raw[0] == USER_KEY && get_u16(ret_raw + KEY_BYTES + 1) == crc;
 }
 
-bool nats_is_key(struct bytes text)
+bool nats_is_user_nkey(struct bytes text)
 {
     uint8_t raw[KEY_BYTES + 3] = {0};
-    return decode_key(text, raw);
+    return decode_user_nkey(text, raw);
 }
 
-bool nats_is_signed(struct bytes key, struct bytes nonce, struct bytes signature)
+bool nats_verify_nkey_signature(struct bytes key, struct bytes nonce, struct bytes signature)
 {
     uint8_t raw[KEY_BYTES + 3] = {0};
     struct buf decoded;
     buf_init(&decoded, signature.len + 1);
     bool is_read =
-        nonce.len > 0 && decode_key(key, raw) &&
+        nonce.len > 0 && decode_user_nkey(key, raw) &&
         (jwt_decode(signature, &decoded) || text_base64_decode(signature, &decoded) == ERR_OK);
     EVP_PKEY *public =
         is_read ? EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL, raw + 1, KEY_BYTES) : NULL;

@@ -6,10 +6,10 @@
 
 /* Minimum time for which clients are still served after the lame duck notice, so that replies in
  * flight arrive. */
-#define GRACE      CLK_MS(50)
-#define GRACE_MAX  CLK_S(10)
-#define LAME_STEP  CLK_MS(20)
-#define LOOK_AGAIN CLK_MS(100)
+#define GRACE             CLK_MS(50)
+#define GRACE_MAX         CLK_S(10)
+#define LAME_STEP         CLK_MS(20)
+#define URL_REFRESH_DELAY CLK_MS(100)
 
 enum {
     LINE_BYTES_MAX = 128 * 1024,
@@ -17,17 +17,17 @@ enum {
     URLS_BYTES_MAX = MEMBER_COUNT_MAX * (MEMBER_ADDRESS_MAX + 3) + 2
 };
 
-static void tell_all_info(struct nats_edge *edge)
+static void broadcast_info(struct nats_edge *edge)
 {
-    edge->changes++;
+    edge->info_version++;
     LIST_FOREACH (link, &edge->conns) {
-        nats_tell_news(CONTAINER_OF(link, struct nats_conn, link));
+        nats_send_info_if_changed(CONTAINER_OF(link, struct nats_conn, link));
     }
 }
 
 /* ---- addresses of other servers -------------------------------------------------------------- */
 
-struct listing {
+struct connect_url_list {
     const struct nats_edge *edge;
     struct json_out out;
     bool has_others;
@@ -35,9 +35,9 @@ struct listing {
     bool is_connected; /* to at least one other member */
 };
 
-static enum err list_member(void *context, const struct member *member)
+static enum err add_member_url(void *context, const struct member *member)
 {
-    struct listing *listing = context;
+    struct connect_url_list *listing = context;
     const struct nats_edge *edge = listing->edge;
     const struct node_cfg *cfg = node_config(edge->nats->node);
     bool is_self = member->node == cfg->id;
@@ -57,26 +57,27 @@ static enum err list_member(void *context, const struct member *member)
     return ERR_OK;
 }
 
-static enum err list_members(void *context, struct table_txn *txn)
+static enum err add_member_urls(void *context, struct table_txn *txn)
 {
-    return member_each(txn, list_member, context);
+    return member_each(txn, add_member_url, context);
 }
 
-static void on_urls_due(struct loop_timer *timer);
+static void on_url_refresh_timer(struct loop_timer *timer);
 
 /* Rebuilds edge->urls from the member table, without the members whose connection has ended.
  * Returns true if the list changed. */
-static bool read_urls(struct nats_edge *edge)
+static bool rebuild_connect_urls(struct nats_edge *edge)
 {
-    struct listing listing = {.edge = edge};
+    struct connect_url_list listing = {.edge = edge};
     struct buf urls;
     buf_init(&urls, URLS_BYTES_MAX);
     json_out_init(&listing.out, &urls, false);
     json_out_array(&listing.out);
-    enum err err = node_peek(edge->node, 0, list_members, &listing);
+    enum err err = node_peek(edge->node, 0, add_member_urls, &listing);
     json_out_array_end(&listing.out);
     if (err != ERR_OK) {
-        loop_timer_after(edge->loop, &edge->look_later, LOOK_AGAIN, on_urls_due);
+        loop_timer_after(edge->loop, &edge->refresh_urls_timer, URL_REFRESH_DELAY,
+                         on_url_refresh_timer);
     }
     edge->is_announced = listing.has_self && listing.is_connected;
     if (!listing.has_others || bytes_eq_str(buf_bytes(&urls), "[]") || listing.out.err != ERR_OK) {
@@ -91,61 +92,62 @@ static bool read_urls(struct nats_edge *edge)
     return true;
 }
 
-static void on_urls_due(struct loop_timer *timer)
+static void on_url_refresh_timer(struct loop_timer *timer)
 {
-    struct nats_edge *edge = CONTAINER_OF(timer, struct nats_edge, look_later);
-    if (read_urls(edge)) {
-        tell_all_info(edge);
+    struct nats_edge *edge = CONTAINER_OF(timer, struct nats_edge, refresh_urls_timer);
+    if (rebuild_connect_urls(edge)) {
+        broadcast_info(edge);
     }
 }
 
 /* Refreshes the server list now and again shortly afterwards, because a change can be notified just
  * before a snapshot shows it. */
-static void look_at_members(struct loop_call *call)
+static void refresh_connect_urls(struct loop_call *call)
 {
-    struct nats_edge *edge = CONTAINER_OF(call, struct nats_edge, look);
-    on_urls_due(&edge->look_later);
-    loop_timer_after(edge->loop, &edge->look_later, LOOK_AGAIN, on_urls_due);
+    struct nats_edge *edge = CONTAINER_OF(call, struct nats_edge, refresh_urls);
+    on_url_refresh_timer(&edge->refresh_urls_timer);
+    loop_timer_after(edge->loop, &edge->refresh_urls_timer, URL_REFRESH_DELAY,
+                     on_url_refresh_timer);
 }
 
-static void look_at_members_soon(void *self)
+static void schedule_url_refresh(void *self)
 {
     struct nats_edge *edge = self;
-    loop_defer(edge->loop, &edge->look, look_at_members);
+    loop_defer(edge->loop, &edge->refresh_urls, refresh_connect_urls);
 }
 
 static void on_members_changed(struct node_watch *watch, const struct apply_change *change)
 {
     (void)change;
-    look_at_members_soon(CONTAINER_OF(watch, struct nats_edge, members));
+    schedule_url_refresh(CONTAINER_OF(watch, struct nats_edge, members));
 }
 
 static void on_nats_node_event(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
-        look_at_members_soon(CONTAINER_OF(listener, struct nats_edge, events));
+        schedule_url_refresh(CONTAINER_OF(listener, struct nats_edge, events));
     }
 }
 
 /* ---- end of a loop turn ---------------------------------------------------------------------- */
 
 /* Does nothing. Scheduling this call forces a loop turn, and the end-of-turn hook does the work. */
-static void stay_awake(struct loop_call *call)
+static void force_loop_turn(struct loop_call *call)
 {
     (void)call;
 }
 
-void nats_edge_touch(struct nats_conn *conn)
+void nats_conn_mark_dirty(struct nats_conn *conn)
 {
     struct nats_edge *edge = conn->edge;
     if (!list_linked(&conn->dirty)) {
         list_push_back(&edge->dirty, &conn->dirty);
         /* forces another turn, since end-of-turn hooks that run after ours also deliver messages */
-        loop_defer(edge->loop, &edge->awake, stay_awake);
+        loop_defer(edge->loop, &edge->awake, force_loop_turn);
     }
 }
 
-static void end_nats_turn(struct loop_hook *hook)
+static void on_loop_turn_end(struct loop_hook *hook)
 {
     struct nats_edge *edge = CONTAINER_OF(hook, struct nats_edge, hook);
     uint64_t generation = token_cache_generation(edge->node);
@@ -153,11 +155,11 @@ static void end_nats_turn(struct loop_hook *hook)
     if (generation != edge->generation) {
         edge->generation = generation;
         LIST_FOREACH (each, &edge->conns) {
-            nats_judge_anew(CONTAINER_OF(each, struct nats_conn, link));
+            nats_reauthorize(CONTAINER_OF(each, struct nats_conn, link));
         }
     }
     while ((link = list_pop_front(&edge->dirty)) != NULL) {
-        nats_conn_settle(CONTAINER_OF(link, struct nats_conn, dirty));
+        nats_conn_end_turn(CONTAINER_OF(link, struct nats_conn, dirty));
     }
     loop_call_cancel(&edge->awake);
     metric_gauge_set(&edge->metrics.connections, (int64_t)edge->conn_count);
@@ -175,7 +177,7 @@ static void on_nats_accept(struct tcp_listener *tcp, int fd)
 
 static void listen_for_clients(struct nats_edge *edge, bool is_websocket)
 {
-    struct nats *nats = edge->nats;
+    struct nats_frontend *nats = edge->nats;
     const struct net_addr *addr = is_websocket ? &nats->cfg.websocket : &nats->cfg.addr;
     struct nats_listener *listener = &edge->listeners[edge->listening];
     if (nats->err == ERR_OK && addr->len > 0) {
@@ -193,7 +195,7 @@ void nats_edge_listen(struct nats_edge *edge)
 
 void nats_edge_open(struct nats_edge *edge)
 {
-    struct nats *nats = edge->nats;
+    struct nats_frontend *nats = edge->nats;
     const struct nats_limits *limits = &nats->cfg.limits;
     edge->loop = node_edge_loop(edge->node);
     edge->broker = broker_of(edge->node);
@@ -208,34 +210,34 @@ void nats_edge_open(struct nats_edge *edge)
     buf_init(&edge->line, LINE_BYTES_MAX);
     buf_init(&edge->subject, LINE_BYTES_MAX);
     buf_init(&edge->unmasked, UNMASKED_BYTES_MAX);
-    nats_out_open(edge);
+    nats_output_init_edge(edge);
     edge->events.event = on_nats_node_event;
     node_listen(edge->node, &edge->events);
-    loop_hook_add(edge->loop, &edge->hook, end_nats_turn);
+    loop_hook_add(edge->loop, &edge->hook, on_loop_turn_end);
     edge->members.changed = on_members_changed;
     if (nats->err == ERR_OK) {
         nats->err =
             node_watch_add(edge->node, &edge->members, TABLE_MEMBERS, bytes_of(NULL, 0), true);
     }
     if (nats->err == ERR_OK) {
-        broker_watch_node_links(edge->broker, look_at_members_soon, edge);
-        look_at_members(&edge->look);
+        broker_watch_node_links(edge->broker, schedule_url_refresh, edge);
+        refresh_connect_urls(&edge->refresh_urls);
     }
     if (!nats->cfg.listens_late) {
         nats_edge_listen(edge);
     }
 }
 
-static void end_nats_edge(struct loop_call *call)
+static void finish_edge_stop(struct loop_call *call)
 {
     struct nats_edge *edge = CONTAINER_OF(call, struct nats_edge, end);
-    struct nats *nats = edge->nats;
+    struct nats_frontend *nats = edge->nats;
     loop_timer_cancel(edge->loop, &edge->lame);
-    loop_timer_cancel(edge->loop, &edge->look_later);
-    loop_call_cancel(&edge->look);
+    loop_timer_cancel(edge->loop, &edge->refresh_urls_timer);
+    loop_call_cancel(&edge->refresh_urls);
     loop_call_cancel(&edge->awake);
     loop_hook_remove(&edge->hook);
-    nats_passwords_end(edge);
+    nats_bcrypt_verifier_free(edge);
     broker_watch_node_links(edge->broker, NULL, NULL);
     node_unlisten(edge->node, &edge->events);
     node_watch_remove(edge->node, &edge->members);
@@ -244,21 +246,21 @@ static void end_nats_edge(struct loop_call *call)
     }
 }
 
-void nats_edge_check_end(struct nats_edge *edge)
+void nats_edge_check_drained(struct nats_edge *edge)
 {
-    struct nats *nats = edge->nats;
+    struct nats_frontend *nats = edge->nats;
     if (!edge->is_lame || edge->listening > 0 || edge->conn_count > 0) {
         return;
     }
     if (!edge->is_stopping && !edge->is_empty) {
         edge->is_empty = true;
-        if (atomic_fetch_sub(&nats->filled, 1) == 1) {
+        if (atomic_fetch_sub(&nats->draining, 1) == 1) {
             nats->on_empty(nats->on_empty_self);
         }
     }
-    bool monitors = edge == &nats->edges[0] && (nats->monitor.is_open || nats->monitor.tours > 0);
+    bool monitors = edge == &nats->edges[0] && (nats->monitor.is_open || nats->monitor.scans > 0);
     if (edge->is_stopping && !monitors) {
-        loop_defer(edge->loop, &edge->end, end_nats_edge);
+        loop_defer(edge->loop, &edge->end, finish_edge_stop);
     }
 }
 
@@ -266,12 +268,12 @@ static void on_nats_listener_closed(struct tcp_listener *tcp)
 {
     struct nats_edge *edge = CONTAINER_OF(tcp, struct nats_listener, tcp)->edge;
     edge->listening--;
-    nats_edge_check_end(edge);
+    nats_edge_check_drained(edge);
 }
 
 /* Disconnects the clients evenly over the remaining lame duck time, so that they do not all
  * reconnect to other nodes at once. */
-static void send_some_away(struct loop_timer *timer)
+static void disconnect_lame_duck_batch(struct loop_timer *timer)
 {
     struct nats_edge *edge = CONTAINER_OF(timer, struct nats_edge, lame);
     clk_ns now = loop_now(edge->loop);
@@ -283,12 +285,12 @@ static void send_some_away(struct loop_timer *timer)
             break;
         }
         count -= conn->state < NATS_LEAVING ? 1 : 0;
-        nats_conn_leave(conn, NATS_END_SHUTDOWN);
+        nats_conn_close(conn, NATS_END_SHUTDOWN);
     }
     if (edge->conn_count > 0) {
         clk_ns pause = left / edge->conn_count;
         pause = pause < LAME_STEP ? LAME_STEP : pause > CLK_S(1) ? CLK_S(1) : pause;
-        loop_timer_set(edge->loop, timer, now + pause, send_some_away);
+        loop_timer_set(edge->loop, timer, now + pause, disconnect_lame_duck_batch);
     }
 }
 
@@ -297,16 +299,16 @@ void nats_edge_drain(struct nats_edge *edge, clk_ns within)
     clk_ns now = loop_now(edge->loop);
     clk_ns grace = within / 10 < GRACE ? GRACE : within / 10 > GRACE_MAX ? GRACE_MAX : within / 10;
     edge->lame_until = now + within;
-    loop_timer_set(edge->loop, &edge->lame, now + grace, send_some_away);
+    loop_timer_set(edge->loop, &edge->lame, now + grace, disconnect_lame_duck_batch);
     if (!edge->is_lame) {
         edge->is_lame = true;
-        (void)read_urls(edge);
-        tell_all_info(edge);
+        (void)rebuild_connect_urls(edge);
+        broadcast_info(edge);
         for (size_t i = edge->listening; i > 0; i--) {
             tcp_listener_close(&edge->listeners[i - 1].tcp, on_nats_listener_closed);
         }
     }
-    nats_edge_check_end(edge);
+    nats_edge_check_drained(edge);
 }
 
 void nats_edge_stop(struct nats_edge *edge)

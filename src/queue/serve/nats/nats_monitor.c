@@ -13,25 +13,25 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-static struct nats *nats_asked(const struct web_ask *ask)
+static struct nats_frontend *nats_from_request(const struct web_ask *request)
 {
-    return CONTAINER_OF(ask->frontend, struct nats, monitor.frontend);
+    return CONTAINER_OF(request->frontend, struct nats_frontend, monitor.frontend);
 }
 
-void nats_field_time(struct json_out *out, const char *key, clk_ms time_ms)
+void nats_write_time_field(struct json_out *out, const char *key, clk_ms time_ms)
 {
     char text[25];
     text_utc(time_ms, text);
     json_out_field_str(out, key, text);
 }
 
-void nats_field_age(struct json_out *out, const char *key, clk_ms from_ms, clk_ms to_ms)
+void nats_write_duration_field(struct json_out *out, const char *key, clk_ms from_ms, clk_ms to_ms)
 {
     unsigned long long seconds = to_ms > from_ms ? (to_ms - from_ms) / 1000 : 0;
-    char all[64];
-    (void)snprintf(all, sizeof(all), "%llud%lluh%llum%llus", seconds / 86400, seconds / 3600 % 24,
+    char full[64];
+    (void)snprintf(full, sizeof(full), "%llud%lluh%llum%llus", seconds / 86400, seconds / 3600 % 24,
                    seconds / 60 % 60, seconds % 60);
-    const char *text = all;
+    const char *text = full;
     while (text[0] == '0' && text[1] != 's') {
         text += 2;
     }
@@ -40,7 +40,7 @@ void nats_field_age(struct json_out *out, const char *key, clk_ms from_ms, clk_m
 
 /* ---- the other nodes ------------------------------------------------------------------------- */
 
-struct routing {
+struct routez_listing {
     struct node *node;
     struct json_out *out; /* if NULL, the routes are only counted */
     uint64_t count;
@@ -48,7 +48,7 @@ struct routing {
 
 static enum err add_route(void *context, const struct member *member)
 {
-    struct routing *routing = context;
+    struct routez_listing *routing = context;
     char host[MEMBER_ADDRESS_MAX + 1];
     uint16_t port = 0;
     if (member->node == node_config(routing->node)->id || member->state != MEMBER_ALIVE ||
@@ -73,32 +73,33 @@ static enum err add_routes(void *context, struct table_txn *txn)
     return member_each(txn, add_route, context);
 }
 
-static uint64_t count_routes(const struct web_ask *ask, struct json_out *out)
+static uint64_t count_routes(const struct web_ask *request, struct json_out *out)
 {
-    struct routing routing = {.node = ask->frontend->web->node, .out = out};
-    return node_peek(ask->frontend->web->edge, 0, add_routes, &routing) == ERR_OK ? routing.count
-                                                                                  : 0;
+    struct routez_listing routing = {.node = request->frontend->web->node, .out = out};
+    return node_peek(request->frontend->web->edge, 0, add_routes, &routing) == ERR_OK
+               ? routing.count
+               : 0;
 }
 
-static void answer_routez(const struct web_ask *ask)
+static void handle_routez(const struct web_ask *request)
 {
     struct json_out out;
-    nats_answer_begin(ask, &out);
+    nats_monitor_response_begin(request, &out);
     json_out_field_array(&out, "routes");
-    uint64_t count = count_routes(ask, &out);
+    uint64_t count = count_routes(request, &out);
     json_out_array_end(&out);
     json_out_field_u64(&out, "num_routes", count);
-    web_answer_object(ask, &out);
+    web_answer_object(request, &out);
 }
 
 /* ---- /varz ----------------------------------------------------------------------------------- */
 
-void nats_answer_begin(const struct web_ask *ask, struct json_out *ret_out)
+void nats_monitor_response_begin(const struct web_ask *request, struct json_out *ret_out)
 {
-    json_out_init(ret_out, ask->http->out, true);
+    json_out_init(ret_out, request->http->out, true);
     json_out_object(ret_out);
-    json_out_field_str(ret_out, "server_id", nats_asked(ask)->id);
-    nats_field_time(ret_out, "now", loop_wall_ms(ask->frontend->web->loop));
+    json_out_field_str(ret_out, "server_id", nats_from_request(request)->id);
+    nats_write_time_field(ret_out, "now", loop_wall_ms(request->frontend->web->loop));
 }
 
 static uint64_t resident_bytes(void)
@@ -154,7 +155,7 @@ static void write_frontend_limits(const struct nats_cfg *cfg, struct json_out *o
     json_out_field_u64(out, "write_deadline", CLK_MS(limits->write_ms));
 }
 
-static void write_frontend_counts(const struct nats *nats, struct json_out *out)
+static void write_frontend_counts(const struct nats_frontend *nats, struct json_out *out)
 {
     static const struct {
         const char *name;
@@ -184,14 +185,14 @@ static void write_frontend_counts(const struct nats *nats, struct json_out *out)
     json_out_field_u64(out, "subscriptions", (uint64_t)subscriptions);
 }
 
-static void answer_varz(const struct web_ask *ask)
+static void handle_varz(const struct web_ask *request)
 {
-    struct nats *nats = nats_asked(ask);
-    struct loop *loop = ask->frontend->web->loop;
-    uint64_t routes = count_routes(ask, NULL);
+    struct nats_frontend *nats = nats_from_request(request);
+    struct loop *loop = request->frontend->web->loop;
+    uint64_t routes = count_routes(request, NULL);
     struct json_out out;
-    nats_answer_begin(ask, &out);
-    nats_describe(&nats->edges[0], NULL, &out);
+    nats_monitor_response_begin(request, &out);
+    nats_write_server_info(&nats->edges[0], NULL, &out);
     write_frontend_limits(&nats->cfg, &out);
     json_out_field_object(&out, "cluster");
     json_out_field_str(&out, "name", node_config(nats->node)->datacenter);
@@ -202,9 +203,9 @@ static void answer_varz(const struct web_ask *ask)
     json_out_field_bool(&out, "sync_always", true);
     json_out_object_end(&out);
     json_out_object_end(&out);
-    nats_field_time(&out, "start", nats->start_ms);
-    nats_field_time(&out, "config_load_time", nats->edges[0].users_ms);
-    nats_field_age(&out, "uptime", nats->start_ms, loop_wall_ms(loop));
+    nats_write_time_field(&out, "start", nats->start_ms);
+    nats_write_time_field(&out, "config_load_time", nats->edges[0].users_ms);
+    nats_write_duration_field(&out, "uptime", nats->start_ms, loop_wall_ms(loop));
     json_out_field_u64(&out, "mem", resident_bytes());
     json_out_field_u64(&out, "cores", (uint64_t)sysconf(_SC_NPROCESSORS_ONLN));
     json_out_field_double(&out, "cpu", cpu_percent(&nats->monitor, loop_now(loop)));
@@ -212,21 +213,21 @@ static void answer_varz(const struct web_ask *ask)
     json_out_field_u64(&out, "remotes", routes);
     json_out_field_u64(&out, "leafnodes", 0);
     write_frontend_counts(nats, &out);
-    web_answer_object(ask, &out);
+    web_answer_object(request, &out);
 }
 
 /* ---- other endpoints ------------------------------------------------------------------------- */
 
 /* Serves /healthz. A liveness probe passes one of the js-* parameters below, and then only this
  * process is checked, not the cluster. */
-static void answer_healthz(const struct web_ask *ask)
+static void handle_healthz(const struct web_ask *request)
 {
-    struct nats *nats = nats_asked(ask);
+    struct nats_frontend *nats = nats_from_request(request);
     struct node_status status;
     const char *text = NULL;
-    node_status_get(ask->frontend->web->edge, &status);
-    if (web_flag(ask, "js-enabled-only") || web_flag(ask, "js-enabled") ||
-        web_flag(ask, "js-server-only")) {
+    node_status_get(request->frontend->web->edge, &status);
+    if (web_flag(request, "js-enabled-only") || web_flag(request, "js-enabled") ||
+        web_flag(request, "js-server-only")) {
         text = NULL;
     } else if (nats->edges[0].is_lame) {
         text = "{\"status\":\"unavailable\",\"error\":\"the server is in lame duck mode\"}";
@@ -234,25 +235,25 @@ static void answer_healthz(const struct web_ask *ask)
         text = "{\"status\":\"unavailable\",\"error\":\"JetStream has not established contact with "
                "a meta leader\"}";
     }
-    web_answer_text(ask, text == NULL ? 200 : 503, "application/json",
+    web_answer_text(request, text == NULL ? 200 : 503, "application/json",
                     text == NULL ? "{\"status\":\"ok\"}" : text);
 }
 
-static void answer_monitor_index(const struct web_ask *ask)
+static void handle_monitor_index(const struct web_ask *request)
 {
-    web_answer_text(ask, 200, "text/plain", "/varz\n/connz\n/subsz\n/routez\n/jsz\n/healthz\n");
+    web_answer_text(request, 200, "text/plain", "/varz\n/connz\n/subsz\n/routez\n/jsz\n/healthz\n");
 }
 
-enum err nats_monitor_open(struct nats *nats, struct err_note *note)
+enum err nats_monitor_open(struct nats_frontend *nats, struct err_note *note)
 {
     static const struct web_route ROUTES[] = {
-        {"/varz", WEB_GET, ACCESS_AGENT, WEB_READS, answer_varz},
-        {"/connz", WEB_GET, ACCESS_AGENT, WEB_READS, nats_answer_connz},
-        {"/subsz", WEB_GET, ACCESS_AGENT, WEB_READS, nats_answer_subsz},
-        {"/subscriptionsz", WEB_GET, ACCESS_AGENT, WEB_READS, nats_answer_subsz},
-        {"/routez", WEB_GET, ACCESS_AGENT, WEB_READS, answer_routez},
-        {"/healthz", WEB_GET, ACCESS_AGENT, WEB_OPEN, answer_healthz},
-        {"/", WEB_GET, ACCESS_AGENT, WEB_OPEN, answer_monitor_index},
+        {"/varz", WEB_GET, ACCESS_AGENT, WEB_READS, handle_varz},
+        {"/connz", WEB_GET, ACCESS_AGENT, WEB_READS, nats_handle_connz},
+        {"/subsz", WEB_GET, ACCESS_AGENT, WEB_READS, nats_handle_subsz},
+        {"/subscriptionsz", WEB_GET, ACCESS_AGENT, WEB_READS, nats_handle_subsz},
+        {"/routez", WEB_GET, ACCESS_AGENT, WEB_READS, handle_routez},
+        {"/healthz", WEB_GET, ACCESS_AGENT, WEB_OPEN, handle_healthz},
+        {"/", WEB_GET, ACCESS_AGENT, WEB_OPEN, handle_monitor_index},
     };
     struct nats_monitor *monitor = &nats->monitor;
     struct web_config config = WEB_CONFIG_DEFAULT;
@@ -263,21 +264,21 @@ enum err nats_monitor_open(struct nats *nats, struct err_note *note)
     monitor->frontend = (struct web_frontend){
         .errors = WEB_ERRORS_PLAIN, .routes = ROUTES, .route_count = COUNT_OF(ROUTES)};
     web_mount(&monitor->web, BYTES_LITERAL("/"), &monitor->frontend);
-    if (nats->beside.mount != NULL) {
-        nats->beside.mount(nats->beside.self, &monitor->web, nats->id);
+    if (nats->dependencies.mount != NULL) {
+        nats->dependencies.mount(nats->dependencies.self, &monitor->web, nats->id);
     }
-    struct tls_context *tls = nats->cfg.monitor_tls ? nats->beside.tls[0] : NULL;
+    struct tls_context *tls = nats->cfg.monitor_tls ? nats->dependencies.tls[0] : NULL;
     return http_server_listen(&monitor->web.server, &nats->cfg.monitor, tls, false, note);
 }
 
 static void on_monitor_closed(struct web *web)
 {
-    struct nats *nats = CONTAINER_OF(web, struct nats, monitor.web);
+    struct nats_frontend *nats = CONTAINER_OF(web, struct nats_frontend, monitor.web);
     nats->monitor.is_open = false;
-    nats_edge_check_end(&nats->edges[0]);
+    nats_edge_check_drained(&nats->edges[0]);
 }
 
-void nats_monitor_close(struct nats *nats)
+void nats_monitor_close(struct nats_frontend *nats)
 {
     if (nats->monitor.is_open) {
         web_drain(&nats->monitor.web, on_monitor_closed);

@@ -6,10 +6,10 @@
  * JetStream message. */
 #define RESERVED_REPLY BYTES_LITERAL("$JS.ACK.")
 
-static void say_ok(struct nats_conn *conn)
+static void send_ok_if_verbose(struct nats_conn *conn)
 {
     if (conn->verbose) {
-        nats_say(conn, BYTES_LITERAL("+OK\r\n"));
+        nats_send(conn, BYTES_LITERAL("+OK\r\n"));
     }
 }
 
@@ -30,7 +30,8 @@ static void write_quoted(struct writer *w, const char *before, struct bytes text
     write_u8(w, '"');
 }
 
-static struct writer begin_violation(struct nats_conn *conn, const char *what, struct bytes subject)
+static struct writer begin_permission_error(struct nats_conn *conn, const char *what,
+                                            struct bytes subject)
 {
     struct writer w = writer_from_start(&conn->edge->line);
     metric_add(&conn->edge->metrics.denied, 1);
@@ -39,15 +40,15 @@ static struct writer begin_violation(struct nats_conn *conn, const char *what, s
     return w;
 }
 
-static void refuse_publish(struct nats_conn *conn, const char *what, struct bytes subject)
+static void reject_publish(struct nats_conn *conn, const char *what, struct bytes subject)
 {
-    nats_say_error(conn, buf_bytes(begin_violation(conn, what, subject).to));
+    nats_send_error(conn, buf_bytes(begin_permission_error(conn, what, subject).to));
 }
 
-void nats_refuse_sub(struct nats_conn *conn, struct bytes filter, struct bytes queue,
-                     struct bytes sid)
+void nats_reject_subscription(struct nats_conn *conn, struct bytes filter, struct bytes queue,
+                              struct bytes sid)
 {
-    struct writer w = begin_violation(conn, "Subscription to ", filter);
+    struct writer w = begin_permission_error(conn, "Subscription to ", filter);
     if (queue.len > 0) {
         write_quoted(&w, " using queue ", queue);
     }
@@ -55,12 +56,12 @@ void nats_refuse_sub(struct nats_conn *conn, struct bytes filter, struct bytes q
         write_quoted(&w, " (sid ", sid);
         write_u8(&w, ')');
     }
-    nats_say_error(conn, buf_bytes(w.to));
+    nats_send_error(conn, buf_bytes(w.to));
 }
 
 /* ---- subscriptions --------------------------------------------------------------------------- */
 
-void nats_sub_end(struct nats_conn *conn, struct nats_sub *sub)
+void nats_sub_free(struct nats_conn *conn, struct nats_sub *sub)
 {
     struct nats_edge *edge = conn->edge;
     if (conn->pushed == sub) {
@@ -74,14 +75,15 @@ void nats_sub_end(struct nats_conn *conn, struct nats_sub *sub)
     mem_free(sub);
 }
 
-void nats_subs_end(struct nats_conn *conn)
+void nats_unsubscribe_all(struct nats_conn *conn)
 {
     while (!list_empty(&conn->subs)) {
-        nats_sub_end(conn, CONTAINER_OF(conn->subs.next, struct nats_sub, link));
+        nats_sub_free(conn, CONTAINER_OF(conn->subs.next, struct nats_sub, link));
     }
 }
 
-static void note_use(struct nats_conn *conn, struct nats_sub *sub, const struct broker_msg *msg)
+static void classify_subscription(struct nats_conn *conn, struct nats_sub *sub,
+                                  const struct broker_msg *msg)
 {
     if (!msg->is_pulled && bytes_has_prefix(msg->reply, RESERVED_REPLY)) {
         sub->use = NATS_USE_PUSH;
@@ -98,8 +100,8 @@ static bool deliver_to_client(struct broker_sub *to, const struct broker_msg *ms
     struct nats_conn *conn = CONTAINER_OF(to->client, struct nats_conn, client);
     struct nats_metrics *metrics = &conn->edge->metrics;
     struct natsmsg_op op; /* only the fields that a MSG uses are set */
-    if (sub->is_sifted &&
-        nats_may_subscribe(conn, msg->subject, broker_sub_queue(to)) != NATS_SEES_ALL) {
+    if (sub->checks_each_message &&
+        nats_may_subscribe(conn, msg->subject, broker_sub_queue(to)) != NATS_ACCESS_ALL) {
         return false;
     }
     op.subject = msg->shown.len > 0 ? msg->shown : msg->subject;
@@ -107,23 +109,23 @@ static bool deliver_to_client(struct broker_sub *to, const struct broker_msg *ms
     op.reply = msg->reply;
     op.headers = bytes_of(msg->headers.data, conn->has_headers ? msg->headers.len : 0);
     op.data = msg->data;
-    uint8_t *at = nats_out_room(conn, natsmsg_msg_room(&op));
+    uint8_t *at = nats_output_reserve(conn, natsmsg_msg_room(&op));
     if (at == NULL) {
         return false;
     }
     conn->out.at = natsmsg_put_msg(at, &op);
-    conn->facts.out_msgs++;
-    conn->facts.out_bytes += op.headers.len + op.data.len;
+    conn->stats.out_msgs++;
+    conn->stats.out_bytes += op.headers.len + op.data.len;
     metric_add(&metrics->out_msgs, 1);
     metric_add(&metrics->out_bytes, op.headers.len + op.data.len);
-    if (!conn->who.publishes_all && msg->reply.len > 0) {
-        nats_may_answer(conn, msg->reply);
+    if (!conn->identity.publishes_all && msg->reply.len > 0) {
+        nats_grant_reply(conn, msg->reply);
     }
     if (sub->use != NATS_USE_OTHER) {
-        note_use(conn, sub, msg);
+        classify_subscription(conn, sub, msg);
     }
     if (++sub->delivered == sub->max) {
-        nats_sub_end(conn, sub);
+        nats_sub_free(conn, sub);
     }
     return true;
 }
@@ -141,7 +143,8 @@ static struct nats_sub *find_sub(const struct nats_conn *conn, struct bytes sid)
     return node == NULL ? NULL : CONTAINER_OF(node, struct nats_sub, by_sid);
 }
 
-static enum err add_sub(struct nats_conn *conn, const struct natsmsg_op *op, bool is_sifted)
+static enum err add_sub(struct nats_conn *conn, const struct natsmsg_op *op,
+                        bool checks_each_message)
 {
     struct nats_edge *edge = conn->edge;
     uint64_t most = edge->limits->subscriptions_max;
@@ -152,7 +155,7 @@ static enum err add_sub(struct nats_conn *conn, const struct natsmsg_op *op, boo
     }
     struct nats_sub *sub = mem_alloc(sizeof(*sub) + op->sid.len);
     sub->sub = (struct broker_sub){.deliver = deliver_to_client, .client = &conn->client};
-    sub->is_sifted = is_sifted;
+    sub->checks_each_message = checks_each_message;
     sub->bytes = (uint32_t)bytes;
     sub->sid_len = (uint32_t)op->sid.len;
     memcpy(sub->sid, op->sid.data, op->sid.len);
@@ -170,20 +173,20 @@ static enum err add_sub(struct nats_conn *conn, const struct natsmsg_op *op, boo
 
 static void subscribe_client(struct nats_conn *conn, const struct natsmsg_op *op)
 {
-    enum nats_sight sight = nats_may_subscribe(conn, op->subject, op->queue);
-    if (sight == NATS_SEES_NONE) {
-        nats_refuse_sub(conn, op->subject, op->queue, bytes_of(NULL, 0));
+    enum nats_subject_access access = nats_may_subscribe(conn, op->subject, op->queue);
+    if (access == NATS_ACCESS_NONE) {
+        nats_reject_subscription(conn, op->subject, op->queue, bytes_of(NULL, 0));
         return;
     }
     /* If the subscription ID is already in use, the existing subscription is kept. */
     enum err err =
-        find_sub(conn, op->sid) != NULL ? ERR_OK : add_sub(conn, op, sight == NATS_SEES_SOME);
+        find_sub(conn, op->sid) != NULL ? ERR_OK : add_sub(conn, op, access == NATS_ACCESS_SOME);
     if (err == ERR_OK) {
-        say_ok(conn);
+        send_ok_if_verbose(conn);
     } else if (err == ERR_FULL) {
-        nats_say_error(conn, BYTES_LITERAL("maximum subscriptions exceeded"));
+        nats_send_error(conn, BYTES_LITERAL("maximum subscriptions exceeded"));
     } else {
-        nats_say_error(conn, BYTES_LITERAL("Invalid Subject"));
+        nats_send_error(conn, BYTES_LITERAL("Invalid Subject"));
     }
 }
 
@@ -193,44 +196,44 @@ static void unsubscribe_client(struct nats_conn *conn, const struct natsmsg_op *
     if (sub != NULL && op->max > sub->delivered) {
         sub->max = op->max;
     } else if (sub != NULL) {
-        nats_sub_end(conn, sub);
+        nats_sub_free(conn, sub);
     }
-    say_ok(conn);
+    send_ok_if_verbose(conn);
 }
 
 /* ---- publishing ------------------------------------------------------------------------------ */
 
 /* Runs the rarely needed checks on a publish. Returns false if the message is rejected. */
-static bool admit_message(struct nats_conn *conn, const struct natsmsg_op *op)
+static bool validate_publish(struct nats_conn *conn, const struct natsmsg_op *op)
 {
     if (op->has_headers && !conn->has_headers) {
-        nats_conn_leave(conn, NATS_END_HEADERS);
+        nats_conn_close(conn, NATS_END_HEADERS);
         return false;
     }
     if (op->subject.len > BROKER_SUBJECT_MAX || op->reply.len > BROKER_SUBJECT_MAX) {
-        nats_conn_leave(conn, NATS_END_LINE);
+        nats_conn_close(conn, NATS_END_LINE);
         return false;
     }
     if (conn->pedantic && !subject_is_literal(op->subject)) {
         /* the message is still published */
-        nats_say_error(conn, BYTES_LITERAL("Invalid Publish Subject"));
+        nats_send_error(conn, BYTES_LITERAL("Invalid Publish Subject"));
     }
-    if (!conn->who.publishes_all && !nats_may_publish(conn, op->subject)) {
-        refuse_publish(conn, "Publish to ", op->subject);
+    if (!conn->identity.publishes_all && !nats_may_publish(conn, op->subject)) {
+        reject_publish(conn, "Publish to ", op->subject);
         return false;
     }
     if (op->reply.len > RESERVED_REPLY.len && op->reply.data[0] == '$' &&
         bytes_has_prefix(op->reply, RESERVED_REPLY)) {
-        refuse_publish(conn, "Publish with Reply of ", op->reply);
+        reject_publish(conn, "Publish with Reply of ", op->reply);
         return false;
     }
-    say_ok(conn);
+    send_ok_if_verbose(conn);
     return true;
 }
 
 /* Removes the JetStream domain from a subject: $JS.DOMAIN.API.x becomes $JS.API.x, and
  * $JS.DOMAIN.API.$KV.x becomes $KV.x. */
-static struct bytes without_domain(struct nats_edge *edge, struct bytes subject)
+static struct bytes strip_jetstream_domain(struct nats_edge *edge, struct bytes subject)
 {
     const char *const tokens[] = {"$JS", edge->nats->cfg.domain, "API"};
     struct bytes rest = subject;
@@ -254,13 +257,13 @@ static void publish_message(struct nats_conn *conn, struct natsmsg_op *op)
 {
     struct nats_edge *edge = conn->edge;
     if (op->subject.data[0] == '$') {
-        op->subject = without_domain(edge, op->subject);
+        op->subject = strip_jetstream_domain(edge, op->subject);
     }
-    conn->facts.in_msgs++;
-    conn->facts.in_bytes += op->headers.len + op->data.len;
+    conn->stats.in_msgs++;
+    conn->stats.in_bytes += op->headers.len + op->data.len;
     metric_add(&edge->metrics.in_msgs, 1);
     metric_add(&edge->metrics.in_bytes, op->headers.len + op->data.len);
-    if (!admit_message(conn, op)) {
+    if (!validate_publish(conn, op)) {
         return;
     }
     const struct broker_msg msg = {
@@ -274,7 +277,7 @@ static void publish_message(struct nats_conn *conn, struct natsmsg_op *op)
 
 /* ---- dispatching operations ------------------------------------------------------------------ */
 
-static void do_other_operation(struct nats_conn *conn, const struct natsmsg_op *op)
+static void execute_non_publish_op(struct nats_conn *conn, const struct natsmsg_op *op)
 {
     switch (op->verb) {
     case NATSMSG_SUB:
@@ -284,24 +287,24 @@ static void do_other_operation(struct nats_conn *conn, const struct natsmsg_op *
         unsubscribe_client(conn, op);
         break;
     case NATSMSG_CONNECT:
-        nats_connect(conn, op->data);
+        nats_handle_connect(conn, op->data);
         break;
     case NATSMSG_PING:
-        nats_say(conn, BYTES_LITERAL("PONG\r\n"));
+        nats_send(conn, BYTES_LITERAL("PONG\r\n"));
         conn->has_pong = true;
-        nats_tell_news(conn);
+        nats_send_info_if_changed(conn);
         break;
     case NATSMSG_PONG:
         if (conn->pings > 0) {
-            conn->facts.rtt = loop_now(conn->edge->loop) - conn->pinged_at;
+            conn->stats.rtt = loop_now(conn->edge->loop) - conn->pinged_at;
         }
         conn->pings = 0;
         break;
     case NATSMSG_ERR:
-        nats_conn_leave(conn, NATS_END_CLIENT);
+        nats_conn_close(conn, NATS_END_CLIENT);
         break;
     case NATSMSG_MSG:
-        nats_conn_leave(conn, NATS_END_VERB);
+        nats_conn_close(conn, NATS_END_VERB);
         break;
     case NATSMSG_INFO:
     case NATSMSG_OK:
@@ -310,18 +313,18 @@ static void do_other_operation(struct nats_conn *conn, const struct natsmsg_op *
     }
 }
 
-static void refuse_input(struct nats_conn *conn, enum natsmsg_result result)
+static void close_on_parse_error(struct nats_conn *conn, enum natsmsg_result result)
 {
-    enum nats_end end = result == NATSMSG_BAD_ARGUMENTS   ? NATS_END_ARGUMENTS
-                        : result == NATSMSG_LONG_LINE     ? NATS_END_LINE
-                        : result == NATSMSG_LARGE_PAYLOAD ? NATS_END_PAYLOAD
-                                                          : NATS_END_VERB;
-    nats_conn_leave(conn, end);
+    enum nats_close_reason end = result == NATSMSG_BAD_ARGUMENTS   ? NATS_END_ARGUMENTS
+                                 : result == NATSMSG_LONG_LINE     ? NATS_END_LINE
+                                 : result == NATSMSG_LARGE_PAYLOAD ? NATS_END_PAYLOAD
+                                                                   : NATS_END_VERB;
+    nats_conn_close(conn, end);
 }
 
 /* Returns the subject of the subscription that `op` ends or publishes to, if a push consumer may
  * deliver to that subscription. Otherwise returns an empty string. */
-static struct bytes push_subject_of(const struct nats_conn *conn, const struct natsmsg_op *op)
+static struct bytes affected_push_subject(const struct nats_conn *conn, const struct natsmsg_op *op)
 {
     if (op->verb == NATSMSG_PUB) {
         bool is_to_push = bytes_eq(op->subject, broker_sub_filter(&conn->pushed->sub));
@@ -341,7 +344,7 @@ static bool waits_for_deliveries(struct nats_conn *conn, const struct natsmsg_op
     if (!broker_has_barrier_cause(broker, &conn->client)) {
         return false;
     }
-    struct bytes subject = push_subject_of(conn, op);
+    struct bytes subject = affected_push_subject(conn, op);
     if (subject.len == 0) {
         return false;
     }
@@ -352,7 +355,7 @@ static bool waits_for_deliveries(struct nats_conn *conn, const struct natsmsg_op
     return conn->at_barrier;
 }
 
-static inline bool operation_waits(struct nats_conn *conn, const struct natsmsg_op *op)
+static inline bool operation_must_wait(struct nats_conn *conn, const struct natsmsg_op *op)
 {
     const enum natsmsg_verb verb = op->verb;
     if (conn->is_early) {
@@ -373,7 +376,7 @@ static inline bool operation_waits(struct nats_conn *conn, const struct natsmsg_
            broker_must_wait(conn->edge->broker, &conn->client);
 }
 
-size_t nats_run(struct nats_conn *conn, struct bytes input, bool *ret_waits)
+size_t nats_execute_operations(struct nats_conn *conn, struct bytes input, bool *ret_waits)
 {
     struct nats_edge *edge = conn->edge;
     size_t done = 0;
@@ -384,10 +387,10 @@ size_t nats_run(struct nats_conn *conn, struct bytes input, bool *ret_waits)
         size_t size = 0;
         /* An unauthenticated client may only send CONNECT, the only verb that starts with C.
          * Checking the first byte avoids buffering a message from such a client. */
-        if (!conn->who.is_in && (input.data[done] | 0x20) != 'c') {
+        if (!conn->identity.is_admitted && (input.data[done] | 0x20) != 'c') {
             waits = conn->is_early;
             if (!waits) {
-                nats_conn_leave(conn, NATS_END_DENIED);
+                nats_conn_close(conn, NATS_END_DENIED);
             }
             break;
         }
@@ -398,17 +401,17 @@ size_t nats_run(struct nats_conn *conn, struct bytes input, bool *ret_waits)
             break;
         }
         if (result != NATSMSG_WHOLE) {
-            refuse_input(conn, result);
+            close_on_parse_error(conn, result);
             break;
         }
-        if (operation_waits(conn, &op)) {
+        if (operation_must_wait(conn, &op)) {
             waits = true;
             break;
         }
         if (op.verb == NATSMSG_PUB) {
             publish_message(conn, &op);
         } else {
-            do_other_operation(conn, &op);
+            execute_non_publish_op(conn, &op);
         }
         done += size;
     }

@@ -18,15 +18,15 @@
 enum {
     SEND_BYTES = 1024 * 1024, /* most bytes in one send, unless a single message is larger */
     HOLD_ABOVE = 2 * 1024 * 1024,
-    DEADLINE_LOOKS = 4
+    DEADLINE_CHECKS = 4
 };
 
 static const struct {
-    size_t bytes; /* block size, including struct nats_block */
+    size_t bytes; /* block size, including struct nats_output_block */
     size_t kept;  /* free blocks that each edge thread keeps for reuse */
 } SIZES[NATS_BLOCK_SIZES] = {{1024, 256}, {8 * 1024, 64}, {64 * 1024, 96}};
 
-struct nats_block {
+struct nats_output_block {
     struct list link;
     struct nats_conn *conn;
     struct tcp_send_req req;
@@ -38,7 +38,7 @@ struct nats_block {
     uint8_t data[];
 };
 
-void nats_out_open(struct nats_edge *edge)
+void nats_output_init_edge(struct nats_edge *edge)
 {
     /* The memory limit must leave enough space to receive and send a message of the maximum
      * size. */
@@ -50,21 +50,21 @@ void nats_out_open(struct nats_edge *edge)
     }
 }
 
-static size_t first_hold(const struct nats_conn *conn)
+static size_t initial_pause_threshold(const struct nats_conn *conn)
 {
     size_t half = conn->edge->limits->pending_max / 2;
     return half < HOLD_ABOVE ? half : HOLD_ABOVE;
 }
 
-void nats_out_init(struct nats_conn *conn)
+void nats_output_init_conn(struct nats_conn *conn)
 {
     list_init(&conn->out.blocks);
-    conn->out.hold_above = first_hold(conn);
+    conn->out.hold_above = initial_pause_threshold(conn);
 }
 
 /* ---- memory ---------------------------------------------------------------------------------- */
 
-static struct nats_conn *who_holds_most(struct nats_edge *edge)
+static struct nats_conn *find_largest_connection(struct nats_edge *edge)
 {
     struct nats_conn *most = NULL;
     LIST_FOREACH_ENTRY (struct nats_conn, conn, &edge->conns, link) {
@@ -74,7 +74,7 @@ static struct nats_conn *who_holds_most(struct nats_edge *edge)
     return most;
 }
 
-bool nats_memory_count(struct nats_conn *conn, size_t more)
+bool nats_account_memory(struct nats_conn *conn, size_t more)
 {
     struct nats_edge *edge = conn->edge;
     /* A closing connection counts as 0, because its memory is freed within one or two loop
@@ -83,12 +83,12 @@ bool nats_memory_count(struct nats_conn *conn, size_t more)
     edge->memory = edge->memory - conn->memory + memory;
     conn->memory = memory;
     while (more > 0 && edge->memory > edge->memory_max) {
-        nats_conn_cut(who_holds_most(edge), NATS_END_MEMORY);
+        nats_conn_abort(find_largest_connection(edge), NATS_END_MEMORY);
     }
     return conn->state != NATS_CLOSING;
 }
 
-static void free_block(struct nats_block *block)
+static void free_block(struct nats_output_block *block)
 {
     struct nats_conn *conn = block->conn;
     conn->out.memory -= block->bytes;
@@ -102,21 +102,21 @@ static void free_block(struct nats_block *block)
     mem_free(block);
 }
 
-static struct nats_block *last_block(const struct nats_out *out)
+static struct nats_output_block *last_block(const struct nats_output *out)
 {
-    return CONTAINER_OF(out->blocks.prev, struct nats_block, link);
+    return CONTAINER_OF(out->blocks.prev, struct nats_output_block, link);
 }
 
-size_t nats_out_pending(const struct nats_conn *conn)
+size_t nats_output_pending_bytes(const struct nats_conn *conn)
 {
-    const struct nats_out *out = &conn->out;
+    const struct nats_output *out = &conn->out;
     return out->queued + (out->at == NULL ? 0 : (size_t)(out->at - last_block(out)->data));
 }
 
-static void close_last_block(struct nats_out *out)
+static void close_last_block(struct nats_output *out)
 {
     if (out->at != NULL) {
-        struct nats_block *block = last_block(out);
+        struct nats_output_block *block = last_block(out);
         block->len = (size_t)(out->at - block->data);
         out->queued += block->len;
         out->at = out->end = NULL;
@@ -125,7 +125,7 @@ static void close_last_block(struct nats_out *out)
 
 /* ---- pausing publishers ---------------------------------------------------------------------- */
 
-static void let_held_go(struct nats_conn *conn)
+static void resume_publishers(struct nats_conn *conn)
 {
     if (loop_timer_is_set(&conn->out.hold)) {
         loop_timer_cancel(conn->edge->loop, &conn->out.hold);
@@ -135,7 +135,7 @@ static void let_held_go(struct nats_conn *conn)
 
 /* Returns how long the client has read nothing. Completed sends are no measure: the kernel may
  * accept no new data for a long time while the client reads what is already buffered. */
-static clk_ns time_unmoved(struct nats_conn *conn)
+static clk_ns time_without_progress(struct nats_conn *conn)
 {
     clk_ns now = loop_now(conn->edge->loop);
     if (conn_is_taken(&conn->net)) {
@@ -144,77 +144,78 @@ static clk_ns time_unmoved(struct nats_conn *conn)
     return now - conn->out.moved_at;
 }
 
-static void on_hold_tick(struct loop_timer *timer)
+static void on_publisher_pause_tick(struct loop_timer *timer)
 {
     struct nats_conn *conn = CONTAINER_OF(timer, struct nats_conn, out.hold);
     clk_ns now = loop_now(conn->edge->loop);
-    if (time_unmoved(conn) < HOLD_TICK && now - conn->out.held_since < HOLD_MAX) {
-        loop_timer_set(conn->edge->loop, timer, now + HOLD_TICK, on_hold_tick);
+    if (time_without_progress(conn) < HOLD_TICK && now - conn->out.held_since < HOLD_MAX) {
+        loop_timer_set(conn->edge->loop, timer, now + HOLD_TICK, on_publisher_pause_tick);
         return;
     }
     conn->out.hold_above *= 2;
     broker_resume_publishers(conn->edge->broker, &conn->out.gate);
 }
 
-static void hold_publisher(struct nats_conn *conn)
+static void pause_publisher(struct nats_conn *conn)
 {
     struct loop *loop = conn->edge->loop;
     if (!loop_timer_is_set(&conn->out.hold)) {
         conn->out.held_since = loop_now(loop);
-        loop_timer_after(loop, &conn->out.hold, HOLD_TICK, on_hold_tick);
+        loop_timer_after(loop, &conn->out.hold, HOLD_TICK, on_publisher_pause_tick);
     }
     broker_pause_publisher(conn->edge->broker, &conn->out.gate);
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-uint8_t *nats_out_grow(struct nats_conn *conn, size_t len)
+uint8_t *nats_output_grow(struct nats_conn *conn, size_t len)
 {
     struct nats_edge *edge = conn->edge;
-    struct nats_out *out = &conn->out;
+    struct nats_output *out = &conn->out;
     if (conn->state >= NATS_LEAVING) {
         return NULL;
     }
     close_last_block(out);
     if (out->queued > 0 && out->queued + len > edge->limits->pending_max) {
-        nats_conn_cut(conn, NATS_END_PENDING);
+        nats_conn_abort(conn, NATS_END_PENDING);
         return NULL;
     }
-    size_t bytes = sizeof(struct nats_block) + len;
+    size_t bytes = sizeof(struct nats_output_block) + len;
     size_t size = 0;
     while (size + 1 < NATS_BLOCK_SIZES && SIZES[size].bytes < bytes + 2 * out->queued) {
         size++;
     }
     bytes = bytes > SIZES[size].bytes ? bytes : SIZES[size].bytes;
-    if (!nats_memory_count(conn, bytes)) {
+    if (!nats_account_memory(conn, bytes)) {
         return NULL;
     }
-    struct nats_block *block =
+    struct nats_output_block *block =
         bytes == SIZES[size].bytes ? pool_get(&edge->blocks[size]) : mem_resize(NULL, bytes);
-    *block = (struct nats_block){.conn = conn, .is_framed = nats_is_framed(conn), .bytes = bytes};
+    *block = (struct nats_output_block){
+        .conn = conn, .is_framed = nats_websocket_is_upgraded(conn), .bytes = bytes};
     list_push_back(&out->blocks, &block->link);
     out->memory += bytes;
     out->at = block->data;
     out->end = (uint8_t *)block + bytes;
-    nats_edge_touch(conn);
+    nats_conn_mark_dirty(conn);
     if (out->queued > out->hold_above) {
-        hold_publisher(conn);
+        pause_publisher(conn);
     }
     return out->at;
 }
 
-void nats_say(struct nats_conn *conn, struct bytes text)
+void nats_send(struct nats_conn *conn, struct bytes text)
 {
-    uint8_t *at = nats_out_room(conn, text.len);
+    uint8_t *at = nats_output_reserve(conn, text.len);
     if (at != NULL) {
         memcpy(at, text.data, text.len);
         conn->out.at = at + text.len;
     }
 }
 
-void nats_say_unframed(struct nats_conn *conn, struct bytes text)
+void nats_send_unframed(struct nats_conn *conn, struct bytes text)
 {
-    uint8_t *at = nats_out_grow(conn, text.len);
+    uint8_t *at = nats_output_grow(conn, text.len);
     if (at != NULL) {
         memcpy(at, text.data, text.len);
         conn->out.at = at + text.len;
@@ -223,10 +224,11 @@ void nats_say_unframed(struct nats_conn *conn, struct bytes text)
     }
 }
 
-void nats_say_error(struct nats_conn *conn, struct bytes text)
+void nats_send_error(struct nats_conn *conn, struct bytes text)
 {
-    size_t room = text.len + sizeof("-ERR ''\r\n");
-    struct buf line = {.data = nats_out_room(conn, room), .cap = room, .max = room};
+    size_t capacity = text.len + sizeof("-ERR ''\r\n");
+    struct buf line = {
+        .data = nats_output_reserve(conn, capacity), .cap = capacity, .max = capacity};
     if (line.data != NULL) {
         struct writer w = writer_of(&line);
         natsmsg_write(&w, &(struct natsmsg_op){.verb = NATSMSG_ERR, .data = text});
@@ -240,53 +242,55 @@ static void on_write_deadline(struct loop_timer *timer)
 {
     struct nats_conn *conn = CONTAINER_OF(timer, struct nats_conn, out.deadline);
     struct loop *loop = conn->edge->loop;
-    clk_ns patience = CLK_MS(conn->edge->limits->write_ms);
+    clk_ns timeout = CLK_MS(conn->edge->limits->write_ms);
     if (conn->out.sending == 0) {
         return;
     }
-    if (time_unmoved(conn) >= patience) {
-        nats_conn_cut(conn, NATS_END_DEADLINE);
+    if (time_without_progress(conn) >= timeout) {
+        nats_conn_abort(conn, NATS_END_DEADLINE);
     } else {
-        loop_timer_after(loop, timer, patience / DEADLINE_LOOKS, on_write_deadline);
+        loop_timer_after(loop, timer, timeout / DEADLINE_CHECKS, on_write_deadline);
     }
 }
 
 static void on_block_sent(struct tcp_send_req *req, enum err err)
 {
-    struct nats_block *block = CONTAINER_OF(req, struct nats_block, req);
+    struct nats_output_block *block = CONTAINER_OF(req, struct nats_output_block, req);
     struct nats_conn *conn = block->conn;
-    struct nats_out *out = &conn->out;
+    struct nats_output *out = &conn->out;
     free_block(block);
     out->sending--;
     if (err != ERR_OK) {
-        nats_conn_cut(conn, NATS_END_WRITE);
+        nats_conn_abort(conn, NATS_END_WRITE);
     }
-    if (!nats_memory_count(conn, 0)) {
+    if (!nats_account_memory(conn, 0)) {
         return;
     }
     out->moved_at = loop_now(conn->edge->loop);
-    size_t first = first_hold(conn);
+    size_t first = initial_pause_threshold(conn);
     if (out->queued + first / 2 <= out->hold_above) {
-        let_held_go(conn);
+        resume_publishers(conn);
     }
     if (out->queued == 0) {
         out->hold_above = first;
     }
-    bool goes_on = !list_empty(&out->blocks) || conn->state == NATS_LEAVING || conn->may_secure;
-    if (out->sending == 0 && goes_on) {
-        nats_edge_touch(conn);
+    bool continues =
+        !list_empty(&out->blocks) || conn->state == NATS_LEAVING || conn->may_start_tls;
+    if (out->sending == 0 && continues) {
+        nats_conn_mark_dirty(conn);
     }
 }
 
-void nats_out_flush(struct nats_conn *conn)
+void nats_output_flush(struct nats_conn *conn)
 {
     struct loop *loop = conn->edge->loop;
-    struct nats_out *out = &conn->out;
+    struct nats_output *out = &conn->out;
     if (out->sending > 0 || list_empty(&out->blocks)) {
         return;
     }
     for (size_t bytes = 0; bytes < SEND_BYTES && !list_empty(&out->blocks);) {
-        struct nats_block *block = CONTAINER_OF(out->blocks.next, struct nats_block, link);
+        struct nats_output_block *block =
+            CONTAINER_OF(out->blocks.next, struct nats_output_block, link);
         if (block == last_block(out)) {
             close_last_block(out);
         }
@@ -302,22 +306,22 @@ void nats_out_flush(struct nats_conn *conn)
         conn_send(&conn->net, &block->req, block->iov, count, on_block_sent);
     }
     out->moved_at = loop_now(loop);
-    conn->facts.active_ms = loop_wall_ms(loop);
+    conn->stats.active_ms = loop_wall_ms(loop);
     if (!loop_timer_is_set(&out->deadline)) {
-        clk_ns look = CLK_MS(conn->edge->limits->write_ms) / DEADLINE_LOOKS;
-        loop_timer_after(loop, &out->deadline, look, on_write_deadline);
+        clk_ns interval = CLK_MS(conn->edge->limits->write_ms) / DEADLINE_CHECKS;
+        loop_timer_after(loop, &out->deadline, interval, on_write_deadline);
     }
 }
 
-void nats_out_end(struct nats_conn *conn, bool drop)
+void nats_output_stop(struct nats_conn *conn, bool drop)
 {
     struct list *link = NULL;
     close_last_block(&conn->out);
-    let_held_go(conn);
+    resume_publishers(conn);
     if (drop) {
         loop_timer_cancel(conn->edge->loop, &conn->out.deadline);
     }
     while (drop && (link = list_pop_front(&conn->out.blocks)) != NULL) {
-        free_block(CONTAINER_OF(link, struct nats_block, link));
+        free_block(CONTAINER_OF(link, struct nats_output_block, link));
     }
 }

@@ -10,23 +10,24 @@
 #define INBOX BYTES_LITERAL("_INBOX")
 
 enum {
-    TOKEN_ANSWER_MS = 120000,
-    ANSWERS_MAX = 65536 /* reply permissions per connection; the oldest is evicted */
+    TOKEN_REPLY_TTL_MS = 120000,
+    REPLY_GRANTS_MAX = 65536 /* reply permissions per connection; the oldest is evicted */
 };
 
 /* A temporary permission to publish to a reply subject, identified by a keyed hash of the
  * subject. */
-struct answer {
+struct reply_grant {
     struct map_node by_subject;
     struct list link;
     clk_ns until;
-    uint64_t left;
+    uint64_t remaining;
 };
 
 /* ---- a user's allow and deny lists ----------------------------------------------------------- */
 
-static bool any_rule(const struct nats_rule *rule, struct bytes subject, struct bytes queue,
-                     bool (*fits)(struct bytes subject, struct bytes filter))
+static bool any_rule_matches(const struct nats_permission_rule *rule, struct bytes subject,
+                             struct bytes queue,
+                             bool (*fits)(struct bytes subject, struct bytes filter))
 {
     for (; rule != NULL; rule = rule->next) {
         bool of_queue =
@@ -40,7 +41,8 @@ static bool any_rule(const struct nats_rule *rule, struct bytes subject, struct 
 
 /* True if the allow rules permit subscribing to `filter` in `queue`. If any matching rule names a
  * queue group, only such rules can permit a queue subscription. */
-static bool is_allowed_by(const struct nats_rule *rule, struct bytes filter, struct bytes queue)
+static bool is_allowed_by_rules(const struct nats_permission_rule *rule, struct bytes filter,
+                                struct bytes queue)
 {
     bool by_plain = false;
     bool names_queues = false;
@@ -57,20 +59,21 @@ static bool is_allowed_by(const struct nats_rule *rule, struct bytes filter, str
     return by_plain && (queue.len == 0 || !names_queues);
 }
 
-static enum nats_sight sight_by_lists(const struct nats_rights *rights, struct bytes filter,
-                                      struct bytes queue)
+static enum nats_subject_access access_by_user_rules(const struct nats_permissions *rights,
+                                                     struct bytes filter, struct bytes queue)
 {
-    if ((rights->is_listed && !is_allowed_by(rights->allow, filter, queue)) ||
-        any_rule(rights->deny, filter, queue, subject_is_subset)) {
-        return NATS_SEES_NONE;
+    if ((rights->is_listed && !is_allowed_by_rules(rights->allow, filter, queue)) ||
+        any_rule_matches(rights->deny, filter, queue, subject_is_subset)) {
+        return NATS_ACCESS_NONE;
     }
-    return any_rule(rights->deny, filter, queue, subject_overlaps) ? NATS_SEES_SOME : NATS_SEES_ALL;
+    return any_rule_matches(rights->deny, filter, queue, subject_overlaps) ? NATS_ACCESS_SOME
+                                                                           : NATS_ACCESS_ALL;
 }
 
 /* ---- a token's rules ------------------------------------------------------------------------- */
 
 /* Returns the part of `filter` before its first wildcard, or the whole filter if it has none. */
-static struct bytes fixed_part(struct bytes filter)
+static struct bytes literal_prefix(struct bytes filter)
 {
     struct bytes token;
     for (struct bytes rest = filter; subject_next_token(&rest, &token);) {
@@ -81,121 +84,123 @@ static struct bytes fixed_part(struct bytes filter)
     return filter;
 }
 
-static enum nats_sight sight_by_token(const struct access_holder *holder, struct bytes filter)
+static enum nats_subject_access access_by_token_rules(const struct access_holder *holder,
+                                                      struct bytes filter)
 {
-    struct bytes fixed = fixed_part(filter);
+    struct bytes fixed = literal_prefix(filter);
     if (holder == NULL || !access_may(holder, ACCESS_SUBJECT, ACCESS_READ, filter)) {
-        return NATS_SEES_NONE;
+        return NATS_ACCESS_NONE;
     }
     return fixed.len == filter.len || access_may_all(holder, ACCESS_SUBJECT, ACCESS_READ, fixed)
-               ? NATS_SEES_ALL
-               : NATS_SEES_SOME;
+               ? NATS_ACCESS_ALL
+               : NATS_ACCESS_SOME;
 }
 
 /* ---- temporary reply permissions ------------------------------------------------------------- */
 
-static struct answer *find_answer(const struct nats_conn *conn, uint64_t hash)
+static struct reply_grant *find_reply_grant(const struct nats_conn *conn, uint64_t hash)
 {
-    struct map_node *node = map_find_hashed(&conn->who.answers, hash);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct answer, by_subject);
+    struct map_node *node = map_find_hashed(&conn->identity.reply_grants, hash);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct reply_grant, by_subject);
 }
 
-static void drop_answer(struct nats_conn *conn, struct answer *answer)
+static void drop_reply_grant(struct nats_conn *conn, struct reply_grant *grant)
 {
-    map_remove(&conn->who.answers, &answer->by_subject);
-    list_remove(&answer->link);
-    conn->edge->subs_bytes -= sizeof(*answer);
-    mem_free(answer);
+    map_remove(&conn->identity.reply_grants, &grant->by_subject);
+    list_remove(&grant->link);
+    conn->edge->subs_bytes -= sizeof(*grant);
+    mem_free(grant);
 }
 
-static struct answer *oldest_answer(const struct nats_conn *conn)
+static struct reply_grant *oldest_reply_grant(const struct nats_conn *conn)
 {
-    const struct list *all = &conn->who.answers_by_age;
-    return list_empty(all) ? NULL : CONTAINER_OF(all->next, struct answer, link);
+    const struct list *grants = &conn->identity.reply_grants_by_age;
+    return list_empty(grants) ? NULL : CONTAINER_OF(grants->next, struct reply_grant, link);
 }
 
-void nats_may_answer(struct nats_conn *conn, struct bytes reply)
+void nats_grant_reply(struct nats_conn *conn, struct bytes reply)
 {
     struct nats_edge *edge = conn->edge;
-    const struct nats_user *user = conn->who.user;
+    const struct nats_user *user = conn->identity.user;
     clk_ns now = loop_now(edge->loop);
-    if (user != NULL ? user->answers_max == 0 : !bytes_has_prefix(reply, INBOX)) {
+    if (user != NULL ? user->replies_max == 0 : !bytes_has_prefix(reply, INBOX)) {
         return;
     }
-    struct answer *answer = NULL;
-    while ((answer = oldest_answer(conn)) != NULL &&
-           (answer->until <= now || conn->who.answers.count >= ANSWERS_MAX ||
+    struct reply_grant *grant = NULL;
+    while ((grant = oldest_reply_grant(conn)) != NULL &&
+           (grant->until <= now || conn->identity.reply_grants.count >= REPLY_GRANTS_MAX ||
             edge->subs_bytes >= NATS_SUBS_BYTES_MAX / 2)) {
-        drop_answer(conn, answer);
+        drop_reply_grant(conn, grant);
     }
     uint64_t hash = hash_bytes(edge->seed, reply);
-    if ((answer = find_answer(conn, hash)) != NULL) {
-        drop_answer(conn, answer);
+    if ((grant = find_reply_grant(conn, hash)) != NULL) {
+        drop_reply_grant(conn, grant);
     }
-    answer = mem_alloc(sizeof(*answer));
-    answer->until = now + CLK_MS(user != NULL ? user->answer_ms : TOKEN_ANSWER_MS);
-    answer->left = user != NULL ? user->answers_max : 1;
-    map_insert(&conn->who.answers, &answer->by_subject, hash);
-    list_push_back(&conn->who.answers_by_age, &answer->link);
-    edge->subs_bytes += sizeof(*answer);
+    grant = mem_alloc(sizeof(*grant));
+    grant->until = now + CLK_MS(user != NULL ? user->reply_ttl_ms : TOKEN_REPLY_TTL_MS);
+    grant->remaining = user != NULL ? user->replies_max : 1;
+    map_insert(&conn->identity.reply_grants, &grant->by_subject, hash);
+    list_push_back(&conn->identity.reply_grants_by_age, &grant->link);
+    edge->subs_bytes += sizeof(*grant);
 }
 
-static bool use_answer(struct nats_conn *conn, struct bytes subject)
+static bool use_reply_grant(struct nats_conn *conn, struct bytes subject)
 {
-    struct answer *answer = conn->who.answers.count == 0
-                                ? NULL
-                                : find_answer(conn, hash_bytes(conn->edge->seed, subject));
-    if (answer == NULL) {
+    struct reply_grant *grant = conn->identity.reply_grants.count == 0
+                                    ? NULL
+                                    : find_reply_grant(conn, hash_bytes(conn->edge->seed, subject));
+    if (grant == NULL) {
         return false;
     }
-    bool in_time = answer->until > loop_now(conn->edge->loop);
-    if (!in_time || --answer->left == 0) {
-        drop_answer(conn, answer);
+    bool in_time = grant->until > loop_now(conn->edge->loop);
+    if (!in_time || --grant->remaining == 0) {
+        drop_reply_grant(conn, grant);
     }
     return in_time;
 }
 
-void nats_answers_forget(struct nats_conn *conn)
+void nats_clear_reply_grants(struct nats_conn *conn)
 {
-    struct answer *answer = NULL;
-    while ((answer = oldest_answer(conn)) != NULL) {
-        drop_answer(conn, answer);
+    struct reply_grant *grant = NULL;
+    while ((grant = oldest_reply_grant(conn)) != NULL) {
+        drop_reply_grant(conn, grant);
     }
-    map_done(&conn->who.answers);
+    map_done(&conn->identity.reply_grants);
 }
 
 /* ---- checks for both users and tokens -------------------------------------------------------- */
 
-bool nats_publishes_all(const struct nats_conn *conn)
+bool nats_may_publish_anywhere(const struct nats_conn *conn)
 {
-    const struct nats_user *user = conn->who.user;
-    const struct access_holder *holder = nats_holder(conn);
+    const struct nats_user *user = conn->identity.user;
+    const struct access_holder *holder = nats_token_holder(conn);
     if (user != NULL) {
         return !user->publish.is_listed && user->publish.deny == NULL;
     }
-    return !conn->who.has_token ||
+    return !conn->identity.has_token ||
            (holder != NULL &&
             access_may_all(holder, ACCESS_SUBJECT, ACCESS_WRITE, BYTES_LITERAL("")));
 }
 
 bool nats_may_publish(struct nats_conn *conn, struct bytes subject)
 {
-    const struct nats_user *user = conn->who.user;
-    const struct access_holder *holder = nats_holder(conn);
-    if (use_answer(conn, subject)) {
+    const struct nats_user *user = conn->identity.user;
+    const struct access_holder *holder = nats_token_holder(conn);
+    if (use_reply_grant(conn, subject)) {
         return true;
     }
     if (user != NULL) {
-        return sight_by_lists(&user->publish, subject, bytes_of(NULL, 0)) == NATS_SEES_ALL;
+        return access_by_user_rules(&user->publish, subject, bytes_of(NULL, 0)) == NATS_ACCESS_ALL;
     }
     return holder != NULL && access_may(holder, ACCESS_SUBJECT, ACCESS_WRITE, subject);
 }
 
-enum nats_sight nats_may_subscribe(const struct nats_conn *conn, struct bytes filter,
-                                   struct bytes queue)
+enum nats_subject_access nats_may_subscribe(const struct nats_conn *conn, struct bytes filter,
+                                            struct bytes queue)
 {
-    if (conn->who.user != NULL) {
-        return sight_by_lists(&conn->who.user->subscribe, filter, queue);
+    if (conn->identity.user != NULL) {
+        return access_by_user_rules(&conn->identity.user->subscribe, filter, queue);
     }
-    return conn->who.has_token ? sight_by_token(nats_holder(conn), filter) : NATS_SEES_ALL;
+    return conn->identity.has_token ? access_by_token_rules(nats_token_holder(conn), filter)
+                                    : NATS_ACCESS_ALL;
 }

@@ -48,7 +48,7 @@ enum {
 };
 
 /* Why a connection has ended. */
-enum nats_end {
+enum nats_close_reason {
     NATS_END_NONE,
     NATS_END_CLIENT,
     NATS_END_READ,
@@ -80,7 +80,7 @@ enum nats_end {
 };
 
 /* The details of a connection that the monitoring port reports. */
-struct nats_facts {
+struct nats_conn_stats {
     uint64_t cid;
     struct net_addr peer;
     clk_ms start_ms;
@@ -93,13 +93,13 @@ struct nats_facts {
     uint64_t out_bytes;
     uint64_t pending;
     uint64_t subs;
-    enum nats_end end;
+    enum nats_close_reason end;
     bool is_websocket;
     struct buf texts; /* blobs: name, language, version; empty before CONNECT */
 };
 
 /* What a subscription is used for, judged by its first message that is not a heartbeat. */
-enum nats_use {
+enum nats_sub_usage {
     NATS_USE_UNKNOWN,
     NATS_USE_PUSH, /* receives the deliveries of a JetStream push consumer */
     NATS_USE_OTHER
@@ -110,8 +110,8 @@ struct nats_sub {
     uint64_t delivered;
     uint64_t max; /* unsubscribe after this many messages; 0 for no limit */
     /* permissions are checked per message: the client may see only some matching subjects */
-    bool is_sifted;
-    enum nats_use use;
+    bool checks_each_message;
+    enum nats_sub_usage use;
     uint32_t bytes; /* memory charged for this subscription */
     struct map_node by_sid;
     struct list link;
@@ -119,12 +119,12 @@ struct nats_sub {
     uint8_t sid[];
 };
 
-struct nats_block;
-struct nats_password;
-struct nats_passwords;
+struct nats_output_block;
+struct nats_bcrypt_request;
+struct nats_bcrypt_verifier;
 struct nats_websocket;
 
-struct nats_out {
+struct nats_output {
     /* start of the free space in the last block; `at` and `end` are NULL if there is none */
     uint8_t *at;
     uint8_t *end;
@@ -142,12 +142,12 @@ struct nats_out {
 };
 
 /* A client's identity: a user from the configuration file, a token holder, or anonymous. */
-struct nats_who {
-    bool is_in;         /* the client is admitted, so its operations are served */
+struct nats_identity {
+    bool is_admitted;   /* the client is admitted, so its operations are served */
     bool publishes_all; /* may publish anywhere, so no subject check is needed */
     bool has_secret;
-    bool is_nameless; /* was assigned the default user because it sent no credentials */
-    bool has_token;   /* `token` holds the ID of an existing token */
+    bool is_default_user; /* was assigned the default user because it sent no credentials */
+    bool has_token;       /* `token` holds the ID of an existing token */
     uint8_t secret[ACCESS_HASH_BYTES];
     struct access_id token;
     clk_ms expires_ms;
@@ -155,11 +155,11 @@ struct nats_who {
     /* challenge for an nkey client to sign; "" if no user has an nkey */
     char nonce[NATS_NONCE_MAX];
     /* Reply subjects that the client is temporarily allowed to publish to. */
-    struct map answers;
-    struct list answers_by_age;
+    struct map reply_grants;
+    struct list reply_grants_by_age;
 };
 
-enum nats_state {
+enum nats_conn_state {
     NATS_NEW, /* not yet known whether tokens are required */
     NATS_OPEN,
     NATS_LEAVING, /* remaining output is being sent; input is ignored */
@@ -170,34 +170,34 @@ enum nats_state {
 struct nats_conn {
     struct nats_edge *edge;
     struct broker_client client;
-    struct nats_out out;
-    enum nats_state state;
-    enum nats_tls tls;                /* TLS mode of the port that accepted it */
+    struct nats_output out;
+    enum nats_conn_state state;
+    enum nats_tls_mode tls;           /* TLS mode of the port that accepted it */
     struct nats_websocket *websocket; /* NULL unless accepted on the WebSocket port */
     /* close reason from the WebSocket layer, applied once the earlier input is processed */
-    enum nats_end end_behind;
-    bool is_surplus; /* arrived when the connection limit was already reached */
+    enum nats_close_reason pending_close;
+    bool is_over_limit; /* arrived when the connection limit was already reached */
     bool verbose;
     bool pedantic;
     bool has_headers;
     bool no_responders;
-    bool takes_info;
+    bool accepts_info;
     bool has_pong; /* a PONG was sent; before the first PONG, clients cannot handle a second INFO */
     bool has_connected;
     bool is_waiting; /* its CONNECT is still being authenticated */
     /* INFO was sent before the tokens were known; only CONNECT and PING are served so far */
     bool is_early;
-    bool may_secure; /* the first byte received decides whether TLS starts */
-    bool is_stopped; /* receiving is paused */
-    bool has_ended;  /* the client has closed its sending side */
-    bool is_shut;    /* the server has shut down its sending side */
-    bool is_heard;   /* data has arrived since the last PING interval */
+    bool may_start_tls; /* the first byte received decides whether TLS starts */
+    bool is_stopped;    /* receiving is paused */
+    bool has_ended;     /* the client has closed its sending side */
+    bool is_shut;       /* the server has shut down its sending side */
+    bool has_received;  /* data has arrived since the last PING interval */
     bool at_barrier; /* the first operation in `in` waits for deliveries (broker_wait_at_barrier) */
     uint32_t pings;  /* number of unanswered PINGs */
-    struct nats_facts facts;
-    struct nats_who who;
-    struct nats_password *password; /* password waiting for a bcrypt check, or NULL */
-    uint64_t told_change;           /* value of edge->info_version when the last INFO was sent */
+    struct nats_conn_stats stats;
+    struct nats_identity identity;
+    struct nats_bcrypt_request *password; /* password waiting for a bcrypt check, or NULL */
+    uint64_t info_version; /* value of edge->info_version when the last INFO was sent */
     struct token_cache_wait wait;
 
     struct buf in; /* input received but not yet processed */
@@ -213,7 +213,7 @@ struct nats_conn {
     struct list dirty;
     struct loop_call resume;
     struct loop_timer timer;
-    clk_ns hello_by; /* deadline for CONNECT; 0 if none is required */
+    clk_ns connect_deadline; /* deadline for CONNECT; 0 if none is required */
     clk_ns ping_at;
     clk_ns pinged_at;
     struct conn net;
@@ -235,16 +235,16 @@ struct nats_metrics {
 
 /* The NATS frontend's listeners, connections and buffers on one edge thread. */
 struct nats_edge {
-    struct nats *nats;
+    struct nats_frontend *nats;
     struct node_edge *node;
     struct loop *loop;
     struct broker *broker;
     const struct nats_limits *limits;
     struct natsmsg_limits parsing;
     struct nats_metrics metrics;
-    const struct nats_users *users;   /* users from the configuration file, or NULL */
-    clk_ms users_ms;                  /* when `users` was loaded */
-    struct nats_passwords *passwords; /* bcrypt queue and cache; NULL until the first check */
+    const struct nats_users *users;         /* users from the configuration file, or NULL */
+    clk_ms users_ms;                        /* when `users` was loaded */
+    struct nats_bcrypt_verifier *passwords; /* bcrypt queue and cache; NULL until the first check */
     struct hash_seed seed;
 
     struct list conns;
@@ -255,13 +255,14 @@ struct nats_edge {
     size_t memory;
     size_t memory_max;
     struct pool blocks[NATS_BLOCK_SIZES];
-    struct buf line;     /* scratch buffer for building a protocol line */
-    struct buf subject;  /* the current message's subject with the JetStream domain removed */
-    struct buf unmasked; /* unmasked payload of the current WebSocket input */
-    struct buf urls;     /* JSON array of the addresses of members that accept NATS clients */
-    uint64_t changes;    /* incremented whenever the content of INFO changes */
+    struct buf line;       /* scratch buffer for building a protocol line */
+    struct buf subject;    /* the current message's subject with the JetStream domain removed */
+    struct buf unmasked;   /* unmasked payload of the current WebSocket input */
+    struct buf urls;       /* JSON array of the addresses of members that accept NATS clients */
+    uint64_t info_version; /* incremented whenever the content of INFO changes */
     uint64_t generation; /* version of the token table that connections were last checked against */
-    struct nats_facts *ended; /* ring buffer of closed connections; NULL until the first closes */
+    /* ring buffer of closed connections; NULL until the first closes */
+    struct nats_conn_stats *ended;
     uint64_t ended_count;
     clk_ns logs_until; /* end of the one-second window in which `logs` counts log events */
     uint32_t logs;
@@ -281,8 +282,8 @@ struct nats_edge {
     struct loop_timer lame;
     struct loop_hook hook;
     struct loop_call awake;
-    struct loop_call look;
-    struct loop_timer look_later;
+    struct loop_call refresh_urls;
+    struct loop_timer refresh_urls_timer;
     struct loop_call end;
     struct node_watch members;
     struct node_listener events;
@@ -295,26 +296,26 @@ struct nats_monitor {
     struct web web;
     struct web_frontend frontend;
     bool is_open;
-    uint32_t tours;
+    uint32_t scans;
     clk_ns cpu_at; /* when cpu_used was sampled */
     clk_ns cpu_used;
     double cpu;
 };
 
 /* The NATS frontend of a node: the state that its edge threads share. */
-struct nats {
+struct nats_frontend {
     struct node *node;
     struct nats_cfg cfg;
-    struct nats_beside beside;
+    struct nats_dependencies dependencies;
     struct nats_users *users;
     char id[NATS_ID_MAX];
     clk_ms start_ms;
     uint32_t count;
     _Atomic uint64_t last_cid;
     _Atomic uint64_t clients;
-    _Atomic uint32_t filled;  /* number of edge threads that have not finished draining */
-    _Atomic uint32_t running; /* number of edge threads that have not stopped */
-    sem_t answered;
+    _Atomic uint32_t draining; /* number of edge threads that have not finished draining */
+    _Atomic uint32_t running;  /* number of edge threads that have not stopped */
+    sem_t edge_done;
     bool is_announced; /* on all edge threads; used only by nats_listen_late */
     enum err err;      /* result of startup */
     struct err_note note;
@@ -338,84 +339,85 @@ void nats_edge_drain(struct nats_edge *edge, clk_ns within);
 void nats_edge_stop(struct nats_edge *edge);
 /* Completes a drain or stop if nothing is left open. Call it after closing a connection, a listener
  * or anything else that they wait for. */
-void nats_edge_check_end(struct nats_edge *edge);
-/* Marks the connection dirty, so that nats_conn_settle runs for it at the end of the loop turn. */
-void nats_edge_touch(struct nats_conn *conn);
+void nats_edge_check_drained(struct nats_edge *edge);
+/* Marks the connection dirty, so that nats_conn_end_turn runs for it at the end of the loop
+ * turn. */
+void nats_conn_mark_dirty(struct nats_conn *conn);
 
 /* ---- nats_conn.c ----------------------------------------------------------------------------- */
 
 void nats_conn_open(struct nats_edge *edge, int fd, bool is_websocket);
 /* Closes the connection gracefully, after sending its pending output and the -ERR for `end`, if
  * that reason has one. */
-void nats_conn_leave(struct nats_conn *conn, enum nats_end end);
+void nats_conn_close(struct nats_conn *conn, enum nats_close_reason end);
 /* Closes the connection immediately and discards its pending output. */
-void nats_conn_cut(struct nats_conn *conn, enum nats_end end);
+void nats_conn_abort(struct nats_conn *conn, enum nats_close_reason end);
 /* Resumes processing the input of a paused connection, later in this loop turn. */
 void nats_conn_resume(struct nats_conn *conn);
-/* Rearms the connection's timer. Call it after `hello_by`, `ping_at` or `identity.expires_ms`
- * changes. */
+/* Rearms the connection's timer. Call it after `connect_deadline`, `ping_at` or
+ * `identity.expires_ms` changes. */
 void nats_conn_set_timer(struct nats_conn *conn);
 /* Runs at the end of the loop turn: flushes the output and advances a graceful close. */
-void nats_conn_settle(struct nats_conn *conn);
+void nats_conn_end_turn(struct nats_conn *conn);
 /* Returns nats-server's text for the close reason. */
-const char *nats_end_text(enum nats_end end);
+const char *nats_close_reason_text(enum nats_close_reason end);
 
 /* ---- nats_handshake.c ------------------------------------------------------------------------ */
 
-/* nats_describe writes the JSON fields that INFO and /varz have in common. `conn` is NULL for
- * /varz. */
+/* nats_write_server_info writes the JSON fields that INFO and /varz have in common. `conn` is NULL
+ * for /varz. */
 struct json_out;
-void nats_describe(const struct nats_edge *edge, const struct nats_conn *conn,
-                   struct json_out *out);
-void nats_tell_info(struct nats_conn *conn);
+void nats_write_server_info(const struct nats_edge *edge, const struct nats_conn *conn,
+                            struct json_out *out);
+void nats_send_info(struct nats_conn *conn);
 /* Sends a new INFO if its content has changed and the client accepts INFO updates. */
-void nats_tell_news(struct nats_conn *conn);
+void nats_send_info_if_changed(struct nats_conn *conn);
 /* Handles CONNECT. Afterwards conn->is_waiting is true if the next operation has to wait. */
-void nats_connect(struct nats_conn *conn, struct bytes json);
+void nats_handle_connect(struct nats_conn *conn, struct bytes json);
 
 /* ---- nats_ops.c ------------------------------------------------------------------------------ */
 
 /* Executes the complete operations at the start of `input`, until the connection has to wait
  * (`*ret_waits`) or is no longer open. Returns the number of bytes consumed and sets conn->need. */
-size_t nats_run(struct nats_conn *conn, struct bytes input, bool *ret_waits);
-void nats_sub_end(struct nats_conn *conn, struct nats_sub *sub);
-void nats_subs_end(struct nats_conn *conn);
+size_t nats_execute_operations(struct nats_conn *conn, struct bytes input, bool *ret_waits);
+void nats_sub_free(struct nats_conn *conn, struct nats_sub *sub);
+void nats_unsubscribe_all(struct nats_conn *conn);
 /* Sends the -ERR for a denied subscription, in nats-server's wording. */
-void nats_refuse_sub(struct nats_conn *conn, struct bytes filter, struct bytes queue,
-                     struct bytes sid);
+void nats_reject_subscription(struct nats_conn *conn, struct bytes filter, struct bytes queue,
+                              struct bytes sid);
 
 /* ---- nats_output.c --------------------------------------------------------------------------- */
 
-void nats_out_open(struct nats_edge *edge);
-void nats_out_init(struct nats_conn *conn);
-uint8_t *nats_out_grow(struct nats_conn *conn, size_t len);
+void nats_output_init_edge(struct nats_edge *edge);
+void nats_output_init_conn(struct nats_conn *conn);
+uint8_t *nats_output_grow(struct nats_conn *conn, size_t len);
 
 /* Returns space for `len` bytes of output. The caller advances out.at past what it writes. Returns
  * NULL if the connection is not open, possibly because this call exceeded a limit. */
-static inline uint8_t *nats_out_room(struct nats_conn *conn, size_t len)
+static inline uint8_t *nats_output_reserve(struct nats_conn *conn, size_t len)
 {
-    struct nats_out *out = &conn->out;
-    return (uintptr_t)out->end - (uintptr_t)out->at >= len ? out->at : nats_out_grow(conn, len);
+    struct nats_output *out = &conn->out;
+    return (uintptr_t)out->end - (uintptr_t)out->at >= len ? out->at : nats_output_grow(conn, len);
 }
 
-void nats_say(struct nats_conn *conn, struct bytes text);
+void nats_send(struct nats_conn *conn, struct bytes text);
 /* Queues raw bytes on a WebSocket connection, between two data frames. */
-void nats_say_unframed(struct nats_conn *conn, struct bytes text);
-void nats_say_error(struct nats_conn *conn, struct bytes text);
-size_t nats_out_pending(const struct nats_conn *conn);
+void nats_send_unframed(struct nats_conn *conn, struct bytes text);
+void nats_send_error(struct nats_conn *conn, struct bytes text);
+size_t nats_output_pending_bytes(const struct nats_conn *conn);
 /* Stops further output and resumes the publishers that this connection paused. If `drop` is true,
  * pending output is discarded. */
-void nats_out_end(struct nats_conn *conn, bool drop);
-void nats_out_flush(struct nats_conn *conn);
+void nats_output_stop(struct nats_conn *conn, bool drop);
+void nats_output_flush(struct nats_conn *conn);
 /* Recomputes conn->memory, including `more` bytes that are about to be allocated. While the edge
  * thread is over its memory limit, the connection that uses the most is closed. Returns false if
  * `conn` itself is closed. */
-bool nats_memory_count(struct nats_conn *conn, size_t more);
+bool nats_account_memory(struct nats_conn *conn, size_t more);
 
 /* ---- nats_auth.c --------------------------------------------------------------------------- */
 
 /* The credentials from a CONNECT. All fields are borrowed. */
-struct nats_shown {
+struct nats_credentials {
     struct bytes user;
     struct bytes password;
     struct bytes token;
@@ -424,70 +426,70 @@ struct nats_shown {
 };
 
 /* True if clients must authenticate. */
-bool nats_asks(const struct nats_edge *edge);
+bool nats_requires_auth(const struct nats_edge *edge);
 /* Call before sending INFO. Admits the client if it needs no CONNECT, and otherwise sets the
- * deadline conn->hello_by. */
-void nats_access_begin(struct nats_conn *conn);
+ * deadline conn->connect_deadline. */
+void nats_auth_begin(struct nats_conn *conn);
 /* Authenticates a client that was sent INFO before the tokens were known, now that they are. */
-void nats_access_catch_up(struct nats_conn *conn);
+void nats_auth_on_tokens_loaded(struct nats_conn *conn);
 /* Authenticates the client. The result is passed to nats_login_end, immediately or later. */
-void nats_login(struct nats_conn *conn, const struct nats_shown *shown);
-void nats_login_end(struct nats_conn *conn, bool is_in);
+void nats_login(struct nats_conn *conn, const struct nats_credentials *credentials);
+void nats_login_end(struct nats_conn *conn, bool is_admitted);
 /* Reauthorizes the connection after tokens or users have changed, or its token has expired. */
-void nats_judge_anew(struct nats_conn *conn);
-void nats_access_end(struct nats_conn *conn);
+void nats_reauthorize(struct nats_conn *conn);
+void nats_auth_end(struct nats_conn *conn);
 /* Returns the user's name or the token's ID, valid until the end of the loop turn. */
 struct bytes nats_principal(const struct nats_conn *conn);
 /* Returns the client's token. Returns NULL if authentication is off, if the client is a user from
  * the configuration file, or if the token has just been removed. */
-const struct access_holder *nats_holder(const struct nats_conn *conn);
+const struct access_holder *nats_token_holder(const struct nats_conn *conn);
 
 /* ---- nats_credentials.c ---------------------------------------------------------------------- */
 
 /* True if `secret` has the form of a bcrypt hash. */
-bool nats_is_hashed(struct bytes secret);
+bool nats_is_bcrypt_hash(struct bytes secret);
 /* Compares two secrets in constant time, so that timing does not reveal where they differ. */
-bool nats_is_same_secret(struct bytes known, struct bytes shown);
+bool nats_is_same_secret(struct bytes known, struct bytes given);
 /* Checks `password` against the bcrypt hash of `conn->identity.user`. The result is passed to
  * nats_login_end, immediately or later. */
-void nats_try_password(struct nats_conn *conn, struct bytes password);
-void nats_password_forget(struct nats_conn *conn);
+void nats_verify_bcrypt_password(struct nats_conn *conn, struct bytes password);
+void nats_bcrypt_request_free(struct nats_conn *conn);
 /* Frees the edge thread's bcrypt state. Call it when no connections are left. */
-void nats_passwords_end(struct nats_edge *edge);
+void nats_bcrypt_verifier_free(struct nats_edge *edge);
 /* True if `signature` is a valid signature of `nonce` by the nkey `key`. The signature may use the
  * standard or the URL-safe base64 alphabet. */
-bool nats_is_signed(struct bytes key, struct bytes nonce, struct bytes signature);
+bool nats_verify_nkey_signature(struct bytes key, struct bytes nonce, struct bytes signature);
 
 /* ---- nats_permissions.c ---------------------------------------------------------------------- */
 
-enum nats_sight {
-    NATS_SEES_NONE,
-    NATS_SEES_SOME,
-    NATS_SEES_ALL
+enum nats_subject_access {
+    NATS_ACCESS_NONE,
+    NATS_ACCESS_SOME,
+    NATS_ACCESS_ALL
 };
 
-bool nats_publishes_all(const struct nats_conn *conn);
+bool nats_may_publish_anywhere(const struct nats_conn *conn);
 /* True if the client may publish to `subject`. If a temporary reply permission allows it, the call
  * uses up one permitted reply. */
 bool nats_may_publish(struct nats_conn *conn, struct bytes subject);
-enum nats_sight nats_may_subscribe(const struct nats_conn *conn, struct bytes filter,
-                                   struct bytes queue);
+enum nats_subject_access nats_may_subscribe(const struct nats_conn *conn, struct bytes filter,
+                                            struct bytes queue);
 /* Temporarily allows the client to publish to `reply`, the reply subject of a message that it is
  * receiving. */
-void nats_may_answer(struct nats_conn *conn, struct bytes reply);
-void nats_answers_forget(struct nats_conn *conn);
+void nats_grant_reply(struct nats_conn *conn, struct bytes reply);
+void nats_clear_reply_grants(struct nats_conn *conn);
 
 /* ---- nats_monitor.c, nats_connz.c ------------------------------------------------------------ */
 
-ERR_CHECKED enum err nats_monitor_open(struct nats *nats, struct err_note *note);
-void nats_monitor_close(struct nats *nats);
-void nats_answer_connz(const struct web_ask *ask);
-void nats_answer_subsz(const struct web_ask *ask);
+ERR_CHECKED enum err nats_monitor_open(struct nats_frontend *nats, struct err_note *note);
+void nats_monitor_close(struct nats_frontend *nats);
+void nats_handle_connz(const struct web_ask *request);
+void nats_handle_subsz(const struct web_ask *request);
 /* Opens the JSON object of a monitoring response and writes the fields common to all responses. */
-void nats_answer_begin(const struct web_ask *ask, struct json_out *ret_out);
+void nats_monitor_response_begin(const struct web_ask *request, struct json_out *ret_out);
 /* These two functions write JSON fields in nats-server's formats: a timestamp, and a duration such
  * as "1d2h3m4s". */
-void nats_field_time(struct json_out *out, const char *key, clk_ms time_ms);
-void nats_field_age(struct json_out *out, const char *key, clk_ms from_ms, clk_ms to_ms);
+void nats_write_time_field(struct json_out *out, const char *key, clk_ms time_ms);
+void nats_write_duration_field(struct json_out *out, const char *key, clk_ms from_ms, clk_ms to_ms);
 
 #endif

@@ -27,10 +27,10 @@ struct nats_limits {
 
 extern const struct nats_limits NATS_LIMITS_DEFAULT;
 /* The supported range of each limit. In addition, pending_max must be at least payload_max. */
-extern const struct nats_limits NATS_LIMITS_LEAST;
-extern const struct nats_limits NATS_LIMITS_MOST;
+extern const struct nats_limits NATS_LIMITS_MIN;
+extern const struct nats_limits NATS_LIMITS_MAX;
 
-enum nats_tls {
+enum nats_tls_mode {
     NATS_TLS_OFF,
     NATS_TLS_REQUIRED, /* the TLS handshake follows INFO */
     NATS_TLS_OPTIONAL,
@@ -39,16 +39,16 @@ enum nats_tls {
 
 /* A permission rule, such as "orders.>". The form "orders.> workers" applies only to members of
  * matching queue groups. */
-struct nats_rule {
+struct nats_permission_rule {
     struct bytes filter;
     struct bytes queue;
-    const struct nats_rule *next;
+    const struct nats_permission_rule *next;
 };
 
-struct nats_rights {
+struct nats_permissions {
     bool is_listed; /* if true, only subjects in `allow` are allowed; otherwise all are */
-    const struct nats_rule *allow;
-    const struct nats_rule *deny;
+    const struct nats_permission_rule *allow;
+    const struct nats_permission_rule *deny;
 };
 
 /* A user, identified by name and password, by a token, or by a public key. */
@@ -56,17 +56,17 @@ struct nats_user {
     struct bytes name;   /* if empty, `secret` is a token */
     struct bytes secret; /* plain text or a bcrypt hash */
     bool is_key;         /* the name is an nkey, and there is no secret */
-    struct nats_rights publish;
-    struct nats_rights subscribe;
-    uint64_t answers_max; /* replies allowed per received request, regardless of `publish` */
-    uint64_t answer_ms;
+    struct nats_permissions publish;
+    struct nats_permissions subscribe;
+    uint64_t replies_max; /* replies allowed per received request, regardless of `publish` */
+    uint64_t reply_ttl_ms;
     const struct nats_user *next;
 };
 
 struct nats_users {
     const struct nats_user *first;
     /* user for clients without credentials; if NULL, they are rejected */
-    const struct nats_user *nameless;
+    const struct nats_user *default_user;
     bool by_certificate; /* a name in the client's certificate selects the user */
     struct arena arena;  /* owns the memory of all fields above */
 };
@@ -74,7 +74,7 @@ struct nats_users {
 /* Frees the users. Accepts NULL. */
 void nats_users_free(struct nats_users *users);
 /* True if `text` is a public user nkey with a valid checksum. */
-bool nats_is_key(struct bytes text);
+bool nats_is_user_nkey(struct bytes text);
 
 /* A source of users that only this node knows, in addition to the cluster's tokens. */
 struct nats_users_source {
@@ -94,7 +94,7 @@ struct nats_cfg {
     /* Origins whose pages may open a WebSocket, in the format of --nats-websocket-origins. NULL
      * allows only pages from this machine. Borrowed. */
     const char *origins;
-    enum nats_tls tls;
+    enum nats_tls_mode tls;
     bool verifies;      /* clients must present certificates */
     const char *name;   /* server name shown to clients; NULL for the node's name. Borrowed. */
     const char *domain; /* makes $JS.DOMAIN.API an alias of $JS.API; NULL for none. Borrowed. */

@@ -23,7 +23,7 @@ void nats_websocket_free(struct nats_websocket *websocket)
 
 /* ---- the handshake --------------------------------------------------------------------------- */
 
-static bool is_of_this_machine(struct bytes authority)
+static bool is_loopback_authority(struct bytes authority)
 {
     struct net_addr addr;
     struct bytes host = http_authority_name(authority);
@@ -33,11 +33,11 @@ static bool is_of_this_machine(struct bytes authority)
 
 /* True if a web page from `origin` may connect. Browsers let any page open a WebSocket to any
  * address, including loopback, but they report the page's origin. */
-static bool may_page_connect(const char *origins, struct bytes origin, struct bytes host)
+static bool is_origin_allowed(const char *origins, struct bytes origin, struct bytes host)
 {
     struct bytes authority = http_origin_of(origin).authority;
     if (origins == NULL) {
-        return is_of_this_machine(authority);
+        return is_loopback_authority(authority);
     }
     struct bytes list = bytes_of_str(origins);
     for (struct bytes item; text_next_item(&list, &item);) {
@@ -50,7 +50,7 @@ static bool may_page_connect(const char *origins, struct bytes origin, struct by
     return false;
 }
 
-static void refuse_upgrade(struct nats_conn *conn, uint16_t status, const char *why)
+static void reject_upgrade(struct nats_conn *conn, uint16_t status, const char *why)
 {
     struct buf *line = &conn->edge->line;
     buf_clear(line);
@@ -58,8 +58,8 @@ static void refuse_upgrade(struct nats_conn *conn, uint16_t status, const char *
                         "HTTP/1.1 %u %.*s\r\nSec-WebSocket-Version: 13\r\nConnection: close\r\n"
                         "Content-Type: text/plain\r\nContent-Length: %zu\r\n\r\n%s\n",
                         status, BYTES_PRINT(http1_status_phrase(status)), strlen(why) + 1, why));
-    nats_say_unframed(conn, buf_bytes(line));
-    nats_conn_leave(conn, status == 403 ? NATS_END_ORIGIN : NATS_END_WEBSOCKET);
+    nats_send_unframed(conn, buf_bytes(line));
+    nats_conn_close(conn, status == 403 ? NATS_END_ORIGIN : NATS_END_WEBSOCKET);
 }
 
 static void accept_upgrade(struct nats_conn *conn)
@@ -67,7 +67,7 @@ static void accept_upgrade(struct nats_conn *conn)
     struct buf *line = &conn->edge->line;
     buf_clear(line);
     CHECK_OK(http_websocket_accept(conn->websocket->head, conn->in.data, line));
-    nats_say_unframed(conn, buf_bytes(line));
+    nats_send_unframed(conn, buf_bytes(line));
     mem_free(conn->websocket->head);
     conn->websocket->head = NULL;
     buf_clear(&conn->in);
@@ -80,17 +80,17 @@ void nats_websocket_upgrade(struct nats_conn *conn)
     enum err err = http1_head_parse(head, data, conn->in.len);
     if (err != ERR_OK) {
         if (err != ERR_INCOMPLETE) {
-            refuse_upgrade(conn, http1_reason_status(head->reason),
+            reject_upgrade(conn, http1_reason_status(head->reason),
                            http1_reason_text(head->reason));
         }
         return;
     }
     struct bytes origin = http1_head_value(head, data, HTTP1_HEADER_ORIGIN);
     if (!http_websocket_is_asked(head, data) || conn->in.len > head->head_len) {
-        refuse_upgrade(conn, 400, "this port accepts only NATS WebSocket connections");
-    } else if (origin.len > 0 && !may_page_connect(conn->edge->nats->cfg.origins, origin,
-                                                   http1_span_bytes(head->host, data))) {
-        refuse_upgrade(conn, 403, "this origin is not allowed: see --nats-websocket-origins");
+        reject_upgrade(conn, 400, "this port accepts only NATS WebSocket connections");
+    } else if (origin.len > 0 && !is_origin_allowed(conn->edge->nats->cfg.origins, origin,
+                                                    http1_span_bytes(head->host, data))) {
+        reject_upgrade(conn, 403, "this origin is not allowed: see --nats-websocket-origins");
     } else {
         accept_upgrade(conn);
     }
@@ -98,14 +98,15 @@ void nats_websocket_upgrade(struct nats_conn *conn)
 
 /* ---- frames ---------------------------------------------------------------------------------- */
 
-static void say_control(struct nats_conn *conn, enum websocket_opcode opcode, struct bytes payload)
+static void send_control_frame(struct nats_conn *conn, enum websocket_opcode opcode,
+                               struct bytes payload)
 {
     uint8_t frame[WEBSOCKET_CONTROL_FRAME_MAX];
-    nats_say_unframed(conn, websocket_control_frame(opcode, payload, frame));
+    nats_send_unframed(conn, websocket_control_frame(opcode, payload, frame));
 }
 
-enum nats_end nats_websocket_open(struct nats_conn *conn, struct bytes data,
-                                  struct bytes *ret_plain)
+enum nats_close_reason nats_websocket_decode_frames(struct nats_conn *conn, struct bytes data,
+                                                    struct bytes *ret_plain)
 {
     struct websocket_reader *frames = &conn->websocket->frames;
     struct buf *plain = &conn->edge->unmasked;
@@ -114,16 +115,16 @@ enum nats_end nats_websocket_open(struct nats_conn *conn, struct bytes data,
     *ret_plain = buf_bytes(plain);
     if (frames->is_pinged) {
         frames->is_pinged = false;
-        say_control(conn, WEBSOCKET_PONG, bytes_of(frames->ping.data, frames->ping.len));
+        send_control_frame(conn, WEBSOCKET_PONG, bytes_of(frames->ping.data, frames->ping.len));
     }
     return err != ERR_OK ? NATS_END_WEBSOCKET : frames->is_closed ? NATS_END_CLIENT : NATS_END_NONE;
 }
 
-void nats_websocket_say_close(struct nats_conn *conn, enum nats_end end)
+void nats_websocket_send_close(struct nats_conn *conn, enum nats_close_reason end)
 {
     int status = end == NATS_END_WEBSOCKET  ? WEBSOCKET_PROTOCOL_ERROR
                  : end == NATS_END_SHUTDOWN ? WEBSOCKET_GOING_AWAY
                                             : WEBSOCKET_NORMAL;
     const uint8_t code[] = {(uint8_t)(status >> 8), (uint8_t)status};
-    say_control(conn, WEBSOCKET_CLOSE, bytes_of(code, sizeof(code)));
+    send_control_frame(conn, WEBSOCKET_CLOSE, bytes_of(code, sizeof(code)));
 }

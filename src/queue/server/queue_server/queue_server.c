@@ -12,7 +12,7 @@
 
 #define NATS_DEFAULT    "127.0.0.1:4222"
 #define MONITOR_DEFAULT "127.0.0.1:8222"
-#define RANGE(field)    limits->field, NATS_LIMITS_LEAST.field, NATS_LIMITS_MOST.field
+#define RANGE(field)    limits->field, NATS_LIMITS_MIN.field, NATS_LIMITS_MAX.field
 #define AT(field)       offsetof(struct queue_settings, field)
 #define PLAN(field)     offsetof(struct queue_plan, field)
 
@@ -40,7 +40,7 @@ static enum err check_nats_limits(const struct nats_limits *limits, struct plann
     } all[] = {
         {"max-payload", RANGE(payload_max), " bytes"},
         {"max-line", RANGE(line_max), " bytes"},
-        {"max-pending", limits->pending_max, limits->payload_max, NATS_LIMITS_MOST.pending_max,
+        {"max-pending", limits->pending_max, limits->payload_max, NATS_LIMITS_MAX.pending_max,
          " bytes"},
         {"memory", RANGE(memory_max), " bytes"},
         {"clients", RANGE(clients_max), ""},
@@ -230,9 +230,9 @@ static void log_client_ports(const struct nats_cfg *cfg)
 static enum err start_nats(void *state, struct err_note *note)
 {
     struct queue_server *self = state;
-    const struct nats_beside beside = {.tls = self->cluster->certificates.shown,
-                                       .mount = mount_jetstream,
-                                       .self = self->jetstream};
+    const struct nats_dependencies beside = {.tls = self->cluster->certificates.shown,
+                                             .mount = mount_jetstream,
+                                             .self = self->jetstream};
     if (self->cfg->addr.len == 0) {
         return ERR_OK;
     }

@@ -35,7 +35,7 @@ struct queue_server {
     const struct nats_cfg *cfg;
 
     struct jetstream *jetstream;
-    struct nats *nats; /* NULL if disabled */
+    struct nats_frontend *nats; /* NULL if disabled */
 };
 
 /* Disconnects NATS clients gradually, and then calls `on_empty`, on any thread. */
