@@ -43,7 +43,7 @@ static void queue_servers(const struct dev *dev, char dest[DEV_SERVERS_MAX])
 static json_t *orders_ask(const struct dev *dev, const char *verb, const char *stream,
                           const char *consumer)
 {
-    struct nats_client_cfg cfg = {.patience = CLK_S(2)};
+    struct nats_client_cfg cfg = {.timeout = CLK_S(2)};
     char servers[DEV_SERVERS_MAX];
     struct err_note note;
     json_t *answer = NULL;
@@ -51,8 +51,9 @@ static json_t *orders_ask(const struct dev *dev, const char *verb, const char *s
     bool has = nats_client_read_url(servers, &cfg, &note) == ERR_OK;
     CHECK(has);
     struct nats_client *nats_client = nats_client_new(&cfg);
-    enum err err = nats_client_api(nats_client, (struct nats_client_call){verb, stream, consumer},
-                                   NULL, &answer, &note);
+    enum err err =
+        nats_client_call_api(nats_client, (struct nats_client_api_subject){verb, stream, consumer},
+                             NULL, &answer, &note);
     nats_client_free(nats_client);
     return err == ERR_OK ? answer : NULL;
 }

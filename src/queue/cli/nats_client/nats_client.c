@@ -19,8 +19,8 @@ enum {
     JSON_DEPTH = 32
 };
 
-#define AGAIN_PAUSE CLK_MS(100)
-#define SILENCE     CLK_MS(500)
+#define RETRY_PAUSE    CLK_MS(100)
+#define TLS_FIRST_WAIT CLK_MS(500)
 
 /* A client with at most one connection, to cfg.servers[server]. */
 struct nats_client {
@@ -31,7 +31,7 @@ struct nats_client {
     /* a server that seemed to expect TLS first was only slow, and replied in plain text */
     bool is_slow;
     json_t *info;
-    enum nats_client_cause cause;
+    enum nats_client_error_cause cause;
     char inbox[INBOX_MAX]; /* prefix of reply subjects, including the trailing dot */
     /* value of the ever-increasing counter `next` that corresponds to request number 0 */
     uint64_t first;
@@ -52,7 +52,7 @@ enum err nats_client_fail(const struct nats_client *c, struct err_note *note, en
                         server->host, server->port, text);
 }
 
-json_t *nats_client_parse(struct bytes text)
+json_t *nats_client_parse_json(struct bytes text)
 {
     json_t *json = NULL;
     if (json_in_parse(text, JSON_DEPTH, &json, NULL) != ERR_OK || !json_is_object(json)) {
@@ -64,22 +64,22 @@ json_t *nats_client_parse(struct bytes text)
 
 /* ---- the transport --------------------------------------------------------------------------- */
 
-void nats_client_drop(struct nats_client *c)
+void nats_client_disconnect(struct nats_client *c)
 {
     dialer_drop(c->dialer);
 }
 
 /* If there are several servers, drops the connection so that the next attempt starts with the next
  * server. */
-static void nats_client_move_on(struct nats_client *c)
+static void switch_to_next_server(struct nats_client *c)
 {
     if (c->cfg.count > 1) {
-        nats_client_drop(c);
+        nats_client_disconnect(c);
         c->server = (c->server + 1) % c->cfg.count;
     }
 }
 
-static enum err nats_client_put(struct nats_client *c, const struct natsmsg_op *op)
+static enum err write_protocol_op(struct nats_client *c, const struct natsmsg_op *op)
 {
     struct buf *out = dialer_out(c->dialer);
     struct writer w = writer_of(out);
@@ -90,7 +90,7 @@ static enum err nats_client_put(struct nats_client *c, const struct natsmsg_op *
 }
 
 /* Writes why the connection failed to `note`, closes the connection, and returns the error. */
-static enum err nats_client_lose(struct nats_client *c, enum err err, struct err_note *note)
+static enum err fail_connection(struct nats_client *c, enum err err, struct err_note *note)
 {
     const struct tls *tls = dialer_tls(c->dialer);
     c->is_slow = c->is_slow || err == ERR_MISMATCH;
@@ -105,29 +105,29 @@ static enum err nats_client_lose(struct nats_client *c, enum err err, struct err
             : err == ERR_BAD_INPUT ? "the server does not speak the NATS protocol"
                                    : err_text(err));
     }
-    nats_client_drop(c);
+    nats_client_disconnect(c);
     return err;
 }
 
 /* ---- operations ------------------------------------------------------------------------------ */
 
-static enum err nats_client_scolded(struct nats_client *c, struct bytes text, struct err_note *note)
+static enum err handle_server_error(struct nats_client *c, struct bytes text, struct err_note *note)
 {
     bool denied = bytes_has_prefix(text, BYTES_LITERAL("Authorization")) ||
                   bytes_has_prefix(text, BYTES_LITERAL("Permissions"));
     c->cause = denied ? NATS_CLIENT_NOT_AUTHORIZED : NATS_CLIENT_NO_CAUSE;
     enum err err =
         nats_client_fail(c, note, denied ? ERR_DENIED : ERR_CLOSED, "%.*s", BYTES_PRINT(text));
-    nats_client_drop(c);
+    nats_client_disconnect(c);
     return err;
 }
 
 /* Waits for the next protocol operation with this verb. Meanwhile it replies to PINGs and fails on
  * -ERR. */
-static enum err nats_client_await(struct nats_client *c, enum natsmsg_verb verb, clk_ns deadline,
-                                  struct natsmsg_op *op, struct err_note *note)
+static enum err wait_for_verb(struct nats_client *c, enum natsmsg_verb verb, clk_ns deadline,
+                              struct natsmsg_op *op, struct err_note *note)
 {
-    const struct natsmsg_limits limits = {INFO_LINE_MAX, NATS_CLIENT_ANSWER_MAX};
+    const struct natsmsg_limits limits = {INFO_LINE_MAX, NATS_CLIENT_RESPONSE_MAX};
     enum err err = ERR_OK;
     while (err == ERR_OK) {
         size_t size = 0;
@@ -143,22 +143,22 @@ static enum err nats_client_await(struct nats_client *c, enum natsmsg_verb verb,
             return ERR_OK;
         }
         if (op->verb == NATSMSG_ERR) {
-            return nats_client_scolded(c, op->data, note);
+            return handle_server_error(c, op->data, note);
         }
         if (op->verb == NATSMSG_PING) {
-            err = nats_client_put(c, &(struct natsmsg_op){.verb = NATSMSG_PONG});
+            err = write_protocol_op(c, &(struct natsmsg_op){.verb = NATSMSG_PONG});
         }
     }
-    return nats_client_lose(c, err, note);
+    return fail_connection(c, err, note);
 }
 
 /* Waits until the server has read everything sent so far, using a PING. */
 static enum err nats_client_flush(struct nats_client *c, clk_ns deadline, struct err_note *note)
 {
     struct natsmsg_op op = {.verb = NATSMSG_PING};
-    enum err err = nats_client_put(c, &op);
-    return err == ERR_OK ? nats_client_await(c, NATSMSG_PONG, deadline, &op, note)
-                         : nats_client_lose(c, err, note);
+    enum err err = write_protocol_op(c, &op);
+    return err == ERR_OK ? wait_for_verb(c, NATSMSG_PONG, deadline, &op, note)
+                         : fail_connection(c, err, note);
 }
 
 /* ---- connecting ------------------------------------------------------------------------------ */
@@ -175,12 +175,12 @@ static enum err nats_client_dial(struct nats_client *c, clk_ns deadline, struct 
     enum err err = ERR_OK;
     for (size_t i = 0; i < reach.count && !dialer_is_up(c->dialer); i++) {
         err = dialer_dial(c->dialer, &reach.addrs[i], deadline);
-        err = err == ERR_OK ? ERR_OK : nats_client_lose(c, err, note);
+        err = err == ERR_OK ? ERR_OK : fail_connection(c, err, note);
     }
     return err;
 }
 
-static enum err nats_client_shake(struct nats_client *c, struct err_note *note)
+static enum err start_tls_handshake(struct nats_client *c, struct err_note *note)
 {
     struct tls *tls = NULL;
     if (c->tls == NULL && tls_context_trust(&c->cfg.trust, &c->tls, note) != ERR_OK) {
@@ -195,40 +195,41 @@ static enum err nats_client_shake(struct nats_client *c, struct err_note *note)
 }
 
 /* Starts TLS after the server's INFO, if the server or the configuration requires it. */
-static enum err nats_client_secure(struct nats_client *c, struct err_note *note)
+static enum err upgrade_to_tls_if_needed(struct nats_client *c, struct err_note *note)
 {
     bool demands = json_is_true(json_object_get(c->info, "tls_required"));
     if (dialer_tls(c->dialer) != NULL || (!demands && !c->cfg.secure)) {
         return ERR_OK;
     }
     return demands || json_is_true(json_object_get(c->info, "tls_available"))
-               ? nats_client_shake(c, note)
+               ? start_tls_handshake(c, note)
                : nats_client_fail(c, note, ERR_DENIED,
                                   "the server does not offer TLS; nothing was sent unencrypted");
 }
 
-/* True if the server sends nothing for SILENCE. That is the only sign that it expects the TLS
- * handshake before INFO. */
-static bool nats_client_is_silent(struct nats_client *c)
+/* True if the server sends nothing for TLS_FIRST_WAIT. That is the only sign that it expects the
+ * TLS handshake before INFO. */
+static bool server_expects_tls_first(struct nats_client *c)
 {
-    clk_ns until = loop_clock() + SILENCE;
+    clk_ns until = loop_clock() + TLS_FIRST_WAIT;
     while (dialer_unread(c->dialer).len == 0 && dialer_wait(c->dialer, until) == ERR_OK) {
         /* Keep waiting, since the server may just be slow. */
     }
     return dialer_unread(c->dialer).len == 0 && dialer_is_up(c->dialer);
 }
 
-static enum err nats_client_introduce(struct nats_client *c)
+static enum err send_connect_and_subscribe(struct nats_client *c)
 {
     bool has_user = c->cfg.user[0] != '\0';
     const char *secret = has_user || c->cfg.secret[0] != '\0' ? c->cfg.secret
-                         : nats_client_meets_node(c)          ? c->cfg.token
+                         : nats_client_is_flotilla(c)         ? c->cfg.token
                                                               : NULL;
     char all[INBOX_MAX + 1];
-    unsigned long long luck[2];
+    unsigned long long random_id[2];
     struct buf text;
-    process_random(luck, sizeof(luck));
-    (void)snprintf(c->inbox, sizeof(c->inbox), "_INBOX.%016llx%016llx.", luck[0], luck[1]);
+    process_random(random_id, sizeof(random_id));
+    (void)snprintf(c->inbox, sizeof(c->inbox), "_INBOX.%016llx%016llx.", random_id[0],
+                   random_id[1]);
     buf_init(&text, INFO_LINE_MAX);
     json_t *hello =
         json_pack("{sb sb sb sb si ss ss ss ss*}", "verbose", 0, "pedantic", 0, "headers", 1,
@@ -244,78 +245,79 @@ static enum err nats_client_introduce(struct nats_client *c)
         {.verb = NATSMSG_CONNECT, .data = buf_bytes(&text)},
         {.verb = NATSMSG_SUB, .subject = bytes_of_str(all), .sid = BYTES_LITERAL("1")}};
     for (size_t i = 0; i < COUNT_OF(ops) && err == ERR_OK; i++) {
-        err = nats_client_put(c, &ops[i]);
+        err = write_protocol_op(c, &ops[i]);
     }
     buf_done(&text);
     return err;
 }
 
-static enum err nats_client_greet(struct nats_client *c, struct err_note *note)
+static enum err connect_and_handshake(struct nats_client *c, struct err_note *note)
 {
-    clk_ns deadline = loop_clock() + c->cfg.patience;
+    clk_ns deadline = loop_clock() + c->cfg.timeout;
     struct natsmsg_op op;
     enum err err = nats_client_dial(c, deadline, note);
     if (err == ERR_OK) {
-        bool leads = c->cfg.secure && !c->is_slow && nats_client_is_silent(c);
-        if (leads) {
-            err = nats_client_shake(c, note);
+        bool is_tls_first = c->cfg.secure && !c->is_slow && server_expects_tls_first(c);
+        if (is_tls_first) {
+            err = start_tls_handshake(c, note);
         }
         if (err == ERR_OK) {
-            err = nats_client_await(c, NATSMSG_INFO, deadline, &op, note);
+            err = wait_for_verb(c, NATSMSG_INFO, deadline, &op, note);
         }
     }
     if (err != ERR_OK) {
-        nats_client_drop(c);
+        nats_client_disconnect(c);
         return err;
     }
     json_decref(c->info);
-    c->info = nats_client_parse(op.data);
-    err = c->info == NULL ? nats_client_lose(c, ERR_BAD_INPUT, note) : nats_client_secure(c, note);
+    c->info = nats_client_parse_json(op.data);
+    err = c->info == NULL ? fail_connection(c, ERR_BAD_INPUT, note)
+                          : upgrade_to_tls_if_needed(c, note);
     if (err == ERR_OK) {
-        err = nats_client_introduce(c);
-        err = err == ERR_OK ? nats_client_flush(c, deadline, note) : nats_client_lose(c, err, note);
+        err = send_connect_and_subscribe(c);
+        err = err == ERR_OK ? nats_client_flush(c, deadline, note) : fail_connection(c, err, note);
     }
     if (err != ERR_OK) {
-        nats_client_drop(c);
+        nats_client_disconnect(c);
     }
     return err;
 }
 
-static enum err nats_client_attempt(struct nats_client *c, struct err_note *note)
+static enum err try_current_server(struct nats_client *c, struct err_note *note)
 {
     bool was_slow = c->is_slow;
-    enum err err = nats_client_greet(c, note);
-    return c->is_slow != was_slow ? nats_client_greet(c, note) : err;
+    enum err err = connect_and_handshake(c, note);
+    return c->is_slow != was_slow ? connect_and_handshake(c, note) : err;
 }
 
-enum err nats_client_begin(struct nats_client *c, struct err_note *note)
+enum err nats_client_ensure_connected(struct nats_client *c, struct err_note *note)
 {
     c->first = c->next;
     if (dialer_is_up(c->dialer)) {
         return ERR_OK;
     }
-    enum err err = nats_client_attempt(c, note);
+    enum err err = try_current_server(c, note);
     for (size_t i = 1; i < c->cfg.count && err != ERR_OK && err != ERR_DENIED; i++) {
-        nats_client_move_on(c);
-        err = nats_client_attempt(c, note);
+        switch_to_next_server(c);
+        err = try_current_server(c, note);
     }
     return err;
 }
 
 struct nats_client *nats_client_new(const struct nats_client_cfg *cfg)
 {
-    CHECK(cfg->count > 0 && cfg->patience > 0);
+    CHECK(cfg->count > 0 && cfg->timeout > 0);
     struct nats_client *c = mem_alloc(sizeof(*c));
     c->cfg = *cfg;
-    c->dialer = dialer_new(NATS_CLIENT_ANSWER_MAX);
+    c->dialer = dialer_new(NATS_CLIENT_RESPONSE_MAX);
     return c;
 }
 
-struct nats_client *nats_client_twin(const struct nats_client *c)
+struct nats_client *nats_client_clone(const struct nats_client *c)
 {
-    struct nats_client *twin = nats_client_new(&c->cfg);
-    twin->server = c->server;
-    return twin;
+    struct nats_client *clone = nats_client_new(&c->cfg);
+    clone->server = c->server;
+    return clone;
 }
 
 void nats_client_free(struct nats_client *c)
@@ -334,26 +336,26 @@ const json_t *nats_client_info(const struct nats_client *c)
     return c->info;
 }
 
-enum nats_client_cause nats_client_cause(const struct nats_client *c)
+enum nats_client_error_cause nats_client_last_cause(const struct nats_client *c)
 {
     return c->cause;
 }
 
-void nats_client_set_cause(struct nats_client *c, enum nats_client_cause cause)
+void nats_client_set_cause(struct nats_client *c, enum nats_client_error_cause cause)
 {
     c->cause = cause;
 }
 
-bool nats_client_meets_node(const struct nats_client *c)
+bool nats_client_is_flotilla(const struct nats_client *c)
 {
     return strcmp(client_text(c->info, "go"), "flotilla") == 0;
 }
 
-bool nats_client_bears(struct nats_client *c, clk_ns began)
+bool nats_client_wait_for_retry(struct nats_client *c, clk_ns began)
 {
-    clk_ns until = loop_clock() + AGAIN_PAUSE;
-    nats_client_move_on(c);
-    if (until >= began + c->cfg.patience) {
+    clk_ns until = loop_clock() + RETRY_PAUSE;
+    switch_to_next_server(c);
+    if (until >= began + c->cfg.timeout) {
         return false;
     }
     (void)dialer_rest(c->dialer, until); /* data that arrives meanwhile is read later */
@@ -362,8 +364,8 @@ bool nats_client_bears(struct nats_client *c, clk_ns began)
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-static enum err nats_client_publish(struct nats_client *c, const struct natsmsg_op *message,
-                                    struct bytes reply, struct err_note *note)
+static enum err queue_publish_op(struct nats_client *c, const struct natsmsg_op *message,
+                                 struct bytes reply, struct err_note *note)
 {
     struct natsmsg_op op = *message;
     json_int_t most = json_integer_value(json_object_get(c->info, "max_payload"));
@@ -382,48 +384,48 @@ static enum err nats_client_publish(struct nats_client *c, const struct natsmsg_
                                 "the subject is too long (%zu bytes): the limit is %zu",
                                 op.subject.len, subject_max);
     }
-    return nats_client_put(c, &op) == ERR_OK
+    return write_protocol_op(c, &op) == ERR_OK
                ? ERR_OK
                : nats_client_fail(c, note, ERR_TOO_LARGE, "the send buffer is full");
 }
 
-enum err nats_client_ask(struct nats_client *c, const struct natsmsg_op *message,
-                         struct err_note *note)
+enum err nats_client_send_request(struct nats_client *c, const struct natsmsg_op *message,
+                                  struct err_note *note)
 {
     char reply[INBOX_MAX + TEXT_U64_MAX];
     (void)snprintf(reply, sizeof(reply), "%s%llu", c->inbox, (unsigned long long)c->next);
-    enum err err = nats_client_publish(c, message, bytes_of_str(reply), note);
+    enum err err = queue_publish_op(c, message, bytes_of_str(reply), note);
     c->next += err == ERR_OK;
     return err;
 }
 
-enum err nats_client_hear(struct nats_client *c, struct natsmsg_op *ret_answer, size_t *ret_number,
-                          struct err_note *note)
+enum err nats_client_next_response(struct nats_client *c, struct natsmsg_op *ret_response,
+                                   size_t *ret_number, struct err_note *note)
 {
-    clk_ns deadline = loop_clock() + c->cfg.patience;
+    clk_ns deadline = loop_clock() + c->cfg.timeout;
     struct bytes inbox = bytes_of_str(c->inbox);
     for (;;) {
         struct natsmsg_op op;
         uint64_t count = 0;
-        enum err err = nats_client_await(c, NATSMSG_MSG, deadline, &op, note);
+        enum err err = wait_for_verb(c, NATSMSG_MSG, deadline, &op, note);
         if (err == ERR_TIMEOUT) { /* a nats-server without a leader may never respond */
-            nats_client_move_on(c);
+            switch_to_next_server(c);
         }
         TRY(err);
         if (bytes_has_prefix(op.subject, inbox) &&
             text_parse_u64(bytes_from(op.subject, inbox.len), &count) == ERR_OK &&
             count >= c->first && count < c->next) {
-            *ret_answer = op;
+            *ret_response = op;
             *ret_number = (size_t)(count - c->first);
             return ERR_OK;
         }
     }
 }
 
-enum err nats_client_tell(struct nats_client *c, const struct natsmsg_op *message,
-                          struct err_note *note)
+enum err nats_client_publish(struct nats_client *c, const struct natsmsg_op *message,
+                             struct err_note *note)
 {
-    TRY(nats_client_begin(c, note));
-    TRY(nats_client_publish(c, message, (struct bytes){NULL, 0}, note));
-    return nats_client_flush(c, loop_clock() + c->cfg.patience, note);
+    TRY(nats_client_ensure_connected(c, note));
+    TRY(queue_publish_op(c, message, (struct bytes){NULL, 0}, note));
+    return nats_client_flush(c, loop_clock() + c->cfg.timeout, note);
 }

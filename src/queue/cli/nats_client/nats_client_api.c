@@ -13,7 +13,7 @@ enum {
     STATUS_NO_RESPONDERS = 503
 };
 
-static enum err api_meaning(uint64_t err_code)
+static enum err map_jetstream_error(uint64_t err_code)
 {
     switch (err_code) {
     case 10008: /* temporarily unavailable */
@@ -30,23 +30,24 @@ static enum err api_meaning(uint64_t err_code)
     }
 }
 
-enum err nats_client_judge(struct nats_client *c, const struct natsmsg_op *answer,
-                           json_t **ret_json, struct err_note *note)
+enum err nats_client_parse_response(struct nats_client *c, const struct natsmsg_op *response,
+                                    json_t **ret_json, struct err_note *note)
 {
-    if (natsmsg_status(answer->headers, NULL) == STATUS_NO_RESPONDERS) {
+    if (natsmsg_status(response->headers, NULL) == STATUS_NO_RESPONDERS) {
         return nats_client_fail(c, note, ERR_UNSUPPORTED,
                                 "no responders; check that JetStream is enabled");
     }
-    json_t *json = nats_client_parse(answer->data);
+    json_t *json = nats_client_parse_json(response->data);
     const json_t *error = json_object_get(json, "error");
     const uint64_t number = client_number(error, "err_code");
     const bool is_cause = number == NATS_CLIENT_NO_MESSAGE || number == NATS_CLIENT_NO_STREAM;
-    nats_client_set_cause(c, is_cause ? (enum nats_client_cause)number : NATS_CLIENT_NO_CAUSE);
+    nats_client_set_cause(c,
+                          is_cause ? (enum nats_client_error_cause)number : NATS_CLIENT_NO_CAUSE);
     enum err err = ERR_OK;
     if (json == NULL) {
         err = nats_client_fail(c, note, ERR_BAD_INPUT, "the reply is not a JetStream response");
     } else if (error != NULL) {
-        err = nats_client_fail(c, note, api_meaning(number), "%.180s (%llu)",
+        err = nats_client_fail(c, note, map_jetstream_error(number), "%.180s (%llu)",
                                client_text(error, "description"), (unsigned long long)number);
     }
     if (err == ERR_OK && ret_json != NULL) {
@@ -63,19 +64,19 @@ enum err nats_client_request(struct nats_client *c, const struct natsmsg_op *mes
     clk_ns began = loop_clock();
     enum err err = ERR_OK;
     do {
-        struct natsmsg_op answer;
+        struct natsmsg_op response;
         size_t number = 0;
-        err = nats_client_begin(c, note);
+        err = nats_client_ensure_connected(c, note);
         if (err == ERR_OK) {
-            err = nats_client_ask(c, message, note);
+            err = nats_client_send_request(c, message, note);
         }
         if (err == ERR_OK) {
-            err = nats_client_hear(c, &answer, &number, note);
+            err = nats_client_next_response(c, &response, &number, note);
         }
         if (err == ERR_OK) {
-            err = nats_client_judge(c, &answer, ret_json, note);
+            err = nats_client_parse_response(c, &response, ret_json, note);
         }
-    } while (err == ERR_NO_LEADER && nats_client_bears(c, began));
+    } while (err == ERR_NO_LEADER && nats_client_wait_for_retry(c, began));
     return err;
 }
 
@@ -87,8 +88,8 @@ struct api_request {
 
 /* Builds an API request and takes ownership of `body`. The caller must free request->body, even
  * after a failure. */
-static enum err api_make(struct api_request *request, struct nats_client_call call, json_t *body,
-                         struct err_note *note)
+static enum err build_api_request(struct api_request *request, struct nats_client_api_subject call,
+                                  json_t *body, struct err_note *note)
 {
     (void)snprintf(request->subject, sizeof(request->subject), "$JS.API.%s%s%s%s%s", call.verb,
                    call.stream == NULL ? "" : ".", call.stream == NULL ? "" : call.stream,
@@ -108,11 +109,11 @@ static enum err api_make(struct api_request *request, struct nats_client_call ca
                               API_BODY_MAX / (1024 * 1024));
 }
 
-enum err nats_client_api(struct nats_client *c, struct nats_client_call call, json_t *body,
-                         json_t **ret_json, struct err_note *note)
+enum err nats_client_call_api(struct nats_client *c, struct nats_client_api_subject call,
+                              json_t *body, json_t **ret_json, struct err_note *note)
 {
     struct api_request request;
-    enum err err = api_make(&request, call, body, note);
+    enum err err = build_api_request(&request, call, body, note);
     if (err == ERR_OK) {
         err = nats_client_request(c, &request.message, ret_json, note);
     }
@@ -120,32 +121,32 @@ enum err nats_client_api(struct nats_client *c, struct nats_client_call call, js
     return err;
 }
 
-enum err nats_client_api_ahead(struct nats_client *c, struct nats_client_call call, json_t *body,
-                               struct err_note *note)
+enum err nats_client_send_api(struct nats_client *c, struct nats_client_api_subject call,
+                              json_t *body, struct err_note *note)
 {
     struct api_request request;
-    enum err err = api_make(&request, call, body, note);
+    enum err err = build_api_request(&request, call, body, note);
     if (err == ERR_OK) {
-        err = nats_client_ask(c, &request.message, note);
+        err = nats_client_send_request(c, &request.message, note);
     }
     buf_done(&request.body);
     return err;
 }
 
-static enum err api_list(struct nats_client *c, const char *stream, json_t **ret_all,
-                         struct err_note *note)
+static enum err fetch_all_list_pages(struct nats_client *c, const char *stream, json_t **ret_all,
+                                     struct err_note *note)
 {
     const char *key = stream == NULL ? "streams" : "consumers";
-    const struct nats_client_call call = {stream == NULL ? "STREAM.LIST" : "CONSUMER.LIST", stream,
-                                          NULL};
+    const struct nats_client_api_subject call = {stream == NULL ? "STREAM.LIST" : "CONSUMER.LIST",
+                                                 stream, NULL};
     json_t *all = json_array();
     enum err err = ERR_OK;
     bool more = true;
     while (more && err == ERR_OK) {
         json_t *page = NULL;
         size_t before = json_array_size(all);
-        err =
-            nats_client_api(c, call, json_pack("{sI}", "offset", (json_int_t)before), &page, note);
+        err = nats_client_call_api(c, call, json_pack("{sI}", "offset", (json_int_t)before), &page,
+                                   note);
         (void)json_array_extend(all, json_object_get(page, key));
         /* In a cluster, nats-server up to 2.9.20 reports the length of the page as "total". */
         size_t added = json_array_size(all) - before;
@@ -169,13 +170,13 @@ static enum err api_list(struct nats_client *c, const char *stream, json_t **ret
     return ERR_OK;
 }
 
-enum err nats_client_list(struct nats_client *c, const char *stream, json_t **ret_all,
-                          struct err_note *note)
+enum err nats_client_list_infos(struct nats_client *c, const char *stream, json_t **ret_all,
+                                struct err_note *note)
 {
     clk_ns began = loop_clock();
     enum err err = ERR_OK;
     do {
-        err = api_list(c, stream, ret_all, note);
-    } while (err == ERR_NO_LEADER && nats_client_bears(c, began));
+        err = fetch_all_list_pages(c, stream, ret_all, note);
+    } while (err == ERR_NO_LEADER && nats_client_wait_for_retry(c, began));
     return err;
 }

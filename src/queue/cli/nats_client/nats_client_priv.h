@@ -6,14 +6,14 @@
 #include "nats_client/nats_client.h"
 
 /* Closes the connection. Outstanding responses are not delivered on the next connection. */
-void nats_client_drop(struct nats_client *nats_client);
+void nats_client_disconnect(struct nats_client *nats_client);
 /* Prepares a retry after ERR_NO_LEADER: switches to the next server, if there are several, and
  * waits briefly. Returns false without waiting if the operation that started at `began` (a
  * loop_clock time) has reached its timeout. */
-bool nats_client_bears(struct nats_client *nats_client, clk_ns began);
-/* Records the value that nats_client_cause returns. */
-void nats_client_set_cause(struct nats_client *nats_client, enum nats_client_cause cause);
+bool nats_client_wait_for_retry(struct nats_client *nats_client, clk_ns began);
+/* Records the value that nats_client_error_cause returns. */
+void nats_client_set_cause(struct nats_client *nats_client, enum nats_client_error_cause cause);
 /* Parses a JSON object, which the caller owns. Returns NULL if `text` is not a JSON object. */
-json_t *nats_client_parse(struct bytes text);
+json_t *nats_client_parse_json(struct bytes text);
 
 #endif

@@ -6,7 +6,8 @@ enum {
     NATS_PORT = 4222
 };
 
-static enum err url_keep(struct bytes text, bool is_encoded, char dest[NATS_CLIENT_SECRET_MAX])
+static enum err copy_credential(struct bytes text, bool is_encoded,
+                                char dest[NATS_CLIENT_SECRET_MAX])
 {
     struct buf plain;
     buf_init(&plain, NATS_CLIENT_SECRET_MAX);
@@ -18,13 +19,15 @@ static enum err url_keep(struct bytes text, bool is_encoded, char dest[NATS_CLIE
     return err;
 }
 
-static enum err url_login(struct bytes text, bool is_encoded, struct nats_client_cfg *cfg,
-                          struct err_note *note)
+static enum err parse_credentials(struct bytes text, bool is_encoded, struct nats_client_cfg *cfg,
+                                  struct err_note *note)
 {
     size_t colon = bytes_find(text, ':');
     bool has_user = colon < text.len;
-    if (url_keep(bytes_of(text.data, has_user ? colon : 0), is_encoded, cfg->user) != ERR_OK ||
-        url_keep(bytes_from(text, has_user ? colon + 1 : 0), is_encoded, cfg->secret) != ERR_OK) {
+    if (copy_credential(bytes_of(text.data, has_user ? colon : 0), is_encoded, cfg->user) !=
+            ERR_OK ||
+        copy_credential(bytes_from(text, has_user ? colon + 1 : 0), is_encoded, cfg->secret) !=
+            ERR_OK) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "the credentials are too long%s: the limit is %d bytes each for the "
                             "user name and the password or token",
@@ -37,10 +40,10 @@ static enum err url_login(struct bytes text, bool is_encoded, struct nats_client
 enum err nats_client_read_login(struct bytes text, struct nats_client_cfg *cfg,
                                 struct err_note *note)
 {
-    return url_login(text, false, cfg, note);
+    return parse_credentials(text, false, cfg, note);
 }
 
-static bool url_take_scheme(struct bytes *text, const char *scheme)
+static bool strip_url_scheme(struct bytes *text, const char *scheme)
 {
     size_t len = strlen(scheme);
     bool has = text->len >= len && bytes_eq_nocase(bytes_of(text->data, len), bytes_of_str(scheme));
@@ -48,7 +51,7 @@ static bool url_take_scheme(struct bytes *text, const char *scheme)
     return has;
 }
 
-static enum err url_server(struct bytes text, struct nats_client_server *server)
+static enum err parse_server_address(struct bytes text, struct nats_client_server *server)
 {
     text.len -= text.len > 0 && text.data[text.len - 1] == '/';
     if (text.len == 0 || bytes_find(text, '/') < text.len) {
@@ -66,13 +69,14 @@ static enum err url_server(struct bytes text, struct nats_client_server *server)
     return err == ERR_OK && server->host[0] != '\0' && server->port != 0 ? ERR_OK : ERR_BAD_INPUT;
 }
 
-static enum err url_add(struct bytes text, struct nats_client_cfg *cfg, struct err_note *note)
+static enum err add_server_url(struct bytes text, struct nats_client_cfg *cfg,
+                               struct err_note *note)
 {
     if (cfg->count == NATS_CLIENT_SERVERS_MAX) {
         return err_note_set(note, ERR_BAD_INPUT, "at most %d servers are allowed",
                             NATS_CLIENT_SERVERS_MAX);
     }
-    if (!url_take_scheme(&text, "nats://") && url_take_scheme(&text, "tls://")) {
+    if (!strip_url_scheme(&text, "nats://") && strip_url_scheme(&text, "tls://")) {
         cfg->secure = true;
     }
     size_t host = text.len;
@@ -80,13 +84,14 @@ static enum err url_add(struct bytes text, struct nats_client_cfg *cfg, struct e
         host--;
     }
     bool has_scheme = text.len > 0 && memmem(text.data, text.len, "://", 3) != NULL;
-    if (has_scheme || url_server(bytes_from(text, host), &cfg->servers[cfg->count]) != ERR_OK) {
+    if (has_scheme ||
+        parse_server_address(bytes_from(text, host), &cfg->servers[cfg->count]) != ERR_OK) {
         return err_note_set(
             note, ERR_BAD_INPUT,
             "expected an address such as nats://HOST:4222 or tls://USER:PASSWORD@HOST");
     }
     cfg->count++;
-    return host == 0 ? ERR_OK : url_login(bytes_of(text.data, host - 1), true, cfg, note);
+    return host == 0 ? ERR_OK : parse_credentials(bytes_of(text.data, host - 1), true, cfg, note);
 }
 
 enum err nats_client_read_url(const char *text, struct nats_client_cfg *cfg, struct err_note *note)
@@ -94,7 +99,7 @@ enum err nats_client_read_url(const char *text, struct nats_client_cfg *cfg, str
     struct bytes rest = bytes_of_str(text);
     struct bytes one;
     while (text_next_item(&rest, &one)) {
-        TRY(url_add(one, cfg, note));
+        TRY(add_server_url(one, cfg, note));
     }
     return ERR_OK;
 }

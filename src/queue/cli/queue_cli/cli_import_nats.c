@@ -43,7 +43,7 @@ static enum err nats_list(struct nats_client *nats_client, const char *stream, j
                           struct err_note *note)
 {
     json_t *list = NULL;
-    enum err err = nats_client_list(nats_client, stream, &list, note);
+    enum err err = nats_client_list_infos(nats_client, stream, &list, note);
     *ret_named = nats_by_name(list);
     json_decref(list);
     return err;
@@ -61,9 +61,9 @@ static enum err nats_count_streams(struct nats_import *self, uint64_t *ret_count
 {
     static const char *const COUNTS[][2] = {{"INFO", "streams"}, {"STREAM.NAMES", "total"}};
     for (; self->denied_counts < COUNT_OF(COUNTS); self->denied_counts++) {
-        const struct nats_client_call call = {COUNTS[self->denied_counts][0], NULL, NULL};
+        const struct nats_client_api_subject call = {COUNTS[self->denied_counts][0], NULL, NULL};
         json_t *info = NULL;
-        enum err err = nats_client_api(self->theirs, call, NULL, &info, note);
+        enum err err = nats_client_call_api(self->theirs, call, NULL, &info, note);
         *ret_count = client_number(info, COUNTS[self->denied_counts][1]);
         json_decref(info);
         if (err != ERR_DENIED) {
@@ -84,9 +84,9 @@ static enum err nats_count(struct nats_import *self, const char *stream, uint64_
     if (stream == NULL) {
         return nats_count_streams(self, ret_count, note);
     }
-    const struct nats_client_call call = {"STREAM.INFO", stream, NULL};
+    const struct nats_client_api_subject call = {"STREAM.INFO", stream, NULL};
     json_t *info = NULL;
-    enum err err = nats_client_api(self->theirs, call, NULL, &info, note);
+    enum err err = nats_client_call_api(self->theirs, call, NULL, &info, note);
     *ret_count = nats_state(info, "consumer_count");
     json_decref(info);
     return err;
@@ -160,8 +160,9 @@ static enum err nats_make_consumer(struct consumers *self, const json_t *there, 
         self->work_here = true;
         err = err_note_set(note, ERR_EXISTS, "it has already delivered messages in this cluster");
     } else if (here == NULL || !json_equal(json_object_get(import->configs, key), wanted)) {
-        err = nats_client_api(
-            import->ours, (struct nats_client_call){"CONSUMER.DURABLE.CREATE", self->stream, name},
+        err = nats_client_call_api(
+            import->ours,
+            (struct nats_client_api_subject){"CONSUMER.DURABLE.CREATE", self->stream, name},
             json_pack("{ss sO}", "stream_name", self->stream, "config", wanted), &made, note);
     }
     if (made != NULL) {
@@ -178,7 +179,7 @@ static enum err nats_make_consumer(struct consumers *self, const json_t *there, 
  * until the first message is acknowledged, wherever the consumer started. */
 struct beginning {
     struct nats_client *theirs;
-    struct nats_client_walk walk;
+    struct nats_client_scan walk;
     /* the consumer's subject filters; NULL if `scan` holds its only filter */
     const json_t *filters;
     uint64_t created_ns; /* creation time of the consumer */
@@ -197,7 +198,7 @@ static bool beginning_wants(const struct beginning *self, struct bytes subject)
     return wants;
 }
 
-static enum err beginning_count(void *context, const struct nats_client_stored *message,
+static enum err beginning_count(void *context, const struct nats_client_stream_msg *message,
                                 struct err_note *note)
 {
     struct beginning *self = context;
@@ -214,22 +215,22 @@ static enum err beginning_count(void *context, const struct nats_client_stored *
 static enum err beginning_by_count(struct beginning *self, uint64_t deliveries,
                                    struct err_note *note)
 {
-    struct nats_client_walk *walk = &self->walk;
+    struct nats_client_scan *walk = &self->walk;
     enum err err = ERR_OK;
     walk->visit = beginning_count;
     for (uint64_t span = deliveries + 1;
          err == ERR_OK && self->count <= deliveries && walk->from != 1; span *= 2) {
         walk->from = walk->to > span ? walk->to - span + 1 : 1;
         self->count = 0;
-        err = nats_client_walk(self->theirs, walk, note);
+        err = nats_client_scan_stream(self->theirs, walk, note);
     }
     self->spare = self->count > deliveries ? self->count - deliveries : 0;
     self->count = 0;
     TRY(err);
-    return self->spare > 0 ? nats_client_walk(self->theirs, walk, note) : ERR_OK;
+    return self->spare > 0 ? nats_client_scan_stream(self->theirs, walk, note) : ERR_OK;
 }
 
-static enum err beginning_note_next(void *context, const struct nats_client_stored *next,
+static enum err beginning_note_next(void *context, const struct nats_client_stream_msg *next,
                                     struct err_note *note)
 {
     struct beginning *self = context;
@@ -241,12 +242,12 @@ static enum err beginning_note_next(void *context, const struct nats_client_stor
 /* Message callback that finds the start position of a consumer with the policy last_per_subject.
  * Skips each message whose subject already had a newer message when the consumer was created.
  * Returns ERR_CANCELED at the first message that had none. */
-static enum err beginning_pass_replaced(void *context, const struct nats_client_stored *message,
+static enum err beginning_pass_replaced(void *context, const struct nats_client_stream_msg *message,
                                         struct err_note *note)
 {
     struct beginning *self = context;
     char subject[NATSMSG_LINE_MAX];
-    const struct nats_client_walk next = {.stream = self->walk.stream,
+    const struct nats_client_scan next = {.stream = self->walk.stream,
                                           .filter = subject,
                                           .from = message->sequence + 1,
                                           .to = UINT64_MAX,
@@ -259,7 +260,7 @@ static enum err beginning_pass_replaced(void *context, const struct nats_client_
     self->count = 0;
     if (subject_is_literal(message->subject) &&
         bytes_to_cstr(message->subject, subject, sizeof(subject)) == ERR_OK) {
-        TRY(nats_client_walk(self->theirs, &next, note));
+        TRY(nats_client_scan_stream(self->theirs, &next, note));
     }
     if (self->count == 0) {
         return ERR_CANCELED;
@@ -290,7 +291,7 @@ static enum err nats_find_beginning(const struct consumers *self, const json_t *
     }
     if (strcmp(policy, "last_per_subject") == 0) {
         beginning.walk.visit = beginning_pass_replaced;
-        err = nats_client_walk(beginning.theirs, &beginning.walk, note);
+        err = nats_client_scan_stream(beginning.theirs, &beginning.walk, note);
         err = err == ERR_CANCELED ? ERR_OK : err;
     } else {
         err = beginning_by_count(&beginning, client_number(delivered, "consumer_seq"), note);
@@ -329,8 +330,8 @@ static enum err nats_place_consumer(struct consumers *self, const json_t *there,
         client_number(place, "consumer_seq") == count) {
         return ERR_OK;
     }
-    enum err err = nats_client_api(
-        self->import->ours, (struct nats_client_call){"CONSUMER.PLACE", self->stream, name},
+    enum err err = nats_client_call_api(
+        self->import->ours, (struct nats_client_api_subject){"CONSUMER.PLACE", self->stream, name},
         json_pack("{sI sI}", "stream_seq", (json_int_t)done, "consumer_seq", (json_int_t)count),
         NULL, note);
     self->import->import.round.copied += err == ERR_OK && self->import->has_listed;
@@ -369,8 +370,8 @@ static enum err nats_drop_consumer(struct consumers *self, const char *name, con
                                    struct err_note *note)
 {
     struct nats_import *import = self->import;
-    struct nats_client_call call = {"CONSUMER.INFO", self->stream, name};
-    enum err err = nats_client_api(import->theirs, call, NULL, NULL, note);
+    struct nats_client_api_subject call = {"CONSUMER.INFO", self->stream, name};
+    enum err err = nats_client_call_api(import->theirs, call, NULL, NULL, note);
     if (err == ERR_DENIED) {
         nats_import_tell(import, "the deletion of consumer", key, false,
                          "the user may not publish to $JS.API.CONSUMER.INFO to confirm it; delete "
@@ -385,7 +386,7 @@ static enum err nats_drop_consumer(struct consumers *self, const char *name, con
     /* fails if the whole stream is missing at the source */
     TRY(nats_count(import, self->stream, &unused, note));
     call.verb = "CONSUMER.DELETE";
-    TRY(nats_client_api(import->ours, call, NULL, NULL, note));
+    TRY(nats_client_call_api(import->ours, call, NULL, NULL, note));
     import->import.round.removed++;
     return ERR_OK;
 }
@@ -465,7 +466,7 @@ static void nats_print_stream(const struct nats_import *self, const json_t *ther
 static enum err nats_attempt(struct nats_import *self, const char *name, json_t *there,
                              json_t *here, struct err_note *note)
 {
-    const struct nats_client_call info = {"STREAM.INFO", name, NULL};
+    const struct nats_client_api_subject info = {"STREAM.INFO", name, NULL};
     struct consumers consumers = {.import = self, .stream = name};
     json_t *list = NULL;
     bool is_again = there == NULL;
@@ -483,10 +484,10 @@ static enum err nats_attempt(struct nats_import *self, const char *name, json_t 
     there = has_any ? NULL : json_incref(there);
     here = is_again ? NULL : json_incref(here);
     if (err == ERR_OK && there == NULL) {
-        err = nats_client_api(self->theirs, info, NULL, &there, note);
+        err = nats_client_call_api(self->theirs, info, NULL, &there, note);
     }
     if (err == ERR_OK && is_again) {
-        err = nats_client_api(self->ours, info, NULL, &here, note);
+        err = nats_client_call_api(self->ours, info, NULL, &here, note);
         err = err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     const struct cli_import_round before = self->import.round;
@@ -547,10 +548,10 @@ static enum err nats_list_streams(struct nats_import *self, struct nats_client *
     enum err err = ERR_OK;
     *ret_named = json_object();
     for (size_t i = 0; i < chosen->count && err == ERR_OK; i++) {
-        const struct nats_client_call call = {"STREAM.INFO", chosen->at[i], NULL};
+        const struct nats_client_api_subject call = {"STREAM.INFO", chosen->at[i], NULL};
         json_t *info = NULL;
         if (stream_name_is_valid(bytes_of_str(call.stream))) {
-            err = nats_client_api(nats_client, call, NULL, &info, note);
+            err = nats_client_call_api(nats_client, call, NULL, &info, note);
             err = err == ERR_NOT_FOUND ? ERR_OK : err;
         }
         if (info != NULL) {
@@ -584,7 +585,7 @@ static void nats_tell_missing(struct nats_import *self, json_t *there, json_t *h
  * later. Older servers respond "no message" at the first gap in the sequence numbers. */
 static enum err nats_judge_servers(struct nats_import *self, struct err_note *note)
 {
-    enum err err = nats_client_begin(self->theirs, note);
+    enum err err = nats_client_ensure_connected(self->theirs, note);
     if (err != ERR_OK) {
         return err != ERR_DENIED
                    ? err
@@ -599,7 +600,7 @@ static enum err nats_judge_servers(struct nats_import *self, struct err_note *no
                                 "the server is version %.20s; the import requires 2.9 or later",
                                 client_text(info, "version"));
     }
-    err = nats_client_begin(self->ours, note);
+    err = nats_client_ensure_connected(self->ours, note);
     if (err == ERR_OK && strcmp(client_text(info, "server_id"),
                                 client_text(nats_client_info(self->ours), "server_id")) == 0) {
         return nats_client_fail(
@@ -650,7 +651,7 @@ static int nats_read_source(const struct cli_work *work, struct nats_client_cfg 
     if (nats_client_read_url(work->words.at[0], cfg, &note) != ERR_OK) {
         return cli_usage(work->call, "URL: %s", note.text);
     }
-    cfg->patience = CLK_S(work->options.timeout_s);
+    cfg->timeout = CLK_S(work->options.timeout_s);
     return client_read_trust(&cfg->trust, &note) == ERR_OK ? CLIENT_OK
                                                            : cli_usage(work->call, "%s", note.text);
 }

@@ -68,8 +68,9 @@ static bool copy_says(const struct copying *self, const char *key)
 static enum err copy_api(const struct copying *self, const char *verb, json_t *body,
                          json_t **ret_json, struct err_note *note)
 {
-    return nats_client_api(self->import->ours, (struct nats_client_call){verb, self->name, NULL},
-                           body, ret_json, note);
+    return nats_client_call_api(self->import->ours,
+                                (struct nats_client_api_subject){verb, self->name, NULL}, body,
+                                ret_json, note);
 }
 
 /* Waits for the responses to all in-flight requests and adds the successes to `*done`. Returns the
@@ -85,8 +86,8 @@ static enum err copy_settle(struct copying *self, size_t *done, struct err_note 
         struct natsmsg_op answer;
         struct err_note why;
         size_t number = 0;
-        TRY(nats_client_hear(self->import->ours, &answer, &number, note));
-        enum err err = nats_client_judge(self->import->ours, &answer, NULL, &why);
+        TRY(nats_client_next_response(self->import->ours, &answer, &number, note));
+        enum err err = nats_client_parse_response(self->import->ours, &answer, NULL, &why);
         *done += err == ERR_OK;
         if (err != ERR_OK && number < earliest) {
             earliest = number;
@@ -171,7 +172,7 @@ static enum err copy_configure(struct copying *self, const char *verb, const jso
 
 /* ---- checking that the destination stream is a copy of the source ---------------------------- */
 
-static enum err copy_note_message(void *context, const struct nats_client_stored *message,
+static enum err copy_note_message(void *context, const struct nats_client_stream_msg *message,
                                   struct err_note *note)
 {
     struct copying *self = context;
@@ -188,7 +189,7 @@ static enum err copy_note_message(void *context, const struct nats_client_stored
 static enum err copy_look_up(struct copying *self, struct nats_client *nats_client,
                              uint64_t sequence, const char *filter, struct err_note *note)
 {
-    const struct nats_client_walk walk = {.stream = self->name,
+    const struct nats_client_scan walk = {.stream = self->name,
                                           .filter = filter,
                                           .from = sequence,
                                           .to = sequence,
@@ -196,7 +197,7 @@ static enum err copy_look_up(struct copying *self, struct nats_client *nats_clie
                                           .visit = copy_note_message,
                                           .context = self};
     self->is_found = false;
-    return nats_client_walk(nats_client, &walk, note);
+    return nats_client_scan_stream(nats_client, &walk, note);
 }
 
 static uint64_t copy_time_ms(const json_t *object, const char *key)
@@ -211,9 +212,9 @@ static enum err copy_skip(const struct copying *self, uint64_t last, struct err_
 {
     char number[NUMBER_MAX];
     (void)snprintf(number, sizeof(number), "%llu", (unsigned long long)last);
-    return nats_client_api(self->import->ours,
-                           (struct nats_client_call){"STREAM.SKIP", self->name, number}, NULL, NULL,
-                           note);
+    return nats_client_call_api(self->import->ours,
+                                (struct nats_client_api_subject){"STREAM.SKIP", self->name, number},
+                                NULL, NULL, note);
 }
 
 /* True if the source stream was created after the copy's first message and has no sequence in
@@ -285,7 +286,8 @@ static enum err copy_check_history(const struct copying *self, const json_t *the
 /* Checks that the message's subject is valid and was read intact. In JSON, each byte that is not
  * UTF-8 is replaced by U+FFFD. Only the source can tell whether a subject really contains that
  * character: if so, a lookup by this subject finds the message. */
-static enum err copy_judge_subject(struct copying *self, const struct nats_client_stored *message,
+static enum err copy_judge_subject(struct copying *self,
+                                   const struct nats_client_stream_msg *message,
                                    struct err_note *note)
 {
     static const char REPLACED[] = "\xef\xbf\xbd";
@@ -342,7 +344,7 @@ static enum err copy_lift_size_limit(struct copying *self, size_t size, struct e
     return err;
 }
 
-static enum err copy_message(void *context, const struct nats_client_stored *message,
+static enum err copy_message(void *context, const struct nats_client_stream_msg *message,
                              struct err_note *note)
 {
     struct copying *self = context;
@@ -358,10 +360,10 @@ static enum err copy_message(void *context, const struct nats_client_stored *mes
         err = copy_lift_size_limit(self, op.headers.len + op.data.len, note);
     }
     if (err == ERR_OK && self->ahead == 0) {
-        err = nats_client_begin(self->import->ours, note);
+        err = nats_client_ensure_connected(self->import->ours, note);
     }
     if (err == ERR_OK) {
-        err = nats_client_ask(self->import->ours, &op, note);
+        err = nats_client_send_request(self->import->ours, &op, note);
     }
     if (err != ERR_OK) {
         return err_note_wrap(note, err, "cannot copy the stream starting at message %llu",
@@ -378,14 +380,14 @@ static enum err copy_message(void *context, const struct nats_client_stored *mes
 
 static enum err copy_messages(struct copying *self, struct err_note *note)
 {
-    const struct nats_client_walk walk = {.stream = self->name,
+    const struct nats_client_scan walk = {.stream = self->name,
                                           .from = self->here.last + 1,
                                           .to = self->there.last,
                                           .limit = UINT64_MAX,
                                           .visit = copy_message,
                                           .context = self};
     self->told_at = loop_clock();
-    enum err err = nats_client_walk(self->import->theirs, &walk, note);
+    enum err err = nats_client_scan_stream(self->import->theirs, &walk, note);
     TRY(copy_settle(self, &self->import->import.round.copied, note));
     TRY(err);
     return self->sent < self->there.last ? copy_skip(self, self->there.last, note) : ERR_OK;
@@ -419,10 +421,10 @@ static enum err copy_remove(struct copying *self, uint64_t sequence, struct err_
                    : ERR_OK;
     }
     if (self->ahead == 0) {
-        TRY(nats_client_begin(ours, note));
+        TRY(nats_client_ensure_connected(ours, note));
     }
-    TRY(nats_client_api_ahead(
-        ours, (struct nats_client_call){"STREAM.MSG.DELETE", self->name, NULL},
+    TRY(nats_client_send_api(
+        ours, (struct nats_client_api_subject){"STREAM.MSG.DELETE", self->name, NULL},
         json_pack("{sI sb}", "seq", (json_int_t)sequence, "no_erase", 1), note));
     self->ahead++;
     return self->ahead == COPY_AHEAD ? copy_settle(self, &self->import->import.round.removed, note)
@@ -432,8 +434,9 @@ static enum err copy_remove(struct copying *self, uint64_t sequence, struct err_
 static enum err copy_ask_gaps(const struct copying *self, struct nats_client *nats_client,
                               json_t **ret_info, struct err_note *note)
 {
-    return nats_client_api(nats_client, (struct nats_client_call){"STREAM.INFO", self->name, NULL},
-                           json_pack("{sb}", "deleted_details", 1), ret_info, note);
+    return nats_client_call_api(nats_client,
+                                (struct nats_client_api_subject){"STREAM.INFO", self->name, NULL},
+                                json_pack("{sb}", "deleted_details", 1), ret_info, note);
 }
 
 /* True if the ascending JSON array `list` contains `sequence`. `*at` is a cursor into the array, so
@@ -501,7 +504,7 @@ struct sifting {
     size_t at;
 };
 
-static enum err sift_here(void *context, const struct nats_client_stored *message,
+static enum err sift_here(void *context, const struct nats_client_stream_msg *message,
                           struct err_note *note)
 {
     struct sifting *sifting = context;
@@ -510,7 +513,7 @@ static enum err sift_here(void *context, const struct nats_client_stored *messag
     return ERR_OK;
 }
 
-static enum err sift_there(void *context, const struct nats_client_stored *message,
+static enum err sift_there(void *context, const struct nats_client_stream_msg *message,
                            struct err_note *note)
 {
     struct sifting *sifting = context;
@@ -529,7 +532,7 @@ static enum err sift_there(void *context, const struct nats_client_stored *messa
 static enum err copy_remove_sifted(struct copying *self, struct err_note *note)
 {
     struct sifting sifting;
-    struct nats_client_walk ours = {.stream = self->name,
+    struct nats_client_scan ours = {.stream = self->name,
                                     .to = self->sent,
                                     .limit = SIFTED_MAX,
                                     .visit = sift_here,
@@ -537,18 +540,18 @@ static enum err copy_remove_sifted(struct copying *self, struct err_note *note)
     enum err err = ERR_OK;
     do {
         sifting.count = sifting.at = 0;
-        err = nats_client_walk(self->import->ours, &ours, note);
+        err = nats_client_scan_stream(self->import->ours, &ours, note);
         if (err != ERR_OK || sifting.count == 0) {
             return err;
         }
-        const struct nats_client_walk theirs = {.stream = self->name,
+        const struct nats_client_scan theirs = {.stream = self->name,
                                                 .from = sifting.sequences[0],
                                                 .to = sifting.sequences[sifting.count - 1],
                                                 .limit = UINT64_MAX,
                                                 .visit = sift_there,
                                                 .context = &sifting};
         ours.from = theirs.to + 1;
-        err = nats_client_walk(self->import->theirs, &theirs, note);
+        err = nats_client_scan_stream(self->import->theirs, &theirs, note);
         for (size_t i = 0; i < sifting.count && err == ERR_OK; i++) {
             if (sifting.sequences[i] != 0) {
                 err = copy_remove(self, sifting.sequences[i], note);
@@ -723,15 +726,15 @@ static uint64_t count_missing(const json_t *info, struct extent here)
 enum err nats_import_count(struct nats_import *import, const json_t *there, struct err_note *note)
 {
     const char *name = client_text(json_object_get(there, "config"), "name");
-    const struct nats_client_call call = {"STREAM.INFO", name, NULL};
+    const struct nats_client_api_subject call = {"STREAM.INFO", name, NULL};
     json_t *info = NULL;
-    enum err err = nats_client_api(import->ours, call, NULL, &info, note);
+    enum err err = nats_client_call_api(import->ours, call, NULL, &info, note);
     struct extent here = extent_of(info);
     json_decref(info);
     if (err != ERR_OK || count_missing(there, here) == 0) {
         return err;
     }
-    TRY(nats_client_api(import->theirs, call, NULL, &info, note));
+    TRY(nats_client_call_api(import->theirs, call, NULL, &info, note));
     unsigned long long missing = count_missing(info, here);
     bool has_subject_limit =
         client_number(json_object_get(info, "config"), "max_msgs_per_subject") > 0;

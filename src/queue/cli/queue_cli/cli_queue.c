@@ -35,7 +35,7 @@ static int queue_ask_node(const struct cli_work *work, struct nats_client_cfg *c
 
 int cli_queue_courier(const struct cli_work *work, struct nats_client **ret_courier)
 {
-    struct nats_client_cfg cfg = {.patience = CLK_S(work->options.timeout_s),
+    struct nats_client_cfg cfg = {.timeout = CLK_S(work->options.timeout_s),
                                   .token = client_token()};
     struct err_note note = {{0}};
     const char *url = queue_options(work)->nats;
@@ -94,8 +94,8 @@ bool cli_queue_begin(const struct cli_call *call, size_t min, size_t max, bool o
 
 int cli_queue_end(struct cli_queue *queue, enum err err, int code)
 {
-    bool is_node = nats_client_meets_node(queue->nats_client);
-    const enum nats_client_cause cause = nats_client_cause(queue->nats_client);
+    bool is_node = nats_client_is_flotilla(queue->nats_client);
+    const enum nats_client_error_cause cause = nats_client_last_cause(queue->nats_client);
     nats_client_free(queue->nats_client);
     if (err == ERR_OK) {
         return code;
@@ -134,7 +134,7 @@ void cli_queue_fetch_names(const struct cli_work *work, const char *url, json_t 
     if (cli_queue_courier(&asking, &nats_client) != CLIENT_OK) {
         return;
     }
-    if (nats_client_list(nats_client, NULL, &streams, &note) == ERR_OK) {
+    if (nats_client_list_infos(nats_client, NULL, &streams, &note) == ERR_OK) {
         for (size_t i = 0; i < json_array_size(streams); i++) {
             const json_t *config = json_object_get(json_array_get(streams, i), "config");
             (void)json_array_append(found, json_object_get(config, "name"));

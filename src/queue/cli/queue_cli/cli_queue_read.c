@@ -24,7 +24,7 @@ enum {
 struct reading {
     struct cli_queue queue;
     struct cli_dump dump;
-    struct nats_client_walk walk;
+    struct nats_client_scan walk;
     uint64_t count;
     char dead[DEAD_NAME_MAX];
     char filter[2 * DEAD_NAME_MAX + sizeof("$DEAD.")];
@@ -56,7 +56,7 @@ static bool read_begin(const struct cli_call *call, size_t words, struct reading
     }
     const struct queue_cli_options *options = queue_options(&self->queue.work);
     self->walk =
-        (struct nats_client_walk){.stream = self->queue.stream,
+        (struct nats_client_scan){.stream = self->queue.stream,
                                   .filter = options->subject,
                                   .to = UINT64_MAX,
                                   .limit = options->limit > 0 ? options->limit : SHOWN_DEFAULT,
@@ -96,7 +96,7 @@ static void print_text(struct cli_dump *dump, struct bytes text, const char *lin
     }
 }
 
-static void print_message(struct cli_dump *dump, const struct nats_client_stored *message,
+static void print_message(struct cli_dump *dump, const struct nats_client_stream_msg *message,
                           size_t most)
 {
     struct natsmsg_field field;
@@ -122,7 +122,7 @@ static void print_message(struct cli_dump *dump, const struct nats_client_stored
     cli_dump_text(dump, "\n");
 }
 
-static void print_message_json(struct cli_dump *dump, const struct nats_client_stored *message)
+static void print_message_json(struct cli_dump *dump, const struct nats_client_stream_msg *message)
 {
     struct json_out *out = &dump->out;
     struct natsmsg_field field;
@@ -146,7 +146,7 @@ static void print_message_json(struct cli_dump *dump, const struct nats_client_s
 
 /* ---- peek ------------------------------------------------------------------------------------ */
 
-static enum err peek_visit(void *context, const struct nats_client_stored *message,
+static enum err peek_visit(void *context, const struct nats_client_stream_msg *message,
                            struct err_note *note)
 {
     struct reading *self = context;
@@ -167,12 +167,12 @@ static enum err peek_visit(void *context, const struct nats_client_stored *messa
 
 static enum err peek_find_last(struct reading *self)
 {
-    const struct nats_client_call call = {"STREAM.MSG.GET", self->walk.stream, NULL};
+    const struct nats_client_api_subject call = {"STREAM.MSG.GET", self->walk.stream, NULL};
     const char *filter = self->walk.filter != NULL ? self->walk.filter : ">";
     json_t *answer = NULL;
     enum err err =
-        nats_client_api(self->queue.nats_client, call, json_pack("{ss}", "last_by_subj", filter),
-                        &answer, &self->queue.note);
+        nats_client_call_api(self->queue.nats_client, call,
+                             json_pack("{ss}", "last_by_subj", filter), &answer, &self->queue.note);
     self->walk.from = client_number(json_object_get(answer, "message"), "seq");
     self->walk.to = self->walk.from;
     json_decref(answer);
@@ -197,7 +197,7 @@ int cli_queue_peek(const struct cli_call *call)
     self.walk.limit = options->raw ? 1 : self.walk.limit;
     enum err err = options->last ? peek_find_last(&self) : ERR_OK;
     if (err == ERR_OK) {
-        err = nats_client_walk(self.queue.nats_client, &self.walk, &self.queue.note);
+        err = nats_client_scan_stream(self.queue.nats_client, &self.walk, &self.queue.note);
     }
     if (err == ERR_OK && self.count == 0) {
         bool wants_one = self.walk.from == self.walk.to || options->raw;
@@ -209,7 +209,7 @@ int cli_queue_peek(const struct cli_call *call)
 
 /* ---- dead letters ---------------------------------------------------------------------------- */
 
-static struct bytes letter_field(const struct nats_client_stored *letter, const char *name)
+static struct bytes letter_field(const struct nats_client_stream_msg *letter, const char *name)
 {
     struct bytes value = BYTES_LITERAL("-");
     (void)natsmsg_find_field(letter->headers, bytes_of_str(name), &value);
@@ -226,13 +226,14 @@ static enum err letters_walk(struct reading *self, uint64_t *ret_total)
     (void)snprintf(self->dead, sizeof(self->dead), "%s-dead", queue->stream);
     (void)snprintf(self->filter, sizeof(self->filter), "$DEAD.%s.%s", queue->stream,
                    consumer != NULL ? consumer : ">");
-    enum err err = nats_client_api(queue->nats_client,
-                                   (struct nats_client_call){"STREAM.INFO", self->dead, NULL}, NULL,
-                                   &info, &queue->note);
+    enum err err = nats_client_call_api(
+        queue->nats_client, (struct nats_client_api_subject){"STREAM.INFO", self->dead, NULL}, NULL,
+        &info, &queue->note);
     if (err == ERR_NOT_FOUND) {
-        TRY(nats_client_api(queue->nats_client,
-                            (struct nats_client_call){"STREAM.INFO", queue->stream, NULL}, NULL,
-                            NULL, &queue->note));
+        TRY(nats_client_call_api(
+            queue->nats_client,
+            (struct nats_client_api_subject){"STREAM.INFO", queue->stream, NULL}, NULL, NULL,
+            &queue->note));
         return err_note_set(&queue->note, ERR_NOT_FOUND,
                             "no consumer of %.80s keeps dead letters; set \"dead_letter\": "
                             "\"true\" in the consumer's metadata",
@@ -245,10 +246,10 @@ static enum err letters_walk(struct reading *self, uint64_t *ret_total)
     self->walk.filter = self->filter;
     self->walk.to = last < self->walk.to ? last : self->walk.to;
     TRY(err);
-    return nats_client_walk(queue->nats_client, &self->walk, &queue->note);
+    return nats_client_scan_stream(queue->nats_client, &self->walk, &queue->note);
 }
 
-static enum err dead_visit(void *context, const struct nats_client_stored *letter,
+static enum err dead_visit(void *context, const struct nats_client_stream_msg *letter,
                            struct err_note *note)
 {
     static const char *const FIELDS[] = {
@@ -333,8 +334,8 @@ static enum err replay_settle(struct replaying *self, struct err_note *note)
     for (size_t i = 0; i < count; i++) {
         struct natsmsg_op answer;
         size_t number = 0;
-        TRY(nats_client_hear(self->sender, &answer, &number, note));
-        enum err err = nats_client_judge(self->sender, &answer, NULL, note);
+        TRY(nats_client_next_response(self->sender, &answer, &number, note));
+        enum err err = nats_client_parse_response(self->sender, &answer, NULL, note);
         self->reading.count += err == ERR_OK;
         /* print only the batch's first error; the others usually have the same cause */
         if (err != ERR_OK && self->refused == refused) {
@@ -346,7 +347,7 @@ static enum err replay_settle(struct replaying *self, struct err_note *note)
     return ERR_OK;
 }
 
-static enum err replay_visit(void *context, const struct nats_client_stored *letter,
+static enum err replay_visit(void *context, const struct nats_client_stream_msg *letter,
                              struct err_note *note)
 {
     struct replaying *self = CONTAINER_OF(context, struct replaying, reading);
@@ -360,11 +361,11 @@ static enum err replay_visit(void *context, const struct nats_client_stored *let
     /* the buffer can hold twice the largest response */
     CHECK_OK(natsmsg_letter_replay(&dead, &self->room, &message.subject, &message.headers));
     if (self->sender == NULL) { /* connect to the same server that returned the dead letter */
-        self->sender = nats_client_twin(self->reading.queue.nats_client);
+        self->sender = nats_client_clone(self->reading.queue.nats_client);
     }
-    enum err err = self->ahead == 0 ? nats_client_begin(self->sender, note) : ERR_OK;
+    enum err err = self->ahead == 0 ? nats_client_ensure_connected(self->sender, note) : ERR_OK;
     if (err == ERR_OK) {
-        err = nats_client_ask(self->sender, &message, note);
+        err = nats_client_send_request(self->sender, &message, note);
     }
     if (err == ERR_TOO_LARGE) {
         replay_refused(self, letter->sequence, note->text);
@@ -387,7 +388,7 @@ int cli_queue_replay(const struct cli_call *call)
     if (!read_begin(call, 2, reading, &code)) {
         return code;
     }
-    buf_init(&self.room, 2 * (size_t)NATS_CLIENT_ANSWER_MAX);
+    buf_init(&self.room, 2 * (size_t)NATS_CLIENT_RESPONSE_MAX);
     reading->walk.visit = replay_visit;
     reading->walk.limit =
         queue_options(&queue->work)->limit > 0 ? queue_options(&queue->work)->limit : UINT64_MAX;

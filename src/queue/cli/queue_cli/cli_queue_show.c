@@ -105,7 +105,7 @@ int cli_queue_ls(const struct cli_call *call)
     if (!cli_queue_begin(call, 0, 0, false, &queue, &code)) {
         return code;
     }
-    enum err err = nats_client_list(queue.nats_client, NULL, &streams, &queue.note);
+    enum err err = nats_client_list_infos(queue.nats_client, NULL, &streams, &queue.note);
     if (err == ERR_OK) {
         code = queue.work.options.json ? client_print_json(&queue.work.client, streams)
                                        : show_streams(&queue.work, streams);
@@ -242,11 +242,11 @@ int cli_queue_info(const struct cli_call *call)
     if (!cli_queue_begin(call, 1, 1, true, &queue, &code)) {
         return code;
     }
-    enum err err = nats_client_api(queue.nats_client,
-                                   (struct nats_client_call){"STREAM.INFO", queue.stream, NULL},
-                                   NULL, &stream, &queue.note);
+    enum err err = nats_client_call_api(
+        queue.nats_client, (struct nats_client_api_subject){"STREAM.INFO", queue.stream, NULL},
+        NULL, &stream, &queue.note);
     if (err == ERR_OK) {
-        err = nats_client_list(queue.nats_client, queue.stream, &consumers, &queue.note);
+        err = nats_client_list_infos(queue.nats_client, queue.stream, &consumers, &queue.note);
     }
     if (err == ERR_OK && queue.work.options.json) {
         (void)json_object_set(stream, "consumers", consumers);

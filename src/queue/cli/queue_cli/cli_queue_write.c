@@ -40,9 +40,9 @@ static int publish_headers(const struct cli_work *work, struct buf *to)
 static enum err publish_has_stream(struct cli_queue *queue, const char *subject)
 {
     json_t *names = NULL;
-    enum err err =
-        nats_client_api(queue->nats_client, (struct nats_client_call){"STREAM.NAMES", NULL, NULL},
-                        json_pack("{ss}", "subject", subject), &names, &queue->note);
+    enum err err = nats_client_call_api(
+        queue->nats_client, (struct nats_client_api_subject){"STREAM.NAMES", NULL, NULL},
+        json_pack("{ss}", "subject", subject), &names, &queue->note);
     if (err == ERR_OK && json_array_size(json_object_get(names, "streams")) == 0) {
         err = err_note_set(&queue->note, ERR_NOT_FOUND,
                            "no stream matches this subject, so nothing was sent; list the streams "
@@ -96,7 +96,7 @@ int cli_queue_publish(const struct cli_call *call)
     }
     struct natsmsg_op message = {.subject = bytes_of_str(queue.work.words.at[0])};
     buf_init(&headers, STREAM_HEADERS_MAX);
-    buf_init(&data, NATS_CLIENT_ANSWER_MAX);
+    buf_init(&data, NATS_CLIENT_RESPONSE_MAX);
     code = subject_is_literal(message.subject)
                ? publish_headers(&queue.work, &headers)
                : cli_usage(call, "the subject must not contain white space or wildcards, for "
@@ -109,7 +109,7 @@ int cli_queue_publish(const struct cli_call *call)
     enum err err = ERR_OK;
     if (code == CLIENT_OK) {
         err = queue_options(&queue.work)->core
-                  ? nats_client_tell(queue.nats_client, &message, &queue.note)
+                  ? nats_client_publish(queue.nats_client, &message, &queue.note)
                   : publish_stored(&queue, &message, &code);
     }
     buf_done(&headers);
@@ -129,9 +129,9 @@ enum {
 static enum err look_up(struct cli_queue *queue, const char *consumer, json_t **ret_info)
 {
     struct err_note note = {{0}};
-    const struct nats_client_call call = {consumer != NULL ? "CONSUMER.INFO" : "STREAM.INFO",
-                                          queue->stream, consumer};
-    enum err err = nats_client_api(queue->nats_client, call, NULL, ret_info, &note);
+    const struct nats_client_api_subject call = {consumer != NULL ? "CONSUMER.INFO" : "STREAM.INFO",
+                                                 queue->stream, consumer};
+    enum err err = nats_client_call_api(queue->nats_client, call, NULL, ret_info, &note);
     if (err != ERR_NOT_FOUND && err != ERR_REFUSED) {
         return ERR_OK;
     }
@@ -176,8 +176,8 @@ static enum err add_stream(struct cli_queue *queue, json_t *config, const char *
         json_decref(config);
         return err;
     }
-    const struct nats_client_call making = {"STREAM.CREATE", queue->stream, NULL};
-    TRY(nats_client_api(queue->nats_client, making, config, NULL, &queue->note));
+    const struct nats_client_api_subject making = {"STREAM.CREATE", queue->stream, NULL};
+    TRY(nats_client_call_api(queue->nats_client, making, config, NULL, &queue->note));
     (void)client_fail(&queue->work.client, CLIENT_OK,
                       is_new ? "created stream %s (subjects %s, retention %s)"
                              : "stream %s already exists (subjects %s, retention %s)",
@@ -259,9 +259,10 @@ int cli_queue_purge(const struct cli_call *call)
                              "keep", (json_int_t)options->newest);
     err = body == NULL /* never send the request without its filter, which would purge everything */
               ? err_note_set(&queue.note, ERR_BAD_INPUT, "--subject is not valid UTF-8")
-              : nats_client_api(queue.nats_client,
-                                (struct nats_client_call){"STREAM.PURGE", queue.stream, NULL}, body,
-                                &answer, &queue.note);
+              : nats_client_call_api(
+                    queue.nats_client,
+                    (struct nats_client_api_subject){"STREAM.PURGE", queue.stream, NULL}, body,
+                    &answer, &queue.note);
     if (err == ERR_OK) {
         char line[64];
         (void)snprintf(line, sizeof(line),
@@ -292,9 +293,9 @@ int cli_queue_rm(const struct cli_call *call)
     if (err != ERR_OK || code != CLIENT_OK) {
         return cli_queue_end(&queue, err, code);
     }
-    const struct nats_client_call removal = {consumer != NULL ? "CONSUMER.DELETE" : "STREAM.DELETE",
-                                             queue.stream, consumer};
-    err = nats_client_api(queue.nats_client, removal, NULL, NULL, &queue.note);
+    const struct nats_client_api_subject removal = {
+        consumer != NULL ? "CONSUMER.DELETE" : "STREAM.DELETE", queue.stream, consumer};
+    err = nats_client_call_api(queue.nats_client, removal, NULL, NULL, &queue.note);
     if (err == ERR_OK) {
         code = client_fail(&queue.work.client, CLIENT_OK, "deleted %s", what);
     }
