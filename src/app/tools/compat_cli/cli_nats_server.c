@@ -193,8 +193,8 @@ static void tell_of_old_store(const struct stand_in *it)
 
 static void tell_of_caps(const struct nats_conf *conf)
 {
-    if (conf->capped.len > 0) {
-        (void)fwrite(conf->capped.data, 1, conf->capped.len, stderr);
+    if (conf->warnings.len > 0) {
+        (void)fwrite(conf->warnings.data, 1, conf->warnings.len, stderr);
     }
 }
 
@@ -212,8 +212,8 @@ static int run_stand_in(struct stand_in *it)
         (void)fprintf(stderr, "%s: cannot start: %s\n", it->call->title, note.text);
         return CLIENT_FAILED;
     }
-    if (conf->passed.len > 0) {
-        log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s", BYTES_PRINT(buf_bytes(&conf->passed)));
+    if (conf->ignored.len > 0) {
+        log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s", BYTES_PRINT(buf_bytes(&conf->ignored)));
     }
     tell_of_caps(conf);
     if (it->scratch[0] != '\0') {
@@ -249,9 +249,9 @@ static int test_stand_in(const struct stand_in *it, enum err err, const struct e
         (void)fprintf(stderr, "%s: %s\n", it->call->title, note->text);
         return CLIENT_FAILED;
     }
-    if (conf->passed.len > 0) {
+    if (conf->ignored.len > 0) {
         (void)fprintf(stderr, "%s: ignored: %.*s\n", it->call->title,
-                      BYTES_PRINT(buf_bytes(&conf->passed)));
+                      BYTES_PRINT(buf_bytes(&conf->ignored)));
     }
     tell_of_caps(conf);
     (void)fprintf(stderr, "nats-server: configuration file %s is valid\n", conf->file);
@@ -276,7 +276,7 @@ static int obey_stand_in(struct stand_in *it)
     if (err == ERR_OK && conf->test && conf->file == NULL) {
         err = err_note_set(&note, ERR_BAD_INPUT, "-t requires -c FILE");
     }
-    if (err == ERR_OK && !conf->test && nats_conf_is_fleeting(conf)) {
+    if (err == ERR_OK && !conf->test && nats_conf_is_temporary(conf)) {
         err = cli_scratch_make(it->scratch, &note);
         conf->config.cluster.data = it->scratch;
     }

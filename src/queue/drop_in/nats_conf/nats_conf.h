@@ -22,8 +22,8 @@ struct conf_value;
 struct nats_conf {
     struct config config; /* the resulting Flotilla settings */
     struct nats_users *users;
-    struct buf passed; /* names of the ignored settings, separated by ", " */
-    struct buf capped; /* one warning line for each value that was capped or is unsupported */
+    struct buf ignored;  /* names of the ignored settings, separated by ", " */
+    struct buf warnings; /* one warning line for each value that was capped or is unsupported */
 
     /* The action that the command line requests. */
     bool help;
@@ -50,7 +50,7 @@ struct nats_conf {
     bool verifies;
     bool tls_first;
     bool allows_plain;
-    const char *authorities;
+    const char *ca_file;
 
     const char *websocket_host;
     const char *websocket_port;
@@ -61,7 +61,7 @@ struct nats_conf {
     const char *cluster_host;
     const char *cluster_port;
     const char *cluster_advertise;
-    bool hides_itself;
+    bool no_advertise;
     const struct conf_value *routes;
 
     /* Private results of planning. */
@@ -90,7 +90,7 @@ ERR_CHECKED enum err nats_conf_read_text(struct nats_conf *conf, struct bytes te
 bool nats_conf_has_users(const struct nats_conf *conf);
 /* Returns whether no data needs to outlive the process, because there is no store directory,
  * JetStream or cluster. */
-bool nats_conf_is_fleeting(const struct nats_conf *conf);
+bool nats_conf_is_temporary(const struct nats_conf *conf);
 /* Completes conf->config and converts it into a server plan. The caller may set config.data
  * beforehand. Picks a free port wherever the port is -1. Unless conf->test is set, resolves the
  * routes' host names, which can take up to a minute. A new server that must join waits until a

@@ -66,8 +66,8 @@ void nats_conf_init(struct nats_conf *conf)
         "off";
     conf->config.logs.loki = conf->config.logs.syslog = "off";
     arena_init(&conf->users->arena, ARENA_CHUNK, (size_t)CONF_MEMORY_MIB << 20);
-    buf_init(&conf->passed, SIZE_MAX); /* bounded by the size of the configuration */
-    buf_init(&conf->capped, SIZE_MAX); /* one line for each of a few keys */
+    buf_init(&conf->ignored, SIZE_MAX);  /* bounded by the size of the configuration */
+    buf_init(&conf->warnings, SIZE_MAX); /* one line for each of a few keys */
     conf->root = conf_alloc(conf, sizeof(*conf->root));
     CHECK(conf->root != NULL);
     conf->root->kind = CONF_MAP;
@@ -77,8 +77,8 @@ void nats_conf_done(struct nats_conf *conf)
 {
     config_done(&conf->config);
     nats_users_free(conf->users);
-    buf_done(&conf->passed);
-    buf_done(&conf->capped);
+    buf_done(&conf->ignored);
+    buf_done(&conf->warnings);
 }
 
 /* Returns the table entry for the flag `name`, or NULL. Flag names are case-sensitive. */
@@ -97,8 +97,8 @@ static const struct server_flag *find_server_flag(struct bytes name)
 }
 
 /* Parses the flag at argv[*at] and its value, and advances `*at` past both. */
-static enum err take_argument(int argc, char **argv, int *at, const struct server_flag **ret_flag,
-                              struct conf_value *ret_value, struct err_note *note)
+static enum err parse_next_flag(int argc, char **argv, int *at, const struct server_flag **ret_flag,
+                                struct conf_value *ret_value, struct err_note *note)
 {
     struct flag_of_go given = flags_go_split(argv[(*at)++]);
     const char *word = given.word;
@@ -114,57 +114,57 @@ static enum err take_argument(int argc, char **argv, int *at, const struct serve
     return ERR_OK;
 }
 
-static enum err take_command_flag(struct nats_conf *conf, const struct conf_value *value,
-                                  struct err_note *note)
+static enum err apply_command_flag(struct nats_conf *conf, const struct conf_value *value,
+                                   struct err_note *note)
 {
-    if (conf_is_called(value, "config|signal")) {
-        *(conf_is_called(value, "config") ? &conf->file : &conf->signal) = value->text;
+    if (conf_name_matches(value, "config|signal")) {
+        *(conf_name_matches(value, "config") ? &conf->file : &conf->signal) = value->text;
         return ERR_OK;
     }
-    return conf_switch(value,
-                       conf_is_called(value, "help")        ? &conf->help
-                       : conf_is_called(value, "version")   ? &conf->version
-                       : conf_is_called(value, "test")      ? &conf->test
-                       : conf_is_called(value, "jetstream") ? &conf->jetstream
-                                                            : &conf->has_tls,
-                       note);
+    return conf_parse_bool(value,
+                           conf_name_matches(value, "help")        ? &conf->help
+                           : conf_name_matches(value, "version")   ? &conf->version
+                           : conf_name_matches(value, "test")      ? &conf->test
+                           : conf_name_matches(value, "jetstream") ? &conf->jetstream
+                                                                   : &conf->has_tls,
+                           note);
 }
 
-static struct conf_value *put_copy(struct nats_conf *conf, struct conf_value *map,
-                                   const struct conf_value *value)
+static struct conf_value *put_value_copy(struct nats_conf *conf, struct conf_value *map,
+                                         const struct conf_value *value)
 {
     struct conf_value *copy = conf_alloc(conf, sizeof(*copy));
     if (copy == NULL || map == NULL || map->kind != CONF_MAP || value->name == NULL) {
         return NULL;
     }
     *copy = *value;
-    return conf_put(map, copy) == ERR_OK ? copy : NULL;
+    return conf_map_put(map, copy) == ERR_OK ? copy : NULL;
 }
 
-static enum err put_flag(struct nats_conf *conf, const struct server_flag *flag,
-                         struct conf_value *value, struct err_note *note)
+static enum err store_flag_as_setting(struct nats_conf *conf, const struct server_flag *flag,
+                                      struct conf_value *value, struct err_note *note)
 {
     struct conf_value *map =
-        flag->section[0] == '\0' ? conf->root : conf_find(conf->root, flag->section);
-    value->file = conf_keep(conf, bytes_of(value->file, strcspn(value->file, "=")));
+        flag->section[0] == '\0' ? conf->root : conf_map_find(conf->root, flag->section);
+    value->file = conf_copy_string(conf, bytes_of(value->file, strcspn(value->file, "=")));
     if (value->file == NULL) {
         return err_note_set(note, ERR_BAD_INPUT, "the file is too large");
     }
     if (map == NULL) {
-        map =
-            put_copy(conf, conf->root,
-                     &(struct conf_value){
-                         .kind = CONF_MAP, .name = flag->section, .text = "", .file = value->file});
+        map = put_value_copy(
+            conf, conf->root,
+            &(struct conf_value){
+                .kind = CONF_MAP, .name = flag->section, .text = "", .file = value->file});
     }
     if (flag->key == NULL) {
         size_t len = strcspn(value->text, "=");
-        value->name = conf_keep(conf, bytes_of(value->text, len));
+        value->name = conf_copy_string(conf, bytes_of(value->text, len));
         value->text = value->text[len] == '=' ? value->text + len + 1 : "true";
     }
-    return put_copy(conf, map, value) != NULL
+    return put_value_copy(conf, map, value) != NULL
                ? ERR_OK
-               : conf_refuse(value, note, "expected a block in { } for %s in the file",
-                             flag->section);
+               : conf_report_error(value, note, "expected a block in { } for %s in the file",
+                                   flag->section);
 }
 
 enum err nats_conf_read(struct nats_conf *conf, int argc, char **argv, struct err_note *note)
@@ -174,11 +174,11 @@ enum err nats_conf_read(struct nats_conf *conf, int argc, char **argv, struct er
         for (int at = 0; at < argc && err == ERR_OK;) {
             const struct server_flag *flag = NULL;
             struct conf_value value;
-            err = take_argument(argc, argv, &at, &flag, &value, note);
+            err = parse_next_flag(argc, argv, &at, &flag, &value, note);
             if (flag != NULL && flag->section == NULL && round == 0) {
-                err = take_command_flag(conf, &value, note);
+                err = apply_command_flag(conf, &value, note);
             } else if (flag != NULL && flag->section != NULL && round == 1) {
-                err = put_flag(conf, flag, &value, note);
+                err = store_flag_as_setting(conf, flag, &value, note);
             }
         }
         if (conf->help || conf->version || conf->signal != NULL) {
@@ -189,11 +189,11 @@ enum err nats_conf_read(struct nats_conf *conf, int argc, char **argv, struct er
         }
     }
     TRY(err);
-    return conf_take_keys(conf, note);
+    return conf_apply_settings(conf, note);
 }
 
 enum err nats_conf_read_text(struct nats_conf *conf, struct bytes text, struct err_note *note)
 {
     TRY(conf_parse(conf, NULL, text, note));
-    return conf_take_keys(conf, note);
+    return conf_apply_settings(conf, note);
 }

@@ -18,61 +18,61 @@
 
 enum {
     QUERY_PAUSE_MS = 100,
-    LOBBY_MS = 1000 /* several pauses, so that every waiting server is heard */
+    LISTEN_MS = 1000 /* several pauses, so that every waiting server is heard */
 };
 
 struct mesh_wait {
     const struct conf_mesh *mesh;
     struct secret_ring ring;
-    uint64_t heard; /* bit i is set if server i has shown the same list */
+    uint64_t agreeing; /* bit i is set if server i has shown the same list */
 };
 
-static uint64_t digest_with(uint64_t digest, const struct net_addr *addr)
+static uint64_t add_address_to_digest(uint64_t digest, const struct net_addr *addr)
 {
     char text[NET_ADDR_TEXT_MAX];
     return hash_bytes((struct hash_seed){digest, 0}, bytes_of_str(net_addr_format(addr, text)));
 }
 
-static uint64_t digest_of(const struct conf_mesh *mesh, size_t sender)
+static uint64_t server_list_digest(const struct conf_mesh *mesh, size_t sender)
 {
-    uint64_t digest = digest_with(0, &mesh->all[sender]);
+    uint64_t digest = add_address_to_digest(0, &mesh->all[sender]);
     for (size_t i = 0; i < mesh->count; i++) {
-        digest = digest_with(digest, &mesh->all[i]);
+        digest = add_address_to_digest(digest, &mesh->all[i]);
     }
     return digest;
 }
 
 static bool has_majority(const struct mesh_wait *wait)
 {
-    return (size_t)__builtin_popcountll(wait->heard) + 1 > wait->mesh->count / 2;
+    return (size_t)__builtin_popcountll(wait->agreeing) + 1 > wait->mesh->count / 2;
 }
 
-static bool hear_server(void *self, uint64_t digest)
+static bool on_server_query(void *self, uint64_t digest)
 {
     struct mesh_wait *wait = self;
     for (size_t i = 1; i < wait->mesh->count; i++) {
-        wait->heard |= digest == digest_of(wait->mesh, i) ? 1ULL << i : 0;
+        wait->agreeing |= digest == server_list_digest(wait->mesh, i) ? 1ULL << i : 0;
     }
     return has_majority(wait);
 }
 
 /* True if a route has a cluster, or refuses this server. The join request then reports why. */
-static bool is_time_to_join(const struct mesh_wait *wait)
+static bool should_join_now(const struct mesh_wait *wait)
 {
     const struct conf_mesh *mesh = wait->mesh;
-    struct peers_look *look = mem_alloc(sizeof(*look));
+    struct peers_look *cluster = mem_alloc(sizeof(*cluster));
     bool joins = false;
     for (size_t i = 0; i < mesh->count && !joins; i++) {
         struct err_note unused = {{0}};
         if (wait->ring.count == 0 && !net_addr_is_loopback(&mesh->all[i])) {
             joins = true;
         } else if (i != mesh->own) {
-            enum err err =
-                peers_look(&wait->ring, &mesh->all[i], digest_of(mesh, mesh->own), look, &unused);
-            joins = err == ERR_OK ? look->cluster_id != 0 : err != ERR_TIMEOUT;
+            enum err err = peers_look(&wait->ring, &mesh->all[i],
+                                      server_list_digest(mesh, mesh->own), cluster, &unused);
+            joins = err == ERR_OK ? cluster->cluster_id != 0 : err != ERR_TIMEOUT;
         }
     }
-    mem_free(look);
+    mem_free(cluster);
     return joins;
 }
 
@@ -83,15 +83,15 @@ enum err conf_mesh_wait(const struct nats_conf *conf, const struct conf_mesh *me
     struct mesh_wait wait = {.mesh = mesh};
     const struct peers_lobby_cfg lobby = {.secret = &wait.ring,
                                           .listen = mesh->listen,
-                                          .duration = CLK_MS(LOBBY_MS),
-                                          .looked = hear_server,
+                                          .duration = CLK_MS(LISTEN_MS),
+                                          .looked = on_server_query,
                                           .self = &wait};
     if (cluster->secret_file != NULL) {
         TRY(secret_file_read(cluster->secret_file, &wait.ring, note));
     }
     enum err err = ERR_OK;
     bool bootstraps = false;
-    for (bool is_first = true; err == ERR_OK && !is_time_to_join(&wait); is_first = false) {
+    for (bool is_first = true; err == ERR_OK && !should_join_now(&wait); is_first = false) {
         if (has_majority(&wait)) {
             bootstraps = true;
             break;

@@ -26,14 +26,15 @@
 enum {
     TEXT_BYTES_MAX = 600,
     ROUTES_MAX = 32,
-    LOOK_UPS_MAX = 60, /* attempts, one per second, since the other containers may not exist yet */
+    /* attempts, one per second, since the other containers may not exist yet */
+    RESOLVE_TRIES_MAX = 60,
     HTTP_ABOVE_NATS = 4278,
     PEER_ABOVE_NATS = 4078,
     PICKS_MAX = 1000,
     PORTS_APART = 100
 };
 
-struct meeting {
+struct cluster_routes {
     struct net_addr listen;
     struct net_addr own;
     struct net_addr all[ROUTES_MAX + 1];
@@ -45,13 +46,13 @@ struct meeting {
     size_t join_len; /* length of the prefix of `seeds` that fits into --join */
 };
 
-static const char *keep_address(struct nats_conf *conf, const struct net_addr *addr)
+static const char *copy_address_text(struct nats_conf *conf, const struct net_addr *addr)
 {
     char text[NET_ADDR_TEXT_MAX];
-    return conf_keep(conf, bytes_of_str(net_addr_format(addr, text)));
+    return conf_copy_string(conf, bytes_of_str(net_addr_format(addr, text)));
 }
 
-static enum err look_up_host(struct bytes host, uint16_t port, int tries, struct net_addr *ret_addr,
+static enum err resolve_host(struct bytes host, uint16_t port, int tries, struct net_addr *ret_addr,
                              struct err_note *note)
 {
     char name[NODE_HOST_PORT_MAX];
@@ -76,9 +77,9 @@ static enum err look_up_host(struct bytes host, uint16_t port, int tries, struct
     return err;
 }
 
-/* Returns the node's data directory, even before plan_store has run. Returns NULL if the directory
- * is not known yet because it depends on the port. */
-static const char *data_of(const struct nats_conf *conf, char path[TEXT_BYTES_MAX])
+/* Returns the node's data directory, even before plan_data_dir has run. Returns NULL if the
+ * directory is not known yet because it depends on the port. */
+static const char *data_dir_path(const struct nats_conf *conf, char path[TEXT_BYTES_MAX])
 {
     if (conf->config.cluster.data != NULL || conf->store_dir == NULL) {
         return conf->config.cluster.data;
@@ -89,19 +90,19 @@ static const char *data_of(const struct nats_conf *conf, char path[TEXT_BYTES_MA
 
 /* Resolves `host`, which refers to this server. If the name does not resolve, an existing member
  * falls back to config_member_address so that it can still start. */
-static enum err look_up_self(const struct nats_conf *conf, const char *host, uint16_t port,
-                             int tries, struct net_addr *ret_addr, struct err_note *note)
+static enum err resolve_own_host(const struct nats_conf *conf, const char *host, uint16_t port,
+                                 int tries, struct net_addr *ret_addr, struct err_note *note)
 {
     char path[TEXT_BYTES_MAX];
     struct net_addr addrs[RESOLVER_TRIED_MAX];
     struct err_note why = {{0}};
     size_t count = 0;
-    const char *data = data_of(conf, path);
+    const char *data = data_dir_path(conf, path);
     bool is_lost = resolver_is_host(bytes_of_str(host)) && config_member_id(data) != 0 &&
                    resolver_resolve(host, port, addrs, &count, &why) != ERR_OK;
     return is_lost && config_member_address(data, NULL, port, ret_addr)
                ? ERR_OK
-               : look_up_host(bytes_of_str(host), port, tries, ret_addr, note);
+               : resolve_host(bytes_of_str(host), port, tries, ret_addr, note);
 }
 
 /* True if the file names `port` for one of the NATS listeners, or if it was picked for one. */
@@ -137,19 +138,19 @@ static enum err pick_port(struct nats_conf *conf, struct net_addr *addr, struct 
 
 /* Resolves a listen address, and picks a free port if `port` is "-1". A NULL `host` means all
  * addresses. */
-static enum err settle_place(struct nats_conf *conf, const char *host, const char *port,
-                             struct net_addr *ret_addr, struct err_note *note)
+static enum err resolve_listen_address(struct nats_conf *conf, const char *host, const char *port,
+                                       struct net_addr *ret_addr, struct err_note *note)
 {
     uint64_t number = 0;
     bool is_any = text_parse_u64(bytes_of_str(port), &number) != ERR_OK;
-    TRY(look_up_self(conf, host != NULL ? host : "", (uint16_t)number, 1, ret_addr, note));
+    TRY(resolve_own_host(conf, host != NULL ? host : "", (uint16_t)number, 1, ret_addr, note));
     return is_any ? pick_port(conf, ret_addr, note) : ERR_OK;
 }
 
 /* Extracts the host and port from "nats://user:password@host:6222", in which everything but the
  * host is optional. Leaves `*port` unchanged if the URL has no port. */
-static enum err split_route(struct bytes url, char host[NODE_HOST_PORT_MAX], uint16_t *port,
-                            struct err_note *note)
+static enum err parse_route_url(struct bytes url, char host[NODE_HOST_PORT_MAX], uint16_t *port,
+                                struct err_note *note)
 {
     url.len -= url.len > 0 && url.data[url.len - 1] == '/' ? 1 : 0;
     for (size_t at = url.len; at > 0; at--) {
@@ -168,7 +169,7 @@ static enum err split_route(struct bytes url, char host[NODE_HOST_PORT_MAX], uin
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
-static bool is_own_route(const struct meeting *m, const struct net_addr *route)
+static bool is_own_route(const struct cluster_routes *m, const struct net_addr *route)
 {
     struct net_addr way;
     if (net_addr_eq(route, &m->listen) || (m->own.len > 0 && net_addr_eq(route, &m->own))) {
@@ -182,7 +183,7 @@ static bool is_own_route(const struct meeting *m, const struct net_addr *route)
     return net_addr_is_loopback(route) || net_addr_eq(&way, route);
 }
 
-static enum err add_route_seed(struct meeting *m, const char *host, uint16_t port)
+static enum err add_route_seed(struct cluster_routes *m, const char *host, uint16_t port)
 {
     char text[NET_ADDR_TEXT_MAX];
     struct net_addr addr;
@@ -196,17 +197,17 @@ static enum err add_route_seed(struct meeting *m, const char *host, uint16_t por
     return err;
 }
 
-static enum err add_route(struct meeting *m, struct bytes url, struct err_note *note)
+static enum err add_route(struct cluster_routes *m, struct bytes url, struct err_note *note)
 {
     char host[NODE_HOST_PORT_MAX];
     struct net_addr addr;
     uint16_t port = 6222;
     size_t known = 0;
-    TRY(split_route(url, host, &port, note));
+    TRY(parse_route_url(url, host, &port, note));
     if (m->is_member) {
         return add_route_seed(m, host, port);
     }
-    TRY(look_up_host(bytes_of_str(host), port, LOOK_UPS_MAX, &addr, note));
+    TRY(resolve_host(bytes_of_str(host), port, RESOLVE_TRIES_MAX, &addr, note));
     if (net_addr_is_any(&addr)) {
         TRY(net_addr_make(BYTES_LITERAL("127.0.0.1"), port, &addr));
     }
@@ -224,8 +225,8 @@ static enum err add_route(struct meeting *m, struct bytes url, struct err_note *
     return ERR_OK;
 }
 
-static enum err add_routes_of(struct meeting *m, const struct conf_value *value,
-                              struct err_note *note)
+static enum err add_route_list(struct cluster_routes *m, const struct conf_value *value,
+                               struct err_note *note)
 {
     struct bytes list = bytes_of_str(value->text);
     for (struct bytes url; text_next_item(&list, &url);) {
@@ -233,8 +234,8 @@ static enum err add_routes_of(struct meeting *m, const struct conf_value *value,
         enum err err = url.len > 0 ? add_route(m, url, &why) : ERR_OK;
         if (err != ERR_OK) {
             return err == ERR_FULL
-                       ? conf_refuse(value, note, "at most %d routes are allowed", ROUTES_MAX)
-                       : conf_refuse(value, note, "%s", why.text);
+                       ? conf_report_error(value, note, "at most %d routes are allowed", ROUTES_MAX)
+                       : conf_report_error(value, note, "%s", why.text);
         }
     }
     return ERR_OK;
@@ -242,7 +243,7 @@ static enum err add_routes_of(struct meeting *m, const struct conf_value *value,
 
 /* Determines the address at which other servers reach this server when it listens on all
  * addresses. */
-static enum err find_own_address(const struct nats_conf *conf, struct meeting *m,
+static enum err find_own_address(const struct nats_conf *conf, struct cluster_routes *m,
                                  struct err_note *note)
 {
     char name[NODE_HOST_PORT_MAX] = "127.0.0.1";
@@ -259,7 +260,7 @@ static enum err find_own_address(const struct nats_conf *conf, struct meeting *m
     if (conf->config.cluster.secret_file != NULL) {
         (void)gethostname(name, sizeof(name) - 1);
     }
-    enum err err = look_up_self(conf, name, port, 1, &m->own, note);
+    enum err err = resolve_own_host(conf, name, port, 1, &m->own, note);
     if (err != ERR_OK) {
         return err_note_wrap(
             note, err,
@@ -268,28 +269,31 @@ static enum err find_own_address(const struct nats_conf *conf, struct meeting *m
     return ERR_OK;
 }
 
-static enum err meet_routes(struct nats_conf *conf, struct meeting *m, struct err_note *note)
+static enum err resolve_routes(struct nats_conf *conf, struct cluster_routes *m,
+                               struct err_note *note)
 {
     const struct conf_value *routes = conf->routes;
-    enum err err = settle_place(conf, conf->cluster_host, conf->cluster_port, &m->listen, note);
+    enum err err =
+        resolve_listen_address(conf, conf->cluster_host, conf->cluster_port, &m->listen, note);
     if (err == ERR_OK && conf->cluster_advertise != NULL) {
         char host[NODE_HOST_PORT_MAX];
         uint16_t port = net_addr_port(&m->listen);
-        err = split_route(bytes_of_str(conf->cluster_advertise), host, &port, note);
+        err = parse_route_url(bytes_of_str(conf->cluster_advertise), host, &port, note);
         if (err == ERR_OK) {
-            err = look_up_self(conf, host, port, LOOK_UPS_MAX, &m->own, note);
+            err = resolve_own_host(conf, host, port, RESOLVE_TRIES_MAX, &m->own, note);
         }
     } else if (err == ERR_OK && !net_addr_is_any(&m->listen)) {
         m->own = m->listen;
     }
     if (err == ERR_OK && routes != NULL) {
-        err = add_routes_of(m, routes, note);
+        err = add_route_list(m, routes, note);
     }
     for (const struct conf_value *each = routes == NULL ? NULL : routes->first;
          each != NULL && err == ERR_OK; each = each->next) {
-        err = add_routes_of(m, each, note);
+        err = add_route_list(m, each, note);
     }
-    conf->config.cluster.seeds = m->seeds.len > 0 ? conf_keep(conf, buf_bytes(&m->seeds)) : NULL;
+    conf->config.cluster.seeds =
+        m->seeds.len > 0 ? conf_copy_string(conf, buf_bytes(&m->seeds)) : NULL;
     TRY(err);
     if (m->own.len == 0) {
         return find_own_address(conf, m, note);
@@ -297,7 +301,7 @@ static enum err meet_routes(struct nats_conf *conf, struct meeting *m, struct er
     return ERR_OK;
 }
 
-static int by_address_text(const void *left, const void *right)
+static int compare_address_texts(const void *left, const void *right)
 {
     char a[NET_ADDR_TEXT_MAX];
     char b[NET_ADDR_TEXT_MAX];
@@ -306,7 +310,7 @@ static int by_address_text(const void *left, const void *right)
 
 /* Returns how many of the first servers in m->all bootstrap the cluster, or 0 if this server joins
  * instead. m->all must be sorted and include this server. */
-static size_t count_founders(const struct meeting *m)
+static size_t count_initial_members(const struct cluster_routes *m)
 {
     size_t count = m->count == 1 || m->count == 3 || m->count == 5 ? m->count
                    : !m->names_itself                              ? 0
@@ -321,7 +325,7 @@ static size_t count_founders(const struct meeting *m)
 }
 
 /* Waits until this new server can join its routes, or sets `*founders` to 1 if it bootstraps. */
-static enum err wait_for_routes(const struct nats_conf *conf, const struct meeting *m,
+static enum err wait_for_routes(const struct nats_conf *conf, const struct cluster_routes *m,
                                 size_t *founders, struct err_note *note)
 {
     struct conf_mesh mesh = {.all = m->all, .count = m->count, .listen = m->listen};
@@ -334,7 +338,8 @@ static enum err wait_for_routes(const struct nats_conf *conf, const struct meeti
     return ERR_OK;
 }
 
-static enum err plan_members(struct nats_conf *conf, struct meeting *m, struct err_note *note)
+static enum err plan_members(struct nats_conf *conf, struct cluster_routes *m,
+                             struct err_note *note)
 {
     struct config *config = &conf->config;
     char text[NET_ADDR_TEXT_MAX];
@@ -346,16 +351,17 @@ static enum err plan_members(struct nats_conf *conf, struct meeting *m, struct e
             "servers on non-loopback addresses require a cluster secret: create it with \"flotilla "
             "secret new STORE_DIR/flotilla.secret\" and copy the file to each server");
     }
-    config->cluster.peer_listen = config->cluster.peer_listen != NULL ? config->cluster.peer_listen
-                                                                      : keep_address(conf, &m->own);
+    config->cluster.peer_listen = config->cluster.peer_listen != NULL
+                                      ? config->cluster.peer_listen
+                                      : copy_address_text(conf, &m->own);
     config->cluster.peer_everywhere = net_addr_is_any(&m->listen);
     if (config->cluster.peers != NULL || config->cluster.join != NULL) {
         return ERR_OK;
     }
-    enum conf_rejoin rejoin = conf_rejoin(conf, m->all, m->count);
+    enum conf_rejoin_result rejoin = conf_plan_rejoin(conf, m->all, m->count);
     m->all[m->count++] = m->own;
-    qsort(m->all, m->count, sizeof(m->all[0]), by_address_text);
-    size_t founders = rejoin == CONF_REJOIN_AS_NEW ? 0 : count_founders(m);
+    qsort(m->all, m->count, sizeof(m->all[0]), compare_address_texts);
+    size_t founders = rejoin == CONF_REJOIN_AS_NEW ? 0 : count_initial_members(m);
     if (founders == 0 && rejoin == CONF_REJOIN_NO_CLUSTER && !m->is_member &&
         config_member_id(config->cluster.data) == 0) {
         TRY(wait_for_routes(conf, m, &founders, note));
@@ -364,7 +370,7 @@ static enum err plan_members(struct nats_conf *conf, struct meeting *m, struct e
         return ERR_OK;
     }
     if (founders == 0) {
-        config->cluster.join = conf_keep(conf, bytes_of(m->seeds.data, m->join_len));
+        config->cluster.join = conf_copy_string(conf, bytes_of(m->seeds.data, m->join_len));
         return ERR_OK;
     }
     conf->has_founders = true;
@@ -373,7 +379,7 @@ static enum err plan_members(struct nats_conf *conf, struct meeting *m, struct e
         err = buf_printf(&list, "%s%zu=%s", i > 0 ? "," : "", i + 1,
                          net_addr_format(&m->all[i], text));
     }
-    config->cluster.peers = conf_keep(conf, buf_bytes(&list));
+    config->cluster.peers = conf_copy_string(conf, buf_bytes(&list));
     buf_done(&list);
     return err;
 }
@@ -382,9 +388,9 @@ static enum err plan_cluster(struct nats_conf *conf, struct err_note *note)
 {
     char path[TEXT_BYTES_MAX];
     (void)snprintf(path, sizeof(path), "%s/peers", conf->config.cluster.data);
-    struct meeting m = {.is_member = access(path, F_OK) == 0};
+    struct cluster_routes m = {.is_member = access(path, F_OK) == 0};
     buf_init(&m.seeds, (size_t)ROUTES_MAX * (NODE_HOST_PORT_MAX + 8));
-    enum err err = meet_routes(conf, &m, note);
+    enum err err = resolve_routes(conf, &m, note);
     if (err == ERR_OK) {
         err = plan_members(conf, &m, note);
     }
@@ -394,13 +400,13 @@ static enum err plan_cluster(struct nats_conf *conf, struct err_note *note)
 
 /* ---- the node -------------------------------------------------------------------------------- */
 
-bool nats_conf_is_fleeting(const struct nats_conf *conf)
+bool nats_conf_is_temporary(const struct nats_conf *conf)
 {
     return conf->store_dir == NULL && conf->config.cluster.data == NULL && !conf->jetstream &&
            conf->cluster_port == NULL;
 }
 
-static enum err plan_store(struct nats_conf *conf, uint16_t port, struct err_note *note)
+static enum err plan_data_dir(struct nats_conf *conf, uint16_t port, struct err_note *note)
 {
     char path[TEXT_BYTES_MAX];
     const char *above = getenv("TMPDIR");
@@ -408,7 +414,7 @@ static enum err plan_store(struct nats_conf *conf, uint16_t port, struct err_not
     if (conf->store_dir != NULL) {
         (void)snprintf(path, sizeof(path), "%s/flotilla.secret", conf->store_dir);
         if (conf->config.cluster.secret_file == NULL && access(path, F_OK) == 0) {
-            conf->config.cluster.secret_file = conf_keep(conf, bytes_of_str(path));
+            conf->config.cluster.secret_file = conf_copy_string(conf, bytes_of_str(path));
         }
         (void)snprintf(path, sizeof(path), "%s/flotilla", conf->store_dir);
     } else if (conf->config.cluster.data == NULL) {
@@ -420,11 +426,11 @@ static enum err plan_store(struct nats_conf *conf, uint16_t port, struct err_not
         }
         conf->has_default_store = true;
         if (!conf->test) {
-            TRY(conf_vacate_store(conf, path, note));
+            TRY(conf_move_foreign_store(conf, path, note));
         }
     }
     if (conf->config.cluster.data == NULL) {
-        conf->config.cluster.data = conf_keep(conf, bytes_of_str(path));
+        conf->config.cluster.data = conf_copy_string(conf, bytes_of_str(path));
     }
     return ERR_OK;
 }
@@ -436,31 +442,31 @@ static enum err plan_certificates(struct nats_conf *conf, struct err_note *note)
         return ERR_OK;
     }
     if (config->cluster.tls_certificate == NULL || config->cluster.tls_key == NULL ||
-        (conf->verifies && conf->authorities == NULL)) {
+        (conf->verifies && conf->ca_file == NULL)) {
         return err_note_set(
             note, ERR_BAD_INPUT,
             "tls requires cert_file and key_file, and also ca_file to verify clients");
     }
-    config->cluster.tls_clients = conf->verifies ? conf->authorities : NULL;
+    config->cluster.tls_clients = conf->verifies ? conf->ca_file : NULL;
     config->queue.tls = conf->tls_first ? "first" : conf->allows_plain ? "optional" : "on";
     return ERR_OK;
 }
 
 /* Returns a loopback address whose port is `above` away from the client port, as with the default
  * ports. Avoids the ports of the NATS listeners. */
-static const char *port_beside(struct nats_conf *conf, uint16_t port, int above)
+static const char *derive_loopback_address(struct nats_conf *conf, uint16_t port, int above)
 {
     char text[NET_ADDR_TEXT_MAX];
     int step = port + above + 3 * PORTS_APART > UINT16_MAX ? -1 : 1;
     for (int derived = port + step * above;; derived += step * PORTS_APART) {
         (void)snprintf(text, sizeof(text), "127.0.0.1:%d", derived);
         if (!is_port_taken(conf, derived)) {
-            return conf_keep(conf, bytes_of_str(text));
+            return conf_copy_string(conf, bytes_of_str(text));
         }
     }
 }
 
-static const char *if_a_name(const char *text)
+static const char *valid_node_name_or_null(const char *text)
 {
     return text != NULL && strlen(text) < NODE_NAME_MAX && text[strspn(text, NAME_LETTERS)] == '\0'
                ? text
@@ -472,24 +478,26 @@ static enum err plan_nats_ports(struct nats_conf *conf, uint16_t *ret_port, stru
     struct queue_settings *nats = &conf->config.queue;
     char text[TEXT_BYTES_MAX];
     struct net_addr addr;
-    TRY(settle_place(conf, conf->host, conf->port != NULL ? conf->port : "4222", &addr, note));
+    TRY(resolve_listen_address(conf, conf->host, conf->port != NULL ? conf->port : "4222", &addr,
+                               note));
     *ret_port = net_addr_port(&addr);
-    nats->addr = keep_address(conf, &addr);
-    if (conf->hides_itself) {
+    nats->addr = copy_address_text(conf, &addr);
+    if (conf->no_advertise) {
         nats->advertise = "off";
     } else if (nats->advertise != NULL && strchr(nats->advertise, ':') == NULL) {
         (void)snprintf(text, sizeof(text), "%s:%u", nats->advertise, *ret_port);
-        nats->advertise = conf_keep(conf, bytes_of_str(text));
+        nats->advertise = conf_copy_string(conf, bytes_of_str(text));
     }
     enum err err = ERR_OK;
     if (conf->monitor_port != NULL) {
-        err = settle_place(conf, conf->monitor_host != NULL ? conf->monitor_host : conf->host,
-                           conf->monitor_port, &addr, note);
-        nats->monitor = keep_address(conf, &addr);
+        err = resolve_listen_address(conf,
+                                     conf->monitor_host != NULL ? conf->monitor_host : conf->host,
+                                     conf->monitor_port, &addr, note);
+        nats->monitor = copy_address_text(conf, &addr);
     }
     if (err == ERR_OK && conf->websocket_port != NULL) {
-        err = settle_place(conf, conf->websocket_host, conf->websocket_port, &addr, note);
-        nats->websocket = keep_address(conf, &addr);
+        err = resolve_listen_address(conf, conf->websocket_host, conf->websocket_port, &addr, note);
+        nats->websocket = copy_address_text(conf, &addr);
     }
     return err;
 }
@@ -525,7 +533,7 @@ enum err nats_conf_plan(struct nats_conf *conf, struct server_plan *ret_plan, st
     }
     enum err err = plan_nats_ports(conf, &port, note);
     if (err == ERR_OK) {
-        err = plan_store(conf, port, note);
+        err = plan_data_dir(conf, port, note);
     }
     if (err == ERR_OK) {
         err = plan_certificates(conf, note);
@@ -534,15 +542,15 @@ enum err nats_conf_plan(struct nats_conf *conf, struct server_plan *ret_plan, st
         err = plan_cluster(conf, note);
     }
     bool is_alone = config->cluster.peer_listen == NULL && config->cluster.peers == NULL;
-    config->cluster.peer_listen =
-        is_alone ? port_beside(conf, port, PEER_ABOVE_NATS) : config->cluster.peer_listen;
+    config->cluster.peer_listen = is_alone ? derive_loopback_address(conf, port, PEER_ABOVE_NATS)
+                                           : config->cluster.peer_listen;
     config->cluster.http =
-        has_http ? config->cluster.http : port_beside(conf, port, HTTP_ABOVE_NATS);
+        has_http ? config->cluster.http : derive_loopback_address(conf, port, HTTP_ABOVE_NATS);
     /* placeholder, disabled below */
     config->gateway.addr = has_gateway ? config->gateway.addr : "127.0.0.1:1";
     config->cluster.name =
-        config->cluster.name != NULL ? config->cluster.name : if_a_name(conf->name);
-    if (if_a_name(conf->cluster_name) != NULL) {
+        config->cluster.name != NULL ? config->cluster.name : valid_node_name_or_null(conf->name);
+    if (valid_node_name_or_null(conf->cluster_name) != NULL) {
         config->cluster.datacenter = conf->cluster_name;
     }
     TRY(err);

@@ -34,25 +34,25 @@ enum {
     PATH_BYTES_MAX = 4096
 };
 
-struct source {
+struct parser_input {
     const char *file;
     struct bytes rest;
     uint32_t line;
 };
 
-struct frame {
-    struct conf_value *value; /* a map or a list */
-    struct conf_value *last;  /* the last item, if `value` is a list */
-    uint8_t closer;           /* the closing bracket; 0 if the frame ends with its input */
-    struct source outer;      /* if `closer` is 0, the input to resume afterwards */
+struct parser_frame {
+    struct conf_value *value;  /* a map or a list */
+    struct conf_value *last;   /* the last item, if `value` is a list */
+    uint8_t closer;            /* the closing bracket; 0 if the frame ends with its input */
+    struct parser_input outer; /* if `closer` is 0, the input to resume afterwards */
 };
 
 struct parser {
     struct nats_conf *conf;
     struct err_note *note;
     bool may_include;
-    struct source in;
-    struct frame open[NATS_CONF_DEPTH_MAX];
+    struct parser_input in;
+    struct parser_frame open[NATS_CONF_DEPTH_MAX];
     size_t depth;
     size_t files;
     struct buf word;
@@ -66,13 +66,13 @@ void *conf_alloc(struct nats_conf *conf, size_t size)
     return memory == NULL ? NULL : memset(memory, 0, size);
 }
 
-const char *conf_keep(struct nats_conf *conf, struct bytes text)
+const char *conf_copy_string(struct nats_conf *conf, struct bytes text)
 {
     char *copy = conf_alloc(conf, text.len + 1);
     return copy == NULL || text.data == NULL ? copy : memcpy(copy, text.data, text.len);
 }
 
-enum err conf_put(struct conf_value *map, struct conf_value *value)
+enum err conf_map_put(struct conf_value *map, struct conf_value *value)
 {
     struct conf_value **at = &map->first;
     size_t count = 0;
@@ -89,7 +89,7 @@ enum err conf_put(struct conf_value *map, struct conf_value *value)
     return count < NATS_CONF_ENTRIES_MAX ? ERR_OK : ERR_FULL;
 }
 
-bool conf_is_called(const struct conf_value *value, const char *names)
+bool conf_name_matches(const struct conf_value *value, const char *names)
 {
     for (size_t len = 0; *names != '\0'; names += len + (names[len] == '|' ? 1 : 0)) {
         len = strcspn(names, "|");
@@ -100,17 +100,18 @@ bool conf_is_called(const struct conf_value *value, const char *names)
     return false;
 }
 
-struct conf_value *conf_find(const struct conf_value *map, const char *names)
+struct conf_value *conf_map_find(const struct conf_value *map, const char *names)
 {
     struct conf_value *found = NULL;
     for (struct conf_value *each = map == NULL || map->kind != CONF_MAP ? NULL : map->first;
          each != NULL; each = each->next) {
-        found = conf_is_called(each, names) ? each : found;
+        found = conf_name_matches(each, names) ? each : found;
     }
     return found;
 }
 
-enum err conf_refuse(const struct conf_value *at, struct err_note *note, const char *format, ...)
+enum err conf_report_error(const struct conf_value *at, struct err_note *note, const char *format,
+                           ...)
 {
     char why[ERR_NOTE_MAX];
     va_list args;
@@ -126,17 +127,19 @@ enum err conf_refuse(const struct conf_value *at, struct err_note *note, const c
 
 /* ---- tokens ---------------------------------------------------------------------------------- */
 
-static enum err refuse_here(const struct parser *p, const char *why)
+static enum err report_syntax_error(const struct parser *p, const char *why)
 {
-    return conf_refuse(&(struct conf_value){.name = "", .file = p->in.file, .line = p->in.line},
-                       p->note, "%s", why);
+    return conf_report_error(
+        &(struct conf_value){.name = "", .file = p->in.file, .line = p->in.line}, p->note, "%s",
+        why);
 }
 
-static enum err refuse_over_limit(const struct parser *p, const char *why, int limit,
-                                  const char *unit)
+static enum err report_exceeded_limit(const struct parser *p, const char *why, int limit,
+                                      const char *unit)
 {
-    return conf_refuse(&(struct conf_value){.name = "", .file = p->in.file, .line = p->in.line},
-                       p->note, "%s: the limit is %d %s", why, limit, unit);
+    return conf_report_error(
+        &(struct conf_value){.name = "", .file = p->in.file, .line = p->in.line}, p->note,
+        "%s: the limit is %d %s", why, limit, unit);
 }
 
 static uint8_t peek_byte(const struct parser *p)
@@ -144,7 +147,7 @@ static uint8_t peek_byte(const struct parser *p)
     return p->in.rest.len == 0 ? 0 : p->in.rest.data[0];
 }
 
-static uint8_t take_byte(struct parser *p)
+static uint8_t consume_byte(struct parser *p)
 {
     uint8_t byte = peek_byte(p);
     p->in.rest = bytes_from(p->in.rest, p->in.rest.len > 0 ? 1 : 0);
@@ -153,126 +156,128 @@ static uint8_t take_byte(struct parser *p)
 }
 
 /* Skips the characters in `these`, as well as comments and no-break spaces. */
-static void pass_bytes(struct parser *p, const char *these)
+static void skip_chars_and_comments(struct parser *p, const char *these)
 {
     for (;;) {
         if (peek_byte(p) == '#' || bytes_has_prefix(p->in.rest, BYTES_LITERAL("//"))) {
             while (strchr("\r\n", peek_byte(p)) == NULL) {
-                (void)take_byte(p);
+                (void)consume_byte(p);
             }
         } else if (bytes_has_prefix(p->in.rest, HARD_BLANK)) {
             p->in.rest = bytes_from(p->in.rest, HARD_BLANK.len);
         } else if (peek_byte(p) != 0 && strchr(these, peek_byte(p)) != NULL) {
-            (void)take_byte(p);
+            (void)consume_byte(p);
         } else {
             return;
         }
     }
 }
 
-static enum err take_escape(struct parser *p, struct writer *w)
+static enum err parse_escape(struct parser *p, struct writer *w)
 {
-    uint8_t byte = take_byte(p);
+    uint8_t byte = consume_byte(p);
     if (byte == 'x') {
-        int high = text_hex_digit(take_byte(p));
-        int low = text_hex_digit(take_byte(p));
+        int high = text_hex_digit(consume_byte(p));
+        int low = text_hex_digit(consume_byte(p));
         byte = (uint8_t)(high < 0 || low < 0 ? 0 : high << 4 | low);
     } else if (byte != '"' && byte != '\\') {
         byte = byte == 't' ? '\t' : byte == 'n' ? '\n' : byte == 'r' ? '\r' : 0;
     }
     write_u8(w, byte);
-    return byte != 0 ? ERR_OK
-                     : refuse_here(p, "invalid escape: a backslash must be followed by t, n, r, "
-                                      "\", \\ or xHH; use single quotes for a literal backslash");
+    return byte != 0
+               ? ERR_OK
+               : report_syntax_error(p, "invalid escape: a backslash must be followed by t, n, r, "
+                                        "\", \\ or xHH; use single quotes for a literal backslash");
 }
 
-static enum err take_quoted(struct parser *p, bool has_escapes, struct writer *w)
+static enum err parse_quoted_string(struct parser *p, bool has_escapes, struct writer *w)
 {
-    const struct source begun = p->in;
-    uint8_t opener = take_byte(p);
+    const struct parser_input begun = p->in;
+    uint8_t opener = consume_byte(p);
     struct bytes closer = opener == '(' ? BYTES_LITERAL("\n)") : bytes_of(&opener, 1);
     enum err err = ERR_OK;
     while (err == ERR_OK && !bytes_has_prefix(p->in.rest, closer)) {
-        uint8_t byte = take_byte(p);
+        uint8_t byte = consume_byte(p);
         if (byte == 0) {
             p->in = begun;
-            return refuse_here(p, "unterminated string");
+            return report_syntax_error(p, "unterminated string");
         }
         if (byte == '\\' && has_escapes && opener == '"') {
-            err = take_escape(p, w);
+            err = parse_escape(p, w);
         } else {
             write_u8(w, byte);
         }
     }
     for (size_t i = 0; i < closer.len; i++) {
-        (void)take_byte(p);
+        (void)consume_byte(p);
     }
     return err;
 }
 
 /* Reads a quoted string or an unquoted word into `*ret_text`. `enders` lists the characters that
  * end an unquoted word. */
-static enum err take_text(struct parser *p, const char *enders, bool has_escapes,
-                          const char **ret_text)
+static enum err parse_text(struct parser *p, const char *enders, bool has_escapes,
+                           const char **ret_text)
 {
     struct writer w = writer_from_start(&p->word);
     bool is_quoted = peek_byte(p) != 0 && strchr("\"'(", peek_byte(p)) != NULL;
-    enum err err = is_quoted ? take_quoted(p, has_escapes, &w) : ERR_OK;
+    enum err err = is_quoted ? parse_quoted_string(p, has_escapes, &w) : ERR_OK;
     while (err == ERR_OK && !is_quoted && strchr(enders, peek_byte(p)) == NULL &&
            !bytes_has_prefix(p->in.rest, HARD_BLANK)) {
-        uint8_t byte = take_byte(p);
+        uint8_t byte = consume_byte(p);
         if (byte == '\\' && has_escapes) {
-            err = take_escape(p, &w);
+            err = parse_escape(p, &w);
         } else {
             write_u8(&w, byte);
         }
     }
     if (err == ERR_OK && !is_quoted && p->word.len == 0) {
-        return refuse_here(p, peek_byte(p) == '}' || peek_byte(p) == ']'
-                                  ? "unexpected closing bracket, or a value is missing before it"
-                                  : "expected a key or a value");
+        return report_syntax_error(
+            p, peek_byte(p) == '}' || peek_byte(p) == ']'
+                   ? "unexpected closing bracket, or a value is missing before it"
+                   : "expected a key or a value");
     }
-    *ret_text = conf_keep(p->conf, buf_bytes(&p->word));
+    *ret_text = conf_copy_string(p->conf, buf_bytes(&p->word));
     TRY(err);
     return *ret_text == NULL || w.err != ERR_OK ? ERR_FULL : ERR_OK;
 }
 
 /* ---- the stack of open frames ---------------------------------------------------------------- */
 
-static enum err open_frame(struct parser *p, struct conf_value *value, uint8_t closer)
+static enum err push_frame(struct parser *p, struct conf_value *value, uint8_t closer)
 {
     if (p->depth == NATS_CONF_DEPTH_MAX) {
-        return refuse_over_limit(p, "brackets, includes or variables are nested too deeply",
-                                 NATS_CONF_DEPTH_MAX, "levels");
+        return report_exceeded_limit(p, "brackets, includes or variables are nested too deeply",
+                                     NATS_CONF_DEPTH_MAX, "levels");
     }
-    p->open[p->depth++] = (struct frame){.value = value, .closer = closer, .outer = p->in};
+    p->open[p->depth++] = (struct parser_frame){.value = value, .closer = closer, .outer = p->in};
     return ERR_OK;
 }
 
 /* Starts parsing `text`, whose settings are added to `map`. The settings may be enclosed in braces,
  * as in JSON. */
-static enum err open_text(struct parser *p, struct conf_value *map, const char *file,
-                          struct bytes text)
+static enum err push_text_input(struct parser *p, struct conf_value *map, const char *file,
+                                struct bytes text)
 {
-    enum err err = open_frame(p, map, 0);
-    const char *kept = conf_keep(p->conf, text);
+    enum err err = push_frame(p, map, 0);
+    const char *kept = conf_copy_string(p->conf, text);
     TRY(err);
     if (kept == NULL) {
         return ERR_FULL;
     }
-    p->in = (struct source){file, bytes_of_str(kept), 1};
-    pass_bytes(p, " \t\r\n");
-    return peek_byte(p) == '{' && take_byte(p) != 0 ? open_frame(p, map, '}') : ERR_OK;
+    p->in = (struct parser_input){file, bytes_of_str(kept), 1};
+    skip_chars_and_comments(p, " \t\r\n");
+    return peek_byte(p) == '{' && consume_byte(p) != 0 ? push_frame(p, map, '}') : ERR_OK;
 }
 
-static enum err open_file(struct parser *p, struct conf_value *map, const char *path)
+static enum err push_file_input(struct parser *p, struct conf_value *map, const char *path)
 {
     struct err_note why = {{0}};
     struct buf text;
     buf_init(&text, NATS_CONF_FILE_MAX);
     enum err err = file_read_text(path, &text, &why);
     if (err == ERR_OK) {
-        err = open_text(p, map, path, buf_bytes(&text));
+        err = push_text_input(p, map, path, buf_bytes(&text));
     } else {
         err = err_note_set(p->note, err, "%s: %s", path, why.text);
     }
@@ -287,18 +292,18 @@ static enum err include_file(struct parser *p, struct conf_value *map)
     char path[PATH_BYTES_MAX];
     const char *name = "";
     const char *slash = strrchr(p->in.file, '/');
-    TRY(take_text(p, " \t\r\n;,}", false, &name));
+    TRY(parse_text(p, " \t\r\n;,}", false, &name));
     if (!p->may_include || p->files++ == NATS_CONF_INCLUDES_MAX) {
-        return refuse_over_limit(p, "too many files are included", NATS_CONF_INCLUDES_MAX,
-                                 "files and environment variables");
+        return report_exceeded_limit(p, "too many files are included", NATS_CONF_INCLUDES_MAX,
+                                     "files and environment variables");
     }
     int folder = slash == NULL || name[0] == '/' ? 0 : (int)(slash + 1 - p->in.file);
     if (snprintf(path, sizeof(path), "%.*s%s", folder, p->in.file, name) >= PATH_BYTES_MAX) {
-        return refuse_over_limit(p, "the path of the included file is too long", PATH_BYTES_MAX - 1,
-                                 "bytes");
+        return report_exceeded_limit(p, "the path of the included file is too long",
+                                     PATH_BYTES_MAX - 1, "bytes");
     }
-    const char *kept = conf_keep(p->conf, bytes_of_str(path));
-    return kept == NULL ? ERR_FULL : open_file(p, map, kept);
+    const char *kept = conf_copy_string(p->conf, bytes_of_str(path));
+    return kept == NULL ? ERR_FULL : push_file_input(p, map, kept);
 }
 
 /* ---- values ---------------------------------------------------------------------------------- */
@@ -323,7 +328,7 @@ static struct conf_value *find_variable(const struct parser *p, const char *name
 
 /* Expands the $NAME reference in `value`. Sets `*ret_again` if the parser has switched to the text
  * of an environment variable, from which the caller must parse the value. */
-static enum err take_variable(struct parser *p, struct conf_value *value, bool *ret_again)
+static enum err expand_variable(struct parser *p, struct conf_value *value, bool *ret_again)
 {
     const char *name = value->text + 1;
     struct conf_value *known = find_variable(p, name);
@@ -336,11 +341,11 @@ static enum err take_variable(struct parser *p, struct conf_value *value, bool *
         return ERR_OK;
     }
     if (text != NULL && p->files++ == NATS_CONF_INCLUDES_MAX) {
-        return refuse_over_limit(p, "too many environment variables are used",
-                                 NATS_CONF_INCLUDES_MAX, "files and environment variables");
+        return report_exceeded_limit(p, "too many environment variables are used",
+                                     NATS_CONF_INCLUDES_MAX, "files and environment variables");
     }
     if (text == NULL) {
-        return conf_refuse(
+        return conf_report_error(
             value, p->note,
             "undefined variable %s: it is neither an earlier setting nor an environment variable",
             name);
@@ -350,50 +355,51 @@ static enum err take_variable(struct parser *p, struct conf_value *value, bool *
     if (rest == NULL) {
         return ERR_FULL;
     }
-    TRY(open_frame(p, rest, 0));
+    TRY(push_frame(p, rest, 0));
     p->in.rest = bytes_of_str(text);
-    pass_bytes(p, " \t\r\n");
+    skip_chars_and_comments(p, " \t\r\n");
     *ret_again = peek_byte(p) != 0;
     return ERR_OK;
 }
 
-static enum err add_to_frame(const struct parser *p, struct frame *frame, struct conf_value *value)
+static enum err add_to_frame(const struct parser *p, struct parser_frame *frame,
+                             struct conf_value *value)
 {
     if (frame->value->kind == CONF_MAP) {
-        return conf_put(frame->value, value) == ERR_OK
+        return conf_map_put(frame->value, value) == ERR_OK
                    ? ERR_OK
-                   : refuse_over_limit(p, "the block is too large", NATS_CONF_ENTRIES_MAX,
-                                       "settings and variables");
+                   : report_exceeded_limit(p, "the block is too large", NATS_CONF_ENTRIES_MAX,
+                                           "settings and variables");
     }
     *(frame->last == NULL ? &frame->value->first : &frame->last->next) = value;
     frame->last = value;
     return ERR_OK;
 }
 
-static enum err take_value(struct parser *p, struct conf_value *value)
+static enum err parse_value(struct parser *p, struct conf_value *value)
 {
-    struct frame *around = &p->open[p->depth - 1];
+    struct parser_frame *around = &p->open[p->depth - 1];
     for (bool again = true; again;) {
         uint8_t first = peek_byte(p);
         again = false;
         if (first == '{' || first == '[') {
-            value->kind = take_byte(p) == '{' ? CONF_MAP : CONF_LIST;
-            TRY(open_frame(p, value, first == '{' ? '}' : ']'));
+            value->kind = consume_byte(p) == '{' ? CONF_MAP : CONF_LIST;
+            TRY(push_frame(p, value, first == '{' ? '}' : ']'));
             break;
         }
         size_t before = p->in.rest.len;
-        TRY(take_text(p, " \t\r\n;,}]", true, &value->text));
+        TRY(parse_text(p, " \t\r\n;,}]", true, &value->text));
         /* A bcrypt hash (which has more "$" characters) and a word with an escape are not variable
          * references. */
         if (first == '$' && strchr(value->text + 1, '$') == NULL &&
             p->word.len == before - p->in.rest.len) {
-            TRY(take_variable(p, value, &again));
+            TRY(expand_variable(p, value, &again));
         }
     }
     return add_to_frame(p, around, value);
 }
 
-static enum err take_entry(struct parser *p, struct frame *frame)
+static enum err parse_entry(struct parser *p, struct parser_frame *frame)
 {
     struct conf_value *value = conf_alloc(p->conf, sizeof(*value));
     if (value == NULL) {
@@ -401,60 +407,60 @@ static enum err take_entry(struct parser *p, struct frame *frame)
     }
     *value = (struct conf_value){.name = "", .text = "", .file = p->in.file, .line = p->in.line};
     if (frame->value->kind == CONF_TEXT) {
-        return refuse_here(
+        return report_syntax_error(
             p, "the environment variable contains more than one value: quote its content");
     }
     if (frame->value->kind == CONF_MAP) {
-        TRY(take_text(p, " \t\r\n:={[]},;", false, &value->name));
-        pass_bytes(p, " \t\r\n");
+        TRY(parse_text(p, " \t\r\n:={[]},;", false, &value->name));
+        skip_chars_and_comments(p, " \t\r\n");
         if (peek_byte(p) == ':' || peek_byte(p) == '=') {
-            (void)take_byte(p);
-            pass_bytes(p, " \t\r\n");
-        } else if (conf_is_called(value, "include")) {
+            (void)consume_byte(p);
+            skip_chars_and_comments(p, " \t\r\n");
+        } else if (conf_name_matches(value, "include")) {
             return include_file(p, frame->value);
         }
         /* An unquoted word on a later line starts the next setting, so this setting has no
          * value. */
         if (p->in.line > value->line && strchr("{[(\"'", peek_byte(p)) == NULL) {
-            return conf_refuse(
+            return conf_report_error(
                 value, p->note,
                 "expected a value on the same line; quote a string that contains spaces");
         }
     }
-    return take_value(p, value);
+    return parse_value(p, value);
 }
 
-static enum err take_next(struct parser *p)
+static enum err parse_next_item(struct parser *p)
 {
-    struct frame *frame = &p->open[p->depth - 1];
-    pass_bytes(p, " \t\r\n,;");
+    struct parser_frame *frame = &p->open[p->depth - 1];
+    skip_chars_and_comments(p, " \t\r\n,;");
     if (peek_byte(p) == frame->closer) {
-        (void)take_byte(p);
+        (void)consume_byte(p);
         p->in = frame->closer == 0 ? frame->outer : p->in;
         p->depth--;
         return ERR_OK;
     }
     if (peek_byte(p) == 0) {
         p->in = frame->outer;
-        return refuse_here(p, "the bracket that opens here is not closed");
+        return report_syntax_error(p, "the bracket that opens here is not closed");
     }
-    return take_entry(p, frame);
+    return parse_entry(p, frame);
 }
 
 enum err conf_parse(struct nats_conf *conf, const char *path, struct bytes text,
                     struct err_note *note)
 {
     struct parser p = {.conf = conf, .note = note, .may_include = path != NULL};
-    p.in = (struct source){.file = path != NULL ? path : "text"};
+    p.in = (struct parser_input){.file = path != NULL ? path : "text"};
     buf_init(&p.word, NATS_CONF_FILE_MAX);
-    enum err err =
-        path != NULL ? open_file(&p, conf->root, path) : open_text(&p, conf->root, p.in.file, text);
+    enum err err = path != NULL ? push_file_input(&p, conf->root, path)
+                                : push_text_input(&p, conf->root, p.in.file, text);
     while (err == ERR_OK && p.depth > 0) {
-        err = take_next(&p);
+        err = parse_next_item(&p);
     }
     buf_done(&p.word);
     return err == ERR_FULL && note->text[0] == '\0'
-               ? refuse_over_limit(&p, "the configuration is too large", CONF_MEMORY_MIB,
-                                   "MiB of memory")
+               ? report_exceeded_limit(&p, "the configuration is too large", CONF_MEMORY_MIB,
+                                       "MiB of memory")
                : err;
 }

@@ -25,14 +25,14 @@ enum {
     MARK_BYTES = 8 /* checksum of the names u32 | checksum of the routes u32 */
 };
 
-static uint32_t add_text(uint32_t crc, const char *text)
+static uint32_t add_text_to_checksum(uint32_t crc, const char *text)
 {
     return text != NULL ? crc32c(crc, text, strlen(text) + 1) : crc;
 }
 
 static uint32_t names_checksum(const struct nats_conf *conf)
 {
-    return add_text(add_text(0, conf->cluster_name), conf->name);
+    return add_text_to_checksum(add_text_to_checksum(0, conf->cluster_name), conf->name);
 }
 
 static uint32_t routes_checksum(const struct nats_conf *conf)
@@ -40,9 +40,9 @@ static uint32_t routes_checksum(const struct nats_conf *conf)
     if (conf->routes == NULL) {
         return 0;
     }
-    uint32_t crc = add_text(0, conf->routes->text);
+    uint32_t crc = add_text_to_checksum(0, conf->routes->text);
     for (const struct conf_value *each = conf->routes->first; each != NULL; each = each->next) {
-        crc = add_text(crc, each->text);
+        crc = add_text_to_checksum(crc, each->text);
     }
     return crc;
 }
@@ -65,7 +65,7 @@ void nats_conf_mark_store(const struct nats_conf *conf)
     }
 }
 
-static bool is_of_another_server(const struct nats_conf *conf, const char *dir)
+static bool belongs_to_another_server(const struct nats_conf *conf, const char *dir)
 {
     char path[PATH_MAX];
     struct err_note unused = {{0}};
@@ -79,13 +79,15 @@ static bool is_of_another_server(const struct nats_conf *conf, const char *dir)
     return differs;
 }
 
-enum err conf_vacate_store(const struct nats_conf *conf, const char *path, struct err_note *note)
+enum err conf_move_foreign_store(const struct nats_conf *conf, const char *path,
+                                 struct err_note *note)
 {
     char other[PATH_MAX];
     struct process_lock lock = {.fd = -1};
     struct err_note unused = {{0}};
     (void)snprintf(other, sizeof(other), "%s/flotilla.pid", path);
-    if (!is_of_another_server(conf, path) || process_lock_take(&lock, other, &unused) != ERR_OK) {
+    if (!belongs_to_another_server(conf, path) ||
+        process_lock_take(&lock, other, &unused) != ERR_OK) {
         return ERR_OK; /* a directory that is in use is reported when the node starts */
     }
     const char *use = local_node_member_use(path);

@@ -15,7 +15,7 @@ enum {
     NATS_CONF_USERS_MAX = 10000
 };
 
-struct gathering {
+struct users_parser {
     struct nats_conf *conf;
     struct err_note *note;
     size_t count;
@@ -23,13 +23,14 @@ struct gathering {
 
 /* Rejects any key of `map` that is not in `known`, because an ignored setting might have been meant
  * to restrict access. */
-static enum err check_names(const struct conf_value *map, const char *known, struct err_note *note)
+static enum err reject_unknown_keys(const struct conf_value *map, const char *known,
+                                    struct err_note *note)
 {
-    TRY(conf_expect(map, CONF_MAP, note));
+    TRY(conf_expect_kind(map, CONF_MAP, note));
     for (const struct conf_value *each = map->first; each != NULL; each = each->next) {
-        if (!each->is_variable && !conf_is_called(each, known)) {
-            return conf_refuse(each, note, "unknown or unsupported key; the valid keys are %s",
-                               known);
+        if (!each->is_variable && !conf_name_matches(each, known)) {
+            return conf_report_error(each, note,
+                                     "unknown or unsupported key; the valid keys are %s", known);
         }
     }
     return ERR_OK;
@@ -37,19 +38,19 @@ static enum err check_names(const struct conf_value *map, const char *known, str
 
 /* ---- permissions ----------------------------------------------------------------------------- */
 
-static enum err add_subject_rule(struct gathering *g, const struct conf_value *value,
+static enum err add_subject_rule(struct users_parser *g, const struct conf_value *value,
                                  const struct nats_permission_rule **list)
 {
     struct bytes text = text_trim(bytes_of_str(value->text));
     struct nats_permission_rule *rule = conf_alloc(g->conf, sizeof(*rule));
     if (rule == NULL) {
-        return conf_refuse(value, g->note, "the file is too large");
+        return conf_report_error(value, g->note, "the file is too large");
     }
     rule->filter = bytes_of(text.data, bytes_find(text, ' '));
     rule->queue = text_trim(bytes_from(text, rule->filter.len));
     if (!subject_is_filter(rule->filter) ||
         (rule->queue.len > 0 && !subject_is_filter(rule->queue))) {
-        return conf_refuse(value, g->note, "\"%s\" is not a valid subject", value->text);
+        return conf_report_error(value, g->note, "\"%s\" is not a valid subject", value->text);
     }
     rule->next = *list;
     *list = rule;
@@ -58,7 +59,7 @@ static enum err add_subject_rule(struct gathering *g, const struct conf_value *v
 
 /* Adds a rule to `list` for each subject in `value`, which is one subject, a list of subjects, or
  * NULL. */
-static enum err add_subject_rules(struct gathering *g, const struct conf_value *value,
+static enum err add_subject_rules(struct users_parser *g, const struct conf_value *value,
                                   const struct nats_permission_rule **list)
 {
     if (value == NULL || value->kind != CONF_LIST) {
@@ -70,39 +71,39 @@ static enum err add_subject_rules(struct gathering *g, const struct conf_value *
     return ERR_OK;
 }
 
-static enum err take_rights(struct gathering *g, const struct conf_value *value,
-                            struct nats_permissions *rights)
+static enum err parse_allow_and_deny(struct users_parser *g, const struct conf_value *value,
+                                     struct nats_permissions *rights)
 {
     bool is_map = value != NULL && value->kind == CONF_MAP;
     if (is_map) {
-        TRY(check_names(value, "allow|deny", g->note));
+        TRY(reject_unknown_keys(value, "allow|deny", g->note));
     }
-    TRY(add_subject_rules(g, is_map ? conf_find(value, "allow") : value, &rights->allow));
+    TRY(add_subject_rules(g, is_map ? conf_map_find(value, "allow") : value, &rights->allow));
     /* nats-server treats an empty allow list as no list */
     rights->is_listed = rights->allow != NULL;
-    return add_subject_rules(g, conf_find(value, "deny"), &rights->deny);
+    return add_subject_rules(g, conf_map_find(value, "deny"), &rights->deny);
 }
 
-static enum err take_answers(const struct conf_value *value, struct nats_user *user,
-                             struct err_note *note)
+static enum err parse_allow_responses(const struct conf_value *value, struct nats_user *user,
+                                      struct err_note *note)
 {
-    const struct conf_value *most = conf_find(value, "max|max_msgs|max_messages|max_responses");
-    const struct conf_value *time = conf_find(value, "expires|expiration|ttl");
+    const struct conf_value *most = conf_map_find(value, "max|max_msgs|max_messages|max_responses");
+    const struct conf_value *time = conf_map_find(value, "expires|expiration|ttl");
     uint64_t count = 0;
     uint64_t ms = 0;
     bool on = true;
     enum err err =
         value->kind == CONF_TEXT
-            ? conf_switch(value, &on, note)
-            : check_names(value, "max|max_msgs|max_messages|max_responses|expires|expiration|ttl",
-                          note);
+            ? conf_parse_bool(value, &on, note)
+            : reject_unknown_keys(
+                  value, "max|max_msgs|max_messages|max_responses|expires|expiration|ttl", note);
     if (err == ERR_OK && most != NULL) {
-        err = conf_number(most, &count, note);
+        err = conf_parse_number(most, &count, note);
         count = most->text[0] == '-' ? UINT64_MAX : count;
     }
     if (err == ERR_OK && time != NULL) {
         ms = UINT32_MAX;
-        err = time->text[0] == '-' ? ERR_OK : conf_time(time, &ms, note);
+        err = time->text[0] == '-' ? ERR_OK : conf_parse_duration(time, &ms, note);
     }
     user->replies_max = !on ? 0 : count > 0 ? count : 1;
     user->reply_ttl_ms = ms > 0 ? ms : ANSWER_MS_DEFAULT;
@@ -111,39 +112,40 @@ static enum err take_answers(const struct conf_value *value, struct nats_user *u
     return err;
 }
 
-static enum err take_permissions(struct gathering *g, const struct conf_value *map,
-                                 struct nats_user *user)
+static enum err parse_permissions(struct users_parser *g, const struct conf_value *map,
+                                  struct nats_user *user)
 {
-    const struct conf_value *answers = conf_find(map, "allow_responses|publish_allow_responses");
-    TRY(check_names(
+    const struct conf_value *answers =
+        conf_map_find(map, "allow_responses|publish_allow_responses");
+    TRY(reject_unknown_keys(
         map, "publish|pub|import|subscribe|sub|export|allow_responses|publish_allow_responses",
         g->note));
-    TRY(take_rights(g, conf_find(map, "publish|pub|import"), &user->publish));
-    TRY(take_rights(g, conf_find(map, "subscribe|sub|export"), &user->subscribe));
-    return answers != NULL ? take_answers(answers, user, g->note) : ERR_OK;
+    TRY(parse_allow_and_deny(g, conf_map_find(map, "publish|pub|import"), &user->publish));
+    TRY(parse_allow_and_deny(g, conf_map_find(map, "subscribe|sub|export"), &user->subscribe));
+    return answers != NULL ? parse_allow_responses(answers, user, g->note) : ERR_OK;
 }
 
 /* ---- users ----------------------------------------------------------------------------------- */
 
-static struct bytes text_in(const struct conf_value *map, const char *names)
+static struct bytes find_text_value(const struct conf_value *map, const char *names)
 {
-    const struct conf_value *value = conf_find(map, names);
+    const struct conf_value *value = conf_map_find(map, names);
     return bytes_of_str(value != NULL ? value->text : "");
 }
 
-static enum err add_user(struct gathering *g, const struct conf_value *at,
+static enum err add_user(struct users_parser *g, const struct conf_value *at,
                          const struct nats_user *user)
 {
     struct nats_users *users = g->conf->users;
     struct nats_user *kept = conf_alloc(g->conf, sizeof(*kept));
     if (kept == NULL || g->count++ == NATS_CONF_USERS_MAX) {
-        return conf_refuse(at, g->note, "there are too many users: the limit is %d",
-                           NATS_CONF_USERS_MAX);
+        return conf_report_error(at, g->note, "there are too many users: the limit is %d",
+                                 NATS_CONF_USERS_MAX);
     }
     for (const struct nats_user *other = users->first; other != NULL; other = other->next) {
         if (bytes_eq(other->name, user->name)) {
-            return conf_refuse(at, g->note, "the user \"%.*s\" is defined twice",
-                               BYTES_PRINT(user->name));
+            return conf_report_error(at, g->note, "the user \"%.*s\" is defined twice",
+                                     BYTES_PRINT(user->name));
         }
     }
     *kept = *user;
@@ -152,83 +154,85 @@ static enum err add_user(struct gathering *g, const struct conf_value *at,
     return ERR_OK;
 }
 
-static enum err take_user(struct gathering *g, const struct conf_value *map,
-                          const struct conf_value *defaults)
+static enum err parse_user(struct users_parser *g, const struct conf_value *map,
+                           const struct conf_value *defaults)
 {
-    const struct conf_value *own = conf_find(map, "permissions|permission|authorization");
-    const struct conf_value *password = conf_find(map, "password|pass");
-    struct bytes key = text_in(map, "nkey");
-    struct nats_user user = {.name = key.len > 0 ? key : text_in(map, "user|username"),
-                             .secret = text_in(map, "password|pass"),
+    const struct conf_value *own = conf_map_find(map, "permissions|permission|authorization");
+    const struct conf_value *password = conf_map_find(map, "password|pass");
+    struct bytes key = find_text_value(map, "nkey");
+    struct nats_user user = {.name = key.len > 0 ? key : find_text_value(map, "user|username"),
+                             .secret = find_text_value(map, "password|pass"),
                              .is_key = key.len > 0};
-    enum err err = check_names(
+    enum err err = reject_unknown_keys(
         map, "user|username|password|pass|nkey|permissions|permission|authorization", g->note);
     if (err == ERR_OK && password != NULL) {
-        err = conf_expect(password, CONF_TEXT, g->note);
+        err = conf_expect_kind(password, CONF_TEXT, g->note);
     }
     if (err == ERR_OK && user.name.len == 0) {
-        return conf_refuse(map, g->note, "a user needs a name or an nkey");
+        return conf_report_error(map, g->note, "a user needs a name or an nkey");
     }
     if (err == ERR_OK && user.is_key && (!nats_is_user_nkey(key) || password != NULL)) {
-        return conf_refuse(map, g->note,
-                           "an nkey must be a user's public key (U...), without a password");
+        return conf_report_error(map, g->note,
+                                 "an nkey must be a user's public key (U...), without a password");
     }
     if (err == ERR_OK && (own != NULL || defaults != NULL)) {
-        err = take_permissions(g, own != NULL ? own : defaults, &user);
+        err = parse_permissions(g, own != NULL ? own : defaults, &user);
     }
     TRY(err);
     return add_user(g, map, &user);
 }
 
 /* Reads the `users` list of `section`, which is the `authorization` block or an account. */
-static enum err take_user_list(struct gathering *g, const struct conf_value *section)
+static enum err parse_user_list(struct users_parser *g, const struct conf_value *section)
 {
-    const struct conf_value *list = conf_find(section, "users");
+    const struct conf_value *list = conf_map_find(section, "users");
     if (list == NULL) {
         return ERR_OK;
     }
-    TRY(conf_expect(list, CONF_LIST, g->note));
+    TRY(conf_expect_kind(list, CONF_LIST, g->note));
     for (const struct conf_value *each = list->first; each != NULL; each = each->next) {
-        TRY(take_user(g, each, conf_find(section, DEFAULTS)));
+        TRY(parse_user(g, each, conf_map_find(section, DEFAULTS)));
     }
     return ERR_OK;
 }
 
-static enum err take_authorization(struct gathering *g, const struct conf_value *map)
+static enum err parse_authorization(struct users_parser *g, const struct conf_value *map)
 {
-    const struct conf_value *timeout = conf_find(map, "timeout");
-    const struct conf_value *one = conf_find(map, "user|username|password|pass|token");
-    struct bytes token = text_in(map, "token");
-    struct nats_user user = {.name = text_in(map, "user|username"),
-                             .secret = token.len > 0 ? token : text_in(map, "password|pass")};
-    TRY(check_names(map, "user|username|password|pass|token|users|timeout|" DEFAULTS, g->note));
+    const struct conf_value *timeout = conf_map_find(map, "timeout");
+    const struct conf_value *one = conf_map_find(map, "user|username|password|pass|token");
+    struct bytes token = find_text_value(map, "token");
+    struct nats_user user = {.name = find_text_value(map, "user|username"),
+                             .secret =
+                                 token.len > 0 ? token : find_text_value(map, "password|pass")};
+    TRY(reject_unknown_keys(map, "user|username|password|pass|token|users|timeout|" DEFAULTS,
+                            g->note));
     if (timeout != NULL) {
         uint64_t *limit = &g->conf->config.queue.limits.hello_ms;
-        TRY(conf_time(timeout, limit, g->note));
+        TRY(conf_parse_duration(timeout, limit, g->note));
         *limit = *limit > 0 ? *limit : NATS_LIMITS_DEFAULT.hello_ms;
         conf_cap_limit(g->conf, timeout, limit, " ms");
     }
     if (one == NULL) {
-        return take_user_list(g, map);
+        return parse_user_list(g, map);
     }
     if ((token.len > 0) == (user.name.len > 0) || user.secret.len == 0 ||
-        conf_find(map, "users") != NULL) {
-        return conf_refuse(one, g->note,
-                           "set only one of: a token, a user with a password, or users");
+        conf_map_find(map, "users") != NULL) {
+        return conf_report_error(one, g->note,
+                                 "set only one of: a token, a user with a password, or users");
     }
     return add_user(g, one, &user);
 }
 
-static enum err take_accounts(struct gathering *g, const struct conf_value *accounts)
+static enum err parse_accounts(struct users_parser *g, const struct conf_value *accounts)
 {
-    struct bytes system = text_in(g->conf->root, "system_account|system");
+    struct bytes system = find_text_value(g->conf->root, "system_account|system");
     const struct conf_value *only = NULL;
-    TRY(conf_expect(accounts, CONF_MAP, g->note));
+    TRY(conf_expect_kind(accounts, CONF_MAP, g->note));
     for (const struct conf_value *each = accounts->first; each != NULL; each = each->next) {
         if (bytes_eq_str(system.len > 0 ? system : BYTES_LITERAL("$SYS"), each->name)) {
-            conf_pass_over(g->conf, "accounts", each);
+            conf_ignore_setting(g->conf, "accounts", each);
         } else if (!each->is_variable && (only != NULL || g->count > 0)) {
-            (void)conf_refuse(
+            (void)conf_report_error(
                 each, g->note,
                 "only one account besides the system account is supported, because all clients "
                 "share one subject space: separate users with permissions");
@@ -241,27 +245,29 @@ static enum err take_accounts(struct gathering *g, const struct conf_value *acco
         return ERR_OK;
     }
     g->conf->account = only->name;
-    if (conf_find(only, "jetstream") != NULL && conf_find(only, "jetstream")->kind == CONF_MAP) {
-        conf_pass_over(g->conf, only->name, conf_find(only, "jetstream"));
+    if (conf_map_find(only, "jetstream") != NULL &&
+        conf_map_find(only, "jetstream")->kind == CONF_MAP) {
+        conf_ignore_setting(g->conf, only->name, conf_map_find(only, "jetstream"));
     }
-    TRY(check_names(only, "users|jetstream|nkey|default_permissions", g->note));
-    return take_user_list(g, only);
+    TRY(reject_unknown_keys(only, "users|jetstream|nkey|default_permissions", g->note));
+    return parse_user_list(g, only);
 }
 
-enum err conf_take_users(struct nats_conf *conf, struct err_note *note)
+enum err conf_apply_users(struct nats_conf *conf, struct err_note *note)
 {
-    struct gathering g = {.conf = conf, .note = note};
+    struct users_parser g = {.conf = conf, .note = note};
     struct nats_users *users = conf->users;
-    const struct conf_value *authorization = conf_find(conf->root, "authorization");
-    const struct conf_value *accounts = conf_find(conf->root, "accounts");
-    const struct conf_value *nameless = conf_find(conf->root, "no_auth_user");
-    const struct conf_value *maps = conf_find(conf_find(conf->root, "tls"), "verify_and_map");
-    enum err err = authorization == NULL ? ERR_OK : take_authorization(&g, authorization);
+    const struct conf_value *authorization = conf_map_find(conf->root, "authorization");
+    const struct conf_value *accounts = conf_map_find(conf->root, "accounts");
+    const struct conf_value *nameless = conf_map_find(conf->root, "no_auth_user");
+    const struct conf_value *maps =
+        conf_map_find(conf_map_find(conf->root, "tls"), "verify_and_map");
+    enum err err = authorization == NULL ? ERR_OK : parse_authorization(&g, authorization);
     if (err == ERR_OK && accounts != NULL) {
-        err = take_accounts(&g, accounts);
+        err = parse_accounts(&g, accounts);
     }
     if (err == ERR_OK && maps != NULL) {
-        err = conf_switch(maps, &users->by_certificate, note);
+        err = conf_parse_bool(maps, &users->by_certificate, note);
         conf->verifies = conf->verifies || users->by_certificate;
     }
     if (err != ERR_OK || nameless == NULL) {
@@ -273,7 +279,7 @@ enum err conf_take_users(struct nats_conf *conf, struct err_note *note)
                                   : users->default_user;
     }
     return users->default_user != NULL ? ERR_OK
-                                       : conf_refuse(nameless, note, "there is no such user");
+                                       : conf_report_error(nameless, note, "there is no such user");
 }
 
 bool nats_conf_has_users(const struct nats_conf *conf)
