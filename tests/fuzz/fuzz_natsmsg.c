@@ -42,7 +42,7 @@ static void check_written(const struct natsmsg_op *op, struct buf *out)
 
 static size_t count_fields(struct bytes block)
 {
-    struct natsmsg_field field;
+    struct natsmsg_header_pair field;
     size_t count = 0;
     for (size_t at = 0; natsmsg_next_field(block, &at, &field);) {
         count++;
@@ -52,13 +52,13 @@ static size_t count_fields(struct bytes block)
 
 static void check_block(struct bytes block, struct buf *out)
 {
-    unsigned code = natsmsg_status(block, NULL);
+    unsigned code = natsmsg_header_status(block, NULL);
     buf_clear(out);
     struct writer w = writer_of(out);
     natsmsg_header_begin(&w, code, "");
     natsmsg_header_copy(&w, block, BYTES_LITERAL(""));
     natsmsg_header_end(&w);
-    CHECK(w.err == ERR_OK && natsmsg_status(buf_bytes(out), NULL) == code);
+    CHECK(w.err == ERR_OK && natsmsg_header_status(buf_bytes(out), NULL) == code);
     CHECK(count_fields(buf_bytes(out)) == count_fields(block));
 }
 

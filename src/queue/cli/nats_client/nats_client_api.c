@@ -33,7 +33,7 @@ static enum err map_jetstream_error(uint64_t err_code)
 enum err nats_client_parse_response(struct nats_client *c, const struct natsmsg_op *response,
                                     json_t **ret_json, struct err_note *note)
 {
-    if (natsmsg_status(response->headers, NULL) == STATUS_NO_RESPONDERS) {
+    if (natsmsg_header_status(response->headers, NULL) == STATUS_NO_RESPONDERS) {
         return nats_client_fail(c, note, ERR_UNSUPPORTED,
                                 "no responders; check that JetStream is enabled");
     }

@@ -99,7 +99,7 @@ static void print_text(struct cli_dump *dump, struct bytes text, const char *lin
 static void print_message(struct cli_dump *dump, const struct nats_client_stream_msg *message,
                           size_t most)
 {
-    struct natsmsg_field field;
+    struct natsmsg_header_pair field;
     char time[25];
     text_utc(message->time_ns / CLK_MS(1), time);
     cli_dump_text(dump, "%llu  %s  ", (unsigned long long)message->sequence, time);
@@ -125,7 +125,7 @@ static void print_message(struct cli_dump *dump, const struct nats_client_stream
 static void print_message_json(struct cli_dump *dump, const struct nats_client_stream_msg *message)
 {
     struct json_out *out = &dump->out;
-    struct natsmsg_field field;
+    struct natsmsg_header_pair field;
     char time[25];
     text_utc(message->time_ns / CLK_MS(1), time);
     cli_dump_object(dump, "message");
@@ -351,15 +351,15 @@ static enum err replay_visit(void *context, const struct nats_client_stream_msg 
                              struct err_note *note)
 {
     struct replaying *self = CONTAINER_OF(context, struct replaying, reading);
-    const struct natsmsg_letter dead = {bytes_of_str(self->reading.queue.stream), letter->sequence,
-                                        letter->headers};
+    const struct natsmsg_dead_letter dead = {bytes_of_str(self->reading.queue.stream),
+                                             letter->sequence, letter->headers};
     struct natsmsg_op message = {.data = letter->data};
-    if (!subject_is_filter(natsmsg_letter_subject(&dead))) {
+    if (!subject_is_filter(natsmsg_dead_letter_subject(&dead))) {
         replay_refused(self, letter->sequence, NATSMSG_LETTER_FOREIGN);
         return ERR_OK;
     }
     /* the buffer can hold twice the largest response */
-    CHECK_OK(natsmsg_letter_replay(&dead, &self->room, &message.subject, &message.headers));
+    CHECK_OK(natsmsg_build_replay(&dead, &self->room, &message.subject, &message.headers));
     if (self->sender == NULL) { /* connect to the same server that returned the dead letter */
         self->sender = nats_client_clone(self->reading.queue.nats_client);
     }

@@ -77,9 +77,9 @@ enum natsmsg_result natsmsg_parse(struct bytes input, const struct natsmsg_limit
                                   struct natsmsg_op *ret_op, size_t *ret_size);
 
 /* natsmsg_put_msg writes a MSG (or an HMSG if op->headers is not empty) from the subject, sid,
- * reply, headers and data of `op`, and returns the end of the written bytes. natsmsg_msg_room
+ * reply, headers and data of `op`, and returns the end of the written bytes. natsmsg_msg_max_size
  * returns the buffer size that this requires. */
-static inline size_t natsmsg_msg_room(const struct natsmsg_op *op)
+static inline size_t natsmsg_msg_max_size(const struct natsmsg_op *op)
 {
     return op->subject.len + op->sid.len + op->reply.len + op->headers.len + op->data.len +
            sizeof("HMSG    999999999 999999999\r\n\r\n");

@@ -9,11 +9,11 @@
 #include "bytes/bytes.h"
 
 #define NATSMSG_LETTER_HEADER "Flotilla-Dead-"
-/* Error text for a dead letter that is not replayed because natsmsg_letter_subject returned no
+/* Error text for a dead letter that is not replayed because natsmsg_dead_letter_subject returned no
  * subject. */
 #define NATSMSG_LETTER_FOREIGN "its headers do not say that it is of this stream"
 
-struct natsmsg_letter {
+struct natsmsg_dead_letter {
     struct bytes stream; /* name of the stream to replay the dead letter into */
     uint64_t sequence;   /* sequence number in the dead-letter stream, STREAM-dead */
     struct bytes headers;
@@ -21,13 +21,14 @@ struct natsmsg_letter {
 
 /* Returns the dead letter's original subject, unvalidated and pointing into its headers. Returns an
  * empty slice if the dead letter did not come from letter->stream. */
-struct bytes natsmsg_letter_subject(const struct natsmsg_letter *letter);
+struct bytes natsmsg_dead_letter_subject(const struct natsmsg_dead_letter *letter);
 
 /* Builds the subject and headers of the replay request. The headers are the original message's ID
  * and fields, and are empty if it had none. Both results point into `scratch`, which is cleared
  * first. The caller sends the dead letter's data as the request body. Returns ERR_FULL if `scratch`
  * is too small. */
-ERR_CHECKED enum err natsmsg_letter_replay(const struct natsmsg_letter *letter, struct buf *room,
-                                           struct bytes *ret_subject, struct bytes *ret_headers);
+ERR_CHECKED enum err natsmsg_build_replay(const struct natsmsg_dead_letter *letter,
+                                          struct buf *scratch, struct bytes *ret_subject,
+                                          struct bytes *ret_headers);
 
 #endif

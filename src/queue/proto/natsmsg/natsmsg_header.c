@@ -6,7 +6,7 @@
 #define VERSION BYTES_LITERAL("NATS/1.0")
 
 /* Returns the line at offset *at without its line ending, and advances *at to the next line. */
-static struct bytes take_header_line(struct bytes block, size_t *at)
+static struct bytes next_header_line(struct bytes block, size_t *at)
 {
     struct bytes line = bytes_from(block, *at);
     line.len = bytes_find(line, '\n');
@@ -15,14 +15,14 @@ static struct bytes take_header_line(struct bytes block, size_t *at)
     return line;
 }
 
-unsigned natsmsg_status(struct bytes block, struct bytes *ret_description)
+unsigned natsmsg_header_status(struct bytes block, struct bytes *ret_description)
 {
     size_t at = 0;
     uint64_t code = 0;
     if (!bytes_has_prefix(block, VERSION)) {
         return 0;
     }
-    struct bytes line = text_trim(bytes_from(take_header_line(block, &at), VERSION.len));
+    struct bytes line = text_trim(bytes_from(next_header_line(block, &at), VERSION.len));
     if (bytes_find(line, ' ') != 3 || text_parse_u64(bytes_of(line.data, 3), &code) != ERR_OK ||
         code < 100) {
         return 0;
@@ -33,13 +33,13 @@ unsigned natsmsg_status(struct bytes block, struct bytes *ret_description)
     return (unsigned)code;
 }
 
-bool natsmsg_next_field(struct bytes block, size_t *at, struct natsmsg_field *ret_field)
+bool natsmsg_next_field(struct bytes block, size_t *at, struct natsmsg_header_pair *ret_field)
 {
     if (*at == 0 && block.len > 0) {
-        (void)take_header_line(block, at);
+        (void)next_header_line(block, at);
     }
     while (*at < block.len) {
-        struct bytes line = take_header_line(block, at);
+        struct bytes line = next_header_line(block, at);
         size_t colon = bytes_find(line, ':');
         if (line.len == 0) {
             *at = block.len;
@@ -54,7 +54,7 @@ bool natsmsg_next_field(struct bytes block, size_t *at, struct natsmsg_field *re
 
 bool natsmsg_find_field(struct bytes block, struct bytes name, struct bytes *ret_value)
 {
-    struct natsmsg_field field;
+    struct natsmsg_header_pair field;
     for (size_t at = 0; natsmsg_next_field(block, &at, &field);) {
         if (bytes_eq(field.name, name)) {
             *ret_value = field.value;
@@ -64,7 +64,7 @@ bool natsmsg_find_field(struct bytes block, struct bytes name, struct bytes *ret
     return false;
 }
 
-static void write_in_one_line(struct writer *w, struct bytes text)
+static void write_without_newlines(struct writer *w, struct bytes text)
 {
     uint8_t *to = text.len > 0 ? writer_take(w, text.len) : NULL;
     for (size_t i = 0; to != NULL && i < text.len; i++) {
@@ -83,16 +83,16 @@ void natsmsg_header_begin(struct writer *w, unsigned code, const char *descripti
     }
     if (code != 0 && description[0] != '\0') {
         write_u8(w, ' ');
-        write_in_one_line(w, bytes_of_str(description));
+        write_without_newlines(w, bytes_of_str(description));
     }
     write_raw(w, BYTES_LITERAL("\r\n"));
 }
 
 void natsmsg_header_field(struct writer *w, struct bytes name, struct bytes value)
 {
-    write_in_one_line(w, name);
+    write_without_newlines(w, name);
     write_raw(w, BYTES_LITERAL(": "));
-    write_in_one_line(w, value);
+    write_without_newlines(w, value);
     write_raw(w, BYTES_LITERAL("\r\n"));
 }
 
@@ -104,7 +104,7 @@ void natsmsg_header_number(struct writer *w, struct bytes name, uint64_t value)
 
 void natsmsg_header_copy(struct writer *w, struct bytes block, struct bytes except)
 {
-    struct natsmsg_field field;
+    struct natsmsg_header_pair field;
     for (size_t at = 0; natsmsg_next_field(block, &at, &field);) {
         if (except.len == 0 || !bytes_has_prefix(field.name, except)) {
             natsmsg_header_field(w, field.name, field.value);

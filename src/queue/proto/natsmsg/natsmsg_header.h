@@ -17,18 +17,18 @@
 /* Header block of the response to a request whose subject has no subscribers. */
 #define NATSMSG_NO_RESPONDERS BYTES_LITERAL("NATS/1.0 503\r\n\r\n")
 
-struct natsmsg_field {
+struct natsmsg_header_pair {
     struct bytes name;
     struct bytes value; /* without surrounding white space */
 };
 
 /* Returns the status code (100 to 999) in the block's first line, or 0 if there is none. Stores the
  * description, which may be empty, unless ret_description is NULL. */
-unsigned natsmsg_status(struct bytes block, struct bytes *ret_description);
+unsigned natsmsg_header_status(struct bytes block, struct bytes *ret_description);
 
 /* Iterates over the header fields in order. Set `*at` to 0 before the first call and do not change
  * it afterwards. Returns false at the end. */
-bool natsmsg_next_field(struct bytes block, size_t *at, struct natsmsg_field *ret_field);
+bool natsmsg_next_field(struct bytes block, size_t *at, struct natsmsg_header_pair *ret_field);
 /* Finds the value of the first field with exactly this name. Returns false if there is no such
  * field. */
 bool natsmsg_find_field(struct bytes block, struct bytes name, struct bytes *ret_value);

@@ -6,7 +6,7 @@ enum {
     DIGITS_MAX = 9
 };
 
-struct verb {
+struct verb_spec {
     char name[8];
     uint8_t len;
     bool needs_space;
@@ -14,7 +14,7 @@ struct verb {
 };
 
 /* The protocol's verbs, most frequent first. */
-static const struct verb VERBS[] = {
+static const struct verb_spec VERBS[] = {
     {"pub", 3, true, {.verb = NATSMSG_PUB}},
     {"hpub", 4, true, {.verb = NATSMSG_PUB, .has_headers = true}},
     {"msg", 3, true, {.verb = NATSMSG_MSG}},
@@ -29,20 +29,20 @@ static const struct verb VERBS[] = {
     {"connect", 7, false, {.verb = NATSMSG_CONNECT}},
 };
 
-struct line {
+struct control_line {
     struct bytes fields[FIELDS_MAX];
     size_t count; /* number of fields in the line; may exceed FIELDS_MAX */
     const uint8_t *end;
 };
 
-static inline bool parts_fields(uint8_t byte)
+static inline bool is_field_separator(uint8_t byte)
 {
     return byte == ' ' || byte == '\t' || byte == '\r';
 }
 
 /* Checks whether the input starts with `verb`. Returns NATSMSG_MORE if the input matches so far but
  * is too short to decide. */
-static enum natsmsg_result match_verb(struct bytes input, const struct verb *verb)
+static enum natsmsg_result match_verb(struct bytes input, const struct verb_spec *verb)
 {
     for (size_t i = 0; i < verb->len; i++) {
         if (i == input.len) {
@@ -63,7 +63,7 @@ static enum natsmsg_result match_verb(struct bytes input, const struct verb *ver
     return next == ' ' || next == '\t' ? NATSMSG_WHOLE : NATSMSG_UNKNOWN;
 }
 
-static inline enum natsmsg_result find_verb(struct bytes input, const struct verb **ret_verb)
+static inline enum natsmsg_result find_verb(struct bytes input, const struct verb_spec **ret_verb)
 {
     if (input.len >= 4 && memcmp(input.data, "PUB ", 4) == 0) {
         *ret_verb = &VERBS[0];
@@ -80,7 +80,7 @@ static inline enum natsmsg_result find_verb(struct bytes input, const struct ver
 }
 
 /* Returns the first byte with a value of 0x20 (space) or lower, or `end` if there is none. */
-static inline const uint8_t *next_low_byte(const uint8_t *at, const uint8_t *end)
+static inline const uint8_t *find_space_or_control(const uint8_t *at, const uint8_t *end)
 {
     for (; end - at >= 8; at += 8) {
         uint64_t word = get_u64(at);
@@ -98,12 +98,12 @@ static inline const uint8_t *next_low_byte(const uint8_t *at, const uint8_t *end
 }
 
 /* Splits a control line into fields. Returns false if the line does not end before `end`. */
-static inline bool split_line(const uint8_t *at, const uint8_t *end, struct line *line)
+static inline bool split_line(const uint8_t *at, const uint8_t *end, struct control_line *line)
 {
     const uint8_t *start = at;
     line->count = 0;
-    for (; (at = next_low_byte(at, end)) < end; at++) {
-        if (*at != '\n' && !parts_fields(*at)) {
+    for (; (at = find_space_or_control(at, end)) < end; at++) {
+        if (*at != '\n' && !is_field_separator(*at)) {
             continue;
         }
         if (at > start && line->count++ < FIELDS_MAX) {
@@ -121,7 +121,7 @@ static inline bool split_line(const uint8_t *at, const uint8_t *end, struct line
     return false;
 }
 
-static inline bool read_size(struct bytes field, size_t *ret_size)
+static inline bool parse_size_field(struct bytes field, size_t *ret_size)
 {
     size_t size = 0;
     for (size_t i = 0; i < field.len; i++) {
@@ -137,17 +137,17 @@ static inline bool read_size(struct bytes field, size_t *ret_size)
 
 /* Parses a PUB, HPUB, MSG or HMSG from its control line and `rest`, the input after that line.
  * *ret_size does not include the control line. */
-static inline enum natsmsg_result read_message(const struct line *line, struct bytes rest,
-                                               size_t payload_max, struct natsmsg_op *op,
-                                               size_t *ret_size)
+static inline enum natsmsg_result parse_message_op(const struct control_line *line,
+                                                   struct bytes rest, size_t payload_max,
+                                                   struct natsmsg_op *op, size_t *ret_size)
 {
     size_t names = op->verb == NATSMSG_MSG ? 2 : 1;
     size_t least = names + (op->has_headers ? 2 : 1);
     size_t total = 0;
     size_t headers = 0;
     if (line->count < least || line->count > least + 1 ||
-        !read_size(line->fields[line->count - 1], &total) ||
-        (op->has_headers && !read_size(line->fields[line->count - 2], &headers)) ||
+        !parse_size_field(line->fields[line->count - 1], &total) ||
+        (op->has_headers && !parse_size_field(line->fields[line->count - 2], &headers)) ||
         headers > total) {
         return NATSMSG_BAD_ARGUMENTS;
     }
@@ -175,13 +175,14 @@ static inline enum natsmsg_result read_message(const struct line *line, struct b
 
 /* Returns the text from `at` to the end of the line, without surrounding white space and, if
  * `is_quoted`, without its single quotes. */
-static struct bytes line_text(const uint8_t *at, const struct line *line, bool is_quoted)
+static struct bytes trimmed_line_text(const uint8_t *at, const struct control_line *line,
+                                      bool is_quoted)
 {
     const uint8_t *end = line->end - 1;
-    while (at < end && parts_fields(*at)) {
+    while (at < end && is_field_separator(*at)) {
         at++;
     }
-    while (at < end && parts_fields(end[-1])) {
+    while (at < end && is_field_separator(end[-1])) {
         end--;
     }
     if (is_quoted && end - at >= 2 && *at == '\'' && end[-1] == '\'') {
@@ -191,8 +192,8 @@ static struct bytes line_text(const uint8_t *at, const struct line *line, bool i
     return bytes_of(at, (size_t)(end - at));
 }
 
-static enum natsmsg_result read_other(const uint8_t *at, const struct line *line,
-                                      struct natsmsg_op *op)
+static enum natsmsg_result parse_control_op(const uint8_t *at, const struct control_line *line,
+                                            struct natsmsg_op *op)
 {
     size_t max = 0;
     if (op->verb == NATSMSG_SUB) {
@@ -208,9 +209,9 @@ static enum natsmsg_result read_other(const uint8_t *at, const struct line *line
         }
         op->sid = line->fields[0];
         /* Like nats-server, treat a count that is not a number as absent. */
-        op->max = line->count == 2 && read_size(line->fields[1], &max) ? max : 0;
+        op->max = line->count == 2 && parse_size_field(line->fields[1], &max) ? max : 0;
     } else if (op->verb == NATSMSG_CONNECT || op->verb == NATSMSG_INFO || op->verb == NATSMSG_ERR) {
-        op->data = line_text(at, line, op->verb == NATSMSG_ERR);
+        op->data = trimmed_line_text(at, line, op->verb == NATSMSG_ERR);
     }
     return NATSMSG_WHOLE;
 }
@@ -218,8 +219,8 @@ static enum natsmsg_result read_other(const uint8_t *at, const struct line *line
 enum natsmsg_result natsmsg_parse(struct bytes input, const struct natsmsg_limits *limits,
                                   struct natsmsg_op *ret_op, size_t *ret_size)
 {
-    const struct verb *verb = NULL;
-    struct line line;
+    const struct verb_spec *verb = NULL;
+    struct control_line line;
     *ret_size = 0;
     enum natsmsg_result result = find_verb(input, &verb);
     if (result != NATSMSG_WHOLE) {
@@ -236,9 +237,9 @@ enum natsmsg_result natsmsg_parse(struct bytes input, const struct natsmsg_limit
     size_t line_len = (size_t)(line.end - input.data);
     if (verb->blank.verb == NATSMSG_PUB || verb->blank.verb == NATSMSG_MSG) {
         struct bytes rest = bytes_of(line.end, input.len - line_len);
-        result = read_message(&line, rest, limits->payload_max, ret_op, ret_size);
+        result = parse_message_op(&line, rest, limits->payload_max, ret_op, ret_size);
     } else {
-        result = read_other(at, &line, ret_op);
+        result = parse_control_op(at, &line, ret_op);
     }
     *ret_size += line_len;
     return result;

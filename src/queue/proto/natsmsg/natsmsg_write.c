@@ -5,7 +5,7 @@
 
 /* Copies `run` to `at` and returns the end of the copy. Short runs are copied inline: most fields
  * are a few bytes, for which calling memcpy costs more than the copy. */
-static inline uint8_t *put_run(uint8_t *at, struct bytes run)
+static inline uint8_t *copy_bytes(uint8_t *at, struct bytes run)
 {
     if (run.len > 16) {
         memcpy(at, run.data, run.len);
@@ -23,14 +23,14 @@ static inline uint8_t *put_run(uint8_t *at, struct bytes run)
     return at + run.len;
 }
 
-static inline uint8_t *put_word(uint8_t *at, struct bytes word)
+static inline uint8_t *put_field_and_space(uint8_t *at, struct bytes word)
 {
-    at = put_run(at, word);
+    at = copy_bytes(at, word);
     *at = ' ';
     return at + 1;
 }
 
-static inline uint8_t *put_size(uint8_t *at, size_t size)
+static inline uint8_t *put_decimal_size(uint8_t *at, size_t size)
 {
     size_t digits = 1;
     CHECK(size < 1000000000);
@@ -48,17 +48,17 @@ static inline uint8_t *put_size(uint8_t *at, size_t size)
 static inline uint8_t *put_rest_of_message(uint8_t *at, const struct natsmsg_op *op)
 {
     if (op->reply.len > 0) {
-        at = put_word(at, op->reply);
+        at = put_field_and_space(at, op->reply);
     }
     if (op->headers.len > 0) {
-        at = put_size(at, op->headers.len);
+        at = put_decimal_size(at, op->headers.len);
         *at++ = ' ';
     }
-    at = put_size(at, op->headers.len + op->data.len);
-    at = put_run(at, BYTES_LITERAL("\r\n"));
-    at = put_run(at, op->headers);
-    at = put_run(at, op->data);
-    return put_run(at, BYTES_LITERAL("\r\n"));
+    at = put_decimal_size(at, op->headers.len + op->data.len);
+    at = copy_bytes(at, BYTES_LITERAL("\r\n"));
+    at = copy_bytes(at, op->headers);
+    at = copy_bytes(at, op->data);
+    return copy_bytes(at, BYTES_LITERAL("\r\n"));
 }
 
 uint8_t *natsmsg_put_msg(uint8_t *at, const struct natsmsg_op *op)
@@ -66,37 +66,38 @@ uint8_t *natsmsg_put_msg(uint8_t *at, const struct natsmsg_op *op)
     if (op->headers.len > 0) {
         *at++ = 'H';
     }
-    at = put_run(at, BYTES_LITERAL("MSG "));
-    at = put_word(at, op->subject);
-    at = put_word(at, op->sid);
+    at = copy_bytes(at, BYTES_LITERAL("MSG "));
+    at = put_field_and_space(at, op->subject);
+    at = put_field_and_space(at, op->sid);
     return put_rest_of_message(at, op);
 }
 
 static void write_message(struct writer *w, const struct natsmsg_op *op)
 {
-    uint8_t *at = writer_take(w, natsmsg_msg_room(op));
+    uint8_t *at = writer_take(w, natsmsg_msg_max_size(op));
     if (at == NULL) {
         return;
     }
     if (op->verb == NATSMSG_MSG) {
         at = natsmsg_put_msg(at, op);
     } else {
-        at = put_word(at, op->headers.len > 0 ? BYTES_LITERAL("HPUB") : BYTES_LITERAL("PUB"));
-        at = put_rest_of_message(put_word(at, op->subject), op);
+        at = put_field_and_space(at, op->headers.len > 0 ? BYTES_LITERAL("HPUB")
+                                                         : BYTES_LITERAL("PUB"));
+        at = put_rest_of_message(put_field_and_space(at, op->subject), op);
     }
     w->to->len = (size_t)(at - w->to->data);
 }
 
 /* Writes a control line with the verb and up to three arguments. Empty arguments are omitted. */
-static void write_words(struct writer *w, const char *verb, struct bytes first, struct bytes second,
-                        struct bytes third)
+static void write_control_line(struct writer *w, const char *verb, struct bytes first,
+                               struct bytes second, struct bytes third)
 {
-    const struct bytes words[] = {first, second, third};
+    const struct bytes args[] = {first, second, third};
     write_raw(w, bytes_of_str(verb));
     for (size_t i = 0; i < 3; i++) {
-        if (words[i].len > 0) {
+        if (args[i].len > 0) {
             write_u8(w, ' ');
-            write_raw(w, words[i]);
+            write_raw(w, args[i]);
         }
     }
     write_raw(w, BYTES_LITERAL("\r\n"));
@@ -112,21 +113,22 @@ void natsmsg_write(struct writer *w, const struct natsmsg_op *op)
         write_message(w, op);
         break;
     case NATSMSG_SUB:
-        write_words(w, "SUB", op->subject, op->queue, op->sid);
+        write_control_line(w, "SUB", op->subject, op->queue, op->sid);
         break;
     case NATSMSG_UNSUB:
-        write_words(w, "UNSUB", op->sid, op->max > 0 ? text_u64(op->max, digits) : none, none);
+        write_control_line(w, "UNSUB", op->sid, op->max > 0 ? text_u64(op->max, digits) : none,
+                           none);
         break;
     case NATSMSG_CONNECT:
     case NATSMSG_INFO:
-        write_words(w, op->verb == NATSMSG_INFO ? "INFO" : "CONNECT", op->data, none, none);
+        write_control_line(w, op->verb == NATSMSG_INFO ? "INFO" : "CONNECT", op->data, none, none);
         break;
     case NATSMSG_PING:
     case NATSMSG_PONG:
-        write_words(w, op->verb == NATSMSG_PING ? "PING" : "PONG", none, none, none);
+        write_control_line(w, op->verb == NATSMSG_PING ? "PING" : "PONG", none, none, none);
         break;
     case NATSMSG_OK:
-        write_words(w, "+OK", none, none, none);
+        write_control_line(w, "+OK", none, none, none);
         break;
     case NATSMSG_ERR:
         write_raw(w, BYTES_LITERAL("-ERR '"));

@@ -70,7 +70,7 @@ static void respond_direct_get(const struct pending_message_get *get,
     char time[JS_TIME_MAX];
     struct buf *block = js_command_begin(request->edge);
     struct writer w = writer_of(block);
-    struct natsmsg_field field;
+    struct natsmsg_header_pair field;
     natsmsg_header_begin(&w, 0, "");
     /* A republished message already has these headers, and clients use the first occurrence, so
      * drop the old values. */

@@ -143,7 +143,7 @@ static void out_peeked_message(struct message_scan *scan, const json_t *message)
 {
     struct json_out *out = &scan->call.out;
     struct bytes data = buf_bytes(&scan->call.data);
-    struct natsmsg_field field;
+    struct natsmsg_header_pair field;
     json_out_object(out);
     json_out_field_u64(out, "seq", scan->from - 1);
     json_out_field_bytes(out, "time", json_in_text(json_object_get(message, "time")));
@@ -214,12 +214,13 @@ static void on_dead_letter_replayed(struct js_web_api_call *call, const json_t *
 static void replay_dead_letter(struct message_scan *scan, const json_t *message)
 {
     struct js_web_api_call *call = &scan->call;
-    const struct natsmsg_letter letter = {scan->stream, scan->from - 1, buf_bytes(&call->headers)};
+    const struct natsmsg_dead_letter letter = {scan->stream, scan->from - 1,
+                                               buf_bytes(&call->headers)};
     struct js_msg msg = {.data = buf_bytes(&call->data)};
     (void)message;
-    if (!subject_is_filter(natsmsg_letter_subject(&letter))) {
+    if (!subject_is_filter(natsmsg_dead_letter_subject(&letter))) {
         out_replay_failure(scan, BYTES_LITERAL(NATSMSG_LETTER_FOREIGN));
-    } else if (natsmsg_letter_replay(&letter, &call->scratch, &msg.subject, &msg.headers) !=
+    } else if (natsmsg_build_replay(&letter, &call->scratch, &msg.subject, &msg.headers) !=
                    ERR_OK ||
                msg.subject.len > BROKER_SUBJECT_MAX) {
         out_replay_failure(scan, BYTES_LITERAL("the subject is too long"));

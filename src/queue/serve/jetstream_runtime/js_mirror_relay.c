@@ -245,7 +245,7 @@ static struct bytes build_source_headers(struct js_edge *edge, struct bytes head
 {
     char source[STREAM_NAME_MAX + 32];
     struct writer w = writer_from_start(&edge->scratch);
-    struct natsmsg_field field;
+    struct natsmsg_header_pair field;
     natsmsg_header_begin(&w, 0, "");
     for (size_t at = 0; natsmsg_next_field(headers, &at, &field);) {
         if (!bytes_has_prefix(field.name, BYTES_LITERAL("Nats-Expected-")) &&

@@ -193,7 +193,7 @@ struct stream_publish js_publish_build_op(struct bytes subject, struct bytes hea
                                           struct bytes data)
 {
     struct stream_publish publish = {.message = {subject, headers, data}};
-    struct natsmsg_field field;
+    struct natsmsg_header_pair field;
     for (size_t at = 0; headers.len > 0 && natsmsg_next_field(headers, &at, &field);) {
         stream_publish_header(&publish, field.name, field.value);
     }

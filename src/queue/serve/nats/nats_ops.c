@@ -109,7 +109,7 @@ static bool deliver_to_client(struct broker_sub *to, const struct broker_msg *ms
     op.reply = msg->reply;
     op.headers = bytes_of(msg->headers.data, conn->has_headers ? msg->headers.len : 0);
     op.data = msg->data;
-    uint8_t *at = nats_output_reserve(conn, natsmsg_msg_room(&op));
+    uint8_t *at = nats_output_reserve(conn, natsmsg_msg_max_size(&op));
     if (at == NULL) {
         return false;
     }

@@ -95,12 +95,12 @@ static void a_block_gives_its_status_and_its_fields(void **state)
                                              "a:  2: 3 \r\nA: 4\r\nEmpty:\r\n\r\nB: data\r\n");
     struct bytes value;
     (void)state;
-    assert_int_equal(natsmsg_status(block, &value), 409);
+    assert_int_equal(natsmsg_header_status(block, &value), 409);
     assert_bytes_are(value, "No: more");
-    assert_int_equal(natsmsg_status(NATSMSG_NO_RESPONDERS, NULL), 503);
-    assert_int_equal(natsmsg_status(BYTES_LITERAL("NATS/1.0\r\n404: x\r\n\r\n"), NULL), 0);
-    assert_int_equal(natsmsg_status(BYTES_LITERAL("NATS/1.0 4040\r\n\r\n"), NULL), 0);
-    assert_int_equal(natsmsg_status((struct bytes){0}, NULL), 0);
+    assert_int_equal(natsmsg_header_status(NATSMSG_NO_RESPONDERS, NULL), 503);
+    assert_int_equal(natsmsg_header_status(BYTES_LITERAL("NATS/1.0\r\n404: x\r\n\r\n"), NULL), 0);
+    assert_int_equal(natsmsg_header_status(BYTES_LITERAL("NATS/1.0 4040\r\n\r\n"), NULL), 0);
+    assert_int_equal(natsmsg_header_status((struct bytes){0}, NULL), 0);
     assert_true(natsmsg_find_field(block, BYTES_LITERAL("A"), &value));
     assert_bytes_are(value, "1");
     assert_true(natsmsg_find_field(block, BYTES_LITERAL("a"), &value));
