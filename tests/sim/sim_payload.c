@@ -120,9 +120,9 @@ static bool went_well(struct sim_node *node, enum err err, const struct err_note
 static bool is_wanted(struct sim_node *node, const struct sim_kept *kept)
 {
     struct table_txn txn = sim_state_txn(node, kept->key.group - 1, true);
-    struct payloads_rows rows;
-    payloads_rows_init(&rows, &txn, &kept->key);
-    return payloads_rows_want(&rows, &(struct blocks_seq_mask){0}, kept->seq);
+    struct payloads_liveness rows;
+    payloads_liveness_init(&rows, &txn, &kept->key);
+    return payloads_is_needed(&rows, &(struct blocks_seq_mask){0}, kept->seq);
 }
 
 /* The oldest `count`; of one group only, unless that is SIM_GROUPS_MAX. */
@@ -284,7 +284,7 @@ static void mend_group(struct sim_node *node, uint32_t group)
     struct table_txn txn = sim_state_txn(node, group, true);
     uint64_t budget = rnd_range(&node->sim->rnd, 1, 100);
     bool whole = true;
-    for (int side = payloads_rows_filling(&txn) == ERR_OK ? 1 : 0; side >= 0; side--) {
+    for (int side = payloads_restore_is_running(&txn) == ERR_OK ? 1 : 0; side >= 0; side--) {
         table_turn(&txn, side == 1);
         for (struct stream s = {.id = 0}; stream_get_after(&txn, s.id, &s) == ERR_OK;) {
             whole = mend_stream(node, group, &txn, &s, &budget) && whole;
@@ -316,13 +316,13 @@ static void tidy_shelf(struct sim_node *node, const struct blocks_stream_key *ke
 {
     struct sim_payloads *p = node->payloads;
     struct table_txn txn = sim_state_txn(node, key->group - 1, true);
-    struct payloads_rows rows;
+    struct payloads_liveness rows;
     struct blocks_seq_mask any;
     struct err_note note = {""};
-    payloads_rows_init(&rows, &txn, key);
-    rows.judge.is_complete = rows.fate == PAYLOADS_THERE && !p->compares[key->group - 1];
-    if (rows.judge.next(&rows.judge, 1, &any)) {
-        (void)went_well(node, blocks_compact(p->blocks, key, &rows.judge, &note), &note);
+    payloads_liveness_init(&rows, &txn, key);
+    rows.liveness.is_complete = rows.status == PAYLOADS_PRESENT && !p->compares[key->group - 1];
+    if (rows.liveness.next(&rows.liveness, 1, &any)) {
+        (void)went_well(node, blocks_compact(p->blocks, key, &rows.liveness, &note), &note);
     } else {
         blocks_discard_stream(p->blocks, key);
     }
@@ -475,12 +475,12 @@ void sim_payloads_log_gone(struct sim_node *node, uint32_t group,
         const struct sim_brought *message = &known->brought[i];
         const struct blocks_stream_key key = {group + 1, message->stream, message->born};
         struct blocks_seq_mask lacks = {message->seq, 1};
-        struct payloads_rows rows;
+        struct payloads_liveness rows;
         if (message->index < p->had[group].first || message->index > p->had[group].last) {
             continue;
         }
-        payloads_rows_init(&rows, &txn, &key);
-        if (!payloads_rows_want(&rows, &(struct blocks_seq_mask){0}, message->seq)) {
+        payloads_liveness_init(&rows, &txn, &key);
+        if (!payloads_is_needed(&rows, &(struct blocks_seq_mask){0}, message->seq)) {
             continue;
         }
         if (blocks_find_missing(after, &key, &lacks, 1) != ERR_OK || lacks.mask != 0) {

@@ -12,23 +12,23 @@ enum {
     PATH_BYTES = 4096 + 16
 };
 
-struct payloads_edge *payloads_of(struct node_edge *edge)
+struct payloads_edge *payloads_of_edge(struct node_edge *edge)
 {
     struct payloads_edge *at = &node_payloads(node_edge_node(edge))->edges[node_edge_number(edge)];
     CHECK(at->edge == edge);
     return at;
 }
 
-void payloads_drop(struct payloads *payloads, raft_group_id group)
+void payloads_drop_group(struct payloads *payloads, raft_group_id group)
 {
     payloads_tail_drop(payloads, group);
     blocks_discard_group(payloads->blocks, group);
-    payloads_doubts_drop(payloads, group);
+    payloads_cancel_repairs(payloads, group);
 }
 
-void payloads_set_short(struct payloads *payloads, bool is_short)
+void payloads_set_disk_low(struct payloads *payloads, bool is_disk_low)
 {
-    payloads->is_short = is_short;
+    payloads->is_disk_low = is_disk_low;
 }
 
 /* ---- metrics --------------------------------------------------------------------------------- */
@@ -37,21 +37,21 @@ static const enum metric_id payloads_metrics[PAYLOADS_METRICS] = {
     METRIC_BLOCKS_BYTES, METRIC_BLOCKS_FILES,   METRIC_BLOCKS_WRITTEN, METRIC_BLOCKS_SYNCS,
     METRIC_BLOCKS_TAIL,  METRIC_BLOCKS_FETCHED, METRIC_BLOCKS_DOUBTS,  METRIC_BLOCKS_UNREADABLE};
 
-void payloads_count(struct payloads *payloads)
+void payloads_update_metrics(struct payloads *payloads)
 {
     struct blocks_stats blocks = blocks_stats(payloads->blocks);
-    uint64_t doubts = payloads->loading != 0 ? 1 : 0;
+    uint64_t pending_checks = payloads->loading != 0 ? 1 : 0;
     mutex_lock(&payloads->lock);
     uint64_t tail = payloads->tail_bytes;
-    LIST_FOREACH (link, &payloads->doubts) {
-        doubts++;
+    LIST_FOREACH (link, &payloads->pending_checks) {
+        pending_checks++;
     }
     mutex_unlock(&payloads->lock);
-    payloads_whole_tell(payloads, (uint32_t)doubts);
+    payloads_announce_incomplete(payloads, (uint32_t)pending_checks);
     const uint64_t values[PAYLOADS_METRICS] = {blocks.bytes,   blocks.files,
                                                blocks.written, blocks.syncs,
                                                tail,           payloads->fetched_bytes,
-                                               doubts,         payloads->unreadable};
+                                               pending_checks, payloads->unreadable};
     for (size_t i = 0; i < PAYLOADS_METRICS; i++) {
         metric_add(&payloads->counters[i], values[i] - metric_get(&payloads->counters[i]));
         metric_gauge_set(&payloads->gauges[i], (int64_t)values[i]);
@@ -68,7 +68,7 @@ void payloads_count(struct payloads *payloads)
     payloads->damaged_files = blocks.damaged_files;
 }
 
-void payloads_scrubbed(const struct payloads *payloads, struct node_scrub_status *status)
+void payloads_add_scrub_stats(const struct payloads *payloads, struct node_scrub_status *status)
 {
     status->bytes += payloads->scrub_bytes;
     status->damages += payloads->damages;
@@ -99,12 +99,12 @@ enum err payloads_dir_open(const char *data_dir, struct disk_loop **ret_disk, st
 enum err payloads_blocks_open(struct disk_loop *disk, struct blocks **ret_blocks,
                               struct err_note *note)
 {
-    uint32_t leap = 0;
-    process_random(&leap, sizeof(leap));
-    return blocks_open(disk_loop_base(disk), BLOCKS_FILE_BYTES, leap, ret_blocks, note);
+    uint32_t skip_count = 0;
+    process_random(&skip_count, sizeof(skip_count));
+    return blocks_open(disk_loop_base(disk), BLOCKS_FILE_BYTES, skip_count, ret_blocks, note);
 }
 
-static void forget_strangers(struct payloads *payloads, const struct payloads_cfg *cfg)
+static void discard_unreplicated_groups(struct payloads *payloads, const struct payloads_cfg *cfg)
 {
     size_t count = 0;
     struct blocks_stream_key *keys = blocks_list_streams(payloads->blocks, &count);
@@ -118,7 +118,7 @@ static void forget_strangers(struct payloads *payloads, const struct payloads_cf
 
 /* Schedules a check for missing payloads in every replica that has streams. A replica without
  * streams will receive all its messages from the Raft log. */
-static enum err doubt_replicas(struct payloads *payloads)
+static enum err schedule_startup_checks(struct payloads *payloads)
 {
     struct store_reader *view = payloads->writer_view;
     uint32_t group = GROUP_FIRST_ID - 1;
@@ -128,7 +128,7 @@ static enum err doubt_replicas(struct payloads *payloads)
         struct table_txn txn;
         store_read_tables(view, group, &txn);
         if (payloads_rows_any(&txn) != ERR_NOT_FOUND) {
-            payloads_compare(payloads, group);
+            payloads_schedule_repair(payloads, group);
         }
     }
     store_read_end(view);
@@ -146,9 +146,9 @@ enum err payloads_open(const struct payloads_cfg *cfg, struct payloads **ret_pay
     (void)pthread_mutex_init(&payloads->writing, NULL);
     (void)pthread_mutex_init(&payloads->lock, NULL);
     list_init(&payloads->tail_list);
-    list_init(&payloads->doubts);
+    list_init(&payloads->pending_checks);
     list_init(&payloads->exports);
-    list_init(&payloads->question_list);
+    list_init(&payloads->query_list);
     enum err err = payloads_dir_open(node_config(cfg->node)->data_dir, &payloads->disk, note);
     if (err == ERR_OK) {
         err = payloads_blocks_open(payloads->disk, &payloads->blocks, note);
@@ -161,11 +161,11 @@ enum err payloads_open(const struct payloads_cfg *cfg, struct payloads **ret_pay
         err = store_reader_new(cfg->store, &payloads->writer_view);
     }
     if (err == ERR_OK) {
-        forget_strangers(payloads, cfg);
-        err = cfg->lacks_state ? ERR_OK : payloads_cut(payloads, note);
+        discard_unreplicated_groups(payloads, cfg);
+        err = cfg->lacks_state ? ERR_OK : payloads_truncate_marked(payloads, note);
     }
     if (err == ERR_OK) {
-        err = doubt_replicas(payloads);
+        err = schedule_startup_checks(payloads);
     }
     if (err != ERR_OK) {
         payloads_close(payloads);
@@ -177,31 +177,31 @@ enum err payloads_open(const struct payloads_cfg *cfg, struct payloads **ret_pay
     return ERR_OK;
 }
 
-void payloads_join(struct payloads *payloads, struct node_edge *edge)
+void payloads_register_edge(struct payloads *payloads, struct node_edge *edge)
 {
     struct payloads_edge *at = &payloads->edges[node_edge_number(edge)];
     *at = (struct payloads_edge){.payloads = payloads, .edge = edge};
-    list_init(&at->runs);
+    list_init(&at->reads);
     list_init(&at->waiting);
-    list_init(&at->servings);
+    list_init(&at->peer_reads);
     request_table_init(&at->requests, loop_rnd(node_edge_loop(edge)));
     payloads_lane_start(at);
     if (edge == node_duties(payloads->node)) {
-        payloads_mend_start(payloads);
-        payloads_care_start(payloads);
+        payloads_repair_start(payloads);
+        payloads_maintenance_start(payloads);
     }
 }
 
-void payloads_leave(struct payloads *payloads, struct node_edge *edge)
+void payloads_unregister_edge(struct payloads *payloads, struct node_edge *edge)
 {
     struct payloads_edge *at = &payloads->edges[node_edge_number(edge)];
     if (at->edge == NULL) {
         return;
     }
     if (edge == node_duties(payloads->node)) {
-        payloads_care_stop(payloads);
-        payloads_mend_stop(payloads);
-        payloads_whole_stop(payloads);
+        payloads_maintenance_stop(payloads);
+        payloads_repair_stop(payloads);
+        payloads_completeness_stop(payloads);
     }
     payloads_lane_stop(at);
     payloads_reads_stop(at);
@@ -212,7 +212,7 @@ void payloads_close(struct payloads *payloads)
 {
     if (payloads != NULL) {
         payloads_tail_drop(payloads, 0);
-        payloads_doubts_drop(payloads, 0);
+        payloads_cancel_repairs(payloads, 0);
         map_done(&payloads->tails);
         store_reader_free(payloads->writer_view);
         blocks_close(payloads->blocks);

@@ -21,7 +21,7 @@
 
 struct node;
 struct node_edge;
-struct payloads_run;
+struct payloads_read_state;
 
 enum {
     PAYLOADS_READ_MAX = 1024, /* maximum messages per read */
@@ -29,7 +29,7 @@ enum {
     PAYLOADS_READ_BYTES = 1024 * 1024,
 };
 
-struct payloads_item {
+struct payloads_read_item {
     uint64_t seq; /* input: sequence number of the message to read */
     /* The result for this message. ERR_OK: `message` is set. ERR_NOT_FOUND: the message or its
      * stream was removed after the caller saw it; continue without it. ERR_CORRUPT: the message is
@@ -46,8 +46,8 @@ struct payloads_read {
     raft_group_id group; /* this node must have a replica of the group */
     uint64_t stream;     /* `stream` and `born` are the `id` and `born` of the stream's row */
     uint64_t born;
-    struct payloads_item *items; /* in any order; ascending sequence numbers are fastest */
-    uint32_t count;              /* 1..PAYLOADS_READ_MAX */
+    struct payloads_read_item *items; /* in any order; ascending sequence numbers are fastest */
+    uint32_t count;                   /* 1..PAYLOADS_READ_MAX */
     /* Completion callback. It runs on the edge thread within a few seconds, and never from inside
      * payloads_read. It may end this read and start another. */
     void (*done)(struct payloads_read *read);
@@ -55,7 +55,7 @@ struct payloads_read {
      * the rest. */
     uint32_t got;
     /* Private to the payloads module. */
-    struct payloads_run *run;
+    struct payloads_read_state *run;
 };
 
 /* Starts a read. Returns true if the read completed immediately, in which case done() is not

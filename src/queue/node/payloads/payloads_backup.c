@@ -16,14 +16,15 @@ enum {
 struct listed_stream {
     uint64_t id;
     uint64_t born;
-    uint64_t shelf;
-    size_t begin; /* the stream's spans are live_list.spans[begin] up to, but excluding, [end] */
+    uint64_t row_generation;
+    /* the stream's spans are live_message_list.spans[begin] up to, but excluding, [end] */
+    size_t begin;
     size_t end;
 };
 
 /* The live messages of a snapshot. Streams and spans are in ascending order, like the rows. Spans
  * are aligned and never empty. */
-struct live_list {
+struct live_message_list {
     uint8_t side;
     struct listed_stream *streams;
     size_t stream_count;
@@ -31,7 +32,7 @@ struct live_list {
     size_t span_count;
 };
 
-struct list_place {
+struct live_list_cursor {
     size_t stream;
     size_t span;
     uint64_t done; /* bits of the current span's mask that were already visited */
@@ -39,13 +40,13 @@ struct list_place {
 
 /* Returns the array with capacity for one more element. The capacity doubles whenever `count` is a
  * power of two. */
-static void *with_room(void *array, size_t count, size_t each)
+static void *grow_array(void *array, size_t count, size_t each)
 {
     return (count & (count - 1)) == 0 ? mem_resize(array, (2 * count + 1) * each) : array;
 }
 
 /* Finds a stream in the list by ID. Returns NULL if the stream is not listed. */
-static struct listed_stream *listed_of(const struct live_list *list, uint64_t id)
+static struct listed_stream *find_listed_stream(const struct live_message_list *list, uint64_t id)
 {
     size_t low = 0;
     size_t high = list->stream_count;
@@ -60,9 +61,10 @@ static struct listed_stream *listed_of(const struct live_list *list, uint64_t id
     return NULL;
 }
 
-static enum err list_row(void *context, enum table_id stored, struct bytes key, struct bytes value)
+static enum err live_list_add_row(void *context, enum table_id stored, struct bytes key,
+                                  struct bytes value)
 {
-    struct live_list *list = context;
+    struct live_message_list *list = context;
     struct table_applied applied;
     struct stream stream;
     struct stream_live_row row;
@@ -77,15 +79,16 @@ static enum err list_row(void *context, enum table_id stored, struct bytes key, 
         if (!stream_of_row(key, value, &stream)) {
             return ERR_CORRUPT;
         }
-        list->streams = with_room(list->streams, list->stream_count, sizeof(list->streams[0]));
-        list->streams[list->stream_count++] =
-            (struct listed_stream){.id = stream.id, .born = stream.born, .shelf = stream.shelf};
+        list->streams = grow_array(list->streams, list->stream_count, sizeof(list->streams[0]));
+        list->streams[list->stream_count++] = (struct listed_stream){
+            .id = stream.id, .born = stream.born, .row_generation = stream.shelf};
     }
     bool is_range = table == TABLE_STREAM_PARTS && stream_live_of_row(key, value, &row);
-    struct listed_stream *listed = is_range ? listed_of(list, row.id) : NULL;
-    for (size_t i = 0; listed != NULL && listed->shelf == row.shelf && i < STREAM_RANGE / 64; i++) {
+    struct listed_stream *listed = is_range ? find_listed_stream(list, row.id) : NULL;
+    for (size_t i = 0;
+         listed != NULL && listed->row_generation == row.shelf && i < STREAM_RANGE / 64; i++) {
         if (row.live[i] != 0) {
-            list->spans = with_room(list->spans, list->span_count, sizeof(list->spans[0]));
+            list->spans = grow_array(list->spans, list->span_count, sizeof(list->spans[0]));
             listed->begin = listed->end == 0 ? list->span_count : listed->begin;
             list->spans[list->span_count++] =
                 (struct blocks_seq_mask){row.first + 64 * i, row.live[i]};
@@ -97,7 +100,8 @@ static enum err list_row(void *context, enum table_id stored, struct bytes key, 
 
 /* Stores the sequence number of the message at `place` and advances `place`. Returns false at the
  * end of the list. */
-static bool list_next(const struct live_list *list, struct list_place *place, uint64_t *ret_seq)
+static bool live_list_next(const struct live_message_list *list, struct live_list_cursor *place,
+                           uint64_t *ret_seq)
 {
     if (place->span == list->span_count) {
         return false;
@@ -116,9 +120,10 @@ static bool list_next(const struct live_list *list, struct list_place *place, ui
     return true;
 }
 
-/* Returns the stream key of the message that list_next returned last. */
-static struct blocks_stream_key key_at(const struct live_list *list, const struct list_place *place,
-                                       raft_group_id group)
+/* Returns the stream key of the message that live_list_next returned last. */
+static struct blocks_stream_key stream_key_at_cursor(const struct live_message_list *list,
+                                                     const struct live_list_cursor *place,
+                                                     raft_group_id group)
 {
     return (struct blocks_stream_key){group, list->streams[place->stream].id,
                                       list->streams[place->stream].born};
@@ -126,10 +131,11 @@ static struct blocks_stream_key key_at(const struct live_list *list, const struc
 
 /* Returns a span that starts at the stream's first listed message at or after `from`, like
  * blocks_liveness.next. Returns false if there is none. */
-static bool list_from(const struct live_list *list, const struct blocks_stream_key *key,
-                      uint64_t from, struct blocks_seq_mask *ret_span)
+static bool live_list_mask_from(const struct live_message_list *list,
+                                const struct blocks_stream_key *key, uint64_t from,
+                                struct blocks_seq_mask *ret_span)
 {
-    const struct listed_stream *listed = listed_of(list, key->stream);
+    const struct listed_stream *listed = find_listed_stream(list, key->stream);
     if (listed == NULL || listed->born != key->born) {
         return false;
     }
@@ -152,7 +158,7 @@ static bool list_from(const struct live_list *list, const struct blocks_stream_k
     return true;
 }
 
-static void list_done(struct live_list *list)
+static void live_list_free(struct live_message_list *list)
 {
     mem_free(list->streams);
     mem_free(list->spans);
@@ -165,15 +171,15 @@ struct payloads_export {
     struct payloads *payloads;
     raft_group_id group;
     bool chosen;
-    struct live_list list;
-    struct list_place place;
+    struct live_message_list list;
+    struct live_list_cursor place;
     /* encoded records; the bytes from offset `given` have not been returned yet */
     struct buf records;
     size_t given;
     /* The following fields are used while reading from block files. */
     struct blocks_stream_key key;
     struct blocks_reader reader;
-    bool lacks; /* the next message is missing on this node */
+    bool is_missing; /* the next message is missing on this node */
 };
 
 struct payloads_export *payloads_export_new(struct payloads *payloads, raft_group_id group)
@@ -198,19 +204,19 @@ void payloads_export_free(struct payloads_export *export)
     list_remove(&export->link);
     export->payloads->export_count--;
     mutex_unlock(&export->payloads->lock);
-    list_done(&export->list);
+    live_list_free(&export->list);
     buf_done(&export->records);
     mem_free(export);
 }
 
-bool payloads_exports_next(struct payloads *payloads, const struct blocks_stream_key *key,
-                           uint64_t from, bool any, struct blocks_seq_mask *span)
+bool payloads_next_backup_live(struct payloads *payloads, const struct blocks_stream_key *key,
+                               uint64_t from, bool any, struct blocks_seq_mask *span)
 {
     mutex_lock(&payloads->lock);
     LIST_FOREACH_ENTRY (const struct payloads_export, export, &payloads->exports, link) {
         struct blocks_seq_mask kept = {from, UINT64_MAX};
         if (export->group != key->group ||
-            (export->chosen && !list_from(&export->list, key, from, &kept))) {
+            (export->chosen && !live_list_mask_from(&export->list, key, from, &kept))) {
             continue;
         }
         uint64_t first = any && span->first < kept.first ? span->first : kept.first;
@@ -222,10 +228,10 @@ bool payloads_exports_next(struct payloads *payloads, const struct blocks_stream
     return any;
 }
 
-enum err payloads_export_choose(struct payloads_export *export, struct snapshot_dir *dir,
-                                const char *name, bool *ret_any)
+enum err payloads_export_set_snapshot(struct payloads_export *export, struct snapshot_dir *dir,
+                                      const char *name, bool *ret_any)
 {
-    const struct snapshot_rows rows = {.row = list_row, .context = &export->list};
+    const struct snapshot_rows rows = {.row = live_list_add_row, .context = &export->list};
     struct snapshot_info info;
     struct err_note note = {{0}};
     CHECK(!export->chosen);
@@ -239,50 +245,50 @@ enum err payloads_export_choose(struct payloads_export *export, struct snapshot_
     }
     /* Flush buffered messages to the block files. That has not happened yet if the snapshot came
      * from another node or was found at startup. */
-    TRY(payloads_tail_write(export->payloads, export->group, UINT64_MAX, &note));
+    TRY(payloads_tail_flush(export->payloads, export->group, UINT64_MAX, &note));
     return buf_append(&export->records, SNAPSHOT_MESSAGES_MAGIC);
 }
 
-static bool export_take(struct blocks_reader *reader, size_t at, const struct bytes *bytes)
+static bool on_export_message(struct blocks_reader *reader, size_t at, const struct bytes *bytes)
 {
     struct payloads_export *export = CONTAINER_OF(reader, struct payloads_export, reader);
     struct blocks_message message = {0};
-    if (bytes == NULL && !export->lacks) {
+    if (bytes == NULL && !export->is_missing) {
         log_event(LOG_MESSAGES_MISSING, "group=%u stream_id=%llu seq=%llu all_asked=no for=backup",
                   export->group, (unsigned long long)export->key.stream,
                   (unsigned long long)reader->seqs[at]);
-        payloads_compare(export->payloads, export->group);
+        payloads_schedule_repair(export->payloads, export->group);
     }
-    export->lacks = bytes == NULL;
-    if (export->lacks) {
+    export->is_missing = bytes == NULL;
+    if (export->is_missing) {
         return false;
     }
-    (void)list_next(&export->list, &export->place, &message.seq);
+    (void)live_list_next(&export->list, &export->place, &message.seq);
     message.bytes = *bytes;
     CHECK_OK(blocks_record_encode(&export->key, &message, &export->records));
     return export->records.len < RECORDS_ENOUGH;
 }
 
-static enum err export_more(struct payloads_export *export)
+static enum err export_next_batch(struct payloads_export *export)
 {
     uint64_t seqs[PAYLOADS_READ_MAX];
-    struct list_place ahead = export->place;
+    struct live_list_cursor ahead = export->place;
     size_t count = 0;
     size_t stream = 0;
-    while (count < PAYLOADS_READ_MAX && list_next(&export->list, &ahead, &seqs[count]) &&
+    while (count < PAYLOADS_READ_MAX && live_list_next(&export->list, &ahead, &seqs[count]) &&
            (count == 0 || ahead.stream == stream)) {
         stream = ahead.stream;
-        export->key = key_at(&export->list, &ahead, export->group);
+        export->key = stream_key_at_cursor(&export->list, &ahead, export->group);
         count++;
     }
     buf_clear(&export->records);
     export->given = 0;
     export->reader =
-        (struct blocks_reader){.seqs = seqs, .count = count, .on_message = export_take};
+        (struct blocks_reader){.seqs = seqs, .count = count, .on_message = on_export_message};
     enum err err =
         count > 0 ? blocks_read(export->payloads->blocks, &export->key, &export->reader) : ERR_OK;
     export->reader.seqs = NULL;
-    return export->lacks && export->records.len == 0 ? ERR_INCOMPLETE : err;
+    return export->is_missing && export->records.len == 0 ? ERR_INCOMPLETE : err;
 }
 
 enum err payloads_export_read(struct payloads_export *export, uint8_t *dest, size_t len,
@@ -291,7 +297,7 @@ enum err payloads_export_read(struct payloads_export *export, uint8_t *dest, siz
     size_t done = 0;
     enum err err = ERR_OK;
     while (done < len) {
-        err = export->given == export->records.len ? export_more(export) : ERR_OK;
+        err = export->given == export->records.len ? export_next_batch(export) : ERR_OK;
         size_t part = export->records.len - export->given;
         if (err != ERR_OK || part == 0) {
             break;
@@ -311,8 +317,8 @@ struct payloads_import {
     struct payloads_backup_file file;
     uint64_t offset; /* file offset of the next read */
     uint64_t end;
-    struct live_list list;
-    struct list_place place;
+    struct live_message_list list;
+    struct live_list_cursor place;
     struct buf records; /* read buffer; the bytes from offset `taken` are not consumed yet */
     size_t taken;
 };
@@ -332,7 +338,7 @@ struct payloads_import *payloads_import_new(const struct payloads_backup_file *f
 void payloads_import_free(struct payloads_import *import)
 {
     if (import != NULL) {
-        list_done(&import->list);
+        live_list_free(&import->list);
         buf_done(&import->records);
         mem_free(import);
     }
@@ -341,7 +347,7 @@ void payloads_import_free(struct payloads_import *import)
 enum err payloads_import_row(struct payloads_import *import, enum table_id stored, struct bytes key,
                              struct bytes value)
 {
-    return list_row(&import->list, stored, key, value);
+    return live_list_add_row(&import->list, stored, key, value);
 }
 
 bool payloads_import_has_streams(const struct payloads_import *import)
@@ -351,7 +357,8 @@ bool payloads_import_has_streams(const struct payloads_import *import)
 
 /* Ensures that at least `bytes` unconsumed bytes are buffered. Returns ERR_CORRUPT if the backup
  * part does not contain that many. */
-static enum err import_fill(struct payloads_import *import, uint64_t bytes, struct err_note *note)
+static enum err import_fill_buffer(struct payloads_import *import, uint64_t bytes,
+                                   struct err_note *note)
 {
     size_t has = import->records.len - import->taken;
     uint64_t left = import->end - import->offset;
@@ -376,7 +383,7 @@ static enum err import_record(struct payloads_import *import, raft_group_id grou
                               struct err_note *note)
 {
     uint64_t seq = 0;
-    if (!list_next(&import->list, &import->place, &seq)) {
+    if (!live_list_next(&import->list, &import->place, &seq)) {
         return import->offset == import->end && import->taken == import->records.len
                    ? ERR_NOT_FOUND
                    : err_note_set(note, ERR_CORRUPT,
@@ -385,11 +392,11 @@ static enum err import_record(struct payloads_import *import, raft_group_id grou
                                   group);
     }
     struct stream_message parts;
-    *ret_key = key_at(&import->list, &import->place, group);
-    enum err err = import_fill(import, BLOCKS_RECORD_HEAD, note);
+    *ret_key = stream_key_at_cursor(&import->list, &import->place, group);
+    enum err err = import_fill_buffer(import, BLOCKS_RECORD_HEAD, note);
     uint64_t bytes = err == ERR_OK ? blocks_record_bytes(import->records.data + import->taken) : 0;
     if (err == ERR_OK) {
-        err = import_fill(import, bytes, note);
+        err = import_fill_buffer(import, bytes, note);
     }
     if (err == ERR_OK &&
         blocks_record_decode(ret_key, bytes_of(import->records.data + import->taken, bytes),
@@ -416,7 +423,7 @@ enum err payloads_import_next(struct payloads_import *import, raft_group_id grou
 }
 
 /* A batch of one stream's messages, collected for appending to block files. */
-struct gathered {
+struct import_batch {
     struct blocks *blocks; /* NULL if the messages are only verified, not stored */
     struct blocks_stream_key key;
     struct arena bytes;
@@ -424,8 +431,8 @@ struct gathered {
     struct blocks_message messages[PAYLOADS_READ_MAX];
 };
 
-static enum err import_into(struct payloads_import *import, raft_group_id group, struct gathered *g,
-                            struct err_note *note)
+static enum err import_into_blocks(struct payloads_import *import, raft_group_id group,
+                                   struct import_batch *g, struct err_note *note)
 {
     for (;;) {
         struct blocks_stream_key key = {0};
@@ -450,10 +457,10 @@ static enum err import_into(struct payloads_import *import, raft_group_id group,
     }
 }
 
-static enum err import_all(struct payloads_import *import, raft_group_id group,
-                           const char *data_dir, struct err_note *note)
+static enum err import_all_messages(struct payloads_import *import, raft_group_id group,
+                                    const char *data_dir, struct err_note *note)
 {
-    struct gathered *g = mem_alloc(sizeof(*g));
+    struct import_batch *g = mem_alloc(sizeof(*g));
     struct disk_loop *disk = NULL;
     arena_init(&g->bytes, RECORDS_ENOUGH, 2 * (size_t)RECORDS_MAX);
     enum err err = data_dir != NULL ? payloads_dir_open(data_dir, &disk, note) : ERR_OK;
@@ -461,7 +468,7 @@ static enum err import_all(struct payloads_import *import, raft_group_id group,
         err = payloads_blocks_open(disk, &g->blocks, note);
     }
     if (err == ERR_OK) {
-        err = import_into(import, group, g, note);
+        err = import_into_blocks(import, group, g, note);
     }
     if (err == ERR_OK && g->blocks != NULL) {
         err = blocks_sync(g->blocks, group, note);
@@ -473,25 +480,26 @@ static enum err import_all(struct payloads_import *import, raft_group_id group,
     return err;
 }
 
-struct part_reading {
+struct backup_part_reader {
     const struct snapshot_rows *rows; /* the caller's row callback; NULL if there is none */
     struct payloads_import *import;
     struct snapshot_source *source;
 };
 
-static enum err part_row(void *context, enum table_id stored, struct bytes key, struct bytes value)
+static enum err on_backup_row(void *context, enum table_id stored, struct bytes key,
+                              struct bytes value)
 {
-    const struct part_reading *r = context;
+    const struct backup_part_reader *r = context;
     if (r->rows != NULL) {
         TRY(r->rows->row(r->rows->context, stored, key, value));
     }
     return payloads_import_row(r->import, stored, key, value);
 }
 
-static enum err part_bytes(void *context, uint64_t offset, size_t len, struct buf *to,
-                           struct err_note *note)
+static enum err read_backup_bytes(void *context, uint64_t offset, size_t len, struct buf *to,
+                                  struct err_note *note)
 {
-    const struct part_reading *r = context;
+    const struct backup_part_reader *r = context;
     size_t got = 0;
     enum err err = buf_reserve(to, len);
     if (err == ERR_OK) {
@@ -506,15 +514,16 @@ enum err payloads_backup_read(const struct payloads_backup_part *from,
                               const struct snapshot_rows *rows, const char *data_dir,
                               struct snapshot_info *ret_info, struct err_note *note)
 {
-    struct part_reading r = {.rows = rows};
-    r.import = payloads_import_new(&(struct payloads_backup_file){part_bytes, &r}, from->part);
+    struct backup_part_reader r = {.rows = rows};
+    r.import =
+        payloads_import_new(&(struct payloads_backup_file){read_backup_bytes, &r}, from->part);
     enum err err = snapshot_read_rows(from->dir, from->name, from->part,
-                                      &(struct snapshot_rows){part_row, &r}, ret_info, note);
+                                      &(struct snapshot_rows){on_backup_row, &r}, ret_info, note);
     if (err == ERR_OK && from->part->messages > 0) {
         err = snapshot_source_open(from->dir, from->name, &r.source);
     }
     if (err == ERR_OK) {
-        err = import_all(r.import, ret_info->group, data_dir, note);
+        err = import_all_messages(r.import, ret_info->group, data_dir, note);
     }
     snapshot_source_close(r.source);
     payloads_import_free(r.import);

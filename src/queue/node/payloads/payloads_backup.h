@@ -24,9 +24,9 @@ void payloads_export_free(struct payloads_export *export);
 /* Selects the snapshot whose messages are exported; call it once. From then on, the export retains
  * only that snapshot's messages. Sets *ret_any if the snapshot has any messages. Returns the same
  * errors as snapshot_read_rows. */
-ERR_CHECKED enum err payloads_export_choose(struct payloads_export *export,
-                                            struct snapshot_dir *dir, const char *name,
-                                            bool *ret_any);
+ERR_CHECKED enum err payloads_export_set_snapshot(struct payloads_export *export,
+                                                  struct snapshot_dir *dir, const char *name,
+                                                  bool *ret_any);
 /* Reads the next bytes of the export; *ret_len is 0 at the end. ERR_INCOMPLETE means that this
  * replica lacks the next message and is trying to fetch it; retry shortly. Other errors: ERR_FULL,
  * ERR_DENIED. */

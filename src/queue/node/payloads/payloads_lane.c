@@ -10,72 +10,72 @@
 #include "payloads/payloads_priv.h"
 
 enum {
-    SERVINGS_MAX = 16
+    PEER_READS_MAX = 16
 };
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-enum err payloads_lane_ask(const struct payloads_run *run, raft_node_id to)
+enum err payloads_request_from_peer(const struct payloads_read_state *state, raft_node_id to)
 {
     struct buf body;
     buf_init(&body, lanes_row(LANES_PAYLOAD)->max);
     struct writer w = writer_of(&body);
-    write_u8(&w, PAYLOADS_SAY_ASK);
-    write_u64(&w, run->request.id);
-    write_u32(&w, run->key.group);
-    write_u64(&w, run->key.stream);
-    write_u64(&w, run->key.born);
-    for (uint32_t i = 0; i < run->count; i++) {
-        if (run->items[i].err == ERR_CORRUPT) {
-            write_u64(&w, run->items[i].seq);
+    write_u8(&w, PAYLOADS_MSG_READ);
+    write_u64(&w, state->request.id);
+    write_u32(&w, state->key.group);
+    write_u64(&w, state->key.stream);
+    write_u64(&w, state->key.born);
+    for (uint32_t i = 0; i < state->count; i++) {
+        if (state->items[i].err == ERR_CORRUPT) {
+            write_u64(&w, state->items[i].seq);
         }
     }
     CHECK(w.err == ERR_OK);
     enum err err =
-        lanes_send(node_lanes(run->at->edge), (struct lanes_at){to, LANES_CONTROLLER_THREAD},
+        lanes_send(node_lanes(state->at->edge), (struct lanes_at){to, LANES_CONTROLLER_THREAD},
                    LANES_PAYLOAD, buf_bytes(&body));
     buf_done(&body);
     return err;
 }
 
-bool payloads_lane_item(struct reader *answer, bool *ret_has, struct bytes *ret_message)
+bool payloads_next_response_item(struct reader *response, bool *ret_has, struct bytes *ret_message)
 {
-    *ret_has = read_u8(answer) != 0;
-    *ret_message = *ret_has ? read_blob(answer, STREAM_STORED_MAX) : bytes_of(NULL, 0);
-    return reader_ok(answer);
+    *ret_has = read_u8(response) != 0;
+    *ret_message = *ret_has ? read_blob(response, STREAM_STORED_MAX) : bytes_of(NULL, 0);
+    return reader_ok(response);
 }
 
-struct serving {
+struct peer_read_request {
     struct list link;
     struct payloads_edge *at;
     struct lanes_at to;
     uint64_t ticket;
     struct payloads_read read;
-    struct payloads_item items[];
+    struct payloads_read_item items[];
 };
 
-static void serving_free(struct serving *serving)
+static void peer_read_free(struct peer_read_request *request)
 {
-    payloads_read_end(&serving->read);
-    list_remove(&serving->link);
-    serving->at->serving_count--;
-    mem_free(serving);
+    payloads_read_end(&request->read);
+    list_remove(&request->link);
+    request->at->peer_read_count--;
+    mem_free(request);
 }
 
-static bool send_answer(const struct serving *serving, uint32_t count)
+static bool send_read_response(const struct peer_read_request *request, uint32_t count)
 {
     struct buf body;
     buf_init(&body, lanes_row(LANES_PAYLOAD)->max);
     struct writer w = writer_of(&body);
-    write_u8(&w, PAYLOADS_SAY_ANSWER);
-    write_u64(&w, serving->ticket);
+    write_u8(&w, PAYLOADS_MSG_READ_REPLY);
+    write_u64(&w, request->ticket);
     for (uint32_t i = 0; i < count; i++) {
-        write_u8(&w, serving->items[i].err == ERR_OK ? 1 : 0);
-        if (serving->items[i].err == ERR_OK) {
-            write_blob(&w, serving->items[i].message);
+        write_u8(&w, request->items[i].err == ERR_OK ? 1 : 0);
+        if (request->items[i].err == ERR_OK) {
+            write_blob(&w, request->items[i].message);
         }
     }
-    bool sent = w.err == ERR_OK && lanes_send(node_lanes(serving->at->edge), serving->to,
+    bool sent = w.err == ERR_OK && lanes_send(node_lanes(request->at->edge), request->to,
                                               LANES_PAYLOAD, buf_bytes(&body)) == ERR_OK;
     buf_done(&body);
     return sent;
@@ -83,36 +83,37 @@ static bool send_answer(const struct serving *serving, uint32_t count)
 
 /* Sends the response to another replica when the local read has finished, or else an empty "try
  * later" response. If even that cannot be sent, the requester times out. */
-static void on_served(struct payloads_read *read)
+static void on_peer_read_done(struct payloads_read *read)
 {
-    struct serving *serving = CONTAINER_OF(read, struct serving, read);
-    bool knows = read->run != NULL && !read->run->unheard;
-    if (!knows || !send_answer(serving, read->got)) {
-        (void)send_answer(serving, 0);
+    struct peer_read_request *request = CONTAINER_OF(read, struct peer_read_request, read);
+    bool knows = read->run != NULL && !read->run->missed_response;
+    if (!knows || !send_read_response(request, read->got)) {
+        (void)send_read_response(request, 0);
     }
-    serving_free(serving);
+    peer_read_free(request);
 }
 
-static void on_ask(struct payloads_edge *at, struct lanes_at from, struct reader *r)
+static void on_peer_read_request(struct payloads_edge *at, struct lanes_at from, struct reader *r)
 {
     uint64_t ticket = read_u64(r);
-    struct payloads_read read = {.done = on_served, .group = read_u32(r)};
+    struct payloads_read read = {.done = on_peer_read_done, .group = read_u32(r)};
     read.stream = read_u64(r);
     read.born = read_u64(r);
     size_t count = reader_left(r) / sizeof(uint64_t);
     if (count == 0 || count > PAYLOADS_READ_MAX || read.group < GROUP_FIRST_ID) {
         return;
     }
-    struct serving *serving = mem_alloc(sizeof(*serving) + count * sizeof(serving->items[0]));
-    *serving = (struct serving){.at = at, .to = from, .ticket = ticket, .read = read};
-    serving->read.items = serving->items;
-    for (; serving->read.count < count; serving->read.count++) {
-        serving->items[serving->read.count].seq = read_u64(r);
+    struct peer_read_request *request =
+        mem_alloc(sizeof(*request) + count * sizeof(request->items[0]));
+    *request = (struct peer_read_request){.at = at, .to = from, .ticket = ticket, .read = read};
+    request->read.items = request->items;
+    for (; request->read.count < count; request->read.count++) {
+        request->items[request->read.count].seq = read_u64(r);
     }
-    list_push_back(&at->servings, &serving->link);
-    if (++at->serving_count > SERVINGS_MAX ||
-        payloads_read_for(at, PAYLOADS_FOR_PEER, &serving->read)) {
-        on_served(&serving->read);
+    list_push_back(&at->peer_reads, &request->link);
+    if (++at->peer_read_count > PEER_READS_MAX ||
+        payloads_read_start(at, PAYLOADS_FOR_PEER, &request->read)) {
+        on_peer_read_done(&request->read);
     }
 }
 
@@ -129,22 +130,22 @@ static void on_payload_message(struct lanes_handler *handler, struct lanes_at fr
     struct payloads_edge *at = CONTAINER_OF(handler, struct payloads_edge, lane);
     struct reader r = reader_of(body);
     uint8_t what = read_u8(&r);
-    if (what == PAYLOADS_SAY_ASK) {
-        on_ask(at, from, &r);
-    } else if (what == PAYLOADS_SAY_ANSWER) {
+    if (what == PAYLOADS_MSG_READ) {
+        on_peer_read_request(at, from, &r);
+    } else if (what == PAYLOADS_MSG_READ_REPLY) {
         uint64_t ticket = read_u64(&r);
-        payloads_read_answered(at, from.node, ticket, &r);
+        payloads_on_peer_response(at, from.node, ticket, &r);
     } else if (is_controller_thread(at)) {
-        payloads_whole_heard(at, from.node, what, &r);
+        payloads_completeness_receive(at, from.node, what, &r);
     }
 }
 
 static void on_payload_lane_lost(struct lanes_handler *handler, raft_node_id node)
 {
     struct payloads_edge *at = CONTAINER_OF(handler, struct payloads_edge, lane);
-    payloads_read_lost(at, node);
+    payloads_on_peer_lost(at, node);
     if (is_controller_thread(at)) {
-        payloads_whole_forget(at->payloads, node);
+        payloads_completeness_reset(at->payloads, node);
     }
 }
 
@@ -153,7 +154,7 @@ static void on_payload_lane_found(struct lanes_handler *handler, raft_node_id no
     (void)node;
     struct payloads_edge *at = CONTAINER_OF(handler, struct payloads_edge, lane);
     if (is_controller_thread(at)) {
-        payloads_doubts_hurry(at->payloads);
+        payloads_retry_repairs_now(at->payloads);
     }
 }
 
@@ -168,7 +169,7 @@ void payloads_lane_start(struct payloads_edge *at)
 void payloads_lane_stop(struct payloads_edge *at)
 {
     lanes_handle(node_lanes(at->edge), LANES_PAYLOAD, NULL);
-    LIST_FOREACH_SAFE (link, after, &at->servings) {
-        serving_free(CONTAINER_OF(link, struct serving, link));
+    LIST_FOREACH_SAFE (link, after, &at->peer_reads) {
+        peer_read_free(CONTAINER_OF(link, struct peer_read_request, link));
     }
 }

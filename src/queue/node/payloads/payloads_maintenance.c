@@ -11,9 +11,9 @@
 
 enum {
     TAIL_SLACK = PAYLOADS_TAIL_BYTES / 4, /* bytes flushed from the in-memory buffer at a time */
-    TIDY_PART = 50,
+    COMPACT_PAUSE_FACTOR = 50,
     SCRUB_BYTES = 1024 * 1024,
-    SHELF_COST = 16 * 1024 /* fixed cost of scrubbing one stream, counted as bytes read */
+    STREAM_SCRUB_COST = 16 * 1024 /* fixed cost of scrubbing one stream, counted as bytes read */
 };
 
 #define TICK       CLK_MS(100)
@@ -23,7 +23,7 @@ enum {
 #define SCRUB_WAIT CLK_S(1)
 
 /* A background job that makes one pass over the block files of all streams. */
-struct round {
+struct stream_pass {
     struct job job;
     bool working;
     clk_ns due;
@@ -34,7 +34,7 @@ struct round {
 
 /* The state of the three maintenance jobs. The controller thread owns it, and the jobs run on
  * worker threads. */
-struct payloads_care {
+struct payloads_maintenance {
     struct payloads *payloads;
     struct node_edge *edge;
     struct loop_timer tick;
@@ -48,253 +48,274 @@ struct payloads_care {
     enum err write_err;
     struct err_note write_note;
 
-    struct round tidy;
+    struct stream_pass compaction;
     clk_ns spent;
     bool again;
     bool removes;     /* the last cleanup action removed files */
     uint64_t changes; /* store commits plus block bytes written, when the last cleanup pass began */
-    enum err tidy_err;
-    struct err_note tidy_note;
+    enum err compaction_err;
+    struct err_note compaction_note;
 
-    struct round scrub;
+    struct stream_pass scrub;
     struct blocks_scrub_cursor place;
     uint64_t scrubbed; /* bytes scrubbed in the current step */
 };
 
-static clk_ns care_now(const struct payloads_care *care)
+static clk_ns maintenance_now(const struct payloads_maintenance *maintenance)
 {
-    return loop_now(node_edge_loop(care->edge));
+    return loop_now(node_edge_loop(maintenance->edge));
 }
 
-static void say_failed(const char *what, enum err err, const struct err_note *note)
+static void log_blocks_failure(const char *what, enum err err, const struct err_note *note)
 {
     log_event(LOG_BLOCKS_FAILED, "what=%s error=%s detail=%s", what, err_name(err), note->text);
 }
 
 /* ---- flushing the tail ----------------------------------------------------------------------- */
 
-static void write_tail(struct job *job)
+static void flush_tail_job(struct job *job)
 {
-    struct payloads_care *care = CONTAINER_OF(job, struct payloads_care, write);
-    care->write_err = payloads_tail_write(care->payloads, 0, care->upto, &care->write_note);
+    struct payloads_maintenance *maintenance =
+        CONTAINER_OF(job, struct payloads_maintenance, write);
+    maintenance->write_err =
+        payloads_tail_flush(maintenance->payloads, 0, maintenance->upto, &maintenance->write_note);
 }
 
-static void look_at_tail(struct payloads_care *care)
+static void flush_tail_if_due(struct payloads_maintenance *maintenance)
 {
-    struct payloads *payloads = care->payloads;
-    clk_ns now = care_now(care);
-    if (care->writing || now < care->write_at) {
+    struct payloads *payloads = maintenance->payloads;
+    clk_ns now = maintenance_now(maintenance);
+    if (maintenance->writing || now < maintenance->write_at) {
         return;
     }
     mutex_lock(&payloads->lock);
     uint64_t put = payloads->put_bytes;
     uint64_t kept = payloads->tail_bytes;
     mutex_unlock(&payloads->lock);
-    care->upto = kept > PAYLOADS_TAIL_BYTES ? put - (PAYLOADS_TAIL_BYTES - TAIL_SLACK) : 0;
-    if (now - care->aged_at >= TAIL_AGE) {
-        care->upto = kept > 0 && care->aged > care->upto ? care->aged : care->upto;
-        care->aged = put;
-        care->aged_at = now;
+    maintenance->upto = kept > PAYLOADS_TAIL_BYTES ? put - (PAYLOADS_TAIL_BYTES - TAIL_SLACK) : 0;
+    if (now - maintenance->aged_at >= TAIL_AGE) {
+        maintenance->upto = kept > 0 && maintenance->aged > maintenance->upto ? maintenance->aged
+                                                                              : maintenance->upto;
+        maintenance->aged = put;
+        maintenance->aged_at = now;
     }
-    care->writing = care->upto > 0 && jobs_run(node_jobs(care->edge), &care->write) == ERR_OK;
+    maintenance->writing = maintenance->upto > 0 &&
+                           jobs_run(node_jobs(maintenance->edge), &maintenance->write) == ERR_OK;
 }
 
-static void on_tail_written(struct job *job)
+static void on_tail_flushed(struct job *job)
 {
-    struct payloads_care *care = CONTAINER_OF(job, struct payloads_care, write);
-    care->writing = false;
-    if (care->write_err != ERR_OK) {
-        say_failed("write", care->write_err, &care->write_note);
-        care->write_at = care_now(care) + PAUSE_MIN;
+    struct payloads_maintenance *maintenance =
+        CONTAINER_OF(job, struct payloads_maintenance, write);
+    maintenance->writing = false;
+    if (maintenance->write_err != ERR_OK) {
+        log_blocks_failure("write", maintenance->write_err, &maintenance->write_note);
+        maintenance->write_at = maintenance_now(maintenance) + PAUSE_MIN;
     }
 }
 
 /* ---- passes over all streams ----------------------------------------------------------------- */
 
-static void round_go_on(struct payloads_care *care, struct round *round)
+static void pass_start_step(struct payloads_maintenance *maintenance, struct stream_pass *pass)
 {
-    if (round->keys == NULL) {
-        round->keys = blocks_list_streams(care->payloads->blocks, &round->count);
-        round->at = 0;
+    if (pass->keys == NULL) {
+        pass->keys = blocks_list_streams(maintenance->payloads->blocks, &pass->count);
+        pass->at = 0;
     }
-    round->working = jobs_run(node_jobs(care->edge), &round->job) == ERR_OK;
+    pass->working = jobs_run(node_jobs(maintenance->edge), &pass->job) == ERR_OK;
 }
 
 /* Call this after each step of the job. Returns true, and frees the key list, if the pass is
  * complete. */
-static bool round_ends(struct round *round)
+static bool pass_finish_step(struct stream_pass *pass)
 {
-    round->working = false;
-    if (round->at < round->count) {
+    pass->working = false;
+    if (pass->at < pass->count) {
         return false;
     }
-    mem_free(round->keys);
-    round->keys = NULL;
+    mem_free(pass->keys);
+    pass->keys = NULL;
     return true;
 }
 
-static bool round_is_due(const struct payloads_care *care, const struct round *round)
+static bool pass_is_due(const struct payloads_maintenance *maintenance,
+                        const struct stream_pass *pass)
 {
-    return !round->working && care_now(care) >= round->due &&
-           (round->keys != NULL || blocks_stats(care->payloads->blocks).files > 0);
+    return !pass->working && maintenance_now(maintenance) >= pass->due &&
+           (pass->keys != NULL || blocks_stats(maintenance->payloads->blocks).files > 0);
 }
 
 /* ---- reclaiming space ------------------------------------------------------------------------ */
 
-static enum err tidy_shelf(void *context, struct table_txn *txn)
+static enum err compact_stream_files(void *context, struct table_txn *txn)
 {
-    struct payloads_care *care = context;
-    struct payloads *payloads = care->payloads;
-    const struct blocks_stream_key *key = &care->tidy.keys[care->tidy.at];
-    struct payloads_rows rows;
+    struct payloads_maintenance *maintenance = context;
+    struct payloads *payloads = maintenance->payloads;
+    const struct blocks_stream_key *key = &maintenance->compaction.keys[maintenance->compaction.at];
+    struct payloads_liveness rows;
     struct blocks_seq_mask any;
-    payloads_rows_init(&rows, txn, key);
-    payloads_rows_mind_backups(&rows, payloads);
-    care->again = care->again || rows.backups != NULL;
-    if (!rows.judge.next(&rows.judge, 1, &any)) {
+    payloads_liveness_init(&rows, txn, key);
+    payloads_include_backups(&rows, payloads);
+    maintenance->again = maintenance->again || rows.backups != NULL;
+    if (!rows.liveness.next(&rows.liveness, 1, &any)) {
         blocks_discard_stream(payloads->blocks, key);
-        care->removes = true;
-        care->tidy.at++;
+        maintenance->removes = true;
+        maintenance->compaction.at++;
         return ERR_OK;
     }
-    rows.judge.is_complete =
-        rows.fate == PAYLOADS_THERE && payloads_is_whole(payloads, key->group, false);
-    enum err err = blocks_compact(payloads->blocks, key, &rows.judge, &care->tidy_note);
-    care->again = care->again || rows.judge.again;
-    care->removes = rows.judge.busy;
-    care->tidy.at += care->removes ? 0 : 1;
+    rows.liveness.is_complete =
+        rows.status == PAYLOADS_PRESENT && payloads_is_complete(payloads, key->group, false);
+    enum err err =
+        blocks_compact(payloads->blocks, key, &rows.liveness, &maintenance->compaction_note);
+    maintenance->again = maintenance->again || rows.liveness.again;
+    maintenance->removes = rows.liveness.busy;
+    maintenance->compaction.at += maintenance->removes ? 0 : 1;
     return err;
 }
 
 /* Runs one step of reclaiming space. Time spent deleting files is not added to maintenance->spent,
  * which determines the next pause, because that work does not recur. */
-static void tidy_some(struct job *job)
+static void run_compaction_step(struct job *job)
 {
-    struct payloads_care *care = CONTAINER_OF(job, struct payloads_care, tidy.job);
-    struct round *round = &care->tidy;
+    struct payloads_maintenance *maintenance =
+        CONTAINER_OF(job, struct payloads_maintenance, compaction.job);
+    struct stream_pass *pass = &maintenance->compaction;
     clk_ns now = loop_clock();
-    care->tidy_err = ERR_OK;
-    for (clk_ns until = now + PAYLOADS_STEP; now < until && care->tidy_err == ERR_OK;) {
+    maintenance->compaction_err = ERR_OK;
+    for (clk_ns until = now + PAYLOADS_STEP;
+         now < until && maintenance->compaction_err == ERR_OK;) {
         clk_ns before = now;
-        care->removes = blocks_delete_discarded(care->payloads->blocks);
-        if (!care->removes && round->at == round->count) {
+        maintenance->removes = blocks_delete_discarded(maintenance->payloads->blocks);
+        if (!maintenance->removes && pass->at == pass->count) {
             return;
         }
-        if (!care->removes) {
-            care->tidy_err =
-                store_look(care->payloads->store, round->keys[round->at].group, tidy_shelf, care);
+        if (!maintenance->removes) {
+            maintenance->compaction_err =
+                store_look(maintenance->payloads->store, pass->keys[pass->at].group,
+                           compact_stream_files, maintenance);
         }
         now = loop_clock();
-        care->spent += care->removes ? 0 : now - before;
+        maintenance->spent += maintenance->removes ? 0 : now - before;
     }
 }
 
-static void on_tidied(struct job *job)
+static void on_compaction_step_done(struct job *job)
 {
-    struct payloads_care *care = CONTAINER_OF(job, struct payloads_care, tidy.job);
-    clk_ns pause = care->spent * TIDY_PART;
-    pause = pause < PAUSE_MIN || care->payloads->is_short ? PAUSE_MIN : pause;
-    care->tidy.working = false;
-    if (!care->removes && round_ends(&care->tidy)) {
-        care->tidy.due = care_now(care) + (pause < PAUSE_MAX ? pause : PAUSE_MAX);
+    struct payloads_maintenance *maintenance =
+        CONTAINER_OF(job, struct payloads_maintenance, compaction.job);
+    clk_ns pause = maintenance->spent * COMPACT_PAUSE_FACTOR;
+    pause = pause < PAUSE_MIN || maintenance->payloads->is_disk_low ? PAUSE_MIN : pause;
+    maintenance->compaction.working = false;
+    if (!maintenance->removes && pass_finish_step(&maintenance->compaction)) {
+        maintenance->compaction.due =
+            maintenance_now(maintenance) + (pause < PAUSE_MAX ? pause : PAUSE_MAX);
     }
-    if (care->tidy_err != ERR_OK) {
-        say_failed("compact", care->tidy_err, &care->tidy_note);
-        care->tidy.due = care_now(care) + PAUSE_MIN;
+    if (maintenance->compaction_err != ERR_OK) {
+        log_blocks_failure("compact", maintenance->compaction_err, &maintenance->compaction_note);
+        maintenance->compaction.due = maintenance_now(maintenance) + PAUSE_MIN;
     }
 }
 
-static void look_at_shelves(struct payloads_care *care)
+static void compact_if_due(struct payloads_maintenance *maintenance)
 {
-    struct payloads *payloads = care->payloads;
-    if (!round_is_due(care, &care->tidy)) {
+    struct payloads *payloads = maintenance->payloads;
+    if (!pass_is_due(maintenance, &maintenance->compaction)) {
         return;
     }
-    if (care->tidy.keys == NULL) {
+    if (maintenance->compaction.keys == NULL) {
         struct store_stats store;
         struct blocks_stats blocks = blocks_stats(payloads->blocks);
         store_stats(payloads->store, &store);
         uint64_t changes = store.commits + blocks.written;
-        if (changes == care->changes && !care->again && blocks.damaged_files == 0) {
-            care->tidy.due = care_now(care) + PAUSE_MIN;
+        if (changes == maintenance->changes && !maintenance->again && blocks.damaged_files == 0) {
+            maintenance->compaction.due = maintenance_now(maintenance) + PAUSE_MIN;
             return;
         }
-        care->changes = changes;
-        care->again = false;
-        care->spent = 0;
+        maintenance->changes = changes;
+        maintenance->again = false;
+        maintenance->spent = 0;
     }
-    round_go_on(care, &care->tidy);
+    pass_start_step(maintenance, &maintenance->compaction);
 }
 
 /* ---- the scrubber ---------------------------------------------------------------------------- */
 
-static void scrub_some(struct job *job)
+static void run_scrub_step(struct job *job)
 {
-    struct payloads_care *care = CONTAINER_OF(job, struct payloads_care, scrub.job);
-    struct round *round = &care->scrub;
-    care->scrubbed = 0;
-    while (round->at < round->count && care->scrubbed < SCRUB_BYTES) {
-        uint64_t before = care->place.bytes;
-        enum err err = blocks_scrub(care->payloads->blocks, &round->keys[round->at], &care->place,
-                                    SCRUB_BYTES);
-        care->payloads->scrub_bytes += care->place.bytes - before;
-        care->scrubbed += SHELF_COST + care->place.bytes - before;
+    struct payloads_maintenance *maintenance =
+        CONTAINER_OF(job, struct payloads_maintenance, scrub.job);
+    struct stream_pass *pass = &maintenance->scrub;
+    maintenance->scrubbed = 0;
+    while (pass->at < pass->count && maintenance->scrubbed < SCRUB_BYTES) {
+        uint64_t before = maintenance->place.bytes;
+        enum err err = blocks_scrub(maintenance->payloads->blocks, &pass->keys[pass->at],
+                                    &maintenance->place, SCRUB_BYTES);
+        maintenance->payloads->scrub_bytes += maintenance->place.bytes - before;
+        maintenance->scrubbed += STREAM_SCRUB_COST + maintenance->place.bytes - before;
         /* After an error, skip the stream; the next pass retries it. */
-        if (err != ERR_OK || care->place.is_finished) {
-            care->place = (struct blocks_scrub_cursor){0};
-            round->at++;
+        if (err != ERR_OK || maintenance->place.is_finished) {
+            maintenance->place = (struct blocks_scrub_cursor){0};
+            pass->at++;
         }
     }
 }
 
-static void on_scrubbed(struct job *job)
+static void on_scrub_step_done(struct job *job)
 {
-    struct payloads_care *care = CONTAINER_OF(job, struct payloads_care, scrub.job);
-    const struct node_cfg *cfg = node_config(care->payloads->node);
-    care->scrub.due = care_now(care) + (round_ends(&care->scrub)
-                                            ? cfg->scrub_every
-                                            : CLK_S(1) * care->scrubbed / cfg->scrub_bytes_per_s);
+    struct payloads_maintenance *maintenance =
+        CONTAINER_OF(job, struct payloads_maintenance, scrub.job);
+    const struct node_cfg *cfg = node_config(maintenance->payloads->node);
+    maintenance->scrub.due = maintenance_now(maintenance) +
+                             (pass_finish_step(&maintenance->scrub)
+                                  ? cfg->scrub_every
+                                  : CLK_S(1) * maintenance->scrubbed / cfg->scrub_bytes_per_s);
 }
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
-static void on_care_tick(struct loop_timer *timer)
+static void on_maintenance_tick(struct loop_timer *timer)
 {
-    struct payloads_care *care = CONTAINER_OF(timer, struct payloads_care, tick);
-    look_at_tail(care);
-    look_at_shelves(care);
-    if (node_config(care->payloads->node)->scrub_bytes_per_s > 0 &&
-        round_is_due(care, &care->scrub)) {
-        round_go_on(care, &care->scrub);
+    struct payloads_maintenance *maintenance =
+        CONTAINER_OF(timer, struct payloads_maintenance, tick);
+    flush_tail_if_due(maintenance);
+    compact_if_due(maintenance);
+    if (node_config(maintenance->payloads->node)->scrub_bytes_per_s > 0 &&
+        pass_is_due(maintenance, &maintenance->scrub)) {
+        pass_start_step(maintenance, &maintenance->scrub);
     }
-    payloads_mend_tick(care->payloads);
-    payloads_count(care->payloads);
-    loop_timer_set(node_edge_loop(care->edge), timer, care_now(care) + TICK, on_care_tick);
+    payloads_repair_tick(maintenance->payloads);
+    payloads_update_metrics(maintenance->payloads);
+    loop_timer_set(node_edge_loop(maintenance->edge), timer, maintenance_now(maintenance) + TICK,
+                   on_maintenance_tick);
 }
 
-void payloads_care_start(struct payloads *payloads)
+void payloads_maintenance_start(struct payloads *payloads)
 {
-    struct payloads_care *care = mem_alloc(sizeof(*care));
-    care->payloads = payloads;
-    care->edge = node_duties(payloads->node);
-    care->write = (struct job){.work = write_tail, .done = on_tail_written, .rank = JOB_MESSAGES};
-    care->tidy.job = (struct job){.work = tidy_some, .done = on_tidied, .rank = JOB_BLOCKS};
-    care->scrub.job = (struct job){.work = scrub_some, .done = on_scrubbed, .rank = JOB_BLOCKS};
-    care->again = true;
-    care->scrub.due = care_now(care) + SCRUB_WAIT;
-    payloads->care = care;
-    loop_timer_set(node_edge_loop(care->edge), &care->tick, care_now(care), on_care_tick);
+    struct payloads_maintenance *maintenance = mem_alloc(sizeof(*maintenance));
+    maintenance->payloads = payloads;
+    maintenance->edge = node_duties(payloads->node);
+    maintenance->write =
+        (struct job){.work = flush_tail_job, .done = on_tail_flushed, .rank = JOB_MESSAGES};
+    maintenance->compaction.job = (struct job){
+        .work = run_compaction_step, .done = on_compaction_step_done, .rank = JOB_BLOCKS};
+    maintenance->scrub.job =
+        (struct job){.work = run_scrub_step, .done = on_scrub_step_done, .rank = JOB_BLOCKS};
+    maintenance->again = true;
+    maintenance->scrub.due = maintenance_now(maintenance) + SCRUB_WAIT;
+    payloads->maintenance = maintenance;
+    loop_timer_set(node_edge_loop(maintenance->edge), &maintenance->tick,
+                   maintenance_now(maintenance), on_maintenance_tick);
 }
 
-void payloads_care_stop(struct payloads *payloads)
+void payloads_maintenance_stop(struct payloads *payloads)
 {
-    struct payloads_care *care = payloads->care;
-    loop_timer_cancel(node_edge_loop(care->edge), &care->tick);
-    jobs_stop(&care->write);
-    jobs_stop(&care->tidy.job);
-    jobs_stop(&care->scrub.job);
-    mem_free(care->tidy.keys);
-    mem_free(care->scrub.keys);
-    mem_free(care);
-    payloads->care = NULL;
+    struct payloads_maintenance *maintenance = payloads->maintenance;
+    loop_timer_cancel(node_edge_loop(maintenance->edge), &maintenance->tick);
+    jobs_stop(&maintenance->write);
+    jobs_stop(&maintenance->compaction.job);
+    jobs_stop(&maintenance->scrub.job);
+    mem_free(maintenance->compaction.keys);
+    mem_free(maintenance->scrub.keys);
+    mem_free(maintenance);
+    payloads->maintenance = NULL;
 }

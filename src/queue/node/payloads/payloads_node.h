@@ -34,10 +34,10 @@ enum {
 ERR_CHECKED enum err payloads_open(const struct payloads_cfg *cfg, struct payloads **ret_payloads,
                                    struct err_note *note);
 /* Registers an edge thread. Call it for each edge thread before that thread runs. */
-void payloads_join(struct payloads *payloads, struct node_edge *edge);
+void payloads_register_edge(struct payloads *payloads, struct node_edge *edge);
 /* Unregisters an edge thread and waits for its jobs. Call it on that thread or after the thread has
  * ended, and before the store is closed. May be called more than once. */
-void payloads_leave(struct payloads *payloads, struct node_edge *edge);
+void payloads_unregister_edge(struct payloads *payloads, struct node_edge *edge);
 /* Closes the block directory without writing anything. All edge threads must have left and the
  * apply thread must have ended. payloads_close and payloads_free accept NULL. */
 void payloads_close(struct payloads *payloads);
@@ -50,10 +50,11 @@ ERR_CHECKED enum err payloads_doubt(const char *data_dir, struct err_note *note)
 /* Works like payloads_doubt on a running node: records that the group's state is wrong, and was
  * still correct at Raft index `trusted_index`. Group 0 means that any group's state may be wrong,
  * but the snapshot files are correct. This call blocks, and logs any failure. */
-void payloads_distrust(struct payloads *payloads, raft_group_id group, raft_index sound);
-/* True if payloads_distrust was called for this group, which only a restart can repair. Callable
- * from any thread. */
-bool payloads_are_distrusted(struct payloads *payloads, raft_group_id group);
+void payloads_mark_diverged(struct payloads *payloads, raft_group_id group,
+                            raft_index trusted_index);
+/* True if payloads_mark_diverged was called for this group, which only a restart can repair.
+ * Callable from any thread. */
+bool payloads_are_diverged(struct payloads *payloads, raft_group_id group);
 
 /* ---- the apply thread ------------------------------------------------------------------------ */
 
@@ -63,15 +64,15 @@ void payloads_put(struct payloads *payloads, raft_group_id group,
                   const struct apply_message *message);
 /* Writes the in-memory buffer (the tail) to disk if it is full. Call it between transactions.
  * Returns ERR_NO_SPACE, ERR_IO or ERR_FULL if the buffer is full and cannot be written. */
-ERR_CHECKED enum err payloads_make_room(struct payloads *payloads, struct err_note *note);
+ERR_CHECKED enum err payloads_flush_if_full(struct payloads *payloads, struct err_note *note);
 /* Declares that the rows of `group` are being loaded from a snapshot, until the next call. Pass 0
  * when no group is being loaded. */
-void payloads_loading(struct payloads *payloads, raft_group_id group);
+void payloads_set_loading_group(struct payloads *payloads, raft_group_id group);
 /* Schedules a comparison of the group's payloads with its rows, which fetches missing payloads
  * (invariant 4). Call it when the rows have been replaced. Callable from any thread. */
-void payloads_compare(struct payloads *payloads, raft_group_id group);
+void payloads_schedule_repair(struct payloads *payloads, raft_group_id group);
 /* Discards the group's payloads, after its replica has stopped and its rows have been deleted. */
-void payloads_drop(struct payloads *payloads, raft_group_id group);
+void payloads_drop_group(struct payloads *payloads, raft_group_id group);
 
 /* ---- any thread ------------------------------------------------------------------------------ */
 
@@ -82,25 +83,26 @@ ERR_CHECKED enum err payloads_sync(struct payloads *payloads, raft_group_id grou
                                    struct err_note *note);
 /* Sets whether the disk budget for messages is exhausted. While it is, no payloads are fetched in
  * the background. */
-void payloads_set_short(struct payloads *payloads, bool is_short);
+void payloads_set_disk_low(struct payloads *payloads, bool is_disk_low);
 /* Adds the scrub statistics of the block files to `status`, which covers the Raft log and the
  * snapshots. */
-void payloads_scrubbed(const struct payloads *payloads, struct node_scrub_status *status);
+void payloads_add_scrub_stats(const struct payloads *payloads, struct node_scrub_status *status);
 
 /* ---- the controller thread ------------------------------------------------------------------- */
 
 /* True if this node's replica of the group has applied Raft entry `index` and has no streams. */
-bool payloads_are_none(struct node_edge *controller_thread, raft_group_id group, raft_index index);
+bool payloads_group_is_empty(struct node_edge *controller_thread, raft_group_id group,
+                             raft_index index);
 /* True if the replica on `node` (which may be this node) has applied Raft entry `index` and has
  * synced every message that any replica has. `index` must be greater than 0.
  *
  * For another node, each call sends a request and uses the response to an earlier request. A
- * response is used by one call only, in the same or the next round (see payloads_end_round), and
- * only while its connection lasts. It therefore never applies to a different disk or a restarted
- * process. */
-bool payloads_are_at(struct node_edge *controller_thread, raft_node_id node, raft_group_id group,
-                     raft_index index);
-void payloads_end_round(struct node_edge *controller_thread);
+ * response is used by one call only, in the same or the next round (see payloads_expire_queries),
+ * and only while its connection lasts. It therefore never applies to a different disk or a
+ * restarted process. */
+bool payloads_replica_caught_up(struct node_edge *controller_thread, raft_node_id node,
+                                raft_group_id group, raft_index index);
+void payloads_expire_queries(struct node_edge *controller_thread);
 
 /* The node's hooks into the payload store, for node_cfg.payloads. */
 extern const struct payloads_hooks PAYLOADS_HOOKS;

@@ -35,12 +35,12 @@ enum {
 };
 
 /* Message types on the LANES_PAYLOAD lane, sent as the first byte. */
-enum payloads_say {
-    PAYLOADS_SAY_ASK = 1,
-    PAYLOADS_SAY_ANSWER = 2,
-    PAYLOADS_SAY_IS_WHOLE = 3,
-    PAYLOADS_SAY_WHOLE = 4,
-    PAYLOADS_SAY_INCOMPLETE = 5
+enum payloads_message_type {
+    PAYLOADS_MSG_READ = 1,
+    PAYLOADS_MSG_READ_REPLY = 2,
+    PAYLOADS_MSG_IS_COMPLETE = 3,
+    PAYLOADS_MSG_COMPLETE = 4,
+    PAYLOADS_MSG_INCOMPLETE = 5
 };
 
 /* Duration of one step of an incremental background job. */
@@ -49,26 +49,29 @@ enum payloads_say {
 /* The payload state that belongs to one edge thread. */
 struct payloads_edge {
     struct payloads *payloads;
-    struct node_edge *edge; /* NULL before payloads_join and after payloads_leave */
+    /* NULL before payloads_register_edge and after payloads_unregister_edge */
+    struct node_edge *edge;
     struct lanes_handler lane;
-    struct list runs;    /* unfinished reads, except those in `waiting` */
+    struct list reads;   /* unfinished reads, except those in `waiting` */
     struct list waiting; /* reads that are queued for a worker thread */
     uint32_t working;
     struct request_table requests; /* reads that wait for another replica */
-    raft_node_id helper;           /* the node that most recently supplied missing messages */
-    clk_ns complained_at;
-    struct list servings; /* requests from other nodes that are being served */
-    uint32_t serving_count;
+    /* the node that most recently supplied missing messages */
+    raft_node_id last_supplier;
+    clk_ns logged_at;
+    struct list peer_reads; /* requests from other nodes that are being served */
+    uint32_t peer_read_count;
 };
 
 /* Marks a local replica that may lack messages and must be compared with its rows. */
-struct payloads_doubt {
+struct payloads_pending_check {
     struct list link;
     raft_group_id group;
     uint64_t version; /* increases each time there is a new reason to compare */
     clk_ns due;       /* time of the next comparison */
-    uint64_t lacking; /* messages still missing after the last comparison */
-    bool hopeless;    /* all other replicas reported that they lack the missing messages too */
+    uint64_t missing; /* messages still missing after the last comparison */
+    /* all other replicas reported that they lack the missing messages too */
+    bool is_unrecoverable;
 };
 
 /* The payload store of one node. The apply thread, the edge threads, the controller thread and
@@ -86,17 +89,17 @@ struct payloads {
     pthread_mutex_t lock; /* guards the fields up to the next blank line; held only briefly */
     struct map tails;
     struct list tail_list;
-    struct tail *last_tail; /* cache of the tail most recently added to, or NULL */
-    uint64_t put_bytes;     /* total bytes ever added to the in-memory buffer */
+    struct stream_tail *last_tail; /* cache of the tail most recently added to, or NULL */
+    uint64_t put_bytes;            /* total bytes ever added to the in-memory buffer */
     uint64_t tail_bytes;
-    struct list doubts;
+    struct list pending_checks;
     struct list exports;
-    uint64_t doubt_versions;
-    uint64_t blocks_doubts; /* value of blocks_stats.suspicions that was last handled */
+    uint64_t check_versions;
+    uint64_t blocks_suspicions; /* value of blocks_stats.suspicions that was last handled */
 
     _Atomic uint32_t export_count;
     _Atomic raft_group_id loading;
-    atomic_bool is_short;
+    atomic_bool is_disk_low;
     _Atomic uint64_t fetched_bytes;
     _Atomic uint64_t unreadable;
     _Atomic uint64_t scrub_bytes;
@@ -105,14 +108,15 @@ struct payloads {
 
     struct payloads_edge edges[NODE_EDGES_MAX + 1];
     /* The following fields belong to the controller thread. */
-    struct payloads_care *care;
-    struct payloads_mend *mend;
-    struct map questions; /* requests of payloads_are_at; at most one per member of each group */
-    struct list question_list;
+    struct payloads_maintenance *maintenance;
+    struct payloads_repair *repair;
+    /* requests of payloads_replica_caught_up; at most one per member of each group */
+    struct map queries;
+    struct list query_list;
     /* number of incomplete replicas per node; any thread may read it */
     _Atomic uint32_t incomplete[NODE_ID_MAX + 1];
     /* this node's count of incomplete replicas, as last sent to each node */
-    uint32_t told[NODE_ID_MAX + 1];
+    uint32_t announced[NODE_ID_MAX + 1];
     /* each metric uses either its gauge or its counter */
     struct metric_gauge gauges[PAYLOADS_METRICS];
     struct metric_counter counters[PAYLOADS_METRICS];
@@ -120,14 +124,14 @@ struct payloads {
 };
 
 /* payloads.c */
-struct payloads_edge *payloads_of(struct node_edge *edge);
+struct payloads_edge *payloads_of_edge(struct node_edge *edge);
 ERR_CHECKED enum err payloads_dir_open(const char *data_dir, struct disk_loop **ret_disk,
                                        struct err_note *note);
 ERR_CHECKED enum err payloads_blocks_open(struct disk_loop *disk, struct blocks **ret_blocks,
                                           struct err_note *note);
 /* Updates the metrics, and reports corruption and incomplete replicas. The controller thread calls
  * it periodically. */
-void payloads_count(struct payloads *payloads);
+void payloads_update_metrics(struct payloads *payloads);
 
 /* payloads_tail.c */
 /* Looks up a message in the in-memory buffer (the tail), and copies it into `to` unless `to` is
@@ -136,21 +140,21 @@ bool payloads_tail_get(struct payloads *payloads, const struct blocks_stream_key
                        struct arena *to, struct bytes *ret_message);
 /* Clears the bits of all messages that are in the in-memory buffer (the tail), so that only the
  * other messages remain in `spans`. */
-void payloads_tail_lacks(struct payloads *payloads, const struct blocks_stream_key *key,
-                         struct blocks_seq_mask *spans, size_t count);
+void payloads_tail_find_missing(struct payloads *payloads, const struct blocks_stream_key *key,
+                                struct blocks_seq_mask *spans, size_t count);
 /* Flushes messages of `group` (0 means every group) from the in-memory buffer to block files.
  * Covers the committed messages that were added before put_bytes reached `upto`. This call blocks,
  * and returns the errors of blocks_append. */
-ERR_CHECKED enum err payloads_tail_write(struct payloads *payloads, raft_group_id group,
+ERR_CHECKED enum err payloads_tail_flush(struct payloads *payloads, raft_group_id group,
                                          uint64_t upto, struct err_note *note);
 /* Discards the buffered messages of `group`, or of all groups if `group` is 0. */
 void payloads_tail_drop(struct payloads *payloads, raft_group_id group);
 
 /* payloads_read.c */
-enum payloads_reach {
+enum payloads_read_purpose {
     PAYLOADS_FOR_CLIENT,
     /* background repair; the caller itself reports messages that no replica has */
-    PAYLOADS_FOR_MEND,
+    PAYLOADS_FOR_REPAIR,
     /* Reads from this node only. A message that is not here yields ERR_CORRUPT, whether or not it
      * is live. */
     PAYLOADS_FOR_PEER
@@ -158,11 +162,11 @@ enum payloads_reach {
 
 /* One read in progress. It belongs to the edge thread that started it, except that a worker thread
  * uses it while `working` is set. payloads_read.c lists its steps. */
-struct payloads_run {
+struct payloads_read_state {
     struct list link;
     struct payloads_edge *at;
     struct payloads_read *read; /* the caller's request; NULL if the read was cancelled */
-    enum payloads_reach reach;
+    enum payloads_read_purpose purpose;
     struct blocks_stream_key key;
     struct arena bytes;
     struct job job;
@@ -173,73 +177,74 @@ struct payloads_run {
     struct pending_request request;
     raft_node_id others[GROUP_MEMBERS_MAX + GROUP_REPLICAS_MAX];
     uint32_t other_count;
-    uint32_t asked;
-    bool unheard; /* a replica that may have the missing messages did not respond */
+    uint32_t queried;
+    bool missed_response; /* a replica that may have the missing messages did not respond */
     struct blocks_message *fetched;
     uint32_t fetched_count;
     /* The items of this read. Items that are not resolved yet have `err` set to ERR_CORRUPT. */
     uint32_t count;
-    struct payloads_item items[];
+    struct payloads_read_item items[];
 };
 
 /* Works like payloads_read. `purpose` selects whether other replicas are queried and whether
  * missing messages are logged. */
-bool payloads_read_for(struct payloads_edge *at, enum payloads_reach reach,
-                       struct payloads_read *read);
+bool payloads_read_start(struct payloads_edge *at, enum payloads_read_purpose purpose,
+                         struct payloads_read *read);
 /* Handles another replica's response to the request identified by `ticket`. `response` is
  * positioned just after the ticket. */
-void payloads_read_answered(struct payloads_edge *at, raft_node_id from, uint64_t ticket,
-                            struct reader *answer);
-void payloads_read_lost(struct payloads_edge *at, raft_node_id node);
+void payloads_on_peer_response(struct payloads_edge *at, raft_node_id from, uint64_t ticket,
+                               struct reader *response);
+void payloads_on_peer_lost(struct payloads_edge *at, raft_node_id node);
 void payloads_reads_stop(struct payloads_edge *at);
 
 /* payloads_lane.c */
 void payloads_lane_start(struct payloads_edge *at);
 void payloads_lane_stop(struct payloads_edge *at);
 /* Requests the read's unresolved items from node `to`. Returns the errors of lanes_send. */
-ERR_CHECKED enum err payloads_lane_ask(const struct payloads_run *run, raft_node_id to);
+ERR_CHECKED enum err payloads_request_from_peer(const struct payloads_read_state *state,
+                                                raft_node_id to);
 /* Decodes the next item of a replica's response, and sets *ret_has if that replica has the message.
  * Returns false at the end of the response. */
-bool payloads_lane_item(struct reader *answer, bool *ret_has, struct bytes *ret_message);
+bool payloads_next_response_item(struct reader *response, bool *ret_has, struct bytes *ret_message);
 
 /* payloads_completeness.c */
 /* Handles a message about replica completeness from another node. `what` is the message type (its
  * first byte), and `r` reads the rest. */
-void payloads_whole_heard(struct payloads_edge *controller_thread, raft_node_id from, uint8_t what,
-                          struct reader *r);
+void payloads_completeness_receive(struct payloads_edge *controller_thread, raft_node_id from,
+                                   uint8_t what, struct reader *r);
 /* Call this when the connection to `node` has closed. Discards the completeness information
  * exchanged with that node in both directions. */
-void payloads_whole_forget(struct payloads *payloads, raft_node_id node);
+void payloads_completeness_reset(struct payloads *payloads, raft_node_id node);
 /* Sends the number of this node's incomplete replicas to every node that does not have the current
  * value. */
-void payloads_whole_tell(struct payloads *payloads, uint32_t incomplete);
-void payloads_whole_stop(struct payloads *payloads);
+void payloads_announce_incomplete(struct payloads *payloads, uint32_t incomplete);
+void payloads_completeness_stop(struct payloads *payloads);
 
 /* payloads_repair.c */
-void payloads_mend_start(struct payloads *payloads);
-void payloads_mend_tick(struct payloads *payloads);
-void payloads_mend_stop(struct payloads *payloads);
+void payloads_repair_start(struct payloads *payloads);
+void payloads_repair_tick(struct payloads *payloads);
+void payloads_repair_stop(struct payloads *payloads);
 /* Makes the replicas that lacked messages retry fetching immediately. */
-void payloads_doubts_hurry(struct payloads *payloads);
+void payloads_retry_repairs_now(struct payloads *payloads);
 /* Cancels the scheduled comparison of `group`, or of all groups if `group` is 0. */
-void payloads_doubts_drop(struct payloads *payloads, raft_group_id group);
-/* True if the local replica is known to lack no message. With `or_hopeless`, also true if it lacks
- * only messages that no replica has. Callable from any thread. */
-bool payloads_is_whole(struct payloads *payloads, raft_group_id group, bool or_hopeless);
+void payloads_cancel_repairs(struct payloads *payloads, raft_group_id group);
+/* True if the local replica is known to lack no message. With `or_unrecoverable`, also true if it
+ * lacks only messages that no replica has. Callable from any thread. */
+bool payloads_is_complete(struct payloads *payloads, raft_group_id group, bool or_unrecoverable);
 
 /* payloads_truncate.c */
 /* Truncates the block files as the "doubted" marker files require, then deletes the markers. Call
  * it before the node's threads start. Returns the errors of blocks_truncate. */
-ERR_CHECKED enum err payloads_cut(struct payloads *payloads, struct err_note *note);
+ERR_CHECKED enum err payloads_truncate_marked(struct payloads *payloads, struct err_note *note);
 
 /* payloads_backup.c */
 /* Works like blocks_liveness.next for the messages that running backups need. If `any` is set,
  * merges them with the messages already in *span. */
-bool payloads_exports_next(struct payloads *payloads, const struct blocks_stream_key *key,
-                           uint64_t from, bool any, struct blocks_seq_mask *span);
+bool payloads_next_backup_live(struct payloads *payloads, const struct blocks_stream_key *key,
+                               uint64_t from, bool any, struct blocks_seq_mask *span);
 
 /* payloads_maintenance.c */
-void payloads_care_start(struct payloads *payloads);
-void payloads_care_stop(struct payloads *payloads);
+void payloads_maintenance_start(struct payloads *payloads);
+void payloads_maintenance_stop(struct payloads *payloads);
 
 #endif

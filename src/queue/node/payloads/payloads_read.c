@@ -16,126 +16,127 @@ enum {
     CHUNK_BYTES = 16 * 1024
 };
 
-#define ANSWER_TIME   CLK_S(2)
-#define COMPLAIN_TIME CLK_S(10)
+#define RESPONSE_TIMEOUT CLK_S(2)
+#define LOG_INTERVAL     CLK_S(10)
 
-static void run_free(struct payloads_run *run)
+static void read_state_free(struct payloads_read_state *state)
 {
-    list_remove(&run->link);
-    request_table_remove(&run->at->requests, &run->request);
-    if (loop_timer_is_set(&run->timer)) {
-        loop_timer_cancel(node_edge_loop(run->at->edge), &run->timer);
+    list_remove(&state->link);
+    request_table_remove(&state->at->requests, &state->request);
+    if (loop_timer_is_set(&state->timer)) {
+        loop_timer_cancel(node_edge_loop(state->at->edge), &state->timer);
     }
-    arena_done(&run->bytes);
-    mem_free(run->fetched);
-    mem_free(run);
+    arena_done(&state->bytes);
+    mem_free(state->fetched);
+    mem_free(state);
 }
 
-static bool run_is_open(const struct payloads_run *run)
+static bool has_unresolved_items(const struct payloads_read_state *state)
 {
-    for (uint32_t i = 0; i < run->count; i++) {
-        if (run->items[i].err == ERR_CORRUPT) {
+    for (uint32_t i = 0; i < state->count; i++) {
+        if (state->items[i].err == ERR_CORRUPT) {
             return true;
         }
     }
     return false;
 }
 
-static void run_give(struct payloads_run *run)
+static void copy_read_results(struct payloads_read_state *state)
 {
-    list_remove(&run->link);
-    memcpy(run->read->items, run->items, run->count * sizeof(run->items[0]));
-    run->read->got = run->count;
+    list_remove(&state->link);
+    memcpy(state->read->items, state->items, state->count * sizeof(state->items[0]));
+    state->read->got = state->count;
 }
 
-static void run_complain(struct payloads_run *run)
+static void log_missing_payloads(struct payloads_read_state *state)
 {
-    struct payloads_edge *at = run->at;
+    struct payloads_edge *at = state->at;
     clk_ns now = loop_now(node_edge_loop(at->edge));
-    for (uint32_t i = 0; i < run->count; i++) {
-        if (run->items[i].err != ERR_CORRUPT) {
+    for (uint32_t i = 0; i < state->count; i++) {
+        if (state->items[i].err != ERR_CORRUPT) {
             continue;
         }
         at->payloads->unreadable++;
-        if (at->complained_at == 0 || now - at->complained_at > COMPLAIN_TIME) {
-            at->complained_at = now;
+        if (at->logged_at == 0 || now - at->logged_at > LOG_INTERVAL) {
+            at->logged_at = now;
             log_event(LOG_MESSAGES_MISSING, "group=%u stream_id=%llu seq=%llu all_asked=%s",
-                      run->key.group, (unsigned long long)run->key.stream,
-                      (unsigned long long)run->items[i].seq, run->unheard ? "no" : "yes");
+                      state->key.group, (unsigned long long)state->key.stream,
+                      (unsigned long long)state->items[i].seq,
+                      state->missed_response ? "no" : "yes");
         }
     }
 }
 
-static void run_end(struct payloads_run *run)
+static void complete_read(struct payloads_read_state *state)
 {
-    if (run->reach == PAYLOADS_FOR_CLIENT) {
-        run_complain(run);
+    if (state->purpose == PAYLOADS_FOR_CLIENT) {
+        log_missing_payloads(state);
     }
-    run_give(run);
-    run->read->done(run->read);
+    copy_read_results(state);
+    state->read->done(state->read);
 }
 
 /* ---- workers --------------------------------------------------------------------------------- */
 
-static void on_no_worker(struct loop_timer *timer)
+static void on_worker_unavailable(struct loop_timer *timer)
 {
-    struct payloads_run *run = CONTAINER_OF(timer, struct payloads_run, timer);
+    struct payloads_read_state *state = CONTAINER_OF(timer, struct payloads_read_state, timer);
     /* The fetched messages are returned but not stored, so schedule a repair. */
-    if (run->fetched_count > 0) {
-        payloads_compare(run->at->payloads, run->key.group);
+    if (state->fetched_count > 0) {
+        payloads_schedule_repair(state->at->payloads, state->key.group);
     }
-    run->unheard = true;
-    run_end(run);
+    state->missed_response = true;
+    complete_read(state);
 }
 
-static void start_waiting(struct payloads_edge *at)
+static void start_queued_reads(struct payloads_edge *at)
 {
     while (at->working < WORKING_MAX && !list_empty(&at->waiting)) {
-        struct payloads_run *run =
-            CONTAINER_OF(list_pop_front(&at->waiting), struct payloads_run, link);
-        list_push_back(&at->runs, &run->link);
-        run->working = jobs_run(node_jobs(at->edge), &run->job) == ERR_OK;
-        at->working += run->working ? 1 : 0;
-        if (!run->working) {
-            loop_timer_set(node_edge_loop(at->edge), &run->timer, 0, on_no_worker);
+        struct payloads_read_state *state =
+            CONTAINER_OF(list_pop_front(&at->waiting), struct payloads_read_state, link);
+        list_push_back(&at->reads, &state->link);
+        state->working = jobs_run(node_jobs(at->edge), &state->job) == ERR_OK;
+        at->working += state->working ? 1 : 0;
+        if (!state->working) {
+            loop_timer_set(node_edge_loop(at->edge), &state->timer, 0, on_worker_unavailable);
         }
     }
 }
 
-static void run_work(struct payloads_run *run, void (*work)(struct job *job),
-                     void (*done)(struct job *job))
+static void queue_read_job(struct payloads_read_state *state, void (*work)(struct job *job),
+                           void (*done)(struct job *job))
 {
-    run->job = (struct job){.work = work, .done = done, .rank = JOB_MESSAGES};
-    list_move_back(&run->at->waiting, &run->link);
-    start_waiting(run->at);
+    state->job = (struct job){.work = work, .done = done, .rank = JOB_MESSAGES};
+    list_move_back(&state->at->waiting, &state->link);
+    start_queued_reads(state->at);
 }
 
 /* Finishes a worker job and returns its read. If the read was cancelled, frees it and returns
  * NULL. */
-static struct payloads_run *run_worked(struct job *job)
+static struct payloads_read_state *finish_read_job(struct job *job)
 {
-    struct payloads_run *run = CONTAINER_OF(job, struct payloads_run, job);
-    run->working = false;
-    run->at->working--;
-    start_waiting(run->at);
-    if (run->read == NULL) {
-        run_free(run);
+    struct payloads_read_state *state = CONTAINER_OF(job, struct payloads_read_state, job);
+    state->working = false;
+    state->at->working--;
+    start_queued_reads(state->at);
+    if (state->read == NULL) {
+        read_state_free(state);
         return NULL;
     }
-    return run;
+    return state;
 }
 
 /* ---- other replicas -------------------------------------------------------------------------- */
 
-static enum err note_removed(void *context, struct table_txn *txn)
+static enum err mark_removed_items(void *context, struct table_txn *txn)
 {
-    struct payloads_run *run = context;
-    struct payloads_rows rows;
+    struct payloads_read_state *state = context;
+    struct payloads_liveness rows;
     struct blocks_seq_mask known = {0};
-    payloads_rows_init(&rows, txn, &run->key);
-    for (uint32_t i = 0; i < run->count; i++) {
-        struct payloads_item *item = &run->items[i];
-        if (item->err == ERR_CORRUPT && !payloads_rows_want(&rows, &known, item->seq)) {
+    payloads_liveness_init(&rows, txn, &state->key);
+    for (uint32_t i = 0; i < state->count; i++) {
+        struct payloads_read_item *item = &state->items[i];
+        if (item->err == ERR_CORRUPT && !payloads_is_needed(&rows, &known, item->seq)) {
             item->err = ERR_NOT_FOUND;
         }
     }
@@ -144,241 +145,246 @@ static enum err note_removed(void *context, struct table_txn *txn)
 
 /* True if the read has unresolved items that the stream's rows still need. Marks items that were
  * removed from the stream as ERR_NOT_FOUND. */
-static bool run_lacks(struct payloads_run *run)
+static bool still_needs_items(struct payloads_read_state *state)
 {
-    return run_is_open(run) &&
-           (node_peek(run->at->edge, run->key.group, note_removed, run) != ERR_OK ||
-            run_is_open(run));
+    return has_unresolved_items(state) &&
+           (node_peek(state->at->edge, state->key.group, mark_removed_items, state) != ERR_OK ||
+            has_unresolved_items(state));
 }
 
-static void add_other(struct payloads_run *run, raft_node_id node)
+static void add_candidate_replica(struct payloads_read_state *state, raft_node_id node)
 {
-    for (uint32_t i = 0; i < run->other_count; i++) {
-        node = run->others[i] == node ? 0 : node;
+    for (uint32_t i = 0; i < state->other_count; i++) {
+        node = state->others[i] == node ? 0 : node;
     }
-    if (node == 0 || node == node_config(run->at->payloads->node)->id) {
+    if (node == 0 || node == node_config(state->at->payloads->node)->id) {
         return;
     }
-    uint32_t place = node == run->at->helper ? 0 : run->other_count;
-    run->others[run->other_count++] = run->others[place];
-    run->others[place] = node;
+    uint32_t place = node == state->at->last_supplier ? 0 : state->other_count;
+    state->others[state->other_count++] = state->others[place];
+    state->others[place] = node;
 }
 
-static enum err find_others(void *context, struct table_txn *txn)
+static enum err find_other_replicas(void *context, struct table_txn *txn)
 {
-    struct payloads_run *run = context;
+    struct payloads_read_state *state = context;
     struct group group;
-    enum err err = group_get(txn, run->key.group, &group);
+    enum err err = group_get(txn, state->key.group, &group);
     for (uint32_t i = 0; err == ERR_OK && i < group.seen.member_count; i++) {
         raft_node_id node = group.seen.members[i].node;
         /* The leader is the busiest node, so it is tried after the other members. */
-        add_other(run, node != group.seen.leader ? node : 0);
+        add_candidate_replica(state, node != group.seen.leader ? node : 0);
     }
     for (uint32_t i = 0; err == ERR_OK && i <= group.replica_count; i++) {
-        add_other(run, i == 0 ? group.seen.leader : group.replicas[i - 1]);
+        add_candidate_replica(state, i == 0 ? group.seen.leader : group.replicas[i - 1]);
     }
     return err;
 }
 
-static void store_fetched(struct job *job)
+static void store_fetched_payloads(struct job *job)
 {
-    struct payloads_run *run = CONTAINER_OF(job, struct payloads_run, job);
-    if (blocks_append(run->at->payloads->blocks, &run->key, BLOCKS_OLD, run->fetched,
-                      run->fetched_count, NULL) != ERR_OK) {
-        payloads_compare(run->at->payloads, run->key.group);
+    struct payloads_read_state *state = CONTAINER_OF(job, struct payloads_read_state, job);
+    if (blocks_append(state->at->payloads->blocks, &state->key, BLOCKS_OLD, state->fetched,
+                      state->fetched_count, NULL) != ERR_OK) {
+        payloads_schedule_repair(state->at->payloads, state->key.group);
     }
 }
 
-static void on_stored(struct job *job)
+static void on_fetched_stored(struct job *job)
 {
-    struct payloads_run *run = run_worked(job);
-    if (run != NULL) {
-        run_end(run);
+    struct payloads_read_state *state = finish_read_job(job);
+    if (state != NULL) {
+        complete_read(state);
     }
 }
 
-static void on_silence(struct loop_timer *timer);
+static void on_replica_timeout(struct loop_timer *timer);
 
-static void ask_next(struct payloads_run *run)
+static void query_next_replica(struct payloads_read_state *state)
 {
-    struct loop *loop = node_edge_loop(run->at->edge);
-    loop_timer_cancel(loop, &run->timer);
-    request_table_remove(&run->at->requests, &run->request);
-    bool lacks = run_lacks(run);
-    while (lacks && run->asked < run->other_count) {
-        const raft_node_id to = run->others[run->asked++];
-        (void)request_table_add(&run->at->requests, &run->request, to);
-        if (payloads_lane_ask(run, to) == ERR_OK) {
-            loop_timer_after(loop, &run->timer, ANSWER_TIME, on_silence);
+    struct loop *loop = node_edge_loop(state->at->edge);
+    loop_timer_cancel(loop, &state->timer);
+    request_table_remove(&state->at->requests, &state->request);
+    bool is_missing = still_needs_items(state);
+    while (is_missing && state->queried < state->other_count) {
+        const raft_node_id to = state->others[state->queried++];
+        (void)request_table_add(&state->at->requests, &state->request, to);
+        if (payloads_request_from_peer(state, to) == ERR_OK) {
+            loop_timer_after(loop, &state->timer, RESPONSE_TIMEOUT, on_replica_timeout);
             return;
         }
-        request_table_remove(&run->at->requests, &run->request);
-        run->unheard = true;
+        request_table_remove(&state->at->requests, &state->request);
+        state->missed_response = true;
     }
-    if (run->fetched_count > 0 && !run->at->payloads->is_short) {
-        run_work(run, store_fetched, on_stored);
+    if (state->fetched_count > 0 && !state->at->payloads->is_disk_low) {
+        queue_read_job(state, store_fetched_payloads, on_fetched_stored);
     } else {
-        run_end(run);
+        complete_read(state);
     }
 }
 
-static void on_silence(struct loop_timer *timer)
+static void on_replica_timeout(struct loop_timer *timer)
 {
-    struct payloads_run *run = CONTAINER_OF(timer, struct payloads_run, timer);
-    run->unheard = true;
-    ask_next(run);
+    struct payloads_read_state *state = CONTAINER_OF(timer, struct payloads_read_state, timer);
+    state->missed_response = true;
+    query_next_replica(state);
 }
 
 /* Copies the messages from a replica's response into the read. If the response covers only the
  * first items, the read is shortened to match. */
-static void take_answer(struct payloads_run *run, struct reader *answer)
+static void read_replica_response(struct payloads_read_state *state, struct reader *response)
 {
-    uint32_t told = 0;
-    for (uint32_t i = 0; i < run->count; i++) {
-        struct payloads_item *item = &run->items[i];
+    uint32_t received = 0;
+    for (uint32_t i = 0; i < state->count; i++) {
+        struct payloads_read_item *item = &state->items[i];
         struct bytes message;
         bool has = false;
         if (item->err != ERR_CORRUPT) {
             continue;
         }
-        if ((told > 0 && run->bytes.used >= PAYLOADS_READ_BYTES) ||
-            !payloads_lane_item(answer, &has, &message)) {
-            run->count = told > 0 ? i : run->count;
-            run->unheard = run->unheard || told == 0;
+        if ((received > 0 && state->bytes.used >= PAYLOADS_READ_BYTES) ||
+            !payloads_next_response_item(response, &has, &message)) {
+            state->count = received > 0 ? i : state->count;
+            state->missed_response = state->missed_response || received == 0;
             return;
         }
-        told++;
+        received++;
         if (has) {
             item->err = ERR_OK;
-            item->message = bytes_of(arena_dup(&run->bytes, message), message.len);
-            run->fetched[run->fetched_count++] = (struct blocks_message){item->seq, item->message};
-            run->at->payloads->fetched_bytes += message.len;
-            run->at->helper = run->others[run->asked - 1];
+            item->message = bytes_of(arena_dup(&state->bytes, message), message.len);
+            state->fetched[state->fetched_count++] =
+                (struct blocks_message){item->seq, item->message};
+            state->at->payloads->fetched_bytes += message.len;
+            state->at->last_supplier = state->others[state->queried - 1];
         }
     }
 }
 
-void payloads_read_answered(struct payloads_edge *at, raft_node_id from, uint64_t ticket,
-                            struct reader *answer)
+void payloads_on_peer_response(struct payloads_edge *at, raft_node_id from, uint64_t ticket,
+                               struct reader *response)
 {
     struct pending_request *request = request_table_find(&at->requests, from, ticket);
     if (request != NULL) {
-        struct payloads_run *run = CONTAINER_OF(request, struct payloads_run, request);
-        take_answer(run, answer);
-        ask_next(run);
+        struct payloads_read_state *state =
+            CONTAINER_OF(request, struct payloads_read_state, request);
+        read_replica_response(state, response);
+        query_next_replica(state);
     }
 }
 
 static void on_replica_lost(struct pending_request *request)
 {
-    struct payloads_run *run = CONTAINER_OF(request, struct payloads_run, request);
-    loop_timer_set(node_edge_loop(run->at->edge), &run->timer, 0, on_silence);
+    struct payloads_read_state *state = CONTAINER_OF(request, struct payloads_read_state, request);
+    loop_timer_set(node_edge_loop(state->at->edge), &state->timer, 0, on_replica_timeout);
 }
 
-void payloads_read_lost(struct payloads_edge *at, raft_node_id node)
+void payloads_on_peer_lost(struct payloads_edge *at, raft_node_id node)
 {
     request_table_fail_peer(&at->requests, node, on_replica_lost);
 }
 
 /* ---- this node ------------------------------------------------------------------------------- */
 
-static bool take_stored(struct blocks_reader *reader, size_t at, const struct bytes *message)
+static bool on_block_message(struct blocks_reader *reader, size_t at, const struct bytes *message)
 {
-    struct payloads_run *run = CONTAINER_OF(reader, struct payloads_run, reader);
+    struct payloads_read_state *state = CONTAINER_OF(reader, struct payloads_read_state, reader);
     if (message != NULL) {
-        run->items[at].err = ERR_OK;
-        run->items[at].message = bytes_of(arena_dup(&run->bytes, *message), message->len);
+        state->items[at].err = ERR_OK;
+        state->items[at].message = bytes_of(arena_dup(&state->bytes, *message), message->len);
     }
-    if (run->bytes.used >= PAYLOADS_READ_BYTES) {
-        run->count = (uint32_t)at + 1;
+    if (state->bytes.used >= PAYLOADS_READ_BYTES) {
+        state->count = (uint32_t)at + 1;
     }
-    return at + 1 < run->count;
+    return at + 1 < state->count;
 }
 
-static void read_stored(struct job *job)
+static void read_from_blocks(struct job *job)
 {
-    struct payloads_run *run = CONTAINER_OF(job, struct payloads_run, job);
+    struct payloads_read_state *state = CONTAINER_OF(job, struct payloads_read_state, job);
     uint64_t seqs[PAYLOADS_READ_MAX];
-    for (uint32_t i = 0; i < run->count; i++) {
-        seqs[i] = run->items[i].seq;
+    for (uint32_t i = 0; i < state->count; i++) {
+        seqs[i] = state->items[i].seq;
     }
-    run->reader =
-        (struct blocks_reader){.seqs = seqs, .count = run->count, .on_message = take_stored};
-    run->unheard = blocks_read(run->at->payloads->blocks, &run->key, &run->reader) != ERR_OK;
-    run->reader.seqs = NULL;
+    state->reader =
+        (struct blocks_reader){.seqs = seqs, .count = state->count, .on_message = on_block_message};
+    state->missed_response =
+        blocks_read(state->at->payloads->blocks, &state->key, &state->reader) != ERR_OK;
+    state->reader.seqs = NULL;
 }
 
-static void on_read(struct job *job)
+static void on_blocks_read(struct job *job)
 {
-    struct payloads_run *run = run_worked(job);
-    if (run == NULL) {
+    struct payloads_read_state *state = finish_read_job(job);
+    if (state == NULL) {
         return;
     }
-    if (run->reach == PAYLOADS_FOR_PEER || !run_is_open(run)) {
-        run_end(run);
+    if (state->purpose == PAYLOADS_FOR_PEER || !has_unresolved_items(state)) {
+        complete_read(state);
         return;
     }
-    run->fetched = mem_alloc_array(run->count, sizeof(run->fetched[0]));
-    run->unheard = node_peek(run->at->edge, 0, find_others, run) != ERR_OK || run->unheard;
-    ask_next(run);
+    state->fetched = mem_alloc_array(state->count, sizeof(state->fetched[0]));
+    state->missed_response = node_peek(state->at->edge, 0, find_other_replicas, state) != ERR_OK ||
+                             state->missed_response;
+    query_next_replica(state);
 }
 
 /* Fills `state` with the leading items that are either all in the in-memory buffer (the tail) or
  * all absent from it. Returns true in the first case. */
-static bool read_tail(struct payloads_run *run, uint32_t count)
+static bool read_from_tail(struct payloads_read_state *state, uint32_t count)
 {
-    struct payloads *payloads = run->at->payloads;
+    struct payloads *payloads = state->at->payloads;
     bool in_tail = true;
     mutex_lock(&payloads->lock);
-    for (; run->count < count && run->bytes.used < PAYLOADS_READ_BYTES; run->count++) {
-        struct payloads_item item = {.seq = run->read->items[run->count].seq};
-        bool has = payloads_tail_get(payloads, &run->key, item.seq, in_tail ? &run->bytes : NULL,
-                                     &item.message);
-        if (run->count > 0 && has != in_tail) {
+    for (; state->count < count && state->bytes.used < PAYLOADS_READ_BYTES; state->count++) {
+        struct payloads_read_item item = {.seq = state->read->items[state->count].seq};
+        bool has = payloads_tail_get(payloads, &state->key, item.seq,
+                                     in_tail ? &state->bytes : NULL, &item.message);
+        if (state->count > 0 && has != in_tail) {
             break;
         }
         in_tail = has;
         item.err = has ? ERR_OK : ERR_CORRUPT;
-        run->items[run->count] = item;
+        state->items[state->count] = item;
     }
     mutex_unlock(&payloads->lock);
     return in_tail;
 }
 
-bool payloads_read_for(struct payloads_edge *at, enum payloads_reach reach,
-                       struct payloads_read *read)
+bool payloads_read_start(struct payloads_edge *at, enum payloads_read_purpose purpose,
+                         struct payloads_read *read)
 {
     CHECK(read->run == NULL && read->count > 0 && read->count <= PAYLOADS_READ_MAX);
-    struct payloads_run *run = mem_resize(NULL, sizeof(*run) + read->count * sizeof(run->items[0]));
-    *run = (struct payloads_run){
-        .at = at, .read = read, .reach = reach, .key = {read->group, read->stream, read->born}};
-    list_init(&run->link);
+    struct payloads_read_state *state =
+        mem_resize(NULL, sizeof(*state) + read->count * sizeof(state->items[0]));
+    *state = (struct payloads_read_state){
+        .at = at, .read = read, .purpose = purpose, .key = {read->group, read->stream, read->born}};
+    list_init(&state->link);
     /* The arena needs no real limit, because the code that fills it stops at
      * PAYLOADS_READ_BYTES. */
-    arena_init(&run->bytes, CHUNK_BYTES, SIZE_MAX / 4);
-    read->run = run;
+    arena_init(&state->bytes, CHUNK_BYTES, SIZE_MAX / 4);
+    read->run = state;
     read->got = 0;
-    if (read_tail(run, read->count)) {
-        run_give(run);
+    if (read_from_tail(state, read->count)) {
+        copy_read_results(state);
         return true;
     }
-    run_work(run, read_stored, on_read);
+    queue_read_job(state, read_from_blocks, on_blocks_read);
     return false;
 }
 
 bool payloads_read(struct node_edge *edge, struct payloads_read *read)
 {
-    return payloads_read_for(payloads_of(edge), PAYLOADS_FOR_CLIENT, read);
+    return payloads_read_start(payloads_of_edge(edge), PAYLOADS_FOR_CLIENT, read);
 }
 
 void payloads_read_end(struct payloads_read *read)
 {
-    struct payloads_run *run = read->run;
+    struct payloads_read_state *state = read->run;
     read->run = NULL;
-    if (run != NULL && run->working) {
-        run->read = NULL;
-    } else if (run != NULL) {
-        run_free(run);
+    if (state != NULL && state->working) {
+        state->read = NULL;
+    } else if (state != NULL) {
+        read_state_free(state);
     }
 }
 
@@ -386,13 +392,13 @@ void payloads_reads_stop(struct payloads_edge *at)
 {
     struct list *link = NULL;
     while ((link = list_pop_front(&at->waiting)) != NULL ||
-           (link = list_pop_front(&at->runs)) != NULL) {
-        struct payloads_run *run = CONTAINER_OF(link, struct payloads_run, link);
-        jobs_stop(&run->job);
-        if (run->read != NULL) {
-            run->read->run = NULL;
+           (link = list_pop_front(&at->reads)) != NULL) {
+        struct payloads_read_state *state = CONTAINER_OF(link, struct payloads_read_state, link);
+        jobs_stop(&state->job);
+        if (state->read != NULL) {
+            state->read->run = NULL;
         }
-        run_free(run);
+        read_state_free(state);
     }
     request_table_clear(&at->requests);
 }

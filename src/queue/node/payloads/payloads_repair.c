@@ -25,17 +25,18 @@ enum {
     SYNC_BYTES = PAYLOADS_READ_BYTES
 };
 
-#define AGAIN_SOON  CLK_S(2)
-#define AGAIN_LATER CLK_S(30)
+#define RETRY_SOON  CLK_S(2)
+#define RETRY_LATER CLK_S(30)
 
 /* The progress of repairing one replica. The controller thread owns it, and a worker thread uses it
  * while `job` runs. */
-struct payloads_mend {
+struct payloads_repair {
     struct payloads *payloads;
     struct node_edge *edge;
     struct job job;
     struct loop_timer pause;
-    uint64_t version; /* version of the payloads_doubt being handled; 0 if no repair is running */
+    /* version of the payloads_pending_check being handled; 0 if no repair is running */
+    uint64_t version;
     struct blocks_stream_key key; /* the current stream; key.stream is 0 before the first */
     uint64_t below; /* sequence numbers from here up are compared; 0 when the stream is finished */
     uint64_t width; /* sequence numbers in the next window */
@@ -46,102 +47,104 @@ struct payloads_mend {
     /* Start time of the current read. Between reads, the earliest start time of the next read. */
     clk_ns read_at;
     uint64_t fetched;
-    uint64_t lacking;
-    bool unheard;
+    uint64_t missing;
+    bool missed_response;
     size_t span_count; /* number of `spans`, which hold the missing messages */
     struct blocks_seq_mask spans[WINDOW_SPANS];
     struct payloads_read read;
-    struct payloads_item items[PAYLOADS_READ_MAX];
+    struct payloads_read_item items[PAYLOADS_READ_MAX];
 };
 
 /* ---- replicas that need checking ------------------------------------------------------------- */
 
-static struct payloads_doubt *doubt_of(struct payloads *payloads, raft_group_id group)
+static struct payloads_pending_check *find_pending_check(struct payloads *payloads,
+                                                         raft_group_id group)
 {
-    LIST_FOREACH (link, &payloads->doubts) {
-        if (CONTAINER_OF(link, struct payloads_doubt, link)->group == group) {
-            return CONTAINER_OF(link, struct payloads_doubt, link);
+    LIST_FOREACH (link, &payloads->pending_checks) {
+        if (CONTAINER_OF(link, struct payloads_pending_check, link)->group == group) {
+            return CONTAINER_OF(link, struct payloads_pending_check, link);
         }
     }
     return NULL;
 }
 
-void payloads_compare(struct payloads *payloads, raft_group_id group)
+void payloads_schedule_repair(struct payloads *payloads, raft_group_id group)
 {
     if (group < GROUP_FIRST_ID) {
         return;
     }
     mutex_lock(&payloads->lock);
-    struct payloads_doubt *doubt = doubt_of(payloads, group);
-    if (doubt == NULL) {
-        doubt = mem_alloc(sizeof(*doubt));
-        doubt->group = group;
-        list_push_back(&payloads->doubts, &doubt->link);
+    struct payloads_pending_check *check = find_pending_check(payloads, group);
+    if (check == NULL) {
+        check = mem_alloc(sizeof(*check));
+        check->group = group;
+        list_push_back(&payloads->pending_checks, &check->link);
     }
-    doubt->version = ++payloads->doubt_versions;
-    doubt->due = 0;
-    doubt->hopeless = false;
+    check->version = ++payloads->check_versions;
+    check->due = 0;
+    check->is_unrecoverable = false;
     mutex_unlock(&payloads->lock);
 }
 
-void payloads_loading(struct payloads *payloads, raft_group_id group)
+void payloads_set_loading_group(struct payloads *payloads, raft_group_id group)
 {
-    payloads_compare(payloads, payloads->loading);
+    payloads_schedule_repair(payloads, payloads->loading);
     payloads->loading = group >= GROUP_FIRST_ID ? group : 0;
 }
 
-void payloads_doubts_hurry(struct payloads *payloads)
+void payloads_retry_repairs_now(struct payloads *payloads)
 {
     mutex_lock(&payloads->lock);
-    LIST_FOREACH_ENTRY (struct payloads_doubt, doubt, &payloads->doubts, link) {
-        if (doubt->lacking > 0) {
-            doubt->version = ++payloads->doubt_versions;
-            doubt->due = 0;
+    LIST_FOREACH_ENTRY (struct payloads_pending_check, check, &payloads->pending_checks, link) {
+        if (check->missing > 0) {
+            check->version = ++payloads->check_versions;
+            check->due = 0;
         }
     }
     mutex_unlock(&payloads->lock);
 }
 
-void payloads_doubts_drop(struct payloads *payloads, raft_group_id group)
+void payloads_cancel_repairs(struct payloads *payloads, raft_group_id group)
 {
     mutex_lock(&payloads->lock);
-    LIST_FOREACH_SAFE (link, after, &payloads->doubts) {
-        struct payloads_doubt *doubt = CONTAINER_OF(link, struct payloads_doubt, link);
-        if (group == 0 || doubt->group == group) {
+    LIST_FOREACH_SAFE (link, after, &payloads->pending_checks) {
+        struct payloads_pending_check *check =
+            CONTAINER_OF(link, struct payloads_pending_check, link);
+        if (group == 0 || check->group == group) {
             list_remove(link);
-            mem_free(doubt);
+            mem_free(check);
         }
     }
     mutex_unlock(&payloads->lock);
 }
 
-bool payloads_is_whole(struct payloads *payloads, raft_group_id group, bool or_hopeless)
+bool payloads_is_complete(struct payloads *payloads, raft_group_id group, bool or_unrecoverable)
 {
     mutex_lock(&payloads->lock);
-    const struct payloads_doubt *doubt = doubt_of(payloads, group);
-    bool whole = payloads->loading != group &&
-                 (doubt == NULL || (or_hopeless && doubt->hopeless)) &&
-                 blocks_stats(payloads->blocks).suspicions == payloads->blocks_doubts;
+    const struct payloads_pending_check *check = find_pending_check(payloads, group);
+    bool is_complete = payloads->loading != group &&
+                       (check == NULL || (or_unrecoverable && check->is_unrecoverable)) &&
+                       blocks_stats(payloads->blocks).suspicions == payloads->blocks_suspicions;
     mutex_unlock(&payloads->lock);
-    return whole;
+    return is_complete;
 }
 
 /* Schedules a comparison of all replicas if the block store has found new corruption. Corruption is
  * rare enough that checking every replica is acceptable. */
-static void look_for_damage(struct payloads *payloads)
+static void check_for_new_corruption(struct payloads *payloads)
 {
-    uint64_t doubts = blocks_stats(payloads->blocks).suspicions;
-    if (doubts == payloads->blocks_doubts) {
+    uint64_t pending_checks = blocks_stats(payloads->blocks).suspicions;
+    if (pending_checks == payloads->blocks_suspicions) {
         return;
     }
     size_t count = 0;
     struct blocks_stream_key *keys = blocks_list_streams(payloads->blocks, &count);
     for (size_t i = 0; i < count; i++) {
-        payloads_compare(payloads, keys[i].group);
+        payloads_schedule_repair(payloads, keys[i].group);
     }
     mem_free(keys);
     mutex_lock(&payloads->lock);
-    payloads->blocks_doubts = doubts;
+    payloads->blocks_suspicions = pending_checks;
     mutex_unlock(&payloads->lock);
 }
 
@@ -149,90 +152,91 @@ static void look_for_damage(struct payloads *payloads)
 
 /* Lists the live messages from `low` up to, but excluding, `repair->below` in `repair->spans`.
  * Returns ERR_FULL if they do not fit. */
-static enum err list_window(struct payloads_mend *mend, struct table_txn *txn,
-                            const struct stream *stream, uint64_t low)
+static enum err list_live_in_window(struct payloads_repair *repair, struct table_txn *txn,
+                                    const struct stream *stream, uint64_t low)
 {
-    mend->span_count = 0;
-    for (uint64_t from = low; from < mend->below;) {
+    repair->span_count = 0;
+    for (uint64_t from = low; from < repair->below;) {
         struct blocks_seq_mask span;
         enum err err = stream_live(txn, stream, from, &span.first, &span.mask);
-        if (err != ERR_OK || span.first >= mend->below) {
+        if (err != ERR_OK || span.first >= repair->below) {
             return err == ERR_NOT_FOUND ? ERR_OK : err;
         }
-        if (mend->span_count == WINDOW_SPANS) {
+        if (repair->span_count == WINDOW_SPANS) {
             return ERR_FULL;
         }
-        uint64_t room = mend->below - span.first;
-        span.mask &= room < BLOCKS_SPAN ? (UINT64_C(1) << room) - 1 : UINT64_MAX;
-        mend->spans[mend->span_count++] = span;
-        from = room < BLOCKS_SPAN ? mend->below : span.first + BLOCKS_SPAN;
+        uint64_t remaining = repair->below - span.first;
+        span.mask &= remaining < BLOCKS_SPAN ? (UINT64_C(1) << remaining) - 1 : UINT64_MAX;
+        repair->spans[repair->span_count++] = span;
+        from = remaining < BLOCKS_SPAN ? repair->below : span.first + BLOCKS_SPAN;
     }
     return ERR_OK;
 }
 
-static enum err compare_window(struct payloads_mend *mend, struct table_txn *txn,
-                               const struct stream *stream)
+static enum err find_missing_in_window(struct payloads_repair *repair, struct table_txn *txn,
+                                       const struct stream *stream)
 {
-    uint64_t low = mend->below > mend->width ? mend->below - mend->width : 1;
-    enum err err = list_window(mend, txn, stream, low);
-    size_t listed = mend->span_count;
-    mend->span_count = 0;
+    uint64_t low = repair->below > repair->width ? repair->below - repair->width : 1;
+    enum err err = list_live_in_window(repair, txn, stream, low);
+    size_t listed = repair->span_count;
+    repair->span_count = 0;
     if (err == ERR_FULL) {
-        mend->width /= 2;
+        repair->width /= 2;
         return ERR_OK;
     }
-    mend->width *= listed < WINDOW_SPANS / 4 && mend->width < UINT64_MAX / 2 ? 2 : 1;
-    mend->below = low > stream->first ? low : 0;
-    payloads_tail_lacks(mend->payloads, &mend->key, mend->spans, listed);
+    repair->width *= listed < WINDOW_SPANS / 4 && repair->width < UINT64_MAX / 2 ? 2 : 1;
+    repair->below = low > stream->first ? low : 0;
+    payloads_tail_find_missing(repair->payloads, &repair->key, repair->spans, listed);
     if (err == ERR_OK) {
-        err = blocks_find_missing(mend->payloads->blocks, &mend->key, mend->spans, listed);
+        err = blocks_find_missing(repair->payloads->blocks, &repair->key, repair->spans, listed);
     }
     for (size_t i = 0; i < listed && err == ERR_OK; i++) {
-        if (mend->spans[i].mask != 0) {
-            mend->spans[mend->span_count++] = mend->spans[i];
+        if (repair->spans[i].mask != 0) {
+            repair->spans[repair->span_count++] = repair->spans[i];
         }
     }
     return err;
 }
 
-static enum err compare_next(struct payloads_mend *mend, struct table_txn *txn)
+static enum err check_next_window(struct payloads_repair *repair, struct table_txn *txn)
 {
     struct stream stream;
-    if (mend->below == 0) {
-        enum err err = stream_get_after(txn, mend->key.stream, &stream);
-        mend->over = err == ERR_NOT_FOUND;
+    if (repair->below == 0) {
+        enum err err = stream_get_after(txn, repair->key.stream, &stream);
+        repair->over = err == ERR_NOT_FOUND;
         if (err != ERR_OK) {
-            return mend->over ? ERR_OK : err;
+            return repair->over ? ERR_OK : err;
         }
-        mend->key.stream = stream.id;
-        mend->key.born = stream.born;
-        mend->below = stream.messages > 0 ? stream.last + 1 : 0;
-        mend->width = WINDOW_SEQS;
+        repair->key.stream = stream.id;
+        repair->key.born = stream.born;
+        repair->below = stream.messages > 0 ? stream.last + 1 : 0;
+        repair->width = WINDOW_SEQS;
         return ERR_OK;
     }
-    enum err err = stream_get(txn, mend->key.stream, &stream);
-    if (err == ERR_NOT_FOUND || (err == ERR_OK && stream.born != mend->key.born)) {
-        mend->below = 0;
+    enum err err = stream_get(txn, repair->key.stream, &stream);
+    if (err == ERR_NOT_FOUND || (err == ERR_OK && stream.born != repair->key.born)) {
+        repair->below = 0;
         return ERR_OK;
     }
     TRY(err);
-    return compare_window(mend, txn, &stream);
+    return find_missing_in_window(repair, txn, &stream);
 }
 
-static enum err compare_some(void *context, struct table_txn *txn)
+static enum err find_missing_step(void *context, struct table_txn *txn)
 {
-    struct payloads_mend *mend = context;
+    struct payloads_repair *repair = context;
     clk_ns until = loop_clock() + PAYLOADS_STEP;
     enum err err = ERR_OK;
-    while (err == ERR_OK && !mend->over && mend->span_count + mend->read.count == 0 &&
+    while (err == ERR_OK && !repair->over && repair->span_count + repair->read.count == 0 &&
            loop_clock() < until) {
-        table_turn(txn, mend->restored);
-        err = compare_next(mend, txn);
+        table_turn(txn, repair->restored);
+        err = check_next_window(repair, txn);
         table_turn(txn, false);
-        if (mend->over && !mend->restored && payloads_rows_filling(txn) != ERR_NOT_FOUND) {
-            mend->restored = true;
-            mend->over = false;
-            mend->key.stream = 0;
+        if (repair->over && !repair->restored &&
+            payloads_restore_is_running(txn) != ERR_NOT_FOUND) {
+            repair->restored = true;
+            repair->over = false;
+            repair->key.stream = 0;
         }
     }
     return err;
@@ -240,182 +244,187 @@ static enum err compare_some(void *context, struct table_txn *txn)
 
 /* Runs one comparison step on a worker thread. The initial payloads_sync makes buffered messages
  * durable in case a snapshot has replaced the replica's Raft log. */
-static void mend_work(struct job *job)
+static void run_repair_job(struct job *job)
 {
-    struct payloads_mend *mend = CONTAINER_OF(job, struct payloads_mend, job);
-    struct payloads *payloads = mend->payloads;
-    enum err err = mend->key.stream == 0 ? payloads_sync(payloads, mend->key.group, NULL) : ERR_OK;
+    struct payloads_repair *repair = CONTAINER_OF(job, struct payloads_repair, job);
+    struct payloads *payloads = repair->payloads;
+    enum err err =
+        repair->key.stream == 0 ? payloads_sync(payloads, repair->key.group, NULL) : ERR_OK;
     if (err == ERR_OK) {
-        err = store_look(payloads->store, mend->key.group, compare_some, mend);
+        err = store_look(payloads->store, repair->key.group, find_missing_step, repair);
     }
-    if (err == ERR_OK && (mend->over || mend->unsynced >= SYNC_BYTES)) {
-        mend->unsynced = 0;
-        err = blocks_sync(payloads->blocks, mend->key.group, NULL);
+    if (err == ERR_OK && (repair->over || repair->unsynced >= SYNC_BYTES)) {
+        repair->unsynced = 0;
+        err = blocks_sync(payloads->blocks, repair->key.group, NULL);
     }
-    mend->failed = err != ERR_OK;
+    repair->failed = err != ERR_OK;
 }
 
 /* ---- fetching (controller thread) ------------------------------------------------------------ */
 
-static void mend_go_on(struct loop_timer *timer);
+static void repair_continue(struct loop_timer *timer);
 
-static void mend_after(struct payloads_mend *mend, clk_ns pause)
+static void repair_schedule_step(struct payloads_repair *repair, clk_ns pause)
 {
-    struct loop *loop = node_edge_loop(mend->edge);
-    loop_timer_after(loop, &mend->pause, pause, mend_go_on);
+    struct loop *loop = node_edge_loop(repair->edge);
+    loop_timer_after(loop, &repair->pause, pause, repair_continue);
 }
 
 /* Finishes the repair of one replica, and schedules a retry if it is incomplete. Missing messages
  * are logged only after two consecutive comparisons found some, because right after a start the
  * rows lag behind the block files. */
-static void mend_end(struct payloads_mend *mend)
+static void repair_finish(struct payloads_repair *repair)
 {
-    struct payloads *payloads = mend->payloads;
-    bool whole = !mend->failed && mend->lacking == 0;
+    struct payloads *payloads = repair->payloads;
+    bool is_complete = !repair->failed && repair->missing == 0;
     bool again = false;
     mutex_lock(&payloads->lock);
-    struct payloads_doubt *doubt = doubt_of(payloads, mend->key.group);
-    if (doubt != NULL && doubt->version == mend->version && whole) {
-        list_remove(&doubt->link);
-        mem_free(doubt);
-    } else if (doubt != NULL && doubt->version == mend->version) {
-        again = doubt->lacking > 0 && mend->lacking > 0;
-        doubt->hopeless = again && !mend->failed && !mend->unheard;
-        doubt->lacking = mend->failed ? doubt->lacking : mend->lacking;
-        doubt->due = loop_now(node_edge_loop(mend->edge)) + (again ? AGAIN_LATER : AGAIN_SOON);
+    struct payloads_pending_check *check = find_pending_check(payloads, repair->key.group);
+    if (check != NULL && check->version == repair->version && is_complete) {
+        list_remove(&check->link);
+        mem_free(check);
+    } else if (check != NULL && check->version == repair->version) {
+        again = check->missing > 0 && repair->missing > 0;
+        check->is_unrecoverable = again && !repair->failed && !repair->missed_response;
+        check->missing = repair->failed ? check->missing : repair->missing;
+        check->due = loop_now(node_edge_loop(repair->edge)) + (again ? RETRY_LATER : RETRY_SOON);
     }
     mutex_unlock(&payloads->lock);
     if (again) {
-        log_event(LOG_MESSAGES_MISSING, "group=%u count=%llu all_asked=%s", mend->key.group,
-                  (unsigned long long)mend->lacking, mend->unheard ? "no" : "yes");
-    } else if (whole && mend->fetched > 0) {
-        log_event(LOG_MESSAGES_FETCHED, "group=%u count=%llu", mend->key.group,
-                  (unsigned long long)mend->fetched);
+        log_event(LOG_MESSAGES_MISSING, "group=%u count=%llu all_asked=%s", repair->key.group,
+                  (unsigned long long)repair->missing, repair->missed_response ? "no" : "yes");
+    } else if (is_complete && repair->fetched > 0) {
+        log_event(LOG_MESSAGES_FETCHED, "group=%u count=%llu", repair->key.group,
+                  (unsigned long long)repair->fetched);
     }
-    mend->version = 0;
-    mend_after(mend, 0);
+    repair->version = 0;
+    repair_schedule_step(repair, 0);
 }
 
-static void on_fetched(struct payloads_read *read)
+static void on_batch_fetched(struct payloads_read *read)
 {
-    struct payloads_mend *mend = CONTAINER_OF(read, struct payloads_mend, read);
+    struct payloads_repair *repair = CONTAINER_OF(read, struct payloads_repair, read);
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < read->got; i++) {
         /* A restore sends its rows before its messages, so a message that no replica has is not
          * lost: it will arrive through the Raft log. */
-        bool lacks = read->items[i].err == ERR_CORRUPT && (!mend->restored || read->run->unheard);
+        bool is_missing =
+            read->items[i].err == ERR_CORRUPT && (!repair->restored || read->run->missed_response);
         bytes += MESSAGE_COST + read->items[i].message.len;
-        mend->lacking += lacks ? 1 : 0;
-        mend->unheard = mend->unheard || (lacks && read->run->unheard);
+        repair->missing += is_missing ? 1 : 0;
+        repair->missed_response =
+            repair->missed_response || (is_missing && read->run->missed_response);
     }
-    mend->fetched += read->run->fetched_count;
-    mend->unsynced += bytes;
-    mend->failed = mend->payloads->is_short;
+    repair->fetched += read->run->fetched_count;
+    repair->unsynced += bytes;
+    repair->failed = repair->payloads->is_disk_low;
     read->items += read->got;
     read->count -= read->got;
     payloads_read_end(read);
-    mend->read_at += CLK_S(1) * bytes / FETCH_BYTES_PER_S;
-    mend_after(mend, 0);
+    repair->read_at += CLK_S(1) * bytes / FETCH_BYTES_PER_S;
+    repair_schedule_step(repair, 0);
 }
 
-static void take_batch(struct payloads_mend *mend)
+static void prepare_fetch_batch(struct payloads_repair *repair)
 {
-    size_t from = mend->span_count > BATCH_SPANS ? mend->span_count - BATCH_SPANS : 0;
-    mend->read = (struct payloads_read){.group = mend->key.group,
-                                        .stream = mend->key.stream,
-                                        .born = mend->key.born,
-                                        .items = mend->items,
-                                        .done = on_fetched};
-    for (size_t i = from; i < mend->span_count; i++) {
-        for (uint64_t left = mend->spans[i].mask; left != 0; left &= left - 1) {
-            mend->items[mend->read.count++].seq =
-                mend->spans[i].first + (uint64_t)__builtin_ctzll(left);
+    size_t from = repair->span_count > BATCH_SPANS ? repair->span_count - BATCH_SPANS : 0;
+    repair->read = (struct payloads_read){.group = repair->key.group,
+                                          .stream = repair->key.stream,
+                                          .born = repair->key.born,
+                                          .items = repair->items,
+                                          .done = on_batch_fetched};
+    for (size_t i = from; i < repair->span_count; i++) {
+        for (uint64_t left = repair->spans[i].mask; left != 0; left &= left - 1) {
+            repair->items[repair->read.count++].seq =
+                repair->spans[i].first + (uint64_t)__builtin_ctzll(left);
         }
     }
-    mend->span_count = from;
+    repair->span_count = from;
 }
 
-static void fetch_batch(struct payloads_mend *mend)
+static void fetch_batch(struct payloads_repair *repair)
 {
-    clk_ns now = loop_now(node_edge_loop(mend->edge));
-    if (now < mend->read_at) {
-        mend_after(mend, mend->read_at - now);
+    clk_ns now = loop_now(node_edge_loop(repair->edge));
+    if (now < repair->read_at) {
+        repair_schedule_step(repair, repair->read_at - now);
         return;
     }
-    mend->read_at = now;
-    if (payloads_read_for(payloads_of(mend->edge), PAYLOADS_FOR_MEND, &mend->read)) {
-        on_fetched(&mend->read);
+    repair->read_at = now;
+    if (payloads_read_start(payloads_of_edge(repair->edge), PAYLOADS_FOR_REPAIR, &repair->read)) {
+        on_batch_fetched(&repair->read);
     }
 }
 
-static void on_compared(struct job *job)
+static void on_repair_job_done(struct job *job)
 {
-    mend_after(CONTAINER_OF(job, struct payloads_mend, job), 0);
+    repair_schedule_step(CONTAINER_OF(job, struct payloads_repair, job), 0);
 }
 
-static bool mend_begin(struct payloads_mend *mend)
+static bool repair_begin(struct payloads_repair *repair)
 {
-    struct payloads *payloads = mend->payloads;
-    clk_ns now = loop_now(node_edge_loop(mend->edge));
+    struct payloads *payloads = repair->payloads;
+    clk_ns now = loop_now(node_edge_loop(repair->edge));
     mutex_lock(&payloads->lock);
-    LIST_FOREACH (link, &payloads->doubts) {
-        const struct payloads_doubt *doubt = CONTAINER_OF(link, struct payloads_doubt, link);
-        if (doubt->due <= now) {
-            mend->version = doubt->version;
-            mend->key = (struct blocks_stream_key){.group = doubt->group};
-            list_move_back(&payloads->doubts, link);
+    LIST_FOREACH (link, &payloads->pending_checks) {
+        const struct payloads_pending_check *check =
+            CONTAINER_OF(link, struct payloads_pending_check, link);
+        if (check->due <= now) {
+            repair->version = check->version;
+            repair->key = (struct blocks_stream_key){.group = check->group};
+            list_move_back(&payloads->pending_checks, link);
             break;
         }
     }
     mutex_unlock(&payloads->lock);
-    mend->below = mend->fetched = mend->lacking = mend->span_count = mend->read.count = 0;
-    mend->restored = mend->over = mend->failed = mend->unheard = false;
-    return mend->version != 0;
+    repair->below = repair->fetched = repair->missing = repair->span_count = repair->read.count = 0;
+    repair->restored = repair->over = repair->failed = repair->missed_response = false;
+    return repair->version != 0;
 }
 
-static void mend_go_on(struct loop_timer *timer)
+static void repair_continue(struct loop_timer *timer)
 {
-    struct payloads_mend *mend = CONTAINER_OF(timer, struct payloads_mend, pause);
-    if (mend->version == 0 && !mend_begin(mend)) {
+    struct payloads_repair *repair = CONTAINER_OF(timer, struct payloads_repair, pause);
+    if (repair->version == 0 && !repair_begin(repair)) {
         return;
     }
-    if (mend->read.count == 0 && mend->span_count > 0) {
-        take_batch(mend);
+    if (repair->read.count == 0 && repair->span_count > 0) {
+        prepare_fetch_batch(repair);
     }
-    if (mend->failed || mend->over) {
-        mend_end(mend);
-    } else if (mend->read.count > 0 && mend->unsynced < SYNC_BYTES) {
-        fetch_batch(mend);
-    } else if (jobs_run(node_jobs(mend->edge), &mend->job) != ERR_OK) {
-        mend_after(mend, AGAIN_SOON);
+    if (repair->failed || repair->over) {
+        repair_finish(repair);
+    } else if (repair->read.count > 0 && repair->unsynced < SYNC_BYTES) {
+        fetch_batch(repair);
+    } else if (jobs_run(node_jobs(repair->edge), &repair->job) != ERR_OK) {
+        repair_schedule_step(repair, RETRY_SOON);
     }
 }
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
-void payloads_mend_tick(struct payloads *payloads)
+void payloads_repair_tick(struct payloads *payloads)
 {
-    look_for_damage(payloads);
-    if (payloads->mend->version == 0) {
-        mend_after(payloads->mend, 0);
+    check_for_new_corruption(payloads);
+    if (payloads->repair->version == 0) {
+        repair_schedule_step(payloads->repair, 0);
     }
 }
 
-void payloads_mend_start(struct payloads *payloads)
+void payloads_repair_start(struct payloads *payloads)
 {
-    struct payloads_mend *mend = mem_alloc_sparse(sizeof(*mend));
-    mend->payloads = payloads;
-    mend->edge = node_duties(payloads->node);
-    mend->job = (struct job){.work = mend_work, .done = on_compared, .rank = JOB_BLOCKS};
-    payloads->mend = mend;
+    struct payloads_repair *repair = mem_alloc_sparse(sizeof(*repair));
+    repair->payloads = payloads;
+    repair->edge = node_duties(payloads->node);
+    repair->job =
+        (struct job){.work = run_repair_job, .done = on_repair_job_done, .rank = JOB_BLOCKS};
+    payloads->repair = repair;
 }
 
-void payloads_mend_stop(struct payloads *payloads)
+void payloads_repair_stop(struct payloads *payloads)
 {
-    struct payloads_mend *mend = payloads->mend;
-    loop_timer_cancel(node_edge_loop(mend->edge), &mend->pause);
-    jobs_stop(&mend->job);
-    payloads_read_end(&mend->read);
-    mem_free(mend);
-    payloads->mend = NULL;
+    struct payloads_repair *repair = payloads->repair;
+    loop_timer_cancel(node_edge_loop(repair->edge), &repair->pause);
+    jobs_stop(&repair->job);
+    payloads_read_end(&repair->read);
+    mem_free(repair);
+    payloads->repair = NULL;
 }

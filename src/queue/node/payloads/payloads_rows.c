@@ -14,12 +14,12 @@ static uint64_t mask_above(uint64_t last, uint64_t first)
     return last - first < BLOCKS_SPAN - 1 ? UINT64_MAX << (last - first + 1) : 0;
 }
 
-static bool rows_next(struct blocks_liveness *judge, uint64_t from,
-                      struct blocks_seq_mask *ret_span)
+static bool next_needed_mask(struct blocks_liveness *liveness, uint64_t from,
+                             struct blocks_seq_mask *ret_span)
 {
-    struct payloads_rows *rows = CONTAINER_OF(judge, struct payloads_rows, judge);
+    struct payloads_liveness *rows = CONTAINER_OF(liveness, struct payloads_liveness, liveness);
     struct blocks_seq_mask span = {from, UINT64_MAX};
-    if (rows->fate == PAYLOADS_THERE && from <= rows->stream.last) {
+    if (rows->status == PAYLOADS_PRESENT && from <= rows->stream.last) {
         enum err err = stream_live(rows->txn, &rows->stream, from, &span.first, &span.mask);
         if (err != ERR_OK) {
             span.first = err == ERR_NOT_FOUND ? rows->stream.last + 1 : from;
@@ -28,13 +28,13 @@ static bool rows_next(struct blocks_liveness *judge, uint64_t from,
         span.mask |= mask_above(rows->stream.last, span.first);
     }
     *ret_span = span;
-    bool any = rows->fate != PAYLOADS_GONE;
+    bool any = rows->status != PAYLOADS_GONE;
     return rows->backups != NULL
-               ? payloads_exports_next(rows->backups, &rows->key, from, any, ret_span)
+               ? payloads_next_backup_live(rows->backups, &rows->key, from, any, ret_span)
                : any;
 }
 
-enum err payloads_rows_filling(struct table_txn *txn)
+enum err payloads_restore_is_running(struct table_txn *txn)
 {
     struct restore restore;
     TRY(restore_get(txn, &restore));
@@ -48,7 +48,7 @@ enum err payloads_rows_any(struct table_txn *txn)
     if (err != ERR_NOT_FOUND) {
         return err;
     }
-    err = payloads_rows_filling(txn);
+    err = payloads_restore_is_running(txn);
     table_turn(txn, true);
     if (err == ERR_OK) {
         err = stream_get_after(txn, 0, &any);
@@ -58,46 +58,46 @@ enum err payloads_rows_any(struct table_txn *txn)
 }
 
 /* Returns ERR_OK if a running restore has created the stream `key`, and ERR_NOT_FOUND if not. */
-static enum err find_restored(struct table_txn *txn, const struct blocks_stream_key *key)
+static enum err find_restored_stream(struct table_txn *txn, const struct blocks_stream_key *key)
 {
     struct stream stream;
-    TRY(payloads_rows_filling(txn));
+    TRY(payloads_restore_is_running(txn));
     table_turn(txn, true);
     enum err err = stream_get(txn, key->stream, &stream);
     table_turn(txn, false);
     return err == ERR_OK && stream.born != key->born ? ERR_NOT_FOUND : err;
 }
 
-void payloads_rows_init(struct payloads_rows *rows, struct table_txn *txn,
-                        const struct blocks_stream_key *key)
+void payloads_liveness_init(struct payloads_liveness *rows, struct table_txn *txn,
+                            const struct blocks_stream_key *key)
 {
     uint64_t applied = 0;
-    *rows = (struct payloads_rows){
-        .judge.next = rows_next, .txn = txn, .fate = PAYLOADS_UNKNOWN, .key = *key};
+    *rows = (struct payloads_liveness){
+        .liveness.next = next_needed_mask, .txn = txn, .status = PAYLOADS_UNKNOWN, .key = *key};
     if (table_applied(txn, &applied) != ERR_OK || applied < key->born) {
         return;
     }
     enum err err = stream_get(txn, key->stream, &rows->stream);
     if (err == ERR_OK && rows->stream.born == key->born) {
-        rows->fate = PAYLOADS_THERE;
+        rows->status = PAYLOADS_PRESENT;
     } else if ((err == ERR_OK || err == ERR_NOT_FOUND) &&
-               find_restored(txn, key) == ERR_NOT_FOUND) {
-        rows->fate = PAYLOADS_GONE;
+               find_restored_stream(txn, key) == ERR_NOT_FOUND) {
+        rows->status = PAYLOADS_GONE;
     }
 }
 
-void payloads_rows_mind_backups(struct payloads_rows *rows, struct payloads *payloads)
+void payloads_include_backups(struct payloads_liveness *rows, struct payloads *payloads)
 {
     rows->backups = payloads->export_count > 0 ? payloads : NULL;
 }
 
-bool payloads_rows_want(struct payloads_rows *rows, struct blocks_seq_mask *known, uint64_t seq)
+bool payloads_is_needed(struct payloads_liveness *rows, struct blocks_seq_mask *known, uint64_t seq)
 {
     if (known->first == 0 || seq < known->first || seq - known->first >= BLOCKS_SPAN) {
         struct blocks_seq_mask next;
         known->first = seq;
         known->mask =
-            rows->judge.next(&rows->judge, seq, &next) ? blocks_seq_mask_at(next, seq) : 0;
+            rows->liveness.next(&rows->liveness, seq, &next) ? blocks_seq_mask_at(next, seq) : 0;
     }
     return (blocks_seq_mask_at(*known, seq) & 1) != 0;
 }

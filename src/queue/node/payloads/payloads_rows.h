@@ -10,36 +10,37 @@
 
 struct payloads;
 
-enum payloads_fate {
+enum payloads_stream_status {
     PAYLOADS_UNKNOWN, /* the stream is not in the rows yet, or the rows cannot be read */
-    PAYLOADS_THERE,
+    PAYLOADS_PRESENT,
     PAYLOADS_GONE
 };
 
-struct payloads_rows {
-    struct blocks_liveness judge;
+struct payloads_liveness {
+    struct blocks_liveness liveness;
     struct table_txn *txn;
-    enum payloads_fate fate;
-    struct stream stream;     /* valid only if `status` is PAYLOADS_THERE */
+    enum payloads_stream_status status;
+    struct stream stream;     /* valid only if `status` is PAYLOADS_PRESENT */
     struct payloads *backups; /* NULL if no running backup needs to be considered */
     struct blocks_stream_key key;
 };
 
 /* Returns ERR_OK if a restore is filling the group's inactive set of tables (see table_turn), and
  * ERR_NOT_FOUND if not. */
-ERR_CHECKED enum err payloads_rows_filling(struct table_txn *txn);
+ERR_CHECKED enum err payloads_restore_is_running(struct table_txn *txn);
 /* Returns ERR_OK if the group has a stream, either in its state or in a running restore, and
  * ERR_NOT_FOUND if not. */
 ERR_CHECKED enum err payloads_rows_any(struct table_txn *txn);
 /* Initializes `rows` for the stream `key`. `txn` must belong to the key's group, and is
  * borrowed. */
-void payloads_rows_init(struct payloads_rows *rows, struct table_txn *txn,
-                        const struct blocks_stream_key *key);
+void payloads_liveness_init(struct payloads_liveness *rows, struct table_txn *txn,
+                            const struct blocks_stream_key *key);
 /* Also counts the messages that running backups have yet to read as needed. Call it after the
  * snapshot of the transaction was taken. */
-void payloads_rows_mind_backups(struct payloads_rows *rows, struct payloads *payloads);
+void payloads_include_backups(struct payloads_liveness *rows, struct payloads *payloads);
 /* True if message `seq` is still needed. *known is a cache: zero it at first and keep it between
  * calls, so that ascending sequence numbers share one lookup. */
-bool payloads_rows_want(struct payloads_rows *rows, struct blocks_seq_mask *known, uint64_t seq);
+bool payloads_is_needed(struct payloads_liveness *rows, struct blocks_seq_mask *known,
+                        uint64_t seq);
 
 #endif

@@ -6,11 +6,11 @@
 #include "payloads/payloads_priv.h"
 
 enum {
-    KEPT_COST = 24, /* per-message memory overhead: the allocator's, plus one pointer */
+    MESSAGE_OVERHEAD = 24, /* per-message memory overhead: the allocator's, plus one pointer */
     WRITE_MESSAGES = 2048
 };
 
-struct kept {
+struct buffered_message {
     uint64_t seq;
     uint64_t at;          /* value of payloads->put_bytes before this message was added */
     uint64_t transaction; /* number of the store transaction that wrote the message's rows */
@@ -19,47 +19,48 @@ struct kept {
 };
 
 /* The buffered messages of one stream. A tail is never empty. */
-struct tail {
+struct stream_tail {
     struct map_node by_key;
     struct list link;
     struct blocks_stream_key key;
-    struct kept **kept; /* sorted by sequence number; valid from index `begin` up to `end` - 1 */
+    /* sorted by sequence number; valid from index `begin` up to `end` - 1 */
+    struct buffered_message **messages;
     size_t begin;
     size_t end;
     size_t size;
 };
 
-static uint64_t cost_of(const struct kept *kept)
+static uint64_t buffered_message_cost(const struct buffered_message *kept)
 {
-    return sizeof(*kept) + kept->size + KEPT_COST;
+    return sizeof(*kept) + kept->size + MESSAGE_OVERHEAD;
 }
 
-static bool tail_is(const struct map_node *node, const void *key)
+static bool tail_has_key(const struct map_node *node, const void *key)
 {
-    return blocks_key_eq(&CONTAINER_OF_CONST(node, struct tail, by_key)->key, key);
+    return blocks_key_eq(&CONTAINER_OF_CONST(node, struct stream_tail, by_key)->key, key);
 }
 
-static struct tail *tail_find(struct payloads *payloads, const struct blocks_stream_key *key)
+static struct stream_tail *tail_find(struct payloads *payloads, const struct blocks_stream_key *key)
 {
     if (payloads->last_tail == NULL || !blocks_key_eq(&payloads->last_tail->key, key)) {
-        struct map_node *node = map_find(&payloads->tails, blocks_key_hash(key), tail_is, key);
-        payloads->last_tail = node == NULL ? NULL : CONTAINER_OF(node, struct tail, by_key);
+        struct map_node *node = map_find(&payloads->tails, blocks_key_hash(key), tail_has_key, key);
+        payloads->last_tail = node == NULL ? NULL : CONTAINER_OF(node, struct stream_tail, by_key);
     }
     return payloads->last_tail;
 }
 
 /* Returns the index in tail->messages of the first message with sequence number `seq` or higher. */
-static size_t tail_seek(const struct tail *tail, uint64_t seq)
+static size_t tail_seek(const struct stream_tail *tail, uint64_t seq)
 {
     size_t low = tail->begin;
     size_t high = tail->end;
-    uint64_t dense = seq - tail->kept[low]->seq;
-    if (dense < high - low && tail->kept[low + dense]->seq == seq) {
+    uint64_t dense = seq - tail->messages[low]->seq;
+    if (dense < high - low && tail->messages[low + dense]->seq == seq) {
         return low + dense;
     }
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        if (tail->kept[middle]->seq < seq) {
+        if (tail->messages[middle]->seq < seq) {
             low = middle + 1;
         } else {
             high = middle;
@@ -70,34 +71,35 @@ static size_t tail_seek(const struct tail *tail, uint64_t seq)
 
 /* ---- adding ---------------------------------------------------------------------------------- */
 
-static void tail_push(struct tail *tail, struct kept *kept)
+static void tail_push(struct stream_tail *tail, struct buffered_message *kept)
 {
     if (tail->end == tail->size) {
         size_t count = tail->end - tail->begin;
         if (count > 0) {
-            memmove(tail->kept, tail->kept + tail->begin, count * sizeof(struct kept *));
+            memmove(tail->messages, tail->messages + tail->begin,
+                    count * sizeof(struct buffered_message *));
         }
         tail->begin = 0;
         tail->end = count;
         tail->size = 2 * count + 2;
-        tail->kept = mem_resize(tail->kept, tail->size * sizeof(struct kept *));
+        tail->messages = mem_resize(tail->messages, tail->size * sizeof(struct buffered_message *));
     }
-    tail->kept[tail->end++] = kept;
+    tail->messages[tail->end++] = kept;
 }
 
 void payloads_put(struct payloads *payloads, raft_group_id group,
                   const struct apply_message *message)
 {
     const struct blocks_stream_key key = {group, message->stream, message->born};
-    struct kept *kept = mem_resize(NULL, sizeof(*kept) + message->bytes.len);
-    *kept = (struct kept){.seq = message->seq,
-                          .transaction = store_write_number(payloads->store),
-                          .size = message->bytes.len};
+    struct buffered_message *kept = mem_resize(NULL, sizeof(*kept) + message->bytes.len);
+    *kept = (struct buffered_message){.seq = message->seq,
+                                      .transaction = store_write_number(payloads->store),
+                                      .size = message->bytes.len};
     if (kept->size > 0) {
         memcpy(kept->bytes, message->bytes.data, kept->size);
     }
     mutex_lock(&payloads->lock);
-    struct tail *tail = tail_find(payloads, &key);
+    struct stream_tail *tail = tail_find(payloads, &key);
     if (tail == NULL) {
         tail = mem_alloc(sizeof(*tail));
         tail->key = key;
@@ -106,11 +108,11 @@ void payloads_put(struct payloads *payloads, raft_group_id group,
     }
     /* A message that is not new means that the Raft log is being applied again, on a snapshot that
      * replaced the state. */
-    bool is_new = tail->end == 0 || tail->kept[tail->end - 1]->seq < kept->seq;
+    bool is_new = tail->end == 0 || tail->messages[tail->end - 1]->seq < kept->seq;
     if (is_new) {
         kept->at = payloads->put_bytes;
-        payloads->put_bytes += cost_of(kept);
-        payloads->tail_bytes += cost_of(kept);
+        payloads->put_bytes += buffered_message_cost(kept);
+        payloads->tail_bytes += buffered_message_cost(kept);
         tail_push(tail, kept);
     }
     mutex_unlock(&payloads->lock);
@@ -122,31 +124,32 @@ void payloads_put(struct payloads *payloads, raft_group_id group,
 bool payloads_tail_get(struct payloads *payloads, const struct blocks_stream_key *key, uint64_t seq,
                        struct arena *to, struct bytes *ret_message)
 {
-    const struct tail *tail = tail_find(payloads, key);
-    if (tail == NULL || seq < tail->kept[tail->begin]->seq) {
+    const struct stream_tail *tail = tail_find(payloads, key);
+    if (tail == NULL || seq < tail->messages[tail->begin]->seq) {
         return false;
     }
     size_t at = tail_seek(tail, seq);
-    if (at == tail->end || tail->kept[at]->seq != seq) {
+    if (at == tail->end || tail->messages[at]->seq != seq) {
         return false;
     }
-    const struct kept *kept = tail->kept[at];
+    const struct buffered_message *kept = tail->messages[at];
     if (to != NULL) {
         *ret_message = bytes_of(arena_dup(to, bytes_of(kept->bytes, kept->size)), kept->size);
     }
     return true;
 }
 
-void payloads_tail_lacks(struct payloads *payloads, const struct blocks_stream_key *key,
-                         struct blocks_seq_mask *spans, size_t count)
+void payloads_tail_find_missing(struct payloads *payloads, const struct blocks_stream_key *key,
+                                struct blocks_seq_mask *spans, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         mutex_lock(&payloads->lock);
-        const struct tail *tail = tail_find(payloads, key);
+        const struct stream_tail *tail = tail_find(payloads, key);
         for (size_t at = tail != NULL ? tail_seek(tail, spans[i].first) : 0;
-             tail != NULL && at < tail->end && tail->kept[at]->seq - spans[i].first < BLOCKS_SPAN;
+             tail != NULL && at < tail->end &&
+             tail->messages[at]->seq - spans[i].first < BLOCKS_SPAN;
              at++) {
-            spans[i].mask &= ~(UINT64_C(1) << (tail->kept[at]->seq - spans[i].first));
+            spans[i].mask &= ~(UINT64_C(1) << (tail->messages[at]->seq - spans[i].first));
         }
         mutex_unlock(&payloads->lock);
     }
@@ -154,36 +157,36 @@ void payloads_tail_lacks(struct payloads *payloads, const struct blocks_stream_k
 
 /* ---- flushing and removing ------------------------------------------------------------------- */
 
-struct writing {
+struct tail_flush {
     struct payloads *payloads;
     uint64_t upto;
     uint64_t committed;
     size_t count;
-    struct kept *kept[WRITE_MESSAGES];
+    struct buffered_message *kept[WRITE_MESSAGES];
     struct blocks_message messages[WRITE_MESSAGES];
 };
 
-static void choose_front(struct writing *w, const struct tail *tail)
+static void select_oldest_messages(struct tail_flush *w, const struct stream_tail *tail)
 {
     w->count = 0;
     mutex_lock(&w->payloads->lock);
     for (size_t i = tail->begin; i < tail->end && w->count < WRITE_MESSAGES; i++) {
-        if (tail->kept[i]->at >= w->upto || tail->kept[i]->transaction > w->committed) {
+        if (tail->messages[i]->at >= w->upto || tail->messages[i]->transaction > w->committed) {
             break;
         }
-        w->kept[w->count++] = tail->kept[i];
+        w->kept[w->count++] = tail->messages[i];
     }
     mutex_unlock(&w->payloads->lock);
 }
 
 /* Removes and frees the first w->count messages of the tail. Returns false if the tail became empty
  * and was freed too. */
-static bool remove_front(struct writing *w, struct tail *tail)
+static bool remove_flushed_messages(struct tail_flush *w, struct stream_tail *tail)
 {
     struct payloads *payloads = w->payloads;
     uint64_t cost = 0;
     for (size_t i = 0; i < w->count; i++) {
-        cost += cost_of(w->kept[i]);
+        cost += buffered_message_cost(w->kept[i]);
     }
     mutex_lock(&payloads->lock);
     payloads->tail_bytes -= cost;
@@ -199,25 +202,25 @@ static bool remove_front(struct writing *w, struct tail *tail)
         mem_free(w->kept[i]);
     }
     if (!stays) {
-        mem_free(tail->kept);
+        mem_free(tail->messages);
         mem_free(tail);
     }
     return stays;
 }
 
-static enum err write_front(struct writing *w, const struct blocks_stream_key *key,
-                            struct err_note *note)
+static enum err write_live_messages(struct tail_flush *w, const struct blocks_stream_key *key,
+                                    struct err_note *note)
 {
     struct table_txn txn;
-    struct payloads_rows rows;
+    struct payloads_liveness rows;
     struct blocks_seq_mask known = {0};
     size_t live = 0;
     store_read_tables(w->payloads->writer_view, key->group, &txn);
-    payloads_rows_init(&rows, &txn, key);
-    payloads_rows_mind_backups(&rows, w->payloads);
+    payloads_liveness_init(&rows, &txn, key);
+    payloads_include_backups(&rows, w->payloads);
     for (size_t i = 0; i < w->count; i++) {
-        const struct kept *kept = w->kept[i];
-        if (payloads_rows_want(&rows, &known, kept->seq)) {
+        const struct buffered_message *kept = w->kept[i];
+        if (payloads_is_needed(&rows, &known, kept->seq)) {
             w->messages[live++] =
                 (struct blocks_message){kept->seq, bytes_of(kept->bytes, kept->size)};
         }
@@ -227,12 +230,13 @@ static enum err write_front(struct writing *w, const struct blocks_stream_key *k
 
 /* Returns the next tail after `link` that belongs to `group` (0 means any group), or NULL if there
  * is none. */
-static struct tail *tail_after(struct payloads *payloads, struct list *link, raft_group_id group)
+static struct stream_tail *next_tail_of_group(struct payloads *payloads, struct list *link,
+                                              raft_group_id group)
 {
-    struct tail *tail = NULL;
+    struct stream_tail *tail = NULL;
     mutex_lock(&payloads->lock);
     for (link = link->next; link != &payloads->tail_list && tail == NULL; link = link->next) {
-        tail = CONTAINER_OF(link, struct tail, link);
+        tail = CONTAINER_OF(link, struct stream_tail, link);
         tail = group == 0 || tail->key.group == group ? tail : NULL;
     }
     mutex_unlock(&payloads->lock);
@@ -241,33 +245,34 @@ static struct tail *tail_after(struct payloads *payloads, struct list *link, raf
 
 /* Removes the messages that `w` selects from all tails of `group`. If `keeps` is set, first writes
  * the live messages to block files. */
-static enum err take_all(struct writing *w, raft_group_id group, bool keeps, struct err_note *note)
+static enum err drain_tails(struct tail_flush *w, raft_group_id group, bool keeps,
+                            struct err_note *note)
 {
-    struct tail *next = tail_after(w->payloads, &w->payloads->tail_list, group);
+    struct stream_tail *next = next_tail_of_group(w->payloads, &w->payloads->tail_list, group);
     while (next != NULL) {
-        struct tail *tail = next;
-        next = tail_after(w->payloads, &tail->link, group);
+        struct stream_tail *tail = next;
+        next = next_tail_of_group(w->payloads, &tail->link, group);
         do {
-            choose_front(w, tail);
+            select_oldest_messages(w, tail);
             if (keeps && w->count > 0) {
-                TRY(write_front(w, &tail->key, note));
+                TRY(write_live_messages(w, &tail->key, note));
             }
-        } while (w->count > 0 && remove_front(w, tail));
+        } while (w->count > 0 && remove_flushed_messages(w, tail));
     }
     return ERR_OK;
 }
 
-enum err payloads_tail_write(struct payloads *payloads, raft_group_id group, uint64_t upto,
+enum err payloads_tail_flush(struct payloads *payloads, raft_group_id group, uint64_t upto,
                              struct err_note *note)
 {
-    struct writing *w = mem_resize(NULL, sizeof(*w));
+    struct tail_flush *w = mem_resize(NULL, sizeof(*w));
     w->payloads = payloads;
     w->upto = upto;
     mutex_lock(&payloads->writing);
     enum err err = store_read_begin(payloads->writer_view);
     if (err == ERR_OK) {
         w->committed = store_read_number(payloads->writer_view);
-        err = take_all(w, group, true, note);
+        err = drain_tails(w, group, true, note);
         store_read_end(payloads->writer_view);
     }
     mutex_unlock(&payloads->writing);
@@ -277,28 +282,28 @@ enum err payloads_tail_write(struct payloads *payloads, raft_group_id group, uin
 
 void payloads_tail_drop(struct payloads *payloads, raft_group_id group)
 {
-    struct writing *w = mem_resize(NULL, sizeof(*w));
+    struct tail_flush *w = mem_resize(NULL, sizeof(*w));
     w->payloads = payloads;
     w->upto = w->committed = UINT64_MAX;
     mutex_lock(&payloads->writing);
-    CHECK_OK(take_all(w, group, false, NULL));
+    CHECK_OK(drain_tails(w, group, false, NULL));
     mutex_unlock(&payloads->writing);
     mem_free(w);
 }
 
-enum err payloads_make_room(struct payloads *payloads, struct err_note *note)
+enum err payloads_flush_if_full(struct payloads *payloads, struct err_note *note)
 {
     mutex_lock(&payloads->lock);
     bool full = payloads->tail_bytes >= PAYLOADS_TAIL_MAX;
     uint64_t upto = payloads->put_bytes - PAYLOADS_TAIL_MAX + PAYLOADS_TAIL_BYTES;
     mutex_unlock(&payloads->lock);
-    enum err err = full ? payloads_tail_write(payloads, 0, upto, note) : ERR_OK;
+    enum err err = full ? payloads_tail_flush(payloads, 0, upto, note) : ERR_OK;
     return err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "cannot write message blocks");
 }
 
 enum err payloads_sync(struct payloads *payloads, raft_group_id group, struct err_note *note)
 {
-    enum err err = payloads_tail_write(payloads, group, UINT64_MAX, note);
+    enum err err = payloads_tail_flush(payloads, group, UINT64_MAX, note);
     if (err == ERR_OK) {
         err = blocks_sync(payloads->blocks, group, note);
     }

@@ -20,7 +20,7 @@
 
 /* Returns the name of the marker file for `group`. Group 0 gives the marker that covers all
  * groups. */
-static const char *mark_name(char to[DISK_NAME_MAX], raft_group_id group)
+static const char *marker_file_name(char to[DISK_NAME_MAX], raft_group_id group)
 {
     (void)snprintf(to, DISK_NAME_MAX, DOUBTED "-%x", group);
     return group == 0 ? DOUBTED : to;
@@ -39,78 +39,83 @@ enum err payloads_doubt(const char *data_dir, struct err_note *note)
     return err;
 }
 
-void payloads_distrust(struct payloads *payloads, raft_group_id group, raft_index sound)
+void payloads_mark_diverged(struct payloads *payloads, raft_group_id group,
+                            raft_index trusted_index)
 {
     char name[DISK_NAME_MAX];
-    uint8_t index[sizeof(sound)];
+    uint8_t index[sizeof(trusted_index)];
     struct err_note note = {{0}};
-    put_u64(index, sound);
-    enum err err = disk_replace(disk_loop_base(payloads->disk), mark_name(name, group),
+    put_u64(index, trusted_index);
+    enum err err = disk_replace(disk_loop_base(payloads->disk), marker_file_name(name, group),
                                 bytes_of(index, group == 0 ? 0 : sizeof(index)), &note);
     if (err != ERR_OK) {
         log_event(LOG_BLOCKS_FAILED, "what=distrust error=%s detail=%s", err_name(err), note.text);
     }
 }
 
-bool payloads_are_distrusted(struct payloads *payloads, raft_group_id group)
+bool payloads_are_diverged(struct payloads *payloads, raft_group_id group)
 {
     char name[DISK_NAME_MAX];
     struct disk_file *mark = NULL;
-    enum err err = disk_open(disk_loop_base(payloads->disk), mark_name(name, group), &mark, NULL);
+    enum err err =
+        disk_open(disk_loop_base(payloads->disk), marker_file_name(name, group), &mark, NULL);
     disk_close(mark);
     return err == ERR_OK;
 }
 
 /* ---- truncating block files ------------------------------------------------------------------ */
 
-struct cut {
+struct truncate_request {
     struct blocks *blocks;
     const struct blocks_stream_key *key;
-    raft_index sound;
+    raft_index trusted_index;
     struct err_note *note;
 };
 
-static enum err cut_shelf(void *context, struct table_txn *txn)
+static enum err truncate_stream_files(void *context, struct table_txn *txn)
 {
-    const struct cut *cut = context;
-    struct payloads_rows rows;
+    const struct truncate_request *cut = context;
+    struct payloads_liveness rows;
     uint64_t applied = 0;
     enum err err = table_applied(txn, &applied);
-    payloads_rows_init(&rows, txn, cut->key);
-    bool is_sound = applied <= cut->sound;
-    if (err != ERR_OK || (is_sound && rows.fate != PAYLOADS_THERE && applied >= cut->key->born)) {
+    payloads_liveness_init(&rows, txn, cut->key);
+    bool is_sound = applied <= cut->trusted_index;
+    if (err != ERR_OK ||
+        (is_sound && rows.status != PAYLOADS_PRESENT && applied >= cut->key->born)) {
         return err;
     }
     return blocks_truncate(cut->blocks, cut->key,
-                           is_sound && rows.fate == PAYLOADS_THERE ? rows.stream.last : 0,
+                           is_sound && rows.status == PAYLOADS_PRESENT ? rows.stream.last : 0,
                            cut->note);
 }
 
 /* Returns the Raft index stored in a marker file, up to which the state is correct. Returns 0
  * (trust nothing) if the marker cannot be read. */
-static raft_index sound_upto(struct disk *disk, const char *name)
+static raft_index read_trusted_index(struct disk *disk, const char *name)
 {
     struct buf content;
     buf_init(&content, 2 * sizeof(raft_index));
     bool ok = disk_read_all(disk, name, &content, NULL) == ERR_OK;
-    raft_index sound = ok && content.len == sizeof(sound) ? get_u64(content.data) : 0;
+    raft_index trusted_index =
+        ok && content.len == sizeof(trusted_index) ? get_u64(content.data) : 0;
     buf_done(&content);
-    return sound;
+    return trusted_index;
 }
 
-static enum err cut_group(struct payloads *payloads, raft_group_id group, struct err_note *note)
+static enum err truncate_group(struct payloads *payloads, raft_group_id group,
+                               struct err_note *note)
 {
-    char room[DISK_NAME_MAX];
-    const char *name = mark_name(room, group);
+    char name_buffer[DISK_NAME_MAX];
+    const char *name = marker_file_name(name_buffer, group);
     struct disk *disk = disk_loop_base(payloads->disk);
-    raft_index sound = group == 0 ? UINT64_MAX : sound_upto(disk, name);
+    raft_index trusted_index = group == 0 ? UINT64_MAX : read_trusted_index(disk, name);
     size_t count = 0;
     struct blocks_stream_key *keys = blocks_list_streams(payloads->blocks, &count);
     enum err err = ERR_OK;
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
-        struct cut cut = {payloads->blocks, &keys[i], sound, note};
+        struct truncate_request cut = {payloads->blocks, &keys[i], trusted_index, note};
         if (group == 0 || keys[i].group == group) {
-            err = store_look(payloads->store, keys[i].group, cut_shelf, &cut);
+            err = store_look(payloads->store, keys[i].group, truncate_stream_files, &cut);
         }
     }
     mem_free(keys);
@@ -120,30 +125,30 @@ static enum err cut_group(struct payloads *payloads, raft_group_id group, struct
     return disk_sync_dir(disk, note);
 }
 
-struct mark_search {
+struct marker_search {
     bool found;
     raft_group_id group;
 };
 
-static void find_mark(void *context, const char *name)
+static void find_marker_file(void *context, const char *name)
 {
-    struct mark_search *search = context;
+    struct marker_search *search = context;
     char same[DISK_NAME_MAX];
     const char *number = strchr(name, '-');
     raft_group_id group = number == NULL ? 0 : (raft_group_id)strtoul(number + 1, NULL, 16);
-    if (strcmp(name, mark_name(same, group)) == 0) {
-        *search = (struct mark_search){true, group};
+    if (strcmp(name, marker_file_name(same, group)) == 0) {
+        *search = (struct marker_search){true, group};
     }
 }
 
-enum err payloads_cut(struct payloads *payloads, struct err_note *note)
+enum err payloads_truncate_marked(struct payloads *payloads, struct err_note *note)
 {
     for (;;) {
-        struct mark_search search = {0};
-        TRY(disk_list(disk_loop_base(payloads->disk), find_mark, &search, note));
+        struct marker_search search = {0};
+        TRY(disk_list(disk_loop_base(payloads->disk), find_marker_file, &search, note));
         if (!search.found) {
             return ERR_OK;
         }
-        TRY(cut_group(payloads, search.group, note));
+        TRY(truncate_group(payloads, search.group, note));
     }
 }

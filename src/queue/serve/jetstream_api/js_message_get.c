@@ -41,7 +41,7 @@ struct pending_message_get {
     struct list link; /* in edge->gets */
     struct js_suspended_request *suspended;
     uint64_t time_ns;
-    struct payloads_item item;
+    struct payloads_read_item item;
     struct payloads_read read;
 };
 

@@ -44,7 +44,7 @@ struct dead_letter_queue {
     size_t bytes;   /* bytes of dead letters in flight */
     clk_ns not_before;
     struct payloads_read read;
-    struct payloads_item item;
+    struct payloads_read_item item;
     bool has_read;
     bool is_reading;
 };
@@ -310,7 +310,7 @@ static bool dead_letters_read_payload(struct dead_letter_queue *queue,
         if (!acquire_read_slot(dispatcher)) {
             return false;
         }
-        queue->item = (struct payloads_item){.seq = letter->pending.seq};
+        queue->item = (struct payloads_read_item){.seq = letter->pending.seq};
         queue->read = (struct payloads_read){.group = letter->ref.group,
                                              .stream = letter->ref.stream,
                                              .born = dispatcher->born,

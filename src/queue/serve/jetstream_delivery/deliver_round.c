@@ -564,7 +564,7 @@ static enum send_result round_send_to_recipient(struct delivery_round *round,
 
 /* Sends one message of the round. Returns false if the round cannot continue now. If a recipient
  * refuses a message, the round ends, so that later messages do not overtake it. */
-static bool round_send_item(struct delivery_round *round, const struct payloads_item *item)
+static bool round_send_item(struct delivery_round *round, const struct payloads_read_item *item)
 {
     struct consumer_dispatcher *dispatcher = round->dispatcher;
     struct stream_message message;

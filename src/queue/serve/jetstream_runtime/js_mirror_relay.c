@@ -46,7 +46,7 @@ struct relay_batch {
     struct stream origin;
     struct stream_history history;
     struct payloads_read read;
-    struct payloads_item items[STREAM_RELAY_MESSAGES];
+    struct payloads_read_item items[STREAM_RELAY_MESSAGES];
     uint64_t times_ns[STREAM_RELAY_MESSAGES];
 };
 
@@ -334,7 +334,7 @@ static enum err propose_relay_batch(struct relay_batch *batch)
     struct writer w = writer_of(&messages);
     uint32_t taken = 0;
     for (; taken < batch->read.got; taken++) {
-        const struct payloads_item *item = &batch->items[taken];
+        const struct payloads_read_item *item = &batch->items[taken];
         if (item->err == ERR_NOT_FOUND) {
             continue; /* the origin has removed the message */
         }

@@ -245,7 +245,7 @@ static void publish(struct rig *rig, uint64_t count)
 
 struct reading {
     struct payloads_read read;
-    struct payloads_item items[PAYLOADS_READ_MAX];
+    struct payloads_read_item items[PAYLOADS_READ_MAX];
     struct node *node;
     uint64_t next;
     uint64_t last;
@@ -260,7 +260,7 @@ struct reading {
 static void take(struct reading *r)
 {
     for (uint32_t i = 0; i < r->read.got; i++) {
-        const struct payloads_item *item = &r->items[i];
+        const struct payloads_read_item *item = &r->items[i];
         struct stream_message message;
         uint8_t data[DATA_BYTES];
         r->right += item->err == ERR_OK && stream_message_decode(item->message, &message) &&
@@ -507,9 +507,9 @@ struct asking {
 static void ask_on_controller_thread(void *self)
 {
     struct asking *a = self;
-    a->none = payloads_are_none(node_duties(a->node), GROUP, a->index);
-    a->whole = payloads_are_at(node_duties(a->node), a->whom, GROUP, a->index);
-    a->whole_again = payloads_are_at(node_duties(a->node), a->whom, GROUP, a->index);
+    a->none = payloads_group_is_empty(node_duties(a->node), GROUP, a->index);
+    a->whole = payloads_replica_caught_up(node_duties(a->node), a->whom, GROUP, a->index);
+    a->whole_again = payloads_replica_caught_up(node_duties(a->node), a->whom, GROUP, a->index);
     (void)sem_post(&a->done);
 }
 
@@ -943,7 +943,7 @@ static void a_snapshot_does_not_mend_messages_that_may_be_wrong(void **state)
     stop(&rig, 0);
     stop(&rig, 1);
     start(&rig, 2);
-    payloads_distrust(node_payloads(rig.cluster.nodes[2]), GROUP, 0);
+    payloads_mark_diverged(node_payloads(rig.cluster.nodes[2]), GROUP, 0);
     start(&rig, 0);
     start(&rig, 1);
     WAIT_UNTIL(rig.fatal[2].why == ERR_DIVERGED);
