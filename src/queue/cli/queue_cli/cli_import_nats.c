@@ -20,7 +20,7 @@ enum {
 
 /* True if a server rejected only the current item, which is then skipped. Any other error aborts
  * the round. */
-static bool nats_is_refusal(enum err err)
+static bool is_item_rejection(enum err err)
 {
     return err == ERR_CONFLICT || err == ERR_EXISTS || err == ERR_NOT_FOUND ||
            err == ERR_TOO_LARGE || err == ERR_MISMATCH;
@@ -28,7 +28,7 @@ static bool nats_is_refusal(enum err err)
 
 /* Converts an array of stream or consumer infos to an object keyed by name. The caller owns the
  * result. */
-static json_t *nats_by_name(const json_t *list)
+static json_t *index_infos_by_name(const json_t *list)
 {
     json_t *named = json_object();
     for (size_t i = 0; i < json_array_size(list); i++) {
@@ -39,31 +39,31 @@ static json_t *nats_by_name(const json_t *list)
     return named;
 }
 
-static enum err nats_list(struct nats_client *nats_client, const char *stream, json_t **ret_named,
-                          struct err_note *note)
+static enum err list_infos_by_name(struct nats_client *nats_client, const char *stream,
+                                   json_t **ret_named, struct err_note *note)
 {
     json_t *list = NULL;
     enum err err = nats_client_list_infos(nats_client, stream, &list, note);
-    *ret_named = nats_by_name(list);
+    *ret_named = index_infos_by_name(list);
     json_decref(list);
     return err;
 }
 
-static uint64_t nats_state(const json_t *info, const char *key)
+static uint64_t stream_state_number(const json_t *info, const char *key)
 {
     return client_number(json_object_get(info, "state"), key);
 }
 
 /* Fetches the number of streams at the source. The login may be restricted to the requests needed
  * for copying; the count is then 0. */
-static enum err nats_count_streams(struct nats_import *self, uint64_t *ret_count,
-                                   struct err_note *note)
+static enum err count_source_streams(struct nats_import *self, uint64_t *ret_count,
+                                     struct err_note *note)
 {
     static const char *const COUNTS[][2] = {{"INFO", "streams"}, {"STREAM.NAMES", "total"}};
     for (; self->denied_counts < COUNT_OF(COUNTS); self->denied_counts++) {
         const struct nats_client_api_subject call = {COUNTS[self->denied_counts][0], NULL, NULL};
         json_t *info = NULL;
-        enum err err = nats_client_call_api(self->theirs, call, NULL, &info, note);
+        enum err err = nats_client_call_api(self->source, call, NULL, &info, note);
         *ret_count = client_number(info, COUNTS[self->denied_counts][1]);
         json_decref(info);
         if (err != ERR_DENIED) {
@@ -71,23 +71,23 @@ static enum err nats_count_streams(struct nats_import *self, uint64_t *ret_count
         }
     }
     *ret_count = 0;
-    nats_import_tell(self, "the count check of", "streams", false,
-                     "allow the user to publish to $JS.API.INFO or $JS.API.STREAM.NAMES");
+    nats_import_report_skipped(self, "the count check of", "streams", false,
+                               "allow the user to publish to $JS.API.INFO or $JS.API.STREAM.NAMES");
     return ERR_OK;
 }
 
 /* Fetches the source's own count of the consumers of `stream`, or of the account's streams if
  * `stream` is NULL. */
-static enum err nats_count(struct nats_import *self, const char *stream, uint64_t *ret_count,
-                           struct err_note *note)
+static enum err count_source_items(struct nats_import *self, const char *stream,
+                                   uint64_t *ret_count, struct err_note *note)
 {
     if (stream == NULL) {
-        return nats_count_streams(self, ret_count, note);
+        return count_source_streams(self, ret_count, note);
     }
     const struct nats_client_api_subject call = {"STREAM.INFO", stream, NULL};
     json_t *info = NULL;
-    enum err err = nats_client_call_api(self->theirs, call, NULL, &info, note);
-    *ret_count = nats_state(info, "consumer_count");
+    enum err err = nats_client_call_api(self->source, call, NULL, &info, note);
+    *ret_count = stream_state_number(info, "consumer_count");
     json_decref(info);
     return err;
 }
@@ -96,17 +96,17 @@ static enum err nats_count(struct nats_import *self, const char *stream, uint64_
  * Reports a list that is shorter than the source's own count. The count is fetched before and after
  * the list, because entries may be added or deleted meanwhile. The caller owns `*ret_named`, even
  * after a failure. */
-static enum err nats_list_source(struct nats_import *self, const char *stream, json_t **ret_named,
-                                 struct err_note *note)
+static enum err list_source_items(struct nats_import *self, const char *stream, json_t **ret_named,
+                                  struct err_note *note)
 {
     uint64_t count = 0;
     *ret_named = NULL;
-    enum err err = nats_count(self, stream, &count, note);
+    enum err err = count_source_items(self, stream, &count, note);
     for (int attempt = 0; attempt < NATS_ATTEMPTS && err == ERR_OK; attempt++) {
         json_decref(*ret_named);
-        err = nats_list(self->theirs, stream, ret_named, note);
+        err = list_infos_by_name(self->source, stream, ret_named, note);
         if (err == ERR_OK && json_object_size(*ret_named) < count) {
-            err = nats_count(self, stream, &count, note);
+            err = count_source_items(self, stream, &count, note);
         }
         if (json_object_size(*ret_named) >= count) {
             return err;
@@ -118,37 +118,37 @@ static enum err nats_list_source(struct nats_import *self, const char *stream, j
                        "the source counts %llu %s but lists only %zu; run the import again",
                        (unsigned long long)count, stream != NULL ? "consumers" : "streams",
                        json_object_size(*ret_named));
-        nats_import_tell(self,
-                         stream != NULL ? "part of the consumer list of" : "part of the list of",
-                         stream != NULL ? stream : "streams", true, why);
+        nats_import_report_skipped(
+            self, stream != NULL ? "part of the consumer list of" : "part of the list of",
+            stream != NULL ? stream : "streams", true, why);
     }
     return err;
 }
 
 /* ---- consumers ------------------------------------------------------------------------------- */
 
-struct consumers {
+struct consumer_import {
     struct nats_import *import;
     const char *stream;
-    json_t *here; /* the consumers at the destination, keyed by name */
+    json_t *existing; /* the consumers at the destination, keyed by name */
     bool by_interest;
     /* a consumer is active at the destination, so messages it acknowledged are not missing */
-    bool work_here;
+    bool is_in_use;
     size_t durable;
 };
 
-static bool nats_is_at_work(const json_t *here)
+static bool consumer_has_delivered(const json_t *dest)
 {
-    return json_object_get(json_object_get(here, "delivered"), "last_active") != NULL;
+    return json_object_get(json_object_get(dest, "delivered"), "last_active") != NULL;
 }
 
-static enum err nats_make_consumer(struct consumers *self, const json_t *there, const char *key,
-                                   struct err_note *note)
+static enum err create_consumer_copy(struct consumer_import *self, const json_t *source,
+                                     const char *key, struct err_note *note)
 {
     struct nats_import *import = self->import;
-    const char *name = client_text(there, "name");
-    const json_t *here = json_object_get(self->here, name);
-    json_t *wanted = nats_import_config(there);
+    const char *name = client_text(source, "name");
+    const json_t *dest = json_object_get(self->existing, name);
+    json_t *wanted = nats_import_copy_config(source);
     json_t *made = NULL;
     enum err err = ERR_OK;
     (void)json_object_del(wanted, "num_replicas"); /* a consumer uses the replicas of its stream */
@@ -156,18 +156,18 @@ static enum err nats_make_consumer(struct consumers *self, const json_t *there, 
     if (import->import.work.options.follow) {
         (void)json_object_del(wanted, "inactive_threshold");
     }
-    if (nats_is_at_work(here)) {
-        self->work_here = true;
+    if (consumer_has_delivered(dest)) {
+        self->is_in_use = true;
         err = err_note_set(note, ERR_EXISTS, "it has already delivered messages in this cluster");
-    } else if (here == NULL || !json_equal(json_object_get(import->configs, key), wanted)) {
+    } else if (dest == NULL || !json_equal(json_object_get(import->configs, key), wanted)) {
         err = nats_client_call_api(
-            import->ours,
+            import->destination,
             (struct nats_client_api_subject){"CONSUMER.DURABLE.CREATE", self->stream, name},
             json_pack("{ss sO}", "stream_name", self->stream, "config", wanted), &made, note);
     }
     if (made != NULL) {
-        import->import.round.copied += here == NULL;
-        (void)json_object_set_new(self->here, name, made);
+        import->import.round.copied += dest == NULL;
+        (void)json_object_set_new(self->existing, name, made);
         (void)json_object_set(import->configs, key, wanted);
     }
     json_decref(wanted);
@@ -177,9 +177,9 @@ static enum err nats_make_consumer(struct consumers *self, const json_t *there, 
 /* State of the search for a consumer's start position, that is, for a message that was certainly
  * not delivered to the consumer. The search is needed because nats-server reports an ack floor of 0
  * until the first message is acknowledged, wherever the consumer started. */
-struct beginning {
-    struct nats_client *theirs;
-    struct nats_client_scan walk;
+struct start_seq_search {
+    struct nats_client *source;
+    struct nats_client_scan scan;
     /* the consumer's subject filters; NULL if `scan` holds its only filter */
     const json_t *filters;
     uint64_t created_ns; /* creation time of the consumer */
@@ -188,7 +188,7 @@ struct beginning {
     uint64_t done;
 };
 
-static bool beginning_wants(const struct beginning *self, struct bytes subject)
+static bool start_search_matches(const struct start_seq_search *self, struct bytes subject)
 {
     bool wants = json_array_size(self->filters) == 0;
     for (size_t i = 0; i < json_array_size(self->filters) && !wants; i++) {
@@ -198,12 +198,12 @@ static bool beginning_wants(const struct beginning *self, struct bytes subject)
     return wants;
 }
 
-static enum err beginning_count(void *context, const struct nats_client_stream_msg *message,
-                                struct err_note *note)
+static enum err count_matching_message(void *context, const struct nats_client_stream_msg *message,
+                                       struct err_note *note)
 {
-    struct beginning *self = context;
+    struct start_seq_search *self = context;
     (void)note;
-    if (beginning_wants(self, message->subject) && self->count++ < self->spare &&
+    if (start_search_matches(self, message->subject) && self->count++ < self->spare &&
         message->time_ns < self->created_ns) {
         self->done = message->sequence;
     }
@@ -212,28 +212,28 @@ static enum err beginning_count(void *context, const struct nats_client_stream_m
 
 /* Finds the consumer's start position from its delivery count: N deliveries can cover at most the
  * last N matching messages, so earlier messages were not delivered. */
-static enum err beginning_by_count(struct beginning *self, uint64_t deliveries,
-                                   struct err_note *note)
+static enum err find_start_by_deliveries(struct start_seq_search *self, uint64_t deliveries,
+                                         struct err_note *note)
 {
-    struct nats_client_scan *walk = &self->walk;
+    struct nats_client_scan *scan = &self->scan;
     enum err err = ERR_OK;
-    walk->visit = beginning_count;
+    scan->visit = count_matching_message;
     for (uint64_t span = deliveries + 1;
-         err == ERR_OK && self->count <= deliveries && walk->from != 1; span *= 2) {
-        walk->from = walk->to > span ? walk->to - span + 1 : 1;
+         err == ERR_OK && self->count <= deliveries && scan->from != 1; span *= 2) {
+        scan->from = scan->to > span ? scan->to - span + 1 : 1;
         self->count = 0;
-        err = nats_client_scan_stream(self->theirs, walk, note);
+        err = nats_client_scan_stream(self->source, scan, note);
     }
     self->spare = self->count > deliveries ? self->count - deliveries : 0;
     self->count = 0;
     TRY(err);
-    return self->spare > 0 ? nats_client_scan_stream(self->theirs, walk, note) : ERR_OK;
+    return self->spare > 0 ? nats_client_scan_stream(self->source, scan, note) : ERR_OK;
 }
 
-static enum err beginning_note_next(void *context, const struct nats_client_stream_msg *next,
-                                    struct err_note *note)
+static enum err count_if_predates_consumer(void *context, const struct nats_client_stream_msg *next,
+                                           struct err_note *note)
 {
-    struct beginning *self = context;
+    struct start_seq_search *self = context;
     (void)note;
     self->count += next->time_ns < self->created_ns;
     return ERR_OK;
@@ -242,25 +242,25 @@ static enum err beginning_note_next(void *context, const struct nats_client_stre
 /* Message callback that finds the start position of a consumer with the policy last_per_subject.
  * Skips each message whose subject already had a newer message when the consumer was created.
  * Returns ERR_CANCELED at the first message that had none. */
-static enum err beginning_pass_replaced(void *context, const struct nats_client_stream_msg *message,
+static enum err skip_superseded_message(void *context, const struct nats_client_stream_msg *message,
                                         struct err_note *note)
 {
-    struct beginning *self = context;
+    struct start_seq_search *self = context;
     char subject[NATSMSG_LINE_MAX];
-    const struct nats_client_scan next = {.stream = self->walk.stream,
+    const struct nats_client_scan next = {.stream = self->scan.stream,
                                           .filter = subject,
                                           .from = message->sequence + 1,
                                           .to = UINT64_MAX,
                                           .limit = 1,
-                                          .visit = beginning_note_next,
+                                          .visit = count_if_predates_consumer,
                                           .context = self};
-    if (!beginning_wants(self, message->subject)) {
+    if (!start_search_matches(self, message->subject)) {
         return ERR_OK;
     }
     self->count = 0;
     if (subject_is_literal(message->subject) &&
         bytes_to_cstr(message->subject, subject, sizeof(subject)) == ERR_OK) {
-        TRY(nats_client_scan_stream(self->theirs, &next, note));
+        TRY(nats_client_scan_stream(self->source, &next, note));
     }
     if (self->count == 0) {
         return ERR_CANCELED;
@@ -269,54 +269,54 @@ static enum err beginning_pass_replaced(void *context, const struct nats_client_
     return ERR_OK;
 }
 
-static enum err nats_find_beginning(const struct consumers *self, const json_t *there,
+static enum err find_consumer_start(const struct consumer_import *self, const json_t *source,
                                     uint64_t *ret_done, struct err_note *note)
 {
-    const json_t *config = json_object_get(there, "config");
-    const json_t *delivered = json_object_get(there, "delivered");
+    const json_t *config = json_object_get(source, "config");
+    const json_t *delivered = json_object_get(source, "delivered");
     const char *policy = client_text(config, "deliver_policy");
     const char *filter = client_text(config, "filter_subject");
-    struct beginning beginning = {.theirs = self->import->theirs,
-                                  .walk = {.stream = self->stream,
-                                           .filter = filter[0] != '\0' ? filter : NULL,
-                                           .to = client_number(delivered, "stream_seq"),
-                                           .limit = UINT64_MAX,
-                                           .context = &beginning},
-                                  .filters = json_object_get(config, "filter_subjects")};
+    struct start_seq_search search = {.source = self->import->source,
+                                      .scan = {.stream = self->stream,
+                                               .filter = filter[0] != '\0' ? filter : NULL,
+                                               .to = client_number(delivered, "stream_seq"),
+                                               .limit = UINT64_MAX,
+                                               .context = &search},
+                                      .filters = json_object_get(config, "filter_subjects")};
     enum err err = ERR_OK;
     if (strcmp(policy, "all") == 0 ||
-        text_parse_utc_ns(json_in_text(json_object_get(there, "created")), &beginning.created_ns) !=
+        text_parse_utc_ns(json_in_text(json_object_get(source, "created")), &search.created_ns) !=
             ERR_OK) {
         return ERR_OK;
     }
     if (strcmp(policy, "last_per_subject") == 0) {
-        beginning.walk.visit = beginning_pass_replaced;
-        err = nats_client_scan_stream(beginning.theirs, &beginning.walk, note);
+        search.scan.visit = skip_superseded_message;
+        err = nats_client_scan_stream(search.source, &search.scan, note);
         err = err == ERR_CANCELED ? ERR_OK : err;
     } else {
-        err = beginning_by_count(&beginning, client_number(delivered, "consumer_seq"), note);
+        err = find_start_by_deliveries(&search, client_number(delivered, "consumer_seq"), note);
     }
-    *ret_done = err == ERR_OK ? beginning.done : *ret_done;
+    *ret_done = err == ERR_OK ? search.done : *ret_done;
     return err;
 }
 
 /* Sets the position of the copied consumer to that of the source consumer. No server reports which
  * messages after the first unacknowledged message were acknowledged, so those messages are
  * delivered again. */
-static enum err nats_place_consumer(struct consumers *self, const json_t *there, const char *key,
-                                    struct err_note *note)
+static enum err copy_consumer_position(struct consumer_import *self, const json_t *source,
+                                       const char *key, struct err_note *note)
 {
-    const char *name = client_text(there, "name");
-    const json_t *here = json_object_get(self->here, name);
-    bool has_out = client_number(there, "num_ack_pending") > 0;
+    const char *name = client_text(source, "name");
+    const json_t *dest = json_object_get(self->existing, name);
+    bool has_out = client_number(source, "num_ack_pending") > 0;
     uint64_t done =
-        client_number(json_object_get(there, has_out ? "ack_floor" : "delivered"), "stream_seq");
-    uint64_t count = client_number(json_object_get(there, "delivered"), "consumer_seq");
-    const json_t *place = json_object_get(here, "delivered");
+        client_number(json_object_get(source, has_out ? "ack_floor" : "delivered"), "stream_seq");
+    uint64_t count = client_number(json_object_get(source, "delivered"), "consumer_seq");
+    const json_t *place = json_object_get(dest, "delivered");
     if (has_out && !self->import->import.work.options.follow) {
-        const unsigned long long out = client_number(there, "num_ack_pending");
+        const unsigned long long out = client_number(source, "num_ack_pending");
         char why[128];
-        enum err found = done == 0 ? nats_find_beginning(self, there, &done, note) : ERR_OK;
+        enum err found = done == 0 ? find_consumer_start(self, source, &done, note) : ERR_OK;
         if (found != ERR_OK) {
             return found;
         }
@@ -324,38 +324,40 @@ static enum err nats_place_consumer(struct consumers *self, const json_t *there,
             why, sizeof(why),
             "%llu %s not acknowledged; all messages after sequence %llu will be redelivered", out,
             out == 1 ? "is" : "are", (unsigned long long)done);
-        nats_import_tell(self->import, "the pending ack state of consumer", key, false, why);
+        nats_import_report_skipped(self->import, "the pending ack state of consumer", key, false,
+                                   why);
     }
     if (client_number(place, "stream_seq") == done &&
         client_number(place, "consumer_seq") == count) {
         return ERR_OK;
     }
     enum err err = nats_client_call_api(
-        self->import->ours, (struct nats_client_api_subject){"CONSUMER.PLACE", self->stream, name},
+        self->import->destination,
+        (struct nats_client_api_subject){"CONSUMER.PLACE", self->stream, name},
         json_pack("{sI sI}", "stream_seq", (json_int_t)done, "consumer_seq", (json_int_t)count),
         NULL, note);
     self->import->import.round.copied += err == ERR_OK && self->import->has_listed;
     return err;
 }
 
-static enum err nats_each_consumer(struct consumers *self, const json_t *list,
-                                   struct err_note *note)
+static enum err copy_listed_consumers(struct consumer_import *self, const json_t *list,
+                                      struct err_note *note)
 {
-    JSON_IN_FOREACH (there, list) {
+    JSON_IN_FOREACH (source, list) {
         char key[NATS_KEY_MAX];
-        (void)snprintf(key, sizeof(key), "%s.%s", self->stream, client_text(there, "name"));
-        if (client_text(json_object_get(there, "config"), "durable_name")[0] == '\0') {
-            nats_import_tell(self->import, "each ephemeral consumer of", self->stream, false,
-                             "its client will recreate it");
+        (void)snprintf(key, sizeof(key), "%s.%s", self->stream, client_text(source, "name"));
+        if (client_text(json_object_get(source, "config"), "durable_name")[0] == '\0') {
+            nats_import_report_skipped(self->import, "each ephemeral consumer of", self->stream,
+                                       false, "its client will recreate it");
             continue;
         }
         self->durable++;
-        enum err err = nats_make_consumer(self, there, key, note);
+        enum err err = create_consumer_copy(self, source, key, note);
         if (err == ERR_OK) {
-            err = nats_place_consumer(self, there, key, note);
+            err = copy_consumer_position(self, source, key, note);
         }
-        if (nats_is_refusal(err)) {
-            nats_import_tell(self->import, "consumer", key, true, note->text);
+        if (is_item_rejection(err)) {
+            nats_import_report_skipped(self->import, "consumer", key, true, note->text);
         } else if (err != ERR_OK) {
             return err;
         }
@@ -366,16 +368,17 @@ static enum err nats_each_consumer(struct consumers *self, const json_t *list,
 /* Deletes a copied consumer, but only after the source confirms that the original is not found. The
  * consumer list alone is not proof: it can miss an existing consumer, for example when a deletion
  * shifts its pages. */
-static enum err nats_drop_consumer(struct consumers *self, const char *name, const char *key,
-                                   struct err_note *note)
+static enum err delete_consumer_if_gone(struct consumer_import *self, const char *name,
+                                        const char *key, struct err_note *note)
 {
     struct nats_import *import = self->import;
     struct nats_client_api_subject call = {"CONSUMER.INFO", self->stream, name};
-    enum err err = nats_client_call_api(import->theirs, call, NULL, NULL, note);
+    enum err err = nats_client_call_api(import->source, call, NULL, NULL, note);
     if (err == ERR_DENIED) {
-        nats_import_tell(import, "the deletion of consumer", key, false,
-                         "the user may not publish to $JS.API.CONSUMER.INFO to confirm it; delete "
-                         "the copy manually");
+        nats_import_report_skipped(
+            import, "the deletion of consumer", key, false,
+            "the user may not publish to $JS.API.CONSUMER.INFO to confirm it; delete "
+            "the copy manually");
         (void)json_object_del(import->configs, key);
         return ERR_OK;
     }
@@ -384,30 +387,31 @@ static enum err nats_drop_consumer(struct consumers *self, const char *name, con
     }
     uint64_t unused = 0;
     /* fails if the whole stream is missing at the source */
-    TRY(nats_count(import, self->stream, &unused, note));
+    TRY(count_source_items(import, self->stream, &unused, note));
     call.verb = "CONSUMER.DELETE";
-    TRY(nats_client_call_api(import->ours, call, NULL, NULL, note));
+    TRY(nats_client_call_api(import->destination, call, NULL, NULL, note));
     import->import.round.removed++;
     return ERR_OK;
 }
 
 /* Deletes the copied consumers that the source no longer lists, but only those that this run
  * created and that are not in use at the destination. */
-static enum err nats_drop_consumers(struct consumers *self, const json_t *there,
-                                    struct err_note *note)
+static enum err delete_stale_consumers(struct consumer_import *self, const json_t *source,
+                                       struct err_note *note)
 {
     struct nats_import *import = self->import;
     enum err err = ERR_OK;
-    for (void *at = json_object_iter(self->here); at != NULL && err == ERR_OK;
-         at = json_object_iter_next(self->here, at)) {
+    for (void *at = json_object_iter(self->existing); at != NULL && err == ERR_OK;
+         at = json_object_iter_next(self->existing, at)) {
         const char *name = json_object_iter_key(at);
         char key[NATS_KEY_MAX];
         (void)snprintf(key, sizeof(key), "%s.%s", self->stream, name);
-        if (json_object_get(there, name) != NULL || json_object_get(import->configs, key) == NULL ||
-            nats_is_at_work(json_object_iter_value(at))) {
+        if (json_object_get(source, name) != NULL ||
+            json_object_get(import->configs, key) == NULL ||
+            consumer_has_delivered(json_object_iter_value(at))) {
             continue;
         }
-        err = nats_drop_consumer(self, name, key, note);
+        err = delete_consumer_if_gone(self, name, key, note);
     }
     return err;
 }
@@ -416,45 +420,47 @@ static enum err nats_drop_consumers(struct consumers *self, const json_t *there,
  * retention, new consumers are created first, because changing or deleting a consumer drops the
  * messages that no consumer wants. Otherwise they are created last, because in a work queue they
  * may need subjects that another consumer must release first. */
-static enum err nats_bring_consumers(struct consumers *self, json_t *list, struct err_note *note)
+static enum err sync_consumers(struct consumer_import *self, json_t *list, struct err_note *note)
 {
-    enum err err = nats_list(self->import->ours, self->stream, &self->here, note);
+    enum err err =
+        list_infos_by_name(self->import->destination, self->stream, &self->existing, note);
     json_t *fresh = json_array();
     json_t *known = json_array();
     for (void *at = json_object_iter(list); at != NULL; at = json_object_iter_next(list, at)) {
         json_t *one = json_object_iter_value(at);
-        bool is_known = json_object_get(self->here, client_text(one, "name")) != NULL;
+        bool is_known = json_object_get(self->existing, client_text(one, "name")) != NULL;
         (void)json_array_append(is_known ? known : fresh, one);
     }
     if (err == ERR_OK && self->by_interest) {
-        err = nats_each_consumer(self, fresh, note);
+        err = copy_listed_consumers(self, fresh, note);
     }
     if (err == ERR_OK) {
-        err = nats_drop_consumers(self, list, note);
+        err = delete_stale_consumers(self, list, note);
     }
     if (err == ERR_OK) {
-        err = nats_each_consumer(self, known, note);
+        err = copy_listed_consumers(self, known, note);
     }
     if (err == ERR_OK && !self->by_interest) {
-        err = nats_each_consumer(self, fresh, note);
+        err = copy_listed_consumers(self, fresh, note);
     }
     json_decref(fresh);
     json_decref(known);
-    json_decref(self->here);
+    json_decref(self->existing);
     return err;
 }
 
 /* ---- streams --------------------------------------------------------------------------------- */
 
-static void nats_print_stream(const struct nats_import *self, const json_t *there, size_t durable)
+static void print_stream_summary(const struct nats_import *self, const json_t *source,
+                                 size_t durable)
 {
     char shown[CLI_SHOWN_MAX];
-    const char *name = client_text(json_object_get(there, "config"), "name");
+    const char *name = client_text(json_object_get(source, "config"), "name");
     if (!self->has_listed && !self->import.work.options.json) {
-        const unsigned long long messages = nats_state(there, "messages");
+        const unsigned long long messages = stream_state_number(source, "messages");
         (void)printf("%s: %llu message%s, up to sequence %llu; %zu consumer%s\n",
                      cli_dump_shown(bytes_of_str(name), shown), messages, messages == 1 ? "" : "s",
-                     (unsigned long long)nats_state(there, "last_seq"), durable,
+                     (unsigned long long)stream_state_number(source, "last_seq"), durable,
                      durable == 1 ? "" : "s");
         (void)fflush(stdout);
     }
@@ -463,73 +469,75 @@ static void nats_print_stream(const struct nats_import *self, const json_t *ther
 /* Makes one attempt to copy a stream and its consumers. `source` and `dest` are the stream info
  * from the source's and the destination's lists; if `source` is NULL, both are fetched. Consumers
  * are read before the stream, so that no consumer is positioned past the last copied message. */
-static enum err nats_attempt(struct nats_import *self, const char *name, json_t *there,
-                             json_t *here, struct err_note *note)
+static enum err try_import_stream(struct nats_import *self, const char *name, json_t *source,
+                                  json_t *dest, struct err_note *note)
 {
     const struct nats_client_api_subject info = {"STREAM.INFO", name, NULL};
-    struct consumers consumers = {.import = self, .stream = name};
+    struct consumer_import consumers = {.import = self, .stream = name};
     json_t *list = NULL;
-    bool is_again = there == NULL;
-    bool has_any =
-        is_again || nats_state(there, "consumer_count") + nats_state(here, "consumer_count") > 0;
-    enum err err = has_any ? nats_list_source(self, name, &list, note) : ERR_OK;
+    bool is_again = source == NULL;
+    bool has_any = is_again || stream_state_number(source, "consumer_count") +
+                                       stream_state_number(dest, "consumer_count") >
+                                   0;
+    enum err err = has_any ? list_source_items(self, name, &list, note) : ERR_OK;
     /* for example, a watcher's consumer is on a server that is down; the messages can still be
      * copied */
     if (err == ERR_NO_LEADER) {
-        nats_import_tell(self, "each consumer of", name, true, note->text);
+        nats_import_report_skipped(self, "each consumer of", name, true, note->text);
         json_decref(list);
         list = NULL;
         err = ERR_OK;
     }
-    there = has_any ? NULL : json_incref(there);
-    here = is_again ? NULL : json_incref(here);
-    if (err == ERR_OK && there == NULL) {
-        err = nats_client_call_api(self->theirs, info, NULL, &there, note);
+    source = has_any ? NULL : json_incref(source);
+    dest = is_again ? NULL : json_incref(dest);
+    if (err == ERR_OK && source == NULL) {
+        err = nats_client_call_api(self->source, info, NULL, &source, note);
     }
     if (err == ERR_OK && is_again) {
-        err = nats_client_call_api(self->ours, info, NULL, &here, note);
+        err = nats_client_call_api(self->destination, info, NULL, &dest, note);
         err = err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     const struct cli_import_round before = self->import.round;
     if (err == ERR_OK) {
-        err = nats_import_stream(self, there, here, note);
+        err = nats_import_stream(self, source, dest, note);
     }
     consumers.by_interest =
-        strcmp(client_text(json_object_get(there, "config"), "retention"), "interest") == 0;
+        strcmp(client_text(json_object_get(source, "config"), "retention"), "interest") == 0;
     if (err == ERR_OK && list != NULL) {
-        err = nats_bring_consumers(&consumers, list, note);
+        err = sync_consumers(&consumers, list, note);
     }
-    bool is_calm = self->import.round.copied == before.copied &&
-                   self->import.round.removed == before.removed &&
-                   nats_state(here, "messages") == nats_state(there, "messages");
-    if (err == ERR_OK && !is_calm && !consumers.work_here) {
-        err = nats_import_count(self, there, note);
+    bool is_unchanged =
+        self->import.round.copied == before.copied &&
+        self->import.round.removed == before.removed &&
+        stream_state_number(dest, "messages") == stream_state_number(source, "messages");
+    if (err == ERR_OK && !is_unchanged && !consumers.is_in_use) {
+        err = nats_import_verify_count(self, source, note);
     }
     if (err == ERR_OK) {
-        self->import.round.there += 1 + nats_state(there, "messages") + consumers.durable;
-        nats_print_stream(self, there, consumers.durable);
+        self->import.round.there += 1 + stream_state_number(source, "messages") + consumers.durable;
+        print_stream_summary(self, source, consumers.durable);
     }
     json_decref(list);
-    json_decref(there);
-    json_decref(here);
+    json_decref(source);
+    json_decref(dest);
     return err;
 }
 
 /* Copies one stream, with retries. An attempt can fail because either side loses its leader, or
  * because a message disappears between its lookup and its removal. */
-static enum err nats_bring_stream(struct nats_import *self, const char *name, json_t *there,
-                                  json_t *here, struct err_note *note)
+static enum err import_stream_with_retry(struct nats_import *self, const char *name, json_t *source,
+                                         json_t *dest, struct err_note *note)
 {
     const struct cli_import_round *round = &self->import.round;
-    enum err err = nats_attempt(self, name, there, here, note);
+    enum err err = try_import_stream(self, name, source, dest, note);
     for (int idle = 1; idle < NATS_ATTEMPTS &&
                        (err_retryable(err) || err == ERR_CONFLICT || err == ERR_NOT_FOUND);) {
         size_t before = round->copied + round->removed;
-        err = nats_attempt(self, name, NULL, NULL, note);
+        err = try_import_stream(self, name, NULL, NULL, note);
         idle = round->copied + round->removed > before ? 1 : idle + 1;
     }
-    if (nats_is_refusal(err)) {
-        nats_import_tell(self, "stream", name, true, note->text);
+    if (is_item_rejection(err)) {
+        nats_import_report_skipped(self, "stream", name, true, note->text);
         return ERR_OK;
     }
     return err;
@@ -537,13 +545,13 @@ static enum err nats_bring_stream(struct nats_import *self, const char *name, js
 
 /* Fetches the info of the streams to import, keyed by name. Streams selected with --stream are
  * requested individually, because a list request fails if any stream is unavailable. */
-static enum err nats_list_streams(struct nats_import *self, struct nats_client *nats_client,
-                                  json_t **ret_named, struct err_note *note)
+static enum err list_selected_streams(struct nats_import *self, struct nats_client *nats_client,
+                                      json_t **ret_named, struct err_note *note)
 {
     const struct flag_texts *chosen = &queue_options(&self->import.work)->streams;
     if (chosen->count == 0) {
-        return nats_client == self->theirs ? nats_list_source(self, NULL, ret_named, note)
-                                           : nats_list(nats_client, NULL, ret_named, note);
+        return nats_client == self->source ? list_source_items(self, NULL, ret_named, note)
+                                           : list_infos_by_name(nats_client, NULL, ret_named, note);
     }
     enum err err = ERR_OK;
     *ret_named = json_object();
@@ -563,85 +571,86 @@ static enum err nats_list_streams(struct nats_import *self, struct nats_client *
 
 /* Reports streams that are missing at the source. A copied stream is never deleted, so that
  * decommissioning the old servers cannot destroy the copy. */
-static void nats_tell_missing(struct nats_import *self, json_t *there, json_t *here)
+static void report_missing_streams(struct nats_import *self, json_t *source, json_t *dest)
 {
     const struct flag_texts *chosen = &queue_options(&self->import.work)->streams;
     for (size_t i = 0; i < chosen->count; i++) {
-        if (json_object_get(there, chosen->at[i]) == NULL) {
-            nats_import_tell(self, "stream", chosen->at[i], true,
-                             "it does not exist at the source");
+        if (json_object_get(source, chosen->at[i]) == NULL) {
+            nats_import_report_skipped(self, "stream", chosen->at[i], true,
+                                       "it does not exist at the source");
         }
     }
-    for (void *at = json_object_iter(here); at != NULL; at = json_object_iter_next(here, at)) {
+    for (void *at = json_object_iter(dest); at != NULL; at = json_object_iter_next(dest, at)) {
         const char *name = json_object_iter_key(at);
-        if (json_object_get(self->configs, name) != NULL && json_object_get(there, name) == NULL) {
-            nats_import_tell(self, "the deletion of stream", name, false,
-                             "its copy in this cluster is kept");
+        if (json_object_get(self->configs, name) != NULL && json_object_get(source, name) == NULL) {
+            nats_import_report_skipped(self, "the deletion of stream", name, false,
+                                       "its copy in this cluster is kept");
         }
     }
 }
 
 /* Connects to both servers and checks that they are different and that the source is version 2.9 or
  * later. Older servers respond "no message" at the first gap in the sequence numbers. */
-static enum err nats_judge_servers(struct nats_import *self, struct err_note *note)
+static enum err check_import_servers(struct nats_import *self, struct err_note *note)
 {
-    enum err err = nats_client_ensure_connected(self->theirs, note);
+    enum err err = nats_client_ensure_connected(self->source, note);
     if (err != ERR_OK) {
         return err != ERR_DENIED
                    ? err
                    : err_note_wrap(note, err,
                                    "set the source's credentials in the URL or FLOTILLA_NATS_AUTH");
     }
-    const json_t *info = nats_client_info(self->theirs);
+    const json_t *info = nats_client_info(self->source);
     char *rest = NULL;
     unsigned long major = strtoul(client_text(info, "version"), &rest, 10);
     if (major < 2 || (major == 2 && (*rest != '.' || strtoul(rest + 1, NULL, 10) < 9))) {
-        return nats_client_fail(self->theirs, note, ERR_BAD_INPUT,
+        return nats_client_fail(self->source, note, ERR_BAD_INPUT,
                                 "the server is version %.20s; the import requires 2.9 or later",
                                 client_text(info, "version"));
     }
-    err = nats_client_ensure_connected(self->ours, note);
-    if (err == ERR_OK && strcmp(client_text(info, "server_id"),
-                                client_text(nats_client_info(self->ours), "server_id")) == 0) {
+    err = nats_client_ensure_connected(self->destination, note);
+    if (err == ERR_OK &&
+        strcmp(client_text(info, "server_id"),
+               client_text(nats_client_info(self->destination), "server_id")) == 0) {
         return nats_client_fail(
-            self->theirs, note, ERR_BAD_INPUT,
+            self->source, note, ERR_BAD_INPUT,
             "the source is also the destination; select a destination node with --addr");
     }
     return err;
 }
 
-static enum err nats_round(struct cli_import *import, struct err_note *note)
+static enum err run_import_round(struct cli_import *import, struct err_note *note)
 {
     struct nats_import *self = CONTAINER_OF(import, struct nats_import, import);
-    json_t *there = NULL;
-    json_t *here = NULL;
+    json_t *source = NULL;
+    json_t *dest = NULL;
     import->round = (struct cli_import_round){.pause_ms = NATS_PAUSE_MS};
-    enum err err = nats_judge_servers(self, note);
+    enum err err = check_import_servers(self, note);
     if (err == ERR_OK) {
-        err = nats_list_streams(self, self->theirs, &there, note);
+        err = list_selected_streams(self, self->source, &source, note);
     }
     if (err == ERR_OK) {
-        err = nats_list_streams(self, self->ours, &here, note);
+        err = list_selected_streams(self, self->destination, &dest, note);
     }
-    for (void *at = json_object_iter(there); at != NULL && err == ERR_OK;
-         at = json_object_iter_next(there, at)) {
+    for (void *at = json_object_iter(source); at != NULL && err == ERR_OK;
+         at = json_object_iter_next(source, at)) {
         const char *name = json_object_iter_key(at);
-        err = nats_bring_stream(self, name, json_object_iter_value(at), json_object_get(here, name),
-                                note);
+        err = import_stream_with_retry(self, name, json_object_iter_value(at),
+                                       json_object_get(dest, name), note);
     }
     if (err == ERR_OK) {
-        nats_tell_missing(self, there, here);
+        report_missing_streams(self, source, dest);
         self->has_listed = true;
     }
-    json_decref(there);
-    json_decref(here);
+    json_decref(source);
+    json_decref(dest);
     /* the server did respond, so do not report it as unreachable */
     return err == ERR_UNSUPPORTED ? ERR_BAD_INPUT : err;
 }
 
 /* Reads the source's URL and credentials into `cfg`. The Flotilla token is never sent to the
  * source. */
-static int nats_read_source(const struct cli_work *work, struct nats_client_cfg *cfg)
+static int parse_source_url(const struct cli_work *work, struct nats_client_cfg *cfg)
 {
     const char *login = getenv("FLOTILLA_NATS_AUTH");
     struct err_note note = {{0}};
@@ -659,19 +668,20 @@ static int nats_read_source(const struct cli_work *work, struct nats_client_cfg 
 int cli_import_nats(const struct cli_work *work)
 {
     struct nats_import self = {
-        .import = {.work = *work, .counted = "objects", .json_key = "things", .once = nats_round}};
+        .import = {
+            .work = *work, .counted = "objects", .json_key = "things", .once = run_import_round}};
     struct nats_client_cfg cfg = {.count = 0};
-    CLIENT_TRY(nats_read_source(work, &cfg));
-    CLIENT_TRY(cli_queue_courier(work, &self.ours));
-    self.theirs = nats_client_new(&cfg);
+    CLIENT_TRY(parse_source_url(work, &cfg));
+    CLIENT_TRY(cli_queue_new_client(work, &self.destination));
+    self.source = nats_client_new(&cfg);
     self.configs = json_object();
     self.sources = json_object();
-    self.told = json_object();
+    self.reported = json_object();
     int code = cli_import_run(&self.import);
     json_decref(self.configs);
     json_decref(self.sources);
-    json_decref(self.told);
-    nats_client_free(self.theirs);
-    nats_client_free(self.ours);
+    json_decref(self.reported);
+    nats_client_free(self.source);
+    nats_client_free(self.destination);
     return code;
 }

@@ -11,7 +11,7 @@
 
 /* Gets the NATS address from the node's status. If that address is local to the node's machine, or
  * if TLS is used, its host is replaced by the host that the CLI used to reach the node. */
-static int queue_ask_node(const struct cli_work *work, struct nats_client_cfg *cfg)
+static int discover_nats_address(const struct cli_work *work, struct nats_client_cfg *cfg)
 {
     const struct client *client = &work->client;
     struct nats_client_server *server = &cfg->servers[0];
@@ -33,7 +33,7 @@ static int queue_ask_node(const struct cli_work *work, struct nats_client_cfg *c
     return code;
 }
 
-int cli_queue_courier(const struct cli_work *work, struct nats_client **ret_courier)
+int cli_queue_new_client(const struct cli_work *work, struct nats_client **ret_client)
 {
     struct nats_client_cfg cfg = {.timeout = CLK_S(work->options.timeout_s),
                                   .token = client_token()};
@@ -44,16 +44,16 @@ int cli_queue_courier(const struct cli_work *work, struct nats_client **ret_cour
         return cli_usage(work->call, "%s", note.text);
     }
     if (url == NULL || url[0] == '\0') {
-        CLIENT_TRY(queue_ask_node(work, &cfg));
+        CLIENT_TRY(discover_nats_address(work, &cfg));
     } else if (nats_client_read_url(url, &cfg, &note) != ERR_OK) {
         return cli_usage(work->call, "%s: %s",
                          queue_options(work)->nats != NULL ? "--nats" : "FLOTILLA_NATS", note.text);
     }
-    *ret_courier = nats_client_new(&cfg);
+    *ret_client = nats_client_new(&cfg);
     return CLIENT_OK;
 }
 
-static int queue_judge_words(struct cli_queue *queue, bool of_stream)
+static int validate_queue_args(struct cli_queue_command *queue, bool of_stream)
 {
     const struct cli_work *work = &queue->work;
     const char *filter = queue_options(work)->subject;
@@ -79,20 +79,20 @@ static int queue_judge_words(struct cli_queue *queue, bool of_stream)
 }
 
 bool cli_queue_begin(const struct cli_call *call, size_t min, size_t max, bool of_stream,
-                     struct cli_queue *queue, int *ret_code)
+                     struct cli_queue_command *queue, int *ret_code)
 {
-    *queue = (struct cli_queue){.nats_client = NULL};
+    *queue = (struct cli_queue_command){.nats_client = NULL};
     *ret_code = cli_begin(call, min, max, &queue->work);
     if (!queue->work.ended) {
-        *ret_code = queue_judge_words(queue, of_stream);
+        *ret_code = validate_queue_args(queue, of_stream);
     }
     if (!queue->work.ended && *ret_code == CLIENT_OK) {
-        *ret_code = cli_queue_courier(&queue->work, &queue->nats_client);
+        *ret_code = cli_queue_new_client(&queue->work, &queue->nats_client);
     }
     return queue->nats_client != NULL;
 }
 
-int cli_queue_end(struct cli_queue *queue, enum err err, int code)
+int cli_queue_end(struct cli_queue_command *queue, enum err err, int code)
 {
     bool is_node = nats_client_is_flotilla(queue->nats_client);
     const enum nats_client_error_cause cause = nats_client_last_cause(queue->nats_client);
@@ -126,12 +126,12 @@ int cli_queue_end(struct cli_queue *queue, enum err err, int code)
 void cli_queue_fetch_names(const struct cli_work *work, const char *url, json_t *found)
 {
     struct queue_cli_options options = {.nats = url};
-    struct cli_work asking = *work;
-    asking.own = &options;
+    struct cli_work completion = *work;
+    completion.own = &options;
     struct err_note note = {{0}};
     struct nats_client *nats_client = NULL;
     json_t *streams = NULL;
-    if (cli_queue_courier(&asking, &nats_client) != CLIENT_OK) {
+    if (cli_queue_new_client(&completion, &nats_client) != CLIENT_OK) {
         return;
     }
     if (nats_client_list_infos(nats_client, NULL, &streams, &note) == ERR_OK) {

@@ -21,10 +21,10 @@ enum {
     DEAD_NAME_MAX = STREAM_NAME_MAX + sizeof("-dead")
 };
 
-struct reading {
-    struct cli_queue queue;
+struct read_command {
+    struct cli_queue_command queue;
     struct cli_dump dump;
-    struct nats_client_scan walk;
+    struct nats_client_scan scan;
     uint64_t count;
     char dead[DEAD_NAME_MAX];
     char filter[2 * DEAD_NAME_MAX + sizeof("$DEAD.")];
@@ -33,35 +33,35 @@ struct reading {
 
 /* Parses the optional second argument, a message sequence number, into the range of messages to
  * read. */
-static int read_sequence(struct reading *self)
+static int parse_sequence_arg(struct read_command *self)
 {
-    const struct flag_words *words = &self->queue.work.words;
-    if (words->count < 2) {
+    const struct flag_words *args = &self->queue.work.words;
+    if (args->count < 2) {
         return CLIENT_OK;
     }
-    if (text_read_count(bytes_of_str(words->at[1]), &self->walk.from) != ERR_OK ||
-        self->walk.from == 0 || self->walk.from > INT64_MAX / 2) {
+    if (text_read_count(bytes_of_str(args->at[1]), &self->scan.from) != ERR_OK ||
+        self->scan.from == 0 || self->scan.from > INT64_MAX / 2) {
         return cli_usage(self->queue.work.call, "the sequence must be a number, starting at 1");
     }
-    self->walk.to = queue_options(&self->queue.work)->limit > 0 ? self->walk.to : self->walk.from;
+    self->scan.to = queue_options(&self->queue.work)->limit > 0 ? self->scan.to : self->scan.from;
     return CLIENT_OK;
 }
 
-static bool read_begin(const struct cli_call *call, size_t words, struct reading *self,
-                       int *ret_code)
+static bool read_command_begin(const struct cli_call *call, size_t max_args,
+                               struct read_command *self, int *ret_code)
 {
-    *self = (struct reading){.count = 0};
-    if (!cli_queue_begin(call, 1, words, true, &self->queue, ret_code)) {
+    *self = (struct read_command){.count = 0};
+    if (!cli_queue_begin(call, 1, max_args, true, &self->queue, ret_code)) {
         return false;
     }
     const struct queue_cli_options *options = queue_options(&self->queue.work);
-    self->walk =
+    self->scan =
         (struct nats_client_scan){.stream = self->queue.stream,
                                   .filter = options->subject,
                                   .to = UINT64_MAX,
                                   .limit = options->limit > 0 ? options->limit : SHOWN_DEFAULT,
                                   .context = self};
-    *ret_code = read_sequence(self);
+    *ret_code = parse_sequence_arg(self);
     if (*ret_code != CLIENT_OK) {
         (void)cli_queue_end(&self->queue, ERR_OK, *ret_code);
         return false;
@@ -70,7 +70,7 @@ static bool read_begin(const struct cli_call *call, size_t words, struct reading
     return true;
 }
 
-static int read_end(struct reading *self, enum err err, int code)
+static int read_command_end(struct read_command *self, enum err err, int code)
 {
     return cli_queue_end(&self->queue, err, cli_dump_done(&self->dump, code));
 }
@@ -79,7 +79,7 @@ static int read_end(struct reading *self, enum err err, int code)
 
 /* Prints `text` with control characters escaped as \xNN. `line` is the prefix for each continuation
  * line; if it is NULL, newlines are escaped too. */
-static void print_text(struct cli_dump *dump, struct bytes text, const char *line)
+static void print_escaped_text(struct cli_dump *dump, struct bytes text, const char *line)
 {
     while (text.len > 0) {
         size_t run = 0;
@@ -103,16 +103,16 @@ static void print_message(struct cli_dump *dump, const struct nats_client_stream
     char time[25];
     text_utc(message->time_ns / CLK_MS(1), time);
     cli_dump_text(dump, "%llu  %s  ", (unsigned long long)message->sequence, time);
-    print_text(dump, message->subject, NULL);
+    print_escaped_text(dump, message->subject, NULL);
     for (size_t at = 0; natsmsg_next_field(message->headers, &at, &field);) {
         cli_dump_text(dump, "\n  ");
-        print_text(dump, field.name, NULL);
+        print_escaped_text(dump, field.name, NULL);
         cli_dump_text(dump, ": ");
-        print_text(dump, field.value, NULL);
+        print_escaped_text(dump, field.value, NULL);
     }
     size_t shown = message->data.len < most ? message->data.len : most;
     cli_dump_text(dump, "%s", shown > 0 ? "\n  | " : "");
-    print_text(dump, bytes_of(message->data.data, shown), "  | ");
+    print_escaped_text(dump, bytes_of(message->data.data, shown), "  | ");
     if (shown < message->data.len) {
         cli_dump_text(dump,
                       "\n"
@@ -146,18 +146,18 @@ static void print_message_json(struct cli_dump *dump, const struct nats_client_s
 
 /* ---- peek ------------------------------------------------------------------------------------ */
 
-static enum err peek_visit(void *context, const struct nats_client_stream_msg *message,
-                           struct err_note *note)
+static enum err print_peeked_message(void *context, const struct nats_client_stream_msg *message,
+                                     struct err_note *note)
 {
-    struct reading *self = context;
+    struct read_command *self = context;
     self->count++;
     if (self->dump.json) {
         print_message_json(&self->dump, message);
     } else if (!queue_options(&self->queue.work)->raw) {
         print_message(&self->dump, message,
-                      self->walk.from == self->walk.to ? SIZE_MAX : DATA_SHOWN);
+                      self->scan.from == self->scan.to ? SIZE_MAX : DATA_SHOWN);
     } else if (isatty(STDOUT_FILENO) == 1) {
-        print_text(&self->dump, message->data, "");
+        print_escaped_text(&self->dump, message->data, "");
         cli_dump_text(&self->dump, "\n");
     } else if (message->data.len > 0) {
         self->dump.failed = fwrite(message->data.data, message->data.len, 1, stdout) != 1;
@@ -165,51 +165,53 @@ static enum err peek_visit(void *context, const struct nats_client_stream_msg *m
     return self->dump.failed ? err_note_set(note, ERR_CANCELED, "cannot write the output") : ERR_OK;
 }
 
-static enum err peek_find_last(struct reading *self)
+static enum err peek_find_last(struct read_command *self)
 {
-    const struct nats_client_api_subject call = {"STREAM.MSG.GET", self->walk.stream, NULL};
-    const char *filter = self->walk.filter != NULL ? self->walk.filter : ">";
-    json_t *answer = NULL;
-    enum err err =
-        nats_client_call_api(self->queue.nats_client, call,
-                             json_pack("{ss}", "last_by_subj", filter), &answer, &self->queue.note);
-    self->walk.from = client_number(json_object_get(answer, "message"), "seq");
-    self->walk.to = self->walk.from;
-    json_decref(answer);
+    const struct nats_client_api_subject call = {"STREAM.MSG.GET", self->scan.stream, NULL};
+    const char *filter = self->scan.filter != NULL ? self->scan.filter : ">";
+    json_t *response = NULL;
+    enum err err = nats_client_call_api(self->queue.nats_client, call,
+                                        json_pack("{ss}", "last_by_subj", filter), &response,
+                                        &self->queue.note);
+    self->scan.from = client_number(json_object_get(response, "message"), "seq");
+    self->scan.to = self->scan.from;
+    json_decref(response);
     return err;
 }
 
 int cli_queue_peek(const struct cli_call *call)
 {
-    struct reading self;
+    struct read_command self;
     int code = CLIENT_OK;
-    if (!read_begin(call, 2, &self, &code)) {
+    if (!read_command_begin(call, 2, &self, &code)) {
         return code;
     }
     const struct queue_cli_options *options = queue_options(&self.queue.work);
-    if ((options->last && (self.walk.from > 0 || options->limit > 0)) ||
+    if ((options->last && (self.scan.from > 0 || options->limit > 0)) ||
         (options->raw && (options->common.json || options->limit > 0))) {
-        return read_end(&self, ERR_OK,
-                        cli_usage(call, "--last cannot be used with SEQUENCE or --limit, and --raw "
-                                        "cannot be used with --json or --limit"));
+        return read_command_end(
+            &self, ERR_OK,
+            cli_usage(call, "--last cannot be used with SEQUENCE or --limit, and --raw "
+                            "cannot be used with --json or --limit"));
     }
-    self.walk.visit = peek_visit;
-    self.walk.limit = options->raw ? 1 : self.walk.limit;
+    self.scan.visit = print_peeked_message;
+    self.scan.limit = options->raw ? 1 : self.scan.limit;
     enum err err = options->last ? peek_find_last(&self) : ERR_OK;
     if (err == ERR_OK) {
-        err = nats_client_scan_stream(self.queue.nats_client, &self.walk, &self.queue.note);
+        err = nats_client_scan_stream(self.queue.nats_client, &self.scan, &self.queue.note);
     }
     if (err == ERR_OK && self.count == 0) {
-        bool wants_one = self.walk.from == self.walk.to || options->raw;
+        bool wants_one = self.scan.from == self.scan.to || options->raw;
         code = client_fail(&self.queue.work.client, wants_one ? CLIENT_FAILED : CLIENT_OK,
                            "stream %s has no matching message", self.queue.stream);
     }
-    return read_end(&self, err, code);
+    return read_command_end(&self, err, code);
 }
 
 /* ---- dead letters ---------------------------------------------------------------------------- */
 
-static struct bytes letter_field(const struct nats_client_stream_msg *letter, const char *name)
+static struct bytes dead_letter_header(const struct nats_client_stream_msg *letter,
+                                       const char *name)
 {
     struct bytes value = BYTES_LITERAL("-");
     (void)natsmsg_find_field(letter->headers, bytes_of_str(name), &value);
@@ -218,9 +220,9 @@ static struct bytes letter_field(const struct nats_client_stream_msg *letter, co
 
 /* Iterates over the dead letters that exist at the time of the call. Replayed messages that become
  * dead letters again during the iteration are not visited. */
-static enum err letters_walk(struct reading *self, uint64_t *ret_total)
+static enum err scan_dead_letters(struct read_command *self, uint64_t *ret_total)
 {
-    struct cli_queue *queue = &self->queue;
+    struct cli_queue_command *queue = &self->queue;
     const char *consumer = queue_options(&queue->work)->consumer;
     json_t *info = NULL;
     (void)snprintf(self->dead, sizeof(self->dead), "%s-dead", queue->stream);
@@ -242,23 +244,23 @@ static enum err letters_walk(struct reading *self, uint64_t *ret_total)
     uint64_t last = client_number(json_object_get(info, "state"), "last_seq");
     *ret_total = client_number(json_object_get(info, "state"), "messages");
     json_decref(info);
-    self->walk.stream = self->dead;
-    self->walk.filter = self->filter;
-    self->walk.to = last < self->walk.to ? last : self->walk.to;
+    self->scan.stream = self->dead;
+    self->scan.filter = self->filter;
+    self->scan.to = last < self->scan.to ? last : self->scan.to;
     TRY(err);
-    return nats_client_scan_stream(queue->nats_client, &self->walk, &queue->note);
+    return nats_client_scan_stream(queue->nats_client, &self->scan, &queue->note);
 }
 
-static enum err dead_visit(void *context, const struct nats_client_stream_msg *letter,
-                           struct err_note *note)
+static enum err add_dead_letter_row(void *context, const struct nats_client_stream_msg *letter,
+                                    struct err_note *note)
 {
     static const char *const FIELDS[] = {
         NATSMSG_LETTER_HEADER "Consumer", NATSMSG_LETTER_HEADER "Reason",
         NATSMSG_LETTER_HEADER "Deliveries", NATSMSG_LETTER_HEADER "Sequence",
         NATSMSG_LETTER_HEADER "Subject"};
-    struct reading *self = context;
+    struct read_command *self = context;
     if (self->dump.json) {
-        return peek_visit(context, letter, note);
+        return print_peeked_message(context, letter, note);
     }
     uint8_t data[DATA_IN_CELL];
     size_t len = letter->data.len < sizeof(data) ? letter->data.len : sizeof(data);
@@ -268,7 +270,7 @@ static enum err dead_visit(void *context, const struct nats_client_stream_msg *l
     grid_cell(&self->letters, "%llu", (unsigned long long)letter->sequence);
     grid_cell(&self->letters, "%.19sZ", time);
     for (size_t i = 0; i < COUNT_OF(FIELDS); i++) {
-        struct bytes value = letter_field(letter, FIELDS[i]);
+        struct bytes value = dead_letter_header(letter, FIELDS[i]);
         grid_cell(&self->letters, "%.*s", BYTES_PRINT(value));
     }
     for (size_t i = 0; i < len; i++) {
@@ -279,67 +281,67 @@ static enum err dead_visit(void *context, const struct nats_client_stream_msg *l
     return ERR_OK;
 }
 
-int cli_queue_dead(const struct cli_call *call)
+int cli_queue_dead_letters(const struct cli_call *call)
 {
     static const char *const HEADINGS[] = {"SEQ",        "FAILED AT",    "CONSUMER", "REASON",
                                            "DELIVERIES", "ORIGINAL SEQ", "SUBJECT",  "DATA"};
-    struct reading self;
+    struct read_command self;
     uint64_t total = 0;
     int code = CLIENT_OK;
-    if (!read_begin(call, 1, &self, &code)) {
+    if (!read_command_begin(call, 1, &self, &code)) {
         return code;
     }
     grid_init(&self.letters, COUNT_OF(HEADINGS), HEADINGS);
-    self.walk.visit = dead_visit;
-    enum err err = letters_walk(&self, &total);
+    self.scan.visit = add_dead_letter_row;
+    enum err err = scan_dead_letters(&self, &total);
     if (err != ERR_OK || self.dump.json) {
         grid_done(&self.letters);
-        return read_end(&self, err, code);
+        return read_command_end(&self, err, code);
     }
     code = cli_print_grid(&self.queue.work, &self.letters);
-    if (self.count == self.walk.limit && self.count < total) {
+    if (self.count == self.scan.limit && self.count < total) {
         cli_dump_text(&self.dump, "%s has %llu dead letters; use --limit to show more\n", self.dead,
                       (unsigned long long)total);
     }
-    return read_end(&self, ERR_OK, code);
+    return read_command_end(&self, ERR_OK, code);
 }
 
 /* ---- replay ---------------------------------------------------------------------------------- */
 
 /* The state of `flotilla queue replay`. Dead letters are sent over a separate connection, so that
  * many can be in flight while more are read. */
-struct replaying {
-    struct reading reading;
+struct replay_command {
+    struct read_command reading;
     struct nats_client *sender;
-    struct buf room;
+    struct buf scratch;
     uint64_t letters[REPLAY_AHEAD];
-    size_t ahead;
-    size_t ahead_bytes;
+    size_t in_flight;
+    size_t in_flight_bytes;
     uint64_t refused;
 };
 
-static void replay_refused(struct replaying *self, uint64_t letter, const char *why)
+static void report_replay_failure(struct replay_command *self, uint64_t letter, const char *why)
 {
     self->refused++;
     (void)client_fail(&self->reading.queue.work.client, CLIENT_FAILED,
                       "dead letter %llu was not replayed: %s", (unsigned long long)letter, why);
 }
 
-static enum err replay_settle(struct replaying *self, struct err_note *note)
+static enum err await_replay_responses(struct replay_command *self, struct err_note *note)
 {
     uint64_t refused = self->refused;
-    size_t count = self->ahead;
-    self->ahead = 0;
-    self->ahead_bytes = 0;
+    size_t count = self->in_flight;
+    self->in_flight = 0;
+    self->in_flight_bytes = 0;
     for (size_t i = 0; i < count; i++) {
-        struct natsmsg_op answer;
+        struct natsmsg_op response;
         size_t number = 0;
-        TRY(nats_client_next_response(self->sender, &answer, &number, note));
-        enum err err = nats_client_parse_response(self->sender, &answer, NULL, note);
+        TRY(nats_client_next_response(self->sender, &response, &number, note));
+        enum err err = nats_client_parse_response(self->sender, &response, NULL, note);
         self->reading.count += err == ERR_OK;
         /* print only the batch's first error; the others usually have the same cause */
         if (err != ERR_OK && self->refused == refused) {
-            replay_refused(self, self->letters[number], note->text);
+            report_replay_failure(self, self->letters[number], note->text);
         } else if (err != ERR_OK) {
             self->refused++;
         }
@@ -347,57 +349,57 @@ static enum err replay_settle(struct replaying *self, struct err_note *note)
     return ERR_OK;
 }
 
-static enum err replay_visit(void *context, const struct nats_client_stream_msg *letter,
-                             struct err_note *note)
+static enum err replay_dead_letter(void *context, const struct nats_client_stream_msg *letter,
+                                   struct err_note *note)
 {
-    struct replaying *self = CONTAINER_OF(context, struct replaying, reading);
+    struct replay_command *self = CONTAINER_OF(context, struct replay_command, reading);
     const struct natsmsg_dead_letter dead = {bytes_of_str(self->reading.queue.stream),
                                              letter->sequence, letter->headers};
     struct natsmsg_op message = {.data = letter->data};
     if (!subject_is_filter(natsmsg_dead_letter_subject(&dead))) {
-        replay_refused(self, letter->sequence, NATSMSG_LETTER_FOREIGN);
+        report_replay_failure(self, letter->sequence, NATSMSG_LETTER_FOREIGN);
         return ERR_OK;
     }
     /* the buffer can hold twice the largest response */
-    CHECK_OK(natsmsg_build_replay(&dead, &self->room, &message.subject, &message.headers));
+    CHECK_OK(natsmsg_build_replay(&dead, &self->scratch, &message.subject, &message.headers));
     if (self->sender == NULL) { /* connect to the same server that returned the dead letter */
         self->sender = nats_client_clone(self->reading.queue.nats_client);
     }
-    enum err err = self->ahead == 0 ? nats_client_ensure_connected(self->sender, note) : ERR_OK;
+    enum err err = self->in_flight == 0 ? nats_client_ensure_connected(self->sender, note) : ERR_OK;
     if (err == ERR_OK) {
         err = nats_client_send_request(self->sender, &message, note);
     }
     if (err == ERR_TOO_LARGE) {
-        replay_refused(self, letter->sequence, note->text);
+        report_replay_failure(self, letter->sequence, note->text);
         return ERR_OK;
     }
     TRY(err);
-    self->letters[self->ahead++] = letter->sequence;
-    self->ahead_bytes += letter->data.len;
-    bool is_full = self->ahead == REPLAY_AHEAD || self->ahead_bytes > REPLAY_AHEAD_BYTES;
-    return is_full ? replay_settle(self, note) : ERR_OK;
+    self->letters[self->in_flight++] = letter->sequence;
+    self->in_flight_bytes += letter->data.len;
+    bool is_full = self->in_flight == REPLAY_AHEAD || self->in_flight_bytes > REPLAY_AHEAD_BYTES;
+    return is_full ? await_replay_responses(self, note) : ERR_OK;
 }
 
 int cli_queue_replay(const struct cli_call *call)
 {
-    struct replaying self = {.sender = NULL};
-    struct reading *reading = &self.reading;
-    struct cli_queue *queue = &reading->queue;
+    struct replay_command self = {.sender = NULL};
+    struct read_command *reading = &self.reading;
+    struct cli_queue_command *queue = &reading->queue;
     uint64_t total = 0;
     int code = CLIENT_OK;
-    if (!read_begin(call, 2, reading, &code)) {
+    if (!read_command_begin(call, 2, reading, &code)) {
         return code;
     }
-    buf_init(&self.room, 2 * (size_t)NATS_CLIENT_RESPONSE_MAX);
-    reading->walk.visit = replay_visit;
-    reading->walk.limit =
+    buf_init(&self.scratch, 2 * (size_t)NATS_CLIENT_RESPONSE_MAX);
+    reading->scan.visit = replay_dead_letter;
+    reading->scan.limit =
         queue_options(&queue->work)->limit > 0 ? queue_options(&queue->work)->limit : UINT64_MAX;
-    enum err err = letters_walk(reading, &total);
+    enum err err = scan_dead_letters(reading, &total);
     if (err == ERR_OK) {
-        err = replay_settle(&self, &queue->note);
+        err = await_replay_responses(&self, &queue->note);
     }
     nats_client_free(self.sender);
-    buf_done(&self.room);
+    buf_done(&self.scratch);
     if (err != ERR_OK && total > 0) {
         err = err_note_wrap(&queue->note, err,
                             "at least %llu were replayed; run the command again for the rest",
@@ -410,5 +412,5 @@ int cli_queue_replay(const struct cli_call *call)
                                         : "replayed: %llu, rejected: %llu\n",
                      (unsigned long long)reading->count, (unsigned long long)self.refused);
     }
-    return read_end(reading, err, self.refused > 0 ? CLIENT_FAILED : CLIENT_OK);
+    return read_command_end(reading, err, self.refused > 0 ? CLIENT_FAILED : CLIENT_OK);
 }

@@ -10,10 +10,10 @@
 
 enum {
     AMOUNT_MAX = 32,
-    WORDS_MAX = 400
+    LIST_TEXT_MAX = 400
 };
 
-static const char *show_size(uint64_t bytes, char dest[AMOUNT_MAX])
+static const char *format_byte_size(uint64_t bytes, char dest[AMOUNT_MAX])
 {
     static const char *const UNITS[] = {"B", "KiB", "MiB", "GiB", "TiB"};
     double amount = (double)bytes;
@@ -27,7 +27,7 @@ static const char *show_size(uint64_t bytes, char dest[AMOUNT_MAX])
 
 /* Formats the age of the timestamp in field `key` in a single unit, such as "5m". Returns "-" if
  * the timestamp is not set. */
-static const char *show_age(const json_t *object, const char *key, char dest[AMOUNT_MAX])
+static const char *format_age(const json_t *object, const char *key, char dest[AMOUNT_MAX])
 {
     uint64_t then_ms = 0;
     if (text_parse_utc(json_in_text(json_object_get(object, key)), &then_ms) != ERR_OK ||
@@ -50,28 +50,28 @@ static const char *show_age(const json_t *object, const char *key, char dest[AMO
 
 /* Appends `text` and `unit` to the comma-separated list in `dest`, truncating if the buffer is
  * full. */
-static void show_add(char dest[WORDS_MAX], const char *text, const char *unit)
+static void append_list_item(char dest[LIST_TEXT_MAX], const char *text, const char *unit)
 {
     size_t len = strlen(dest);
-    (void)snprintf(dest + len, WORDS_MAX - len, "%s%s%s", len == 0 ? "" : ", ", text, unit);
+    (void)snprintf(dest + len, LIST_TEXT_MAX - len, "%s%s%s", len == 0 ? "" : ", ", text, unit);
 }
 
-static void show_list(struct grid *grid, const json_t *texts, const char *none)
+static void add_list_cell(struct grid *grid, const json_t *texts, const char *none)
 {
-    char words[WORDS_MAX] = "";
+    char list_text[LIST_TEXT_MAX] = "";
     size_t shown = 0;
     for (; shown < json_array_size(texts); shown++) {
         const json_t *text = json_array_get(texts, shown);
-        if (strlen(words) + sizeof(", ?") + json_string_length(text) > WORDS_MAX) {
+        if (strlen(list_text) + sizeof(", ?") + json_string_length(text) > LIST_TEXT_MAX) {
             break;
         }
-        show_add(words, json_is_string(text) ? json_string_value(text) : "?", "");
+        append_list_item(list_text, json_is_string(text) ? json_string_value(text) : "?", "");
     }
     if (shown < json_array_size(texts)) {
-        grid_cell(grid, "%s%s%zu more (--json lists all)", words, shown > 0 ? " and " : "",
+        grid_cell(grid, "%s%s%zu more (--json lists all)", list_text, shown > 0 ? " and " : "",
                   json_array_size(texts) - shown);
     } else {
-        grid_cell(grid, "%s", words[0] != '\0' ? words : none);
+        grid_cell(grid, "%s", list_text[0] != '\0' ? list_text : none);
     }
 }
 
@@ -88,18 +88,19 @@ static int show_streams(const struct cli_work *work, const json_t *streams)
         cli_field_cell(&grid, config, "name");
         cli_field_cell(&grid, config, "retention");
         cli_field_cell(&grid, state, "messages");
-        grid_cell(&grid, "%s", show_size(client_number(state, "bytes"), amount));
+        grid_cell(&grid, "%s", format_byte_size(client_number(state, "bytes"), amount));
         grid_cell(&grid, "%s",
-                  client_number(state, "messages") > 0 ? show_age(state, "first_ts", amount) : "-");
+                  client_number(state, "messages") > 0 ? format_age(state, "first_ts", amount)
+                                                       : "-");
         cli_field_cell(&grid, state, "consumer_count");
-        show_list(&grid, json_object_get(config, "subjects"), "-");
+        add_list_cell(&grid, json_object_get(config, "subjects"), "-");
     }
     return cli_print_grid(work, &grid);
 }
 
 int cli_queue_ls(const struct cli_call *call)
 {
-    struct cli_queue queue;
+    struct cli_queue_command queue;
     json_t *streams = NULL;
     int code = CLIENT_OK;
     if (!cli_queue_begin(call, 0, 0, false, &queue, &code)) {
@@ -121,46 +122,47 @@ static void show_limits(struct grid *grid, const json_t *config)
     static const char *const COUNTS[][2] = {{"max_msgs", " messages"},
                                             {"max_msgs_per_subject", " per subject"},
                                             {"max_msg_size", " bytes per message"}};
-    char words[WORDS_MAX] = "";
+    char list_text[LIST_TEXT_MAX] = "";
     char amount[TEXT_DURATION_MAX];
     for (size_t i = 0; i < COUNT_OF(COUNTS); i++) {
         unsigned long long count = client_number(config, COUNTS[i][0]);
         (void)snprintf(amount, sizeof(amount), "%llu", count);
         if (count > 0) {
-            show_add(words, amount, COUNTS[i][1]);
+            append_list_item(list_text, amount, COUNTS[i][1]);
         }
     }
     if (client_number(config, "max_bytes") > 0) {
-        show_add(words, show_size(client_number(config, "max_bytes"), amount), "");
+        append_list_item(list_text, format_byte_size(client_number(config, "max_bytes"), amount),
+                         "");
     }
     if (client_number(config, "max_age") > 0) {
         text_duration(client_number(config, "max_age") / CLK_MS(1), amount);
-        show_add(words, amount, " maximum age");
+        append_list_item(list_text, amount, " maximum age");
     }
     bool refuses = strcmp(client_text(config, "discard"), "new") == 0;
     grid_cell(grid, "limits");
-    grid_cell(grid, "%s%s", words[0] != '\0' ? words : "none",
-              words[0] == '\0' ? ""
-              : refuses        ? "; when full, new messages are rejected"
-                               : "; when full, the oldest messages are discarded");
+    grid_cell(grid, "%s%s", list_text[0] != '\0' ? list_text : "none",
+              list_text[0] == '\0' ? ""
+              : refuses            ? "; when full, new messages are rejected"
+                                   : "; when full, the oldest messages are discarded");
 }
 
 static void show_replicas(struct grid *grid, const json_t *cluster)
 {
     const json_t *others = json_object_get(cluster, "replicas");
-    char words[WORDS_MAX] = "";
+    char list_text[LIST_TEXT_MAX] = "";
     if (client_text(cluster, "leader")[0] == '\0') {
         return;
     }
-    show_add(words, client_text(cluster, "leader"), " (leader)");
+    append_list_item(list_text, client_text(cluster, "leader"), " (leader)");
     JSON_IN_FOREACH (other, others) {
-        show_add(words, client_text(other, "name"),
-                 json_is_true(json_object_get(other, "offline"))   ? " (offline)"
-                 : json_is_true(json_object_get(other, "current")) ? ""
-                                                                   : " (outdated)");
+        append_list_item(list_text, client_text(other, "name"),
+                         json_is_true(json_object_get(other, "offline"))   ? " (offline)"
+                         : json_is_true(json_object_get(other, "current")) ? ""
+                                                                           : " (outdated)");
     }
     grid_cell(grid, "replicas");
-    grid_cell(grid, "%s", words);
+    grid_cell(grid, "%s", list_text);
 }
 
 static int show_stream(const struct cli_work *work, const json_t *stream)
@@ -173,7 +175,7 @@ static int show_stream(const struct cli_work *work, const json_t *stream)
     struct grid grid;
     grid_init(&grid, 2, headings);
     grid_cell(&grid, "subjects");
-    show_list(&grid, json_object_get(config, "subjects"), "-");
+    add_list_cell(&grid, json_object_get(config, "subjects"), "-");
     grid_cell(&grid, "retention");
     grid_cell(&grid, "%s%s", client_text(config, "retention"),
               json_is_true(json_object_get(config, "sealed")) ? ", sealed" : "");
@@ -184,10 +186,10 @@ static int show_stream(const struct cli_work *work, const json_t *stream)
     } else {
         grid_cell(&grid, "%llu, %s; from %llu (%s ago) to %llu (%s ago)",
                   (unsigned long long)client_number(state, "messages"),
-                  show_size(client_number(state, "bytes"), amounts[0]),
+                  format_byte_size(client_number(state, "bytes"), amounts[0]),
                   (unsigned long long)client_number(state, "first_seq"),
-                  show_age(state, "first_ts", amounts[1]), last,
-                  show_age(state, "last_ts", amounts[2]));
+                  format_age(state, "first_ts", amounts[1]), last,
+                  format_age(state, "last_ts", amounts[2]));
     }
     show_replicas(&grid, json_object_get(stream, "cluster"));
     return cli_print_grid(work, &grid);
@@ -204,7 +206,7 @@ static int show_consumers(const struct cli_work *work, const json_t *consumers)
         const json_t *config = json_object_get(consumer, "config");
         const char *filter = client_text(config, "filter_subject");
         char amount[AMOUNT_MAX];
-        const char *age = show_age(json_object_get(consumer, "delivered"), "last_active", amount);
+        const char *age = format_age(json_object_get(consumer, "delivered"), "last_active", amount);
         cli_field_cell(&grid, consumer, "name");
         cli_field_cell(&grid, consumer, "num_pending");
         cli_field_cell(&grid, consumer, "num_ack_pending");
@@ -217,8 +219,8 @@ static int show_consumers(const struct cli_work *work, const json_t *consumers)
                       json_is_true(json_object_get(consumer, "push_bound")) ? "" : ", unbound");
         }
         grid_cell(&grid, "%s%s", age, age[0] == '-' ? "" : " ago");
-        show_list(&grid, json_object_get(config, "filter_subjects"),
-                  filter[0] != '\0' ? filter : "all");
+        add_list_cell(&grid, json_object_get(config, "filter_subjects"),
+                      filter[0] != '\0' ? filter : "all");
     }
     int code = client_print(&work->client, BYTES_LITERAL("\n"));
     return cli_print_grid(work, &grid) == CLIENT_OK ? code : CLIENT_FAILED;
@@ -235,7 +237,7 @@ static void show_warning(const struct cli_call *call, const char *name, const js
 
 int cli_queue_info(const struct cli_call *call)
 {
-    struct cli_queue queue;
+    struct cli_queue_command queue;
     json_t *stream = NULL;
     json_t *consumers = NULL;
     int code = CLIENT_OK;

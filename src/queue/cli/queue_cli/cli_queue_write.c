@@ -9,7 +9,7 @@
 
 /* ---- publish --------------------------------------------------------------------------------- */
 
-static int publish_headers(const struct cli_work *work, struct buf *to)
+static int build_publish_headers(const struct cli_work *work, struct buf *to)
 {
     const struct queue_cli_options *options = queue_options(work);
     struct writer w = writer_of(to);
@@ -37,7 +37,7 @@ static int publish_headers(const struct cli_work *work, struct buf *to)
 
 /* Checks before publishing that a stream stores `subject`. Without this check, a plain subscriber
  * could receive the message, and the user would only see that no acknowledgement arrived. */
-static enum err publish_has_stream(struct cli_queue *queue, const char *subject)
+static enum err check_subject_has_stream(struct cli_queue_command *queue, const char *subject)
 {
     json_t *names = NULL;
     enum err err = nats_client_call_api(
@@ -52,11 +52,11 @@ static enum err publish_has_stream(struct cli_queue *queue, const char *subject)
     return err == ERR_DENIED ? ERR_OK : err; /* a publisher may lack permission to list streams */
 }
 
-static enum err publish_stored(struct cli_queue *queue, const struct natsmsg_op *message,
-                               int *ret_code)
+static enum err publish_to_stream(struct cli_queue_command *queue, const struct natsmsg_op *message,
+                                  int *ret_code)
 {
     json_t *ack = NULL;
-    TRY(publish_has_stream(queue, queue->work.words.at[0]));
+    TRY(check_subject_has_stream(queue, queue->work.words.at[0]));
     enum err err = nats_client_request(queue->nats_client, message, &ack, &queue->note);
     if ((err == ERR_OK && client_number(ack, "seq") == 0) || err == ERR_BAD_INPUT) {
         json_decref(ack);
@@ -87,7 +87,7 @@ static enum err publish_stored(struct cli_queue *queue, const struct natsmsg_op 
 
 int cli_queue_publish(const struct cli_call *call)
 {
-    struct cli_queue queue;
+    struct cli_queue_command queue;
     struct buf headers;
     struct buf data;
     int code = CLIENT_OK;
@@ -98,7 +98,7 @@ int cli_queue_publish(const struct cli_call *call)
     buf_init(&headers, STREAM_HEADERS_MAX);
     buf_init(&data, NATS_CLIENT_RESPONSE_MAX);
     code = subject_is_literal(message.subject)
-               ? publish_headers(&queue.work, &headers)
+               ? build_publish_headers(&queue.work, &headers)
                : cli_usage(call, "the subject must not contain white space or wildcards, for "
                                  "example orders.eu.new");
     if (code == CLIENT_OK) {
@@ -110,7 +110,7 @@ int cli_queue_publish(const struct cli_call *call)
     if (code == CLIENT_OK) {
         err = queue_options(&queue.work)->core
                   ? nats_client_publish(queue.nats_client, &message, &queue.note)
-                  : publish_stored(&queue, &message, &code);
+                  : publish_to_stream(&queue, &message, &code);
     }
     buf_done(&headers);
     buf_done(&data);
@@ -126,7 +126,8 @@ enum {
 /* Fetches the info of the command's stream, or of its `consumer` unless that is NULL, for a prompt
  * or a report. `*ret_info` stays NULL if the info is unavailable, for example to a user who may not
  * read it. That is an error only if the object does not exist or the server is down. */
-static enum err look_up(struct cli_queue *queue, const char *consumer, json_t **ret_info)
+static enum err fetch_target_info(struct cli_queue_command *queue, const char *consumer,
+                                  json_t **ret_info)
 {
     struct err_note note = {{0}};
     const struct nats_client_api_subject call = {consumer != NULL ? "CONSUMER.INFO" : "STREAM.INFO",
@@ -139,21 +140,22 @@ static enum err look_up(struct cli_queue *queue, const char *consumer, json_t **
     return err;
 }
 
-static const char *plural(uint64_t count)
+static const char *plural_suffix(uint64_t count)
 {
     return count == 1 ? "" : "s";
 }
 
 /* Describes the stream, or its `consumer` unless that is NULL. `info` may be NULL. */
-static void describe(const char *stream, const char *consumer, const json_t *info,
-                     char dest[DESCRIPTION_MAX])
+static void describe_target(const char *stream, const char *consumer, const json_t *info,
+                            char dest[DESCRIPTION_MAX])
 {
     const json_t *state = json_object_get(info, "state");
     char counts[128] = "";
     if (consumer != NULL) {
         const unsigned long long left =
             client_number(info, "num_pending") + client_number(info, "num_ack_pending");
-        (void)snprintf(counts, sizeof(counts), " (%llu unprocessed message%s)", left, plural(left));
+        (void)snprintf(counts, sizeof(counts), " (%llu unprocessed message%s)", left,
+                       plural_suffix(left));
         (void)snprintf(dest, DESCRIPTION_MAX, "consumer %.255s of stream %.255s%s", consumer,
                        stream, info != NULL ? counts : "");
         return;
@@ -161,15 +163,15 @@ static void describe(const char *stream, const char *consumer, const json_t *inf
     const unsigned long long messages = client_number(state, "messages");
     const unsigned long long consumers = client_number(state, "consumer_count");
     (void)snprintf(counts, sizeof(counts), " (%llu message%s, %llu consumer%s)", messages,
-                   plural(messages), consumers, plural(consumers));
+                   plural_suffix(messages), consumers, plural_suffix(consumers));
     (void)snprintf(dest, DESCRIPTION_MAX, "stream %.255s%s", stream, info != NULL ? counts : "");
 }
 
 /* Creates the stream, and reports whether it is new. Takes ownership of `config`. */
-static enum err add_stream(struct cli_queue *queue, json_t *config, const char *filter)
+static enum err add_stream(struct cli_queue_command *queue, json_t *config, const char *filter)
 {
     json_t *existing = NULL;
-    enum err err = look_up(queue, NULL, &existing);
+    enum err err = fetch_target_info(queue, NULL, &existing);
     const bool is_new = existing == NULL;
     json_decref(existing);
     if (err == ERR_REFUSED) {
@@ -188,7 +190,7 @@ static enum err add_stream(struct cli_queue *queue, json_t *config, const char *
 
 int cli_queue_add(const struct cli_call *call)
 {
-    struct cli_queue queue;
+    struct cli_queue_command queue;
     int code = CLIENT_OK;
     if (!cli_queue_begin(call, 2, 2, true, &queue, &code)) {
         return code;
@@ -214,7 +216,7 @@ int cli_queue_add(const struct cli_call *call)
 }
 
 /* Sets `*ret_code` to the result of the confirmation prompt, if one is needed. */
-static enum err confirm_purge(struct cli_queue *queue, int *ret_code)
+static enum err confirm_purge(struct cli_queue_command *queue, int *ret_code)
 {
     const struct queue_cli_options *options = queue_options(&queue->work);
     const bool is_partial =
@@ -222,9 +224,9 @@ static enum err confirm_purge(struct cli_queue *queue, int *ret_code)
     char stream[DESCRIPTION_MAX];
     json_t *info = NULL;
     if (cli_needs_confirmation(&queue->work)) {
-        TRY(look_up(queue, NULL, &info));
+        TRY(fetch_target_info(queue, NULL, &info));
     }
-    describe(queue->stream, NULL, info, stream);
+    describe_target(queue->stream, NULL, info, stream);
     json_decref(info);
     *ret_code = cli_confirm(&queue->work, "Permanently delete %s messages from %s?",
                             is_partial ? "the selected" : "all", stream);
@@ -233,7 +235,7 @@ static enum err confirm_purge(struct cli_queue *queue, int *ret_code)
 
 int cli_queue_purge(const struct cli_call *call)
 {
-    struct cli_queue queue;
+    struct cli_queue_command queue;
     uint64_t below = 0;
     int code = CLIENT_OK;
     if (!cli_queue_begin(call, 1, 1, true, &queue, &code)) {
@@ -254,7 +256,7 @@ int cli_queue_purge(const struct cli_call *call)
     if (err != ERR_OK || code != CLIENT_OK) {
         return cli_queue_end(&queue, err, code);
     }
-    json_t *answer = NULL;
+    json_t *response = NULL;
     json_t *body = json_pack("{ss* sI sI}", "filter", options->subject, "seq", (json_int_t)below,
                              "keep", (json_int_t)options->newest);
     err = body == NULL /* never send the request without its filter, which would purge everything */
@@ -262,21 +264,21 @@ int cli_queue_purge(const struct cli_call *call)
               : nats_client_call_api(
                     queue.nats_client,
                     (struct nats_client_api_subject){"STREAM.PURGE", queue.stream, NULL}, body,
-                    &answer, &queue.note);
+                    &response, &queue.note);
     if (err == ERR_OK) {
         char line[64];
         (void)snprintf(line, sizeof(line),
                        options->common.json ? "{\"purged\":%llu}\n" : "purged: %llu\n",
-                       (unsigned long long)client_number(answer, "purged"));
+                       (unsigned long long)client_number(response, "purged"));
         code = client_print(&queue.work.client, bytes_of_str(line));
     }
-    json_decref(answer);
+    json_decref(response);
     return cli_queue_end(&queue, err, code);
 }
 
 int cli_queue_rm(const struct cli_call *call)
 {
-    struct cli_queue queue;
+    struct cli_queue_command queue;
     int code = CLIENT_OK;
     if (!cli_queue_begin(call, 1, 1, true, &queue, &code)) {
         return code;
@@ -284,8 +286,8 @@ int cli_queue_rm(const struct cli_call *call)
     const char *consumer = queue_options(&queue.work)->consumer;
     char what[DESCRIPTION_MAX];
     json_t *info = NULL;
-    enum err err = look_up(&queue, consumer, &info);
-    describe(queue.stream, consumer, info, what);
+    enum err err = fetch_target_info(&queue, consumer, &info);
+    describe_target(queue.stream, consumer, info, what);
     json_decref(info);
     if (err == ERR_OK) {
         code = cli_confirm(&queue.work, "Permanently delete %s?", what);

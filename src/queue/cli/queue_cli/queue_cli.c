@@ -11,7 +11,7 @@
 #define FLAG_LIMIT {"limit", FLAG_NUMBER, "N", "Number of messages to show (default 10)", AT(limit)}
 #define FLAG_CONSUMER                                                                              \
     {"consumer", FLAG_TEXT, "NAME", "Select only dead letters of this consumer", AT(consumer)}
-static const struct flag FLAGS_LOOK[] = {CLI_FLAGS_QUEUE};
+static const struct flag FLAGS_SHOW[] = {CLI_FLAGS_QUEUE};
 static const struct flag FLAGS_PEEK[] = {
     FLAG_SUBJECT, FLAG_LIMIT,
     {"last", FLAG_SWITCH, NULL, "Show only the newest message", AT(last)},
@@ -50,13 +50,13 @@ static const struct cli_command QUEUE_COMMANDS[] = {
      "docs/guides/queue.md.\n",
      "  flotilla queue ls\n"
      "  flotilla queue ls --nats nats://old1:4222 --json\n",
-     FLAGS_OF(FLAGS_LOOK), .run = cli_queue_ls},
+     FLAGS_OF(FLAGS_SHOW), .run = cli_queue_ls},
     {"queue info", "STREAM", "Show a stream's configuration and the state of its consumers",
      "PENDING messages have not been delivered yet. ACK PENDING messages were delivered but not\n"
      "acknowledged, and REDELIVERED counts those delivered more than once. All messages up to the\n"
      "sequence ACK FLOOR are acknowledged. WAITING PULLS counts pull requests that wait for messages.\n",
      "  flotilla queue info ORDERS\n",
-     FLAGS_OF(FLAGS_LOOK), .run = cli_queue_info},
+     FLAGS_OF(FLAGS_SHOW), .run = cli_queue_info},
     {"queue peek", "STREAM [SEQUENCE]", "Show messages without consuming them",
      "Shows the oldest messages by default. With SEQUENCE, shows that message, or --limit messages\n"
      "starting there. --json prints one line per message, with the data in base64.\n",
@@ -81,7 +81,7 @@ static const struct cli_command QUEUE_COMMANDS[] = {
      "other.\n",
      "  flotilla queue dead ORDERS\n"
      "  flotilla queue dead ORDERS --consumer billing --limit 100 --json\n",
-     FLAGS_OF(FLAGS_DEAD), .run = cli_queue_dead},
+     FLAGS_OF(FLAGS_DEAD), .run = cli_queue_dead_letters},
     {"queue replay", "STREAM [SEQ]", "Move dead letters back into their stream",
      "Each dead letter is published again under its original subject, for all matching consumers, and\n"
      "is removed from STREAM-dead atomically. If the command is interrupted, run it again: no message\n"
@@ -103,7 +103,7 @@ static const struct cli_command QUEUE_COMMANDS[] = {
      FLAGS_OF(FLAGS_RM), .run = cli_queue_rm},
     {"queue", "", "List streams (same as queue ls)", "",
      "  flotilla queue\n",
-     FLAGS_OF(FLAGS_LOOK), .run = cli_queue_ls},
+     FLAGS_OF(FLAGS_SHOW), .run = cli_queue_ls},
 };
 
 static const struct cli_topic TOPIC_QUEUE = {"queue", "Message queue",

@@ -34,7 +34,7 @@ static inline struct queue_cli_options *queue_options(const struct cli_work *wor
     return work->own;
 }
 
-struct cli_queue {
+struct cli_queue_command {
     struct cli_work work;
     struct nats_client *nats_client;
     const char *stream; /* stream name, for commands that take one as their first argument */
@@ -43,16 +43,16 @@ struct cli_queue {
 
 /* Creates a NATS client for the URL in --nats or FLOTILLA_NATS, or else for the NATS port of the
  * node at --addr. If the URL has no credentials, the client sends the ACL token, but only to
- * Flotilla nodes, never to a nats-server. The caller owns `*ret_courier`. */
-int cli_queue_courier(const struct cli_work *work, struct nats_client **ret_courier);
+ * Flotilla nodes, never to a nats-server. The caller owns `*ret_client`. */
+int cli_queue_new_client(const struct cli_work *work, struct nats_client **ret_client);
 /* Parses the command line, which must have `min` to `max` positional arguments, and creates the
  * NATS client. If `of_stream` is true, the first argument is a stream name. Returns false if the
  * command must exit with `*ret_code`. Otherwise the command must finish with cli_queue_end. */
 bool cli_queue_begin(const struct cli_call *call, size_t min, size_t max, bool of_stream,
-                     struct cli_queue *queue, int *ret_code);
+                     struct cli_queue_command *queue, int *ret_code);
 /* Frees the NATS client and returns the exit code. If `err` is ERR_OK, that is `code`. Otherwise
  * prints `queue->note` and returns the exit code for `err`. */
-int cli_queue_end(struct cli_queue *queue, enum err err, int code);
+int cli_queue_end(struct cli_queue_command *queue, enum err err, int code);
 
 /* Appends the names of all streams to `found`, for shell completion. `url` is the value of --nats,
  * or NULL. */
@@ -63,7 +63,7 @@ int cli_queue_info(const struct cli_call *call);
 int cli_queue_peek(const struct cli_call *call);
 int cli_queue_add(const struct cli_call *call);
 int cli_queue_publish(const struct cli_call *call);
-int cli_queue_dead(const struct cli_call *call);
+int cli_queue_dead_letters(const struct cli_call *call);
 int cli_queue_replay(const struct cli_call *call);
 int cli_queue_purge(const struct cli_call *call);
 int cli_queue_rm(const struct cli_call *call);
