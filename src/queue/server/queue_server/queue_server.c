@@ -24,7 +24,7 @@ static void set_defaults(void *settings)
         (struct queue_settings){.tls = "off", .limits = NATS_LIMITS_DEFAULT};
 }
 
-static enum planner_guard guard_of(const struct nats_cfg *cfg)
+static enum planner_guard listener_auth_kind(const struct nats_cfg *cfg)
 {
     return cfg->verifies ? PLANNER_CERTIFICATES : PLANNER_TOKENS;
 }
@@ -111,10 +111,11 @@ static enum err plan_nats_websocket(const struct queue_settings *given, struct n
     }
     cfg->websocket_tls = given->websocket_tls;
     cfg->origins = given->origins;
-    return planner_listen(p, "nats-websocket", given->websocket, guard_of(cfg), &cfg->websocket);
+    return planner_listen(p, "nats-websocket", given->websocket, listener_auth_kind(cfg),
+                          &cfg->websocket);
 }
 
-static enum err check_nats(const void *settings, void *dest, struct planner *p)
+static enum err plan_nats_listeners(const void *settings, void *dest, struct planner *p)
 {
     const struct queue_settings *given = settings;
     struct queue_plan *plan = dest;
@@ -142,7 +143,7 @@ static enum err check_nats(const void *settings, void *dest, struct planner *p)
     cfg->limits = given->limits;
     TRY(check_nats_limits(&cfg->limits, p));
     TRY(plan_nats_tls(given, cfg, p));
-    TRY(planner_listen(p, "nats", text, guard_of(cfg), &cfg->addr));
+    TRY(planner_listen(p, "nats", text, listener_auth_kind(cfg), &cfg->addr));
     /* The default monitoring port is opened only if the NATS listener also uses its default
      * address. */
     if (has_monitor && (given->monitor != NULL || given->addr == NULL)) {
@@ -157,20 +158,20 @@ static enum err check_nats(const void *settings, void *dest, struct planner *p)
 
 /* Sets the NATS address to advertise to clients, once it is known whether the listener is
  * enabled. */
-static enum err check_advertised(const void *settings, void *plan, struct planner *p)
+static enum err plan_advertised_address(const void *settings, void *plan, struct planner *p)
 {
     struct node_cfg *node = &p->cluster->node;
     const struct net_addr *peer = &p->cluster->peer;
     const struct net_addr *addr = &((struct queue_plan *)plan)->nats.addr;
-    const char *said = ((const struct queue_settings *)settings)->advertise;
+    const char *configured = ((const struct queue_settings *)settings)->advertise;
     char ip[NET_IP_TEXT_MAX];
     if (addr->len == 0) {
         return ERR_OK;
     }
-    if (said != NULL) {
-        return text_is_off(bytes_of_str(said))
+    if (configured != NULL) {
+        return text_is_off(bytes_of_str(configured))
                    ? ERR_OK
-                   : planner_advertise(p, "nats-advertise", said, node->nats_advertised);
+                   : planner_advertise(p, "nats-advertise", configured, node->nats_advertised);
     }
     const char *host = !net_addr_is_any(addr)        ? net_ip_format(addr, ip)
                        : node->advertised[0] != '\0' ? node->advertised
@@ -230,13 +231,13 @@ static void log_client_ports(const struct nats_cfg *cfg)
 static enum err start_nats(void *state, struct err_note *note)
 {
     struct queue_server *self = state;
-    const struct nats_dependencies beside = {.tls = self->cluster->certificates.shown,
+    const struct nats_dependencies extras = {.tls = self->cluster->certificates.shown,
                                              .mount = mount_jetstream,
                                              .self = self->jetstream};
     if (self->cfg->addr.len == 0) {
         return ERR_OK;
     }
-    TRY(nats_start(self->cluster->node, self->cfg, &beside, &self->nats, note));
+    TRY(nats_start(self->cluster->node, self->cfg, &extras, &self->nats, note));
     if (!self->cfg->listens_late) {
         log_client_ports(self->cfg);
     }
@@ -282,7 +283,7 @@ static bool has_nats_users(const void *nats, uint32_t edge)
     return nats != NULL && nats_has_users(nats, edge);
 }
 
-static void mount_queues(const struct frontend_edge *at)
+static void mount_queue_http_api(const struct frontend_edge *at)
 {
     const struct queue_server *self = at->self;
     const struct jetstream_port_settings port = {.payload_max = self->cfg->limits.payload_max,
@@ -321,8 +322,8 @@ static const struct flag FLAGS[] = {
 };
 
 static const struct settings_section SECTIONS[] = {
-    {600, check_nats, FLAG_TABLE(FLAGS)},
-    {910, .check = check_advertised},
+    {600, plan_nats_listeners, FLAG_TABLE(FLAGS)},
+    {910, .check = plan_advertised_address},
 };
 
 static const struct listener LISTENERS[] = {
@@ -340,7 +341,7 @@ static const struct component COMPONENTS[] = {
 
 static const struct frontend FRONTENDS[] = {
     {40, open_broker, .close = close_broker},
-    {240, .open = mount_queues},
+    {240, .open = mount_queue_http_api},
 };
 /* clang-format on */
 
