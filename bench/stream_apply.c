@@ -85,7 +85,7 @@ static void report(struct bench *b, const char *what, uint64_t messages)
 
 static void begin_stream(struct bench *b, const struct load *load)
 {
-    struct stream_entry entry = {.id = ++b->stream, .version = 1, .config = load->config};
+    struct stream_dir_entry entry = {.id = ++b->stream, .version = 1, .config = load->config};
     entry.config.name = BYTES_LITERAL("S");
     entry.config.duplicate_window_ns = CLK_S(120);
     CHECK(stream_write_configure(&b->batch, &entry) == ERR_OK);
@@ -130,7 +130,7 @@ static void purge(struct bench *b, const char *what, struct stream_purge which)
     CHECK(stream_write_purge(&b->batch, b->stream, &which) == ERR_OK);
     struct stream_result result = apply_batch(b);
     while (result.again) {
-        CHECK(stream_write(&b->batch, STREAM_OP_PURGE, b->stream, result.more) == ERR_OK);
+        CHECK(stream_write_op(&b->batch, STREAM_OP_PURGE, b->stream, result.more) == ERR_OK);
         result = apply_batch(b);
     }
     tick_all(b);
@@ -138,7 +138,7 @@ static void purge(struct bench *b, const char *what, struct stream_purge which)
 }
 
 /* As for num_pending: no entry, but the edge of the stream's home waits for it. */
-static void count(struct bench *b, const char *what, struct stream_choice choice)
+static void count(struct bench *b, const char *what, struct stream_selection choice)
 {
     struct table_txn txn;
     struct stream stream;
@@ -147,7 +147,7 @@ static void count(struct bench *b, const char *what, struct stream_choice choice
     store_write_tables(b->store, GROUP, &txn);
     CHECK(stream_get(&txn, b->stream, &stream) == ERR_OK);
     double from = cpu_seconds();
-    CHECK(stream_count(&txn, &stream, &choice, &counted) == ERR_OK);
+    CHECK(stream_count_messages(&txn, &stream, &choice, &counted) == ERR_OK);
     printf("%-44s %9llu in %.2f ms\n", what, (unsigned long long)counted,
            (cpu_seconds() - from) * 1e3);
     CHECK(table_txn_finish(&txn) == ERR_OK && store_write_commit(b->store, NULL) == ERR_OK);
@@ -159,9 +159,10 @@ static void run_counts(struct bench *b, uint64_t messages)
     static const struct load load = {"100,000 subjects", 1, 4096, KEYS, false, {.max_bytes = 0}};
     const struct bytes filter = BYTES_LITERAL("*.eu.*");
     publish_all(b, &load, messages);
-    count(b, "  count by a wildcard", (struct stream_choice){.filters = filter});
-    count(b, "  from the middle", (struct stream_choice){.filters = filter, .from = messages / 2});
-    count(b, "  their lasts, some being new", (struct stream_choice){.lasts_to = messages - 1});
+    count(b, "  count by a wildcard", (struct stream_selection){.filters = filter});
+    count(b, "  from the middle",
+          (struct stream_selection){.filters = filter, .from = messages / 2});
+    count(b, "  their lasts, some being new", (struct stream_selection){.lasts_to = messages - 1});
 }
 
 /* One entry: the operation, so many times, for each of the first consumers. */

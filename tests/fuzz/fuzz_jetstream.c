@@ -162,11 +162,11 @@ static void expect_same(struct buf first, struct buf second)
 
 static void keep_stream(struct bytes row)
 {
-    struct stream_entry entry;
+    struct stream_dir_entry entry;
     struct js_parsed_config again;
     buf_clear(&world.entry);
     bool sound = buf_append(&world.entry, row) == ERR_OK &&
-                 stream_entry_decode(buf_bytes(&world.entry), &entry);
+                 stream_dir_entry_decode(buf_bytes(&world.entry), &entry);
     CHECK(sound);
     world.stream.id = entry.id;
     world.stream.config = entry.config;

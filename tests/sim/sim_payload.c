@@ -162,7 +162,7 @@ bool sim_payloads_sync(struct sim_node *node, uint32_t group)
     }
     if (id != 0 && !p->compares[group] && !node->dir.blocks_rotten) {
         struct table_txn txn = sim_state_txn(node, group, true);
-        for (struct stream s = {.id = 0}; stream_get_after(&txn, s.id, &s) == ERR_OK;) {
+        for (struct stream s = {.id = 0}; stream_get_next(&txn, s.id, &s) == ERR_OK;) {
             p->promised[group][s.id] = (struct promise){s.born, s.last};
         }
     }
@@ -262,7 +262,8 @@ static bool mend_stream(struct sim_node *node, uint32_t group, struct table_txn 
     struct sim_kept message = {.key = {group + 1, stream->id, stream->born}};
     struct blocks_seq_mask span;
     bool whole = true;
-    for (uint64_t from = 1; stream_live(txn, stream, from, &span.first, &span.mask) == ERR_OK;
+    for (uint64_t from = 1;
+         stream_next_live_mask(txn, stream, from, &span.first, &span.mask) == ERR_OK;
          from = span.first + BLOCKS_SPAN) {
         if (blocks_find_missing(node->payloads->blocks, &message.key, &span, 1) != ERR_OK) {
             return false;
@@ -286,7 +287,7 @@ static void mend_group(struct sim_node *node, uint32_t group)
     bool whole = true;
     for (int side = payloads_restore_is_running(&txn) == ERR_OK ? 1 : 0; side >= 0; side--) {
         table_turn(&txn, side == 1);
-        for (struct stream s = {.id = 0}; stream_get_after(&txn, s.id, &s) == ERR_OK;) {
+        for (struct stream s = {.id = 0}; stream_get_next(&txn, s.id, &s) == ERR_OK;) {
             whole = mend_stream(node, group, &txn, &s, &budget) && whole;
         }
     }
@@ -357,7 +358,8 @@ static void check_promise(struct sim_node *node, uint32_t group, const struct st
     uint64_t promised = promise.born == stream->born ? promise.last : 0;
     struct blocks_seq_mask span;
     for (uint64_t from = 1;
-         from <= promised && stream_live(&txn, stream, from, &span.first, &span.mask) == ERR_OK;
+         from <= promised &&
+         stream_next_live_mask(&txn, stream, from, &span.first, &span.mask) == ERR_OK;
          from = span.first + BLOCKS_SPAN) {
         enum err err = blocks_find_missing(after, &key, &span, 1);
         CHECK(err == ERR_OK);
@@ -389,7 +391,7 @@ static void check_promises(struct sim_node *node)
     for (uint32_t g = 1; g < node->sim->group_count; g++) {
         struct table_txn txn = sim_state_txn(node, g, true);
         for (struct stream s = {.id = 0};
-             node->states[g].open && stream_get_after(&txn, s.id, &s) == ERR_OK;) {
+             node->states[g].open && stream_get_next(&txn, s.id, &s) == ERR_OK;) {
             check_promise(node, g, &s, after);
         }
     }

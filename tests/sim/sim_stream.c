@@ -59,8 +59,8 @@ static void add_publish(struct sim_streams *s, struct step step)
     struct stream_publish publish = {
         .message = stream_model_message(step.letter, room),
         .msg_id = bytes_of(&step.letter, step.other == 0 ? sizeof(step.letter) : 0),
-        .take_stream = step.other,
-        .take_sequence = step.seq};
+        .move_from_stream = step.other,
+        .move_from_seq = step.seq};
     step.op = STREAM_OP_PUBLISH;
     note_step(s, stream_write_publish(&s->batch, step.stream, &publish), step);
 }
@@ -70,7 +70,7 @@ static void add_set_up(struct sim_streams *s, uint8_t id)
     static const enum stream_retention retentions[KINDS] = {
         [QUEUE] = STREAM_WORK_QUEUE, [KEYED] = STREAM_INTEREST};
     enum stream_kind kind = kind_of(id);
-    const struct stream_entry entry = {
+    const struct stream_dir_entry entry = {
         .id = id,
         .version = 1,
         .config = {.name = BYTES_LITERAL("S"),
@@ -263,10 +263,11 @@ static void be_home(struct sim_node *node, uint32_t group)
     struct sim_streams *s = node->sim->streams;
     struct table_txn txn = sim_state_txn(node, group, true);
     clk_ms due_ms = 0;
-    if (stream_due(&txn, &due_ms) == ERR_OK && due_ms <= sim_clock_group_ms(node, group)) {
+    if (stream_next_tick_time(&txn, &due_ms) == ERR_OK &&
+        due_ms <= sim_clock_group_ms(node, group)) {
         note_step(s, stream_write_tick(&s->batch), (struct step){.op = STREAM_OP_TICK});
     }
-    for (struct stream stream = {.id = 0}; stream_get_after(&txn, stream.id, &stream) == ERR_OK;) {
+    for (struct stream stream = {.id = 0}; stream_get_next(&txn, stream.id, &stream) == ERR_OK;) {
         if (s->draft.count + HOME_STEPS_MAX > STEPS_MAX || s->batch.body.len > ENOUGH_BYTES) {
             send_batch(node, group);
         }
@@ -315,8 +316,8 @@ static void be_person(struct sim_node *node, uint32_t group)
         step.letter = stream_model_letter(sim, group, &stream, step.seq);
         add_publish(s, step);
     } else if (what < 6) {
-        step.op = STREAM_OP_ERASE;
-        note_step(s, stream_write_erase(&s->batch, step.stream, step.seq), step);
+        step.op = STREAM_OP_DELETE_MSG;
+        note_step(s, stream_write_delete_msg(&s->batch, step.stream, step.seq), step);
     } else if (what < 9 || step.stream + KINDS > SIM_STREAMS) {
         add_purge(sim, step);
     } else {

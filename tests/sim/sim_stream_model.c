@@ -388,9 +388,9 @@ static bool check_counts(const struct trial *t, struct table_txn *txn, struct st
 static bool check_place(const struct trial *t, struct table_txn *txn, const struct stream *stream,
                         uint64_t seq)
 {
-    struct stream_item item;
+    struct stream_msg_meta item;
     bool live = is_live(t->known, seq);
-    demand(t, live == (stream_item_get(txn, stream, seq, &item) == ERR_OK), seq,
+    demand(t, live == (stream_msg_meta_get(txn, stream, seq, &item) == ERR_OK), seq,
            live ? "is lost" : "should have gone");
     return live;
 }
@@ -464,7 +464,7 @@ static void judge_step(const struct trial *t, const struct step *step,
         judge_drop(t, result);
     } else if (!t->known->there) {
         demand(t, result->error == STREAM_E_NOT_FOUND, step->seq, "has no stream, and is taken");
-    } else if (step->op == STREAM_OP_ERASE) {
+    } else if (step->op == STREAM_OP_DELETE_MSG) {
         judge_erase(t, step, result);
     } else if (step->op == STREAM_OP_PUBLISH && step->other != 0) {
         judge_replay(t, step, result);
@@ -617,7 +617,7 @@ void sim_streams_restored(struct sim_node *node, uint32_t group,
     struct group_model *model = &node->sim->stream_model->groups[group];
     struct table_txn txn = sim_state_txn(node, group, true);
     group_model_copy(model, &backup->model);
-    for (struct stream s = {.id = 0}; stream_get_after(&txn, s.id, &s) == ERR_OK;) {
+    for (struct stream s = {.id = 0}; stream_get_next(&txn, s.id, &s) == ERR_OK;) {
         const struct trial t = trial_of(node->sim, group, s.id);
         demand(&t, s.born > t.known->born, s.last, "is restored under the name that it had");
         t.known->born = s.born;

@@ -118,7 +118,7 @@ void rig_run(struct rig *r)
     buf_init(&unread, TABLE_VALUE_MAX);
     for (;;) {
         clk_ms due_ms;
-        assert_int_equal(stream_due(&r->txn, &due_ms), ERR_OK);
+        assert_int_equal(stream_next_tick_time(&r->txn, &due_ms), ERR_OK);
         if (due_ms > r->now_ms) {
             break;
         }
@@ -150,7 +150,8 @@ void rig_stream(struct rig *r, uint64_t id, struct stream_config config)
     config.subjects = id == RIG_STREAM ? BYTES_LITERAL("s.>") : BYTES_LITERAL("dead.>");
     config.replicas = 1;
     config.duplicate_window_ns = CLK_S(1);
-    struct stream_entry entry = {.id = id, .group = 2, .version = r->index + 1, .config = config};
+    struct stream_dir_entry entry = {
+        .id = id, .group = 2, .version = r->index + 1, .config = config};
     assert_int_equal(stream_write_configure(&r->batch, &entry), ERR_OK);
     rig_run(r);
     assert_true(rig_stream_result(r).flag);

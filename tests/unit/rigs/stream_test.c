@@ -27,7 +27,8 @@ struct stream_result stream_test_one(struct world *w, struct stream_batch *batch
 void stream_test_configure(struct world *w, uint64_t id, struct stream_config config)
 {
     struct stream_batch batch;
-    struct stream_entry entry = {.id = id, .group = 2, .version = w->index + 1, .config = config};
+    struct stream_dir_entry entry = {
+        .id = id, .group = 2, .version = w->index + 1, .config = config};
     entry.config.name = BYTES_LITERAL("S");
     entry.config.duplicate_window_ns += config.duplicate_window_ns == 0 ? CLK_S(120) : 0;
     stream_batch_init(&batch);
@@ -66,7 +67,7 @@ uint32_t stream_test_settle(struct world *w)
     for (uint32_t ticks = 0;; ticks++) {
         struct stream_batch batch;
         clk_ms due_ms = 0;
-        assert_int_equal(stream_due(&w->txn, &due_ms), ERR_OK);
+        assert_int_equal(stream_next_tick_time(&w->txn, &due_ms), ERR_OK);
         if (due_ms > w->time_ms) {
             return ticks;
         }

@@ -96,9 +96,9 @@ static enum err count_stream_backlog(void *context, struct table_txn *txn)
         query->backlog = (struct backlog_counts){.waiting = stream.messages};
         return ERR_OK;
     }
-    struct stream_entry entry;
+    struct stream_dir_entry entry;
     if (err == ERR_TIMEOUT && query->until >= query->backlogs->quiet_until &&
-        stream_get_entry(txn, query->stream, &entry) == ERR_OK) {
+        stream_get_dir_entry(txn, query->stream, &entry) == ERR_OK) {
         query->backlogs->quiet_until = query->until + CLK_S(60);
         log_event(
             LOG_QUEUE_LIMIT_REACHED, "stream=%.*s limit=%d detail=%s",
@@ -169,10 +169,10 @@ static void on_backlog_message(struct lanes_handler *handler, struct lanes_at fr
 static enum err find_backlog_stream(void *context, struct table_txn *txn)
 {
     struct backlog_query *query = context;
-    struct stream_entry entry;
+    struct stream_dir_entry entry;
     struct group group;
     bool is_another = false;
-    TRY(stream_entry_get(txn, query->name, &entry));
+    TRY(stream_directory_get(txn, query->name, &entry));
     if (entry.deleting) {
         return ERR_NOT_FOUND;
     }

@@ -209,8 +209,8 @@ struct consumer_op {
     struct consumer_dead_letter letter;
 };
 
-/* Appends a consumer operation to the batch, like stream_write. Also returns ERR_TOO_LARGE if the
- * name, count or configuration exceeds its limit. */
+/* Appends a consumer operation to the batch, like stream_write_op. Also returns ERR_TOO_LARGE if
+ * the name, count or configuration exceeds its limit. */
 ERR_CHECKED enum err consumer_write_batch_op(struct stream_batch *batch, uint64_t stream,
                                              const struct consumer_op *op);
 

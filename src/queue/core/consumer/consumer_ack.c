@@ -17,7 +17,7 @@ static enum err finish_entry(struct consumer_cache_slot *slot, struct consumer_p
     entry->state = CONSUMER_ENDED;
     slot->page.is_dirty = true;
     slot->is_dirty = true;
-    return stream_release(slot->handle, entry->seq);
+    return stream_release_message(slot->handle, entry->seq);
 }
 
 static void record_ack_outcome(struct consumer_apply_ctx *ctx, const struct consumer_config *config,
@@ -44,7 +44,7 @@ static enum err ack_pages_below(struct consumer_apply_ctx *ctx, struct consumer_
     slot->page.count = 0;
     slot->is_dirty = true;
     TRY(consumer_pages_discard_below(slot->handle, &slot->consumer, below));
-    return stream_review(slot->handle, first, below);
+    return stream_recheck_interest(slot->handle, first, below);
 }
 
 static enum err ack_in_page(struct consumer_apply_ctx *ctx, struct consumer_cache_slot *slot,
@@ -87,12 +87,12 @@ static enum err ack_up_to(struct consumer_apply_ctx *ctx, struct consumer_cache_
 static enum err store_dead_letter(struct consumer_cache_slot *slot,
                                   const struct consumer_dead_letter *letter, bool *ret_stored)
 {
-    struct stream_open *target;
+    struct stream_handle *target;
     struct stream_result result = {0};
     struct stream_publish publish = {.message = {letter->subject, letter->headers, letter->data}};
-    enum err err = stream_open_other(slot->handle, letter->stream, &target);
+    enum err err = stream_open_in_group(slot->handle, letter->stream, &target);
     if (err == ERR_OK) {
-        err = stream_store(target, &publish, &result);
+        err = stream_store_message(target, &publish, &result);
     }
     *ret_stored = err == ERR_OK && result.error == 0;
     return err == ERR_NOT_FOUND ? ERR_OK : err;

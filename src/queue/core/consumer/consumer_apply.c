@@ -58,10 +58,10 @@ static struct consumer_cache_slot *choose_slot_to_reuse(struct consumer_apply_ct
     return ctx->slots[oldest];
 }
 
-static enum err load_slot(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+static enum err load_slot(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
                           struct bytes name, struct consumer_cache_slot *slot)
 {
-    uint64_t stream = stream_state(handle)->id;
+    uint64_t stream = stream_handle_state(handle)->id;
     struct bytes row = {0};
     TRY(consumer_slot_close(ctx, slot));
     TRY(consumer_state_get(ctx->a->txn, stream, name, &slot->consumer));
@@ -79,10 +79,11 @@ static enum err load_slot(struct consumer_apply_ctx *ctx, struct stream_open *ha
     return ERR_OK;
 }
 
-enum err consumer_slot_open(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+enum err consumer_slot_open(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
                             struct bytes name, struct consumer_cache_slot **ret_slot)
 {
-    struct consumer_cache_slot *slot = consumer_slot_find(ctx, stream_state(handle)->id, name);
+    struct consumer_cache_slot *slot =
+        consumer_slot_find(ctx, stream_handle_state(handle)->id, name);
     if (slot == NULL) {
         slot = choose_slot_to_reuse(ctx);
         TRY(load_slot(ctx, handle, name, slot));
@@ -92,7 +93,7 @@ enum err consumer_slot_open(struct consumer_apply_ctx *ctx, struct stream_open *
     return ERR_OK;
 }
 
-static enum err dispatch_consumer_op(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+static enum err dispatch_consumer_op(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
                                      const struct consumer_op *op)
 {
     struct consumer_cache_slot *slot;
@@ -124,7 +125,7 @@ static enum err dispatch_consumer_op(struct consumer_apply_ctx *ctx, struct stre
                                            : consumer_apply_ack(ctx, slot, op);
 }
 
-static enum err apply_consumer_op(void *self, struct stream_open *handle, uint8_t number,
+static enum err apply_consumer_op(void *self, struct stream_handle *handle, uint8_t number,
                                   struct bytes body, struct stream_result *result)
 {
     struct consumer_apply_ctx *ctx = self;
@@ -169,10 +170,10 @@ static enum err close_all_slots(void *self)
 
 enum err consumer_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
-    const struct stream_hooks hooks = {.operate = apply_consumer_op,
-                                       .needs = consumer_any_needs_message,
-                                       .finish = close_all_slots,
-                                       .again = consumer_restore_row};
+    const struct stream_consumer_hooks hooks = {.operate = apply_consumer_op,
+                                                .needs = consumer_any_needs_message,
+                                                .finish = close_all_slots,
+                                                .restore_row = consumer_restore_row};
     struct consumer_apply_ctx ctx = {.a = a};
     buf_init(&ctx.result, (size_t)2 * CONSUMER_CONFIG_MAX);
     enum err err = stream_apply(a, kind, body, &hooks, &ctx);

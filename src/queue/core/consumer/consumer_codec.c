@@ -86,7 +86,7 @@ bool consumer_config_is_valid(const struct consumer_config *config)
 {
     struct bytes rest = config->filters;
     struct bytes filter;
-    for (size_t count = 1; stream_list_next(&rest, &filter); count++) {
+    for (size_t count = 1; stream_filters_next(&rest, &filter); count++) {
         if (count > CONSUMER_FILTERS_MAX || !subject_is_filter(filter)) {
             return false;
         }
@@ -101,7 +101,7 @@ bool consumer_config_needs_level_4(const struct consumer_config *config)
     struct bytes rest = config->filters;
     struct bytes filter;
     size_t count = 0;
-    while (stream_list_next(&rest, &filter)) {
+    while (stream_filters_next(&rest, &filter)) {
         count++;
     }
     return count > CONSUMER_FILTERS_LEVEL_3 || config->backoff_count > CONSUMER_BACKOFF_LEVEL_3;
@@ -166,7 +166,7 @@ enum err consumer_write_batch_op(struct stream_batch *batch, uint64_t stream,
     }
     uint8_t number = (uint8_t)(STREAM_OP_CONSUMER + op->kind);
     enum err err = consumer_op_write(op, &body) == ERR_OK
-                       ? stream_write(batch, number, stream, buf_bytes(&body))
+                       ? stream_write_op(batch, number, stream, buf_bytes(&body))
                        : ERR_TOO_LARGE;
     if (is_large) {
         buf_done(&body);

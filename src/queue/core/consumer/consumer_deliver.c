@@ -58,7 +58,7 @@ static bool below_max_ack_pending(const struct delivery_batch *d)
 
 /* Records a delivery of the message. Returns false if the message exceeds the remaining byte
  * limit. */
-static bool record_delivery(struct delivery_batch *d, const struct stream_item *item,
+static bool record_delivery(struct delivery_batch *d, const struct stream_msg_meta *item,
                             struct consumer_page_entry *entry)
 {
     if (!consumer_charge_bytes(item, d->overhead, &d->bytes_left)) {
@@ -79,9 +79,9 @@ static bool record_delivery(struct delivery_batch *d, const struct stream_item *
 
 static enum err deliver_pending_entry(struct delivery_batch *d, struct consumer_page_entry *entry)
 {
-    struct stream_item item;
+    struct stream_msg_meta item;
     bool was_held = entry->state == CONSUMER_HELD;
-    enum err err = stream_peek(d->slot->handle, entry->seq, &item, NULL);
+    enum err err = stream_peek_message(d->slot->handle, entry->seq, &item, NULL);
     if (err == ERR_NOT_FOUND) {
         entry->state = CONSUMER_ENDED;
         return ERR_OK;
@@ -158,7 +158,7 @@ static uint32_t hash_ordering_key(struct bytes subject, uint64_t key_tokens)
     return (uint32_t)seed.k0 == 0 ? 1 : (uint32_t)seed.k0;
 }
 
-static enum err deliver_new_message(struct delivery_batch *d, const struct stream_item *item)
+static enum err deliver_new_message(struct delivery_batch *d, const struct stream_msg_meta *item)
 {
     struct consumer *consumer = &d->slot->consumer;
     struct consumer_page_entry entry = {.seq = item->sequence,
@@ -197,7 +197,7 @@ static enum err deliver_new_messages(struct delivery_batch *d, struct stream_cur
             *ret_stop = CONSUMER_STOP_PENDING;
             return ERR_OK;
         }
-        struct stream_item item;
+        struct stream_msg_meta item;
         enum err err = stream_cursor_next(search, &item);
         if (err != ERR_OK) {
             return consumer_search_end(search, err, &consumer->delivered, ret_stop);
@@ -215,7 +215,7 @@ static enum err deliver_new_messages(struct delivery_batch *d, struct stream_cur
 static void init_delivery_batch(struct delivery_batch *d, struct consumer_apply_ctx *ctx,
                                 struct consumer_cache_slot *slot, const struct consumer_op *op)
 {
-    size_t half = (stream_reply_room(slot->handle) / CONSUMER_DELIVERY_BYTES - 1) / 2;
+    size_t half = (stream_reply_capacity(slot->handle) / CONSUMER_DELIVERY_BYTES - 1) / 2;
     uint32_t most = half < CONSUMER_BATCH_MAX ? (uint32_t)half : CONSUMER_BATCH_MAX;
     d->a = ctx->a;
     d->slot = slot;
@@ -226,7 +226,7 @@ static void init_delivery_batch(struct delivery_batch *d, struct consumer_apply_
     d->bytes_left = op->bytes == 0 ? UINT64_MAX : op->bytes;
     d->is_too_large = false;
     d->is_truncated = false;
-    consumer_scan_init(&d->scan, ctx->a->txn, stream_state(slot->handle), &slot->consumer,
+    consumer_scan_init(&d->scan, ctx->a->txn, stream_handle_state(slot->handle), &slot->consumer,
                        ctx->a->time_ms);
 }
 
@@ -234,10 +234,10 @@ enum err consumer_deliver(struct consumer_apply_ctx *ctx, struct consumer_cache_
                           const struct consumer_op *op)
 {
     struct consumer *consumer = &slot->consumer;
-    const struct stream *stream = stream_state(slot->handle);
+    const struct stream *stream = stream_handle_state(slot->handle);
     bool has_time = ctx->delivery_cost < DELIVERY_BUDGET;
     struct consumer_pending_summary summary;
-    enum err err = stream_flush(slot->handle);
+    enum err err = stream_flush_cache(slot->handle);
     if (err == ERR_OK) {
         err = consumer_page_store(ctx->a, consumer, &slot->page);
     }
@@ -264,16 +264,16 @@ enum err consumer_deliver(struct consumer_apply_ctx *ctx, struct consumer_cache_
     enum consumer_stop_reason stop = CONSUMER_STOP_COUNT;
     struct stream_cursor search;
     consumer_search_begin(&search, ctx->a->txn, stream, consumer, consumer->delivered.seq, op->seq);
-    uint32_t rows = has_time ? search.effort : CHEAP_SEARCH_ROWS;
-    search.effort = rows;
+    uint32_t rows = has_time ? search.budget : CHEAP_SEARCH_ROWS;
+    search.budget = rows;
     if (err == ERR_OK) {
         err = deliver_new_messages(&d, &search, &stop);
     }
-    ctx->delivery_cost += summary.cost + (uint64_t)(rows - search.effort) * CONSUMER_ROW_COST;
+    ctx->delivery_cost += summary.cost + (uint64_t)(rows - search.budget) * CONSUMER_ROW_COST;
     consumer_scan_done(&d.scan);
-    slot->is_dirty |=
-        consumer->delivered.seq != seq_before || consumer->interior_removals != stream->erased;
-    consumer->interior_removals = stream->erased;
+    slot->is_dirty |= consumer->delivered.seq != seq_before ||
+                      consumer->interior_removals != stream->interior_removals;
+    consumer->interior_removals = stream->interior_removals;
     ctx->outcome->value = stop;
     return err;
 }

@@ -10,7 +10,7 @@
 enum {
     FILTER_PREFIX_MAX = 200,
     FILTER_SUFFIX = 1 + 8 + 2,
-    COST_OF_FILTER = 2, /* this and the next two are costs passed to stream_spend */
+    COST_OF_FILTER = 2, /* this and the next two are costs passed to stream_spend_budget */
     COST_OF_STATE = 12,
     COST_OF_PAGE = 20
 };
@@ -56,7 +56,7 @@ enum err consumer_index_add(struct consumer_apply_ctx *ctx, const struct consume
     struct apply *a = ctx->a;
     struct bytes rest = filters_or_all(&consumer->config);
     struct bytes filter;
-    for (uint16_t place = 0; stream_list_next(&rest, &filter); place++) {
+    for (uint16_t place = 0; stream_filters_next(&rest, &filter); place++) {
         ctx->admin_rows += CONSUMER_WRITE_ROWS;
         struct writer w = writer_from_start(a->record);
         write_u8(&w, CONSUMER_ROW_VERSION);
@@ -75,7 +75,7 @@ enum err consumer_index_remove(struct consumer_apply_ctx *ctx, const struct cons
     struct bytes rest = filters_or_all(&consumer->config);
     struct bytes filter;
     enum err err = ERR_OK;
-    for (uint16_t place = 0; err == ERR_OK && stream_list_next(&rest, &filter); place++) {
+    for (uint16_t place = 0; err == ERR_OK && stream_filters_next(&rest, &filter); place++) {
         struct consumer_row_key key;
         ctx->admin_rows += CONSUMER_WRITE_ROWS;
         err = table_delete(ctx->a->txn, TABLE_CONSUMERS,
@@ -149,7 +149,7 @@ enum err consumer_index_overlaps(struct consumer_apply_ctx *ctx, uint64_t stream
     struct overlap_search search = {.name = config->name};
     struct bytes rest = filters_or_all(config);
     enum err err = ERR_OK;
-    while (err == ERR_OK && stream_list_next(&rest, &search.filter)) {
+    while (err == ERR_OK && stream_filters_next(&rest, &search.filter)) {
         err = find_overlapping_filter(ctx->a->txn, stream, &search);
     }
     ctx->admin_rows += search.rows;
@@ -158,7 +158,7 @@ enum err consumer_index_overlaps(struct consumer_apply_ctx *ctx, uint64_t stream
 
 struct interest_query {
     struct consumer_apply_ctx *ctx;
-    struct stream_open *handle;
+    struct stream_handle *handle;
     const struct stream *stream;
     uint64_t seq;
     struct bytes subject;
@@ -180,12 +180,12 @@ static enum err consumer_still_needs(const struct interest_query *query, struct 
     struct consumer consumer;
     struct consumer_pending_page page;
     page.count = 0;
-    stream_spend(query->handle, COST_OF_STATE);
+    stream_spend_budget(query->handle, COST_OF_STATE);
     enum err err = consumer_state_get(a->txn, query->stream->id, name, &consumer);
     if (err != ERR_OK || query->seq > consumer.delivered.seq) {
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
     }
-    stream_spend(query->handle, query->seq > consumer.floor.seq ? COST_OF_PAGE : 0);
+    stream_spend_budget(query->handle, query->seq > consumer.floor.seq ? COST_OF_PAGE : 0);
     return consumer_page_find(a->txn, NULL, &consumer, &page, query->seq, &entry);
 }
 
@@ -193,7 +193,7 @@ static enum err check_row_interest(const struct interest_query *query, struct by
 {
     struct bytes filter;
     struct bytes name;
-    stream_spend(query->handle, COST_OF_FILTER);
+    stream_spend_budget(query->handle, COST_OF_FILTER);
     enum err err = read_filter_row(value, &filter, &name);
     if (err != ERR_OK || !subject_matches(filter, query->subject)) {
         return err;
@@ -243,10 +243,10 @@ static enum err check_prefix_interest(const struct interest_query *query, struct
     return check_range_interest(query, prefix, prefix, middle);
 }
 
-enum err consumer_any_needs_message(void *self, struct stream_open *handle, uint64_t sequence,
+enum err consumer_any_needs_message(void *self, struct stream_handle *handle, uint64_t sequence,
                                     struct bytes subject, bool *ret_needed)
 {
-    struct interest_query query = {self, handle, stream_state(handle), sequence, subject};
+    struct interest_query query = {self, handle, stream_handle_state(handle), sequence, subject};
     struct filter_prefix prefix = {0};
     struct bytes rest = subject;
     enum err err;

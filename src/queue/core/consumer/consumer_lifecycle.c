@@ -12,43 +12,44 @@ enum {
 uint64_t consumer_memory_weight(const struct consumer_config *config)
 {
     return OWN_WEIGHT + config->name.len + config->deliver_group.len +
-           stream_list_weight(config->filters) + stream_list_weight(config->deliver_subject);
+           stream_filters_weight(config->filters) + stream_filters_weight(config->deliver_subject);
 }
 
-static enum err check_memory_limit(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+static enum err check_memory_limit(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
                                    uint64_t before, const struct consumer_config *config)
 {
-    enum err err = stream_weigh_consumer(handle, before, consumer_memory_weight(config));
+    enum err err = stream_charge_consumer_memory(handle, before, consumer_memory_weight(config));
     ctx->outcome->verdict = err == ERR_FULL ? CONSUMER_TOO_HEAVY : CONSUMER_DONE;
     return err == ERR_FULL ? ERR_OK : err;
 }
 
-static bool retention_uses_consumers(const struct stream_open *handle)
+static bool retention_uses_consumers(const struct stream_handle *handle)
 {
-    return stream_rules(handle)->retention != STREAM_LIMITS;
+    return stream_handle_config(handle)->retention != STREAM_LIMITS;
 }
 
 /* Under interest retention, removes the messages that are no longer needed after a consumer was
  * deleted or its filters changed. A work queue keeps such messages for a future consumer. */
-static enum err remove_unneeded_messages(struct stream_open *handle)
+static enum err remove_unneeded_messages(struct stream_handle *handle)
 {
-    const struct stream *stream = stream_state(handle);
-    bool by_interest = stream_rules(handle)->retention == STREAM_INTEREST;
-    return by_interest && stream->messages > 0 ? stream_review(handle, stream->first, stream->last)
-                                               : ERR_OK;
+    const struct stream *stream = stream_handle_state(handle);
+    bool by_interest = stream_handle_config(handle)->retention == STREAM_INTEREST;
+    return by_interest && stream->messages > 0
+               ? stream_recheck_interest(handle, stream->first, stream->last)
+               : ERR_OK;
 }
 
 /* Checks a configuration against the rules for consumers of a work queue, and sets the verdict on a
  * violation. `others` is the number of the stream's consumers with other names. */
-static enum err check_work_queue_rules(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+static enum err check_work_queue_rules(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
                                        const struct consumer_config *config, uint64_t others)
 {
     enum consumer_result_code *verdict = &ctx->outcome->verdict;
-    if (stream_rules(handle)->retention != STREAM_WORK_QUEUE) {
+    if (stream_handle_config(handle)->retention != STREAM_WORK_QUEUE) {
         return ERR_OK;
     }
     bool overlaps = false;
-    enum err err = consumer_index_overlaps(ctx, stream_state(handle)->id, config, &overlaps);
+    enum err err = consumer_index_overlaps(ctx, stream_handle_state(handle)->id, config, &overlaps);
     if (config->acks != CONSUMER_ACKS_EXPLICIT) {
         *verdict = CONSUMER_QUEUE_NEEDS_ACKS;
     } else if (others > 0 && config->filters.len == 0) {
@@ -71,7 +72,7 @@ struct start_seq_search {
     /* Start position if nothing matches. It is fixed when the search begins, so messages published
      * during the search are not skipped. */
     uint64_t none;
-    struct stream_last_search last;
+    struct stream_subject_search last;
 };
 
 static void start_search_read(struct bytes from, const struct stream *stream,
@@ -92,8 +93,8 @@ static void start_search_read(struct bytes from, const struct stream *stream,
 
 /* Marks a PUT as unfinished and encodes its continuation, including the search progress. If that
  * does not fit in the reply, the original operation is retried unchanged. */
-static enum err encode_put_continuation(struct consumer_apply_ctx *ctx, struct stream_open *handle,
-                                        struct consumer_op op,
+static enum err encode_put_continuation(struct consumer_apply_ctx *ctx,
+                                        struct stream_handle *handle, struct consumer_op op,
                                         const struct start_seq_search *search)
 {
     struct writer w = writer_from_start(ctx->a->record);
@@ -107,25 +108,25 @@ static enum err encode_put_continuation(struct consumer_apply_ctx *ctx, struct s
     if (err == ERR_OK) {
         err = consumer_op_write(&op, &ctx->result);
     }
-    if (ctx->result.len > stream_reply_room(handle)) {
+    if (ctx->result.len > stream_reply_capacity(handle)) {
         buf_clear(&ctx->result);
     }
     return err;
 }
 
-static enum err find_last_matching_seq(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+static enum err find_last_matching_seq(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
                                        const struct consumer_op *op, uint64_t *ret_seq)
 {
-    const struct stream *stream = stream_state(handle);
+    const struct stream *stream = stream_handle_state(handle);
     struct bytes rest = op->config->filters.len > 0 ? op->config->filters : BYTES_LITERAL(">");
     struct bytes filter;
     struct start_seq_search search;
     enum err err = ERR_OK;
     start_search_read(op->search, stream, &search);
     search.last.rows = STREAM_STEP_ROWS;
-    for (uint64_t i = 0; err == ERR_OK && stream_list_next(&rest, &filter); i++) {
+    for (uint64_t i = 0; err == ERR_OK && stream_filters_next(&rest, &filter); i++) {
         if (i == search.filters) {
-            err = stream_last_of(ctx->a->txn, stream, filter, &search.last);
+            err = stream_search_last_seq(ctx->a->txn, stream, filter, &search.last);
             search.filters += err == ERR_OK ? 1 : 0;
         }
     }
@@ -141,10 +142,10 @@ static enum err find_last_per_subject_start(struct consumer_apply_ctx *ctx,
                                             const struct consumer *consumer, uint64_t *ret_seq)
 {
     struct stream_cursor search;
-    struct stream_item item;
+    struct stream_msg_meta item;
     consumer_search_begin(&search, ctx->a->txn, stream, consumer, 0, 0);
     enum err err = stream_cursor_next(&search, &item);
-    ctx->admin_rows += SEEK_ROWS + 2 * (CONSUMER_SEARCH_ROWS - search.effort);
+    ctx->admin_rows += SEEK_ROWS + 2 * (CONSUMER_SEARCH_ROWS - search.budget);
     if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
         return err;
     }
@@ -152,13 +153,13 @@ static enum err find_last_per_subject_start(struct consumer_apply_ctx *ctx,
     return ERR_OK;
 }
 
-static enum err choose_start_position(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+static enum err choose_start_position(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
                                       const struct consumer_op *op, struct consumer *consumer)
 {
-    const struct stream *stream = stream_state(handle);
+    const struct stream *stream = stream_handle_state(handle);
     const struct consumer_config *config = &consumer->config;
     uint64_t next = stream->first;
-    enum err err = stream_flush(handle);
+    enum err err = stream_flush_cache(handle);
     TRY(err);
     switch (config->start) {
     case CONSUMER_START_ALL:
@@ -174,7 +175,7 @@ static enum err choose_start_position(struct consumer_apply_ctx *ctx, struct str
         break;
     case CONSUMER_START_TIME:
         ctx->admin_rows += SEEK_ROWS;
-        err = stream_first_at(ctx->a->txn, stream, config->start_time_ns, &next);
+        err = stream_first_seq_at_time(ctx->a->txn, stream, config->start_time_ns, &next);
         break;
     case CONSUMER_START_LAST_PER_SUBJECT:
         consumer->lasts_upto = stream->messages > stream->subjects ? stream->last : 0;
@@ -186,7 +187,7 @@ static enum err choose_start_position(struct consumer_apply_ctx *ctx, struct str
     return err;
 }
 
-static enum err store_consumer_rows(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+static enum err store_consumer_rows(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
                                     const struct consumer *consumer, struct bytes config_row)
 {
     struct apply *a = ctx->a;
@@ -200,13 +201,13 @@ static enum err store_consumer_rows(struct consumer_apply_ctx *ctx, struct strea
     return consumer_state_put(a, consumer);
 }
 
-static enum err create_consumer(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+static enum err create_consumer(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
                                 const struct consumer_op *op, struct bytes config_row)
 {
     struct apply *a = ctx->a;
     const struct consumer_config *config = op->config;
-    const struct stream *stream = stream_state(handle);
-    uint64_t most = stream_rules(handle)->max_consumers;
+    const struct stream *stream = stream_handle_state(handle);
+    uint64_t most = stream_handle_config(handle)->max_consumers;
     struct consumer_totals totals;
     TRY(consumer_totals_get(a->txn, stream->id, &totals));
     if (totals.count >= CONSUMER_PER_STREAM_MAX || (most > 0 && totals.count >= most)) {
@@ -223,7 +224,7 @@ static enum err create_consumer(struct consumer_apply_ctx *ctx, struct stream_op
                                 .version = 1,
                                 .created_ms = a->time_ms,
                                 .config = *config,
-                                .interior_removals = stream->erased,
+                                .interior_removals = stream->interior_removals,
                                 .pause_until_ns = op->pause_until_ns,
                                 .is_cursor = has_no_acks && !config->is_durable &&
                                              !retention_uses_consumers(handle),
@@ -271,7 +272,7 @@ static __attribute__((noinline)) enum err update_consumer(struct consumer_apply_
                                                           const struct consumer_config *config,
                                                           struct bytes config_row)
 {
-    struct stream_open *handle = slot->handle;
+    struct stream_handle *handle = slot->handle;
     enum consumer_immutable_field fixed = changed_immutable_field(&slot->consumer.config, config);
     if (fixed != CONSUMER_FIXED_NOTHING) {
         ctx->outcome->verdict = CONSUMER_FIXED;
@@ -300,7 +301,7 @@ static __attribute__((noinline)) enum err update_consumer(struct consumer_apply_
     return has_other_filters ? remove_unneeded_messages(handle) : ERR_OK;
 }
 
-enum err consumer_create_or_update(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+enum err consumer_create_or_update(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
                                    const struct consumer_op *op, struct bytes config_row)
 {
     struct consumer_op_outcome *outcome = ctx->outcome;
@@ -334,7 +335,7 @@ enum err consumer_create_or_update(struct consumer_apply_ctx *ctx, struct stream
 enum err consumer_delete(struct consumer_apply_ctx *ctx, struct consumer_cache_slot *slot)
 {
     struct apply *a = ctx->a;
-    struct stream_open *handle = slot->handle;
+    struct stream_handle *handle = slot->handle;
     const struct consumer *consumer = &slot->consumer;
     struct consumer_row_key key_buffer;
     struct consumer_totals totals;
@@ -342,7 +343,7 @@ enum err consumer_delete(struct consumer_apply_ctx *ctx, struct consumer_cache_s
     TRY(consumer_totals_get(a->txn, consumer->stream, &totals));
     totals.count--;
     TRY(consumer_totals_put(a, consumer->stream, &totals));
-    TRY(stream_weigh_consumer(handle, consumer_memory_weight(&consumer->config), 0));
+    TRY(stream_charge_consumer_memory(handle, consumer_memory_weight(&consumer->config), 0));
     TRY(consumer_pages_delete(a, consumer, &ctx->admin_rows));
     if (retention_uses_consumers(handle)) {
         TRY(consumer_index_remove(ctx, consumer));

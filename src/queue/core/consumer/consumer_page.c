@@ -265,13 +265,13 @@ enum err consumer_page_append(struct apply *a, const struct consumer *consumer,
     return ERR_OK;
 }
 
-enum err consumer_pages_discard_below(struct stream_open *handle, struct consumer *consumer,
+enum err consumer_pages_discard_below(struct stream_handle *handle, struct consumer *consumer,
                                       uint64_t below)
 {
     struct consumer_row_key key;
     struct bytes prefix = bytes_of(page_key(&key, consumer, 0).data, PAGE_PREFIX);
     consumer->pages_from = below;
-    return stream_consumer_garbage_below(handle, prefix, below);
+    return stream_discard_rows_below(handle, prefix, below);
 }
 
 /* Also deletes the pages already marked as garbage, so that a backup never contains pages without

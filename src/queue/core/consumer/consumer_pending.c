@@ -87,7 +87,7 @@ void consumer_scan_done(struct consumer_pending_scan *scan)
 
 static bool may_have_deleted_msgs(const struct consumer_pending_scan *scan)
 {
-    return scan->consumer->interior_removals != scan->stream->erased;
+    return scan->consumer->interior_removals != scan->stream->interior_removals;
 }
 
 bool consumer_page_needs_scan(const struct consumer_pending_scan *scan,
@@ -103,10 +103,10 @@ static enum err is_still_stored(struct consumer_pending_scan *scan, uint64_t seq
 {
     if (scan->live_seq == 0 || (seq > scan->live_seq && seq - scan->live_seq > STREAM_RANGE)) {
         stream_cursor_init(&scan->cursor, scan->txn, scan->stream,
-                           &(struct stream_choice){.from = seq});
+                           &(struct stream_selection){.from = seq});
     }
     while (scan->live_seq < seq) {
-        struct stream_item item;
+        struct stream_msg_meta item;
         enum err err = stream_cursor_next(&scan->cursor, &item);
         TRY(err_ignore(err, ERR_NOT_FOUND));
         scan->live_seq = err == ERR_OK ? item.sequence : UINT64_MAX;
@@ -245,9 +245,9 @@ enum err consumer_get_status(struct table_txn *view, const struct consumer *cons
     if (!summary.status.can_deliver && !summary.status.is_full &&
         consumer->delivered.seq < stream.last) {
         struct stream_cursor search;
-        struct stream_item item;
+        struct stream_msg_meta item;
         consumer_search_begin(&search, view, &stream, consumer, consumer->delivered.seq, 0);
-        search.effort = STATUS_SCAN_ROWS;
+        search.budget = STATUS_SCAN_ROWS;
         err = stream_cursor_next(&search, &item);
         if (err != ERR_OK && err != ERR_INCOMPLETE && err != ERR_NOT_FOUND) {
             return err;
@@ -263,7 +263,7 @@ enum err consumer_next_msg_time(struct table_txn *view, const struct consumer *c
 {
     struct stream stream;
     struct stream_cursor search;
-    struct stream_item item;
+    struct stream_msg_meta item;
     TRY(stream_get(view, consumer->stream, &stream));
     consumer_search_begin(&search, view, &stream, consumer, after, 0);
     TRY(stream_cursor_next(&search, &item));
@@ -288,7 +288,7 @@ enum err consumer_pending_get(struct table_txn *view, const struct consumer *con
                               struct consumer_pending_msg *ret_pending)
 {
     struct stream stream;
-    struct stream_item item;
+    struct stream_msg_meta item;
     struct consumer_page_entry *entry;
     struct consumer_pending_page page;
     page.count = 0;
@@ -297,7 +297,7 @@ enum err consumer_pending_get(struct table_txn *view, const struct consumer *con
         return ERR_NOT_FOUND;
     }
     TRY(stream_get(view, consumer->stream, &stream));
-    TRY(stream_item_get(view, &stream, seq, &item));
+    TRY(stream_msg_meta_get(view, &stream, seq, &item));
     *ret_pending = entry_to_pending_msg(consumer, entry);
     return ERR_OK;
 }

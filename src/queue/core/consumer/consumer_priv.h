@@ -110,7 +110,8 @@ ERR_CHECKED enum err consumer_search_end(const struct stream_cursor *cursor, enu
                                          enum consumer_stop_reason *ret_stop);
 /* Subtracts the message's size plus `overhead` from *bytes_left. Returns false if the message does
  * not fit. */
-bool consumer_charge_bytes(const struct stream_item *item, uint32_t overhead, uint64_t *bytes_left);
+bool consumer_charge_bytes(const struct stream_msg_meta *item, uint32_t overhead,
+                           uint64_t *bytes_left);
 
 /* ---- consumer_page.c ---- */
 
@@ -183,7 +184,7 @@ ERR_CHECKED enum err consumer_page_append(struct apply *a, const struct consumer
                                           struct consumer_pending_page *page,
                                           const struct consumer_page_entry *entry);
 /* Marks the pages whose `top` is less than `below` as garbage. Lookups skip them from now on. */
-ERR_CHECKED enum err consumer_pages_discard_below(struct stream_open *handle,
+ERR_CHECKED enum err consumer_pages_discard_below(struct stream_handle *handle,
                                                   struct consumer *consumer, uint64_t below);
 /* Deletes all of the consumer's pages, and adds the cost in rows to *rows. */
 ERR_CHECKED enum err consumer_pages_delete(struct apply *a, const struct consumer *consumer,
@@ -261,7 +262,7 @@ struct consumer_position consumer_ack_floor(const struct consumer *consumer,
 
 /* A consumer cached in memory while a Raft entry is applied. */
 struct consumer_cache_slot {
-    struct stream_open *handle; /* the consumer's stream; NULL if the slot is free */
+    struct stream_handle *handle; /* the consumer's stream; NULL if the slot is free */
     uint64_t used;
     bool is_dirty;
     struct buf config_row; /* the encoded configuration, which consumer.config points into */
@@ -290,8 +291,9 @@ struct consumer_cache_slot *consumer_slot_find(struct consumer_apply_ctx *ctx, u
                                                struct bytes name);
 /* Loads a consumer into a cache slot, which is valid until the next slot is opened. Returns
  * ERR_NOT_FOUND if the consumer does not exist. */
-ERR_CHECKED enum err consumer_slot_open(struct consumer_apply_ctx *ctx, struct stream_open *handle,
-                                        struct bytes name, struct consumer_cache_slot **ret_slot);
+ERR_CHECKED enum err consumer_slot_open(struct consumer_apply_ctx *ctx,
+                                        struct stream_handle *handle, struct bytes name,
+                                        struct consumer_cache_slot **ret_slot);
 /* Writes the cached consumer's changes and makes the slot available for reuse. */
 ERR_CHECKED enum err consumer_slot_close(struct consumer_apply_ctx *ctx,
                                          struct consumer_cache_slot *slot);
@@ -307,22 +309,22 @@ ERR_CHECKED enum err consumer_index_remove(struct consumer_apply_ctx *ctx,
 ERR_CHECKED enum err consumer_index_overlaps(struct consumer_apply_ctx *ctx, uint64_t stream,
                                              const struct consumer_config *config,
                                              bool *ret_overlaps);
-/* Implements stream_hooks.needs: determines whether any consumer still needs the message. `self` is
- * the struct consumer_apply_ctx. */
-ERR_CHECKED enum err consumer_any_needs_message(void *self, struct stream_open *handle,
+/* Implements stream_consumer_hooks.needs: determines whether any consumer still needs the message.
+ * `self` is the struct consumer_apply_ctx. */
+ERR_CHECKED enum err consumer_any_needs_message(void *self, struct stream_handle *handle,
                                                 uint64_t sequence, struct bytes subject,
                                                 bool *ret_needed);
 
 /* ---- consumer_restore.c ---- */
 
-/* Implements stream_hooks.restore_row: restores one consumer row from a backup. */
-ERR_CHECKED enum err consumer_restore_row(void *self, struct stream_open *handle, struct bytes key,
-                                          struct bytes value);
+/* Implements stream_consumer_hooks.restore_row: restores one consumer row from a backup. */
+ERR_CHECKED enum err consumer_restore_row(void *self, struct stream_handle *handle,
+                                          struct bytes key, struct bytes value);
 
 /* ---- the operations: each fills in ctx->outcome ---- */
 
 ERR_CHECKED enum err consumer_create_or_update(struct consumer_apply_ctx *ctx,
-                                               struct stream_open *handle,
+                                               struct stream_handle *handle,
                                                const struct consumer_op *op,
                                                struct bytes config_row);
 ERR_CHECKED enum err consumer_delete(struct consumer_apply_ctx *ctx,

@@ -209,23 +209,23 @@ enum err consumer_total_in_stream(struct table_txn *view, uint64_t stream, uint6
     return ERR_OK;
 }
 
-static struct stream_choice selection_after_seq(const struct consumer *consumer, uint64_t after,
-                                                uint64_t to)
+static struct stream_selection selection_after_seq(const struct consumer *consumer, uint64_t after,
+                                                   uint64_t to)
 {
-    return (struct stream_choice){.filters = consumer->config.filters,
-                                  .from = after + 1,
-                                  .to = to != 0 ? to : consumer->none_after,
-                                  .lasts_to =
-                                      after < consumer->lasts_upto ? consumer->lasts_upto : 0};
+    return (struct stream_selection){.filters = consumer->config.filters,
+                                     .from = after + 1,
+                                     .to = to != 0 ? to : consumer->none_after,
+                                     .lasts_to =
+                                         after < consumer->lasts_upto ? consumer->lasts_upto : 0};
 }
 
 void consumer_search_begin(struct stream_cursor *cursor, struct table_txn *txn,
                            const struct stream *stream, const struct consumer *consumer,
                            uint64_t after, uint64_t to)
 {
-    struct stream_choice selection = selection_after_seq(consumer, after, to);
+    struct stream_selection selection = selection_after_seq(consumer, after, to);
     stream_cursor_init(cursor, txn, stream, &selection);
-    cursor->effort = CONSUMER_SEARCH_ROWS;
+    cursor->budget = CONSUMER_SEARCH_ROWS;
 }
 
 enum err consumer_search_end(const struct stream_cursor *cursor, enum err err,
@@ -242,7 +242,8 @@ enum err consumer_search_end(const struct stream_cursor *cursor, enum err err,
     return ERR_OK;
 }
 
-bool consumer_charge_bytes(const struct stream_item *item, uint32_t overhead, uint64_t *bytes_left)
+bool consumer_charge_bytes(const struct stream_msg_meta *item, uint32_t overhead,
+                           uint64_t *bytes_left)
 {
     uint64_t size = (uint64_t)item->size - STREAM_STORED_HEAD + overhead;
     if (size > *bytes_left) {
@@ -263,7 +264,7 @@ enum err consumer_cursor_fetch(struct table_txn *view, const struct consumer *co
     fetch->stop = CONSUMER_STOP_COUNT;
     enum err err = ERR_OK;
     for (fetch->taken = 0; fetch->taken < fetch->count; fetch->taken++) {
-        struct stream_item item;
+        struct stream_msg_meta item;
         err = stream_cursor_next(&search, &item);
         if (err != ERR_OK) {
             return consumer_search_end(&search, err, cursor, &fetch->stop);
@@ -290,9 +291,9 @@ static enum err count_matching_between(struct table_txn *view, const struct stre
     enum err err = ERR_NOT_FOUND;
     if (after < to) {
         struct stream_cursor search;
-        struct stream_item item;
+        struct stream_msg_meta item;
         consumer_search_begin(&search, view, stream, consumer, after, to);
-        search.effort = UINT32_MAX;
+        search.budget = UINT32_MAX;
         while ((err = stream_cursor_next(&search, &item)) == ERR_OK) {
             count++;
         }
@@ -314,8 +315,9 @@ static bool count_cache_matches(const struct consumer_count_cache *cache,
 static bool count_cache_is_stale(const struct consumer_count_cache *cache,
                                  const struct stream *stream, const struct consumer *consumer)
 {
-    bool front_came = cache->front_removals != stream->cut && stream->first > cache->after + 1;
-    bool hole_came = cache->interior_removals != stream->erased;
+    bool front_came =
+        cache->front_removals != stream->front_removals && stream->first > cache->after + 1;
+    bool hole_came = cache->interior_removals != stream->interior_removals;
     /* A new message replaces the previous last message of its subject, which changes the count for
      * a last-per-subject consumer. */
     bool lasts_changed = cache->after < consumer->lasts_upto && cache->last != stream->last;
@@ -347,8 +349,8 @@ static enum err count_cache_advance(struct table_txn *view, const struct stream 
         .wanted = holds ? cache->wanted - min_u64(passed, cache->wanted) : 0,
         .taken = consumer->taken,
         .last = stream->last,
-        .front_removals = stream->cut,
-        .interior_removals = stream->erased,
+        .front_removals = stream->front_removals,
+        .interior_removals = stream->interior_removals,
         .counted = cache->counted,
         .has_counted = is_same && cache->has_counted,
         .is_partial = holds && cache->is_partial,
@@ -363,17 +365,18 @@ static enum err count_cache_extend(struct table_txn *view, const struct stream *
                                    const struct consumer *consumer,
                                    struct consumer_count_cache *cache)
 {
-    struct stream_choice selection = selection_after_seq(consumer, cache->upto, 0);
+    struct stream_selection selection = selection_after_seq(consumer, cache->upto, 0);
     uint64_t count = 0;
     enum err err = ERR_OK;
     selection.max_rows = STREAM_STEP_ROWS;
     if (selection.from <= stream->last) {
-        err = cache->is_partial ? ERR_INCOMPLETE : stream_count(view, stream, &selection, &count);
+        err = cache->is_partial ? ERR_INCOMPLETE
+                                : stream_count_messages(view, stream, &selection, &count);
     }
     uint64_t upto = stream->last;
     if (err == ERR_INCOMPLETE) {
         struct stream_cursor search;
-        struct stream_item item;
+        struct stream_msg_meta item;
         consumer_search_begin(&search, view, stream, consumer, cache->upto, 0);
         while ((err = stream_cursor_next(&search, &item)) == ERR_OK) {
             count++;

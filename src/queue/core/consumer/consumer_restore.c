@@ -72,11 +72,11 @@ static enum err restore_staged_state(struct apply *a, struct bytes name, struct 
     return check_row_absent(a->txn, staging_key_by_id(&key, consumer));
 }
 
-static enum err restore_consumer(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+static enum err restore_consumer(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
                                  struct bytes key, struct bytes config_row)
 {
     struct apply *a = ctx->a;
-    struct consumer consumer = {.stream = stream_state(handle)->id};
+    struct consumer consumer = {.stream = stream_handle_state(handle)->id};
     struct bytes name = bytes_from(key, CONSUMER_KEY_HEAD);
     TRY(restore_staged_state(a, name, &consumer));
     if (config_row.len > CONSUMER_CONFIG_MAX ||
@@ -86,8 +86,8 @@ static enum err restore_consumer(struct consumer_apply_ctx *ctx, struct stream_o
         return ERR_CORRUPT;
     }
     TRY(table_put(a->txn, TABLE_CONSUMERS, key, config_row));
-    TRY(stream_weigh_consumer(handle, 0, consumer_memory_weight(&consumer.config)));
-    if (stream_rules(handle)->retention != STREAM_LIMITS) {
+    TRY(stream_charge_consumer_memory(handle, 0, consumer_memory_weight(&consumer.config)));
+    if (stream_handle_config(handle)->retention != STREAM_LIMITS) {
         TRY(consumer_index_add(ctx, &consumer));
     }
     TRY(add_to_consumer_totals(a, consumer.stream, 1, consumer.id));
@@ -134,13 +134,13 @@ static enum err restore_pending_page(struct apply *a, uint64_t stream, struct by
     return stage_highest_pending(a, &consumer, name, highest);
 }
 
-static enum err stage_state_row(struct apply *a, struct stream_open *handle, struct bytes name,
+static enum err stage_state_row(struct apply *a, struct stream_handle *handle, struct bytes name,
                                 struct bytes value)
 {
     struct consumer_row_key key;
-    uint64_t stream = stream_state(handle)->id;
-    TRY(stream_consumer_garbage(handle, STAGING_STATE));
-    TRY(stream_consumer_garbage(handle, STAGING_NAME));
+    uint64_t stream = stream_handle_state(handle)->id;
+    TRY(stream_discard_consumer_rows(handle, STAGING_STATE));
+    TRY(stream_discard_consumer_rows(handle, STAGING_NAME));
     return table_put(a->txn, TABLE_CONSUMERS, consumer_make_key(&key, stream, STAGING_STATE, name),
                      value);
 }
@@ -153,7 +153,7 @@ static enum err restore_totals_row(struct apply *a, uint64_t stream, struct byte
                : ERR_CORRUPT;
 }
 
-static enum err restore_row_by_kind(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+static enum err restore_row_by_kind(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
                                     struct bytes key, struct bytes value)
 {
     struct apply *a = ctx->a;
@@ -163,9 +163,9 @@ static enum err restore_row_by_kind(struct consumer_apply_ctx *ctx, struct strea
     case CONSUMER_ROW_CONFIG:
         return restore_consumer(ctx, handle, key, value);
     case CONSUMER_ROW_TOTALS:
-        return restore_totals_row(a, stream_state(handle)->id, value);
+        return restore_totals_row(a, stream_handle_state(handle)->id, value);
     case CONSUMER_ROW_PAGE:
-        return restore_pending_page(a, stream_state(handle)->id, key, value);
+        return restore_pending_page(a, stream_handle_state(handle)->id, key, value);
     case CONSUMER_ROW_FILTER:
     case STAGING_STATE:
     case STAGING_NAME:
@@ -175,7 +175,7 @@ static enum err restore_row_by_kind(struct consumer_apply_ctx *ctx, struct strea
     }
 }
 
-enum err consumer_restore_row(void *self, struct stream_open *handle, struct bytes key,
+enum err consumer_restore_row(void *self, struct stream_handle *handle, struct bytes key,
                               struct bytes value)
 {
     enum err err = key.len <= CONSUMER_KEY_HEAD + CONSUMER_NAME_MAX

@@ -14,7 +14,7 @@ static const struct machine_kind STREAMS[] = {
     {STREAM_CMD_FORGET, 2, "stream_forget", consumer_apply, NULL},
     {STREAM_CMD_BATCH, 2, "stream_batch", consumer_apply, NULL},
     {STREAM_CMD_AGAIN, 2, "stream_again", consumer_apply, consumer_apply},
-    {STREAM_CMD_MESSAGE_AGAIN, 2, "stream_message_again", consumer_apply, consumer_apply},
+    {STREAM_CMD_RESTORE_MESSAGE, 2, "stream_message_again", consumer_apply, consumer_apply},
 };
 
 _Static_assert(STREAM_STORED_MAX + 64 <= RESTORE_BODY_MAX, "the largest message can be restored");
@@ -24,7 +24,7 @@ static enum err encode_queue_row(struct restore_rows *rows, enum table_id table,
 {
     uint32_t weight = 0;
     if (table >= TABLE_STREAM_NAMES && table <= TABLE_CONSUMERS) {
-        TRY(stream_again_encode(table, key, value, &rows->body, &weight));
+        TRY(stream_restore_row_encode(table, key, value, &rows->body, &weight));
     }
     if (weight > 0) {
         rows->count += weight - 1; /* the caller counts the command as one more row */
@@ -41,9 +41,9 @@ static enum err encode_queue_row(struct restore_rows *rows, enum table_id table,
 
 static const struct machine_hooks HOOKS = {
     .encode_row = encode_queue_row,
-    .encode_message = stream_message_again_encode,
-    .message_kind = STREAM_CMD_MESSAGE_AGAIN,
-    .count_streams = stream_entry_count,
+    .encode_message = stream_restore_message_encode,
+    .message_kind = STREAM_CMD_RESTORE_MESSAGE,
+    .count_streams = stream_directory_count,
 };
 
 const struct machine_subsystem QUEUE_MACHINE = {

@@ -17,7 +17,7 @@
  *      removed).
  *   2. Stream IDs are never reused, and neither are the sequence numbers within a stream.
  *   3. The work per Raft entry is bounded. Remaining work is done by periodic tick operations
- *      (stream_due), or by proposing the operation again (stream_result.again).
+ *      (stream_next_tick_time), or by proposing the operation again (stream_result.again).
  *   4. A message's timestamp is that of its Raft entry, increased by a microsecond where needed to
  *      keep timestamps rising.
  *
@@ -37,7 +37,7 @@ enum {
     STREAM_CMD_BATCH = 0x1805, /* goes to a data group */
     /* this and the next command are used in restores and have no reply */
     STREAM_CMD_AGAIN = 0x1806,
-    STREAM_CMD_MESSAGE_AGAIN = 0x1807
+    STREAM_CMD_RESTORE_MESSAGE = 0x1807
 };
 
 enum {
@@ -105,8 +105,9 @@ struct stream_result {
     uint16_t error;  /* 0 on success; otherwise a JetStream err_code, and nothing was changed */
     uint16_t status; /* on error, JetStream's matching `code` (400, 404, 500, 503) */
     bool flag;       /* meaning depends on the operation */
-    bool again;      /* the Raft entry's work budget ran out; continue with stream_write_again */
-    uint64_t value;  /* meaning depends on the operation */
+    /* the Raft entry's work budget ran out; continue with stream_write_continuation */
+    bool again;
+    uint64_t value; /* meaning depends on the operation */
     /* On error, the description; otherwise data specific to the operation. Points into the
      * reply. */
     struct bytes more;
@@ -163,22 +164,22 @@ struct stream_config {
  * characters, '.', '*', '>', slashes or backslashes. */
 bool stream_name_is_valid(struct bytes name);
 /* Removes the first subject from a space-separated list. Returns false if the list is empty. */
-bool stream_list_next(struct bytes *list, struct bytes *ret_subject);
+bool stream_filters_next(struct bytes *list, struct bytes *ret_subject);
 /* True if any filter in the space-separated list matches the subject, or if the list is empty. */
-bool stream_list_matches(struct bytes filters, struct bytes subject);
+bool stream_filters_match(struct bytes filters, struct bytes subject);
 /* True if one of the stream's subjects matches `subject`. */
-bool stream_captures(const struct stream_config *config, struct bytes subject);
+bool stream_captures_subject(const struct stream_config *config, struct bytes subject);
 
 /* These two functions return the weight of a subject list or a configuration: roughly the bytes of
  * memory that a frontend needs for it on each of its threads. */
-uint64_t stream_list_weight(struct bytes list);
+uint64_t stream_filters_weight(struct bytes list);
 uint64_t stream_config_weight(const struct stream_config *config);
 
 /* ---- the stream directory (Raft group 1) ----------------------------------------------------- */
 
 /* A stream's entry in the directory. Changes are reported for TABLE_STREAM_NAMES, with the stream's
  * name as the key. */
-struct stream_entry {
+struct stream_dir_entry {
     uint64_t id;
     uint32_t group;
     uint64_t version; /* increases with each configuration change */
@@ -191,7 +192,8 @@ struct stream_entry {
 
 /* The following functions encode directory commands. They return ERR_FULL if the buffer is full, or
  * ERR_TOO_LARGE. The configuration is validated when the command is applied. The `more` field of
- * the result holds the directory entry (see stream_entry_decode). The caller performs these steps:
+ * the result holds the directory entry (see stream_dir_entry_decode). The caller performs these
+ * steps:
  *
  *   create, update -> stream_write_configure to the stream's group -> respond to the client
  *   delete -> stream_write_drop to the stream's group -> forget -> respond to the client */
@@ -207,32 +209,34 @@ ERR_CHECKED enum err stream_update_encode(const struct stream_config *config, st
 ERR_CHECKED enum err stream_delete_encode(struct bytes name, struct buf *to);
 /* Encodes a command that removes a deleted stream's directory entry. The command also succeeds if
  * the entry does not exist. Its result has no `more`. */
-ERR_CHECKED enum err stream_forget_encode(struct bytes name, uint64_t id, struct buf *to);
+ERR_CHECKED enum err stream_remove_entry_encode(struct bytes name, uint64_t id, struct buf *to);
 
 /* Decodes a directory entry from a result's `more` or a row of TABLE_STREAM_NAMES. The entry's
  * slices point into `from`. Returns false if the bytes are malformed. */
-bool stream_entry_decode(struct bytes from, struct stream_entry *ret_entry);
+bool stream_dir_entry_decode(struct bytes from, struct stream_dir_entry *ret_entry);
 
 /* Looks up a stream's directory entry by name.
  *
  * All read functions in this header may return ERR_NOT_FOUND, ERR_CORRUPT or ERR_IO. Returned
  * slices are borrowed from the transaction. If a visitor callback returns anything but ERR_OK, the
  * iteration stops and returns that error. */
-ERR_CHECKED enum err stream_entry_get(struct table_txn *txn, struct bytes name,
-                                      struct stream_entry *ret_entry);
-/* stream_entry_each calls this visitor for every directory entry in name order, including streams
- * that are being deleted. */
-typedef enum err stream_entry_fn(void *context, const struct stream_entry *entry);
-ERR_CHECKED enum err stream_entry_each(struct table_txn *txn, stream_entry_fn *visit,
-                                       void *context);
-/* stream_partner_group finds the data group of a stream's partner. The streams NAME and NAME-dead
- * are partners: whichever is created first, they share a group, so that one Raft entry can move a
- * message between them. Returns ERR_NOT_FOUND if the partner or its group does not exist. */
+ERR_CHECKED enum err stream_directory_get(struct table_txn *txn, struct bytes name,
+                                          struct stream_dir_entry *ret_entry);
+/* stream_directory_each calls this visitor for every directory entry in name order, including
+ * streams that are being deleted. */
+typedef enum err stream_entry_fn(void *context, const struct stream_dir_entry *entry);
+ERR_CHECKED enum err stream_directory_each(struct table_txn *txn, stream_entry_fn *visit,
+                                           void *context);
+/* stream_dead_letter_group finds the data group of a stream's partner. The streams NAME and
+ * NAME-dead are partners: whichever is created first, they share a group, so that one Raft entry
+ * can move a message between them. Returns ERR_NOT_FOUND if the partner or its group does not
+ * exist. */
 struct group;
-ERR_CHECKED enum err stream_partner_group(struct table_txn *txn, struct bytes name,
-                                          struct group *ret_group);
+ERR_CHECKED enum err stream_dead_letter_group(struct table_txn *txn, struct bytes name,
+                                              struct group *ret_group);
 /* Counts the streams that the directory assigns to `group`, or all streams if `group` is 0. */
-ERR_CHECKED enum err stream_entry_count(struct table_txn *txn, uint32_t group, uint32_t *ret_count);
+ERR_CHECKED enum err stream_directory_count(struct table_txn *txn, uint32_t group,
+                                            uint32_t *ret_count);
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
@@ -261,8 +265,8 @@ enum stream_rollup {
     STREAM_ROLLUP_INVALID
 };
 
-/* A publish operation. Zero the struct, set `message`, then call stream_publish_header for each of
- * the message's headers. */
+/* A publish operation. Zero the struct, set `message`, then call stream_publish_parse_header for
+ * each of the message's headers. */
 struct stream_publish {
     struct stream_message message;
     struct bytes msg_id;
@@ -274,12 +278,12 @@ struct stream_publish {
     uint64_t expected_subject_last;
     enum stream_rollup rollup;
     /* The next two flags mark features that no stream supports; the frontend rejects such a publish
-     * before proposing it. `asks_ttl` is set by the Nats-TTL header. */
-    bool asks_ttl;
+     * before proposing it. `has_ttl` is set by the Nats-TTL header. */
+    bool has_ttl;
     /* the message has a Nats-Expected-Last-Subject-Sequence-Subject header */
     bool expects_of_other;
     /* Requests the subject's previous last sequence number, as a u64 in the result's `more`. */
-    bool asks_previous;
+    bool wants_previous;
     bool is_marker; /* private to the stream module, and not encoded */
     /* If copy_sequence is not 0, the message is a copy from another server and keeps this sequence
      * number and time. Unused lower sequence numbers are skipped. A copy is a duplicate exactly if
@@ -289,17 +293,18 @@ struct stream_publish {
      * STREAM_E_WRONG_SEQUENCE. */
     uint64_t copy_sequence;
     uint64_t copy_time_ns;
-    /* If take_stream is not 0, the publish moves message take_sequence from that stream, which must
-     * be in the same group. The original is deleted if and only if the message is stored here. The
-     * publish is rejected whenever stream_write_erase of the original would be. */
-    uint64_t take_stream;
-    uint64_t take_sequence;
+    /* If move_from_stream is not 0, the publish moves message move_from_seq from that stream, which
+     * must be in the same group. The original is deleted if and only if the message is stored here.
+     * The publish is rejected whenever stream_write_delete_msg of the original would be. */
+    uint64_t move_from_stream;
+    uint64_t move_from_seq;
 };
 
 /* True if the parts of the publish are within the limits of a stream. */
 bool stream_publish_fits(const struct stream_publish *publish);
 /* Records the option that a message header requests, if any, in `publish`. `value` is borrowed. */
-void stream_publish_header(struct stream_publish *publish, struct bytes name, struct bytes value);
+void stream_publish_parse_header(struct stream_publish *publish, struct bytes name,
+                                 struct bytes value);
 
 /* ---- batches of operations (data groups) ----------------------------------------------------- */
 
@@ -308,7 +313,7 @@ enum stream_op {
     STREAM_OP_CONFIGURE = 2,
     STREAM_OP_DROP = 3,
     STREAM_OP_PURGE = 4,
-    STREAM_OP_ERASE = 5,
+    STREAM_OP_DELETE_MSG = 5,
     STREAM_OP_SKIP = 6,
     STREAM_OP_TICK = 7,
     STREAM_OP_RELAY = 8,
@@ -328,14 +333,14 @@ void stream_batch_done(struct stream_batch *batch);
 /* Empties the batch so that it can be reused for the next Raft entry. */
 void stream_batch_clear(struct stream_batch *batch);
 
-/* Each stream_write function appends one operation to the batch, or nothing on error. ERR_FULL
+/* Each stream_write_op function appends one operation to the batch, or nothing on error. ERR_FULL
  * means: propose this batch and start another. ERR_TOO_LARGE means that the operation fits in no
  * batch. When applied, any operation except configure, drop and tick may be rejected with
  * STREAM_E_NOT_FOUND if the group does not have the stream, or not yet. */
 
 /* Appends an operation of any kind whose body is already encoded. */
-ERR_CHECKED enum err stream_write(struct stream_batch *batch, uint8_t op, uint64_t stream,
-                                  struct bytes body);
+ERR_CHECKED enum err stream_write_op(struct stream_batch *batch, uint8_t op, uint64_t stream,
+                                     struct bytes body);
 
 struct stream_operation {
     uint8_t op;
@@ -348,9 +353,9 @@ struct reader stream_batch_reader(const struct stream_batch *batch);
 struct stream_operation stream_operation_read(struct reader *r);
 /* Appends the continuation of an operation whose result has `again` set. Only purges, message
  * deletions, message moves and consumer operations need continuations. */
-ERR_CHECKED enum err stream_write_again(struct stream_batch *batch,
-                                        const struct stream_operation *operation,
-                                        const struct stream_result *result);
+ERR_CHECKED enum err stream_write_continuation(struct stream_batch *batch,
+                                               const struct stream_operation *operation,
+                                               const struct stream_result *result);
 
 /* Appends a publish. The result's `value` is the message's sequence number. If `flag` is set, the
  * message is a duplicate and `value` is the original's sequence number. */
@@ -360,7 +365,7 @@ ERR_CHECKED enum err stream_write_publish(struct stream_batch *batch, uint64_t s
  * unless the stream already has this version or a later one. The result's `flag` is true if
  * anything changed. The result is STREAM_E_NOT_FOUND if the stream was dropped. */
 ERR_CHECKED enum err stream_write_configure(struct stream_batch *batch,
-                                            const struct stream_entry *entry);
+                                            const struct stream_dir_entry *entry);
 /* Appends an operation that drops a stream and its consumers. The result's `flag` is true if the
  * stream existed. */
 ERR_CHECKED enum err stream_write_drop(struct stream_batch *batch, uint64_t stream);
@@ -376,12 +381,13 @@ struct stream_purge {
 ERR_CHECKED enum err stream_write_purge(struct stream_batch *batch, uint64_t stream,
                                         const struct stream_purge *purge);
 /* Appends an operation that deletes one message. */
-ERR_CHECKED enum err stream_write_erase(struct stream_batch *batch, uint64_t stream,
-                                        uint64_t sequence);
+ERR_CHECKED enum err stream_write_delete_msg(struct stream_batch *batch, uint64_t stream,
+                                             uint64_t sequence);
 /* Appends an operation that raises the stream's last sequence number to at least `last`. It is used
  * when copying a stream from another server, and is rejected in the same cases as a copied message.
  * The result's `value` is the new last sequence number. */
-ERR_CHECKED enum err stream_write_skip(struct stream_batch *batch, uint64_t stream, uint64_t last);
+ERR_CHECKED enum err stream_write_skip_to_seq(struct stream_batch *batch, uint64_t stream,
+                                              uint64_t last);
 /* Appends a tick, which performs part of the group's due maintenance (expiry, deferred work,
  * garbage collection). The result's `flag` is true if more work is already due. */
 ERR_CHECKED enum err stream_write_tick(struct stream_batch *batch);
@@ -389,7 +395,7 @@ ERR_CHECKED enum err stream_write_tick(struct stream_batch *batch);
 /* Computes when the group needs its next maintenance tick, on the clock of the Raft entries: 0
  * means now and UINT64_MAX never. Costs one or two lookups. The group's home (its delivering edge
  * thread on the leader) calls this after each change of TABLE_STREAMS and after each tick. */
-ERR_CHECKED enum err stream_due(struct table_txn *txn, clk_ms *ret_due_ms);
+ERR_CHECKED enum err stream_next_tick_time(struct table_txn *txn, clk_ms *ret_due_ms);
 
 /* ---- decoding rows of snapshot files, for backups -------------------------------------------- */
 
@@ -397,17 +403,18 @@ struct stream;
 
 /* Bitmap of the live messages among the STREAM_RANGE sequence numbers from `first`. It is valid
  * only if `row_generation` is still the stream's current one. */
-struct stream_live_row {
+struct stream_live_bitmap {
     uint64_t id;
-    uint64_t shelf;
+    uint64_t row_generation;
     uint64_t first;
     uint64_t live[2];
 };
 
 /* These two functions decode a row of TABLE_STREAMS and a range row of TABLE_STREAM_PARTS,
  * respectively. They return false for any other row. */
-bool stream_of_row(struct bytes key, struct bytes value, struct stream *ret_stream);
-bool stream_live_of_row(struct bytes key, struct bytes value, struct stream_live_row *ret_row);
+bool stream_decode_from_row(struct bytes key, struct bytes value, struct stream *ret_stream);
+bool stream_live_bitmap_decode(struct bytes key, struct bytes value,
+                               struct stream_live_bitmap *ret_row);
 
 /* ---- reading a stream (data groups) ---------------------------------------------------------- */
 
@@ -439,31 +446,30 @@ struct stream {
     uint64_t last_ns;
     uint64_t subjects; /* number of subjects that have messages */
     /* Incremented when a message other than the first is removed, unless it is removed because
-     * consumers are done with it (stream_release, stream_review). */
-    uint64_t erased;
-    uint64_t cut; /* like the previous field, but for removals of the first message */
+     * consumers are done with it (stream_release_message, stream_recheck_interest). */
+    uint64_t interior_removals;
+    uint64_t front_removals; /* like the previous field, but for removals of the first message */
     /* More than STREAM_MSG_IDS message IDs have recently arrived within one duplicate window.
      * Derived from the row, and not stored. */
     bool has_excess_ids;
     /* The remaining fields are private to the stream module. */
-    uint64_t shelf;
+    uint64_t row_generation;
     uint8_t common_len;
     uint8_t common[STREAM_COMMON_MAX]; /* a prefix shared by all subjects in the stream */
 };
 
 ERR_CHECKED enum err stream_get(struct table_txn *txn, uint64_t id, struct stream *ret_stream);
 /* Reads the data group's copy of the stream's directory entry. */
-ERR_CHECKED enum err stream_get_entry(struct table_txn *txn, uint64_t id,
-                                      struct stream_entry *ret_entry);
+ERR_CHECKED enum err stream_get_dir_entry(struct table_txn *txn, uint64_t id,
+                                          struct stream_dir_entry *ret_entry);
 /* Reads the stream with the lowest ID greater than `id`. */
-ERR_CHECKED enum err stream_get_after(struct table_txn *txn, uint64_t id,
-                                      struct stream *ret_stream);
+ERR_CHECKED enum err stream_get_next(struct table_txn *txn, uint64_t id, struct stream *ret_stream);
 /* stream_each calls this visitor for every stream of the group, in ID order. */
 typedef enum err stream_visit_fn(void *context, const struct stream *stream);
 ERR_CHECKED enum err stream_each(struct table_txn *txn, stream_visit_fn *visit, void *context);
 
 /* The metadata that the table rows hold for a live message. */
-struct stream_item {
+struct stream_msg_meta {
     uint64_t sequence;
     uint64_t time_ns;
     uint32_t size; /* bytes of the message's stored form */
@@ -472,18 +478,18 @@ struct stream_item {
 };
 
 /* Reads a message's metadata. Returns ERR_NOT_FOUND if the message is not live. */
-ERR_CHECKED enum err stream_item_get(struct table_txn *txn, const struct stream *stream,
-                                     uint64_t sequence, struct stream_item *ret_item);
+ERR_CHECKED enum err stream_msg_meta_get(struct table_txn *txn, const struct stream *stream,
+                                         uint64_t sequence, struct stream_msg_meta *ret_item);
 ERR_CHECKED enum err stream_subject_name(struct table_txn *txn, const struct stream *stream,
                                          uint32_t subject, struct bytes *ret_name);
 /* Finds the first live sequence number at or after `from`. Bit i of *ret_mask is set if message
  * *ret_first + i is live. */
-ERR_CHECKED enum err stream_live(struct table_txn *txn, const struct stream *stream, uint64_t from,
-                                 uint64_t *ret_first, uint64_t *ret_mask);
+ERR_CHECKED enum err stream_next_live_mask(struct table_txn *txn, const struct stream *stream,
+                                           uint64_t from, uint64_t *ret_first, uint64_t *ret_mask);
 /* Finds the sequence number of the first live message stored at or after `time_ns`, or last + 1 if
  * there is none. */
-ERR_CHECKED enum err stream_first_at(struct table_txn *txn, const struct stream *stream,
-                                     uint64_t time_ns, uint64_t *ret_sequence);
+ERR_CHECKED enum err stream_first_seq_at_time(struct table_txn *txn, const struct stream *stream,
+                                              uint64_t time_ns, uint64_t *ret_sequence);
 
 enum {
     STREAM_STEP_ROWS = 8192 /* rows per step of an incremental search, about 1 to 2 ms */
@@ -491,7 +497,7 @@ enum {
 
 /* State of an incremental search for a filter's last message. Initialize it to zero and set `rows`.
  * The search may be continued in a later transaction. */
-struct stream_last_search {
+struct stream_subject_search {
     uint64_t found; /* highest matching sequence number so far; 0 if none */
     uint32_t rows;  /* number of rows that the search may still read */
     uint32_t len;
@@ -501,16 +507,17 @@ struct stream_last_search {
 /* Raises search->found to the last live message that matches `filter`, which may contain wildcards.
  * Returns ERR_INCOMPLETE if search->rows is used up. Otherwise `search` can be reused for another
  * filter. */
-ERR_CHECKED enum err stream_last_of(struct table_txn *txn, const struct stream *stream,
-                                    struct bytes filter, struct stream_last_search *search);
-/* Searches like stream_last_of and reads the message found. That message was the filter's last
- * match at some time since the search began. Returns ERR_NOT_FOUND if nothing matches. After
+ERR_CHECKED enum err stream_search_last_seq(struct table_txn *txn, const struct stream *stream,
+                                            struct bytes filter,
+                                            struct stream_subject_search *search);
+/* Searches like stream_search_last_seq and reads the message found. That message was the filter's
+ * last match at some time since the search began. Returns ERR_NOT_FOUND if nothing matches. After
  * ERR_INCOMPLETE, refill search->rows and call again. */
-ERR_CHECKED enum err stream_last_get(struct table_txn *txn, const struct stream *stream,
-                                     struct bytes filter, struct stream_last_search *search,
-                                     struct stream_item *ret_item);
+ERR_CHECKED enum err stream_get_last_msg(struct table_txn *txn, const struct stream *stream,
+                                         struct bytes filter, struct stream_subject_search *search,
+                                         struct stream_msg_meta *ret_item);
 
-struct stream_subject {
+struct stream_subject_info {
     struct bytes name;
     uint64_t messages;
     uint64_t first; /* lower bound of the subject's sequence numbers */
@@ -519,27 +526,29 @@ struct stream_subject {
 };
 
 ERR_CHECKED enum err stream_subject_get(struct table_txn *txn, const struct stream *stream,
-                                        struct bytes name, struct stream_subject *ret_subject);
+                                        struct bytes name, struct stream_subject_info *ret_subject);
 /* stream_subject_each calls this visitor, in name order, for every subject that matches its filter.
  * An empty filter matches all subjects. */
-typedef enum err stream_subject_fn(void *context, const struct stream_subject *subject);
+typedef enum err stream_subject_fn(void *context, const struct stream_subject_info *subject);
 ERR_CHECKED enum err stream_subject_each(struct table_txn *txn, const struct stream *stream,
                                          struct bytes filter, stream_subject_fn *visit,
                                          void *context);
 
 /* Like stream_subject_each, but reads at most search->rows rows, and begins at search->subject.
  * Returns ERR_INCOMPLETE if subjects remain; refill search->rows and call again. */
-ERR_CHECKED enum err stream_subject_step(struct table_txn *txn, const struct stream *stream,
-                                         struct bytes filter, struct stream_last_search *search,
-                                         stream_subject_fn *visit, void *context);
+ERR_CHECKED enum err stream_subject_scan_step(struct table_txn *txn, const struct stream *stream,
+                                              struct bytes filter,
+                                              struct stream_subject_search *search,
+                                              stream_subject_fn *visit, void *context);
 
 /* Selects a subset of a stream's live messages. */
-struct stream_choice {
+struct stream_selection {
     struct bytes filters; /* space-separated; empty means all subjects */
     uint64_t from;        /* lowest sequence number; 0 means the stream's first */
     uint64_t to;          /* highest sequence number; 0 means the stream's last */
     uint64_t lasts_to;    /* up to this sequence number, select only each subject's last message */
-    uint32_t max_rows;    /* for stream_count: limit on the rows read for filters; 0 means none */
+    /* for stream_count_messages: limit on the rows read for filters; 0 means none */
+    uint32_t max_rows;
 };
 
 /* Counts the selected messages exactly.
@@ -548,8 +557,9 @@ struct stream_choice {
  * from..to, and no time if the stream has no gaps. With filters or `lasts_to`, it iterates over the
  * subjects (1 ms per 4,000). Where their counters are not enough, it also scans at most half of
  * their messages (1 ms per 80,000). Returns ERR_INCOMPLETE if that exceeds selection->max_rows. */
-ERR_CHECKED enum err stream_count(struct table_txn *txn, const struct stream *stream,
-                                  const struct stream_choice *choice, uint64_t *ret_count);
+ERR_CHECKED enum err stream_count_messages(struct table_txn *txn, const struct stream *stream,
+                                           const struct stream_selection *selection,
+                                           uint64_t *ret_count);
 
 enum {
     STREAM_RANGE = 128, /* sequence numbers covered by one range row */
@@ -572,11 +582,11 @@ struct stream_cursor {
     /* Sequence number at which to resume. No selected message is left between selection.from and
      * here. */
     uint64_t next;
-    uint32_t effort; /* remaining lookups; starts at UINT32_MAX, and the caller may lower it */
+    uint32_t budget; /* remaining lookups; starts at UINT32_MAX, and the caller may lower it */
     /* The remaining fields are private to the stream module. */
     struct table_txn *txn;
     const struct stream *stream;
-    struct stream_choice choice;
+    struct stream_selection selection;
     bool begun;
     bool loaded;
     uint32_t only; /* subject number if exactly one subject is selected, otherwise 0 */
@@ -588,24 +598,26 @@ struct stream_cursor {
 
 /* Initializes a cursor. `stream` and the filters of `selection` must outlive the cursor. */
 void stream_cursor_init(struct stream_cursor *cursor, struct table_txn *txn,
-                        const struct stream *stream, const struct stream_choice *choice);
+                        const struct stream *stream, const struct stream_selection *selection);
 /* Reads the next selected message. Returns ERR_NOT_FOUND at the end, or ERR_INCOMPLETE if
  * cursor->budget is used up. */
-ERR_CHECKED enum err stream_cursor_next(struct stream_cursor *cursor, struct stream_item *ret_item);
+ERR_CHECKED enum err stream_cursor_next(struct stream_cursor *cursor,
+                                        struct stream_msg_meta *ret_item);
 
 /* ---- commands for the restore module --------------------------------------------------------- */
 
 /* Encodes a command that restores one row of the three stream tables or of TABLE_CONSUMERS.
  * *ret_rows is the cost of applying the command, in rows. It is 0, and nothing is encoded, if the
  * row is derived from other rows. Errors: ERR_CORRUPT, ERR_FULL. */
-ERR_CHECKED enum err stream_again_encode(enum table_id table, struct bytes key, struct bytes value,
-                                         struct buf *to, uint32_t *ret_rows);
+ERR_CHECKED enum err stream_restore_row_encode(enum table_id table, struct bytes key,
+                                               struct bytes value, struct buf *to,
+                                               uint32_t *ret_rows);
 /* True if nodes below feature level 3 cannot read this row. The body of the command that restores
  * such a row must have version 3. */
 bool stream_row_needs_level_3(enum table_id table, struct bytes key, struct bytes value);
 /* Encodes a command that restores the payload of a live message, after all rows have been restored.
  * The command changes no row; it passes the message to apply_sink.message. */
-ERR_CHECKED enum err stream_message_again_encode(uint64_t stream, uint64_t sequence,
-                                                 struct bytes stored, struct buf *to);
+ERR_CHECKED enum err stream_restore_message_encode(uint64_t stream, uint64_t sequence,
+                                                   struct bytes stored, struct buf *to);
 
 #endif

@@ -5,7 +5,7 @@
  *   configure:  directory entry
  *   purge:      filter blob | below | keep | from | purged
  *   erase, skip: sequence
- *   relay:      the numbers of struct stream_relay | history | {length u32 | a publish body} ...
+ *   relay:      the numbers of struct stream_relay_op | history | {length u32 | a publish body} ...
  *   epoch:      ID
  *   drop, tick: empty
  * Result:
@@ -24,14 +24,14 @@ enum {
     HAS_LAST = 32,
     HAS_SUBJECT_LAST = 64,
     HAS_COPY = 128,
-    HAS_TAKE = 256,
-    ASKS_PREVIOUS = 512,
+    HAS_MOVE = 256,
+    WANTS_PREVIOUS = 512,
     PUBLISH_BITS = 1023
 };
 
 enum {
     RESULT_FLAG = 1,
-    RESULT_REFUSED = 2,
+    RESULT_REJECTED = 2,
     RESULT_MORE = 4,
     RESULT_AGAIN = 8
 };
@@ -46,7 +46,7 @@ enum {
 void stream_result_write(struct writer *w, const struct stream_result *result)
 {
     write_u8(w, (uint8_t)((result->flag ? RESULT_FLAG : 0) | (result->again ? RESULT_AGAIN : 0) |
-                          (result->error != 0 ? RESULT_REFUSED : 0) |
+                          (result->error != 0 ? RESULT_REJECTED : 0) |
                           (result->more.len > 0 ? RESULT_MORE : 0)));
     write_varint(w, result->value);
     if (result->error != 0) {
@@ -64,7 +64,7 @@ bool stream_result_next(struct reader *reply, struct stream_result *ret_result)
     struct stream_result result = {.flag = (bits & RESULT_FLAG) != 0,
                                    .again = (bits & RESULT_AGAIN) != 0,
                                    .value = read_varint(reply)};
-    if ((bits & RESULT_REFUSED) != 0) {
+    if ((bits & RESULT_REJECTED) != 0) {
         result.error = read_u16(reply);
         result.status = read_u16(reply);
     }
@@ -77,44 +77,44 @@ bool stream_result_next(struct reader *reply, struct stream_result *ret_result)
     return reader_ok(reply);
 }
 
-enum err stream_refuse(struct stream_result *result, uint16_t status, uint16_t error,
+enum err stream_reject(struct stream_result *result, uint16_t status, uint16_t error,
                        const char *text)
 {
     *result = (struct stream_result){.error = error, .status = status, .more = bytes_of_str(text)};
     return ERR_OK;
 }
 
-enum err stream_refuse_printed(struct stream_result *result, uint16_t status, uint16_t error,
-                               const struct buf *text, enum err printed)
+enum err stream_reject_formatted(struct stream_result *result, uint16_t status, uint16_t error,
+                                 const struct buf *text, enum err printed)
 {
     *result = (struct stream_result){.error = error, .status = status, .more = buf_bytes(text)};
     return printed;
 }
 
-enum err stream_refuse_malformed(struct stream_result *result)
+enum err stream_reject_malformed(struct stream_result *result)
 {
-    return stream_refuse(result, 400, STREAM_E_BAD_REQUEST, "bad request");
+    return stream_reject(result, 400, STREAM_E_BAD_REQUEST, "bad request");
 }
 
-enum err stream_refuse_sealed(struct stream_result *result)
+enum err stream_reject_sealed(struct stream_result *result)
 {
-    return stream_refuse(result, 400, STREAM_E_SEALED, "invalid operation on sealed stream");
+    return stream_reject(result, 400, STREAM_E_SEALED, "invalid operation on sealed stream");
 }
 
-enum err stream_refuse_copy(struct stream_result *result)
+enum err stream_reject_copied_msg(struct stream_result *result)
 {
-    return stream_refuse(result, 400, STREAM_E_WRONG_SEQUENCE,
+    return stream_reject(result, 400, STREAM_E_WRONG_SEQUENCE,
                          "the stream has messages of its own");
 }
 
-enum err stream_refuse_missing(struct stream_result *result)
+enum err stream_reject_not_found(struct stream_result *result)
 {
-    return stream_refuse(result, 404, STREAM_E_NOT_FOUND, "stream not found");
+    return stream_reject(result, 404, STREAM_E_NOT_FOUND, "stream not found");
 }
 
-enum err stream_refuse_busy(struct stream_result *result)
+enum err stream_reject_busy(struct stream_result *result)
 {
-    return stream_refuse(result, 503, STREAM_E_UNAVAILABLE,
+    return stream_reject(result, 503, STREAM_E_UNAVAILABLE,
                          "JetStream system temporarily unavailable");
 }
 
@@ -148,13 +148,14 @@ bool stream_message_decode(struct bytes stored, struct stream_message *ret_messa
 
 /* Parses an expected sequence number from a header. A value that is not a number yields UINT64_MAX,
  * which never matches. */
-static uint64_t expectation_of(struct bytes value)
+static uint64_t parse_expected_seq(struct bytes value)
 {
     uint64_t sequence = 0;
     return text_parse_u64(value, &sequence) == ERR_OK ? sequence : UINT64_MAX;
 }
 
-void stream_publish_header(struct stream_publish *publish, struct bytes name, struct bytes value)
+void stream_publish_parse_header(struct stream_publish *publish, struct bytes name,
+                                 struct bytes value)
 {
     if (value.len == 0 || !bytes_has_prefix(name, BYTES_LITERAL("Nats-"))) {
         return;
@@ -167,10 +168,10 @@ void stream_publish_header(struct stream_publish *publish, struct bytes name, st
         publish->expected_msg_id = value;
     } else if (bytes_eq_str(name, "Nats-Expected-Last-Sequence")) {
         publish->expects_last = true;
-        publish->expected_last = expectation_of(value);
+        publish->expected_last = parse_expected_seq(value);
     } else if (bytes_eq_str(name, "Nats-Expected-Last-Subject-Sequence")) {
         publish->expects_subject_last = true;
-        publish->expected_subject_last = expectation_of(value);
+        publish->expected_subject_last = parse_expected_seq(value);
     } else if (bytes_eq_str(name, "Nats-Rollup")) {
         publish->rollup = bytes_eq_nocase(value, BYTES_LITERAL("sub"))   ? STREAM_ROLLUP_SUBJECT
                           : bytes_eq_nocase(value, BYTES_LITERAL("all")) ? STREAM_ROLLUP_ALL
@@ -178,7 +179,7 @@ void stream_publish_header(struct stream_publish *publish, struct bytes name, st
     } else if (bytes_eq_str(name, "Nats-Expected-Last-Subject-Sequence-Subject")) {
         publish->expects_of_other = true;
     } else if (bytes_eq_str(name, "Nats-TTL")) {
-        publish->asks_ttl = true;
+        publish->has_ttl = true;
     }
 }
 
@@ -200,7 +201,7 @@ bool stream_publish_decode(struct bytes body, struct stream_publish *ret_publish
     uint64_t bits = read_varint(&r);
     struct stream_publish *p = ret_publish;
     *p = (struct stream_publish){.rollup = (enum stream_rollup)(bits & ROLLUP_BITS),
-                                 .asks_previous = (bits & ASKS_PREVIOUS) != 0,
+                                 .wants_previous = (bits & WANTS_PREVIOUS) != 0,
                                  .expects_last = (bits & HAS_LAST) != 0,
                                  .expects_subject_last = (bits & HAS_SUBJECT_LAST) != 0};
     if ((bits & HAS_MSG_ID) != 0) {
@@ -218,22 +219,22 @@ bool stream_publish_decode(struct bytes body, struct stream_publish *ret_publish
         p->copy_sequence = read_varint(&r);
         p->copy_time_ns = read_varint(&r);
     }
-    if ((bits & HAS_TAKE) != 0) {
-        p->take_stream = read_varint(&r);
-        p->take_sequence = read_varint(&r);
+    if ((bits & HAS_MOVE) != 0) {
+        p->move_from_stream = read_varint(&r);
+        p->move_from_seq = read_varint(&r);
     }
     *ret_stored = read_raw(&r, reader_left(&r));
     return bits <= PUBLISH_BITS && stream_message_decode(*ret_stored, &p->message) &&
            stream_publish_fits(p);
 }
 
-static void publish_write(struct writer *w, const struct stream_publish *p)
+static void encode_publish(struct writer *w, const struct stream_publish *p)
 {
     unsigned bits =
         (p->msg_id.len > 0 ? HAS_MSG_ID : 0u) | (p->expected_stream.len > 0 ? HAS_STREAM : 0u) |
         (p->expected_msg_id.len > 0 ? HAS_LAST_ID : 0u) | (p->expects_last ? HAS_LAST : 0u) |
         (p->expects_subject_last ? HAS_SUBJECT_LAST : 0u) | (p->copy_sequence > 0 ? HAS_COPY : 0u) |
-        (p->take_stream > 0 ? HAS_TAKE : 0u) | (p->asks_previous ? ASKS_PREVIOUS : 0u) |
+        (p->move_from_stream > 0 ? HAS_MOVE : 0u) | (p->wants_previous ? WANTS_PREVIOUS : 0u) |
         (unsigned)p->rollup;
     const struct bytes texts[] = {p->msg_id, p->expected_stream, p->expected_msg_id};
     write_varint(w, bits);
@@ -252,30 +253,30 @@ static void publish_write(struct writer *w, const struct stream_publish *p)
         write_varint(w, p->copy_sequence);
         write_varint(w, p->copy_time_ns);
     }
-    if (p->take_stream > 0) {
-        write_varint(w, p->take_stream);
-        write_varint(w, p->take_sequence);
+    if (p->move_from_stream > 0) {
+        write_varint(w, p->move_from_stream);
+        write_varint(w, p->move_from_seq);
     }
     stream_message_write(w, &p->message);
 }
 
-void stream_purging_write(struct writer *w, const struct stream_purging *purging)
+void stream_purge_progress_write(struct writer *w, const struct stream_purge_progress *progress)
 {
-    write_blob(w, purging->purge.filter);
-    write_varint(w, purging->purge.below);
-    write_varint(w, purging->purge.keep);
-    write_varint(w, purging->from);
-    write_varint(w, purging->purged);
+    write_blob(w, progress->purge.filter);
+    write_varint(w, progress->purge.below);
+    write_varint(w, progress->purge.keep);
+    write_varint(w, progress->from);
+    write_varint(w, progress->purged);
 }
 
-bool stream_purging_decode(struct bytes body, struct stream_purging *ret_purging)
+bool stream_purge_progress_decode(struct bytes body, struct stream_purge_progress *ret_progress)
 {
     struct reader r = reader_of(body);
-    ret_purging->purge.filter = read_blob(&r, STREAM_SUBJECT_MAX);
-    ret_purging->purge.below = read_varint(&r);
-    ret_purging->purge.keep = read_varint(&r);
-    ret_purging->from = read_varint(&r);
-    ret_purging->purged = read_varint(&r);
+    ret_progress->purge.filter = read_blob(&r, STREAM_SUBJECT_MAX);
+    ret_progress->purge.below = read_varint(&r);
+    ret_progress->purge.keep = read_varint(&r);
+    ret_progress->from = read_varint(&r);
+    ret_progress->purged = read_varint(&r);
     return apply_body_whole(&r);
 }
 
@@ -298,47 +299,48 @@ void stream_batch_clear(struct stream_batch *batch)
     buf_recycle(&batch->body, BATCH_KEEP);
 }
 
-struct op_draft {
+struct op_encoder {
     struct stream_batch *batch;
     struct writer w;
     size_t before;
     size_t body_at;
 };
 
-static struct op_draft draft_begin(struct stream_batch *batch, uint8_t op, uint64_t stream)
+static struct op_encoder op_encoder_begin(struct stream_batch *batch, uint8_t op, uint64_t stream)
 {
-    struct op_draft draft = {batch, writer_of(&batch->body), batch->body.len, 0};
-    draft.w.err = batch->count < STREAM_BATCH_OPS ? ERR_OK : ERR_FULL;
+    struct op_encoder encoder = {batch, writer_of(&batch->body), batch->body.len, 0};
+    encoder.w.err = batch->count < STREAM_BATCH_OPS ? ERR_OK : ERR_FULL;
     if (batch->count == 0) {
-        write_u8(&draft.w, APPLY_BODY_VERSION);
+        write_u8(&encoder.w, APPLY_BODY_VERSION);
     }
-    write_u8(&draft.w, op);
-    write_varint(&draft.w, stream);
-    write_u32(&draft.w, 0);
-    draft.body_at = batch->body.len;
-    return draft;
+    write_u8(&encoder.w, op);
+    write_varint(&encoder.w, stream);
+    write_u32(&encoder.w, 0);
+    encoder.body_at = batch->body.len;
+    return encoder;
 }
 
-static enum err draft_end(const struct op_draft *draft)
+static enum err op_encoder_end(const struct op_encoder *encoder)
 {
-    struct buf *body = &draft->batch->body;
-    if (draft->w.err != ERR_OK) {
-        body->len = draft->before;
-        return draft->w.err;
+    struct buf *body = &encoder->batch->body;
+    if (encoder->w.err != ERR_OK) {
+        body->len = encoder->before;
+        return encoder->w.err;
     }
-    put_u32(body->data + draft->body_at - sizeof(uint32_t), (uint32_t)(body->len - draft->body_at));
-    draft->batch->count++;
+    put_u32(body->data + encoder->body_at - sizeof(uint32_t),
+            (uint32_t)(body->len - encoder->body_at));
+    encoder->batch->count++;
     return ERR_OK;
 }
 
-enum err stream_write(struct stream_batch *batch, uint8_t op, uint64_t stream, struct bytes body)
+enum err stream_write_op(struct stream_batch *batch, uint8_t op, uint64_t stream, struct bytes body)
 {
     if (body.len > STREAM_BATCH_BYTES - OP_HEAD_MAX) {
         return ERR_TOO_LARGE;
     }
-    struct op_draft draft = draft_begin(batch, op, stream);
-    write_raw(&draft.w, body);
-    return draft_end(&draft);
+    struct op_encoder encoder = op_encoder_begin(batch, op, stream);
+    write_raw(&encoder.w, body);
+    return op_encoder_end(&encoder);
 }
 
 struct reader stream_batch_reader(const struct stream_batch *batch)
@@ -357,11 +359,12 @@ struct stream_operation stream_operation_read(struct reader *r)
     return o;
 }
 
-enum err stream_write_again(struct stream_batch *batch, const struct stream_operation *operation,
-                            const struct stream_result *result)
+enum err stream_write_continuation(struct stream_batch *batch,
+                                   const struct stream_operation *operation,
+                                   const struct stream_result *result)
 {
-    return stream_write(batch, operation->op, operation->stream,
-                        result->more.len > 0 ? result->more : operation->body);
+    return stream_write_op(batch, operation->op, operation->stream,
+                           result->more.len > 0 ? result->more : operation->body);
 }
 
 enum err stream_write_publish(struct stream_batch *batch, uint64_t stream,
@@ -370,52 +373,52 @@ enum err stream_write_publish(struct stream_batch *batch, uint64_t stream,
     if (!stream_publish_fits(publish)) {
         return ERR_TOO_LARGE;
     }
-    struct op_draft draft = draft_begin(batch, STREAM_OP_PUBLISH, stream);
-    publish_write(&draft.w, publish);
-    return draft_end(&draft);
+    struct op_encoder encoder = op_encoder_begin(batch, STREAM_OP_PUBLISH, stream);
+    encode_publish(&encoder.w, publish);
+    return op_encoder_end(&encoder);
 }
 
 void stream_relay_add(struct writer *w, const struct stream_publish *publish)
 {
     write_u32(w, 0);
     size_t at = w->to->len;
-    publish_write(w, publish);
+    encode_publish(w, publish);
     if (w->err == ERR_OK) {
         put_u32(w->to->data + at - sizeof(uint32_t), (uint32_t)(w->to->len - at));
     }
 }
 
 enum err stream_write_relay(struct stream_batch *batch, uint64_t stream,
-                            const struct stream_relay *relay)
+                            const struct stream_relay_op *relay)
 {
     const uint64_t numbers[] = {relay->version, relay->index, relay->origin,
                                 relay->after,   relay->upto,  relay->lag};
-    struct op_draft draft = draft_begin(batch, STREAM_OP_RELAY, stream);
+    struct op_encoder encoder = op_encoder_begin(batch, STREAM_OP_RELAY, stream);
     for (size_t i = 0; i < COUNT_OF(numbers); i++) {
-        write_varint(&draft.w, numbers[i]);
+        write_varint(&encoder.w, numbers[i]);
     }
-    stream_history_write(&draft.w, &relay->history);
-    write_raw(&draft.w, relay->messages);
-    return draft_end(&draft);
+    stream_history_write(&encoder.w, &relay->history);
+    write_raw(&encoder.w, relay->messages);
+    return op_encoder_end(&encoder);
 }
 
 enum err stream_write_epoch(struct stream_batch *batch, uint64_t stream, uint64_t epoch)
 {
-    struct op_draft draft = draft_begin(batch, STREAM_OP_EPOCH, stream);
-    write_varint(&draft.w, epoch);
-    return draft_end(&draft);
+    struct op_encoder encoder = op_encoder_begin(batch, STREAM_OP_EPOCH, stream);
+    write_varint(&encoder.w, epoch);
+    return op_encoder_end(&encoder);
 }
 
-enum err stream_write_configure(struct stream_batch *batch, const struct stream_entry *entry)
+enum err stream_write_configure(struct stream_batch *batch, const struct stream_dir_entry *entry)
 {
-    struct op_draft draft = draft_begin(batch, STREAM_OP_CONFIGURE, entry->id);
-    stream_entry_write(&draft.w, entry);
-    return draft_end(&draft);
+    struct op_encoder encoder = op_encoder_begin(batch, STREAM_OP_CONFIGURE, entry->id);
+    stream_dir_entry_write(&encoder.w, entry);
+    return op_encoder_end(&encoder);
 }
 
 enum err stream_write_drop(struct stream_batch *batch, uint64_t stream)
 {
-    return stream_write(batch, STREAM_OP_DROP, stream, bytes_of(NULL, 0));
+    return stream_write_op(batch, STREAM_OP_DROP, stream, bytes_of(NULL, 0));
 }
 
 enum err stream_write_purge(struct stream_batch *batch, uint64_t stream,
@@ -424,30 +427,30 @@ enum err stream_write_purge(struct stream_batch *batch, uint64_t stream,
     if (purge->filter.len > STREAM_SUBJECT_MAX) {
         return ERR_TOO_LARGE;
     }
-    struct op_draft draft = draft_begin(batch, STREAM_OP_PURGE, stream);
-    stream_purging_write(&draft.w, &(struct stream_purging){.purge = *purge});
-    return draft_end(&draft);
+    struct op_encoder encoder = op_encoder_begin(batch, STREAM_OP_PURGE, stream);
+    stream_purge_progress_write(&encoder.w, &(struct stream_purge_progress){.purge = *purge});
+    return op_encoder_end(&encoder);
 }
 
 static enum err write_sequence_op(struct stream_batch *batch, uint8_t op, uint64_t stream,
                                   uint64_t sequence)
 {
-    struct op_draft draft = draft_begin(batch, op, stream);
-    write_varint(&draft.w, sequence);
-    return draft_end(&draft);
+    struct op_encoder encoder = op_encoder_begin(batch, op, stream);
+    write_varint(&encoder.w, sequence);
+    return op_encoder_end(&encoder);
 }
 
-enum err stream_write_erase(struct stream_batch *batch, uint64_t stream, uint64_t sequence)
+enum err stream_write_delete_msg(struct stream_batch *batch, uint64_t stream, uint64_t sequence)
 {
-    return write_sequence_op(batch, STREAM_OP_ERASE, stream, sequence);
+    return write_sequence_op(batch, STREAM_OP_DELETE_MSG, stream, sequence);
 }
 
-enum err stream_write_skip(struct stream_batch *batch, uint64_t stream, uint64_t last)
+enum err stream_write_skip_to_seq(struct stream_batch *batch, uint64_t stream, uint64_t last)
 {
     return write_sequence_op(batch, STREAM_OP_SKIP, stream, last);
 }
 
 enum err stream_write_tick(struct stream_batch *batch)
 {
-    return stream_write(batch, STREAM_OP_TICK, 0, bytes_of(NULL, 0));
+    return stream_write_op(batch, STREAM_OP_TICK, 0, bytes_of(NULL, 0));
 }

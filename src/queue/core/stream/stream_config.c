@@ -44,7 +44,7 @@ bool stream_name_is_valid(struct bytes name)
     return name.len > 0 && name.len <= STREAM_NAME_MAX;
 }
 
-bool stream_list_next(struct bytes *list, struct bytes *ret_subject)
+bool stream_filters_next(struct bytes *list, struct bytes *ret_subject)
 {
     if (list->len == 0) {
         return false;
@@ -55,10 +55,10 @@ bool stream_list_next(struct bytes *list, struct bytes *ret_subject)
     return true;
 }
 
-uint64_t stream_list_weight(struct bytes list)
+uint64_t stream_filters_weight(struct bytes list)
 {
     uint64_t weight = 0;
-    for (struct bytes subject; stream_list_next(&list, &subject);) {
+    for (struct bytes subject; stream_filters_next(&list, &subject);) {
         weight += SUBJECT_WEIGHT + 2 * subject.len + subject_tree_weight(subject);
     }
     return weight;
@@ -71,25 +71,25 @@ uint64_t stream_config_weight(const struct stream_config *config)
     for (struct bytes list = config->origins; stream_origin_next(&list, &origin);) {
         weight += ORIGIN_WEIGHT;
     }
-    return weight + config->name.len + config->extra.len + stream_list_weight(config->subjects);
+    return weight + config->name.len + config->extra.len + stream_filters_weight(config->subjects);
 }
 
-bool stream_list_matches(struct bytes filters, struct bytes subject)
+bool stream_filters_match(struct bytes filters, struct bytes subject)
 {
     struct bytes filter;
     bool matches = filters.len == 0;
-    while (!matches && stream_list_next(&filters, &filter)) {
+    while (!matches && stream_filters_next(&filters, &filter)) {
         matches = subject_matches(filter, subject);
     }
     return matches;
 }
 
-bool stream_captures(const struct stream_config *config, struct bytes subject)
+bool stream_captures_subject(const struct stream_config *config, struct bytes subject)
 {
-    return config->subjects.len > 0 && stream_list_matches(config->subjects, subject);
+    return config->subjects.len > 0 && stream_filters_match(config->subjects, subject);
 }
 
-struct bytes stream_filter_stem(struct bytes filter)
+struct bytes stream_filter_prefix(struct bytes filter)
 {
     struct bytes rest = filter;
     struct bytes token;
@@ -101,9 +101,9 @@ struct bytes stream_filter_stem(struct bytes filter)
     return filter;
 }
 
-bool stream_is_covered(const struct stream *stream, struct bytes filter)
+bool stream_filter_matches_all(const struct stream *stream, struct bytes filter)
 {
-    struct bytes stem = stream_filter_stem(filter);
+    struct bytes stem = stream_filter_prefix(filter);
     return filter.len == 0 ||
            (bytes_eq_str(bytes_from(filter, stem.len), ">") &&
             bytes_has_prefix(bytes_of(stream->common, stream->common_len), stem));
@@ -208,7 +208,7 @@ struct stream_config stream_config_read(struct reader *r)
     return config;
 }
 
-void stream_entry_write(struct writer *w, const struct stream_entry *entry)
+void stream_dir_entry_write(struct writer *w, const struct stream_dir_entry *entry)
 {
     write_u8(w, STREAM_ROW_VERSION);
     write_varint(w, entry->id);
@@ -219,11 +219,11 @@ void stream_entry_write(struct writer *w, const struct stream_entry *entry)
     stream_config_write(w, &entry->config);
 }
 
-bool stream_entry_decode(struct bytes from, struct stream_entry *ret_entry)
+bool stream_dir_entry_decode(struct bytes from, struct stream_dir_entry *ret_entry)
 {
     struct reader r = reader_of(from);
     uint8_t version = read_u8(&r);
-    struct stream_entry entry = {.id = read_varint(&r)};
+    struct stream_dir_entry entry = {.id = read_varint(&r)};
     entry.group = read_u32(&r);
     entry.version = read_varint(&r);
     entry.created_ms = read_varint(&r);
@@ -240,7 +240,7 @@ bool stream_entry_decode(struct bytes from, struct stream_entry *ret_entry)
 
 /* ---- validation ------------------------------------------------------------------------------ */
 
-static const char *limits_fault(const struct stream_config *config)
+static const char *check_config_limits(const struct stream_config *config)
 {
     if (!stream_name_is_valid(config->name)) {
         return "stream name is required and can not contain '.', '*', '>'";
@@ -272,10 +272,10 @@ static const char *limits_fault(const struct stream_config *config)
     return config->first_sequence > STREAM_SEQUENCE_MAX ? "first sequence is too high" : NULL;
 }
 
-static const char *subjects_fault(struct bytes subjects)
+static const char *check_config_subjects(struct bytes subjects)
 {
     struct bytes subject;
-    for (size_t count = 1; stream_list_next(&subjects, &subject); count++) {
+    for (size_t count = 1; stream_filters_next(&subjects, &subject); count++) {
         if (count > STREAM_SUBJECTS_MAX) {
             return "a stream can have at most 1024 subjects";
         }
@@ -289,12 +289,12 @@ static const char *subjects_fault(struct bytes subjects)
     return NULL;
 }
 
-static enum err tell_overlap(struct bytes subjects, struct buf *why)
+static enum err describe_subject_overlap(struct bytes subjects, struct buf *why)
 {
     struct bytes one;
     struct bytes other;
-    while (stream_list_next(&subjects, &one)) {
-        for (struct bytes rest = subjects; stream_list_next(&rest, &other);) {
+    while (stream_filters_next(&subjects, &one)) {
+        for (struct bytes rest = subjects; stream_filters_next(&rest, &other);) {
             if (bytes_eq(one, other)) {
                 return buf_append(why, BYTES_LITERAL("duplicate subjects detected"));
             }
@@ -309,7 +309,7 @@ static enum err tell_overlap(struct bytes subjects, struct buf *why)
     return ERR_OK;
 }
 
-bool stream_config_settle(struct stream_config *config, struct buf *why)
+bool stream_config_normalize(struct stream_config *config, struct buf *why)
 {
     if (config->subjects.len == 0 && config->origins.len == 0) {
         config->subjects = config->name;
@@ -325,17 +325,17 @@ bool stream_config_settle(struct stream_config *config, struct buf *why)
         config->allow_rollup = true;
         config->deny_purge = false;
     }
-    const char *fault = limits_fault(config);
-    fault = fault != NULL ? fault : subjects_fault(config->subjects);
+    const char *fault = check_config_limits(config);
+    fault = fault != NULL ? fault : check_config_subjects(config->subjects);
     buf_clear(why);
     /* Every error message fits in STREAM_TEXT_MAX bytes. */
     CHECK_OK(fault != NULL ? buf_append(why, bytes_of_str(fault))
-                           : tell_overlap(config->subjects, why));
+                           : describe_subject_overlap(config->subjects, why));
     return why->len == 0;
 }
 
-const char *stream_config_hindrance(const struct stream_config *old,
-                                    const struct stream_config *config)
+const char *stream_config_update_error(const struct stream_config *old,
+                                       const struct stream_config *config)
 {
     if (config->max_consumers != old->max_consumers) {
         return "stream configuration update can not change MaxConsumers";

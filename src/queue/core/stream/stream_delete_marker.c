@@ -30,20 +30,20 @@ static uint64_t longer_lifetime_ns(const struct stream_config *config)
     return max_u64(message_lifetime_ns(config), config->marker_ttl_ns);
 }
 
-static bool has_outlived(const struct stream_open *open, uint64_t time_ns, uint64_t lifetime_ns)
+static bool is_expired(const struct stream_handle *handle, uint64_t time_ns, uint64_t lifetime_ns)
 {
-    return open->work->now_ns >= clk_after(time_ns, lifetime_ns);
+    return handle->ctx->now_ns >= clk_after(time_ns, lifetime_ns);
 }
 
-uint64_t stream_marker_due_ns(const struct stream_open *open)
+uint64_t stream_marker_due_ns(const struct stream_handle *handle)
 {
-    const struct stream_row *row = &open->row;
+    const struct stream_row *row = &handle->row;
     if (row->stream.messages == 0) {
         return UINT64_MAX;
     }
-    uint64_t due_ns = clk_after(row->stream.first_ns, longer_lifetime_ns(&open->config));
+    uint64_t due_ns = clk_after(row->stream.first_ns, longer_lifetime_ns(&handle->config));
     return row->aged < row->stream.last
-               ? min_u64(due_ns, clk_after(row->aged_ns, shorter_lifetime_ns(&open->config)))
+               ? min_u64(due_ns, clk_after(row->aged_ns, shorter_lifetime_ns(&handle->config)))
                : due_ns;
 }
 
@@ -78,91 +78,94 @@ static void write_go_duration(struct writer *w, uint64_t seconds)
 
 /* Stores a marker for a subject that has no messages. The stream's limits apply as they do to a
  * publish, so the stream may reject the marker. */
-static enum err store_marker(struct stream_open *open, struct bytes subject)
+static enum err store_marker(struct stream_handle *handle, struct bytes subject)
 {
-    uint8_t room[MARKER_HEADERS_MAX];
-    struct buf headers = {.data = room, .cap = sizeof(room), .max = sizeof(room)};
+    uint8_t scratch[MARKER_HEADERS_MAX];
+    struct buf headers = {.data = scratch, .cap = sizeof(scratch), .max = sizeof(scratch)};
     struct writer w = writer_of(&headers);
     write_raw(&w, BYTES_LITERAL("NATS/1.0\r\nNats-Marker-Reason: MaxAge\r\nNats-TTL: "));
-    write_go_duration(&w, open->config.marker_ttl_ns / CLK_S(1));
+    write_go_duration(&w, handle->config.marker_ttl_ns / CLK_S(1));
     write_raw(&w, BYTES_LITERAL("\r\nNats-Rollup: sub\r\n\r\n"));
     CHECK_OK(w.err);
     const struct stream_publish publish = {
         .message = {.subject = subject, .headers = buf_bytes(&headers)}, .is_marker = true};
     struct stream_result result;
-    open->work->effort -= STREAM_EFFORT_ROW;
-    return stream_store(open, &publish, &result);
+    handle->ctx->budget -= STREAM_COST_ROW;
+    return stream_store_message(handle, &publish, &result);
 }
 
 /* Removes a subject's last message, and the subject's earlier marker if there is one, and stores a
  * new marker. */
-static enum err replace_with_marker(struct stream_open *open, const struct stream_item *item,
-                                    const struct stream_held *held)
+static enum err replace_with_marker(struct stream_handle *handle,
+                                    const struct stream_msg_meta *item,
+                                    const struct stream_cached_subject *cached)
 {
     /* The removals may evict `cached` from the cache. */
     uint8_t name[STREAM_SUBJECT_MAX];
-    const struct bytes subject = bytes_of(name, held->name_len);
-    const bool is_tombstone = held->topic.tombstone == item->sequence;
-    struct stream_item earlier;
-    memcpy(name, held->name, held->name_len);
-    enum err err = stream_peek(open, held->topic.marker, &earlier, NULL);
+    const struct bytes subject = bytes_of(name, cached->name_len);
+    const bool is_tombstone = cached->state.tombstone == item->sequence;
+    struct stream_msg_meta earlier;
+    memcpy(name, cached->name, cached->name_len);
+    enum err err = stream_peek_message(handle, cached->state.marker, &earlier, NULL);
     TRY(err_ignore(err, ERR_NOT_FOUND));
     if (err == ERR_OK) {
-        TRY(stream_remove(open, &earlier, false));
+        TRY(stream_remove_message(handle, &earlier, false));
     }
-    TRY(stream_remove(open, item, false));
-    return is_tombstone ? ERR_OK : store_marker(open, subject);
+    TRY(stream_remove_message(handle, item, false));
+    return is_tombstone ? ERR_OK : store_marker(handle, subject);
 }
 
-static enum err expire_if_due(struct stream_open *open, const struct stream_item *item)
+static enum err expire_if_due(struct stream_handle *handle, const struct stream_msg_meta *item)
 {
-    struct stream_held *held = NULL;
-    open->work->effort--;
-    TRY(stream_make_room(open->work));
-    TRY(stream_held_by_number(open, item->subject, &held));
-    const bool is_marker = held->topic.marker == item->sequence;
-    if (!has_outlived(open, item->time_ns,
-                      is_marker ? open->config.marker_ttl_ns
-                                : message_lifetime_ns(&open->config))) {
+    struct stream_cached_subject *cached = NULL;
+    handle->ctx->budget--;
+    TRY(stream_limit_cache(handle->ctx));
+    TRY(stream_load_subject_number(handle, item->subject, &cached));
+    const bool is_marker = cached->state.marker == item->sequence;
+    if (!is_expired(handle, item->time_ns,
+                    is_marker ? handle->config.marker_ttl_ns
+                              : message_lifetime_ns(&handle->config))) {
         return ERR_OK;
     }
-    return is_marker || item->sequence != held->topic.last ? stream_remove(open, item, false)
-                                                           : replace_with_marker(open, item, held);
+    return is_marker || item->sequence != cached->state.last
+               ? stream_remove_message(handle, item, false)
+               : replace_with_marker(handle, item, cached);
 }
 
-static enum err expire_at_cursor(struct stream_open *open)
+static enum err expire_at_cursor(struct stream_handle *handle)
 {
-    struct stream_row *row = &open->row;
-    while (open->work->effort > 0) {
-        struct stream_item item;
-        enum err err = stream_next_live(open, max_u64(row->aged + 1, row->stream.first), &item);
+    struct stream_row *row = &handle->row;
+    while (handle->ctx->budget > 0) {
+        struct stream_msg_meta item;
+        enum err err =
+            stream_next_live_msg(handle, max_u64(row->aged + 1, row->stream.first), &item);
         if (err != ERR_OK) {
             row->aged = row->stream.last;
             row->aged_ns = row->stream.last_ns;
             return err_ignore(err, ERR_NOT_FOUND);
         }
         row->aged_ns = item.time_ns;
-        if (!has_outlived(open, item.time_ns, shorter_lifetime_ns(&open->config))) {
+        if (!is_expired(handle, item.time_ns, shorter_lifetime_ns(&handle->config))) {
             break;
         }
         row->aged = item.sequence;
-        TRY(expire_if_due(open, &item));
+        TRY(expire_if_due(handle, &item));
     }
     return ERR_OK;
 }
 
-enum err stream_marker_expire(struct stream_open *open)
+enum err stream_marker_expire(struct stream_handle *handle)
 {
-    const struct stream *stream = &open->row.stream;
-    TRY(expire_at_cursor(open));
-    while (open->work->effort > 0 && stream->messages > 0 &&
-           has_outlived(open, stream->first_ns, longer_lifetime_ns(&open->config))) {
-        struct stream_item item;
-        enum err err = stream_next_live(open, stream->first, &item);
+    const struct stream *stream = &handle->row.stream;
+    TRY(expire_at_cursor(handle));
+    while (handle->ctx->budget > 0 && stream->messages > 0 &&
+           is_expired(handle, stream->first_ns, longer_lifetime_ns(&handle->config))) {
+        struct stream_msg_meta item;
+        enum err err = stream_next_live_msg(handle, stream->first, &item);
         if (err != ERR_OK) {
             return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
         }
-        TRY(expire_if_due(open, &item));
+        TRY(expire_if_due(handle, &item));
     }
     return ERR_OK;
 }

@@ -12,7 +12,7 @@
 
 /* ---- encoding commands ----------------------------------------------------------------------- */
 
-static enum err end_with_config(struct writer *w, const struct stream_config *config)
+static enum err finish_config_command(struct writer *w, const struct stream_config *config)
 {
     if (config->name.len > STREAM_NAME_MAX || config->subjects.len > STREAM_SUBJECTS_BYTES ||
         config->extra.len > STREAM_EXTRA_MAX || config->origins.len > STREAM_ORIGINS_BYTES) {
@@ -26,13 +26,13 @@ enum err stream_create_encode(const struct stream_config *config, uint32_t group
 {
     struct writer w = apply_body_begin(to);
     write_u32(&w, group);
-    return end_with_config(&w, config);
+    return finish_config_command(&w, config);
 }
 
 enum err stream_update_encode(const struct stream_config *config, struct buf *to)
 {
     struct writer w = apply_body_begin(to);
-    return end_with_config(&w, config);
+    return finish_config_command(&w, config);
 }
 
 enum err stream_delete_encode(struct bytes name, struct buf *to)
@@ -42,7 +42,7 @@ enum err stream_delete_encode(struct bytes name, struct buf *to)
     return name.len > STREAM_NAME_MAX ? ERR_TOO_LARGE : w.err;
 }
 
-enum err stream_forget_encode(struct bytes name, uint64_t id, struct buf *to)
+enum err stream_remove_entry_encode(struct bytes name, uint64_t id, struct buf *to)
 {
     struct writer w = {to, stream_delete_encode(name, to)};
     write_u64(&w, id);
@@ -51,154 +51,156 @@ enum err stream_forget_encode(struct bytes name, uint64_t id, struct buf *to)
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 
-enum err stream_entry_get(struct table_txn *txn, struct bytes name, struct stream_entry *ret_entry)
+enum err stream_directory_get(struct table_txn *txn, struct bytes name,
+                              struct stream_dir_entry *ret_entry)
 {
     struct bytes row = {NULL, 0};
     if (name.len > STREAM_NAME_MAX) {
         return ERR_NOT_FOUND;
     }
     TRY(table_get(txn, TABLE_STREAM_NAMES, name, &row));
-    return !stream_entry_decode(row, ret_entry) ? ERR_CORRUPT : ERR_OK;
+    return !stream_dir_entry_decode(row, ret_entry) ? ERR_CORRUPT : ERR_OK;
 }
 
-static enum err group_of_living(struct table_txn *txn, struct bytes name, struct group *ret_group)
+static enum err get_stream_group(struct table_txn *txn, struct bytes name, struct group *ret_group)
 {
-    struct stream_entry entry;
-    TRY(stream_entry_get(txn, name, &entry));
+    struct stream_dir_entry entry;
+    TRY(stream_directory_get(txn, name, &entry));
     return entry.deleting ? ERR_NOT_FOUND : group_get(txn, entry.group, ret_group);
 }
 
-enum err stream_partner_group(struct table_txn *txn, struct bytes name, struct group *ret_group)
+enum err stream_dead_letter_group(struct table_txn *txn, struct bytes name, struct group *ret_group)
 {
     const struct bytes end = BYTES_LITERAL("-dead");
     uint8_t dead[STREAM_NAME_MAX];
     enum err err = ERR_NOT_FOUND;
     if (name.len > end.len && bytes_eq(bytes_from(name, name.len - end.len), end)) {
-        err = group_of_living(txn, bytes_of(name.data, name.len - end.len), ret_group);
+        err = get_stream_group(txn, bytes_of(name.data, name.len - end.len), ret_group);
     }
     if (err == ERR_NOT_FOUND && name.len > 0 && name.len + end.len <= sizeof(dead)) {
         memcpy(dead, name.data, name.len);
         memcpy(dead + name.len, end.data, end.len);
-        err = group_of_living(txn, bytes_of(dead, name.len + end.len), ret_group);
+        err = get_stream_group(txn, bytes_of(dead, name.len + end.len), ret_group);
     }
     return err;
 }
 
-struct entry_walk {
+struct entry_visitor {
     stream_entry_fn *visit;
     void *context;
 };
 
 static enum err visit_entry_row(void *context, struct bytes key, struct bytes value)
 {
-    const struct entry_walk *walk = context;
-    struct stream_entry entry;
+    const struct entry_visitor *walk = context;
+    struct stream_dir_entry entry;
     (void)key;
-    return stream_entry_decode(value, &entry) ? walk->visit(walk->context, &entry) : ERR_CORRUPT;
+    return stream_dir_entry_decode(value, &entry) ? walk->visit(walk->context, &entry)
+                                                  : ERR_CORRUPT;
 }
 
-enum err stream_entry_each(struct table_txn *txn, stream_entry_fn *visit, void *context)
+enum err stream_directory_each(struct table_txn *txn, stream_entry_fn *visit, void *context)
 {
-    struct entry_walk walk = {visit, context};
+    struct entry_visitor walk = {visit, context};
     return table_each(txn, TABLE_STREAM_NAMES, bytes_of(NULL, 0), visit_entry_row, &walk);
 }
 
 /* Reads a row that holds a single u64. A missing row reads as 0. */
-static enum err figure_get(struct table_txn *txn, struct bytes key, uint64_t *ret_figure)
+static enum err counter_row_get(struct table_txn *txn, struct bytes key, uint64_t *ret_counter)
 {
     struct bytes row = {NULL, 0};
     enum err err = table_get(txn, TABLE_STREAM_PARTS, key, &row);
     if (err == ERR_OK && row.len != sizeof(uint64_t)) {
         return ERR_CORRUPT;
     }
-    *ret_figure = err == ERR_OK ? get_u64(row.data) : 0;
+    *ret_counter = err == ERR_OK ? get_u64(row.data) : 0;
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err figure_put(struct table_txn *txn, struct bytes key, uint64_t figure)
+static enum err counter_row_put(struct table_txn *txn, struct bytes key, uint64_t counter)
 {
-    uint8_t row[sizeof(figure)];
-    put_u64(row, figure);
-    return figure > 0 ? table_put(txn, TABLE_STREAM_PARTS, key, bytes_of(row, sizeof(row)))
-                      : table_delete(txn, TABLE_STREAM_PARTS, key);
+    uint8_t row[sizeof(counter)];
+    put_u64(row, counter);
+    return counter > 0 ? table_put(txn, TABLE_STREAM_PARTS, key, bytes_of(row, sizeof(row)))
+                       : table_delete(txn, TABLE_STREAM_PARTS, key);
 }
 
-enum err stream_weigh_in_group(struct table_txn *txn, uint64_t before, uint64_t after)
+enum err stream_update_group_weight(struct table_txn *txn, uint64_t before, uint64_t after)
 {
-    struct stream_key key;
-    struct bytes where = stream_key_part(&key, STREAM_PART_WEIGHT);
+    struct stream_row_key key;
+    struct bytes where = stream_key_begin(&key, STREAM_PART_WEIGHT);
     uint64_t weight = 0;
     if (after == before) {
         return ERR_OK;
     }
-    TRY(figure_get(txn, where, &weight));
+    TRY(counter_row_get(txn, where, &weight));
     if (weight < before) {
         return ERR_CORRUPT;
     }
     weight += after - before;
     return after > before && weight > STREAM_WEIGHT_MAX && !txn->other
                ? ERR_FULL
-               : figure_put(txn, where, weight);
+               : counter_row_put(txn, where, weight);
 }
 
-enum err stream_entry_count(struct table_txn *txn, uint32_t group, uint32_t *ret_count)
+enum err stream_directory_count(struct table_txn *txn, uint32_t group, uint32_t *ret_count)
 {
-    struct stream_key key;
+    struct stream_row_key key;
     uint64_t count = 0;
-    stream_key_part(&key, STREAM_PART_COUNT);
-    enum err err = figure_get(txn, stream_key_u32(&key, group), &count);
+    stream_key_begin(&key, STREAM_PART_COUNT);
+    enum err err = counter_row_get(txn, stream_key_add_u32(&key, group), &count);
     *ret_count = (uint32_t)count;
     return err;
 }
 
 /* ---- subject ownership and overlap checks ---------------------------------------------------- */
 
-struct rival_search {
+struct overlap_search {
     struct bytes name; /* name of the stream being created or updated */
     struct bytes subject;
     uint64_t rows; /* number of rows that may still be compared */
 };
 
-static enum err visit_taken(void *context, struct bytes key, struct bytes owner)
+static enum err check_owned_subject(void *context, struct bytes key, struct bytes owner)
 {
-    struct rival_search *search = context;
+    struct overlap_search *search = context;
     if (search->rows-- == 0) {
         return ERR_INCOMPLETE;
     }
-    bool rival =
+    bool overlaps =
         !bytes_eq(owner, search->name) && subject_overlaps(bytes_from(key, 1), search->subject);
-    return rival ? ERR_EXISTS : ERR_OK;
+    return overlaps ? ERR_EXISTS : ERR_OK;
 }
 
-static enum err search_taken(struct table_txn *txn, struct rival_search *search, struct bytes stem,
-                             const char *then)
+static enum err scan_owned_subjects(struct table_txn *txn, struct overlap_search *search,
+                                    struct bytes stem, const char *then)
 {
-    struct stream_key key;
-    stream_key_part(&key, STREAM_PART_TAKEN);
-    stream_key_text(&key, stem);
-    return table_each(txn, TABLE_STREAM_PARTS, stream_key_text(&key, bytes_of_str(then)),
-                      visit_taken, search);
+    struct stream_row_key key;
+    stream_key_begin(&key, STREAM_PART_SUBJECT_OWNER);
+    stream_key_add_text(&key, stem);
+    return table_each(txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, bytes_of_str(then)),
+                      check_owned_subject, search);
 }
 
 /* Returns ERR_EXISTS if another stream owns a subject that overlaps search->subject. An overlapping
  * subject starts either with the whole stem (the tokens before the first wildcard), or with some
  * leading tokens of the stem followed by a wildcard. A subject that this stream already owns cannot
  * overlap. */
-static enum err search_rivals_of_subject(struct table_txn *txn, struct rival_search *search)
+static enum err check_subject_overlap(struct table_txn *txn, struct overlap_search *search)
 {
-    struct stream_key key;
+    struct stream_row_key key;
     struct bytes owner;
-    struct bytes stem = stream_filter_stem(search->subject);
-    stream_key_part(&key, STREAM_PART_TAKEN);
+    struct bytes stem = stream_filter_prefix(search->subject);
+    stream_key_begin(&key, STREAM_PART_SUBJECT_OWNER);
     enum err err =
-        table_get(txn, TABLE_STREAM_PARTS, stream_key_text(&key, search->subject), &owner);
+        table_get(txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, search->subject), &owner);
     if (err != ERR_NOT_FOUND) {
         return err == ERR_OK && !bytes_eq(owner, search->name) ? ERR_EXISTS : err;
     }
-    TRY(search_taken(txn, search, stem, ""));
+    TRY(scan_owned_subjects(txn, search, stem, ""));
     for (size_t at = 0; at < stem.len;) {
-        TRY(search_taken(txn, search, bytes_of(stem.data, at), "*"));
-        TRY(search_taken(txn, search, bytes_of(stem.data, at), ">"));
+        TRY(scan_owned_subjects(txn, search, bytes_of(stem.data, at), "*"));
+        TRY(scan_owned_subjects(txn, search, bytes_of(stem.data, at), ">"));
         at += bytes_find(bytes_from(stem, at), '.') + 1;
     }
     return ERR_OK;
@@ -207,25 +209,26 @@ static enum err search_rivals_of_subject(struct table_txn *txn, struct rival_sea
 /* Checks the configuration's subjects against those of other streams. Returns ERR_EXISTS if any
  * overlap, or ERR_INCOMPLETE if there are too many subjects to compare. That limit does not apply
  * in a restore, which adds streams in a different order than they were created. */
-static enum err search_rivals(struct table_txn *txn, const struct stream_config *config)
+static enum err check_config_overlap(struct table_txn *txn, const struct stream_config *config)
 {
-    struct rival_search search = {.name = config->name,
-                                  .rows = txn->other ? UINT64_MAX : STREAM_COMPARED_MAX};
+    struct overlap_search search = {.name = config->name,
+                                    .rows = txn->other ? UINT64_MAX : STREAM_COMPARED_MAX};
     struct bytes list = config->subjects;
-    while (stream_list_next(&list, &search.subject)) {
-        TRY(search_rivals_of_subject(txn, &search));
+    while (stream_filters_next(&list, &search.subject)) {
+        TRY(check_subject_overlap(txn, &search));
     }
     return ERR_OK;
 }
 
-static enum err take_subjects(struct table_txn *txn, const struct stream_config *config, bool take)
+static enum err set_subject_ownership(struct table_txn *txn, const struct stream_config *config,
+                                      bool take)
 {
-    struct stream_key key;
+    struct stream_row_key key;
     struct bytes list = config->subjects;
     struct bytes subject;
-    while (stream_list_next(&list, &subject)) {
-        stream_key_part(&key, STREAM_PART_TAKEN);
-        struct bytes where = stream_key_text(&key, subject);
+    while (stream_filters_next(&list, &subject)) {
+        stream_key_begin(&key, STREAM_PART_SUBJECT_OWNER);
+        struct bytes where = stream_key_add_text(&key, subject);
         if (take) {
             TRY(table_put(txn, TABLE_STREAM_PARTS, where, config->name));
         } else {
@@ -243,10 +246,10 @@ struct directory_change {
     struct buf text;
     struct buf copy; /* copy of the stream's existing directory row */
     bool found;
-    struct stream_entry old;
+    struct stream_dir_entry old;
 };
 
-static enum err find_entry(struct directory_change *c, struct bytes name)
+static enum err load_existing_entry(struct directory_change *c, struct bytes name)
 {
     struct bytes row = {NULL, 0};
     enum err err = table_get(c->a->txn, TABLE_STREAM_NAMES, name, &row);
@@ -254,103 +257,104 @@ static enum err find_entry(struct directory_change *c, struct bytes name)
         err = buf_append(&c->copy, row);
     }
     c->found = err == ERR_OK;
-    if (c->found && !stream_entry_decode(buf_bytes(&c->copy), &c->old)) {
+    if (c->found && !stream_dir_entry_decode(buf_bytes(&c->copy), &c->old)) {
         return ERR_CORRUPT;
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
 /* Encodes the directory entry into a->record and returns it in the result's `more`. */
-static enum err answer_entry(struct directory_change *c, const struct stream_entry *entry)
+static enum err set_result_entry(struct directory_change *c, const struct stream_dir_entry *entry)
 {
     struct writer w = writer_from_start(c->a->record);
-    stream_entry_write(&w, entry);
+    stream_dir_entry_write(&w, entry);
     c->result.value = entry->id;
     c->result.more = buf_bytes(c->a->record);
     return w.err;
 }
 
-static enum err put_entry(struct directory_change *c, const struct stream_entry *entry)
+static enum err store_dir_entry(struct directory_change *c, const struct stream_dir_entry *entry)
 {
-    TRY(answer_entry(c, entry));
+    TRY(set_result_entry(c, entry));
     c->result.flag = true;
     return apply_put(c->a, TABLE_STREAM_NAMES, entry->config.name, c->result.more);
 }
 
-static enum err count_entry(struct table_txn *txn, uint32_t group, bool comes)
+static enum err update_stream_counts(struct table_txn *txn, uint32_t group, bool is_added)
 {
     const uint32_t groups[] = {0, group};
     for (size_t i = 0; i < 2; i++) {
-        struct stream_key key;
+        struct stream_row_key key;
         uint64_t count = 0;
-        stream_key_part(&key, STREAM_PART_COUNT);
-        struct bytes where = stream_key_u32(&key, groups[i]);
-        TRY(figure_get(txn, where, &count));
-        TRY(figure_put(txn, where, comes ? count + 1 : count - 1));
+        stream_key_begin(&key, STREAM_PART_COUNT);
+        struct bytes where = stream_key_add_u32(&key, groups[i]);
+        TRY(counter_row_get(txn, where, &count));
+        TRY(counter_row_put(txn, where, is_added ? count + 1 : count - 1));
     }
     return ERR_OK;
 }
 
-/* Converts an error from search_rivals or stream_weigh_in_group into a rejection for the client. */
-static enum err refuse_entry(struct directory_change *c, enum err searched)
+/* Converts an error from check_config_overlap or stream_update_group_weight into a rejection for
+ * the client. */
+static enum err reject_dir_entry(struct directory_change *c, enum err searched)
 {
     if (searched == ERR_FULL) {
-        return stream_refuse(&c->result, 500, STREAM_E_MEMORY,
+        return stream_reject(&c->result, 500, STREAM_E_MEMORY,
                              "insufficient memory resources available");
     }
     if (searched == ERR_INCOMPLETE) {
-        return stream_refuse(&c->result, 503, STREAM_E_RESOURCES,
+        return stream_reject(&c->result, 503, STREAM_E_RESOURCES,
                              "insufficient resources: too many subjects may overlap with these");
     }
     return searched != ERR_EXISTS ? searched
-                                  : stream_refuse(&c->result, 400, STREAM_E_OVERLAP,
+                                  : stream_reject(&c->result, 400, STREAM_E_OVERLAP,
                                                   "subjects overlap with an existing stream");
 }
 
 /* Adds a stream to the directory, and assigns its ID unless `entry` already has one. */
-static enum err add_entry(struct directory_change *c, struct stream_entry *entry)
+static enum err add_dir_entry(struct directory_change *c, struct stream_dir_entry *entry)
 {
     struct table_txn *txn = c->a->txn;
-    struct stream_key key;
-    struct bytes where = stream_key_part(&key, STREAM_PART_HIGHEST);
+    struct stream_row_key key;
+    struct bytes where = stream_key_begin(&key, STREAM_PART_HIGHEST);
     uint64_t highest = 0;
     uint32_t count = 0;
-    enum err err = stream_entry_count(txn, 0, &count);
+    enum err err = stream_directory_count(txn, 0, &count);
     if (err == ERR_OK && count >= STREAM_COUNT_MAX) {
-        return stream_refuse(&c->result, 400, STREAM_E_STREAMS_LIMIT,
+        return stream_reject(&c->result, 400, STREAM_E_STREAMS_LIMIT,
                              "maximum number of streams reached");
     }
     if (err == ERR_OK) {
-        err = figure_get(txn, where, &highest);
+        err = counter_row_get(txn, where, &highest);
     }
     if (err == ERR_OK && !entry->deleting) {
-        err = search_rivals(txn, &entry->config);
+        err = check_config_overlap(txn, &entry->config);
     }
     if (err == ERR_OK) {
-        err = stream_weigh_in_group(txn, 0, stream_config_weight(&entry->config));
+        err = stream_update_group_weight(txn, 0, stream_config_weight(&entry->config));
     }
     if (err != ERR_OK) {
-        return refuse_entry(c, err);
+        return reject_dir_entry(c, err);
     }
     /* New IDs are at least the Raft index, so that no ID is reused after an older state is
      * restored. */
     entry->id = entry->id > 0 ? entry->id : max_u64(highest + 1, c->a->index);
-    TRY(figure_put(txn, where, max_u64(highest, entry->id)));
-    TRY(count_entry(txn, entry->group, true));
+    TRY(counter_row_put(txn, where, max_u64(highest, entry->id)));
+    TRY(update_stream_counts(txn, entry->group, true));
     if (!entry->deleting) {
-        TRY(take_subjects(txn, &entry->config, true));
+        TRY(set_subject_ownership(txn, &entry->config, true));
     }
-    return put_entry(c, entry);
+    return store_dir_entry(c, entry);
 }
 
 /* Returns the existing directory entry in the result, with its configuration replaced by `config`.
  * Sets *ret_same if the entry already has exactly that configuration. */
-static enum err answer_as_old(struct directory_change *c, const struct stream_config *config,
-                              bool *ret_same)
+static enum err compare_with_existing(struct directory_change *c,
+                                      const struct stream_config *config, bool *ret_same)
 {
-    struct stream_entry entry = c->old;
+    struct stream_dir_entry entry = c->old;
     entry.config = *config;
-    enum err err = answer_entry(c, &entry);
+    enum err err = set_result_entry(c, &entry);
     *ret_same = bytes_eq(c->result.more, buf_bytes(&c->copy));
     return err;
 }
@@ -358,113 +362,113 @@ static enum err answer_as_old(struct directory_change *c, const struct stream_co
 static enum err create_stream(struct directory_change *c, struct stream_config *config,
                               uint32_t group_id)
 {
-    if (!stream_config_settle(config, &c->text)) {
-        return stream_refuse_printed(&c->result, 500, STREAM_E_CONFIG, &c->text, ERR_OK);
+    if (!stream_config_normalize(config, &c->text)) {
+        return stream_reject_formatted(&c->result, 500, STREAM_E_CONFIG, &c->text, ERR_OK);
     }
     if (config->sealed) {
-        return stream_refuse(&c->result, 500, STREAM_E_CONFIG,
+        return stream_reject(&c->result, 500, STREAM_E_CONFIG,
                              "stream configuration for create can not be sealed");
     }
     if (c->found && c->old.deleting) {
-        return stream_refuse(&c->result, 503, STREAM_E_UNAVAILABLE,
+        return stream_reject(&c->result, 503, STREAM_E_UNAVAILABLE,
                              "a stream of this name is being deleted");
     }
     if (c->found) {
         bool same = false;
-        TRY(answer_as_old(c, config, &same));
+        TRY(compare_with_existing(c, config, &same));
         if (same) {
             return ERR_OK;
         }
-        return stream_refuse(&c->result, 400, STREAM_E_NAME_IN_USE,
+        return stream_reject(&c->result, 400, STREAM_E_NAME_IN_USE,
                              "stream name already in use with a different configuration");
     }
-    TRY(stream_origins_judge(c->a->txn, NULL, config, &c->result));
+    TRY(stream_origins_validate(c->a->txn, NULL, config, &c->result));
     if (c->result.error != 0) {
         return ERR_OK;
     }
     struct group group;
-    enum err err = stream_partner_group(c->a->txn, config->name, &group);
+    enum err err = stream_dead_letter_group(c->a->txn, config->name, &group);
     if (err == ERR_OK) {
         group_id = group.id;
     } else if (err == ERR_NOT_FOUND && group_id >= GROUP_FIRST_ID) {
         err = group_get(c->a->txn, group_id, &group);
     }
     if (err == ERR_NOT_FOUND || (err == ERR_OK && group.state != GROUP_SERVING)) {
-        return stream_refuse(&c->result, 503, STREAM_E_UNAVAILABLE,
+        return stream_reject(&c->result, 503, STREAM_E_UNAVAILABLE,
                              "the stream's data group is not in service");
     }
     TRY(err);
-    struct stream_entry entry = {
+    struct stream_dir_entry entry = {
         .group = group_id, .version = 1, .created_ms = c->a->time_ms, .config = *config};
-    return add_entry(c, &entry);
+    return add_dir_entry(c, &entry);
 }
 
 static enum err update_stream(struct directory_change *c, struct stream_config *config)
 {
-    if (!stream_config_settle(config, &c->text)) {
-        return stream_refuse_printed(&c->result, 500, STREAM_E_CONFIG, &c->text, ERR_OK);
+    if (!stream_config_normalize(config, &c->text)) {
+        return stream_reject_formatted(&c->result, 500, STREAM_E_CONFIG, &c->text, ERR_OK);
     }
     if (!c->found || c->old.deleting) {
-        return stream_refuse_missing(&c->result);
+        return stream_reject_not_found(&c->result);
     }
     if (config->sealed) {
         config->max_age_ns = 0;
         config->discard_new = config->deny_delete = config->deny_purge = true;
         config->allow_rollup = false;
     }
-    const char *hindrance = stream_config_hindrance(&c->old.config, config);
-    if (hindrance != NULL) {
-        return stream_refuse(&c->result, 500, STREAM_E_CONFIG, hindrance);
+    const char *error = stream_config_update_error(&c->old.config, config);
+    if (error != NULL) {
+        return stream_reject(&c->result, 500, STREAM_E_CONFIG, error);
     }
-    TRY(stream_origins_judge(c->a->txn, &c->old.config, config, &c->result));
+    TRY(stream_origins_validate(c->a->txn, &c->old.config, config, &c->result));
     if (c->result.error != 0) {
         return ERR_OK;
     }
     bool same = false;
-    enum err err = answer_as_old(c, config, &same);
+    enum err err = compare_with_existing(c, config, &same);
     if (err == ERR_OK && !same) {
-        err = search_rivals(c->a->txn, config);
+        err = check_config_overlap(c->a->txn, config);
     }
     if (err == ERR_OK) {
-        err = stream_weigh_in_group(c->a->txn, stream_config_weight(&c->old.config),
-                                    stream_config_weight(config));
+        err = stream_update_group_weight(c->a->txn, stream_config_weight(&c->old.config),
+                                         stream_config_weight(config));
     }
     if (err != ERR_OK || same) {
-        return refuse_entry(c, err);
+        return reject_dir_entry(c, err);
     }
-    struct stream_entry entry = c->old;
+    struct stream_dir_entry entry = c->old;
     entry.config = *config;
     /* The version is at least the Raft index, because a backup may hold a data group's streams from
      * a later moment than their directory entries. */
     entry.version = max_u64(entry.version + 1, c->a->index);
-    TRY(take_subjects(c->a->txn, &c->old.config, false));
-    TRY(take_subjects(c->a->txn, config, true));
-    return put_entry(c, &entry);
+    TRY(set_subject_ownership(c->a->txn, &c->old.config, false));
+    TRY(set_subject_ownership(c->a->txn, config, true));
+    return store_dir_entry(c, &entry);
 }
 
-static enum err delete_stream(struct directory_change *c)
+static enum err mark_stream_deleting(struct directory_change *c)
 {
     if (!c->found) {
-        return stream_refuse_missing(&c->result);
+        return stream_reject_not_found(&c->result);
     }
     if (c->old.deleting) {
-        return answer_entry(c, &c->old);
+        return set_result_entry(c, &c->old);
     }
     c->old.deleting = true;
-    TRY(take_subjects(c->a->txn, &c->old.config, false));
-    return put_entry(c, &c->old);
+    TRY(set_subject_ownership(c->a->txn, &c->old.config, false));
+    return store_dir_entry(c, &c->old);
 }
 
-static enum err forget_stream(struct directory_change *c, uint64_t id)
+static enum err remove_dir_entry(struct directory_change *c, uint64_t id)
 {
     if (!c->found || c->old.id != id) {
         return ERR_OK;
     }
     if (!c->old.deleting) {
-        return stream_refuse(&c->result, 500, STREAM_E_GENERAL, "the stream is not being deleted");
+        return stream_reject(&c->result, 500, STREAM_E_GENERAL, "the stream is not being deleted");
     }
-    TRY(count_entry(c->a->txn, c->old.group, false));
-    TRY(stream_weigh_in_group(c->a->txn, stream_config_weight(&c->old.config), 0));
+    TRY(update_stream_counts(c->a->txn, c->old.group, false));
+    TRY(stream_update_group_weight(c->a->txn, stream_config_weight(&c->old.config), 0));
     return apply_delete(c->a, TABLE_STREAM_NAMES, c->old.config.name);
 }
 
@@ -481,16 +485,16 @@ static enum err run_directory_command(struct directory_change *c, uint16_t kind,
     if (!apply_body_whole(r)) {
         return apply_refuse(c->a, ERR_BAD_INPUT, "the command about a stream is malformed");
     }
-    TRY(find_entry(c, config.name));
+    TRY(load_existing_entry(c, config.name));
     switch (kind) {
     case STREAM_CMD_CREATE:
         return create_stream(c, &config, group);
     case STREAM_CMD_UPDATE:
         return update_stream(c, &config);
     case STREAM_CMD_DELETE:
-        return delete_stream(c);
+        return mark_stream_deleting(c);
     default:
-        return forget_stream(c, id);
+        return remove_dir_entry(c, id);
     }
 }
 
@@ -508,32 +512,33 @@ enum err stream_directory_apply(struct apply *a, uint16_t kind, struct reader *r
 
 /* ---- restoring from a backup ----------------------------------------------------------------- */
 
-enum err stream_entry_again(struct apply *a, struct bytes value)
+enum err stream_restore_dir_entry(struct apply *a, struct bytes value)
 {
     struct directory_change c = {.a = a};
-    struct stream_entry entry;
+    struct stream_dir_entry entry;
     buf_init(&c.text, STREAM_TEXT_MAX);
     buf_init(&c.copy, TABLE_VALUE_MAX);
-    bool sound = stream_entry_decode(value, &entry) && entry.group >= GROUP_FIRST_ID &&
-                 entry.id < STREAM_SEQUENCE_MAX / 2 && stream_config_settle(&entry.config, &c.text);
-    enum err err = sound ? find_entry(&c, entry.config.name) : ERR_BAD_INPUT;
+    bool is_valid = stream_dir_entry_decode(value, &entry) && entry.group >= GROUP_FIRST_ID &&
+                    entry.id < STREAM_SEQUENCE_MAX / 2 &&
+                    stream_config_normalize(&entry.config, &c.text);
+    enum err err = is_valid ? load_existing_entry(&c, entry.config.name) : ERR_BAD_INPUT;
     if (err == ERR_OK && !c.found) {
-        err = add_entry(&c, &entry);
+        err = add_dir_entry(&c, &entry);
     }
     buf_done(&c.text);
     buf_done(&c.copy);
     return err == ERR_OK && !c.result.flag ? ERR_BAD_INPUT : err;
 }
 
-enum err stream_highest_again(struct table_txn *txn, struct bytes value)
+enum err stream_restore_highest_id(struct table_txn *txn, struct bytes value)
 {
-    struct stream_key key;
-    struct bytes where = stream_key_part(&key, STREAM_PART_HIGHEST);
+    struct stream_row_key key;
+    struct bytes where = stream_key_begin(&key, STREAM_PART_HIGHEST);
     uint64_t highest = 0;
-    uint64_t said = value.len == sizeof(said) ? get_u64(value.data) : 0;
-    if (said == 0 || said >= STREAM_SEQUENCE_MAX / 2) {
+    uint64_t stored_id = value.len == sizeof(stored_id) ? get_u64(value.data) : 0;
+    if (stored_id == 0 || stored_id >= STREAM_SEQUENCE_MAX / 2) {
         return ERR_BAD_INPUT;
     }
-    TRY(figure_get(txn, where, &highest));
-    return figure_put(txn, where, max_u64(highest, said));
+    TRY(counter_row_get(txn, where, &highest));
+    return counter_row_put(txn, where, max_u64(highest, stored_id));
 }

@@ -34,7 +34,7 @@ void stream_history_read(struct reader *r, struct stream_history *ret_history)
     }
 }
 
-uint64_t stream_history_epoch(const struct stream_history *history)
+uint64_t stream_current_epoch(const struct stream_history *history)
 {
     return history->count > 0 ? history->epochs[history->count - 1].id : 0;
 }
@@ -44,7 +44,7 @@ static uint64_t end_of_epoch(const struct stream_history *history, size_t index)
     return index + 1 < history->count ? history->epochs[index + 1].start : UINT64_MAX;
 }
 
-uint64_t stream_history_shared(const struct stream_history *a, const struct stream_history *b)
+uint64_t stream_history_common_seq(const struct stream_history *a, const struct stream_history *b)
 {
     for (size_t i = a->count; i-- > 0;) {
         for (size_t j = 0; j < b->count; j++) {
@@ -59,7 +59,7 @@ uint64_t stream_history_shared(const struct stream_history *a, const struct stre
 /* Adds an epoch without an ID, unless the newest epoch has no ID either. */
 static void begin_epoch(struct stream_history *history, uint64_t start)
 {
-    if (history->count > 0 && stream_history_epoch(history) == 0) {
+    if (history->count > 0 && stream_current_epoch(history) == 0) {
         return;
     }
     if (history->count == STREAM_EPOCHS_MAX) {
@@ -71,7 +71,7 @@ static void begin_epoch(struct stream_history *history, uint64_t start)
 
 /* ---- the row --------------------------------------------------------------------------------- */
 
-static enum err last_offline_index(struct table_txn *txn, uint64_t *ret_index)
+static enum err last_recovery_index(struct table_txn *txn, uint64_t *ret_index)
 {
     struct machine_proposer last = {.incarnation = 0};
     TRY(err_ignore(machine_last_of(txn, MACHINE_OFFLINE, &last), ERR_NOT_FOUND));
@@ -92,12 +92,12 @@ static bool history_row_decode(struct bytes value, uint64_t *ret_index,
 static enum err history_row_get(struct table_txn *txn, uint64_t id,
                                 struct stream_history *ret_history, bool *ret_is_outdated)
 {
-    struct stream_key key;
+    struct stream_row_key key;
     struct bytes value = {NULL, 0};
     uint64_t stored = 0;
     uint64_t index = 0;
-    enum err err =
-        table_get(txn, TABLE_STREAM_PARTS, stream_key_own(&key, id, STREAM_OWN_HISTORY), &value);
+    enum err err = table_get(txn, TABLE_STREAM_PARTS,
+                             stream_key_per_stream(&key, id, STREAM_OWN_HISTORY), &value);
     ret_history->count = 0;
     *ret_is_outdated = false;
     if (err != ERR_OK) {
@@ -106,24 +106,24 @@ static enum err history_row_get(struct table_txn *txn, uint64_t id,
     if (!history_row_decode(value, &stored, ret_history)) {
         return ERR_CORRUPT;
     }
-    TRY(last_offline_index(txn, &index));
+    TRY(last_recovery_index(txn, &index));
     *ret_is_outdated = stored != index;
     return ERR_OK;
 }
 
-static enum err history_row_put(struct stream_open *open, const struct stream_history *history)
+static enum err history_row_put(struct stream_handle *handle, const struct stream_history *history)
 {
-    struct stream_work *work = open->work;
-    struct stream_key key;
+    struct stream_apply_ctx *ctx = handle->ctx;
+    struct stream_row_key key;
     uint64_t index = 0;
-    TRY(last_offline_index(work->a->txn, &index));
-    struct writer w = writer_from_start(&work->row);
+    TRY(last_recovery_index(ctx->a->txn, &index));
+    struct writer w = writer_from_start(&ctx->row);
     write_varint(&w, index);
     stream_history_write(&w, history);
     TRY(w.err);
-    return table_put(work->a->txn, TABLE_STREAM_PARTS,
-                     stream_key_own(&key, open->row.stream.id, STREAM_OWN_HISTORY),
-                     buf_bytes(&work->row));
+    return table_put(ctx->a->txn, TABLE_STREAM_PARTS,
+                     stream_key_per_stream(&key, handle->row.stream.id, STREAM_OWN_HISTORY),
+                     buf_bytes(&ctx->row));
 }
 
 enum err stream_history_get(struct table_txn *txn, uint64_t id, struct stream_history *ret_history)
@@ -136,34 +136,34 @@ enum err stream_history_get(struct table_txn *txn, uint64_t id, struct stream_hi
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-enum err stream_history_check(struct stream_open *open)
+enum err stream_end_epoch_if_restored(struct stream_handle *handle)
 {
     struct stream_history history;
     bool is_outdated = false;
-    if (open->is_history_checked) {
+    if (handle->is_history_checked) {
         return ERR_OK;
     }
-    open->is_history_checked = true;
-    TRY(history_row_get(open->work->a->txn, open->row.stream.id, &history, &is_outdated));
+    handle->is_history_checked = true;
+    TRY(history_row_get(handle->ctx->a->txn, handle->row.stream.id, &history, &is_outdated));
     if (!is_outdated) {
         return ERR_OK;
     }
-    begin_epoch(&history, open->row.stream.last);
-    return history_row_put(open, &history);
+    begin_epoch(&history, handle->row.stream.last);
+    return history_row_put(handle, &history);
 }
 
-enum err stream_history_again(struct stream_open *open, struct bytes value)
+enum err stream_history_restore(struct stream_handle *handle, struct bytes value)
 {
     struct stream_history history;
     uint64_t index = 0;
     if (!history_row_decode(value, &index, &history)) {
         return ERR_BAD_INPUT;
     }
-    begin_epoch(&history, open->row.stream.last);
-    return history_row_put(open, &history);
+    begin_epoch(&history, handle->row.stream.last);
+    return history_row_put(handle, &history);
 }
 
-enum err stream_epoch_apply(struct stream_open *open, struct bytes body,
+enum err stream_epoch_apply(struct stream_handle *handle, struct bytes body,
                             struct stream_result *result)
 {
     struct stream_history history;
@@ -171,13 +171,13 @@ enum err stream_epoch_apply(struct stream_open *open, struct bytes body,
     struct reader r = reader_of(body);
     uint64_t epoch = read_varint(&r);
     if (!apply_body_whole(&r) || epoch == 0) {
-        return stream_refuse_malformed(result);
+        return stream_reject_malformed(result);
     }
-    TRY(history_row_get(open->work->a->txn, open->row.stream.id, &history, &is_outdated));
-    if (!is_outdated && stream_history_epoch(&history) != 0) {
+    TRY(history_row_get(handle->ctx->a->txn, handle->row.stream.id, &history, &is_outdated));
+    if (!is_outdated && stream_current_epoch(&history) != 0) {
         return ERR_OK;
     }
-    begin_epoch(&history, open->row.stream.last);
+    begin_epoch(&history, handle->row.stream.last);
     history.epochs[history.count - 1].id = epoch;
-    return history_row_put(open, &history);
+    return history_row_put(handle, &history);
 }

@@ -29,7 +29,7 @@ struct stream_history {
 };
 
 /* Returns the ID of the newest epoch, or 0 if there is none. */
-uint64_t stream_history_epoch(const struct stream_history *history);
+uint64_t stream_current_epoch(const struct stream_history *history);
 /* Reads the history of stream `id`. If its newest epoch is 0, propose stream_write_epoch before
  * relaying messages. */
 ERR_CHECKED enum err stream_history_get(struct table_txn *txn, uint64_t id,

@@ -10,26 +10,26 @@ enum {
 
 /* ---- positions ------------------------------------------------------------------------------- */
 
-static struct bytes position_key(struct stream_key *key, uint64_t id,
+static struct bytes position_key(struct stream_row_key *key, uint64_t id,
                                  const struct stream_origin *origin)
 {
-    stream_key_own(key, id, STREAM_OWN_POSITION);
-    stream_key_text(key, origin->name);
-    stream_key_text(key, BYTES_LITERAL(" "));
-    stream_key_text(key, origin->filter);
-    stream_key_text(key, BYTES_LITERAL("\n"));
-    return stream_key_text(key, origin->destinations);
+    stream_key_per_stream(key, id, STREAM_OWN_POSITION);
+    stream_key_add_text(key, origin->name);
+    stream_key_add_text(key, BYTES_LITERAL(" "));
+    stream_key_add_text(key, origin->filter);
+    stream_key_add_text(key, BYTES_LITERAL("\n"));
+    return stream_key_add_text(key, origin->destinations);
 }
 
 /* Removes the bytes up to the first `separator` from *rest, and returns them without it. */
-static struct bytes take_until(struct bytes *rest, uint8_t separator)
+static struct bytes split_at_separator(struct bytes *rest, uint8_t separator)
 {
     struct bytes part = bytes_of(rest->data, bytes_find(*rest, separator));
     *rest = bytes_from(*rest, min_u64(part.len + 1, rest->len));
     return part;
 }
 
-bool stream_position_decode(struct bytes value, struct stream_position *ret_position)
+bool stream_position_decode(struct bytes value, struct stream_origin_position *ret_position)
 {
     struct reader r = reader_of(value);
     ret_position->origin = read_varint(&r);
@@ -42,22 +42,22 @@ bool stream_position_decode(struct bytes value, struct stream_position *ret_posi
 }
 
 enum err stream_position_get(struct table_txn *txn, uint64_t id, const struct stream_origin *origin,
-                             struct stream_position *ret_position)
+                             struct stream_origin_position *ret_position)
 {
-    struct stream_key key;
+    struct stream_row_key key;
     struct bytes row = {NULL, 0};
     enum err err = table_get(txn, TABLE_STREAM_PARTS, position_key(&key, id, origin), &row);
-    *ret_position = (struct stream_position){.origin = 0};
+    *ret_position = (struct stream_origin_position){.origin = 0};
     if (err != ERR_OK) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
     return stream_position_decode(row, ret_position) ? ERR_OK : ERR_CORRUPT;
 }
 
-static enum err position_put(struct stream_work *work, struct bytes key,
-                             const struct stream_position *position)
+static enum err position_put(struct stream_apply_ctx *ctx, struct bytes key,
+                             const struct stream_origin_position *position)
 {
-    struct writer w = writer_from_start(&work->row);
+    struct writer w = writer_from_start(&ctx->row);
     write_varint(&w, position->origin);
     write_varint(&w, position->sequence);
     write_varint(&w, position->lag);
@@ -65,37 +65,39 @@ static enum err position_put(struct stream_work *work, struct bytes key,
     write_u8(&w, position->is_rewound ? 1 : 0);
     stream_history_write(&w, &position->history);
     TRY(w.err);
-    return table_put(work->a->txn, TABLE_STREAM_PARTS, key, buf_bytes(&work->row));
+    return table_put(ctx->a->txn, TABLE_STREAM_PARTS, key, buf_bytes(&ctx->row));
 }
 
 struct position_search {
     struct bytes origins;
     uint32_t count;
-    struct stream_key unused; /* the first position of a removed source; empty if there is none */
+    /* the first position of a removed source; empty if there is none */
+    struct stream_row_key unused;
 };
 
-static enum err visit_position(void *context, struct bytes key, struct bytes value)
+static enum err find_unused_position(void *context, struct bytes key, struct bytes value)
 {
     struct position_search *search = context;
     struct bytes rest = bytes_from(key, STREAM_OWN_BYTES);
-    struct stream_origin origin = {.name = take_until(&rest, ' ')};
-    origin.filter = take_until(&rest, '\n');
+    struct stream_origin origin = {.name = split_at_separator(&rest, ' ')};
+    origin.filter = split_at_separator(&rest, '\n');
     origin.destinations = rest;
     (void)value;
     search->count++;
-    if (search->unused.len == 0 && !stream_origins_have(search->origins, &origin)) {
-        stream_key_text(&search->unused, key);
+    if (search->unused.len == 0 && !stream_origins_contain(search->origins, &origin)) {
+        stream_key_add_text(&search->unused, key);
     }
     return ERR_OK;
 }
 
 /* Makes room for one more position. */
-static enum err limit_positions(struct table_txn *txn, const struct stream_entry *entry)
+static enum err evict_unused_position(struct table_txn *txn, const struct stream_dir_entry *entry)
 {
-    struct stream_key prefix;
+    struct stream_row_key prefix;
     struct position_search search = {.origins = entry->config.origins};
-    TRY(table_each(txn, TABLE_STREAM_PARTS, stream_key_own(&prefix, entry->id, STREAM_OWN_POSITION),
-                   visit_position, &search));
+    TRY(table_each(txn, TABLE_STREAM_PARTS,
+                   stream_key_per_stream(&prefix, entry->id, STREAM_OWN_POSITION),
+                   find_unused_position, &search));
     return search.count >= POSITIONS_MAX && search.unused.len > 0
                ? table_delete(txn, TABLE_STREAM_PARTS,
                               bytes_of(search.unused.data, search.unused.len))
@@ -104,7 +106,7 @@ static enum err limit_positions(struct table_txn *txn, const struct stream_entry
 
 /* ---- the relay operation --------------------------------------------------------------------- */
 
-static bool relayed_next(struct reader *messages, struct stream_publish *ret_publish)
+static bool next_relayed_message(struct reader *messages, struct stream_publish *ret_publish)
 {
     struct bytes stored;
     struct bytes body = read_raw(messages, read_u32(messages));
@@ -112,7 +114,7 @@ static bool relayed_next(struct reader *messages, struct stream_publish *ret_pub
 }
 
 /* Decodes the operation and counts its messages. Returns false if the operation is malformed. */
-static bool relay_decode(struct bytes body, struct stream_relay *relay, uint64_t *ret_count)
+static bool relay_decode(struct bytes body, struct stream_relay_op *relay, uint64_t *ret_count)
 {
     struct reader r = reader_of(body);
     relay->version = read_varint(&r);
@@ -126,53 +128,58 @@ static bool relay_decode(struct bytes body, struct stream_relay *relay, uint64_t
     uint64_t last = relay->after;
     for (*ret_count = 0; reader_left(&r) > 0; ++*ret_count) {
         struct stream_publish publish;
-        if (!relayed_next(&r, &publish) || publish.copy_sequence <= last ||
-            publish.take_stream != 0) {
+        if (!next_relayed_message(&r, &publish) || publish.copy_sequence <= last ||
+            publish.move_from_stream != 0) {
             return false;
         }
         last = publish.copy_sequence;
     }
-    return reader_ok(&r) && relay->origin > 0 && stream_history_epoch(&relay->history) != 0 &&
+    return reader_ok(&r) && relay->origin > 0 && stream_current_epoch(&relay->history) != 0 &&
            last <= relay->upto && *ret_count <= STREAM_RELAY_MESSAGES;
 }
 
 /* True if the stream would reject the message even when empty. */
-static bool never_fits(const struct stream_open *open, const struct stream_message *message)
+static bool exceeds_size_limits(const struct stream_handle *handle,
+                                const struct stream_message *message)
 {
-    const struct stream_config *config = &open->config;
+    const struct stream_config *config = &handle->config;
     size_t size = message->headers.len + message->data.len;
     uint32_t stored = (uint32_t)(STREAM_STORED_HEAD + message->subject.len + size);
     return (config->max_message_size > 0 && size > config->max_message_size) ||
            (config->max_bytes > 0 &&
-            stream_weight(open, 2 * stored + (message->headers.len > 0)) > config->max_bytes);
+            stream_msg_accounted_bytes(handle, 2 * stored + (message->headers.len > 0)) >
+                config->max_bytes);
 }
 
 /* Adopts the origin's history, and moves the position back to the last sequence number that has the
  * same message in both histories. */
-static void follow_history(struct stream_position *position, const struct stream_history *history,
-                           const struct stream *target)
+static void adopt_origin_history(struct stream_origin_position *position,
+                                 const struct stream_history *history, const struct stream *target)
 {
-    uint64_t shared = stream_history_shared(&position->history, history);
+    uint64_t shared = stream_history_common_seq(&position->history, history);
     position->is_rewound |= shared < min_u64(position->sequence, target->last);
     position->sequence = min_u64(position->sequence, shared);
     position->history = *history;
 }
 
 /* Stores the messages until the stream rejects one, and advances the position over them. */
-static enum err store_relayed(struct stream_open *open, const struct stream_relay *relay,
-                              struct stream_position *position, uint64_t *ret_skipped)
+static enum err store_relayed_messages(struct stream_handle *handle,
+                                       const struct stream_relay_op *relay,
+                                       struct stream_origin_position *position,
+                                       uint64_t *ret_skipped)
 {
     struct reader r = reader_of(relay->messages);
-    for (struct stream_publish publish; !position->is_blocked && relayed_next(&r, &publish);) {
+    for (struct stream_publish publish;
+         !position->is_blocked && next_relayed_message(&r, &publish);) {
         struct stream_result result = {.error = 0};
         uint64_t sequence = publish.copy_sequence;
         /* A mirror cannot use a sequence number twice, so it takes the next free one. */
-        uint64_t lowest = position->is_rewound ? open->row.stream.last + 1 : 0;
-        publish.copy_sequence = open->config.is_mirror ? max_u64(sequence, lowest) : 0;
-        if (never_fits(open, &publish.message)) {
+        uint64_t lowest = position->is_rewound ? handle->row.stream.last + 1 : 0;
+        publish.copy_sequence = handle->config.is_mirror ? max_u64(sequence, lowest) : 0;
+        if (exceeds_size_limits(handle, &publish.message)) {
             ++*ret_skipped;
         } else {
-            TRY(stream_store(open, &publish, &result));
+            TRY(stream_store_message(handle, &publish, &result));
         }
         position->is_blocked = result.error != 0;
         if (!position->is_blocked) {
@@ -186,59 +193,60 @@ static enum err store_relayed(struct stream_open *open, const struct stream_rela
     return ERR_OK;
 }
 
-static enum err report_position(struct stream_work *work, const struct stream_position *position,
-                                uint64_t skipped, struct stream_result *result)
+static enum err report_position(struct stream_apply_ctx *ctx,
+                                const struct stream_origin_position *position, uint64_t skipped,
+                                struct stream_result *result)
 {
-    struct writer w = writer_from_start(&work->text);
+    struct writer w = writer_from_start(&ctx->text);
     write_varint(&w, skipped);
     result->value = position->sequence;
-    result->more = buf_bytes(&work->text);
+    result->more = buf_bytes(&ctx->text);
     return w.err;
 }
 
-enum err stream_relay_apply(struct stream_open *open, struct bytes body,
+enum err stream_relay_apply(struct stream_handle *handle, struct bytes body,
                             struct stream_result *result)
 {
-    struct stream_work *work = open->work;
-    struct stream_relay relay;
-    struct stream_entry entry;
+    struct stream_apply_ctx *ctx = handle->ctx;
+    struct stream_relay_op relay;
+    struct stream_dir_entry entry;
     struct stream_origin origin;
-    struct stream_position position;
-    struct stream_key key;
+    struct stream_origin_position position;
+    struct stream_row_key key;
     uint64_t count = 0;
     uint64_t skipped = 0;
     if (!relay_decode(body, &relay, &count)) {
-        return stream_refuse_malformed(result);
+        return stream_reject_malformed(result);
     }
-    TRY(stream_get_entry(work->a->txn, open->row.stream.id, &entry));
+    TRY(stream_get_dir_entry(ctx->a->txn, handle->row.stream.id, &entry));
     if (relay.version != entry.version ||
         !stream_origin_at(entry.config.origins, relay.index, &origin)) {
-        return stream_refuse_busy(result);
+        return stream_reject_busy(result);
     }
-    TRY(stream_position_get(work->a->txn, entry.id, &origin, &position));
+    TRY(stream_position_get(ctx->a->txn, entry.id, &origin, &position));
     if (relay.origin < position.origin) {
-        return stream_refuse_busy(result); /* the origin was deleted and created again */
+        return stream_reject_busy(result); /* the origin was deleted and created again */
     }
     bool is_first = position.origin == 0;
     if (relay.origin > position.origin) {
-        position =
-            (struct stream_position){.origin = relay.origin,
-                                     .sequence = entry.config.is_mirror ? open->row.stream.last : 0,
-                                     .history = relay.history};
+        position = (struct stream_origin_position){
+            .origin = relay.origin,
+            .sequence = entry.config.is_mirror ? handle->row.stream.last : 0,
+            .history = relay.history};
     }
-    follow_history(&position, &relay.history, &open->row.stream);
+    adopt_origin_history(&position, &relay.history, &handle->row.stream);
     if (relay.after != position.sequence) {
-        return report_position(work, &position, 0, result);
+        return report_position(ctx, &position, 0, result);
     }
     /* The key is built before the first write, which invalidates `origin`. */
     struct bytes where = position_key(&key, entry.id, &origin);
     if (is_first) {
-        TRY(limit_positions(work->a->txn, &entry));
+        TRY(evict_unused_position(ctx->a->txn, &entry));
     }
     position.lag = relay.lag + count;
     position.is_blocked = false;
-    TRY(store_relayed(open, &relay, &position, &skipped));
+    TRY(store_relayed_messages(handle, &relay, &position, &skipped));
     result->flag = !position.is_blocked;
-    TRY(report_position(work, &position, skipped, result));
-    return position_put(work, where, &position);
+    TRY(report_position(ctx, &position, skipped, result));
+    return position_put(ctx, where, &position);
 }

@@ -56,7 +56,7 @@ bool stream_origin_at(struct bytes list, uint64_t index, struct stream_origin *r
     return false;
 }
 
-bool stream_origins_have(struct bytes list, const struct stream_origin *wanted)
+bool stream_origins_contain(struct bytes list, const struct stream_origin *wanted)
 {
     for (struct stream_origin origin; stream_origin_next(&list, &origin);) {
         if (bytes_eq(origin.name, wanted->name) && bytes_eq(origin.filter, wanted->filter) &&
@@ -69,19 +69,19 @@ bool stream_origins_have(struct bytes list, const struct stream_origin *wanted)
 
 /* ---- validation (a passing check leaves the result unchanged) -------------------------------- */
 
-static enum err judge_mirror(const struct stream_config *config, struct stream_result *result)
+static enum err validate_mirror(const struct stream_config *config, struct stream_result *result)
 {
     struct stream_origin second;
     if (config->first_sequence > 0) {
-        return stream_refuse(result, 400, E_MIRROR_FIRST,
+        return stream_reject(result, 400, E_MIRROR_FIRST,
                              "stream mirrors can not have first sequence configured");
     }
     if (config->subjects.len > 0) {
-        return stream_refuse(result, 400, E_MIRROR_SUBJECTS,
+        return stream_reject(result, 400, E_MIRROR_SUBJECTS,
                              "stream mirrors can not contain subjects");
     }
     return stream_origin_at(config->origins, 1, &second)
-               ? stream_refuse(result, 400, E_MIRROR_SOURCES,
+               ? stream_reject(result, 400, E_MIRROR_SOURCES,
                                "stream mirrors can not also contain other sources")
                : ERR_OK;
 }
@@ -92,7 +92,7 @@ static bool has_valid_filters(const struct stream_origin *origin)
         return origin->filter.len == 0 || subject_is_filter(origin->filter);
     }
     struct bytes filter;
-    for (struct bytes list = origin->filter; stream_list_next(&list, &filter);) {
+    for (struct bytes list = origin->filter; stream_filters_next(&list, &filter);) {
         if (!subject_is_filter(filter)) {
             return false;
         }
@@ -101,57 +101,57 @@ static bool has_valid_filters(const struct stream_origin *origin)
 }
 
 /* Checks one origin, which does not have to exist yet. */
-static enum err judge_origin(struct table_txn *txn, const struct stream_config *config,
-                             const struct stream_origin *origin, struct stream_result *result)
+static enum err validate_origin(struct table_txn *txn, const struct stream_config *config,
+                                const struct stream_origin *origin, struct stream_result *result)
 {
-    struct stream_entry entry;
+    struct stream_dir_entry entry;
     if (!stream_name_is_valid(origin->name)) {
         return config->is_mirror
-                   ? stream_refuse(result, 400, E_MIRROR_NAME, "mirrored stream name is invalid")
-                   : stream_refuse(result, 400, E_SOURCE_NAME, "sourced stream name is invalid");
+                   ? stream_reject(result, 400, E_MIRROR_NAME, "mirrored stream name is invalid")
+                   : stream_reject(result, 400, E_SOURCE_NAME, "sourced stream name is invalid");
     }
     if (!has_valid_filters(origin)) {
-        return stream_refuse(result, 500, STREAM_E_CONFIG,
+        return stream_reject(result, 500, STREAM_E_CONFIG,
                              "the filter_subject of a mirror or source is not a valid subject");
     }
-    enum err err = stream_entry_get(txn, origin->name, &entry);
+    enum err err = stream_directory_get(txn, origin->name, &entry);
     if (err != ERR_OK || entry.deleting) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
     if (entry.config.retention != STREAM_LIMITS) {
-        return stream_refuse(result, 500, STREAM_E_CONFIG, STREAM_ORIGIN_NEEDS_LIMITS);
+        return stream_reject(result, 500, STREAM_E_CONFIG, STREAM_ORIGIN_NEEDS_LIMITS);
     }
     if (config->max_message_size == 0 ||
         config->max_message_size >= entry.config.max_message_size) {
         return ERR_OK;
     }
-    return config->is_mirror ? stream_refuse(result, 400, E_MIRROR_SIZE,
+    return config->is_mirror ? stream_reject(result, 400, E_MIRROR_SIZE,
                                              "stream mirror must have max message size >= source")
-                             : stream_refuse(result, 400, E_SOURCE_SIZE,
+                             : stream_reject(result, 400, E_SOURCE_SIZE,
                                              "stream source must have max message size >= target");
 }
 
 /* Searches depth first for a chain of origins that leads back to the configured stream. */
-static enum err judge_chains(struct table_txn *txn, const struct stream_config *config,
-                             struct stream_result *result)
+static enum err check_origin_cycles(struct table_txn *txn, const struct stream_config *config,
+                                    struct stream_result *result)
 {
     struct bytes lists[STREAM_CHAIN_MAX + 1] = {config->origins};
     uint32_t lookups = 0;
     for (size_t depth = 1; depth > 0;) {
         struct stream_origin origin;
-        struct stream_entry entry;
+        struct stream_dir_entry entry;
         if (!stream_origin_next(&lists[depth - 1], &origin)) {
             depth--;
             continue;
         }
         if (bytes_eq(origin.name, config->name)) {
-            return stream_refuse(result, 500, STREAM_E_CONFIG, "detected cycle");
+            return stream_reject(result, 500, STREAM_E_CONFIG, "detected cycle");
         }
         if (depth > STREAM_CHAIN_MAX || ++lookups > CHAIN_LOOKUPS) {
-            return stream_refuse(result, 500, STREAM_E_CONFIG,
+            return stream_reject(result, 500, STREAM_E_CONFIG,
                                  "the chains of mirrors and sources are too long or too many");
         }
-        enum err err = stream_entry_get(txn, origin.name, &entry);
+        enum err err = stream_directory_get(txn, origin.name, &entry);
         TRY(err_ignore(err, ERR_NOT_FOUND));
         if (err == ERR_OK && !entry.deleting) {
             lists[depth++] = entry.config.origins;
@@ -160,31 +160,31 @@ static enum err judge_chains(struct table_txn *txn, const struct stream_config *
     return ERR_OK;
 }
 
-enum err stream_origins_judge(struct table_txn *txn, const struct stream_config *old,
-                              const struct stream_config *config, struct stream_result *result)
+enum err stream_origins_validate(struct table_txn *txn, const struct stream_config *old,
+                                 const struct stream_config *config, struct stream_result *result)
 {
     if (old != NULL && (old->is_mirror != config->is_mirror ||
                         (old->is_mirror && !bytes_eq(old->origins, config->origins)))) {
-        return stream_refuse(result, 400, E_MIRROR_UPDATE,
+        return stream_reject(result, 400, E_MIRROR_UPDATE,
                              "stream mirror configuration can not be updated");
     }
     if (config->is_mirror) {
-        TRY(judge_mirror(config, result));
+        TRY(validate_mirror(config, result));
     }
     struct bytes list = config->origins;
     struct stream_origin origin;
     for (size_t i = 0;
          result->error == 0 && i < STREAM_ORIGINS_MAX && stream_origin_next(&list, &origin); i++) {
-        if (stream_origins_have(list, &origin)) {
-            return stream_refuse(result, 400, E_SOURCE_TWICE,
+        if (stream_origins_contain(list, &origin)) {
+            return stream_reject(result, 400, E_SOURCE_TWICE,
                                  "duplicate source configuration detected");
         }
-        TRY(judge_origin(txn, config, &origin, result));
+        TRY(validate_origin(txn, config, &origin, result));
     }
     if (result->error != 0) {
         return ERR_OK;
     }
-    return list.len > 0 ? stream_refuse(result, 500, STREAM_E_CONFIG,
+    return list.len > 0 ? stream_reject(result, 500, STREAM_E_CONFIG,
                                         "a stream can have at most 256 sources")
-                        : judge_chains(txn, config, result);
+                        : check_origin_cycles(txn, config, result);
 }

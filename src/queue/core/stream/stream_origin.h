@@ -50,7 +50,7 @@ bool stream_origin_next(struct bytes *list, struct stream_origin *ret_origin);
 bool stream_origin_at(struct bytes list, uint64_t index, struct stream_origin *ret_origin);
 
 /* How far a stream has copied one origin. */
-struct stream_position {
+struct stream_origin_position {
     uint64_t origin; /* ID of the origin stream; 0 if nothing was relayed yet */
     uint64_t sequence;
     uint64_t lag;    /* messages left in the origin when the last operation was proposed */
@@ -62,10 +62,10 @@ struct stream_position {
 /* Reads the position of stream `id` in an origin. A missing row reads as all zeros. */
 ERR_CHECKED enum err stream_position_get(struct table_txn *txn, uint64_t id,
                                          const struct stream_origin *origin,
-                                         struct stream_position *ret_position);
+                                         struct stream_origin_position *ret_position);
 
 /* A relay operation, which holds all selected messages of the origin in (after, upto]. */
-struct stream_relay {
+struct stream_relay_op {
     uint64_t version; /* version of the receiving stream's configuration */
     uint64_t index;   /* index of the origin in that configuration */
     uint64_t origin;  /* ID of the origin stream */
@@ -84,6 +84,6 @@ void stream_relay_add(struct writer *w, const struct stream_publish *publish);
  * number of messages that were skipped because they can never fit.
  * The result is STREAM_E_UNAVAILABLE if the version or the origin's ID is not current. */
 ERR_CHECKED enum err stream_write_relay(struct stream_batch *batch, uint64_t stream,
-                                        const struct stream_relay *relay);
+                                        const struct stream_relay_op *relay);
 
 #endif

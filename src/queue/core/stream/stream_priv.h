@@ -18,12 +18,12 @@
  *     'x' id                                        -> empty: the stream was dropped recently
  *     'p' id 'c'                                    -> copy of the directory entry
  *     'p' id 'f' origin's name, ' ', filter, LF,
- *                destinations                       -> struct stream_position
+ *                destinations                       -> struct stream_origin_position
  *     'p' id 'h'                                    -> the epochs of an origin (stream_history.c)
  *     'p' id 'l'                                    -> Nats-Msg-Id of the last message
  *     'p' id 'm' generation, Nats-Msg-Id            -> sequence, time in ms
  *     'p' id 's' gen   'r' number                   -> range row
- *     'p' id 's' gen   's' subject                  -> struct stream_topic
+ *     'p' id 's' gen   's' subject                  -> struct stream_subject_state
  *     'p' id 's' gen   'n' number u32               -> subject
  *
  * `gen` is the generation of a stream's range and subject rows. A full purge starts a new
@@ -59,23 +59,24 @@ enum {
 /* Budgets and costs of the work that one Raft entry may do beyond storing its messages. One unit is
  * about 0.1 microseconds. */
 enum {
-    STREAM_EFFORT = 40000,
-    STREAM_OVERDRAFT = 200000, /* extra budget for removing messages that a publish displaces */
+    STREAM_BUDGET = 40000,
+    /* extra budget for removing messages that a publish displaces */
+    STREAM_EVICTION_BUDGET = 200000,
     /* Budget for checking consumer interest, and for the resulting removals, during publishes and
      * releases. It equals the cost of a full batch of ordinary operations, so those operations
      * determine the throughput. Ticks check the remaining messages later. */
-    STREAM_INTEREST_EFFORT = 250000,
+    STREAM_INTEREST_BUDGET = 250000,
     /* Budget for finding a subject's oldest or second-to-last message. */
-    STREAM_SEARCH_EFFORT = 100000,
-    STREAM_EFFORT_READ = 12,
-    STREAM_EFFORT_ROW = 40, /* cost of reading and writing one row */
+    STREAM_SEARCH_BUDGET = 100000,
+    STREAM_COST_READ = 12,
+    STREAM_COST_ROW = 40, /* cost of reading and writing one row */
     STREAM_GARBAGE_ROWS = 2000
 };
 
 /* ---- stream_rows.c --------------------------------------------------------------------------- */
 
-enum stream_part {
-    STREAM_PART_TAKEN = 'o',
+enum stream_row_kind {
+    STREAM_PART_SUBJECT_OWNER = 'o',
     STREAM_PART_COUNT = 'k',
     STREAM_PART_HIGHEST = 'i',
     STREAM_PART_WEIGHT = 'w',
@@ -91,51 +92,54 @@ enum {
     STREAM_OWN_LAST_ID = 'l',
     STREAM_OWN_IDS = 'm',
     STREAM_OWN_POSITION = 'f',
-    STREAM_OWN_SHELF = 's',
-    STREAM_OWN_ASIDE = 't', /* temporary rows of a restore; see stream_restore.c */
-    STREAM_SHELF_RANGE = 'r',
-    STREAM_SHELF_TOPIC = 's',
-    STREAM_SHELF_NAME = 'n',
+    STREAM_OWN_GENERATION = 's',
+    STREAM_OWN_STAGING = 't', /* temporary rows of a restore; see stream_restore.c */
+    STREAM_GEN_RANGE = 'r',
+    STREAM_GEN_SUBJECT = 's',
+    STREAM_GEN_NAME = 'n',
     STREAM_OWN_BYTES = 1 + 8 + 1,
-    STREAM_SHELF_BYTES = STREAM_OWN_BYTES + 8 + 1
+    STREAM_GEN_BYTES = STREAM_OWN_BYTES + 8 + 1
 };
 
-struct stream_key {
+struct stream_row_key {
     size_t len;
-    uint8_t data[STREAM_SHELF_BYTES + STREAM_SUBJECT_MAX];
+    uint8_t data[STREAM_GEN_BYTES + STREAM_SUBJECT_MAX];
 };
 
 /* Key builders. The first three start a key and the others append to it. All return the key built
  * so far. */
-struct bytes stream_key_part(struct stream_key *key, enum stream_part part);
-struct bytes stream_key_own(struct stream_key *key, uint64_t id, uint8_t what);
-struct bytes stream_key_shelf(struct stream_key *key, const struct stream *stream, uint8_t what);
-struct bytes stream_key_u32(struct stream_key *key, uint32_t number);
-struct bytes stream_key_u64(struct stream_key *key, uint64_t number);
-struct bytes stream_key_text(struct stream_key *key, struct bytes text);
+struct bytes stream_key_begin(struct stream_row_key *key, enum stream_row_kind part);
+struct bytes stream_key_per_stream(struct stream_row_key *key, uint64_t id, uint8_t what);
+struct bytes stream_key_generation(struct stream_row_key *key, const struct stream *stream,
+                                   uint8_t what);
+struct bytes stream_key_add_u32(struct stream_row_key *key, uint32_t number);
+struct bytes stream_key_add_u64(struct stream_row_key *key, uint64_t number);
+struct bytes stream_key_add_text(struct stream_row_key *key, struct bytes text);
 
 /* Finds the first row of TABLE_STREAM_PARTS at or after `key` whose key has the same first `fixed`
  * bytes. *ret_rest is the row's key without those bytes. Returns ERR_NOT_FOUND if there is no such
  * row. */
-ERR_CHECKED enum err stream_seek(struct table_txn *txn, struct bytes key, size_t fixed,
-                                 struct bytes *ret_rest, struct bytes *ret_value);
+ERR_CHECKED enum err stream_seek_row(struct table_txn *txn, struct bytes key, size_t fixed,
+                                     struct bytes *ret_rest, struct bytes *ret_value);
 
 /* A stream's row in TABLE_STREAMS: its public state and the progress of its maintenance. */
 struct stream_row {
     struct stream stream;
-    uint64_t numbered; /* the subject number assigned most recently */
+    uint64_t last_subject_number; /* the subject number assigned most recently */
     /* Time of the stream's next tick, as in its 'd' row; may be too early. UINT64_MAX if no tick is
      * scheduled. */
     clk_ms due_ms;
-    uint64_t sweep; /* subjects from this number on may exceed their message limit; 0 if none do */
-    uint64_t review_from;
-    uint64_t review_to; /* end of the range to recheck for consumer interest; 0 if there is none */
+    /* subjects from this number on may exceed their message limit; 0 if none do */
+    uint64_t sweep_subject;
+    uint64_t recheck_from;
+    uint64_t recheck_to; /* end of the range to recheck for consumer interest; 0 if there is none */
     uint64_t generation;
     clk_ms generation_ms; /* when the current generation of message IDs began */
     uint64_t ids;         /* number of message IDs in the current generation */
     uint64_t ids_before;  /* number of message IDs in the previous generation */
-    uint64_t own;    /* 1 once the stream has accepted a message not copied from another server */
-    uint64_t weight; /* total weight (estimated memory) of the stream's consumers */
+    /* 1 once the stream has accepted a message not copied from another server */
+    uint64_t has_own_messages;
+    uint64_t weight;      /* total weight (estimated memory) of the stream's consumers */
     uint64_t last_id_len; /* length of the last message's Nats-Msg-Id; 0 if it had none */
     /* The cursor of stream_delete_marker.c: the last sequence number visited, and a lower bound of
      * the next message's time. Both are encoded last, and only if either is not 0. */
@@ -147,14 +151,14 @@ void stream_row_encode(const struct stream_row *row, struct writer *w);
 bool stream_row_decode(struct bytes key, struct bytes value, struct stream_row *ret_row);
 ERR_CHECKED enum err stream_row_get(struct table_txn *txn, uint64_t id, struct stream_row *ret_row);
 
-static inline bool stream_range_has(const struct stream_range *range, uint64_t at)
+static inline bool stream_range_is_live(const struct stream_range *range, uint64_t at)
 {
     return (range->live[at / 64] >> (at % 64) & 1) != 0;
 }
 
 /* Returns the index of the range's first live message at or after `at`, or STREAM_RANGE if there is
  * none. */
-static inline uint64_t stream_range_next(const struct stream_range *range, uint64_t at)
+static inline uint64_t stream_range_next_live(const struct stream_range *range, uint64_t at)
 {
     for (; at < STREAM_RANGE; at = (at / 64 + 1) * 64) {
         uint64_t bits = range->live[at / 64] >> (at % 64);
@@ -165,12 +169,13 @@ static inline uint64_t stream_range_next(const struct stream_range *range, uint6
     return STREAM_RANGE;
 }
 
-static inline struct stream_item stream_range_item(const struct stream_range *range, uint64_t at)
+static inline struct stream_msg_meta stream_range_msg_meta(const struct stream_range *range,
+                                                           uint64_t at)
 {
-    return (struct stream_item){.sequence = range->number * STREAM_RANGE + at,
-                                .time_ns = range->times_ns[at],
-                                .size = range->sizes[at] / 2,
-                                .subject = range->subjects[at]};
+    return (struct stream_msg_meta){.sequence = range->number * STREAM_RANGE + at,
+                                    .time_ns = range->times_ns[at],
+                                    .size = range->sizes[at] / 2,
+                                    .subject = range->subjects[at]};
 }
 
 void stream_range_encode(const struct stream_range *range, struct writer *w);
@@ -193,7 +198,7 @@ ERR_CHECKED enum err stream_range_seek(struct table_txn *txn, const struct strea
 
 /* A stream's state for one subject. `heads` lists the subject's oldest messages, as many as the
  * per-subject limit requires, so that the next message to evict is found without a search. */
-struct stream_topic {
+struct stream_subject_state {
     uint32_t number;
     uint32_t head_count;
     uint64_t messages;
@@ -212,28 +217,28 @@ struct stream_topic {
     uint64_t heads[STREAM_HEADS];
 };
 
-void stream_topic_encode(const struct stream_topic *topic, struct writer *w);
-bool stream_topic_decode(struct bytes value, struct stream_topic *topic);
+void stream_subject_state_encode(const struct stream_subject_state *state, struct writer *w);
+bool stream_subject_state_decode(struct bytes value, struct stream_subject_state *state);
 /* Decodes the start of a subject's row, which fills every field of `subject` except the name. */
-bool stream_subject_decode(struct bytes value, struct stream_subject *subject);
+bool stream_subject_decode(struct bytes value, struct stream_subject_info *subject);
 
 /* ---- stream_config.c ------------------------------------------------------------------------- */
 
 void stream_config_write(struct writer *w, const struct stream_config *config);
 /* Decodes a configuration. Marks the reader as failed if a field is too long. */
 struct stream_config stream_config_read(struct reader *r);
-void stream_entry_write(struct writer *w, const struct stream_entry *entry);
+void stream_dir_entry_write(struct writer *w, const struct stream_dir_entry *entry);
 /* Fills in the defaults and validates the configuration. If it is invalid, returns false and writes
  * the error message to `why`. */
-bool stream_config_settle(struct stream_config *config, struct buf *why);
+bool stream_config_normalize(struct stream_config *config, struct buf *why);
 /* Returns the reason why `old` cannot be updated to `config`, or NULL if the update is allowed. */
-const char *stream_config_hindrance(const struct stream_config *old,
-                                    const struct stream_config *config);
+const char *stream_config_update_error(const struct stream_config *old,
+                                       const struct stream_config *config);
 /* Returns the filter's stem: its tokens before the first wildcard, including the trailing dot, or
  * the whole filter if it has no wildcard. */
-struct bytes stream_filter_stem(struct bytes filter);
+struct bytes stream_filter_prefix(struct bytes filter);
 /* True if the filter is known to match every message in the stream. */
-bool stream_is_covered(const struct stream *stream, struct bytes filter);
+bool stream_filter_matches_all(const struct stream *stream, struct bytes filter);
 
 /* ---- stream_batch.c, stream_directory.c, stream_restore.c ------------------------------------ */
 
@@ -244,56 +249,58 @@ void stream_message_write(struct writer *w, const struct stream_message *message
 
 /* The progress of a purge that takes several steps. The purge first lowers `purge.below` until
  * `purge.keep` messages are excluded, and then advances `from` as it removes messages. */
-struct stream_purging {
+struct stream_purge_progress {
     struct stream_purge purge;
     uint64_t from; /* next sequence number to examine; 0 if the purge has not started */
     uint64_t purged;
 };
 
-void stream_purging_write(struct writer *w, const struct stream_purging *purging);
-bool stream_purging_decode(struct bytes body, struct stream_purging *ret_purging);
+void stream_purge_progress_write(struct writer *w, const struct stream_purge_progress *progress);
+bool stream_purge_progress_decode(struct bytes body, struct stream_purge_progress *ret_progress);
 
 ERR_CHECKED enum err stream_directory_apply(struct apply *a, uint16_t kind, struct reader *r);
 /* Updates the group's total weight (estimated memory) when the weight of one stream or consumer
  * changes from `before` to `after`. Returns ERR_FULL, and changes nothing, if the total would
  * exceed STREAM_WEIGHT_MAX. The limit does not apply during a restore. */
-ERR_CHECKED enum err stream_weigh_in_group(struct table_txn *txn, uint64_t before, uint64_t after);
+ERR_CHECKED enum err stream_update_group_weight(struct table_txn *txn, uint64_t before,
+                                                uint64_t after);
 /* These two functions restore a directory entry and the highest stream ID from backup rows. They
  * return ERR_BAD_INPUT if the row is not valid for the directory. */
-ERR_CHECKED enum err stream_entry_again(struct apply *a, struct bytes value);
-ERR_CHECKED enum err stream_highest_again(struct table_txn *txn, struct bytes value);
+ERR_CHECKED enum err stream_restore_dir_entry(struct apply *a, struct bytes value);
+ERR_CHECKED enum err stream_restore_highest_id(struct table_txn *txn, struct bytes value);
 
-ERR_CHECKED enum err stream_again_apply(struct apply *a, uint16_t kind, struct reader *r,
-                                        const struct stream_hooks *hooks, void *self);
+ERR_CHECKED enum err stream_restore_apply(struct apply *a, uint16_t kind, struct reader *r,
+                                          const struct stream_consumer_hooks *hooks, void *self);
 
 /* ---- stream_cache.c: rows cached while a Raft entry is applied ------------------------------- */
 
 /* The state of applying one Raft entry. It lives on the stack of the thread that applies the entry,
  * and owns the handles of the streams that the entry touches. */
-struct stream_work {
+struct stream_apply_ctx {
     struct apply *a;
-    const struct stream_hooks *hooks;
+    const struct stream_consumer_hooks *hooks;
     void *self;
     uint64_t now_ns;
-    int64_t effort;        /* remaining work budget */
-    int64_t for_interest;  /* budget spent on consumer interest; see STREAM_INTEREST_EFFORT */
-    int64_t for_searches;  /* budget spent on searches; see STREAM_SEARCH_EFFORT */
-    uint32_t for_purges;   /* messages that purges examined after the work budget ran out */
-    uint32_t garbage_rows; /* number of garbage rows that may still be deleted */
-    uint32_t ops;          /* number of operations completed */
-    uint32_t topics;       /* number of subjects cached, across all streams */
-    bool asking;           /* the `needs` hook is running and has borrowed a cached subject */
+    int64_t budget;           /* remaining work budget */
+    int64_t interest_cost;    /* budget spent on consumer interest; see STREAM_INTEREST_BUDGET */
+    int64_t search_cost;      /* budget spent on searches; see STREAM_SEARCH_BUDGET */
+    uint32_t purge_overrun;   /* messages that purges examined after the work budget ran out */
+    uint32_t garbage_rows;    /* number of garbage rows that may still be deleted */
+    uint32_t ops;             /* number of operations completed */
+    uint32_t cached_subjects; /* number of subjects cached, across all streams */
+    /* the `needs` hook is running and has borrowed a cached subject */
+    bool in_needs_hook;
     bool ticked;
     struct map by_id;
     struct list opened;
-    struct stream_open *recent;
-    struct buf row;    /* scratch buffer, used within a single call */
-    struct buf text;   /* holds `more` for the current operation's result */
-    struct buf letter; /* the encoded message that stream_store is storing */
+    struct stream_handle *recent;
+    struct buf row;             /* scratch buffer, used within a single call */
+    struct buf text;            /* holds `more` for the current operation's result */
+    struct buf encoded_message; /* the encoded message that stream_store_message is storing */
 };
 
 /* A cached range row. */
-struct stream_slot {
+struct stream_range_slot {
     uint64_t used; /* LRU stamp; 0 if the slot is free */
     bool dirty;
     bool stored; /* the range has a row in the table; only the last range may lack one */
@@ -302,146 +309,149 @@ struct stream_slot {
 
 /* A cached subject row. It is in the handle's `changed` list if it is dirty, otherwise in
  * `clean`. */
-struct stream_held {
+struct stream_cached_subject {
     struct map_node by_name;
     struct map_node by_number;
     struct list link;
     bool dirty;
     bool stored;
-    struct stream_topic topic; /* the subject's state; its message count may be 0 */
+    struct stream_subject_state state; /* the subject's state; its message count may be 0 */
     size_t name_len;
     uint8_t name[];
 };
 
 /* A stream that the current Raft entry has opened, with its cached rows. Changes are written when
  * the entry ends, at the latest. stream_cache.c lists the invariants. */
-struct stream_open {
+struct stream_handle {
     struct map_node by_id;
     struct list link;
-    struct stream_work *work;
+    struct stream_apply_ctx *ctx;
     struct stream_row row;
     struct stream_config config;
     uint64_t version;
     uint8_t name[STREAM_NAME_MAX];
-    bool gone;
+    bool is_dropped;
     bool dirty;      /* `row` has changed and must be written */
     uint8_t changes; /* STREAM_CHANGE_* bits to report */
     bool has_new_id; /* `last_id` has changed and must be written */
     bool is_history_checked;
     struct buf last_id;
     uint64_t uses;
-    struct stream_slot *slots[STREAM_SLOTS];
+    struct stream_range_slot *slots[STREAM_SLOTS];
     struct map by_name;
     struct map by_number;
     struct list clean;
     struct list changed;
-    struct stream_held *recent;
+    struct stream_cached_subject *recent;
 };
 
-static inline struct bytes stream_held_name(const struct stream_held *held)
+static inline struct bytes stream_cached_subject_name(const struct stream_cached_subject *cached)
 {
-    return bytes_of(held->name, held->name_len);
+    return bytes_of(cached->name, cached->name_len);
 }
 
-static inline void stream_note(struct stream_open *open, uint8_t change)
+static inline void stream_mark_dirty(struct stream_handle *handle, uint8_t change)
 {
-    open->dirty = true;
-    open->changes |= change;
+    handle->dirty = true;
+    handle->changes |= change;
 }
 
 /* These two functions start and finish applying one Raft entry, and are defined in stream_apply.c.
- * stream_work_end writes all changes if `err` is ERR_OK. */
-void stream_work_begin(struct stream_work *work, struct apply *a, const struct stream_hooks *hooks,
-                       void *self);
-ERR_CHECKED enum err stream_work_end(struct stream_work *work, enum err err);
+ * stream_apply_end writes all changes if `err` is ERR_OK. */
+void stream_apply_begin(struct stream_apply_ctx *ctx, struct apply *a,
+                        const struct stream_consumer_hooks *hooks, void *self);
+ERR_CHECKED enum err stream_apply_end(struct stream_apply_ctx *ctx, enum err err);
 
 /* Opens a stream for the current Raft entry, loading it if necessary. Returns ERR_NOT_FOUND if the
  * stream does not exist. */
-ERR_CHECKED enum err stream_open_get(struct stream_work *work, uint64_t id,
-                                     struct stream_open **ret_open);
-struct stream_open *stream_open_new(struct stream_work *work, const struct stream_row *row);
-void stream_open_configure(struct stream_open *open, const struct stream_entry *entry);
+ERR_CHECKED enum err stream_handle_get(struct stream_apply_ctx *ctx, uint64_t id,
+                                       struct stream_handle **ret_handle);
+struct stream_handle *stream_handle_new(struct stream_apply_ctx *ctx, const struct stream_row *row);
+void stream_handle_configure(struct stream_handle *handle, const struct stream_dir_entry *entry);
 /* Discards the stream's cached ranges and subjects, including unwritten changes. */
-void stream_open_forget(struct stream_open *open);
-void stream_open_free(struct stream_open *open);
+void stream_handle_clear_cache(struct stream_handle *handle);
+void stream_handle_free(struct stream_handle *handle);
 /* Flushes and evicts all cached subjects if there are too many. Call it only where no cached
  * subject is in use. */
-ERR_CHECKED enum err stream_make_room(struct stream_work *work);
+ERR_CHECKED enum err stream_limit_cache(struct stream_apply_ctx *ctx);
 
 /* These two functions load the first range at or after `number`, and the last range at or before
  * `number`. The returned slot is valid until the next stream_slot_* call. They return ERR_NOT_FOUND
  * if there is no such range. */
-ERR_CHECKED enum err stream_slot_from(struct stream_open *open, uint64_t number,
-                                      struct stream_slot **ret_slot);
-ERR_CHECKED enum err stream_slot_up_to(struct stream_open *open, uint64_t number,
-                                       struct stream_slot **ret_slot);
+ERR_CHECKED enum err stream_load_range_from(struct stream_handle *handle, uint64_t number,
+                                            struct stream_range_slot **ret_slot);
+ERR_CHECKED enum err stream_load_range_up_to(struct stream_handle *handle, uint64_t number,
+                                             struct stream_range_slot **ret_slot);
 /* Returns the slot of range `number` for appending a message, and creates an empty range if
  * necessary. */
-ERR_CHECKED enum err stream_slot_last(struct stream_open *open, uint64_t number,
-                                      struct stream_slot **ret_slot);
+ERR_CHECKED enum err stream_load_append_range(struct stream_handle *handle, uint64_t number,
+                                              struct stream_range_slot **ret_slot);
 /* Finds the first live message at or after sequence number `from`. Returns ERR_NOT_FOUND if there
  * is none. */
-ERR_CHECKED enum err stream_next_live(struct stream_open *open, uint64_t from,
-                                      struct stream_item *ret_item);
+ERR_CHECKED enum err stream_next_live_msg(struct stream_handle *handle, uint64_t from,
+                                          struct stream_msg_meta *ret_item);
 /* Marks a live message as removed in its range row. *ret_size is the message's size, encoded as in
  * stream_range.sizes. */
-ERR_CHECKED enum err stream_slot_clear(struct stream_open *open, uint64_t sequence,
-                                       uint32_t *ret_size);
+ERR_CHECKED enum err stream_clear_live_bit(struct stream_handle *handle, uint64_t sequence,
+                                           uint32_t *ret_size);
 
 /* Loads a subject's state into the cache. A subject that is not in the stream is cached with no
  * messages and with number 0. */
-ERR_CHECKED enum err stream_held_by_name(struct stream_open *open, struct bytes name,
-                                         struct stream_held **ret_held);
-ERR_CHECKED enum err stream_held_by_number(struct stream_open *open, uint32_t number,
-                                           struct stream_held **ret_held);
+ERR_CHECKED enum err stream_load_subject(struct stream_handle *handle, struct bytes name,
+                                         struct stream_cached_subject **ret_cached);
+ERR_CHECKED enum err stream_load_subject_number(struct stream_handle *handle, uint32_t number,
+                                                struct stream_cached_subject **ret_cached);
 /* Marks a cached subject as dirty; call it before changing the subject. Assigns a subject number if
  * the subject has none. */
-ERR_CHECKED enum err stream_held_change(struct stream_open *open, struct stream_held *held);
+ERR_CHECKED enum err stream_mark_subject_dirty(struct stream_handle *handle,
+                                               struct stream_cached_subject *cached);
 
 /* ---- stream_retention.c ---------------------------------------------------------------------- */
 
 /* Returns the bytes that a message adds to the stream's byte count. `size` is encoded as in
  * stream_range.sizes. */
-uint64_t stream_weight(const struct stream_open *open, uint32_t size);
-/* Returns how many of a subject's oldest messages to list in stream_topic.heads. */
-uint32_t stream_heads_wanted(const struct stream_open *open);
+uint64_t stream_msg_accounted_bytes(const struct stream_handle *handle, uint32_t size);
+/* Returns how many of a subject's oldest messages to list in stream_subject_state.heads. */
+uint32_t stream_oldest_list_length(const struct stream_handle *handle);
 /* Finds the oldest message of a subject, which must have messages. Returns ERR_INCOMPLETE if the
  * Raft entry's search budget runs out; the subject's state keeps the progress. */
-ERR_CHECKED enum err stream_oldest_of(struct stream_open *open, struct stream_held *held,
-                                      uint64_t *ret_sequence);
+ERR_CHECKED enum err stream_subject_oldest_seq(struct stream_handle *handle,
+                                               struct stream_cached_subject *cached,
+                                               uint64_t *ret_sequence);
 /* Call this before removing a message that may not be its subject's oldest. Returns ERR_INCOMPLETE
  * if the Raft entry's search budget runs out; the progress is kept for the next call. */
-ERR_CHECKED enum err stream_prepare_removal(struct stream_open *open,
-                                            const struct stream_item *item);
+ERR_CHECKED enum err stream_prepare_removal(struct stream_handle *handle,
+                                            const struct stream_msg_meta *item);
 /* Removes a message, which must be live. Set `by_consumers` if the reason is that consumers are
  * done with it; the stream's two removal counters then do not change. */
-ERR_CHECKED enum err stream_remove(struct stream_open *open, const struct stream_item *item,
-                                   bool by_consumers);
-ERR_CHECKED enum err stream_remove_all(struct stream_open *open);
+ERR_CHECKED enum err stream_remove_message(struct stream_handle *handle,
+                                           const struct stream_msg_meta *item, bool by_consumers);
+ERR_CHECKED enum err stream_remove_all(struct stream_handle *handle);
 /* Raises the stream's last sequence number to at least `last`. */
-void stream_skip_to(struct stream_open *open, uint64_t last);
-bool stream_is_over_limits(const struct stream_open *open);
+void stream_advance_last_seq(struct stream_handle *handle, uint64_t last);
+bool stream_is_over_limits(const struct stream_handle *handle);
 /* These two functions enforce the stream's limits and the per-subject limit. They remove one excess
  * message, then continue while the remaining work budget is above `least`. */
-ERR_CHECKED enum err stream_trim(struct stream_open *open, int64_t least);
-ERR_CHECKED enum err stream_trim_subject(struct stream_open *open, struct stream_held *held,
-                                         int64_t least);
+ERR_CHECKED enum err stream_enforce_limits(struct stream_handle *handle, int64_t least);
+ERR_CHECKED enum err stream_enforce_subject_limit(struct stream_handle *handle,
+                                                  struct stream_cached_subject *cached,
+                                                  int64_t least);
 /* Calls the `needs` hook to check whether any consumer is interested in the message being
  * published. If `may_guess` is set and the Raft entry's interest budget is used up, reports true
  * and schedules a later check. Without `may_guess`, returns ERR_INCOMPLETE once a much larger
  * budget is used up. */
-ERR_CHECKED enum err stream_is_wanted(struct stream_open *open, struct bytes subject,
-                                      bool may_guess, bool *ret_wanted);
+ERR_CHECKED enum err stream_has_interest(struct stream_handle *handle, struct bytes subject,
+                                         bool may_guess, bool *ret_wanted);
 /* Performs the stream's outstanding message removals, as far as the work budget allows. */
-ERR_CHECKED enum err stream_catch_up(struct stream_open *open);
+ERR_CHECKED enum err stream_run_pending_removals(struct stream_handle *handle);
 
 /* ---- stream_delete_marker.c: for streams whose marker_ttl_ns is not 0 ------------------------ */
 
 /* Removes expired messages and markers, and stores new markers, as far as the work budget
  * allows. */
-ERR_CHECKED enum err stream_marker_expire(struct stream_open *open);
+ERR_CHECKED enum err stream_marker_expire(struct stream_handle *handle);
 /* Returns when stream_marker_expire may next have work, or UINT64_MAX for never. */
-uint64_t stream_marker_due_ns(const struct stream_open *open);
+uint64_t stream_marker_due_ns(const struct stream_handle *handle);
 /* True if a message with these headers already announces that its subject was removed. */
 bool stream_is_tombstone(struct bytes headers);
 
@@ -452,72 +462,74 @@ void stream_history_write(struct writer *w, const struct stream_history *history
 void stream_history_read(struct reader *r, struct stream_history *ret_history);
 /* Returns the highest sequence number up to which both histories have the same messages. The result
  * is UINT64_MAX if their newest epoch is the same, and 0 if they have no epoch in common. */
-uint64_t stream_history_shared(const struct stream_history *a, const struct stream_history *b);
+uint64_t stream_history_common_seq(const struct stream_history *a, const struct stream_history *b);
 /* Ends the stream's epoch if its group was restored or recovered offline. Call it before storing a
  * message. */
-ERR_CHECKED enum err stream_history_check(struct stream_open *open);
+ERR_CHECKED enum err stream_end_epoch_if_restored(struct stream_handle *handle);
 /* Restores the history row and ends its epoch. Returns ERR_BAD_INPUT if the row is malformed. */
-ERR_CHECKED enum err stream_history_again(struct stream_open *open, struct bytes value);
-ERR_CHECKED enum err stream_epoch_apply(struct stream_open *open, struct bytes body,
+ERR_CHECKED enum err stream_history_restore(struct stream_handle *handle, struct bytes value);
+ERR_CHECKED enum err stream_epoch_apply(struct stream_handle *handle, struct bytes body,
                                         struct stream_result *result);
 
 /* ---- stream_origin.c, stream_mirror_relay.c -------------------------------------------------- */
 
 /* True if the encoded list has an origin with the same name, filter and destinations. */
-bool stream_origins_have(struct bytes list, const struct stream_origin *wanted);
+bool stream_origins_contain(struct bytes list, const struct stream_origin *wanted);
 /* Validates the origins of a new or updated configuration against the directory. `old` is NULL for
  * a new stream. Leaves `result` unchanged if the origins are valid. */
-ERR_CHECKED enum err stream_origins_judge(struct table_txn *txn, const struct stream_config *old,
-                                          const struct stream_config *config,
-                                          struct stream_result *result);
-bool stream_position_decode(struct bytes value, struct stream_position *ret_position);
-ERR_CHECKED enum err stream_relay_apply(struct stream_open *open, struct bytes body,
+ERR_CHECKED enum err stream_origins_validate(struct table_txn *txn, const struct stream_config *old,
+                                             const struct stream_config *config,
+                                             struct stream_result *result);
+bool stream_position_decode(struct bytes value, struct stream_origin_position *ret_position);
+ERR_CHECKED enum err stream_relay_apply(struct stream_handle *handle, struct bytes body,
                                         struct stream_result *result);
 
 /* ---- stream_publish.c, stream_purge.c, stream_maintenance.c ---------------------------------- */
 
-ERR_CHECKED enum err stream_publish_apply(struct stream_open *open, struct bytes body,
+ERR_CHECKED enum err stream_publish_apply(struct stream_handle *handle, struct bytes body,
                                           struct stream_result *result);
 /* Adds a message's metadata to the stream. No live message may have a higher sequence number.
  * `size` is encoded as in stream_range.sizes. */
-ERR_CHECKED enum err stream_append(struct stream_open *open, struct stream_held *held,
-                                   uint64_t sequence, uint32_t size, uint64_t time_ns);
+ERR_CHECKED enum err stream_append_meta(struct stream_handle *handle,
+                                        struct stream_cached_subject *cached, uint64_t sequence,
+                                        uint32_t size, uint64_t time_ns);
 /* Returns when the current generation of deduplication IDs ends, or UINT64_MAX if no IDs are
  * stored. */
-clk_ms stream_ids_due(const struct stream_open *open);
+clk_ms stream_msg_ids_expiry(const struct stream_handle *handle);
 /* Starts a new generation of deduplication IDs if the current generation has ended or is full. */
-ERR_CHECKED enum err stream_ids_age(struct stream_open *open);
+ERR_CHECKED enum err stream_rotate_msg_ids(struct stream_handle *handle);
 
-ERR_CHECKED enum err stream_purge_apply(struct stream_open *open, struct bytes body,
+ERR_CHECKED enum err stream_purge_apply(struct stream_handle *handle, struct bytes body,
                                         struct stream_result *result);
 /* Checks whether a client may delete this message now. Leaves `result` unchanged if so. */
-ERR_CHECKED enum err stream_judge_erase(struct stream_open *open, uint64_t sequence,
-                                        struct stream_item *ret_item, struct stream_result *result);
-ERR_CHECKED enum err stream_erase_apply(struct stream_open *open, struct bytes body,
-                                        struct stream_result *result);
-ERR_CHECKED enum err stream_skip_apply(struct stream_open *open, struct bytes body,
-                                       struct stream_result *result);
+ERR_CHECKED enum err stream_check_delete_msg(struct stream_handle *handle, uint64_t sequence,
+                                             struct stream_msg_meta *ret_item,
+                                             struct stream_result *result);
+ERR_CHECKED enum err stream_delete_msg_apply(struct stream_handle *handle, struct bytes body,
+                                             struct stream_result *result);
+ERR_CHECKED enum err stream_skip_to_seq_apply(struct stream_handle *handle, struct bytes body,
+                                              struct stream_result *result);
 
-ERR_CHECKED enum err stream_tick_apply(struct stream_work *work, struct stream_result *result);
+ERR_CHECKED enum err stream_tick_apply(struct stream_apply_ctx *ctx, struct stream_result *result);
 /* Reschedules the stream's next tick (its 'd' row) if the tick is needed earlier than scheduled.
  * With `exactly`, also moves the tick to a later time. */
-ERR_CHECKED enum err stream_schedule(struct stream_open *open, bool exactly);
-ERR_CHECKED enum err stream_due_move(struct table_txn *txn, uint64_t id, clk_ms from_ms,
-                                     clk_ms to_ms);
+ERR_CHECKED enum err stream_schedule_tick(struct stream_handle *handle, bool exactly);
+ERR_CHECKED enum err stream_reschedule_tick(struct table_txn *txn, uint64_t id, clk_ms from_ms,
+                                            clk_ms to_ms);
 ERR_CHECKED enum err stream_garbage_add(struct table_txn *txn, enum table_id table,
                                         struct bytes prefix);
 /* Deletes as many garbage rows as ctx->garbage_rows allows. */
-ERR_CHECKED enum err stream_garbage_collect(struct stream_work *work);
+ERR_CHECKED enum err stream_garbage_collect(struct stream_apply_ctx *ctx);
 
 /* Each of these functions stores a common rejection in `result` and returns ERR_OK. */
-enum err stream_refuse_malformed(struct stream_result *result);
-enum err stream_refuse_sealed(struct stream_result *result);
-enum err stream_refuse_copy(struct stream_result *result);
-enum err stream_refuse_missing(struct stream_result *result);
-enum err stream_refuse_busy(struct stream_result *result);
+enum err stream_reject_malformed(struct stream_result *result);
+enum err stream_reject_sealed(struct stream_result *result);
+enum err stream_reject_copied_msg(struct stream_result *result);
+enum err stream_reject_not_found(struct stream_result *result);
+enum err stream_reject_busy(struct stream_result *result);
 /* Stores a rejection in `result`, with a description that buf_printf has just written to `text`.
  * `printed` is the return value of buf_printf. */
-enum err stream_refuse_printed(struct stream_result *result, uint16_t status, uint16_t error,
-                               const struct buf *text, enum err printed);
+enum err stream_reject_formatted(struct stream_result *result, uint16_t status, uint16_t error,
+                                 const struct buf *text, enum err printed);
 
 #endif

@@ -13,15 +13,17 @@ enum err stream_get(struct table_txn *txn, uint64_t id, struct stream *ret_strea
     return ERR_OK;
 }
 
-enum err stream_get_entry(struct table_txn *txn, uint64_t id, struct stream_entry *ret_entry)
+enum err stream_get_dir_entry(struct table_txn *txn, uint64_t id,
+                              struct stream_dir_entry *ret_entry)
 {
-    struct stream_key key;
+    struct stream_row_key key;
     struct bytes row;
-    TRY(table_get(txn, TABLE_STREAM_PARTS, stream_key_own(&key, id, STREAM_OWN_ENTRY), &row));
-    return !stream_entry_decode(row, ret_entry) ? ERR_CORRUPT : ERR_OK;
+    TRY(table_get(txn, TABLE_STREAM_PARTS, stream_key_per_stream(&key, id, STREAM_OWN_ENTRY),
+                  &row));
+    return !stream_dir_entry_decode(row, ret_entry) ? ERR_CORRUPT : ERR_OK;
 }
 
-enum err stream_get_after(struct table_txn *txn, uint64_t id, struct stream *ret_stream)
+enum err stream_get_next(struct table_txn *txn, uint64_t id, struct stream *ret_stream)
 {
     uint8_t from[sizeof(id) + 1] = {0};
     struct table_scan scan;
@@ -40,7 +42,7 @@ enum err stream_each(struct table_txn *txn, stream_visit_fn *visit, void *contex
 {
     struct stream stream = {.id = 0};
     for (;;) {
-        enum err err = stream_get_after(txn, stream.id, &stream);
+        enum err err = stream_get_next(txn, stream.id, &stream);
         if (err != ERR_OK) {
             return err_ignore(err, ERR_NOT_FOUND);
         }
@@ -53,27 +55,27 @@ enum err stream_each(struct table_txn *txn, stream_visit_fn *visit, void *contex
 enum err stream_subject_name(struct table_txn *txn, const struct stream *stream, uint32_t subject,
                              struct bytes *ret_name)
 {
-    struct stream_key key;
-    stream_key_shelf(&key, stream, STREAM_SHELF_NAME);
-    TRY(table_get(txn, TABLE_STREAM_PARTS, stream_key_u32(&key, subject), ret_name));
+    struct stream_row_key key;
+    stream_key_generation(&key, stream, STREAM_GEN_NAME);
+    TRY(table_get(txn, TABLE_STREAM_PARTS, stream_key_add_u32(&key, subject), ret_name));
     return ret_name->len == 0 || ret_name->len > STREAM_SUBJECT_MAX ? ERR_CORRUPT : ERR_OK;
 }
 
 enum err stream_subject_get(struct table_txn *txn, const struct stream *stream, struct bytes name,
-                            struct stream_subject *ret_subject)
+                            struct stream_subject_info *ret_subject)
 {
-    struct stream_key key;
+    struct stream_row_key key;
     struct bytes row;
     if (name.len > STREAM_SUBJECT_MAX) {
         return ERR_NOT_FOUND;
     }
-    stream_key_shelf(&key, stream, STREAM_SHELF_TOPIC);
-    TRY(table_get(txn, TABLE_STREAM_PARTS, stream_key_text(&key, name), &row));
+    stream_key_generation(&key, stream, STREAM_GEN_SUBJECT);
+    TRY(table_get(txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, name), &row));
     ret_subject->name = name;
     return stream_subject_decode(row, ret_subject) ? ERR_OK : ERR_CORRUPT;
 }
 
-struct subject_walk {
+struct subject_visitor {
     struct bytes filter;
     stream_subject_fn *visit;
     void *context;
@@ -81,8 +83,8 @@ struct subject_walk {
 
 static enum err visit_subject_row(void *context, struct bytes key, struct bytes value)
 {
-    const struct subject_walk *walk = context;
-    struct stream_subject subject = {.name = bytes_from(key, STREAM_SHELF_BYTES)};
+    const struct subject_visitor *walk = context;
+    struct stream_subject_info subject = {.name = bytes_from(key, STREAM_GEN_BYTES)};
     if (walk->filter.len > 0 && !subject_matches(walk->filter, subject.name)) {
         return ERR_OK;
     }
@@ -93,52 +95,52 @@ static enum err visit_subject_row(void *context, struct bytes key, struct bytes 
 enum err stream_subject_each(struct table_txn *txn, const struct stream *stream,
                              struct bytes filter, stream_subject_fn *visit, void *context)
 {
-    struct bytes stem = stream_filter_stem(filter);
+    struct bytes stem = stream_filter_prefix(filter);
     if (stem.len > STREAM_SUBJECT_MAX) {
         return ERR_OK;
     }
     if (filter.len > 0 && stem.len == filter.len) {
-        struct stream_subject subject;
+        struct stream_subject_info subject;
         enum err err = stream_subject_get(txn, stream, filter, &subject);
         if (err != ERR_OK) {
             return err_ignore(err, ERR_NOT_FOUND);
         }
         return visit(context, &subject);
     }
-    struct stream_key key;
-    struct subject_walk walk = {filter, visit, context};
-    stream_key_shelf(&key, stream, STREAM_SHELF_TOPIC);
-    return table_each(txn, TABLE_STREAM_PARTS, stream_key_text(&key, stem), visit_subject_row,
+    struct stream_row_key key;
+    struct subject_visitor walk = {filter, visit, context};
+    stream_key_generation(&key, stream, STREAM_GEN_SUBJECT);
+    return table_each(txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, stem), visit_subject_row,
                       &walk);
 }
 
-static enum err note_last(void *context, const struct stream_subject *subject)
+static enum err record_last_seq(void *context, const struct stream_subject_info *subject)
 {
-    struct stream_last_search *search = context;
+    struct stream_subject_search *search = context;
     search->found = max_u64(search->found, subject->last);
     return ERR_OK;
 }
 
-enum err stream_subject_step(struct table_txn *txn, const struct stream *stream,
-                             struct bytes filter, struct stream_last_search *search,
-                             stream_subject_fn *visit, void *context)
+enum err stream_subject_scan_step(struct table_txn *txn, const struct stream *stream,
+                                  struct bytes filter, struct stream_subject_search *search,
+                                  stream_subject_fn *visit, void *context)
 {
-    struct bytes stem = stream_filter_stem(filter);
+    struct bytes stem = stream_filter_prefix(filter);
     if (stem.len > STREAM_SUBJECT_MAX || (filter.len > 0 && stem.len == filter.len)) {
         return stream_subject_each(txn, stream, filter, visit, context);
     }
-    struct stream_key prefix;
-    struct stream_key from;
+    struct stream_row_key prefix;
+    struct stream_row_key from;
     struct table_scan scan;
-    struct subject_walk walk = {filter, visit, context};
-    stream_key_shelf(&prefix, stream, STREAM_SHELF_TOPIC);
-    stream_key_shelf(&from, stream, STREAM_SHELF_TOPIC);
-    struct bytes all = stream_key_text(&prefix, stem);
+    struct subject_visitor walk = {filter, visit, context};
+    stream_key_generation(&prefix, stream, STREAM_GEN_SUBJECT);
+    stream_key_generation(&from, stream, STREAM_GEN_SUBJECT);
+    struct bytes all = stream_key_add_text(&prefix, stem);
     enum err err =
         search->len == 0
             ? table_scan(&scan, txn, TABLE_STREAM_PARTS, all)
             : table_scan_from(&scan, txn, TABLE_STREAM_PARTS, all,
-                              stream_key_text(&from, bytes_of(search->subject, search->len)));
+                              stream_key_add_text(&from, bytes_of(search->subject, search->len)));
     for (; err == ERR_OK && search->rows > 0; search->rows--) {
         err = visit_subject_row(&walk, scan.key, scan.value);
         if (err == ERR_OK) {
@@ -147,7 +149,7 @@ enum err stream_subject_step(struct table_txn *txn, const struct stream *stream,
     }
     search->len = 0;
     if (err == ERR_OK) {
-        struct bytes next = bytes_from(scan.key, STREAM_SHELF_BYTES);
+        struct bytes next = bytes_from(scan.key, STREAM_GEN_BYTES);
         search->len = (uint32_t)min_u64(next.len, STREAM_SUBJECT_MAX);
         memcpy(search->subject, next.data, search->len);
         err = ERR_INCOMPLETE;
@@ -156,38 +158,40 @@ enum err stream_subject_step(struct table_txn *txn, const struct stream *stream,
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-enum err stream_last_of(struct table_txn *txn, const struct stream *stream, struct bytes filter,
-                        struct stream_last_search *search)
+enum err stream_search_last_seq(struct table_txn *txn, const struct stream *stream,
+                                struct bytes filter, struct stream_subject_search *search)
 {
-    struct stream_item item;
-    size_t stem_len = stream_filter_stem(filter).len;
-    enum err err = stream_is_covered(stream, filter)
-                       ? stream_item_get(txn, stream, stream->last, &item)
+    struct stream_msg_meta item;
+    size_t stem_len = stream_filter_prefix(filter).len;
+    enum err err = stream_filter_matches_all(stream, filter)
+                       ? stream_msg_meta_get(txn, stream, stream->last, &item)
                        : ERR_NOT_FOUND;
     search->rows -= search->rows > 0 ? 1 : 0;
     if (err == ERR_NOT_FOUND && stem_len < filter.len && stem_len <= STREAM_SUBJECT_MAX) {
-        return stream_subject_step(txn, stream, filter, search, note_last, search);
+        return stream_subject_scan_step(txn, stream, filter, search, record_last_seq, search);
     }
     search->len = 0;
     search->found = err == ERR_OK ? stream->last : search->found;
-    return err == ERR_NOT_FOUND ? stream_subject_each(txn, stream, filter, note_last, search) : err;
+    return err == ERR_NOT_FOUND ? stream_subject_each(txn, stream, filter, record_last_seq, search)
+                                : err;
 }
 
-enum err stream_last_get(struct table_txn *txn, const struct stream *stream, struct bytes filter,
-                         struct stream_last_search *search, struct stream_item *ret_item)
+enum err stream_get_last_msg(struct table_txn *txn, const struct stream *stream,
+                             struct bytes filter, struct stream_subject_search *search,
+                             struct stream_msg_meta *ret_item)
 {
-    TRY(stream_last_of(txn, stream, filter, search));
+    TRY(stream_search_last_seq(txn, stream, filter, search));
     if (search->found == 0) {
         return ERR_NOT_FOUND;
     }
-    enum err err = stream_item_get(txn, stream, search->found, ret_item);
+    enum err err = stream_msg_meta_get(txn, stream, search->found, ret_item);
     if (err == ERR_NOT_FOUND) {
         /* The message was removed after an earlier step of the search found it. Look for a later
          * match: that message was published since then, and was the last at that time. */
         struct stream_cursor cursor;
         stream_cursor_init(&cursor, txn, stream,
-                           &(struct stream_choice){.filters = filter, .from = search->found});
-        cursor.effort = STREAM_STEP_ROWS;
+                           &(struct stream_selection){.filters = filter, .from = search->found});
+        cursor.budget = STREAM_STEP_ROWS;
         err = stream_cursor_next(&cursor, ret_item);
     }
     search->found = 0; /* If neither message was found, the search restarts. */
@@ -196,8 +200,8 @@ enum err stream_last_get(struct table_txn *txn, const struct stream *stream, str
 
 /* ---- ranges ---------------------------------------------------------------------------------- */
 
-static enum err range_from(struct table_txn *txn, const struct stream *stream, uint64_t from,
-                           struct stream_range *range)
+static enum err read_range_from(struct table_txn *txn, const struct stream *stream, uint64_t from,
+                                struct stream_range *range)
 {
     uint64_t number = 0;
     struct bytes row;
@@ -205,21 +209,21 @@ static enum err range_from(struct table_txn *txn, const struct stream *stream, u
     return stream_range_decode(number, row, range) ? ERR_OK : ERR_CORRUPT;
 }
 
-enum err stream_item_get(struct table_txn *txn, const struct stream *stream, uint64_t sequence,
-                         struct stream_item *ret_item)
+enum err stream_msg_meta_get(struct table_txn *txn, const struct stream *stream, uint64_t sequence,
+                             struct stream_msg_meta *ret_item)
 {
     struct stream_range range;
-    TRY(range_from(txn, stream, sequence / STREAM_RANGE, &range));
+    TRY(read_range_from(txn, stream, sequence / STREAM_RANGE, &range));
     if (range.number != sequence / STREAM_RANGE ||
-        !stream_range_has(&range, sequence % STREAM_RANGE)) {
+        !stream_range_is_live(&range, sequence % STREAM_RANGE)) {
         return ERR_NOT_FOUND;
     }
-    *ret_item = stream_range_item(&range, sequence % STREAM_RANGE);
+    *ret_item = stream_range_msg_meta(&range, sequence % STREAM_RANGE);
     return ERR_OK;
 }
 
-enum err stream_first_at(struct table_txn *txn, const struct stream *stream, uint64_t time_ns,
-                         uint64_t *ret_sequence)
+enum err stream_first_seq_at_time(struct table_txn *txn, const struct stream *stream,
+                                  uint64_t time_ns, uint64_t *ret_sequence)
 {
     uint64_t found = stream->last + 1;
     uint64_t low = stream->first / STREAM_RANGE;
@@ -227,11 +231,11 @@ enum err stream_first_at(struct table_txn *txn, const struct stream *stream, uin
     while (low < high) {
         struct stream_range range;
         uint64_t middle = low + (high - low) / 2;
-        enum err err = range_from(txn, stream, middle, &range);
+        enum err err = read_range_from(txn, stream, middle, &range);
         TRY(err_ignore(err, ERR_NOT_FOUND));
-        uint64_t at = err == ERR_OK ? stream_range_next(&range, 0) : STREAM_RANGE;
+        uint64_t at = err == ERR_OK ? stream_range_next_live(&range, 0) : STREAM_RANGE;
         while (at < STREAM_RANGE && range.times_ns[at] < time_ns) {
-            at = stream_range_next(&range, at + 1);
+            at = stream_range_next_live(&range, at + 1);
         }
         if (err == ERR_OK && at == STREAM_RANGE) {
             low = range.number + 1;
@@ -250,14 +254,14 @@ typedef bool bits_fn(void *context, uint64_t begin, uint64_t bits);
 
 /* Calls `visit` for each 64-bit word of the stream's live bitmap, starting in the range that
  * contains `from`. Bits for sequence numbers below `from` are cleared. */
-static enum err each_word(struct table_txn *txn, const struct stream *stream, uint64_t from,
-                          bits_fn *visit, void *context)
+static enum err scan_live_bitmap(struct table_txn *txn, const struct stream *stream, uint64_t from,
+                                 bits_fn *visit, void *context)
 {
-    struct stream_key key;
+    struct stream_row_key key;
     struct table_scan scan;
-    struct bytes prefix = stream_key_shelf(&key, stream, STREAM_SHELF_RANGE);
+    struct bytes prefix = stream_key_generation(&key, stream, STREAM_GEN_RANGE);
     enum err err = table_scan_from(&scan, txn, TABLE_STREAM_PARTS, prefix,
-                                   stream_key_u64(&key, from / STREAM_RANGE));
+                                   stream_key_add_u64(&key, from / STREAM_RANGE));
     while (err == ERR_OK) {
         if (scan.key.len != key.len || scan.value.len < STREAM_RANGE / 8) {
             err = ERR_CORRUPT;
@@ -281,7 +285,7 @@ struct live_window {
     uint64_t mask; /* 0 until a live message has been found */
 };
 
-static bool fill_window(void *context, uint64_t begin, uint64_t bits)
+static bool fill_live_window(void *context, uint64_t begin, uint64_t bits)
 {
     struct live_window *window = context;
     if (window->mask != 0) {
@@ -295,11 +299,11 @@ static bool fill_window(void *context, uint64_t begin, uint64_t bits)
     return true;
 }
 
-enum err stream_live(struct table_txn *txn, const struct stream *stream, uint64_t from,
-                     uint64_t *ret_first, uint64_t *ret_mask)
+enum err stream_next_live_mask(struct table_txn *txn, const struct stream *stream, uint64_t from,
+                               uint64_t *ret_first, uint64_t *ret_mask)
 {
     struct live_window window = {0, 0};
-    TRY(each_word(txn, stream, from, fill_window, &window));
+    TRY(scan_live_bitmap(txn, stream, from, fill_live_window, &window));
     if (window.mask == 0) {
         return ERR_NOT_FOUND;
     }
@@ -312,35 +316,36 @@ enum err stream_live(struct table_txn *txn, const struct stream *stream, uint64_
 
 /* Normalizes a selection: clamps its bounds to the stream, and drops the filters if they match
  * every message. */
-static struct stream_choice settle_choice(const struct stream *stream,
-                                          const struct stream_choice *asked)
+static struct stream_selection normalize_selection(const struct stream *stream,
+                                                   const struct stream_selection *requested)
 {
-    struct stream_choice choice = *asked;
-    struct bytes list = asked->filters;
+    struct stream_selection selection = *requested;
+    struct bytes list = requested->filters;
     struct bytes filter;
-    choice.from = max_u64(max_u64(choice.from, stream->first), 1);
-    choice.to = choice.to > 0 ? min_u64(choice.to, stream->last) : stream->last;
-    choice.lasts_to = min_u64(choice.lasts_to, stream->last);
-    if (choice.lasts_to < choice.from || stream->messages == stream->subjects) {
-        choice.lasts_to = 0;
+    selection.from = max_u64(max_u64(selection.from, stream->first), 1);
+    selection.to = selection.to > 0 ? min_u64(selection.to, stream->last) : stream->last;
+    selection.lasts_to = min_u64(selection.lasts_to, stream->last);
+    if (selection.lasts_to < selection.from || stream->messages == stream->subjects) {
+        selection.lasts_to = 0;
     }
-    while (choice.filters.len > 0 && stream_list_next(&list, &filter)) {
-        choice.filters.len = stream_is_covered(stream, filter) ? 0 : choice.filters.len;
+    while (selection.filters.len > 0 && stream_filters_next(&list, &filter)) {
+        selection.filters.len =
+            stream_filter_matches_all(stream, filter) ? 0 : selection.filters.len;
     }
-    return choice;
+    return selection;
 }
 
 void stream_cursor_init(struct stream_cursor *cursor, struct table_txn *txn,
-                        const struct stream *stream, const struct stream_choice *choice)
+                        const struct stream *stream, const struct stream_selection *selection)
 {
-    cursor->choice = settle_choice(stream, choice);
-    cursor->next = cursor->choice.from;
-    cursor->effort = UINT32_MAX;
+    cursor->selection = normalize_selection(stream, selection);
+    cursor->next = cursor->selection.from;
+    cursor->budget = UINT32_MAX;
     cursor->txn = txn;
     cursor->stream = stream;
     cursor->begun = cursor->loaded = false;
     cursor->only = 0;
-    cursor->end = cursor->choice.to;
+    cursor->end = cursor->selection.to;
     memset(cursor->memo_subject, 0, sizeof(cursor->memo_subject));
 }
 
@@ -349,7 +354,7 @@ enum {
 };
 
 struct cursor_bounds {
-    const struct stream_choice *choice;
+    const struct stream_selection *selection;
     uint32_t rows_left;
     uint64_t first;
     uint64_t last;
@@ -358,15 +363,15 @@ struct cursor_bounds {
 static enum err bound_by_subject(void *context, struct bytes key, struct bytes value)
 {
     struct cursor_bounds *bounds = context;
-    struct stream_subject subject = {.name = bytes_from(key, STREAM_SHELF_BYTES)};
+    struct stream_subject_info subject = {.name = bytes_from(key, STREAM_GEN_BYTES)};
     if (bounds->rows_left-- == 0) {
         return ERR_FULL;
     }
     if (!stream_subject_decode(value, &subject)) {
         return ERR_CORRUPT;
     }
-    if (subject.last >= bounds->choice->from &&
-        stream_list_matches(bounds->choice->filters, subject.name)) {
+    if (subject.last >= bounds->selection->from &&
+        stream_filters_match(bounds->selection->filters, subject.name)) {
         bounds->first =
             min_u64(bounds->first, subject.messages == 1 ? subject.last : subject.first);
         bounds->last = max_u64(bounds->last, subject.last);
@@ -377,22 +382,22 @@ static enum err bound_by_subject(void *context, struct bytes key, struct bytes v
 /* If the filters cover only a few subjects, narrows the cursor to the sequence interval recorded in
  * those subjects' rows. This keeps thousands of consumers with a few subjects each from all
  * scanning each other's messages. */
-static enum err cursor_bound(struct stream_cursor *cursor)
+static enum err cursor_narrow_by_filters(struct stream_cursor *cursor)
 {
-    const struct stream_choice *choice = &cursor->choice;
-    if (choice->filters.len == 0 || choice->to < choice->from + STREAM_RANGE) {
+    const struct stream_selection *selection = &cursor->selection;
+    if (selection->filters.len == 0 || selection->to < selection->from + STREAM_RANGE) {
         return ERR_OK;
     }
-    struct cursor_bounds bounds = {choice, BOUNDING_SUBJECTS, choice->to + 1, 0};
-    struct bytes list = choice->filters;
+    struct cursor_bounds bounds = {selection, BOUNDING_SUBJECTS, selection->to + 1, 0};
+    struct bytes list = selection->filters;
     struct bytes filter;
     enum err err = ERR_OK;
-    while (err == ERR_OK && stream_list_next(&list, &filter)) {
-        struct stream_key key;
-        struct bytes stem = stream_filter_stem(filter);
-        stream_key_shelf(&key, cursor->stream, STREAM_SHELF_TOPIC);
+    while (err == ERR_OK && stream_filters_next(&list, &filter)) {
+        struct stream_row_key key;
+        struct bytes stem = stream_filter_prefix(filter);
+        stream_key_generation(&key, cursor->stream, STREAM_GEN_SUBJECT);
         if (stem.len <= STREAM_SUBJECT_MAX) {
-            err = table_each(cursor->txn, TABLE_STREAM_PARTS, stream_key_text(&key, stem),
+            err = table_each(cursor->txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, stem),
                              bound_by_subject, &bounds);
         }
     }
@@ -405,52 +410,54 @@ static enum err cursor_bound(struct stream_cursor *cursor)
 
 /* Narrows the cursor before its first read. If the filter is one literal subject, that subject's
  * row gives the sequence interval of its messages. */
-static enum err cursor_narrow(struct stream_cursor *cursor)
+static enum err cursor_narrow_range(struct stream_cursor *cursor)
 {
-    struct stream_choice *choice = &cursor->choice;
-    struct stream_subject subject = {.last = 0};
+    struct stream_selection *selection = &cursor->selection;
+    struct stream_subject_info subject = {.last = 0};
     cursor->begun = true;
-    if (!subject_is_literal(choice->filters)) {
-        return cursor_bound(cursor);
+    if (!subject_is_literal(selection->filters)) {
+        return cursor_narrow_by_filters(cursor);
     }
-    enum err err = stream_subject_get(cursor->txn, cursor->stream, choice->filters, &subject);
-    uint64_t lasts = choice->lasts_to > 0 ? min_u64(subject.last, choice->lasts_to + 1) : 0;
-    uint64_t first = min_u64(max_u64(subject.first, lasts), choice->to + 1);
+    enum err err = stream_subject_get(cursor->txn, cursor->stream, selection->filters, &subject);
+    uint64_t lasts = selection->lasts_to > 0 ? min_u64(subject.last, selection->lasts_to + 1) : 0;
+    uint64_t first = min_u64(max_u64(subject.first, lasts), selection->to + 1);
     cursor->only = subject.number;
     cursor->next = max_u64(cursor->next, first);
     cursor->end = min_u64(cursor->end, subject.last);
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err cursor_learn(struct stream_cursor *cursor, uint32_t number)
+static enum err cursor_cache_subject(struct stream_cursor *cursor, uint32_t number)
 {
-    const struct stream_choice *choice = &cursor->choice;
-    struct stream_subject subject = {.last = 0};
+    const struct stream_selection *selection = &cursor->selection;
+    struct stream_subject_info subject = {.last = 0};
     struct bytes name;
-    if (cursor->effort == 0) {
+    if (cursor->budget == 0) {
         return ERR_INCOMPLETE;
     }
-    cursor->effort--;
+    cursor->budget--;
     enum err err = stream_subject_name(cursor->txn, cursor->stream, number, &name);
-    bool matches = err == ERR_OK && stream_list_matches(choice->filters, name);
-    if (matches && choice->lasts_to > 0) {
+    bool matches = err == ERR_OK && stream_filters_match(selection->filters, name);
+    if (matches && selection->lasts_to > 0) {
         err = stream_subject_get(cursor->txn, cursor->stream, name, &subject);
     }
     cursor->memo_subject[number % STREAM_MEMO] = number;
     cursor->memo_from[number % STREAM_MEMO] =
-        matches ? min_u64(subject.last, choice->lasts_to + 1) : UINT64_MAX;
+        matches ? min_u64(subject.last, selection->lasts_to + 1) : UINT64_MAX;
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
 /* Determines whether the message at cursor->next, which has this subject number, is selected. */
-static enum err cursor_chooses(struct stream_cursor *cursor, uint32_t subject, bool *ret_chosen)
+static enum err cursor_selects_subject(struct stream_cursor *cursor, uint32_t subject,
+                                       bool *ret_chosen)
 {
-    if (cursor->only != 0 || (cursor->choice.filters.len == 0 && cursor->choice.lasts_to == 0)) {
+    if (cursor->only != 0 ||
+        (cursor->selection.filters.len == 0 && cursor->selection.lasts_to == 0)) {
         *ret_chosen = cursor->only == 0 || cursor->only == subject;
         return ERR_OK;
     }
     bool known = subject != 0 && cursor->memo_subject[subject % STREAM_MEMO] == subject;
-    enum err err = known ? ERR_OK : cursor_learn(cursor, subject);
+    enum err err = known ? ERR_OK : cursor_cache_subject(cursor, subject);
     *ret_chosen = err == ERR_OK && cursor->next >= cursor->memo_from[subject % STREAM_MEMO];
     return err;
 }
@@ -461,40 +468,41 @@ static enum err cursor_advance(struct stream_cursor *cursor, bool *ret_there)
 {
     struct stream_range *range = &cursor->range;
     if (!cursor->loaded || range->number < cursor->next / STREAM_RANGE) {
-        if (cursor->effort == 0) {
+        if (cursor->budget == 0) {
             return ERR_INCOMPLETE;
         }
-        cursor->effort--;
-        enum err err = range_from(cursor->txn, cursor->stream, cursor->next / STREAM_RANGE, range);
+        cursor->budget--;
+        enum err err =
+            read_range_from(cursor->txn, cursor->stream, cursor->next / STREAM_RANGE, range);
         cursor->loaded = err == ERR_OK;
         TRY(err);
     }
     uint64_t begin = range->number * STREAM_RANGE;
-    uint64_t at = stream_range_next(range, max_u64(cursor->next, begin) - begin);
+    uint64_t at = stream_range_next_live(range, max_u64(cursor->next, begin) - begin);
     cursor->next = min_u64(begin + at, cursor->end + 1);
     *ret_there = at < STREAM_RANGE && cursor->next <= cursor->end;
     return ERR_OK;
 }
 
-enum err stream_cursor_next(struct stream_cursor *cursor, struct stream_item *ret_item)
+enum err stream_cursor_next(struct stream_cursor *cursor, struct stream_msg_meta *ret_item)
 {
-    enum err err = cursor->begun ? ERR_OK : cursor_narrow(cursor);
+    enum err err = cursor->begun ? ERR_OK : cursor_narrow_range(cursor);
     while (err == ERR_OK && cursor->next <= cursor->end) {
         bool there = false;
         bool chosen = false;
         err = cursor_advance(cursor, &there);
         uint64_t at = cursor->next % STREAM_RANGE;
         if (err == ERR_OK && there) {
-            err = cursor_chooses(cursor, cursor->range.subjects[at], &chosen);
+            err = cursor_selects_subject(cursor, cursor->range.subjects[at], &chosen);
             cursor->next += err == ERR_OK ? 1 : 0;
         }
         if (chosen) {
-            *ret_item = stream_range_item(&cursor->range, at);
+            *ret_item = stream_range_msg_meta(&cursor->range, at);
             return ERR_OK;
         }
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    cursor->next = max_u64(cursor->next, cursor->choice.to + 1);
+    cursor->next = max_u64(cursor->next, cursor->selection.to + 1);
     return ERR_NOT_FOUND;
 }
 
@@ -506,45 +514,46 @@ enum {
     MARKS_BYTES = 16 * 1024 * 1024
 };
 
-struct counting {
-    struct stream_choice choice;
+struct message_count {
+    struct stream_selection selection;
     uint64_t count;
 };
 
-static bool count_bits(void *context, uint64_t begin, uint64_t bits)
+static bool count_live_bits(void *context, uint64_t begin, uint64_t bits)
 {
-    struct counting *c = context;
-    if (begin > c->choice.to) {
+    struct message_count *c = context;
+    if (begin > c->selection.to) {
         return false;
     }
-    uint64_t beyond = 63 - min_u64(c->choice.to - begin, 63);
+    uint64_t beyond = 63 - min_u64(c->selection.to - begin, 63);
     c->count += (uint64_t)__builtin_popcountll(bits << beyond);
     return true;
 }
 
-static enum err count_live(struct table_txn *txn, const struct stream *stream, struct counting *c)
+static enum err count_live_messages(struct table_txn *txn, const struct stream *stream,
+                                    struct message_count *c)
 {
-    uint64_t from = c->choice.from;
+    uint64_t from = c->selection.from;
     uint64_t span = stream->last - stream->first + 1;
     if (span == stream->messages) {
-        c->count = c->choice.to - from + 1;
+        c->count = c->selection.to - from + 1;
         return ERR_OK;
     }
-    if (c->choice.to - from < span / 2) {
-        return each_word(txn, stream, from, count_bits, c);
+    if (c->selection.to - from < span / 2) {
+        return scan_live_bitmap(txn, stream, from, count_live_bits, c);
     }
-    struct counting before = {.choice.to = from - 1};
-    struct counting after = {.choice.to = stream->last};
-    enum err err = each_word(txn, stream, stream->first, count_bits, &before);
+    struct message_count before = {.selection.to = from - 1};
+    struct message_count after = {.selection.to = stream->last};
+    enum err err = scan_live_bitmap(txn, stream, stream->first, count_live_bits, &before);
     if (err == ERR_OK) {
-        err = each_word(txn, stream, c->choice.to + 1, count_bits, &after);
+        err = scan_live_bitmap(txn, stream, c->selection.to + 1, count_live_bits, &after);
     }
     c->count = stream->messages - before.count - after.count;
     return err;
 }
 
 /* The subjects that may have messages both inside and outside the selected sequence interval. */
-struct straddlers {
+struct boundary_subjects {
     struct buf numbers; /* subject numbers, as an array of u32 */
     uint32_t lowest;
     uint32_t highest;
@@ -553,27 +562,27 @@ struct straddlers {
     uint64_t last;
 };
 
-struct subject_count {
+struct per_subject_count {
     const struct stream *stream;
-    const struct stream_choice *choice;
+    const struct stream_selection *selection;
     struct bytes earlier; /* the preceding filters, whose subjects are already counted */
     uint64_t count;
-    struct straddlers rest;
-    struct stream_last_search *search; /* holds the number of rows that may still be read */
+    struct boundary_subjects rest;
+    struct stream_subject_search *search; /* holds the number of rows that may still be read */
 };
 
-static enum err count_subject(void *context, const struct stream_subject *subject)
+static enum err count_subject(void *context, const struct stream_subject_info *subject)
 {
-    struct subject_count *c = context;
-    const struct stream_choice *choice = c->choice;
-    struct straddlers *rest = &c->rest;
-    bool alone = subject->messages == 1 || choice->lasts_to > 0;
+    struct per_subject_count *c = context;
+    const struct stream_selection *selection = c->selection;
+    struct boundary_subjects *rest = &c->rest;
+    bool alone = subject->messages == 1 || selection->lasts_to > 0;
     uint64_t first = alone ? subject->last : max_u64(subject->first, c->stream->first);
-    if (subject->last < choice->from || first > choice->to ||
-        (c->earlier.len > 0 && stream_list_matches(c->earlier, subject->name))) {
+    if (subject->last < selection->from || first > selection->to ||
+        (c->earlier.len > 0 && stream_filters_match(c->earlier, subject->name))) {
         return ERR_OK;
     }
-    if (first >= choice->from && subject->last <= choice->to) {
+    if (first >= selection->from && subject->last <= selection->to) {
         c->count += alone ? 1 : subject->messages;
         return ERR_OK;
     }
@@ -585,7 +594,7 @@ static enum err count_subject(void *context, const struct stream_subject *subjec
     return buf_append(&rest->numbers, bytes_of(&subject->number, sizeof(subject->number)));
 }
 
-struct marked_count {
+struct subject_bitmap_count {
     uint32_t lowest;
     uint64_t width;  /* count of subject numbers, starting at `lowest`, that `marks` covers */
     uint64_t *marks; /* bitmap of `width` bits, plus one sentinel bit that is never set */
@@ -593,14 +602,14 @@ struct marked_count {
 };
 
 /* Adds to c->count the messages in from..to whose subjects are set in c->marks. */
-static enum err count_marked(struct table_txn *txn, const struct stream *stream, uint64_t from,
-                             uint64_t to, struct marked_count *c)
+static enum err count_bitmap_subjects(struct table_txn *txn, const struct stream *stream,
+                                      uint64_t from, uint64_t to, struct subject_bitmap_count *c)
 {
-    struct stream_key key;
+    struct stream_row_key key;
     struct table_scan scan;
-    struct bytes prefix = stream_key_shelf(&key, stream, STREAM_SHELF_RANGE);
+    struct bytes prefix = stream_key_generation(&key, stream, STREAM_GEN_RANGE);
     enum err err = table_scan_from(&scan, txn, TABLE_STREAM_PARTS, prefix,
-                                   stream_key_u64(&key, from / STREAM_RANGE));
+                                   stream_key_add_u64(&key, from / STREAM_RANGE));
     while (err == ERR_OK) {
         struct stream_range_subjects range;
         if (scan.key.len != key.len || !stream_range_subjects_decode(scan.value, &range)) {
@@ -624,18 +633,18 @@ static enum err count_marked(struct table_txn *txn, const struct stream *stream,
 /* Counts the selected messages of the subjects that straddle the selected interval. Scans the
  * interval itself, or the messages outside it and subtracts, whichever is shorter. Returns ERR_FULL
  * if the subject numbers are too far apart for a bitmap. */
-static enum err count_straddlers(struct table_txn *txn, struct subject_count *c)
+static enum err count_boundary_subjects(struct table_txn *txn, struct per_subject_count *c)
 {
-    const struct straddlers *rest = &c->rest;
-    uint64_t from = max_u64(c->choice->from, rest->first);
-    uint64_t to = min_u64(c->choice->to, rest->last);
-    struct marked_count marked = {.lowest = rest->lowest,
-                                  .width = (uint64_t)rest->highest - rest->lowest + 1};
+    const struct boundary_subjects *rest = &c->rest;
+    uint64_t from = max_u64(c->selection->from, rest->first);
+    uint64_t to = min_u64(c->selection->to, rest->last);
+    struct subject_bitmap_count marked = {.lowest = rest->lowest,
+                                          .width = (uint64_t)rest->highest - rest->lowest + 1};
     if (marked.width / 64 > min_u64(to - from + 1, MARKS_BYTES / sizeof(uint64_t))) {
         return ERR_FULL;
     }
     const uint64_t scanned = min_u64(to - from, rest->last - rest->first - (to - from));
-    if (c->choice->max_rows > 0 && scanned / STREAM_RANGE > c->search->rows / ROWS_OF_RANGE) {
+    if (c->selection->max_rows > 0 && scanned / STREAM_RANGE > c->search->rows / ROWS_OF_RANGE) {
         return ERR_INCOMPLETE;
     }
     marked.marks = mem_alloc_array(marked.width / 64 + 1, sizeof(uint64_t));
@@ -645,12 +654,12 @@ static enum err count_straddlers(struct table_txn *txn, struct subject_count *c)
     }
     enum err err = ERR_OK;
     if (to - from <= (rest->last - rest->first) / 2) {
-        err = count_marked(txn, c->stream, from, to, &marked);
+        err = count_bitmap_subjects(txn, c->stream, from, to, &marked);
         c->count += marked.count;
     } else {
-        err = count_marked(txn, c->stream, rest->first, from - 1, &marked);
+        err = count_bitmap_subjects(txn, c->stream, rest->first, from - 1, &marked);
         if (err == ERR_OK) {
-            err = count_marked(txn, c->stream, to + 1, rest->last, &marked);
+            err = count_bitmap_subjects(txn, c->stream, to + 1, rest->last, &marked);
         }
         c->count += rest->messages - marked.count;
     }
@@ -661,27 +670,28 @@ static enum err count_straddlers(struct table_txn *txn, struct subject_count *c)
 /* Counts the selected messages using the per-subject rows. Returns ERR_FULL if counting with a
  * cursor would be cheaper. */
 static enum err count_by_subjects(struct table_txn *txn, const struct stream *stream,
-                                  struct counting *counting)
+                                  struct message_count *counting)
 {
-    const struct stream_choice *choice = &counting->choice;
-    struct subject_count c = {
-        .stream = stream, .choice = choice, .rest = {.lowest = UINT32_MAX, .first = UINT64_MAX}};
-    struct bytes all = choice->filters.len > 0 ? choice->filters : BYTES_LITERAL(">");
+    const struct stream_selection *selection = &counting->selection;
+    struct per_subject_count c = {.stream = stream,
+                                  .selection = selection,
+                                  .rest = {.lowest = UINT32_MAX, .first = UINT64_MAX}};
+    struct bytes all = selection->filters.len > 0 ? selection->filters : BYTES_LITERAL(">");
     struct bytes list = all;
     struct bytes filter;
-    bool few = stream->subjects / ROWS_OF_LOOKUP <= choice->to - choice->from;
+    bool few = stream->subjects / ROWS_OF_LOOKUP <= selection->to - selection->from;
     enum err err = ERR_OK;
     buf_init(&c.rest.numbers, MARKS_BYTES);
     c.search = mem_alloc(sizeof(*c.search));
-    c.search->rows = choice->max_rows > 0 ? choice->max_rows : UINT32_MAX;
-    while (err == ERR_OK && stream_list_next(&list, &filter)) {
+    c.search->rows = selection->max_rows > 0 ? selection->max_rows : UINT32_MAX;
+    while (err == ERR_OK && stream_filters_next(&list, &filter)) {
         c.earlier = bytes_of(all.data, (size_t)(filter.data - all.data));
         err = few || subject_is_literal(filter)
-                  ? stream_subject_step(txn, stream, filter, c.search, count_subject, &c)
+                  ? stream_subject_scan_step(txn, stream, filter, c.search, count_subject, &c)
                   : ERR_FULL;
     }
     if (err == ERR_OK && c.rest.messages > 0) {
-        err = count_straddlers(txn, &c);
+        err = count_boundary_subjects(txn, &c);
     }
     buf_done(&c.rest.numbers);
     mem_free(c.search);
@@ -690,13 +700,13 @@ static enum err count_by_subjects(struct table_txn *txn, const struct stream *st
 }
 
 static enum err count_by_cursor(struct table_txn *txn, const struct stream *stream,
-                                struct counting *c)
+                                struct message_count *c)
 {
     struct stream_cursor cursor;
-    struct stream_item item;
+    struct stream_msg_meta item;
     enum err err = ERR_OK;
-    stream_cursor_init(&cursor, txn, stream, &c->choice);
-    cursor.effort = c->choice.max_rows > 0 ? c->choice.max_rows / ROWS_OF_LOOKUP : UINT32_MAX;
+    stream_cursor_init(&cursor, txn, stream, &c->selection);
+    cursor.budget = c->selection.max_rows > 0 ? c->selection.max_rows / ROWS_OF_LOOKUP : UINT32_MAX;
     for (c->count = 0; (err = stream_cursor_next(&cursor, &item)) == ERR_OK;) {
         c->count++;
     }
@@ -705,15 +715,15 @@ static enum err count_by_cursor(struct table_txn *txn, const struct stream *stre
 
 /* Adds the number of selected messages to *count. The interval in `selection` must select either
  * only each subject's last message or all messages, not a mix of both. */
-static enum err count_part(struct table_txn *txn, const struct stream *stream,
-                           struct stream_choice choice, uint64_t *count)
+static enum err count_interval(struct table_txn *txn, const struct stream *stream,
+                               struct stream_selection selection, uint64_t *count)
 {
-    struct counting c = {.choice = choice};
-    if (stream->messages == 0 || choice.from > choice.to) {
+    struct message_count c = {.selection = selection};
+    if (stream->messages == 0 || selection.from > selection.to) {
         return ERR_OK;
     }
-    bool all = choice.filters.len == 0 && choice.lasts_to == 0;
-    enum err err = all ? count_live(txn, stream, &c) : count_by_subjects(txn, stream, &c);
+    bool all = selection.filters.len == 0 && selection.lasts_to == 0;
+    enum err err = all ? count_live_messages(txn, stream, &c) : count_by_subjects(txn, stream, &c);
     if (err == ERR_FULL) {
         err = count_by_cursor(txn, stream, &c);
     }
@@ -721,17 +731,17 @@ static enum err count_part(struct table_txn *txn, const struct stream *stream,
     return err;
 }
 
-enum err stream_count(struct table_txn *txn, const struct stream *stream,
-                      const struct stream_choice *choice, uint64_t *ret_count)
+enum err stream_count_messages(struct table_txn *txn, const struct stream *stream,
+                               const struct stream_selection *selection, uint64_t *ret_count)
 {
-    struct stream_choice lasts = settle_choice(stream, choice);
-    struct stream_choice later = lasts;
+    struct stream_selection lasts = normalize_selection(stream, selection);
+    struct stream_selection later = lasts;
     uint64_t count = 0;
     lasts.to = min_u64(lasts.to, lasts.lasts_to);
     later.from = max_u64(later.from, later.lasts_to + 1);
     later.lasts_to = 0;
-    TRY(count_part(txn, stream, lasts, &count));
-    TRY(count_part(txn, stream, later, &count));
+    TRY(count_interval(txn, stream, lasts, &count));
+    TRY(count_interval(txn, stream, later, &count));
     *ret_count = count;
     return ERR_OK;
 }

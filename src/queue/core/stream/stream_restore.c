@@ -23,14 +23,14 @@
 
 enum {
     ID_BYTES = sizeof(uint64_t),
-    ASIDE_BYTES = STREAM_OWN_BYTES + sizeof(uint32_t),
+    STAGING_KEY_BYTES = STREAM_OWN_BYTES + sizeof(uint32_t),
     RANGE_WEIGHT = 32 /* cost of restoring one range row, in ordinary rows */
 };
 
 /* ---- encoding commands ----------------------------------------------------------------------- */
 
-enum err stream_again_encode(enum table_id table, struct bytes key, struct bytes value,
-                             struct buf *to, uint32_t *ret_rows)
+enum err stream_restore_row_encode(enum table_id table, struct bytes key, struct bytes value,
+                                   struct buf *to, uint32_t *ret_rows)
 {
     bool is_part = table == TABLE_STREAM_PARTS;
     if (key.len == 0) {
@@ -44,8 +44,8 @@ enum err stream_again_encode(enum table_id table, struct bytes key, struct bytes
     write_u8(&w, (uint8_t)table);
     write_blob(&w, key);
     write_raw(&w, value);
-    bool is_range = is_part && key.len == STREAM_SHELF_BYTES + ID_BYTES &&
-                    key.data[STREAM_SHELF_BYTES - 1] == STREAM_SHELF_RANGE;
+    bool is_range = is_part && key.len == STREAM_GEN_BYTES + ID_BYTES &&
+                    key.data[STREAM_GEN_BYTES - 1] == STREAM_GEN_RANGE;
     *ret_rows = is_range ? RANGE_WEIGHT : 1;
     return w.err;
 }
@@ -56,20 +56,21 @@ bool stream_row_needs_level_3(enum table_id table, struct bytes key, struct byte
                         key.data[0] == STREAM_PART_OWN;
     const uint8_t what = is_own ? key.data[STREAM_OWN_BYTES - 1] : 0;
     if (table == TABLE_STREAM_NAMES || what == STREAM_OWN_ENTRY) {
-        struct stream_entry entry;
-        return stream_entry_decode(value, &entry) &&
+        struct stream_dir_entry entry;
+        return stream_dir_entry_decode(value, &entry) &&
                (entry.config.origins.len > 0 || entry.config.marker_ttl_ns > 0);
     }
-    if (what == STREAM_OWN_SHELF && key.len > STREAM_SHELF_BYTES &&
-        key.data[STREAM_SHELF_BYTES - 1] == STREAM_SHELF_TOPIC) {
-        struct stream_topic topic;
-        return stream_topic_decode(value, &topic) && (topic.marker > 0 || topic.tombstone > 0);
+    if (what == STREAM_OWN_GENERATION && key.len > STREAM_GEN_BYTES &&
+        key.data[STREAM_GEN_BYTES - 1] == STREAM_GEN_SUBJECT) {
+        struct stream_subject_state state;
+        return stream_subject_state_decode(value, &state) &&
+               (state.marker > 0 || state.tombstone > 0);
     }
     return what == STREAM_OWN_HISTORY || what == STREAM_OWN_POSITION;
 }
 
-enum err stream_message_again_encode(uint64_t stream, uint64_t sequence, struct bytes stored,
-                                     struct buf *to)
+enum err stream_restore_message_encode(uint64_t stream, uint64_t sequence, struct bytes stored,
+                                       struct buf *to)
 {
     struct writer w = apply_body_begin(to);
     write_u64(&w, stream);
@@ -80,157 +81,163 @@ enum err stream_message_again_encode(uint64_t stream, uint64_t sequence, struct 
 
 /* ---- restoring rows (ERR_BAD_INPUT means an invalid row) ------------------------------------- */
 
-static struct bytes aside_key(uint8_t key[ASIDE_BYTES], uint64_t id, uint32_t number)
+static struct bytes staging_row_key(uint8_t key[STAGING_KEY_BYTES], uint64_t id, uint32_t number)
 {
     key[0] = STREAM_PART_OWN;
     put_u64_be(key + 1, id);
-    key[STREAM_OWN_BYTES - 1] = STREAM_OWN_ASIDE;
+    key[STREAM_OWN_BYTES - 1] = STREAM_OWN_STAGING;
     put_u32_be(key + STREAM_OWN_BYTES, number);
-    return bytes_of(key, ASIDE_BYTES);
+    return bytes_of(key, STAGING_KEY_BYTES);
 }
 
-static enum err stream_made_again(struct stream_work *work, uint64_t id, struct bytes value)
+static enum err restore_stream(struct stream_apply_ctx *ctx, uint64_t id, struct bytes value)
 {
-    struct table_txn *txn = work->a->txn;
-    uint8_t raw[ASIDE_BYTES];
-    struct stream_key key;
-    struct stream_entry entry;
+    struct table_txn *txn = ctx->a->txn;
+    uint8_t raw[STAGING_KEY_BYTES];
+    struct stream_row_key key;
+    struct stream_dir_entry entry;
     struct stream_row row;
-    struct bytes put_aside;
-    struct bytes aside = aside_key(raw, id, 0);
+    struct bytes staged;
+    struct bytes staging = staging_row_key(raw, id, 0);
     enum err err = stream_row_get(txn, id, &row);
     if (err != ERR_NOT_FOUND) {
         return err == ERR_OK ? ERR_BAD_INPUT : err;
     }
-    err = table_get(txn, TABLE_STREAM_PARTS, aside, &put_aside);
+    err = table_get(txn, TABLE_STREAM_PARTS, staging, &staged);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_BAD_INPUT : err;
     }
-    if (!stream_row_decode(bytes_of(aside.data + 1, ID_BYTES), put_aside, &row) ||
-        row.stream.last > 2 * STREAM_SEQUENCE_MAX || !stream_entry_decode(value, &entry) ||
+    if (!stream_row_decode(bytes_of(staging.data + 1, ID_BYTES), staged, &row) ||
+        row.stream.last > 2 * STREAM_SEQUENCE_MAX || !stream_dir_entry_decode(value, &entry) ||
         entry.id != id) {
         return ERR_BAD_INPUT;
     }
-    row.stream.born = work->a->index;
+    row.stream.born = ctx->a->index;
     row.stream.messages = row.stream.bytes = row.stream.subjects = row.stream.first_ns = 0;
     row.stream.first = row.stream.last > 0 ? row.stream.last + 1 : 0;
-    row.numbered = row.weight = 0;
-    row.sweep = row.sweep > 0 ? 1 : 0;
+    row.last_subject_number = row.weight = 0;
+    row.sweep_subject = row.sweep_subject > 0 ? 1 : 0;
     row.due_ms = UINT64_MAX;
-    struct stream_open *open = stream_open_new(work, &row);
-    stream_open_configure(open, &entry);
-    stream_note(open, 0);
+    struct stream_handle *handle = stream_handle_new(ctx, &row);
+    stream_handle_configure(handle, &entry);
+    stream_mark_dirty(handle, 0);
     TRY(stream_garbage_add(txn, TABLE_STREAM_PARTS, bytes_of(raw, STREAM_OWN_BYTES)));
-    return table_put(txn, TABLE_STREAM_PARTS, stream_key_own(&key, id, STREAM_OWN_ENTRY), value);
+    return table_put(txn, TABLE_STREAM_PARTS, stream_key_per_stream(&key, id, STREAM_OWN_ENTRY),
+                     value);
 }
 
-static enum err message_stored_again(struct stream_open *open, const struct stream_range *range,
+static enum err restore_message_meta(struct stream_handle *handle, const struct stream_range *range,
                                      uint64_t at)
 {
-    struct stream_item item = stream_range_item(range, at);
-    struct stream_held *held = NULL;
-    uint8_t key[ASIDE_BYTES];
+    struct stream_msg_meta item = stream_range_msg_meta(range, at);
+    struct stream_cached_subject *cached = NULL;
+    uint8_t key[STAGING_KEY_BYTES];
     struct bytes name = {NULL, 0};
-    enum err err = stream_make_room(open->work);
+    enum err err = stream_limit_cache(handle->ctx);
     if (err == ERR_OK) {
-        err = table_get(open->work->a->txn, TABLE_STREAM_PARTS,
-                        aside_key(key, open->row.stream.id, item.subject), &name);
+        err = table_get(handle->ctx->a->txn, TABLE_STREAM_PARTS,
+                        staging_row_key(key, handle->row.stream.id, item.subject), &name);
     }
     if (err != ERR_OK || item.sequence == 0 || item.subject == 0 ||
-        item.sequence > open->row.stream.last || item.size < STREAM_STORED_HEAD + name.len ||
+        item.sequence > handle->row.stream.last || item.size < STREAM_STORED_HEAD + name.len ||
         item.size > STREAM_STORED_MAX) {
         return err == ERR_OK || err == ERR_NOT_FOUND ? ERR_BAD_INPUT : err;
     }
-    TRY(stream_held_by_name(open, name, &held));
-    return stream_append(open, held, item.sequence, range->sizes[at], item.time_ns);
+    TRY(stream_load_subject(handle, name, &cached));
+    return stream_append_meta(handle, cached, item.sequence, range->sizes[at], item.time_ns);
 }
 
-static enum err range_again(struct stream_open *open, uint64_t number, struct bytes value)
+static enum err restore_range_row(struct stream_handle *handle, uint64_t number, struct bytes value)
 {
     struct stream_range range;
-    struct stream_slot *later = NULL;
-    enum err err = stream_slot_from(open, number, &later);
-    if (err != ERR_NOT_FOUND || number > open->row.stream.last / STREAM_RANGE ||
+    struct stream_range_slot *later = NULL;
+    enum err err = stream_load_range_from(handle, number, &later);
+    if (err != ERR_NOT_FOUND || number > handle->row.stream.last / STREAM_RANGE ||
         !stream_range_decode(number, value, &range)) {
         return err == ERR_OK || err == ERR_NOT_FOUND ? ERR_BAD_INPUT : err;
     }
     err = ERR_OK;
-    for (uint64_t at = stream_range_next(&range, 0); at < STREAM_RANGE && err == ERR_OK;
-         at = stream_range_next(&range, at + 1)) {
-        err = message_stored_again(open, &range, at);
+    for (uint64_t at = stream_range_next_live(&range, 0); at < STREAM_RANGE && err == ERR_OK;
+         at = stream_range_next_live(&range, at + 1)) {
+        err = restore_message_meta(handle, &range, at);
     }
     return err;
 }
 
 /* Restores a subject's row. Only an unfinished rollup and the positions of markers are taken from
  * the row; everything else is rebuilt from the range rows. */
-static enum err topic_again(struct stream_open *open, struct bytes name, struct bytes value)
+static enum err restore_subject_row(struct stream_handle *handle, struct bytes name,
+                                    struct bytes value)
 {
-    struct stream_topic topic;
-    struct stream_held *held = NULL;
-    if (name.len == 0 || name.len > STREAM_SUBJECT_MAX || !stream_topic_decode(value, &topic)) {
+    struct stream_subject_state state;
+    struct stream_cached_subject *cached = NULL;
+    if (name.len == 0 || name.len > STREAM_SUBJECT_MAX ||
+        !stream_subject_state_decode(value, &state)) {
         return ERR_BAD_INPUT;
     }
-    bool is_needed = topic.floor > 0 || topic.marker > 0 || topic.tombstone > 0;
-    enum err err = is_needed ? stream_held_by_name(open, name, &held) : ERR_OK;
-    if (err != ERR_OK || held == NULL) {
+    bool is_needed = state.floor > 0 || state.marker > 0 || state.tombstone > 0;
+    enum err err = is_needed ? stream_load_subject(handle, name, &cached) : ERR_OK;
+    if (err != ERR_OK || cached == NULL) {
         return err;
     }
-    if (topic.floor > held->topic.last || held->topic.messages == 0) {
+    if (state.floor > cached->state.last || cached->state.messages == 0) {
         return ERR_BAD_INPUT;
     }
-    held->topic.floor = topic.floor;
-    held->topic.marker = topic.marker;
-    held->topic.tombstone = topic.tombstone;
-    open->row.sweep = topic.floor > 0 ? 1 : open->row.sweep;
-    stream_note(open, 0);
-    return stream_held_change(open, held);
+    cached->state.floor = state.floor;
+    cached->state.marker = state.marker;
+    cached->state.tombstone = state.tombstone;
+    handle->row.sweep_subject = state.floor > 0 ? 1 : handle->row.sweep_subject;
+    stream_mark_dirty(handle, 0);
+    return stream_mark_subject_dirty(handle, cached);
 }
 
-static enum err shelf_row_again(struct stream_open *open, struct bytes rest, struct bytes value)
+static enum err restore_generation_row(struct stream_handle *handle, struct bytes rest,
+                                       struct bytes value)
 {
-    uint8_t key[ASIDE_BYTES];
+    uint8_t key[STAGING_KEY_BYTES];
     uint8_t what = rest.len > 0 ? rest.data[0] : 0;
-    if (what == STREAM_SHELF_NAME && rest.len == 1 + sizeof(uint32_t) &&
+    if (what == STREAM_GEN_NAME && rest.len == 1 + sizeof(uint32_t) &&
         get_u32_be(rest.data + 1) > 0 && value.len <= STREAM_SUBJECT_MAX &&
         subject_is_filter(value)) {
-        return table_put(open->work->a->txn, TABLE_STREAM_PARTS,
-                         aside_key(key, open->row.stream.id, get_u32_be(rest.data + 1)), value);
+        return table_put(handle->ctx->a->txn, TABLE_STREAM_PARTS,
+                         staging_row_key(key, handle->row.stream.id, get_u32_be(rest.data + 1)),
+                         value);
     }
-    if (what == STREAM_SHELF_RANGE && rest.len == 1 + ID_BYTES) {
-        return range_again(open, get_u64_be(rest.data + 1), value);
+    if (what == STREAM_GEN_RANGE && rest.len == 1 + ID_BYTES) {
+        return restore_range_row(handle, get_u64_be(rest.data + 1), value);
     }
-    return what == STREAM_SHELF_TOPIC ? topic_again(open, bytes_from(rest, 1), value)
+    return what == STREAM_GEN_SUBJECT ? restore_subject_row(handle, bytes_from(rest, 1), value)
                                       : ERR_BAD_INPUT;
 }
 
-static enum err own_row_again(struct stream_open *open, struct bytes key, struct bytes value)
+static enum err restore_per_stream_row(struct stream_handle *handle, struct bytes key,
+                                       struct bytes value)
 {
-    struct stream_row *row = &open->row;
+    struct stream_row *row = &handle->row;
     uint8_t what = key.data[STREAM_OWN_BYTES - 1];
     struct bytes rest = bytes_from(key, STREAM_OWN_BYTES);
-    if (what == STREAM_OWN_ASIDE) {
+    if (what == STREAM_OWN_STAGING) {
         return ERR_OK;
     }
     if (what == STREAM_OWN_LAST_ID && rest.len == 0 && value.len <= STREAM_MSG_ID_MAX) {
-        return table_put(open->work->a->txn, TABLE_STREAM_PARTS, key, value);
+        return table_put(handle->ctx->a->txn, TABLE_STREAM_PARTS, key, value);
     }
     if (what == STREAM_OWN_HISTORY && rest.len == 0) {
-        return stream_history_again(open, value);
+        return stream_history_restore(handle, value);
     }
     if (what == STREAM_OWN_POSITION) {
-        struct stream_position position;
+        struct stream_origin_position position;
         return rest.len <= STREAM_SUBJECT_MAX && stream_position_decode(value, &position)
-                   ? table_put(open->work->a->txn, TABLE_STREAM_PARTS, key, value)
+                   ? table_put(handle->ctx->a->txn, TABLE_STREAM_PARTS, key, value)
                    : ERR_BAD_INPUT;
     }
-    if (rest.len <= ID_BYTES || (what != STREAM_OWN_IDS && what != STREAM_OWN_SHELF)) {
+    if (rest.len <= ID_BYTES || (what != STREAM_OWN_IDS && what != STREAM_OWN_GENERATION)) {
         return ERR_BAD_INPUT;
     }
     uint64_t number = get_u64_be(rest.data);
-    if (what == STREAM_OWN_SHELF) {
-        return number == row->stream.shelf
-                   ? shelf_row_again(open, bytes_from(rest, ID_BYTES), value)
+    if (what == STREAM_OWN_GENERATION) {
+        return number == row->stream.row_generation
+                   ? restore_generation_row(handle, bytes_from(rest, ID_BYTES), value)
                    : ERR_OK;
     }
     struct reader r = reader_of(value);
@@ -240,24 +247,24 @@ static enum err own_row_again(struct stream_open *open, struct bytes key, struct
         return ERR_BAD_INPUT;
     }
     return row->generation - number < 2
-               ? table_put(open->work->a->txn, TABLE_STREAM_PARTS, key, value)
+               ? table_put(handle->ctx->a->txn, TABLE_STREAM_PARTS, key, value)
                : ERR_OK;
 }
 
-enum err stream_consumer_garbage(struct stream_open *open, uint8_t letter)
+enum err stream_discard_consumer_rows(struct stream_handle *handle, uint8_t letter)
 {
     uint8_t prefix[ID_BYTES + 1];
-    put_u64_be(prefix, open->row.stream.id);
+    put_u64_be(prefix, handle->row.stream.id);
     prefix[ID_BYTES] = letter;
-    return stream_garbage_add(open->work->a->txn, TABLE_CONSUMERS,
+    return stream_garbage_add(handle->ctx->a->txn, TABLE_CONSUMERS,
                               bytes_of(prefix, sizeof(prefix)));
 }
 
-static enum err data_row_again(struct stream_work *work, unsigned table, struct bytes key,
-                               struct bytes value)
+static enum err restore_data_group_row(struct stream_apply_ctx *ctx, unsigned table,
+                                       struct bytes key, struct bytes value)
 {
-    uint8_t aside[ASIDE_BYTES];
-    struct stream_open *open = NULL;
+    uint8_t staging[STAGING_KEY_BYTES];
+    struct stream_handle *handle = NULL;
     bool is_own = table == TABLE_STREAM_PARTS && key.len >= STREAM_OWN_BYTES &&
                   key.data[0] == STREAM_PART_OWN;
     if (!is_own && !(table == TABLE_STREAMS && key.len == ID_BYTES) &&
@@ -266,21 +273,21 @@ static enum err data_row_again(struct stream_work *work, unsigned table, struct 
     }
     uint64_t id = get_u64_be(key.data + (is_own ? 1 : 0));
     if (table == TABLE_STREAMS) {
-        return table_put(work->a->txn, TABLE_STREAM_PARTS, aside_key(aside, id, 0), value);
+        return table_put(ctx->a->txn, TABLE_STREAM_PARTS, staging_row_key(staging, id, 0), value);
     }
     if (is_own && key.data[STREAM_OWN_BYTES - 1] == STREAM_OWN_ENTRY) {
-        return stream_made_again(work, id, value);
+        return restore_stream(ctx, id, value);
     }
-    enum err err = stream_open_get(work, id, &open);
+    enum err err = stream_handle_get(ctx, id, &handle);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    return is_own ? own_row_again(open, key, value)
-                  : work->hooks->again(work->self, open, key, value);
+    return is_own ? restore_per_stream_row(handle, key, value)
+                  : ctx->hooks->restore_row(ctx->self, handle, key, value);
 }
 
-static enum err row_again(struct apply *a, struct reader *r, const struct stream_hooks *hooks,
-                          void *self)
+static enum err restore_backup_row(struct apply *a, struct reader *r,
+                                   const struct stream_consumer_hooks *hooks, void *self)
 {
     unsigned table = read_u8(r);
     struct bytes key = read_blob(r, TABLE_KEY_MAX);
@@ -289,27 +296,27 @@ static enum err row_again(struct apply *a, struct reader *r, const struct stream
         return ERR_BAD_INPUT;
     }
     if (table == TABLE_STREAM_NAMES) {
-        return stream_entry_again(a, value);
+        return stream_restore_dir_entry(a, value);
     }
     if (table == TABLE_STREAM_PARTS && key.len == 1 && key.data[0] == STREAM_PART_HIGHEST) {
-        return stream_highest_again(a->txn, value);
+        return stream_restore_highest_id(a->txn, value);
     }
-    struct stream_work work;
-    stream_work_begin(&work, a, hooks, self);
-    return stream_work_end(&work, data_row_again(&work, table, key, value));
+    struct stream_apply_ctx ctx;
+    stream_apply_begin(&ctx, a, hooks, self);
+    return stream_apply_end(&ctx, restore_data_group_row(&ctx, table, key, value));
 }
 
-static enum err message_again(struct apply *a, struct reader *r)
+static enum err restore_payload(struct apply *a, struct reader *r)
 {
     struct apply_message message = {.stream = read_u64(r)};
     struct stream_message parts;
     struct stream stream;
-    struct stream_item item = {.size = 0};
+    struct stream_msg_meta item = {.size = 0};
     message.seq = read_u64(r);
     message.bytes = read_raw(r, reader_left(r));
     enum err err = stream_get(a->txn, message.stream, &stream);
     if (err == ERR_OK) {
-        err = stream_item_get(a->txn, &stream, message.seq, &item);
+        err = stream_msg_meta_get(a->txn, &stream, message.seq, &item);
     }
     if (err != ERR_OK || !stream_message_decode(message.bytes, &parts) ||
         item.size != message.bytes.len) {
@@ -322,14 +329,14 @@ static enum err message_again(struct apply *a, struct reader *r)
     return ERR_OK;
 }
 
-enum err stream_again_apply(struct apply *a, uint16_t kind, struct reader *r,
-                            const struct stream_hooks *hooks, void *self)
+enum err stream_restore_apply(struct apply *a, uint16_t kind, struct reader *r,
+                              const struct stream_consumer_hooks *hooks, void *self)
 {
     if (!a->txn->other) {
         return apply_refuse(a, ERR_BAD_INPUT, "rows of streams are taken in a restore only");
     }
     bool is_row = kind == STREAM_CMD_AGAIN;
-    enum err err = is_row ? row_again(a, r, hooks, self) : message_again(a, r);
+    enum err err = is_row ? restore_backup_row(a, r, hooks, self) : restore_payload(a, r);
     return err != ERR_BAD_INPUT ? err
                                 : apply_refuse(a, err,
                                                is_row ? "a row of a stream does not fit the others"

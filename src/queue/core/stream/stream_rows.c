@@ -6,7 +6,7 @@
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
-struct bytes stream_key_text(struct stream_key *key, struct bytes text)
+struct bytes stream_key_add_text(struct stream_row_key *key, struct bytes text)
 {
     CHECK(text.len <= sizeof(key->data) - key->len);
     bytes_copy(key->data + key->len, text);
@@ -14,43 +14,44 @@ struct bytes stream_key_text(struct stream_key *key, struct bytes text)
     return bytes_of(key->data, key->len);
 }
 
-struct bytes stream_key_u32(struct stream_key *key, uint32_t number)
+struct bytes stream_key_add_u32(struct stream_row_key *key, uint32_t number)
 {
     uint8_t raw[sizeof(number)];
     put_u32_be(raw, number);
-    return stream_key_text(key, bytes_of(raw, sizeof(raw)));
+    return stream_key_add_text(key, bytes_of(raw, sizeof(raw)));
 }
 
-struct bytes stream_key_u64(struct stream_key *key, uint64_t number)
+struct bytes stream_key_add_u64(struct stream_row_key *key, uint64_t number)
 {
     uint8_t raw[sizeof(number)];
     put_u64_be(raw, number);
-    return stream_key_text(key, bytes_of(raw, sizeof(raw)));
+    return stream_key_add_text(key, bytes_of(raw, sizeof(raw)));
 }
 
-struct bytes stream_key_part(struct stream_key *key, enum stream_part part)
+struct bytes stream_key_begin(struct stream_row_key *key, enum stream_row_kind part)
 {
     key->data[0] = (uint8_t)part;
     key->len = 1;
     return bytes_of(key->data, key->len);
 }
 
-struct bytes stream_key_own(struct stream_key *key, uint64_t id, uint8_t what)
+struct bytes stream_key_per_stream(struct stream_row_key *key, uint64_t id, uint8_t what)
 {
-    stream_key_part(key, STREAM_PART_OWN);
-    stream_key_u64(key, id);
-    return stream_key_text(key, bytes_of(&what, 1));
+    stream_key_begin(key, STREAM_PART_OWN);
+    stream_key_add_u64(key, id);
+    return stream_key_add_text(key, bytes_of(&what, 1));
 }
 
-struct bytes stream_key_shelf(struct stream_key *key, const struct stream *stream, uint8_t what)
+struct bytes stream_key_generation(struct stream_row_key *key, const struct stream *stream,
+                                   uint8_t what)
 {
-    stream_key_own(key, stream->id, STREAM_OWN_SHELF);
-    stream_key_u64(key, stream->shelf);
-    return stream_key_text(key, bytes_of(&what, 1));
+    stream_key_per_stream(key, stream->id, STREAM_OWN_GENERATION);
+    stream_key_add_u64(key, stream->row_generation);
+    return stream_key_add_text(key, bytes_of(&what, 1));
 }
 
-enum err stream_seek(struct table_txn *txn, struct bytes key, size_t fixed, struct bytes *ret_rest,
-                     struct bytes *ret_value)
+enum err stream_seek_row(struct table_txn *txn, struct bytes key, size_t fixed,
+                         struct bytes *ret_rest, struct bytes *ret_value)
 {
     struct table_scan scan;
     enum err err = table_scan_from(&scan, txn, TABLE_STREAM_PARTS, bytes_of(key.data, fixed), key);
@@ -73,20 +74,20 @@ static const size_t row_numbers[] = {
     offsetof(struct stream_row, stream.first_ns),
     offsetof(struct stream_row, stream.last_ns),
     offsetof(struct stream_row, stream.subjects),
-    offsetof(struct stream_row, stream.erased),
-    offsetof(struct stream_row, stream.cut),
-    offsetof(struct stream_row, stream.shelf),
-    offsetof(struct stream_row, numbered),
+    offsetof(struct stream_row, stream.interior_removals),
+    offsetof(struct stream_row, stream.front_removals),
+    offsetof(struct stream_row, stream.row_generation),
+    offsetof(struct stream_row, last_subject_number),
     offsetof(struct stream_row, due_ms),
-    offsetof(struct stream_row, sweep),
-    offsetof(struct stream_row, review_from),
-    offsetof(struct stream_row, review_to),
+    offsetof(struct stream_row, sweep_subject),
+    offsetof(struct stream_row, recheck_from),
+    offsetof(struct stream_row, recheck_to),
     offsetof(struct stream_row, generation),
     offsetof(struct stream_row, generation_ms),
     offsetof(struct stream_row, ids),
     offsetof(struct stream_row, ids_before),
     offsetof(struct stream_row, last_id_len),
-    offsetof(struct stream_row, own),
+    offsetof(struct stream_row, has_own_messages),
     offsetof(struct stream_row, weight),
 };
 
@@ -106,7 +107,7 @@ void stream_row_encode(const struct stream_row *row, struct writer *w)
 bool stream_row_decode(struct bytes key, struct bytes value, struct stream_row *ret_row)
 {
     struct reader r = reader_of(value);
-    struct stream_row row = {.numbered = 0};
+    struct stream_row row = {.last_subject_number = 0};
     uint8_t version = read_u8(&r);
     for (size_t i = 0; i < COUNT_OF(row_numbers); i++) {
         put_u64((uint8_t *)&row + row_numbers[i], read_varint(&r));
@@ -141,7 +142,7 @@ enum err stream_row_get(struct table_txn *txn, uint64_t id, struct stream_row *r
 
 /* Stores the indexes of the set bits of `live` in `places`, in ascending order, and returns their
  * count. */
-static size_t places_of(const uint64_t live[STREAM_RANGE / 64], uint8_t places[STREAM_RANGE])
+static size_t set_bit_indexes(const uint64_t live[STREAM_RANGE / 64], uint8_t places[STREAM_RANGE])
 {
     size_t count = 0;
     for (unsigned word = 0; word < STREAM_RANGE / 64; word++) {
@@ -196,7 +197,7 @@ void stream_range_encode(const struct stream_range *range, struct writer *w)
 {
     uint8_t places[STREAM_RANGE];
     uint64_t columns[3][STREAM_RANGE];
-    size_t count = places_of(range->live, places);
+    size_t count = set_bit_indexes(range->live, places);
     CHECK(count > 0);
     for (size_t i = 0; i < count; i++) {
         columns[0][i] = range->subjects[places[i]];
@@ -218,7 +219,7 @@ bool stream_range_decode(uint64_t number, struct bytes value, struct stream_rang
     range->number = number;
     range->live[0] = read_u64(&r);
     range->live[1] = read_u64(&r);
-    size_t count = places_of(range->live, places);
+    size_t count = set_bit_indexes(range->live, places);
     for (size_t i = 0; i < 3; i++) {
         if (!column_read(&r, columns[i], count)) {
             return false;
@@ -238,17 +239,17 @@ bool stream_range_subjects_decode(struct bytes value, struct stream_range_subjec
     uint64_t live[STREAM_RANGE / 64];
     live[0] = read_u64(&r);
     live[1] = read_u64(&r);
-    range->count = places_of(live, range->places);
+    range->count = set_bit_indexes(live, range->places);
     return column_read(&r, range->subjects, range->count);
 }
 
 enum err stream_range_seek(struct table_txn *txn, const struct stream *stream, uint64_t from,
                            uint64_t *ret_number, struct bytes *ret_value)
 {
-    struct stream_key key;
+    struct stream_row_key key;
     struct bytes rest;
-    stream_key_shelf(&key, stream, STREAM_SHELF_RANGE);
-    TRY(stream_seek(txn, stream_key_u64(&key, from), STREAM_SHELF_BYTES, &rest, ret_value));
+    stream_key_generation(&key, stream, STREAM_GEN_RANGE);
+    TRY(stream_seek_row(txn, stream_key_add_u64(&key, from), STREAM_GEN_BYTES, &rest, ret_value));
     if (rest.len != sizeof(uint64_t)) {
         return ERR_CORRUPT;
     }
@@ -256,7 +257,7 @@ enum err stream_range_seek(struct table_txn *txn, const struct stream *stream, u
     return ERR_OK;
 }
 
-bool stream_of_row(struct bytes key, struct bytes value, struct stream *ret_stream)
+bool stream_decode_from_row(struct bytes key, struct bytes value, struct stream *ret_stream)
 {
     struct stream_row row;
     if (!stream_row_decode(key, value, &row)) {
@@ -266,18 +267,18 @@ bool stream_of_row(struct bytes key, struct bytes value, struct stream *ret_stre
     return true;
 }
 
-bool stream_live_of_row(struct bytes key, struct bytes value, struct stream_live_row *ret_row)
+bool stream_live_bitmap_decode(struct bytes key, struct bytes value,
+                               struct stream_live_bitmap *ret_row)
 {
-    if (key.len != STREAM_SHELF_BYTES + sizeof(uint64_t) || key.data[0] != STREAM_PART_OWN ||
-        key.data[STREAM_OWN_BYTES - 1] != STREAM_OWN_SHELF ||
-        key.data[STREAM_SHELF_BYTES - 1] != STREAM_SHELF_RANGE ||
-        value.len < sizeof(ret_row->live)) {
+    if (key.len != STREAM_GEN_BYTES + sizeof(uint64_t) || key.data[0] != STREAM_PART_OWN ||
+        key.data[STREAM_OWN_BYTES - 1] != STREAM_OWN_GENERATION ||
+        key.data[STREAM_GEN_BYTES - 1] != STREAM_GEN_RANGE || value.len < sizeof(ret_row->live)) {
         return false;
     }
-    *ret_row = (struct stream_live_row){
+    *ret_row = (struct stream_live_bitmap){
         .id = get_u64_be(key.data + 1),
-        .shelf = get_u64_be(key.data + STREAM_OWN_BYTES),
-        .first = get_u64_be(key.data + STREAM_SHELF_BYTES) * STREAM_RANGE,
+        .row_generation = get_u64_be(key.data + STREAM_OWN_BYTES),
+        .first = get_u64_be(key.data + STREAM_GEN_BYTES) * STREAM_RANGE,
         .live = {get_u64(value.data), get_u64(value.data + sizeof(uint64_t))}};
     return true;
 }
@@ -287,27 +288,27 @@ bool stream_live_of_row(struct bytes key, struct bytes value, struct stream_live
 /* Encodes a subject's row:
  *   number | messages | last | heads[0], or `rest` if no heads | floor | head_count |
  *   delta from each head to the next, and finally to `rest` | gap_from | gap length */
-void stream_topic_encode(const struct stream_topic *topic, struct writer *w)
+void stream_subject_state_encode(const struct stream_subject_state *state, struct writer *w)
 {
-    write_varint(w, topic->number);
-    write_varint(w, topic->messages);
-    write_varint(w, topic->last);
-    write_varint(w, topic->head_count > 0 ? topic->heads[0] : topic->rest);
-    write_varint(w, topic->floor);
-    write_u8(w, (uint8_t)topic->head_count);
-    for (uint32_t i = 1; i <= topic->head_count; i++) {
-        uint64_t next = i < topic->head_count ? topic->heads[i] : topic->rest;
-        write_varint(w, next - topic->heads[i - 1]);
+    write_varint(w, state->number);
+    write_varint(w, state->messages);
+    write_varint(w, state->last);
+    write_varint(w, state->head_count > 0 ? state->heads[0] : state->rest);
+    write_varint(w, state->floor);
+    write_u8(w, (uint8_t)state->head_count);
+    for (uint32_t i = 1; i <= state->head_count; i++) {
+        uint64_t next = i < state->head_count ? state->heads[i] : state->rest;
+        write_varint(w, next - state->heads[i - 1]);
     }
-    write_varint(w, topic->gap_from);
-    write_varint(w, topic->gap_to - topic->gap_from);
-    if (topic->marker != 0 || topic->tombstone != 0) {
-        write_varint(w, topic->marker);
-        write_varint(w, topic->tombstone);
+    write_varint(w, state->gap_from);
+    write_varint(w, state->gap_to - state->gap_from);
+    if (state->marker != 0 || state->tombstone != 0) {
+        write_varint(w, state->marker);
+        write_varint(w, state->tombstone);
     }
 }
 
-static bool subject_read(struct reader *r, struct stream_subject *subject)
+static bool read_subject_info(struct reader *r, struct stream_subject_info *subject)
 {
     uint64_t number = read_varint(r);
     subject->number = (uint32_t)number;
@@ -317,34 +318,34 @@ static bool subject_read(struct reader *r, struct stream_subject *subject)
     return reader_ok(r) && number > 0 && number <= UINT32_MAX && subject->messages > 0;
 }
 
-bool stream_subject_decode(struct bytes value, struct stream_subject *subject)
+bool stream_subject_decode(struct bytes value, struct stream_subject_info *subject)
 {
     struct reader r = reader_of(value);
-    return subject_read(&r, subject);
+    return read_subject_info(&r, subject);
 }
 
-bool stream_topic_decode(struct bytes value, struct stream_topic *topic)
+bool stream_subject_state_decode(struct bytes value, struct stream_subject_state *state)
 {
     struct reader r = reader_of(value);
-    struct stream_subject subject;
-    bool sound = subject_read(&r, &subject);
-    topic->number = subject.number;
-    topic->messages = subject.messages;
-    topic->last = subject.last;
-    topic->rest = subject.first;
-    topic->floor = read_varint(&r);
-    topic->head_count = read_u8(&r);
-    if (!sound || topic->head_count > min_u64(STREAM_HEADS, topic->messages)) {
+    struct stream_subject_info subject;
+    bool is_valid = read_subject_info(&r, &subject);
+    state->number = subject.number;
+    state->messages = subject.messages;
+    state->last = subject.last;
+    state->rest = subject.first;
+    state->floor = read_varint(&r);
+    state->head_count = read_u8(&r);
+    if (!is_valid || state->head_count > min_u64(STREAM_HEADS, state->messages)) {
         return false;
     }
-    for (uint32_t i = 0; i < topic->head_count; i++) {
-        topic->heads[i] = topic->rest;
-        topic->rest += read_varint(&r);
+    for (uint32_t i = 0; i < state->head_count; i++) {
+        state->heads[i] = state->rest;
+        state->rest += read_varint(&r);
     }
-    topic->gap_from = read_varint(&r);
-    topic->gap_to = topic->gap_from + read_varint(&r);
+    state->gap_from = read_varint(&r);
+    state->gap_to = state->gap_from + read_varint(&r);
     const bool has_markers = reader_left(&r) > 0;
-    topic->marker = has_markers ? read_varint(&r) : 0;
-    topic->tombstone = has_markers ? read_varint(&r) : 0;
+    state->marker = has_markers ? read_varint(&r) : 0;
+    state->tombstone = has_markers ? read_varint(&r) : 0;
     return apply_body_whole(&r);
 }

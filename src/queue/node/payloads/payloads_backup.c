@@ -67,7 +67,7 @@ static enum err live_list_add_row(void *context, enum table_id stored, struct by
     struct live_message_list *list = context;
     struct table_applied applied;
     struct stream stream;
-    struct stream_live_row row;
+    struct stream_live_bitmap row;
     enum table_id table;
     if (stored == TABLE_META && table_applied_row(key, value, &applied)) {
         list->side = applied.side;
@@ -76,17 +76,18 @@ static enum err live_list_add_row(void *context, enum table_id stored, struct by
         return ERR_OK;
     }
     if (table == TABLE_STREAMS) {
-        if (!stream_of_row(key, value, &stream)) {
+        if (!stream_decode_from_row(key, value, &stream)) {
             return ERR_CORRUPT;
         }
         list->streams = grow_array(list->streams, list->stream_count, sizeof(list->streams[0]));
         list->streams[list->stream_count++] = (struct listed_stream){
-            .id = stream.id, .born = stream.born, .row_generation = stream.shelf};
+            .id = stream.id, .born = stream.born, .row_generation = stream.row_generation};
     }
-    bool is_range = table == TABLE_STREAM_PARTS && stream_live_of_row(key, value, &row);
+    bool is_range = table == TABLE_STREAM_PARTS && stream_live_bitmap_decode(key, value, &row);
     struct listed_stream *listed = is_range ? find_listed_stream(list, row.id) : NULL;
     for (size_t i = 0;
-         listed != NULL && listed->row_generation == row.shelf && i < STREAM_RANGE / 64; i++) {
+         listed != NULL && listed->row_generation == row.row_generation && i < STREAM_RANGE / 64;
+         i++) {
         if (row.live[i] != 0) {
             list->spans = grow_array(list->spans, list->span_count, sizeof(list->spans[0]));
             listed->begin = listed->end == 0 ? list->span_count : listed->begin;

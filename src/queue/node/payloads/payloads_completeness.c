@@ -175,7 +175,7 @@ void payloads_completeness_reset(struct payloads *payloads, raft_node_id node)
 
 static enum err count_streams(void *context, struct table_txn *txn)
 {
-    return stream_entry_count(txn, 0, context);
+    return stream_directory_count(txn, 0, context);
 }
 
 /* Reports 0 if the cluster has no streams, because no message can be missing then. */

@@ -158,7 +158,7 @@ static enum err list_live_in_window(struct payloads_repair *repair, struct table
     repair->span_count = 0;
     for (uint64_t from = low; from < repair->below;) {
         struct blocks_seq_mask span;
-        enum err err = stream_live(txn, stream, from, &span.first, &span.mask);
+        enum err err = stream_next_live_mask(txn, stream, from, &span.first, &span.mask);
         if (err != ERR_OK || span.first >= repair->below) {
             return err == ERR_NOT_FOUND ? ERR_OK : err;
         }
@@ -202,7 +202,7 @@ static enum err check_next_window(struct payloads_repair *repair, struct table_t
 {
     struct stream stream;
     if (repair->below == 0) {
-        enum err err = stream_get_after(txn, repair->key.stream, &stream);
+        enum err err = stream_get_next(txn, repair->key.stream, &stream);
         repair->over = err == ERR_NOT_FOUND;
         if (err != ERR_OK) {
             return repair->over ? ERR_OK : err;

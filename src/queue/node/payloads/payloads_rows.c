@@ -20,7 +20,8 @@ static bool next_needed_mask(struct blocks_liveness *liveness, uint64_t from,
     struct payloads_liveness *rows = CONTAINER_OF(liveness, struct payloads_liveness, liveness);
     struct blocks_seq_mask span = {from, UINT64_MAX};
     if (rows->status == PAYLOADS_PRESENT && from <= rows->stream.last) {
-        enum err err = stream_live(rows->txn, &rows->stream, from, &span.first, &span.mask);
+        enum err err =
+            stream_next_live_mask(rows->txn, &rows->stream, from, &span.first, &span.mask);
         if (err != ERR_OK) {
             span.first = err == ERR_NOT_FOUND ? rows->stream.last + 1 : from;
             span.mask = UINT64_MAX;
@@ -44,14 +45,14 @@ enum err payloads_restore_is_running(struct table_txn *txn)
 enum err payloads_rows_any(struct table_txn *txn)
 {
     struct stream any;
-    enum err err = stream_get_after(txn, 0, &any);
+    enum err err = stream_get_next(txn, 0, &any);
     if (err != ERR_NOT_FOUND) {
         return err;
     }
     err = payloads_restore_is_running(txn);
     table_turn(txn, true);
     if (err == ERR_OK) {
-        err = stream_get_after(txn, 0, &any);
+        err = stream_get_next(txn, 0, &any);
     }
     table_turn(txn, false);
     return err;

@@ -175,7 +175,7 @@ static bool read_backoff(const struct js_request *request, const json_t *list,
 static bool overlaps_any_subject(struct bytes list, struct bytes filter)
 {
     struct bytes other;
-    while (stream_list_next(&list, &other)) {
+    while (stream_filters_next(&list, &other)) {
         if (subject_overlaps(other, filter)) {
             return true;
         }
@@ -196,7 +196,7 @@ static bool add_filter_subject(const struct js_request *request, struct js_consu
     }
     struct bytes rest = buf_bytes(&draft->filters);
     struct bytes other;
-    while (stream_list_next(&rest, &other)) {
+    while (stream_filters_next(&rest, &other)) {
         if (subject_is_subset(filter, other) || subject_is_subset(other, filter)) {
             return reject_consumer_config(request, JS_ERR_FILTERS_OVERLAP, NULL);
         }
@@ -279,7 +279,7 @@ static const char *read_metadata_extensions(const json_t *metadata, const struct
             return "metadata dead_letter_subject must be a subject without wildcards";
         }
         if (overlaps_any_subject(stream->config.subjects, to) &&
-            stream_list_matches(config->filters, to)) {
+            stream_filters_match(config->filters, to)) {
             return "metadata dead_letter_subject forms a cycle";
         }
     }
@@ -556,7 +556,7 @@ static void out_backoff_and_filters(struct json_out *out, const struct consumer_
         struct bytes rest = config->filters;
         struct bytes filter;
         json_out_field_array(out, "filter_subjects");
-        while (stream_list_next(&rest, &filter)) {
+        while (stream_filters_next(&rest, &filter)) {
             json_out_bytes(out, filter);
         }
         json_out_array_end(out);

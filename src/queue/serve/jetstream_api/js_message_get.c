@@ -137,7 +137,7 @@ static void on_payload_read(struct payloads_read *read)
  * between. The layout of `progress` is:
  *   stream ID | born | the sequence to resume at, or the highest found so far | the next subject */
 static void read_get_progress(struct bytes progress, const struct stream *stream,
-                              struct stream_last_search *search)
+                              struct stream_subject_search *search)
 {
     struct reader r = reader_of(progress);
     bool continues = read_u64(&r) == stream->id && read_u64(&r) == stream->born;
@@ -150,7 +150,7 @@ static void read_get_progress(struct bytes progress, const struct stream *stream
 }
 
 static void continue_message_search(const struct js_request *request, const struct stream *stream,
-                                    const struct stream_last_search *search)
+                                    const struct stream_subject_search *search)
 {
     uint8_t buffer[3 * sizeof(uint64_t) + STREAM_SUBJECT_MAX];
     put_u64(buffer, stream->id);
@@ -166,23 +166,23 @@ static void continue_message_search(const struct js_request *request, const stru
  * holds the position to resume at. */
 static enum err find_selected_message(struct table_txn *txn, const struct stream *stream,
                                       const struct message_selector *selector,
-                                      struct stream_last_search *search,
-                                      struct stream_item *ret_item)
+                                      struct stream_subject_search *search,
+                                      struct stream_msg_meta *ret_item)
 {
     if (selector->next_of.len > 0) {
         struct stream_cursor cursor;
-        const struct stream_choice choice = {.filters = selector->next_of,
-                                             .from = search->found > 0 ? search->found
-                                                                       : selector->sequence};
+        const struct stream_selection choice = {.filters = selector->next_of,
+                                                .from = search->found > 0 ? search->found
+                                                                          : selector->sequence};
         stream_cursor_init(&cursor, txn, stream, &choice);
-        cursor.effort = search->rows;
+        cursor.budget = search->rows;
         enum err err = stream_cursor_next(&cursor, ret_item);
         search->found = cursor.next;
         return err;
     }
     return selector->last_of.len > 0
-               ? stream_last_get(txn, stream, selector->last_of, search, ret_item)
-               : stream_item_get(txn, stream, selector->sequence, ret_item);
+               ? stream_get_last_msg(txn, stream, selector->last_of, search, ret_item)
+               : stream_msg_meta_get(txn, stream, selector->sequence, ret_item);
 }
 
 static void fetch_selected_message(const struct js_request *request,
@@ -191,8 +191,8 @@ static void fetch_selected_message(const struct js_request *request,
     struct js_edge *edge = request->edge;
     struct bytes filter = selector->next_of.len > 0 ? selector->next_of : selector->last_of;
     struct stream stream;
-    struct stream_item item;
-    struct stream_last_search search;
+    struct stream_msg_meta item;
+    struct stream_subject_search search;
     enum err err =
         filter.len == 0 || (subject_is_filter(filter) && filter.len <= STREAM_SUBJECT_MAX)
             ? stream_get(request->txn, request->stream->id, &stream)

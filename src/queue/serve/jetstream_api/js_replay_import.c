@@ -27,14 +27,14 @@ void js_on_dead_letter_replay(const struct js_request *request)
     } else if (dead->group != stream->group) {
         js_reject(request, JS_ERR_BAD_REQUEST,
                   "the dead-letter stream is in a different data group than the stream");
-    } else if (!stream_list_matches(stream->config.subjects, subject) &&
+    } else if (!stream_filters_match(stream->config.subjects, subject) &&
                stream->extra.transform.from.len == 0 && stream->config.origins.len == 0) {
         js_reject(request, JS_ERR_BAD_REQUEST, "the stream no longer accepts this subject");
     } else {
         const struct stream_publish publish = {
             .message = {subject, request->msg.headers, request->msg.data},
-            .take_stream = dead->id,
-            .take_sequence = letter};
+            .move_from_stream = dead->id,
+            .move_from_seq = letter};
         js_publish_to_stream(stream, &publish, request->msg.reply);
         js_queue_apply_backpressure(stream->group_state);
     }

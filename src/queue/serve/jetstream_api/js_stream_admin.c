@@ -60,8 +60,8 @@ static void on_group_configured(const struct js_request *request,
 static void configure_stream_in_group(const struct js_request *request,
                                       const struct stream_result *result)
 {
-    struct stream_entry entry;
-    if (!stream_entry_decode(result->more, &entry)) {
+    struct stream_dir_entry entry;
+    if (!stream_dir_entry_decode(result->more, &entry)) {
         js_reject_err(request, ERR_UNKNOWN);
         return;
     }
@@ -141,8 +141,8 @@ static void place_and_create_stream(const struct js_request *request,
                                     const struct stream_config *config)
 {
     struct js_edge *edge = request->edge;
-    struct stream_entry old = {.group = 0};
-    enum err err = stream_entry_get(request->txn, config->name, &old);
+    struct stream_dir_entry old = {.group = 0};
+    enum err err = stream_directory_get(request->txn, config->name, &old);
     raft_group_id group = old.group;
     if (err == ERR_NOT_FOUND && node_refuses_data(edge->node) != NODE_LACKS_NOTHING) {
         err = ERR_NO_SPACE;
@@ -244,18 +244,18 @@ static void remove_directory_entry(const struct js_request *request,
                                    const struct stream_result *dropped)
 {
     (void)dropped;
-    js_await_command(
-        request, STREAM_CMD_FORGET,
-        stream_forget_encode(request->stream_name, request->memo, js_command_begin(request->edge)),
-        on_directory_entry_removed);
+    js_await_command(request, STREAM_CMD_FORGET,
+                     stream_remove_entry_encode(request->stream_name, request->memo,
+                                                js_command_begin(request->edge)),
+                     on_directory_entry_removed);
 }
 
 static void on_stream_deleting(const struct js_request *request, const struct stream_result *result)
 {
     struct js_edge *edge = request->edge;
     struct js_request next = *request;
-    struct stream_entry entry;
-    if (!stream_entry_decode(result->more, &entry)) {
+    struct stream_dir_entry entry;
+    if (!stream_dir_entry_decode(result->more, &entry)) {
         js_reject_err(request, ERR_UNKNOWN);
         return;
     }
@@ -274,9 +274,9 @@ static void on_stream_deleting(const struct js_request *request, const struct st
 
 static void begin_stream_deletion(const struct js_request *request)
 {
-    struct stream_entry entry;
+    struct stream_dir_entry entry;
     enum err err = stream_name_is_valid(request->stream_name)
-                       ? stream_entry_get(request->txn, request->stream_name, &entry)
+                       ? stream_directory_get(request->txn, request->stream_name, &entry)
                        : ERR_NOT_FOUND;
     if (err == ERR_NOT_FOUND) {
         js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
@@ -357,7 +357,8 @@ void js_on_message_delete(const struct js_request *request)
         js_reject(request, JS_ERR_BAD_REQUEST, NULL);
     } else {
         struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
-        js_op_end_for_request(request, stream_write_erase(batch, request->stream->id, sequence),
+        js_op_end_for_request(request,
+                              stream_write_delete_msg(batch, request->stream->id, sequence),
                               on_message_deleted);
     }
     json_decref(root);

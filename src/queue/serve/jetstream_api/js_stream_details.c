@@ -14,7 +14,7 @@ enum {
 
 static enum err read_details_progress(struct js_stream_details *details, struct bytes progress,
                                       const struct stream *stream,
-                                      struct stream_last_search *search)
+                                      struct stream_subject_search *search)
 {
     struct reader r = reader_of(progress);
     if (read_varint(&r) != stream->id || read_varint(&r) != stream->born) {
@@ -33,7 +33,7 @@ static enum err read_details_progress(struct js_stream_details *details, struct 
 static void schedule_next_details_step(const struct js_stream_details *details,
                                        const struct js_request *request,
                                        const struct stream *stream,
-                                       const struct stream_last_search *search)
+                                       const struct stream_subject_search *search)
 {
     struct buf progress;
     buf_init(&progress, PROGRESS_MAX);
@@ -53,7 +53,7 @@ static void schedule_next_details_step(const struct js_stream_details *details,
     buf_done(&progress);
 }
 
-static enum err collect_subject(void *context, const struct stream_subject *subject)
+static enum err collect_subject(void *context, const struct stream_subject_info *subject)
 {
     struct js_stream_details *details = context;
     struct writer w = writer_of(&details->subjects);
@@ -84,7 +84,7 @@ static enum err collect_gaps(struct js_stream_details *details, struct table_txn
     for (uint32_t i = 0; i < GAP_LOOKUPS && w.err == ERR_OK; i++) {
         uint64_t first = 0;
         uint64_t mask = 0;
-        const enum err err = stream_live(txn, stream, details->next, &first, &mask);
+        const enum err err = stream_next_live_mask(txn, stream, details->next, &first, &mask);
         if (err == ERR_NOT_FOUND) {
             record_gap_before(details, &w, stream->last + 1);
             return w.err;
@@ -108,13 +108,13 @@ static bool should_list_deleted(const struct js_stream_details *details,
 bool js_details_collect(struct js_stream_details *details, const struct js_request *request,
                         const struct stream *stream)
 {
-    struct stream_last_search search = {.rows = STREAM_STEP_ROWS};
+    struct stream_subject_search search = {.rows = STREAM_STEP_ROWS};
     buf_init(&details->subjects, JS_RESPONSE_MAX);
     buf_init(&details->gaps, JS_RESPONSE_MAX);
     enum err err = read_details_progress(details, request->progress, stream, &search);
     if (err == ERR_OK && details->filter.len > 0 && !details->has_subjects) {
-        err = stream_subject_step(request->txn, stream, details->filter, &search, collect_subject,
-                                  details);
+        err = stream_subject_scan_step(request->txn, stream, details->filter, &search,
+                                       collect_subject, details);
         details->has_subjects = err == ERR_OK;
     }
     if (err == ERR_OK && should_list_deleted(details, stream)) {

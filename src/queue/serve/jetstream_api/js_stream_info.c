@@ -39,7 +39,7 @@ static void out_stream_state(struct json_out *out, const struct js_stream_state 
 }
 
 static void out_stream_config_and_cluster(struct json_out *out, struct js_edge *edge,
-                                          const struct stream_entry *entry)
+                                          const struct stream_dir_entry *entry)
 {
     js_out_stream_config(out, &entry->config);
     js_out_time(out, "created", CLK_MS(clk_meta_date(entry->created_ms)));
@@ -49,7 +49,7 @@ static void out_stream_config_and_cluster(struct json_out *out, struct js_edge *
 void js_out_stream_info(struct json_out *out, const struct js_stream *stream,
                         const struct js_stream_state *state)
 {
-    const struct stream_entry entry = {
+    const struct stream_dir_entry entry = {
         .group = stream->group, .created_ms = stream->created_ms, .config = stream->config};
     out_stream_config_and_cluster(out, stream->group_state->edge, &entry);
     out_stream_state(out, state);
@@ -60,7 +60,7 @@ void js_out_stream_info(struct json_out *out, const struct js_stream *stream,
 
 struct stream_info_response {
     struct table_txn *txn;
-    struct stream_entry entry;
+    struct stream_dir_entry entry;
     struct stream stream;
     struct js_stream_state state;
     struct json_out *out;
@@ -74,7 +74,7 @@ static bool begin_stream_info(const struct js_request *request, struct stream_in
     view->txn = request->txn;
     enum err err = js_stream_state_read(request, id, &view->stream, &view->state);
     if (err == ERR_OK) {
-        err = stream_get_entry(view->txn, id, &view->entry);
+        err = stream_get_dir_entry(view->txn, id, &view->entry);
     }
     if (err != ERR_OK) {
         if (err != ERR_NOT_FOUND || !js_retry_after_delay(request, js_forward_by_stream_name)) {
@@ -158,13 +158,13 @@ struct stream_page {
     uint64_t total;
 };
 
-static enum err add_to_stream_page(void *context, const struct stream_entry *entry)
+static enum err add_to_stream_page(void *context, const struct stream_dir_entry *entry)
 {
     struct stream_page *page = context;
     struct bytes list = entry->config.subjects;
     struct bytes subject;
     bool fits = page->subject.len == 0;
-    while (!fits && stream_list_next(&list, &subject)) {
+    while (!fits && stream_filters_next(&list, &subject)) {
         fits = subject_overlaps(subject, page->subject);
     }
     if (fits && !entry->deleting && page->total++ >= page->offset &&
@@ -185,7 +185,7 @@ static bool read_stream_page(const struct js_request *request, struct stream_pag
     page->query.edge = request->edge;
     page->query.states = mem_alloc_array(page->limit, sizeof(*page->query.states));
     enum err err = ok && page->subject.len <= STREAM_SUBJECT_MAX
-                       ? stream_entry_each(request->txn, add_to_stream_page, page)
+                       ? stream_directory_each(request->txn, add_to_stream_page, page)
                        : ERR_BAD_INPUT;
     json_decref(root);
     if (err != ERR_OK) {

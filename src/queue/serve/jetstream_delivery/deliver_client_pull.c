@@ -134,7 +134,7 @@ static void send_pull_cancel(struct edge_delivery_state *deliver, struct lanes_a
 
 static size_t client_pull_memory(const struct client_pull *pull)
 {
-    return sizeof(*pull) + pull->consumer.len + stream_list_weight(pull->reply);
+    return sizeof(*pull) + pull->consumer.len + stream_filters_weight(pull->reply);
 }
 
 static void client_pull_free(struct client_pull *pull)

@@ -137,8 +137,8 @@ static enum err dispatcher_read_snapshot(struct consumer_dispatcher *dispatcher,
     struct stream_watcher *watcher = dispatcher->watcher;
     TRY(stream_get(snapshot->txn, watcher->id, &snapshot->stream));
     if (watcher->name_len == 0) {
-        struct stream_entry entry;
-        TRY(stream_get_entry(snapshot->txn, watcher->id, &entry));
+        struct stream_dir_entry entry;
+        TRY(stream_get_dir_entry(snapshot->txn, watcher->id, &entry));
         watcher->name_len = (uint8_t)entry.config.name.len;
         memcpy(watcher->name, entry.config.name.data, watcher->name_len);
     }

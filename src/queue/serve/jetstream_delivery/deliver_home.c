@@ -292,11 +292,11 @@ void dispatcher_await_message(struct consumer_dispatcher *dispatcher, struct byt
         watcher->seen = last;
     }
     size_t count = 0;
-    for (struct bytes rest = filters; stream_list_next(&rest, &filter);) {
+    for (struct bytes rest = filters; stream_filters_next(&rest, &filter);) {
         count++;
     }
     dispatcher->filters = mem_alloc_array(count, sizeof(*dispatcher->filters));
-    while (stream_list_next(&filters, &filter)) {
+    while (stream_filters_next(&filters, &filter)) {
         struct dispatcher_filter *indexed = &dispatcher->filters[dispatcher->filter_count++];
         indexed->dispatcher = dispatcher;
         subject_tree_add(watcher->filters, &indexed->entry, filter);
@@ -350,9 +350,9 @@ static enum err stream_watcher_match_filters(struct stream_watcher *watcher, str
     struct stream_cursor cursor;
     struct subject_found found = {0};
     uint64_t matched = UINT64_MAX; /* ID of the subject that `found` was computed for */
-    stream_cursor_init(&cursor, txn, stream, &(struct stream_choice){.from = watcher->seen + 1});
+    stream_cursor_init(&cursor, txn, stream, &(struct stream_selection){.from = watcher->seen + 1});
     for (uint32_t i = 0; i < MATCHES_AT_ONCE; i++) {
-        struct stream_item item;
+        struct stream_msg_meta item;
         enum err err = stream_cursor_next(&cursor, &item);
         if (err != ERR_OK) {
             watcher->seen = err == ERR_NOT_FOUND ? stream->last : watcher->seen;
@@ -400,11 +400,11 @@ static enum err stream_watcher_check_changes(struct stream_watcher *watcher, str
     TRY(stream_get(txn, watcher->id, &stream));
     for (struct heap_node *first = NULL;
          (first = heap_min(&watcher->blocked)) != NULL &&
-         (first->key < stream.first || stream.erased != watcher->erased);) {
+         (first->key < stream.first || stream.interior_removals != watcher->erased);) {
         heap_remove(&watcher->blocked, first);
         dispatcher_wake(CONTAINER_OF(first, struct consumer_dispatcher, blocked));
     }
-    watcher->erased = stream.erased;
+    watcher->erased = stream.interior_removals;
     return watcher->filter_count > 0 && stream.last > watcher->seen
                ? stream_watcher_match_filters(watcher, txn, &stream)
                : ERR_OK;

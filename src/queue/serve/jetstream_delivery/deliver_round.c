@@ -363,13 +363,13 @@ static enum err round_find_timestamps(struct delivery_round *round,
         NEAR = 32
     };
     struct stream_cursor cursor;
-    struct stream_item item = {0};
+    struct stream_msg_meta item = {0};
     for (uint32_t i = 0; i < round->count; i++) {
         uint64_t seq = round->messages[i].delivery.seq;
         enum err err = ERR_OK;
         if (item.sequence == 0 || seq < item.sequence || seq > item.sequence + NEAR) {
             stream_cursor_init(&cursor, snapshot->txn, &snapshot->stream,
-                               &(struct stream_choice){.from = seq});
+                               &(struct stream_selection){.from = seq});
             item.sequence = 0;
         }
         while (err == ERR_OK && item.sequence < seq) {
@@ -450,8 +450,8 @@ static enum err limit_to_replay_rate(struct consumer_dispatcher *dispatcher,
     enum err err = consumer_cursor_fetch(snapshot->txn, &snapshot->consumer, &cursor, &take);
     uint32_t due = 0;
     for (; err == ERR_OK && dispatcher->replayed_ns != 0 && due < take.taken; due++) {
-        struct stream_item item = {0};
-        err = stream_item_get(snapshot->txn, &snapshot->stream, next[due].seq, &item);
+        struct stream_msg_meta item = {0};
+        err = stream_msg_meta_get(snapshot->txn, &snapshot->stream, next[due].seq, &item);
         uint64_t gap =
             item.time_ns > dispatcher->replayed_ns ? item.time_ns - dispatcher->replayed_ns : 0;
         clk_ns at = clk_after(dispatcher->replayed_at, gap);

@@ -71,7 +71,7 @@ static void out_queue_row(struct json_out *out, const struct web_ask *request,
     struct bytes subject;
     json_out_field_bytes(out, "name", stream->name);
     json_out_field_array(out, "subjects");
-    for (struct bytes list = stream->config.subjects; stream_list_next(&list, &subject);) {
+    for (struct bytes list = stream->config.subjects; stream_filters_next(&list, &subject);) {
         json_out_bytes(out, subject);
     }
     json_out_array_end(out);

@@ -281,7 +281,7 @@ static void forward_api_response(struct js_web_api_call *call, const json_t *res
 /* Returns why a message cannot be published to `subject` in this stream, or NULL if it can. */
 static const char *validate_publish_subject(const struct js_stream *stream, struct bytes subject)
 {
-    if (!stream_captures(&stream->config, subject) ||
+    if (!stream_captures_subject(&stream->config, subject) ||
         bytes_has_prefix(subject, BYTES_LITERAL("$JS."))) {
         return "the stream does not accept this subject: flotilla queue ls lists its subjects";
     }

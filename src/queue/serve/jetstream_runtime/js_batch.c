@@ -88,7 +88,7 @@ static bool requeue_unfinished_op(const struct js_batch_entry *entry,
 {
     struct js_edge *edge = entry->group->edge;
     enum err encoded =
-        stream_write_again(js_op_begin(edge, entry->group->id), operation, outcome->result);
+        stream_write_continuation(js_op_begin(edge, entry->group->id), operation, outcome->result);
     outcome->err = js_op_end(edge, encoded, done, outcome->note);
     outcome->result = NULL;
     return outcome->err == ERR_OK;

@@ -268,7 +268,7 @@ static bool overlaps_stream_subjects(const struct stream_config *config, struct 
 {
     struct bytes subject;
     struct bytes list = config->subjects.len > 0 ? config->subjects : config->name;
-    while (stream_list_next(&list, &subject)) {
+    while (stream_filters_next(&list, &subject)) {
         if (subject_overlaps(subject, filter)) {
             return true;
         }
@@ -493,7 +493,7 @@ void js_out_stream_config(struct json_out *out, const struct stream_config *conf
     json_out_field_bytes(out, "name", config->name);
     if (config->subjects.len > 0) {
         json_out_field_array(out, "subjects");
-        for (struct bytes list = config->subjects; stream_list_next(&list, &subject);) {
+        for (struct bytes list = config->subjects; stream_filters_next(&list, &subject);) {
             json_out_bytes(out, subject);
         }
         json_out_array_end(out);

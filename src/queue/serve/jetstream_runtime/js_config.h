@@ -102,7 +102,7 @@ void js_out_origins(struct json_out *out, const struct stream_config *config);
 /* Writes the stream info's JSON field "mirror" or "sources", if the stream has origins.
  * request->txn must be a snapshot of the stream's group. */
 void js_out_origin_states(struct json_out *out, const struct js_request *request,
-                          const struct stream_entry *entry);
+                          const struct stream_dir_entry *entry);
 /* Writes the stream info's JSON field "alternates", if the stream has mirrors and the cluster has
  * more than one node. */
 void js_out_alternates(struct json_out *out, const struct js_request *request);

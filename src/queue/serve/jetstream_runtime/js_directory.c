@@ -207,11 +207,11 @@ static enum err subscribe_stream(struct js_edge *edge, struct js_stream *stream)
 {
     struct bytes subject;
     size_t count = 0;
-    for (struct bytes list = stream->config.subjects; stream_list_next(&list, &subject);) {
+    for (struct bytes list = stream->config.subjects; stream_filters_next(&list, &subject);) {
         count++;
     }
     stream->subs = mem_alloc_array(count, sizeof(*stream->subs));
-    for (struct bytes list = stream->config.subjects; stream_list_next(&list, &subject);) {
+    for (struct bytes list = stream->config.subjects; stream_filters_next(&list, &subject);) {
         struct js_stream_sub *sub = &stream->subs[stream->sub_count++];
         sub->stream = stream;
         sub->sub.deliver = js_publish_on_message;
@@ -224,7 +224,7 @@ static enum err subscribe_stream(struct js_edge *edge, struct js_stream *stream)
     return ERR_OK;
 }
 
-static enum err put_js_stream(void *context, const struct stream_entry *entry)
+static enum err put_js_stream(void *context, const struct stream_dir_entry *entry)
 {
     struct js_edge *edge = context;
     const struct stream_config *config = &entry->config;
@@ -278,8 +278,8 @@ static enum err reload_changed_streams(struct js_edge *edge, struct table_txn *t
     while (err == ERR_OK && reader_left(&r) > 0) {
         struct bytes name = read_blob(&r, reader_left(&r));
         struct js_stream *old = find_js_stream(edge, name);
-        struct stream_entry entry;
-        err = stream_entry_get(txn, name, &entry);
+        struct stream_dir_entry entry;
+        err = stream_directory_get(txn, name, &entry);
         if (err == ERR_OK) {
             err = put_js_stream(edge, &entry);
         } else if (err == ERR_NOT_FOUND && old != NULL) {
@@ -298,7 +298,7 @@ enum err js_directory_refresh(struct js_edge *edge, struct table_txn *txn)
         directory->is_broker_full = false;
         directory->reloads++;
         remove_js_streams(edge);
-        err = stream_entry_each(txn, put_js_stream, edge);
+        err = stream_directory_each(txn, put_js_stream, edge);
     } else {
         err = reload_changed_streams(edge, txn);
     }

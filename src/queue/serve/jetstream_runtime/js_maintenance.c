@@ -20,8 +20,9 @@ enum {
 #define MAINTENANCE_PAUSE CLK_MS(25)
 #define RECONCILE_PAUSE   CLK_MS(250)
 #define GAUGES_PAUSE      CLK_S(1)
-#define SEARCH_DELAY      CLK_S(5) /* by this age a stream has certainly reached the local directory */
-#define TICK_WAIT_MAX     CLK_S(60) /* bounded because the wall clock may be adjusted */
+/* by this age a stream has certainly reached the local directory */
+#define SEARCH_DELAY  CLK_S(5)
+#define TICK_WAIT_MAX CLK_S(60) /* bounded because the wall clock may be adjusted */
 
 static void on_maintenance_timer(struct loop_timer *timer);
 
@@ -50,7 +51,7 @@ static void on_maintenance_op_done(struct js_edge *edge, const struct js_op_outc
     if (is_done && note->dropped != 0) {
         struct bytes name = bytes_from(outcome->note, sizeof(*note));
         js_command_end(edge, STREAM_CMD_FORGET,
-                       stream_forget_encode(name, note->dropped, js_command_begin(edge)));
+                       stream_remove_entry_encode(name, note->dropped, js_command_begin(edge)));
     }
     if (home != NULL) {
         bool has_more = is_done && outcome->result->flag;
@@ -81,21 +82,22 @@ static void end_maintenance_op(struct js_group_home *home, enum err err,
 static bool reconcile_stream(struct js_group_home *home, struct table_txn *txn,
                              struct js_stream *stream)
 {
-    struct stream_entry entry;
+    struct stream_dir_entry entry;
     if (stream->deleting) {
         end_maintenance_op(
             home, stream_write_drop(js_op_begin(home->edge, home->group), stream->id), stream);
         return false;
     }
-    if (stream_get_entry(txn, stream->id, &entry) == ERR_OK && entry.version >= stream->version) {
+    if (stream_get_dir_entry(txn, stream->id, &entry) == ERR_OK &&
+        entry.version >= stream->version) {
         stream->reconciled_version = stream->version;
         return true;
     }
-    entry = (struct stream_entry){.id = stream->id,
-                                  .group = stream->group,
-                                  .version = stream->version,
-                                  .created_ms = stream->created_ms,
-                                  .config = stream->config};
+    entry = (struct stream_dir_entry){.id = stream->id,
+                                      .group = stream->group,
+                                      .version = stream->version,
+                                      .created_ms = stream->created_ms,
+                                      .config = stream->config};
     end_maintenance_op(home, stream_write_configure(js_op_begin(home->edge, home->group), &entry),
                        NULL);
     return false;
@@ -132,9 +134,9 @@ static enum err log_unlisted_stream(void *context, const struct stream *stream)
 {
     const struct unlisted_stream_search *search = context;
     struct js_edge *edge = search->home->edge;
-    struct stream_entry entry;
+    struct stream_dir_entry entry;
     if (!js_stream_is_listed(edge, stream->id) &&
-        stream_get_entry(search->txn, stream->id, &entry) == ERR_OK &&
+        stream_get_dir_entry(search->txn, stream->id, &entry) == ERR_OK &&
         entry.created_ms + SEARCH_DELAY / CLK_MS(1) < clk_meta_ms()) {
         log_event(LOG_STREAM_UNLISTED, "group=%u stream=%.*s messages=%llu", search->home->group,
                   BYTES_PRINT(entry.config.name), (unsigned long long)stream->messages);
@@ -149,7 +151,7 @@ static enum err propose_expiry_if_due(struct js_group_home *home, struct table_t
     struct loop *loop = home->edge->loop;
     clk_ms due_ms = 0;
     clk_ms now_ms = js_home_now_ms(home);
-    enum err err = stream_due(txn, &due_ms);
+    enum err err = stream_next_tick_time(txn, &due_ms);
     if (err == ERR_OK && due_ms <= now_ms) {
         end_maintenance_op(home, stream_write_tick(js_op_begin(home->edge, home->group)), NULL);
     } else if (err == ERR_OK && due_ms != UINT64_MAX) {

@@ -22,7 +22,7 @@ static bool next_transform(struct stream_origin *rest, struct js_mapping *ret_ma
         return false;
     }
     rest->destinations = read_raw(&r, reader_left(&r));
-    return stream_list_next(&rest->filter, &ret_mapping->from);
+    return stream_filters_next(&rest->filter, &ret_mapping->from);
 }
 
 struct bytes js_origin_transform_subject(const struct stream_origin *origin, struct bytes subject,
@@ -55,7 +55,7 @@ static struct js_origins_error check_transform(const struct js_mapping *mapping,
         return origins_error_from_code(is_mirror ? JS_ERR_MIRROR_DESTINATION
                                                  : JS_ERR_SOURCE_DESTINATION);
     }
-    for (struct bytes other; stream_list_next(&earlier, &other);) {
+    for (struct bytes other; stream_filters_next(&earlier, &other);) {
         if (subject_is_subset(other, mapping->from) || subject_is_subset(mapping->from, other)) {
             return origins_error_from_code(is_mirror ? JS_ERR_MIRROR_OVERLAP
                                                      : JS_ERR_SOURCE_OVERLAP);
@@ -239,7 +239,7 @@ static void out_origin_state(struct json_out *out, const struct js_request *requ
                              const struct stream_origin *origin)
 {
     const struct js_stream *stream = js_stream_by_name(request->edge, origin->name);
-    struct stream_position position;
+    struct stream_origin_position position;
     enum err err = stream_position_get(request->txn, id, origin, &position);
     bool is_current = err == ERR_OK && stream != NULL && position.origin == stream->id;
     out_origin_begin(out, origin);
@@ -268,7 +268,7 @@ static void out_origin_state(struct json_out *out, const struct js_request *requ
 }
 
 void js_out_origin_states(struct json_out *out, const struct js_request *request,
-                          const struct stream_entry *entry)
+                          const struct stream_dir_entry *entry)
 {
     struct stream_origin origin;
     if (!out_origins_begin(out, &entry->config)) {

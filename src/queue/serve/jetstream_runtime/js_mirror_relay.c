@@ -217,7 +217,7 @@ static enum err propose_epoch(struct mirror_relay *relay)
 /* Completes `op`, of which the caller sets `upto`, `lag`, `history` and `messages`, and proposes
  * it. */
 static enum err propose_relay(struct mirror_relay *relay, const struct js_stream *target,
-                              struct stream_relay op)
+                              struct stream_relay_op op)
 {
     const struct relay_op_note note = {.size = op.messages.len,
                                        .in_memory = target->config.in_memory};
@@ -347,11 +347,12 @@ static enum err propose_relay_batch(struct relay_batch *batch)
     enum err err = taken == 0 ? ERR_CORRUPT : w.err;
     if (err == ERR_OK) {
         uint64_t upto = taken < batch->read.count ? batch->items[taken].seq - 1 : batch->upto;
-        err = propose_relay(batch->relay, target,
-                            (struct stream_relay){.upto = upto,
-                                                  .history = batch->history,
-                                                  .lag = lag_after_sequence(&batch->origin, upto),
-                                                  .messages = buf_bytes(&messages)});
+        err =
+            propose_relay(batch->relay, target,
+                          (struct stream_relay_op){.upto = upto,
+                                                   .history = batch->history,
+                                                   .lag = lag_after_sequence(&batch->origin, upto),
+                                                   .messages = buf_bytes(&messages)});
     }
     buf_done(&messages);
     return err;
@@ -389,11 +390,12 @@ static enum err select_relay_batch(void *context, struct table_txn *txn)
     const struct stream_origin *settings = selection->settings;
     struct relay_batch *batch = selection->batch;
     struct mirror_relay *relay = batch->relay;
-    struct stream_choice choice = {.filters = settings->filter, .from = settings->start_sequence};
+    struct stream_selection choice = {.filters = settings->filter,
+                                      .from = settings->start_sequence};
     TRY(stream_get(txn, relay->key.origin, &batch->origin));
     TRY(stream_history_get(txn, relay->key.origin, &batch->history));
-    if (relay->epoch != stream_history_epoch(&batch->history)) {
-        relay->epoch = stream_history_epoch(&batch->history);
+    if (relay->epoch != stream_current_epoch(&batch->history)) {
+        relay->epoch = stream_current_epoch(&batch->history);
         relay->position = NOT_KNOWN;
     }
     if (relay->position == NOT_KNOWN) {
@@ -403,15 +405,15 @@ static enum err select_relay_batch(void *context, struct table_txn *txn)
     if (choice.from == 0 && settings->start_time_ns > 0) {
         uint64_t time_ns =
             js_group_time_ns(relay->home->edge, relay->home->group, settings->start_time_ns);
-        TRY(stream_first_at(txn, &batch->origin, time_ns, &choice.from));
+        TRY(stream_first_seq_at_time(txn, &batch->origin, time_ns, &choice.from));
     }
     choice.from = max_u64(choice.from, relay->examined + 1);
     struct stream_cursor cursor;
-    struct stream_item item;
+    struct stream_msg_meta item;
     uint32_t most = relay->is_blocked ? 1 : STREAM_RELAY_MESSAGES;
     enum err err = ERR_OK;
     stream_cursor_init(&cursor, txn, &batch->origin, &choice);
-    cursor.effort = STREAM_STEP_ROWS / RELAY_STEPS_PER_TURN;
+    cursor.budget = STREAM_STEP_ROWS / RELAY_STEPS_PER_TURN;
     while (batch->read.count < most && (err = stream_cursor_next(&cursor, &item)) == ERR_OK) {
         batch->items[batch->read.count].seq = item.sequence;
         batch->times_ns[batch->read.count++] = item.time_ns;
@@ -429,9 +431,9 @@ static enum err start_relay_batch(struct mirror_relay *relay, const struct js_st
     enum err err =
         js_home_read_tables(home, select_relay_batch, &(struct relay_selection){batch, settings});
     if (err != ERR_OK || batch->read.count == 0) {
-        const struct stream_relay op = {.upto = batch->upto,
-                                        .history = batch->history,
-                                        .lag = lag_after_sequence(&batch->origin, batch->upto)};
+        const struct stream_relay_op op = {.upto = batch->upto,
+                                           .history = batch->history,
+                                           .lag = lag_after_sequence(&batch->origin, batch->upto)};
         mem_free(batch);
         TRY(err);
         if (relay->position == NOT_KNOWN) {

@@ -65,7 +65,7 @@ static enum err consider_group(void *context, const struct group *row)
     if (!js_group_is_available(edge, row)) {
         return ERR_OK;
     }
-    enum err err = stream_entry_count(placement->txn, row->id, &streams);
+    enum err err = stream_directory_count(placement->txn, row->id, &streams);
     placement->sized += fits;
     if (fits && (placement->best == 0 || streams < placement->best_streams)) {
         placement->best = row->id;
@@ -111,7 +111,7 @@ enum err js_place_stream(struct js_edge *edge, struct table_txn *txn,
 {
     uint32_t size = js_effective_replicas(edge, config->replicas);
     struct group row;
-    enum err err = stream_partner_group(txn, config->name, &row);
+    enum err err = stream_dead_letter_group(txn, config->name, &row);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? place_in_best_group(edge, txn, size, ret_group) : err;
     }

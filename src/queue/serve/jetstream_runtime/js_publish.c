@@ -195,7 +195,7 @@ struct stream_publish js_publish_build_op(struct bytes subject, struct bytes hea
     struct stream_publish publish = {.message = {subject, headers, data}};
     struct natsmsg_header_pair field;
     for (size_t at = 0; headers.len > 0 && natsmsg_next_field(headers, &at, &field);) {
-        stream_publish_header(&publish, field.name, field.value);
+        stream_publish_parse_header(&publish, field.name, field.value);
     }
     return publish;
 }
@@ -286,13 +286,13 @@ void js_publish_to_stream(const struct js_stream *stream, const struct stream_pu
                           struct bytes reply)
 {
     struct js_edge *edge = stream->group_state->edge;
-    if (publish->asks_ttl || (publish->expects_of_other && publish->copy_sequence == 0)) {
+    if (publish->has_ttl || (publish->expects_of_other && publish->copy_sequence == 0)) {
         send_puback(edge, stream->name, reply, NULL,
-                    publish->asks_ttl ? JS_ERR_NO_MESSAGE_TTL : JS_ERR_BAD_REQUEST);
+                    publish->has_ttl ? JS_ERR_NO_MESSAGE_TTL : JS_ERR_BAD_REQUEST);
         return;
     }
     /* A move is allowed, because it removes the original message. */
-    if (publish->take_stream == 0 && js_usage_is_exceeded(stream)) {
+    if (publish->move_from_stream == 0 && js_usage_is_exceeded(stream)) {
         reject_over_store_limit(stream, reply);
         return;
     }
@@ -317,7 +317,7 @@ void js_publish_to_stream(const struct js_stream *stream, const struct stream_pu
     struct stream_publish with_previous;
     if (republish_subject.len > 0) {
         with_previous = *publish;
-        with_previous.asks_previous = true;
+        with_previous.wants_previous = true;
         publish = &with_previous;
         note.republish_len = (uint16_t)republish_subject.len;
         note.republishers_len = (uint16_t)(edge->republishers.len + sizeof(stream->id));
@@ -388,7 +388,7 @@ enum err js_publish_by_subject(struct js_edge *edge, const struct js_msg *msg, j
     MAP_FOREACH (node, &edge->directory.by_id) {
         const struct js_stream *stream = CONTAINER_OF(node, struct js_stream, by_id);
         uint8_t mapped[JS_MAPPING_MAX];
-        if (!stream->deleting && stream_captures(&stream->config, msg->subject)) {
+        if (!stream->deleting && stream_captures_subject(&stream->config, msg->subject)) {
             const struct bytes subject = js_stored_subject(stream, msg->subject, mapped);
             const struct stream_publish publish =
                 js_publish_build_op(subject, msg->headers, msg->data);
@@ -455,6 +455,7 @@ void js_on_import_skip(const struct js_request *request)
     const struct js_stream *stream = parse_import_subject(request, &rest, &last, 1);
     if (stream != NULL) {
         struct stream_batch *batch = js_op_begin(request->edge, stream->group);
-        js_op_end_for_request(request, stream_write_skip(batch, stream->id, last), on_skip_applied);
+        js_op_end_for_request(request, stream_write_skip_to_seq(batch, stream->id, last),
+                              on_skip_applied);
     }
 }

@@ -186,14 +186,14 @@ static void rig_init(struct rig *rig, uint32_t nodes, uint32_t replicas, uint64_
         start_parts(rig, n);
     }
     WAIT_UNTIL(is_settled(rig, replicas));
-    const struct stream_entry entry = {.id = STREAM,
-                                       .group = GROUP,
-                                       .version = 1,
-                                       .config = {.name = BYTES_LITERAL("S"),
-                                                  .subjects = BYTES_LITERAL("s"),
-                                                  .max_messages = max_messages,
-                                                  .duplicate_window_ns = CLK_S(1),
-                                                  .replicas = 1}};
+    const struct stream_dir_entry entry = {.id = STREAM,
+                                           .group = GROUP,
+                                           .version = 1,
+                                           .config = {.name = BYTES_LITERAL("S"),
+                                                      .subjects = BYTES_LITERAL("s"),
+                                                      .max_messages = max_messages,
+                                                      .duplicate_window_ns = CLK_S(1),
+                                                      .replicas = 1}};
     assert_int_equal(stream_create_encode(&entry.config, GROUP, &body), ERR_OK);
     propose(rig, 0, 0, STREAM_CMD_CREATE, &body);
     buf_done(&body);
@@ -693,7 +693,7 @@ static void one_node_gives_each_message_or_says_why_not(void **state)
     spoil(&rig, 0, path);
     r = read_all(&rig, 0);
     assert_true(r->right == 3009 && r->unreadable == 1);
-    assert_int_equal(stream_write_erase(&rig.batch, STREAM, 1), ERR_OK);
+    assert_int_equal(stream_write_delete_msg(&rig.batch, STREAM, 1), ERR_OK);
     commit(&rig);
     r = read_all(&rig, 0);
     assert_true(r->right == 3009 && r->removed == 1);

@@ -308,8 +308,8 @@ static void operations_cut_short_or_unknown_are_refused(void **state)
         size_t cuts = body.len + (kind == 0 || kind > CONSUMER_OP_ACK_LIVE);
         for (size_t len = 0; len < cuts; len++) {
             uint8_t number = (uint8_t)(STREAM_OP_CONSUMER + kind);
-            assert_int_equal(stream_write(&r->batch, number, RIG_STREAM, bytes_of(body.data, len)),
-                             ERR_OK);
+            assert_int_equal(
+                stream_write_op(&r->batch, number, RIG_STREAM, bytes_of(body.data, len)), ERR_OK);
             rig_run(r);
             assert_int_equal(rig_result(r).verdict, CONSUMER_MALFORMED);
         }

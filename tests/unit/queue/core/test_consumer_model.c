@@ -90,7 +90,7 @@ static bool is_cursor(const struct story *s, const struct naive_consumer *c)
 
 static bool matches(const struct naive_consumer *c, uint8_t subject)
 {
-    return stream_list_matches(c->config.filters, bytes_of_str(subjects[subject]));
+    return stream_filters_match(c->config.filters, bytes_of_str(subjects[subject]));
 }
 
 static bool wants(const struct story *s, const struct naive_consumer *c, uint64_t seq)
@@ -169,14 +169,14 @@ static void remove_some(struct story *s)
     }
     expect_next(s, false);
     if (pick(s, 8) > 0) {
-        assert_int_equal(stream_write_erase(&s->rig->batch, RIG_STREAM, seq), ERR_OK);
+        assert_int_equal(stream_write_delete_msg(&s->rig->batch, RIG_STREAM, seq), ERR_OK);
         remove_message(s, seq);
         return;
     }
     struct stream_purge purge = {.filter = bytes_of_str(filters[pick(s, 4)]), .below = seq + 1};
     assert_int_equal(stream_write_purge(&s->rig->batch, RIG_STREAM, &purge), ERR_OK);
     for (; seq > 0; seq--) {
-        if (stream_list_matches(purge.filter, bytes_of_str(subjects[s->messages[seq].subject]))) {
+        if (stream_filters_match(purge.filter, bytes_of_str(subjects[s->messages[seq].subject]))) {
             remove_message(s, seq);
         }
     }

@@ -64,20 +64,20 @@ static struct stream_result mark(struct world *w, const char *name)
 
 static struct stream_result forget(struct world *w, const char *name, uint64_t id)
 {
-    return ask(w, STREAM_CMD_FORGET, stream_forget_encode(str(name), id, &w->body));
+    return ask(w, STREAM_CMD_FORGET, stream_remove_entry_encode(str(name), id, &w->body));
 }
 
-static struct stream_entry entry_of(struct world *w, const char *name)
+static struct stream_dir_entry entry_of(struct world *w, const char *name)
 {
-    struct stream_entry entry = {.id = 0};
-    assert_int_equal(stream_entry_get(&w->txn, str(name), &entry), ERR_OK);
+    struct stream_dir_entry entry = {.id = 0};
+    assert_int_equal(stream_directory_get(&w->txn, str(name), &entry), ERR_OK);
     return entry;
 }
 
 static uint32_t entries_in(struct world *w, uint32_t group)
 {
     uint32_t count = 0;
-    assert_int_equal(stream_entry_count(&w->txn, group, &count), ERR_OK);
+    assert_int_equal(stream_directory_count(&w->txn, group, &count), ERR_OK);
     return count;
 }
 
@@ -88,7 +88,7 @@ static void a_stream_is_created_once_and_its_id_never_comes_back(void **state)
     assert_int_equal(stream_test_group(w), 2);
     assert_true(create_on(w, "A", "").flag);
     assert_int_equal(world_changes_of(w, TABLE_STREAM_NAMES, str("A")), 1);
-    struct stream_entry entry = entry_of(w, "A");
+    struct stream_dir_entry entry = entry_of(w, "A");
     assert_true(bytes_eq_str(entry.config.subjects, "A"));
     assert_int_equal(entry.config.duplicate_window_ns, CLK_S(120));
     struct stream_result again = create_on(w, "A", "A");
@@ -132,13 +132,13 @@ static void no_two_streams_take_one_subject(void **state)
 static struct stream_result put_many(struct world *w, const char *name, int count, const char *tail)
 {
     struct buf list;
-    struct stream_entry entry;
+    struct stream_dir_entry entry;
     buf_init(&list, STREAM_SUBJECTS_BYTES);
     for (int i = 0; i < count; i++) {
         assert_int_equal(buf_printf(&list, "%s%s.%d%s", i > 0 ? " " : "", name, i, tail), ERR_OK);
     }
     struct stream_config config = {.name = str(name), .subjects = buf_bytes(&list)};
-    bool is_there = stream_entry_get(&w->txn, config.name, &entry) == ERR_OK;
+    bool is_there = stream_directory_get(&w->txn, config.name, &entry) == ERR_OK;
     struct stream_result result = is_there ? update(w, config) : create(w, config);
     buf_done(&list);
     return result;
@@ -244,7 +244,7 @@ static void a_seal_is_for_ever(void **state)
     config.retention = STREAM_LIMITS;
     config.sealed = true;
     assert_true(update(w, config).flag);
-    struct stream_entry entry = entry_of(w, "A");
+    struct stream_dir_entry entry = entry_of(w, "A");
     assert_true(entry.version > 1 && entry.config.max_age_ns == 0 && entry.config.deny_purge);
     config.max_messages = 1;
     assert_int_equal(update(w, config).error, STREAM_E_CONFIG);
@@ -282,7 +282,7 @@ static struct stream_publish on(const char *subject)
 static struct stream_result publish_with(struct world *w, const char *name, const char *value)
 {
     struct stream_publish publish = on("s.0");
-    stream_publish_header(&publish, str(name), str(value));
+    stream_publish_parse_header(&publish, str(name), str(value));
     return stream_test_publish(w, ID, &publish);
 }
 
@@ -290,7 +290,7 @@ static struct stream_result erase(struct world *w, uint64_t sequence)
 {
     struct stream_batch batch;
     stream_batch_init(&batch);
-    assert_int_equal(stream_write_erase(&batch, ID, sequence), ERR_OK);
+    assert_int_equal(stream_write_delete_msg(&batch, ID, sequence), ERR_OK);
     return stream_test_one(w, &batch);
 }
 
@@ -307,7 +307,7 @@ static struct stream_result purge(struct world *w, struct stream_purge what, uin
             return result;
         }
         stream_batch_init(&batch);
-        assert_int_equal(stream_write(&batch, STREAM_OP_PURGE, ID, result.more), ERR_OK);
+        assert_int_equal(stream_write_op(&batch, STREAM_OP_PURGE, ID, result.more), ERR_OK);
     }
 }
 
@@ -359,7 +359,7 @@ static void rules_of_the_stream_refuse(void **state)
 static void late_configurations_change_nothing(void **state)
 {
     struct world *w = *state;
-    struct stream_entry old = {
+    struct stream_dir_entry old = {
         .id = ID, .version = 1, .config = {.name = str("S"), .sealed = true}};
     struct stream_batch batch;
     stream_test_fill(w, ID, 1, 1);
@@ -452,7 +452,7 @@ static void old_messages_and_ids_go_by_ticks(void **state)
     stream_test_configure(
         w, ID, (struct stream_config){.max_age_ns = CLK_S(9), .duplicate_window_ns = CLK_S(2)});
     stream_test_fill(w, ID, MANY, 1);
-    assert_int_equal(stream_due(&w->txn, &due_ms), ERR_OK);
+    assert_int_equal(stream_next_tick_time(&w->txn, &due_ms), ERR_OK);
     assert_in_range(due_ms - w->time_ms, 9000, 9060);
     w->time_ms += 1000;
     assert_int_equal(publish_with(w, "Nats-Msg-Id", "one").value, MANY + 1);
@@ -461,7 +461,7 @@ static void old_messages_and_ids_go_by_ticks(void **state)
     assert_int_equal(stream_test_get(w, ID).messages, 1);
     w->time_ms += 2000;
     (void)stream_test_settle(w);
-    assert_int_equal(stream_due(&w->txn, &due_ms), ERR_OK);
+    assert_int_equal(stream_next_tick_time(&w->txn, &due_ms), ERR_OK);
     assert_int_equal(due_ms, UINT64_MAX);
     assert_int_equal(stream_test_rows(w, TABLE_STREAM_PARTS), 2); /* its entry and last id */
 }
@@ -522,11 +522,11 @@ static void a_message_that_is_moved_is_in_one_stream(void **state)
     stream_test_configure(w, ID, (struct stream_config){.max_messages = 1, .discard_new = true});
     stream_test_configure(w, OTHER, (struct stream_config){.max_bytes = 0});
     stream_test_fill(w, OTHER, 3, 1);
-    move.take_stream = OTHER;
-    move.take_sequence = 2;
+    move.move_from_stream = OTHER;
+    move.move_from_seq = 2;
     assert_int_equal(stream_test_publish(w, ID, &move).value, 1);
     assert_int_equal(stream_test_publish(w, ID, &move).error, STREAM_E_SEQUENCE_NOT_FOUND);
-    move.take_sequence = 3;
+    move.move_from_seq = 3;
     assert_int_equal(stream_test_publish(w, ID, &move).error, STREAM_E_STORE_FAILED);
     assert_int_equal(stream_test_publish(w, OTHER, &move).error, STREAM_E_BAD_REQUEST);
     assert_int_equal(stream_test_get(w, OTHER).messages, 2);
@@ -852,21 +852,21 @@ static void configure_source(struct world *w, const char *name)
 static struct stream_result relay_in(struct world *w, uint64_t origin, uint64_t after,
                                      const struct stream_history *history)
 {
-    struct stream_entry entry;
+    struct stream_dir_entry entry;
     struct stream_batch batch;
     struct buf messages;
-    assert_int_equal(stream_get_entry(&w->txn, ID, &entry), ERR_OK);
+    assert_int_equal(stream_get_dir_entry(&w->txn, ID, &entry), ERR_OK);
     stream_batch_init(&batch);
     buf_init(&messages, STREAM_BATCH_BYTES);
     struct writer to = writer_of(&messages);
     stream_relay_add(
         &to, &(struct stream_publish){.message.subject = str("a"), .copy_sequence = after + 1});
-    const struct stream_relay relay = {.version = entry.version,
-                                       .origin = origin,
-                                       .after = after,
-                                       .upto = after + 1,
-                                       .history = *history,
-                                       .messages = buf_bytes(&messages)};
+    const struct stream_relay_op relay = {.version = entry.version,
+                                          .origin = origin,
+                                          .after = after,
+                                          .upto = after + 1,
+                                          .history = *history,
+                                          .messages = buf_bytes(&messages)};
     assert_int_equal(stream_write_relay(&batch, ID, &relay), ERR_OK);
     struct stream_result result = stream_test_one(w, &batch);
     stream_batch_done(&batch);
@@ -923,7 +923,7 @@ static void each_recovery_starts_an_epoch_and_the_newest_are_kept(void **state)
         struct stream_batch batch;
         recover_offline(w);
         assert_int_equal(stream_history_get(&w->txn, ID, &history), ERR_OK);
-        assert_int_equal(stream_history_epoch(&history), 0);
+        assert_int_equal(stream_current_epoch(&history), 0);
         stream_test_fill(w, ID, 1, 1);
         stream_batch_init(&batch);
         assert_int_equal(stream_write_epoch(&batch, ID, epoch), ERR_OK);
@@ -933,7 +933,7 @@ static void each_recovery_starts_an_epoch_and_the_newest_are_kept(void **state)
     assert_int_equal(stream_history_get(&w->txn, ID, &history), ERR_OK);
     assert_int_equal(history.count, STREAM_EPOCHS_MAX);
     assert_true(history.epochs[0].id == 3 && history.epochs[0].start == 2);
-    assert_int_equal(stream_history_epoch(&history), STREAM_EPOCHS_MAX + 2);
+    assert_int_equal(stream_current_epoch(&history), STREAM_EPOCHS_MAX + 2);
 }
 
 static void repeated_and_late_relay_operations_copy_nothing(void **state)

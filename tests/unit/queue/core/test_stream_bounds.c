@@ -34,7 +34,8 @@ static uint32_t run_step(struct rig *r, uint64_t reads_max)
     for (struct reader all = stream_batch_reader(&ran); reader_left(&all) > 0;) {
         struct stream_operation operation = stream_operation_read(&all);
         struct stream_result result = rig_stream_result(r);
-        assert_true(!result.again || stream_write_again(&r->batch, &operation, &result) == ERR_OK);
+        assert_true(!result.again ||
+                    stream_write_continuation(&r->batch, &operation, &result) == ERR_OK);
     }
     stream_batch_done(&ran);
     return r->batch.count;
@@ -73,10 +74,10 @@ static void publish_subjects(struct rig *r, uint32_t count, uint32_t subjects)
     }
 }
 
-static struct stream_subject subject_of(struct rig *r, const char *name)
+static struct stream_subject_info subject_of(struct rig *r, const char *name)
 {
     struct stream stream = rig_state(r, RIG_STREAM);
-    struct stream_subject subject = {.last = 0};
+    struct stream_subject_info subject = {.last = 0};
     assert_int_equal(stream_subject_get(&r->txn, &stream, bytes_of_str(name), &subject), ERR_OK);
     return subject;
 }
@@ -95,15 +96,16 @@ static void the_message_before_a_deleted_last_is_searched_in_steps_and_once(void
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
     uint64_t last = publish_far_last(r);
-    assert_int_equal(stream_write_erase(&r->batch, RIG_STREAM, last), ERR_OK);
+    assert_int_equal(stream_write_delete_msg(&r->batch, RIG_STREAM, last), ERR_OK);
     assert_int_equal(run_step(r, SEARCH_READS), 1);
     assert_int_equal(subject_of(r, "s.a").last, last);
     run_steps(r, SEARCH_READS);
     assert_int_equal(subject_of(r, "s.a").last, 2 * STREAM_RANGE);
 
     publish_apart(r, "s.a", 2);
-    assert_int_equal(stream_write_erase(&r->batch, RIG_STREAM, last + 2 * STREAM_RANGE), ERR_OK);
-    assert_int_equal(stream_write_erase(&r->batch, RIG_STREAM, last + STREAM_RANGE), ERR_OK);
+    assert_int_equal(stream_write_delete_msg(&r->batch, RIG_STREAM, last + 2 * STREAM_RANGE),
+                     ERR_OK);
+    assert_int_equal(stream_write_delete_msg(&r->batch, RIG_STREAM, last + STREAM_RANGE), ERR_OK);
     assert_int_equal(run_step(r, 100), 0);
     assert_int_equal(subject_of(r, "s.a").last, 2 * STREAM_RANGE);
 }
@@ -180,8 +182,8 @@ static void a_start_at_the_last_is_searched_in_steps_and_misses_nothing(void **s
 static void a_get_of_the_last_ends_though_that_is_replaced_between_all_steps(void **state)
 {
     struct rig *r = *state;
-    struct stream_last_search search = {.found = 0};
-    struct stream_item item;
+    struct stream_subject_search search = {.found = 0};
+    struct stream_msg_meta item;
     enum err err = ERR_INCOMPLETE;
     rig_stream(r, RIG_STREAM, (struct stream_config){.max_per_subject = 1});
     publish_subjects(r, 15, 100);
@@ -190,7 +192,7 @@ static void a_get_of_the_last_ends_though_that_is_replaced_between_all_steps(voi
         publish_subjects(r, 1, 1);
         struct stream stream = rig_state(r, RIG_STREAM);
         search.rows = 10;
-        err = stream_last_get(&r->txn, &stream, BYTES_LITERAL("s.*.x"), &search, &item);
+        err = stream_get_last_msg(&r->txn, &stream, BYTES_LITERAL("s.*.x"), &search, &item);
     }
     assert_int_equal(err, ERR_OK);
     assert_int_equal(item.sequence, 17);
@@ -214,12 +216,12 @@ static void costly_consumers_are_made_by_several_entries(void **state)
     assert_int_equal(total, 30);
 }
 
-static uint64_t count_of(struct rig *r, struct stream_choice choice, uint64_t reads_max)
+static uint64_t count_of(struct rig *r, struct stream_selection choice, uint64_t reads_max)
 {
     struct stream stream = rig_state(r, RIG_STREAM);
     uint64_t count = 0;
     rig_cost.reads = 0;
-    assert_int_equal(stream_count(&r->txn, &stream, &choice, &count), ERR_OK);
+    assert_int_equal(stream_count_messages(&r->txn, &stream, &choice, &count), ERR_OK);
     assert_in_range(rig_cost.reads, 1, reads_max);
     return count;
 }
@@ -227,14 +229,14 @@ static uint64_t count_of(struct rig *r, struct stream_choice choice, uint64_t re
 static void a_count_reads_each_subject_once_and_no_row_for_a_message(void **state)
 {
     struct rig *r = *state;
-    struct stream_choice choice = {.filters = BYTES_LITERAL("s.*.x"), .from = 2501};
+    struct stream_selection choice = {.filters = BYTES_LITERAL("s.*.x"), .from = 2501};
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
     publish_subjects(r, 12000, 1000);
     assert_int_equal(count_of(r, choice, 1030), 9500);
     choice.from = 9501;
     assert_int_equal(count_of(r, choice, 1030), 2500);
     /* A watch of a bucket in which ten keys have been put since it began. */
-    assert_int_equal(count_of(r, (struct stream_choice){.lasts_to = 11990}, 1030), 1000);
+    assert_int_equal(count_of(r, (struct stream_selection){.lasts_to = 11990}, 1030), 1000);
 }
 
 static enum err count_row(void *context, struct bytes key, struct bytes value)

@@ -41,7 +41,7 @@ struct model {
     struct world *w;
     struct rnd rnd;
     struct stream_batch batch;
-    struct stream_entry entry;
+    struct stream_dir_entry entry;
     uint32_t subject_count;
     char subjects[SUBJECTS_MAX][16];
     uint32_t counts[SUBJECTS_MAX];
@@ -193,11 +193,11 @@ static struct stream_result take(struct model *m, const struct stream_publish *p
     return (struct stream_result){.value = m->last};
 }
 
-static bool is_chosen(const struct model *m, const struct stream_choice *choice, uint64_t at)
+static bool is_chosen(const struct model *m, const struct stream_selection *choice, uint64_t at)
 {
     uint32_t subject = m->kept[at].subject;
     return m->kept[at].live && at >= choice->from && (choice->to == 0 || at <= choice->to) &&
-           stream_list_matches(choice->filters, bytes_of_str(m->subjects[subject])) &&
+           stream_filters_match(choice->filters, bytes_of_str(m->subjects[subject])) &&
            (at > choice->lasts_to || at == end_of(m, subject, true));
 }
 
@@ -234,7 +234,7 @@ static struct stream_result some_publish(struct model *m)
 static struct stream_result some_purge(struct model *m)
 {
     struct stream_purge purge = {.filter = bytes_of_str(FILTERS[below(m, SINGLE_FILTERS)])};
-    struct stream_choice choice = {.filters = purge.filter};
+    struct stream_selection choice = {.filters = purge.filter};
     struct stream_result result = {.error = 0};
     purge.below = one_in(m, 2) ? some_sequence(m) : 0;
     purge.keep = purge.below == 0 ? below(m, 1 + m->messages / (1 + below(m, 9))) : 0;
@@ -255,7 +255,7 @@ static struct stream_result some_purge(struct model *m)
 static struct stream_result some_erase(struct model *m)
 {
     uint64_t at = some_sequence(m);
-    assert_int_equal(stream_write_erase(&m->batch, STREAM_TEST_ID, at), ERR_OK);
+    assert_int_equal(stream_write_delete_msg(&m->batch, STREAM_TEST_ID, at), ERR_OK);
     if (is_live(m, at)) {
         take_out(m, at, false);
         return (struct stream_result){.error = 0};
@@ -271,7 +271,7 @@ static struct stream_result some_acknowledgement(struct model *m)
     uint64_t ends[2] = {some_sequence(m), 0};
     enum stream_retention retention = m->entry.config.retention;
     ends[1] = ends[0] + (op == OP_REVIEW ? below(m, 200) : 0);
-    assert_int_equal(stream_write(&m->batch, op, STREAM_TEST_ID, bytes_of(ends, sizeof(ends))),
+    assert_int_equal(stream_write_op(&m->batch, op, STREAM_TEST_ID, bytes_of(ends, sizeof(ends))),
                      ERR_OK);
     for (uint64_t at = ends[0]; at <= ends[1] && retention != STREAM_LIMITS; at++) {
         bool unasked = op == OP_RELEASE && retention == STREAM_WORK_QUEUE;
@@ -316,18 +316,19 @@ static struct stream_result some_operation(struct model *m)
 
 /* ---- the real one ---------------------------------------------------------------------------- */
 
-static enum err on_operate(void *self, struct stream_open *open, uint8_t op, struct bytes body,
+static enum err on_operate(void *self, struct stream_handle *open, uint8_t op, struct bytes body,
                            struct stream_result *result)
 {
     (void)self;
     (void)result;
-    enum err err = get_u64(body.data) % 3 == 0 ? stream_flush(open) : ERR_OK;
+    enum err err = get_u64(body.data) % 3 == 0 ? stream_flush_cache(open) : ERR_OK;
     assert_int_equal(err, ERR_OK);
-    return op == OP_RELEASE ? stream_release(open, get_u64(body.data))
-                            : stream_review(open, get_u64(body.data), get_u64(body.data + 8));
+    return op == OP_RELEASE
+               ? stream_release_message(open, get_u64(body.data))
+               : stream_recheck_interest(open, get_u64(body.data), get_u64(body.data + 8));
 }
 
-static enum err on_needs(void *self, struct stream_open *open, uint64_t sequence,
+static enum err on_needs(void *self, struct stream_handle *open, uint64_t sequence,
                          struct bytes subject, bool *ret_needed)
 {
     (void)open;
@@ -360,7 +361,7 @@ static void on_message(struct apply_sink *self, const struct apply_message *mess
 
 static void run_batch(struct model *m)
 {
-    static const struct stream_hooks hooks = {on_operate, on_needs, on_finish, NULL};
+    static const struct stream_consumer_hooks hooks = {on_operate, on_needs, on_finish, NULL};
     struct world *w = m->w;
     struct apply_result outcome = {.err = ERR_OK};
     struct apply a = {.txn = &w->txn,
@@ -389,9 +390,9 @@ static void run_batch(struct model *m)
 
 static void compare_choice(struct model *m, const struct stream *stream)
 {
-    struct stream_choice choice = {.filters = bytes_of_str(FILTERS[below(m, FILTER_COUNT)])};
+    struct stream_selection choice = {.filters = bytes_of_str(FILTERS[below(m, FILTER_COUNT)])};
     struct stream_cursor cursor;
-    struct stream_item item;
+    struct stream_msg_meta item;
     uint64_t count = 0;
     uint64_t counted = 0;
     choice.from = one_in(m, 2) ? some_sequence(m) : 0;
@@ -404,7 +405,7 @@ static void compare_choice(struct model *m, const struct stream *stream)
         }
         enum err err = ERR_INCOMPLETE;
         while (err == ERR_INCOMPLETE) {
-            cursor.effort = 1;
+            cursor.budget = 1;
             assert_true(cursor.next <= at || choice.from > at);
             err = stream_cursor_next(&cursor, &item);
         }
@@ -416,36 +417,36 @@ static void compare_choice(struct model *m, const struct stream *stream)
             count++;
         }
     }
-    assert_int_equal(stream_count(&m->w->txn, stream, &choice, &counted), ERR_OK);
+    assert_int_equal(stream_count_messages(&m->w->txn, stream, &choice, &counted), ERR_OK);
     assert_int_equal(counted, count);
 }
 
 static void compare_points(struct model *m, const struct stream *stream)
 {
     struct table_txn *txn = &m->w->txn;
-    struct stream_choice choice = {.filters = bytes_of_str(FILTERS[below(m, SINGLE_FILTERS)])};
-    struct stream_item item;
+    struct stream_selection choice = {.filters = bytes_of_str(FILTERS[below(m, SINGLE_FILTERS)])};
+    struct stream_msg_meta item;
     uint64_t from = some_sequence(m);
     uint64_t got = 0;
     uint64_t mask = 0;
     uint64_t at = m->last;
-    assert_int_equal(stream_item_get(txn, stream, from, &item),
+    assert_int_equal(stream_msg_meta_get(txn, stream, from, &item),
                      is_live(m, from) ? ERR_OK : ERR_NOT_FOUND);
     while (at > 0 && !is_chosen(m, &choice, at)) {
         at--;
     }
-    struct stream_last_search search = {.found = 0};
+    struct stream_subject_search search = {.found = 0};
     enum err err = ERR_INCOMPLETE;
     while (err == ERR_INCOMPLETE) {
         search.rows = 4;
-        err = stream_last_of(txn, stream, choice.filters, &search);
+        err = stream_search_last_seq(txn, stream, choice.filters, &search);
     }
     assert_int_equal(err, ERR_OK);
     assert_int_equal(search.found, at);
     for (at = from; at <= m->last && !m->kept[at].live;) {
         at++;
     }
-    assert_int_equal(stream_live(txn, stream, from, &got, &mask),
+    assert_int_equal(stream_next_live_mask(txn, stream, from, &got, &mask),
                      at <= m->last ? ERR_OK : ERR_NOT_FOUND);
     for (uint64_t i = 0; i < 64 && at <= m->last; i++) {
         assert_int_equal(got, at);
@@ -455,7 +456,7 @@ static void compare_points(struct model *m, const struct stream *stream)
     for (at = 1; at <= m->last && !(m->kept[at].live && m->kept[at].time_ns >= time_ns);) {
         at++;
     }
-    assert_int_equal(stream_first_at(txn, stream, time_ns, &got), ERR_OK);
+    assert_int_equal(stream_first_seq_at_time(txn, stream, time_ns, &got), ERR_OK);
     assert_int_equal(got, at);
 }
 
@@ -470,7 +471,7 @@ static void compare(struct model *m)
     assert_int_equal(stream.first, m->last > 0 ? first_of_all(m) : 0);
     assert_int_equal(stream.first_ns, m->kept[stream.first].time_ns);
     for (uint32_t i = 0; i < m->subject_count; i++) {
-        struct stream_subject got = {.last = 0};
+        struct stream_subject_info got = {.last = 0};
         enum err err = stream_subject_get(&m->w->txn, &stream, bytes_of_str(m->subjects[i]), &got);
         assert_int_equal(err, m->counts[i] > 0 ? ERR_OK : ERR_NOT_FOUND);
         assert_int_equal(got.messages, m->counts[i]);
@@ -488,7 +489,7 @@ static void compare(struct model *m)
 /* In which order a new configuration takes messages is not said, and with it what was erased. */
 static void run_entry(struct model *m, bool configures)
 {
-    uint64_t erased = configures ? 0 : stream_test_get(m->w, STREAM_TEST_ID).erased;
+    uint64_t erased = configures ? 0 : stream_test_get(m->w, STREAM_TEST_ID).interior_removals;
     m->w->time_ms += 1000 * below(m, 2);
     m->coin += below(m, 2);
     m->erased = 0;
@@ -498,7 +499,8 @@ static void run_entry(struct model *m, bool configures)
     run_batch(m);
     compare(m);
     if (!configures) {
-        assert_int_equal(stream_test_get(m->w, STREAM_TEST_ID).erased - erased, m->erased);
+        assert_int_equal(stream_test_get(m->w, STREAM_TEST_ID).interior_removals - erased,
+                         m->erased);
     }
 }
 
@@ -510,11 +512,11 @@ static void run_seed(uint64_t seed)
     m->w = world_new();
     m->first = 1;
     m->subject_count = subject_counts[seed % 4];
-    m->entry = (struct stream_entry){.id = STREAM_TEST_ID,
-                                     .config = {.name = BYTES_LITERAL("S"),
-                                                .retention = (enum stream_retention)(seed % 3),
-                                                .duplicate_window_ns = CLK_MS(WINDOW_MS),
-                                                .allow_rollup = true}};
+    m->entry = (struct stream_dir_entry){.id = STREAM_TEST_ID,
+                                         .config = {.name = BYTES_LITERAL("S"),
+                                                    .retention = (enum stream_retention)(seed % 3),
+                                                    .duplicate_window_ns = CLK_MS(WINDOW_MS),
+                                                    .allow_rollup = true}};
     rnd_init(&m->rnd, seed);
     stream_batch_init(&m->batch);
     for (uint32_t i = 0; i < m->subject_count; i++) {

@@ -109,8 +109,9 @@ static enum err add_sized(char letter, size_t size)
     static uint8_t body[1024 * 1024];
     body[size - 1] = (uint8_t)letter;
     struct stream_batch *batch = js_op_begin(&world.edge, 2);
-    return js_op_end(&world.edge, stream_write(batch, STREAM_OP_CONSUMER, 1, bytes_of(body, size)),
-                     on_told, bytes_of(&letter, 1));
+    return js_op_end(&world.edge,
+                     stream_write_op(batch, STREAM_OP_CONSUMER, 1, bytes_of(body, size)), on_told,
+                     bytes_of(&letter, 1));
 }
 
 /* An operation for each letter, in one turn. */
