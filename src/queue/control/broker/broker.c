@@ -64,7 +64,7 @@ void broker_open(struct node_edge *edge)
     broker->seed = (struct hash_seed){rnd_u64(rnd), rnd_u64(rnd)};
     broker->change = broker->first_change = rnd_u64(rnd) / 2;
     broker->tree = subject_tree_new(broker->seed);
-    subject_tree_remember(broker->tree);
+    subject_tree_enable_cache(broker->tree);
     broker->watches = subject_tree_new(broker->seed);
     list_init(&broker->own);
     list_init(&broker->due);
@@ -112,7 +112,7 @@ static int compare_queue_names(const void *a, const void *b)
 static inline struct delivery begin_delivery(struct broker *broker, struct broker_client *from,
                                              const struct broker_msg *msg)
 {
-    struct subject_found found = subject_tree_match(broker->tree, msg->subject);
+    struct subject_match_list found = subject_tree_match(broker->tree, msg->subject);
     size_t first = broker->matched_count;
     size_t end = first + found.count;
     if (end > broker->matched_cap) {

@@ -31,8 +31,8 @@ static void schedule_watch_callbacks(struct broker *broker, const struct broker_
     if (interest->local) {
         return;
     }
-    struct subject_found found =
-        subject_tree_under(broker->watches, broker_interest_filter(interest));
+    struct subject_match_list found =
+        subject_tree_match_filter(broker->watches, broker_interest_filter(interest));
     for (size_t i = 0; i < found.count; i++) {
         struct broker_interest_watch *watch =
             CONTAINER_OF(found.entries[i], struct broker_interest_watch, entry);
@@ -61,7 +61,7 @@ void broker_watch_remove(struct broker *broker, struct broker_interest_watch *wa
 
 bool broker_has_interest(struct broker *broker, struct bytes subject, struct bytes queue)
 {
-    struct subject_found found = subject_tree_match(broker->tree, subject);
+    struct subject_match_list found = subject_tree_match(broker->tree, subject);
     for (size_t i = 0; i < found.count; i++) {
         const struct broker_interest *interest =
             CONTAINER_OF(found.entries[i], struct broker_interest, entry);

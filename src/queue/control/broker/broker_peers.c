@@ -443,7 +443,7 @@ void broker_resume_publishers(struct broker *broker, struct broker_pause_gate *g
 static void on_hold_record(struct broker *broker, struct broker_peer *peer, struct reader *in)
 {
     uint16_t len = read_u16(in);
-    struct subject_found found = subject_tree_match(broker->tree, read_raw(in, len));
+    struct subject_match_list found = subject_tree_match(broker->tree, read_raw(in, len));
     for (size_t i = 0; i < found.count; i++) {
         struct broker_interest *interest =
             CONTAINER_OF(found.entries[i], struct broker_interest, entry);

@@ -17,7 +17,7 @@ bool subject_next_token(struct bytes *rest, struct bytes *ret_token)
     return true;
 }
 
-static bool is_valid(struct bytes text, bool wildcards)
+static bool is_valid_subject(struct bytes text, bool wildcards)
 {
     if (subject_has_empty_token(text)) {
         return false;
@@ -41,12 +41,12 @@ static bool is_valid(struct bytes text, bool wildcards)
 
 bool subject_is_filter(struct bytes text)
 {
-    return is_valid(text, true);
+    return is_valid_subject(text, true);
 }
 
 bool subject_is_literal(struct bytes text)
 {
-    return is_valid(text, false);
+    return is_valid_subject(text, false);
 }
 
 bool subject_matches(struct bytes filter, struct bytes subject)

@@ -41,7 +41,7 @@ struct subject_entry {
 };
 
 /* The entries found by a search. The array is valid until the next call on the same tree. */
-struct subject_found {
+struct subject_match_list {
     struct subject_entry *const *entries;
     size_t count;
 };
@@ -53,7 +53,7 @@ struct subject_tree *subject_tree_new(struct hash_seed seed);
  * filter. */
 size_t subject_tree_weight(struct bytes filter);
 /* Enables a 64 KiB cache of the match results of recent subjects. */
-void subject_tree_remember(struct subject_tree *tree);
+void subject_tree_enable_cache(struct subject_tree *tree);
 /* Frees the tree, which must be empty. Accepts NULL. */
 void subject_tree_free(struct subject_tree *tree);
 /* Adds `entry` under `filter`, which must be valid and is copied. Any number of entries may have
@@ -62,9 +62,9 @@ void subject_tree_add(struct subject_tree *tree, struct subject_entry *entry, st
 void subject_tree_remove(struct subject_tree *tree, struct subject_entry *entry);
 /* Returns the entries whose filters match `subject`. The subject may be arbitrary bytes; a subject
  * with an empty token matches nothing. */
-struct subject_found subject_tree_match(struct subject_tree *tree, struct bytes subject);
+struct subject_match_list subject_tree_match(struct subject_tree *tree, struct bytes subject);
 /* Returns the entries whose subjects match `filter`, in a tree that contains only literal subjects.
  * This is the reverse of subject_tree_match. */
-struct subject_found subject_tree_under(struct subject_tree *tree, struct bytes filter);
+struct subject_match_list subject_tree_match_filter(struct subject_tree *tree, struct bytes filter);
 
 #endif

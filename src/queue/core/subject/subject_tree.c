@@ -21,16 +21,16 @@ enum {
 struct subject_node {
     struct map_node by_token;
     struct subject_node *parent;
-    struct subject_node *one;  /* the child for `*`, or NULL */
-    struct subject_node *rest; /* the child for `>`, or NULL */
-    struct list children;      /* the children that are not wildcards */
+    struct subject_node *star_child; /* the child for `*`, or NULL */
+    struct subject_node *tail_child; /* the child for `>`, or NULL */
+    struct list children;            /* the children that are not wildcards */
     struct list sibling;
     struct list entries;
     size_t len;
     uint8_t token[];
 };
 
-struct cached {
+struct match_cache_slot {
     uint64_t version;
     uint16_t len;
     uint16_t count;
@@ -51,7 +51,7 @@ struct subject_tree {
     struct subject_entry **found;
     size_t found_count;
     size_t found_cap;
-    struct cached *cache; /* NULL if caching is disabled */
+    struct match_cache_slot *cache; /* NULL if caching is disabled */
 };
 
 static struct subject_node *new_token_node(struct subject_node *parent, struct bytes token)
@@ -84,22 +84,22 @@ size_t subject_tree_weight(struct bytes filter)
     return weight;
 }
 
-void subject_tree_remember(struct subject_tree *tree)
+void subject_tree_enable_cache(struct subject_tree *tree)
 {
     CHECK(tree->cache == NULL);
     tree->cache = mem_alloc_array(CACHE_SLOTS, sizeof(*tree->cache));
 }
 
-static bool is_bare(const struct subject_node *node)
+static bool node_is_unused(const struct subject_node *node)
 {
-    return list_empty(&node->entries) && list_empty(&node->children) && node->one == NULL &&
-           node->rest == NULL;
+    return list_empty(&node->entries) && list_empty(&node->children) && node->star_child == NULL &&
+           node->tail_child == NULL;
 }
 
 void subject_tree_free(struct subject_tree *tree)
 {
     if (tree != NULL) {
-        CHECK(is_bare(tree->root));
+        CHECK(node_is_unused(tree->root));
         map_done(&tree->nodes);
         mem_free(tree->root);
         mem_free(tree->reached);
@@ -128,8 +128,9 @@ static uint64_t hash_token_key(const struct subject_tree *tree, struct token_key
     return hash_bytes(tree->seed, key.token) ^ hash_u64((uintptr_t)key.parent);
 }
 
-static struct subject_node *literal_child(const struct subject_tree *tree,
-                                          const struct subject_node *parent, struct bytes token)
+static struct subject_node *find_literal_child(const struct subject_tree *tree,
+                                               const struct subject_node *parent,
+                                               struct bytes token)
 {
     if (list_empty(&parent->children)) {
         return NULL;
@@ -145,17 +146,18 @@ static struct subject_node *literal_child(const struct subject_tree *tree,
     return link != NULL ? CONTAINER_OF(link, struct subject_node, by_token) : NULL;
 }
 
-static struct subject_node *grow_child(struct subject_tree *tree, struct subject_node *parent,
-                                       struct bytes token)
+static struct subject_node *get_or_add_child(struct subject_tree *tree, struct subject_node *parent,
+                                             struct bytes token)
 {
     if (subject_token_is(token, '*') || subject_token_is(token, '>')) {
-        struct subject_node **place = token.data[0] == '*' ? &parent->one : &parent->rest;
+        struct subject_node **place =
+            token.data[0] == '*' ? &parent->star_child : &parent->tail_child;
         if (*place == NULL) {
             *place = new_token_node(parent, token);
         }
         return *place;
     }
-    struct subject_node *child = literal_child(tree, parent, token);
+    struct subject_node *child = find_literal_child(tree, parent, token);
     if (child == NULL) {
         child = new_token_node(parent, token);
         list_push_back(&parent->children, &child->sibling);
@@ -171,7 +173,7 @@ void subject_tree_add(struct subject_tree *tree, struct subject_entry *entry, st
     struct subject_node *node = tree->root;
     struct bytes token;
     while (subject_next_token(&filter, &token)) {
-        node = grow_child(tree, node, token);
+        node = get_or_add_child(tree, node, token);
     }
     entry->node = node;
     list_push_back(&node->entries, &entry->link);
@@ -185,12 +187,12 @@ void subject_tree_remove(struct subject_tree *tree, struct subject_entry *entry)
     list_remove(&entry->link);
     entry->node = NULL;
     tree->version++;
-    while (node != tree->root && is_bare(node)) {
+    while (node != tree->root && node_is_unused(node)) {
         struct subject_node *parent = node->parent;
-        if (parent->one == node) {
-            parent->one = NULL;
-        } else if (parent->rest == node) {
-            parent->rest = NULL;
+        if (parent->star_child == node) {
+            parent->star_child = NULL;
+        } else if (parent->tail_child == node) {
+            parent->tail_child = NULL;
         } else {
             list_remove(&node->sibling);
             map_remove(&tree->nodes, &node->by_token);
@@ -202,7 +204,7 @@ void subject_tree_remove(struct subject_tree *tree, struct subject_entry *entry)
 
 /* ---- searches -------------------------------------------------------------------------------- */
 
-static void reach(struct subject_tree *tree, struct subject_node *node)
+static void enqueue_node(struct subject_tree *tree, struct subject_node *node)
 {
     if (node == NULL) {
         return;
@@ -214,14 +216,14 @@ static void reach(struct subject_tree *tree, struct subject_node *node)
     tree->reached[tree->reached_count++] = node;
 }
 
-static void reach_children(struct subject_tree *tree, const struct subject_node *node)
+static void enqueue_children(struct subject_tree *tree, const struct subject_node *node)
 {
     LIST_FOREACH (link, &node->children) {
-        reach(tree, CONTAINER_OF(link, struct subject_node, sibling));
+        enqueue_node(tree, CONTAINER_OF(link, struct subject_node, sibling));
     }
 }
 
-static void take_entries(struct subject_tree *tree, const struct subject_node *node)
+static void collect_entries(struct subject_tree *tree, const struct subject_node *node)
 {
     LIST_FOREACH (link, &node->entries) {
         if (tree->found_count == tree->found_cap) {
@@ -236,23 +238,23 @@ static void begin_search(struct subject_tree *tree)
 {
     tree->reached_count = 0;
     tree->found_count = 0;
-    reach(tree, tree->root);
+    enqueue_node(tree, tree->root);
 }
 
 /* Finishes a search: adds the entries of the nodes in tree->reached from index `level` onward, and
  * returns all entries found. */
-static struct subject_found end_search(struct subject_tree *tree, size_t level)
+static struct subject_match_list end_search(struct subject_tree *tree, size_t level)
 {
     for (size_t i = level; i < tree->reached_count; i++) {
-        take_entries(tree, tree->reached[i]);
+        collect_entries(tree, tree->reached[i]);
     }
-    return (struct subject_found){tree->found, tree->found_count};
+    return (struct subject_match_list){tree->found, tree->found_count};
 }
 
-static struct subject_found search_filters(struct subject_tree *tree, struct bytes subject)
+static struct subject_match_list search_filters(struct subject_tree *tree, struct bytes subject)
 {
     if (subject_has_empty_token(subject)) {
-        return (struct subject_found){0};
+        return (struct subject_match_list){0};
     }
     begin_search(tree);
     size_t level = 0;
@@ -260,27 +262,28 @@ static struct subject_found search_filters(struct subject_tree *tree, struct byt
     while (level < tree->reached_count && subject_next_token(&subject, &token)) {
         for (size_t end = tree->reached_count; level < end; level++) {
             const struct subject_node *node = tree->reached[level];
-            if (node->rest != NULL) {
-                take_entries(tree, node->rest);
+            if (node->tail_child != NULL) {
+                collect_entries(tree, node->tail_child);
             }
-            reach(tree, node->one);
-            reach(tree, literal_child(tree, node, token));
+            enqueue_node(tree, node->star_child);
+            enqueue_node(tree, find_literal_child(tree, node, token));
         }
     }
     return end_search(tree, level);
 }
 
-struct subject_found subject_tree_match(struct subject_tree *tree, struct bytes subject)
+struct subject_match_list subject_tree_match(struct subject_tree *tree, struct bytes subject)
 {
     if (tree->cache == NULL || subject.len == 0 || subject.len > CACHED_SUBJECT_MAX) {
         return search_filters(tree, subject);
     }
-    struct cached *slot = &tree->cache[crc32c(0, subject.data, subject.len) % CACHE_SLOTS];
+    struct match_cache_slot *slot =
+        &tree->cache[crc32c(0, subject.data, subject.len) % CACHE_SLOTS];
     if (slot->version == tree->version && slot->len == subject.len &&
         memcmp(slot->subject, subject.data, subject.len) == 0) {
-        return (struct subject_found){slot->entries, slot->count};
+        return (struct subject_match_list){slot->entries, slot->count};
     }
-    struct subject_found found = search_filters(tree, subject);
+    struct subject_match_list found = search_filters(tree, subject);
     if (found.count <= CACHED_ENTRIES_MAX) {
         slot->version = tree->version;
         slot->len = (uint16_t)subject.len;
@@ -293,7 +296,7 @@ struct subject_found subject_tree_match(struct subject_tree *tree, struct bytes 
     return found;
 }
 
-struct subject_found subject_tree_under(struct subject_tree *tree, struct bytes filter)
+struct subject_match_list subject_tree_match_filter(struct subject_tree *tree, struct bytes filter)
 {
     begin_search(tree);
     size_t level = 0;
@@ -302,13 +305,13 @@ struct subject_found subject_tree_under(struct subject_tree *tree, struct bytes 
         bool is_rest = subject_token_is(token, '>');
         for (size_t end = tree->reached_count; level < end; level++) {
             if (is_rest || subject_token_is(token, '*')) {
-                reach_children(tree, tree->reached[level]);
+                enqueue_children(tree, tree->reached[level]);
             } else {
-                reach(tree, literal_child(tree, tree->reached[level], token));
+                enqueue_node(tree, find_literal_child(tree, tree->reached[level], token));
             }
         }
         for (size_t i = level; is_rest && i < tree->reached_count; i++) {
-            reach_children(tree, tree->reached[i]);
+            enqueue_children(tree, tree->reached[i]);
         }
     }
     return end_search(tree, level);

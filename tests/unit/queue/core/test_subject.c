@@ -96,7 +96,7 @@ static void compare_with_a_list(const struct names *held, const struct names *as
 {
     struct subject_entry entries[NAMES_MAX] = {0};
     struct subject_tree *tree = subject_tree_new(SEED);
-    subject_tree_remember(tree);
+    subject_tree_enable_cache(tree);
     struct rnd rnd;
     rnd_init(&rnd, 7);
     for (int round = 0; round < 6000; round++) {
@@ -107,8 +107,8 @@ static void compare_with_a_list(const struct names *held, const struct names *as
             subject_tree_add(tree, &entries[i], name(held, i));
         }
         struct bytes text = name(asked, rnd_below(&rnd, asked->count));
-        struct subject_found found =
-            under ? subject_tree_under(tree, text) : subject_tree_match(tree, text);
+        struct subject_match_list found =
+            under ? subject_tree_match_filter(tree, text) : subject_tree_match(tree, text);
         int times[NAMES_MAX] = {0};
         for (i = 0; i < found.count; i++) {
             times[found.entries[i] - entries]++;
@@ -147,7 +147,7 @@ static void what_is_too_much_for_the_cache_is_found_each_time(void **state)
     }
     struct subject_entry entries[41];
     struct subject_tree *tree = subject_tree_new(SEED);
-    subject_tree_remember(tree);
+    subject_tree_enable_cache(tree);
     for (size_t i = 0; i < 41; i++) {
         subject_tree_add(tree, &entries[i], i < 40 ? BYTES_LITERAL(">") : bytes_of(deep, 3999));
     }
