@@ -17,7 +17,8 @@ void deletion_id(const struct deletion *deletion, char dest[DELETION_ID_SIZE])
     text_hex64(hash_bytes(seed, deletion->query), dest);
 }
 
-static struct bytes deletion_setting(const struct deletion *deletion, char dest[SETTING_NAME_MAX])
+static struct bytes deletion_setting_name(const struct deletion *deletion,
+                                          char dest[SETTING_NAME_MAX])
 {
     bytes_copy(dest, DELETION_PREFIX);
     deletion_id(deletion, dest + DELETION_PREFIX.len);
@@ -31,8 +32,8 @@ enum err deletion_put_encode(const struct deletion *deletion, struct buf *to, st
                             "the query has %zu bytes, but the limit for a deletion is %d",
                             deletion->query.len, DELETION_QUERY_MAX);
     }
-    uint8_t room[SETTING_VALUE_MAX];
-    struct buf value = {room, 0, sizeof(room), sizeof(room)};
+    uint8_t scratch[SETTING_VALUE_MAX];
+    struct buf value = {scratch, 0, sizeof(scratch), sizeof(scratch)};
     struct writer writer = writer_of(&value);
     write_u8(&writer, DELETION_VERSION);
     deletion_write(deletion, &writer);
@@ -42,16 +43,16 @@ enum err deletion_put_encode(const struct deletion *deletion, struct buf *to, st
                             note));
     deletion_filter_free(filter);
     char name[SETTING_NAME_MAX];
-    return setting_put_encode(deletion_setting(deletion, name), buf_bytes(&value), to);
+    return setting_put_encode(deletion_setting_name(deletion, name), buf_bytes(&value), to);
 }
 
 enum err deletion_remove_encode(const struct deletion *deletion, struct buf *to)
 {
     char name[SETTING_NAME_MAX];
-    return setting_remove_encode(deletion_setting(deletion, name), to);
+    return setting_remove_encode(deletion_setting_name(deletion, name), to);
 }
 
-struct deletion_walk {
+struct deletion_list_builder {
     struct table_txn *txn;
     struct buf *list;
     size_t count;
@@ -60,7 +61,7 @@ struct deletion_walk {
 static enum err visit_deletion_row(void *context, struct bytes key, struct bytes row)
 {
     (void)row;
-    struct deletion_walk *walk = context;
+    struct deletion_list_builder *walk = context;
     struct bytes value;
     TRY(setting_text(walk->txn, key, &value));
     if (value.len == 0 || value.data[0] != DELETION_VERSION || walk->count == DELETIONS_READ_MAX) {
@@ -78,6 +79,6 @@ static enum err visit_deletion_row(void *context, struct bytes key, struct bytes
 
 enum err deletion_list_read(void *list, struct table_txn *txn)
 {
-    struct deletion_walk walk = {.txn = txn, .list = list};
+    struct deletion_list_builder walk = {.txn = txn, .list = list};
     return table_each(txn, TABLE_SETTINGS, DELETION_PREFIX, visit_deletion_row, &walk);
 }
