@@ -218,7 +218,7 @@ static bool push_output_piece(struct supervised_output *output, const struct out
     const struct supervisor *s = output->supervisor;
     char name[sizeof("service:") + MANIFEST_NAME_MAX];
     (void)snprintf(name, sizeof(name), "service:%s", output->key.name);
-    const struct ingest_sender sender = {.name = bytes_of_str(name), .repeats = true};
+    const struct ingest_sender sender = {.name = bytes_of_str(name), .may_resend = true};
     struct output_piece *piece = mem_alloc(sizeof(*piece));
     if (ingest_begin(s->beside.ingest, s->controller.edge, &sender, &piece->push) != ERR_OK) {
         mem_free(piece);

@@ -212,14 +212,14 @@ static void tails_open(struct controller *controller)
     tails->version = 1 + rnd_u64(loop_rnd(controller->loop)) / 2;
     tails->serial = rnd_u64(loop_rnd(controller->loop));
     tails_peers_open(tails);
-    ingest_listen(tails->ingest, tails_on_taken, tails);
+    ingest_set_observer(tails->ingest, tails_on_taken, tails);
 }
 
 static void tails_close(struct controller *controller)
 {
     struct tails *tails = CONTAINER_OF(controller, struct tails, controller);
     tails->is_closing = true;
-    ingest_listen(tails->ingest, NULL, NULL);
+    ingest_set_observer(tails->ingest, NULL, NULL);
     tails_peers_close(tails);
     if (tails->sift != NULL) {
         progress_cancel(&tails->sift->job.progress);

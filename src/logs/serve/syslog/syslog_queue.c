@@ -66,7 +66,7 @@ static int64_t offset_in_zone(struct bytes zone, int64_t time_s)
 
 static void push_syslog_queue(struct syslog *frontend)
 {
-    const struct ingest_sender sender = {.name = BYTES_LITERAL("syslog"), .repeats = false};
+    const struct ingest_sender sender = {.name = BYTES_LITERAL("syslog"), .may_resend = false};
     struct batch_writer *writer = &frontend->push.writer;
     if (ingest_begin(frontend->cfg.ingest, frontend->edge, &sender, &frontend->push) != ERR_OK) {
         pause_syslog(frontend, SYSLOG_BUSY_PAUSE);

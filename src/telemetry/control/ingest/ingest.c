@@ -32,21 +32,21 @@ enum {
 };
 
 /* The bytes in flight of one sender. Exists only while that sender has pushes in flight. */
-struct ingest_share {
+struct sender_inflight {
     struct map_node by_name;
     size_t bytes;
 };
 
 /* A push from ingest_begin until its completion. It outlives a cancelled struct ingest_push. */
-struct ingest_run {
+struct inflight_push {
     struct logs_put put;
     struct ingest *ingest;
     struct node_edge *edge;
     struct ingest_push *push; /* NULL if the push was cancelled; accessed only on the edge thread */
     struct buf record;
     uint64_t sender; /* hash of the sender's name */
-    bool repeats;
-    bool merges;
+    bool may_resend;
+    bool dedups_entries;
     bool is_own;
     bool is_checked;
     size_t cost; /* bytes charged against the in-flight limit; 0 until the push is committed */
@@ -61,9 +61,9 @@ struct ingest {
     struct logstore_controller *logs;
     struct hash_seed seed;
 
-    /* The callback set by ingest_listen; called on the controller thread. */
-    void (*taken)(void *self, struct bytes record);
-    void *taken_self;
+    /* The callback set by ingest_set_observer; called on the controller thread. */
+    void (*observer)(void *self, struct bytes record);
+    void *observer_self;
 
     /* Growing the table of series takes milliseconds, so it has a lock that only decoders take. */
     pthread_mutex_t series_lock;
@@ -71,7 +71,7 @@ struct ingest {
 
     pthread_mutex_t lock; /* guards all fields below */
     struct ingest_values values;
-    size_t under_way; /* bytes in flight, over all senders */
+    size_t in_flight; /* bytes in flight, over all senders */
     struct map shares;
     uint64_t salts; /* number of salts used so far; a salt makes a batch's id unique */
     uint64_t stamp; /* the last arrival stamp, before it is cut to 32 bits */
@@ -87,16 +87,16 @@ struct ingest {
 /* Returns the in-flight accounting of a sender, or NULL if the sender has nothing in flight. The
  * caller holds the lock. The 64-bit hash, made with a secret seed, is enough to identify a
  * sender. */
-static struct ingest_share *share_of(const struct ingest *ingest, uint64_t sender)
+static struct sender_inflight *find_sender_inflight(const struct ingest *ingest, uint64_t sender)
 {
     struct map_node *node = map_find_hashed(&ingest->shares, sender);
-    return node != NULL ? CONTAINER_OF(node, struct ingest_share, by_name) : NULL;
+    return node != NULL ? CONTAINER_OF(node, struct sender_inflight, by_name) : NULL;
 }
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
 enum err ingest_start(struct node *node, struct logstore_controller *logs,
-                      struct ingest **ret_intake)
+                      struct ingest **ret_ingest)
 {
     struct ingest *ingest = mem_alloc(sizeof(*ingest));
     process_random(&ingest->seed, sizeof(ingest->seed));
@@ -117,11 +117,11 @@ enum err ingest_start(struct node *node, struct logstore_controller *logs,
         ingest->entries[i].metric = counters[i];
         metrics_add(node_metrics(node), &ingest->entries[i]);
     }
-    *ret_intake = ingest;
+    *ret_ingest = ingest;
     return ERR_OK;
 }
 
-static void end_intake(struct ingest *ingest)
+static void finish_shutdown(struct ingest *ingest)
 {
     void (*on_stopped)(void *self) = ingest->on_stopped;
     void *self = ingest->on_stopped_self;
@@ -139,37 +139,37 @@ void ingest_stop(struct ingest *ingest, void (*on_stopped)(void *self), void *se
     mutex_lock(&ingest->lock);
     ingest->on_stopped = on_stopped;
     ingest->on_stopped_self = self;
-    const bool is_idle = ingest->under_way == 0;
+    const bool is_idle = ingest->in_flight == 0;
     mutex_unlock(&ingest->lock);
     if (is_idle) {
-        end_intake(ingest);
+        finish_shutdown(ingest);
     }
 }
 
-void ingest_listen(struct ingest *ingest, void (*taken)(void *self, struct bytes record),
-                   void *self)
+void ingest_set_observer(struct ingest *ingest, void (*taken)(void *self, struct bytes record),
+                         void *self)
 {
-    ingest->taken = taken;
-    ingest->taken_self = self;
+    ingest->observer = taken;
+    ingest->observer_self = self;
 }
 
 /* ---- handing a push to the controller thread and back ---------------------------------------- */
 
-static void free_run(struct ingest_run *run)
+static void free_inflight_push(struct inflight_push *run)
 {
     buf_done(&run->record);
     mem_free(run);
 }
 
-static void answer_push(void *self)
+static void complete_push(void *self)
 {
-    struct ingest_run *run = self;
+    struct inflight_push *run = self;
     struct ingest *ingest = run->ingest;
     struct ingest_push *push = run->push;
     const enum err result = run->result;
     mutex_lock(&ingest->lock);
-    ingest->under_way -= run->cost;
-    struct ingest_share *share = share_of(ingest, run->sender);
+    ingest->in_flight -= run->cost;
+    struct sender_inflight *share = find_sender_inflight(ingest, run->sender);
     CHECK(share != NULL);
     share->bytes -= run->cost;
     if (share->bytes == 0) {
@@ -180,32 +180,32 @@ static void answer_push(void *self)
         metric_add(&ingest->lines, run->lines);
         metric_add(&ingest->bytes, run->put.record.len);
     }
-    const bool is_last = ingest->under_way == 0 && ingest->on_stopped != NULL;
+    const bool is_last = ingest->in_flight == 0 && ingest->on_stopped != NULL;
     mutex_unlock(&ingest->lock);
-    free_run(run);
+    free_inflight_push(run);
     if (push != NULL) {
         push->run = NULL;
         push->done(push, result);
     }
     if (is_last) {
-        end_intake(ingest);
+        finish_shutdown(ingest);
     }
 }
 
 static void on_push_stored(struct logs_put *put, enum err err)
 {
-    struct ingest_run *run = CONTAINER_OF(put, struct ingest_run, put);
+    struct inflight_push *run = CONTAINER_OF(put, struct inflight_push, put);
     const struct ingest *ingest = run->ingest;
-    if (err == ERR_OK && ingest->taken != NULL) {
-        ingest->taken(ingest->taken_self, put->record);
+    if (err == ERR_OK && ingest->observer != NULL) {
+        ingest->observer(ingest->observer_self, put->record);
     }
     run->result = err;
-    NODE_EDGE_MUST_POST(run->edge, answer_push, run);
+    NODE_EDGE_MUST_POST(run->edge, complete_push, run);
 }
 
 static void store_push(void *self)
 {
-    struct ingest_run *run = self;
+    struct inflight_push *run = self;
     run->put.done = on_push_stored;
     logs_put(run->ingest->logs, &run->put);
 }
@@ -219,22 +219,22 @@ enum err ingest_begin(struct ingest *ingest, struct node_edge *edge,
 {
     const uint64_t name = hash_bytes(ingest->seed, sender->name);
     mutex_lock(&ingest->lock);
-    const struct ingest_share *share = share_of(ingest, name);
+    const struct sender_inflight *share = find_sender_inflight(ingest, name);
     const bool must_wait =
-        ingest->under_way + (share != NULL ? share->bytes : 0) >= INGEST_BYTES_MAX;
+        ingest->in_flight + (share != NULL ? share->bytes : 0) >= INGEST_BYTES_MAX;
     metric_add(&ingest->waits, must_wait ? 1 : 0);
     mutex_unlock(&ingest->lock);
     if (must_wait) {
         return ERR_FULL;
     }
-    struct ingest_run *run = mem_alloc(sizeof(*run));
-    *run = (struct ingest_run){.ingest = ingest,
-                               .edge = edge,
-                               .push = push,
-                               .sender = name,
-                               .repeats = sender->repeats,
-                               .merges = sender->merges,
-                               .is_own = sender->is_own};
+    struct inflight_push *run = mem_alloc(sizeof(*run));
+    *run = (struct inflight_push){.ingest = ingest,
+                                  .edge = edge,
+                                  .push = push,
+                                  .sender = name,
+                                  .may_resend = sender->may_resend,
+                                  .dedups_entries = sender->dedups_entries,
+                                  .is_own = sender->is_own};
     buf_init(&run->record, SEGMENT_RECORD_MAX);
     CHECK_OK(buf_reserve(&run->record, SEGMENT_HEAD_BYTES));
     run->record.len = SEGMENT_HEAD_BYTES;
@@ -246,51 +246,51 @@ enum err ingest_begin(struct ingest *ingest, struct node_edge *edge,
 
 void ingest_cancel(struct ingest_push *push)
 {
-    struct ingest_run *run = push->run;
+    struct inflight_push *run = push->run;
     push->run = NULL;
     run->push = NULL;
     if (run->cost == 0) {
-        free_run(run);
+        free_inflight_push(run);
     }
 }
 
 /* ---- rejecting lines and labels -------------------------------------------------------------- */
 
 /* State for filtering one batch down to the lines and labels that this node currently accepts. */
-struct sieve {
-    struct ingest_run *run;
+struct batch_filter {
+    struct inflight_push *run;
     int64_t oldest; /* oldest acceptable timestamp, in ns since 1970 */
     int64_t newest;
     clk_ms now_ms;
     clk_ms uptime_ms;
-    struct ingest_verdict verdict; /* accepted and rejected labels of the current stream */
-    struct arena names;            /* holds the renamed metadata names of the current line */
-    size_t unread;                 /* bytes of the streams after the current stream */
+    struct ingest_label_split split; /* accepted and rejected labels of the current stream */
+    struct arena names;              /* holds the renamed metadata names of the current line */
+    size_t unread;                   /* bytes of the streams after the current stream */
     /* number of lines older than `oldest` that were still written to the record */
     uint32_t expired;
 };
 
-static bool is_series(struct bytes labels)
+static bool is_metric_series(struct bytes labels)
 {
     return labels_get(labels, LABEL_METRIC).len > 0;
 }
 
 /* Counts a line as rejected because its timestamp is too old or too new. The error message starts
  * like Loki's (pkg/validation/validate.go). */
-static void reject_line_time(const struct sieve *sieve, struct bytes labels, int64_t time)
+static void reject_line_time(const struct batch_filter *filter, struct bytes labels, int64_t time)
 {
-    struct batch_writer *writer = &sieve->run->push->writer;
+    struct batch_writer *writer = &filter->run->push->writer;
     struct err_note why = {""};
     if (writer->refused == 0) { /* Only the reason for the first rejection is kept. */
-        const bool is_new = time > sieve->newest;
-        const bool is_sample = is_series(labels);
+        const bool is_new = time > filter->newest;
+        const bool is_sample = is_metric_series(labels);
         const struct bytes label = is_sample ? LABEL_METRIC : LABEL_SERVICE;
         struct bytes service = labels_get(labels, label);
         service.len = service.len < SERVICE_SHOWN_MAX ? service.len : SERVICE_SHOWN_MAX;
         char seen[25];
         char limit[25];
         text_utc((clk_ms)(time / NS_PER_MS), seen);
-        text_utc((clk_ms)((is_new ? sieve->newest : sieve->oldest) / NS_PER_MS), limit);
+        text_utc((clk_ms)((is_new ? filter->newest : filter->oldest) / NS_PER_MS), limit);
         (void)err_note_set(&why, ERR_BAD_INPUT,
                            "entry for stream '{%.*s=\"%.*s\"}' has timestamp too %s: %s, "
                            "%s acceptable timestamp is: %s; %s",
@@ -304,50 +304,51 @@ static void reject_line_time(const struct sieve *sieve, struct bytes labels, int
 
 /* Checks a stream's labels against the cardinality limits. Returns whether any label is
  * rejected. */
-static bool judge_stream(struct sieve *sieve, struct bytes labels)
+static bool stream_has_rejected_labels(struct batch_filter *filter, struct bytes labels)
 {
-    struct ingest *ingest = sieve->run->ingest;
+    struct ingest *ingest = filter->run->ingest;
     mutex_lock(&ingest->lock);
-    ingest_values_judge(&ingest->values, sieve->run->sender, labels, sieve->now_ms,
-                        &sieve->verdict);
+    ingest_values_admit(&ingest->values, filter->run->sender, labels, filter->now_ms,
+                        &filter->split);
     mutex_unlock(&ingest->lock);
-    return sieve->verdict.refused_count > 0;
+    return filter->split.refused_count > 0;
 }
 
 /* Checks a metric series against the limits on active series. `why` may be NULL. */
-static bool admits_series(const struct sieve *sieve, struct bytes labels, struct err_note *why)
+static bool admit_series(const struct batch_filter *filter, struct bytes labels,
+                         struct err_note *why)
 {
-    struct ingest *ingest = sieve->run->ingest;
+    struct ingest *ingest = filter->run->ingest;
     mutex_lock(&ingest->series_lock);
     const enum err err =
-        ingest_series_admit(&ingest->series, sieve->run->sender, labels, sieve->uptime_ms, why);
+        ingest_series_admit(&ingest->series, filter->run->sender, labels, filter->uptime_ms, why);
     mutex_unlock(&ingest->series_lock);
     return err == ERR_OK;
 }
 
-static bool passes_whole(struct sieve *sieve)
+static bool batch_passes_unchanged(struct batch_filter *filter)
 {
     struct segment_record record;
-    CHECK_OK(segment_head_read(buf_bytes(&sieve->run->record), &record));
-    struct bytes rest = bytes_from(buf_bytes(&sieve->run->record), SEGMENT_HEAD_BYTES);
+    CHECK_OK(segment_head_read(buf_bytes(&filter->run->record), &record));
+    struct bytes rest = bytes_from(buf_bytes(&filter->run->record), SEGMENT_HEAD_BYTES);
     struct bytes labels;
     struct bytes lines;
-    bool passes = record.oldest >= sieve->oldest && record.newest <= sieve->newest;
+    bool passes = record.oldest >= filter->oldest && record.newest <= filter->newest;
     while (passes && batch_next_stream(&rest, &labels, &lines)) {
-        passes =
-            is_series(labels) ? admits_series(sieve, labels, NULL) : !judge_stream(sieve, labels);
+        passes = is_metric_series(labels) ? admit_series(filter, labels, NULL)
+                                          : !stream_has_rejected_labels(filter, labels);
     }
     return passes;
 }
 
 /* Returns the name to use for a metadata field. A name that equals a rejected label's name gets the
  * suffix "_extracted", which is also how a search renames metadata that collides with a label. */
-static struct bytes name_beside_refused(struct sieve *sieve, struct bytes name)
+static struct bytes rename_colliding_metadata(struct batch_filter *filter, struct bytes name)
 {
     const struct bytes ending = BYTES_LITERAL("_extracted");
-    for (size_t i = 0; i < sieve->verdict.refused_count; i++) {
-        if (bytes_eq(name, sieve->verdict.refused[i].name)) {
-            uint8_t *longer = arena_alloc(&sieve->names, name.len + ending.len);
+    for (size_t i = 0; i < filter->split.refused_count; i++) {
+        if (bytes_eq(name, filter->split.refused[i].name)) {
+            uint8_t *longer = arena_alloc(&filter->names, name.len + ending.len);
             CHECK(longer != NULL);
             memcpy(longer, name.data, name.len);
             memcpy(longer + name.len, ending.data, ending.len);
@@ -359,45 +360,46 @@ static struct bytes name_beside_refused(struct sieve *sieve, struct bytes name)
 
 /* Writes a line, with the rejected labels of its stream turned into metadata. Rejects the line if
  * this growth could take the space that the following streams need. */
-static void sift_line(struct sieve *sieve, struct bytes labels, struct line line,
-                      struct batch_writer *to)
+static void filter_line(struct batch_filter *filter, struct bytes labels, struct line line,
+                        struct batch_writer *to)
 {
     static const struct err_note NO_SPACE = {
         "a label has too many values, and storing it as structured metadata makes the push exceed "
         "16 MiB: send smaller batches, and put high-cardinality values in the log line"};
-    const struct ingest_verdict *verdict = &sieve->verdict;
+    const struct ingest_label_split *split = &filter->split;
     const size_t most = line.text.len + line.metadata.len + 2 * labels.len + LINE_GROWTH_BYTES;
-    if (verdict->refused_count > 0 && to->to->len + most + sieve->unread > SEGMENT_RECORD_MAX) {
+    if (split->refused_count > 0 && to->to->len + most + filter->unread > SEGMENT_RECORD_MAX) {
         batch_refuse(to, 1, &NO_SPACE);
         return;
     }
     struct label metadata[BATCH_LABELS_MAX + 1 + BATCH_METADATA_MAX];
-    size_t count = verdict->refused_count;
-    memcpy(metadata, verdict->refused, count * sizeof(*metadata));
+    size_t count = split->refused_count;
+    memcpy(metadata, split->refused, count * sizeof(*metadata));
     for (struct label label; labels_next(&line.metadata, &label);) {
         CHECK(count < COUNT_OF(metadata));
-        metadata[count++] = (struct label){name_beside_refused(sieve, label.name), label.value};
+        metadata[count++] =
+            (struct label){rename_colliding_metadata(filter, label.name), label.value};
     }
     batch_line(to, line.time, line.text, metadata, count);
-    arena_reset(&sieve->names);
+    arena_reset(&filter->names);
 }
 
 /* Keeps all labels of a metric series and returns true, or rejects all of its samples. */
-static bool sift_series(struct sieve *sieve, struct bytes labels, struct bytes lines,
-                        struct batch_writer *to)
+static bool filter_series(struct batch_filter *filter, struct bytes labels, struct bytes lines,
+                          struct batch_writer *to)
 {
     struct err_note why = {""};
-    if (!admits_series(sieve, labels, to->refused == 0 ? &why : NULL)) {
+    if (!admit_series(filter, labels, to->refused == 0 ? &why : NULL)) {
         for (struct line line; batch_next_line(&lines, &line);) {
             batch_refuse(to, 1, &why);
         }
         return false;
     }
-    struct ingest_verdict *verdict = &sieve->verdict;
-    verdict->kept_count = verdict->refused_count = 0;
+    struct ingest_label_split *split = &filter->split;
+    split->kept_count = split->refused_count = 0;
     for (struct label label; labels_next(&labels, &label);) {
-        CHECK(verdict->kept_count < COUNT_OF(verdict->kept));
-        verdict->kept[verdict->kept_count++] = label;
+        CHECK(split->kept_count < COUNT_OF(split->kept));
+        split->kept[split->kept_count++] = label;
     }
     return true;
 }
@@ -405,37 +407,37 @@ static bool sift_series(struct sieve *sieve, struct bytes labels, struct bytes l
 /* Filters one stream into the rewritten record. A line that is too old is reported as rejected but
  * stays in the record, where searches on this node do not show it. It stays because another node
  * may have a longer retention, and a search may use any copy of a batch with the same id. */
-static void sift_stream(struct sieve *sieve, struct bytes labels, struct bytes lines,
-                        struct batch_writer *to)
+static void filter_stream(struct batch_filter *filter, struct bytes labels, struct bytes lines,
+                          struct batch_writer *to)
 {
-    struct ingest_verdict *verdict = &sieve->verdict;
-    if (is_series(labels)) {
-        if (!sift_series(sieve, labels, lines, to)) {
+    struct ingest_label_split *split = &filter->split;
+    if (is_metric_series(labels)) {
+        if (!filter_series(filter, labels, lines, to)) {
             return;
         }
-    } else if (judge_stream(sieve, labels) && to->why.text[0] == '\0') {
-        to->why = verdict->why;
+    } else if (stream_has_rejected_labels(filter, labels) && to->why.text[0] == '\0') {
+        to->why = split->why;
     }
-    batch_stream_as_is(to, verdict->kept, verdict->kept_count);
+    batch_stream_as_is(to, split->kept, split->kept_count);
     for (struct line line; batch_next_line(&lines, &line);) {
-        if (line.time > sieve->newest) {
-            reject_line_time(sieve, labels, line.time);
+        if (line.time > filter->newest) {
+            reject_line_time(filter, labels, line.time);
             continue;
         }
         const uint32_t written = to->lines;
-        sift_line(sieve, labels, line, to);
-        if (line.time < sieve->oldest && to->lines > written) {
-            reject_line_time(sieve, labels, line.time);
-            sieve->expired++;
+        filter_line(filter, labels, line, to);
+        if (line.time < filter->oldest && to->lines > written) {
+            reject_line_time(filter, labels, line.time);
+            filter->expired++;
         }
     }
 }
 
 /* Rebuilds the record with the rejections applied. The record keeps the id of the push as it was
  * sent, so a resent push counts once, whichever lines each node rejects. */
-static void rewrite_record(struct sieve *sieve)
+static void rewrite_record(struct batch_filter *filter)
 {
-    struct ingest_run *run = sieve->run;
+    struct inflight_push *run = filter->run;
     struct batch_writer *writer = &run->push->writer;
     const struct batch_writer before = *writer;
     struct buf old = run->record;
@@ -443,17 +445,17 @@ static void rewrite_record(struct sieve *sieve)
     CHECK_OK(buf_append(&run->record, bytes_of(old.data, SEGMENT_HEAD_BYTES)));
     batch_writer_init(writer, &run->record);
     batch_refuse(writer, before.refused, &before.why);
-    arena_init(&sieve->names, BATCH_LABELS_BYTES_MAX, 2 * BATCH_LABELS_BYTES_MAX);
+    arena_init(&filter->names, BATCH_LABELS_BYTES_MAX, 2 * BATCH_LABELS_BYTES_MAX);
     struct bytes rest = bytes_from(buf_bytes(&old), SEGMENT_HEAD_BYTES);
     struct bytes labels;
     struct bytes lines;
     while (writer->err == ERR_OK && batch_next_stream(&rest, &labels, &lines)) {
-        sieve->unread = rest.len;
-        sift_stream(sieve, labels, lines, writer);
+        filter->unread = rest.len;
+        filter_stream(filter, labels, lines, writer);
     }
-    arena_done(&sieve->names);
+    arena_done(&filter->names);
     buf_done(&old);
-    writer->lines -= sieve->expired;
+    writer->lines -= filter->expired;
     struct err_note full;
     if (batch_outcome(writer, &full) != ERR_OK) {
         writer->err = ERR_OK;
@@ -468,25 +470,25 @@ static void rewrite_record(struct sieve *sieve)
 /* Applies the timestamp and label limits to a record. Age is measured by the clocks of a majority
  * of the nodes. As in a search, a forward jump of the wall clock does not make lines count as
  * old. */
-static void sift_record(struct ingest_run *run)
+static void filter_record(struct inflight_push *run)
 {
     const clk_ms now_ms = clk_wall_ms();
     const clk_ms aged_ms = clk_cluster_offset_ms() > 0 ? clk_cluster_ms() : now_ms;
     const uint64_t retention_ms = logstore_controller_config(run->ingest->logs)->retention_ms;
-    struct sieve sieve = {
+    struct batch_filter filter = {
         .run = run,
         .oldest = aged_ms > retention_ms ? (int64_t)(aged_ms - retention_ms) * NS_PER_MS : 0,
         .newest = (int64_t)(now_ms + FUTURE_MS) * NS_PER_MS,
         .now_ms = now_ms,
         .uptime_ms = (clk_ms)clk_uptime_us() / 1000};
-    if (!passes_whole(&sieve)) {
-        rewrite_record(&sieve);
+    if (!batch_passes_unchanged(&filter)) {
+        rewrite_record(&filter);
     }
 }
 
 /* Marks the record's id with the time of arrival. The stamps of one node increase, unless its clock
  * steps back by more than a second. */
-static void stamp_record(struct ingest_run *run)
+static void stamp_arrival_time(struct inflight_push *run)
 {
     struct ingest *ingest = run->ingest;
     const uint64_t now = CLK_MS(clk_wall_ms()) >> BATCH_STAMP_SHIFT;
@@ -495,40 +497,41 @@ static void stamp_record(struct ingest_run *run)
         now <= ingest->stamp && ingest->stamp - now < CLK_S(1) >> BATCH_STAMP_SHIFT;
     const uint64_t stamp = ingest->stamp = is_same_moment ? ingest->stamp + 1 : now;
     mutex_unlock(&ingest->lock);
-    segment_record_mark(run->record.data, run->merges, (uint32_t)stamp);
+    segment_record_mark(run->record.data, run->dedups_entries, (uint32_t)stamp);
 }
 
-static void finish_record(struct ingest_run *run)
+static void finish_record(struct inflight_push *run)
 {
     struct ingest *ingest = run->ingest;
     /* Below this level, a resent push must get the same id as on a node of an older version. */
     const bool is_marked = !run->is_own && node_level(ingest->node) >= LEVEL_THIRD;
-    if (is_marked && run->merges) {
-        run->record.len = SEGMENT_HEAD_BYTES + ingest_unique(run->record.data + SEGMENT_HEAD_BYTES,
-                                                             run->record.len - SEGMENT_HEAD_BYTES,
-                                                             run->push->writer.lines, ingest->seed);
+    if (is_marked && run->dedups_entries) {
+        run->record.len =
+            SEGMENT_HEAD_BYTES + ingest_dedup_batch(run->record.data + SEGMENT_HEAD_BYTES,
+                                                    run->record.len - SEGMENT_HEAD_BYTES,
+                                                    run->push->writer.lines, ingest->seed);
     }
     uint64_t salt[3] = {ingest->seed.k0, ingest->seed.k1};
-    if (!run->repeats) {
+    if (!run->may_resend) {
         mutex_lock(&ingest->lock);
         salt[2] = ingest->salts++;
         mutex_unlock(&ingest->lock);
     }
     segment_record_finish(run->record.data, run->record.len,
-                          bytes_of(salt, run->repeats ? 0 : sizeof(salt)));
+                          bytes_of(salt, run->may_resend ? 0 : sizeof(salt)));
     if (is_marked) {
-        stamp_record(run);
+        stamp_arrival_time(run);
     }
 }
 
-void ingest_check(struct ingest_push *push)
+void ingest_validate(struct ingest_push *push)
 {
-    struct ingest_run *run = push->run;
+    struct inflight_push *run = push->run;
     CHECK(push->writer.err == ERR_OK && run->cost == 0);
     if (!run->is_checked && push->writer.lines > 0) {
         finish_record(run);
         if (!run->is_own) {
-            sift_record(run);
+            filter_record(run);
         }
     }
     run->is_checked = true;
@@ -536,14 +539,14 @@ void ingest_check(struct ingest_push *push)
 
 void ingest_commit(struct ingest_push *push)
 {
-    struct ingest_run *run = push->run;
+    struct inflight_push *run = push->run;
     struct ingest *ingest = run->ingest;
-    ingest_check(push);
+    ingest_validate(push);
     run->lines = push->writer.lines;
     run->cost = run->record.cap + PUSH_COST_BYTES;
     mutex_lock(&ingest->lock);
-    ingest->under_way += run->cost;
-    struct ingest_share *share = share_of(ingest, run->sender);
+    ingest->in_flight += run->cost;
+    struct sender_inflight *share = find_sender_inflight(ingest, run->sender);
     if (share == NULL) {
         share = mem_alloc(sizeof(*share));
         map_insert(&ingest->shares, &share->by_name, run->sender);
@@ -555,6 +558,6 @@ void ingest_commit(struct ingest_push *push)
         run->put.record = buf_bytes(&run->record);
         NODE_EDGE_MUST_POST(ingest->controller_thread, store_push, run);
     } else {
-        NODE_EDGE_MUST_POST(run->edge, answer_push, run);
+        NODE_EDGE_MUST_POST(run->edge, complete_push, run);
     }
 }

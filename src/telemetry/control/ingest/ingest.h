@@ -18,7 +18,7 @@
 #include "logstore_controller/logstore_controller.h"
 
 struct ingest;
-struct ingest_run;
+struct inflight_push;
 
 enum {
     /* limit on bytes in flight; each edge thread may exceed it by one batch */
@@ -35,7 +35,7 @@ struct ingest_push {
      * the sender should retry. */
     void (*done)(struct ingest_push *push, enum err err);
     /* The remaining field is private to this module. */
-    struct ingest_run *run;
+    struct inflight_push *run;
 };
 
 /* Describes the sender of a batch of log lines. */
@@ -44,15 +44,15 @@ struct ingest_sender {
      * quota */
     struct bytes name;
     /* true if the sender may resend a batch; batches with identical bytes then count as one */
-    bool repeats;
+    bool may_resend;
     /* true if entries with equal stream, timestamp, text and metadata count once, even in different
      * batches; requires `may_resend` */
-    bool merges;
+    bool dedups_entries;
     bool is_own; /* true if the sender is this node itself, whose lines are accepted unchecked */
 };
 
 ERR_CHECKED enum err ingest_start(struct node *node, struct logstore_controller *logs,
-                                  struct ingest **ret_intake);
+                                  struct ingest **ret_ingest);
 /* Stops ingestion and then calls `on_stopped`. May be called on any thread, once all pushes on all
  * edge threads have completed or been cancelled. */
 void ingest_stop(struct ingest *ingest, void (*on_stopped)(void *self), void *self);
@@ -65,9 +65,9 @@ ERR_CHECKED enum err ingest_begin(struct ingest *ingest, struct node_edge *edge,
  * the future, and labels that have too many values; `push->writer` reports the rejections. Call
  * after the protocol decoder has finished without a writer error, and on the decoder's thread,
  * because this function reads the whole batch. */
-void ingest_check(struct ingest_push *push);
-/* Submits the batch for storage, after validating it if ingest_check has not been called. Call on
- * the edge thread. `push->done` is called later. */
+void ingest_validate(struct ingest_push *push);
+/* Submits the batch for storage, after validating it if ingest_validate has not been called. Call
+ * on the edge thread. `push->done` is called later. */
 void ingest_commit(struct ingest_push *push);
 /* Ensures that `push->done` is not called. Call after ingest_begin, either instead of ingest_commit
  * or after it. */
@@ -76,7 +76,7 @@ void ingest_cancel(struct ingest_push *push);
 /* Sets the callback that is called on the controller thread for each batch that this node has
  * ingested and durably stored. NULL removes the callback. `record` has the format of segment.h and
  * is borrowed. */
-void ingest_listen(struct ingest *ingest, void (*taken)(void *self, struct bytes record),
-                   void *self);
+void ingest_set_observer(struct ingest *ingest, void (*taken)(void *self, struct bytes record),
+                         void *self);
 
 #endif

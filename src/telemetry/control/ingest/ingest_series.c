@@ -32,8 +32,8 @@ void ingest_series_done(struct ingest_series *series)
 }
 
 /* Returns the slot that holds the series `key`, or else the free slot in which to insert it. */
-static struct ingest_series_slot *series_slot(const struct ingest_series *series,
-                                              struct ingest_series_slot key)
+static struct ingest_series_slot *find_series_slot(const struct ingest_series *series,
+                                                   struct ingest_series_slot key)
 {
     for (size_t at = key.hash >> 1;; at++) {
         struct ingest_series_slot *slot = &series->slots[at & (series->slot_count - 1)];
@@ -46,7 +46,7 @@ static struct ingest_series_slot *series_slot(const struct ingest_series *series
 
 /* Moves the series to a table with `slot_count` slots. If `ends_period` is set, only the series of
  * the period that ends are kept. */
-static void rebuild_series(struct ingest_series *series, size_t slot_count, bool ends_period)
+static void rehash_series_table(struct ingest_series *series, size_t slot_count, bool ends_period)
 {
     struct ingest_series_slot *old = series->slots;
     const size_t old_count = series->slot_count;
@@ -60,13 +60,13 @@ static void rebuild_series(struct ingest_series *series, size_t slot_count, bool
             series->used--;
         } else if (slot.hash != 0) {
             slot.is_recent = slot.is_recent && !ends_period;
-            *series_slot(series, slot) = slot;
+            *find_series_slot(series, slot) = slot;
         }
     }
     mem_free(old);
 }
 
-static void prepare_series(struct ingest_series *series, clk_ms period)
+static void age_and_grow_table(struct ingest_series *series, clk_ms period)
 {
     if (period > series->period + 1) {
         ingest_series_done(series);
@@ -74,19 +74,19 @@ static void prepare_series(struct ingest_series *series, clk_ms period)
     if (series->counts == NULL) {
         series->counts = mem_alloc(sizeof(*series->counts));
         series->period = period;
-        rebuild_series(series, SLOTS_FIRST, false);
+        rehash_series_table(series, SLOTS_FIRST, false);
     }
     if (period > series->period) {
         series->period = period;
-        rebuild_series(series, series->slot_count, true);
+        rehash_series_table(series, series->slot_count, true);
     }
     if (4 * series->used >= 3 * series->slot_count) {
-        rebuild_series(series, 2 * series->slot_count, false);
+        rehash_series_table(series, 2 * series->slot_count, false);
     }
 }
 
-static enum err refuse_series(struct bytes labels, const char *owner, uint32_t count,
-                              struct err_note *why)
+static enum err series_limit_error(struct bytes labels, const char *owner, uint32_t count,
+                                   struct err_note *why)
 {
     struct bytes name = labels_get(labels, LABEL_METRIC);
     struct bytes job = labels_get(labels, BYTES_LITERAL("job"));
@@ -101,22 +101,22 @@ static enum err refuse_series(struct bytes labels, const char *owner, uint32_t c
 enum err ingest_series_admit(struct ingest_series *series, uint64_t sender, struct bytes labels,
                              clk_ms now_ms, struct err_note *why)
 {
-    prepare_series(series, now_ms / INGEST_SERIES_PERIOD_MS);
+    age_and_grow_table(series, now_ms / INGEST_SERIES_PERIOD_MS);
     const struct hash_seed seed = {series->seed.k0 ^ sender, series->seed.k1};
     const struct ingest_series_slot key = {
         .hash = (uint32_t)hash_bytes(seed, labels) | 1,
         .job = (uint16_t)hash_bytes(seed, labels_get(labels, BYTES_LITERAL("job"))),
         .sender = sender & ((1u << SENDER_BITS) - 1),
         .is_recent = true};
-    struct ingest_series_slot *slot = series_slot(series, key);
+    struct ingest_series_slot *slot = find_series_slot(series, key);
     if (slot->hash == 0) {
         uint32_t *of_job = &series->counts->of_job[key.job];
         uint32_t *of_sender = &series->counts->of_sender[key.sender];
         if (*of_job >= INGEST_SERIES_OF_JOB_MAX) {
-            return refuse_series(labels, "job", *of_job, why);
+            return series_limit_error(labels, "job", *of_job, why);
         }
         if (*of_sender + series->used >= INGEST_SERIES_MAX) {
-            return refuse_series(labels, "sender", *of_sender, why);
+            return series_limit_error(labels, "sender", *of_sender, why);
         }
         ++*of_job;
         ++*of_sender;

@@ -12,15 +12,15 @@ enum {
 };
 
 /* A kept entry, as offsets in the compacted batch. */
-struct unique_slot {
+struct dedup_slot {
     uint32_t stream_at;
     uint32_t line_at; /* 0 if the slot is free */
 };
 
-struct unique {
+struct batch_dedup {
     uint8_t *batch;
     size_t len; /* bytes of the compacted batch so far */
-    struct unique_slot *slots;
+    struct dedup_slot *slots;
     size_t slot_count;
     uint64_t seed;
     /* The fields below describe the current stream. */
@@ -29,7 +29,7 @@ struct unique {
     uint32_t labels_crc;
 };
 
-static void unique_keep(struct unique *self, struct bytes bytes)
+static void dedup_keep_bytes(struct batch_dedup *self, struct bytes bytes)
 {
     if (bytes.data != self->batch + self->len) {
         memmove(self->batch + self->len, bytes.data, bytes.len);
@@ -39,13 +39,13 @@ static void unique_keep(struct unique *self, struct bytes bytes)
 
 /* Returns whether the encoded line is new in the current stream, and then records it as the next
  * line to keep. Lines and labels have length prefixes, so equal leading bytes mean equal values. */
-static bool unique_add(struct unique *self, struct bytes line)
+static bool dedup_record_if_new(struct batch_dedup *self, struct bytes line)
 {
     const uint64_t hash = hash_u64(self->seed ^ crc32c(self->labels_crc, line.data, line.len));
     for (size_t i = 0; i < UNIQUE_PROBES_MAX; i++) {
-        struct unique_slot *slot = &self->slots[(hash + i) % self->slot_count];
+        struct dedup_slot *slot = &self->slots[(hash + i) % self->slot_count];
         if (slot->line_at == 0) {
-            *slot = (struct unique_slot){(uint32_t)self->stream_at, (uint32_t)self->len};
+            *slot = (struct dedup_slot){(uint32_t)self->stream_at, (uint32_t)self->len};
             break;
         }
         if (memcmp(self->batch + slot->line_at, line.data, line.len) == 0 &&
@@ -58,27 +58,27 @@ static bool unique_add(struct unique *self, struct bytes line)
 }
 
 /* `head` is the stream's labels and the size of its lines. */
-static void unique_stream(struct unique *self, struct bytes head, struct bytes lines)
+static void dedup_stream(struct batch_dedup *self, struct bytes head, struct bytes lines)
 {
     self->stream_at = self->len;
     self->labels_len = head.len - sizeof(uint32_t);
     self->labels_crc = crc32c(0, head.data, self->labels_len);
-    unique_keep(self, head);
+    dedup_keep_bytes(self, head);
     const size_t lines_at = self->len;
     struct line line;
     for (const uint8_t *at = lines.data; batch_next_line(&lines, &line); at = lines.data) {
         const struct bytes encoded = bytes_of(at, (size_t)(lines.data - at));
-        if (unique_add(self, encoded)) {
-            unique_keep(self, encoded);
+        if (dedup_record_if_new(self, encoded)) {
+            dedup_keep_bytes(self, encoded);
         }
     }
     put_u32(self->batch + lines_at - sizeof(uint32_t), (uint32_t)(self->len - lines_at));
     self->len = self->len > lines_at ? self->len : self->stream_at;
 }
 
-size_t ingest_unique(uint8_t *batch, size_t size, uint32_t lines, struct hash_seed seed)
+size_t ingest_dedup_batch(uint8_t *batch, size_t size, uint32_t lines, struct hash_seed seed)
 {
-    struct unique self = {.slot_count = 2 * (size_t)lines + 1, .seed = seed.k0};
+    struct batch_dedup self = {.slot_count = 2 * (size_t)lines + 1, .seed = seed.k0};
     self.batch = batch;
     self.slots = mem_alloc_array(self.slot_count, sizeof(*self.slots));
     struct bytes rest = bytes_of(batch, size);
@@ -86,7 +86,7 @@ size_t ingest_unique(uint8_t *batch, size_t size, uint32_t lines, struct hash_se
     struct bytes of_stream;
     for (const uint8_t *at = rest.data; batch_next_stream(&rest, &labels, &of_stream);
          at = rest.data) {
-        unique_stream(&self, bytes_of(at, (size_t)(of_stream.data - at)), of_stream);
+        dedup_stream(&self, bytes_of(at, (size_t)(of_stream.data - at)), of_stream);
     }
     mem_free(self.slots);
     return self.len;

@@ -8,6 +8,6 @@
 /* Keeps the first of the entries that are equal in stream, timestamp, text and metadata. `batch` is
  * the output of a batch writer, with `lines` lines, and is compacted in place. Returns its new
  * size. */
-size_t ingest_unique(uint8_t *batch, size_t size, uint32_t lines, struct hash_seed seed);
+size_t ingest_dedup_batch(uint8_t *batch, size_t size, uint32_t lines, struct hash_seed seed);
 
 #endif

@@ -10,7 +10,7 @@ enum {
 };
 
 /* A hash table slot for either a label name of a service, or a value of such a label. */
-struct ingest_known {
+struct ingest_value_slot {
     uint64_t hash; /* 0 if the slot is free */
     /* number of distinct values: of this label or, in the slot of a service name, of all labels of
      * that service */
@@ -19,7 +19,7 @@ struct ingest_known {
 
 /* What one sender of spans has added in the current hour. Senders whose hashes collide count as
  * one. */
-struct ingest_usage {
+struct ingest_sender_usage {
     uint32_t slots;
     uint32_t services;
 };
@@ -32,7 +32,7 @@ void ingest_values_done(struct ingest_values *values)
 }
 
 /* Returns the slot that holds `hash`, or else the free slot in which to insert it. */
-static struct ingest_known *known_slot(const struct ingest_values *values, uint64_t hash)
+static struct ingest_value_slot *find_value_slot(const struct ingest_values *values, uint64_t hash)
 {
     size_t at = (hash >> 1) & (values->slot_count - 1);
     while (values->slots[at].hash != 0 && values->slots[at].hash != hash) {
@@ -41,18 +41,18 @@ static struct ingest_known *known_slot(const struct ingest_values *values, uint6
     return &values->slots[at];
 }
 
-static void make_room_for_two(struct ingest_values *values)
+static void reserve_two_slots(struct ingest_values *values)
 {
     if (values->used >= INGEST_KNOWN_MAX - 1 || 4 * (values->used + 2) <= 3 * values->slot_count) {
         return;
     }
-    struct ingest_known *old = values->slots;
+    struct ingest_value_slot *old = values->slots;
     const size_t old_count = values->slot_count;
     values->slot_count = old_count > 0 ? 2 * old_count : SLOTS_FIRST;
     values->slots = mem_alloc_array(values->slot_count, sizeof(*old));
     for (size_t i = 0; i < old_count; i++) {
         if (old[i].hash != 0) {
-            *known_slot(values, old[i].hash) = old[i];
+            *find_value_slot(values, old[i].hash) = old[i];
         }
     }
     mem_free(old);
@@ -60,7 +60,7 @@ static void make_room_for_two(struct ingest_values *values)
 
 /* Returns the hash of `text` within a scope; `scope` is the hash of the enclosing service or label
  * name. The result is never 0. */
-static uint64_t hash_within(const struct ingest_values *values, uint64_t scope, struct bytes text)
+static uint64_t hash_in_scope(const struct ingest_values *values, uint64_t scope, struct bytes text)
 {
     return hash_bytes((struct hash_seed){values->seed.k0 ^ scope, values->seed.k1}, text) | 1;
 }
@@ -69,17 +69,17 @@ static uint64_t hash_within(const struct ingest_values *values, uint64_t scope, 
  * label value, or 0 when the service name itself is being recorded. Returns ERR_TOO_LARGE if the
  * label already has `max` other values, ERR_FULL if the service or the whole table has reached its
  * limit, and ERR_REFUSED if the sender has used its share. `sender` is NULL for log lines. */
-static enum err admit_value(struct ingest_values *values, struct ingest_usage *sender,
+static enum err admit_value(struct ingest_values *values, struct ingest_sender_usage *sender,
                             uint64_t service, const struct label *label, uint32_t max)
 {
-    const uint64_t name = hash_within(values, service, label->name);
-    const uint64_t value = hash_within(values, name, label->value);
-    make_room_for_two(values);
-    if (known_slot(values, value)->hash != 0) {
+    const uint64_t name = hash_in_scope(values, service, label->name);
+    const uint64_t value = hash_in_scope(values, name, label->value);
+    reserve_two_slots(values);
+    if (find_value_slot(values, value)->hash != 0) {
         return ERR_OK;
     }
-    struct ingest_known *known = known_slot(values, name);
-    struct ingest_known *owner = service != 0 ? known_slot(values, service) : NULL;
+    struct ingest_value_slot *known = find_value_slot(values, name);
+    struct ingest_value_slot *owner = service != 0 ? find_value_slot(values, service) : NULL;
     if (known->values == max) {
         return ERR_TOO_LARGE;
     }
@@ -100,58 +100,58 @@ static enum err admit_value(struct ingest_values *values, struct ingest_usage *s
         owner->values++;
     }
     values->used += added;
-    *known = (struct ingest_known){name, known->values + 1};
-    known_slot(values, value)->hash = value;
+    *known = (struct ingest_value_slot){name, known->values + 1};
+    find_value_slot(values, value)->hash = value;
     return ERR_OK;
 }
 
-static int shown_size(struct bytes text)
+static int truncated_length(struct bytes text)
 {
     return text.len < SHOWN_MAX ? (int)text.len : SHOWN_MAX;
 }
 
 /* Writes the message for a rejected label to `why`. `err` is the error that admit_value
  * returned. */
-static void word_refused_label(enum err err, struct bytes name, struct bytes service,
-                               struct err_note *why)
+static void describe_label_limit(enum err err, struct bytes name, struct bytes service,
+                                 struct err_note *why)
 {
     if (err == ERR_FULL) {
         (void)err_note_set(why, err,
                            "the labels of service %.*s, or of all services, had too many values "
                            "this hour, so new values are stored as structured metadata: send "
                            "high-cardinality values as structured metadata",
-                           shown_size(service), (const char *)service.data);
+                           truncated_length(service), (const char *)service.data);
     } else {
         (void)err_note_set(
             why, err,
             "the label %.*s of service %.*s reached %d values this hour, so new values are stored "
             "as structured metadata: send this label as structured metadata",
-            shown_size(name), (const char *)name.data, shown_size(service),
+            truncated_length(name), (const char *)name.data, truncated_length(service),
             (const char *)service.data, INGEST_VALUES_MAX);
     }
 }
 
 /* Writes the message for a sender that has used its share. */
-static void word_refused_sender(const struct ingest_values *values,
-                                const struct ingest_usage *sender, struct bytes service,
-                                struct err_note *why)
+static void describe_sender_limit(const struct ingest_values *values,
+                                  const struct ingest_sender_usage *sender, struct bytes service,
+                                  struct err_note *why)
 {
     if (sender->slots + values->used + 2 > INGEST_KNOWN_MAX) {
         (void)err_note_set(why, ERR_REFUSED,
                            "this sender reached its limit of %u label values this hour, so new "
                            "values of service %.*s are stored as structured metadata: send "
                            "high-cardinality values as structured metadata",
-                           sender->slots, shown_size(service), (const char *)service.data);
+                           sender->slots, truncated_length(service), (const char *)service.data);
     } else {
         (void)err_note_set(why, ERR_REFUSED,
                            "this sender reached its limit of %u service names this hour, so %.*s "
                            "is stored as unknown_service: remove IDs from service names",
-                           sender->services, shown_size(service), (const char *)service.data);
+                           sender->services, truncated_length(service), (const char *)service.data);
     }
 }
 
-void ingest_values_judge(struct ingest_values *values, uint64_t sender, struct bytes labels,
-                         clk_ms now_ms, struct ingest_verdict *ret_verdict)
+void ingest_values_admit(struct ingest_values *values, uint64_t sender, struct bytes labels,
+                         clk_ms now_ms, struct ingest_label_split *ret_split)
 {
     if (values->hour != now_ms / INGEST_VALUES_TIME_MS) {
         ingest_values_done(values);
@@ -163,18 +163,17 @@ void ingest_values_judge(struct ingest_values *values, uint64_t sender, struct b
     if (of_spans && values->senders == NULL) {
         values->senders = mem_alloc_array(SENDER_SLOTS, sizeof(*values->senders));
     }
-    struct ingest_usage *usage = of_spans ? &values->senders[sender % SENDER_SLOTS] : NULL;
+    struct ingest_sender_usage *usage = of_spans ? &values->senders[sender % SENDER_SLOTS] : NULL;
     struct label label = {of_spans ? LABEL_SPAN : LABEL_SERVICE, service};
-    const uint64_t scope = hash_within(values, hash_within(values, 0, label.name), service);
+    const uint64_t scope = hash_in_scope(values, hash_in_scope(values, 0, label.name), service);
     const enum err of_service = admit_value(values, usage, 0, &label, INGEST_SERVICES_MAX);
-    ret_verdict->kept_count = ret_verdict->refused_count = 0;
+    ret_split->kept_count = ret_split->refused_count = 0;
     if (of_service != ERR_OK) {
-        ret_verdict->kept[ret_verdict->kept_count++] =
-            (struct label){LABEL_SERVICE, BATCH_NO_SERVICE};
+        ret_split->kept[ret_split->kept_count++] = (struct label){LABEL_SERVICE, BATCH_NO_SERVICE};
     }
     while (labels_next(&labels, &label)) {
-        CHECK(ret_verdict->kept_count <= BATCH_LABELS_MAX &&
-              ret_verdict->refused_count <= BATCH_LABELS_MAX);
+        CHECK(ret_split->kept_count <= BATCH_LABELS_MAX &&
+              ret_split->refused_count <= BATCH_LABELS_MAX);
         /* Without their marker, spans would turn into log lines. */
         const enum err err = bytes_eq(label.name, LABEL_SPAN) ? ERR_OK
                              : of_service != ERR_OK           ? ERR_FULL
@@ -182,15 +181,15 @@ void ingest_values_judge(struct ingest_values *values, uint64_t sender, struct b
                                  ? ERR_OK
                                  : admit_value(values, usage, scope, &label, INGEST_VALUES_MAX);
         if (err == ERR_OK) {
-            ret_verdict->kept[ret_verdict->kept_count++] = label;
+            ret_split->kept[ret_split->kept_count++] = label;
             continue;
         }
-        if (ret_verdict->refused_count == 0 && usage != NULL &&
+        if (ret_split->refused_count == 0 && usage != NULL &&
             (of_service == ERR_REFUSED || err == ERR_REFUSED)) {
-            word_refused_sender(values, usage, service, &ret_verdict->why);
-        } else if (ret_verdict->refused_count == 0) {
-            word_refused_label(err, label.name, service, &ret_verdict->why);
+            describe_sender_limit(values, usage, service, &ret_split->why);
+        } else if (ret_split->refused_count == 0) {
+            describe_label_limit(err, label.name, service, &ret_split->why);
         }
-        ret_verdict->refused[ret_verdict->refused_count++] = label;
+        ret_split->refused[ret_split->refused_count++] = label;
     }
 }

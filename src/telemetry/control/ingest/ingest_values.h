@@ -29,8 +29,8 @@ enum {
 struct ingest_values {
     struct hash_seed seed;
     clk_ms hour;
-    struct ingest_usage *senders; /* indexed by the low bits of the sender's hash */
-    struct ingest_known *slots;
+    struct ingest_sender_usage *senders; /* indexed by the low bits of the sender's hash */
+    struct ingest_value_slot *slots;
     size_t slot_count; /* always a power of two */
     size_t used;
 };
@@ -39,7 +39,7 @@ void ingest_values_done(struct ingest_values *values);
 
 /* A stream's labels, divided into the accepted and the rejected labels. The label bytes are
  * borrowed. */
-struct ingest_verdict {
+struct ingest_label_split {
     struct label kept[BATCH_LABELS_MAX + 1];
     size_t kept_count;
     struct label refused[BATCH_LABELS_MAX + 1];
@@ -50,7 +50,7 @@ struct ingest_verdict {
 /* Counts the label values of one stream of a batch, and decides which labels are accepted. If the
  * stream's service would exceed the limit on the number of services, all its labels are
  * rejected. `sender` is the hash of the sender's name. */
-void ingest_values_judge(struct ingest_values *values, uint64_t sender, struct bytes labels,
-                         clk_ms now_ms, struct ingest_verdict *ret_verdict);
+void ingest_values_admit(struct ingest_values *values, uint64_t sender, struct bytes labels,
+                         clk_ms now_ms, struct ingest_label_split *ret_split);
 
 #endif

@@ -218,7 +218,7 @@ static void read_push(struct job *job)
     push->err = err;
     buf_done(&push->body);
     if (push->err == ERR_OK) {
-        ingest_check(&push->ingest);
+        ingest_validate(&push->ingest);
     }
 }
 
@@ -407,8 +407,8 @@ static void begin_push(const struct web_ask *ask, enum otlp_signal signal, loki_
     push->until = loop_now(request->server->loop) + PUSH_BODY_TIME;
     push->sender =
         (struct ingest_sender){.name = sender_name(ask),
-                               .repeats = true,
-                               .merges = bytes_eq_str(request->path, "/loki/api/v1/push")};
+                               .may_resend = true,
+                               .dedups_entries = bytes_eq_str(request->path, "/loki/api/v1/push")};
     push->held =
         &push->frontend
              ->held[crc32c(0, push->sender.name.data, push->sender.name.len) % LOKI_SENDERS];

@@ -13,8 +13,8 @@
 static enum err admit_set(struct ingest_values *values, struct bytes labels, clk_ms now_ms,
                           struct err_note *note)
 {
-    struct ingest_verdict verdict;
-    ingest_values_judge(values, 0, labels, now_ms, &verdict);
+    struct ingest_label_split verdict;
+    ingest_values_admit(values, 0, labels, now_ms, &verdict);
     assert_int_equal(verdict.kept_count + verdict.refused_count,
                      2 + (bytes_eq(verdict.kept[0].value, BATCH_NO_SERVICE) ? 1 : 0));
     return verdict.refused_count == 0 ? ERR_OK

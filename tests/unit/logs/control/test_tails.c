@@ -46,7 +46,7 @@ static void do_push(void *self)
 {
     static char text[LONG_LINE + 1];
     struct pushing *pushing = self;
-    const struct ingest_sender sender = {.name = BYTES_LITERAL("test"), .repeats = true};
+    const struct ingest_sender sender = {.name = BYTES_LITERAL("test"), .may_resend = true};
     CHECK(ingest_begin(parts[pushing->node].ingest, node_edge_at(cluster.nodes[pushing->node], 0),
                        &sender, &pushing->push) == ERR_OK);
     struct label labels[] = {{BYTES_LITERAL("app"), bytes_of_str(pushing->app)}};

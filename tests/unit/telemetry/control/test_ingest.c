@@ -22,7 +22,7 @@ static void on_pushed(struct ingest_push *push, enum err err)
 static enum err begin(struct ingest_push *push, const char *name)
 {
     const struct ingest_sender sender = {
-        .name = bytes_of_str(name), .repeats = true, .is_own = strcmp(name, "node") == 0};
+        .name = bytes_of_str(name), .may_resend = true, .is_own = strcmp(name, "node") == 0};
     push->done = on_pushed;
     return ingest_begin(parts.ingest, node_edge_at(cluster.nodes[0], 0), &sender, push);
 }
@@ -308,7 +308,7 @@ static struct err_note push_span_services(const char *sender, unsigned count)
         batch_stream_as_is(&push.writer, list, COUNT_OF(list));
         batch_line(&push.writer, now, BYTES_LITERAL("{}"), NULL, 0);
     }
-    ingest_check(&push);
+    ingest_validate(&push);
     ingest_cancel(&push);
     return push.writer.why;
 }
@@ -326,7 +326,7 @@ static void too_many_services_in_spans_keep_the_marker_and_spare_the_logs(void *
 {
     (void)state;
     struct ingest_values values = {0};
-    struct ingest_verdict verdict;
+    struct ingest_label_split verdict;
     struct buf labels;
     buf_init(&labels, BATCH_LABELS_BYTES_MAX);
     for (uint32_t i = 0; i <= INGEST_SERVICES_MAX; i++) {
@@ -334,14 +334,14 @@ static void too_many_services_in_spans_keep_the_marker_and_spare_the_logs(void *
                                {LABEL_SERVICE, bytes_of(&i, sizeof(i))}};
         buf_clear(&labels);
         assert_int_equal(labels_encode(list, COUNT_OF(list), &labels), ERR_OK);
-        ingest_values_judge(&values, 0, buf_bytes(&labels), 0, &verdict);
+        ingest_values_admit(&values, 0, buf_bytes(&labels), 0, &verdict);
     }
     assert_true(verdict.refused_count == 1 && bytes_eq(verdict.refused[0].name, LABEL_SERVICE));
     assert_true(verdict.kept_count == 2 && bytes_eq(verdict.kept[1].name, LABEL_SPAN));
     struct label of_logs = {LABEL_SERVICE, BYTES_LITERAL("web")};
     buf_clear(&labels);
     assert_int_equal(labels_encode(&of_logs, 1, &labels), ERR_OK);
-    ingest_values_judge(&values, 0, buf_bytes(&labels), 0, &verdict);
+    ingest_values_admit(&values, 0, buf_bytes(&labels), 0, &verdict);
     assert_int_equal(verdict.refused_count, 0);
     ingest_values_done(&values);
     buf_done(&labels);
