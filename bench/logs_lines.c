@@ -197,7 +197,7 @@ static void begin_request(struct rnd *rnd, struct lines_stream *stream)
     }
 }
 
-struct line lines_next(struct lines_source *source, struct lines_stream *stream)
+struct log_entry lines_next(struct lines_source *source, struct lines_stream *stream)
 {
     if (*stream->story == NULL) {
         begin_request(&source->rnd, stream);
@@ -221,7 +221,7 @@ struct line lines_next(struct lines_source *source, struct lines_stream *stream)
         to = put_field(to, field[1], &source->rnd, stream);
         form = field + 2;
     }
-    return (struct line){.time =
-                             stream->now_ns - stream->now_ns % services[stream->service].unit_ns,
-                         .text = bytes_of(source->text, (size_t)(to - source->text))};
+    return (struct log_entry){.time = stream->now_ns -
+                                      stream->now_ns % services[stream->service].unit_ns,
+                              .text = bytes_of(source->text, (size_t)(to - source->text))};
 }

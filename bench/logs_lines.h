@@ -40,7 +40,7 @@ struct lines_source {
 /* All streams together write about 1 GB in an hour from then on. */
 void lines_source_init(struct lines_source *source, uint64_t seed, int64_t from_ns);
 /* Its text is borrowed until the next call. */
-struct line lines_next(struct lines_source *source, struct lines_stream *stream);
+struct log_entry lines_next(struct lines_source *source, struct lines_stream *stream);
 
 /* Each returns the end of what it has written. */
 uint8_t *lines_put_text(uint8_t *to, const char *text);

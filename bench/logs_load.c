@@ -34,9 +34,9 @@ static struct {
     uint8_t packed[2 * BODY_BYTES];
 } load = {.fd = -1};
 
-static struct line next_line(struct lines_stream *stream)
+static struct log_entry next_line(struct lines_stream *stream)
 {
-    const struct line line = lines_next(&load.source, stream);
+    const struct log_entry line = lines_next(&load.source, stream);
     load.bytes += line.text.len;
     load.lines++;
     load.newest = line.time > load.newest ? line.time : load.newest;
@@ -80,7 +80,7 @@ static struct bytes json_push(struct lines_stream *streams)
         to = put_labels(lines_put_text(to, "{\"stream\":"), &streams[service], true);
         to = lines_put_text(to, ",\"values\":[");
         for (size_t i = 0; i < LINES_PER_STREAM; i++) {
-            const struct line line = next_line(&streams[service]);
+            const struct log_entry line = next_line(&streams[service]);
             to = lines_put_number(lines_put_text(to, "[\""), (uint64_t)line.time, 1);
             to = lines_put_text(put_escaped(lines_put_text(to, "\",\""), line.text), "\"],");
         }
@@ -113,7 +113,7 @@ static struct bytes protobuf_push(struct lines_stream *streams)
         uint8_t *end = put_labels(entry, &streams[service], false);
         uint8_t *stream = put_message(load.packed, 1, entry, end);
         for (size_t i = 0; i < LINES_PER_STREAM; i++) {
-            const struct line line = next_line(&streams[service]);
+            const struct log_entry line = next_line(&streams[service]);
             uint8_t time[24];
             end = put_field(time, 1 << 3, (uint64_t)line.time / 1000000000);
             end = put_field(end, 2 << 3, (uint64_t)line.time % 1000000000);

@@ -70,10 +70,10 @@ static void write_services(bool is_single)
             struct lines_stream *stream =
                 &bench.source.streams[push % LINES_HOSTS][i / LINES_PER_STREAM];
             if (is_single || i % LINES_PER_STREAM == 0) {
-                batch_stream(&bench.writer, stream->labels, LINES_LABELS);
+                batch_begin_stream(&bench.writer, stream->labels, LINES_LABELS);
             }
-            const struct line line = lines_next(&bench.source, stream);
-            batch_line(&bench.writer, line.time, line.text, NULL, 0);
+            const struct log_entry line = lines_next(&bench.source, stream);
+            batch_add_line(&bench.writer, line.time, line.text, NULL, 0);
             if (is_single || i + 1 == LINES_SERVICES * LINES_PER_STREAM) {
                 end_batch();
             }
@@ -95,9 +95,9 @@ static void write_samples(void)
         struct label labels[] = {{LABEL_METRIC, bytes_of_str(name)},
                                  {BYTES_LITERAL("instance"), bytes_of_str(instance)},
                                  {BYTES_LITERAL("job"), BYTES_LITERAL("shop")}};
-        batch_stream_as_is(&bench.writer, labels, 3);
-        batch_line(&bench.writer, START_NS + i / 500 * INT64_C(375000000), bytes_of_str(value),
-                   NULL, 0);
+        batch_begin_stream_as_is(&bench.writer, labels, 3);
+        batch_add_line(&bench.writer, START_NS + i / 500 * INT64_C(375000000), bytes_of_str(value),
+                       NULL, 0);
         if (i % 500 == 499) {
             end_batch();
         }
@@ -108,11 +108,11 @@ static void write_file(const char *path)
 {
     FILE *file = fopen(path, "re");
     CHECK(file != NULL);
-    batch_stream(&bench.writer, &(struct label){LABEL_SERVICE, bytes_of_str(path)}, 1);
+    batch_begin_stream(&bench.writer, &(struct label){LABEL_SERVICE, bytes_of_str(path)}, 1);
     static char text[BATCH_TEXT_MAX];
     for (int64_t time = START_NS; fgets(text, sizeof(text), file) != NULL;) {
         time += (int64_t)rnd_below(&bench.source.rnd, 40) * 1000000;
-        batch_line(&bench.writer, time, bytes_of(text, strcspn(text, "\r\n")), NULL, 0);
+        batch_add_line(&bench.writer, time, bytes_of(text, strcspn(text, "\r\n")), NULL, 0);
     }
     (void)fclose(file);
     end_batch();

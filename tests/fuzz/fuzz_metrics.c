@@ -23,7 +23,7 @@ static void check_samples(const struct batch_writer *writer)
             CHECK(label_name_is_valid(label.name));
         }
         CHECK(label_count <= BATCH_LABELS_MAX + 1);
-        for (struct line line; batch_next_line(&lines, &line); count++) {
+        for (struct log_entry line; batch_next_line(&lines, &line); count++) {
             double value = 0;
             CHECK(logql_read_sample(line.text, &value) && line.metadata.len == 0);
         }

@@ -53,15 +53,17 @@ static void write_segment(struct buf *to)
         batch_writer_init(&writer, to);
         for (int i = 0; i < 4; i++) {
             struct label label = {LABEL_SERVICE, bytes_of_str(i <= batch ? "shop" : "stock")};
-            batch_stream(&writer, &label, 1);
+            batch_begin_stream(&writer, &label, 1);
             label = (struct label){BYTES_LITERAL("trace"), bytes_of("abcd", (size_t)i)};
-            batch_line(&writer, INT64_C(1000) * (9 - i + batch), bytes_of_str(texts[i]), &label, 1);
+            batch_add_line(&writer, INT64_C(1000) * (9 - i + batch), bytes_of_str(texts[i]), &label,
+                           1);
         }
         for (size_t i = 1; i < 4; i++) {
             uint8_t sample[SAMPLE_BYTES];
-            batch_stream_as_is(&writer, &(struct label){LABEL_METRIC, bytes_of("m_up", i)}, 1);
-            batch_line(&writer, INT64_C(1000) * batch, sample_encode(batch / (double)i, sample),
-                       NULL, 0);
+            batch_begin_stream_as_is(&writer, &(struct label){LABEL_METRIC, bytes_of("m_up", i)},
+                                     1);
+            batch_add_line(&writer, INT64_C(1000) * batch, sample_encode(batch / (double)i, sample),
+                           NULL, 0);
         }
         segment_record_finish(to->data + start, to->len - start, (struct bytes){0});
     }
@@ -163,7 +165,7 @@ static bool sum_stream(struct part_scan *scan, const struct part_stream *stream)
 static enum err sum_line(struct part_scan *scan, const struct part_line *given)
 {
     struct sum *sum = (void *)scan;
-    const struct line *line = &given->line;
+    const struct log_entry *line = &given->line;
     CHECK(line->time >= 0 && line->text.len <= BATCH_TEXT_MAX);
     CHECK(line->metadata.len <= BATCH_METADATA_BYTES_MAX);
     uint32_t crc = crc32c((uint32_t)line->time, given->id, BATCH_ID_BYTES);

@@ -31,7 +31,8 @@ static void check_hints(struct part_hints hints, struct bytes text)
     }
 }
 
-static void check_alone(const struct logql_log *log, const struct line *line, struct label label)
+static void check_alone(const struct logql_log *log, const struct log_entry *line,
+                        struct label label)
 {
     const struct logql_matcher name = {.name = label.name};
     const struct logql_grouping grouping = {.names = &name};
@@ -45,7 +46,7 @@ static void check_alone(const struct logql_log *log, const struct line *line, st
     logql_pipeline_free(pipeline);
 }
 
-static void run(const struct logql_log *log, const struct line *line)
+static void run(const struct logql_log *log, const struct log_entry *line)
 {
     struct err_note note = {{0}};
     struct logql_pipeline *pipeline = NULL;
@@ -73,8 +74,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct bytes all = bytes_of(data, size);
     struct bytes stages = bytes_of(data, bytes_find(all, 0));
-    const struct line line = {1700000000123456789,
-                              bytes_from(all, stages.len + (stages.len < size)), METADATA};
+    const struct log_entry line = {1700000000123456789,
+                                   bytes_from(all, stages.len + (stages.len < size)), METADATA};
     struct buf text;
     struct arena arena;
     struct logql_query query;

@@ -26,7 +26,7 @@ static void check_batch(const struct batch_writer *writer, struct bytes label_of
     uint32_t count = 0;
     for (struct bytes labels, lines; batch_next_stream(&batch, &labels, &lines);) {
         CHECK(labels_get(labels, label_of_all).len > 0);
-        for (struct line line; batch_next_line(&lines, &line); count++) {
+        for (struct log_entry line; batch_next_line(&lines, &line); count++) {
             for (struct label label; labels_next(&line.metadata, &label);) {
                 CHECK(label_name_is_valid(label.name));
             }
@@ -103,7 +103,7 @@ static enum err read_syslog(struct bytes stream, struct batch_writer *to, struct
     write_stream(stream, 1, &again);
     CHECK(bytes_eq(buf_bytes(to->to), buf_bytes(&other)));
     buf_done(&other);
-    return batch_outcome(to, note);
+    return batch_writer_error(to, note);
 }
 
 static enum err read_samples(struct bytes text, struct batch_writer *to, struct err_note *note)

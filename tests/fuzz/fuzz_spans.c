@@ -10,7 +10,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 #define NOW_NS INT64_C(1798761600000000000)
 
-static void check_span(const struct line *line)
+static void check_span(const struct log_entry *line)
 {
     const size_t parent = labels_get(line->metadata, SPAN_PARENT_ID).len;
     CHECK(labels_get(line->metadata, SPAN_TRACE_ID).len == 2 * SPAN_TRACE_ID_BYTES);
@@ -33,7 +33,7 @@ static void check_batch(const struct batch_writer *writer)
     uint32_t count = 0;
     for (struct bytes labels, lines; batch_next_stream(&batch, &labels, &lines);) {
         CHECK(labels_get(labels, LABEL_SPAN).len > 0 && labels_get(labels, LABEL_SERVICE).len > 0);
-        for (struct line line; batch_next_line(&lines, &line); count++) {
+        for (struct log_entry line; batch_next_line(&lines, &line); count++) {
             check_span(&line);
         }
     }

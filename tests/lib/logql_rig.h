@@ -7,7 +7,7 @@
 
 struct logql_rig_line {
     struct bytes labels;
-    struct line line;
+    struct log_entry line;
 };
 
 struct logql_rig {

@@ -55,10 +55,10 @@ void push_batch(struct node *node)
     batch->date = batch->time + date_step_ns();
     batch->lines = (uint32_t)(one_in(25) ? draw(60, 130) : draw(1, 8));
     batch_writer_init(&writer, &batch->record);
-    batch_stream(&writer, &label, 1);
+    batch_begin_stream(&writer, &label, 1);
     for (uint32_t line = 0; line < batch->lines; line++) {
         batch_text(number, line, &text);
-        batch_line(&writer, batch->date + line, buf_bytes(&text), NULL, 0);
+        batch_add_line(&writer, batch->date + line, buf_bytes(&text), NULL, 0);
     }
     CHECK(writer.err == ERR_OK && writer.lines == batch->lines);
     segment_record_finish(batch->record.data, batch->record.len, bytes_of(NULL, 0));

@@ -41,8 +41,8 @@ void alert_history_add(const struct guard *guard, const char *event, const struc
     write_history_entry(guard, event, alert, detail, &out);
     if (out.err == ERR_OK &&
         ingest_begin(guard->rules->ingest, controller->edge, &sender, &push) == ERR_OK) {
-        batch_stream(&push.writer, labels, COUNT_OF(labels));
-        batch_line(&push.writer, (int64_t)CLK_MS(clk_wall_ms()), buf_bytes(&line), NULL, 0);
+        batch_begin_stream(&push.writer, labels, COUNT_OF(labels));
+        batch_add_line(&push.writer, (int64_t)CLK_MS(clk_wall_ms()), buf_bytes(&line), NULL, 0);
         ingest_commit(&push);
         ingest_cancel(&push); /* cancels only the callback */
     }

@@ -155,8 +155,9 @@ static bool write_piece_line(void *context, const struct shim_line *line)
     }
     if (line->stream == writing->stream) {
         memcpy(metadata, writing->metadata, sizeof(metadata));
-        batch_line(&writing->piece->push.writer, (int64_t)line->unix_ns - writing->piece->skew_ns,
-                   line->text, metadata, writing->count);
+        batch_add_line(&writing->piece->push.writer,
+                       (int64_t)line->unix_ns - writing->piece->skew_ns, line->text, metadata,
+                       writing->count);
     }
     return true;
 }
@@ -185,7 +186,7 @@ static bool write_piece_stream(struct output_piece *piece, enum shim_stream stre
         {BYTES_LITERAL("stream"), bytes_of_str(stream == SHIM_STDOUT ? "stdout" : "stderr")},
         {BYTES_LITERAL("test"),
          bytes_of_str(is_test ? fleet_role_name(output->role, output->task) : "")}};
-    batch_stream(&piece->push.writer, labels, COUNT_OF(labels));
+    batch_begin_stream(&piece->push.writer, labels, COUNT_OF(labels));
     return shim_read(output->shim, output->sent, write_piece_line, &writing) >= piece->end;
 }
 

@@ -76,7 +76,7 @@ static void begin_stream(struct journal *journal, struct bytes service, bool is_
         {LABEL_SERVICE, service},
         {BYTES_LITERAL("node"), bytes_of_str(node_config(journal->node)->name)},
         LABEL_PACKED};
-    batch_stream_as_is(&journal->push.writer, labels, COUNT_OF(labels) - (is_packed ? 0 : 1));
+    batch_begin_stream_as_is(&journal->push.writer, labels, COUNT_OF(labels) - (is_packed ? 0 : 1));
 }
 
 static void write_events(struct journal *journal, struct bytes lines)
@@ -90,8 +90,8 @@ static void write_events(struct journal *journal, struct bytes lines)
         time = text_parse_utc_ns(bytes_of(line.data, STAMP_BYTES), &stamp) == ERR_OK ? stamp : time;
         /* An event is stored without its leading timestamp, because every log viewer shows the time
          * anyway. */
-        batch_line(&journal->push.writer, (int64_t)time, bytes_from(line, STAMP_BYTES + 1), NULL,
-                   0);
+        batch_add_line(&journal->push.writer, (int64_t)time, bytes_from(line, STAMP_BYTES + 1),
+                       NULL, 0);
     }
 }
 
@@ -101,7 +101,7 @@ static void write_packs(struct journal *journal, struct bytes packs)
     begin_stream(journal, REQUESTS_SERVICE, true);
     for (struct request_pack pack; request_pack_next(&packs, &pack);) {
         const uint32_t before = writer->lines;
-        batch_line(writer, (int64_t)CLK_MS(pack.time_ms), pack.whole, NULL, 0);
+        batch_add_line(writer, (int64_t)CLK_MS(pack.time_ms), pack.whole, NULL, 0);
         /* The metrics count entries, not packs. */
         *(writer->lines > before ? &writer->lines : &writer->refused) += pack.count - 1;
     }
@@ -115,8 +115,8 @@ static void write_rendered(struct journal *journal, struct bytes packs)
     for (struct request_pack pack; request_pack_next(&packs, &pack);) {
         struct request_cursor cursor;
         for (request_cursor_init(&cursor, &pack); request_cursor_next(&cursor);) {
-            batch_line(&journal->push.writer, (int64_t)CLK_MS(pack.time_ms),
-                       request_line_render(&cursor.entry, room), NULL, 0);
+            batch_add_line(&journal->push.writer, (int64_t)CLK_MS(pack.time_ms),
+                           request_line_render(&cursor.entry, room), NULL, 0);
         }
     }
 }

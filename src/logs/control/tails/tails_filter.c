@@ -128,10 +128,10 @@ static void feed_peer(struct tails *tails, struct tails_peer *peer, const struct
     struct bytes labels;
     struct bytes lines;
     for (struct bytes rest = batch_of_piece(piece); batch_next_stream(&rest, &labels, &lines);) {
-        lines.len = feed_wants(&peer->feed, labels_shown(labels)) ? lines.len : 0;
+        lines.len = feed_wants(&peer->feed, labels_without_pack_mark(labels)) ? lines.len : 0;
         while (lines.len > 0) {
             struct bytes some = lines;
-            struct line line;
+            struct log_entry line;
             do {
                 bool is_one = batch_next_line(&lines, &line);
                 CHECK(is_one); /* Cannot fail, because this node wrote the batch. */
@@ -208,7 +208,7 @@ static bool sift_goes_on(const struct tail_maker *maker, struct err_note *note)
     return !progress_is_canceled(&sift->job.progress);
 }
 
-static void sift_one(struct tail_maker *maker, struct bytes labels, const struct line *line,
+static void sift_one(struct tail_maker *maker, struct bytes labels, const struct log_entry *line,
                      struct err_note *note)
 {
     struct logql_pipeline_out out;
@@ -224,7 +224,7 @@ static void sift_one(struct tail_maker *maker, struct bytes labels, const struct
     maker->query->spent += sift_charge(maker->tails->sift);
 }
 
-static void sift_pack(struct tail_maker *maker, struct bytes labels, struct line line,
+static void sift_pack(struct tail_maker *maker, struct bytes labels, struct log_entry line,
                       struct err_note *note)
 {
     uint8_t room[REQUEST_LINE_BYTES_MAX];
@@ -246,9 +246,9 @@ static void sift_lines(struct tail_maker *maker, struct bytes labels, struct byt
                        struct err_note *note)
 {
     const bool is_packed = labels_are_packed(labels);
-    for (struct line line; batch_next_line(&lines, &line) && sift_goes_on(maker, note);) {
+    for (struct log_entry line; batch_next_line(&lines, &line) && sift_goes_on(maker, note);) {
         if (is_packed) {
-            sift_pack(maker, labels_shown(labels), line, note);
+            sift_pack(maker, labels_without_pack_mark(labels), line, note);
         } else {
             sift_one(maker, labels, &line, note);
         }
@@ -264,7 +264,7 @@ static void sift_for_query(struct tail_maker *maker, const struct tails_piece *p
     logql_pipeline_heed(maker->query->pipeline, &maker->tails->sift->job.progress);
     for (struct bytes rest = batch_of_piece(piece);
          batch_next_stream(&rest, &labels, &lines) && sift_goes_on(maker, &note);) {
-        if (logql_pipeline_selects(maker->query->pipeline, labels_shown(labels)) &&
+        if (logql_pipeline_selects(maker->query->pipeline, labels_without_pack_mark(labels)) &&
             !piece_is_repeated(maker->tails->sift, piece)) {
             sift_lines(maker, labels, lines, &note);
         }

@@ -81,11 +81,11 @@ static void read_json_line(struct json_push *push)
         return;
     }
     if (!push->has_labels) {
-        batch_refuse(push->to, 1, &push->fault);
+        batch_reject_lines(push->to, 1, &push->fault);
     } else if (text_parse_u64(digits, &time) == ERR_OK && time <= INT64_MAX) {
-        batch_line(push->to, (int64_t)time, text, push->pairs.list, push->pairs.count);
+        batch_add_line(push->to, (int64_t)time, text, push->pairs.list, push->pairs.count);
     } else {
-        batch_refuse(push->to, 1, &BAD_JSON_TIME);
+        batch_reject_lines(push->to, 1, &BAD_JSON_TIME);
     }
     scan->room = room;
 }
@@ -105,7 +105,7 @@ static void open_json_stream(struct json_push *push)
     }
     push->has_labels = !ahead.failed;
     if (push->has_labels) {
-        batch_stream(push->to, push->pairs.list, push->pairs.count);
+        batch_begin_stream(push->to, push->pairs.list, push->pairs.count);
     } else {
         keep_json_fault(push, ahead.at);
     }
@@ -120,7 +120,7 @@ static void read_json_item(struct json_push *push, void (*read_item)(struct json
     read_item(push);
     if (push->scan.failed) {
         keep_json_fault(push, push->scan.at);
-        batch_refuse(push->to, 1, &push->fault);
+        batch_reject_lines(push->to, 1, &push->fault);
         push->scan = before;
         (void)json_scan_skip(&push->scan);
     }
@@ -173,5 +173,5 @@ enum err lokimsg_read_json(struct bytes body, struct batch_writer *to, struct er
     if (push.fault.text[0] != '\0' && to->lines == 0) {
         return err_note_set(note, ERR_BAD_INPUT, "%s", push.fault.text);
     }
-    return batch_outcome(to, note);
+    return batch_writer_error(to, note);
 }

@@ -182,9 +182,9 @@ static bool read_protobuf_line(struct protobuf_push *push, struct bytes message)
     int64_t time = 0;
     if (__builtin_mul_overflow(stamp[0].number, PUSH_NS_PER_S, &time) ||
         __builtin_add_overflow(time, (int32_t)stamp[1].number, &time)) {
-        batch_refuse(push->to, 1, &BAD_PROTOBUF_TIME);
+        batch_reject_lines(push->to, 1, &BAD_PROTOBUF_TIME);
     } else {
-        batch_line(push->to, time, text, push->pairs.list, push->pairs.count);
+        batch_add_line(push->to, time, text, push->pairs.list, push->pairs.count);
     }
     return true;
 }
@@ -192,7 +192,7 @@ static bool read_protobuf_line(struct protobuf_push *push, struct bytes message)
 static void reject_protobuf_item(struct protobuf_push *push)
 {
     push->has_malformed = true;
-    batch_refuse(push->to, 1, &BAD_PROTOBUF_ITEM);
+    batch_reject_lines(push->to, 1, &BAD_PROTOBUF_ITEM);
 }
 
 static bool read_protobuf_stream(struct protobuf_push *push, struct bytes message)
@@ -201,11 +201,11 @@ static bool read_protobuf_stream(struct protobuf_push *push, struct bytes messag
     const bool is_sound = protobuf_find(message, PROTOBUF_BYTES(1), &field);
     const bool has_labels = read_labels_text(push, field.bytes);
     if (has_labels) {
-        batch_stream(push->to, push->pairs.list, push->pairs.count);
+        batch_begin_stream(push->to, push->pairs.list, push->pairs.count);
     }
     for (struct reader from = reader_of(message); protobuf_next(&from, &field);) {
         if (field.tag == PROTOBUF_BYTES(2) && !has_labels) {
-            batch_refuse(push->to, 1, &BAD_LABELS_TEXT);
+            batch_reject_lines(push->to, 1, &BAD_LABELS_TEXT);
         } else if (field.tag == PROTOBUF_BYTES(2) && !read_protobuf_line(push, field.bytes)) {
             reject_protobuf_item(push);
         }
@@ -229,5 +229,5 @@ enum err lokimsg_read_protobuf(struct bytes body, struct batch_writer *to, struc
                             "the body is not a protobuf PushRequest; JSON needs the header "
                             "Content-Type: application/json");
     }
-    return batch_outcome(to, note);
+    return batch_writer_error(to, note);
 }

@@ -412,6 +412,6 @@ void syslogmsg_write(struct bytes message, const struct syslogmsg_arrival *arriv
     metadata[count++] = (struct label){BYTES_LITERAL("msgid"), head.msgid};
     metadata[count++] = (struct label){BYTES_LITERAL("procid"), head.procid};
     metadata[count++] = (struct label){BYTES_LITERAL("sent_at"), head.stamp};
-    batch_stream(to, labels, COUNT_OF(labels));
-    batch_line(to, time, text, metadata, count);
+    batch_begin_stream(to, labels, COUNT_OF(labels));
+    batch_add_line(to, time, text, metadata, count);
 }

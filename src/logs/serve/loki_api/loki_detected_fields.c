@@ -96,7 +96,7 @@ static void add_found_fields(struct field_finder *finder, struct bytes fields, u
 
 static void find_fields_of_line(struct field_finder *finder, const struct search_line *found)
 {
-    const struct line line = {
+    const struct log_entry line = {
         .time = found->time, .text = found->text, .metadata = found->metadata};
     unsigned flags = 0;
     for (unsigned parser = 0; parser < DETECTED_PARSERS && flags == 0; parser++) {

@@ -19,7 +19,7 @@ struct path_walk {
 static void add_current_path(struct path_walk *walk)
 {
     walk->name.len = 0;
-    if (label_name_clean(bytes_from(buf_bytes(&walk->joined), 1), &walk->name) == ERR_OK) {
+    if (label_name_sanitize(bytes_from(buf_bytes(&walk->joined), 1), &walk->name) == ERR_OK) {
         const struct bytes name = census_keep(walk->paths, buf_bytes(&walk->name));
         const struct bytes path = census_keep(walk->paths, buf_bytes(&walk->path));
         census_add(walk->paths, (struct census_row){.key = {name, path}});

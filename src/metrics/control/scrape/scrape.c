@@ -105,8 +105,8 @@ static void write_scrape_failure(struct scraper *scraper, int64_t time, const ch
     char line[1024];
     (void)snprintf(line, sizeof(line), "WARN failed to scrape %.*s at %.*s: %s",
                    BYTES_PRINT(scraper->target.job), BYTES_PRINT(scraper->target.instance), why);
-    batch_stream(&scraper->push.writer, stream, COUNT_OF(stream));
-    batch_line(&scraper->push.writer, time, bytes_of_str(line), NULL, 0);
+    batch_begin_stream(&scraper->push.writer, stream, COUNT_OF(stream));
+    batch_add_line(&scraper->push.writer, time, bytes_of_str(line), NULL, 0);
 }
 
 /* Parses an exposition into `batch`. With ERR_OK, `note` describes the rejected samples, if any. */

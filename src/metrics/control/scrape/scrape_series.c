@@ -190,7 +190,7 @@ static void open_series(struct batch_writer *to, struct bytes labels)
     while (count < COUNT_OF(list) && labels_next(&labels, &list[count])) {
         count++;
     }
-    batch_stream_as_is(to, list, count);
+    batch_begin_stream_as_is(to, list, count);
 }
 
 /* Records a sample, and returns whether it is new. `series` may be NULL. */
@@ -217,9 +217,9 @@ void scrape_series_copy(struct scrape_series *all, const struct scrape_target *t
     for (struct bytes labels, lines; batch_next_stream(&batch, &labels, &lines);) {
         struct known_series *series = known != NULL ? series_of(all, known, labels) : NULL;
         open_series(to, labels);
-        for (struct line line; batch_next_line(&lines, &line);) {
+        for (struct log_entry line; batch_next_line(&lines, &line);) {
             if (record_sample(all, series, line.time, line.time != time)) {
-                batch_line(to, line.time, line.text, NULL, 0);
+                batch_add_line(to, line.time, line.text, NULL, 0);
             }
         }
     }
@@ -235,7 +235,7 @@ static void end_unseen_series(struct scrape_series *all, struct known_target *ta
         }
         if (!series->has_own_time) {
             open_series(to, bytes_of(series->labels, series->size));
-            batch_sample(to, all->round_time, sample_of_bits(SAMPLE_STALE_BITS));
+            batch_add_sample(to, all->round_time, sample_from_bits(SAMPLE_STALE_BITS));
         }
         forget_series(all, series);
     }

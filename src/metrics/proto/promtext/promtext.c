@@ -162,7 +162,7 @@ static enum err take_sample_time(struct sample *sample, int64_t *ret_time)
     if (!(ahead_ms >= -SAMPLE_BEHIND_MS && ahead_ms <= SAMPLE_AHEAD_MS)) {
         return ERR_TOO_LARGE;
     }
-    *ret_time = sample_time_of_ms((int64_t)(time_ms + 0.5));
+    *ret_time = sample_time_from_ms((int64_t)(time_ms + 0.5));
     return ERR_OK;
 }
 
@@ -188,8 +188,8 @@ static enum err read_sample(struct bytes line, const struct promtext_target *tar
         return ERR_BAD_INPUT;
     }
     TRY(take_sample_time(&sample, &time));
-    batch_series(to, sample.labels, sample.count);
-    batch_sample(to, time, value);
+    batch_begin_series(to, sample.labels, sample.count);
+    batch_add_sample(to, time, value);
     return ERR_OK;
 }
 
@@ -208,7 +208,7 @@ static void refuse_sample(struct batch_writer *to, enum err err, size_t line_num
                        err == ERR_BAD_INPUT
                            ? "is not a valid sample in the Prometheus text format"
                            : "has a timestamp more than 1 h in the past or 10 min in the future");
-    batch_refuse(to, 1, &why);
+    batch_reject_lines(to, 1, &why);
 }
 
 enum err promtext_read(struct bytes text, const struct promtext_target *target,

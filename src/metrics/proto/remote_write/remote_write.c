@@ -47,7 +47,7 @@ static bool open_series(struct bytes series, struct batch_writer *to)
             return false;
         }
     }
-    batch_series(to, labels, count);
+    batch_begin_series(to, labels, count);
     return reader_ok(&from);
 }
 
@@ -64,16 +64,16 @@ static void read_sample(struct bytes message, struct batch_writer *to)
         }
     }
     if (reader_ok(&from)) {
-        batch_sample(to, sample_time_of_ms(time_ms), sample_of_bits(bits));
+        batch_add_sample(to, sample_time_from_ms(time_ms), sample_from_bits(bits));
     } else {
-        batch_refuse(to, 1, &MALFORMED);
+        batch_reject_lines(to, 1, &MALFORMED);
     }
 }
 
 static void read_series(struct bytes series, struct batch_writer *to)
 {
     if (!open_series(series, to)) {
-        batch_refuse(to, 1, &MALFORMED);
+        batch_reject_lines(to, 1, &MALFORMED);
         return;
     }
     struct reader from = reader_of(series);
@@ -81,7 +81,7 @@ static void read_series(struct bytes series, struct batch_writer *to)
         if (field.tag == SERIES_SAMPLES) {
             read_sample(field.bytes, to);
         } else if (field.tag == SERIES_HISTOGRAMS) {
-            batch_refuse(to, 1, &NATIVE_HISTOGRAM);
+            batch_reject_lines(to, 1, &NATIVE_HISTOGRAM);
         }
     }
 }
@@ -99,5 +99,5 @@ enum err promwrite_read(struct bytes body, struct batch_writer *to, struct err_n
     if (!reader_ok(&from)) {
         return err_note_set(note, ERR_BAD_INPUT, "the body is not a protobuf WriteRequest");
     }
-    return batch_outcome(to, note);
+    return batch_writer_error(to, note);
 }

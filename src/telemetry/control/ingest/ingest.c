@@ -299,7 +299,7 @@ static void reject_line_time(const struct batch_filter *filter, struct bytes lab
                            is_new || is_sample ? "check the sender's clock"
                                                : "send nanoseconds, or raise --logs-retention");
     }
-    batch_refuse(writer, 1, &why);
+    batch_reject_lines(writer, 1, &why);
 }
 
 /* Checks a stream's labels against the cardinality limits. Returns whether any label is
@@ -360,7 +360,7 @@ static struct bytes rename_colliding_metadata(struct batch_filter *filter, struc
 
 /* Writes a line, with the rejected labels of its stream turned into metadata. Rejects the line if
  * this growth could take the space that the following streams need. */
-static void filter_line(struct batch_filter *filter, struct bytes labels, struct line line,
+static void filter_line(struct batch_filter *filter, struct bytes labels, struct log_entry line,
                         struct batch_writer *to)
 {
     static const struct err_note NO_SPACE = {
@@ -369,7 +369,7 @@ static void filter_line(struct batch_filter *filter, struct bytes labels, struct
     const struct ingest_label_split *split = &filter->split;
     const size_t most = line.text.len + line.metadata.len + 2 * labels.len + LINE_GROWTH_BYTES;
     if (split->refused_count > 0 && to->to->len + most + filter->unread > SEGMENT_RECORD_MAX) {
-        batch_refuse(to, 1, &NO_SPACE);
+        batch_reject_lines(to, 1, &NO_SPACE);
         return;
     }
     struct label metadata[BATCH_LABELS_MAX + 1 + BATCH_METADATA_MAX];
@@ -380,7 +380,7 @@ static void filter_line(struct batch_filter *filter, struct bytes labels, struct
         metadata[count++] =
             (struct label){rename_colliding_metadata(filter, label.name), label.value};
     }
-    batch_line(to, line.time, line.text, metadata, count);
+    batch_add_line(to, line.time, line.text, metadata, count);
     arena_reset(&filter->names);
 }
 
@@ -390,8 +390,8 @@ static bool filter_series(struct batch_filter *filter, struct bytes labels, stru
 {
     struct err_note why = {""};
     if (!admit_series(filter, labels, to->refused == 0 ? &why : NULL)) {
-        for (struct line line; batch_next_line(&lines, &line);) {
-            batch_refuse(to, 1, &why);
+        for (struct log_entry line; batch_next_line(&lines, &line);) {
+            batch_reject_lines(to, 1, &why);
         }
         return false;
     }
@@ -418,8 +418,8 @@ static void filter_stream(struct batch_filter *filter, struct bytes labels, stru
     } else if (stream_has_rejected_labels(filter, labels) && to->why.text[0] == '\0') {
         to->why = split->why;
     }
-    batch_stream_as_is(to, split->kept, split->kept_count);
-    for (struct line line; batch_next_line(&lines, &line);) {
+    batch_begin_stream_as_is(to, split->kept, split->kept_count);
+    for (struct log_entry line; batch_next_line(&lines, &line);) {
         if (line.time > filter->newest) {
             reject_line_time(filter, labels, line.time);
             continue;
@@ -444,7 +444,7 @@ static void rewrite_record(struct batch_filter *filter)
     buf_init(&run->record, SEGMENT_RECORD_MAX);
     CHECK_OK(buf_append(&run->record, bytes_of(old.data, SEGMENT_HEAD_BYTES)));
     batch_writer_init(writer, &run->record);
-    batch_refuse(writer, before.refused, &before.why);
+    batch_reject_lines(writer, before.refused, &before.why);
     arena_init(&filter->names, BATCH_LABELS_BYTES_MAX, 2 * BATCH_LABELS_BYTES_MAX);
     struct bytes rest = bytes_from(buf_bytes(&old), SEGMENT_HEAD_BYTES);
     struct bytes labels;
@@ -457,10 +457,10 @@ static void rewrite_record(struct batch_filter *filter)
     buf_done(&old);
     writer->lines -= filter->expired;
     struct err_note full;
-    if (batch_outcome(writer, &full) != ERR_OK) {
+    if (batch_writer_error(writer, &full) != ERR_OK) {
         writer->err = ERR_OK;
-        batch_refuse(writer, before.lines + before.refused - writer->lines - writer->refused,
-                     &full);
+        batch_reject_lines(writer, before.lines + before.refused - writer->lines - writer->refused,
+                           &full);
     }
     if (writer->lines > 0) {
         segment_record_renew(run->record.data, run->record.len);

@@ -65,7 +65,7 @@ static void dedup_stream(struct batch_dedup *self, struct bytes head, struct byt
     self->labels_crc = crc32c(0, head.data, self->labels_len);
     dedup_keep_bytes(self, head);
     const size_t lines_at = self->len;
-    struct line line;
+    struct log_entry line;
     for (const uint8_t *at = lines.data; batch_next_line(&lines, &line); at = lines.data) {
         const struct bytes encoded = bytes_of(at, (size_t)(lines.data - at));
         if (dedup_record_if_new(self, encoded)) {

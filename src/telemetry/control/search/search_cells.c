@@ -215,7 +215,7 @@ static enum err cells_scan_line(struct part_scan *scan, const struct part_line *
         return ERR_FULL;
     }
     const struct merging *merging = &self->walk->query->merging;
-    if (merging->is_on && batch_id_merges(line->id)) {
+    if (merging->is_on && batch_id_dedups_entries(line->id)) {
         const struct times at = {line->line.time, line->line.time};
         if (!merging->is_second_pass) {
             TRY(cells_extend(self, line));

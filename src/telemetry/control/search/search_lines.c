@@ -41,8 +41,8 @@ static int best_compare(const struct best_line *a, const struct best_line *b, bo
     int order = (a->line.time > b->line.time) - (a->line.time < b->line.time);
     order = order != 0 ? order : bytes_cmp(a->labels, b->labels);
     if (order == 0) {
-        const int32_t of_a = batch_id_arrival(&a->line.batch, a->line.time);
-        const int32_t of_b = batch_id_arrival(&b->line.batch, b->line.time);
+        const int32_t of_a = batch_id_arrival_order(&a->line.batch, a->line.time);
+        const int32_t of_b = batch_id_arrival_order(&b->line.batch, b->line.time);
         order = (of_a > of_b) - (of_a < of_b);
     }
     order = order != 0 ? order : memcmp(&a->line.batch, &b->line.batch, BATCH_ID_BYTES);
@@ -119,7 +119,7 @@ static bool best_read(const struct query *query, struct reader *from, struct bes
     best->order = 0;
     best->line.time = (int64_t)get_u64(head);
     memcpy(best->line.batch.bytes, head + 8, BATCH_ID_BYTES);
-    best->merges = query->merging.is_on && batch_id_merges(&best->line.batch);
+    best->merges = query->merging.is_on && batch_id_dedups_entries(&best->line.batch);
     best->by_entry.hash = best->merges ? read_u64(from) : 0;
     best->labels = answer_read_labels(from);
     best->line.stream = read_u8(from) != 0 ? answer_read_labels(from) : best->labels;
@@ -256,7 +256,7 @@ static enum err lines_scan_line(struct part_scan *scan, const struct part_line *
         return ERR_OK;
     }
     const struct merging *merging = &self->walk->query->merging;
-    next.merges = merging->is_on && batch_id_merges(line->id);
+    next.merges = merging->is_on && batch_id_dedups_entries(line->id);
     if (next.merges) {
         next.by_entry.hash = entry_fingerprint(merging->seed, line->labels, &line->line);
         if (lines_scan_absorb(self, &next)) {

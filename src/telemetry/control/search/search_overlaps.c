@@ -14,7 +14,7 @@ enum {
     OVERLAPS_MAX = 128 * 1024
 };
 
-uint64_t entry_fingerprint(struct hash_seed seed, struct bytes labels, const struct line *line)
+uint64_t entry_fingerprint(struct hash_seed seed, struct bytes labels, const struct log_entry *line)
 {
     seed.k0 ^= (uint64_t)line->time;
     seed.k1 ^= hash_bytes(seed, labels);

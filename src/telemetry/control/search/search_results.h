@@ -32,7 +32,8 @@ ERR_CHECKED enum err walk_scan(struct walk *walk, struct part_scan *scan, struct
 struct bytes answer_read_labels(struct reader *from);
 
 /* Returns a hash of the stream, timestamp, text and metadata of an entry. */
-uint64_t entry_fingerprint(struct hash_seed seed, struct bytes labels, const struct line *line);
+uint64_t entry_fingerprint(struct hash_seed seed, struct bytes labels,
+                           const struct log_entry *line);
 
 /* ---- lines ----------------------------------------------------------------------------------- */
 

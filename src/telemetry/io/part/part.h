@@ -77,8 +77,8 @@ struct part_stream {
 };
 
 struct part_line {
-    struct line line;    /* like `labels`, valid only during the callback */
-    struct bytes labels; /* labels of the line's stream */
+    struct log_entry line; /* like `labels`, valid only during the callback */
+    struct bytes labels;   /* labels of the line's stream */
     /* stream number, dense from 0; within one scan, equal numbers imply equal labels */
     uint32_t stream;
     uint32_t batch; /* batch number, dense from 0; within one scan, equal numbers imply equal IDs */

@@ -115,7 +115,7 @@ struct part_keys *part_blocks_begin_stream(struct part_blocks *blocks, bool is_p
     return blocks->keys[PART_VALUES];
 }
 
-void part_blocks_add(struct part_blocks *blocks, const struct line *line, uint32_t batch)
+void part_blocks_add(struct part_blocks *blocks, const struct log_entry *line, uint32_t batch)
 {
     struct writer batches = writer_of(&blocks->columns[PART_BATCHES]);
     struct writer lengths = writer_of(&blocks->columns[PART_LENGTHS]);
@@ -174,7 +174,7 @@ static inline uint64_t cursor_number(struct reader *column)
     return column->at != column->end && *column->at < 0x80 ? *column->at++ : read_varint(column);
 }
 
-bool part_cursor_next(struct part_cursor *cursor, struct line *ret_line)
+bool part_cursor_next(struct part_cursor *cursor, struct log_entry *ret_line)
 {
     struct reader *columns = cursor->columns;
     cursor->time += zigzag_undo(cursor_number(&columns[PART_TIMES])) * cursor->block.unit_ns;

@@ -73,19 +73,19 @@ struct part_pack_hints part_pack_hints_of(const struct part_hints *hints)
     return found;
 }
 
-bool part_pack_of(const struct line *line, struct request_pack *ret_pack)
+bool part_pack_of(const struct log_entry *line, struct request_pack *ret_pack)
 {
     struct bytes rest = line->text;
     return request_pack_next(&rest, ret_pack) && rest.len == 0;
 }
 
-bool part_stream_count_pack(struct part_stream *stream, const struct line *line)
+bool part_stream_count_pack(struct part_stream *stream, const struct log_entry *line)
 {
     struct request_pack pack;
     if (!part_pack_of(line, &pack)) {
         return false;
     }
-    part_stream_count(stream, &(struct line){.time = line->time, .text.len = pack.line_bytes});
+    part_stream_count(stream, &(struct log_entry){.time = line->time, .text.len = pack.line_bytes});
     stream->lines += pack.count - 1;
     return true;
 }
@@ -106,7 +106,7 @@ static void add_ids(struct part_keys *values, const struct request_cursor *curso
     }
 }
 
-void part_pack_index(const struct line *line, struct part_templates *templates,
+void part_pack_index(const struct log_entry *line, struct part_templates *templates,
                      struct part_keys *values)
 {
     uint8_t room[REQUEST_LINE_BYTES_MAX];
@@ -118,7 +118,7 @@ void part_pack_index(const struct line *line, struct part_templates *templates,
     request_cursor_init(&cursor, &pack);
     while (request_cursor_next(&cursor)) {
         struct part_stream **counts = &of_shape[request_line_shape(&cursor.entry)];
-        struct line entry = {.time = line->time};
+        struct log_entry entry = {.time = line->time};
         if (*counts == NULL) {
             entry.text = request_line_render(&cursor.entry, room);
             *counts = part_templates_add(templates, &entry);

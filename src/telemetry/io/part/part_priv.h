@@ -83,7 +83,7 @@ static inline struct part_stream part_stream_of(struct bytes labels)
     return (struct part_stream){.labels = labels, .oldest = INT64_MAX};
 }
 
-static inline void part_stream_count(struct part_stream *stream, const struct line *line)
+static inline void part_stream_count(struct part_stream *stream, const struct log_entry *line)
 {
     stream->oldest = line->time < stream->oldest ? line->time : stream->oldest;
     stream->newest = line->time > stream->newest ? line->time : stream->newest;
@@ -220,7 +220,8 @@ void part_templates_done(struct part_templates *templates);
  * stay valid. */
 void part_templates_begin(struct part_templates *templates, struct bytes labels);
 /* Counts the line, and returns the counts of its template; NULL in a stream of samples. */
-struct part_stream *part_templates_add(struct part_templates *templates, const struct line *line);
+struct part_stream *part_templates_add(struct part_templates *templates,
+                                       const struct log_entry *line);
 
 /* ---- part_walk.c: iterating over a segment's intact lines, without duplicate batches --------- */
 
@@ -270,7 +271,7 @@ void part_blocks_free(struct part_blocks *blocks);
 /* Starts a stream. Packs and other lines never share a block. Returns the keys of the current
  * block's value filter, which stay valid until the blocks are freed. */
 struct part_keys *part_blocks_begin_stream(struct part_blocks *blocks, bool is_packed);
-void part_blocks_add(struct part_blocks *blocks, const struct line *line, uint32_t batch);
+void part_blocks_add(struct part_blocks *blocks, const struct log_entry *line, uint32_t batch);
 /* Flushes the last block, then writes the filters of all blocks, the given template and stream
  * tables, and the block table. */
 void part_blocks_end_section(struct part_blocks *blocks, struct bytes templates,
@@ -302,7 +303,7 @@ struct part_cursor {
 };
 
 /* Decodes the block's next line. Returns false if the data is malformed. */
-bool part_cursor_next(struct part_cursor *cursor, struct line *ret_line);
+bool part_cursor_next(struct part_cursor *cursor, struct log_entry *ret_line);
 
 /* ---- part_scan.c, part_read.c: scanning a segment or a part ---------------------------------- */
 
@@ -355,10 +356,10 @@ enum {
 
 struct part_pack_hints part_pack_hints_of(const struct part_hints *hints);
 /* These two return false if the line is not exactly one pack. Neither reads the entries. */
-bool part_pack_of(const struct line *line, struct request_pack *ret_pack);
-bool part_stream_count_pack(struct part_stream *stream, const struct line *line);
+bool part_pack_of(const struct log_entry *line, struct request_pack *ret_pack);
+bool part_stream_count_pack(struct part_stream *stream, const struct log_entry *line);
 /* Adds the entries of a pack to `templates`, and their IDs to `values`, which may be NULL. */
-void part_pack_index(const struct line *line, struct part_templates *templates,
+void part_pack_index(const struct log_entry *line, struct part_templates *templates,
                      struct part_keys *values);
 /* Passes the entries of a pack that match the scan to its line callback, and returns that
  * callback's error. Sets `*ret_is_malformed` if some entries cannot be read. */
@@ -368,7 +369,7 @@ ERR_CHECKED enum err part_pack_give(struct part_reader *reader, struct part_scan
 /* Returns the labels of a stream as the scan's callbacks get them. */
 static inline struct bytes part_labels_for(const struct part_scan *scan, struct bytes stored)
 {
-    return scan->keeps_packs ? stored : labels_shown(stored);
+    return scan->keeps_packs ? stored : labels_without_pack_mark(stored);
 }
 
 /* ---- part_samples_write.c, part_samples_read.c: the sample sections -------------------------- */

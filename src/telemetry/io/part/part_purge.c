@@ -79,7 +79,7 @@ struct rebuilding {
 static bool rebuilding_stream(struct part_scan *scan, const struct part_stream *stream)
 {
     struct rebuilding *self = CONTAINER_OF(scan, struct rebuilding, scan);
-    (void)deletion_filter_select(self->filter, labels_shown(stream->labels));
+    (void)deletion_filter_select(self->filter, labels_without_pack_mark(stream->labels));
     return true;
 }
 
@@ -123,14 +123,14 @@ static enum err rebuild_pack(struct rebuilding *self, const struct part_line *li
 {
     uint8_t room[REQUEST_LINE_BYTES_MAX];
     struct request_packer packer = request_packer_at(self->pack);
-    struct line entry = line->line;
+    struct log_entry entry = line->line;
     struct request_pack pack;
     struct request_cursor cursor;
     CHECK(part_pack_of(&line->line, &pack));
     for (request_cursor_init(&cursor, &pack); request_cursor_next(&cursor);) {
         entry.text = request_line_render(&cursor.entry, room);
-        if (!deletion_filter_covers(self->filter, line->stream, labels_shown(line->labels),
-                                    &entry)) {
+        if (!deletion_filter_covers(self->filter, line->stream,
+                                    labels_without_pack_mark(line->labels), &entry)) {
             request_packer_add(&packer, &cursor.entry);
         }
     }

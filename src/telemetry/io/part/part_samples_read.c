@@ -121,7 +121,7 @@ static enum err read_values(struct sample_reading *self)
         for (uint32_t i = row.first; i < row.first + row.count; i++) {
             if (row.digits == PART_DIGITS_RAW) {
                 last ^= read_u64(&from);
-                self->values[i] = sample_of_bits(last);
+                self->values[i] = sample_from_bits(last);
             } else {
                 last += zigzag_undo(read_varint(&from));
                 self->values[i] = part_decimal((int64_t)last, row.digits);
@@ -142,7 +142,7 @@ static enum err give_samples(struct sample_reading *self, const struct series_ro
     struct part_line line = {.labels = labels, .stream = self->streams_wanted++};
     uint8_t text[SAMPLE_BYTES];
     for (uint32_t i = row->first; i < row->first + row->count; i++) {
-        line.line = (struct line){self->times[i], sample_encode(self->values[i], text), {0}};
+        line.line = (struct log_entry){self->times[i], sample_encode(self->values[i], text), {0}};
         line.batch = self->batches[i];
         line.id = (const void *)(self->reader->ids.data + (size_t)line.batch * BATCH_ID_BYTES);
         line.order = self->delivered++;
@@ -168,8 +168,8 @@ static enum err give_series(struct sample_reading *self)
         struct part_stream stream =
             part_stream_of(bytes_of(self->labels, row.shared + row.rest.len));
         for (uint32_t i = row.first; i < row.first + row.count; i++) {
-            part_stream_count(&stream,
-                              &(struct line){.time = self->times[i], .text.len = SAMPLE_BYTES});
+            part_stream_count(
+                &stream, &(struct log_entry){.time = self->times[i], .text.len = SAMPLE_BYTES});
         }
         if (part_overlaps(scan, stream.oldest, stream.newest) && scan->stream(scan, &stream) &&
             scan->line != NULL) {

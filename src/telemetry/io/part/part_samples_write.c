@@ -58,7 +58,7 @@ bool part_run_has_samples(const struct part_run *run)
         labels_get(run->stream.labels, LABEL_METRIC).len == 0) {
         return false;
     }
-    struct line line;
+    struct log_entry line;
     double value = 0;
     for (struct bytes rest = run->lines; batch_next_line(&rest, &line);) {
         if (!sample_decode(line.text, &value)) {
@@ -247,7 +247,7 @@ static struct held_series *hold_series(struct part_samples *samples, struct byte
 void part_samples_add(struct part_samples *samples, const struct part_run *run)
 {
     struct held_series *series = NULL;
-    struct line line;
+    struct log_entry line;
     for (struct bytes rest = run->lines; batch_next_line(&rest, &line);) {
         if (series == NULL || samples->held_count == SAMPLES_MAX) {
             series = hold_series(samples, run->stream.labels);

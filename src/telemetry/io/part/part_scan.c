@@ -140,7 +140,7 @@ static enum err scan_run_templates(struct segment_scan *self, const struct part_
     const bool is_packed = labels_are_packed(run->stream.labels);
     part_templates_begin(templates, part_labels_for(self->scan, run->stream.labels));
     struct bytes rest = run->lines;
-    struct line line;
+    struct log_entry line;
     while (batch_next_line(&rest, &line)) {
         if (is_packed) {
             part_pack_index(&line, templates, NULL);

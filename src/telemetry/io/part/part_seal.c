@@ -79,7 +79,7 @@ static int gathered_by_labels(const void *left, const void *right, void *streams
     return bytes_cmp(part_set_key(streams, a->number), part_set_key(streams, b->number));
 }
 
-static void seal_pack(struct sealing *self, const struct line *line, uint32_t batch,
+static void seal_pack(struct sealing *self, const struct log_entry *line, uint32_t batch,
                       struct part_stream *stream)
 {
     part_pack_index(line, &self->templates, self->pack_ids);
@@ -102,7 +102,7 @@ static enum err seal_lines(struct sealing *self, size_t count, struct part_strea
     const uint64_t before = stream->text_bytes;
     for (size_t i = 0; i < count; i++) {
         struct bytes rest = bytes_from(buf_bytes(&self->segment), self->lines[i].at);
-        struct line line;
+        struct log_entry line;
         CHECK(batch_next_line(&rest, &line));
         if (self->pack_ids != NULL) {
             seal_pack(self, &line, self->lines[i].batch, stream);
@@ -181,7 +181,7 @@ static enum err seal_stream(struct sealing *self, const struct gathered_stream *
                  fetched += CACHE_LINE_BYTES) {
                 __builtin_prefetch(self->segment.data + fetched);
             }
-            struct line line;
+            struct log_entry line;
             CHECK(batch_next_line(&rest, &line));
             self->lines[count++] = (struct gathered_line){line.time, at, run->batch};
         }
@@ -237,7 +237,7 @@ static enum err seal_sample_run(struct part_walk *walk, const struct part_run *r
     if (!part_run_has_samples(run)) {
         return ERR_OK;
     }
-    struct line line;
+    struct log_entry line;
     for (struct bytes rest = run->lines; batch_next_line(&rest, &line);) {
         part_stream_count(&self->all, &line);
     }

@@ -346,7 +346,8 @@ static uint32_t template_number(struct part_templates *templates, struct bytes t
     return number;
 }
 
-struct part_stream *part_templates_add(struct part_templates *templates, const struct line *line)
+struct part_stream *part_templates_add(struct part_templates *templates,
+                                       const struct log_entry *line)
 {
     if (templates->is_of_samples) {
         return NULL;

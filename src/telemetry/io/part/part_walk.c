@@ -75,7 +75,7 @@ static enum err walk_lines(struct part_walk *walk, struct part_run *run, uint64_
         TRY(walk_view(walk, at, end, LINE_BYTES_MAX, &rest));
         run->stream = part_stream_of(run->stream.labels);
         run->lines = bytes_of(rest.data, 0);
-        struct line line;
+        struct log_entry line;
         while (batch_next_line(&rest, &line) && line.text.len <= BATCH_TEXT_MAX &&
                line.metadata.len <= BATCH_METADATA_BYTES_MAX) {
             if (!is_packed) {

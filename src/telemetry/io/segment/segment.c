@@ -50,7 +50,7 @@ void segment_record_renew(uint8_t *record, size_t size)
     struct bytes rest = batch;
     struct bytes labels;
     struct bytes lines;
-    struct line line;
+    struct log_entry line;
     while (batch_next_stream(&rest, &labels, &lines)) {
         while (batch_next_line(&lines, &line)) {
             oldest = line.time < oldest ? line.time : oldest;

@@ -126,7 +126,7 @@ bool deletion_filter_select(struct deletion_filter *filter, struct bytes labels)
 }
 
 bool deletion_filter_covers(struct deletion_filter *filter, uint32_t stream, struct bytes labels,
-                            const struct line *line)
+                            const struct log_entry *line)
 {
     if (filter->stream != (uint64_t)stream + 1) {
         (void)deletion_filter_select(filter, labels);

@@ -67,6 +67,6 @@ bool deletion_filter_select(struct deletion_filter *filter, struct bytes labels)
  * A deletion does not cover a line on which its query exceeds a limit or sets __error__: such a
  * line passes label filters without having been compared. */
 bool deletion_filter_covers(struct deletion_filter *filter, uint32_t stream, struct bytes labels,
-                            const struct line *line);
+                            const struct log_entry *line);
 
 #endif

@@ -240,7 +240,7 @@ static void take_metadata(struct fields *fields, struct bytes metadata)
     }
 }
 
-void fields_begin(struct fields *fields, struct bytes labels, const struct line *line,
+void fields_begin(struct fields *fields, struct bytes labels, const struct log_entry *line,
                   bool wants_all)
 {
     fields->err = ERR_OK;

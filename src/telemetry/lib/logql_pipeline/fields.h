@@ -91,7 +91,7 @@ ERR_CHECKED enum err fields_name(struct fields *fields, struct bytes name, uint1
 uint16_t fields_find(const struct fields *fields, struct bytes name);
 /* Discards the previous line's state and starts a new line. The data of `line` must stay valid
  * until the next call. */
-void fields_begin(struct fields *fields, struct bytes labels, const struct line *line,
+void fields_begin(struct fields *fields, struct bytes labels, const struct log_entry *line,
                   bool wants_all);
 /* Aborts the current line with ERR_TOO_LARGE because the stages have exceeded the memory limit for
  * one line. */

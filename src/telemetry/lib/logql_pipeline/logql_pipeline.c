@@ -294,7 +294,7 @@ static bool run_steps(struct logql_pipeline *pipeline, size_t from, size_t to)
 }
 
 static bool run_with_labels(struct logql_pipeline *pipeline, struct bytes labels,
-                            const struct line *line, bool wants_all)
+                            const struct log_entry *line, bool wants_all)
 {
     struct fields *fields = &pipeline->plan.fields;
     fields_begin(fields, labels, line, wants_all);
@@ -372,10 +372,10 @@ static bool line_has_failed(const struct logql_pipeline *pipeline)
 }
 
 static bool line_passes(struct logql_pipeline *pipeline, struct bytes labels,
-                        const struct line *given)
+                        const struct log_entry *given)
 {
     struct fields *fields = &pipeline->plan.fields;
-    struct line line = *given;
+    struct log_entry line = *given;
     line.metadata.len = pipeline->no_metadata ? 0 : line.metadata.len;
     fields->text = line.text;
     pipeline->value = 0;
@@ -399,7 +399,7 @@ static bool line_passes(struct logql_pipeline *pipeline, struct bytes labels,
 }
 
 enum err logql_pipeline_run(struct logql_pipeline *pipeline, struct bytes labels,
-                            const struct line *line, struct logql_pipeline_out *ret_out,
+                            const struct log_entry *line, struct logql_pipeline_out *ret_out,
                             struct err_note *note)
 {
     struct fields *fields = &pipeline->plan.fields;

@@ -67,7 +67,7 @@ struct part_hints logql_pipeline_hints(const struct logql_pipeline *pipeline);
 /* Runs the stages on one line of a selected stream. Returns ERR_TOO_LARGE and sets `note` if the
  * line exceeds a limit on work or memory, or ERR_CANCELED. */
 ERR_CHECKED enum err logql_pipeline_run(struct logql_pipeline *pipeline, struct bytes labels,
-                                        const struct line *line, struct logql_pipeline_out *ret_out,
-                                        struct err_note *note);
+                                        const struct log_entry *line,
+                                        struct logql_pipeline_out *ret_out, struct err_note *note);
 
 #endif

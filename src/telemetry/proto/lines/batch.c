@@ -33,14 +33,14 @@ void batch_writer_init(struct batch_writer *writer, struct buf *to)
 
 /* Replaces invalid label names with sanitized copies, which are stored in `names`. Clears the value
  * of a label whose name is empty. */
-static enum err clean_label_names(struct label *list, size_t count, struct buf *names)
+static enum err sanitize_label_names(struct label *list, size_t count, struct buf *names)
 {
     for (size_t i = 0; i < count; i++) {
         const size_t at = names->len;
         if (list[i].name.len == 0) {
             list[i].value.len = 0;
         } else if (!label_name_is_valid(list[i].name)) {
-            if (label_name_clean(list[i].name, names) != ERR_OK) {
+            if (label_name_sanitize(list[i].name, names) != ERR_OK) {
                 return ERR_TOO_LARGE;
             }
             list[i].name = bytes_of(names->data + at, names->len - at);
@@ -109,7 +109,7 @@ static void open_batch_stream(struct batch_writer *writer, struct label *list, s
     }
 }
 
-static bool refuses_label_count(struct batch_writer *writer, size_t count)
+static bool reject_excess_labels(struct batch_writer *writer, size_t count)
 {
     if (count > BATCH_LABELS_MAX) {
         writer->is_open = false;
@@ -121,7 +121,7 @@ static bool refuses_label_count(struct batch_writer *writer, size_t count)
     return count > BATCH_LABELS_MAX || writer->err != ERR_OK;
 }
 
-static struct bytes service_of_labels(const struct label *list, size_t count)
+static struct bytes derive_service_name(const struct label *list, size_t count)
 {
     for (size_t k = 0; k < COUNT_OF(SERVICE_NAMES); k++) {
         const struct bytes name = bytes_of_str(SERVICE_NAMES[k]);
@@ -134,23 +134,23 @@ static struct bytes service_of_labels(const struct label *list, size_t count)
     return BATCH_NO_SERVICE;
 }
 
-void batch_stream(struct batch_writer *writer, struct label *labels, size_t count)
+void batch_begin_stream(struct batch_writer *writer, struct label *labels, size_t count)
 {
-    if (refuses_label_count(writer, count)) {
+    if (reject_excess_labels(writer, count)) {
         return;
     }
-    uint8_t room[BATCH_LABELS_BYTES_MAX];
-    struct buf names = {room, 0, sizeof(room), sizeof(room)};
+    uint8_t scratch[BATCH_LABELS_BYTES_MAX];
+    struct buf names = {scratch, 0, sizeof(scratch), sizeof(scratch)};
     struct label list[BATCH_LABELS_MAX + 1];
     for (size_t i = 0; i < count; i++) {
         list[i] = labels[i];
     }
-    enum err err = clean_label_names(list, count, &names);
+    enum err err = sanitize_label_names(list, count, &names);
     if (err != ERR_OK) {
         (void)err_note_set(
             &writer->stream_why, err,
             "the names of a stream's labels are too long: the limit is %zu bytes in total",
-            sizeof(room));
+            sizeof(scratch));
     }
     for (size_t i = 0; err == ERR_OK && i < count; i++) {
         const struct bytes name = list[i].name;
@@ -167,19 +167,19 @@ void batch_stream(struct batch_writer *writer, struct label *labels, size_t coun
     }
     /* The derived service label goes last, so that a service label from the sender takes
      * precedence. */
-    list[count] = (struct label){LABEL_SERVICE, service_of_labels(list, count)};
+    list[count] = (struct label){LABEL_SERVICE, derive_service_name(list, count)};
     open_batch_stream(writer, list, count + 1);
 }
 
-void batch_stream_as_is(struct batch_writer *writer, struct label *labels, size_t count)
+void batch_begin_stream_as_is(struct batch_writer *writer, struct label *labels, size_t count)
 {
-    if (!refuses_label_count(writer, count > 0 ? count - 1 : 0)) {
+    if (!reject_excess_labels(writer, count > 0 ? count - 1 : 0)) {
         open_batch_stream(writer, labels, count);
     }
 }
 
 /* Returns what is wrong with the name of `labels[at]`, or NULL if the name is acceptable. */
-static const char *series_label_fault(const struct label *labels, size_t at)
+static const char *series_label_error(const struct label *labels, size_t at)
 {
     const struct bytes name = labels[at].name;
     if (!label_name_is_valid(name)) {
@@ -196,7 +196,8 @@ static const char *series_label_fault(const struct label *labels, size_t at)
     return NULL;
 }
 
-static enum err check_series(const struct label *labels, size_t count, struct err_note *why)
+static enum err validate_series_labels(const struct label *labels, size_t count,
+                                       struct err_note *why)
 {
     if (count > BATCH_LABELS_MAX + 1) {
         return err_note_set(why, ERR_TOO_LARGE, "a series has more than %d labels: drop some",
@@ -205,7 +206,7 @@ static enum err check_series(const struct label *labels, size_t count, struct er
     bool has_name = false;
     for (size_t i = 0; i < count; i++) {
         const struct bytes name = labels[i].name;
-        const char *fault = series_label_fault(labels, i);
+        const char *fault = series_label_error(labels, i);
         if (fault != NULL) {
             return err_note_set(why, ERR_BAD_INPUT, "the label \"%.*s\" %s",
                                 name.len < NAME_SHOWN_MAX ? (int)name.len : NAME_SHOWN_MAX,
@@ -216,9 +217,9 @@ static enum err check_series(const struct label *labels, size_t count, struct er
     return has_name ? ERR_OK : err_note_set(why, ERR_BAD_INPUT, "a series has no metric name");
 }
 
-void batch_series(struct batch_writer *writer, struct label *labels, size_t count)
+void batch_begin_series(struct batch_writer *writer, struct label *labels, size_t count)
 {
-    if (check_series(labels, count, &writer->stream_why) != ERR_OK) {
+    if (validate_series_labels(labels, count, &writer->stream_why) != ERR_OK) {
         writer->is_open = false;
     } else if (writer->err == ERR_OK) {
         open_batch_stream(writer, labels, count);
@@ -232,7 +233,7 @@ void batch_series(struct batch_writer *writer, struct label *labels, size_t coun
 
 /* ---- lines ----------------------------------------------------------------------------------- */
 
-void batch_refuse(struct batch_writer *writer, uint32_t lines, const struct err_note *why)
+void batch_reject_lines(struct batch_writer *writer, uint32_t lines, const struct err_note *why)
 {
     if (writer->refused == 0) {
         writer->why = *why;
@@ -240,7 +241,7 @@ void batch_refuse(struct batch_writer *writer, uint32_t lines, const struct err_
     writer->refused += lines;
 }
 
-enum err batch_outcome(const struct batch_writer *writer, struct err_note *note)
+enum err batch_writer_error(const struct batch_writer *writer, struct err_note *note)
 {
     if (writer->err == ERR_OK) {
         return ERR_OK;
@@ -258,15 +259,15 @@ static enum err append_metadata(struct buf *to, struct label *metadata, size_t c
     if (count > BATCH_METADATA_MAX) {
         return ERR_TOO_LARGE;
     }
-    uint8_t room[BATCH_LABELS_BYTES_MAX];
-    struct buf names = {room, 0, sizeof(room), sizeof(room)};
+    uint8_t scratch[BATCH_LABELS_BYTES_MAX];
+    struct buf names = {scratch, 0, sizeof(scratch), sizeof(scratch)};
     struct label list[BATCH_METADATA_MAX];
     memcpy(list, metadata, count * sizeof(*list));
-    TRY(clean_label_names(list, count, &names));
+    TRY(sanitize_label_names(list, count, &names));
     return append_label_blob(to, list, count, BATCH_METADATA_BYTES_MAX);
 }
 
-static void refuse_batch_line(struct batch_writer *writer, int64_t time, size_t text_size)
+static void reject_invalid_line(struct batch_writer *writer, int64_t time, size_t text_size)
 {
     struct err_note why;
     if (time < 0) {
@@ -279,21 +280,21 @@ static void refuse_batch_line(struct batch_writer *writer, int64_t time, size_t 
                            "an entry's structured metadata exceeds %d names or %d bytes",
                            BATCH_METADATA_MAX, BATCH_METADATA_BYTES_MAX);
     }
-    batch_refuse(writer, 1, &why);
+    batch_reject_lines(writer, 1, &why);
 }
 
-void batch_line(struct batch_writer *writer, int64_t time, struct bytes text,
-                struct label *metadata, size_t count)
+void batch_add_line(struct batch_writer *writer, int64_t time, struct bytes text,
+                    struct label *metadata, size_t count)
 {
     if (writer->err != ERR_OK) {
         return;
     }
     if (!writer->is_open) {
-        batch_refuse(writer, 1, &writer->stream_why);
+        batch_reject_lines(writer, 1, &writer->stream_why);
         return;
     }
     if (time < 0 || text.len > BATCH_TEXT_MAX) {
-        refuse_batch_line(writer, time, text.len);
+        reject_invalid_line(writer, time, text.len);
         return;
     }
     struct buf *to = writer->to;
@@ -317,20 +318,20 @@ void batch_line(struct batch_writer *writer, int64_t time, struct bytes text,
     }
     to->len = before;
     if (err == ERR_TOO_LARGE) {
-        refuse_batch_line(writer, time, text.len);
+        reject_invalid_line(writer, time, text.len);
     } else {
         writer->err = ERR_TOO_LARGE;
     }
 }
 
-void batch_sample(struct batch_writer *writer, int64_t time, double value)
+void batch_add_sample(struct batch_writer *writer, int64_t time, double value)
 {
     if (writer->has_binary_samples) {
         uint8_t binary[SAMPLE_BYTES];
-        batch_line(writer, time, sample_encode(value, binary), NULL, 0);
+        batch_add_line(writer, time, sample_encode(value, binary), NULL, 0);
     } else if (!sample_is_stale(value)) {
         char text[REAL_TEXT_MAX];
-        batch_line(writer, time, real_text(value, text), NULL, 0);
+        batch_add_line(writer, time, real_text(value, text), NULL, 0);
     }
 }
 
@@ -353,10 +354,11 @@ bool batch_next_stream(struct bytes *batch, struct bytes *ret_labels, struct byt
     return true;
 }
 
-static __attribute__((noinline)) bool read_any_line(struct bytes *lines, struct line *ret_line)
+static __attribute__((noinline)) bool read_line_slow_path(struct bytes *lines,
+                                                          struct log_entry *ret_line)
 {
     struct reader from = reader_of(*lines);
-    struct line line = {.time = (int64_t)read_u64(&from)};
+    struct log_entry line = {.time = (int64_t)read_u64(&from)};
     if (line.time < 0 || !lines_read_blob(&from, &line.text) ||
         !lines_read_blob(&from, &line.metadata)) {
         return false;
@@ -368,7 +370,7 @@ static __attribute__((noinline)) bool read_any_line(struct bytes *lines, struct 
 
 /* Every line is read several times before it is sealed, so the usual line has a fast path: under
  * 16 KiB of text, and under 128 bytes of metadata. */
-bool batch_next_line(struct bytes *lines, struct line *ret_line)
+bool batch_next_line(struct bytes *lines, struct log_entry *ret_line)
 {
     const uint8_t *data = lines->data;
     const size_t size = lines->len;
@@ -383,13 +385,13 @@ bool batch_next_line(struct bytes *lines, struct line *ret_line)
     const size_t text_end = text_at + ((low & 0x7f) | high << 7);
     if (time < 0 || high >= 0x80 || text_end >= size || data[text_end] >= 0x80 ||
         data[text_end] >= size - text_end) {
-        return read_any_line(lines, ret_line);
+        return read_line_slow_path(lines, ret_line);
     }
     const size_t metadata_bytes = data[text_end];
     const size_t end = text_end + 1 + metadata_bytes;
-    *ret_line = (struct line){.time = time,
-                              .text = bytes_of(data + text_at, text_end - text_at),
-                              .metadata = bytes_of(data + text_end + 1, metadata_bytes)};
+    *ret_line = (struct log_entry){.time = time,
+                                   .text = bytes_of(data + text_at, text_end - text_at),
+                                   .metadata = bytes_of(data + text_end + 1, metadata_bytes)};
     *lines = bytes_of(data + end, size - end);
     return true;
 }

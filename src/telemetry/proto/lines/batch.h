@@ -31,7 +31,7 @@ struct batch_id {
     uint8_t bytes[BATCH_ID_BYTES];
 };
 
-struct line {
+struct log_entry {
     int64_t time; /* Unix time in ns, not negative */
     struct bytes text;
     struct bytes metadata; /* label set, encoded as in labels.h */
@@ -63,25 +63,25 @@ void batch_writer_init(struct batch_writer *writer, struct buf *to);
 /* Starts a stream with these labels; the following lines belong to that stream. Label names are
  * sanitized, and names that begin with two underscores are rejected. If LABEL_SERVICE is missing,
  * it is derived from common alternatives such as "service" or "app". May modify `labels`. */
-void batch_stream(struct batch_writer *writer, struct label *labels, size_t count);
-/* Starts a stream like batch_stream, but uses the labels unchanged. Intended for rewriting an
+void batch_begin_stream(struct batch_writer *writer, struct label *labels, size_t count);
+/* Starts a stream like batch_begin_stream, but uses the labels unchanged. Intended for rewriting an
  * existing batch. The labels include LABEL_METRIC or LABEL_SERVICE, which does not
  * count against BATCH_LABELS_MAX. */
-void batch_stream_as_is(struct batch_writer *writer, struct label *labels, size_t count);
+void batch_begin_stream_as_is(struct batch_writer *writer, struct label *labels, size_t count);
 /* Starts the stream of a metric series. Changing a label could merge two series, so the samples are
  * rejected if LABEL_METRIC is missing, or if a name is invalid or occurs twice. May modify
  * `labels`. If `count` exceeds BATCH_LABELS_MAX + 1, `labels` is not read. */
-void batch_series(struct batch_writer *writer, struct label *labels, size_t count);
+void batch_begin_series(struct batch_writer *writer, struct label *labels, size_t count);
 /* Appends a line to the current stream. Metadata names are sanitized. May modify `metadata`. */
-void batch_line(struct batch_writer *writer, int64_t time, struct bytes text,
-                struct label *metadata, size_t count);
+void batch_add_line(struct batch_writer *writer, int64_t time, struct bytes text,
+                    struct label *metadata, size_t count);
 /* Appends a metric sample to the current stream. Without `has_binary_samples`, the value is written
  * as decimal text, and a staleness marker is skipped. */
-void batch_sample(struct batch_writer *writer, int64_t time, double value);
+void batch_add_sample(struct batch_writer *writer, int64_t time, double value);
 /* Counts lines that the caller has rejected for a reason of its own, given in `why`. */
-void batch_refuse(struct batch_writer *writer, uint32_t lines, const struct err_note *why);
+void batch_reject_lines(struct batch_writer *writer, uint32_t lines, const struct err_note *why);
 /* Returns the writer's error status. On error, `note` receives a message for the sender. */
-ERR_CHECKED enum err batch_outcome(const struct batch_writer *writer, struct err_note *note);
+ERR_CHECKED enum err batch_writer_error(const struct batch_writer *writer, struct err_note *note);
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
@@ -89,6 +89,6 @@ ERR_CHECKED enum err batch_outcome(const struct batch_writer *writer, struct err
  * results point into the input. They return false at the end, and also on malformed input, in which
  * case the first argument is not empty. */
 bool batch_next_stream(struct bytes *batch, struct bytes *ret_labels, struct bytes *ret_lines);
-bool batch_next_line(struct bytes *lines, struct line *ret_line);
+bool batch_next_line(struct bytes *lines, struct log_entry *ret_line);
 
 #endif

@@ -15,7 +15,7 @@ enum {
     BATCH_STAMP_AT = 12,
     BATCH_STAMP_SHIFT = 16, /* a stamp counts units of 2^16 ns, and wraps after 78 hours */
     BATCH_MARK_STAMPED = 0x5ac3f0,
-    BATCH_MARK_MERGES = 0x5ac3f1 /* stamped, and equal entries count once */
+    BATCH_MARK_DEDUP = 0x5ac3f1 /* stamped, and equal entries count once */
 };
 
 static inline uint32_t batch_id_mark(const struct batch_id *id)
@@ -25,23 +25,23 @@ static inline uint32_t batch_id_mark(const struct batch_id *id)
 
 static inline void batch_id_set_mark(struct batch_id *id, bool merges, uint32_t stamp)
 {
-    const uint32_t mark = merges ? BATCH_MARK_MERGES : BATCH_MARK_STAMPED;
+    const uint32_t mark = merges ? BATCH_MARK_DEDUP : BATCH_MARK_STAMPED;
     put_u32(id->bytes + BATCH_HASH_BYTES - 1, mark << 8 | id->bytes[BATCH_HASH_BYTES - 1]);
     put_u32(id->bytes + BATCH_STAMP_AT, stamp);
 }
 
 /* True if an entry of this batch counts once together with the equal entries of other such
  * batches. */
-static inline bool batch_id_merges(const struct batch_id *id)
+static inline bool batch_id_dedups_entries(const struct batch_id *id)
 {
-    return batch_id_mark(id) == BATCH_MARK_MERGES;
+    return batch_id_mark(id) == BATCH_MARK_DEDUP;
 }
 
 /* Returns a key that sorts the batches that have a line at `time` by their arrival. The key is
  * relative to `time`, so it wraps only for lines that arrive 39 hours late. */
-static inline int32_t batch_id_arrival(const struct batch_id *id, int64_t time)
+static inline int32_t batch_id_arrival_order(const struct batch_id *id, int64_t time)
 {
-    if (batch_id_mark(id) != BATCH_MARK_STAMPED && !batch_id_merges(id)) {
+    if (batch_id_mark(id) != BATCH_MARK_STAMPED && !batch_id_dedups_entries(id)) {
         return INT32_MIN;
     }
     return (int32_t)(get_u32(id->bytes + BATCH_STAMP_AT) -

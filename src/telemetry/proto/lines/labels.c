@@ -6,10 +6,10 @@
 #include "text/text.h"
 
 enum {
-    INSERTED_MAX = 16 /* up to this many labels are insertion-sorted, without allocating */
+    INSERTION_SORT_MAX = 16 /* up to this many labels are insertion-sorted, without allocating */
 };
 
-static void insert_each_label(struct label *list, size_t count)
+static void insertion_sort_labels(struct label *list, size_t count)
 {
     for (size_t i = 1; i < count; i++) {
         const struct label label = list[i];
@@ -36,14 +36,15 @@ static void merge_labels(struct label *list, size_t middle, size_t count, struct
 /* Sorts the labels by name. The sort is stable: labels with equal names keep their order. */
 static void sort_labels(struct label *list, size_t count)
 {
-    for (size_t at = 0; at < count; at += INSERTED_MAX) {
-        insert_each_label(list + at, count - at < INSERTED_MAX ? count - at : INSERTED_MAX);
+    for (size_t at = 0; at < count; at += INSERTION_SORT_MAX) {
+        insertion_sort_labels(list + at,
+                              count - at < INSERTION_SORT_MAX ? count - at : INSERTION_SORT_MAX);
     }
-    if (count <= INSERTED_MAX) {
+    if (count <= INSERTION_SORT_MAX) {
         return;
     }
     struct label *scratch = mem_alloc_array(count, sizeof(*scratch));
-    for (size_t run = INSERTED_MAX; run < count; run *= 2) {
+    for (size_t run = INSERTION_SORT_MAX; run < count; run *= 2) {
         for (size_t at = 0; at + run < count; at += 2 * run) {
             merge_labels(list + at, run, count - at < 2 * run ? count - at : 2 * run, scratch);
         }
@@ -124,7 +125,7 @@ enum err labels_print(struct bytes labels, struct buf *to)
     return writer.err;
 }
 
-static bool is_label_letter(uint8_t byte)
+static bool is_label_name_char(uint8_t byte)
 {
     return ((byte | 0x20) >= 'a' && (byte | 0x20) <= 'z') || byte == '_' || text_is_digit(byte);
 }
@@ -132,13 +133,13 @@ static bool is_label_letter(uint8_t byte)
 bool label_name_is_valid(struct bytes name)
 {
     size_t good = 0;
-    while (good < name.len && is_label_letter(name.data[good])) {
+    while (good < name.len && is_label_name_char(name.data[good])) {
         good++;
     }
     return good == name.len && good > 0 && !text_is_digit(name.data[0]);
 }
 
-enum err label_name_clean(struct bytes name, struct buf *to)
+enum err label_name_sanitize(struct bytes name, struct buf *to)
 {
     CHECK(name.len > 0);
     struct writer writer = writer_of(to);
@@ -150,7 +151,7 @@ enum err label_name_clean(struct bytes name, struct buf *to)
         /* true for a UTF-8 continuation byte */
         const bool goes_on = i > 0 && text_is_continuation(byte) && name.data[i - 1] >= 0x80;
         if (!goes_on) {
-            write_u8(&writer, is_label_letter(byte) ? byte : '_');
+            write_u8(&writer, is_label_name_char(byte) ? byte : '_');
         }
     }
     return writer.err;

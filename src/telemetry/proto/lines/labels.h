@@ -37,6 +37,6 @@ ERR_CHECKED enum err labels_print(struct bytes labels, struct buf *to);
 bool label_name_is_valid(struct bytes name);
 /* Appends a sanitized copy of `name`, which must not be empty. Each invalid character becomes '_',
  * and a leading digit gets a '_' in front. Returns ERR_FULL if `to` is full. */
-ERR_CHECKED enum err label_name_clean(struct bytes name, struct buf *to);
+ERR_CHECKED enum err label_name_sanitize(struct bytes name, struct buf *to);
 
 #endif

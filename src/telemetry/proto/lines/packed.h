@@ -19,7 +19,7 @@ static inline bool labels_are_packed(struct bytes labels)
 }
 
 /* Returns the labels that queries see. */
-static inline struct bytes labels_shown(struct bytes labels)
+static inline struct bytes labels_without_pack_mark(struct bytes labels)
 {
     return labels_are_packed(labels) ? bytes_from(labels, LABEL_PACKED_ENCODED.len) : labels;
 }

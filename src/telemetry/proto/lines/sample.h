@@ -16,7 +16,7 @@ enum {
     SAMPLE_BYTES = 9 /* size of the binary form */
 };
 
-static inline double sample_of_bits(uint64_t bits)
+static inline double sample_from_bits(uint64_t bits)
 {
     double value;
     memcpy(&value, &bits, sizeof(value));
@@ -37,7 +37,7 @@ static inline bool sample_is_stale(double value)
 
 /* Converts a Prometheus timestamp to ns. A time that does not fit becomes the nearest time that
  * does, which ingestion rejects as too old or too new. */
-static inline int64_t sample_time_of_ms(int64_t time_ms)
+static inline int64_t sample_time_from_ms(int64_t time_ms)
 {
     int64_t time = 0;
     return !__builtin_mul_overflow(time_ms, 1000000, &time) ? time
@@ -59,7 +59,7 @@ static inline bool sample_decode(struct bytes text, double *ret_value)
     if (text.len != SAMPLE_BYTES || text.data[0] != 0) {
         return false;
     }
-    *ret_value = sample_of_bits(get_u64(text.data + 1));
+    *ret_value = sample_from_bits(get_u64(text.data + 1));
     return true;
 }
 

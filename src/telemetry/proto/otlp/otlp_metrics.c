@@ -80,7 +80,7 @@ static void reject_point(struct metrics_request *request, const char *reason)
         (void)err_note_set(&why, ERR_BAD_INPUT, "the metric %.*s %s",
                            name.len < 64 ? (int)name.len : 64, (const char *)name.data, reason);
     }
-    batch_refuse(to, 1, &why);
+    batch_reject_lines(to, 1, &why);
 }
 
 /* ---- labels ---------------------------------------------------------------------------------- */
@@ -101,7 +101,7 @@ static struct label label_of_attribute(struct metrics_request *request, struct b
         const char *prefix = text_is_digit(label.name.data[0]) ? "key" : "";
         enum err err = buf_append(&texts->made, bytes_of_str(prefix));
         if (err == ERR_OK) {
-            err = label_name_clean(label.name, &texts->made);
+            err = label_name_sanitize(label.name, &texts->made);
         }
         label.name = otlp_made(texts, start, err);
     }
@@ -186,7 +186,7 @@ static struct bytes text_of_bound(struct bound_text *cache, uint64_t bits)
     if (cache->len > 0 && cache->bits == bits) {
         return bytes_of(cache->text, cache->len);
     }
-    const double bound = sample_of_bits(bits);
+    const double bound = sample_from_bits(bits);
     char room[REAL_TEXT_MAX];
     const struct bytes shortest = real_text(bound, room);
     struct buf text = {(uint8_t *)cache->text, 0, sizeof(cache->text), sizeof(cache->text)};
@@ -233,8 +233,9 @@ static void write_sample(struct metrics_request *request, const char *suffix,
         return;
     }
     const uint32_t refused = to->refused;
-    batch_series(to, labels, count);
-    batch_sample(to, request->time, request->is_stale ? sample_of_bits(SAMPLE_STALE_BITS) : value);
+    batch_begin_series(to, labels, count);
+    batch_add_sample(to, request->time,
+                     request->is_stale ? sample_from_bits(SAMPLE_STALE_BITS) : value);
     request->is_rejected = to->refused > refused;
     if (!request->is_rejected && request->time > request->newest) {
         request->newest = request->time;
@@ -250,7 +251,7 @@ static void write_number(struct metrics_request *request, struct bytes point)
         return;
     }
     write_sample(request, "", NULL,
-                 real.tag != 0 ? sample_of_bits(real.number) : (double)(int64_t)whole.number);
+                 real.tag != 0 ? sample_from_bits(real.number) : (double)(int64_t)whole.number);
 }
 
 /* Reads a repeated 64-bit field, packed or not. Returns the number of items, of which the first
@@ -282,7 +283,7 @@ static void write_histogram(struct metrics_request *request, struct bytes point)
         read_list(request, point, OTLP_HISTOGRAM_BOUNDS, request->bounds, BOUNDS_MAX);
     bool is_valid = bounds <= BOUNDS_MAX && (counts == bounds + 1 || counts + bounds == 0);
     for (size_t i = 1; is_valid && i < bounds; i++) {
-        is_valid = sample_of_bits(request->bounds[i - 1]) < sample_of_bits(request->bounds[i]);
+        is_valid = sample_from_bits(request->bounds[i - 1]) < sample_from_bits(request->bounds[i]);
     }
     if (!is_valid) {
         reject_point(request, "needs at most 255 ascending bounds, and one more bucket count");
@@ -302,7 +303,7 @@ static void write_histogram(struct metrics_request *request, struct bytes point)
     }
     write_sample(request, "_count", NULL, count);
     if (sum.tag != 0 || request->is_stale) {
-        write_sample(request, "_sum", NULL, sample_of_bits(sum.number));
+        write_sample(request, "_sum", NULL, sample_from_bits(sum.number));
     }
 }
 
@@ -318,13 +319,13 @@ static void write_summary(struct metrics_request *request, struct bytes point)
             const struct label quantile = {
                 BYTES_LITERAL("quantile"),
                 text_of_bound(&request->bound_texts[i++ % BOUNDS_MAX], rank)};
-            write_sample(request, "", &quantile, sample_of_bits(value));
+            write_sample(request, "", &quantile, sample_from_bits(value));
         }
     }
     write_sample(request, "_count", NULL,
                  (double)field_of(request, point, OTLP_POINT_COUNT).number);
     write_sample(request, "_sum", NULL,
-                 sample_of_bits(field_of(request, point, OTLP_POINT_SUM).number));
+                 sample_from_bits(field_of(request, point, OTLP_POINT_SUM).number));
 }
 
 static void read_point(struct otlp_walk *walk, struct bytes point)
@@ -347,7 +348,7 @@ static void read_point(struct otlp_walk *walk, struct bytes point)
     }
     join_equal_labels(request, first);
     time = time != 0 ? time : (uint64_t)request->now_ns;
-    request->time = sample_time_of_ms((int64_t)(time / 1000000));
+    request->time = sample_time_from_ms((int64_t)(time / 1000000));
     if (walk->texts.is_malformed) {
         return;
     }

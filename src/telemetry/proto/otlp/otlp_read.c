@@ -123,7 +123,8 @@ static void read_otlp_items(struct otlp_request *request, struct bytes message, 
             read_item(request, field.bytes);
             if (request->texts.is_malformed) {
                 request->has_malformed = true;
-                batch_refuse(request->to, request->to->refused == refused, request->why_malformed);
+                batch_reject_lines(request->to, request->to->refused == refused,
+                                   request->why_malformed);
             }
             request->texts.is_malformed = is_malformed;
             request->count = count;
@@ -186,7 +187,7 @@ static void read_otlp_record(struct otlp_request *request, struct bytes message)
         return;
     }
     if (texts->is_over || request->bytes > BATCH_METADATA_BYTES_MAX) {
-        batch_refuse(request->to, 1, &OTLP_OVERSIZED);
+        batch_reject_lines(request->to, 1, &OTLP_OVERSIZED);
         return;
     }
     request->inherited += request->bytes;
@@ -204,15 +205,15 @@ static void read_otlp_record(struct otlp_request *request, struct bytes message)
         return;
     }
     if (texts->is_over) {
-        batch_refuse(request->to, 1, &OTLP_OVERSIZED);
+        batch_reject_lines(request->to, 1, &OTLP_OVERSIZED);
         return;
     }
     const uint64_t time = record.time != 0 ? record.time : record.observed_time;
     struct label metadata[BATCH_METADATA_MAX];
     memcpy(metadata, request->stack + BATCH_METADATA_MAX - request->count,
            request->count * sizeof(*metadata));
-    batch_line(request->to, time != 0 ? (int64_t)time : request->now_ns, text, metadata,
-               request->count);
+    batch_add_line(request->to, time != 0 ? (int64_t)time : request->now_ns, text, metadata,
+                   request->count);
 }
 
 static void read_otlp_scope(struct otlp_request *request, struct bytes group)
@@ -256,7 +257,7 @@ static void read_otlp_resource(struct otlp_request *request, struct bytes group)
         labels[count] = labels[at];
         count += labels[at].value.len > 0;
     }
-    batch_stream(request->to, labels, count);
+    batch_begin_stream(request->to, labels, count);
     read_otlp_items(request, group, OTLP_GROUP_ITEMS, read_otlp_scope);
 }
 
@@ -271,5 +272,5 @@ enum err otlp_read_logs(struct bytes body, int64_t now_ns, const struct err_note
     if (request.texts.is_malformed || (request.has_malformed && to->lines == 0)) {
         return err_note_set(note, ERR_BAD_INPUT, "%s", why_malformed->text);
     }
-    return batch_outcome(to, note);
+    return batch_writer_error(to, note);
 }

@@ -187,7 +187,7 @@ static void read_span(struct otlp_walk *walk, struct bytes message)
         return;
     }
     if (err != ERR_OK) {
-        batch_refuse(walk->to, 1, &SPAN_OVERSIZED);
+        batch_reject_lines(walk->to, 1, &SPAN_OVERSIZED);
         return;
     }
     struct span *span = &fields.span;

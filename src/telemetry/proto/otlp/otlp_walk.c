@@ -16,7 +16,7 @@ void otlp_walk_items(struct otlp_walk *walk, struct bytes message, uint64_t tag,
         read_item(walk, field.bytes);
         if (texts->is_malformed) {
             walk->has_malformed = true;
-            batch_refuse(walk->to, walk->to->refused == refused, walk->why_malformed);
+            batch_reject_lines(walk->to, walk->to->refused == refused, walk->why_malformed);
         }
         *texts = before;
     }
@@ -32,5 +32,5 @@ enum err otlp_walk_request(struct otlp_walk *walk, struct bytes body,
     if (walk->texts.is_malformed || (walk->has_malformed && walk->to->lines == 0)) {
         return err_note_set(note, ERR_BAD_INPUT, "%s", walk->why_malformed->text);
     }
-    return batch_outcome(walk->to, note);
+    return batch_writer_error(walk->to, note);
 }

@@ -22,7 +22,7 @@ void span_stream(struct batch_writer *writer, struct bytes service, const struct
     for (size_t i = 0; i < count; i++) {
         labels[2 + i] = process[i];
     }
-    batch_stream_as_is(writer, labels, 2 + count);
+    batch_begin_stream_as_is(writer, labels, 2 + count);
 }
 
 struct bytes span_key(struct bytes key)
@@ -73,11 +73,11 @@ void span_write(struct batch_writer *writer, const struct span *span)
     const struct bytes parent = is_zero_id(span->parent_id) ? BYTES_LITERAL("") : span->parent_id;
     if (!is_valid_id(span->trace_id, SPAN_TRACE_ID_BYTES) ||
         !is_valid_id(span->id, SPAN_ID_BYTES) || (parent.len > 0 && parent.len != SPAN_ID_BYTES)) {
-        batch_refuse(writer, 1, &BAD_ID);
+        batch_reject_lines(writer, 1, &BAD_ID);
         return;
     }
     if (span->start_us == 0 || span->start_us > INT64_MAX / 1000) {
-        batch_refuse(writer, 1, &BAD_START);
+        batch_reject_lines(writer, 1, &BAD_START);
         return;
     }
     uint8_t ids[3][2 * SPAN_TRACE_ID_BYTES];
@@ -90,5 +90,6 @@ void span_write(struct batch_writer *writer, const struct span *span)
                                {SPAN_ID, span_id_text(span->id, ids[1])},
                                {SPAN_STATUS, bytes_of_str(STATUS_NAMES[span->status])},
                                {SPAN_TRACE_ID, span_id_text(span->trace_id, ids[2])}};
-    batch_line(writer, (int64_t)span->start_us * 1000, span->text, metadata, COUNT_OF(metadata));
+    batch_add_line(writer, (int64_t)span->start_us * 1000, span->text, metadata,
+                   COUNT_OF(metadata));
 }

@@ -247,11 +247,11 @@ static void read_zipkin_span(struct json_scan *scan, int64_t now_ns, struct buf 
     }
     const enum err err = make_zipkin_text(scan, &read, text);
     if (scan->failed) {
-        batch_refuse(to, 1, &ZIPKIN_MALFORMED);
+        batch_reject_lines(to, 1, &ZIPKIN_MALFORMED);
         *scan = before;
         (void)json_scan_skip(scan);
     } else if (err != ERR_OK) {
-        batch_refuse(to, 1, &ZIPKIN_OVERSIZED);
+        batch_reject_lines(to, 1, &ZIPKIN_OVERSIZED);
     } else {
         read.span.start_us = read.span.start_us > 0 ? read.span.start_us : (uint64_t)now_ns / 1000;
         read.span.text = buf_bytes(text);
@@ -281,5 +281,5 @@ enum err zipkin_read(struct bytes body, int64_t now_ns, struct batch_writer *to,
                             "protobuf and Thrift formats are not supported",
                             scan.at);
     }
-    return batch_outcome(to, note);
+    return batch_writer_error(to, note);
 }

@@ -50,10 +50,10 @@ static void do_push(void *self)
     CHECK(ingest_begin(parts[pushing->node].ingest, node_edge_at(cluster.nodes[pushing->node], 0),
                        &sender, &pushing->push) == ERR_OK);
     struct label labels[] = {{BYTES_LITERAL("app"), bytes_of_str(pushing->app)}};
-    batch_stream(&pushing->push.writer, labels, 1);
+    batch_begin_stream(&pushing->push.writer, labels, 1);
     for (int i = pushing->first; i < pushing->first + pushing->count; i++) {
         (void)snprintf(text, sizeof(text), "%-*d", (int)pushing->bytes, i);
-        batch_line(&pushing->push.writer, zero + i, bytes_of_str(text), NULL, 0);
+        batch_add_line(&pushing->push.writer, zero + i, bytes_of_str(text), NULL, 0);
     }
     pushing->push.done = on_pushed;
     ingest_commit(&pushing->push);

@@ -109,7 +109,7 @@ static void expect(enum format format, struct bytes body, uint32_t refused, cons
     buf_init(&shown, BATCH_BYTES_MAX);
     struct bytes streams = buf_bytes(&batch);
     for (struct bytes labels, rest; batch_next_stream(&streams, &labels, &rest);) {
-        for (struct line line; batch_next_line(&rest, &line);) {
+        for (struct log_entry line; batch_next_line(&rest, &line);) {
             assert_true(labels_print(labels, &shown) == ERR_OK &&
                         buf_printf(&shown, " %" PRId64 " %.*s ", line.time,
                                    BYTES_PRINT(line.text)) == ERR_OK &&

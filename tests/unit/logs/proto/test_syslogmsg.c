@@ -85,7 +85,7 @@ static void expect_line_at(const struct syslogmsg_arrival *arrival, const char *
     struct bytes streams = buf_bytes(&batch);
     struct bytes labels;
     struct bytes lines;
-    struct line line;
+    struct log_entry line;
     assert_true(batch_next_stream(&streams, &labels, &lines));
     assert_true(batch_next_line(&lines, &line));
     assert_int_equal(buf_printf(&shown, "%.*s.%.*s %.*s %.*s %" PRId64 "|%.*s|",

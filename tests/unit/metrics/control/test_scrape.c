@@ -53,7 +53,7 @@ static void describe(const struct buf *batch)
     size_t at = 0;
     stored[0] = '\0';
     for (struct bytes labels, lines; batch_next_stream(&rest, &labels, &lines);) {
-        for (struct line line; batch_next_line(&lines, &line);) {
+        for (struct log_entry line; batch_next_line(&lines, &line);) {
             double value = 0;
             assert_true(sample_decode(line.text, &value));
             at += (size_t)snprintf(stored + at, sizeof(stored) - at, "%s%.*s ",

@@ -54,8 +54,9 @@ static void make_batch(struct model *model, struct model_batch *batch, int first
         char text[64];
         (void)snprintf(text, sizeof(text), "n=%d is=%s", line->number,
                        line->is_error ? "error" : "fine");
-        batch_stream(&writer, &(struct label){BYTES_LITERAL("app"), bytes_of(&line->app, 1)}, 1);
-        batch_line(&writer, model->zero + line->second * SECOND, bytes_of_str(text), NULL, 0);
+        batch_begin_stream(&writer, &(struct label){BYTES_LITERAL("app"), bytes_of(&line->app, 1)},
+                           1);
+        batch_add_line(&writer, model->zero + line->second * SECOND, bytes_of_str(text), NULL, 0);
     }
     segment_record_finish(batch->record.data, batch->record.len, bytes_of(NULL, 0));
     struct segment_record record;
@@ -85,11 +86,11 @@ void model_bulk(struct buf *record, const char *app, int64_t time, size_t lines,
 {
     struct batch_writer writer;
     begin_record(record, &writer);
-    batch_stream(&writer, &(struct label){BYTES_LITERAL("app"), bytes_of_str(app)}, 1);
+    batch_begin_stream(&writer, &(struct label){BYTES_LITERAL("app"), bytes_of_str(app)}, 1);
     char *text = mem_alloc(bytes + 1);
     for (size_t i = 0; i < lines; i++) {
         (void)snprintf(text, bytes + 1, "%-*zu", (int)bytes, i);
-        batch_line(&writer, time, bytes_of(text, bytes), NULL, 0);
+        batch_add_line(&writer, time, bytes_of(text, bytes), NULL, 0);
     }
     mem_free(text);
     assert_int_equal(writer.lines, lines);

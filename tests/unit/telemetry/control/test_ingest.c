@@ -33,12 +33,12 @@ static void add_stream(struct ingest_push *push, const char *app, unsigned user)
     (void)snprintf(value, sizeof(value), "%u", user);
     struct label labels[] = {{BYTES_LITERAL("app"), bytes_of_str(app)},
                              {BYTES_LITERAL("user"), bytes_of_str(value)}};
-    batch_stream(&push->writer, labels, 2);
+    batch_begin_stream(&push->writer, labels, 2);
 }
 
 static void add_line(struct ingest_push *push, int64_t time, const char *text)
 {
-    batch_line(&push->writer, time, bytes_of_str(text), NULL, 0);
+    batch_add_line(&push->writer, time, bytes_of_str(text), NULL, 0);
 }
 
 /* ---- shares ---------------------------------------------------------------------------------- */
@@ -56,9 +56,9 @@ static void do_flood(void *self)
     struct flood *flood = self;
     struct ingest_push *push = flood->pushes;
     for (; push < flood->pushes + 63 && begin(push, "flood") == ERR_OK; push++) {
-        batch_stream(&push->writer, NULL, 0);
+        batch_begin_stream(&push->writer, NULL, 0);
         for (int i = 0; i < 3; i++) {
-            batch_line(&push->writer, now, bytes_of(text, sizeof(text)), NULL, 0);
+            batch_add_line(&push->writer, now, bytes_of(text, sizeof(text)), NULL, 0);
         }
         ingest_commit(push);
     }
@@ -109,8 +109,8 @@ static void do_push_mixed(void *self)
     CHECK(begin(push, mixed->sender) == ERR_OK);
     for (unsigned user = 0; user < mixed->users; user++) {
         add_stream(push, mixed->sender, user);
-        batch_line(&push->writer, mixed->time, BYTES_LITERAL("kept"), metadata,
-                   user + 1 == mixed->users ? mixed->names : 0);
+        batch_add_line(&push->writer, mixed->time, BYTES_LITERAL("kept"), metadata,
+                       user + 1 == mixed->users ? mixed->names : 0);
     }
     add_stream(push, "last", 0);
     add_line(push, mixed->last, "kept");
@@ -241,7 +241,7 @@ static void do_push_growing(void *self)
     }
     struct label labels[] = {{BYTES_LITERAL("app"), BYTES_LITERAL("growing")},
                              {BYTES_LITERAL("user"), bytes_of(value, sizeof(value))}};
-    batch_stream(&push->writer, labels, 2);
+    batch_begin_stream(&push->writer, labels, 2);
     for (size_t i = 0; i < BATCH_BYTES_MAX / sizeof(value); i++) {
         add_line(push, now, "");
     }
@@ -305,8 +305,8 @@ static struct err_note push_span_services(const char *sender, unsigned count)
         (void)snprintf(name, sizeof(name), "%s%u", sender, i);
         struct label list[] = {{LABEL_SPAN, BYTES_LITERAL("1")},
                                {LABEL_SERVICE, bytes_of_str(name)}};
-        batch_stream_as_is(&push.writer, list, COUNT_OF(list));
-        batch_line(&push.writer, now, BYTES_LITERAL("{}"), NULL, 0);
+        batch_begin_stream_as_is(&push.writer, list, COUNT_OF(list));
+        batch_add_line(&push.writer, now, BYTES_LITERAL("{}"), NULL, 0);
     }
     ingest_validate(&push);
     ingest_cancel(&push);

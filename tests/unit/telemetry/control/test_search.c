@@ -322,10 +322,10 @@ static void append_entries(const struct model_batch *batch, uint64_t chosen, uin
     struct bytes lines;
     while (batch_next_stream(&rest, &labels, &lines)) {
         struct label app = {BYTES_LITERAL("app"), labels_get(labels, BYTES_LITERAL("app"))};
-        batch_stream(&writer, &app, 1);
-        for (struct line line; batch_next_line(&lines, &line); chosen >>= 1) {
+        batch_begin_stream(&writer, &app, 1);
+        for (struct log_entry line; batch_next_line(&lines, &line); chosen >>= 1) {
             if ((chosen & 1) != 0) {
-                batch_line(&writer, line.time, line.text, NULL, 0);
+                batch_add_line(&writer, line.time, line.text, NULL, 0);
             }
         }
     }

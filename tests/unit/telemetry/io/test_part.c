@@ -75,13 +75,13 @@ static void begin_batch(struct world *w)
 
 static void add_stream(struct world *w, const char *service)
 {
-    batch_stream(&w->writer, &(struct label){LABEL_SERVICE, bytes_of_str(service)}, 1);
+    batch_begin_stream(&w->writer, &(struct label){LABEL_SERVICE, bytes_of_str(service)}, 1);
 }
 
 static void add_line(struct world *w, int64_t time, const char *text, const char *trace)
 {
     struct label metadata = {BYTES_LITERAL("trace"), bytes_of_str(trace)};
-    batch_line(&w->writer, time, bytes_of_str(text), &metadata, 1);
+    batch_add_line(&w->writer, time, bytes_of_str(text), &metadata, 1);
 }
 
 static void end_batch(struct world *w)
@@ -452,7 +452,7 @@ static void any_number_of_streams_is_kept(void **state)
     for (int i = 0; i < count + 50; i++) {
         char name[16];
         (void)snprintf(name, sizeof(name), "m%d", i % count);
-        batch_stream_as_is(&w->writer, &(struct label){LABEL_METRIC, bytes_of_str(name)}, 1);
+        batch_begin_stream_as_is(&w->writer, &(struct label){LABEL_METRIC, bytes_of_str(name)}, 1);
         add_line(w, T0, name + 1, "");
     }
     end_batch(w);
@@ -520,7 +520,7 @@ static void templates_keep_what_has_happened(void **state)
     for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]); i++) {
         add_line(w, T0, lines[i], "");
     }
-    batch_stream_as_is(&w->writer, &(struct label){LABEL_METRIC, BYTES_LITERAL("up")}, 1);
+    batch_begin_stream_as_is(&w->writer, &(struct label){LABEL_METRIC, BYTES_LITERAL("up")}, 1);
     add_line(w, T0, "1", "");
     end_batch(w);
     seal(w);
@@ -713,19 +713,19 @@ static void add_series(struct world *w, const char *prefix, int number)
 {
     char name[32];
     (void)snprintf(name, sizeof(name), "%s%06d", prefix, number);
-    batch_stream_as_is(&w->writer, &(struct label){LABEL_METRIC, bytes_of_str(name)}, 1);
+    batch_begin_stream_as_is(&w->writer, &(struct label){LABEL_METRIC, bytes_of_str(name)}, 1);
 }
 
 static void add_sample(struct world *w, int64_t time, double value)
 {
     uint8_t text[SAMPLE_BYTES];
-    batch_line(&w->writer, time, sample_encode(value, text), NULL, 0);
+    batch_add_line(&w->writer, time, sample_encode(value, text), NULL, 0);
 }
 
 static void samples_keep_every_bit_beside_lines(void **state)
 {
     struct world *w = *state;
-    const double stale = sample_of_bits(SAMPLE_STALE_BITS);
+    const double stale = sample_from_bits(SAMPLE_STALE_BITS);
     const double values[] = {0,     -0.0,   1,    -7,     0.1,      1.0 / 3, 1e-9,
                              1e300, 0x1p53, 9e15, 5e-324, INFINITY, NAN,     stale};
     for (int batch = 0; batch < 3; batch++) {
@@ -905,12 +905,12 @@ static void a_purge_keeps_samples_and_spans_that_are_not_selected(void **state)
             (void)snprintf(name, sizeof(name), "m%02d", i);
             struct label series[] = {{LABEL_METRIC, bytes_of_str(name)},
                                      {LABEL_SERVICE, BYTES_LITERAL("shop")}};
-            batch_stream_as_is(&w->writer, series, COUNT_OF(series));
+            batch_begin_stream_as_is(&w->writer, series, COUNT_OF(series));
             add_sample(w, T0 + batch, i / 3.0);
         }
         struct label spans[] = {{LABEL_SPAN, BYTES_LITERAL("1")},
                                 {LABEL_SERVICE, BYTES_LITERAL("shop")}};
-        batch_stream_as_is(&w->writer, spans, COUNT_OF(spans));
+        batch_begin_stream_as_is(&w->writer, spans, COUNT_OF(spans));
         add_line(w, T0, "span", "t");
         end_batch(w);
     }

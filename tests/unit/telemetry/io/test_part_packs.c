@@ -80,23 +80,23 @@ static void add_record(struct buf *to, enum form form, struct bytes packs, uint6
     assert_non_null(writer_take(&head, SEGMENT_HEAD_BYTES));
     struct batch_writer writer;
     batch_writer_init(&writer, to);
-    batch_stream(&writer, &(struct label){BYTES_LITERAL("a"), BYTES_LITERAL("b")}, 1);
-    batch_line(&writer, T0_MS * NS_PER_MS, BYTES_LITERAL("before"), NULL, 0);
+    batch_begin_stream(&writer, &(struct label){BYTES_LITERAL("a"), BYTES_LITERAL("b")}, 1);
+    batch_add_line(&writer, T0_MS * NS_PER_MS, BYTES_LITERAL("before"), NULL, 0);
     struct label labels[] = {{LABEL_SERVICE, BYTES_LITERAL("gateway")}, LABEL_PACKED};
-    batch_stream_as_is(&writer, labels, form == AS_PACKS ? 2 : 1);
+    batch_begin_stream_as_is(&writer, labels, form == AS_PACKS ? 2 : 1);
     for (struct request_pack pack; request_pack_next(&packs, &pack);) {
         const int64_t time = (int64_t)pack.time_ms * NS_PER_MS;
         struct request_cursor cursor;
         for (request_cursor_init(&cursor, &pack);
              form == AS_TEXT && request_cursor_next(&cursor);) {
-            batch_line(&writer, time, request_line_render(&cursor.entry, room), NULL, 0);
+            batch_add_line(&writer, time, request_line_render(&cursor.entry, room), NULL, 0);
         }
         if (form == AS_PACKS) {
-            batch_line(&writer, time, pack.whole, NULL, 0);
+            batch_add_line(&writer, time, pack.whole, NULL, 0);
         }
     }
-    batch_stream(&writer, &(struct label){LABEL_SERVICE, BYTES_LITERAL("shop")}, 1);
-    batch_line(&writer, T0_MS * NS_PER_MS, BYTES_LITERAL("after"), NULL, 0);
+    batch_begin_stream(&writer, &(struct label){LABEL_SERVICE, BYTES_LITERAL("shop")}, 1);
+    batch_add_line(&writer, T0_MS * NS_PER_MS, BYTES_LITERAL("after"), NULL, 0);
     assert_int_equal(writer.refused, 0);
     segment_record_finish(to->data + start, to->len - start, bytes_of(&salt, sizeof(salt)));
 }
@@ -367,11 +367,11 @@ static void a_sender_cannot_mark_a_stream_as_packed(void **state)
     struct batch_writer writer;
     batch_writer_init(&writer, &batch);
     struct label labels[] = {LABEL_PACKED, {LABEL_METRIC, BYTES_LITERAL("up")}};
-    batch_stream(&writer, labels, 1);
-    batch_line(&writer, 1, BYTES_LITERAL("1"), NULL, 0);
+    batch_begin_stream(&writer, labels, 1);
+    batch_add_line(&writer, 1, BYTES_LITERAL("1"), NULL, 0);
     assert_int_equal(writer.refused, 1);
-    batch_series(&writer, labels, COUNT_OF(labels));
-    batch_sample(&writer, 1, 1);
+    batch_begin_series(&writer, labels, COUNT_OF(labels));
+    batch_add_sample(&writer, 1, 1);
     struct bytes rest = buf_bytes(&batch);
     struct bytes stored;
     struct bytes lines;

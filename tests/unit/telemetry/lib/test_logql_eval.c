@@ -322,8 +322,8 @@ static void a_staleness_marker_ends_a_series_and_is_no_sample(void **state)
     (void)state;
     uint8_t binary[SAMPLE_BYTES];
     load("m", "1 3");
-    add(set_of("m"), 30 * SECOND, sample_encode(sample_of_bits(SAMPLE_STALE_BITS), binary));
-    add(set_of("m"), 50 * SECOND, sample_encode(sample_of_bits(SAMPLE_STALE_BITS), binary));
+    add(set_of("m"), 30 * SECOND, sample_encode(sample_from_bits(SAMPLE_STALE_BITS), binary));
+    add(set_of("m"), 50 * SECOND, sample_encode(sample_from_bits(SAMPLE_STALE_BITS), binary));
     add(set_of("m"), 50 * SECOND, sample_encode(0.1, binary));
     check(rows, COUNT(rows),
           (struct logql_rig){.dialect = LOGQL_OF_SAMPLES,

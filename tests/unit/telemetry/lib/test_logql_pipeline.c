@@ -134,7 +134,7 @@ static const char *outcome(struct rig *rig, const char *labels, struct bytes tex
 {
     /* Of its own size, so that a step beyond it is seen. */
     uint8_t *copy = text.len > 0 ? memcpy(mem_alloc(text.len), text.data, text.len) : NULL;
-    struct line line = {TIME, {copy, text.len}, set_of(metadata, &rig->metadata)};
+    struct log_entry line = {TIME, {copy, text.len}, set_of(metadata, &rig->metadata)};
     struct logql_pipeline_out out = {.passes = false};
     enum err err =
         logql_pipeline_run(rig->pipeline, set_of(labels, &rig->labels), &line, &out, &rig->note);

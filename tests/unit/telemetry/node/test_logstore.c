@@ -158,8 +158,8 @@ static struct pushed *make_put(size_t text_bytes)
     struct writer head = writer_of(&pushed->record);
     (void)writer_take(&head, SEGMENT_HEAD_BYTES);
     batch_writer_init(&writer, &pushed->record);
-    batch_stream(&writer, &label, 1);
-    batch_line(&writer, (int64_t)rig.put_count, bytes_of(text, text_bytes), NULL, 0);
+    batch_begin_stream(&writer, &label, 1);
+    batch_add_line(&writer, (int64_t)rig.put_count, bytes_of(text, text_bytes), NULL, 0);
     segment_record_finish(pushed->record.data, pushed->record.len, bytes_of(NULL, 0));
     pushed->outcome = -1;
     pushed->put = (struct logs_put){.record = buf_bytes(&pushed->record), .done = on_done};

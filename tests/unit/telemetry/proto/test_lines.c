@@ -20,7 +20,7 @@ static void assert_batch(const struct buf *batch, const char *wanted)
     struct bytes rest = buf_bytes(batch);
     struct bytes labels;
     struct bytes lines;
-    struct line line;
+    struct log_entry line;
     while (batch_next_stream(&rest, &labels, &lines)) {
         assert_int_equal(labels_print(labels, &text), ERR_OK);
         while (batch_next_line(&lines, &line)) {
@@ -79,16 +79,16 @@ static void a_batch_has_clean_names_a_service_and_no_empty_stream(void **state)
     struct label shop[] = {LABEL("job", "j"), LABEL("app", "s\"\n\x1b"), LABEL("1.\xc3\xa4", "x")};
     struct label named[] = {LABEL("service.name", "own"), LABEL("app", "a"), LABEL("", "x")};
     struct label trace[] = {LABEL("trace.id", "7"), LABEL("empty", "")};
-    batch_stream(&writer, named, COUNT(named));
-    batch_stream(&writer, shop, COUNT(shop));
-    batch_line(&writer, 2, BYTES_LITERAL("two"), trace, COUNT(trace));
-    batch_stream(&writer, shop, COUNT(shop));
-    batch_line(&writer, 1, BYTES_LITERAL(""), NULL, 0);
-    batch_stream(&writer, named, COUNT(named));
-    batch_line(&writer, 3, BYTES_LITERAL("three"), NULL, 0);
-    batch_stream(&writer, NULL, 0);
-    batch_line(&writer, 4, BYTES_LITERAL("four"), NULL, 0);
-    batch_stream(&writer, shop, COUNT(shop));
+    batch_begin_stream(&writer, named, COUNT(named));
+    batch_begin_stream(&writer, shop, COUNT(shop));
+    batch_add_line(&writer, 2, BYTES_LITERAL("two"), trace, COUNT(trace));
+    batch_begin_stream(&writer, shop, COUNT(shop));
+    batch_add_line(&writer, 1, BYTES_LITERAL(""), NULL, 0);
+    batch_begin_stream(&writer, named, COUNT(named));
+    batch_add_line(&writer, 3, BYTES_LITERAL("three"), NULL, 0);
+    batch_begin_stream(&writer, NULL, 0);
+    batch_add_line(&writer, 4, BYTES_LITERAL("four"), NULL, 0);
+    batch_begin_stream(&writer, shop, COUNT(shop));
     assert_batch(&batch, "{_1__=\"x\", app=\"s\\\"\\n\\x1b\", job=\"j\", "
                          "service_name=\"s\\\"\\n\\x1b\"} 2 two {trace_id=\"7\"} 1  {};"
                          "{app=\"a\", service_name=\"own\"} 3 three {};"
@@ -110,20 +110,20 @@ static void what_is_beyond_a_limit_is_left_out_and_the_rest_goes_on(void **state
     struct label good[] = {LABEL("service_name", "a")};
     struct label wide[] = {{BYTES_LITERAL("a"), bytes_of(large, BATCH_METADATA_BYTES_MAX)}};
     struct label many[BATCH_METADATA_MAX + 1] = {0};
-    batch_stream(&writer, reserved, 1);
-    batch_line(&writer, 1, BYTES_LITERAL("reserved"), NULL, 0);
-    batch_stream(&writer, good, 1);
-    batch_line(&writer, 1, BYTES_LITERAL("wide"), wide, 1);
-    batch_line(&writer, 1, BYTES_LITERAL("good"), NULL, 0);
-    batch_line(&writer, -1, BYTES_LITERAL("early"), NULL, 0);
-    batch_line(&writer, 1, bytes_of(large, BATCH_TEXT_MAX + 1), NULL, 0);
-    batch_line(&writer, 1, BYTES_LITERAL("many"), many, COUNT(many));
-    batch_stream(&writer, wide, 1);
-    batch_line(&writer, 1, BYTES_LITERAL("wide stream"), NULL, 0);
-    batch_stream(&writer, many, BATCH_LABELS_MAX + 1);
-    batch_line(&writer, 1, BYTES_LITERAL("many labels"), NULL, 0);
-    batch_stream_as_is(&writer, reserved, 1);
-    batch_line(&writer, 2, BYTES_LITERAL("1"), NULL, 0);
+    batch_begin_stream(&writer, reserved, 1);
+    batch_add_line(&writer, 1, BYTES_LITERAL("reserved"), NULL, 0);
+    batch_begin_stream(&writer, good, 1);
+    batch_add_line(&writer, 1, BYTES_LITERAL("wide"), wide, 1);
+    batch_add_line(&writer, 1, BYTES_LITERAL("good"), NULL, 0);
+    batch_add_line(&writer, -1, BYTES_LITERAL("early"), NULL, 0);
+    batch_add_line(&writer, 1, bytes_of(large, BATCH_TEXT_MAX + 1), NULL, 0);
+    batch_add_line(&writer, 1, BYTES_LITERAL("many"), many, COUNT(many));
+    batch_begin_stream(&writer, wide, 1);
+    batch_add_line(&writer, 1, BYTES_LITERAL("wide stream"), NULL, 0);
+    batch_begin_stream(&writer, many, BATCH_LABELS_MAX + 1);
+    batch_add_line(&writer, 1, BYTES_LITERAL("many labels"), NULL, 0);
+    batch_begin_stream_as_is(&writer, reserved, 1);
+    batch_add_line(&writer, 2, BYTES_LITERAL("1"), NULL, 0);
     assert_batch(&batch, "{service_name=\"a\"} 1 good {};{__name__=\"up\"} 2 1 {};");
     assert_int_equal(writer.err, ERR_OK);
     assert_int_equal(writer.refused, 7);
@@ -144,8 +144,8 @@ static void a_full_buffer_and_a_cut_batch_are_noticed_at_every_byte(void **state
         buf_done(&batch);
         buf_init(&batch, ++max);
         batch_writer_init(&writer, &batch);
-        batch_stream(&writer, labels, 1);
-        batch_line(&writer, 5, BYTES_LITERAL("text"), labels, 1);
+        batch_begin_stream(&writer, labels, 1);
+        batch_add_line(&writer, 5, BYTES_LITERAL("text"), labels, 1);
     }
     assert_int_equal(batch.len, max);
     assert_batch(&batch, "{service_name=\"a\"} 5 text {service_name=\"a\"};");
@@ -244,7 +244,7 @@ static void lines_are_read_with_lengths_of_one_two_and_three_bytes(void **state)
         write_u64(&to, i);
         write_blob(&to, bytes_of(zeros, text_bytes));
         write_blob(&to, bytes_of(zeros, metadata_bytes));
-        struct line line;
+        struct log_entry line;
         struct bytes rest = bytes_of(encoded.data, encoded.len - 1);
         assert_false(batch_next_line(&rest, &line));
         rest = buf_bytes(&encoded);
