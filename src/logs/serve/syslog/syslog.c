@@ -237,7 +237,7 @@ static void add_syslog_metrics(struct syslog *frontend, struct metrics_set *set)
 static enum err load_syslog_zone(struct syslog *frontend, const char *name, struct err_note *note)
 {
     struct buf rules = {frontend->zone, 0, sizeof(frontend->zone), sizeof(frontend->zone)};
-    enum err err = local_time_zone(bytes_of_str(name), &rules);
+    enum err err = local_time_load_zone(bytes_of_str(name), &rules);
     frontend->zone_len = rules.len;
     return err == ERR_OK
                ? ERR_OK

@@ -12,7 +12,7 @@ enum {
     ZONE_FILE_MAX = 256 * 1024
 };
 
-enum err local_time_zone(struct bytes name, struct buf *to)
+enum err local_time_load_zone(struct bytes name, struct buf *to)
 {
     char path[2 * ZONE_NAME_MAX];
     struct buf file;
@@ -36,4 +36,4 @@ static int64_t local_time_now(void)
     return (int64_t)CLK_MS(clk_wall_ms());
 }
 
-const struct logql_host LOCAL_TIME_HOST = {local_time_now, local_time_zone};
+const struct logql_host LOCAL_TIME_HOST = {local_time_now, local_time_load_zone};

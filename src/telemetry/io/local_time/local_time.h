@@ -8,6 +8,6 @@ extern const struct logql_host LOCAL_TIME_HOST;
 
 /* Appends the rules (timezone/timezone.h) of the time zone with this IANA name. Blocks while it
  * reads one small file. Fails if the zone is unknown. */
-ERR_CHECKED enum err local_time_zone(struct bytes name, struct buf *to);
+ERR_CHECKED enum err local_time_load_zone(struct bytes name, struct buf *to);
 
 #endif
