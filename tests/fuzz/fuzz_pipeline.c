@@ -37,7 +37,7 @@ static void check_alone(const struct logql_log *log, const struct log_entry *lin
     const struct logql_matcher name = {.name = label.name};
     const struct logql_grouping grouping = {.names = &name};
     struct logql_pipeline *pipeline = NULL;
-    struct logql_pipeline_out out = {.passes = false};
+    struct logql_pipeline_result out = {.passes = false};
     if (logql_pipeline_new(log, LOGQL_PIPELINE_COUNT, &grouping, &pipeline, NULL) == ERR_OK &&
         logql_pipeline_run(pipeline, STREAM, line, &out, NULL) == ERR_OK) {
         CHECK(out.passes);
@@ -50,7 +50,7 @@ static void run(const struct logql_log *log, const struct log_entry *line)
 {
     struct err_note note = {{0}};
     struct logql_pipeline *pipeline = NULL;
-    struct logql_pipeline_out out = {.passes = false};
+    struct logql_pipeline_result out = {.passes = false};
     enum err err = logql_pipeline_new(log, LOGQL_PIPELINE_LINES, NULL, &pipeline, &note);
     if (err == ERR_OK) {
         err = logql_pipeline_run(pipeline, STREAM, line, &out, &note);

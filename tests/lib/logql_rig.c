@@ -39,7 +39,7 @@ static enum err put_lines(const struct logql_rig *rig, struct logql_pipeline *pi
     for (size_t i = 0; i < rig->count && err == ERR_OK; i++) {
         const struct logql_rig_line *line = &rig->lines[rig->is_backward ? rig->count - 1 - i : i];
         int64_t slice = logql_eval_slice(leaf, line->line.time);
-        struct logql_pipeline_out out = {0};
+        struct logql_pipeline_result out = {0};
         if (slice != -1 && logql_pipeline_selects(pipeline, line->labels)) {
             err = logql_pipeline_run(pipeline, line->labels, &line->line, &out, note);
         }

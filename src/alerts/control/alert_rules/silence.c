@@ -128,8 +128,8 @@ static enum err apply_silence(void *context, const char *id, struct bytes value)
         struct writer labels = writer_from_start(&walk->labels);
         bool matches = false;
         write_matchable_labels(buf_bytes(&walk->alerts->at[i].labels), &matcher.selector, &labels);
-        const enum err err =
-            logql_pipeline_decide(matcher.pipeline, buf_bytes(&walk->labels), &matches, &note);
+        const enum err err = logql_pipeline_match_stream(matcher.pipeline, buf_bytes(&walk->labels),
+                                                         &matches, &note);
         walk->is_silenced[i] = walk->is_silenced[i] || (err == ERR_OK && matches);
     }
     close_silence_matcher(&matcher);

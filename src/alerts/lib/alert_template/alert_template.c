@@ -191,7 +191,7 @@ void alert_template_expand(struct bytes text, struct bytes labels, double value,
     char number[LOGQL_EVAL_NUMBER_MAX];
     const struct log_entry line = {.text = logql_eval_number(value, number)};
     struct err_note note = {""};
-    struct logql_pipeline_out out = {0};
+    struct logql_pipeline_result out = {0};
     struct compiled_template compiled;
     struct buf stream;
     buf_init(&stream, TRANSLATION_MAX);

@@ -211,7 +211,7 @@ static bool sift_goes_on(const struct tail_maker *maker, struct err_note *note)
 static void sift_one(struct tail_maker *maker, struct bytes labels, const struct log_entry *line,
                      struct err_note *note)
 {
-    struct logql_pipeline_out out;
+    struct logql_pipeline_result out;
     if (logql_pipeline_run(maker->query->pipeline, labels, line, &out,
                            note->text[0] == '\0' ? note : NULL) == ERR_OK &&
         out.passes) {
@@ -261,7 +261,7 @@ static void sift_for_query(struct tail_maker *maker, const struct tails_piece *p
     note.text[0] = '\0';
     struct bytes labels;
     struct bytes lines;
-    logql_pipeline_heed(maker->query->pipeline, &maker->tails->sift->job.progress);
+    logql_pipeline_watch_cancel(maker->query->pipeline, &maker->tails->sift->job.progress);
     for (struct bytes rest = batch_of_piece(piece);
          batch_next_stream(&rest, &labels, &lines) && sift_goes_on(maker, &note);) {
         if (logql_pipeline_selects(maker->query->pipeline, labels_without_pack_mark(labels)) &&

@@ -100,7 +100,7 @@ static void find_fields_of_line(struct field_finder *finder, const struct search
         .time = found->time, .text = found->text, .metadata = found->metadata};
     unsigned flags = 0;
     for (unsigned parser = 0; parser < DETECTED_PARSERS && flags == 0; parser++) {
-        struct logql_pipeline_out out;
+        struct logql_pipeline_result out;
         if (logql_pipeline_run(finder->parsers[parser], found->stream, &line, &out, NULL) ==
                 ERR_OK &&
             out.passes && !out.has_error) {

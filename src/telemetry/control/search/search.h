@@ -39,7 +39,7 @@ enum search_kind {
 struct search_line {
     int64_t time;
     struct bytes text;
-    /* `stream`, `metadata` and `parsed` are label sets, as in struct logql_pipeline_out */
+    /* `stream`, `metadata` and `parsed` are label sets, as in struct logql_pipeline_result */
     struct bytes stream;
     struct bytes metadata;
     struct bytes parsed;

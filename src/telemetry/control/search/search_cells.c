@@ -202,7 +202,7 @@ static enum err cells_scan_line(struct part_scan *scan, const struct part_line *
     if (slice == -1) {
         return ERR_OK;
     }
-    struct logql_pipeline_out out;
+    struct logql_pipeline_result out;
     TRY(logql_pipeline_run(self->pipeline, line->labels, &line->line, &out, &self->walk->note));
     if (!out.passes) {
         return ERR_OK;
@@ -252,7 +252,7 @@ static enum err cells_scan_leaf(struct walk *walk, size_t number, struct logql_p
     self->walk = walk;
     self->leaf = logql_eval_leaf(walk->query->evaluation, number);
     self->pipeline = pipeline;
-    logql_pipeline_heed(pipeline, walk->source->progress);
+    logql_pipeline_watch_cancel(pipeline, walk->source->progress);
     self->to = writer_of(walk->to);
     self->whole = walk->to->len;
     buf_init(&self->batches, CELLS_TABLE_BYTES_MAX);

@@ -88,9 +88,9 @@ static bool tallies_scan_stream(struct part_scan *scan, const struct part_stream
     const struct query *query = walk->query;
     bool is_wanted = false;
     for (size_t i = 0; i < query->pipeline_count && !is_wanted && self->err == ERR_OK; i++) {
-        logql_pipeline_heed(query->pipelines[i], scan->progress);
-        self->err =
-            logql_pipeline_decide(query->pipelines[i], stream->labels, &is_wanted, &walk->note);
+        logql_pipeline_watch_cancel(query->pipelines[i], scan->progress);
+        self->err = logql_pipeline_match_stream(query->pipelines[i], stream->labels, &is_wanted,
+                                                &walk->note);
     }
     if (is_wanted && !query->of_templates) {
         walk->is_cut |= tallies_scan_count(scan, stream, stream->labels) != ERR_OK;

@@ -250,7 +250,7 @@ static enum err lines_scan_line(struct part_scan *scan, const struct part_line *
     if (self->count == self->limit && best_compare(&next, self->heap[0], scan->backward) >= 0) {
         return ERR_OK;
     }
-    struct logql_pipeline_out out;
+    struct logql_pipeline_result out;
     TRY(logql_pipeline_run(self->pipeline, line->labels, &line->line, &out, &self->walk->note));
     if (!out.passes) {
         return ERR_OK;
@@ -282,7 +282,7 @@ enum err best_lines_scan(struct walk *walk)
                               .limit = query->limit,
                               .bytes_max = walk->to->max - walk->to->len};
     self.scan.hints.no_text = self.scan.hints.no_metadata = false; /* for the fingerprints */
-    logql_pipeline_heed(self.pipeline, walk->source->progress);
+    logql_pipeline_watch_cancel(self.pipeline, walk->source->progress);
     enum err err = walk_scan(walk, &self.scan, query->times);
     size_t count = self.count;
     for (size_t i = count; i > 0; i--) {

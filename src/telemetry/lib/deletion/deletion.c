@@ -92,7 +92,7 @@ enum err deletion_filter_new(struct bytes list, int64_t from, int64_t to,
         return err;
     }
     for (size_t i = 0; progress != NULL && i < filter->count; i++) {
-        logql_pipeline_heed(filter->matchers[i].pipeline, progress);
+        logql_pipeline_watch_cancel(filter->matchers[i].pipeline, progress);
     }
     *ret_filter = filter;
     return ERR_OK;
@@ -119,7 +119,8 @@ bool deletion_filter_select(struct deletion_filter *filter, struct bytes labels)
         struct err_note ignored;
         bool takes = false;
         matcher->selects =
-            logql_pipeline_decide(matcher->pipeline, labels, &takes, &ignored) == ERR_OK && takes;
+            logql_pipeline_match_stream(matcher->pipeline, labels, &takes, &ignored) == ERR_OK &&
+            takes;
         is_selected |= matcher->selects;
     }
     return is_selected;
@@ -134,7 +135,7 @@ bool deletion_filter_covers(struct deletion_filter *filter, uint32_t stream, str
     }
     for (size_t i = 0; i < filter->count; i++) {
         const struct deletion_matcher *matcher = &filter->matchers[i];
-        struct logql_pipeline_out out;
+        struct logql_pipeline_result out;
         struct err_note ignored;
         if (matcher->selects && line->time >= matcher->from && line->time <= matcher->to &&
             logql_pipeline_run(matcher->pipeline, labels, line, &out, &ignored) == ERR_OK &&

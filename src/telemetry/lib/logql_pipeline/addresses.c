@@ -66,17 +66,17 @@ static bool read_address_range(struct bytes text, struct address_range *range)
     return true;
 }
 
-const struct address_range *address_range_of(struct plan *plan, struct bytes text)
+const struct address_range *address_range_compile(struct pipeline_plan *plan, struct bytes text)
 {
-    struct address_range *range = plan_take(plan, sizeof(*range));
+    struct address_range *range = plan_alloc(plan, sizeof(*range));
     if (!read_address_range(text, range)) {
-        plan_refuse(plan, "ip(\"%.*s\"): expected an address, ADDRESS/BITS or FIRST-LAST",
-                    BYTES_PRINT(text));
+        plan_fail(plan, "ip(\"%.*s\"): expected an address, ADDRESS/BITS or FIRST-LAST",
+                  BYTES_PRINT(text));
     }
     return range;
 }
 
-static bool range_has_word(const struct address_range *range, struct bytes word)
+static bool range_contains_token(const struct address_range *range, struct bytes word)
 {
     /* A trailing '.' or single ':' is punctuation, not part of the address. */
     while (word.len > 1 && (word.data[word.len - 1] == '.' ||
@@ -93,7 +93,7 @@ static bool range_has_word(const struct address_range *range, struct bytes word)
            memcmp(address.bytes, range->last.bytes, address.len) <= 0;
 }
 
-bool address_range_is_in(const struct address_range *range, struct bytes text)
+bool address_range_occurs_in(const struct address_range *range, struct bytes text)
 {
     bool is_v6 = range->first.len == V6_BYTES;
     size_t start = 0;
@@ -102,7 +102,7 @@ bool address_range_is_in(const struct address_range *range, struct bytes text)
         if (c == '.' || isdigit(c) || (is_v6 && (c == ':' || isxdigit(c)))) {
             continue;
         }
-        if (at > start && range_has_word(range, bytes_of(text.data + start, at - start))) {
+        if (at > start && range_contains_token(range, bytes_of(text.data + start, at - start))) {
             return true;
         }
         start = at + 1;

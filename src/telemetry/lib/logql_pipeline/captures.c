@@ -12,7 +12,7 @@ struct pattern_piece {
 
 /* Returns the name of the <name> capture at the start of `text`, or an empty name if the text does
  * not start with a capture. */
-static struct bytes capture_ahead(struct bytes text)
+static struct bytes peek_capture_name(struct bytes text)
 {
     size_t len = 1;
     while (text.data[0] == '<' && len < text.len && text.data[len] != '>' &&
@@ -26,25 +26,26 @@ static struct bytes capture_ahead(struct bytes text)
 
 /* Splits a pattern into literal texts and captures. Sets `*ret_names` to the number of named
  * captures. */
-static struct pattern_piece *read_pieces(struct plan *plan, struct bytes text, size_t *ret_names)
+static struct pattern_piece *parse_pattern(struct pipeline_plan *plan, struct bytes text,
+                                           size_t *ret_names)
 {
     struct pattern_piece before = {.text = BYTES_LITERAL("<")};
     struct pattern_piece *last = &before;
     bool is_taken[FIELDS_NAMED_MAX] = {false};
     *ret_names = 0;
     while (text.len > 0 && plan->err == ERR_OK) {
-        struct bytes name = capture_ahead(text);
+        struct bytes name = peek_capture_name(text);
         if (name.len > 0 && last->text.len == 0) {
-            plan_refuse(plan, "the pattern needs literal text before <%.*s>", BYTES_PRINT(name));
+            plan_fail(plan, "the pattern needs literal text before <%.*s>", BYTES_PRINT(name));
         }
         if (name.len > 0 || last == &before || last->text.len == 0) {
-            last = last->next = plan_take(plan, sizeof(*last));
+            last = last->next = plan_alloc(plan, sizeof(*last));
             *last = (struct pattern_piece){.text = bytes_of(text.data, 0), .field = FIELD_NONE};
         }
         if (name.len > 0 && !bytes_eq_str(name, "_")) {
-            last->field = plan_field(plan, name);
+            last->field = plan_declare_field(plan, name);
             if (is_taken[last->field]) {
-                plan_refuse(plan, "the pattern contains <%.*s> twice", BYTES_PRINT(name));
+                plan_fail(plan, "the pattern contains <%.*s> twice", BYTES_PRINT(name));
             }
             is_taken[last->field] = true;
             ++*ret_names;
@@ -55,16 +56,17 @@ static struct pattern_piece *read_pieces(struct plan *plan, struct bytes text, s
     return before.next;
 }
 
-const struct pattern_piece *pattern_of_filter(struct plan *plan, struct bytes text, bool is_needed)
+const struct pattern_piece *pattern_compile_filter(struct pipeline_plan *plan, struct bytes text,
+                                                   bool is_needed)
 {
     size_t names = 0;
-    const struct pattern_piece *pattern = read_pieces(plan, text, &names);
+    const struct pattern_piece *pattern = parse_pattern(plan, text, &names);
     if (names > 0) {
-        plan_refuse(plan,
-                    "a line filter pattern can only use <_>; use `| pattern` for named captures");
+        plan_fail(plan,
+                  "a line filter pattern can only use <_>; use `| pattern` for named captures");
     }
     for (const struct pattern_piece *each = pattern; is_needed && each != NULL; each = each->next) {
-        plan_needle(plan, each->text);
+        plan_add_needle_hint(plan, each->text);
     }
     return pattern;
 }
@@ -72,7 +74,7 @@ const struct pattern_piece *pattern_of_filter(struct plan *plan, struct bytes te
 /* True if `text` matches the pattern of a line filter. As in Loki, each literal is matched at its
  * first occurrence, a leading literal may occur anywhere in the text, and <_> must match at least
  * one byte. */
-bool pattern_fits(const struct pattern_piece *pattern, struct bytes text)
+bool pattern_matches(const struct pattern_piece *pattern, struct bytes text)
 {
     bool is_open = false;
     for (; pattern != NULL; pattern = pattern->next) {
@@ -86,17 +88,17 @@ bool pattern_fits(const struct pattern_piece *pattern, struct bytes text)
     return is_open == (text.len > 0);
 }
 
-static void set_captured(struct fields *fields, uint16_t field, struct bytes value)
+static void set_captured(struct line_fields *fields, uint16_t field, struct bytes value)
 {
-    field = fields_beside(fields, field);
+    field = fields_resolve_conflict(fields, field);
     if (field != FIELD_NONE && !fields->list[field].was_parsed) {
         fields_set(fields, field, value);
     }
 }
 
-static bool run_pattern(const struct step *step, struct fields *fields)
+static bool run_pattern(const struct pipeline_step *step, struct line_fields *fields)
 {
-    const struct pattern_piece *piece = step->own;
+    const struct pattern_piece *piece = step->data;
     struct bytes text = fields->text;
     if (text.len == 0 || !bytes_has_prefix(text, piece->text)) {
         return true;
@@ -114,14 +116,14 @@ static bool run_pattern(const struct step *step, struct fields *fields)
     return true;
 }
 
-void step_pattern(struct plan *plan, struct step *step)
+void prepare_pattern_step(struct pipeline_plan *plan, struct pipeline_step *step)
 {
     size_t names = 0;
-    step->own = read_pieces(plan, step->stage->text, &names);
+    step->data = parse_pattern(plan, step->stage->text, &names);
     step->run = run_pattern;
     plan->labels_are_made = true;
     if (names == 0) {
-        plan_refuse(plan, "a pattern needs at least one <name>");
+        plan_fail(plan, "a pattern needs at least one <name>");
     }
 }
 
@@ -130,9 +132,9 @@ struct named_groups {
     uint16_t fields[]; /* the field for each capture group, starting with group 1 */
 };
 
-static bool run_regexp(const struct step *step, struct fields *fields)
+static bool run_regexp(const struct pipeline_step *step, struct line_fields *fields)
 {
-    const struct named_groups *groups = step->own;
+    const struct named_groups *groups = step->data;
     bool found = false;
     fields->err = regex_go_first(groups->regex, fields->text, &found, fields->note);
     for (size_t i = 0; found && i < step->count; i++) {
@@ -141,25 +143,26 @@ static bool run_regexp(const struct step *step, struct fields *fields)
     return true;
 }
 
-void step_regexp(struct plan *plan, struct step *step)
+void prepare_regexp_step(struct pipeline_plan *plan, struct pipeline_step *step)
 {
-    struct regex_go *regex = plan_regex(plan, step->stage->text, REGEX_GO_PLAIN);
+    struct regex_go *regex = plan_compile_regex(plan, step->stage->text, REGEX_GO_PLAIN);
     step->count = regex == NULL ? 0 : regex_go_groups(regex);
-    struct named_groups *groups = plan_take(plan, sizeof(*groups) + step->count * sizeof(uint16_t));
+    struct named_groups *groups =
+        plan_alloc(plan, sizeof(*groups) + step->count * sizeof(uint16_t));
     groups->regex = regex;
-    step->own = groups;
+    step->data = groups;
     step->run = run_regexp;
     plan->labels_are_made = true;
     bool has_name = false;
     for (size_t i = 0; i < step->count; i++) {
         struct bytes name = regex_go_name(regex, i + 1);
-        groups->fields[i] = name.len > 0 ? plan_field(plan, name) : FIELD_NONE;
+        groups->fields[i] = name.len > 0 ? plan_declare_field(plan, name) : FIELD_NONE;
         has_name |= name.len > 0;
         if (name.len > 0 && !label_name_is_valid(name)) {
-            plan_refuse(plan, "%.*s is not a valid label name", BYTES_PRINT(name));
+            plan_fail(plan, "%.*s is not a valid label name", BYTES_PRINT(name));
         }
     }
     if (!has_name) {
-        plan_refuse(plan, "regexp needs at least one named group: (?P<name>...)");
+        plan_fail(plan, "regexp needs at least one named group: (?P<name>...)");
     }
 }

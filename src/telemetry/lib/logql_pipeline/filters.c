@@ -7,53 +7,57 @@ enum {
     VALUE_SHOWN_MAX = 60 /* maximum bytes of a label value in __error_details__ */
 };
 
-static bool regex_is_in(struct regex_go *regex, struct bytes text, struct fields *fields)
+static bool regex_matches_text(struct regex_go *regex, struct bytes text,
+                               struct line_fields *fields)
 {
     bool found = false;
-    if (fields_go_on(fields)) {
+    if (fields_may_continue(fields)) {
         fields->err = regex_go_test(regex, text, &found, fields->note);
     }
     return found;
 }
 
-struct text_test text_test_of(struct plan *plan, enum logql_compare op, struct bytes text)
+struct string_matcher string_matcher_compile(struct pipeline_plan *plan, enum logql_compare op,
+                                             struct bytes text)
 {
-    struct text_test test = {.text = text, .is_negated = op == LOGQL_NE || op == LOGQL_NRE};
+    struct string_matcher test = {.text = text, .is_negated = op == LOGQL_NE || op == LOGQL_NRE};
     if (op == LOGQL_RE || op == LOGQL_NRE) {
-        test.regex = plan_regex(plan, text, REGEX_GO_WHOLE);
+        test.regex = plan_compile_regex(plan, text, REGEX_GO_WHOLE);
     } else if (op != LOGQL_EQ && op != LOGQL_NE) {
-        plan_refuse(plan, "strings can only be compared with =, !=, =~ or !~");
+        plan_fail(plan, "strings can only be compared with =, !=, =~ or !~");
     }
     return test;
 }
 
-bool text_test_holds(const struct text_test *test, struct bytes value, struct fields *fields)
+bool string_matcher_matches(const struct string_matcher *test, struct bytes value,
+                            struct line_fields *fields)
 {
-    return test->is_negated != (test->regex == NULL ? bytes_eq(test->text, value)
-                                                    : regex_is_in(test->regex, value, fields));
+    return test->is_negated != (test->regex == NULL
+                                    ? bytes_eq(test->text, value)
+                                    : regex_matches_text(test->regex, value, fields));
 }
 
 /* ---- line filters ---------------------------------------------------------------------------- */
 
-struct sought {
+struct line_filter_operand {
     struct bytes text;
     const struct address_range *addresses;
     struct regex_go *regex;
     const struct pattern_piece *pattern;
 };
 
-static bool run_line_filter(const struct step *step, struct fields *fields)
+static bool run_line_filter(const struct pipeline_step *step, struct line_fields *fields)
 {
-    const struct sought *each = step->own;
+    const struct line_filter_operand *each = step->data;
     bool found = false;
-    for (const struct sought *end = each + step->count;
-         each < end && !found && fields_go_on(fields); each++) {
+    for (const struct line_filter_operand *end = each + step->count;
+         each < end && !found && fields_may_continue(fields); each++) {
         if (each->addresses != NULL) {
-            found = address_range_is_in(each->addresses, fields->text);
+            found = address_range_occurs_in(each->addresses, fields->text);
         } else if (each->regex != NULL) {
-            found = regex_is_in(each->regex, fields->text, fields);
+            found = regex_matches_text(each->regex, fields->text, fields);
         } else if (step->stage->kind == LOGQL_FITS) {
-            found = pattern_fits(each->pattern, fields->text);
+            found = pattern_matches(each->pattern, fields->text);
         } else {
             found = offset_in_text(fields->text, each->text) != SIZE_MAX;
         }
@@ -61,65 +65,66 @@ static bool run_line_filter(const struct step *step, struct fields *fields)
     return found != step->stage->is_negated;
 }
 
-void step_line_filter(struct plan *plan, struct step *step)
+void prepare_line_filter_step(struct pipeline_plan *plan, struct pipeline_step *step)
 {
     const struct logql_stage *stage = step->stage;
     for (const struct logql_operand *one = stage->operands; one != NULL; one = one->next) {
         step->count++;
     }
-    struct sought *each = step->own = plan_take(plan, step->count * sizeof(*each));
+    struct line_filter_operand *each = step->data = plan_alloc(plan, step->count * sizeof(*each));
     step->run = run_line_filter;
     bool is_needed = step->count == 1 && !stage->is_negated;
     for (const struct logql_operand *one = stage->operands; one != NULL; one = one->next, each++) {
         const struct bytes *needles = &one->text;
         size_t needle_count = 0;
         if (one->is_ip) {
-            each->addresses = address_range_of(plan, one->text);
+            each->addresses = address_range_compile(plan, one->text);
         } else if (stage->kind == LOGQL_MATCHES) {
-            each->regex = plan_regex(plan, one->text, REGEX_GO_ANYWHERE);
+            each->regex = plan_compile_regex(plan, one->text, REGEX_GO_ANYWHERE);
             needle_count = each->regex == NULL ? 0 : regex_go_needles(each->regex, &needles);
         } else if (stage->kind == LOGQL_FITS) {
-            each->pattern = pattern_of_filter(plan, one->text, is_needed);
+            each->pattern = pattern_compile_filter(plan, one->text, is_needed);
         } else {
             each->text = one->text;
             needle_count = 1;
         }
         for (size_t i = 0; is_needed && i < needle_count; i++) {
-            plan_needle(plan, needles[i]);
+            plan_add_needle_hint(plan, needles[i]);
         }
     }
 }
 
 /* ---- label filters --------------------------------------------------------------------------- */
 
-struct label_test {
+struct compiled_label_filter {
     const struct logql_cond *cond;
-    const struct label_test *left;
-    const struct label_test *right;
+    const struct compiled_label_filter *left;
+    const struct compiled_label_filter *right;
     uint16_t field;
-    struct text_test text;
+    struct string_matcher text;
     const struct address_range *addresses;
 };
 
-bool read_field_number(struct fields *fields, uint16_t field, enum logql_unit unit,
+bool read_field_number(struct line_fields *fields, uint16_t field, enum logql_unit unit,
                        const char *error, double *ret_number)
 {
-    struct field read = fields->list[field];
+    struct line_field read = fields->list[field];
     if (logql_read_number(read.value, unit, ret_number)) {
         return true;
     }
     if (error != NULL) {
         read.value.len = read.value.len < VALUE_SHOWN_MAX ? read.value.len : VALUE_SHOWN_MAX;
-        fields_fail(fields, error, "%.*s is \"%.*s\", which is not a %s", BYTES_PRINT(read.name),
-                    BYTES_PRINT(read.value.len > 0 ? read.value : BYTES_LITERAL("")),
-                    unit == LOGQL_DURATION ? "duration"
-                    : unit == LOGQL_BYTES  ? "size"
-                                           : "number");
+        fields_set_error(fields, error, "%.*s is \"%.*s\", which is not a %s",
+                         BYTES_PRINT(read.name),
+                         BYTES_PRINT(read.value.len > 0 ? read.value : BYTES_LITERAL("")),
+                         unit == LOGQL_DURATION ? "duration"
+                         : unit == LOGQL_BYTES  ? "size"
+                                                : "number");
     }
     return false;
 }
 
-static bool number_holds(double value, enum logql_compare op, double limit)
+static bool compare_filter_number(double value, enum logql_compare op, double limit)
 {
     bool is_less = isless(value, limit);
     bool is_more = isgreater(value, limit);
@@ -132,57 +137,58 @@ static bool number_holds(double value, enum logql_compare op, double limit)
 
 /* Evaluates a label filter. A value that cannot be parsed passes the filter and sets __error__, so
  * only a filter on __error__ removes such a line. */
-static bool label_test_holds(const struct label_test *test, struct fields *fields)
+static bool label_filter_matches(const struct compiled_label_filter *test,
+                                 struct line_fields *fields)
 {
     const struct logql_cond *cond = test->cond;
     if (test->left != NULL) {
-        bool left = label_test_holds(test->left, fields);
+        bool left = label_filter_matches(test->left, fields);
         if (left && cond->is_or) {
             return true;
         }
         /* The right operand is evaluated even if the left one is false, because it may set
          * __error__. */
-        return label_test_holds(test->right, fields) && (left || cond->is_or);
+        return label_filter_matches(test->right, fields) && (left || cond->is_or);
     }
-    if (!fields_go_on(fields)) {
+    if (!fields_may_continue(fields)) {
         return false;
     }
-    const struct field *field = &fields->list[test->field];
+    const struct line_field *field = &fields->list[test->field];
     if (cond->unit == LOGQL_TEXT) {
-        return text_test_holds(&test->text, field->value, fields);
+        return string_matcher_matches(&test->text, field->value, fields);
     }
     if (cond->unit == LOGQL_IP) {
         return fields_have_error(fields) ||
                (field->source != FIELD_UNSET &&
-                address_range_is_in(test->addresses, field->value) == (cond->op == LOGQL_EQ));
+                address_range_occurs_in(test->addresses, field->value) == (cond->op == LOGQL_EQ));
     }
     double value = 0;
     const char *error = fields_have_error(fields) ? NULL : "LabelFilterErr";
     return field->source != FIELD_UNSET &&
            (!read_field_number(fields, test->field, cond->unit, error, &value) ||
-            number_holds(value, cond->op, cond->number));
+            compare_filter_number(value, cond->op, cond->number));
 }
 
-static bool run_label_filter(const struct step *step, struct fields *fields)
+static bool run_label_filter(const struct pipeline_step *step, struct line_fields *fields)
 {
-    return label_test_holds(step->own, fields);
+    return label_filter_matches(step->data, fields);
 }
 
-static struct label_test *label_test_of(struct plan *plan, const struct logql_cond *cond,
-                                        bool is_needed)
+static struct compiled_label_filter *
+compile_label_filter(struct pipeline_plan *plan, const struct logql_cond *cond, bool is_needed)
 {
-    struct label_test *test = plan_take(plan, sizeof(*test));
+    struct compiled_label_filter *test = plan_alloc(plan, sizeof(*test));
     test->cond = cond;
     if (cond->left != NULL) {
-        test->left = label_test_of(plan, cond->left, is_needed && !cond->is_or);
-        test->right = label_test_of(plan, cond->right, is_needed && !cond->is_or);
+        test->left = compile_label_filter(plan, cond->left, is_needed && !cond->is_or);
+        test->right = compile_label_filter(plan, cond->right, is_needed && !cond->is_or);
         return test;
     }
-    test->field = plan_field(plan, cond->name);
+    test->field = plan_declare_field(plan, cond->name);
     if (cond->unit == LOGQL_IP) {
-        test->addresses = address_range_of(plan, cond->text);
+        test->addresses = address_range_compile(plan, cond->text);
     } else if (cond->unit == LOGQL_TEXT) {
-        test->text = text_test_of(plan, cond->op, cond->text);
+        test->text = string_matcher_compile(plan, cond->op, cond->text);
     }
     bool is_stored = test->field > FIELD_DETAILS && !bytes_eq(cond->name, LABEL_LEVEL);
     if (is_needed && is_stored && cond->unit == LOGQL_TEXT && cond->op == LOGQL_EQ &&
@@ -192,45 +198,45 @@ static struct label_test *label_test_of(struct plan *plan, const struct logql_co
     return test;
 }
 
-void step_label_filter(struct plan *plan, struct step *step)
+void prepare_label_filter_step(struct pipeline_plan *plan, struct pipeline_step *step)
 {
-    step->own = label_test_of(plan, step->stage->cond, !plan->labels_are_made);
+    step->data = compile_label_filter(plan, step->stage->cond, !plan->labels_are_made);
     step->run = run_label_filter;
 }
 
 /* ---- drop and keep --------------------------------------------------------------------------- */
 
-struct chosen_label {
+struct drop_keep_matcher {
     uint16_t field;
     bool is_bare;
-    struct text_test test;
+    struct string_matcher test;
 };
 
-static bool label_is_chosen(const struct chosen_label *chosen, struct fields *fields)
+static bool drop_keep_matches(const struct drop_keep_matcher *chosen, struct line_fields *fields)
 {
     return chosen->is_bare ||
-           text_test_holds(&chosen->test, fields->list[chosen->field].value, fields);
+           string_matcher_matches(&chosen->test, fields->list[chosen->field].value, fields);
 }
 
-static bool run_drop(const struct step *step, struct fields *fields)
+static bool run_drop(const struct pipeline_step *step, struct line_fields *fields)
 {
-    const struct chosen_label *list = step->own;
+    const struct drop_keep_matcher *list = step->data;
     for (size_t i = 0; i < step->count; i++) {
-        if (label_is_chosen(&list[i], fields)) {
+        if (drop_keep_matches(&list[i], fields)) {
             fields_drop(fields, list[i].field);
         }
     }
     return true;
 }
 
-static bool run_keep(const struct step *step, struct fields *fields)
+static bool run_keep(const struct pipeline_step *step, struct line_fields *fields)
 {
-    const struct chosen_label *list = step->own;
+    const struct drop_keep_matcher *list = step->data;
     bool stays[FIELDS_NAMED_MAX] = {[FIELD_ERROR] = true, [FIELD_DETAILS] = true};
     for (size_t i = 0; i < step->count; i++) {
-        stays[list[i].field] |= label_is_chosen(&list[i], fields);
+        stays[list[i].field] |= drop_keep_matches(&list[i], fields);
     }
-    for (uint16_t field = 0; field < fields_live(fields); field++) {
+    for (uint16_t field = 0; field < fields_active_count(fields); field++) {
         if (field >= fields->named || !stays[field]) {
             fields_drop(fields, field);
         }
@@ -238,17 +244,17 @@ static bool run_keep(const struct step *step, struct fields *fields)
     return true;
 }
 
-void step_drop_or_keep(struct plan *plan, struct step *step)
+void prepare_drop_or_keep_step(struct pipeline_plan *plan, struct pipeline_step *step)
 {
     const struct logql_matcher *matchers = step->stage->matchers;
     step->count = count_of_matchers(matchers);
-    struct chosen_label *each = step->own = plan_take(plan, step->count * sizeof(*each));
+    struct drop_keep_matcher *each = step->data = plan_alloc(plan, step->count * sizeof(*each));
     step->run = step->stage->kind == LOGQL_DROP ? run_drop : run_keep;
     for (; matchers != NULL; matchers = matchers->next, each++) {
-        each->field = plan_field(plan, matchers->name);
+        each->field = plan_declare_field(plan, matchers->name);
         each->is_bare = matchers->is_bare;
         if (!each->is_bare) {
-            each->test = text_test_of(plan, matchers->op, matchers->value);
+            each->test = string_matcher_compile(plan, matchers->op, matchers->value);
         }
     }
 }

@@ -2,15 +2,15 @@
  * decolorize. */
 #include "logql_pipeline/template.h"
 
-static bool run_line_format(const struct step *step, struct fields *fields)
+static bool run_line_format(const struct pipeline_step *step, struct line_fields *fields)
 {
-    (void)template_run(step->own, fields, &fields->text);
+    (void)template_run(step->data, fields, &fields->text);
     return true;
 }
 
-void step_line_format(struct plan *plan, struct step *step)
+void prepare_line_format_step(struct pipeline_plan *plan, struct pipeline_step *step)
 {
-    step->own = template_of(plan, step->stage->text);
+    step->data = template_compile(plan, step->stage->text);
     step->run = run_line_format;
     plan->text_is_changed = true;
 }
@@ -23,11 +23,11 @@ struct label_format {
     bool is_made;
 };
 
-static bool run_label_format(const struct step *step, struct fields *fields)
+static bool run_label_format(const struct pipeline_step *step, struct line_fields *fields)
 {
-    struct label_format *end = (struct label_format *)step->own + step->count;
+    struct label_format *end = (struct label_format *)step->data + step->count;
     bool are_made = false;
-    for (struct label_format *each = step->own; each < end; each++) {
+    for (struct label_format *each = step->data; each < end; each++) {
         if (each->template == NULL) {
             if (fields->list[each->from].source != FIELD_UNSET) {
                 fields_set(fields, each->field, fields->list[each->from].value);
@@ -47,24 +47,24 @@ static bool run_label_format(const struct step *step, struct fields *fields)
     return true;
 }
 
-void step_label_format(struct plan *plan, struct step *step)
+void prepare_label_format_step(struct pipeline_plan *plan, struct pipeline_step *step)
 {
-    step->count = step_count_assigns(plan, step);
-    struct label_format *format = step->own = plan_take(plan, step->count * sizeof(*format));
+    step->count = step_count_assignments(plan, step);
+    struct label_format *format = step->data = plan_alloc(plan, step->count * sizeof(*format));
     step->run = run_label_format;
     plan->labels_are_made = true;
     for (const struct logql_assign *each = step->stage->assigns; each != NULL;
          each = each->next, format++) {
-        format->field = plan_field(plan, each->name);
+        format->field = plan_declare_field(plan, each->name);
         if (each->is_rename) {
-            format->from = plan_field(plan, each->text);
+            format->from = plan_declare_field(plan, each->text);
         } else {
-            format->template = template_of(plan, each->text);
+            format->template = template_compile(plan, each->text);
         }
     }
 }
 
-static size_t end_of_range(struct bytes text, size_t at, uint8_t low, uint8_t high)
+static size_t skip_bytes_in_range(struct bytes text, size_t at, uint8_t low, uint8_t high)
 {
     while (at < text.len && text.data[at] >= low && text.data[at] <= high) {
         at++;
@@ -78,21 +78,22 @@ static size_t escape_sequence_len(struct bytes text)
 {
     uint8_t kind = text.len > 1 ? text.data[1] : 0;
     if (kind == ']') {
-        size_t end = end_of_range(text, 2, ' ', 0xff);
+        size_t end = skip_bytes_in_range(text, 2, ' ', 0xff);
         struct bytes rest = bytes_from(text, end);
         return bytes_has_prefix(rest, BYTES_LITERAL("\a"))       ? end + 1
                : bytes_has_prefix(rest, BYTES_LITERAL("\033\\")) ? end + 2
                                                                  : 0;
     }
-    size_t end = kind == '[' ? end_of_range(text, 2, ' ', '?') : end_of_range(text, 1, '!', '/');
+    size_t end = kind == '[' ? skip_bytes_in_range(text, 2, ' ', '?')
+                             : skip_bytes_in_range(text, 1, '!', '/');
     return end < text.len && text.data[end] >= '0' && text.data[end] <= '~' ? end + 1 : 0;
 }
 
-static bool run_decolorize(const struct step *step, struct fields *fields)
+static bool run_decolorize(const struct pipeline_step *step, struct line_fields *fields)
 {
     (void)step;
     struct bytes text = fields->text;
-    uint8_t *plain = bytes_find(text, '\033') < text.len ? fields_take(fields, text.len) : NULL;
+    uint8_t *plain = bytes_find(text, '\033') < text.len ? fields_alloc(fields, text.len) : NULL;
     size_t len = 0;
     for (size_t at = 0; plain != NULL && at < text.len;) {
         size_t sequence = text.data[at] == '\033' ? escape_sequence_len(bytes_from(text, at)) : 0;
@@ -105,7 +106,7 @@ static bool run_decolorize(const struct step *step, struct fields *fields)
     return true;
 }
 
-void step_decolorize(struct plan *plan, struct step *step)
+void prepare_decolorize_step(struct pipeline_plan *plan, struct pipeline_step *step)
 {
     step->run = run_decolorize;
     plan->text_is_changed = true;

@@ -25,7 +25,7 @@ static const struct {
     struct bytes word;
     struct bytes level;
     bool is_plain; /* the word also indicates a log level in free-form text */
-} LEVEL_WORDS[] = {
+} LEVEL_NAMES[] = {
     {WORD("info"), WORD("info"), true},         {WORD("error"), WORD("error"), true},
     {WORD("warn"), WORD("warn"), true},         {WORD("debug"), WORD("debug"), true},
     {WORD("warning"), WORD("warn"), true},      {WORD("err"), WORD("error"), true},
@@ -49,16 +49,16 @@ static inline bool is_same_word(struct bytes text, struct bytes word)
 /* Returns the log level that `word` names, or an empty string if it names none. */
 static struct bytes level_of_word(struct bytes word, bool must_be_plain)
 {
-    for (size_t i = 0; i < COUNT_OF(LEVEL_WORDS); i++) {
-        if (is_same_word(word, LEVEL_WORDS[i].word) &&
-            (LEVEL_WORDS[i].is_plain || !must_be_plain)) {
-            return LEVEL_WORDS[i].level;
+    for (size_t i = 0; i < COUNT_OF(LEVEL_NAMES); i++) {
+        if (is_same_word(word, LEVEL_NAMES[i].word) &&
+            (LEVEL_NAMES[i].is_plain || !must_be_plain)) {
+            return LEVEL_NAMES[i].level;
         }
     }
     return bytes_of(NULL, 0);
 }
 
-struct bytes level_in_short(struct bytes level)
+struct bytes level_normalize(struct bytes level)
 {
     struct bytes known = level_of_word(level, false);
     return known.len > 0 ? known : level;
@@ -83,7 +83,7 @@ static struct bytes level_of_labels(struct bytes labels)
         level = rank < best ? label.value : level;
         best = rank < best ? rank : best;
     }
-    return level_in_short(level);
+    return level_normalize(level);
 }
 
 /* Maps a numeric severity to a log level. Numbering starts at `first`, with `width` numbers per
@@ -124,7 +124,7 @@ static struct bytes level_of_logfmt(struct bytes text)
     struct bytes level = {0};
     size_t best = NO_LEVEL_KEY;
     struct logfmt_scan scan = {.text = text};
-    while (best > 0 && logfmt_next(&scan) && scan.wrong == NULL) {
+    while (best > 0 && logfmt_next(&scan) && scan.error == NULL) {
         size_t rank = scan.value.len > 0 ? rank_of_level_key(scan.key) : NO_LEVEL_KEY;
         level = rank < best ? scan.value : level;
         best = rank < best ? rank : best;
@@ -132,7 +132,7 @@ static struct bytes level_of_logfmt(struct bytes text)
     return level_of_word(level, false);
 }
 
-static struct bytes level_of_sentence(struct bytes text)
+static struct bytes level_of_free_text(struct bytes text)
 {
     static const char before[] = " \t\n[({\"'=|";
     static const char behind[] = " \t\n\r[](){}:,!\"'=|";
@@ -154,7 +154,7 @@ static struct bytes level_of_sentence(struct bytes text)
     return BYTES_LITERAL("unknown");
 }
 
-struct bytes level_detect(struct fields *fields, struct bytes metadata)
+struct bytes level_detect(struct line_fields *fields, struct bytes metadata)
 {
     if (!fields->knows_stream_level) {
         fields->stream_level = level_of_labels(buf_bytes(&fields->stream));
@@ -168,10 +168,10 @@ struct bytes level_detect(struct fields *fields, struct bytes metadata)
         }
     }
     if (level.len == 0) {
-        uint8_t *room = fields_scan_room(fields);
-        struct json_scan scan = json_scan_of(fields->text, room);
+        uint8_t *scratch = fields_json_scratch(fields);
+        struct json_scan scan = json_scan_of(fields->text, scratch);
         level = json_scan_peek(&scan) == JSON_SCAN_OBJECT ? level_of_json(scan)
                                                           : level_of_logfmt(fields->text);
     }
-    return level.len > 0 ? level : level_of_sentence(fields->text);
+    return level.len > 0 ? level : level_of_free_text(fields->text);
 }

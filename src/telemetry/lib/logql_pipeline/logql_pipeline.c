@@ -10,24 +10,24 @@ enum {
     OUT_KEPT = 16 * 1024
 };
 
-struct stream_test {
+struct selector_matcher {
     struct bytes name;
-    struct text_test test;
+    struct string_matcher test;
     bool is_needed; /* a stream without this label fails the test */
 };
 
 struct logql_pipeline {
-    struct plan plan;
-    enum logql_pipeline_goal goal;
-    bool is_of_samples;
+    struct pipeline_plan plan;
+    enum logql_pipeline_output_kind goal;
+    bool is_promql;
     bool is_of_spans;    /* the selector requires LABEL_SPAN */
     bool passes_markers; /* staleness markers pass as values */
-    struct stream_test *selector;
+    struct selector_matcher *selector;
     size_t selector_count;
     struct bytes *stream_values; /* the values of the selector's equality matchers */
     size_t stream_value_count;
     bool is_undecided; /* matching the selector was too expensive for some stream */
-    struct step *steps;
+    struct pipeline_step *steps;
     size_t step_count;
     size_t plain_count; /* number of leading steps that need only the line's text, not its labels */
     bool wants_all;
@@ -49,15 +49,16 @@ struct logql_pipeline {
 
 static void plan_selector(struct logql_pipeline *pipeline, const struct logql_matcher *matchers)
 {
-    struct plan *plan = &pipeline->plan;
-    pipeline->selector = plan_take(plan, count_of_matchers(matchers) * sizeof(struct stream_test));
-    pipeline->stream_values = plan_take(plan, count_of_matchers(matchers) * sizeof(struct bytes));
+    struct pipeline_plan *plan = &pipeline->plan;
+    pipeline->selector =
+        plan_alloc(plan, count_of_matchers(matchers) * sizeof(struct selector_matcher));
+    pipeline->stream_values = plan_alloc(plan, count_of_matchers(matchers) * sizeof(struct bytes));
     bool needs_any = matchers == NULL;
     for (; matchers != NULL && plan->err == ERR_OK; matchers = matchers->next) {
-        struct stream_test *each = &pipeline->selector[pipeline->selector_count++];
+        struct selector_matcher *each = &pipeline->selector[pipeline->selector_count++];
         each->name = matchers->name;
-        each->test = text_test_of(plan, matchers->op, matchers->value);
-        each->is_needed = !text_test_holds(&each->test, bytes_of(NULL, 0), &plan->fields);
+        each->test = string_matcher_compile(plan, matchers->op, matchers->value);
+        each->is_needed = !string_matcher_matches(&each->test, bytes_of(NULL, 0), &plan->fields);
         needs_any |= each->is_needed;
         pipeline->is_of_spans |= each->is_needed && bytes_eq(each->name, LABEL_SPAN);
         if (matchers->op == LOGQL_EQ && each->is_needed) {
@@ -65,14 +66,14 @@ static void plan_selector(struct logql_pipeline *pipeline, const struct logql_ma
         }
     }
     if (!needs_any) {
-        plan_refuse(plan, "a selector needs a matcher that does not match the empty value, such as "
-                          "service_name=~\".+\"");
+        plan_fail(plan, "a selector needs a matcher that does not match the empty value, such as "
+                        "service_name=~\".+\"");
     }
 }
 
-static bool run_unwrap(const struct step *step, struct fields *fields)
+static bool run_unwrap(const struct pipeline_step *step, struct line_fields *fields)
 {
-    struct logql_pipeline *pipeline = step->own;
+    struct logql_pipeline *pipeline = step->data;
     if (fields->list[pipeline->unwrapped].value.len == 0) {
         return false;
     }
@@ -84,35 +85,35 @@ static bool run_unwrap(const struct step *step, struct fields *fields)
 
 static void plan_steps(struct logql_pipeline *pipeline, const struct logql_stage *stages)
 {
-    static void (*const prepare[])(struct plan *, struct step *) = {
-        [LOGQL_CONTAINS] = step_line_filter,
-        [LOGQL_MATCHES] = step_line_filter,
-        [LOGQL_FITS] = step_line_filter,
-        [LOGQL_JSON] = step_json,
-        [LOGQL_LOGFMT] = step_logfmt,
-        [LOGQL_PATTERN] = step_pattern,
-        [LOGQL_REGEXP] = step_regexp,
-        [LOGQL_UNPACK] = step_unpack,
-        [LOGQL_FILTER] = step_label_filter,
-        [LOGQL_LINE_FORMAT] = step_line_format,
-        [LOGQL_LABEL_FORMAT] = step_label_format,
-        [LOGQL_DECOLORIZE] = step_decolorize,
-        [LOGQL_DROP] = step_drop_or_keep,
-        [LOGQL_KEEP] = step_drop_or_keep,
+    static void (*const prepare[])(struct pipeline_plan *, struct pipeline_step *) = {
+        [LOGQL_CONTAINS] = prepare_line_filter_step,
+        [LOGQL_MATCHES] = prepare_line_filter_step,
+        [LOGQL_FITS] = prepare_line_filter_step,
+        [LOGQL_JSON] = prepare_json_step,
+        [LOGQL_LOGFMT] = prepare_logfmt_step,
+        [LOGQL_PATTERN] = prepare_pattern_step,
+        [LOGQL_REGEXP] = prepare_regexp_step,
+        [LOGQL_UNPACK] = prepare_unpack_step,
+        [LOGQL_FILTER] = prepare_label_filter_step,
+        [LOGQL_LINE_FORMAT] = prepare_line_format_step,
+        [LOGQL_LABEL_FORMAT] = prepare_label_format_step,
+        [LOGQL_DECOLORIZE] = prepare_decolorize_step,
+        [LOGQL_DROP] = prepare_drop_or_keep_step,
+        [LOGQL_KEEP] = prepare_drop_or_keep_step,
     };
-    struct plan *plan = &pipeline->plan;
+    struct pipeline_plan *plan = &pipeline->plan;
     size_t count = 0;
     for (const struct logql_stage *stage = stages; stage != NULL; stage = stage->next) {
         count++;
     }
-    pipeline->steps = plan_take(plan, count * sizeof(struct step));
+    pipeline->steps = plan_alloc(plan, count * sizeof(struct pipeline_step));
     for (; stages != NULL && plan->err == ERR_OK; stages = stages->next) {
-        struct step *step = &pipeline->steps[pipeline->step_count];
+        struct pipeline_step *step = &pipeline->steps[pipeline->step_count];
         step->stage = stages;
         if (stages->kind == LOGQL_UNWRAP) {
-            pipeline->unwrapped = plan_field(plan, stages->text);
+            pipeline->unwrapped = plan_declare_field(plan, stages->text);
             step->run = run_unwrap;
-            step->own = pipeline;
+            step->data = pipeline;
         } else {
             prepare[stages->kind](plan, step);
         }
@@ -124,7 +125,7 @@ static void plan_steps(struct logql_pipeline *pipeline, const struct logql_stage
 
 static void group_by_field(struct logql_pipeline *pipeline, uint16_t field)
 {
-    const struct field *list = pipeline->plan.fields.list;
+    const struct line_field *list = pipeline->plan.fields.list;
     uint16_t *grouped = pipeline->grouped;
     size_t at = 0;
     while (at < pipeline->grouped_count &&
@@ -142,9 +143,9 @@ static void plan_grouping(struct logql_pipeline *pipeline, const struct logql_gr
     const struct logql_matcher *names = grouping == NULL ? NULL : grouping->names;
     pipeline->wants_all = grouping == NULL || grouping->is_without;
     pipeline->grouped =
-        plan_take(&pipeline->plan, (count_of_matchers(names) + 1) * sizeof(uint16_t));
+        plan_alloc(&pipeline->plan, (count_of_matchers(names) + 1) * sizeof(uint16_t));
     for (; names != NULL; names = names->next) {
-        uint16_t field = plan_field(&pipeline->plan, names->name);
+        uint16_t field = plan_declare_field(&pipeline->plan, names->name);
         group_by_field(pipeline, field);
         pipeline->counts_errors |=
             field == FIELD_ERROR && !pipeline->wants_all && pipeline->goal != LOGQL_PIPELINE_VALUE;
@@ -154,7 +155,7 @@ static void plan_grouping(struct logql_pipeline *pipeline, const struct logql_gr
     }
 }
 
-static bool every_stream_has(const struct logql_pipeline *pipeline, struct bytes name)
+static bool selector_requires_label(const struct logql_pipeline *pipeline, struct bytes name)
 {
     for (size_t i = 0; i < pipeline->selector_count; i++) {
         if (pipeline->selector[i].is_needed && bytes_eq(pipeline->selector[i].name, name)) {
@@ -164,47 +165,47 @@ static bool every_stream_has(const struct logql_pipeline *pipeline, struct bytes
     return false;
 }
 
-static bool looks_at_text(enum logql_stage_kind kind)
+static bool stage_reads_text(enum logql_stage_kind kind)
 {
     return kind != LOGQL_FILTER && kind != LOGQL_DROP && kind != LOGQL_KEEP && kind != LOGQL_UNWRAP;
 }
 
-static void plan_what_is_read(struct logql_pipeline *pipeline)
+static void plan_required_columns(struct logql_pipeline *pipeline)
 {
-    struct fields *fields = &pipeline->plan.fields;
-    pipeline->level = pipeline->is_of_samples ? FIELD_NONE
-                      : pipeline->wants_all   ? plan_field(&pipeline->plan, LABEL_LEVEL)
-                                              : fields_find(fields, LABEL_LEVEL);
-    pipeline->no_text = pipeline->level == FIELD_NONE && !pipeline->is_of_samples;
+    struct line_fields *fields = &pipeline->plan.fields;
+    pipeline->level = pipeline->is_promql   ? FIELD_NONE
+                      : pipeline->wants_all ? plan_declare_field(&pipeline->plan, LABEL_LEVEL)
+                                            : fields_find(fields, LABEL_LEVEL);
+    pipeline->no_text = pipeline->level == FIELD_NONE && !pipeline->is_promql;
     for (size_t i = 0; i < pipeline->step_count; i++) {
-        pipeline->no_text &= !looks_at_text(pipeline->steps[i].stage->kind);
+        pipeline->no_text &= !stage_reads_text(pipeline->steps[i].stage->kind);
     }
     pipeline->no_metadata = pipeline->level == FIELD_NONE;
-    for (uint16_t i = FIELD_DETAILS + 1; i < fields->named && !pipeline->is_of_samples; i++) {
-        pipeline->no_metadata &= every_stream_has(pipeline, fields->list[i].name);
+    for (uint16_t i = FIELD_DETAILS + 1; i < fields->named && !pipeline->is_promql; i++) {
+        pipeline->no_metadata &= selector_requires_label(pipeline, fields->list[i].name);
     }
 }
 
-enum err logql_pipeline_new(const struct logql_log *log, enum logql_pipeline_goal goal,
+enum err logql_pipeline_new(const struct logql_log *log, enum logql_pipeline_output_kind goal,
                             const struct logql_grouping *grouping,
                             struct logql_pipeline **ret_pipeline, struct err_note *note)
 {
     struct logql_pipeline *pipeline = mem_alloc(sizeof(*pipeline));
-    struct plan *plan = &pipeline->plan;
+    struct pipeline_plan *plan = &pipeline->plan;
     arena_init(&plan->arena, PLAN_CHUNK, SIZE_MAX / 4);
     fields_init(&plan->fields);
     plan->fields.host = log->host;
     plan->note = note;
-    buf_init(&pipeline->out, 2 * (size_t)FIELDS_MADE_MAX);
+    buf_init(&pipeline->out, 2 * (size_t)FIELDS_ARENA_MAX);
     pipeline->passes_markers = goal == LOGQL_PIPELINE_LATEST;
     pipeline->goal = pipeline->passes_markers ? LOGQL_PIPELINE_VALUE : goal;
-    pipeline->is_of_samples = log->dialect == LOGQL_OF_SAMPLES;
+    pipeline->is_promql = log->dialect == LOGQL_OF_SAMPLES;
     pipeline->unwrapped = FIELD_NONE;
     plan_selector(pipeline, log->matchers);
     plan_steps(pipeline, log->stages);
     plan_grouping(pipeline, goal == LOGQL_PIPELINE_LINES ? NULL : grouping);
-    plan_what_is_read(pipeline);
-    pipeline->keeps_labels = pipeline->is_of_samples && goal != LOGQL_PIPELINE_LINES &&
+    plan_required_columns(pipeline);
+    pipeline->keeps_labels = pipeline->is_promql && goal != LOGQL_PIPELINE_LINES &&
                              grouping == NULL && log->stages == NULL;
     enum err err = plan->err;
     if (err != ERR_OK) {
@@ -229,42 +230,43 @@ void logql_pipeline_free(struct logql_pipeline *pipeline)
     mem_free(pipeline);
 }
 
-void logql_pipeline_heed(struct logql_pipeline *pipeline, const struct progress *progress)
+void logql_pipeline_watch_cancel(struct logql_pipeline *pipeline, const struct progress *progress)
 {
     pipeline->plan.fields.progress = progress;
 }
 
-static bool selector_takes(struct logql_pipeline *pipeline, struct bytes labels)
+static bool selector_matches(struct logql_pipeline *pipeline, struct bytes labels)
 {
-    bool takes = (labels_get(labels, LABEL_METRIC).len > 0) == pipeline->is_of_samples &&
-                 (pipeline->is_of_samples || pipeline->is_of_spans ||
-                  labels_get(labels, LABEL_SPAN).len == 0);
-    for (size_t i = 0; takes && i < pipeline->selector_count; i++) {
-        const struct stream_test *each = &pipeline->selector[i];
-        takes =
-            text_test_holds(&each->test, labels_get(labels, each->name), &pipeline->plan.fields);
+    bool matches =
+        (labels_get(labels, LABEL_METRIC).len > 0) == pipeline->is_promql &&
+        (pipeline->is_promql || pipeline->is_of_spans || labels_get(labels, LABEL_SPAN).len == 0);
+    for (size_t i = 0; matches && i < pipeline->selector_count; i++) {
+        const struct selector_matcher *each = &pipeline->selector[i];
+        matches = string_matcher_matches(&each->test, labels_get(labels, each->name),
+                                         &pipeline->plan.fields);
     }
-    return takes;
+    return matches;
 }
 
-enum err logql_pipeline_decide(struct logql_pipeline *pipeline, struct bytes labels,
-                               bool *ret_takes, struct err_note *note)
+enum err logql_pipeline_match_stream(struct logql_pipeline *pipeline, struct bytes labels,
+                                     bool *ret_matches, struct err_note *note)
 {
-    struct fields *fields = &pipeline->plan.fields;
+    struct line_fields *fields = &pipeline->plan.fields;
     fields->note = note;
     fields->err = ERR_OK;
-    bool takes = selector_takes(pipeline, labels);
+    bool matches = selector_matches(pipeline, labels);
     if (fields->err == ERR_OK) {
-        *ret_takes = takes;
+        *ret_matches = matches;
     }
     return fields->err;
 }
 
 bool logql_pipeline_selects(struct logql_pipeline *pipeline, struct bytes labels)
 {
-    bool takes = true;
-    pipeline->is_undecided |= logql_pipeline_decide(pipeline, labels, &takes, NULL) != ERR_OK;
-    return takes;
+    bool matches = true;
+    pipeline->is_undecided |=
+        logql_pipeline_match_stream(pipeline, labels, &matches, NULL) != ERR_OK;
+    return matches;
 }
 
 struct part_hints logql_pipeline_hints(const struct logql_pipeline *pipeline)
@@ -275,7 +277,7 @@ struct part_hints logql_pipeline_hints(const struct logql_pipeline *pipeline)
                                .label_count = pipeline->plan.label_count,
                                .no_text = pipeline->no_text,
                                .no_metadata = pipeline->no_metadata,
-                               .no_samples = !pipeline->is_of_samples,
+                               .no_samples = !pipeline->is_promql,
                                .stream_values = pipeline->stream_values,
                                .stream_value_count = pipeline->stream_value_count};
 }
@@ -284,24 +286,26 @@ struct part_hints logql_pipeline_hints(const struct logql_pipeline *pipeline)
 
 static bool run_steps(struct logql_pipeline *pipeline, size_t from, size_t to)
 {
-    struct fields *fields = &pipeline->plan.fields;
-    for (const struct step *step = pipeline->steps + from; step < pipeline->steps + to; step++) {
-        if (!fields_go_on(fields) || !step->run(step, fields)) {
+    struct line_fields *fields = &pipeline->plan.fields;
+    for (const struct pipeline_step *step = pipeline->steps + from; step < pipeline->steps + to;
+         step++) {
+        if (!fields_may_continue(fields) || !step->run(step, fields)) {
             return false;
         }
     }
     return true;
 }
 
-static bool run_with_labels(struct logql_pipeline *pipeline, struct bytes labels,
+static bool run_label_steps(struct logql_pipeline *pipeline, struct bytes labels,
                             const struct log_entry *line, bool wants_all)
 {
-    struct fields *fields = &pipeline->plan.fields;
-    fields_begin(fields, labels, line, wants_all);
-    struct field *level = pipeline->level == FIELD_NONE ? NULL : &fields->list[pipeline->level];
+    struct line_fields *fields = &pipeline->plan.fields;
+    fields_begin_line(fields, labels, line, wants_all);
+    struct line_field *level =
+        pipeline->level == FIELD_NONE ? NULL : &fields->list[pipeline->level];
     if (level != NULL && level->source != FIELD_OF_STREAM) {
         level->value = level->source == FIELD_UNSET ? level_detect(fields, line->metadata)
-                                                    : level_in_short(level->value);
+                                                    : level_normalize(level->value);
         level->source = FIELD_OF_METADATA;
     }
     return run_steps(pipeline, pipeline->plain_count, pipeline->step_count);
@@ -312,24 +316,25 @@ static bool run_with_labels(struct logql_pipeline *pipeline, struct bytes labels
 static size_t write_fields(struct logql_pipeline *pipeline, struct label *list,
                            enum field_source source)
 {
-    struct fields *fields = &pipeline->plan.fields;
+    struct line_fields *fields = &pipeline->plan.fields;
     size_t count = 0;
-    for (const struct field *each = fields->list; each < fields->list + fields->count; each++) {
+    for (const struct line_field *each = fields->list; each < fields->list + fields->count;
+         each++) {
         if (each->value.len > 0 && (source == FIELD_UNSET || each->source == source)) {
             list[count++] = (struct label){each->name, each->value};
         }
     }
     size_t before = pipeline->out.len;
     if (labels_encode(list, count, &pipeline->out) != ERR_OK) {
-        fields_give_up(fields);
+        fields_abort_over_limit(fields);
     }
     return pipeline->out.len - before;
 }
 
-static void write_all(struct logql_pipeline *pipeline, struct logql_pipeline_out *out)
+static void write_all_labels(struct logql_pipeline *pipeline, struct logql_pipeline_result *out)
 {
-    struct fields *fields = &pipeline->plan.fields;
-    struct label *list = fields_take(fields, fields->count * sizeof(*list));
+    struct line_fields *fields = &pipeline->plan.fields;
+    struct label *list = fields_alloc(fields, fields->count * sizeof(*list));
     if (list == NULL) {
         return;
     }
@@ -350,18 +355,18 @@ static void write_all(struct logql_pipeline *pipeline, struct logql_pipeline_out
     out->series = buf_bytes(&pipeline->out);
 }
 
-static void write_grouped(struct logql_pipeline *pipeline, struct logql_pipeline_out *out)
+static void write_grouped_labels(struct logql_pipeline *pipeline, struct logql_pipeline_result *out)
 {
     struct writer to = writer_of(&pipeline->out);
     for (size_t i = 0; i < pipeline->grouped_count; i++) {
-        const struct field *field = &pipeline->plan.fields.list[pipeline->grouped[i]];
+        const struct line_field *field = &pipeline->plan.fields.list[pipeline->grouped[i]];
         if (field->value.len > 0) {
             write_blob(&to, field->name);
             write_blob(&to, field->value);
         }
     }
     if (to.err != ERR_OK) {
-        fields_give_up(&pipeline->plan.fields);
+        fields_abort_over_limit(&pipeline->plan.fields);
     }
     out->series = buf_bytes(&pipeline->out);
 }
@@ -374,15 +379,15 @@ static bool line_has_failed(const struct logql_pipeline *pipeline)
 static bool line_passes(struct logql_pipeline *pipeline, struct bytes labels,
                         const struct log_entry *given)
 {
-    struct fields *fields = &pipeline->plan.fields;
+    struct line_fields *fields = &pipeline->plan.fields;
     struct log_entry line = *given;
     line.metadata.len = pipeline->no_metadata ? 0 : line.metadata.len;
     fields->text = line.text;
     pipeline->value = 0;
-    if (pipeline->is_undecided && !selector_takes(pipeline, labels)) {
+    if (pipeline->is_undecided && !selector_matches(pipeline, labels)) {
         return false;
     }
-    if (pipeline->is_of_samples && pipeline->goal == LOGQL_PIPELINE_VALUE &&
+    if (pipeline->is_promql && pipeline->goal == LOGQL_PIPELINE_VALUE &&
         (!logql_read_sample(line.text, &pipeline->value) ||
          (sample_is_stale(pipeline->value) && !pipeline->passes_markers))) {
         return false;
@@ -391,25 +396,25 @@ static bool line_passes(struct logql_pipeline *pipeline, struct bytes labels,
         return true;
     }
     if (fields->err != ERR_OK || !run_steps(pipeline, 0, pipeline->plain_count) ||
-        !run_with_labels(pipeline, labels, &line, pipeline->wants_all)) {
+        !run_label_steps(pipeline, labels, &line, pipeline->wants_all)) {
         return false;
     }
     return fields->wants_all || !line_has_failed(pipeline) ||
-           run_with_labels(pipeline, labels, &line, true);
+           run_label_steps(pipeline, labels, &line, true);
 }
 
 enum err logql_pipeline_run(struct logql_pipeline *pipeline, struct bytes labels,
-                            const struct log_entry *line, struct logql_pipeline_out *ret_out,
+                            const struct log_entry *line, struct logql_pipeline_result *ret_out,
                             struct err_note *note)
 {
-    struct fields *fields = &pipeline->plan.fields;
+    struct line_fields *fields = &pipeline->plan.fields;
     fields->err = ERR_OK;
     fields->note = note;
     if (!line_passes(pipeline, labels, line) || fields->err != ERR_OK) {
         ret_out->passes = false;
         return fields->err;
     }
-    *ret_out = (struct logql_pipeline_out){
+    *ret_out = (struct logql_pipeline_result){
         .passes = true, .has_error = !pipeline->keeps_labels && line_has_failed(pipeline)};
     ret_out->value = pipeline->goal == LOGQL_PIPELINE_VALUE   ? pipeline->value
                      : pipeline->goal == LOGQL_PIPELINE_BYTES ? (double)fields->text.len
@@ -418,9 +423,9 @@ enum err logql_pipeline_run(struct logql_pipeline *pipeline, struct bytes labels
     if (pipeline->keeps_labels) {
         ret_out->series = labels;
     } else if (pipeline->wants_all || ret_out->has_error) {
-        write_all(pipeline, ret_out);
+        write_all_labels(pipeline, ret_out);
     } else {
-        write_grouped(pipeline, ret_out);
+        write_grouped_labels(pipeline, ret_out);
     }
     return fields->err;
 }

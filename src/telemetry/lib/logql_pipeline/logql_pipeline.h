@@ -13,7 +13,7 @@
 struct logql_pipeline;
 
 /* What the pipeline outputs for a line that passes its filters. */
-enum logql_pipeline_goal {
+enum logql_pipeline_output_kind {
     LOGQL_PIPELINE_LINES, /* the line's text and all labels */
     LOGQL_PIPELINE_COUNT, /* the series labels and the value 1 */
     LOGQL_PIPELINE_BYTES, /* the series labels and the length of the text */
@@ -23,7 +23,7 @@ enum logql_pipeline_goal {
 
 /* The result for one line. It points into the pipeline and into the input line, and is valid until
  * the next call on the pipeline. Label sets are encoded as in labels.h. */
-struct logql_pipeline_out {
+struct logql_pipeline_result {
     bool passes; /* if false, the other fields are not set */
     /* Output for LOGQL_PIPELINE_LINES. A label name appears in at most one of the three label
      * sets. */
@@ -43,7 +43,8 @@ struct logql_pipeline_out {
  * series keeps; NULL keeps all. Returns ERR_BAD_INPUT and sets `note` if a regular expression,
  * pattern or template is invalid, or if every matcher of the selector accepts an empty value.
  * Returns ERR_TOO_LARGE if the query exceeds a limit. */
-ERR_CHECKED enum err logql_pipeline_new(const struct logql_log *log, enum logql_pipeline_goal goal,
+ERR_CHECKED enum err logql_pipeline_new(const struct logql_log *log,
+                                        enum logql_pipeline_output_kind goal,
                                         const struct logql_grouping *grouping,
                                         struct logql_pipeline **ret_pipeline,
                                         struct err_note *note);
@@ -52,14 +53,16 @@ void logql_pipeline_free(struct logql_pipeline *pipeline);
 /* Makes the pipeline check `progress` for cancellation. After cancellation, a line stops within one
  * search or function call, and regular expression matchers accept every stream. `progress` must
  * stay valid while lines and streams are passed in. */
-void logql_pipeline_heed(struct logql_pipeline *pipeline, const struct progress *progress);
-/* Sets `*ret_takes` to whether the selector matches a stream. Streams of metric samples match only
- * PromQL queries, and streams of spans match only selectors that require LABEL_SPAN. Returns
+void logql_pipeline_watch_cancel(struct logql_pipeline *pipeline, const struct progress *progress);
+/* Sets `*ret_matches` to whether the selector matches a stream. Streams of metric samples match
+ * only PromQL queries, and streams of spans match only selectors that require LABEL_SPAN. Returns
  * ERR_TOO_LARGE and sets `note` if a regular expression is too expensive, or ERR_CANCELED. */
-ERR_CHECKED enum err logql_pipeline_decide(struct logql_pipeline *pipeline, struct bytes labels,
-                                           bool *ret_takes, struct err_note *note);
-/* Like logql_pipeline_decide, for callers that then read the stream's lines. If matching fails with
- * an error, returns true, and logql_pipeline_run reports the error on the stream's first line. */
+ERR_CHECKED enum err logql_pipeline_match_stream(struct logql_pipeline *pipeline,
+                                                 struct bytes labels, bool *ret_matches,
+                                                 struct err_note *note);
+/* Like logql_pipeline_match_stream, for callers that then read the stream's lines. If matching
+ * fails with an error, returns true, and logql_pipeline_run reports the error on the stream's first
+ * line. */
 bool logql_pipeline_selects(struct logql_pipeline *pipeline, struct bytes labels);
 /* Returns hints that let a scan skip lines that cannot match. They are valid until the pipeline is
  * freed. */
@@ -68,6 +71,7 @@ struct part_hints logql_pipeline_hints(const struct logql_pipeline *pipeline);
  * line exceeds a limit on work or memory, or ERR_CANCELED. */
 ERR_CHECKED enum err logql_pipeline_run(struct logql_pipeline *pipeline, struct bytes labels,
                                         const struct log_entry *line,
-                                        struct logql_pipeline_out *ret_out, struct err_note *note);
+                                        struct logql_pipeline_result *ret_out,
+                                        struct err_note *note);
 
 #endif

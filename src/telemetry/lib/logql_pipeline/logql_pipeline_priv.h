@@ -20,9 +20,9 @@ enum {
 /* Context for preparing the stages. After the first error nothing that was prepared is used. The
  * helper functions therefore return harmless values on error, and `err` only needs to be checked
  * once, at the end. */
-struct plan {
+struct pipeline_plan {
     struct arena arena;
-    struct fields fields;
+    struct line_fields fields;
     struct regex_go *regexes[PLAN_REGEXES_MAX];
     size_t regex_count;
     struct bytes needles[PLAN_HINTS_MAX];
@@ -36,41 +36,43 @@ struct plan {
 };
 
 /* Allocates zeroed memory that lives as long as the pipeline. */
-void *plan_take(struct plan *plan, size_t size) __attribute__((returns_nonnull));
-void plan_refuse(struct plan *plan, const char *format, ...) __attribute__((format(printf, 2, 3)));
-uint16_t plan_field(struct plan *plan, struct bytes name);
+void *plan_alloc(struct pipeline_plan *plan, size_t size) __attribute__((returns_nonnull));
+void plan_fail(struct pipeline_plan *plan, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+uint16_t plan_declare_field(struct pipeline_plan *plan, struct bytes name);
 /* Compiles a regular expression owned by the plan. Returns NULL if this or an earlier preparation
  * step failed. */
-struct regex_go *plan_regex(struct plan *plan, struct bytes pattern, enum regex_go_mode mode);
+struct regex_go *plan_compile_regex(struct pipeline_plan *plan, struct bytes pattern,
+                                    enum regex_go_mode mode);
 /* Records, as a scan hint, that every passing line contains `needle` at this point of the pipeline.
  * Ignored if an earlier stage modifies the text. */
-void plan_needle(struct plan *plan, struct bytes needle);
+void plan_add_needle_hint(struct pipeline_plan *plan, struct bytes needle);
 
-struct step {
+struct pipeline_step {
     const struct logql_stage *stage;
     /* Runs the stage on the current line. Returns false if the line is filtered out. Errors are
      * stored in `fields`. */
-    bool (*run)(const struct step *step, struct fields *fields);
-    void *own; /* prepared data specific to the stage */
+    bool (*run)(const struct pipeline_step *step, struct line_fields *fields);
+    void *data; /* prepared data specific to the stage */
     size_t count;
 };
 
 /* Each of these functions prepares `step` for running. `step->stage` must be of the kind that the
  * function is named after. */
-void step_line_filter(struct plan *plan, struct step *step);
-void step_label_filter(struct plan *plan, struct step *step);
-void step_drop_or_keep(struct plan *plan, struct step *step);
-void step_json(struct plan *plan, struct step *step);
-void step_unpack(struct plan *plan, struct step *step);
-void step_logfmt(struct plan *plan, struct step *step);
-void step_pattern(struct plan *plan, struct step *step);
-void step_regexp(struct plan *plan, struct step *step);
-void step_line_format(struct plan *plan, struct step *step);
-void step_label_format(struct plan *plan, struct step *step);
-void step_decolorize(struct plan *plan, struct step *step);
+void prepare_line_filter_step(struct pipeline_plan *plan, struct pipeline_step *step);
+void prepare_label_filter_step(struct pipeline_plan *plan, struct pipeline_step *step);
+void prepare_drop_or_keep_step(struct pipeline_plan *plan, struct pipeline_step *step);
+void prepare_json_step(struct pipeline_plan *plan, struct pipeline_step *step);
+void prepare_unpack_step(struct pipeline_plan *plan, struct pipeline_step *step);
+void prepare_logfmt_step(struct pipeline_plan *plan, struct pipeline_step *step);
+void prepare_pattern_step(struct pipeline_plan *plan, struct pipeline_step *step);
+void prepare_regexp_step(struct pipeline_plan *plan, struct pipeline_step *step);
+void prepare_line_format_step(struct pipeline_plan *plan, struct pipeline_step *step);
+void prepare_label_format_step(struct pipeline_plan *plan, struct pipeline_step *step);
+void prepare_decolorize_step(struct pipeline_plan *plan, struct pipeline_step *step);
 /* Returns the number of label assignments in the step's stage. Fails the plan if there are more
  * than PLAN_ASSIGNS_MAX. */
-size_t step_count_assigns(struct plan *plan, const struct step *step);
+size_t step_count_assignments(struct pipeline_plan *plan, const struct pipeline_step *step);
 size_t count_of_matchers(const struct logql_matcher *matcher);
 
 /* Returns the offset of the first occurrence of `part` in `text`, or SIZE_MAX if there is none. */
@@ -86,17 +88,19 @@ static inline size_t offset_in_text(struct bytes text, struct bytes part)
 /* ---- filters.c ------------------------------------------------------------------------------- */
 
 /* A prepared string comparison with one of the operators =, !=, =~ and !~. */
-struct text_test {
+struct string_matcher {
     struct bytes text;
     struct regex_go *regex;
     bool is_negated;
 };
 
-struct text_test text_test_of(struct plan *plan, enum logql_compare op, struct bytes text);
-bool text_test_holds(const struct text_test *test, struct bytes value, struct fields *fields);
+struct string_matcher string_matcher_compile(struct pipeline_plan *plan, enum logql_compare op,
+                                             struct bytes text);
+bool string_matcher_matches(const struct string_matcher *test, struct bytes value,
+                            struct line_fields *fields);
 /* Parses a label's value as a number of the given unit. On failure, returns false and sets the
  * line's __error__ to `error`, unless `error` is NULL. */
-bool read_field_number(struct fields *fields, uint16_t field, enum logql_unit unit,
+bool read_field_number(struct line_fields *fields, uint16_t field, enum logql_unit unit,
                        const char *error, double *ret_number);
 
 /* ---- addresses.c ----------------------------------------------------------------------------- */
@@ -105,9 +109,9 @@ struct address_range;
 
 /* Parses an IP address range: "10.0.0.1", "10.0.0.0/8", "10.0.0.1-10.0.0.9", or the IPv6
  * equivalents. */
-const struct address_range *address_range_of(struct plan *plan, struct bytes text);
+const struct address_range *address_range_compile(struct pipeline_plan *plan, struct bytes text);
 /* True if `text` contains an IP address that is within the range. */
-bool address_range_is_in(const struct address_range *range, struct bytes text);
+bool address_range_occurs_in(const struct address_range *range, struct bytes text);
 
 /* ---- captures.c ------------------------------------------------------------------------------ */
 
@@ -115,8 +119,9 @@ struct pattern_piece;
 
 /* Compiles the pattern of a line filter, which must not have named captures. Returns NULL for an
  * empty pattern. If `is_needed`, the pattern's literal texts become scan hints. */
-const struct pattern_piece *pattern_of_filter(struct plan *plan, struct bytes text, bool is_needed);
-bool pattern_fits(const struct pattern_piece *pattern, struct bytes text);
+const struct pattern_piece *pattern_compile_filter(struct pipeline_plan *plan, struct bytes text,
+                                                   bool is_needed);
+bool pattern_matches(const struct pattern_piece *pattern, struct bytes text);
 
 /* ---- logfmt.c -------------------------------------------------------------------------------- */
 
@@ -127,8 +132,8 @@ struct logfmt_scan {
     struct bytes value; /* the value, without its quotes */
     bool has_escapes;
     /* syntax error in the last pair, which must then be skipped; NULL if there is none */
-    const char *wrong;
-    size_t wrong_at;
+    const char *error;
+    size_t error_at;
 };
 
 /* Advances to the next key=value pair. Returns false at the end of the text. */
@@ -138,8 +143,8 @@ bool logfmt_next(struct logfmt_scan *scan);
 
 /* Returns the value of detected_level for the current line. Call this before any stage has modified
  * the line. */
-struct bytes level_detect(struct fields *fields, struct bytes metadata);
+struct bytes level_detect(struct line_fields *fields, struct bytes metadata);
 /* Normalizes a log level, for example "WARNING" to "warn". Returns an unknown level unchanged. */
-struct bytes level_in_short(struct bytes level);
+struct bytes level_normalize(struct bytes level);
 
 #endif

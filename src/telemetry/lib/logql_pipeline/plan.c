@@ -5,7 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-void *plan_take(struct plan *plan, size_t size)
+void *plan_alloc(struct pipeline_plan *plan, size_t size)
 {
     /* The arena needs no limit, because its size depends on the query, whose length is limited. */
     void *memory = arena_alloc(&plan->arena, size);
@@ -13,7 +13,7 @@ void *plan_take(struct plan *plan, size_t size)
     return memset(memory, 0, size);
 }
 
-void plan_refuse(struct plan *plan, const char *format, ...)
+void plan_fail(struct pipeline_plan *plan, const char *format, ...)
 {
     if (plan->err != ERR_OK) {
         return;
@@ -26,20 +26,21 @@ void plan_refuse(struct plan *plan, const char *format, ...)
     plan->err = err_note_set(plan->note, ERR_BAD_INPUT, "%s", why);
 }
 
-uint16_t plan_field(struct plan *plan, struct bytes name)
+uint16_t plan_declare_field(struct pipeline_plan *plan, struct bytes name)
 {
     uint16_t field = FIELD_ERROR;
     if (plan->err == ERR_OK) {
-        plan->err = fields_name(&plan->fields, name, &field, plan->note);
+        plan->err = fields_declare(&plan->fields, name, &field, plan->note);
     }
     return field;
 }
 
-struct regex_go *plan_regex(struct plan *plan, struct bytes pattern, enum regex_go_mode mode)
+struct regex_go *plan_compile_regex(struct pipeline_plan *plan, struct bytes pattern,
+                                    enum regex_go_mode mode)
 {
     struct regex_go *regex = NULL;
     if (plan->regex_count == PLAN_REGEXES_MAX) {
-        plan_refuse(plan, "a pipeline can have at most %d regular expressions", PLAN_REGEXES_MAX);
+        plan_fail(plan, "a pipeline can have at most %d regular expressions", PLAN_REGEXES_MAX);
     }
     if (plan->err == ERR_OK) {
         plan->err = regex_go_new(pattern, mode, &regex, plan->note);
@@ -48,21 +49,21 @@ struct regex_go *plan_regex(struct plan *plan, struct bytes pattern, enum regex_
     return regex;
 }
 
-void plan_needle(struct plan *plan, struct bytes needle)
+void plan_add_needle_hint(struct pipeline_plan *plan, struct bytes needle)
 {
     if (!plan->text_is_changed && needle.len > 0 && plan->needle_count < PLAN_HINTS_MAX) {
         plan->needles[plan->needle_count++] = needle;
     }
 }
 
-size_t step_count_assigns(struct plan *plan, const struct step *step)
+size_t step_count_assignments(struct pipeline_plan *plan, const struct pipeline_step *step)
 {
     size_t count = 0;
     for (const struct logql_assign *each = step->stage->assigns; each != NULL; each = each->next) {
         count++;
     }
     if (count > PLAN_ASSIGNS_MAX) {
-        plan_refuse(plan, "a stage can set at most %d labels by name", PLAN_ASSIGNS_MAX);
+        plan_fail(plan, "a stage can set at most %d labels by name", PLAN_ASSIGNS_MAX);
     }
     return count;
 }

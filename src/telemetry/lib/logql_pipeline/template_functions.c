@@ -18,7 +18,7 @@ enum {
 
 static struct bytes text_operand(struct template_call *call, size_t index)
 {
-    return datum_text(&call->operands[index], call->fields);
+    return datum_to_text(&call->operands[index], call->fields);
 }
 
 /* Returns the string that the function operates on: the first or the last operand, depending on the
@@ -33,26 +33,26 @@ static struct bytes other_operand(struct template_call *call, size_t index)
     return text_operand(call, index + ((call->variant & TEXT_FIRST) != 0));
 }
 
-static struct datum datum_of_whole(enum datum_kind kind, int64_t whole)
+static struct template_value datum_of_integer(enum template_value_kind kind, int64_t whole)
 {
-    return (struct datum){.kind = kind, .whole = whole};
+    return (struct template_value){.kind = kind, .integer = whole};
 }
 
-static struct datum datum_of_real(double real)
+static struct template_value datum_of_real(double real)
 {
-    return (struct datum){.kind = DATUM_REAL, .real = real};
+    return (struct template_value){.kind = DATUM_REAL, .real = real};
 }
 
 /* ---- strings --------------------------------------------------------------------------------- */
 
-static struct datum call_line(struct template_call *call)
+static struct template_value call_line(struct template_call *call)
 {
     return datum_of_text(call->fields->text);
 }
 
 /* Converts a code point to upper or lower case. Handles ASCII, and the Latin-1, Greek and Cyrillic
  * letters whose UTF-8 length does not change. */
-static unsigned in_other_case(unsigned letter, bool to_upper)
+static unsigned convert_letter_case(unsigned letter, bool to_upper)
 {
     static const struct {
         uint16_t first; /* first upper-case code point of the range */
@@ -70,38 +70,38 @@ static unsigned in_other_case(unsigned letter, bool to_upper)
     return letter;
 }
 
-static struct datum call_case(struct template_call *call)
+static struct template_value call_change_case(struct template_call *call)
 {
-    struct growing out = {.fields = call->fields};
-    growing_add(&out, text_operand(call, 0));
+    struct text_builder out = {.fields = call->fields};
+    text_builder_add(&out, text_operand(call, 0));
     bool begins_word = true;
     for (size_t at = 0, len = 0; at < out.len; at += len) {
         uint8_t *c = out.data + at;
-        len = letters_len(bytes_of(c, out.len - at), 1);
+        len = utf8_prefix_bytes(bytes_of(c, out.len - at), 1);
         bool changes = call->variant != 't' || begins_word;
         begins_word = c[0] < 0x80 && !isalnum(c[0]) && c[0] != '_';
         if (changes && c[0] < 0x80) {
-            c[0] = (uint8_t)in_other_case(c[0], call->variant != 'l');
+            c[0] = (uint8_t)convert_letter_case(c[0], call->variant != 'l');
         } else if (changes && len == 2) {
             unsigned letter =
-                in_other_case((c[0] & 0x1fU) << 6 | (c[1] & 0x3fU), call->variant != 'l');
+                convert_letter_case((c[0] & 0x1fU) << 6 | (c[1] & 0x3fU), call->variant != 'l');
             c[0] = (uint8_t)(0xc0 | letter >> 6);
             c[1] = (uint8_t)(0x80 | (letter & 0x3f));
         }
     }
-    return datum_of_text(growing_text(&out));
+    return datum_of_text(text_builder_bytes(&out));
 }
 
-static struct datum call_trim(struct template_call *call)
+static struct template_value call_trim(struct template_call *call)
 {
     struct bytes text = subject_operand(call);
     struct bytes set = call->count > 1 ? other_operand(call, 0) : BYTES_LITERAL(" \t\n\r\v\f");
     /* limit the set, so that the cost depends only on the length of the text */
-    set.len = letters_len(set, 256);
+    set.len = utf8_prefix_bytes(set, 256);
     size_t start = (call->variant & AT_LEFT) != 0 ? text.len : 0;
     size_t end = (call->variant & AT_RIGHT) != 0 ? 0 : text.len;
     for (size_t at = 0, len = 0; at < text.len; at += len) {
-        len = letters_len(bytes_from(text, at), 1);
+        len = utf8_prefix_bytes(bytes_from(text, at), 1);
         if (offset_in_text(set, bytes_of(text.data + at, len)) == SIZE_MAX) {
             start = at < start ? at : start;
             end = at + len > end ? at + len : end;
@@ -118,7 +118,7 @@ static bool has_affix(struct bytes text, struct bytes affix, int variant)
                             affix);
 }
 
-static struct datum call_trim_affix(struct template_call *call)
+static struct template_value call_trim_affix(struct template_call *call)
 {
     struct bytes text = subject_operand(call);
     struct bytes affix = other_operand(call, 0);
@@ -129,200 +129,207 @@ static struct datum call_trim_affix(struct template_call *call)
     return datum_of_text(text);
 }
 
-static struct datum call_has(struct template_call *call)
+static struct template_value call_contains(struct template_call *call)
 {
     struct bytes text = text_operand(call, 1);
     struct bytes part = text_operand(call, 0);
-    return datum_of_whole(DATUM_FLAG, call->variant == 0 ? offset_in_text(text, part) != SIZE_MAX
-                                                         : has_affix(text, part, call->variant));
+    return datum_of_integer(DATUM_BOOL, call->variant == 0 ? offset_in_text(text, part) != SIZE_MAX
+                                                           : has_affix(text, part, call->variant));
 }
 
 /* Appends `text` with the first `times` occurrences of `old` replaced by `new`. A negative `times`
  * replaces all. */
-static void add_replaced(struct growing *out, struct bytes text, struct bytes old, struct bytes new,
-                         int64_t times)
+static void append_with_replacements(struct text_builder *out, struct bytes text, struct bytes old,
+                                     struct bytes new, int64_t times)
 {
     for (size_t at; times != 0 && (at = offset_in_text(text, old)) != SIZE_MAX;
          times -= times > 0) {
-        growing_add(out, bytes_of(text.data, at));
-        growing_add(out, new);
+        text_builder_add(out, bytes_of(text.data, at));
+        text_builder_add(out, new);
         text = bytes_from(text, at + old.len);
         if (old.len == 0 && text.len == 0) {
             break;
         }
         /* an empty `old` matches between all characters, so advance by one */
-        size_t letter = letters_len(text, old.len == 0);
-        growing_add(out, bytes_of(text.data, letter));
+        size_t letter = utf8_prefix_bytes(text, old.len == 0);
+        text_builder_add(out, bytes_of(text.data, letter));
         text = bytes_from(text, letter);
     }
-    growing_add(out, text);
+    text_builder_add(out, text);
 }
 
-static struct datum call_replace(struct template_call *call)
+static struct template_value call_replace(struct template_call *call)
 {
-    struct growing out = {.fields = call->fields};
-    add_replaced(&out, subject_operand(call), other_operand(call, 0), other_operand(call, 1),
-                 call->count > 3 ? datum_whole(&call->operands[3]) : -1);
-    return datum_of_text(growing_text(&out));
+    struct text_builder out = {.fields = call->fields};
+    append_with_replacements(&out, subject_operand(call), other_operand(call, 0),
+                             other_operand(call, 1),
+                             call->count > 3 ? datum_to_integer(&call->operands[3]) : -1);
+    return datum_of_text(text_builder_bytes(&out));
 }
 
-static struct datum call_repeat(struct template_call *call)
+static struct template_value call_repeat(struct template_call *call)
 {
-    struct growing out = {.fields = call->fields};
-    growing_repeat(&out, text_operand(call, 1), datum_whole(&call->operands[0]));
-    return datum_of_text(growing_text(&out));
+    struct text_builder out = {.fields = call->fields};
+    text_builder_repeat(&out, text_operand(call, 1), datum_to_integer(&call->operands[0]));
+    return datum_of_text(text_builder_bytes(&out));
 }
 
-static struct datum call_indent(struct template_call *call)
+static struct template_value call_indent(struct template_call *call)
 {
-    struct growing margin = {.fields = call->fields};
-    growing_add(&margin, BYTES_LITERAL("\n"));
-    growing_repeat(&margin, BYTES_LITERAL(" "), datum_whole(&call->operands[0]));
-    struct growing out = {.fields = call->fields};
-    growing_add(&out, bytes_from(growing_text(&margin), margin.len > 0 && call->variant != 'n'));
-    add_replaced(&out, text_operand(call, 1), BYTES_LITERAL("\n"), growing_text(&margin), -1);
-    return datum_of_text(growing_text(&out));
+    struct text_builder margin = {.fields = call->fields};
+    text_builder_add(&margin, BYTES_LITERAL("\n"));
+    text_builder_repeat(&margin, BYTES_LITERAL(" "), datum_to_integer(&call->operands[0]));
+    struct text_builder out = {.fields = call->fields};
+    text_builder_add(
+        &out, bytes_from(text_builder_bytes(&margin), margin.len > 0 && call->variant != 'n'));
+    append_with_replacements(&out, text_operand(call, 1), BYTES_LITERAL("\n"),
+                             text_builder_bytes(&margin), -1);
+    return datum_of_text(text_builder_bytes(&out));
 }
 
-static struct datum call_trunc(struct template_call *call)
+static struct template_value call_trunc(struct template_call *call)
 {
     struct bytes text = text_operand(call, 1);
-    int64_t count = datum_whole(&call->operands[0]);
-    return datum_of_text(count >= 0
-                             ? bytes_of(text.data, letters_len(text, count))
-                             : bytes_from(text, letters_len(text, letters_count(text) + count)));
+    int64_t count = datum_to_integer(&call->operands[0]);
+    return datum_of_text(
+        count >= 0 ? bytes_of(text.data, utf8_prefix_bytes(text, count))
+                   : bytes_from(text, utf8_prefix_bytes(text, utf8_char_count(text) + count)));
 }
 
-static struct datum call_substr(struct template_call *call)
+static struct template_value call_substr(struct template_call *call)
 {
     struct bytes text = text_operand(call, 2);
-    int64_t end = datum_whole(&call->operands[1]);
-    text.len = end < 0 ? text.len : letters_len(text, end);
-    return datum_of_text(bytes_from(text, letters_len(text, datum_whole(&call->operands[0]))));
+    int64_t end = datum_to_integer(&call->operands[1]);
+    text.len = end < 0 ? text.len : utf8_prefix_bytes(text, end);
+    return datum_of_text(
+        bytes_from(text, utf8_prefix_bytes(text, datum_to_integer(&call->operands[0]))));
 }
 
-static struct datum call_align(struct template_call *call)
+static struct template_value call_align(struct template_call *call)
 {
     struct bytes text = text_operand(call, 1);
-    int64_t width = datum_whole(&call->operands[0]);
-    int64_t lack = width < 0 ? 0 : width - letters_count(text);
-    struct growing out = {.fields = call->fields};
+    int64_t width = datum_to_integer(&call->operands[0]);
+    int64_t padding = width < 0 ? 0 : width - utf8_char_count(text);
+    struct text_builder out = {.fields = call->fields};
     if (call->variant == AT_LEFT) {
-        growing_add(&out, bytes_of(text.data, lack < 0 ? letters_len(text, width) : text.len));
+        text_builder_add(
+            &out, bytes_of(text.data, padding < 0 ? utf8_prefix_bytes(text, width) : text.len));
     }
-    growing_repeat(&out, BYTES_LITERAL(" "), lack);
+    text_builder_repeat(&out, BYTES_LITERAL(" "), padding);
     if (call->variant == AT_RIGHT) {
-        growing_add(&out, bytes_from(text, letters_len(text, -lack)));
+        text_builder_add(&out, bytes_from(text, utf8_prefix_bytes(text, -padding)));
     }
-    return datum_of_text(growing_text(&out));
+    return datum_of_text(text_builder_bytes(&out));
 }
 
-static struct datum call_len(struct template_call *call)
+static struct template_value call_len(struct template_call *call)
 {
     if (call->operands->kind == DATUM_JSON) {
-        struct json_members members = json_members_of(call->operands, call->fields);
-        for (struct datum key, value; json_members_next(&members, &key, &value);) {
+        struct json_member_iterator members = json_members_of(call->operands, call->fields);
+        for (struct template_value key, value; json_members_next(&members, &key, &value);) {
         }
-        return datum_of_whole(DATUM_WHOLE, members.count);
+        return datum_of_integer(DATUM_INTEGER, members.count);
     }
-    return datum_of_whole(DATUM_WHOLE, (int64_t)text_operand(call, 0).len);
+    return datum_of_integer(DATUM_INTEGER, (int64_t)text_operand(call, 0).len);
 }
 
-static struct datum call_print(struct template_call *call)
+static struct template_value call_print(struct template_call *call)
 {
-    struct growing out = {.fields = call->fields};
+    struct text_builder out = {.fields = call->fields};
     for (size_t i = 0; i < call->count; i++) {
         bool parts = i > 0 && (call->variant == 'n' || (call->operands[i - 1].kind != DATUM_TEXT &&
                                                         call->operands[i].kind != DATUM_TEXT));
-        growing_repeat(&out, BYTES_LITERAL(" "), parts);
-        growing_add(&out, text_operand(call, i));
+        text_builder_repeat(&out, BYTES_LITERAL(" "), parts);
+        text_builder_add(&out, text_operand(call, i));
     }
-    growing_repeat(&out, BYTES_LITERAL("\n"), call->variant == 'n');
-    return datum_of_text(growing_text(&out));
+    text_builder_repeat(&out, BYTES_LITERAL("\n"), call->variant == 'n');
+    return datum_of_text(text_builder_bytes(&out));
 }
 
-static struct datum call_coding(struct template_call *call)
+static struct template_value call_encode_or_decode(struct template_call *call)
 {
-    struct growing text = {.fields = call->fields};
-    growing_add(&text, text_operand(call, 0));
-    growing_repeat(&text, BYTES_LITERAL("="), call->variant == 'b' ? (int64_t)(-text.len % 4) : 0);
-    struct bytes given = growing_text(&text);
+    struct text_builder text = {.fields = call->fields};
+    text_builder_add(&text, text_operand(call, 0));
+    text_builder_repeat(&text, BYTES_LITERAL("="),
+                        call->variant == 'b' ? (int64_t)(-text.len % 4) : 0);
+    struct bytes given = text_builder_bytes(&text);
     struct buf coded;
     buf_init(&coded, 3 * given.len + 4);
     enum err err = call->variant == 'B'   ? text_base64_encode(given, &coded)
                    : call->variant == 'b' ? text_base64_decode(given, &coded)
                    : call->variant == 'U' ? text_percent_encode(given, " ", &coded)
                                           : text_percent_decode(given, true, &coded);
-    call->wrong = err == ERR_OK ? NULL : "the string is not valid in that encoding";
-    struct growing out = {.fields = call->fields};
-    add_replaced(&out, buf_bytes(&coded), BYTES_LITERAL(" "), BYTES_LITERAL("+"),
-                 call->variant == 'U' ? -1 : 0);
+    call->error = err == ERR_OK ? NULL : "the string is not valid in that encoding";
+    struct text_builder out = {.fields = call->fields};
+    append_with_replacements(&out, buf_bytes(&coded), BYTES_LITERAL(" "), BYTES_LITERAL("+"),
+                             call->variant == 'U' ? -1 : 0);
     buf_done(&coded);
-    return datum_of_text(growing_text(&out));
+    return datum_of_text(text_builder_bytes(&out));
 }
 
-static struct datum call_regex(struct template_call *call)
+static struct template_value call_regex(struct template_call *call)
 {
-    struct fields *fields = call->fields;
+    struct line_fields *fields = call->fields;
     struct bytes text = text_operand(call, 1);
     struct bytes new = call->count > 2 ? text_operand(call, 2) : bytes_of(NULL, 0);
-    struct growing out = {.fields = fields};
+    struct text_builder out = {.fields = fields};
     int64_t count = 0;
     for (bool found = true; found && fields->err == ERR_OK; count += found) {
         fields->err = count == 0 ? regex_go_first(call->regex, text, &found, fields->note)
                                  : regex_go_next(call->regex, &found, fields->note);
-        growing_add(&out, regex_go_passed(call->regex));
-        if ((uint64_t)count * new.len > FIELDS_MADE_MAX) {
+        text_builder_add(&out, regex_go_passed(call->regex));
+        if ((uint64_t)count * new.len > FIELDS_ARENA_MAX) {
             /* references to empty groups cost time but produce no output, so they need this
              * separate limit */
-            fields_give_up(fields);
+            fields_abort_over_limit(fields);
         } else if (found && call->variant == '$') {
             for (struct bytes rest = new; rest.len > 0;) {
-                growing_add(&out, regex_go_expand(call->regex, &rest));
+                text_builder_add(&out, regex_go_expand(call->regex, &rest));
             }
         } else if (found) {
-            growing_add(&out, new);
+            text_builder_add(&out, new);
         }
     }
-    return call->count > 2 ? datum_of_text(growing_text(&out)) : datum_of_whole(DATUM_WHOLE, count);
+    return call->count > 2 ? datum_of_text(text_builder_bytes(&out))
+                           : datum_of_integer(DATUM_INTEGER, count);
 }
 
 /* ---- comparisons and logic ------------------------------------------------------------------- */
 
-static int order_of_data(const struct datum *a, const struct datum *b)
+static int compare_values(const struct template_value *a, const struct template_value *b)
 {
     if (a->kind == DATUM_TEXT) {
         int order = bytes_cmp(a->text, b->text);
         return order < 0 ? IS_LESS : order > 0 ? IS_MORE : IS_SAME;
     }
     if (a->kind == DATUM_REAL || b->kind == DATUM_REAL) {
-        double left = datum_real(a);
-        double right = datum_real(b);
+        double left = datum_to_double(a);
+        double right = datum_to_double(b);
         return left < right ? IS_LESS : left > right ? IS_MORE : left >= right ? IS_SAME : 0;
     }
-    return a->whole < b->whole ? IS_LESS : a->whole > b->whole ? IS_MORE : IS_SAME;
+    return a->integer < b->integer ? IS_LESS : a->integer > b->integer ? IS_MORE : IS_SAME;
 }
 
-static struct datum call_compare(struct template_call *call)
+static struct template_value call_compare(struct template_call *call)
 {
-    const struct datum *first = &call->operands[0];
+    const struct template_value *first = &call->operands[0];
     for (size_t i = 1; i < call->count; i++) {
         if ((first->kind == DATUM_TEXT) != (call->operands[i].kind == DATUM_TEXT)) {
-            call->wrong = "a label is a string and can only be compared with a string; use (int "
+            call->error = "a label is a string and can only be compared with a string; use (int "
                           ".name) for a number";
-        } else if ((order_of_data(first, &call->operands[i]) & call->variant) != 0) {
-            return datum_of_whole(DATUM_FLAG, true);
+        } else if ((compare_values(first, &call->operands[i]) & call->variant) != 0) {
+            return datum_of_integer(DATUM_BOOL, true);
         }
     }
-    return datum_of_whole(DATUM_FLAG, false);
+    return datum_of_integer(DATUM_BOOL, false);
 }
 
-static struct datum call_not(struct template_call *call)
+static struct template_value call_not(struct template_call *call)
 {
-    return datum_of_whole(DATUM_FLAG, !datum_is_true(&call->operands[0]));
+    return datum_of_integer(DATUM_BOOL, !datum_is_true(&call->operands[0]));
 }
 
-static struct datum call_default(struct template_call *call)
+static struct template_value call_default(struct template_call *call)
 {
     return call->operands[call->count > 1 && datum_is_true(&call->operands[1])];
 }
@@ -331,7 +338,7 @@ static struct datum call_default(struct template_call *call)
 
 /* Applies the integer operator `sign`; '<' means min and '>' means max. Overflow wraps around, as
  * in Go. */
-static int64_t reckon_whole(int64_t a, int sign, int64_t b)
+static int64_t apply_integer_operator(int64_t a, int sign, int64_t b)
 {
     switch (sign) {
     case '+':
@@ -349,27 +356,27 @@ static int64_t reckon_whole(int64_t a, int sign, int64_t b)
     }
 }
 
-static struct datum call_whole(struct template_call *call)
+static struct template_value call_integer_math(struct template_call *call)
 {
-    int64_t result = datum_whole(&call->operands[0]);
+    int64_t result = datum_to_integer(&call->operands[0]);
     for (size_t i = 1; i < call->count; i++) {
-        int64_t next = datum_whole(&call->operands[i]);
+        int64_t next = datum_to_integer(&call->operands[i]);
         if (next == 0 && (call->variant == '/' || call->variant == '%')) {
-            call->wrong = "division by zero";
+            call->error = "division by zero";
         }
-        result = reckon_whole(result, call->variant, next);
+        result = apply_integer_operator(result, call->variant, next);
     }
-    return datum_of_whole(DATUM_WHOLE, result);
+    return datum_of_integer(DATUM_INTEGER, result);
 }
 
-static struct datum call_real(struct template_call *call)
+static struct template_value call_float_math(struct template_call *call)
 {
-    double result = datum_real(&call->operands[0]);
+    double result = datum_to_double(&call->operands[0]);
     int sign = call->variant;
     for (size_t i = 1; i < call->count; i++) {
-        double next = datum_real(&call->operands[i]);
+        double next = datum_to_double(&call->operands[i]);
         if (sign == '/' && fpclassify(next) == FP_ZERO) {
-            call->wrong = "division by zero";
+            call->error = "division by zero";
             break;
         }
         result = sign == '+'   ? result + next
@@ -384,75 +391,78 @@ static struct datum call_real(struct template_call *call)
 
 /* Implements `round`. The operands are the number, the count of decimals, and optionally the
  * fraction at which to round up (default 0.5). */
-static struct datum call_round(struct template_call *call)
+static struct template_value call_round(struct template_call *call)
 {
-    double scale = pow(10, datum_real(&call->operands[1]));
-    double scaled = scale * datum_real(&call->operands[0]);
-    double from = call->count > 2 ? datum_real(&call->operands[2]) : 0.5;
+    double scale = pow(10, datum_to_double(&call->operands[1]));
+    double scaled = scale * datum_to_double(&call->operands[0]);
+    double from = call->count > 2 ? datum_to_double(&call->operands[2]) : 0.5;
     double whole = trunc(scaled);
     return datum_of_real((fabs(scaled - whole) >= from ? whole + copysign(1, scaled) : whole) /
                          scale);
 }
 
-static struct datum call_unit(struct template_call *call)
+static struct template_value call_parse_with_unit(struct template_call *call)
 {
     double real = 0;
     if (!logql_read_number(text_operand(call, 0), (enum logql_unit)call->variant, &real)) {
-        call->wrong = "the string is not a number with a valid unit";
+        call->error = "the string is not a number with a valid unit";
     }
     return datum_of_real(real);
 }
 
 /* ---- times ----------------------------------------------------------------------------------- */
 
-static struct datum call_timestamp(struct template_call *call)
+static struct template_value call_timestamp(struct template_call *call)
 {
-    return datum_of_whole(DATUM_TIME, call->fields->time);
+    return datum_of_integer(DATUM_TIME, call->fields->time);
 }
 
 /* Returns the last operand as Unix time in ns. A plain number is interpreted as seconds. */
 static int64_t time_operand(struct template_call *call)
 {
-    const struct datum *given = &call->operands[call->count - 1];
+    const struct template_value *given = &call->operands[call->count - 1];
     if (given->kind == DATUM_TEXT) {
-        call->wrong = "expected a time: __timestamp__, or the result of toDate or unixToTime";
+        call->error = "expected a time: __timestamp__, or the result of toDate or unixToTime";
     }
-    return reckon_whole(datum_whole(given), '*', given->kind == DATUM_TIME ? 1 : 1000000000);
+    return apply_integer_operator(datum_to_integer(given), '*',
+                                  given->kind == DATUM_TIME ? 1 : 1000000000);
 }
 
-static struct datum call_date(struct template_call *call)
+static struct template_value call_date(struct template_call *call)
 {
-    return datum_of_text(time_by_layout(time_operand(call), text_operand(call, 0), call->fields));
+    return datum_of_text(
+        time_format_layout(time_operand(call), text_operand(call, 0), call->fields));
 }
 
-static struct datum call_epoch(struct template_call *call)
+static struct template_value call_unix_epoch(struct template_call *call)
 {
-    struct datum count = datum_of_whole(DATUM_WHOLE, time_operand(call) / call->variant);
-    return datum_of_text(datum_text(&count, call->fields));
+    struct template_value count =
+        datum_of_integer(DATUM_INTEGER, time_operand(call) / call->variant);
+    return datum_of_text(datum_to_text(&count, call->fields));
 }
 
-static struct datum call_now(struct template_call *call)
+static struct template_value call_now(struct template_call *call)
 {
-    return datum_of_whole(DATUM_TIME, call->fields->host->now());
+    return datum_of_integer(DATUM_TIME, call->fields->host->now());
 }
 
 /* Implements `toDate` and, with a zone between the layout and the text, `toDateInZone`. */
-static struct datum call_to_date(struct template_call *call)
+static struct template_value call_to_date(struct template_call *call)
 {
     int64_t time = 0;
     struct bytes zone = BYTES_LITERAL("");
     if (call->count == 3) {
-        call->wrong = time_zone_named(text_operand(call, 1), call->fields, &zone);
+        call->error = time_zone_lookup(text_operand(call, 1), call->fields, &zone);
     }
-    if (call->wrong == NULL && !time_from_layout(text_operand(call, call->count - 1),
-                                                 text_operand(call, 0), zone, &time)) {
-        call->wrong = "the string is not a time after 1970 in that layout";
+    if (call->error == NULL && !time_parse_layout(text_operand(call, call->count - 1),
+                                                  text_operand(call, 0), zone, &time)) {
+        call->error = "the string is not a time after 1970 in that layout";
     }
-    return datum_of_whole(DATUM_TIME, time);
+    return datum_of_integer(DATUM_TIME, time);
 }
 
 /* Implements `unixToTime`. The number of digits selects the unit: days, seconds, ms, us or ns. */
-static struct datum call_from_epoch(struct template_call *call)
+static struct template_value call_unix_to_time(struct template_call *call)
 {
     static const int64_t units[] = {
         [5] = INT64_C(86400000000000), [10] = 1000000000, [13] = 1000000, [16] = 1000, [19] = 1};
@@ -462,9 +472,9 @@ static struct datum call_from_epoch(struct template_call *call)
     int64_t time = 0;
     if (unit == 0 || text_parse_u64(text, &count) != ERR_OK ||
         __builtin_mul_overflow(count, unit, &time)) {
-        call->wrong = "a Unix time must have 5, 10, 13, 16 or 19 digits";
+        call->error = "a Unix time must have 5, 10, 13, 16 or 19 digits";
     }
-    return datum_of_whole(DATUM_TIME, time);
+    return datum_of_integer(DATUM_TIME, time);
 }
 
 /* ---- function table -------------------------------------------------------------------------- */
@@ -475,9 +485,9 @@ static struct datum call_from_epoch(struct template_call *call)
 
 static const struct template_function TEMPLATE_FUNCTIONS[] = {
     ONE("__line__", call_line, 0, 0, 0),        ONE("__timestamp__", call_timestamp, 0, 0, 0),
-    ONE("lower", call_case, 1, 1, 'l'),         ONE("ToLower", call_case, 1, 1, 'l'),
-    ONE("upper", call_case, 1, 1, 'u'),         ONE("ToUpper", call_case, 1, 1, 'u'),
-    ONE("title", call_case, 1, 1, 't'),         ONE("len", call_len, 1, 1, 0),
+    ONE("lower", call_change_case, 1, 1, 'l'),         ONE("ToLower", call_change_case, 1, 1, 'l'),
+    ONE("upper", call_change_case, 1, 1, 'u'),         ONE("ToUpper", call_change_case, 1, 1, 'u'),
+    ONE("title", call_change_case, 1, 1, 't'),         ONE("len", call_len, 1, 1, 0),
     ONE("trim", call_trim, 1, 1, AT_LEFT | AT_RIGHT),
     ONE("TrimSpace", call_trim, 1, 1, AT_LEFT | AT_RIGHT),
     ONE("trimAll", call_trim, 2, 2, AT_LEFT | AT_RIGHT),
@@ -488,16 +498,16 @@ static const struct template_function TEMPLATE_FUNCTIONS[] = {
     ONE("trimSuffix", call_trim_affix, 2, 2, AT_RIGHT),
     ONE("TrimPrefix", call_trim_affix, 2, 2, AT_LEFT | TEXT_FIRST),
     ONE("TrimSuffix", call_trim_affix, 2, 2, AT_RIGHT | TEXT_FIRST),
-    ONE("contains", call_has, 2, 2, 0),         ONE("repeat", call_repeat, 2, 2, 0),
-    ONE("hasPrefix", call_has, 2, 2, AT_LEFT),  ONE("hasSuffix", call_has, 2, 2, AT_RIGHT),
+    ONE("contains", call_contains, 2, 2, 0),         ONE("repeat", call_repeat, 2, 2, 0),
+    ONE("hasPrefix", call_contains, 2, 2, AT_LEFT),  ONE("hasSuffix", call_contains, 2, 2, AT_RIGHT),
     ONE("replace", call_replace, 3, 3, 0),      ONE("Replace", call_replace, 4, 4, TEXT_FIRST),
     ONE("indent", call_indent, 2, 2, 0),        ONE("nindent", call_indent, 2, 2, 'n'),
     ONE("trunc", call_trunc, 2, 2, 0),          ONE("substr", call_substr, 3, 3, 0),
     ONE("alignLeft", call_align, 2, 2, AT_LEFT), ONE("alignRight", call_align, 2, 2, AT_RIGHT),
     ONE("print", call_print, 0, MANY, 0),       ONE("println", call_print, 0, MANY, 'n'),
-    ONE("printf", template_printf, 1, MANY, 0), ONE("urlquery", call_coding, 1, 1, 'U'),
-    ONE("b64enc", call_coding, 1, 1, 'B'),      ONE("b64dec", call_coding, 1, 1, 'b'),
-    ONE("urlencode", call_coding, 1, 1, 'U'),   ONE("urldecode", call_coding, 1, 1, 'u'),
+    ONE("printf", template_printf, 1, MANY, 0), ONE("urlquery", call_encode_or_decode, 1, 1, 'U'),
+    ONE("b64enc", call_encode_or_decode, 1, 1, 'B'),      ONE("b64dec", call_encode_or_decode, 1, 1, 'b'),
+    ONE("urlencode", call_encode_or_decode, 1, 1, 'U'),   ONE("urldecode", call_encode_or_decode, 1, 1, 'u'),
     {"regexReplaceAll", call_regex, 3, 3, '$', true},
     {"regexReplaceAllLiteral", call_regex, 3, 3, 0, true},
     {"count", call_regex, 2, 2, 0, true},
@@ -506,26 +516,26 @@ static const struct template_function TEMPLATE_FUNCTIONS[] = {
     ONE("eq", call_compare, 2, MANY, IS_SAME),  ONE("ne", call_compare, 2, 2, IS_LESS | IS_MORE),
     ONE("lt", call_compare, 2, 2, IS_LESS),     ONE("le", call_compare, 2, 2, IS_LESS | IS_SAME),
     ONE("gt", call_compare, 2, 2, IS_MORE),     ONE("ge", call_compare, 2, 2, IS_MORE | IS_SAME),
-    ONE("int", call_whole, 1, 1, 0),            ONE("float64", call_real, 1, 1, 0),
-    ONE("add", call_whole, 1, MANY, '+'),       ONE("addf", call_real, 1, MANY, '+'),
-    ONE("sub", call_whole, 2, 2, '-'),          ONE("subf", call_real, 1, MANY, '-'),
-    ONE("mul", call_whole, 1, MANY, '*'),       ONE("mulf", call_real, 1, MANY, '*'),
-    ONE("div", call_whole, 2, 2, '/'),          ONE("divf", call_real, 1, MANY, '/'),
-    ONE("min", call_whole, 1, MANY, '<'),       ONE("minf", call_real, 1, MANY, '<'),
-    ONE("max", call_whole, 1, MANY, '>'),       ONE("maxf", call_real, 1, MANY, '>'),
-    ONE("mod", call_whole, 2, 2, '%'),          ONE("round", call_round, 2, 3, 0),
-    ONE("ceil", call_real, 1, 1, 'c'),          ONE("floor", call_real, 1, 1, 'f'),
+    ONE("int", call_integer_math, 1, 1, 0),            ONE("float64", call_float_math, 1, 1, 0),
+    ONE("add", call_integer_math, 1, MANY, '+'),       ONE("addf", call_float_math, 1, MANY, '+'),
+    ONE("sub", call_integer_math, 2, 2, '-'),          ONE("subf", call_float_math, 1, MANY, '-'),
+    ONE("mul", call_integer_math, 1, MANY, '*'),       ONE("mulf", call_float_math, 1, MANY, '*'),
+    ONE("div", call_integer_math, 2, 2, '/'),          ONE("divf", call_float_math, 1, MANY, '/'),
+    ONE("min", call_integer_math, 1, MANY, '<'),       ONE("minf", call_float_math, 1, MANY, '<'),
+    ONE("max", call_integer_math, 1, MANY, '>'),       ONE("maxf", call_float_math, 1, MANY, '>'),
+    ONE("mod", call_integer_math, 2, 2, '%'),          ONE("round", call_round, 2, 3, 0),
+    ONE("ceil", call_float_math, 1, 1, 'c'),          ONE("floor", call_float_math, 1, 1, 'f'),
     ONE("humanize", template_humanize, 1, 1, 0), ONE("humanize1024", template_humanize, 1, 1, 'i'),
     ONE("humanizeDuration", template_humanize, 1, 1, 'd'),
     ONE("humanizePercentage", template_humanize, 1, 1, '%'),
     ONE("humanizeTimestamp", template_humanize, 1, 1, 't'),
-    ONE("bytes", call_unit, 1, 1, LOGQL_BYTES), ONE("duration", call_unit, 1, 1, LOGQL_DURATION),
-    ONE("duration_seconds", call_unit, 1, 1, LOGQL_DURATION),
+    ONE("bytes", call_parse_with_unit, 1, 1, LOGQL_BYTES), ONE("duration", call_parse_with_unit, 1, 1, LOGQL_DURATION),
+    ONE("duration_seconds", call_parse_with_unit, 1, 1, LOGQL_DURATION),
     ONE("date", call_date, 2, 2, 0),            ONE("toDate", call_to_date, 2, 2, 0),
     ONE("now", call_now, 0, 0, 0),              ONE("toDateInZone", call_to_date, 3, 3, 0),
     ONE("fromJson", template_from_json, 1, 1, 0), ONE("index", template_index, 2, MANY, 0),
-    ONE("unixToTime", call_from_epoch, 1, 1, 0), ONE("unixEpoch", call_epoch, 1, 1, 1000000000),
-    ONE("unixEpochMillis", call_epoch, 1, 1, 1000000), ONE("unixEpochNanos", call_epoch, 1, 1, 1),
+    ONE("unixToTime", call_unix_to_time, 1, 1, 0), ONE("unixEpoch", call_unix_epoch, 1, 1, 1000000000),
+    ONE("unixEpochMillis", call_unix_epoch, 1, 1, 1000000), ONE("unixEpochNanos", call_unix_epoch, 1, 1, 1),
 };
 
 /* clang-format on */

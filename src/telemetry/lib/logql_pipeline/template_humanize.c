@@ -45,15 +45,17 @@ static void humanize_duration(double seconds, char dest[HUMANIZED_MAX])
                    whole % 60);
 }
 
-struct datum template_humanize(struct template_call *call)
+struct template_value template_humanize(struct template_call *call)
 {
-    const struct datum number = {.kind = DATUM_REAL, .real = datum_real(&call->operands[0])};
+    const struct template_value number = {.kind = DATUM_REAL,
+                                          .real = datum_to_double(&call->operands[0])};
     char text[HUMANIZED_MAX];
     if (!isfinite(number.real) || (call->variant == 't' && fabs(number.real) > LONGEST_SECONDS)) {
         return number;
     }
     if (call->variant == 't') {
-        return (struct datum){.kind = DATUM_TIME, .whole = (int64_t)(number.real * 1e3) * 1000000};
+        return (struct template_value){.kind = DATUM_TIME,
+                                       .integer = (int64_t)(number.real * 1e3) * 1000000};
     }
     if (call->variant == '%') {
         (void)snprintf(text, sizeof(text), "%.4g%%", number.real * 100);
@@ -62,7 +64,7 @@ struct datum template_humanize(struct template_call *call)
     } else {
         humanize_scaled(number.real, call->variant == 'i' ? 1024 : 1000, "", text);
     }
-    struct growing result = {.fields = call->fields};
-    growing_add(&result, bytes_of_str(text));
-    return datum_of_text(growing_text(&result));
+    struct text_builder result = {.fields = call->fields};
+    text_builder_add(&result, bytes_of_str(text));
+    return datum_of_text(text_builder_bytes(&result));
 }

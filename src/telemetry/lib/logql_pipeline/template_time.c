@@ -68,7 +68,7 @@ static const char *const WEEKDAY_NAMES[] = {"Thursday", "Friday", "Saturday", "S
 
 /* clang-format on */
 
-static size_t digits_from(struct bytes text, size_t at, size_t most)
+static size_t count_digits_at(struct bytes text, size_t at, size_t most)
 {
     size_t end = at;
     while (end < text.len && end - at < most && isdigit(text.data[end])) {
@@ -78,10 +78,10 @@ static size_t digits_from(struct bytes text, size_t at, size_t most)
 }
 
 /* Removes and returns the next element of `*layout`, which must not be empty. */
-static struct layout_part take_layout_part(struct bytes *layout)
+static struct layout_part next_layout_part(struct bytes *layout)
 {
     struct layout_part part = {.kind = LAYOUT_LETTER, .len = 1};
-    size_t digits = digits_from(*layout, 1, FRACTION_DIGITS + 1);
+    size_t digits = count_digits_at(*layout, 1, FRACTION_DIGITS + 1);
     if ((layout->data[0] == '.' || layout->data[0] == ',') && digits > 0 &&
         digits <= FRACTION_DIGITS &&
         (memcmp(layout->data + 1, "000000000", digits) == 0 ||
@@ -112,30 +112,30 @@ static void put_two_digits(char *form, size_t at, int number)
     form[at + 1] = (char)('0' + number % 10);
 }
 
-static struct bytes name_cut_to(const char *name, size_t len)
+static struct bytes truncate_name(const char *name, size_t len)
 {
     return bytes_of(name, strnlen(name, len));
 }
 
-static void write_layout_part(struct growing *out, const struct layout_part *part, const char *form,
-                              int64_t days)
+static void write_layout_part(struct text_builder *out, const struct layout_part *part,
+                              const char *form, int64_t days)
 {
-    char room[2];
+    char scratch[2];
     struct bytes text = bytes_of(form + part->at, part->len);
     int hour = two_digits_at(form, AT_HOUR);
     if (part->is_of_twelve) {
-        put_two_digits(room, 0, (hour + 11) % 12 + 1);
-        text = bytes_of(room, 2);
+        put_two_digits(scratch, 0, (hour + 11) % 12 + 1);
+        text = bytes_of(scratch, 2);
     }
     if ((part->kind == LAYOUT_SHORT || part->kind == LAYOUT_BLANK) && text.data[0] == '0') {
-        growing_repeat(out, BYTES_LITERAL(" "), part->kind == LAYOUT_BLANK);
+        text_builder_repeat(out, BYTES_LITERAL(" "), part->kind == LAYOUT_BLANK);
         text = bytes_from(text, 1);
     } else if (part->kind == LAYOUT_LETTER) {
         text = bytes_of(part->text, 1);
     } else if (part->kind == LAYOUT_MONTH) {
-        text = name_cut_to(MONTH_NAMES[two_digits_at(form, AT_MONTH) - 1], part->len);
+        text = truncate_name(MONTH_NAMES[two_digits_at(form, AT_MONTH) - 1], part->len);
     } else if (part->kind == LAYOUT_WEEKDAY) {
-        text = name_cut_to(WEEKDAY_NAMES[days % 7], part->len);
+        text = truncate_name(WEEKDAY_NAMES[days % 7], part->len);
     } else if (part->kind == LAYOUT_NOON) {
         text = bytes_of(&(part->text[0] == 'P' ? "AMPM" : "ampm")[hour < 12 ? 0 : 2], 2);
     } else if (part->kind == LAYOUT_ZONE) {
@@ -145,23 +145,23 @@ static void write_layout_part(struct growing *out, const struct layout_part *par
         while (part->text[1] == '9' && text.len > 0 && text.data[text.len - 1] == '0') {
             text.len--;
         }
-        growing_repeat(out, bytes_of(part->text, 1), text.len > 0);
+        text_builder_repeat(out, bytes_of(part->text, 1), text.len > 0);
     }
-    growing_add(out, text);
+    text_builder_add(out, text);
 }
 
-struct bytes time_by_layout(int64_t time, struct bytes layout, struct fields *fields)
+struct bytes time_format_layout(int64_t time, struct bytes layout, struct line_fields *fields)
 {
     time = time > 0 ? time : 0;
     char form[sizeof(TIME_FORM)];
     text_utc((uint64_t)time / 1000000, form);
     (void)snprintf(form + AT_FRACTION, sizeof(form) - AT_FRACTION, "%09d", (int)(time % NS_IN_S));
-    struct growing out = {.fields = fields};
+    struct text_builder out = {.fields = fields};
     while (layout.len > 0) {
-        struct layout_part part = take_layout_part(&layout);
+        struct layout_part part = next_layout_part(&layout);
         write_layout_part(&out, &part, form, time / NS_IN_S / S_IN_DAY);
     }
-    return growing_text(&out);
+    return text_builder_bytes(&out);
 }
 
 /* ---- parsing (each function returns the bytes consumed, or SIZE_MAX on error) ---------------- */
@@ -170,7 +170,7 @@ static size_t read_time_name(struct bytes text, const struct layout_part *part, 
 {
     const char *const *names = part->kind == LAYOUT_MONTH ? MONTH_NAMES : WEEKDAY_NAMES;
     for (int i = 0; names[i] != NULL; i++) {
-        struct bytes name = name_cut_to(names[i], part->len);
+        struct bytes name = truncate_name(names[i], part->len);
         if (text.len >= name.len && bytes_eq_nocase(bytes_of(text.data, name.len), name)) {
             if (part->kind == LAYOUT_MONTH) {
                 put_two_digits(form, AT_MONTH, i + 1);
@@ -187,12 +187,12 @@ static size_t read_time_zone(struct bytes text, char *form)
     while (len < text.len && isupper(text.data[len])) {
         len++; /* "Z" and any zone name are treated as UTC */
     }
-    if (len > 0 || digits_from(text, 1, 2) < 2) {
+    if (len > 0 || count_digits_at(text, 1, 2) < 2) {
         return len > 0 ? len : SIZE_MAX;
     }
     memcpy(form + AT_ZONE, text.data, 3);
     len = text.len > 3 && text.data[3] == ':' ? 4 : 3;
-    if (digits_from(text, len, 2) < 2) {
+    if (count_digits_at(text, len, 2) < 2) {
         return 3;
     }
     memcpy(form + AT_ZONE + 4, text.data + len, 2);
@@ -202,7 +202,7 @@ static size_t read_time_zone(struct bytes text, char *form)
 static size_t read_time_fraction(struct bytes text, char *form)
 {
     size_t len = text.len > 0 && (text.data[0] == '.' || text.data[0] == ',')
-                     ? digits_from(text, 1, SIZE_MAX)
+                     ? count_digits_at(text, 1, SIZE_MAX)
                      : 0;
     if (len > 0) {
         memcpy(form + AT_FRACTION, text.data + 1, len < FRACTION_DIGITS ? len : FRACTION_DIGITS);
@@ -235,7 +235,7 @@ static size_t read_layout_part(struct bytes text, const struct layout_part *part
         break;
     }
     size_t at = part->kind == LAYOUT_BLANK && bytes_has_prefix(text, BYTES_LITERAL(" "));
-    size_t len = digits_from(text, at, part->len);
+    size_t len = count_digits_at(text, at, part->len);
     if (len == 0 || (part->kind == LAYOUT_DIGITS && len < part->len)) {
         return SIZE_MAX;
     }
@@ -260,11 +260,11 @@ static int64_t utc_of_local(int64_t local, struct bytes zone)
                : time;
 }
 
-bool time_from_layout(struct bytes text, struct bytes layout, struct bytes zone, int64_t *ret_time)
+bool time_parse_layout(struct bytes text, struct bytes layout, struct bytes zone, int64_t *ret_time)
 {
     char form[] = TIME_FORM;
     while (layout.len > 0) {
-        struct layout_part part = take_layout_part(&layout);
+        struct layout_part part = next_layout_part(&layout);
         size_t len = read_layout_part(text, &part, form);
         if (len == SIZE_MAX) {
             return false;
@@ -293,7 +293,7 @@ bool time_from_layout(struct bytes text, struct bytes layout, struct bytes zone,
 
 /* ---- time zones ------------------------------------------------------------------------------ */
 
-static void remember_zone(struct bytes name, struct fields *fields)
+static void cache_time_zone(struct bytes name, struct line_fields *fields)
 {
     struct buf rules;
     buf_init(&rules, TIMEZONE_RULES_MAX);
@@ -307,7 +307,7 @@ static void remember_zone(struct bytes name, struct fields *fields)
     buf_done(&rules);
 }
 
-const char *time_zone_named(struct bytes name, struct fields *fields, struct bytes *ret_rules)
+const char *time_zone_lookup(struct bytes name, struct line_fields *fields, struct bytes *ret_rules)
 {
     static const char UNKNOWN[] = "unknown time zone: use an IANA name such as Europe/Berlin";
     if (name.len == 0 || bytes_eq_str(name, "UTC") || bytes_eq_str(name, "Local")) {
@@ -316,7 +316,7 @@ const char *time_zone_named(struct bytes name, struct fields *fields, struct byt
     }
     for (size_t count = 0, at = 0; count < FIELDS_ZONES_MAX && name.len <= ZONE_NAME_MAX; count++) {
         if (at == fields->zones.len) {
-            remember_zone(name, fields);
+            cache_time_zone(name, fields);
         }
         struct reader from = reader_of(bytes_from(buf_bytes(&fields->zones), at));
         const bool is_same = bytes_eq(read_blob(&from, ZONE_NAME_MAX), name);

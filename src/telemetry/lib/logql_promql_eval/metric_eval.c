@@ -33,7 +33,7 @@ static enum logql_eval_needs needs_of_window(const struct logql_expr *expr)
                                         : LOGQL_EVAL_POINTS;
 }
 
-static enum logql_pipeline_goal goal_of_window(const struct logql_expr *expr)
+static enum logql_pipeline_output_kind goal_of_window(const struct logql_expr *expr)
 {
     if (expr->is_selector || expr->window == LOGQL_WINDOW_LAST_TIME) {
         return LOGQL_PIPELINE_LATEST;

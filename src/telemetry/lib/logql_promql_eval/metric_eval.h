@@ -36,7 +36,7 @@ struct logql_eval_grid {
 
 struct logql_eval_leaf {
     const struct logql_log *log;
-    enum logql_pipeline_goal goal;
+    enum logql_pipeline_output_kind goal;
     /* The labels that a series keeps, or NULL for all. These are as few as the result needs: the
      * grouping of a sum around the leaf is already applied here. */
     const struct logql_grouping *grouping;

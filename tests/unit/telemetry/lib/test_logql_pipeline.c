@@ -73,7 +73,7 @@ static enum err berlin_only(struct bytes name, struct buf *to)
 static const struct logql_host HOST = {fixed_now, berlin_only};
 
 /* grouping: "by a b", "without a", or NULL. A query that begins with { has its own selector. */
-static enum err prepare(struct rig *rig, const char *stages, enum logql_pipeline_goal goal,
+static enum err prepare(struct rig *rig, const char *stages, enum logql_pipeline_output_kind goal,
                         const char *grouping)
 {
     logql_pipeline_free(rig->pipeline);
@@ -135,7 +135,7 @@ static const char *outcome(struct rig *rig, const char *labels, struct bytes tex
     /* Of its own size, so that a step beyond it is seen. */
     uint8_t *copy = text.len > 0 ? memcpy(mem_alloc(text.len), text.data, text.len) : NULL;
     struct log_entry line = {TIME, {copy, text.len}, set_of(metadata, &rig->metadata)};
-    struct logql_pipeline_out out = {.passes = false};
+    struct logql_pipeline_result out = {.passes = false};
     enum err err =
         logql_pipeline_run(rig->pipeline, set_of(labels, &rig->labels), &line, &out, &rig->note);
     buf_clear(&rig->shown);
@@ -174,7 +174,7 @@ struct row {
 
 /* Each line is run again after another one, and often enough for machine code. */
 static void check_rows(struct rig *rig, const struct row *rows, size_t count,
-                       enum logql_pipeline_goal goal, enum view view)
+                       enum logql_pipeline_output_kind goal, enum view view)
 {
     size_t wrong = 0;
     for (const struct row *row = rows; row < rows + count; row++) {
@@ -519,7 +519,7 @@ static void a_cancel_ends_a_line_and_a_selector(void **state)
     struct rig *rig = *state;
     struct progress progress = {0};
     assert_int_equal(prepare(rig, "{app=~`a`} | logfmt", LOGQL_PIPELINE_LINES, NULL), ERR_OK);
-    logql_pipeline_heed(rig->pipeline, &progress);
+    logql_pipeline_watch_cancel(rig->pipeline, &progress);
     assert_string_equal(outcome(rig, STREAM, BYTES_LITERAL("a=1"), NULL, PASSES), "yes");
     progress_cancel(&progress);
     assert_string_equal(outcome(rig, STREAM, BYTES_LITERAL("a=1"), NULL, PASSES), "canceled");
