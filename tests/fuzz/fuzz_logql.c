@@ -14,46 +14,46 @@ enum {
 static const char *const sets[] = {"\10__name__\1m\1a\1x\2le\0011",
                                    "\10__name__\1m\1a\1x\2le\4+Inf", "\10__name__\1n\1a\1y", ""};
 
-static void put_plain_cells(struct evaluation *evaluation)
+static void put_plain_cells(struct metric_evaluation *evaluation)
 {
-    const struct logql_eval_leaf *leaf = NULL;
-    for (size_t number = 0; (leaf = logql_eval_leaf(evaluation, number)) != NULL; number++) {
+    const struct metric_eval_leaf *leaf = NULL;
+    for (size_t number = 0; (leaf = metric_eval_leaf(evaluation, number)) != NULL; number++) {
         for (int64_t i = 0; i < 24; i++) {
             int64_t time = i * 7 % 24 * 5 * SECOND;
-            int64_t slice = logql_eval_slice(leaf, time);
-            struct cell cell = {0};
-            cell_add(&cell, time, (double)(i % 5));
-            CHECK(slice == -1 || logql_eval_put(evaluation, number, bytes_of_str(sets[i % 3]),
-                                                slice, &cell) != ERR_BAD_INPUT);
+            int64_t slice = metric_eval_cell_slice(leaf, time);
+            struct aggregate_cell cell = {0};
+            cell_add_value(&cell, time, (double)(i % 5));
+            CHECK(slice == -1 || metric_eval_add_cell(evaluation, number, bytes_of_str(sets[i % 3]),
+                                                      slice, &cell) != ERR_BAD_INPUT);
         }
     }
 }
 
-static void put_any_cells(struct evaluation *evaluation, struct bytes cells)
+static void put_any_cells(struct metric_evaluation *evaluation, struct bytes cells)
 {
     for (struct reader from = reader_of(cells); reader_left(&from) > 0;) {
         uint8_t choice = read_u8(&from);
-        const struct logql_eval_leaf *leaf = logql_eval_leaf(evaluation, choice & 3);
+        const struct metric_eval_leaf *leaf = metric_eval_leaf(evaluation, choice & 3);
         if (leaf == NULL) {
             continue;
         }
-        int64_t slice = (int64_t)read_u8(&from) + LOGQL_EVAL_ALONE;
+        int64_t slice = (int64_t)read_u8(&from) + METRIC_EVAL_OWN_CELL;
         struct bytes set = choice < 128 ? bytes_of_str(sets[choice / 4 % 4]) : read_blob(&from, 64);
-        struct cell cell;
+        struct aggregate_cell cell;
         cell_read(leaf, &from, &cell);
-        enum err err = logql_eval_put(evaluation, choice & 3, set, slice, &cell);
+        enum err err = metric_eval_add_cell(evaluation, choice & 3, set, slice, &cell);
         CHECK(err == ERR_OK || err == ERR_BAD_INPUT || err == ERR_FULL);
     }
 }
 
-static void check_result(const struct logql_eval_result *result)
+static void check_result(const struct metric_eval_result *result)
 {
     CHECK(!result->is_scalar || result->count == 1);
     for (size_t i = 0; i < result->count; i++) {
-        const struct logql_eval_series *series = &result->series[i];
-        char digits[LOGQL_EVAL_NUMBER_MAX];
+        const struct metric_eval_series *series = &result->series[i];
+        char digits[METRIC_EVAL_NUMBER_MAX];
         CHECK(series->count > 0);
-        CHECK(logql_eval_number(series->points->value, digits).len < sizeof(digits));
+        CHECK(metric_eval_format_number(series->points->value, digits).len < sizeof(digits));
         for (size_t at = 1; at < series->count; at++) {
             CHECK(series->points[at - 1].time < series->points[at].time);
         }
@@ -63,21 +63,22 @@ static void check_result(const struct logql_eval_result *result)
 static enum err evaluate(const struct logql_expr *expr, int64_t start, struct bytes cells,
                          struct err_note *note)
 {
-    struct evaluation *evaluation = NULL;
+    struct metric_evaluation *evaluation = NULL;
     struct progress progress = {0};
-    struct logql_eval_result result;
-    enum err err = logql_eval_new(expr, (struct logql_eval_grid){start, 100 * SECOND, 20 * SECOND},
-                                  MEMORY_MAX, (struct hash_seed){0}, &evaluation, note);
+    struct metric_eval_result result;
+    enum err err =
+        metric_eval_new(expr, (struct metric_eval_grid){start, 100 * SECOND, 20 * SECOND},
+                        MEMORY_MAX, (struct hash_seed){0}, &evaluation, note);
     if (err != ERR_OK) {
         return err;
     }
     put_plain_cells(evaluation);
     put_any_cells(evaluation, cells);
-    err = logql_eval_finish(evaluation, &progress, &result, note);
+    err = metric_eval_finish(evaluation, &progress, &result, note);
     if (err == ERR_OK) {
         check_result(&result);
     }
-    logql_eval_free(evaluation);
+    metric_eval_free(evaluation);
     return err;
 }
 

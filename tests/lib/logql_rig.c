@@ -4,11 +4,11 @@
 #include "lines/labels.h"
 
 struct open_cell {
-    struct evaluation *evaluation;
+    struct metric_evaluation *evaluation;
     size_t leaf;
     struct buf series;
     int64_t slice;
-    struct cell cell;
+    struct aggregate_cell cell;
 };
 
 static enum err put_cell(struct open_cell *open)
@@ -16,29 +16,29 @@ static enum err put_cell(struct open_cell *open)
     if (open->cell.count == 0) {
         return ERR_OK;
     }
-    const struct logql_eval_leaf *leaf = logql_eval_leaf(open->evaluation, open->leaf);
+    const struct metric_eval_leaf *leaf = metric_eval_leaf(open->evaluation, open->leaf);
     struct buf wire;
     buf_init(&wire, 128);
     struct writer to = writer_of(&wire);
     cell_write(leaf, &open->cell, &to);
     struct reader from = reader_of(buf_bytes(&wire));
-    struct cell cell;
+    struct aggregate_cell cell;
     cell_read(leaf, &from, &cell);
     CHECK(to.err == ERR_OK && reader_ok(&from) && reader_left(&from) == 0);
     buf_done(&wire);
-    open->cell = (struct cell){0};
-    return logql_eval_put(open->evaluation, open->leaf, buf_bytes(&open->series), open->slice,
-                          &cell);
+    open->cell = (struct aggregate_cell){0};
+    return metric_eval_add_cell(open->evaluation, open->leaf, buf_bytes(&open->series), open->slice,
+                                &cell);
 }
 
 static enum err put_lines(const struct logql_rig *rig, struct logql_pipeline *pipeline,
                           struct open_cell *open, struct err_note *note)
 {
-    const struct logql_eval_leaf *leaf = logql_eval_leaf(open->evaluation, open->leaf);
+    const struct metric_eval_leaf *leaf = metric_eval_leaf(open->evaluation, open->leaf);
     enum err err = ERR_OK;
     for (size_t i = 0; i < rig->count && err == ERR_OK; i++) {
         const struct logql_rig_line *line = &rig->lines[rig->is_backward ? rig->count - 1 - i : i];
-        int64_t slice = logql_eval_slice(leaf, line->line.time);
+        int64_t slice = metric_eval_cell_slice(leaf, line->line.time);
         struct logql_pipeline_result out = {0};
         if (slice != -1 && logql_pipeline_selects(pipeline, line->labels)) {
             err = logql_pipeline_run(pipeline, line->labels, &line->line, &out, note);
@@ -50,25 +50,25 @@ static enum err put_lines(const struct logql_rig *rig, struct logql_pipeline *pi
             return err_note_set(note, ERR_BAD_INPUT, "pipeline error: %.*s",
                                 BYTES_PRINT(labels_get(out.series, BYTES_LITERAL("__error__"))));
         }
-        if (rig->is_backward || slice == LOGQL_EVAL_ALONE || slice != open->slice ||
+        if (rig->is_backward || slice == METRIC_EVAL_OWN_CELL || slice != open->slice ||
             !bytes_eq(out.series, buf_bytes(&open->series))) {
             err = put_cell(open);
             open->slice = slice;
             buf_clear(&open->series);
             CHECK(buf_append(&open->series, out.series) == ERR_OK);
         }
-        cell_add(&open->cell, line->line.time, out.value);
+        cell_add_value(&open->cell, line->line.time, out.value);
     }
     TRY(err);
     return put_cell(open);
 }
 
-static enum err put_leaves(const struct logql_rig *rig, struct evaluation *evaluation,
+static enum err put_leaves(const struct logql_rig *rig, struct metric_evaluation *evaluation,
                            struct err_note *note)
 {
-    const struct logql_eval_leaf *leaf = NULL;
+    const struct metric_eval_leaf *leaf = NULL;
     enum err err = ERR_OK;
-    for (size_t i = 0; err == ERR_OK && (leaf = logql_eval_leaf(evaluation, i)) != NULL; i++) {
+    for (size_t i = 0; err == ERR_OK && (leaf = metric_eval_leaf(evaluation, i)) != NULL; i++) {
         struct logql_pipeline *pipeline = NULL;
         struct open_cell open = {.evaluation = evaluation, .leaf = i};
         buf_init(&open.series, SIZE_MAX / 2);
@@ -82,17 +82,18 @@ static enum err put_leaves(const struct logql_rig *rig, struct evaluation *evalu
     return err;
 }
 
-static void print_result(const struct logql_eval_result *result, struct buf *to)
+static void print_result(const struct metric_eval_result *result, struct buf *to)
 {
     for (size_t i = 0; i < result->count; i++) {
-        const struct logql_eval_series *series = &result->series[i];
+        const struct metric_eval_series *series = &result->series[i];
         CHECK(series->count > 0);
         CHECK((result->is_scalar ? buf_printf(to, "scalar") : labels_print(series->labels, to)) ==
               ERR_OK);
         for (size_t at = 0; at < series->count; at++) {
-            char digits[2][LOGQL_EVAL_NUMBER_MAX];
-            struct bytes time = logql_eval_number((double)series->points[at].time / 1e9, digits[0]);
-            struct bytes value = logql_eval_number(series->points[at].value, digits[1]);
+            char digits[2][METRIC_EVAL_NUMBER_MAX];
+            struct bytes time =
+                metric_eval_format_number((double)series->points[at].time / 1e9, digits[0]);
+            struct bytes value = metric_eval_format_number(series->points[at].value, digits[1]);
             CHECK(buf_printf(to, " %.*s:%.*s", BYTES_PRINT(time), BYTES_PRINT(value)) == ERR_OK);
         }
         CHECK(buf_printf(to, "\n") == ERR_OK);
@@ -104,22 +105,22 @@ enum err logql_rig_ask(const struct logql_rig *rig, struct bytes query, struct b
     struct arena arena;
     struct err_note note = {{0}};
     struct logql_query tree = {0};
-    struct evaluation *evaluation = NULL;
+    struct metric_evaluation *evaluation = NULL;
     struct progress progress = {0};
-    struct logql_eval_result result = {0};
+    struct metric_eval_result result = {0};
     arena_init(&arena, 4096, 4 * 1024 * 1024);
     enum err err = logql_parse(query, rig->dialect, &arena, &tree, &note);
     if (err == ERR_OK) {
         err = tree.expr == NULL
                   ? err_note_set(&note, ERR_BAD_INPUT, "it asks for lines")
-                  : logql_eval_new(tree.expr, rig->grid, rig->memory_max,
-                                   (struct hash_seed){rig->is_backward, 1}, &evaluation, &note);
+                  : metric_eval_new(tree.expr, rig->grid, rig->memory_max,
+                                    (struct hash_seed){rig->is_backward, 1}, &evaluation, &note);
     }
     if (err == ERR_OK) {
         err = put_leaves(rig, evaluation, &note);
     }
     if (err == ERR_OK) {
-        err = logql_eval_finish(evaluation, &progress, &result, &note);
+        err = metric_eval_finish(evaluation, &progress, &result, &note);
     }
     if (err == ERR_OK) {
         print_result(&result, to);
@@ -127,7 +128,7 @@ enum err logql_rig_ask(const struct logql_rig *rig, struct bytes query, struct b
         CHECK(err == ERR_FULL || note.text[0] != '\0');
         CHECK(buf_printf(to, "%s", note.text) == ERR_OK);
     }
-    logql_eval_free(evaluation);
+    metric_eval_free(evaluation);
     arena_done(&arena);
     return err;
 }

@@ -6,7 +6,7 @@
 static void write_history_entry(const struct guard *guard, const char *event,
                                 const struct alert *alert, const char *detail, struct json_out *out)
 {
-    char number[LOGQL_EVAL_NUMBER_MAX];
+    char number[METRIC_EVAL_NUMBER_MAX];
     json_out_object(out);
     json_out_field_str(out, "event", event);
     json_out_field_str(out, "rule", guard->rule.name);
@@ -14,7 +14,7 @@ static void write_history_entry(const struct guard *guard, const char *event,
         json_out_field_object(out, "labels");
         alerts_write_pairs(out, buf_bytes(&alert->labels), ALERT_NAME_LABEL);
         json_out_object_end(out);
-        json_out_field_bytes(out, "value", logql_eval_number(alert->value, number));
+        json_out_field_bytes(out, "value", metric_eval_format_number(alert->value, number));
         json_out_field_bool(out, "silenced", alert->is_silenced);
         json_out_field_bytes(out, "detail",
                              labels_get(buf_bytes(&alert->annotations), BYTES_LITERAL("summary")));

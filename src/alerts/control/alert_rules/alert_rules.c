@@ -77,7 +77,7 @@ static void announce_rule(const struct guard *guard, bool has_changed)
 }
 
 /* Applies the outcome of an evaluation. `found` is NULL if the evaluation failed. */
-static void apply_evaluation(struct guard *guard, const struct logql_eval_result *found,
+static void apply_evaluation(struct guard *guard, const struct metric_eval_result *found,
                              const char *problem)
 {
     guard_read_record(guard);
@@ -130,7 +130,7 @@ static bool elect_sender(struct alert_rules *rules)
 static void wind_down_guard(struct guard *guard)
 {
     if (guard->alerts.count > 0) {
-        apply_evaluation(guard, &(struct logql_eval_result){0}, "");
+        apply_evaluation(guard, &(struct metric_eval_result){0}, "");
     }
     if (!guard->delivery.is_calling &&
         (guard->alerts.count == 0 || !alert_rules_is_sender(guard->rules))) {

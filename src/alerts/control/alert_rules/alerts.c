@@ -100,7 +100,7 @@ static struct alert *alert_for(struct alerts *alerts, struct bytes series, bool 
     return alert;
 }
 
-bool alerts_see(struct alerts *alerts, const struct logql_eval_result *found,
+bool alerts_see(struct alerts *alerts, const struct metric_eval_result *found,
                 const struct rule *rule, clk_ms now_ms)
 {
     bool has_changed = false;
@@ -322,7 +322,7 @@ void alerts_write_pairs(struct json_out *out, struct bytes pairs, struct bytes b
 
 void alerts_write(const struct alerts *alerts, struct json_out *out)
 {
-    char number[LOGQL_EVAL_NUMBER_MAX];
+    char number[METRIC_EVAL_NUMBER_MAX];
     json_out_array(out);
     for (size_t i = 0; i < alerts->count; i++) {
         const struct alert *alert = &alerts->at[i];
@@ -337,7 +337,7 @@ void alerts_write(const struct alerts *alerts, struct json_out *out)
         json_out_field_object(out, "annotations");
         alerts_write_pairs(out, buf_bytes(&alert->annotations), bytes_of(NULL, 0));
         json_out_object_end(out);
-        json_out_field_bytes(out, "value", logql_eval_number(alert->value, number));
+        json_out_field_bytes(out, "value", metric_eval_format_number(alert->value, number));
         alerts_write_time(out, "since", alert->found_ms);
         json_out_field_bool(out, "silenced", alert->is_silenced);
         json_out_object_end(out);

@@ -64,7 +64,7 @@ struct alerts {
 void alerts_done(struct alerts *alerts);
 /* Updates the alerts with the series that an evaluation of the rule has returned. Returns whether
  * any alert started or stopped firing. */
-bool alerts_see(struct alerts *alerts, const struct logql_eval_result *found,
+bool alerts_see(struct alerts *alerts, const struct metric_eval_result *found,
                 const struct rule *rule, clk_ms now_ms);
 size_t alerts_firing(const struct alerts *alerts);
 

@@ -50,11 +50,11 @@ static bool add_alert_line(const struct alert *alert, const struct rule *rule, s
     const struct bytes annotations = buf_bytes(&alert->annotations);
     struct bytes summary = labels_get(annotations, BYTES_LITERAL("summary"));
     summary = summary.len > 0 ? summary : labels_get(annotations, BYTES_LITERAL("description"));
-    char number[LOGQL_EVAL_NUMBER_MAX];
+    char number[METRIC_EVAL_NUMBER_MAX];
     struct writer to = writer_of(text);
     to.err =
         buf_printf(text, "%s%s: %s is %.*s", before > 0 ? "\n" : "", ALERT_STATES[alert->state],
-                   rule->name, BYTES_PRINT(logql_eval_number(alert->value, number)));
+                   rule->name, BYTES_PRINT(metric_eval_format_number(alert->value, number)));
     struct buf labels;
     buf_init(&labels, SETTING_LARGE_MAX);
     if (alert->series.len > 0 && labels_print(buf_bytes(&alert->series), &labels) == ERR_OK) {
@@ -122,7 +122,7 @@ static void write_notified_alert(const struct notification *n, const struct aler
                                  struct json_out *out)
 {
     const bool is_webhook = n->receiver->format == RECEIVER_WEBHOOK;
-    char number[LOGQL_EVAL_NUMBER_MAX];
+    char number[METRIC_EVAL_NUMBER_MAX];
     char text[LINK_MAX];
     json_out_object(out);
     json_out_field_object(out, "labels");
@@ -131,7 +131,7 @@ static void write_notified_alert(const struct notification *n, const struct aler
     json_out_field_object(out, "annotations");
     alerts_write_pairs(out, buf_bytes(&alert->annotations), NO_LABEL);
     write_own_annotation(alert, "query", n->rule->query, out);
-    write_own_annotation(alert, "value", logql_eval_number(alert->value, number), out);
+    write_own_annotation(alert, "value", metric_eval_format_number(alert->value, number), out);
     json_out_object_end(out);
     alerts_write_time(out, "startsAt", alert->since_ms);
     if (alert->state == ALERT_RESOLVED) {
@@ -305,10 +305,10 @@ enum err notification_write_test(const struct receiver *receiver, const char *co
     const struct rule rule = {.name = "flotilla-test",
                               .query = BYTES_LITERAL("vector(1)"),
                               .annotations = buf_bytes(&annotations)};
-    const struct logql_eval_point point = {.value = 1};
-    struct logql_eval_series series = {bytes_of(NULL, 0), &point, 1};
+    const struct metric_eval_point point = {.value = 1};
+    struct metric_eval_series series = {bytes_of(NULL, 0), &point, 1};
     struct alerts alerts = {0};
-    (void)alerts_see(&alerts, &(struct logql_eval_result){.series = &series, .count = 1}, &rule,
+    (void)alerts_see(&alerts, &(struct metric_eval_result){.series = &series, .count = 1}, &rule,
                      now_ms);
     const enum err err = notification_write(
         &(struct notification){receiver, &rule, &alerts, console, now_ms}, ret_request, note);

@@ -188,8 +188,8 @@ void alert_template_expand(struct bytes text, struct bytes labels, double value,
         append_what_fits(text, to);
         return;
     }
-    char number[LOGQL_EVAL_NUMBER_MAX];
-    const struct log_entry line = {.text = logql_eval_number(value, number)};
+    char number[METRIC_EVAL_NUMBER_MAX];
+    const struct log_entry line = {.text = metric_eval_format_number(value, number)};
     struct err_note note = {""};
     struct logql_pipeline_result out = {0};
     struct compiled_template compiled;

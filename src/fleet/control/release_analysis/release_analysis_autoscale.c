@@ -12,7 +12,7 @@ static void on_scaling_value(struct advised *advised, const struct search_result
     struct release_analysis_count *count = advised->count;
     double sum = 0;
     for (size_t i = 0; result != NULL && i < result->series.count; i++) {
-        const struct logql_eval_series *series = &result->series.series[i];
+        const struct metric_eval_series *series = &result->series.series[i];
         sum += series->points[series->count - 1].value;
     }
     /* An empty result means zero: for example, no log line contained "order". A NaN result means

@@ -134,7 +134,7 @@ static bool write_volume_series(const struct loki_summary *summary,
     struct loki_rank *ranks = mem_alloc_array(result->series.count + 1, sizeof(*ranks));
     size_t count = 0;
     for (size_t i = 0; i < result->series.count; i++) {
-        const struct logql_eval_series *series = &result->series.series[i];
+        const struct metric_eval_series *series = &result->series.series[i];
         ranks[count] = (struct loki_rank){.index = i};
         for (size_t point = 0; point < series->count; point++) {
             ranks[count].size += series->points[point].value;
@@ -143,13 +143,13 @@ static bool write_volume_series(const struct loki_summary *summary,
     }
     loki_sort_ranks(ranks, count);
     count = count < summary->limit ? count : summary->limit;
-    struct logql_eval_series *largest = mem_alloc_array(count + 1, sizeof(*largest));
+    struct metric_eval_series *largest = mem_alloc_array(count + 1, sizeof(*largest));
     for (size_t i = 0; i < count; i++) {
         largest[i] = result->series.series[ranks[i].index];
     }
     json_out_field_str(out, "status", "success");
     json_out_field_object(out, "data");
-    loki_write_series(out, &(struct logql_eval_result){.series = largest, .count = count}, false);
+    loki_write_series(out, &(struct metric_eval_result){.series = largest, .count = count}, false);
     json_out_object_end(out);
     mem_free(largest);
     mem_free(ranks);
@@ -257,7 +257,7 @@ void loki_volume_range(const struct web_ask *ask)
         loki_params_fail(&params,
                          "aggregateBy=labels is not supported for a range: use index/volume");
     }
-    struct logql_eval_grid *grid = &summary.grid;
+    struct metric_eval_grid *grid = &summary.grid;
     grid->step = loki_param_step(&params, *grid);
     if (params.err == ERR_OK) {
         /* Each point counts the step that ends at its time. */

@@ -59,7 +59,7 @@ struct search_tally {
 struct search_result {
     /* for SEARCH_QUERY: true if the result is in `series`, false if it is in `lines` */
     bool has_series;
-    struct logql_eval_result series;
+    struct metric_eval_result series;
     const struct search_line *lines; /* in the requested order */
     size_t line_count;
     const struct search_tally *tallies; /* sorted by key */
@@ -79,8 +79,8 @@ struct search {
     const struct bytes *texts; /* the query text, or the selectors; copied by search_start */
     size_t text_count;
     /* The time range. For lines, streams and templates it is start <= time < end. For time series,
-     * see struct logql_eval_grid. */
-    struct logql_eval_grid grid;
+     * see struct metric_eval_grid. */
+    struct metric_eval_grid grid;
     uint32_t limit; /* maximum number of log lines to return */
     bool backward;
     clk_ns time; /* time limit for reading; 0 selects the default, which is also the maximum */

@@ -37,7 +37,7 @@ struct open_cell {
     uint32_t batch; /* batch number as assigned by the file scan */
     uint32_t series;
     int64_t slice;
-    struct cell cell;
+    struct aggregate_cell cell;
 };
 
 struct open_extent {
@@ -50,7 +50,7 @@ struct open_extent {
 struct cells_scan {
     struct part_scan scan;
     struct walk *walk;
-    const struct logql_eval_leaf *leaf;
+    const struct metric_eval_leaf *leaf;
     struct logql_pipeline *pipeline;
     struct writer to;
     size_t whole; /* length of the output buffer up to the end of the last complete record */
@@ -123,7 +123,7 @@ static enum err cells_close(struct cells_scan *self, const struct open_cell *ope
     write_u8(&self->to, CELLS_CELL);
     write_varint(&self->to, get_u32(self->batches.data + open->batch * sizeof(uint32_t)) - 1);
     write_varint(&self->to, open->series);
-    write_varint(&self->to, (uint64_t)open->slice - (uint64_t)LOGQL_EVAL_ALONE);
+    write_varint(&self->to, (uint64_t)open->slice - (uint64_t)METRIC_EVAL_OWN_CELL);
     cell_write(self->leaf, &open->cell, &self->to);
     return cells_end_record(self);
 }
@@ -163,8 +163,8 @@ static enum err cells_extend(struct cells_scan *self, const struct part_line *li
 static enum err cells_write_entry(struct cells_scan *self, const struct part_line *line,
                                   uint32_t series, int64_t slice, double value)
 {
-    struct cell cell = {0};
-    cell_add(&cell, line->line.time, value);
+    struct aggregate_cell cell = {0};
+    cell_add_value(&cell, line->line.time, value);
     write_u8(&self->to, CELLS_BATCH);
     write_u64(&self->to,
               entry_fingerprint(self->walk->query->merging.seed, line->labels, &line->line));
@@ -173,7 +173,7 @@ static enum err cells_write_entry(struct cells_scan *self, const struct part_lin
     write_u8(&self->to, CELLS_CELL);
     write_varint(&self->to, self->batch_count++);
     write_varint(&self->to, series);
-    write_varint(&self->to, (uint64_t)slice - (uint64_t)LOGQL_EVAL_ALONE);
+    write_varint(&self->to, (uint64_t)slice - (uint64_t)METRIC_EVAL_OWN_CELL);
     cell_write(self->leaf, &cell, &self->to);
     return cells_end_record(self);
 }
@@ -198,7 +198,7 @@ static bool cells_scan_stream(struct part_scan *scan, const struct part_stream *
 static enum err cells_scan_line(struct part_scan *scan, const struct part_line *line)
 {
     struct cells_scan *self = CONTAINER_OF(scan, struct cells_scan, scan);
-    int64_t slice = logql_eval_slice(self->leaf, line->line.time);
+    int64_t slice = metric_eval_cell_slice(self->leaf, line->line.time);
     if (slice == -1) {
         return ERR_OK;
     }
@@ -225,18 +225,18 @@ static enum err cells_scan_line(struct part_scan *scan, const struct part_line *
     }
     uint32_t mixed =
         line->batch * 0x9e3779b1u + series->number * 0x85ebca6bu + (uint32_t)slice * 0xc2b2ae35u;
-    /* Values that need a cell of their own (LOGQL_EVAL_ALONE) all use slot 0. This keeps them in
-     * order, so they pack better. */
+    /* Values that need a cell of their own (METRIC_EVAL_OWN_CELL) all use slot 0. This keeps them
+     * in order, so they pack better. */
     struct open_cell *open =
-        &self->open[slice == LOGQL_EVAL_ALONE ? 0 : mixed >> (32 - CELLS_OPEN_BITS)];
+        &self->open[slice == METRIC_EVAL_OWN_CELL ? 0 : mixed >> (32 - CELLS_OPEN_BITS)];
     if (open->cell.count == 0 || open->batch != line->batch || open->series != series->number ||
-        open->slice != slice || slice == LOGQL_EVAL_ALONE) {
+        open->slice != slice || slice == METRIC_EVAL_OWN_CELL) {
         if (cells_name_batch(self, line) != ERR_OK || cells_close(self, open) != ERR_OK) {
             return ERR_FULL;
         }
         *open = (struct open_cell){.batch = line->batch, .series = series->number, .slice = slice};
     }
-    cell_add(&open->cell, line->line.time, out.value);
+    cell_add_value(&open->cell, line->line.time, out.value);
     return ERR_OK;
 }
 
@@ -250,7 +250,7 @@ static enum err cells_scan_leaf(struct walk *walk, size_t number, struct logql_p
         self->scan.hints.no_text = self->scan.hints.no_metadata = false;
     }
     self->walk = walk;
-    self->leaf = logql_eval_leaf(walk->query->evaluation, number);
+    self->leaf = metric_eval_leaf(walk->query->evaluation, number);
     self->pipeline = pipeline;
     logql_pipeline_watch_cancel(pipeline, walk->source->progress);
     self->to = writer_of(walk->to);
@@ -275,10 +275,10 @@ static enum err cells_scan_leaf(struct walk *walk, size_t number, struct logql_p
 
 enum err cells_scan(struct walk *walk)
 {
-    const struct logql_eval_leaf *leaf = NULL;
+    const struct metric_eval_leaf *leaf = NULL;
     enum err err = ERR_OK;
     for (size_t i = 0; err == ERR_OK && !walk->is_cut &&
-                       (leaf = logql_eval_leaf(walk->query->evaluation, i)) != NULL;
+                       (leaf = metric_eval_leaf(walk->query->evaluation, i)) != NULL;
          i++) {
         struct logql_pipeline *pipeline = NULL;
         err = logql_pipeline_new(leaf->log, leaf->goal, leaf->grouping, &pipeline, &walk->note);
@@ -296,7 +296,7 @@ struct cells_reading {
     struct reader from;
     const struct query *query;
     struct seen *seen; /* NULL if the body is only being validated */
-    const struct logql_eval_leaf *leaf;
+    const struct metric_eval_leaf *leaf;
     uint8_t leaf_number;
     struct buf series;  /* array of struct bytes: the labels of each series */
     struct buf batches; /* array of u8: for each batch, 1 if it is counted and 0 if it is skipped */
@@ -305,7 +305,7 @@ struct cells_reading {
 static enum err cells_read_leaf(struct cells_reading *self)
 {
     self->leaf_number = read_u8(&self->from);
-    self->leaf = logql_eval_leaf(self->query->evaluation, self->leaf_number);
+    self->leaf = metric_eval_leaf(self->query->evaluation, self->leaf_number);
     buf_clear(&self->series);
     buf_clear(&self->batches);
     return self->leaf != NULL ? ERR_OK : ERR_MISMATCH;
@@ -338,19 +338,20 @@ static enum err cells_read_cell(struct cells_reading *self)
 {
     uint64_t batch = read_varint(&self->from);
     uint64_t series = read_varint(&self->from);
-    int64_t slice = (int64_t)(read_varint(&self->from) + (uint64_t)LOGQL_EVAL_ALONE);
+    int64_t slice = (int64_t)(read_varint(&self->from) + (uint64_t)METRIC_EVAL_OWN_CELL);
     struct bytes labels;
     if (self->leaf == NULL || batch >= self->batches.len ||
         series >= self->series.len / sizeof(labels)) {
         return ERR_MISMATCH;
     }
-    struct cell cell;
+    struct aggregate_cell cell;
     cell_read(self->leaf, &self->from, &cell);
     if (self->batches.data[batch] == 0) {
         return ERR_OK;
     }
     memcpy(&labels, self->series.data + series * sizeof(labels), sizeof(labels));
-    enum err err = logql_eval_put(self->query->evaluation, self->leaf_number, labels, slice, &cell);
+    enum err err =
+        metric_eval_add_cell(self->query->evaluation, self->leaf_number, labels, slice, &cell);
     return err == ERR_BAD_INPUT ? ERR_MISMATCH : err;
 }
 

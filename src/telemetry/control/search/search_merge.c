@@ -22,11 +22,11 @@ struct gather {
 
 /* Validates the pipeline of each leaf of a metric query, so that an invalid query is rejected even
  * if no file is read. */
-static enum err gather_try_leaves(const struct evaluation *evaluation, struct err_note *note)
+static enum err gather_try_leaves(const struct metric_evaluation *evaluation, struct err_note *note)
 {
-    const struct logql_eval_leaf *leaf = NULL;
+    const struct metric_eval_leaf *leaf = NULL;
     enum err err = ERR_OK;
-    for (size_t i = 0; err == ERR_OK && (leaf = logql_eval_leaf(evaluation, i)) != NULL; i++) {
+    for (size_t i = 0; err == ERR_OK && (leaf = metric_eval_leaf(evaluation, i)) != NULL; i++) {
         struct logql_pipeline *pipeline = NULL;
         err = logql_pipeline_new(leaf->log, leaf->goal, leaf->grouping, &pipeline, note);
         logql_pipeline_free(pipeline);
@@ -84,10 +84,10 @@ struct times gather_times(const struct gather *gather)
 
 size_t gather_memory(const struct gather *gather)
 {
-    const struct evaluation *evaluation = gather->query->evaluation;
+    const struct metric_evaluation *evaluation = gather->query->evaluation;
     return gather->lines.bytes + gather->tallies.bytes + seen_memory(&gather->seen) +
            overlaps_memory(&gather->overlaps) + gather->damaged.len +
-           (evaluation != NULL ? logql_eval_memory(evaluation) : 0);
+           (evaluation != NULL ? metric_eval_memory(evaluation) : 0);
 }
 
 static enum err gather_merge(struct gather *gather, struct bytes body, bool is_cut, bool is_again)
@@ -159,7 +159,7 @@ static enum err gather_evaluate(struct gather *gather, struct progress *progress
     seen_done(&gather->seen);
     gather->seen = (struct seen){0};
     overlaps_finish(&gather->overlaps);
-    enum err err = logql_eval_finish(gather->query->evaluation, progress, &result->series, note);
+    enum err err = metric_eval_finish(gather->query->evaluation, progress, &result->series, note);
     if (err != ERR_OK) {
         return err == ERR_FULL ? ERR_TOO_LARGE : err;
     }

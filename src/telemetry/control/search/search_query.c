@@ -93,11 +93,11 @@ static enum err query_of_selectors(struct query *query, const struct question *q
     return ERR_OK;
 }
 
-static struct times times_of_leaves(const struct evaluation *evaluation)
+static struct times times_of_leaves(const struct metric_evaluation *evaluation)
 {
     struct times all = {INT64_MAX, INT64_MIN};
-    const struct logql_eval_leaf *leaf = NULL;
-    for (size_t i = 0; (leaf = logql_eval_leaf(evaluation, i)) != NULL; i++) {
+    const struct metric_eval_leaf *leaf = NULL;
+    for (size_t i = 0; (leaf = metric_eval_leaf(evaluation, i)) != NULL; i++) {
         all.from = leaf->from < all.from ? leaf->from : all.from;
         all.to = leaf->to > all.to ? leaf->to : all.to;
     }
@@ -115,8 +115,8 @@ static enum err query_of_text(struct query *query, const struct question *questi
                        &tree, note));
     if (tree.expr != NULL) {
         query->shape = QUERY_SERIES;
-        return logql_eval_new(tree.expr, question->grid, EVALUATION_BYTES_MAX, query->seed,
-                              &query->evaluation, note);
+        return metric_eval_new(tree.expr, question->grid, EVALUATION_BYTES_MAX, query->seed,
+                               &query->evaluation, note);
     }
     if (question->limit == 0 || question->limit > SEARCH_LIMIT_MAX) {
         return err_note_set(note, ERR_BAD_INPUT, "the limit must be from 1 to %d entries",
@@ -142,7 +142,7 @@ enum err query_new(const struct question *question, struct hash_seed seed, struc
         query_free(query);
         return err;
     }
-    const struct logql_eval_grid *grid = &question->grid;
+    const struct metric_eval_grid *grid = &question->grid;
     struct times asked = {grid->start, grid->end > 0 ? grid->end - 1 : -1};
     if (query->shape == QUERY_SERIES) {
         asked = times_of_leaves(query->evaluation);
@@ -160,7 +160,7 @@ void query_free(struct query *query)
     for (size_t i = 0; i < query->pipeline_count; i++) {
         logql_pipeline_free(query->pipelines[i]);
     }
-    logql_eval_free(query->evaluation);
+    metric_eval_free(query->evaluation);
     arena_done(&query->arena);
     mem_free(query);
 }

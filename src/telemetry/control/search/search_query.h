@@ -51,7 +51,7 @@ struct question {
     enum logql_dialect dialect;
     bool backward;
     uint32_t limit;
-    struct logql_eval_grid grid;
+    struct metric_eval_grid grid;
     struct times times; /* lines outside this range are ignored, even if `grid` covers them */
     struct bytes texts[SEARCH_SELECTORS_MAX];
     size_t text_count;
@@ -85,7 +85,7 @@ struct query {
     struct logql_pipeline *pipelines[SEARCH_SELECTORS_MAX];
     size_t pipeline_count;
     struct logql_log selectors[SEARCH_SELECTORS_MAX];
-    struct evaluation *evaluation; /* set only for QUERY_SERIES */
+    struct metric_evaluation *evaluation; /* set only for QUERY_SERIES */
 };
 
 /* Parses a search request. The caller owns the resulting query, which borrows only the overlaps

@@ -5,7 +5,8 @@
  * *cells*, one per series and time slice. This module merges the cells from all nodes, in any
  * order, and computes the rest of the query.
  *
- *   lines --> pipeline --> logql_eval_slice, cell_add ... logql_eval_put --> logql_eval_finish
+ *   lines --> pipeline --> metric_eval_cell_slice, cell_add_value ... metric_eval_add_cell -->
+ *   metric_eval_finish
  *
  * This module makes no system calls. Only one thread may use an evaluation at a time, but any
  * thread may read its leaves. */
@@ -18,23 +19,23 @@
 #include "text/real.h"
 
 enum {
-    LOGQL_EVAL_STEPS_MAX = 11000,
-    LOGQL_EVAL_LEAVES_MAX = 32,
-    LOGQL_EVAL_SUBQUERIES_MAX = 16,
-    LOGQL_EVAL_SUBQUERY_STEPS_MAX = 100000
+    METRIC_EVAL_STEPS_MAX = 11000,
+    METRIC_EVAL_LEAVES_MAX = 32,
+    METRIC_EVAL_SUBQUERIES_MAX = 16,
+    METRIC_EVAL_SUBQUERY_STEPS_MAX = 100000
 };
 
-struct evaluation;
+struct metric_evaluation;
 
 /* The evaluation times in ns: start, start + step, ... up to end. An instant query has start ==
  * end. */
-struct logql_eval_grid {
+struct metric_eval_grid {
     int64_t start;
     int64_t end;
     int64_t step;
 };
 
-struct logql_eval_leaf {
+struct metric_eval_leaf {
     const struct logql_log *log;
     enum logql_pipeline_output_kind goal;
     /* The labels that a series keeps, or NULL for all. These are as few as the result needs: the
@@ -52,7 +53,7 @@ struct logql_eval_leaf {
 /* An aggregate of the values of one series in one time slice. Each step's window contains either
  * all of these values or none. A zeroed cell is empty. Among values with the same timestamp, the
  * smallest counts as first and the largest as last. */
-struct cell {
+struct aggregate_cell {
     uint64_t count;
     double sum;
     double rest;    /* accumulated rounding error of `sum` */
@@ -65,66 +66,73 @@ struct cell {
     int64_t last_time;
 };
 
-/* logql_eval_slice returns the number (>= 0) of the time slice that contains `time`, or -1 if no
- * step's window contains it. It returns LOGQL_EVAL_ALONE if the leaf needs each value in a separate
- * cell. */
-#define LOGQL_EVAL_ALONE INT64_C(-2)
-int64_t logql_eval_slice(const struct logql_eval_leaf *leaf, int64_t time);
-void cell_add(struct cell *cell, int64_t time, double value);
+/* metric_eval_cell_slice returns the number (>= 0) of the time slice that contains `time`, or -1 if
+ * no step's window contains it. It returns METRIC_EVAL_OWN_CELL if the leaf needs each value in a
+ * separate cell. */
+#define METRIC_EVAL_OWN_CELL INT64_C(-2)
+int64_t metric_eval_cell_slice(const struct metric_eval_leaf *leaf, int64_t time);
+void cell_add_value(struct aggregate_cell *cell, int64_t time, double value);
 /* These two serialize and deserialize a cell. Only the fields that the leaf needs are included. */
-void cell_write(const struct logql_eval_leaf *leaf, const struct cell *cell, struct writer *to);
-void cell_read(const struct logql_eval_leaf *leaf, struct reader *from, struct cell *ret_cell);
+void cell_write(const struct metric_eval_leaf *leaf, const struct aggregate_cell *cell,
+                struct writer *to);
+void cell_read(const struct metric_eval_leaf *leaf, struct reader *from,
+               struct aggregate_cell *ret_cell);
 
-struct logql_eval_point {
+struct metric_eval_point {
     int64_t time;
     double value;
 };
 
-struct logql_eval_series {
+struct metric_eval_series {
     struct bytes labels; /* label set, encoded as in labels.h */
-    const struct logql_eval_point *points;
+    const struct metric_eval_point *points;
     size_t count; /* number of points, at least 1 */
 };
 
 /* The result of a query. Its memory is owned by the evaluation. */
-struct logql_eval_result {
+struct metric_eval_result {
     bool is_scalar; /* the result is a scalar, given as one series without labels */
     bool is_matrix; /* an instant query returned the raw samples of a range */
     /* sorted by labels, unless the query specifies an order */
-    const struct logql_eval_series *series;
+    const struct metric_eval_series *series;
     size_t count;
 };
 
 /* Creates an evaluation. `expr` must outlive it. On failure, sets `note` and returns ERR_BAD_INPUT,
  * or ERR_TOO_LARGE if there are too many steps, leaves or subqueries. */
-ERR_CHECKED enum err logql_eval_new(const struct logql_expr *expr, struct logql_eval_grid grid,
-                                    size_t memory_max, struct hash_seed seed,
-                                    struct evaluation **ret_evaluation, struct err_note *note);
+ERR_CHECKED enum err metric_eval_new(const struct logql_expr *expr, struct metric_eval_grid grid,
+                                     size_t memory_max, struct hash_seed seed,
+                                     struct metric_evaluation **ret_evaluation,
+                                     struct err_note *note);
 /* Frees the evaluation. Accepts NULL. */
-void logql_eval_free(struct evaluation *evaluation);
+void metric_eval_free(struct metric_evaluation *evaluation);
 /* Returns the number of bytes that the evaluation currently uses. */
-size_t logql_eval_memory(const struct evaluation *evaluation);
+size_t metric_eval_memory(const struct metric_evaluation *evaluation);
 /* Returns the leaf with this index, or NULL if the index is past the last leaf. The same query and
  * grid produce the same leaves on every node. */
-const struct logql_eval_leaf *logql_eval_leaf(const struct evaluation *evaluation, size_t number);
-/* Adds a cell to a leaf. `series` is copied, and `slice` is the value that logql_eval_slice
+const struct metric_eval_leaf *metric_eval_leaf(const struct metric_evaluation *evaluation,
+                                                size_t number);
+/* Adds a cell to a leaf. `series` is copied, and `slice` is the value that metric_eval_cell_slice
  * returned. Returns ERR_FULL once half of the memory limit is used; the evaluation can still be
  * finished with the cells added so far. Returns ERR_BAD_INPUT if the slice does not exist or
  * `series` is not a valid label set. */
-ERR_CHECKED enum err logql_eval_put(struct evaluation *evaluation, size_t leaf, struct bytes series,
-                                    int64_t slice, const struct cell *cell);
+ERR_CHECKED enum err metric_eval_add_cell(struct metric_evaluation *evaluation, size_t leaf,
+                                          struct bytes series, int64_t slice,
+                                          const struct aggregate_cell *cell);
 /* Computes the result; call this only once. Returns ERR_BAD_INPUT if the series cannot be matched
  * as the query requires, or ERR_FULL if the memory limit is reached; both set `note`. May also
  * return ERR_CANCELED. */
-ERR_CHECKED enum err logql_eval_finish(struct evaluation *evaluation, struct progress *progress,
-                                       struct logql_eval_result *ret_result, struct err_note *note);
+ERR_CHECKED enum err metric_eval_finish(struct metric_evaluation *evaluation,
+                                        struct progress *progress,
+                                        struct metric_eval_result *ret_result,
+                                        struct err_note *note);
 
 enum {
-    LOGQL_EVAL_NUMBER_MAX = REAL_TEXT_MAX
+    METRIC_EVAL_NUMBER_MAX = REAL_TEXT_MAX
 };
 
 /* Formats a number like real_text, but non-negative integers take a fast path and never get an
  * exponent. */
-struct bytes logql_eval_number(double value, char dest[LOGQL_EVAL_NUMBER_MAX]);
+struct bytes metric_eval_format_number(double value, char dest[METRIC_EVAL_NUMBER_MAX]);
 
 #endif

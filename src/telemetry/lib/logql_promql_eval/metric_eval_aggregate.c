@@ -9,22 +9,22 @@ enum {
 
 /* Reorders the stack items from `base` on so that the items of each group are adjacent. The order
  * within a group is preserved. */
-static struct vector gather_groups(struct evaluation *evaluation, size_t base)
+static struct instant_vector order_by_group(struct metric_evaluation *evaluation, size_t base)
 {
-    if (!logql_eval_reserve(evaluation, evaluation->top - base)) {
+    if (!metric_eval_reserve_stack(evaluation, evaluation->top - base)) {
         evaluation->top = base;
     }
-    struct vector vector = logql_eval_top(evaluation, base);
+    struct instant_vector vector = metric_eval_stack_from(evaluation, base);
     struct vector_item *gathered = vector.at + vector.count;
     uint64_t counted = ++evaluation->stamp;
     uint64_t placed = ++evaluation->stamp;
     for (size_t i = 0; i < vector.count; i++) {
-        struct label_set *group = vector.at[i].group;
+        struct interned_labels *group = vector.at[i].group;
         group->index = group->stamp == counted ? group->index + 1 : 1;
         group->stamp = counted;
     }
     for (size_t i = 0, taken = 0; i < vector.count; i++) {
-        struct label_set *group = vector.at[i].group;
+        struct interned_labels *group = vector.at[i].group;
         if (group->stamp == counted) {
             size_t count = group->index;
             group->index = taken;
@@ -37,57 +37,57 @@ static struct vector gather_groups(struct evaluation *evaluation, size_t base)
     return vector;
 }
 
-/* Removes and returns the first group of a vector that gather_groups has ordered. */
-static struct vector take_group(struct vector *rest)
+/* Removes and returns the first group of a vector that order_by_group has ordered. */
+static struct instant_vector next_group(struct instant_vector *rest)
 {
-    struct vector group = {rest->at, 1};
+    struct instant_vector group = {rest->at, 1};
     while (group.count < rest->count && group.at[group.count].group == group.at->group) {
         group.count++;
     }
-    *rest = (struct vector){rest->at + group.count, rest->count - group.count};
+    *rest = (struct instant_vector){rest->at + group.count, rest->count - group.count};
     return group;
 }
 
 /* ---- sorting --------------------------------------------------------------------------------- */
 
-static int by_value_of_item(const void *a, const void *b, void *context)
+static int compare_items_by_value(const void *a, const void *b, void *context)
 {
     const struct vector_item *one = a;
     const struct vector_item *other = b;
-    int order = logql_eval_order(one->value, other->value);
+    int order = metric_eval_compare(one->value, other->value);
     if (order == 0) {
-        return logql_eval_compare_labels(one->set->labels, other->set->labels);
+        return metric_eval_compare_labels(one->set->labels, other->set->labels);
     }
     return *(const bool *)context || isnan(one->value) || isnan(other->value) ? -order : order;
 }
 
-void logql_eval_sort(struct vector vector, bool is_descending)
+void metric_eval_sort_vector(struct instant_vector vector, bool is_descending)
 {
-    qsort_r(vector.at, vector.count, sizeof(*vector.at), by_value_of_item, &is_descending);
+    qsort_r(vector.at, vector.count, sizeof(*vector.at), compare_items_by_value, &is_descending);
 }
 
 /* Moves the first `k` items in sort order to the front of the vector, sorted. Whenever there are 2
  * * k candidates, they are sorted and cut down to k; later items that rank after the k-th candidate
  * are skipped. */
-static size_t choose_first_items(struct vector vector, size_t k, bool is_descending)
+static size_t select_top_k(struct instant_vector vector, size_t k, bool is_descending)
 {
-    struct vector best = {vector.at, 0};
+    struct instant_vector best = {vector.at, 0};
     bool is_cut = false;
     for (size_t i = 0; i < vector.count && k > 0; i++) {
-        if (!is_cut || by_value_of_item(&vector.at[i], &best.at[k - 1], &is_descending) < 0) {
+        if (!is_cut || compare_items_by_value(&vector.at[i], &best.at[k - 1], &is_descending) < 0) {
             best.at[best.count++] = vector.at[i];
         }
         if (best.count == 2 * k) {
-            logql_eval_sort(best, is_descending);
+            metric_eval_sort_vector(best, is_descending);
             best.count = k;
             is_cut = true;
         }
     }
-    logql_eval_sort(best, is_descending);
+    metric_eval_sort_vector(best, is_descending);
     return k;
 }
 
-bool logql_eval_place_quantile(double q, size_t count, size_t *ret_index, double *ret_value)
+bool metric_eval_locate_quantile(double q, size_t count, size_t *ret_index, double *ret_value)
 {
     if (!(q >= 0 && q <= 1)) {
         *ret_value = q * HUGE_VAL;
@@ -101,34 +101,34 @@ bool logql_eval_place_quantile(double q, size_t count, size_t *ret_index, double
 
 /* ---- aggregations ---------------------------------------------------------------------------- */
 
-static double quantile_of_group(struct vector group, double q)
+static double quantile_of_group(struct instant_vector group, double q)
 {
     size_t index = 0;
     double share = 0;
-    if (!logql_eval_place_quantile(q, group.count, &index, &share)) {
+    if (!metric_eval_locate_quantile(q, group.count, &index, &share)) {
         return share;
     }
-    logql_eval_sort(group, true);
+    metric_eval_sort_vector(group, true);
     const struct vector_item *below = &group.at[group.count - 1 - index];
     return share > 0 ? below->value * (1 - share) + below[-1].value * share : below->value;
 }
 
-static double sum_of_group(struct vector group, double divisor)
+static double sum_of_group(struct instant_vector group, double divisor)
 {
-    struct exact_sum total = {0};
+    struct compensated_sum total = {0};
     for (size_t i = 0; i < group.count; i++) {
-        exact_add(&total, group.at[i].value / divisor);
+        compensated_add(&total, group.at[i].value / divisor);
     }
-    return exact_value(total);
+    return compensated_total(total);
 }
 
-static double mean_of_group(struct vector group)
+static double mean_of_group(struct instant_vector group)
 {
     double sum = sum_of_group(group, 1);
     return isfinite(sum) ? sum / (double)group.count : sum_of_group(group, (double)group.count);
 }
 
-static double variance_of_group(struct vector group)
+static double variance_of_group(struct instant_vector group)
 {
     double mean = 0;
     double squares = 0;
@@ -140,7 +140,7 @@ static double variance_of_group(struct vector group)
     return squares / (double)group.count;
 }
 
-static double extreme_of_group(struct vector group, double (*choose)(double, double))
+static double extreme_of_group(struct instant_vector group, double (*choose)(double, double))
 {
     double value = group.at->value;
     for (size_t i = 1; i < group.count; i++) {
@@ -151,10 +151,11 @@ static double extreme_of_group(struct vector group, double (*choose)(double, dou
 
 /* Aggregates one group in place. Stores the resulting items at the start of the group and returns
  * their number. */
-static size_t fold_group(enum logql_fold fold, struct vector group, double parameter)
+static size_t aggregate_group(enum logql_fold aggregation, struct instant_vector group,
+                              double parameter)
 {
     double value = 1;
-    switch (fold) {
+    switch (aggregation) {
     case LOGQL_FOLD_SUM:
         value = sum_of_group(group, 1);
         break;
@@ -162,10 +163,10 @@ static size_t fold_group(enum logql_fold fold, struct vector group, double param
         value = mean_of_group(group);
         break;
     case LOGQL_FOLD_MIN:
-        value = extreme_of_group(group, logql_eval_min);
+        value = extreme_of_group(group, metric_eval_min);
         break;
     case LOGQL_FOLD_MAX:
-        value = extreme_of_group(group, logql_eval_max);
+        value = extreme_of_group(group, metric_eval_max);
         break;
     case LOGQL_FOLD_COUNT:
     case LOGQL_FOLD_COUNT_VALUES:
@@ -184,8 +185,8 @@ static size_t fold_group(enum logql_fold fold, struct vector group, double param
         break;
     case LOGQL_FOLD_TOPK:
     case LOGQL_FOLD_BOTTOMK:
-        return choose_first_items(group, (size_t)fmin(fmax(parameter, 0), (double)group.count),
-                                  fold == LOGQL_FOLD_TOPK);
+        return select_top_k(group, (size_t)fmin(fmax(parameter, 0), (double)group.count),
+                            aggregation == LOGQL_FOLD_TOPK);
     }
     *group.at = (struct vector_item){.set = group.at->group, .value = value};
     return 1;
@@ -193,73 +194,75 @@ static size_t fold_group(enum logql_fold fold, struct vector group, double param
 
 /* Formats a value with the fewest digits and without an exponent, as count_values does in
  * Prometheus. */
-static struct bytes decimal_text(double value, char dest[DECIMAL_TEXT_MAX])
+static struct bytes format_plain_decimal(double value, char dest[DECIMAL_TEXT_MAX])
 {
-    char room[REAL_TEXT_MAX];
-    const struct bytes text = real_text(value, room);
+    char scratch[REAL_TEXT_MAX];
+    const struct bytes text = real_text(value, scratch);
     const size_t exponent_at = bytes_find(text, 'e');
     if (exponent_at == text.len) {
         return bytes_of(memcpy(dest, text.data, text.len), text.len);
     }
-    const long exponent = strtol(room + exponent_at + 1, NULL, 10);
+    const long exponent = strtol(scratch + exponent_at + 1, NULL, 10);
     const size_t sign = value < 0;
     size_t len = sign + (exponent < 0 ? (size_t)(1 - exponent) : 0);
     memset(dest, '0', DECIMAL_TEXT_MAX);
     dest[0] = sign > 0 ? '-' : '0';
     dest[sign + 1] = exponent < 0 ? '.' : '0';
     for (size_t i = sign; i < exponent_at; i++) {
-        if (room[i] != '.') {
-            dest[len++] = room[i];
+        if (scratch[i] != '.') {
+            dest[len++] = scratch[i];
         }
     }
     return bytes_of(dest, exponent < 0 ? len : sign + (size_t)exponent + 1);
 }
 
-static void labels_of_both(struct evaluation *evaluation, const struct logql_expr *expr,
-                           struct bytes labels, struct bytes other)
+static void derive_label_union(struct metric_evaluation *evaluation, const struct logql_expr *expr,
+                               struct bytes labels, struct bytes other)
 {
     (void)expr;
     for (struct label label; labels_next(&other, &label) || labels_next(&labels, &label);) {
-        logql_eval_add_label(evaluation, label.name, label.value);
+        metric_eval_add_label(evaluation, label.name, label.value);
     }
 }
 
 /* Returns the group of an item for count_values: its usual group, with its value as a label. */
-static struct label_set *group_by_value(struct evaluation *evaluation,
-                                        const struct logql_expr *expr,
-                                        const struct vector_item *item)
+static struct interned_labels *group_by_value(struct metric_evaluation *evaluation,
+                                              const struct logql_expr *expr,
+                                              const struct vector_item *item)
 {
     char text[DECIMAL_TEXT_MAX];
-    struct label label = {expr->texts->text, decimal_text(item->value, text)};
+    struct label label = {expr->texts->text, format_plain_decimal(item->value, text)};
     buf_clear(&evaluation->encoded);
-    logql_eval_check_labels(evaluation, labels_encode(&label, 1, &evaluation->encoded));
-    struct label_set *value = logql_eval_find_set(evaluation, buf_bytes(&evaluation->encoded));
-    value = value != NULL ? value : logql_eval_add_set(evaluation, buf_bytes(&evaluation->encoded));
-    struct label_set *group =
-        logql_eval_derive(evaluation, labels_of_both, NULL, item->group, value);
-    return expr->grouping->is_without ? logql_eval_group_of(evaluation, expr, group) : group;
+    metric_eval_check_labels(evaluation, labels_encode(&label, 1, &evaluation->encoded));
+    struct interned_labels *value =
+        metric_eval_find_labels(evaluation, buf_bytes(&evaluation->encoded));
+    value = value != NULL ? value
+                          : metric_eval_intern_labels(evaluation, buf_bytes(&evaluation->encoded));
+    struct interned_labels *group =
+        metric_eval_derive_labels(evaluation, derive_label_union, NULL, item->group, value);
+    return expr->grouping->is_without ? metric_eval_group_of(evaluation, expr, group) : group;
 }
 
-void logql_eval_fold(struct evaluation *evaluation, const struct logql_expr *expr)
+void metric_eval_aggregate(struct metric_evaluation *evaluation, const struct logql_expr *expr)
 {
     size_t base = evaluation->top;
-    double parameter = logql_eval_scalar(evaluation, expr->parameters[0]);
+    double parameter = metric_eval_scalar(evaluation, expr->parameters[0]);
     if (isnan(parameter) && expr->fold != LOGQL_FOLD_QUANTILE) {
         evaluation->err = err_note_set(&evaluation->note, ERR_BAD_INPUT,
                                        "topk and bottomk take a number of series, not NaN");
     }
-    logql_eval_vector(evaluation, expr->input);
-    struct vector rest = logql_eval_top(evaluation, base);
+    metric_eval_vector(evaluation, expr->input);
+    struct instant_vector rest = metric_eval_stack_from(evaluation, base);
     for (size_t i = 0; i < rest.count; i++) {
-        rest.at[i].group = logql_eval_group_of(evaluation, expr, rest.at[i].set);
+        rest.at[i].group = metric_eval_group_of(evaluation, expr, rest.at[i].set);
         if (expr->fold == LOGQL_FOLD_COUNT_VALUES) {
             rest.at[i].group = group_by_value(evaluation, expr, &rest.at[i]);
         }
     }
-    rest = gather_groups(evaluation, base);
+    rest = order_by_group(evaluation, base);
     for (evaluation->top = base; rest.count > 0;) {
-        struct vector group = take_group(&rest);
-        size_t count = fold_group(expr->fold, group, parameter);
+        struct instant_vector group = next_group(&rest);
+        size_t count = aggregate_group(expr->fold, group, parameter);
         memmove(evaluation->stack + evaluation->top, group.at, count * sizeof(*group.at));
         evaluation->top += count;
     }
@@ -275,20 +278,20 @@ static double bound_of_bucket(const struct vector_item *item)
     return logql_read_number(text, LOGQL_NUMBER, &bound) ? bound : (double)NAN;
 }
 
-static int by_bound_of_bucket(const void *a, const void *b)
+static int compare_bucket_bounds(const void *a, const void *b)
 {
-    return logql_eval_order(bound_of_bucket(a), bound_of_bucket(b));
+    return metric_eval_compare(bound_of_bucket(a), bound_of_bucket(b));
 }
 
 /* Sorts histogram buckets by bound and merges buckets with equal bounds. A count that is below the
  * previous count, or differs from it only by rounding error, is set to the previous count. */
-static struct vector tidy_buckets(struct vector buckets)
+static struct instant_vector normalize_buckets(struct instant_vector buckets)
 {
     struct vector_item *at = buckets.at;
-    qsort(at, buckets.count, sizeof(*at), by_bound_of_bucket);
+    qsort(at, buckets.count, sizeof(*at), compare_bucket_bounds);
     size_t count = 1;
     for (size_t i = 1; i < buckets.count; i++) {
-        if (by_bound_of_bucket(&at[count - 1], &at[i]) == 0) {
+        if (compare_bucket_bounds(&at[count - 1], &at[i]) == 0) {
             at[count - 1].value += at[i].value;
         } else {
             at[count++] = at[i];
@@ -300,19 +303,20 @@ static struct vector tidy_buckets(struct vector buckets)
             at[i].value = before;
         }
     }
-    return (struct vector){at, count};
+    return (struct instant_vector){at, count};
 }
 
 /* Estimates the quantile `q` of a histogram. Assumes that values are evenly distributed within a
  * bucket, and that the first bucket starts at 0. */
-static double quantile_of_buckets(struct vector buckets, double q)
+static double quantile_of_buckets(struct instant_vector buckets, double q)
 {
     if (!(q >= 0 && q <= 1)) {
         return q * HUGE_VAL;
     }
-    buckets = tidy_buckets(buckets);
+    buckets = normalize_buckets(buckets);
     const struct vector_item *last = &buckets.at[buckets.count - 1];
-    if (buckets.count < 2 || bound_of_bucket(last) < HUGE_VAL || logql_eval_equal(last->value, 0)) {
+    if (buckets.count < 2 || bound_of_bucket(last) < HUGE_VAL ||
+        metric_eval_equal(last->value, 0)) {
         return (double)NAN;
     }
     double rank = q * last->value;
@@ -329,32 +333,33 @@ static double quantile_of_buckets(struct vector buckets, double q)
     return bucket == last ? lower : lower + (upper - lower) * share;
 }
 
-static void labels_of_histogram(struct evaluation *evaluation, const struct logql_expr *expr,
-                                struct bytes labels, struct bytes other)
+static void derive_labels_without_le(struct metric_evaluation *evaluation,
+                                     const struct logql_expr *expr, struct bytes labels,
+                                     struct bytes other)
 {
     (void)expr;
     (void)other;
     for (struct label label; labels_next(&labels, &label);) {
         if (!bytes_eq_str(label.name, "le")) {
-            logql_eval_add_label(evaluation, label.name, label.value);
+            metric_eval_add_label(evaluation, label.name, label.value);
         }
     }
 }
 
-void logql_eval_histogram(struct evaluation *evaluation, size_t base, double q)
+void metric_eval_bucket_quantiles(struct metric_evaluation *evaluation, size_t base, double q)
 {
-    struct vector rest = logql_eval_top(evaluation, base);
+    struct instant_vector rest = metric_eval_stack_from(evaluation, base);
     evaluation->top = base;
     for (size_t i = 0; i < rest.count; i++) {
         if (!isnan(bound_of_bucket(&rest.at[i]))) {
-            rest.at[i].group =
-                logql_eval_derive(evaluation, labels_of_histogram, NULL, rest.at[i].set, NULL);
+            rest.at[i].group = metric_eval_derive_labels(evaluation, derive_labels_without_le, NULL,
+                                                         rest.at[i].set, NULL);
             evaluation->stack[evaluation->top++] = rest.at[i];
         }
     }
-    rest = gather_groups(evaluation, base);
+    rest = order_by_group(evaluation, base);
     for (evaluation->top = base; rest.count > 0;) {
-        struct vector buckets = take_group(&rest);
+        struct instant_vector buckets = next_group(&rest);
         double value = quantile_of_buckets(buckets, q);
         evaluation->stack[evaluation->top++] =
             (struct vector_item){.set = buckets.at->group, .value = value};

@@ -6,7 +6,7 @@
  * many slices as steps, however long the range is. */
 #include "logql_promql_eval/metric_eval_priv.h"
 
-int64_t logql_eval_slice_of(const struct logql_eval_leaf *leaf, int64_t time)
+int64_t metric_eval_time_slice(const struct metric_eval_leaf *leaf, int64_t time)
 {
     if (time < leaf->from || time > leaf->to) {
         return -1;
@@ -17,64 +17,72 @@ int64_t logql_eval_slice_of(const struct logql_eval_leaf *leaf, int64_t time)
     return begun > ended ? begun + ended : -1;
 }
 
-int64_t logql_eval_slice(const struct logql_eval_leaf *leaf, int64_t time)
+int64_t metric_eval_cell_slice(const struct metric_eval_leaf *leaf, int64_t time)
 {
-    int64_t slice = logql_eval_slice_of(leaf, time);
-    return slice >= 0 && leaf->needs >= LOGQL_EVAL_VALUES ? LOGQL_EVAL_ALONE : slice;
+    int64_t slice = metric_eval_time_slice(leaf, time);
+    return slice >= 0 && leaf->needs >= METRIC_EVAL_VALUES ? METRIC_EVAL_OWN_CELL : slice;
 }
 
-void cell_add(struct cell *cell, int64_t time, double value)
+void cell_add_value(struct aggregate_cell *cell, int64_t time, double value)
 {
     if (cell->count == 0) {
-        *cell = (struct cell){.count = 1,
-                              .sum = value,
-                              .squares = isfinite(value) ? 0 : (double)NAN,
-                              .min = value,
-                              .max = value,
-                              .first = value,
-                              .last = value,
-                              .first_time = time,
-                              .last_time = time};
+        *cell = (struct aggregate_cell){.count = 1,
+                                        .sum = value,
+                                        .squares = isfinite(value) ? 0 : (double)NAN,
+                                        .min = value,
+                                        .max = value,
+                                        .first = value,
+                                        .last = value,
+                                        .first_time = time,
+                                        .last_time = time};
         return;
     }
     /* Update the variance with Welford's algorithm, which avoids subtracting large squares. */
-    double distance = value - logql_eval_cell_mean(cell);
+    double distance = value - metric_eval_cell_mean(cell);
     double count = (double)cell->count++;
     cell->squares += distance * distance * count / (count + 1);
-    struct exact_sum total = {cell->sum, cell->rest};
-    exact_add(&total, value);
+    struct compensated_sum total = {cell->sum, cell->rest};
+    compensated_add(&total, value);
     cell->sum = total.sum;
     cell->rest = total.rest;
-    cell->min = logql_eval_min(cell->min, value);
-    cell->max = logql_eval_max(cell->max, value);
-    if (logql_eval_order_points(time, value, cell->first_time, cell->first) < 0) {
+    cell->min = metric_eval_min(cell->min, value);
+    cell->max = metric_eval_max(cell->max, value);
+    if (metric_eval_compare_points(time, value, cell->first_time, cell->first) < 0) {
         cell->first_time = time;
         cell->first = value;
     }
-    if (logql_eval_order_points(time, value, cell->last_time, cell->last) > 0) {
+    if (metric_eval_compare_points(time, value, cell->last_time, cell->last) > 0) {
         cell->last_time = time;
         cell->last = value;
     }
 }
 
-/* For each enum logql_eval_needs, the offsets of the cell fields that are serialized after the
+/* For each enum metric_eval_statistic, the offsets of the cell fields that are serialized after the
  * count. Each field takes 8 bytes. */
 static const uint8_t cell_fields[][5] = {
-    [LOGQL_EVAL_COUNT] = {0},
-    [LOGQL_EVAL_SUM] = {offsetof(struct cell, sum), offsetof(struct cell, rest)},
-    [LOGQL_EVAL_SPREAD] = {offsetof(struct cell, sum), offsetof(struct cell, squares),
-                           offsetof(struct cell, min), offsetof(struct cell, max)},
-    [LOGQL_EVAL_MIN] = {offsetof(struct cell, min)},
-    [LOGQL_EVAL_MAX] = {offsetof(struct cell, max)},
-    [LOGQL_EVAL_FIRST] = {offsetof(struct cell, first_time), offsetof(struct cell, first)},
-    [LOGQL_EVAL_LAST] = {offsetof(struct cell, last_time), offsetof(struct cell, last)},
-    [LOGQL_EVAL_VALUES] = {offsetof(struct cell, last_time), offsetof(struct cell, last)},
-    [LOGQL_EVAL_POINTS] = {offsetof(struct cell, last_time), offsetof(struct cell, last)},
+    [METRIC_EVAL_COUNT] = {0},
+    [METRIC_EVAL_SUM] = {offsetof(struct aggregate_cell, sum),
+                         offsetof(struct aggregate_cell, rest)},
+    [METRIC_EVAL_VARIANCE] = {offsetof(struct aggregate_cell, sum),
+                              offsetof(struct aggregate_cell, squares),
+                              offsetof(struct aggregate_cell, min),
+                              offsetof(struct aggregate_cell, max)},
+    [METRIC_EVAL_MIN] = {offsetof(struct aggregate_cell, min)},
+    [METRIC_EVAL_MAX] = {offsetof(struct aggregate_cell, max)},
+    [METRIC_EVAL_FIRST] = {offsetof(struct aggregate_cell, first_time),
+                           offsetof(struct aggregate_cell, first)},
+    [METRIC_EVAL_LAST] = {offsetof(struct aggregate_cell, last_time),
+                          offsetof(struct aggregate_cell, last)},
+    [METRIC_EVAL_VALUES] = {offsetof(struct aggregate_cell, last_time),
+                            offsetof(struct aggregate_cell, last)},
+    [METRIC_EVAL_POINTS] = {offsetof(struct aggregate_cell, last_time),
+                            offsetof(struct aggregate_cell, last)},
 };
 
-_Static_assert(offsetof(struct cell, count) == 0, "0 ends a list of fields");
+_Static_assert(offsetof(struct aggregate_cell, count) == 0, "0 ends a list of fields");
 
-void cell_write(const struct logql_eval_leaf *leaf, const struct cell *cell, struct writer *to)
+void cell_write(const struct metric_eval_leaf *leaf, const struct aggregate_cell *cell,
+                struct writer *to)
 {
     write_varint(to, cell->count);
     for (const uint8_t *field = cell_fields[leaf->needs]; *field != 0; field++) {
@@ -82,9 +90,10 @@ void cell_write(const struct logql_eval_leaf *leaf, const struct cell *cell, str
     }
 }
 
-void cell_read(const struct logql_eval_leaf *leaf, struct reader *from, struct cell *ret_cell)
+void cell_read(const struct metric_eval_leaf *leaf, struct reader *from,
+               struct aggregate_cell *ret_cell)
 {
-    *ret_cell = (struct cell){.count = read_varint(from)};
+    *ret_cell = (struct aggregate_cell){.count = read_varint(from)};
     for (const uint8_t *field = cell_fields[leaf->needs]; *field != 0; field++) {
         put_u64((uint8_t *)ret_cell + *field, read_u64(from));
     }

@@ -44,7 +44,8 @@ static double part_of_date(enum logql_call call, double seconds)
     return (double)strtol(date + places[call], NULL, 10);
 }
 
-static double map_value(enum logql_call call, double value, const double parameters[2], int64_t now)
+static double apply_instant_function(enum logql_call call, double value, const double parameters[2],
+                                     int64_t now)
 {
     static double (*const plain[])(double) = {[LOGQL_CALL_NEGATE] = negate_value,
                                               [LOGQL_CALL_ABS] = fabs,
@@ -74,44 +75,44 @@ static double map_value(enum logql_call call, double value, const double paramet
     return call == LOGQL_CALL_TIMESTAMP ? logql_seconds(now) : plain[call](value);
 }
 
-void logql_eval_call(struct evaluation *evaluation, const struct logql_expr *expr)
+void metric_eval_call(struct metric_evaluation *evaluation, const struct logql_expr *expr)
 {
     const enum logql_call call = expr->call;
     double parameters[2];
     for (size_t i = 0; i < 2; i++) {
-        parameters[i] = logql_eval_scalar(evaluation, expr->parameters[i]);
+        parameters[i] = metric_eval_scalar(evaluation, expr->parameters[i]);
     }
     if (expr->input == NULL) {
-        double now = logql_seconds(logql_eval_now(evaluation));
-        logql_eval_push(evaluation, &evaluation->no_labels,
-                        call == LOGQL_CALL_VECTOR ? parameters[0]
-                        : call == LOGQL_CALL_TIME ? now
-                                                  : part_of_date(call, now));
+        double now = logql_seconds(metric_eval_step_time(evaluation));
+        metric_eval_push(evaluation, &evaluation->no_labels,
+                         call == LOGQL_CALL_VECTOR ? parameters[0]
+                         : call == LOGQL_CALL_TIME ? now
+                                                   : part_of_date(call, now));
         return;
     }
     size_t base = evaluation->top;
-    logql_eval_vector(evaluation, expr->input);
-    struct vector vector = logql_eval_top(evaluation, base);
+    metric_eval_vector(evaluation, expr->input);
+    struct instant_vector vector = metric_eval_stack_from(evaluation, base);
     if (call == LOGQL_CALL_SCALAR) {
         evaluation->top = base;
-        logql_eval_push(evaluation, &evaluation->no_labels,
-                        vector.count == 1 ? vector.at->value : (double)NAN);
+        metric_eval_push(evaluation, &evaluation->no_labels,
+                         vector.count == 1 ? vector.at->value : (double)NAN);
     } else if (call == LOGQL_CALL_ABSENT) {
-        logql_eval_absent(evaluation, expr->input->is_selector ? expr->input : expr, base);
+        metric_eval_absent(evaluation, expr->input->is_selector ? expr->input : expr, base);
     } else if (call == LOGQL_CALL_HISTOGRAM_QUANTILE) {
-        logql_eval_histogram(evaluation, base, parameters[0]);
-        logql_eval_drop_names(evaluation, expr, logql_eval_top(evaluation, base));
+        metric_eval_bucket_quantiles(evaluation, base, parameters[0]);
+        metric_eval_drop_names(evaluation, expr, metric_eval_stack_from(evaluation, base));
     } else if (expr->texts != NULL) {
-        logql_eval_relabel(evaluation, expr, vector);
+        metric_eval_relabel(evaluation, expr, vector);
     } else if (call == LOGQL_CALL_SORT || call == LOGQL_CALL_SORT_DESC) {
-        logql_eval_sort(vector, call == LOGQL_CALL_SORT_DESC);
+        metric_eval_sort_vector(vector, call == LOGQL_CALL_SORT_DESC);
     } else if (call == LOGQL_CALL_CLAMP && parameters[0] > parameters[1]) {
         evaluation->top = base;
     } else {
         for (size_t i = 0; i < vector.count; i++) {
-            vector.at[i].value =
-                map_value(call, vector.at[i].value, parameters, logql_eval_now(evaluation));
+            vector.at[i].value = apply_instant_function(call, vector.at[i].value, parameters,
+                                                        metric_eval_step_time(evaluation));
         }
-        logql_eval_drop_names(evaluation, expr, vector);
+        metric_eval_drop_names(evaluation, expr, vector);
     }
 }

@@ -1,38 +1,40 @@
 /* Interns label sets, and computes and caches the sets that query operations derive from them. */
 #include "logql_promql_eval/metric_eval_priv.h"
 
-struct derivation {
-    logql_eval_labels_fn *make;
+struct label_derivation {
+    metric_eval_labels_fn *make;
     const struct logql_expr *expr;
-    const struct label_set *set;
-    const struct label_set *other;
+    const struct interned_labels *set;
+    const struct interned_labels *other;
 };
 
 struct derived_set {
     struct map_node node;
-    struct derivation from;
-    struct label_set *set;
+    struct label_derivation from;
+    struct interned_labels *set;
 };
 
-static bool is_set_with(const struct map_node *node, const void *labels)
+static bool set_has_labels(const struct map_node *node, const void *labels)
 {
-    return bytes_eq(CONTAINER_OF_CONST(node, struct label_set, node)->labels,
+    return bytes_eq(CONTAINER_OF_CONST(node, struct interned_labels, node)->labels,
                     *(const struct bytes *)labels);
 }
 
-struct label_set *logql_eval_find_set(struct evaluation *evaluation, struct bytes labels)
+struct interned_labels *metric_eval_find_labels(struct metric_evaluation *evaluation,
+                                                struct bytes labels)
 {
     if (labels.len == 0) {
         return &evaluation->no_labels;
     }
     struct map_node *node =
-        map_find(&evaluation->sets, hash_bytes(evaluation->seed, labels), is_set_with, &labels);
-    return node != NULL ? CONTAINER_OF(node, struct label_set, node) : NULL;
+        map_find(&evaluation->sets, hash_bytes(evaluation->seed, labels), set_has_labels, &labels);
+    return node != NULL ? CONTAINER_OF(node, struct interned_labels, node) : NULL;
 }
 
-struct label_set *logql_eval_add_set(struct evaluation *evaluation, struct bytes labels)
+struct interned_labels *metric_eval_intern_labels(struct metric_evaluation *evaluation,
+                                                  struct bytes labels)
 {
-    struct label_set *set = logql_eval_alloc(evaluation, sizeof(*set) + labels.len);
+    struct interned_labels *set = metric_eval_alloc(evaluation, sizeof(*set) + labels.len);
     if (set == NULL) {
         return &evaluation->no_labels;
     }
@@ -41,7 +43,7 @@ struct label_set *logql_eval_add_set(struct evaluation *evaluation, struct bytes
     return set;
 }
 
-void logql_eval_check_labels(struct evaluation *evaluation, enum err err)
+void metric_eval_check_labels(struct metric_evaluation *evaluation, enum err err)
 {
     if (err != ERR_OK && evaluation->err == ERR_OK) {
         evaluation->err = err_note_set(&evaluation->note, ERR_FULL,
@@ -49,15 +51,16 @@ void logql_eval_check_labels(struct evaluation *evaluation, enum err err)
     }
 }
 
-void logql_eval_add_label(struct evaluation *evaluation, struct bytes name, struct bytes value)
+void metric_eval_add_label(struct metric_evaluation *evaluation, struct bytes name,
+                           struct bytes value)
 {
     const struct label label = {name, value};
-    logql_eval_check_labels(evaluation,
-                            buf_append(&evaluation->list, bytes_of(&label, sizeof(label))));
+    metric_eval_check_labels(evaluation,
+                             buf_append(&evaluation->list, bytes_of(&label, sizeof(label))));
 }
 
-static struct label_set *make_derived_set(struct evaluation *evaluation,
-                                          const struct derivation *from)
+static struct interned_labels *make_derived_set(struct metric_evaluation *evaluation,
+                                                const struct label_derivation *from)
 {
     buf_clear(&evaluation->list);
     buf_clear(&evaluation->value);
@@ -65,32 +68,37 @@ static struct label_set *make_derived_set(struct evaluation *evaluation,
     from->make(evaluation, from->expr, from->set->labels, from->other->labels);
     size_t count = evaluation->list.len / sizeof(struct label);
     if (count > 0) {
-        logql_eval_check_labels(
+        metric_eval_check_labels(
             evaluation, labels_encode((void *)evaluation->list.data, count, &evaluation->encoded));
     }
-    struct label_set *set = logql_eval_find_set(evaluation, buf_bytes(&evaluation->encoded));
-    return set != NULL ? set : logql_eval_add_set(evaluation, buf_bytes(&evaluation->encoded));
+    struct interned_labels *set =
+        metric_eval_find_labels(evaluation, buf_bytes(&evaluation->encoded));
+    return set != NULL ? set
+                       : metric_eval_intern_labels(evaluation, buf_bytes(&evaluation->encoded));
 }
 
 static bool is_derived_from(const struct map_node *node, const void *key)
 {
-    const struct derivation *a = &CONTAINER_OF_CONST(node, struct derived_set, node)->from;
-    const struct derivation *b = key;
+    const struct label_derivation *a = &CONTAINER_OF_CONST(node, struct derived_set, node)->from;
+    const struct label_derivation *b = key;
     return a->make == b->make && a->expr == b->expr && a->set == b->set && a->other == b->other;
 }
 
-struct label_set *logql_eval_derive(struct evaluation *evaluation, logql_eval_labels_fn *make,
-                                    const struct logql_expr *expr, const struct label_set *set,
-                                    const struct label_set *other)
+struct interned_labels *metric_eval_derive_labels(struct metric_evaluation *evaluation,
+                                                  metric_eval_labels_fn *make,
+                                                  const struct logql_expr *expr,
+                                                  const struct interned_labels *set,
+                                                  const struct interned_labels *other)
 {
-    const struct derivation from = {make, expr, set, other != NULL ? other : set};
+    const struct label_derivation from = {make, expr, set, other != NULL ? other : set};
     uint64_t hash = hash_u64(set->node.hash + 2 * from.other->node.hash + (uintptr_t)expr);
     struct map_node *node = map_find(&evaluation->derived, hash, is_derived_from, &from);
     if (node != NULL) {
         return CONTAINER_OF(node, struct derived_set, node)->set;
     }
-    struct derived_set *derived =
-        logql_eval_goes_on(evaluation) ? logql_eval_alloc(evaluation, sizeof(*derived)) : NULL;
+    struct derived_set *derived = metric_eval_may_continue(evaluation)
+                                      ? metric_eval_alloc(evaluation, sizeof(*derived))
+                                      : NULL;
     if (derived == NULL) {
         return &evaluation->no_labels;
     }
@@ -100,7 +108,7 @@ struct label_set *logql_eval_derive(struct evaluation *evaluation, logql_eval_la
     return derived->set;
 }
 
-bool logql_eval_is_named(const struct logql_matcher *names, struct bytes name)
+bool metric_eval_names_include(const struct logql_matcher *names, struct bytes name)
 {
     while (names != NULL && !bytes_eq(names->name, name)) {
         names = names->next;
@@ -108,7 +116,7 @@ bool logql_eval_is_named(const struct logql_matcher *names, struct bytes name)
     return names != NULL;
 }
 
-int logql_eval_compare_labels(struct bytes a, struct bytes b)
+int metric_eval_compare_labels(struct bytes a, struct bytes b)
 {
     struct label one;
     struct label other;
@@ -125,42 +133,44 @@ int logql_eval_compare_labels(struct bytes a, struct bytes b)
     return b.len > 0 ? -1 : 0;
 }
 
-static void labels_of_group(struct evaluation *evaluation, const struct logql_expr *expr,
-                            struct bytes labels, struct bytes other)
+static void derive_group_labels(struct metric_evaluation *evaluation, const struct logql_expr *expr,
+                                struct bytes labels, struct bytes other)
 {
     (void)other;
     const struct logql_grouping *grouping = expr->grouping;
     for (struct label label; labels_next(&labels, &label);) {
-        if (logql_eval_is_named(grouping->names, label.name) != grouping->is_without &&
+        if (metric_eval_names_include(grouping->names, label.name) != grouping->is_without &&
             !(grouping->is_without && bytes_eq(label.name, LABEL_METRIC))) {
-            logql_eval_add_label(evaluation, label.name, label.value);
+            metric_eval_add_label(evaluation, label.name, label.value);
         }
     }
 }
 
-struct label_set *logql_eval_group_of(struct evaluation *evaluation, const struct logql_expr *expr,
-                                      const struct label_set *set)
+struct interned_labels *metric_eval_group_of(struct metric_evaluation *evaluation,
+                                             const struct logql_expr *expr,
+                                             const struct interned_labels *set)
 {
     if (expr->grouping->names == NULL && !expr->grouping->is_without) {
         return &evaluation->no_labels;
     }
-    return logql_eval_derive(evaluation, labels_of_group, expr, set, NULL);
+    return metric_eval_derive_labels(evaluation, derive_group_labels, expr, set, NULL);
 }
 
-void logql_eval_drop_names(struct evaluation *evaluation, const struct logql_expr *expr,
-                           struct vector vector)
+void metric_eval_drop_names(struct metric_evaluation *evaluation, const struct logql_expr *expr,
+                            struct instant_vector vector)
 {
     static const struct logql_grouping nothing_else = {.is_without = true};
     static const struct logql_expr nameless = {.grouping = &nothing_else};
     for (size_t i = 0; expr->dialect == LOGQL_OF_SAMPLES && i < vector.count; i++) {
-        vector.at[i].set = logql_eval_group_of(evaluation, &nameless, vector.at[i].set);
+        vector.at[i].set = metric_eval_group_of(evaluation, &nameless, vector.at[i].set);
     }
 }
 
 /* Adds the labels for the result of absent(): each label that occurs in exactly one matcher of the
  * selector, if that matcher uses "=". The metric name is excluded. */
-static void labels_of_absence(struct evaluation *evaluation, const struct logql_expr *expr,
-                              struct bytes labels, struct bytes other)
+static void derive_absent_labels(struct metric_evaluation *evaluation,
+                                 const struct logql_expr *expr, struct bytes labels,
+                                 struct bytes other)
 {
     (void)labels;
     (void)other;
@@ -171,19 +181,20 @@ static void labels_of_absence(struct evaluation *evaluation, const struct logql_
             count += bytes_eq(each->name, m->name);
         }
         if (count == 1 && m->op == LOGQL_EQ && !bytes_eq(m->name, LABEL_METRIC)) {
-            logql_eval_add_label(evaluation, m->name, m->value);
+            metric_eval_add_label(evaluation, m->name, m->value);
         }
     }
 }
 
-void logql_eval_absent(struct evaluation *evaluation, const struct logql_expr *expr, size_t base)
+void metric_eval_absent(struct metric_evaluation *evaluation, const struct logql_expr *expr,
+                        size_t base)
 {
     bool is_absent = evaluation->top == base;
     evaluation->top = base;
     if (is_absent) {
-        logql_eval_push(
-            evaluation,
-            logql_eval_derive(evaluation, labels_of_absence, expr, &evaluation->no_labels, NULL),
-            1);
+        metric_eval_push(evaluation,
+                         metric_eval_derive_labels(evaluation, derive_absent_labels, expr,
+                                                   &evaluation->no_labels, NULL),
+                         1);
     }
 }

@@ -20,17 +20,17 @@ enum {
     POINT_BYTES_MAX = 18
 };
 
-static void follow_trend(struct trend *trend, uint64_t miss)
+static void update_predictor(struct linear_predictor *predictor, uint64_t deviation)
 {
-    trend->stride += miss;
-    trend->last += trend->stride;
+    predictor->stride += deviation;
+    predictor->last += predictor->stride;
 }
 
-static void pack_whole(struct writer *to, struct trend *trend, int64_t number)
+static void pack_integer(struct writer *to, struct linear_predictor *predictor, int64_t number)
 {
-    uint64_t miss = (uint64_t)number - trend->last - trend->stride;
-    write_varint(to, 2 * zigzag_of(miss));
-    follow_trend(trend, miss);
+    uint64_t deviation = (uint64_t)number - predictor->last - predictor->stride;
+    write_varint(to, 2 * zigzag_of(deviation));
+    update_predictor(predictor, deviation);
 }
 
 static void pack_raw(struct writer *to, const void *bits)
@@ -41,40 +41,40 @@ static void pack_raw(struct writer *to, const void *bits)
 
 /* Decodes one number. For an integer, stores it in `predictor->last` and returns true. Otherwise
  * writes the 8 raw bytes to `raw` and returns false. */
-static bool unpack_number(struct reader *from, struct trend *trend, void *raw)
+static bool unpack_number(struct reader *from, struct linear_predictor *predictor, void *raw)
 {
     uint64_t head = read_varint(from);
     if (head == NUMBER_IS_RAW) {
         put_u64(raw, read_u64(from));
         return false;
     }
-    follow_trend(trend, zigzag_undo(head / 2));
+    update_predictor(predictor, zigzag_undo(head / 2));
     return true;
 }
 
-size_t logql_eval_pack_growth(const struct point_pack *pack)
+size_t metric_eval_pack_growth(const struct compressed_points *pack)
 {
     const struct buf *bytes = &pack->bytes;
     return bytes->cap - bytes->len < POINT_BYTES_MAX ? bytes->cap / 16 + POINT_BYTES_MAX : 0;
 }
 
-void logql_eval_pack(struct evaluation *evaluation, struct point_pack *pack,
-                     struct logql_eval_point point)
+void metric_eval_pack_point(struct metric_evaluation *evaluation, struct compressed_points *pack,
+                            struct metric_eval_point point)
 {
     size_t cap = pack->bytes.cap;
     /* limit the growth; by default the buffer would double */
-    pack->bytes.max = cap + logql_eval_pack_growth(pack);
+    pack->bytes.max = cap + metric_eval_pack_growth(pack);
     CHECK_OK(buf_reserve(&pack->bytes, POINT_BYTES_MAX));
     evaluation->arrays_bytes += pack->bytes.cap - cap;
     struct writer to = writer_of(&pack->bytes);
     if (point.time % NS_OF_MS == 0) {
-        pack_whole(&to, &pack->time, point.time / NS_OF_MS);
+        pack_integer(&to, &pack->time, point.time / NS_OF_MS);
     } else {
         pack_raw(&to, &point.time);
     }
     if (fabs(point.value) < 0x1p53 &&
-        logql_eval_order((double)(int64_t)point.value, point.value) == 0) {
-        pack_whole(&to, &pack->value, (int64_t)point.value);
+        metric_eval_compare((double)(int64_t)point.value, point.value) == 0) {
+        pack_integer(&to, &pack->value, (int64_t)point.value);
     } else {
         pack_raw(&to, &point.value);
     }
@@ -82,17 +82,17 @@ void logql_eval_pack(struct evaluation *evaluation, struct point_pack *pack,
     pack->count++;
 }
 
-void logql_eval_pack_rewind(struct point_pack *pack)
+void metric_eval_pack_rewind(struct compressed_points *pack)
 {
-    pack->time = pack->value = (struct trend){0};
+    pack->time = pack->value = (struct linear_predictor){0};
     pack->read = 0;
 }
 
-struct logql_eval_point logql_eval_unpack(struct point_pack *pack)
+struct metric_eval_point metric_eval_unpack_point(struct compressed_points *pack)
 {
     CHECK(pack->count > 0);
     struct reader from = reader_of(bytes_from(buf_bytes(&pack->bytes), pack->read));
-    struct logql_eval_point point = {0};
+    struct metric_eval_point point = {0};
     if (unpack_number(&from, &pack->time, &point.time)) {
         point.time = (int64_t)pack->time.last * NS_OF_MS;
     }
@@ -102,7 +102,7 @@ struct logql_eval_point logql_eval_unpack(struct point_pack *pack)
     pack->read = pack->bytes.len - reader_left(&from);
     if (--pack->count == 0) {
         buf_clear(&pack->bytes);
-        logql_eval_pack_rewind(pack);
+        metric_eval_pack_rewind(pack);
     }
     return point;
 }

@@ -3,8 +3,8 @@
 #include "regex/regex_go.h"
 #include "text/text.h"
 
-enum err logql_eval_plan_relabel(struct evaluation *evaluation, const struct logql_expr *expr,
-                                 struct err_note *note)
+enum err metric_eval_plan_relabel(struct metric_evaluation *evaluation,
+                                  const struct logql_expr *expr, struct err_note *note)
 {
     struct bytes name = expr->texts->text;
     for (size_t len = 1; len > 0 && name.len > 0; name = bytes_from(name, len)) {
@@ -17,9 +17,9 @@ enum err logql_eval_plan_relabel(struct evaluation *evaluation, const struct log
     if (expr->kind != LOGQL_CALL || expr->call != LOGQL_CALL_LABEL_REPLACE) {
         return ERR_OK;
     }
-    if (evaluation->replace_count == LOGQL_EVAL_REPLACES_MAX) {
+    if (evaluation->replace_count == METRIC_EVAL_REPLACES_MAX) {
         return err_note_set(note, ERR_TOO_LARGE, "a query can use label_replace at most %d times",
-                            LOGQL_EVAL_REPLACES_MAX);
+                            METRIC_EVAL_REPLACES_MAX);
     }
     size_t number = evaluation->replace_count++;
     evaluation->replaces[number].expr = expr;
@@ -33,8 +33,9 @@ enum err logql_eval_plan_relabel(struct evaluation *evaluation, const struct log
 
 /* Writes the new label value for a label_replace call. Returns false if the regular expression does
  * not match the source label. */
-static bool write_replaced(struct evaluation *evaluation, const struct logql_expr *expr,
-                           struct bytes labels, struct writer *to)
+static bool write_replaced_label(struct metric_evaluation *evaluation,
+                                 const struct logql_expr *expr, struct bytes labels,
+                                 struct writer *to)
 {
     size_t number = 0;
     while (evaluation->replaces[number].expr != expr) {
@@ -45,9 +46,9 @@ static bool write_replaced(struct evaluation *evaluation, const struct logql_exp
     struct bytes source = labels_get(labels, replacement->next->text);
     bool fits = false;
     if (regex_go_first(regex, source, &fits, NULL) != ERR_OK) {
-        logql_eval_refuse(evaluation,
-                          "the regular expression of label_replace is too expensive; simplify it",
-                          &(struct label_set){.labels = labels});
+        metric_eval_fail(evaluation,
+                         "the regular expression of label_replace is too expensive; simplify it",
+                         &(struct interned_labels){.labels = labels});
     }
     for (struct bytes rest = replacement->text; fits && rest.len > 0;) {
         write_raw(to, regex_go_expand(regex, &rest));
@@ -55,8 +56,9 @@ static bool write_replaced(struct evaluation *evaluation, const struct logql_exp
     return fits;
 }
 
-static void labels_with_one_set(struct evaluation *evaluation, const struct logql_expr *expr,
-                                struct bytes labels, struct bytes other)
+static void derive_relabeled_labels(struct metric_evaluation *evaluation,
+                                    const struct logql_expr *expr, struct bytes labels,
+                                    struct bytes other)
 {
     (void)other;
     struct writer to = writer_of(&evaluation->value);
@@ -68,22 +70,22 @@ static void labels_with_one_set(struct evaluation *evaluation, const struct logq
             write_raw(&to, name->next != NULL ? separator->text : BYTES_LITERAL(""));
         }
     } else {
-        is_set = write_replaced(evaluation, expr, labels, &to);
+        is_set = write_replaced_label(evaluation, expr, labels, &to);
     }
-    logql_eval_check_labels(evaluation, to.err);
-    logql_eval_add_label(evaluation, expr->texts->text, buf_bytes(&evaluation->value));
+    metric_eval_check_labels(evaluation, to.err);
+    metric_eval_add_label(evaluation, expr->texts->text, buf_bytes(&evaluation->value));
     for (struct label label; labels_next(&labels, &label);) {
         if (!is_set || !bytes_eq(label.name, expr->texts->text)) {
-            logql_eval_add_label(evaluation, label.name, label.value);
+            metric_eval_add_label(evaluation, label.name, label.value);
         }
     }
 }
 
-void logql_eval_relabel(struct evaluation *evaluation, const struct logql_expr *expr,
-                        struct vector vector)
+void metric_eval_relabel(struct metric_evaluation *evaluation, const struct logql_expr *expr,
+                         struct instant_vector vector)
 {
     for (size_t i = 0; i < vector.count; i++) {
-        vector.at[i].set =
-            logql_eval_derive(evaluation, labels_with_one_set, expr, vector.at[i].set, NULL);
+        vector.at[i].set = metric_eval_derive_labels(evaluation, derive_relabeled_labels, expr,
+                                                     vector.at[i].set, NULL);
     }
 }

@@ -9,12 +9,12 @@
 
 enum {
     /* extra bytes for a new label set and series: allocation rounding and hash maps */
-    TRACK_OVERHEAD = 128
+    SERIES_OVERHEAD = 128
 };
 
 /* Merges the count, mean and sum of squared deviations of `other` into `to`. Source: Chan, Golub
  * and LeVeque, "Updating formulae and a pairwise algorithm", 1979. */
-static void merge_spreads(struct track_piece *to, const struct track_piece *other)
+static void merge_variances(struct series_element *to, const struct series_element *other)
 {
     double count = to->count + other->count;
     double distance = other->mean - to->mean;
@@ -23,138 +23,139 @@ static void merge_spreads(struct track_piece *to, const struct track_piece *othe
     to->count = count;
 }
 
-void logql_eval_merge(enum logql_eval_needs needs, struct track_piece *to,
-                      const struct track_piece *other)
+void metric_eval_merge_elements(enum metric_eval_statistic needs, struct series_element *to,
+                                const struct series_element *other)
 {
     switch (needs) {
-    case LOGQL_EVAL_COUNT:
-    case LOGQL_EVAL_SUM:
-    case LOGQL_EVAL_POINTS:
-        if (needs != LOGQL_EVAL_POINTS) {
+    case METRIC_EVAL_COUNT:
+    case METRIC_EVAL_SUM:
+    case METRIC_EVAL_POINTS:
+        if (needs != METRIC_EVAL_POINTS) {
             to->count += other->count;
         }
-        exact_add(&to->total, other->total.sum);
+        compensated_add(&to->total, other->total.sum);
         to->total.rest += other->total.rest;
         break;
-    case LOGQL_EVAL_SPREAD:
-        merge_spreads(to, other);
+    case METRIC_EVAL_VARIANCE:
+        merge_variances(to, other);
         break;
-    case LOGQL_EVAL_MIN:
-        to->value = logql_eval_min(to->value, other->value);
+    case METRIC_EVAL_MIN:
+        to->value = metric_eval_min(to->value, other->value);
         break;
-    case LOGQL_EVAL_MAX:
-        to->value = logql_eval_max(to->value, other->value);
+    case METRIC_EVAL_MAX:
+        to->value = metric_eval_max(to->value, other->value);
         break;
-    case LOGQL_EVAL_FIRST:
-    case LOGQL_EVAL_LAST:
-        if ((logql_eval_order_points(other->time, other->value, to->time, to->value) < 0) ==
-            (needs == LOGQL_EVAL_FIRST)) {
+    case METRIC_EVAL_FIRST:
+    case METRIC_EVAL_LAST:
+        if ((metric_eval_compare_points(other->time, other->value, to->time, to->value) < 0) ==
+            (needs == METRIC_EVAL_FIRST)) {
             to->time = other->time;
             to->value = other->value;
         }
         break;
-    case LOGQL_EVAL_VALUES:
+    case METRIC_EVAL_VALUES:
         to->weight += other->weight;
         break;
     }
 }
 
-static int by_key_of_piece(const void *a, const void *b)
+static int compare_elements_by_key(const void *a, const void *b)
 {
-    const struct track_piece *one = a;
-    const struct track_piece *other = b;
-    return logql_eval_order_points(one->key, one->value, other->key, other->value);
+    const struct series_element *one = a;
+    const struct series_element *other = b;
+    return metric_eval_compare_points(one->key, one->value, other->key, other->value);
 }
 
 /* Merges `other` into `to` and returns true, or returns false if the elements must stay separate.
  * Only elements with the same key are merged. Points with the same timestamp are merged for a
  * metric, which has one sample per timestamp, but not for log lines. */
-static bool absorb_piece(const struct leaf_tracks *leaf, struct track_piece *to,
-                         const struct track_piece *other)
+static bool try_merge_element(const struct series_table *leaf, struct series_element *to,
+                              const struct series_element *other)
 {
-    enum logql_eval_needs needs = leaf->leaf.needs;
+    enum metric_eval_statistic needs = leaf->leaf.needs;
     if (to->key != other->key ||
-        (needs == LOGQL_EVAL_VALUES && logql_eval_order(to->value, other->value) != 0) ||
-        (needs == LOGQL_EVAL_POINTS && leaf->expr->dialect == LOGQL_OF_LINES)) {
+        (needs == METRIC_EVAL_VALUES && metric_eval_compare(to->value, other->value) != 0) ||
+        (needs == METRIC_EVAL_POINTS && leaf->expr->dialect == LOGQL_OF_LINES)) {
         return false;
     }
-    if (needs == LOGQL_EVAL_POINTS) {
-        to->value = logql_eval_max(to->value, other->value);
+    if (needs == METRIC_EVAL_POINTS) {
+        to->value = metric_eval_max(to->value, other->value);
     } else {
-        logql_eval_merge(needs, to, other);
+        metric_eval_merge_elements(needs, to, other);
     }
     return true;
 }
 
-void logql_eval_tidy(const struct leaf_tracks *leaf, struct track *track)
+void metric_eval_compact_series(const struct series_table *leaf, struct leaf_series *series)
 {
-    struct track_piece *pieces = track->pieces;
+    struct series_element *elements = series->elements;
     uint32_t sorted = 1;
-    while (sorted < track->count && by_key_of_piece(&pieces[sorted - 1], &pieces[sorted]) <= 0) {
+    while (sorted < series->count &&
+           compare_elements_by_key(&elements[sorted - 1], &elements[sorted]) <= 0) {
         sorted++;
     }
-    if (sorted < track->count) {
-        qsort(pieces, track->count, sizeof(*pieces), by_key_of_piece);
+    if (sorted < series->count) {
+        qsort(elements, series->count, sizeof(*elements), compare_elements_by_key);
     }
     uint32_t kept = 0;
-    for (uint32_t i = 0; i < track->count; i++) {
-        if (kept == 0 || !absorb_piece(leaf, &pieces[kept - 1], &pieces[i])) {
-            pieces[kept++] = pieces[i];
+    for (uint32_t i = 0; i < series->count; i++) {
+        if (kept == 0 || !try_merge_element(leaf, &elements[kept - 1], &elements[i])) {
+            elements[kept++] = elements[i];
         }
     }
-    track->count = kept;
+    series->count = kept;
 }
 
 /* Converts a cell to an element. Returns false if the slice or the cell is not valid for this
  * leaf. */
-static bool piece_of_cell(const struct logql_eval_leaf *leaf, int64_t slice,
-                          const struct cell *cell, struct track_piece *ret_piece)
+static bool element_from_cell(const struct metric_eval_leaf *leaf, int64_t slice,
+                              const struct aggregate_cell *cell, struct series_element *ret_element)
 {
-    struct track_piece piece = {.key = slice, .count = (double)cell->count};
-    switch ((enum logql_eval_needs)leaf->needs) {
-    case LOGQL_EVAL_COUNT:
-        piece.total.sum = piece.count;
+    struct series_element element = {.key = slice, .count = (double)cell->count};
+    switch ((enum metric_eval_statistic)leaf->needs) {
+    case METRIC_EVAL_COUNT:
+        element.total.sum = element.count;
         break;
-    case LOGQL_EVAL_SUM:
-        piece.total = (struct exact_sum){cell->sum, cell->rest};
+    case METRIC_EVAL_SUM:
+        element.total = (struct compensated_sum){cell->sum, cell->rest};
         break;
-    case LOGQL_EVAL_SPREAD:
-        piece.mean = logql_eval_cell_mean(cell);
-        piece.squares = cell->squares;
+    case METRIC_EVAL_VARIANCE:
+        element.mean = metric_eval_cell_mean(cell);
+        element.squares = cell->squares;
         break;
-    case LOGQL_EVAL_MIN:
-        piece.value = cell->min;
+    case METRIC_EVAL_MIN:
+        element.value = cell->min;
         break;
-    case LOGQL_EVAL_MAX:
-        piece.value = cell->max;
+    case METRIC_EVAL_MAX:
+        element.value = cell->max;
         break;
-    case LOGQL_EVAL_FIRST:
-        piece.value = cell->first;
-        piece.time = cell->first_time;
+    case METRIC_EVAL_FIRST:
+        element.value = cell->first;
+        element.time = cell->first_time;
         break;
-    case LOGQL_EVAL_LAST:
-        piece.value = cell->last;
-        piece.time = cell->last_time;
+    case METRIC_EVAL_LAST:
+        element.value = cell->last;
+        element.time = cell->last_time;
         break;
-    case LOGQL_EVAL_VALUES:
-        piece.key = logql_eval_slice_of(leaf, cell->last_time);
-        piece.value = cell->last;
-        piece.weight = 1;
+    case METRIC_EVAL_VALUES:
+        element.key = metric_eval_time_slice(leaf, cell->last_time);
+        element.value = cell->last;
+        element.weight = 1;
         break;
-    case LOGQL_EVAL_POINTS:
-        piece.key = cell->last_time;
-        piece.value = cell->last;
+    case METRIC_EVAL_POINTS:
+        element.key = cell->last_time;
+        element.value = cell->last;
         break;
     }
-    *ret_piece = piece;
-    if (leaf->needs >= LOGQL_EVAL_VALUES) {
-        return slice == LOGQL_EVAL_ALONE && cell->count == 1 &&
-               logql_eval_slice_of(leaf, cell->last_time) >= 0;
+    *ret_element = element;
+    if (leaf->needs >= METRIC_EVAL_VALUES) {
+        return slice == METRIC_EVAL_OWN_CELL && cell->count == 1 &&
+               metric_eval_time_slice(leaf, cell->last_time) >= 0;
     }
     return slice > 0 && slice < 2 * leaf->steps && cell->count > 0;
 }
 
-static bool is_set_of_labels(struct bytes labels)
+static bool is_valid_label_set(struct bytes labels)
 {
     struct label label;
     struct bytes before = {NULL, 0};
@@ -169,117 +170,124 @@ static bool is_set_of_labels(struct bytes labels)
 
 /* The leaves may use half of the memory. The results of subqueries, which are added once the stack
  * exists, may use another quarter. */
-static bool may_put_bytes(const struct evaluation *evaluation, size_t bytes)
+static bool fits_input_budget(const struct metric_evaluation *evaluation, size_t bytes)
 {
     const size_t quarters = evaluation->stack == NULL ? 2 : 3;
-    return logql_eval_memory(evaluation) + bytes <= evaluation->memory_max / 4 * quarters;
+    return metric_eval_memory(evaluation) + bytes <= evaluation->memory_max / 4 * quarters;
 }
 
-static bool is_track_of(const struct map_node *node, const void *set)
+static bool series_has_label_set(const struct map_node *node, const void *set)
 {
-    return CONTAINER_OF_CONST(node, struct track, node)->set == set;
+    return CONTAINER_OF_CONST(node, struct leaf_series, node)->set == set;
 }
 
-void logql_eval_set_room(struct evaluation *evaluation, struct track *track, size_t room)
+void metric_eval_resize_series(struct metric_evaluation *evaluation, struct leaf_series *series,
+                               size_t capacity)
 {
-    const size_t size = sizeof(*track->pieces);
-    track->pieces = logql_eval_resize(evaluation, track->pieces, track->room * size, room * size);
-    track->room = (uint32_t)room;
+    const size_t size = sizeof(*series->elements);
+    series->elements =
+        metric_eval_resize(evaluation, series->elements, series->capacity * size, capacity * size);
+    series->capacity = (uint32_t)capacity;
 }
 
 /* Finds or creates the leaf's data for the series `labels`. A new series has capacity for one
  * element. */
-static enum err find_track(struct evaluation *evaluation, struct leaf_tracks *leaf,
-                           struct bytes labels, struct track **ret_track)
+static enum err find_or_add_series(struct metric_evaluation *evaluation, struct series_table *leaf,
+                                   struct bytes labels, struct leaf_series **ret_series)
 {
-    struct label_set *set = logql_eval_find_set(evaluation, labels);
+    struct interned_labels *set = metric_eval_find_labels(evaluation, labels);
     struct map_node *node =
-        set != NULL ? map_find(&leaf->by_set, set->node.hash, is_track_of, set) : NULL;
+        set != NULL ? map_find(&leaf->by_set, set->node.hash, series_has_label_set, set) : NULL;
     if (node != NULL) {
-        *ret_track = CONTAINER_OF(node, struct track, node);
+        *ret_series = CONTAINER_OF(node, struct leaf_series, node);
         return ERR_OK;
     }
-    if (!is_set_of_labels(labels)) {
+    if (!is_valid_label_set(labels)) {
         return ERR_BAD_INPUT;
     }
-    size_t pack_bytes = leaf->leaf.needs == LOGQL_EVAL_POINTS ? sizeof(struct point_pack) : 0;
-    if (!may_put_bytes(evaluation, sizeof(*set) + labels.len + sizeof(struct track) + pack_bytes +
-                                       TRACK_OVERHEAD)) {
+    size_t pack_bytes =
+        leaf->leaf.needs == METRIC_EVAL_POINTS ? sizeof(struct compressed_points) : 0;
+    if (!fits_input_budget(evaluation, sizeof(*set) + labels.len + sizeof(struct leaf_series) +
+                                           pack_bytes + SERIES_OVERHEAD)) {
         return ERR_FULL;
     }
-    struct track *track = logql_eval_alloc(evaluation, sizeof(*track));
-    CHECK(track != NULL);
-    track->set = set != NULL ? set : logql_eval_add_set(evaluation, labels);
-    track->pack = pack_bytes > 0 ? logql_eval_alloc(evaluation, pack_bytes) : NULL;
-    logql_eval_set_room(evaluation, track, 1);
-    map_insert(&leaf->by_set, &track->node, track->set->node.hash);
-    *ret_track = track;
+    struct leaf_series *series = metric_eval_alloc(evaluation, sizeof(*series));
+    CHECK(series != NULL);
+    series->set = set != NULL ? set : metric_eval_intern_labels(evaluation, labels);
+    series->pack = pack_bytes > 0 ? metric_eval_alloc(evaluation, pack_bytes) : NULL;
+    metric_eval_resize_series(evaluation, series, 1);
+    map_insert(&leaf->by_set, &series->node, series->set->node.hash);
+    *ret_series = series;
     return ERR_OK;
 }
 
 /* Makes space for another element by merging elements or growing the array. Returns false if the
  * memory limit does not allow it. */
-static bool make_room_for_piece(struct evaluation *evaluation, const struct leaf_tracks *leaf,
-                                struct track *track)
+static bool reserve_element(struct metric_evaluation *evaluation, const struct series_table *leaf,
+                            struct leaf_series *series)
 {
-    const size_t size = sizeof(*track->pieces);
-    logql_eval_tidy(leaf, track);
-    size_t room = (size_t)track->count + track->count / 2 + 1;
-    if (track->count < track->room - track->room / 4) {
+    const size_t size = sizeof(*series->elements);
+    metric_eval_compact_series(leaf, series);
+    size_t capacity = (size_t)series->count + series->count / 2 + 1;
+    if (series->count < series->capacity - series->capacity / 4) {
         return true;
     }
-    if (room > INT32_MAX || !may_put_bytes(evaluation, (room - track->room) * size)) {
+    if (capacity > INT32_MAX ||
+        !fits_input_budget(evaluation, (capacity - series->capacity) * size)) {
         return false;
     }
-    logql_eval_set_room(evaluation, track, room);
+    metric_eval_resize_series(evaluation, series, capacity);
     return true;
 }
 
 /* Appends a point to the pack. Also checks that the whole series would fit in memory uncompressed,
  * because it must be unpacked for sorting. */
-static enum err put_point(struct evaluation *evaluation, struct point_pack *pack,
-                          const struct track_piece *piece)
+static enum err put_point(struct metric_evaluation *evaluation, struct compressed_points *pack,
+                          const struct series_element *element)
 {
-    if (!may_put_bytes(evaluation, logql_eval_pack_growth(pack) + pack->count * sizeof(*piece))) {
+    if (!fits_input_budget(evaluation,
+                           metric_eval_pack_growth(pack) + pack->count * sizeof(*element))) {
         return ERR_FULL;
     }
-    logql_eval_pack(evaluation, pack, (struct logql_eval_point){piece->key, piece->value});
+    metric_eval_pack_point(evaluation, pack,
+                           (struct metric_eval_point){element->key, element->value});
     return ERR_OK;
 }
 
-enum err logql_eval_put(struct evaluation *evaluation, size_t leaf, struct bytes series,
-                        int64_t slice, const struct cell *cell)
+enum err metric_eval_add_cell(struct metric_evaluation *evaluation, size_t leaf,
+                              struct bytes series, int64_t slice, const struct aggregate_cell *cell)
 {
     CHECK(evaluation->stack == NULL);
     return leaf < evaluation->leaf_count
-               ? logql_eval_put_into(evaluation, &evaluation->leaves[leaf], series, slice, cell)
+               ? metric_eval_add_cell_to(evaluation, &evaluation->leaves[leaf], series, slice, cell)
                : ERR_BAD_INPUT;
 }
 
-enum err logql_eval_put_into(struct evaluation *evaluation, struct leaf_tracks *tracks,
-                             struct bytes series, int64_t slice, const struct cell *cell)
+enum err metric_eval_add_cell_to(struct metric_evaluation *evaluation, struct series_table *table,
+                                 struct bytes series, int64_t slice,
+                                 const struct aggregate_cell *cell)
 {
-    struct track_piece piece;
-    if (!piece_of_cell(&tracks->leaf, slice, cell, &piece)) {
+    struct series_element element;
+    if (!element_from_cell(&table->leaf, slice, cell, &element)) {
         return ERR_BAD_INPUT;
     }
     if (evaluation->is_full) {
         return ERR_FULL;
     }
-    if (tracks->last_put == NULL || !bytes_eq(tracks->last_put->set->labels, series)) {
-        TRY(find_track(evaluation, tracks, series, &tracks->last_put));
+    if (table->last_put == NULL || !bytes_eq(table->last_put->set->labels, series)) {
+        TRY(find_or_add_series(evaluation, table, series, &table->last_put));
     }
-    struct track *track = tracks->last_put;
-    if (track->pack != NULL) {
-        return put_point(evaluation, track->pack, &piece);
+    struct leaf_series *data = table->last_put;
+    if (data->pack != NULL) {
+        return put_point(evaluation, data->pack, &element);
     }
-    if (track->count > 0 && absorb_piece(tracks, &track->pieces[track->count - 1], &piece)) {
+    if (data->count > 0 && try_merge_element(table, &data->elements[data->count - 1], &element)) {
         return ERR_OK;
     }
-    if (track->count == track->room && !make_room_for_piece(evaluation, tracks, track)) {
+    if (data->count == data->capacity && !reserve_element(evaluation, table, data)) {
         evaluation->is_full = true;
         return ERR_FULL;
     }
-    track->pieces[track->count++] = piece;
+    data->elements[data->count++] = element;
     return ERR_OK;
 }

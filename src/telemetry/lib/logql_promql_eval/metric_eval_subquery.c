@@ -9,36 +9,36 @@
 /* The limit on steps times selected series, summed over all subqueries of a query. */
 #define SUBQUERY_WORK_MAX UINT64_C(50000000)
 
-enum err logql_eval_subquery_grid(const struct logql_eval_leaf *leaf, int64_t interval,
-                                  struct logql_eval_grid *ret_grid, struct err_note *note)
+enum err metric_eval_subquery_grid(const struct metric_eval_leaf *leaf, int64_t interval,
+                                   struct metric_eval_grid *ret_grid, struct err_note *note)
 {
     const int64_t rest = leaf->from % interval;
     const int64_t wait = rest <= 0 ? -rest : interval - rest;
     /* If no step is in range, one step is computed anyway, and its result is dropped. */
     if (wait > leaf->to - leaf->from) {
-        *ret_grid = (struct logql_eval_grid){leaf->to, leaf->to, interval};
+        *ret_grid = (struct metric_eval_grid){leaf->to, leaf->to, interval};
         return ERR_OK;
     }
-    *ret_grid = (struct logql_eval_grid){leaf->from + wait, leaf->to, interval};
-    if ((ret_grid->end - ret_grid->start) / interval >= LOGQL_EVAL_SUBQUERY_STEPS_MAX) {
+    *ret_grid = (struct metric_eval_grid){leaf->from + wait, leaf->to, interval};
+    if ((ret_grid->end - ret_grid->start) / interval >= METRIC_EVAL_SUBQUERY_STEPS_MAX) {
         return err_note_set(note, ERR_TOO_LARGE,
                             "a subquery can have at most %d steps: use a longer step after the "
                             "colon, or a shorter time range",
-                            LOGQL_EVAL_SUBQUERY_STEPS_MAX);
+                            METRIC_EVAL_SUBQUERY_STEPS_MAX);
     }
     return ERR_OK;
 }
 
-static void keep_step(struct evaluation *evaluation, struct leaf_tracks *tracks,
-                      struct vector vector)
+static void store_subquery_step(struct metric_evaluation *evaluation, struct series_table *table,
+                                struct instant_vector vector)
 {
-    const int64_t now = logql_eval_now(evaluation);
+    const int64_t now = metric_eval_step_time(evaluation);
     const int64_t slice =
-        now % tracks->expr->interval == 0 ? logql_eval_slice(&tracks->leaf, now) : -1;
+        now % table->expr->interval == 0 ? metric_eval_cell_slice(&table->leaf, now) : -1;
     for (size_t i = 0; slice != -1 && i < vector.count && evaluation->err == ERR_OK; i++) {
-        struct cell cell = {0};
-        cell_add(&cell, now, vector.at[i].value);
-        if (logql_eval_put_into(evaluation, tracks, vector.at[i].set->labels, slice, &cell) !=
+        struct aggregate_cell cell = {0};
+        cell_add_value(&cell, now, vector.at[i].value);
+        if (metric_eval_add_cell_to(evaluation, table, vector.at[i].set->labels, slice, &cell) !=
             ERR_OK) {
             evaluation->err = err_note_set(&evaluation->note, ERR_FULL,
                                            "a subquery produces too many values: aggregate inside "
@@ -47,7 +47,8 @@ static void keep_step(struct evaluation *evaluation, struct leaf_tracks *tracks,
     }
 }
 
-static uint64_t series_inside(const struct evaluation *evaluation, const struct subquery *subquery)
+static uint64_t count_subquery_series(const struct metric_evaluation *evaluation,
+                                      const struct subquery *subquery)
 {
     uint64_t count = 1;
     for (size_t i = subquery->first_leaf; i < subquery->end_leaf; i++) {
@@ -56,12 +57,13 @@ static uint64_t series_inside(const struct evaluation *evaluation, const struct 
     return count;
 }
 
-void logql_eval_subqueries(struct evaluation *evaluation)
+void metric_eval_subqueries(struct metric_evaluation *evaluation)
 {
     uint64_t work = 0;
     for (size_t i = 0; i < evaluation->subquery_count; i++) {
-        logql_eval_use_grid(evaluation, evaluation->subqueries[i].grid);
-        work += (uint64_t)evaluation->steps * series_inside(evaluation, &evaluation->subqueries[i]);
+        metric_eval_use_grid(evaluation, evaluation->subqueries[i].grid);
+        work += (uint64_t)evaluation->steps *
+                count_subquery_series(evaluation, &evaluation->subqueries[i]);
     }
     if (work > SUBQUERY_WORK_MAX && evaluation->err == ERR_OK) {
         evaluation->err = err_note_set(&evaluation->note, ERR_FULL,
@@ -69,13 +71,14 @@ void logql_eval_subqueries(struct evaluation *evaluation)
                                        "select fewer series, or use a longer step after the colon");
     }
     for (size_t i = 0; i < evaluation->subquery_count; i++) {
-        struct leaf_tracks *tracks = &evaluation->subqueries[i].tracks;
-        logql_eval_use_grid(evaluation, evaluation->subqueries[i].grid);
+        struct series_table *table = &evaluation->subqueries[i].table;
+        metric_eval_use_grid(evaluation, evaluation->subqueries[i].grid);
         for (; evaluation->step < evaluation->steps && evaluation->err == ERR_OK;
              evaluation->step++) {
-            keep_step(evaluation, tracks, logql_eval_result_of(evaluation, tracks->expr->input));
+            store_subquery_step(evaluation, table,
+                                metric_eval_step_result(evaluation, table->expr->input));
         }
-        logql_eval_prepare(evaluation, tracks);
+        metric_eval_prepare_leaf(evaluation, table);
     }
-    logql_eval_use_grid(evaluation, evaluation->whole_grid);
+    metric_eval_use_grid(evaluation, evaluation->whole_grid);
 }

@@ -153,7 +153,7 @@ int64_t loki_param_span(struct loki_params *params, const char *name, int64_t us
     return usual;
 }
 
-struct logql_eval_grid loki_param_range(struct loki_params *params, int64_t usual_since)
+struct metric_eval_grid loki_param_range(struct loki_params *params, int64_t usual_since)
 {
     int64_t since = loki_param_span(params, "since", usual_since);
     int64_t end = loki_param_time(params, "end", params->now);
@@ -162,10 +162,10 @@ struct logql_eval_grid loki_param_range(struct loki_params *params, int64_t usua
     if (end < start) {
         loki_params_fail(params, "end is before start");
     }
-    return (struct logql_eval_grid){.start = start, .end = end};
+    return (struct metric_eval_grid){.start = start, .end = end};
 }
 
-int64_t loki_param_step(struct loki_params *params, struct logql_eval_grid range)
+int64_t loki_param_step(struct loki_params *params, struct metric_eval_grid range)
 {
     const int64_t usual_s = (range.end - range.start) / LOKI_SECOND / STEPS_USUAL;
     const int64_t step = loki_param_span(params, "step", (usual_s > 0 ? usual_s : 1) * LOKI_SECOND);

@@ -334,7 +334,7 @@ void loki_query(const struct web_ask *ask)
                          "log queries are not supported as instant queries: use query_range");
     }
     query->instant = true;
-    query->search.grid = (struct logql_eval_grid){time, time, LOKI_SECOND};
+    query->search.grid = (struct metric_eval_grid){time, time, LOKI_SECOND};
     query_start(query, &params);
 }
 
@@ -356,13 +356,13 @@ static void read_query_lines(struct query *query, struct loki_params *params)
  * multiples of the step. For Prometheus, the steps begin at "start". */
 static void read_query_steps(struct query *query, struct loki_params *params)
 {
-    struct logql_eval_grid *grid = &query->search.grid;
+    struct metric_eval_grid *grid = &query->search.grid;
     grid->step = loki_param_step(params, *grid);
     if (grid->step > 0 && query->frontend->api == LOKI_API_LOKI &&
         !text_is_off(loki_param(params, "align"))) {
         grid->start -= grid->start % grid->step;
         grid->end += (grid->step - grid->end % grid->step) % grid->step;
-        if ((grid->end - grid->start) / grid->step == LOGQL_EVAL_STEPS_MAX + 1) {
+        if ((grid->end - grid->start) / grid->step == METRIC_EVAL_STEPS_MAX + 1) {
             /* Grafana requests the maximum number of steps that Loki allows, so drop the step added
              * by alignment. */
             grid->start += grid->step;

@@ -119,17 +119,17 @@ void loki_write_lines(struct json_out *out, const struct search_line *lines, siz
 
 /* ---- series ---------------------------------------------------------------------------------- */
 
-static void write_series_point(struct json_out *out, struct logql_eval_point point)
+static void write_series_point(struct json_out *out, struct metric_eval_point point)
 {
-    char digits[LOGQL_EVAL_NUMBER_MAX];
+    char digits[METRIC_EVAL_NUMBER_MAX];
     int64_t ms = point.time / (LOKI_SECOND / 1000);
     json_out_array(out);
     json_out_double(out, (double)ms / 1000);
-    json_out_bytes(out, logql_eval_number(point.value, digits));
+    json_out_bytes(out, metric_eval_format_number(point.value, digits));
     json_out_array_end(out);
 }
 
-static void write_one_series(struct json_out *out, const struct logql_eval_series *series,
+static void write_one_series(struct json_out *out, const struct metric_eval_series *series,
                              bool instant)
 {
     json_out_object(out);
@@ -148,7 +148,7 @@ static void write_one_series(struct json_out *out, const struct logql_eval_serie
     json_out_object_end(out);
 }
 
-void loki_write_series(struct json_out *out, const struct logql_eval_result *result, bool instant)
+void loki_write_series(struct json_out *out, const struct metric_eval_result *result, bool instant)
 {
     if (instant && result->is_scalar && result->count > 0) {
         json_out_field_str(out, "resultType", "scalar");

@@ -154,9 +154,9 @@ int64_t loki_param_time(struct loki_params *params, const char *name, int64_t us
 int64_t loki_param_span(struct loki_params *params, const char *name, int64_t usual);
 /* Returns the time range given by the parameters "start", "end" and "since". The result's `step` is
  * 0. */
-struct logql_eval_grid loki_param_range(struct loki_params *params, int64_t usual_since);
+struct metric_eval_grid loki_param_range(struct loki_params *params, int64_t usual_since);
 /* Returns the parameter "step" in ns. The default depends on the length of `range`. */
-int64_t loki_param_step(struct loki_params *params, struct logql_eval_grid range);
+int64_t loki_param_step(struct loki_params *params, struct metric_eval_grid range);
 /* Returns the NAME of a path that ends in NAME/values. For any other path, rejects the request and
  * returns an empty name. */
 struct bytes loki_name_of_values(const struct web_ask *ask);
@@ -173,7 +173,7 @@ void loki_write_set(struct json_out *out, struct bytes labels);
 void loki_write_lines(struct json_out *out, const struct search_line *lines, size_t count,
                       bool categories);
 /* Writes the JSON members "resultType" and "result" for the result of a metric query. */
-void loki_write_series(struct json_out *out, const struct logql_eval_result *result, bool instant);
+void loki_write_series(struct json_out *out, const struct metric_eval_result *result, bool instant);
 /* Writes the label sets of the result's streams as a JSON array. */
 void loki_write_streams(struct json_out *out, const struct search_result *result);
 /* Writes a JSON array of the values that the result's streams have for the label `name`. If `name`

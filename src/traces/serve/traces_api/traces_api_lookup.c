@@ -41,7 +41,7 @@ static void take_trace_rows(struct trace_reading *reading, const struct search_r
         trace_reading_take(reading, &(struct trace_row){.labels = result->tallies[i].key});
     }
     for (size_t i = 0; result->has_series && i < result->series.count; i++) {
-        const struct logql_eval_series *series = &result->series.series[i];
+        const struct metric_eval_series *series = &result->series.series[i];
         trace_reading_take(reading, &(struct trace_row){.labels = series->labels,
                                                         .value = series->points[0].value});
     }
@@ -97,8 +97,8 @@ static void search_for_reading(struct trace_run *run)
     struct search *search = &run->search;
     search->kind = query->kind == TRACE_QUERY_STREAMS ? SEARCH_STREAMS : SEARCH_QUERY;
     search->dialect = of_samples ? LOGQL_OF_SAMPLES : LOGQL_OF_LINES;
-    search->grid = of_samples ? (struct logql_eval_grid){query->end, query->end, LOKI_SECOND}
-                              : (struct logql_eval_grid){query->start, query->end, 0};
+    search->grid = of_samples ? (struct metric_eval_grid){query->end, query->end, LOKI_SECOND}
+                              : (struct metric_eval_grid){query->start, query->end, 0};
     search->limit = query->limit;
     search->backward = query->backward;
     /* Each query gets a second at least, so that a slow one does not empty the later ones. */

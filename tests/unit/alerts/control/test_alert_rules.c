@@ -96,13 +96,13 @@ static const struct rule RULE = {.name = "r", .for_ms = FOR_MS, .query = {(const
 /* A look that finds a series {s="X"} for each letter. */
 static bool see(struct alerts *alerts, const char *letters, clk_ms after_ms)
 {
-    static const struct logql_eval_point point = {0, 7};
+    static const struct metric_eval_point point = {0, 7};
     uint8_t labels[128][4];
-    struct logql_eval_series series[128];
-    struct logql_eval_result found = {.series = series, .count = strlen(letters)};
+    struct metric_eval_series series[128];
+    struct metric_eval_result found = {.series = series, .count = strlen(letters)};
     for (size_t i = 0; i < found.count; i++) {
         memcpy(labels[i], (uint8_t[]){1, 's', 1, (uint8_t)letters[i]}, 4);
-        series[i] = (struct logql_eval_series){bytes_of(labels[i], 4), &point, 1};
+        series[i] = (struct metric_eval_series){bytes_of(labels[i], 4), &point, 1};
     }
     return alerts_see(alerts, &found, &RULE, NOON + after_ms);
 }

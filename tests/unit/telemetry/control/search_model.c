@@ -173,7 +173,7 @@ static void expect_lines(const struct model *model, enum model_query query,
 }
 
 static void expect_series(const struct model *model, enum model_query query,
-                          const struct logql_eval_grid *grid, char app, struct buf *text)
+                          const struct metric_eval_grid *grid, char app, struct buf *text)
 {
     static struct model_line lines[ALL_LINES_MAX];
     for (int64_t at = grid->start; at <= grid->end; at += grid->step) {
@@ -223,7 +223,7 @@ char *model_shown(const struct model *model, const struct search_result *result)
                             line->text.len < 32 ? (int)line->text.len : 32, line->text.data);
     }
     for (size_t i = 0; result->has_series && i < result->series.count; i++) {
-        const struct logql_eval_series *series = &result->series.series[i];
+        const struct metric_eval_series *series = &result->series.series[i];
         for (size_t j = 0; j < series->count; j++) {
             to.err = buf_printf(&text, "%.*s %d %g\n", BYTES_PRINT(app_of(series->labels)),
                                 (int)((series->points[j].time - model->zero) / SECOND),

@@ -439,7 +439,7 @@ static void a_kept_result_stays_and_a_wrong_query_says_why(void **state)
 {
     (void)state;
     struct asking asking = asking_of(0, "vector(1)+vector(1)", 0);
-    asking.question.grid = (struct logql_eval_grid){model.zero, model.zero, SECOND};
+    asking.question.grid = (struct metric_eval_grid){model.zero, model.zero, SECOND};
     asking.search.keeps = true;
     ask(&asking);
     struct asking wrong = asking_of(0, "{app=", 1);
@@ -497,7 +497,7 @@ static void ask_behind_long_ones(size_t count, bool is_urgent)
         test_on_edge(cluster.nodes[0], do_start, &all[i]);
     }
     struct asking brief = asking_of(0, "vector(1)", 0);
-    brief.question.grid = (struct logql_eval_grid){model.zero, model.zero, SECOND};
+    brief.question.grid = (struct metric_eval_grid){model.zero, model.zero, SECOND};
     brief.search.is_urgent = is_urgent;
     ask(&brief);
     assert_true(brief.err == ERR_OK && brief.shown != NULL);

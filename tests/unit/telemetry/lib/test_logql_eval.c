@@ -241,7 +241,7 @@ static void samples_give_what_promql_says(void **state)
     load("h{le='+Inf'}", "8");
     struct logql_rig rig = {.dialect = LOGQL_OF_SAMPLES, .grid = {45 * SECOND, 45 * SECOND, 0}};
     check(of_samples, COUNT(of_samples), rig);
-    rig.grid = (struct logql_eval_grid){0, SECOND, SECOND};
+    rig.grid = (struct metric_eval_grid){0, SECOND, SECOND};
     check(&(struct row){"c[1m]", "!or an instant query"}, 1, rig);
 }
 
@@ -444,8 +444,8 @@ static void windows_slide_to_what_plain_loops_find(void **state)
             }
         }
         struct logql_rig rig = {.dialect = LOGQL_OF_SAMPLES, .is_backward = round % 2 == 1};
-        rig.grid = (struct logql_eval_grid){(int64_t)(rnd_u64(&rnd) % 50) * SECOND, 99 * SECOND,
-                                            (int64_t)(1 + rnd_u64(&rnd) % 12) * SECOND};
+        rig.grid = (struct metric_eval_grid){(int64_t)(rnd_u64(&rnd) % 50) * SECOND, 99 * SECOND,
+                                             (int64_t)(1 + rnd_u64(&rnd) % 12) * SECOND};
         int range = (int)(1 + rnd_u64(&rnd) % (round % 3 == 0 ? 120 : 15));
         for (size_t window = 0; window < COUNT(windows); window++) {
             check_window(window, values, rig, range);
@@ -455,29 +455,29 @@ static void windows_slide_to_what_plain_loops_find(void **state)
 
 /* ---- the plan, and limits -------------------------------------------------------------------- */
 
-static enum err plan(const char *query, struct logql_eval_grid grid,
-                     struct evaluation **ret_evaluation)
+static enum err plan(const char *query, struct metric_eval_grid grid,
+                     struct metric_evaluation **ret_evaluation)
 {
     struct logql_query tree;
     assert_int_equal(logql_parse(bytes_of_str(query), LOGQL_OF_LINES, &arena, &tree, NULL), ERR_OK);
-    return logql_eval_new(tree.expr, grid, MEMORY, (struct hash_seed){0}, ret_evaluation, NULL);
+    return metric_eval_new(tree.expr, grid, MEMORY, (struct hash_seed){0}, ret_evaluation, NULL);
 }
 
-static struct evaluation *planned(const char *query)
+static struct metric_evaluation *planned(const char *query)
 {
-    struct evaluation *evaluation = NULL;
-    assert_int_equal(plan(query, (struct logql_eval_grid){0, 999 * SECOND, SECOND}, &evaluation),
+    struct metric_evaluation *evaluation = NULL;
+    assert_int_equal(plan(query, (struct metric_eval_grid){0, 999 * SECOND, SECOND}, &evaluation),
                      ERR_OK);
     return evaluation;
 }
 
-static enum err finish(struct evaluation *evaluation, bool is_canceled)
+static enum err finish(struct metric_evaluation *evaluation, bool is_canceled)
 {
     struct progress progress = {.canceled = is_canceled};
-    struct logql_eval_result result;
-    enum err err = logql_eval_finish(evaluation, &progress, &result, NULL);
-    assert_true(logql_eval_memory(evaluation) <= MEMORY + 1024);
-    logql_eval_free(evaluation);
+    struct metric_eval_result result;
+    enum err err = metric_eval_finish(evaluation, &progress, &result, NULL);
+    assert_true(metric_eval_memory(evaluation) <= MEMORY + 1024);
+    metric_eval_free(evaluation);
     return err;
 }
 
@@ -499,50 +499,50 @@ static void a_grouping_goes_down_only_where_that_is_exact(void **state)
 
     (void)state;
     for (size_t i = 0; i < COUNT(rows); i++) {
-        struct evaluation *evaluation = planned(rows[i].query);
-        assert_int_equal(logql_eval_leaf(evaluation, 0)->grouping != NULL, rows[i].is_pushed);
-        assert_null(logql_eval_leaf(evaluation, 1));
-        logql_eval_free(evaluation);
+        struct metric_evaluation *evaluation = planned(rows[i].query);
+        assert_int_equal(metric_eval_leaf(evaluation, 0)->grouping != NULL, rows[i].is_pushed);
+        assert_null(metric_eval_leaf(evaluation, 1));
+        metric_eval_free(evaluation);
     }
 }
 
 static void grids_and_leaves_have_limits(void **state)
 {
     (void)state;
-    struct evaluation *none = NULL;
-    assert_int_equal(plan("1", (struct logql_eval_grid){1, 0, 1}, &none), ERR_BAD_INPUT);
-    assert_int_equal(plan("1", (struct logql_eval_grid){0, 1, 0}, &none), ERR_BAD_INPUT);
-    assert_int_equal(plan("1", (struct logql_eval_grid){INT64_MIN, INT64_MAX, 1}, &none),
+    struct metric_evaluation *none = NULL;
+    assert_int_equal(plan("1", (struct metric_eval_grid){1, 0, 1}, &none), ERR_BAD_INPUT);
+    assert_int_equal(plan("1", (struct metric_eval_grid){0, 1, 0}, &none), ERR_BAD_INPUT);
+    assert_int_equal(plan("1", (struct metric_eval_grid){INT64_MIN, INT64_MAX, 1}, &none),
                      ERR_BAD_INPUT);
-    assert_int_equal(plan("1", (struct logql_eval_grid){0, LOGQL_EVAL_STEPS_MAX + 1, 1}, &none),
+    assert_int_equal(plan("1", (struct metric_eval_grid){0, METRIC_EVAL_STEPS_MAX + 1, 1}, &none),
                      ERR_TOO_LARGE);
-    for (size_t i = 0; i <= LOGQL_EVAL_LEAVES_MAX; i++) {
+    for (size_t i = 0; i <= METRIC_EVAL_LEAVES_MAX; i++) {
         assert_int_equal(buf_printf(&said, "rate(" A "[1m]) + "), ERR_OK);
     }
     assert_int_equal(buf_printf(&said, "1%c", 0), ERR_OK);
-    assert_int_equal(plan((const char *)said.data, (struct logql_eval_grid){0}, &none),
+    assert_int_equal(plan((const char *)said.data, (struct metric_eval_grid){0}, &none),
                      ERR_TOO_LARGE);
 }
 
 static void what_no_node_would_send_is_refused(void **state)
 {
     (void)state;
-    struct evaluation *evaluation = planned("rate(" A "[1s]) + rate_counter(" V "[1s])");
+    struct metric_evaluation *evaluation = planned("rate(" A "[1s]) + rate_counter(" V "[1s])");
     const struct bytes good = set_of("{a='b'}");
-    const struct cell one = {.count = 1};
-    assert_int_equal(logql_eval_put(evaluation, 0, good, 1999, &one), ERR_OK);
-    assert_int_equal(logql_eval_put(evaluation, 1, good, LOGQL_EVAL_ALONE, &one), ERR_OK);
+    const struct aggregate_cell one = {.count = 1};
+    assert_int_equal(metric_eval_add_cell(evaluation, 0, good, 1999, &one), ERR_OK);
+    assert_int_equal(metric_eval_add_cell(evaluation, 1, good, METRIC_EVAL_OWN_CELL, &one), ERR_OK);
 
     const enum err errs[] = {
-        logql_eval_put(evaluation, 2, good, 1, &one),
-        logql_eval_put(evaluation, 0, good, 2000, &one),
-        logql_eval_put(evaluation, 0, good, LOGQL_EVAL_ALONE, &one),
-        logql_eval_put(evaluation, 0, good, 1, &(struct cell){0}),
-        logql_eval_put(evaluation, 1, good, 1, &one),
-        logql_eval_put(evaluation, 1, good, LOGQL_EVAL_ALONE,
-                       &(struct cell){.count = 1, .last_time = INT64_MIN}),
-        logql_eval_put(evaluation, 0, bytes_of(good.data, good.len - 1), 1, &one),
-        logql_eval_put(evaluation, 0, BYTES_LITERAL("\1b\1x\1a\1x"), 1, &one),
+        metric_eval_add_cell(evaluation, 2, good, 1, &one),
+        metric_eval_add_cell(evaluation, 0, good, 2000, &one),
+        metric_eval_add_cell(evaluation, 0, good, METRIC_EVAL_OWN_CELL, &one),
+        metric_eval_add_cell(evaluation, 0, good, 1, &(struct aggregate_cell){0}),
+        metric_eval_add_cell(evaluation, 1, good, 1, &one),
+        metric_eval_add_cell(evaluation, 1, good, METRIC_EVAL_OWN_CELL,
+                             &(struct aggregate_cell){.count = 1, .last_time = INT64_MIN}),
+        metric_eval_add_cell(evaluation, 0, bytes_of(good.data, good.len - 1), 1, &one),
+        metric_eval_add_cell(evaluation, 0, BYTES_LITERAL("\1b\1x\1a\1x"), 1, &one),
     };
 
     for (size_t i = 0; i < COUNT(errs); i++) {
@@ -551,14 +551,15 @@ static void what_no_node_would_send_is_refused(void **state)
     assert_int_equal(finish(evaluation, true), ERR_CANCELED);
 }
 
-static enum err put_numbered(struct evaluation *evaluation, uint32_t series, int64_t time)
+static enum err put_numbered(struct metric_evaluation *evaluation, uint32_t series, int64_t time)
 {
     uint8_t labels[7] = {1, 'a', 4};
     put_u32(labels + 3, series);
-    struct cell cell = {0};
-    cell_add(&cell, time, 1);
-    return logql_eval_put(evaluation, 0, bytes_of(labels, sizeof(labels)),
-                          logql_eval_slice(logql_eval_leaf(evaluation, 0), time), &cell);
+    struct aggregate_cell cell = {0};
+    cell_add_value(&cell, time, 1);
+    return metric_eval_add_cell(evaluation, 0, bytes_of(labels, sizeof(labels)),
+                                metric_eval_cell_slice(metric_eval_leaf(evaluation, 0), time),
+                                &cell);
 }
 
 static void the_edges_of_windows_are_exact_to_a_nanosecond(void **state)
@@ -568,29 +569,29 @@ static void the_edges_of_windows_are_exact_to_a_nanosecond(void **state)
         const int64_t range = 1 + i / 7;
         char query[64];
         (void)snprintf(query, sizeof(query), "count_over_time(" A "[%dns])", (int)range);
-        struct evaluation *evaluation = NULL;
-        assert_int_equal(plan(query, (struct logql_eval_grid){10, 30, 1 + i % 7}, &evaluation),
+        struct metric_evaluation *evaluation = NULL;
+        assert_int_equal(plan(query, (struct metric_eval_grid){10, 30, 1 + i % 7}, &evaluation),
                          ERR_OK);
         for (int64_t time = 0; time < 40; time++) {
-            if (logql_eval_slice(logql_eval_leaf(evaluation, 0), time) != -1) {
+            if (metric_eval_cell_slice(metric_eval_leaf(evaluation, 0), time) != -1) {
                 assert_int_equal(put_numbered(evaluation, 0, time), ERR_OK);
             }
         }
-        struct logql_eval_result result;
-        assert_int_equal(logql_eval_finish(evaluation, &(struct progress){0}, &result, NULL),
+        struct metric_eval_result result;
+        assert_int_equal(metric_eval_finish(evaluation, &(struct progress){0}, &result, NULL),
                          ERR_OK);
         assert_int_equal(result.series->count, 20 / (1 + i % 7) + 1);
         for (size_t at = 0; at < result.series->count; at++) {
             assert_int_equal((int64_t)result.series->points[at].value, range);
         }
-        logql_eval_free(evaluation);
+        metric_eval_free(evaluation);
     }
 }
 
 static void memory_follows_slices_and_has_a_limit(void **state)
 {
     (void)state;
-    struct evaluation *evaluation = planned("quantile_over_time(0.5, " V "[1h])");
+    struct metric_evaluation *evaluation = planned("quantile_over_time(0.5, " V "[1h])");
     for (int64_t i = 0; i < 50000; i++) {
         assert_int_equal(put_numbered(evaluation, 0, i * 7 % 1000 * SECOND), ERR_OK);
     }
@@ -602,7 +603,7 @@ static void memory_follows_slices_and_has_a_limit(void **state)
             series++;
         }
         assert_in_range(series, 1000, 10000);
-        assert_true(logql_eval_memory(evaluation) <= MEMORY / 2);
+        assert_true(metric_eval_memory(evaluation) <= MEMORY / 2);
         assert_int_equal(finish(evaluation, false), is_summed ? ERR_OK : ERR_FULL);
     }
 }
@@ -615,29 +616,31 @@ enum {
     DAY_SERIES = 21 /* are to MEMORY as 1,000 are to the 48 MiB of a search */
 };
 
-static struct evaluation *planned_for_samples(const char *query, struct logql_eval_grid grid)
+static struct metric_evaluation *planned_for_samples(const char *query,
+                                                     struct metric_eval_grid grid)
 {
     struct logql_query tree;
-    struct evaluation *evaluation = NULL;
+    struct metric_evaluation *evaluation = NULL;
     assert_int_equal(logql_parse(bytes_of_str(query), LOGQL_OF_SAMPLES, &arena, &tree, NULL),
                      ERR_OK);
     assert_int_equal(
-        logql_eval_new(tree.expr, grid, MEMORY, (struct hash_seed){0}, &evaluation, NULL), ERR_OK);
+        metric_eval_new(tree.expr, grid, MEMORY, (struct hash_seed){0}, &evaluation, NULL), ERR_OK);
     return evaluation;
 }
 
-static enum err put_sample(struct evaluation *evaluation, uint8_t series, int64_t time,
+static enum err put_sample(struct metric_evaluation *evaluation, uint8_t series, int64_t time,
                            double value)
 {
     const uint8_t labels[] = {1, 'a', 1, series};
-    struct cell cell = {0};
-    cell_add(&cell, time, value);
-    return logql_eval_put(evaluation, 0, bytes_of(labels, sizeof(labels)), LOGQL_EVAL_ALONE, &cell);
+    struct aggregate_cell cell = {0};
+    cell_add_value(&cell, time, value);
+    return metric_eval_add_cell(evaluation, 0, bytes_of(labels, sizeof(labels)),
+                                METRIC_EVAL_OWN_CELL, &cell);
 }
 
 /* Hours come the newest first, that one backward. Scrapes are up to 9 ms late, and each counter
  * rises by 1,000 a second. */
-static void put_a_day(struct evaluation *evaluation)
+static void put_a_day(struct metric_evaluation *evaluation)
 {
     struct rnd rnd;
     rnd_init(&rnd, 1);
@@ -663,20 +666,21 @@ static void a_day_of_counters_takes_three_bytes_for_a_sample(void **state)
 
     (void)state;
     for (size_t i = 0; i < COUNT(rows); i++) {
-        const struct logql_eval_grid grid = {rows[i].start_s * SECOND, DAY_S * SECOND, 60 * SECOND};
-        struct evaluation *evaluation = planned_for_samples(rows[i].query, grid);
+        const struct metric_eval_grid grid = {rows[i].start_s * SECOND, DAY_S * SECOND,
+                                              60 * SECOND};
+        struct metric_evaluation *evaluation = planned_for_samples(rows[i].query, grid);
         const size_t before = heap_bytes();
         put_a_day(evaluation);
-        assert_in_range(logql_eval_memory(evaluation), 0, 3 * DAY_SERIES * DAY_S / SCRAPE_S);
-        struct logql_eval_result result;
-        assert_int_equal(logql_eval_finish(evaluation, &(struct progress){0}, &result, NULL),
+        assert_in_range(metric_eval_memory(evaluation), 0, 3 * DAY_SERIES * DAY_S / SCRAPE_S);
+        struct metric_eval_result result;
+        assert_int_equal(metric_eval_finish(evaluation, &(struct progress){0}, &result, NULL),
                          ERR_OK);
         assert_in_range(heap_bytes() - before, 0, MEMORY / 2);
         assert_int_equal(result.series->count, (DAY_S - rows[i].start_s) / 60 + 1);
         for (size_t at = 0; at < result.series->count; at++) {
             assert_true(fabs(result.series->points[at].value / rows[i].value - 1) < 1e-12);
         }
-        logql_eval_free(evaluation);
+        metric_eval_free(evaluation);
     }
 }
 
@@ -686,27 +690,27 @@ static void samples_come_back_bit_for_bit_from_any_order(void **state)
                                     0x1p53, -0x1p63, 5e-324,     INFINITY,   NAN,        -3};
     const int64_t apart = INT64_C(300000000000500000); /* every other is no whole ms */
     (void)state;
-    struct evaluation *evaluation =
-        planned_for_samples("x[200y]", (struct logql_eval_grid){13 * apart, 13 * apart, 1});
+    struct metric_evaluation *evaluation =
+        planned_for_samples("x[200y]", (struct metric_eval_grid){13 * apart, 13 * apart, 1});
     for (size_t i = 0; i < 2 * COUNT(values); i++) {
         size_t at = i * 5 % COUNT(values);
         assert_int_equal(put_sample(evaluation, 0, (int64_t)at * apart, values[at]), ERR_OK);
     }
-    struct logql_eval_result result;
-    assert_int_equal(logql_eval_finish(evaluation, &(struct progress){0}, &result, NULL), ERR_OK);
+    struct metric_eval_result result;
+    assert_int_equal(metric_eval_finish(evaluation, &(struct progress){0}, &result, NULL), ERR_OK);
     assert_int_equal(result.series->count, COUNT(values));
     for (size_t at = 0; at < COUNT(values); at++) {
         assert_int_equal(result.series->points[at].time, (int64_t)at * apart);
         assert_memory_equal(&result.series->points[at].value, &values[at], sizeof(double));
     }
-    logql_eval_free(evaluation);
+    metric_eval_free(evaluation);
 }
 
 static void samples_and_their_windows_have_limits(void **state)
 {
     (void)state;
-    const struct logql_eval_grid grid = {(DAY_S - 1) * SECOND, DAY_S * SECOND, SECOND};
-    struct evaluation *evaluation = planned_for_samples("rate(x[1d])", grid);
+    const struct metric_eval_grid grid = {(DAY_S - 1) * SECOND, DAY_S * SECOND, SECOND};
+    struct metric_evaluation *evaluation = planned_for_samples("rate(x[1d])", grid);
     int64_t count = 0;
     while (put_sample(evaluation, 0, count, 0.5) == ERR_OK) {
         count++;
@@ -724,8 +728,8 @@ static void numbers_are_short_and_read_back_the_same(void **state)
                                         "1e+21", "NaN", "+Inf"};
     (void)state;
     for (size_t i = 0; i < COUNT(texts); i++) {
-        char digits[LOGQL_EVAL_NUMBER_MAX];
-        struct bytes text = logql_eval_number(strtod(texts[i], NULL), digits);
+        char digits[METRIC_EVAL_NUMBER_MAX];
+        struct bytes text = metric_eval_format_number(strtod(texts[i], NULL), digits);
         if (!bytes_eq_str(text, texts[i])) {
             fail_msg("%s is %.*s", texts[i], BYTES_PRINT(text));
         }
