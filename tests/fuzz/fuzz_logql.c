@@ -60,7 +60,7 @@ static void check_result(const struct metric_eval_result *result)
     }
 }
 
-static enum err evaluate(const struct logql_expr *expr, int64_t start, struct bytes cells,
+static enum err evaluate(const struct ql_expr *expr, int64_t start, struct bytes cells,
                          struct err_note *note)
 {
     struct metric_evaluation *evaluation = NULL;
@@ -87,12 +87,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct bytes all = bytes_of(data, size);
     struct bytes text = bytes_of(data, bytes_find(all, 0));
     struct bytes cells = bytes_from(all, text.len + (text.len < size));
-    for (unsigned dialect = LOGQL_OF_LINES; dialect <= LOGQL_OF_SAMPLES; dialect++) {
+    for (unsigned dialect = QL_DIALECT_LOGQL; dialect <= QL_DIALECT_PROMQL; dialect++) {
         struct arena arena;
         struct err_note note = {{0}};
-        struct logql_query query = {0};
+        struct ql_query query = {0};
         arena_init(&arena, 4096, MEMORY_MAX);
-        enum err err = logql_parse(text, (enum logql_dialect)dialect, &arena, &query, &note);
+        enum err err = ql_parse(text, (enum ql_dialect)dialect, &arena, &query, &note);
         if (query.expr != NULL) {
             err = evaluate(query.expr, size % 4 == 0 ? 100 * SECOND : 0, cells, &note);
         }

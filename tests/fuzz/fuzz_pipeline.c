@@ -31,11 +31,11 @@ static void check_hints(struct part_hints hints, struct bytes text)
     }
 }
 
-static void check_alone(const struct logql_log *log, const struct log_entry *line,
+static void check_alone(const struct ql_selection *log, const struct log_entry *line,
                         struct label label)
 {
-    const struct logql_matcher name = {.name = label.name};
-    const struct logql_grouping grouping = {.names = &name};
+    const struct ql_matcher name = {.name = label.name};
+    const struct ql_grouping grouping = {.names = &name};
     struct logql_pipeline *pipeline = NULL;
     struct logql_pipeline_result out = {.passes = false};
     if (logql_pipeline_new(log, LOGQL_PIPELINE_COUNT, &grouping, &pipeline, NULL) == ERR_OK &&
@@ -46,7 +46,7 @@ static void check_alone(const struct logql_log *log, const struct log_entry *lin
     logql_pipeline_free(pipeline);
 }
 
-static void run(const struct logql_log *log, const struct log_entry *line)
+static void run(const struct ql_selection *log, const struct log_entry *line)
 {
     struct err_note note = {{0}};
     struct logql_pipeline *pipeline = NULL;
@@ -78,12 +78,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                    bytes_from(all, stages.len + (stages.len < size)), METADATA};
     struct buf text;
     struct arena arena;
-    struct logql_query query;
+    struct ql_query query;
     buf_init(&text, size + 16);
     arena_init(&arena, 4096, 4 * 1024 * 1024);
     CHECK(buf_append(&text, BYTES_LITERAL("{a=\"x\"}")) == ERR_OK);
     CHECK(buf_append(&text, stages) == ERR_OK);
-    if (logql_parse(buf_bytes(&text), LOGQL_OF_LINES, &arena, &query, NULL) == ERR_OK &&
+    if (ql_parse(buf_bytes(&text), QL_DIALECT_LOGQL, &arena, &query, NULL) == ERR_OK &&
         query.log != NULL) {
         run(query.log, &line);
     }

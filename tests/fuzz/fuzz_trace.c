@@ -40,12 +40,12 @@ static void give_rows(struct trace_reading *reading, struct bytes rows)
 static void check_query_parses(const struct trace_query *query)
 {
     struct arena arena;
-    struct logql_query parsed;
+    struct ql_query parsed;
     struct err_note note = {""};
     arena_init(&arena, 4096, 1 << 22);
-    CHECK_OK(logql_parse(query->text,
-                         query->kind == TRACE_QUERY_SAMPLES ? LOGQL_OF_SAMPLES : LOGQL_OF_LINES,
-                         &arena, &parsed, &note));
+    CHECK_OK(ql_parse(query->text,
+                      query->kind == TRACE_QUERY_SAMPLES ? QL_DIALECT_PROMQL : QL_DIALECT_LOGQL,
+                      &arena, &parsed, &note));
     arena_done(&arena);
 }
 

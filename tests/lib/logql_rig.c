@@ -104,12 +104,12 @@ enum err logql_rig_ask(const struct logql_rig *rig, struct bytes query, struct b
 {
     struct arena arena;
     struct err_note note = {{0}};
-    struct logql_query tree = {0};
+    struct ql_query tree = {0};
     struct metric_evaluation *evaluation = NULL;
     struct progress progress = {0};
     struct metric_eval_result result = {0};
     arena_init(&arena, 4096, 4 * 1024 * 1024);
-    enum err err = logql_parse(query, rig->dialect, &arena, &tree, &note);
+    enum err err = ql_parse(query, rig->dialect, &arena, &tree, &note);
     if (err == ERR_OK) {
         err = tree.expr == NULL
                   ? err_note_set(&note, ERR_BAD_INPUT, "it asks for lines")

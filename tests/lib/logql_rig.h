@@ -13,7 +13,7 @@ struct logql_rig_line {
 struct logql_rig {
     const struct logql_rig_line *lines;
     size_t count;
-    enum logql_dialect dialect;
+    enum ql_dialect dialect;
     struct metric_eval_grid grid;
     size_t memory_max;
     bool is_backward; /* the lines come in the other order, each in a cell of its own */

@@ -28,7 +28,7 @@ static void answer(struct reader *from, const struct buf *lines)
     struct logql_rig rig = {.lines = (const void *)lines->data,
                             .count = lines->len / sizeof(struct logql_rig_line),
                             .memory_max = MEMORY_MAX};
-    rig.dialect = (enum logql_dialect)read_u8(from);
+    rig.dialect = (enum ql_dialect)read_u8(from);
     rig.is_backward = read_u8(from) != 0;
     rig.grid.start = (int64_t)read_u64(from);
     rig.grid.end = (int64_t)read_u64(from);

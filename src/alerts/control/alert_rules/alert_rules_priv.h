@@ -33,7 +33,7 @@ struct guard {
     struct alert_rules *rules;
     struct rule rule; /* borrows from `stored` */
     struct buf stored;
-    enum logql_dialect dialect;
+    enum ql_dialect dialect;
     bool is_there;   /* true if the current scan of the rules table has found this rule */
     bool is_removed; /* the rule is gone, but the resolutions of its alerts are not delivered yet */
     bool has_looked;

@@ -18,13 +18,12 @@ enum {
 
 _Static_assert(RULE_FIRST_TEXTS_MAX + 16 <= SETTING_VALUE_MAX, "version 1 fits a small setting");
 
-static enum err check_rule_query(struct bytes text, enum logql_dialect dialect,
-                                 struct err_note *note)
+static enum err check_rule_query(struct bytes text, enum ql_dialect dialect, struct err_note *note)
 {
     struct arena arena;
-    struct logql_query query;
+    struct ql_query query;
     arena_init(&arena, 4096, RULE_TREE_MAX);
-    enum err err = logql_parse(text, dialect, &arena, &query, note);
+    enum err err = ql_parse(text, dialect, &arena, &query, note);
     if (err == ERR_OK && query.expr == NULL) {
         err = err_note_set(note, ERR_BAD_INPUT,
                            "the query returns log entries, but a rule needs a metric query such as "
@@ -34,19 +33,19 @@ static enum err check_rule_query(struct bytes text, enum logql_dialect dialect,
     return err;
 }
 
-enum err rule_dialect(struct bytes query, enum logql_dialect *ret_dialect, struct err_note *note)
+enum err rule_dialect(struct bytes query, enum ql_dialect *ret_dialect, struct err_note *note)
 {
     struct err_note of_lines = {""};
     struct err_note of_samples = {""};
-    if (check_rule_query(query, LOGQL_OF_LINES, &of_lines) == ERR_OK) {
-        *ret_dialect = LOGQL_OF_LINES;
+    if (check_rule_query(query, QL_DIALECT_LOGQL, &of_lines) == ERR_OK) {
+        *ret_dialect = QL_DIALECT_LOGQL;
         return ERR_OK;
     }
     /* Do not try a bare selector as PromQL: a log selector would parse as a metric selector and
      * never match anything. */
     const bool is_selector = bytes_has_prefix(query, BYTES_LITERAL("{"));
-    if (!is_selector && check_rule_query(query, LOGQL_OF_SAMPLES, &of_samples) == ERR_OK) {
-        *ret_dialect = LOGQL_OF_SAMPLES;
+    if (!is_selector && check_rule_query(query, QL_DIALECT_PROMQL, &of_samples) == ERR_OK) {
+        *ret_dialect = QL_DIALECT_PROMQL;
         return ERR_OK;
     }
     return is_selector ? err_note_set(note, ERR_BAD_INPUT, "%s", of_lines.text)
@@ -80,7 +79,7 @@ static enum err check_rule_templates(struct bytes pairs, const char *noun, struc
 
 static enum err check_rule(const struct rule *rule, struct err_note *note)
 {
-    enum logql_dialect dialect = LOGQL_OF_LINES;
+    enum ql_dialect dialect = QL_DIALECT_LOGQL;
     if (rule->query.len > RULE_QUERY_MAX || rule->alertname.len > RULE_ALERTNAME_MAX) {
         return err_note_set(note, ERR_TOO_LARGE,
                             "the query must not exceed %d bytes, and the alert name %d bytes",

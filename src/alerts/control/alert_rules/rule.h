@@ -45,7 +45,7 @@ static inline struct bytes rule_alertname(const struct rule *rule)
 /* Detects the language of a rule's query: LogQL, unless the query is valid only as PromQL. Returns
  * ERR_BAD_INPUT, with the reason in `note`, if the query is valid in neither language or returns
  * log lines instead of numbers. */
-ERR_CHECKED enum err rule_dialect(struct bytes query, enum logql_dialect *ret_dialect,
+ERR_CHECKED enum err rule_dialect(struct bytes query, enum ql_dialect *ret_dialect,
                                   struct err_note *note);
 /* Returns ERR_BAD_INPUT, with the reason in `note`, if `for_ms` or `every_ms` is out of range. */
 ERR_CHECKED enum err rule_check_times(uint64_t for_ms, uint64_t every_ms, struct err_note *note);

@@ -13,7 +13,7 @@ enum {
 /* A silence's matchers as a pipeline, which borrows from the other fields. */
 struct silence_matcher {
     struct arena arena;
-    struct logql_log selector;
+    struct ql_selection selector;
     struct logql_pipeline *pipeline;
 };
 
@@ -21,10 +21,10 @@ struct silence_matcher {
 static enum err open_silence_matcher(struct bytes text, struct silence_matcher *to,
                                      struct err_note *note)
 {
-    struct logql_query query;
+    struct ql_query query;
     *to = (struct silence_matcher){0};
     arena_init(&to->arena, 4096, SILENCE_TREE_MAX);
-    TRY(logql_parse(text, LOGQL_OF_LINES, &to->arena, &query, note));
+    TRY(ql_parse(text, QL_DIALECT_LOGQL, &to->arena, &query, note));
     if (query.log == NULL || query.log->stages != NULL) {
         return err_note_set(note, ERR_BAD_INPUT, "expected a selector such as {job=\"shop\"}");
     }
@@ -89,11 +89,11 @@ bool silence_decode(struct bytes value, clk_ms now_ms, struct silence *ret_silen
 
 /* Appends an alert's labels, except those that hide a stream from a selector of log streams:
  * LABEL_METRIC, and LABEL_SPAN unless `selector` names it. */
-static void write_matchable_labels(struct bytes labels, const struct logql_log *selector,
+static void write_matchable_labels(struct bytes labels, const struct ql_selection *selector,
                                    struct writer *to)
 {
     bool names_span = false;
-    for (const struct logql_matcher *each = selector->matchers; each != NULL; each = each->next) {
+    for (const struct ql_matcher *each = selector->matchers; each != NULL; each = each->next) {
         names_span = names_span || bytes_eq(each->name, LABEL_SPAN);
     }
     struct label label;

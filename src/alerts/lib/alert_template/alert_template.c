@@ -128,9 +128,9 @@ static enum err add_all_labels(struct bytes labels, struct buf *to)
 /* A pipeline that consists of one template, and the query that the pipeline borrows. */
 struct compiled_template {
     struct buf text;
-    struct logql_matcher matcher;
+    struct ql_matcher matcher;
     struct logql_stage stage;
-    struct logql_log log;
+    struct ql_selection log;
     struct logql_pipeline *pipeline;
 };
 
@@ -147,11 +147,11 @@ static enum err compile_template(struct bytes text, struct compiled_template *to
     if (writer.err != ERR_OK) {
         return err_note_set(note, ERR_TOO_LARGE, "the template is too long");
     }
-    to->matcher = (struct logql_matcher){
-        .name = BYTES_LITERAL(ALL_LABELS), .op = LOGQL_NE, .value = BYTES_LITERAL("")};
+    to->matcher = (struct ql_matcher){
+        .name = BYTES_LITERAL(ALL_LABELS), .op = QL_NE, .value = BYTES_LITERAL("")};
     to->stage = (struct logql_stage){.kind = LOGQL_LINE_FORMAT, .text = buf_bytes(&to->text)};
-    to->log = (struct logql_log){
-        .dialect = LOGQL_OF_LINES, .matchers = &to->matcher, .stages = &to->stage};
+    to->log = (struct ql_selection){
+        .dialect = QL_DIALECT_LOGQL, .matchers = &to->matcher, .stages = &to->stage};
     return logql_pipeline_new(&to->log, LOGQL_PIPELINE_LINES, NULL, &to->pipeline, note);
 }
 

@@ -78,7 +78,7 @@ static enum err check_service_query(const char *key, struct bytes query, struct 
                                     struct err_note *note)
 {
     static const char VARIABLE[] = "$release";
-    enum logql_dialect dialect = LOGQL_OF_LINES;
+    enum ql_dialect dialect = QL_DIALECT_LOGQL;
     uint8_t *copy = arena_dup(arena, query);
     if (copy == NULL || query.len == 0) {
         return copy != NULL ? ERR_OK : ERR_FULL;

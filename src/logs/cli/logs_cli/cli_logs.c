@@ -10,7 +10,7 @@
 
 enum {
     LINES_USUAL = 1000,
-    FORM_BYTES_MAX = 4 * LOGQL_TEXT_MAX,
+    FORM_BYTES_MAX = 4 * QL_TEXT_MAX,
     TREE_CHUNK_BYTES = 4096,
     TREE_BYTES_MAX = 4 * 1024 * 1024,
     ASKED_MAX = 192
@@ -112,7 +112,7 @@ static int ask_logs(struct cli_logs *logs, const char *path, struct bytes query,
     int code = write_logs_form(logs, query, more, &form) == ERR_OK
                    ? CLIENT_OK
                    : cli_usage(logs->work.call, "the query is too long: the limit is %d bytes",
-                               LOGQL_TEXT_MAX);
+                               QL_TEXT_MAX);
     call.fields = fields;
     call.field_count = client_token()[0] != '\0' ? 3 : 2;
     call.body = buf_bytes(&form);
@@ -353,7 +353,7 @@ int cli_logs_lines(const struct cli_call *call)
     struct bytes queries[TRACE_PLACES];
     enum err err = ERR_OK;
     for (enum trace_place place = TRACE_IN_TEXT; place < TRACE_PLACES; place++) {
-        buf_init(&texts[place], LOGQL_TEXT_MAX);
+        buf_init(&texts[place], QL_TEXT_MAX);
         if (err == ERR_OK) {
             err = write_logs_query(&logs.work, place, &texts[place]);
         }
@@ -368,7 +368,7 @@ int cli_logs_lines(const struct cli_call *call)
             : cli_usage(
                   call,
                   "the filters are too long: the query built from them can have at most %d bytes",
-                  LOGQL_TEXT_MAX);
+                  QL_TEXT_MAX);
     for (size_t i = 0; i < TRACE_PLACES; i++) {
         buf_done(&texts[i]);
     }
@@ -418,13 +418,13 @@ static int show_numbers(struct cli_logs *logs, struct bytes query)
     return end_logs(logs, code);
 }
 
-static enum err check_logs_query(struct bytes text, enum logql_dialect dialect, bool *ret_has_lines,
+static enum err check_logs_query(struct bytes text, enum ql_dialect dialect, bool *ret_has_lines,
                                  struct err_note *note)
 {
-    struct logql_query query = {NULL, NULL};
+    struct ql_query query = {NULL, NULL};
     struct arena tree;
     arena_init(&tree, TREE_CHUNK_BYTES, TREE_BYTES_MAX);
-    enum err err = logql_parse(text, dialect, &tree, &query, note);
+    enum err err = ql_parse(text, dialect, &tree, &query, note);
     *ret_has_lines = query.log != NULL;
     arena_done(&tree);
     return err;
@@ -441,10 +441,10 @@ int cli_logs_query(const struct cli_call *call)
     struct bytes text = bytes_of_str(logs.work.words.at[0]);
     struct err_note note = {{0}};
     bool has_lines = false;
-    if (check_logs_query(text, options->promql ? LOGQL_OF_SAMPLES : LOGQL_OF_LINES, &has_lines,
+    if (check_logs_query(text, options->promql ? QL_DIALECT_PROMQL : QL_DIALECT_LOGQL, &has_lines,
                          &note) != ERR_OK) {
         struct err_note other = {{0}};
-        bool is_promql = check_logs_query(text, LOGQL_OF_SAMPLES, &has_lines, &other) == ERR_OK;
+        bool is_promql = check_logs_query(text, QL_DIALECT_PROMQL, &has_lines, &other) == ERR_OK;
         return cli_usage(call, "%s%s", note.text,
                          is_promql ? "; for a PromQL query, add --promql" : "");
     }

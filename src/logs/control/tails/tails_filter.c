@@ -29,7 +29,7 @@ struct tails_recent {
 
 /* ---- selecting lines for other nodes --------------------------------------------------------- */
 
-void tails_selector_write(const struct logql_matcher *matchers, struct buf *to)
+void tails_selector_write(const struct ql_matcher *matchers, struct buf *to)
 {
     for (; matchers != NULL; matchers = matchers->next) {
         size_t before = to->len;
@@ -45,13 +45,13 @@ void tails_selector_write(const struct logql_matcher *matchers, struct buf *to)
  * node; the peer then receives all streams. */
 static struct logql_pipeline *selector_read(struct bytes selector, struct arena *arena)
 {
-    struct logql_log log = {.dialect = LOGQL_OF_LINES};
+    struct ql_selection log = {.dialect = QL_DIALECT_LOGQL};
     struct reader from = reader_of(selector);
-    struct logql_matcher *matcher = NULL;
+    struct ql_matcher *matcher = NULL;
     while (reader_left(&from) > 0 && (matcher = arena_alloc(arena, sizeof(*matcher))) != NULL) {
-        *matcher = (struct logql_matcher){.next = log.matchers};
+        *matcher = (struct ql_matcher){.next = log.matchers};
         matcher->name = read_blob(&from, TAILS_SELECTOR_MAX);
-        matcher->op = (enum logql_compare)(read_u8(&from) % (LOGQL_NRE + 1));
+        matcher->op = (enum ql_compare_op)(read_u8(&from) % (QL_NRE + 1));
         matcher->value = read_blob(&from, TAILS_SELECTOR_MAX);
         log.matchers = reader_ok(&from) ? matcher : matcher->next;
     }

@@ -217,7 +217,7 @@ void tails_peers_free(struct tails *tails);
 
 /* ---- tails_filter.c -------------------------------------------------------------------------- */
 
-void tails_selector_write(const struct logql_matcher *matchers, struct buf *to);
+void tails_selector_write(const struct ql_matcher *matchers, struct buf *to);
 /* Filters the job's batches of new log lines for subscribed peers and for local queries.
  * Runs on the worker thread. */
 void tails_sift_pieces(struct tails *tails);

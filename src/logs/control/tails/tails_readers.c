@@ -442,10 +442,11 @@ static enum err prepare_query(struct tail_query *query, const struct tail *tail,
     query->write = tail->write;
     list_init(&query->readers);
     arena_init(&query->arena, QUERY_ARENA_CHUNK, QUERY_ARENA_MAX);
-    buf_init(&query->text, LOGQL_TEXT_MAX);
+    buf_init(&query->text, QL_TEXT_MAX);
     buf_init(&query->selector, TAILS_SELECTOR_MAX);
-    struct logql_query tree;
-    TRY(logql_parse_on(&LOCAL_TIME_HOST, tail->query, LOGQL_OF_LINES, &query->arena, &tree, note));
+    struct ql_query tree;
+    TRY(ql_parse_with_time_source(&LOCAL_TIME_HOST, tail->query, QL_DIALECT_LOGQL, &query->arena,
+                                  &tree, note));
     if (tree.log == NULL) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "a tail requires a log query, not a metric query: use only the "

@@ -118,8 +118,8 @@ static const struct census_row *find_fields(const struct search_result *result, 
 {
     const struct logql_stage stages[DETECTED_PARSERS] = {{.kind = LOGQL_JSON},
                                                          {.kind = LOGQL_LOGFMT}};
-    const struct logql_log logs[DETECTED_PARSERS] = {{.stages = &stages[0]},
-                                                     {.stages = &stages[1]}};
+    const struct ql_selection logs[DETECTED_PARSERS] = {{.stages = &stages[0]},
+                                                        {.stages = &stages[1]}};
     struct field_finder finder = {.census = census, .only = only};
     census_init(census);
     for (size_t i = 0; i < DETECTED_PARSERS; i++) {
@@ -137,10 +137,10 @@ static const struct census_row *find_fields(const struct search_result *result, 
 
 /* ---- types ----------------------------------------------------------------------------------- */
 
-static bool value_has_unit(struct bytes value, enum logql_unit unit)
+static bool value_has_unit(struct bytes value, enum ql_value_unit unit)
 {
     double number = 0;
-    return logql_read_number(value, unit, &number);
+    return ql_read_number(value, unit, &number);
 }
 
 static bool value_is_int(struct bytes value)
@@ -164,10 +164,10 @@ static const char *type_of_field(const struct census_row *rows, size_t count)
     for (size_t i = 0; i < count; i++) {
         const struct bytes value = rows[i].key.value;
         fits[0] = fits[0] && value_is_int(value);
-        fits[1] = fits[1] && value_has_unit(value, LOGQL_NUMBER);
+        fits[1] = fits[1] && value_has_unit(value, QL_NUMBER);
         fits[2] = fits[2] && value_is_boolean(value);
-        fits[3] = fits[3] && value_has_unit(value, LOGQL_DURATION);
-        fits[4] = fits[4] && value_has_unit(value, LOGQL_BYTES);
+        fits[3] = fits[3] && value_has_unit(value, QL_DURATION);
+        fits[4] = fits[4] && value_has_unit(value, QL_BYTES);
     }
     for (size_t type = 0; type < COUNT_OF(NAMES); type++) {
         if (fits[type]) {
@@ -270,13 +270,13 @@ static void sample_fields(const struct web_ask *ask, struct bytes name)
     summary.limit =
         loki_param_count(&params, "field_limit", DETECTED_LIMIT_USUAL, DETECTED_LIMIT_MAX);
     summary.limit = loki_param_count(&params, "limit", summary.limit, DETECTED_LIMIT_MAX);
-    struct logql_query parsed = {NULL, NULL};
+    struct ql_query parsed = {NULL, NULL};
     if (summary.text.len == 0) {
         loki_params_fail(&params, "the parameter \"query\" is missing");
     }
     if (params.err == ERR_OK) {
         params.err =
-            logql_parse(summary.text, LOGQL_OF_LINES, ask->http->arena, &parsed, &params.note);
+            ql_parse(summary.text, QL_DIALECT_LOGQL, ask->http->arena, &parsed, &params.note);
     }
     if (parsed.log == NULL) {
         loki_params_fail(&params, "fields are detected in a log query, not in a metric query");

@@ -173,24 +173,24 @@ static struct bytes keep_with_request(struct loki_params *params, struct buf *te
 
 /* Returns the label set of the names in `targets` or, if that is empty, in the selector. */
 static struct bytes read_group_names(struct loki_params *params, struct bytes targets,
-                                     const struct logql_matcher *matcher)
+                                     const struct ql_matcher *matcher)
 {
-    struct label *list = mem_alloc_array(LOGQL_LIST_MAX, sizeof(*list));
+    struct label *list = mem_alloc_array(QL_LIST_MAX, sizeof(*list));
     size_t count = 0;
-    for (; targets.len == 0 && matcher != NULL && count < LOGQL_LIST_MAX; matcher = matcher->next) {
+    for (; targets.len == 0 && matcher != NULL && count < QL_LIST_MAX; matcher = matcher->next) {
         list[count++] = (struct label){matcher->name, BYTES_LITERAL("1")};
     }
     for (struct bytes name; targets.len > 0 && text_next_item(&targets, &name);) {
-        if (count == LOGQL_LIST_MAX || !label_name_is_valid(name)) {
+        if (count == QL_LIST_MAX || !label_name_is_valid(name)) {
             loki_params_fail(params,
                              "targetLabels must be up to %d label names, separated by commas",
-                             LOGQL_LIST_MAX);
+                             QL_LIST_MAX);
             break;
         }
         list[count++] = (struct label){name, BYTES_LITERAL("1")};
     }
     struct buf set;
-    buf_init(&set, LOGQL_TEXT_MAX);
+    buf_init(&set, QL_TEXT_MAX);
     const enum err err = labels_encode(list, count, &set);
     mem_free(list);
     return keep_with_request(params, &set, err);
@@ -211,10 +211,10 @@ static struct loki_summary read_volume_request(struct loki_params *params)
     if (summary.text.len == 0) {
         loki_params_fail(params, "the parameter \"query\" is missing");
     }
-    struct logql_log selector = {.matchers = NULL};
+    struct ql_selection selector = {.matchers = NULL};
     if (params->err == ERR_OK) {
-        params->err = logql_parse_selector(summary.text, LOGQL_OF_LINES, params->request->arena,
-                                           &selector, &params->note);
+        params->err = ql_parse_selector(summary.text, QL_DIALECT_LOGQL, params->request->arena,
+                                        &selector, &params->note);
     }
     summary.names = read_group_names(params, targets, selector.matchers);
     return summary;
@@ -233,7 +233,7 @@ void loki_volume(const struct web_ask *ask)
 static struct bytes query_of_volumes(struct loki_params *params, const struct loki_summary *summary)
 {
     struct buf text;
-    buf_init(&text, LOGQL_TEXT_MAX);
+    buf_init(&text, QL_TEXT_MAX);
     struct writer to = writer_of(&text);
     struct bytes names = summary->names;
     write_raw(&to, BYTES_LITERAL("sum by ("));

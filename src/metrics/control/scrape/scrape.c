@@ -287,7 +287,7 @@ static void look_up_series(struct scrape *scrape)
     const int64_t time = scrape->series.round_time;
     scrape->lookup = (struct search){
         .kind = SEARCH_STREAMS,
-        .dialect = LOGQL_OF_SAMPLES,
+        .dialect = QL_DIALECT_PROMQL,
         .texts = selectors,
         .text_count = scrape_series_begin_lookup(&scrape->series, &texts, selectors),
         .grid = {time - SCRAPE_LOOK_BACK, time, 0},

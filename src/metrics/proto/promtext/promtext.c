@@ -154,7 +154,7 @@ static enum err take_sample_time(struct sample *sample, int64_t *ret_time)
         *ret_time = sample->target->time;
         return ERR_OK;
     }
-    if (!logql_read_number(word, LOGQL_NUMBER, &time_ms)) {
+    if (!ql_read_number(word, QL_NUMBER, &time_ms)) {
         return ERR_BAD_INPUT;
     }
     time_ms *= sample->time_unit_ms;
@@ -184,7 +184,7 @@ static enum err read_sample(struct bytes line, const struct promtext_target *tar
     int64_t time = 0;
     if (!is_metric_name(name) || (take_sample_byte(&sample, '{') && !take_sample_labels(&sample)) ||
         !export_colliding_labels(&sample) ||
-        !logql_read_number(take_sample_word(&sample, ' '), LOGQL_NUMBER, &value)) {
+        !ql_read_number(take_sample_word(&sample, ' '), QL_NUMBER, &value)) {
         return ERR_BAD_INPUT;
     }
     TRY(take_sample_time(&sample, &time));

@@ -161,7 +161,7 @@ static enum err search_copy_texts(const struct search *search, struct search_run
     if (search->text_count > SEARCH_SELECTORS_MAX || bytes > QUESTION_TEXTS_BYTES_MAX) {
         return err_note_set(&run->why, ERR_TOO_LARGE,
                             "the query exceeds %d KiB or the search exceeds %d selectors",
-                            LOGQL_TEXT_MAX / 1024, SEARCH_SELECTORS_MAX);
+                            QL_TEXT_MAX / 1024, SEARCH_SELECTORS_MAX);
     }
     uint8_t *at = run->texts = mem_alloc(bytes + 1);
     for (size_t i = 0; i < search->text_count; i++) {

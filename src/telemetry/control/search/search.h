@@ -75,7 +75,7 @@ struct search_result {
 
 struct search {
     enum search_kind kind;
-    enum logql_dialect dialect;
+    enum ql_dialect dialect;
     const struct bytes *texts; /* the query text, or the selectors; copied by search_start */
     size_t text_count;
     /* The time range. For lines, streams and templates it is start <= time < end. For time series,

@@ -49,7 +49,7 @@ enum err gather_new(const struct question *question, struct hash_seed seed,
     struct gather *gather = mem_alloc(sizeof(*gather));
     gather->query = query;
     gather->series_max =
-        question->dialect == LOGQL_OF_LINES ? SERIES_OF_LINES_MAX : SERIES_OF_SAMPLES_MAX;
+        question->dialect == QL_DIALECT_LOGQL ? SERIES_OF_LINES_MAX : SERIES_OF_SAMPLES_MAX;
     gather->seen.kept = (struct times){INT64_MAX, 0};
     gather->seen.overlaps = &gather->overlaps;
     buf_init(&gather->damaged, DAMAGED_BYTES_MAX);

@@ -38,7 +38,7 @@ bool question_read(struct reader *from, struct question *ret_question)
     const uint8_t first = read_u8(from);
     uint8_t kind = first % QUESTION_IS_EXTENDED;
     uint8_t dialect = read_u8(from);
-    if (kind > SEARCH_TEMPLATES || dialect > LOGQL_OF_SAMPLES) {
+    if (kind > SEARCH_TEMPLATES || dialect > QL_DIALECT_PROMQL) {
         return false;
     }
     struct question question = {.kind = kind, .dialect = dialect};
@@ -67,7 +67,7 @@ bool question_read(struct reader *from, struct question *ret_question)
     return true;
 }
 
-static enum err query_add_pipeline(struct query *query, const struct logql_log *log,
+static enum err query_add_pipeline(struct query *query, const struct ql_selection *log,
                                    struct err_note *note)
 {
     enum err err = logql_pipeline_new(log, LOGQL_PIPELINE_LINES, NULL,
@@ -86,8 +86,8 @@ static enum err query_of_selectors(struct query *query, const struct question *q
         return query_add_pipeline(query, &query->selectors[0], note);
     }
     for (size_t i = 0; i < question->text_count; i++) {
-        TRY(logql_parse_selector(question->texts[i], question->dialect, &query->arena,
-                                 &query->selectors[i], note));
+        TRY(ql_parse_selector(question->texts[i], question->dialect, &query->arena,
+                              &query->selectors[i], note));
         TRY(query_add_pipeline(query, &query->selectors[i], note));
     }
     return ERR_OK;
@@ -110,9 +110,9 @@ static enum err query_of_text(struct query *query, const struct question *questi
     if (question->text_count != 1) {
         return err_note_set(note, ERR_BAD_INPUT, "a search requires exactly one query");
     }
-    struct logql_query tree;
-    TRY(logql_parse_on(&LOCAL_TIME_HOST, question->texts[0], question->dialect, &query->arena,
-                       &tree, note));
+    struct ql_query tree;
+    TRY(ql_parse_with_time_source(&LOCAL_TIME_HOST, question->texts[0], question->dialect,
+                                  &query->arena, &tree, note));
     if (tree.expr != NULL) {
         query->shape = QUERY_SERIES;
         return metric_eval_new(tree.expr, question->grid, EVALUATION_BYTES_MAX, query->seed,

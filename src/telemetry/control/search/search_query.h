@@ -12,7 +12,7 @@
 #include "search/search.h"
 
 enum {
-    QUESTION_TEXTS_BYTES_MAX = 2 * LOGQL_TEXT_MAX,
+    QUESTION_TEXTS_BYTES_MAX = 2 * QL_TEXT_MAX,
     QUESTION_OVERLAPS_BYTES_MAX = 128 * 1024,
     QUESTION_BYTES_MAX =
         QUESTION_TEXTS_BYTES_MAX + QUESTION_OVERLAPS_BYTES_MAX + DELETION_LIST_BYTES_MAX + 1024
@@ -48,7 +48,7 @@ struct merging {
  * borrowed. */
 struct question {
     enum search_kind kind;
-    enum logql_dialect dialect;
+    enum ql_dialect dialect;
     bool backward;
     uint32_t limit;
     struct metric_eval_grid grid;
@@ -84,7 +84,7 @@ struct query {
      * time series has none here: its pipelines are made from the leaves of `evaluation`. */
     struct logql_pipeline *pipelines[SEARCH_SELECTORS_MAX];
     size_t pipeline_count;
-    struct logql_log selectors[SEARCH_SELECTORS_MAX];
+    struct ql_selection selectors[SEARCH_SELECTORS_MAX];
     struct metric_evaluation *evaluation; /* set only for QUERY_SERIES */
 };
 

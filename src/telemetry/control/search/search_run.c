@@ -459,7 +459,7 @@ void run_arrive(struct search_run *run)
 
 static void run_start_parsing(struct search_run *run)
 {
-    if (run->question.dialect == LOGQL_OF_LINES) {
+    if (run->question.dialect == QL_DIALECT_LOGQL) {
         const struct bytes deletions = logstore_controller_deletions(run->searches->logs);
         run->deletions = mem_alloc(deletions.len + 1);
         bytes_copy(run->deletions, deletions);
@@ -505,7 +505,7 @@ void run_begin(struct search_run *run)
         (struct times){now > retention ? (int64_t)CLK_MS(now - retention) : 0, INT64_MAX};
     run->seed = (struct hash_seed){rnd_u64(loop_rnd(loop)), rnd_u64(loop_rnd(loop))};
     /* Urgent searches run one after another, so without a quorum their waits would add up. */
-    if (run->question.dialect != LOGQL_OF_LINES || run->is_urgent || !run_catch_up(run)) {
+    if (run->question.dialect != QL_DIALECT_LOGQL || run->is_urgent || !run_catch_up(run)) {
         run_start_parsing(run);
     }
 }

@@ -53,14 +53,14 @@ bool deletion_list_overlaps(struct bytes list, int64_t from, int64_t to)
 static enum err deletion_filter_add(struct deletion_filter *filter, const struct deletion *deletion,
                                     struct err_note *note)
 {
-    struct logql_query tree;
-    TRY(logql_parse(deletion->query, LOGQL_OF_LINES, &filter->arena, &tree, note));
+    struct ql_query tree;
+    TRY(ql_parse(deletion->query, QL_DIALECT_LOGQL, &filter->arena, &tree, note));
     if (tree.expr != NULL) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "a deletion requires a log query, such as {service_name=\"login\"} |= "
                             "\"password\"");
     }
-    for (const struct logql_matcher *each = tree.log->matchers; each != NULL; each = each->next) {
+    for (const struct ql_matcher *each = tree.log->matchers; each != NULL; each = each->next) {
         if (bytes_eq(each->name, LABEL_METRIC)) {
             return err_note_set(
                 note, ERR_BAD_INPUT,

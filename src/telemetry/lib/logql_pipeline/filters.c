@@ -17,13 +17,13 @@ static bool regex_matches_text(struct regex_go *regex, struct bytes text,
     return found;
 }
 
-struct string_matcher string_matcher_compile(struct pipeline_plan *plan, enum logql_compare op,
+struct string_matcher string_matcher_compile(struct pipeline_plan *plan, enum ql_compare_op op,
                                              struct bytes text)
 {
-    struct string_matcher test = {.text = text, .is_negated = op == LOGQL_NE || op == LOGQL_NRE};
-    if (op == LOGQL_RE || op == LOGQL_NRE) {
+    struct string_matcher test = {.text = text, .is_negated = op == QL_NE || op == QL_NRE};
+    if (op == QL_RE || op == QL_NRE) {
         test.regex = plan_compile_regex(plan, text, REGEX_GO_WHOLE);
-    } else if (op != LOGQL_EQ && op != LOGQL_NE) {
+    } else if (op != QL_EQ && op != QL_NE) {
         plan_fail(plan, "strings can only be compared with =, !=, =~ or !~");
     }
     return test;
@@ -56,7 +56,7 @@ static bool run_line_filter(const struct pipeline_step *step, struct line_fields
             found = address_range_occurs_in(each->addresses, fields->text);
         } else if (each->regex != NULL) {
             found = regex_matches_text(each->regex, fields->text, fields);
-        } else if (step->stage->kind == LOGQL_FITS) {
+        } else if (step->stage->kind == LOGQL_PATTERN_FILTER) {
             found = pattern_matches(each->pattern, fields->text);
         } else {
             found = offset_in_text(fields->text, each->text) != SIZE_MAX;
@@ -68,13 +68,14 @@ static bool run_line_filter(const struct pipeline_step *step, struct line_fields
 void prepare_line_filter_step(struct pipeline_plan *plan, struct pipeline_step *step)
 {
     const struct logql_stage *stage = step->stage;
-    for (const struct logql_operand *one = stage->operands; one != NULL; one = one->next) {
+    for (const struct ql_string_operand *one = stage->operands; one != NULL; one = one->next) {
         step->count++;
     }
     struct line_filter_operand *each = step->data = plan_alloc(plan, step->count * sizeof(*each));
     step->run = run_line_filter;
     bool is_needed = step->count == 1 && !stage->is_negated;
-    for (const struct logql_operand *one = stage->operands; one != NULL; one = one->next, each++) {
+    for (const struct ql_string_operand *one = stage->operands; one != NULL;
+         one = one->next, each++) {
         const struct bytes *needles = &one->text;
         size_t needle_count = 0;
         if (one->is_ip) {
@@ -82,7 +83,7 @@ void prepare_line_filter_step(struct pipeline_plan *plan, struct pipeline_step *
         } else if (stage->kind == LOGQL_MATCHES) {
             each->regex = plan_compile_regex(plan, one->text, REGEX_GO_ANYWHERE);
             needle_count = each->regex == NULL ? 0 : regex_go_needles(each->regex, &needles);
-        } else if (stage->kind == LOGQL_FITS) {
+        } else if (stage->kind == LOGQL_PATTERN_FILTER) {
             each->pattern = pattern_compile_filter(plan, one->text, is_needed);
         } else {
             each->text = one->text;
@@ -97,7 +98,7 @@ void prepare_line_filter_step(struct pipeline_plan *plan, struct pipeline_step *
 /* ---- label filters --------------------------------------------------------------------------- */
 
 struct compiled_label_filter {
-    const struct logql_cond *cond;
+    const struct logql_label_filter *cond;
     const struct compiled_label_filter *left;
     const struct compiled_label_filter *right;
     uint16_t field;
@@ -105,11 +106,11 @@ struct compiled_label_filter {
     const struct address_range *addresses;
 };
 
-bool read_field_number(struct line_fields *fields, uint16_t field, enum logql_unit unit,
+bool read_field_number(struct line_fields *fields, uint16_t field, enum ql_value_unit unit,
                        const char *error, double *ret_number)
 {
     struct line_field read = fields->list[field];
-    if (logql_read_number(read.value, unit, ret_number)) {
+    if (ql_read_number(read.value, unit, ret_number)) {
         return true;
     }
     if (error != NULL) {
@@ -117,22 +118,22 @@ bool read_field_number(struct line_fields *fields, uint16_t field, enum logql_un
         fields_set_error(fields, error, "%.*s is \"%.*s\", which is not a %s",
                          BYTES_PRINT(read.name),
                          BYTES_PRINT(read.value.len > 0 ? read.value : BYTES_LITERAL("")),
-                         unit == LOGQL_DURATION ? "duration"
-                         : unit == LOGQL_BYTES  ? "size"
-                                                : "number");
+                         unit == QL_DURATION ? "duration"
+                         : unit == QL_BYTES  ? "size"
+                                             : "number");
     }
     return false;
 }
 
-static bool compare_filter_number(double value, enum logql_compare op, double limit)
+static bool compare_filter_number(double value, enum ql_compare_op op, double limit)
 {
     bool is_less = isless(value, limit);
     bool is_more = isgreater(value, limit);
     bool is_same = !is_less && !is_more && !isunordered(value, limit);
-    return op == LOGQL_NE ? !is_same
-                          : (is_less && (op == LOGQL_LT || op == LOGQL_LE)) ||
-                                (is_more && (op == LOGQL_GT || op == LOGQL_GE)) ||
-                                (is_same && op != LOGQL_LT && op != LOGQL_GT);
+    return op == QL_NE ? !is_same
+                       : (is_less && (op == QL_LT || op == QL_LE)) ||
+                             (is_more && (op == QL_GT || op == QL_GE)) ||
+                             (is_same && op != QL_LT && op != QL_GT);
 }
 
 /* Evaluates a label filter. A value that cannot be parsed passes the filter and sets __error__, so
@@ -140,7 +141,7 @@ static bool compare_filter_number(double value, enum logql_compare op, double li
 static bool label_filter_matches(const struct compiled_label_filter *test,
                                  struct line_fields *fields)
 {
-    const struct logql_cond *cond = test->cond;
+    const struct logql_label_filter *cond = test->cond;
     if (test->left != NULL) {
         bool left = label_filter_matches(test->left, fields);
         if (left && cond->is_or) {
@@ -154,13 +155,13 @@ static bool label_filter_matches(const struct compiled_label_filter *test,
         return false;
     }
     const struct line_field *field = &fields->list[test->field];
-    if (cond->unit == LOGQL_TEXT) {
+    if (cond->unit == QL_TEXT) {
         return string_matcher_matches(&test->text, field->value, fields);
     }
-    if (cond->unit == LOGQL_IP) {
+    if (cond->unit == QL_IP) {
         return fields_have_error(fields) ||
                (field->source != FIELD_UNSET &&
-                address_range_occurs_in(test->addresses, field->value) == (cond->op == LOGQL_EQ));
+                address_range_occurs_in(test->addresses, field->value) == (cond->op == QL_EQ));
     }
     double value = 0;
     const char *error = fields_have_error(fields) ? NULL : "LabelFilterErr";
@@ -174,8 +175,9 @@ static bool run_label_filter(const struct pipeline_step *step, struct line_field
     return label_filter_matches(step->data, fields);
 }
 
-static struct compiled_label_filter *
-compile_label_filter(struct pipeline_plan *plan, const struct logql_cond *cond, bool is_needed)
+static struct compiled_label_filter *compile_label_filter(struct pipeline_plan *plan,
+                                                          const struct logql_label_filter *cond,
+                                                          bool is_needed)
 {
     struct compiled_label_filter *test = plan_alloc(plan, sizeof(*test));
     test->cond = cond;
@@ -185,13 +187,13 @@ compile_label_filter(struct pipeline_plan *plan, const struct logql_cond *cond, 
         return test;
     }
     test->field = plan_declare_field(plan, cond->name);
-    if (cond->unit == LOGQL_IP) {
+    if (cond->unit == QL_IP) {
         test->addresses = address_range_compile(plan, cond->text);
-    } else if (cond->unit == LOGQL_TEXT) {
+    } else if (cond->unit == QL_TEXT) {
         test->text = string_matcher_compile(plan, cond->op, cond->text);
     }
     bool is_stored = test->field > FIELD_DETAILS && !bytes_eq(cond->name, LABEL_LEVEL);
-    if (is_needed && is_stored && cond->unit == LOGQL_TEXT && cond->op == LOGQL_EQ &&
+    if (is_needed && is_stored && cond->unit == QL_TEXT && cond->op == QL_EQ &&
         cond->text.len > 0 && plan->label_count < PLAN_HINTS_MAX) {
         plan->labels[plan->label_count++] = (struct label){cond->name, cond->text};
     }
@@ -246,7 +248,7 @@ static bool run_keep(const struct pipeline_step *step, struct line_fields *field
 
 void prepare_drop_or_keep_step(struct pipeline_plan *plan, struct pipeline_step *step)
 {
-    const struct logql_matcher *matchers = step->stage->matchers;
+    const struct ql_matcher *matchers = step->stage->matchers;
     step->count = count_of_matchers(matchers);
     struct drop_keep_matcher *each = step->data = plan_alloc(plan, step->count * sizeof(*each));
     step->run = step->stage->kind == LOGQL_DROP ? run_drop : run_keep;

@@ -53,7 +53,7 @@ void prepare_label_format_step(struct pipeline_plan *plan, struct pipeline_step 
     struct label_format *format = step->data = plan_alloc(plan, step->count * sizeof(*format));
     step->run = run_label_format;
     plan->labels_are_made = true;
-    for (const struct logql_assign *each = step->stage->assigns; each != NULL;
+    for (const struct logql_assignment *each = step->stage->assigns; each != NULL;
          each = each->next, format++) {
         format->field = plan_declare_field(plan, each->name);
         if (each->is_rename) {

@@ -182,7 +182,8 @@ void prepare_json_step(struct pipeline_plan *plan, struct pipeline_step *step)
     struct json_extraction *wanted = step->data = plan_alloc(plan, step->count * sizeof(*wanted));
     step->run = step->count > 0 ? run_json_by_path : run_json;
     plan->labels_are_made = true;
-    for (const struct logql_assign *each = step->stage->assigns; each != NULL; each = each->next) {
+    for (const struct logql_assignment *each = step->stage->assigns; each != NULL;
+         each = each->next) {
         wanted->steps = read_json_path(plan, each->text);
         wanted++->field = plan_declare_field(plan, each->name);
     }

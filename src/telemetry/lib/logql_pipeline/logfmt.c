@@ -191,7 +191,8 @@ void prepare_logfmt_step(struct pipeline_plan *plan, struct pipeline_step *step)
     struct logfmt_extraction *wanted = step->data = plan_alloc(plan, step->count * sizeof(*wanted));
     step->run = step->count > 0 ? run_logfmt_by_name : run_logfmt;
     plan->labels_are_made = true;
-    for (const struct logql_assign *each = step->stage->assigns; each != NULL; each = each->next) {
+    for (const struct logql_assignment *each = step->stage->assigns; each != NULL;
+         each = each->next) {
         uint8_t scratch[FIELD_NAME_MAX];
         size_t len = fields_sanitize_key(each->text, scratch, 0);
         if (len == 0 || len > FIELD_NAME_MAX) {

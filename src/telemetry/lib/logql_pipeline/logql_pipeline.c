@@ -47,7 +47,7 @@ struct logql_pipeline {
 
 /* ---- preparing the pipeline ------------------------------------------------------------------ */
 
-static void plan_selector(struct logql_pipeline *pipeline, const struct logql_matcher *matchers)
+static void plan_selector(struct logql_pipeline *pipeline, const struct ql_matcher *matchers)
 {
     struct pipeline_plan *plan = &pipeline->plan;
     pipeline->selector =
@@ -61,7 +61,7 @@ static void plan_selector(struct logql_pipeline *pipeline, const struct logql_ma
         each->is_needed = !string_matcher_matches(&each->test, bytes_of(NULL, 0), &plan->fields);
         needs_any |= each->is_needed;
         pipeline->is_of_spans |= each->is_needed && bytes_eq(each->name, LABEL_SPAN);
-        if (matchers->op == LOGQL_EQ && each->is_needed) {
+        if (matchers->op == QL_EQ && each->is_needed) {
             pipeline->stream_values[pipeline->stream_value_count++] = matchers->value;
         }
     }
@@ -77,7 +77,7 @@ static bool run_unwrap(const struct pipeline_step *step, struct line_fields *fie
     if (fields->list[pipeline->unwrapped].value.len == 0) {
         return false;
     }
-    enum logql_unit unit = step->stage->unit == LOGQL_TEXT ? LOGQL_NUMBER : step->stage->unit;
+    enum ql_value_unit unit = step->stage->unit == QL_TEXT ? QL_NUMBER : step->stage->unit;
     (void)read_field_number(fields, pipeline->unwrapped, unit, "SampleExtractionErr",
                             &pipeline->value);
     return true;
@@ -88,7 +88,7 @@ static void plan_steps(struct logql_pipeline *pipeline, const struct logql_stage
     static void (*const prepare[])(struct pipeline_plan *, struct pipeline_step *) = {
         [LOGQL_CONTAINS] = prepare_line_filter_step,
         [LOGQL_MATCHES] = prepare_line_filter_step,
-        [LOGQL_FITS] = prepare_line_filter_step,
+        [LOGQL_PATTERN_FILTER] = prepare_line_filter_step,
         [LOGQL_JSON] = prepare_json_step,
         [LOGQL_LOGFMT] = prepare_logfmt_step,
         [LOGQL_PATTERN] = prepare_pattern_step,
@@ -118,7 +118,7 @@ static void plan_steps(struct logql_pipeline *pipeline, const struct logql_stage
             prepare[stages->kind](plan, step);
         }
         pipeline->plain_count +=
-            pipeline->plain_count == pipeline->step_count && stages->kind <= LOGQL_FITS;
+            pipeline->plain_count == pipeline->step_count && stages->kind <= LOGQL_PATTERN_FILTER;
         pipeline->step_count++;
     }
 }
@@ -138,9 +138,9 @@ static void group_by_field(struct logql_pipeline *pipeline, uint16_t field)
     }
 }
 
-static void plan_grouping(struct logql_pipeline *pipeline, const struct logql_grouping *grouping)
+static void plan_grouping(struct logql_pipeline *pipeline, const struct ql_grouping *grouping)
 {
-    const struct logql_matcher *names = grouping == NULL ? NULL : grouping->names;
+    const struct ql_matcher *names = grouping == NULL ? NULL : grouping->names;
     pipeline->wants_all = grouping == NULL || grouping->is_without;
     pipeline->grouped =
         plan_alloc(&pipeline->plan, (count_of_matchers(names) + 1) * sizeof(uint16_t));
@@ -186,8 +186,8 @@ static void plan_required_columns(struct logql_pipeline *pipeline)
     }
 }
 
-enum err logql_pipeline_new(const struct logql_log *log, enum logql_pipeline_output_kind goal,
-                            const struct logql_grouping *grouping,
+enum err logql_pipeline_new(const struct ql_selection *log, enum logql_pipeline_output_kind goal,
+                            const struct ql_grouping *grouping,
                             struct logql_pipeline **ret_pipeline, struct err_note *note)
 {
     struct logql_pipeline *pipeline = mem_alloc(sizeof(*pipeline));
@@ -199,7 +199,7 @@ enum err logql_pipeline_new(const struct logql_log *log, enum logql_pipeline_out
     buf_init(&pipeline->out, 2 * (size_t)FIELDS_ARENA_MAX);
     pipeline->passes_markers = goal == LOGQL_PIPELINE_LATEST;
     pipeline->goal = pipeline->passes_markers ? LOGQL_PIPELINE_VALUE : goal;
-    pipeline->is_promql = log->dialect == LOGQL_OF_SAMPLES;
+    pipeline->is_promql = log->dialect == QL_DIALECT_PROMQL;
     pipeline->unwrapped = FIELD_NONE;
     plan_selector(pipeline, log->matchers);
     plan_steps(pipeline, log->stages);
@@ -388,7 +388,7 @@ static bool line_passes(struct logql_pipeline *pipeline, struct bytes labels,
         return false;
     }
     if (pipeline->is_promql && pipeline->goal == LOGQL_PIPELINE_VALUE &&
-        (!logql_read_sample(line.text, &pipeline->value) ||
+        (!ql_read_sample(line.text, &pipeline->value) ||
          (sample_is_stale(pipeline->value) && !pipeline->passes_markers))) {
         return false;
     }

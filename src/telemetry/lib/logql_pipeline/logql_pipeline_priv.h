@@ -73,7 +73,7 @@ void prepare_decolorize_step(struct pipeline_plan *plan, struct pipeline_step *s
 /* Returns the number of label assignments in the step's stage. Fails the plan if there are more
  * than PLAN_ASSIGNS_MAX. */
 size_t step_count_assignments(struct pipeline_plan *plan, const struct pipeline_step *step);
-size_t count_of_matchers(const struct logql_matcher *matcher);
+size_t count_of_matchers(const struct ql_matcher *matcher);
 
 /* Returns the offset of the first occurrence of `part` in `text`, or SIZE_MAX if there is none. */
 static inline size_t offset_in_text(struct bytes text, struct bytes part)
@@ -94,13 +94,13 @@ struct string_matcher {
     bool is_negated;
 };
 
-struct string_matcher string_matcher_compile(struct pipeline_plan *plan, enum logql_compare op,
+struct string_matcher string_matcher_compile(struct pipeline_plan *plan, enum ql_compare_op op,
                                              struct bytes text);
 bool string_matcher_matches(const struct string_matcher *test, struct bytes value,
                             struct line_fields *fields);
 /* Parses a label's value as a number of the given unit. On failure, returns false and sets the
  * line's __error__ to `error`, unless `error` is NULL. */
-bool read_field_number(struct line_fields *fields, uint16_t field, enum logql_unit unit,
+bool read_field_number(struct line_fields *fields, uint16_t field, enum ql_value_unit unit,
                        const char *error, double *ret_number);
 
 /* ---- addresses.c ----------------------------------------------------------------------------- */

@@ -59,7 +59,8 @@ void plan_add_needle_hint(struct pipeline_plan *plan, struct bytes needle)
 size_t step_count_assignments(struct pipeline_plan *plan, const struct pipeline_step *step)
 {
     size_t count = 0;
-    for (const struct logql_assign *each = step->stage->assigns; each != NULL; each = each->next) {
+    for (const struct logql_assignment *each = step->stage->assigns; each != NULL;
+         each = each->next) {
         count++;
     }
     if (count > PLAN_ASSIGNS_MAX) {
@@ -68,7 +69,7 @@ size_t step_count_assignments(struct pipeline_plan *plan, const struct pipeline_
     return count;
 }
 
-size_t count_of_matchers(const struct logql_matcher *matcher)
+size_t count_of_matchers(const struct ql_matcher *matcher)
 {
     size_t count = 0;
     for (; matcher != NULL; matcher = matcher->next) {

@@ -185,7 +185,7 @@ static struct template_value read_template_number(struct template_parser *source
         word.len += scan_template_word(source, 1).len;
     }
     struct template_value number = datum_of_text(word);
-    if (!logql_read_number(word, LOGQL_NUMBER, &number.real)) {
+    if (!ql_read_number(word, QL_NUMBER, &number.real)) {
         template_syntax_error(source, "invalid number: ", word);
     }
     number.integer = datum_to_integer(&number);

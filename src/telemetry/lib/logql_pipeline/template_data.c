@@ -80,7 +80,7 @@ double datum_to_double(const struct template_value *datum)
 {
     double real = 0;
     if (datum->kind == DATUM_TEXT) {
-        return logql_read_number(datum->text, LOGQL_NUMBER, &real) ? real : 0;
+        return ql_read_number(datum->text, QL_NUMBER, &real) ? real : 0;
     }
     return datum->kind == DATUM_REAL ? datum->real : (double)datum->integer;
 }

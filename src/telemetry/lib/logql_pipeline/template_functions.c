@@ -404,7 +404,7 @@ static struct template_value call_round(struct template_call *call)
 static struct template_value call_parse_with_unit(struct template_call *call)
 {
     double real = 0;
-    if (!logql_read_number(text_operand(call, 0), (enum logql_unit)call->variant, &real)) {
+    if (!ql_read_number(text_operand(call, 0), (enum ql_value_unit)call->variant, &real)) {
         call->error = "the string is not a number with a valid unit";
     }
     return datum_of_real(real);
@@ -529,8 +529,8 @@ static const struct template_function TEMPLATE_FUNCTIONS[] = {
     ONE("humanizeDuration", template_humanize, 1, 1, 'd'),
     ONE("humanizePercentage", template_humanize, 1, 1, '%'),
     ONE("humanizeTimestamp", template_humanize, 1, 1, 't'),
-    ONE("bytes", call_parse_with_unit, 1, 1, LOGQL_BYTES), ONE("duration", call_parse_with_unit, 1, 1, LOGQL_DURATION),
-    ONE("duration_seconds", call_parse_with_unit, 1, 1, LOGQL_DURATION),
+    ONE("bytes", call_parse_with_unit, 1, 1, QL_BYTES), ONE("duration", call_parse_with_unit, 1, 1, QL_DURATION),
+    ONE("duration_seconds", call_parse_with_unit, 1, 1, QL_DURATION),
     ONE("date", call_date, 2, 2, 0),            ONE("toDate", call_to_date, 2, 2, 0),
     ONE("now", call_now, 0, 0, 0),              ONE("toDateInZone", call_to_date, 3, 3, 0),
     ONE("fromJson", template_from_json, 1, 1, 0), ONE("index", template_index, 2, MANY, 0),

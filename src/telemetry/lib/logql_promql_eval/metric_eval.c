@@ -15,40 +15,40 @@ enum {
 
 /* ---- the plan -------------------------------------------------------------------------------- */
 
-static enum metric_eval_statistic statistic_of_window(const struct logql_expr *expr)
+static enum metric_eval_statistic statistic_of_window(const struct ql_expr *expr)
 {
     static const uint8_t needs[] = {
-        [LOGQL_WINDOW_COUNT] = METRIC_EVAL_COUNT,     [LOGQL_WINDOW_BYTES] = METRIC_EVAL_SUM,
-        [LOGQL_WINDOW_BYTES_RATE] = METRIC_EVAL_SUM,  [LOGQL_WINDOW_SUM] = METRIC_EVAL_SUM,
-        [LOGQL_WINDOW_SUM_RATE] = METRIC_EVAL_SUM,    [LOGQL_WINDOW_AVG] = METRIC_EVAL_SUM,
-        [LOGQL_WINDOW_MIN] = METRIC_EVAL_MIN,         [LOGQL_WINDOW_MAX] = METRIC_EVAL_MAX,
-        [LOGQL_WINDOW_STDDEV] = METRIC_EVAL_VARIANCE, [LOGQL_WINDOW_STDVAR] = METRIC_EVAL_VARIANCE,
-        [LOGQL_WINDOW_FIRST] = METRIC_EVAL_FIRST,     [LOGQL_WINDOW_LAST] = METRIC_EVAL_LAST,
-        [LOGQL_WINDOW_LAST_TIME] = METRIC_EVAL_LAST,  [LOGQL_WINDOW_PRESENT] = METRIC_EVAL_COUNT,
-        [LOGQL_WINDOW_ABSENT] = METRIC_EVAL_COUNT,    [LOGQL_WINDOW_QUANTILE] = METRIC_EVAL_VALUES};
-    if (expr->window == LOGQL_WINDOW_SUM_RATE && !expr->is_unwrapped) {
+        [QL_RANGE_COUNT] = METRIC_EVAL_COUNT,     [QL_RANGE_BYTES] = METRIC_EVAL_SUM,
+        [QL_RANGE_BYTES_RATE] = METRIC_EVAL_SUM,  [QL_RANGE_SUM] = METRIC_EVAL_SUM,
+        [QL_RANGE_SUM_RATE] = METRIC_EVAL_SUM,    [QL_RANGE_AVG] = METRIC_EVAL_SUM,
+        [QL_RANGE_MIN] = METRIC_EVAL_MIN,         [QL_RANGE_MAX] = METRIC_EVAL_MAX,
+        [QL_RANGE_STDDEV] = METRIC_EVAL_VARIANCE, [QL_RANGE_STDVAR] = METRIC_EVAL_VARIANCE,
+        [QL_RANGE_FIRST] = METRIC_EVAL_FIRST,     [QL_RANGE_LAST] = METRIC_EVAL_LAST,
+        [QL_RANGE_LAST_TIME] = METRIC_EVAL_LAST,  [QL_RANGE_PRESENT] = METRIC_EVAL_COUNT,
+        [QL_RANGE_ABSENT] = METRIC_EVAL_COUNT,    [QL_RANGE_QUANTILE] = METRIC_EVAL_VALUES};
+    if (expr->window == QL_RANGE_SUM_RATE && !expr->is_unwrapped) {
         return METRIC_EVAL_COUNT;
     }
     return expr->window < sizeof(needs) ? (enum metric_eval_statistic)needs[expr->window]
                                         : METRIC_EVAL_POINTS;
 }
 
-static enum logql_pipeline_output_kind pipeline_output_of_window(const struct logql_expr *expr)
+static enum logql_pipeline_output_kind pipeline_output_of_window(const struct ql_expr *expr)
 {
-    if (expr->is_selector || expr->window == LOGQL_WINDOW_LAST_TIME) {
+    if (expr->is_selector || expr->window == QL_RANGE_LAST_TIME) {
         return LOGQL_PIPELINE_LATEST;
     }
-    if (expr->is_unwrapped || expr->dialect == LOGQL_OF_SAMPLES) {
+    if (expr->is_unwrapped || expr->dialect == QL_DIALECT_PROMQL) {
         return LOGQL_PIPELINE_VALUE;
     }
-    bool is_bytes = expr->window == LOGQL_WINDOW_BYTES || expr->window == LOGQL_WINDOW_BYTES_RATE;
+    bool is_bytes = expr->window == QL_RANGE_BYTES || expr->window == QL_RANGE_BYTES_RATE;
     return is_bytes ? LOGQL_PIPELINE_BYTES : LOGQL_PIPELINE_COUNT;
 }
 
 /* True if `grouping` names the label that `log` unwraps. A series does not have that label unless
  * the leaf's own grouping names it. */
-static bool groups_by_unwrapped_label(const struct logql_grouping *grouping,
-                                      const struct logql_log *log)
+static bool groups_by_unwrapped_label(const struct ql_grouping *grouping,
+                                      const struct ql_selection *log)
 {
     const struct logql_stage *stage = log->stages;
     while (stage != NULL && stage->kind != LOGQL_UNWRAP) {
@@ -60,42 +60,42 @@ static bool groups_by_unwrapped_label(const struct logql_grouping *grouping,
 /* Returns the grouping to apply at a leaf, or NULL to keep all labels. The grouping of an enclosing
  * sum, min or max can be pushed down to the leaf, because a sum of sums is the total sum, and
  * likewise for min and max. */
-static const struct logql_grouping *grouping_of_window(const struct logql_expr *expr,
-                                                       const struct logql_expr *parent)
+static const struct ql_grouping *grouping_of_window(const struct ql_expr *expr,
+                                                    const struct ql_expr *parent)
 {
-    static const struct logql_grouping one_series = {.is_without = false};
-    if (expr->window == LOGQL_WINDOW_ABSENT) {
+    static const struct ql_grouping one_series = {.is_without = false};
+    if (expr->window == QL_RANGE_ABSENT) {
         return &one_series;
     }
-    if (expr->grouping != NULL || expr->dialect != LOGQL_OF_LINES || parent == NULL ||
-        parent->kind != LOGQL_FOLD) {
+    if (expr->grouping != NULL || expr->dialect != QL_DIALECT_LOGQL || parent == NULL ||
+        parent->kind != QL_AGGREGATE) {
         return expr->grouping;
     }
-    if (parent->fold == LOGQL_FOLD_SUM) {
-        return expr->window <= LOGQL_WINDOW_SUM_RATE ? parent->grouping : NULL;
+    if (parent->aggregation == QL_AGGREGATE_SUM) {
+        return expr->window <= QL_RANGE_SUM_RATE ? parent->grouping : NULL;
     }
-    bool is_alike = (parent->fold == LOGQL_FOLD_MIN && expr->window == LOGQL_WINDOW_MIN) ||
-                    (parent->fold == LOGQL_FOLD_MAX && expr->window == LOGQL_WINDOW_MAX);
+    bool is_alike = (parent->aggregation == QL_AGGREGATE_MIN && expr->window == QL_RANGE_MIN) ||
+                    (parent->aggregation == QL_AGGREGATE_MAX && expr->window == QL_RANGE_MAX);
     return is_alike && !groups_by_unwrapped_label(parent->grouping, &expr->log) ? parent->grouping
                                                                                 : NULL;
 }
 
 /* Returns the times at which a range function's windows end, before its offset is applied. */
 static struct metric_eval_grid grid_of_window(const struct metric_evaluation *evaluation,
-                                              const struct logql_expr *expr)
+                                              const struct ql_expr *expr)
 {
-    const int64_t time = expr->pin == LOGQL_PIN_START ? evaluation->whole_grid.start
-                         : expr->pin == LOGQL_PIN_END ? evaluation->whole_grid.end
-                                                      : expr->pin_time;
-    return expr->pin == LOGQL_PIN_NONE ? evaluation->grid
-                                       : (struct metric_eval_grid){time, time, 1};
+    const int64_t time = expr->at_modifier == QL_AT_START ? evaluation->whole_grid.start
+                         : expr->at_modifier == QL_AT_END ? evaluation->whole_grid.end
+                                                          : expr->at_time;
+    return expr->at_modifier == QL_AT_NONE ? evaluation->grid
+                                           : (struct metric_eval_grid){time, time, 1};
 }
 
-static enum err plan_window(const struct metric_evaluation *evaluation,
-                            const struct logql_expr *expr, const struct logql_expr *parent,
-                            struct series_table *ret_table, struct err_note *note)
+static enum err plan_window(const struct metric_evaluation *evaluation, const struct ql_expr *expr,
+                            const struct ql_expr *parent, struct series_table *ret_table,
+                            struct err_note *note)
 {
-    if (expr->window == LOGQL_WINDOW_RAW && evaluation->grid.start != evaluation->grid.end) {
+    if (expr->window == QL_RANGE_RAW && evaluation->grid.start != evaluation->grid.end) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "a range needs a function like rate() around it, or an instant query");
     }
@@ -120,8 +120,8 @@ static enum err plan_window(const struct metric_evaluation *evaluation,
     return ERR_OK;
 }
 
-static enum err plan_leaf(struct metric_evaluation *evaluation, const struct logql_expr *expr,
-                          const struct logql_expr *parent, struct err_note *note)
+static enum err plan_leaf(struct metric_evaluation *evaluation, const struct ql_expr *expr,
+                          const struct ql_expr *parent, struct err_note *note)
 {
     if (evaluation->leaf_count == METRIC_EVAL_LEAVES_MAX) {
         return err_note_set(note, ERR_TOO_LARGE, "a query can have at most %d selectors: split it",
@@ -132,10 +132,10 @@ static enum err plan_leaf(struct metric_evaluation *evaluation, const struct log
     return ERR_OK;
 }
 
-static enum err plan_expr(struct metric_evaluation *evaluation, const struct logql_expr *expr,
-                          const struct logql_expr *parent, struct err_note *note);
+static enum err plan_expr(struct metric_evaluation *evaluation, const struct ql_expr *expr,
+                          const struct ql_expr *parent, struct err_note *note);
 
-static enum err plan_subquery(struct metric_evaluation *evaluation, const struct logql_expr *expr,
+static enum err plan_subquery(struct metric_evaluation *evaluation, const struct ql_expr *expr,
                               struct err_note *note)
 {
     const struct metric_eval_grid outer = evaluation->grid;
@@ -154,24 +154,24 @@ static enum err plan_subquery(struct metric_evaluation *evaluation, const struct
     return ERR_OK;
 }
 
-static enum err plan_expr(struct metric_evaluation *evaluation, const struct logql_expr *expr,
-                          const struct logql_expr *parent, struct err_note *note)
+static enum err plan_expr(struct metric_evaluation *evaluation, const struct ql_expr *expr,
+                          const struct ql_expr *parent, struct err_note *note)
 {
-    const bool is_subquery = expr->kind == LOGQL_WINDOW && expr->input != NULL;
+    const bool is_subquery = expr->kind == QL_RANGE && expr->input != NULL;
     if (is_subquery) {
         TRY(plan_subquery(evaluation, expr, note));
-    } else if (expr->kind == LOGQL_WINDOW) {
+    } else if (expr->kind == QL_RANGE) {
         TRY(plan_leaf(evaluation, expr, parent, note));
     } else if (expr->texts != NULL) {
         TRY(metric_eval_plan_relabel(evaluation, expr, note));
-    } else if (expr->kind == LOGQL_CALL) {
-        evaluation->is_sorted |=
-            expr->call == LOGQL_CALL_SORT || expr->call == LOGQL_CALL_SORT_DESC;
-    } else if (expr->kind == LOGQL_FOLD && expr->dialect == LOGQL_OF_SAMPLES && parent == NULL) {
-        evaluation->is_sorted = expr->fold == LOGQL_FOLD_TOPK || expr->fold == LOGQL_FOLD_BOTTOMK;
+    } else if (expr->kind == QL_CALL) {
+        evaluation->is_sorted |= expr->call == QL_CALL_SORT || expr->call == QL_CALL_SORT_DESC;
+    } else if (expr->kind == QL_AGGREGATE && expr->dialect == QL_DIALECT_PROMQL && parent == NULL) {
+        evaluation->is_sorted =
+            expr->aggregation == QL_AGGREGATE_TOPK || expr->aggregation == QL_AGGREGATE_BOTTOMK;
     }
-    const struct logql_expr *children[] = {is_subquery ? NULL : expr->input, expr->right,
-                                           expr->parameters[0], expr->parameters[1]};
+    const struct ql_expr *children[] = {is_subquery ? NULL : expr->input, expr->right,
+                                        expr->parameters[0], expr->parameters[1]};
     for (size_t i = 0; i < 4; i++) {
         if (children[i] != NULL) {
             TRY(plan_expr(evaluation, children[i], expr, note));
@@ -180,7 +180,7 @@ static enum err plan_expr(struct metric_evaluation *evaluation, const struct log
     return ERR_OK;
 }
 
-enum err metric_eval_new(const struct logql_expr *expr, struct metric_eval_grid grid,
+enum err metric_eval_new(const struct ql_expr *expr, struct metric_eval_grid grid,
                          size_t memory_max, struct hash_seed seed,
                          struct metric_evaluation **ret_evaluation, struct err_note *note)
 {
@@ -262,7 +262,7 @@ const struct metric_eval_leaf *metric_eval_leaf(const struct metric_evaluation *
 }
 
 const struct series_table *metric_eval_series_table(const struct metric_evaluation *evaluation,
-                                                    const struct logql_expr *expr)
+                                                    const struct ql_expr *expr)
 {
     for (size_t i = 0;; i++) {
         const struct series_table *table =
@@ -367,33 +367,33 @@ struct instant_vector metric_eval_stack_from(const struct metric_evaluation *eva
     return (struct instant_vector){evaluation->stack + base, evaluation->top - base};
 }
 
-void metric_eval_vector(struct metric_evaluation *evaluation, const struct logql_expr *expr)
+void metric_eval_vector(struct metric_evaluation *evaluation, const struct ql_expr *expr)
 {
     size_t base = evaluation->top;
     if (!metric_eval_may_continue(evaluation)) {
         return;
     }
     switch (expr->kind) {
-    case LOGQL_LITERAL:
+    case QL_LITERAL:
         metric_eval_push(evaluation, &evaluation->no_labels, expr->number);
         break;
-    case LOGQL_WINDOW:
+    case QL_RANGE:
         metric_eval_range_function(evaluation, expr);
         break;
-    case LOGQL_FOLD:
+    case QL_AGGREGATE:
         metric_eval_aggregate(evaluation, expr);
         break;
-    case LOGQL_BINARY:
+    case QL_BINARY:
         metric_eval_binary(evaluation, expr);
         break;
-    case LOGQL_CALL:
+    case QL_CALL:
         metric_eval_call(evaluation, expr);
         break;
     }
     evaluation->top = evaluation->err == ERR_OK ? evaluation->top : base;
 }
 
-double metric_eval_scalar(struct metric_evaluation *evaluation, const struct logql_expr *expr)
+double metric_eval_scalar(struct metric_evaluation *evaluation, const struct ql_expr *expr)
 {
     if (expr == NULL) {
         return 1;
@@ -415,7 +415,7 @@ void metric_eval_check_unique(struct metric_evaluation *evaluation, struct insta
 }
 
 struct instant_vector metric_eval_step_result(struct metric_evaluation *evaluation,
-                                              const struct logql_expr *expr)
+                                              const struct ql_expr *expr)
 {
     evaluation->top = 0;
     metric_eval_vector(evaluation, expr);
@@ -506,8 +506,8 @@ enum err metric_eval_finish(struct metric_evaluation *evaluation, struct progres
                             struct metric_eval_result *ret_result, struct err_note *note)
 {
     CHECK(evaluation->stack == NULL);
-    const struct logql_expr *root = evaluation->root;
-    bool is_raw = root->kind == LOGQL_WINDOW && root->window == LOGQL_WINDOW_RAW;
+    const struct ql_expr *root = evaluation->root;
+    bool is_raw = root->kind == QL_RANGE && root->window == QL_RANGE_RAW;
     evaluation->progress = progress;
     (void)metric_eval_reserve_stack(evaluation, 1);
     for (size_t i = 0; i < evaluation->leaf_count; i++) {

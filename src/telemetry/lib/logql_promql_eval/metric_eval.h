@@ -36,11 +36,11 @@ struct metric_eval_grid {
 };
 
 struct metric_eval_leaf {
-    const struct logql_log *log;
+    const struct ql_selection *log;
     enum logql_pipeline_output_kind goal;
     /* The labels that a series keeps, or NULL for all. These are as few as the result needs: the
      * grouping of a sum around the leaf is already applied here. */
-    const struct logql_grouping *grouping;
+    const struct ql_grouping *grouping;
     int64_t from; /* `from` and `to` are the time range of the relevant lines, both inclusive */
     int64_t to;
     /* The fields below are private to the evaluator. */
@@ -100,7 +100,7 @@ struct metric_eval_result {
 
 /* Creates an evaluation. `expr` must outlive it. On failure, sets `note` and returns ERR_BAD_INPUT,
  * or ERR_TOO_LARGE if there are too many steps, leaves or subqueries. */
-ERR_CHECKED enum err metric_eval_new(const struct logql_expr *expr, struct metric_eval_grid grid,
+ERR_CHECKED enum err metric_eval_new(const struct ql_expr *expr, struct metric_eval_grid grid,
                                      size_t memory_max, struct hash_seed seed,
                                      struct metric_evaluation **ret_evaluation,
                                      struct err_note *note);

@@ -151,42 +151,42 @@ static double extreme_of_group(struct instant_vector group, double (*choose)(dou
 
 /* Aggregates one group in place. Stores the resulting items at the start of the group and returns
  * their number. */
-static size_t aggregate_group(enum logql_fold aggregation, struct instant_vector group,
+static size_t aggregate_group(enum ql_aggregation aggregation, struct instant_vector group,
                               double parameter)
 {
     double value = 1;
     switch (aggregation) {
-    case LOGQL_FOLD_SUM:
+    case QL_AGGREGATE_SUM:
         value = sum_of_group(group, 1);
         break;
-    case LOGQL_FOLD_AVG:
+    case QL_AGGREGATE_AVG:
         value = mean_of_group(group);
         break;
-    case LOGQL_FOLD_MIN:
+    case QL_AGGREGATE_MIN:
         value = extreme_of_group(group, metric_eval_min);
         break;
-    case LOGQL_FOLD_MAX:
+    case QL_AGGREGATE_MAX:
         value = extreme_of_group(group, metric_eval_max);
         break;
-    case LOGQL_FOLD_COUNT:
-    case LOGQL_FOLD_COUNT_VALUES:
+    case QL_AGGREGATE_COUNT:
+    case QL_AGGREGATE_COUNT_VALUES:
         value = (double)group.count;
         break;
-    case LOGQL_FOLD_GROUP:
+    case QL_AGGREGATE_GROUP:
         break;
-    case LOGQL_FOLD_STDDEV:
+    case QL_AGGREGATE_STDDEV:
         value = sqrt(variance_of_group(group));
         break;
-    case LOGQL_FOLD_STDVAR:
+    case QL_AGGREGATE_STDVAR:
         value = variance_of_group(group);
         break;
-    case LOGQL_FOLD_QUANTILE:
+    case QL_AGGREGATE_QUANTILE:
         value = quantile_of_group(group, parameter);
         break;
-    case LOGQL_FOLD_TOPK:
-    case LOGQL_FOLD_BOTTOMK:
+    case QL_AGGREGATE_TOPK:
+    case QL_AGGREGATE_BOTTOMK:
         return select_top_k(group, (size_t)fmin(fmax(parameter, 0), (double)group.count),
-                            aggregation == LOGQL_FOLD_TOPK);
+                            aggregation == QL_AGGREGATE_TOPK);
     }
     *group.at = (struct vector_item){.set = group.at->group, .value = value};
     return 1;
@@ -216,7 +216,7 @@ static struct bytes format_plain_decimal(double value, char dest[DECIMAL_TEXT_MA
     return bytes_of(dest, exponent < 0 ? len : sign + (size_t)exponent + 1);
 }
 
-static void derive_label_union(struct metric_evaluation *evaluation, const struct logql_expr *expr,
+static void derive_label_union(struct metric_evaluation *evaluation, const struct ql_expr *expr,
                                struct bytes labels, struct bytes other)
 {
     (void)expr;
@@ -227,7 +227,7 @@ static void derive_label_union(struct metric_evaluation *evaluation, const struc
 
 /* Returns the group of an item for count_values: its usual group, with its value as a label. */
 static struct interned_labels *group_by_value(struct metric_evaluation *evaluation,
-                                              const struct logql_expr *expr,
+                                              const struct ql_expr *expr,
                                               const struct vector_item *item)
 {
     char text[DECIMAL_TEXT_MAX];
@@ -243,11 +243,11 @@ static struct interned_labels *group_by_value(struct metric_evaluation *evaluati
     return expr->grouping->is_without ? metric_eval_group_of(evaluation, expr, group) : group;
 }
 
-void metric_eval_aggregate(struct metric_evaluation *evaluation, const struct logql_expr *expr)
+void metric_eval_aggregate(struct metric_evaluation *evaluation, const struct ql_expr *expr)
 {
     size_t base = evaluation->top;
     double parameter = metric_eval_scalar(evaluation, expr->parameters[0]);
-    if (isnan(parameter) && expr->fold != LOGQL_FOLD_QUANTILE) {
+    if (isnan(parameter) && expr->aggregation != QL_AGGREGATE_QUANTILE) {
         evaluation->err = err_note_set(&evaluation->note, ERR_BAD_INPUT,
                                        "topk and bottomk take a number of series, not NaN");
     }
@@ -255,14 +255,14 @@ void metric_eval_aggregate(struct metric_evaluation *evaluation, const struct lo
     struct instant_vector rest = metric_eval_stack_from(evaluation, base);
     for (size_t i = 0; i < rest.count; i++) {
         rest.at[i].group = metric_eval_group_of(evaluation, expr, rest.at[i].set);
-        if (expr->fold == LOGQL_FOLD_COUNT_VALUES) {
+        if (expr->aggregation == QL_AGGREGATE_COUNT_VALUES) {
             rest.at[i].group = group_by_value(evaluation, expr, &rest.at[i]);
         }
     }
     rest = order_by_group(evaluation, base);
     for (evaluation->top = base; rest.count > 0;) {
         struct instant_vector group = next_group(&rest);
-        size_t count = aggregate_group(expr->fold, group, parameter);
+        size_t count = aggregate_group(expr->aggregation, group, parameter);
         memmove(evaluation->stack + evaluation->top, group.at, count * sizeof(*group.at));
         evaluation->top += count;
     }
@@ -275,7 +275,7 @@ static double bound_of_bucket(const struct vector_item *item)
 {
     double bound = 0;
     struct bytes text = labels_get(item->set->labels, BYTES_LITERAL("le"));
-    return logql_read_number(text, LOGQL_NUMBER, &bound) ? bound : (double)NAN;
+    return ql_read_number(text, QL_NUMBER, &bound) ? bound : (double)NAN;
 }
 
 static int compare_bucket_bounds(const void *a, const void *b)
@@ -334,7 +334,7 @@ static double quantile_of_buckets(struct instant_vector buckets, double q)
 }
 
 static void derive_labels_without_le(struct metric_evaluation *evaluation,
-                                     const struct logql_expr *expr, struct bytes labels,
+                                     const struct ql_expr *expr, struct bytes labels,
                                      struct bytes other)
 {
     (void)expr;

@@ -4,49 +4,48 @@
 
 /* Applies a binary operator to two numbers. A comparison returns 1 or 0. In LogQL, division by 0
  * gives NaN. */
-static double apply_operator(const struct logql_expr *expr, double left, double right)
+static double apply_operator(const struct ql_expr *expr, double left, double right)
 {
-    bool divides = expr->dialect == LOGQL_OF_SAMPLES || !metric_eval_equal(right, 0);
+    bool divides = expr->dialect == QL_DIALECT_PROMQL || !metric_eval_equal(right, 0);
     switch (expr->binary) {
-    case LOGQL_BINARY_EQ:
+    case QL_BINARY_EQ:
         return metric_eval_equal(left, right);
-    case LOGQL_BINARY_NE:
+    case QL_BINARY_NE:
         return !metric_eval_equal(left, right);
-    case LOGQL_BINARY_GT:
+    case QL_BINARY_GT:
         return left > right;
-    case LOGQL_BINARY_GE:
+    case QL_BINARY_GE:
         return left >= right;
-    case LOGQL_BINARY_LT:
+    case QL_BINARY_LT:
         return left < right;
-    case LOGQL_BINARY_LE:
+    case QL_BINARY_LE:
         return left <= right;
-    case LOGQL_BINARY_ADD:
+    case QL_BINARY_ADD:
         return left + right;
-    case LOGQL_BINARY_SUBTRACT:
+    case QL_BINARY_SUBTRACT:
         return left - right;
-    case LOGQL_BINARY_MULTIPLY:
+    case QL_BINARY_MULTIPLY:
         return left * right;
-    case LOGQL_BINARY_DIVIDE:
+    case QL_BINARY_DIVIDE:
         return divides ? left / right : (double)NAN;
-    case LOGQL_BINARY_MODULO:
+    case QL_BINARY_MODULO:
         return fmod(left, right);
-    case LOGQL_BINARY_POWER:
-    case LOGQL_BINARY_OR:
-    case LOGQL_BINARY_AND:
-    case LOGQL_BINARY_UNLESS:
+    case QL_BINARY_POWER:
+    case QL_BINARY_OR:
+    case QL_BINARY_AND:
+    case QL_BINARY_UNLESS:
         break;
     }
-    CHECK(expr->binary == LOGQL_BINARY_POWER);
+    CHECK(expr->binary == QL_BINARY_POWER);
     return pow(left, right);
 }
 
-static bool is_filtering_comparison(const struct logql_expr *expr)
+static bool is_filtering_comparison(const struct ql_expr *expr)
 {
-    return logql_is_comparison(expr->binary) && !expr->is_bool;
+    return ql_is_comparison(expr->binary) && !expr->is_bool;
 }
 
-static void apply_scalar_operator(struct metric_evaluation *evaluation,
-                                  const struct logql_expr *expr)
+static void apply_scalar_operator(struct metric_evaluation *evaluation, const struct ql_expr *expr)
 {
     size_t base = evaluation->top;
     bool is_right = expr->right->is_scalar;
@@ -68,10 +67,10 @@ static void apply_scalar_operator(struct metric_evaluation *evaluation,
     }
 }
 
-static void apply_set_operator(struct metric_evaluation *evaluation, enum logql_binary binary,
+static void apply_set_operator(struct metric_evaluation *evaluation, enum ql_binary_op binary,
                                struct instant_vector left, struct instant_vector right)
 {
-    bool is_or = binary == LOGQL_BINARY_OR;
+    bool is_or = binary == QL_BINARY_OR;
     struct instant_vector known = is_or ? left : right;
     struct instant_vector probed = is_or ? right : left;
     uint64_t stamp = ++evaluation->stamp;
@@ -80,23 +79,23 @@ static void apply_set_operator(struct metric_evaluation *evaluation, enum logql_
     }
     evaluation->top += is_or ? left.count : 0;
     for (size_t i = 0; i < probed.count; i++) {
-        if ((probed.at[i].group->stamp == stamp) == (binary == LOGQL_BINARY_AND)) {
+        if ((probed.at[i].group->stamp == stamp) == (binary == QL_BINARY_AND)) {
             evaluation->stack[evaluation->top++] = probed.at[i];
         }
     }
 }
 
-static void derive_match_labels(struct metric_evaluation *evaluation, const struct logql_expr *expr,
+static void derive_match_labels(struct metric_evaluation *evaluation, const struct ql_expr *expr,
                                 struct bytes labels, struct bytes other)
 {
-    const struct logql_grouping *grouping = expr->grouping;
-    bool drops_name = expr->dialect == LOGQL_OF_SAMPLES && !is_filtering_comparison(expr);
-    for (const struct logql_matcher *name = expr->included; name != NULL; name = name->next) {
+    const struct ql_grouping *grouping = expr->grouping;
+    bool drops_name = expr->dialect == QL_DIALECT_PROMQL && !is_filtering_comparison(expr);
+    for (const struct ql_matcher *name = expr->included; name != NULL; name = name->next) {
         metric_eval_add_label(evaluation, name->name, labels_get(other, name->name));
     }
     for (struct label label; labels_next(&labels, &label);) {
         bool stays =
-            expr->many != LOGQL_MANY_NONE
+            expr->many != QL_MANY_NONE
                 ? !metric_eval_names_include(expr->included, label.name)
                 : metric_eval_names_include(grouping->names, label.name) != grouping->is_without;
         if (stays && !(drops_name && bytes_eq(label.name, LABEL_METRIC))) {
@@ -128,11 +127,10 @@ static uint64_t index_one_side(struct metric_evaluation *evaluation, struct inst
     return stamp;
 }
 
-static void apply_vector_matching(struct metric_evaluation *evaluation,
-                                  const struct logql_expr *expr, struct instant_vector left,
-                                  struct instant_vector right)
+static void apply_vector_matching(struct metric_evaluation *evaluation, const struct ql_expr *expr,
+                                  struct instant_vector left, struct instant_vector right)
 {
-    bool is_turned = expr->many == LOGQL_MANY_RIGHT;
+    bool is_turned = expr->many == QL_MANY_RIGHT;
     struct instant_vector many = is_turned ? right : left;
     struct instant_vector single = is_turned ? left : right;
     uint64_t stamp = index_one_side(evaluation, single, is_turned);
@@ -142,7 +140,7 @@ static void apply_vector_matching(struct metric_evaluation *evaluation,
         if (item.group->stamp != stamp) {
             continue;
         }
-        if (item.group->is_matched && expr->many == LOGQL_MANY_NONE) {
+        if (item.group->is_matched && expr->many == QL_MANY_NONE) {
             metric_eval_fail(evaluation,
                              "several series on the left side match one on the right; use "
                              "group_left, or match on more labels than",
@@ -170,7 +168,7 @@ static void apply_vector_matching(struct metric_evaluation *evaluation,
     }
 }
 
-void metric_eval_binary(struct metric_evaluation *evaluation, const struct logql_expr *expr)
+void metric_eval_binary(struct metric_evaluation *evaluation, const struct ql_expr *expr)
 {
     if (expr->input->is_scalar || expr->right->is_scalar) {
         apply_scalar_operator(evaluation, expr);
@@ -187,7 +185,7 @@ void metric_eval_binary(struct metric_evaluation *evaluation, const struct logql
     struct instant_vector left = {both.at, middle - base};
     struct instant_vector right = metric_eval_stack_from(evaluation, middle);
     evaluation->top = base;
-    if (logql_is_of_sets(expr->binary)) {
+    if (ql_is_set_operator(expr->binary)) {
         apply_set_operator(evaluation, expr->binary, left, right);
     } else if (left.count > 0 && right.count > 0) {
         apply_vector_matching(evaluation, expr, left, right);

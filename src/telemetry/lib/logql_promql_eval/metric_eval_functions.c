@@ -26,87 +26,86 @@ static double clamp_value(double value, double low, double high)
 
 /* Returns the date or time component that `call` selects, in UTC. Returns NaN if the Unix time
  * `seconds` is outside the years 1970 to 9999. */
-static double part_of_date(enum logql_call call, double seconds)
+static double part_of_date(enum ql_instant_function call, double seconds)
 {
     if (!(seconds >= 0 && seconds < 253402300800.0)) {
         return (double)NAN;
     }
-    if (call == LOGQL_CALL_DAY_OF_WEEK) {
+    if (call == QL_CALL_DAY_OF_WEEK) {
         return (double)(((uint64_t)seconds / 86400 + 4) % 7); /* 1970-01-01 was a Thursday */
     }
-    static const uint8_t places[] = {[LOGQL_CALL_YEAR] = 0,
-                                     [LOGQL_CALL_MONTH] = 5,
-                                     [LOGQL_CALL_DAY_OF_MONTH] = 8,
-                                     [LOGQL_CALL_HOUR] = 11,
-                                     [LOGQL_CALL_MINUTE] = 14};
+    static const uint8_t places[] = {[QL_CALL_YEAR] = 0,
+                                     [QL_CALL_MONTH] = 5,
+                                     [QL_CALL_DAY_OF_MONTH] = 8,
+                                     [QL_CALL_HOUR] = 11,
+                                     [QL_CALL_MINUTE] = 14};
     char date[sizeof("1970-01-01T00:00:00.000Z")];
     text_utc((uint64_t)seconds * 1000, date);
     return (double)strtol(date + places[call], NULL, 10);
 }
 
-static double apply_instant_function(enum logql_call call, double value, const double parameters[2],
-                                     int64_t now)
+static double apply_instant_function(enum ql_instant_function call, double value,
+                                     const double parameters[2], int64_t now)
 {
-    static double (*const plain[])(double) = {[LOGQL_CALL_NEGATE] = negate_value,
-                                              [LOGQL_CALL_ABS] = fabs,
-                                              [LOGQL_CALL_CEIL] = ceil,
-                                              [LOGQL_CALL_FLOOR] = floor,
-                                              [LOGQL_CALL_SQRT] = sqrt,
-                                              [LOGQL_CALL_EXP] = exp,
-                                              [LOGQL_CALL_LN] = log,
-                                              [LOGQL_CALL_LOG2] = log2,
-                                              [LOGQL_CALL_LOG10] = log10,
-                                              [LOGQL_CALL_SGN] = sign_of_value};
-    if (call >= LOGQL_CALL_MINUTE) {
+    static double (*const plain[])(double) = {[QL_CALL_NEGATE] = negate_value,
+                                              [QL_CALL_ABS] = fabs,
+                                              [QL_CALL_CEIL] = ceil,
+                                              [QL_CALL_FLOOR] = floor,
+                                              [QL_CALL_SQRT] = sqrt,
+                                              [QL_CALL_EXP] = exp,
+                                              [QL_CALL_LN] = log,
+                                              [QL_CALL_LOG2] = log2,
+                                              [QL_CALL_LOG10] = log10,
+                                              [QL_CALL_SGN] = sign_of_value};
+    if (call >= QL_CALL_MINUTE) {
         return part_of_date(call, value);
     }
-    if (call == LOGQL_CALL_ROUND) {
+    if (call == QL_CALL_ROUND) {
         /* dividing by the inverse is more accurate: 3 / 10 is 0.3, but 3 * 0.1 is not */
         double inverse = 1 / parameters[0];
         return floor(value * inverse + 0.5) / inverse;
     }
-    if (call == LOGQL_CALL_CLAMP || call == LOGQL_CALL_CLAMP_MIN) {
-        return clamp_value(value, parameters[0],
-                           call == LOGQL_CALL_CLAMP ? parameters[1] : HUGE_VAL);
+    if (call == QL_CALL_CLAMP || call == QL_CALL_CLAMP_MIN) {
+        return clamp_value(value, parameters[0], call == QL_CALL_CLAMP ? parameters[1] : HUGE_VAL);
     }
-    if (call == LOGQL_CALL_CLAMP_MAX) {
+    if (call == QL_CALL_CLAMP_MAX) {
         return clamp_value(value, -HUGE_VAL, parameters[0]);
     }
-    return call == LOGQL_CALL_TIMESTAMP ? logql_seconds(now) : plain[call](value);
+    return call == QL_CALL_TIMESTAMP ? ql_ns_to_seconds(now) : plain[call](value);
 }
 
-void metric_eval_call(struct metric_evaluation *evaluation, const struct logql_expr *expr)
+void metric_eval_call(struct metric_evaluation *evaluation, const struct ql_expr *expr)
 {
-    const enum logql_call call = expr->call;
+    const enum ql_instant_function call = expr->call;
     double parameters[2];
     for (size_t i = 0; i < 2; i++) {
         parameters[i] = metric_eval_scalar(evaluation, expr->parameters[i]);
     }
     if (expr->input == NULL) {
-        double now = logql_seconds(metric_eval_step_time(evaluation));
+        double now = ql_ns_to_seconds(metric_eval_step_time(evaluation));
         metric_eval_push(evaluation, &evaluation->no_labels,
-                         call == LOGQL_CALL_VECTOR ? parameters[0]
-                         : call == LOGQL_CALL_TIME ? now
-                                                   : part_of_date(call, now));
+                         call == QL_CALL_VECTOR ? parameters[0]
+                         : call == QL_CALL_TIME ? now
+                                                : part_of_date(call, now));
         return;
     }
     size_t base = evaluation->top;
     metric_eval_vector(evaluation, expr->input);
     struct instant_vector vector = metric_eval_stack_from(evaluation, base);
-    if (call == LOGQL_CALL_SCALAR) {
+    if (call == QL_CALL_SCALAR) {
         evaluation->top = base;
         metric_eval_push(evaluation, &evaluation->no_labels,
                          vector.count == 1 ? vector.at->value : (double)NAN);
-    } else if (call == LOGQL_CALL_ABSENT) {
+    } else if (call == QL_CALL_ABSENT) {
         metric_eval_absent(evaluation, expr->input->is_selector ? expr->input : expr, base);
-    } else if (call == LOGQL_CALL_HISTOGRAM_QUANTILE) {
+    } else if (call == QL_CALL_HISTOGRAM_QUANTILE) {
         metric_eval_bucket_quantiles(evaluation, base, parameters[0]);
         metric_eval_drop_names(evaluation, expr, metric_eval_stack_from(evaluation, base));
     } else if (expr->texts != NULL) {
         metric_eval_relabel(evaluation, expr, vector);
-    } else if (call == LOGQL_CALL_SORT || call == LOGQL_CALL_SORT_DESC) {
-        metric_eval_sort_vector(vector, call == LOGQL_CALL_SORT_DESC);
-    } else if (call == LOGQL_CALL_CLAMP && parameters[0] > parameters[1]) {
+    } else if (call == QL_CALL_SORT || call == QL_CALL_SORT_DESC) {
+        metric_eval_sort_vector(vector, call == QL_CALL_SORT_DESC);
+    } else if (call == QL_CALL_CLAMP && parameters[0] > parameters[1]) {
         evaluation->top = base;
     } else {
         for (size_t i = 0; i < vector.count; i++) {

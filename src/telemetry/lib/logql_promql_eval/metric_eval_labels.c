@@ -3,7 +3,7 @@
 
 struct label_derivation {
     metric_eval_labels_fn *make;
-    const struct logql_expr *expr;
+    const struct ql_expr *expr;
     const struct interned_labels *set;
     const struct interned_labels *other;
 };
@@ -86,7 +86,7 @@ static bool is_derived_from(const struct map_node *node, const void *key)
 
 struct interned_labels *metric_eval_derive_labels(struct metric_evaluation *evaluation,
                                                   metric_eval_labels_fn *make,
-                                                  const struct logql_expr *expr,
+                                                  const struct ql_expr *expr,
                                                   const struct interned_labels *set,
                                                   const struct interned_labels *other)
 {
@@ -108,7 +108,7 @@ struct interned_labels *metric_eval_derive_labels(struct metric_evaluation *eval
     return derived->set;
 }
 
-bool metric_eval_names_include(const struct logql_matcher *names, struct bytes name)
+bool metric_eval_names_include(const struct ql_matcher *names, struct bytes name)
 {
     while (names != NULL && !bytes_eq(names->name, name)) {
         names = names->next;
@@ -133,11 +133,11 @@ int metric_eval_compare_labels(struct bytes a, struct bytes b)
     return b.len > 0 ? -1 : 0;
 }
 
-static void derive_group_labels(struct metric_evaluation *evaluation, const struct logql_expr *expr,
+static void derive_group_labels(struct metric_evaluation *evaluation, const struct ql_expr *expr,
                                 struct bytes labels, struct bytes other)
 {
     (void)other;
-    const struct logql_grouping *grouping = expr->grouping;
+    const struct ql_grouping *grouping = expr->grouping;
     for (struct label label; labels_next(&labels, &label);) {
         if (metric_eval_names_include(grouping->names, label.name) != grouping->is_without &&
             !(grouping->is_without && bytes_eq(label.name, LABEL_METRIC))) {
@@ -147,7 +147,7 @@ static void derive_group_labels(struct metric_evaluation *evaluation, const stru
 }
 
 struct interned_labels *metric_eval_group_of(struct metric_evaluation *evaluation,
-                                             const struct logql_expr *expr,
+                                             const struct ql_expr *expr,
                                              const struct interned_labels *set)
 {
     if (expr->grouping->names == NULL && !expr->grouping->is_without) {
@@ -156,37 +156,35 @@ struct interned_labels *metric_eval_group_of(struct metric_evaluation *evaluatio
     return metric_eval_derive_labels(evaluation, derive_group_labels, expr, set, NULL);
 }
 
-void metric_eval_drop_names(struct metric_evaluation *evaluation, const struct logql_expr *expr,
+void metric_eval_drop_names(struct metric_evaluation *evaluation, const struct ql_expr *expr,
                             struct instant_vector vector)
 {
-    static const struct logql_grouping nothing_else = {.is_without = true};
-    static const struct logql_expr nameless = {.grouping = &nothing_else};
-    for (size_t i = 0; expr->dialect == LOGQL_OF_SAMPLES && i < vector.count; i++) {
+    static const struct ql_grouping nothing_else = {.is_without = true};
+    static const struct ql_expr nameless = {.grouping = &nothing_else};
+    for (size_t i = 0; expr->dialect == QL_DIALECT_PROMQL && i < vector.count; i++) {
         vector.at[i].set = metric_eval_group_of(evaluation, &nameless, vector.at[i].set);
     }
 }
 
 /* Adds the labels for the result of absent(): each label that occurs in exactly one matcher of the
  * selector, if that matcher uses "=". The metric name is excluded. */
-static void derive_absent_labels(struct metric_evaluation *evaluation,
-                                 const struct logql_expr *expr, struct bytes labels,
-                                 struct bytes other)
+static void derive_absent_labels(struct metric_evaluation *evaluation, const struct ql_expr *expr,
+                                 struct bytes labels, struct bytes other)
 {
     (void)labels;
     (void)other;
-    for (const struct logql_matcher *m = expr->log.matchers; m != NULL; m = m->next) {
+    for (const struct ql_matcher *m = expr->log.matchers; m != NULL; m = m->next) {
         size_t count = 0;
-        for (const struct logql_matcher *each = expr->log.matchers; each != NULL;
-             each = each->next) {
+        for (const struct ql_matcher *each = expr->log.matchers; each != NULL; each = each->next) {
             count += bytes_eq(each->name, m->name);
         }
-        if (count == 1 && m->op == LOGQL_EQ && !bytes_eq(m->name, LABEL_METRIC)) {
+        if (count == 1 && m->op == QL_EQ && !bytes_eq(m->name, LABEL_METRIC)) {
             metric_eval_add_label(evaluation, m->name, m->value);
         }
     }
 }
 
-void metric_eval_absent(struct metric_evaluation *evaluation, const struct logql_expr *expr,
+void metric_eval_absent(struct metric_evaluation *evaluation, const struct ql_expr *expr,
                         size_t base)
 {
     bool is_absent = evaluation->top == base;

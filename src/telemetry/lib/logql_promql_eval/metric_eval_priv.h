@@ -142,7 +142,7 @@ struct series_list_entry {
 /* The series of one leaf or subquery. */
 struct series_table {
     struct metric_eval_leaf leaf;
-    const struct logql_expr *expr;
+    const struct ql_expr *expr;
     struct map by_set;
     struct leaf_series *last_put;     /* the samples of one series usually arrive in a row */
     struct series_list_entry *sorted; /* sorted by labels after the last metric_eval_add_cell */
@@ -160,7 +160,7 @@ struct subquery {
 /* One metric query in its three phases: planned by metric_eval_new, filled with cells by
  * metric_eval_add_cell, and computed by metric_eval_finish. */
 struct metric_evaluation {
-    const struct logql_expr *root;
+    const struct ql_expr *root;
     struct metric_eval_grid whole_grid;
     struct metric_eval_grid grid; /* of the query or subquery that is being planned or computed */
     int64_t steps;
@@ -170,7 +170,7 @@ struct metric_evaluation {
     size_t subquery_count;
 
     struct {
-        const struct logql_expr *expr;
+        const struct ql_expr *expr;
         struct regex_go *regex;
     } replaces[METRIC_EVAL_REPLACES_MAX];
 
@@ -207,9 +207,8 @@ struct metric_evaluation {
 
 /* Callback that appends to `evaluation->list` the labels that an operation derives from `labels`
  * and, if it has two inputs, `other`. */
-typedef void metric_eval_labels_fn(struct metric_evaluation *evaluation,
-                                   const struct logql_expr *expr, struct bytes labels,
-                                   struct bytes other);
+typedef void metric_eval_labels_fn(struct metric_evaluation *evaluation, const struct ql_expr *expr,
+                                   struct bytes labels, struct bytes other);
 
 static inline int64_t metric_eval_step_time(const struct metric_evaluation *evaluation)
 {
@@ -304,16 +303,16 @@ struct instant_vector metric_eval_stack_from(const struct metric_evaluation *eva
                                              size_t base);
 /* Evaluates `expr` at the current step and pushes the resulting vector. A scalar is pushed as one
  * item. */
-void metric_eval_vector(struct metric_evaluation *evaluation, const struct logql_expr *expr);
+void metric_eval_vector(struct metric_evaluation *evaluation, const struct ql_expr *expr);
 /* Evaluates a scalar expression at the current step. Returns 1, the default for an omitted
  * parameter, if `expr` is NULL. */
-double metric_eval_scalar(struct metric_evaluation *evaluation, const struct logql_expr *expr);
+double metric_eval_scalar(struct metric_evaluation *evaluation, const struct ql_expr *expr);
 /* Evaluates `expr` at the current step on an empty stack, as the result of a query or subquery. */
 struct instant_vector metric_eval_step_result(struct metric_evaluation *evaluation,
-                                              const struct logql_expr *expr);
+                                              const struct ql_expr *expr);
 /* Returns the series of a range function: those of its leaf or of its subquery. */
 const struct series_table *metric_eval_series_table(const struct metric_evaluation *evaluation,
-                                                    const struct logql_expr *expr);
+                                                    const struct ql_expr *expr);
 /* Fails the evaluation with `message` if two items of the vector have the same label
  * set. */
 void metric_eval_check_unique(struct metric_evaluation *evaluation, struct instant_vector vector,
@@ -330,7 +329,7 @@ struct interned_labels *metric_eval_intern_labels(struct metric_evaluation *eval
                                                   struct bytes labels);
 struct interned_labels *metric_eval_derive_labels(struct metric_evaluation *evaluation,
                                                   metric_eval_labels_fn *make,
-                                                  const struct logql_expr *expr,
+                                                  const struct ql_expr *expr,
                                                   const struct interned_labels *set,
                                                   const struct interned_labels *other);
 /* Adds a label to the set being built; call this from an metric_eval_labels_fn. If a name is added
@@ -340,21 +339,21 @@ void metric_eval_add_label(struct metric_evaluation *evaluation, struct bytes na
 /* Fails the evaluation if `err`, the result of writing to one of the buffers used to build a label
  * set, is an error. */
 void metric_eval_check_labels(struct metric_evaluation *evaluation, enum err err);
-bool metric_eval_names_include(const struct logql_matcher *names, struct bytes name);
+bool metric_eval_names_include(const struct ql_matcher *names, struct bytes name);
 /* Compares two label sets label by label, first by name and then by value. */
 int metric_eval_compare_labels(struct bytes a, struct bytes b);
 /* Returns the labels of `set` that remain after applying the grouping (by/without) of `expr`. */
 struct interned_labels *metric_eval_group_of(struct metric_evaluation *evaluation,
-                                             const struct logql_expr *expr,
+                                             const struct ql_expr *expr,
                                              const struct interned_labels *set);
 /* Removes the metric name from each item of `vector`, the result of `expr`, if the query is
  * PromQL. */
-void metric_eval_drop_names(struct metric_evaluation *evaluation, const struct logql_expr *expr,
+void metric_eval_drop_names(struct metric_evaluation *evaluation, const struct ql_expr *expr,
                             struct instant_vector vector);
 /* Implements absent() on the vector at stack index `base`. An empty vector is replaced with one
  * item of value 1, labeled from the selector's equality matchers. Any other vector becomes
  * empty. */
-void metric_eval_absent(struct metric_evaluation *evaluation, const struct logql_expr *expr,
+void metric_eval_absent(struct metric_evaluation *evaluation, const struct ql_expr *expr,
                         size_t base);
 
 /* ---- metric_eval_relabel.c ------------------------------------------------------------------- */
@@ -362,8 +361,8 @@ void metric_eval_absent(struct metric_evaluation *evaluation, const struct logql
 /* Validates the destination label of label_replace, label_join or count_values, and compiles the
  * regular expression of label_replace. */
 ERR_CHECKED enum err metric_eval_plan_relabel(struct metric_evaluation *evaluation,
-                                              const struct logql_expr *expr, struct err_note *note);
-void metric_eval_relabel(struct metric_evaluation *evaluation, const struct logql_expr *expr,
+                                              const struct ql_expr *expr, struct err_note *note);
+void metric_eval_relabel(struct metric_evaluation *evaluation, const struct ql_expr *expr,
                          struct instant_vector vector);
 
 /* ---- metric_eval_cell.c ---------------------------------------------------------------------- */
@@ -403,8 +402,7 @@ struct metric_eval_point metric_eval_unpack_point(struct compressed_points *pack
 /* Sorts and indexes a leaf's series for evaluation. Call this once, after the last
  * metric_eval_add_cell. */
 void metric_eval_prepare_leaf(struct metric_evaluation *evaluation, struct series_table *leaf);
-void metric_eval_range_function(struct metric_evaluation *evaluation,
-                                const struct logql_expr *expr);
+void metric_eval_range_function(struct metric_evaluation *evaluation, const struct ql_expr *expr);
 
 /* ---- metric_eval_subquery.c ------------------------------------------------------------------ */
 
@@ -424,14 +422,14 @@ void metric_eval_subqueries(struct metric_evaluation *evaluation);
 bool metric_eval_locate_quantile(double q, size_t count, size_t *ret_index, double *ret_value);
 /* Sorts a vector by value. NaN comes last in both directions. */
 void metric_eval_sort_vector(struct instant_vector vector, bool is_descending);
-void metric_eval_aggregate(struct metric_evaluation *evaluation, const struct logql_expr *expr);
+void metric_eval_aggregate(struct metric_evaluation *evaluation, const struct ql_expr *expr);
 /* Replaces the histogram buckets on the stack, from index `base` on, with the quantile `q` of each
  * histogram. */
 void metric_eval_bucket_quantiles(struct metric_evaluation *evaluation, size_t base, double q);
 
 /* ---- metric_eval_binary.c, metric_eval_functions.c ------------------------------------------- */
 
-void metric_eval_binary(struct metric_evaluation *evaluation, const struct logql_expr *expr);
-void metric_eval_call(struct metric_evaluation *evaluation, const struct logql_expr *expr);
+void metric_eval_binary(struct metric_evaluation *evaluation, const struct ql_expr *expr);
+void metric_eval_call(struct metric_evaluation *evaluation, const struct ql_expr *expr);
 
 #endif

@@ -12,7 +12,7 @@
 
 /* The window of one leaf (a selector with a range) at one evaluation step. */
 struct window_step {
-    const struct logql_expr *expr;
+    const struct ql_expr *expr;
     enum metric_eval_statistic needs;
     int64_t end;       /* last timestamp in the window */
     double lead;       /* seconds from `end` to the time of the step */
@@ -190,15 +190,15 @@ static double quantile_of_window(const struct leaf_series *series, double q)
 
 /* Returns what a point with `value` contributes when the previous point, `before`, is in the same
  * window: 1 for a change or a reset that is counted, or the amount lost in a counter reset. */
-static double change_or_reset_amount(enum logql_window window, double before, double value)
+static double change_or_reset_amount(enum ql_range_function window, double before, double value)
 {
-    if (window == LOGQL_WINDOW_CHANGES) {
+    if (window == QL_RANGE_CHANGES) {
         return !metric_eval_equal(before, value) && !(isnan(before) && isnan(value));
     }
-    if (window == LOGQL_WINDOW_DELTA || !(value < before)) {
+    if (window == QL_RANGE_DELTA || !(value < before)) {
         return 0;
     }
-    return window == LOGQL_WINDOW_RESETS ? 1 : before;
+    return window == QL_RANGE_RESETS ? 1 : before;
 }
 
 /* Discards the elements before index `from`, and resizes the array so that a few more fit. Returns
@@ -250,21 +250,21 @@ static double extrapolate_rise(struct leaf_series *series, const struct window_s
 {
     const struct series_element *first = &series->elements[series->low];
     const struct series_element *last = &series->elements[series->high - 1];
-    double covered = logql_seconds(last->key - first->key);
-    double range = logql_seconds(step->expr->range);
+    double covered = ql_ns_to_seconds(last->key - first->key);
+    double range = ql_ns_to_seconds(step->expr->range);
     double rise =
         last->value - first->value +
         compensated_total(merge_window(series, METRIC_EVAL_POINTS, series->low + 1).total);
     double distance = covered / (double)(last - first);
-    double before = logql_seconds(step->expr->range - (step->end - first->key));
-    double behind = logql_seconds(step->end - last->key);
+    double before = ql_ns_to_seconds(step->expr->range - (step->end - first->key));
+    double behind = ql_ns_to_seconds(step->end - last->key);
     before = before < distance * 1.1 ? before : distance / 2;
     behind = behind < distance * 1.1 ? behind : distance / 2;
-    if (step->expr->window != LOGQL_WINDOW_DELTA && rise > 0 && first->value >= 0) {
+    if (step->expr->window != QL_RANGE_DELTA && rise > 0 && first->value >= 0) {
         before = fmin(before, covered * (first->value / rise));
     }
     double factor = (before + covered + behind) / covered;
-    return rise * (step->expr->window == LOGQL_WINDOW_RATE ? factor / range : factor);
+    return rise * (step->expr->window == QL_RANGE_RATE ? factor / range : factor);
 }
 
 /* Computes deriv or predict_linear by least-squares linear regression over the window's points. */
@@ -278,7 +278,7 @@ static double regress_points(const struct leaf_series *series, const struct wind
     double together = 0;
     for (const struct series_element *point = first; point < &series->elements[series->high];
          point++) {
-        double time = logql_seconds(point->key - step->end);
+        double time = ql_ns_to_seconds(point->key - step->end);
         double distance = time - mean_time;
         count++;
         mean_time += distance / count;
@@ -288,7 +288,7 @@ static double regress_points(const struct leaf_series *series, const struct wind
     }
     double slope = together / spread;
     double ahead = step->lead + step->parameter - mean_time;
-    return step->expr->window == LOGQL_WINDOW_DERIV ? slope : mean_value + slope * ahead;
+    return step->expr->window == QL_RANGE_DERIV ? slope : mean_value + slope * ahead;
 }
 
 /* Computes a range function that needs individual points. Returns false if the window has too few
@@ -296,21 +296,21 @@ static double regress_points(const struct leaf_series *series, const struct wind
 static bool compute_from_points(struct leaf_series *series, const struct window_step *step,
                                 double *ret_value)
 {
-    enum logql_window window = step->expr->window;
+    enum ql_range_function window = step->expr->window;
     const struct series_element *last = &series->elements[series->high - 1];
-    bool counts = window == LOGQL_WINDOW_CHANGES || window == LOGQL_WINDOW_RESETS;
+    bool counts = window == QL_RANGE_CHANGES || window == QL_RANGE_RESETS;
     if (last->key == series->elements[series->low].key) {
         *ret_value = 0;
-        return counts || step->expr->dialect == LOGQL_OF_LINES;
+        return counts || step->expr->dialect == QL_DIALECT_LOGQL;
     }
     double rise = last->value - last[-1].value;
     if (counts) {
         *ret_value = merge_window(series, METRIC_EVAL_POINTS, series->low + 1).total.sum;
-    } else if (window == LOGQL_WINDOW_IDELTA) {
+    } else if (window == QL_RANGE_IDELTA) {
         *ret_value = rise;
-    } else if (window == LOGQL_WINDOW_IRATE) {
-        *ret_value = (rise < 0 ? last->value : rise) / logql_seconds(last->key - last[-1].key);
-    } else if (window == LOGQL_WINDOW_DERIV || window == LOGQL_WINDOW_PREDICT) {
+    } else if (window == QL_RANGE_IRATE) {
+        *ret_value = (rise < 0 ? last->value : rise) / ql_ns_to_seconds(last->key - last[-1].key);
+    } else if (window == QL_RANGE_DERIV || window == QL_RANGE_PREDICT) {
         *ret_value = regress_points(series, step);
     } else {
         *ret_value = extrapolate_rise(series, step);
@@ -336,20 +336,20 @@ static void push_point_function(struct metric_evaluation *evaluation, struct lea
 
 static double compute_from_slices(struct leaf_series *series, const struct window_step *step)
 {
-    enum logql_window window = step->expr->window;
+    enum ql_range_function window = step->expr->window;
     struct series_element all = merge_window(series, step->needs, series->low);
     if (step->needs == METRIC_EVAL_VARIANCE) {
         double variance = all.squares / all.count;
-        return window == LOGQL_WINDOW_STDDEV ? sqrt(variance) : variance;
+        return window == QL_RANGE_STDDEV ? sqrt(variance) : variance;
     }
     if (step->needs != METRIC_EVAL_COUNT && step->needs != METRIC_EVAL_SUM) {
-        return window == LOGQL_WINDOW_LAST_TIME ? logql_seconds(all.time) : all.value;
+        return window == QL_RANGE_LAST_TIME ? ql_ns_to_seconds(all.time) : all.value;
     }
     double sum = compensated_total(all.total);
-    if (window == LOGQL_WINDOW_SUM_RATE || window == LOGQL_WINDOW_BYTES_RATE) {
-        return sum / logql_seconds(step->expr->range);
+    if (window == QL_RANGE_SUM_RATE || window == QL_RANGE_BYTES_RATE) {
+        return sum / ql_ns_to_seconds(step->expr->range);
     }
-    return window == LOGQL_WINDOW_AVG ? sum / all.count : window == LOGQL_WINDOW_PRESENT ? 1 : sum;
+    return window == QL_RANGE_AVG ? sum / all.count : window == QL_RANGE_PRESENT ? 1 : sum;
 }
 
 /* True if the last value in the window is a staleness marker. Only selectors without a range get
@@ -365,12 +365,12 @@ static struct window_step current_window_of_leaf(struct metric_evaluation *evalu
 {
     const struct metric_eval_leaf *leaf = &table->leaf;
     /* With the @ modifier, every step has the same window, so its points are kept. */
-    int64_t stride = table->expr->pin == LOGQL_PIN_NONE ? leaf->step : 0;
+    int64_t stride = table->expr->at_modifier == QL_AT_NONE ? leaf->step : 0;
     int64_t start = leaf->from + evaluation->step * stride;
     int64_t end = start + (leaf->range - 1);
     double lead = stride > 0
-                      ? logql_seconds(table->expr->offset)
-                      : logql_seconds(metric_eval_step_time(evaluation)) - logql_seconds(end);
+                      ? ql_ns_to_seconds(table->expr->offset)
+                      : ql_ns_to_seconds(metric_eval_step_time(evaluation)) - ql_ns_to_seconds(end);
     bool is_by_time = leaf->needs == METRIC_EVAL_POINTS;
     bool is_last = evaluation->step + 1 == evaluation->steps;
     return (struct window_step){
@@ -384,7 +384,7 @@ static struct window_step current_window_of_leaf(struct metric_evaluation *evalu
         .parameter = metric_eval_scalar(evaluation, table->expr->parameters[0])};
 }
 
-void metric_eval_range_function(struct metric_evaluation *evaluation, const struct logql_expr *expr)
+void metric_eval_range_function(struct metric_evaluation *evaluation, const struct ql_expr *expr)
 {
     const struct series_table *leaf = metric_eval_series_table(evaluation, expr);
     const struct window_step step = current_window_of_leaf(evaluation, leaf);
@@ -412,9 +412,9 @@ void metric_eval_range_function(struct metric_evaluation *evaluation, const stru
             metric_eval_push(evaluation, series->set, compute_from_slices(series, &step));
         }
     }
-    if (expr->window == LOGQL_WINDOW_ABSENT) {
+    if (expr->window == QL_RANGE_ABSENT) {
         metric_eval_absent(evaluation, expr, base);
-    } else if (expr->window != LOGQL_WINDOW_FIRST && expr->window != LOGQL_WINDOW_LAST) {
+    } else if (expr->window != QL_RANGE_FIRST && expr->window != QL_RANGE_LAST) {
         metric_eval_drop_names(evaluation, expr, metric_eval_stack_from(evaluation, base));
     }
 }

@@ -3,8 +3,8 @@
 #include "regex/regex_go.h"
 #include "text/text.h"
 
-enum err metric_eval_plan_relabel(struct metric_evaluation *evaluation,
-                                  const struct logql_expr *expr, struct err_note *note)
+enum err metric_eval_plan_relabel(struct metric_evaluation *evaluation, const struct ql_expr *expr,
+                                  struct err_note *note)
 {
     struct bytes name = expr->texts->text;
     for (size_t len = 1; len > 0 && name.len > 0; name = bytes_from(name, len)) {
@@ -14,7 +14,7 @@ enum err metric_eval_plan_relabel(struct metric_evaluation *evaluation,
         return err_note_set(note, ERR_BAD_INPUT,
                             "the destination label must have a non-empty UTF-8 name");
     }
-    if (expr->kind != LOGQL_CALL || expr->call != LOGQL_CALL_LABEL_REPLACE) {
+    if (expr->kind != QL_CALL || expr->call != QL_CALL_LABEL_REPLACE) {
         return ERR_OK;
     }
     if (evaluation->replace_count == METRIC_EVAL_REPLACES_MAX) {
@@ -33,16 +33,15 @@ enum err metric_eval_plan_relabel(struct metric_evaluation *evaluation,
 
 /* Writes the new label value for a label_replace call. Returns false if the regular expression does
  * not match the source label. */
-static bool write_replaced_label(struct metric_evaluation *evaluation,
-                                 const struct logql_expr *expr, struct bytes labels,
-                                 struct writer *to)
+static bool write_replaced_label(struct metric_evaluation *evaluation, const struct ql_expr *expr,
+                                 struct bytes labels, struct writer *to)
 {
     size_t number = 0;
     while (evaluation->replaces[number].expr != expr) {
         number++;
     }
     struct regex_go *regex = evaluation->replaces[number].regex;
-    const struct logql_operand *replacement = expr->texts->next;
+    const struct ql_string_operand *replacement = expr->texts->next;
     struct bytes source = labels_get(labels, replacement->next->text);
     bool fits = false;
     if (regex_go_first(regex, source, &fits, NULL) != ERR_OK) {
@@ -57,15 +56,16 @@ static bool write_replaced_label(struct metric_evaluation *evaluation,
 }
 
 static void derive_relabeled_labels(struct metric_evaluation *evaluation,
-                                    const struct logql_expr *expr, struct bytes labels,
+                                    const struct ql_expr *expr, struct bytes labels,
                                     struct bytes other)
 {
     (void)other;
     struct writer to = writer_of(&evaluation->value);
-    bool is_set = expr->call == LOGQL_CALL_LABEL_JOIN;
+    bool is_set = expr->call == QL_CALL_LABEL_JOIN;
     if (is_set) {
-        const struct logql_operand *separator = expr->texts->next;
-        for (const struct logql_operand *name = separator->next; name != NULL; name = name->next) {
+        const struct ql_string_operand *separator = expr->texts->next;
+        for (const struct ql_string_operand *name = separator->next; name != NULL;
+             name = name->next) {
             write_raw(&to, labels_get(labels, name->text));
             write_raw(&to, name->next != NULL ? separator->text : BYTES_LITERAL(""));
         }
@@ -81,7 +81,7 @@ static void derive_relabeled_labels(struct metric_evaluation *evaluation,
     }
 }
 
-void metric_eval_relabel(struct metric_evaluation *evaluation, const struct logql_expr *expr,
+void metric_eval_relabel(struct metric_evaluation *evaluation, const struct ql_expr *expr,
                          struct instant_vector vector)
 {
     for (size_t i = 0; i < vector.count; i++) {

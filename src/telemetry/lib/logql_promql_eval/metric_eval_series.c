@@ -75,7 +75,7 @@ static bool try_merge_element(const struct series_table *leaf, struct series_ele
     enum metric_eval_statistic needs = leaf->leaf.needs;
     if (to->key != other->key ||
         (needs == METRIC_EVAL_VALUES && metric_eval_compare(to->value, other->value) != 0) ||
-        (needs == METRIC_EVAL_POINTS && leaf->expr->dialect == LOGQL_OF_LINES)) {
+        (needs == METRIC_EVAL_POINTS && leaf->expr->dialect == QL_DIALECT_LOGQL)) {
         return false;
     }
     if (needs == METRIC_EVAL_POINTS) {

@@ -17,16 +17,16 @@ enum {
 #define SECOND_NS INT64_C(1000000000)
 
 /* A scanned decimal number of the form: digits [ "." digits ] */
-struct decimal {
+struct scanned_decimal {
     size_t len;
     size_t digits;
     size_t fraction; /* number of digits after the decimal point */
     uint64_t number; /* all digits as one integer; wraps around if there are too many */
 };
 
-static struct decimal decimal_at(struct bytes text)
+static struct scanned_decimal scan_decimal(struct bytes text)
 {
-    struct decimal d = {0};
+    struct scanned_decimal d = {0};
     for (bool has_point = false; d.len < text.len; d.len++) {
         uint8_t c = text.data[d.len];
         if (c >= '0' && c <= '9') {
@@ -43,7 +43,7 @@ static struct decimal decimal_at(struct bytes text)
 }
 
 /* Removes a leading '+' or '-' from `*text`. Returns true if it was '-'. */
-static bool take_minus(struct bytes *text)
+static bool consume_sign(struct bytes *text)
 {
     uint8_t c = text->len > 0 ? text->data[0] : 0;
     *text = bytes_from(*text, c == '-' || c == '+');
@@ -51,11 +51,11 @@ static bool take_minus(struct bytes *text)
 }
 
 /* Parses an unsigned decimal number with an optional exponent. The result is correctly rounded. */
-static bool read_magnitude(struct bytes text, double *ret_number)
+static bool read_unsigned_number(struct bytes text, double *ret_number)
 {
     static const double tens[EXACT_DIGITS + 1] = {1,   1e1, 1e2,  1e3,  1e4,  1e5,  1e6,  1e7,
                                                   1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15};
-    struct decimal d = decimal_at(text);
+    struct scanned_decimal d = scan_decimal(text);
     if (d.digits == 0 || (d.len < text.len && (text.data[d.len] | 0x20) != 'e')) {
         return false;
     }
@@ -74,9 +74,9 @@ static bool read_magnitude(struct bytes text, double *ret_number)
 static bool read_plain_number(struct bytes text, double *ret_number)
 {
     struct bytes rest = text;
-    bool is_negative = take_minus(&rest);
+    bool is_negative = consume_sign(&rest);
     double number = 0;
-    if (read_magnitude(rest, &number)) {
+    if (read_unsigned_number(rest, &number)) {
         *ret_number = is_negative ? -number : number;
     } else if (bytes_eq_nocase(rest, BYTES_LITERAL("inf")) ||
                bytes_eq_nocase(rest, BYTES_LITERAL("infinity"))) {
@@ -91,7 +91,7 @@ static bool read_plain_number(struct bytes text, double *ret_number)
 
 /* Removes a time unit from the front of `*text` and returns its length in ns, or 0 if there is no
  * valid unit. */
-static int64_t take_time_unit(struct bytes *text, bool has_days)
+static int64_t consume_time_unit(struct bytes *text, bool has_days)
 {
     static const struct {
         char name[4];
@@ -137,15 +137,15 @@ static bool add_time_units(struct bytes decimal, int64_t unit, int64_t *total)
     return !__builtin_add_overflow(ns, whole, &ns) && !__builtin_add_overflow(*total, ns, total);
 }
 
-bool logql_read_duration(struct bytes text, bool has_days, int64_t *ret_ns)
+bool ql_read_duration(struct bytes text, bool has_days, int64_t *ret_ns)
 {
-    bool is_negative = take_minus(&text);
+    bool is_negative = consume_sign(&text);
     int64_t total = 0;
     for (bool is_done = bytes_eq_str(text, "0"); !is_done; is_done = text.len == 0) {
-        struct decimal d = decimal_at(text);
+        struct scanned_decimal d = scan_decimal(text);
         struct bytes decimal = bytes_of(text.data, d.len);
         text = bytes_from(text, d.len);
-        int64_t unit = take_time_unit(&text, has_days);
+        int64_t unit = consume_time_unit(&text, has_days);
         if (d.digits == 0 || unit == 0 || !add_time_units(decimal, unit, &total)) {
             return false;
         }
@@ -156,7 +156,7 @@ bool logql_read_duration(struct bytes text, bool has_days, int64_t *ret_ns)
 
 /* Returns the number of bytes in a size unit, or 0 if the unit is invalid. The syntax is
  * case-insensitive: [ (k | m | g | t | p | e) [ i ] ] [ b ] */
-static double size_unit_of(struct bytes unit)
+static double size_unit_bytes(struct bytes unit)
 {
     unit.len -= unit.len > 0 && (unit.data[unit.len - 1] | 0x20) == 'b';
     if (unit.len == 0) {
@@ -186,9 +186,9 @@ static bool read_size_in_bytes(struct bytes text, double *ret_number)
             break;
         }
     }
-    double factor = size_unit_of(text_trim(bytes_from(text, at)));
+    double factor = size_unit_bytes(text_trim(bytes_from(text, at)));
     double number = 0;
-    if (count == 0 || factor < 1 || !read_magnitude(bytes_of(digits, count), &number) ||
+    if (count == 0 || factor < 1 || !read_unsigned_number(bytes_of(digits, count), &number) ||
         number * factor >= 0x1p64) {
         return false;
     }
@@ -196,21 +196,21 @@ static bool read_size_in_bytes(struct bytes text, double *ret_number)
     return true;
 }
 
-bool logql_read_number(struct bytes text, enum logql_unit unit, double *ret_number)
+bool ql_read_number(struct bytes text, enum ql_value_unit unit, double *ret_number)
 {
-    if (unit != LOGQL_DURATION) {
-        return unit == LOGQL_BYTES ? read_size_in_bytes(text, ret_number)
-                                   : read_plain_number(text, ret_number);
+    if (unit != QL_DURATION) {
+        return unit == QL_BYTES ? read_size_in_bytes(text, ret_number)
+                                : read_plain_number(text, ret_number);
     }
     int64_t ns = 0;
-    if (!logql_read_duration(text, false, &ns)) {
+    if (!ql_read_duration(text, false, &ns)) {
         return false;
     }
-    *ret_number = logql_seconds(ns);
+    *ret_number = ql_ns_to_seconds(ns);
     return true;
 }
 
-bool logql_read_sample(struct bytes text, double *ret_value)
+bool ql_read_sample(struct bytes text, double *ret_value)
 {
     return sample_decode(text, ret_value) || read_plain_number(text, ret_value);
 }

@@ -3,115 +3,115 @@
 #include "text/text.h"
 
 /* A partly parsed label filter and the depth of its tree. */
-struct cond_tree {
-    const struct logql_cond *root;
+struct label_filter_tree {
+    const struct logql_label_filter *root;
     unsigned depth;
 };
 
-static void limit_query_list(struct logql_parser *p, size_t count)
+static void check_list_length(struct ql_parser *p, size_t count)
 {
-    if (count > LOGQL_LIST_MAX) {
-        LOGQL_FAIL(p, ERR_TOO_LARGE, p->at, "a list can have at most %d items", LOGQL_LIST_MAX);
+    if (count > QL_LIST_MAX) {
+        QL_FAIL(p, ERR_TOO_LARGE, p->at, "a list can have at most %d items", QL_LIST_MAX);
     }
 }
 
-/* Consumes a comparison operator whose `enum logql_compare` value is at most `last`. Returns false
+/* Consumes a comparison operator whose `enum ql_compare_op` value is at most `last`. Returns false
  * if the current token is no such operator. */
-static bool takes_compare(struct logql_parser *p, enum logql_compare last,
-                          enum logql_compare *ret_op)
+static bool accept_compare_op(struct ql_parser *p, enum ql_compare_op last,
+                              enum ql_compare_op *ret_op)
 {
     static const char signs[][3] = {"=", "!=", "=~", "!~", ">", ">=", "<", "<="};
     for (unsigned op = 0; op <= last; op++) {
-        if (logql_takes(p, signs[op])) {
-            *ret_op = (enum logql_compare)op;
+        if (ql_accept(p, signs[op])) {
+            *ret_op = (enum ql_compare_op)op;
             return true;
         }
     }
     return false;
 }
 
-static struct bytes name_of_label(struct logql_parser *p)
+static struct bytes parse_label_name(struct ql_parser *p)
 {
-    if (p->kind == LOGQL_WORD_STRING && p->dialect == LOGQL_OF_SAMPLES) {
-        return logql_string(p);
+    if (p->kind == QL_TOKEN_STRING && p->dialect == QL_DIALECT_PROMQL) {
+        return ql_parse_string(p);
     }
-    if (bytes_find(p->word, ':') < p->word.len) {
-        logql_miss(p, "the name of a label");
+    if (bytes_find(p->token, ':') < p->token.len) {
+        ql_fail_expected(p, "the name of a label");
     }
-    return logql_name(p, "the name of a label");
+    return ql_parse_name(p, "the name of a label");
 }
 
-const struct logql_matcher *logql_names(struct logql_parser *p)
+const struct ql_matcher *ql_parse_label_names(struct ql_parser *p)
 {
-    const struct logql_matcher *first = NULL;
-    const struct logql_matcher **link = &first;
-    logql_expect(p, "(");
-    for (size_t count = 1; !logql_sees(p, ")"); count++) {
-        limit_query_list(p, count);
-        struct logql_matcher *item = LOGQL_MAKE(p, matcher);
-        item->name = name_of_label(p);
+    const struct ql_matcher *first = NULL;
+    const struct ql_matcher **link = &first;
+    ql_expect(p, "(");
+    for (size_t count = 1; !ql_token_is(p, ")"); count++) {
+        check_list_length(p, count);
+        struct ql_matcher *item = QL_NEW_NODE(p, matcher);
+        item->name = parse_label_name(p);
         *link = item;
         link = &item->next;
-        if (!logql_takes(p, ",")) {
+        if (!ql_accept(p, ",")) {
             break;
         }
     }
-    if (!logql_takes(p, ")")) {
-        logql_miss(p, ", or )");
+    if (!ql_accept(p, ")")) {
+        ql_fail_expected(p, ", or )");
     }
     return first;
 }
 
-static struct logql_matcher *parse_label_matcher(struct logql_parser *p)
+static struct ql_matcher *parse_label_matcher(struct ql_parser *p)
 {
-    struct logql_matcher *matcher = LOGQL_MAKE(p, matcher);
-    matcher->name = name_of_label(p);
-    matcher->is_bare = !takes_compare(p, LOGQL_NRE, &matcher->op);
+    struct ql_matcher *matcher = QL_NEW_NODE(p, matcher);
+    matcher->name = parse_label_name(p);
+    matcher->is_bare = !accept_compare_op(p, QL_NRE, &matcher->op);
     if (!matcher->is_bare) {
-        matcher->value = logql_string(p);
+        matcher->value = ql_parse_string(p);
     }
     return matcher;
 }
 
 /* Converts a bare metric name into the matcher __name__="name". */
-static void match_metric(struct logql_matcher *matcher, struct bytes name)
+static void set_metric_name_matcher(struct ql_matcher *matcher, struct bytes name)
 {
-    *matcher = (struct logql_matcher){.name = BYTES_LITERAL("__name__"), .value = name};
+    *matcher = (struct ql_matcher){.name = BYTES_LITERAL("__name__"), .value = name};
 }
 
-const struct logql_matcher *logql_selector(struct logql_parser *p)
+const struct ql_matcher *ql_parse_matchers(struct ql_parser *p)
 {
-    const struct logql_matcher *first = NULL;
-    const struct logql_matcher **link = &first;
-    if (p->dialect == LOGQL_OF_SAMPLES && p->kind == LOGQL_WORD_NAME) {
-        struct logql_matcher *metric = LOGQL_MAKE(p, matcher);
-        match_metric(metric, logql_name(p, "the name of a metric"));
+    const struct ql_matcher *first = NULL;
+    const struct ql_matcher **link = &first;
+    if (p->dialect == QL_DIALECT_PROMQL && p->kind == QL_TOKEN_NAME) {
+        struct ql_matcher *metric = QL_NEW_NODE(p, matcher);
+        set_metric_name_matcher(metric, ql_parse_name(p, "the name of a metric"));
         first = metric;
         link = &metric->next;
-        if (!logql_sees(p, "{")) {
+        if (!ql_token_is(p, "{")) {
             return first;
         }
     }
-    if (!logql_takes(p, "{")) {
-        logql_miss(p, "a selector like {app=\"web\"}");
+    if (!ql_accept(p, "{")) {
+        ql_fail_expected(p, "a selector like {app=\"web\"}");
     }
-    for (size_t count = 1; !logql_sees(p, "}"); count++) {
-        limit_query_list(p, count);
-        bool is_quoted = p->kind == LOGQL_WORD_STRING;
-        struct logql_matcher *matcher = parse_label_matcher(p);
+    for (size_t count = 1; !ql_token_is(p, "}"); count++) {
+        check_list_length(p, count);
+        bool is_quoted = p->kind == QL_TOKEN_STRING;
+        struct ql_matcher *matcher = parse_label_matcher(p);
         if (matcher->is_bare && is_quoted) {
-            match_metric(matcher, matcher->name);
+            set_metric_name_matcher(matcher, matcher->name);
         } else if (matcher->is_bare) {
-            logql_miss(p, "=, !=, =~ or !~");
+            ql_fail_expected(p, "=, !=, =~ or !~");
         }
         *link = matcher;
         link = &matcher->next;
-        if (!logql_takes(p, ",")) {
+        if (!ql_accept(p, ",")) {
             break;
         }
     }
-    if (!logql_takes(p, "}")) {
-        logql_miss(p, ", or }");
+    if (!ql_accept(p, "}")) {
+        ql_fail_expected(p, ", or }");
     }
     return first;
 }
@@ -119,207 +119,208 @@ const struct logql_matcher *logql_selector(struct logql_parser *p)
 /* ---- label filters --------------------------------------------------------------------------- */
 
 /* Parses the ("...") that follows the keyword `ip`, and returns the string. */
-static struct bytes parse_ip_call(struct logql_parser *p)
+static struct bytes parse_ip_call(struct ql_parser *p)
 {
-    logql_expect(p, "(");
-    struct bytes text = logql_string(p);
-    logql_expect(p, ")");
+    ql_expect(p, "(");
+    struct bytes text = ql_parse_string(p);
+    ql_expect(p, ")");
     return text;
 }
 
-static void parse_quantity(struct logql_parser *p, struct logql_cond *cond)
+static void parse_quantity(struct ql_parser *p, struct logql_label_filter *cond)
 {
-    bool is_negative = logql_takes(p, "-");
+    bool is_negative = ql_accept(p, "-");
     if (!is_negative) {
-        (void)logql_takes(p, "+");
+        (void)ql_accept(p, "+");
     }
     int64_t ns = 0;
-    if (p->kind == LOGQL_WORD_NUMBER && logql_read_number(p->word, LOGQL_NUMBER, &cond->number)) {
-        cond->unit = LOGQL_NUMBER;
-    } else if (logql_read_duration(p->word, true, &ns)) {
-        cond->unit = LOGQL_DURATION;
-        cond->number = logql_seconds(ns);
-    } else if (!is_negative && logql_read_number(p->word, LOGQL_BYTES, &cond->number)) {
-        cond->unit = LOGQL_BYTES;
+    if (p->kind == QL_TOKEN_NUMBER && ql_read_number(p->token, QL_NUMBER, &cond->number)) {
+        cond->unit = QL_NUMBER;
+    } else if (ql_read_duration(p->token, true, &ns)) {
+        cond->unit = QL_DURATION;
+        cond->number = ql_ns_to_seconds(ns);
+    } else if (!is_negative && ql_read_number(p->token, QL_BYTES, &cond->number)) {
+        cond->unit = QL_BYTES;
     } else {
-        logql_miss(p, "a number, a duration like 250ms or a size like 20kB");
+        ql_fail_expected(p, "a number, a duration like 250ms or a size like 20kB");
     }
     cond->number = is_negative ? -cond->number : cond->number;
-    logql_advance(p);
+    ql_next_token(p);
 }
 
-static const struct logql_cond *parse_label_comparison(struct logql_parser *p)
+static const struct logql_label_filter *parse_label_comparison(struct ql_parser *p)
 {
-    struct logql_cond *cond = LOGQL_MAKE(p, cond);
-    cond->name = name_of_label(p);
-    bool is_numeric = logql_takes(p, "==");
-    if (!is_numeric && !takes_compare(p, LOGQL_LE, &cond->op)) {
-        logql_miss(p, "a comparison");
+    struct logql_label_filter *cond = QL_NEW_NODE(p, cond);
+    cond->name = parse_label_name(p);
+    bool is_numeric = ql_accept(p, "==");
+    if (!is_numeric && !accept_compare_op(p, QL_LE, &cond->op)) {
+        ql_fail_expected(p, "a comparison");
     }
-    is_numeric = is_numeric || cond->op >= LOGQL_GT;
-    bool is_regex = cond->op == LOGQL_RE || cond->op == LOGQL_NRE;
-    if (is_regex || (!is_numeric && p->kind == LOGQL_WORD_STRING)) {
-        cond->text = logql_string(p);
-    } else if (!is_numeric && logql_takes(p, "ip")) {
-        cond->unit = LOGQL_IP;
+    is_numeric = is_numeric || cond->op >= QL_GT;
+    bool is_regex = cond->op == QL_RE || cond->op == QL_NRE;
+    if (is_regex || (!is_numeric && p->kind == QL_TOKEN_STRING)) {
+        cond->text = ql_parse_string(p);
+    } else if (!is_numeric && ql_accept(p, "ip")) {
+        cond->unit = QL_IP;
         cond->text = parse_ip_call(p);
-    } else if (!is_numeric && p->kind == LOGQL_WORD_NAME) {
-        logql_miss(p, "a string in quotes, or a number");
+    } else if (!is_numeric && p->kind == QL_TOKEN_NAME) {
+        ql_fail_expected(p, "a string in quotes, or a number");
     } else {
         parse_quantity(p, cond);
     }
     return cond;
 }
 
-static struct cond_tree join_conds(struct logql_parser *p, struct cond_tree left, bool is_or,
-                                   struct cond_tree right)
+static struct label_filter_tree join_label_filters(struct ql_parser *p,
+                                                   struct label_filter_tree left, bool is_or,
+                                                   struct label_filter_tree right)
 {
-    struct logql_cond *both = LOGQL_MAKE(p, cond);
-    *both = (struct logql_cond){.left = left.root, .right = right.root, .is_or = is_or};
+    struct logql_label_filter *both = QL_NEW_NODE(p, cond);
+    *both = (struct logql_label_filter){.left = left.root, .right = right.root, .is_or = is_or};
     unsigned depth = 1 + (left.depth > right.depth ? left.depth : right.depth);
-    logql_limit_depth(p, depth);
-    return (struct cond_tree){both, depth};
+    ql_limit_depth(p, depth);
+    return (struct label_filter_tree){both, depth};
 }
 
-static struct cond_tree parse_label_filter(struct logql_parser *p);
+static struct label_filter_tree parse_label_filter(struct ql_parser *p);
 
 /* Parses a comparison or a parenthesized filter. As in Loki, a comma or a space after the term
  * means AND, with the entire rest of the filter as its right operand. */
-static struct cond_tree parse_filter_term(struct logql_parser *p)
+static struct label_filter_tree parse_filter_term(struct ql_parser *p)
 {
-    struct cond_tree term = {NULL, 1};
-    if (logql_takes(p, "(")) {
+    struct label_filter_tree term = {NULL, 1};
+    if (ql_accept(p, "(")) {
         term = parse_label_filter(p);
-        logql_expect(p, ")");
+        ql_expect(p, ")");
     } else {
         term.root = parse_label_comparison(p);
     }
-    if (logql_takes(p, ",") || logql_sees(p, "(") ||
-        (p->kind == LOGQL_WORD_NAME && !logql_sees(p, "and") && !logql_sees(p, "or"))) {
-        term = join_conds(p, term, false, parse_label_filter(p));
+    if (ql_accept(p, ",") || ql_token_is(p, "(") ||
+        (p->kind == QL_TOKEN_NAME && !ql_token_is(p, "and") && !ql_token_is(p, "or"))) {
+        term = join_label_filters(p, term, false, parse_label_filter(p));
     }
     return term;
 }
 
 /* Parses up to 2^height operands joined by `or` (or by `and`) into a balanced tree, because
  * generated queries contain long chains. */
-static struct cond_tree parse_filter_chain(struct logql_parser *p, bool is_or, unsigned height)
+static struct label_filter_tree parse_filter_chain(struct ql_parser *p, bool is_or, unsigned height)
 {
-    struct cond_tree tree =
-        is_or ? parse_filter_chain(p, false, LOGQL_DEPTH_MAX) : parse_filter_term(p);
-    for (unsigned h = 0; h < height && logql_takes(p, is_or ? "or" : "and"); h++) {
-        (void)logql_enter(p);
-        tree = join_conds(p, tree, is_or, parse_filter_chain(p, is_or, h));
-        logql_leave(p);
+    struct label_filter_tree tree =
+        is_or ? parse_filter_chain(p, false, QL_DEPTH_MAX) : parse_filter_term(p);
+    for (unsigned h = 0; h < height && ql_accept(p, is_or ? "or" : "and"); h++) {
+        (void)ql_enter_nesting(p);
+        tree = join_label_filters(p, tree, is_or, parse_filter_chain(p, is_or, h));
+        ql_leave_nesting(p);
     }
     return tree;
 }
 
-static struct cond_tree parse_label_filter(struct logql_parser *p)
+static struct label_filter_tree parse_label_filter(struct ql_parser *p)
 {
-    struct cond_tree tree = {0};
-    if (logql_enter(p)) {
-        tree = parse_filter_chain(p, true, LOGQL_DEPTH_MAX);
+    struct label_filter_tree tree = {0};
+    if (ql_enter_nesting(p)) {
+        tree = parse_filter_chain(p, true, QL_DEPTH_MAX);
     }
-    logql_leave(p);
+    ql_leave_nesting(p);
     return tree;
 }
 
 /* ---- stages ---------------------------------------------------------------------------------- */
 
-static void parse_line_operands(struct logql_parser *p, struct logql_stage *stage)
+static void parse_line_operands(struct ql_parser *p, struct logql_stage *stage)
 {
-    const struct logql_operand **link = &stage->operands;
+    const struct ql_string_operand **link = &stage->operands;
     do {
-        struct logql_operand *operand = LOGQL_MAKE(p, operand);
-        if (stage->kind != LOGQL_CONTAINS && logql_sees(p, "ip")) {
-            LOGQL_FAIL(p, ERR_BAD_INPUT, p->at, "ip() can only be used with |= and !=");
+        struct ql_string_operand *operand = QL_NEW_NODE(p, operand);
+        if (stage->kind != LOGQL_CONTAINS && ql_token_is(p, "ip")) {
+            QL_FAIL(p, ERR_BAD_INPUT, p->at, "ip() can only be used with |= and !=");
         }
-        operand->is_ip = logql_takes(p, "ip");
-        operand->text = operand->is_ip ? parse_ip_call(p) : logql_string(p);
+        operand->is_ip = ql_accept(p, "ip");
+        operand->text = operand->is_ip ? parse_ip_call(p) : ql_parse_string(p);
         *link = operand;
         link = &operand->next;
-    } while (logql_takes(p, "or"));
+    } while (ql_accept(p, "or"));
 }
 
-static void refuse_second_format(struct logql_parser *p, const struct logql_assign *earlier)
+static void reject_invalid_format_label(struct ql_parser *p, const struct logql_assignment *earlier)
 {
     for (; p->err == ERR_OK && earlier != NULL; earlier = earlier->next) {
-        if (bytes_eq(earlier->name, p->word)) {
-            logql_miss(p, "a label that this label_format does not already set");
+        if (bytes_eq(earlier->name, p->token)) {
+            ql_fail_expected(p, "a label that this label_format does not already set");
         }
     }
-    if (bytes_eq_str(p->word, "__error__")) {
-        logql_miss(p, "a label that may be set");
+    if (bytes_eq_str(p->token, "__error__")) {
+        ql_fail_expected(p, "a label that may be set");
     }
 }
 
-static void parse_assigns(struct logql_parser *p, struct logql_stage *stage)
+static void parse_assignments(struct ql_parser *p, struct logql_stage *stage)
 {
     bool is_format = stage->kind == LOGQL_LABEL_FORMAT;
-    const struct logql_assign **link = &stage->assigns;
+    const struct logql_assignment **link = &stage->assigns;
     size_t count = 0;
     do {
-        limit_query_list(p, ++count);
+        check_list_length(p, ++count);
         if (is_format) {
-            refuse_second_format(p, stage->assigns);
+            reject_invalid_format_label(p, stage->assigns);
         }
-        struct logql_assign *assign = LOGQL_MAKE(p, assign);
-        assign->name = name_of_label(p);
+        struct logql_assignment *assign = QL_NEW_NODE(p, assign);
+        assign->name = parse_label_name(p);
         assign->text = assign->name;
-        if (is_format || logql_sees(p, "=")) {
-            logql_expect(p, "=");
-            assign->is_rename = is_format && p->kind == LOGQL_WORD_NAME;
-            assign->text = assign->is_rename ? name_of_label(p) : logql_string(p);
+        if (is_format || ql_token_is(p, "=")) {
+            ql_expect(p, "=");
+            assign->is_rename = is_format && p->kind == QL_TOKEN_NAME;
+            assign->text = assign->is_rename ? parse_label_name(p) : ql_parse_string(p);
         }
         *link = assign;
         link = &assign->next;
-    } while (logql_takes(p, ","));
+    } while (ql_accept(p, ","));
 }
 
-static void parse_extraction(struct logql_parser *p, struct logql_stage *stage)
+static void parse_extraction_args(struct ql_parser *p, struct logql_stage *stage)
 {
-    while (stage->kind == LOGQL_LOGFMT && bytes_has_prefix(p->word, BYTES_LITERAL("--"))) {
-        if (logql_takes(p, "--strict")) {
+    while (stage->kind == LOGQL_LOGFMT && bytes_has_prefix(p->token, BYTES_LITERAL("--"))) {
+        if (ql_accept(p, "--strict")) {
             stage->is_strict = true;
-        } else if (logql_takes(p, "--keep-empty")) {
+        } else if (ql_accept(p, "--keep-empty")) {
             stage->keeps_empty = true;
         } else {
-            logql_miss(p, "--strict or --keep-empty");
+            ql_fail_expected(p, "--strict or --keep-empty");
         }
     }
-    if (p->kind == LOGQL_WORD_NAME) {
-        parse_assigns(p, stage);
+    if (p->kind == QL_TOKEN_NAME) {
+        parse_assignments(p, stage);
     }
 }
 
-static void parse_dropped(struct logql_parser *p, struct logql_stage *stage)
+static void parse_drop_keep_matchers(struct ql_parser *p, struct logql_stage *stage)
 {
-    const struct logql_matcher **link = &stage->matchers;
+    const struct ql_matcher **link = &stage->matchers;
     size_t count = 0;
     do {
-        limit_query_list(p, ++count);
-        struct logql_matcher *matcher = parse_label_matcher(p);
+        check_list_length(p, ++count);
+        struct ql_matcher *matcher = parse_label_matcher(p);
         *link = matcher;
         link = &matcher->next;
-    } while (logql_takes(p, ","));
+    } while (ql_accept(p, ","));
 }
 
-static void parse_unwrap(struct logql_parser *p, struct logql_stage *stage)
+static void parse_unwrap(struct ql_parser *p, struct logql_stage *stage)
 {
     size_t at = p->at;
-    bool is_size = logql_sees(p, "bytes");
-    bool is_time = logql_sees(p, "duration") || logql_sees(p, "duration_seconds");
-    stage->unit = LOGQL_NUMBER;
-    stage->text = name_of_label(p);
-    if (logql_takes(p, "(")) {
+    bool is_size = ql_token_is(p, "bytes");
+    bool is_time = ql_token_is(p, "duration") || ql_token_is(p, "duration_seconds");
+    stage->unit = QL_NUMBER;
+    stage->text = parse_label_name(p);
+    if (ql_accept(p, "(")) {
         if (!is_size && !is_time) {
-            logql_return(p, at);
-            logql_miss(p, "bytes, duration or duration_seconds");
+            ql_seek_token(p, at);
+            ql_fail_expected(p, "bytes, duration or duration_seconds");
         }
-        stage->unit = is_size ? LOGQL_BYTES : LOGQL_DURATION;
-        stage->text = name_of_label(p);
-        logql_expect(p, ")");
+        stage->unit = is_size ? QL_BYTES : QL_DURATION;
+        stage->text = parse_label_name(p);
+        ql_expect(p, ")");
     }
 }
 
@@ -339,76 +340,76 @@ static const char stage_names[][16] = {
 
 /* Reports a parse error if the next token can start neither a stage nor a label filter. A name
  * without a comparison operator that resembles a stage name is reported as a misspelled stage. */
-static void refuse_unknown_stage(struct logql_parser *p)
+static void reject_unknown_stage(struct ql_parser *p)
 {
     size_t at = p->at;
-    struct bytes word = p->word;
-    if (p->kind != LOGQL_WORD_NAME) {
-        if (!logql_sees(p, "(")) {
-            logql_miss(p, "a stage like json, or a filter like status >= 500");
+    struct bytes word = p->token;
+    if (p->kind != QL_TOKEN_NAME) {
+        if (!ql_token_is(p, "(")) {
+            ql_fail_expected(p, "a stage like json, or a filter like status >= 500");
         }
         return;
     }
-    logql_advance(p);
-    enum logql_compare op = LOGQL_EQ;
-    bool is_compared = logql_sees(p, "==") || takes_compare(p, LOGQL_LE, &op);
+    ql_next_token(p);
+    enum ql_compare_op op = QL_EQ;
+    bool is_compared = ql_token_is(p, "==") || accept_compare_op(p, QL_LE, &op);
     for (size_t kind = LOGQL_JSON; !is_compared && kind <= LOGQL_UNWRAP; kind++) {
         if (kind != LOGQL_FILTER && text_resembles(word, bytes_of_str(stage_names[kind]))) {
-            LOGQL_FAIL(p, ERR_BAD_INPUT, at, "unknown stage %.*s: did you mean %s?",
-                       BYTES_PRINT(word), stage_names[kind]);
+            QL_FAIL(p, ERR_BAD_INPUT, at, "unknown stage %.*s: did you mean %s?", BYTES_PRINT(word),
+                    stage_names[kind]);
         }
     }
-    logql_return(p, at);
+    ql_seek_token(p, at);
 }
 
 /* Parses the stage or label filter that follows a "|". */
-static void parse_named_stage(struct logql_parser *p, struct logql_stage *stage)
+static void parse_named_stage(struct ql_parser *p, struct logql_stage *stage)
 {
     enum logql_stage_kind kind = LOGQL_FILTER;
     for (unsigned i = LOGQL_JSON; i <= LOGQL_UNWRAP && kind == LOGQL_FILTER; i++) {
-        if (i != LOGQL_FILTER && logql_takes(p, stage_names[i])) {
+        if (i != LOGQL_FILTER && ql_accept(p, stage_names[i])) {
             kind = (enum logql_stage_kind)i;
         }
     }
     stage->kind = kind;
     if (kind == LOGQL_JSON || kind == LOGQL_LOGFMT) {
-        parse_extraction(p, stage);
+        parse_extraction_args(p, stage);
     } else if (kind == LOGQL_PATTERN || kind == LOGQL_REGEXP || kind == LOGQL_LINE_FORMAT) {
-        stage->text = logql_string(p);
+        stage->text = ql_parse_string(p);
     } else if (kind == LOGQL_LABEL_FORMAT) {
-        parse_assigns(p, stage);
+        parse_assignments(p, stage);
     } else if (kind == LOGQL_DROP || kind == LOGQL_KEEP) {
-        parse_dropped(p, stage);
+        parse_drop_keep_matchers(p, stage);
     } else if (kind == LOGQL_UNWRAP) {
         parse_unwrap(p, stage);
     } else if (kind == LOGQL_FILTER) {
-        refuse_unknown_stage(p);
+        reject_unknown_stage(p);
         stage->cond = parse_label_filter(p).root;
     }
 }
 
 /* Parses the next pipeline stage. Returns NULL if no stage follows. */
-static struct logql_stage *parse_stage(struct logql_parser *p)
+static struct logql_stage *parse_stage(struct ql_parser *p)
 {
     static const char filters[][3] = {"|=", "!=", "|~", "!~", "|>", "!>"};
     for (unsigned i = 0; i < COUNT_OF(filters); i++) {
-        if (logql_takes(p, filters[i])) {
-            struct logql_stage *stage = LOGQL_MAKE(p, stage);
+        if (ql_accept(p, filters[i])) {
+            struct logql_stage *stage = QL_NEW_NODE(p, stage);
             stage->kind = (enum logql_stage_kind)(LOGQL_CONTAINS + i / 2);
             stage->is_negated = i % 2 == 1;
             parse_line_operands(p, stage);
             return stage;
         }
     }
-    if (!logql_takes(p, "|")) {
+    if (!ql_accept(p, "|")) {
         return NULL;
     }
-    struct logql_stage *stage = LOGQL_MAKE(p, stage);
+    struct logql_stage *stage = QL_NEW_NODE(p, stage);
     parse_named_stage(p, stage);
     return stage;
 }
 
-bool logql_stages(struct logql_parser *p, struct logql_log *log)
+bool logql_parse_stages(struct ql_parser *p, struct ql_selection *log)
 {
     const struct logql_stage **link = &log->stages;
     bool is_unwrapped = false;
@@ -419,11 +420,11 @@ bool logql_stages(struct logql_parser *p, struct logql_log *log)
             return is_unwrapped;
         }
         if (count > LOGQL_STAGES_MAX) {
-            LOGQL_FAIL(p, ERR_TOO_LARGE, at, "a pipeline can have at most %d stages",
-                       LOGQL_STAGES_MAX);
+            QL_FAIL(p, ERR_TOO_LARGE, at, "a pipeline can have at most %d stages",
+                    LOGQL_STAGES_MAX);
         }
         if (is_unwrapped && stage->kind != LOGQL_FILTER) {
-            LOGQL_FAIL(p, ERR_BAD_INPUT, at, "only label filters may follow unwrap");
+            QL_FAIL(p, ERR_BAD_INPUT, at, "only label filters may follow unwrap");
         }
         is_unwrapped = is_unwrapped || stage->kind == LOGQL_UNWRAP;
         *link = stage;

@@ -108,7 +108,7 @@ static int64_t ns_of_seconds(double seconds, int64_t max)
 
 static bool read_seconds(struct bytes text, double *ret_seconds)
 {
-    return logql_read_number(text, LOGQL_NUMBER, ret_seconds) && !__builtin_isnan(*ret_seconds);
+    return ql_read_number(text, QL_NUMBER, ret_seconds) && !__builtin_isnan(*ret_seconds);
 }
 
 int64_t loki_param_time(struct loki_params *params, const char *name, int64_t usual)
@@ -140,7 +140,7 @@ int64_t loki_param_span(struct loki_params *params, const char *name, int64_t us
     if (text.len == 0) {
         return usual;
     }
-    if ((read_seconds(text, &seconds) || logql_read_number(text, LOGQL_DURATION, &seconds)) &&
+    if ((read_seconds(text, &seconds) || ql_read_number(text, QL_DURATION, &seconds)) &&
         seconds >= 0) {
         return ns_of_seconds(seconds, SPAN_MAX);
     }

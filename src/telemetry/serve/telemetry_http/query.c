@@ -279,7 +279,7 @@ static struct query *query_new(const struct web_ask *ask, enum search_kind kind,
     query->since = loop_clock();
     query->search = (struct search){
         .kind = kind,
-        .dialect = query->frontend->api == LOKI_API_LOKI ? LOGQL_OF_LINES : LOGQL_OF_SAMPLES,
+        .dialect = query->frontend->api == LOKI_API_LOKI ? QL_DIALECT_LOGQL : QL_DIALECT_PROMQL,
         .texts = query->texts,
         .keeps = true,
         .done = on_query_found};
@@ -308,15 +308,15 @@ static void query_start(struct query *query, struct loki_params *params)
  * opposed to a metric query. */
 static bool read_query_text(struct query *query, struct loki_params *params)
 {
-    struct logql_query parsed = {NULL, NULL};
+    struct ql_query parsed = {NULL, NULL};
     query->texts[0] = loki_param(params, "query");
     query->search.text_count = 1;
     if (query->texts[0].len == 0) {
         loki_params_fail(params, "the parameter \"query\" is missing");
     }
     if (params->err == ERR_OK) {
-        params->err = logql_parse(query->texts[0], query->search.dialect, query->op.request->arena,
-                                  &parsed, &params->note);
+        params->err = ql_parse(query->texts[0], query->search.dialect, query->op.request->arena,
+                               &parsed, &params->note);
     }
     return params->err == ERR_OK && parsed.log != NULL;
 }
@@ -400,7 +400,7 @@ static void survey_streams(const struct web_ask *ask, enum search_kind kind, str
     }
     struct loki_params params = loki_params_of(ask);
     struct search *search = &query->search;
-    bool of_samples = search->dialect == LOGQL_OF_SAMPLES;
+    bool of_samples = search->dialect == QL_DIALECT_PROMQL;
     for (size_t i = 0; i < COUNT_OF(NAMES); i++) {
         search->text_count = loki_param_all(&params, NAMES[i], query->texts, search->text_count,
                                             SEARCH_SELECTORS_MAX);

@@ -14,7 +14,7 @@ uint64_t duration_param_us(struct loki_params *params, const char *name)
     const struct bytes text = loki_param(params, name);
     double seconds = 0;
     if (text.len > 0 &&
-        (!logql_read_number(text, LOGQL_DURATION, &seconds) || !(seconds >= 0 && seconds < 1e9))) {
+        (!ql_read_number(text, QL_DURATION, &seconds) || !(seconds >= 0 && seconds < 1e9))) {
         loki_params_fail(params, "%s: \"%.*s\" is not a duration such as 100us, 500ms or 1.5s",
                          name, BYTES_PRINT(text_truncate(text, 60)));
         return 0;

@@ -96,7 +96,7 @@ static void search_for_reading(struct trace_run *run)
     run->held += more;
     struct search *search = &run->search;
     search->kind = query->kind == TRACE_QUERY_STREAMS ? SEARCH_STREAMS : SEARCH_QUERY;
-    search->dialect = of_samples ? LOGQL_OF_SAMPLES : LOGQL_OF_LINES;
+    search->dialect = of_samples ? QL_DIALECT_PROMQL : QL_DIALECT_LOGQL;
     search->grid = of_samples ? (struct metric_eval_grid){query->end, query->end, LOKI_SECOND}
                               : (struct metric_eval_grid){query->start, query->end, 0};
     search->limit = query->limit;

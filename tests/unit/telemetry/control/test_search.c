@@ -567,7 +567,7 @@ static void streams_and_templates_count_a_unit_once(void **state)
         assert_true(tally->files == 2 && tally->lines == 10 && tally->newest == ZERO + 2 * SECOND);
     }
     question.kind = SEARCH_STREAMS;
-    question.dialect = LOGQL_OF_SAMPLES;
+    question.dialect = QL_DIALECT_PROMQL;
     assert_int_equal(search_with(w, question, 1), ERR_OK);
     assert_int_equal(w->result.tally_count, 0);
 }

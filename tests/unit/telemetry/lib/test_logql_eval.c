@@ -53,12 +53,12 @@ static struct bytes kept(struct bytes text)
 
 static struct bytes set_of(const char *selector)
 {
-    struct logql_log log;
+    struct ql_selection log;
     assert_int_equal(
-        logql_parse_selector(bytes_of_str(selector), LOGQL_OF_SAMPLES, &arena, &log, NULL), ERR_OK);
+        ql_parse_selector(bytes_of_str(selector), QL_DIALECT_PROMQL, &arena, &log, NULL), ERR_OK);
     struct label list[8];
     size_t count = 0;
-    for (const struct logql_matcher *m = log.matchers; m != NULL; m = m->next) {
+    for (const struct ql_matcher *m = log.matchers; m != NULL; m = m->next) {
         list[count++] = (struct label){m->name, m->value};
     }
     buf_clear(&said);
@@ -239,7 +239,7 @@ static void samples_give_what_promql_says(void **state)
     load("h{le='1'}", "2");
     load("h{le='3'}", "6");
     load("h{le='+Inf'}", "8");
-    struct logql_rig rig = {.dialect = LOGQL_OF_SAMPLES, .grid = {45 * SECOND, 45 * SECOND, 0}};
+    struct logql_rig rig = {.dialect = QL_DIALECT_PROMQL, .grid = {45 * SECOND, 45 * SECOND, 0}};
     check(of_samples, COUNT(of_samples), rig);
     rig.grid = (struct metric_eval_grid){0, SECOND, SECOND};
     check(&(struct row){"c[1m]", "!or an instant query"}, 1, rig);
@@ -271,7 +271,7 @@ static void subqueries_and_fixed_times_give_what_promql_says(void **state)
     load("c", "20 30 40 10");
     load("g{i='1'}", "1");
     load("g{i='2'}", "1");
-    struct logql_rig rig = {.dialect = LOGQL_OF_SAMPLES,
+    struct logql_rig rig = {.dialect = QL_DIALECT_PROMQL,
                             .grid = {25 * SECOND, 45 * SECOND, 20 * SECOND}};
     check(rows, COUNT(rows), rig);
     rig.grid.start = rig.grid.end;
@@ -287,7 +287,7 @@ static void subqueries_over_many_series_and_steps_are_rejected(void **state)
         load(selector, "1");
     }
     check(&(struct row){"max_over_time(sum(m + m + m)[1d:1s])", "!too many steps for so many"}, 1,
-          (struct logql_rig){.dialect = LOGQL_OF_SAMPLES, .grid = {20 * SECOND, 20 * SECOND, 0}});
+          (struct logql_rig){.dialect = QL_DIALECT_PROMQL, .grid = {20 * SECOND, 20 * SECOND, 0}});
 }
 
 static void count_values_makes_a_label_of_each_value(void **state)
@@ -306,7 +306,7 @@ static void count_values_makes_a_label_of_each_value(void **state)
     load("m{i='3', j='b'}", "-1.5e-7");
     load("m{i='4', j='b'}", "NaN");
     check(rows, COUNT(rows),
-          (struct logql_rig){.dialect = LOGQL_OF_SAMPLES, .grid = {10 * SECOND, 10 * SECOND, 0}});
+          (struct logql_rig){.dialect = QL_DIALECT_PROMQL, .grid = {10 * SECOND, 10 * SECOND, 0}});
 }
 
 static void a_staleness_marker_ends_a_series_and_is_no_sample(void **state)
@@ -326,7 +326,7 @@ static void a_staleness_marker_ends_a_series_and_is_no_sample(void **state)
     add(set_of("m"), 50 * SECOND, sample_encode(sample_from_bits(SAMPLE_STALE_BITS), binary));
     add(set_of("m"), 50 * SECOND, sample_encode(0.1, binary));
     check(rows, COUNT(rows),
-          (struct logql_rig){.dialect = LOGQL_OF_SAMPLES,
+          (struct logql_rig){.dialect = QL_DIALECT_PROMQL,
                              .grid = {20 * SECOND, 60 * SECOND, 10 * SECOND}});
 }
 
@@ -347,7 +347,7 @@ static void topk_finds_the_best_wherever_they_are(void **state)
         load(selector, value);
     }
     check(rows, COUNT(rows),
-          (struct logql_rig){.dialect = LOGQL_OF_SAMPLES, .grid = {10 * SECOND, 10 * SECOND, 0}});
+          (struct logql_rig){.dialect = QL_DIALECT_PROMQL, .grid = {10 * SECOND, 10 * SECOND, 0}});
 }
 
 static void a_huge_value_leaves_no_trace_behind_its_window(void **state)
@@ -362,7 +362,7 @@ static void a_huge_value_leaves_no_trace_behind_its_window(void **state)
     load("n", "1e30 1 -1e30");
     load("k", "0.1 0.1 0.1 0.1 0.1 0.1");
     check(rows, COUNT(rows),
-          (struct logql_rig){.dialect = LOGQL_OF_SAMPLES,
+          (struct logql_rig){.dialect = QL_DIALECT_PROMQL,
                              .grid = {20 * SECOND, 60 * SECOND, 10 * SECOND}});
 }
 
@@ -443,7 +443,7 @@ static void windows_slide_to_what_plain_loops_find(void **state)
                 add(labels, (int64_t)time * SECOND, bytes_of(&digit, 1));
             }
         }
-        struct logql_rig rig = {.dialect = LOGQL_OF_SAMPLES, .is_backward = round % 2 == 1};
+        struct logql_rig rig = {.dialect = QL_DIALECT_PROMQL, .is_backward = round % 2 == 1};
         rig.grid = (struct metric_eval_grid){(int64_t)(rnd_u64(&rnd) % 50) * SECOND, 99 * SECOND,
                                              (int64_t)(1 + rnd_u64(&rnd) % 12) * SECOND};
         int range = (int)(1 + rnd_u64(&rnd) % (round % 3 == 0 ? 120 : 15));
@@ -458,8 +458,8 @@ static void windows_slide_to_what_plain_loops_find(void **state)
 static enum err plan(const char *query, struct metric_eval_grid grid,
                      struct metric_evaluation **ret_evaluation)
 {
-    struct logql_query tree;
-    assert_int_equal(logql_parse(bytes_of_str(query), LOGQL_OF_LINES, &arena, &tree, NULL), ERR_OK);
+    struct ql_query tree;
+    assert_int_equal(ql_parse(bytes_of_str(query), QL_DIALECT_LOGQL, &arena, &tree, NULL), ERR_OK);
     return metric_eval_new(tree.expr, grid, MEMORY, (struct hash_seed){0}, ret_evaluation, NULL);
 }
 
@@ -619,10 +619,9 @@ enum {
 static struct metric_evaluation *planned_for_samples(const char *query,
                                                      struct metric_eval_grid grid)
 {
-    struct logql_query tree;
+    struct ql_query tree;
     struct metric_evaluation *evaluation = NULL;
-    assert_int_equal(logql_parse(bytes_of_str(query), LOGQL_OF_SAMPLES, &arena, &tree, NULL),
-                     ERR_OK);
+    assert_int_equal(ql_parse(bytes_of_str(query), QL_DIALECT_PROMQL, &arena, &tree, NULL), ERR_OK);
     assert_int_equal(
         metric_eval_new(tree.expr, grid, MEMORY, (struct hash_seed){0}, &evaluation, NULL), ERR_OK);
     return evaluation;

@@ -70,7 +70,7 @@ static enum err berlin_only(struct bytes name, struct buf *to)
                                         : ERR_NOT_FOUND;
 }
 
-static const struct logql_host HOST = {fixed_now, berlin_only};
+static const struct ql_time_source HOST = {fixed_now, berlin_only};
 
 /* grouping: "by a b", "without a", or NULL. A query that begins with { has its own selector. */
 static enum err prepare(struct rig *rig, const char *stages, enum logql_pipeline_output_kind goal,
@@ -85,19 +85,19 @@ static enum err prepare(struct rig *rig, const char *stages, enum logql_pipeline
                                 stages[0] == '{' ? "" : "{app=\"a\"}", stages,
                                 unwraps ? " [1m])" : ""),
                      ERR_OK);
-    struct logql_query query;
-    if (logql_parse_on(&HOST, buf_bytes(&rig->shown), LOGQL_OF_LINES, &rig->arena, &query,
-                       &rig->note) != ERR_OK) {
+    struct ql_query query;
+    if (ql_parse_with_time_source(&HOST, buf_bytes(&rig->shown), QL_DIALECT_LOGQL, &rig->arena,
+                                  &query, &rig->note) != ERR_OK) {
         fail_msg("%s: %s", stages, rig->note.text);
     }
-    static struct logql_matcher names[8];
-    static struct logql_grouping kept;
-    kept = (struct logql_grouping){.is_without = grouping != NULL && grouping[0] == 'w'};
+    static struct ql_matcher names[8];
+    static struct ql_grouping kept;
+    kept = (struct ql_grouping){.is_without = grouping != NULL && grouping[0] == 'w'};
     size_t count = 0;
     for (const char *at = grouping; at != NULL && (at = strchr(at, ' ')) != NULL; count++) {
         at++;
         names[count] =
-            (struct logql_matcher){.name = bytes_of(at, strcspn(at, " ")), .next = kept.names};
+            (struct ql_matcher){.name = bytes_of(at, strcspn(at, " ")), .next = kept.names};
         kept.names = &names[count];
     }
     return logql_pipeline_new(unwraps ? &query.expr->log : query.log, goal,
@@ -480,7 +480,7 @@ static void a_selector_takes_lines_or_samples(void **state)
         assert_false(logql_pipeline_selects(rig->pipeline, set_of(others[i], &rig->labels)));
     }
     logql_pipeline_free(rig->pipeline);
-    const struct logql_log all = {.dialect = LOGQL_OF_SAMPLES};
+    const struct ql_selection all = {.dialect = QL_DIALECT_PROMQL};
     assert_int_equal(logql_pipeline_new(&all, LOGQL_PIPELINE_VALUE, NULL, &rig->pipeline, NULL),
                      ERR_OK);
     assert_false(logql_pipeline_selects(rig->pipeline, set_of("a=x", &rig->labels)));

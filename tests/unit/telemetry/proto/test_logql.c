@@ -16,7 +16,7 @@ static struct buf said;
 static const char *const compares[] = {"=", "!=", "=~", "!~", ">", ">=", "<", "<="};
 static const char *const units[] = {"", "n", "s", "B", "ip"};
 
-static void say_matchers(const struct logql_matcher *m, bool has_values)
+static void say_matchers(const struct ql_matcher *m, bool has_values)
 {
     for (; m != NULL; m = m->next) {
         SAY("%.*s", BYTES_PRINT(m->name));
@@ -27,7 +27,7 @@ static void say_matchers(const struct logql_matcher *m, bool has_values)
     }
 }
 
-static void say_cond(const struct logql_cond *c)
+static void say_cond(const struct logql_label_filter *c)
 {
     if (c->left != NULL) {
         SAY("(");
@@ -35,7 +35,7 @@ static void say_cond(const struct logql_cond *c)
         SAY("%s", c->is_or ? " or " : " and ");
         say_cond(c->right);
         SAY(")");
-    } else if (c->unit == LOGQL_TEXT || c->unit == LOGQL_IP) {
+    } else if (c->unit == QL_TEXT || c->unit == QL_IP) {
         SAY("%.*s%s%s'%.*s'", BYTES_PRINT(c->name), compares[c->op], units[c->unit],
             BYTES_PRINT(c->text));
     } else {
@@ -43,7 +43,7 @@ static void say_cond(const struct logql_cond *c)
     }
 }
 
-static void say_log(const struct logql_log *log)
+static void say_log(const struct ql_selection *log)
 {
     static const char *const kinds[] = {"has",     "re",     "fits",   "json", "logfmt",
                                         "pattern", "regexp", "unpack", "if",   "line",
@@ -57,10 +57,10 @@ static void say_log(const struct logql_log *log)
         if (s->text.len > 0) {
             SAY("%.*s", BYTES_PRINT(s->text));
         }
-        for (const struct logql_operand *o = s->operands; o != NULL; o = o->next) {
+        for (const struct ql_string_operand *o = s->operands; o != NULL; o = o->next) {
             SAY("%s'%.*s'", o->is_ip ? "ip" : "", BYTES_PRINT(o->text));
         }
-        for (const struct logql_assign *a = s->assigns; a != NULL; a = a->next) {
+        for (const struct logql_assignment *a = s->assigns; a != NULL; a = a->next) {
             SAY("%.*s%s%.*s;", BYTES_PRINT(a->name), a->is_rename ? "<" : "=",
                 BYTES_PRINT(a->text));
         }
@@ -72,36 +72,35 @@ static void say_log(const struct logql_log *log)
 }
 
 /* Which function it is, the evaluator's tests show. */
-static void say_expr(const struct logql_expr *e)
+static void say_expr(const struct ql_expr *e)
 {
     static const char *const signs[] = {"or", "and", "unless", "==", "!=", ">", ">=", "<",
                                         "<=", "+",   "-",      "*",  "/",  "%", "^"};
     static const char *const kinds[] = {"", "window", "fold", "", "call"};
-    if (e->kind == LOGQL_LITERAL) {
+    if (e->kind == QL_LITERAL) {
         SAY("%g", e->number);
         return;
     }
-    SAY("(%s%s", e->kind == LOGQL_BINARY ? signs[e->binary] : kinds[e->kind],
-        e->is_bool ? "?" : "");
-    if (e->grouping != NULL && (e->kind != LOGQL_BINARY || e->grouping->names != NULL)) {
+    SAY("(%s%s", e->kind == QL_BINARY ? signs[e->binary] : kinds[e->kind], e->is_bool ? "?" : "");
+    if (e->grouping != NULL && (e->kind != QL_BINARY || e->grouping->names != NULL)) {
         SAY(" %s:", e->grouping->is_without ? "without" : "by");
         say_matchers(e->grouping->names, false);
     }
-    if (e->many != LOGQL_MANY_NONE) {
-        SAY(" %s:", e->many == LOGQL_MANY_LEFT ? "left" : "right");
+    if (e->many != QL_MANY_NONE) {
+        SAY(" %s:", e->many == QL_MANY_LEFT ? "left" : "right");
         say_matchers(e->included, false);
     }
-    const struct logql_expr *children[] = {e->input, e->right, e->parameters[0], e->parameters[1]};
+    const struct ql_expr *children[] = {e->input, e->right, e->parameters[0], e->parameters[1]};
     for (size_t i = 0; i < COUNT(children); i++) {
         if (children[i] != NULL) {
             SAY(" ");
             say_expr(children[i]);
         }
     }
-    for (const struct logql_operand *o = e->texts; o != NULL; o = o->next) {
+    for (const struct ql_string_operand *o = e->texts; o != NULL; o = o->next) {
         SAY(" '%.*s'", BYTES_PRINT(o->text));
     }
-    if (e->kind == LOGQL_WINDOW) {
+    if (e->kind == QL_RANGE) {
         SAY(" %g@%g ", (double)e->range / 1e9, (double)e->offset / 1e9);
         say_log(&e->log);
     }
@@ -109,14 +108,14 @@ static void say_expr(const struct logql_expr *e)
 }
 
 /* The tree or the note is in `said`. */
-static enum err parse(struct bytes text, enum logql_dialect dialect, size_t memory)
+static enum err parse(struct bytes text, enum ql_dialect dialect, size_t memory)
 {
     struct arena arena;
     struct err_note note = {{0}};
-    struct logql_query query;
+    struct ql_query query;
     arena_init(&arena, 4096, memory);
     buf_clear(&said);
-    enum err err = logql_parse(text, dialect, &arena, &query, &note);
+    enum err err = ql_parse(text, dialect, &arena, &query, &note);
     if (err != ERR_OK) {
         SAY("%s", note.text);
     } else if (query.log != NULL) {
@@ -129,7 +128,7 @@ static enum err parse(struct bytes text, enum logql_dialect dialect, size_t memo
     return err;
 }
 
-static void check_trees(const struct row *rows, size_t count, enum logql_dialect dialect)
+static void check_trees(const struct row *rows, size_t count, enum ql_dialect dialect)
 {
     for (size_t i = 0; i < count; i++) {
         struct bytes text = bytes_of_str(rows[i].query);
@@ -145,7 +144,7 @@ static void check_trees(const struct row *rows, size_t count, enum logql_dialect
     }
 }
 
-static void check_refusals(const struct row *rows, size_t count, enum logql_dialect dialect)
+static void check_refusals(const struct row *rows, size_t count, enum ql_dialect dialect)
 {
     for (size_t i = 0; i < count; i++) {
         enum err err = parse(bytes_of_str(rows[i].query), dialect, 1 << 20);
@@ -273,15 +272,15 @@ static const struct row wrong_samples[] = {
 static void queries_have_their_trees_in_any_arena(void **state)
 {
     (void)state;
-    check_trees(trees_of_lines, COUNT(trees_of_lines), LOGQL_OF_LINES);
-    check_trees(trees_of_samples, COUNT(trees_of_samples), LOGQL_OF_SAMPLES);
+    check_trees(trees_of_lines, COUNT(trees_of_lines), QL_DIALECT_LOGQL);
+    check_trees(trees_of_samples, COUNT(trees_of_samples), QL_DIALECT_PROMQL);
 }
 
 static void refusals_say_what_is_wrong_where(void **state)
 {
     (void)state;
-    check_refusals(wrong_lines, COUNT(wrong_lines), LOGQL_OF_LINES);
-    check_refusals(wrong_samples, COUNT(wrong_samples), LOGQL_OF_SAMPLES);
+    check_refusals(wrong_lines, COUNT(wrong_lines), QL_DIALECT_LOGQL);
+    check_refusals(wrong_samples, COUNT(wrong_samples), QL_DIALECT_PROMQL);
 }
 
 static void what_is_repeated_has_a_limit(void **state)
@@ -303,8 +302,8 @@ static void what_is_repeated_has_a_limit(void **state)
         {"{a=``}|", "a=1 or ", "a=1", 9000, ERR_OK},
         {"{a=``}", "|json", "", LOGQL_STAGES_MAX, ERR_OK},
         {"{a=``}", "|json", "", LOGQL_STAGES_MAX + 1, ERR_TOO_LARGE},
-        {"{", "a=``,", "}", LOGQL_LIST_MAX + 1, ERR_TOO_LARGE},
-        {"1", " ", "", LOGQL_TEXT_MAX, ERR_TOO_LARGE},
+        {"{", "a=``,", "}", QL_LIST_MAX + 1, ERR_TOO_LARGE},
+        {"1", " ", "", QL_TEXT_MAX, ERR_TOO_LARGE},
     };
 
     (void)state;
@@ -317,7 +316,7 @@ static void what_is_repeated_has_a_limit(void **state)
             write_raw(&to, bytes_of_str(rows[i].repeated));
         }
         write_raw(&to, bytes_of_str(rows[i].tail));
-        assert_int_equal(parse(buf_bytes(&text), LOGQL_OF_LINES, 1 << 24), rows[i].err);
+        assert_int_equal(parse(buf_bytes(&text), QL_DIALECT_LOGQL, 1 << 24), rows[i].err);
         buf_done(&text);
     }
 }
@@ -326,13 +325,13 @@ static void a_selector_alone_may_be_empty(void **state)
 {
     (void)state;
     struct arena arena;
-    struct logql_log log;
+    struct ql_selection log;
     arena_init(&arena, 4096, 4096);
-    assert_int_equal(logql_parse_selector(BYTES_LITERAL("{ }"), LOGQL_OF_LINES, &arena, &log, NULL),
+    assert_int_equal(ql_parse_selector(BYTES_LITERAL("{ }"), QL_DIALECT_LOGQL, &arena, &log, NULL),
                      ERR_OK);
     assert_null(log.matchers);
     assert_int_equal(
-        logql_parse_selector(BYTES_LITERAL("up[5m]"), LOGQL_OF_SAMPLES, &arena, &log, NULL),
+        ql_parse_selector(BYTES_LITERAL("up[5m]"), QL_DIALECT_PROMQL, &arena, &log, NULL),
         ERR_BAD_INPUT);
     arena_done(&arena);
 }
@@ -341,35 +340,35 @@ static void values_are_read_as_go_writes_them(void **state)
 {
     /* clang-format off */
     static const struct {
-        enum logql_unit unit;
+        enum ql_value_unit unit;
         const char *text;
         double number;
     } good[] = {
-        {LOGQL_NUMBER, "0.3", 0.3}, {LOGQL_NUMBER, "-.5", -0.5}, {LOGQL_NUMBER, "+5.", 5},
-        {LOGQL_NUMBER, "1.5E-3", 1.5e-3}, {LOGQL_NUMBER, "0.30000000000000004", 0.1 + 0.2},
-        {LOGQL_NUMBER, "-Inf", -HUGE_VAL}, {LOGQL_NUMBER, "NaN", (double)NAN},
-        {LOGQL_DURATION, "0", 0}, {LOGQL_DURATION, "1m30.5s", 90.5}, {LOGQL_DURATION, "-1.5h", -5400},
-        {LOGQL_DURATION, "250\xc2\xb5s", 250e-6}, {LOGQL_DURATION, "1.9ns", 1e-9},
-        {LOGQL_BYTES, "1.5 kB", 1500}, {LOGQL_BYTES, "2kib", 2048}, {LOGQL_BYTES, "1.5B", 1},
-        {LOGQL_BYTES, "2,048", 2048}, {LOGQL_BYTES, "1Gi", 1 << 30},
+        {QL_NUMBER, "0.3", 0.3}, {QL_NUMBER, "-.5", -0.5}, {QL_NUMBER, "+5.", 5},
+        {QL_NUMBER, "1.5E-3", 1.5e-3}, {QL_NUMBER, "0.30000000000000004", 0.1 + 0.2},
+        {QL_NUMBER, "-Inf", -HUGE_VAL}, {QL_NUMBER, "NaN", (double)NAN},
+        {QL_DURATION, "0", 0}, {QL_DURATION, "1m30.5s", 90.5}, {QL_DURATION, "-1.5h", -5400},
+        {QL_DURATION, "250\xc2\xb5s", 250e-6}, {QL_DURATION, "1.9ns", 1e-9},
+        {QL_BYTES, "1.5 kB", 1500}, {QL_BYTES, "2kib", 2048}, {QL_BYTES, "1.5B", 1},
+        {QL_BYTES, "2,048", 2048}, {QL_BYTES, "1Gi", 1 << 30},
     }, bad[] = {
-        {LOGQL_NUMBER, "", 0}, {LOGQL_NUMBER, ".", 0}, {LOGQL_NUMBER, "1e", 0}, {LOGQL_NUMBER, " 1", 0},
-        {LOGQL_NUMBER, "1e999", 0}, {LOGQL_NUMBER, "0x10", 0}, {LOGQL_NUMBER, "--1", 0},
-        {LOGQL_DURATION, "", 0}, {LOGQL_DURATION, "5", 0}, {LOGQL_DURATION, "1d", 0},
-        {LOGQL_DURATION, "s", 0}, {LOGQL_DURATION, "3000000h", 0}, {LOGQL_DURATION, "1sec", 0},
-        {LOGQL_BYTES, "", 0}, {LOGQL_BYTES, "kB", 0}, {LOGQL_BYTES, "1XB", 0}, {LOGQL_BYTES, "-1", 0},
-        {LOGQL_BYTES, "16EiB", 0},
+        {QL_NUMBER, "", 0}, {QL_NUMBER, ".", 0}, {QL_NUMBER, "1e", 0}, {QL_NUMBER, " 1", 0},
+        {QL_NUMBER, "1e999", 0}, {QL_NUMBER, "0x10", 0}, {QL_NUMBER, "--1", 0},
+        {QL_DURATION, "", 0}, {QL_DURATION, "5", 0}, {QL_DURATION, "1d", 0},
+        {QL_DURATION, "s", 0}, {QL_DURATION, "3000000h", 0}, {QL_DURATION, "1sec", 0},
+        {QL_BYTES, "", 0}, {QL_BYTES, "kB", 0}, {QL_BYTES, "1XB", 0}, {QL_BYTES, "-1", 0},
+        {QL_BYTES, "16EiB", 0},
     };
 
     /* clang-format on */
     (void)state;
     double number = 0;
     for (size_t i = 0; i < COUNT(good); i++) {
-        assert_true(logql_read_number(bytes_of_str(good[i].text), good[i].unit, &number));
+        assert_true(ql_read_number(bytes_of_str(good[i].text), good[i].unit, &number));
         assert_memory_equal(&number, &good[i].number, sizeof(number));
     }
     for (size_t i = 0; i < COUNT(bad); i++) {
-        assert_false(logql_read_number(bytes_of_str(bad[i].text), bad[i].unit, &number));
+        assert_false(ql_read_number(bytes_of_str(bad[i].text), bad[i].unit, &number));
     }
 }
 

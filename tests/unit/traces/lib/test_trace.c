@@ -63,14 +63,14 @@ static void begin(struct rig *rig, struct trace_request request)
 static void expect_query(struct rig *rig, const char *part)
 {
     struct arena arena;
-    struct logql_query parsed;
+    struct ql_query parsed;
     struct err_note note = {""};
     assert_true(trace_reading_next(rig->reading, &rig->query));
     const struct bytes text = rig->query.text;
     const bool of_samples = rig->query.kind == TRACE_QUERY_SAMPLES;
     arena_init(&arena, 4096, 1 << 20);
     const enum err err =
-        logql_parse(text, of_samples ? LOGQL_OF_SAMPLES : LOGQL_OF_LINES, &arena, &parsed, &note);
+        ql_parse(text, of_samples ? QL_DIALECT_PROMQL : QL_DIALECT_LOGQL, &arena, &parsed, &note);
     arena_done(&arena);
     if (err != ERR_OK || memmem(text.data, text.len, part, strlen(part)) == NULL) {
         fail_msg("%.*s: %s", BYTES_PRINT(text), err != ERR_OK ? note.text : part);
