@@ -10,7 +10,7 @@ enum {
 
 /* ---- senders --------------------------------------------------------------------------------- */
 
-static void on_put_done(struct logs_put *put, enum err err)
+static void on_put_done(struct logstore_put_request *put, enum err err)
 {
     struct batch *batch = CONTAINER_OF(put, struct batch, put);
     struct node *node = batch->at;
@@ -34,7 +34,8 @@ static void send_to(struct node *node, struct batch *batch)
 {
     if (node->store != NULL && !node->is_stopping && batch->at == NULL) {
         batch->at = node;
-        batch->put = (struct logs_put){.record = buf_bytes(&batch->record), .done = on_put_done};
+        batch->put =
+            (struct logstore_put_request){.record = buf_bytes(&batch->record), .done = on_put_done};
         logstore_put(node->store, &batch->put);
     }
 }

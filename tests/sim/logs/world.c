@@ -102,7 +102,7 @@ static clk_ns env_now(void *self)
     return world.now;
 }
 
-static enum logstore_aging env_aging(void *self)
+static enum logstore_age_basis env_aging(void *self)
 {
     (void)self;
     return date_step_ns() == 0 ? LOGSTORE_BY_LINES : LOGSTORE_BY_ARRIVAL;
@@ -162,7 +162,7 @@ static void drop_direction(struct node *from, struct node *to)
     const bool was_up = link->is_up;
     link->is_up = false;
     if (was_up && from->store != NULL) {
-        logstore_lost(from->store, to->id);
+        logstore_peer_lost(from->store, to->id);
     }
     link->bytes = 0;
     link->breaks_at = CLK_NEVER;
@@ -207,8 +207,8 @@ static void link_step(struct node *from, struct node *to)
     struct link *link = &from->to[to->id - 1];
     if (!link->is_up) {
         link->is_up = to->to[from->id - 1].is_up = true;
-        logstore_room(from->store, to->id);
-        logstore_room(to->store, from->id);
+        logstore_peer_writable(from->store, to->id);
+        logstore_peer_writable(to->store, from->id);
         return;
     }
     if (world.now >= link->breaks_at) {
@@ -225,7 +225,7 @@ static void link_step(struct node *from, struct node *to)
     mem_free(message);
     if (link->was_full) {
         link->was_full = false;
-        logstore_room(from->store, to->id);
+        logstore_peer_writable(from->store, to->id);
     }
 }
 
@@ -246,7 +246,7 @@ static void node_start(struct node *node)
                                      .segment_bytes = SEGMENT_BYTES,
                                      .piece_bytes = 700,
                                      .segment_age = SEGMENT_AGE,
-                                     .patience = PATIENCE,
+                                     .repair_delay = PATIENCE,
                                      .scrub_bytes_per_s = world.profile->has_rot ? 1 << 20 : 0,
                                      .scrub_every = CLK_S(20)};
     const struct logstore_env env = {node,     env_now,  env_cluster_ms, env_aging,
@@ -395,7 +395,7 @@ static void node_step(struct node *node)
         job->done(job);
     }
     node->is_woken = false;
-    node->due = logstore_turn(node->store);
+    node->due = logstore_process(node->store);
     check_budget(node);
     if (logstore_has_stopped(node->store)) {
         CHECK(mem_disk_pending(node->disk) == 0 && node->job == NULL);

@@ -45,7 +45,7 @@ struct sim_coverage {
 };
 
 struct batch {
-    struct logs_put put;
+    struct logstore_put_request put;
     struct buf record;
     int64_t time;
     int64_t date; /* of its first line */

@@ -39,7 +39,7 @@ struct sender_inflight {
 
 /* A push from ingest_begin until its completion. It outlives a cancelled struct ingest_push. */
 struct inflight_push {
-    struct logs_put put;
+    struct logstore_put_request put;
     struct ingest *ingest;
     struct node_edge *edge;
     struct ingest_push *push; /* NULL if the push was cancelled; accessed only on the edge thread */
@@ -192,7 +192,7 @@ static void complete_push(void *self)
     }
 }
 
-static void on_push_stored(struct logs_put *put, enum err err)
+static void on_push_stored(struct logstore_put_request *put, enum err err)
 {
     struct inflight_push *run = CONTAINER_OF(put, struct inflight_push, put);
     const struct ingest *ingest = run->ingest;

@@ -95,12 +95,12 @@ static void show_logs(struct logstore_controller *logs)
     show_logs_metric(logs, METRIC_LOGS_UNITS, status.units);
     show_logs_metric(logs, METRIC_LOGS_ALONE, status.alone_bytes);
     show_logs_metric(logs, METRIC_LOGS_DAMAGED, status.damaged);
-    show_logs_metric(logs, METRIC_LOGS_WHOLE, logstore_is_whole(logs->store));
+    show_logs_metric(logs, METRIC_LOGS_WHOLE, logstore_is_complete(logs->store));
     show_logs_metric(logs, METRIC_LOGS_FOLLOWER, status.follower);
     show_logs_metric(logs, METRIC_LOGS_SYNCS, counts.syncs);
     show_logs_metric(logs, METRIC_LOGS_ALONE_PUTS, counts.alone_puts);
     show_logs_metric(logs, METRIC_LOGS_SENT, counts.sent_bytes);
-    show_logs_metric(logs, METRIC_LOGS_TOLD, counts.told_bytes);
+    show_logs_metric(logs, METRIC_LOGS_TOLD, counts.inventory_bytes);
     show_logs_metric(logs, METRIC_LOGS_SEALS, counts.seals);
     show_logs_metric(logs, METRIC_LOGS_EVICTIONS, counts.evictions);
     show_logs_metric(logs, METRIC_LOGS_FAILURES, counts.failures);
@@ -123,7 +123,7 @@ static void on_logs_due(struct loop_timer *timer)
 static void take_logs_turn(struct logstore_controller *logs)
 {
     struct loop *loop = logs->controller.loop;
-    loop_timer_set(loop, &logs->timer, logstore_turn(logs->store), on_logs_due);
+    loop_timer_set(loop, &logs->timer, logstore_process(logs->store), on_logs_due);
     if (logs->shown.alone_bytes == 0 &&
         logstore_counts(logs->store).alone_puts != logs->shown_alone_puts) {
         show_logs(logs);
@@ -151,11 +151,11 @@ static clk_ms cluster_time_for_store(void *self)
     return clk_cluster_ms();
 }
 
-static enum logstore_aging aging_for_store(void *self)
+static enum logstore_age_basis aging_for_store(void *self)
 {
     const struct logstore_controller *logs = self;
     if (!cluster_clock_is_usable(node_clock(logs->controller.node))) {
-        return LOGSTORE_NOT_NOW;
+        return LOGSTORE_NO_EXPIRY;
     }
     return clk_cluster_offset_ms() == 0 ? LOGSTORE_BY_LINES : LOGSTORE_BY_ARRIVAL;
 }
@@ -200,12 +200,12 @@ static void on_logs_message(struct lanes_handler *handler, struct lanes_at from,
 
 static void on_logs_room(struct lanes_handler *handler, raft_node_id node)
 {
-    logstore_room(CONTAINER_OF(handler, struct logstore_controller, handler)->store, node);
+    logstore_peer_writable(CONTAINER_OF(handler, struct logstore_controller, handler)->store, node);
 }
 
 static void on_logs_lost(struct lanes_handler *handler, raft_node_id node)
 {
-    logstore_lost(CONTAINER_OF(handler, struct logstore_controller, handler)->store, node);
+    logstore_peer_lost(CONTAINER_OF(handler, struct logstore_controller, handler)->store, node);
 }
 
 static bool is_other_keeper(const struct node_status *status, raft_node_id node)
@@ -242,7 +242,7 @@ static void tell_store_limit(struct logstore_controller *logs, const struct node
         struct budget of_full_disk = {0};
         budget_see(&of_full_disk, 0, status->room.reserve_bytes);
         const uint64_t stays = of_full_disk.owes[BUDGET_LOGS];
-        const uint64_t all = logstore_used(logs->store) + (uint64_t)fs.f_bavail * fs.f_frsize;
+        const uint64_t all = logstore_used_bytes(logs->store) + (uint64_t)fs.f_bavail * fs.f_frsize;
         const uint64_t room = all > stays ? all - stays : 0;
         limit = room < limit ? room : limit;
     }
@@ -300,7 +300,7 @@ static bool tell_store_leavers(struct logstore_controller *logs, const struct no
         return false;
     }
     const struct logs_status lines = logstore_status(logs->store);
-    const bool is_awaited = lines.hands_over && leavers.has_heir;
+    const bool is_awaited = lines.is_handing_over && leavers.has_heir;
     uint8_t value[16];
     put_u64(value, leavers.index);
     put_u64(value + 8, is_awaited ? lines.alone_bytes : 0);
@@ -392,7 +392,7 @@ static enum err load_logs(struct logstore_controller *logs, struct node *node,
                                      .segment_bytes = SEGMENT_FULL_BYTES,
                                      .piece_bytes = LOGSTORE_PIECE_BYTES,
                                      .segment_age = CLK_S(3600),
-                                     .patience = CLK_S(300),
+                                     .repair_delay = CLK_S(300),
                                      .scrub_bytes_per_s = of_node->scrub_bytes_per_s,
                                      .scrub_every = of_node->scrub_every};
     const struct logstore_env env = {
@@ -443,25 +443,26 @@ logstore_controller_config(const struct logstore_controller *logs)
     return &logs->cfg;
 }
 
-void logs_put(struct logstore_controller *logs, struct logs_put *put)
+void logs_put(struct logstore_controller *logs, struct logstore_put_request *put)
 {
     logstore_put(logs->store, put);
 }
 
-struct logs_unit *logstore_controller_units(struct logstore_controller *logs, int64_t from,
-                                            int64_t to, size_t *ret_count)
+struct logstore_unit_info *logstore_controller_units(struct logstore_controller *logs, int64_t from,
+                                                     int64_t to, size_t *ret_count)
 {
-    return logstore_units(logs->store, from, to, ret_count);
+    return logstore_list_units(logs->store, from, to, ret_count);
 }
 
 bool logstore_controller_is_whole(const struct logstore_controller *logs)
 {
-    return logstore_is_whole(logs->store);
+    return logstore_is_complete(logs->store);
 }
 
-bool logstore_controller_damaged(struct logstore_controller *logs, const struct logs_unit *unit)
+bool logstore_controller_damaged(struct logstore_controller *logs,
+                                 const struct logstore_unit_info *unit)
 {
-    return logstore_damaged(logs->store, unit);
+    return logstore_report_corrupt(logs->store, unit);
 }
 
 struct bytes logstore_controller_deletions(struct logstore_controller *logs)
@@ -485,8 +486,9 @@ struct logs_status logs_status(struct logstore_controller *logs)
     return status;
 }
 
-enum err logstore_controller_open(struct logstore_controller *logs, const struct logs_unit *unit,
-                                  struct part_file *ret_file, struct err_note *note)
+enum err logstore_controller_open(struct logstore_controller *logs,
+                                  const struct logstore_unit_info *unit, struct part_file *ret_file,
+                                  struct err_note *note)
 {
-    return logstore_open(logs->store, unit, ret_file, note);
+    return logstore_open_unit(logs->store, unit, ret_file, note);
 }

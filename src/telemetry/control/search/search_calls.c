@@ -38,7 +38,7 @@ bool call_for_list(struct calls *calls, struct call *call, struct times times)
     return call_send_request(calls, call);
 }
 
-bool call_for_unit(struct calls *calls, struct call *call, const struct logs_unit *unit,
+bool call_for_unit(struct calls *calls, struct call *call, const struct logstore_unit_info *unit,
                    const struct question *question)
 {
     struct writer to = call_begin(calls, call, WIRE_READ);

@@ -8,7 +8,7 @@ enum {
     AGENDA_UNIT_BYTES = 41
 };
 
-void agenda_write_unit(const struct logs_unit *unit, struct writer *to)
+void agenda_write_unit(const struct logstore_unit_info *unit, struct writer *to)
 {
     write_u64(to, unit->origin);
     write_u64(to, unit->number);
@@ -18,9 +18,9 @@ void agenda_write_unit(const struct logs_unit *unit, struct writer *to)
     write_u64(to, unit->size);
 }
 
-struct logs_unit agenda_read_unit(struct reader *from)
+struct logstore_unit_info agenda_read_unit(struct reader *from)
 {
-    struct logs_unit unit = {.origin = read_u64(from)};
+    struct logstore_unit_info unit = {.origin = read_u64(from)};
     unit.number = read_u64(from);
     unit.oldest = (int64_t)read_u64(from);
     unit.newest = (int64_t)read_u64(from);
@@ -29,7 +29,7 @@ struct logs_unit agenda_read_unit(struct reader *from)
     return unit;
 }
 
-void agenda_write_list(uint64_t storage_id, bool is_whole, const struct logs_unit *units,
+void agenda_write_list(uint64_t storage_id, bool is_whole, const struct logstore_unit_info *units,
                        size_t count, struct writer *to)
 {
     write_u64(to, storage_id);
@@ -54,7 +54,7 @@ enum err agenda_add(struct agenda *agenda, uint8_t holder, struct bytes list)
     }
     agenda->steps = mem_resize(agenda->steps, (count + 1) * sizeof(*agenda->steps));
     while (agenda->count < count) {
-        struct logs_unit unit = agenda_read_unit(&from);
+        struct logstore_unit_info unit = agenda_read_unit(&from);
         agenda->steps[agenda->count++] = (struct agenda_step){
             .unit = unit, .holder = holder, .is_origin = is_whole && unit.origin == storage_id};
     }
@@ -84,7 +84,7 @@ static int agenda_compare(const void *left, const void *right)
 
 /* Returns the widest time range that the unit can have when it is read. The range of a segment is
  * unbounded, because the segment may grow and be sealed into a part before it is opened. */
-static struct times agenda_times_at_most(const struct logs_unit *unit)
+static struct times agenda_times_at_most(const struct logstore_unit_info *unit)
 {
     return unit->is_sealed ? (struct times){unit->oldest, unit->newest}
                            : (struct times){0, INT64_MAX};
@@ -98,7 +98,7 @@ static size_t agenda_rank_unit(struct agenda *agenda, size_t first, const struct
     int64_t rank = INT64_MIN;
     size_t count = 0;
     for (; first + count < agenda->count && agenda_are_copies(&steps[0], &steps[count]); count++) {
-        const struct logs_unit *unit = &steps[count].unit;
+        const struct logstore_unit_info *unit = &steps[count].unit;
         /* this rank also serves as `gather_input.horizon` */
         int64_t own = query->shape == QUERY_SERIES ? agenda_times_at_most(unit).to
                       : query->backward            ? unit->newest

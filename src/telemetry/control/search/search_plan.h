@@ -28,7 +28,7 @@ enum agenda_state {
 };
 
 struct agenda_step {
-    struct logs_unit unit;
+    struct logstore_unit_info unit;
     int64_t rank; /* sort key, the same for all copies of a unit; the highest rank is read first */
     enum agenda_state state;
     uint8_t holder;
@@ -46,11 +46,11 @@ struct agenda {
     uint64_t lost;
 };
 
-void agenda_write_unit(const struct logs_unit *unit, struct writer *to);
-struct logs_unit agenda_read_unit(struct reader *from);
+void agenda_write_unit(const struct logstore_unit_info *unit, struct writer *to);
+struct logstore_unit_info agenda_read_unit(struct reader *from);
 /* Encodes a node's list of units. Writes at most AGENDA_STEPS_MAX + 1 units, which is enough for
  * the receiver to detect that there are too many. */
-void agenda_write_list(uint64_t storage_id, bool is_whole, const struct logs_unit *units,
+void agenda_write_list(uint64_t storage_id, bool is_whole, const struct logstore_unit_info *units,
                        size_t count, struct writer *to);
 
 /* Adds a step for each unit in the encoded `list` of node `holder`. Returns ERR_MISMATCH if the

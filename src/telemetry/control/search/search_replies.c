@@ -35,7 +35,7 @@ struct reply {
     /* While the job is running, the worker thread owns the following fields. */
     struct job job;
     struct unit_source source;
-    struct logs_unit unit;
+    struct logstore_unit_info unit;
     enum err damage;
     struct buf answer; /* empty if the request was malformed */
 };
@@ -79,7 +79,8 @@ static void reply_list(struct reply *reply)
         struct node_status *status = mem_alloc(sizeof(*status));
         node_status_get(replies->edge, status);
         size_t count = 0;
-        struct logs_unit *units = logstore_controller_units(replies->logs, first, last, &count);
+        struct logstore_unit_info *units =
+            logstore_controller_units(replies->logs, first, last, &count);
         struct writer to = writer_of(&reply->answer);
         agenda_write_list(status->storage_id, logstore_controller_is_whole(replies->logs), units,
                           count, &to);

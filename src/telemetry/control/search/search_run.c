@@ -269,7 +269,8 @@ static void run_ask_for_lists(struct search_run *run)
 }
 
 /* Returns the overlaps that a request for this unit must carry. */
-static struct bytes run_overlaps_of(const struct search_run *run, const struct logs_unit *unit)
+static struct bytes run_overlaps_of(const struct search_run *run,
+                                    const struct logstore_unit_info *unit)
 {
     const struct times times = {unit->oldest, unit->is_sealed ? unit->newest : INT64_MAX};
     return overlaps_within(run->first.overlaps, times);

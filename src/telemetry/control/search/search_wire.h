@@ -98,7 +98,7 @@ struct calls {
  * connected. If it is not, the call waits for the connection with the same timeout as for a
  * response. */
 bool call_for_list(struct calls *calls, struct call *call, struct times times);
-bool call_for_unit(struct calls *calls, struct call *call, const struct logs_unit *unit,
+bool call_for_unit(struct calls *calls, struct call *call, const struct logstore_unit_info *unit,
                    const struct question *question);
 /* Releases a call, cancelling it if it has not completed. Must be called exactly once for each
  * call. */

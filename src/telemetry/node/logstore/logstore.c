@@ -1,5 +1,5 @@
-/* Implements the log store's lifecycle, its processing step (logstore_turn), and the functions that
- * readers call. See logstore.h. */
+/* Implements the log store's lifecycle, its processing step (logstore_process), and the functions
+ * that readers call. See logstore.h. */
 #include "logstore/logstore.h"
 
 #include "log/log.h"
@@ -7,9 +7,9 @@
 #include "mem/mem.h"
 #include "segment/segment.h"
 
-#define SWEEP_EVERY    CLK_S(60)
-#define COMPLAIN_EVERY CLK_S(60)
-#define WAITING_TURN   CLK_MS(100)
+#define SWEEP_EVERY        CLK_S(60)
+#define ERROR_LOG_INTERVAL CLK_S(60)
+#define WAITING_TURN       CLK_MS(100)
 
 enum {
     MESSAGE_BYTES_MAX = 1024 * 1024,
@@ -23,23 +23,23 @@ void logstore_wake(struct logstore *store)
     store->env.wake(store->env.self);
 }
 
-void logstore_complain(struct logstore *store, const struct err_note *note)
+void logstore_report_disk_error(struct logstore *store, const struct err_note *note)
 {
     store->counts.failures++;
-    if (store->now >= store->complain_at) {
-        store->complain_at = store->now + COMPLAIN_EVERY;
+    if (store->now >= store->next_error_log_at) {
+        store->next_error_log_at = store->now + ERROR_LOG_INTERVAL;
         log_event(LOG_LOGS_DISK_FAILED, "detail=%s", note->text);
     }
 }
 
-void logstore_fail(struct logstore *store, enum err err, const struct err_note *note)
+void logstore_suspend_writes(struct logstore *store, enum err err, const struct err_note *note)
 {
-    logstore_complain(store, note);
+    logstore_report_disk_error(store, note);
     store->refuses = err == ERR_NO_SPACE ? ERR_NO_SPACE : ERR_IO;
     store->refuses_until = store->now + LOGSTORE_PAUSE;
 }
 
-struct writer logstore_begin(struct logstore *store, enum logstore_message kind)
+struct writer logstore_begin_message(struct logstore *store, enum logstore_message_kind kind)
 {
     struct writer to = writer_of(&store->message);
     buf_clear(&store->message);
@@ -47,7 +47,7 @@ struct writer logstore_begin(struct logstore *store, enum logstore_message kind)
     return to;
 }
 
-bool logstore_send(struct logstore *store, raft_node_id to)
+bool logstore_send_message(struct logstore *store, raft_node_id to)
 {
     return store->env.send(store->env.self, to, buf_bytes(&store->message));
 }
@@ -86,7 +86,7 @@ struct copy logstore_read_copy(struct reader *from)
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
-static void read_own_clock(struct logstore *store)
+static void update_store_clock(struct logstore *store)
 {
     clk_ns now = store->env.now(store->env.self) - store->paused;
     if (now > store->round_at + LOGSTORE_ROUND) {
@@ -96,9 +96,9 @@ static void read_own_clock(struct logstore *store)
     }
 }
 
-static void move_horizon(struct logstore *store)
+static void update_retention_horizon(struct logstore *store)
 {
-    const enum logstore_aging aging = store->env.aging(store->env.self);
+    const enum logstore_age_basis aging = store->env.aging(store->env.self);
     const clk_ms now_ms = store->env.cluster_ms(store->env.self);
     const clk_ms from_ms = now_ms > store->cfg.retention_ms ? now_ms - store->cfg.retention_ms : 0;
     /* the longest time for which a segment accepts log lines */
@@ -122,15 +122,15 @@ enum err logstore_new(const struct logstore_cfg *cfg, const struct logstore_env 
     store->limit = UINT64_MAX;
     store->view.self = (struct segment_placement_node){.id = cfg->node, .storage = cfg->storage_id};
     rnd_init(&store->rnd, cfg->seed);
-    list_init(&store->looks);
-    list_init(&store->sends);
-    list_init(&store->chores);
-    list_init(&store->inlets);
+    list_init(&store->to_evaluate);
+    list_init(&store->to_send);
+    list_init(&store->tasks);
+    list_init(&store->incoming);
     buf_init(&store->seal_memory, SEGMENT_BYTES_MAX);
     buf_init(&store->message, MESSAGE_BYTES_MAX);
     buf_init(&store->purging.list, DELETION_LIST_BYTES_MAX);
     puts_init(store);
-    outlets_init(store);
+    outgoing_transfers_init(store);
     enum err err = disk != NULL ? files_load(store, note) : ERR_OK;
     if (err != ERR_OK) {
         logstore_free(store);
@@ -139,11 +139,11 @@ enum err logstore_new(const struct logstore_cfg *cfg, const struct logstore_env 
     if (store->unit_count > 0) {
         /* Scrubbing starts at a random unit, so that all parts get checked even if the node never
          * runs long enough for a full pass. */
-        store->scrubbed = store->units[rnd_below(&store->rnd, store->unit_count)]->is.key;
+        store->scrubbed = store->units[rnd_below(&store->rnd, store->unit_count)]->placement.key;
     }
     store->now = store->started_at = store->round_at = env->now(env->self);
     store->scrub_at = store->now + cfg->scrub_every;
-    move_horizon(store);
+    update_retention_horizon(store);
     *ret_store = store;
     return ERR_OK;
 }
@@ -151,67 +151,67 @@ enum err logstore_new(const struct logstore_cfg *cfg, const struct logstore_env 
 void logstore_stop(struct logstore *store)
 {
     store->is_stopping = true;
-    progress_cancel(&store->chore.job.progress);
+    progress_cancel(&store->task.job.progress);
     logstore_wake(store);
 }
 
 bool logstore_has_stopped(const struct logstore *store)
 {
-    for (size_t i = 0; i < LOGSTORE_OUTLETS; i++) {
-        if (!outlet_is_free(&store->outlets[i])) {
+    for (size_t i = 0; i < LOGSTORE_SEND_SLOTS; i++) {
+        if (!outgoing_transfer_is_free(&store->outgoing[i])) {
             return false;
         }
     }
-    return store->is_stopping && store->chore.kind == CHORE_NONE && store->open.unit == NULL &&
-           list_empty(&store->open.queued) && list_empty(&store->inlets);
+    return store->is_stopping && store->task.kind == UNIT_TASK_NONE && store->open.unit == NULL &&
+           list_empty(&store->open.queued) && list_empty(&store->incoming);
 }
 
 void logstore_free(struct logstore *store)
 {
-    for (size_t i = 0; i < LOGSTORE_OUTLETS; i++) {
-        disk_close(store->outlets[i].file);
-        buf_done(&store->outlets[i].message);
+    for (size_t i = 0; i < LOGSTORE_SEND_SLOTS; i++) {
+        disk_close(store->outgoing[i].file);
+        buf_done(&store->outgoing[i].message);
     }
-    disk_close(store->chore.file);
-    buf_done(&store->chore.deletions);
+    disk_close(store->task.file);
+    buf_done(&store->task.deletions);
     buf_done(&store->seal_memory);
     buf_done(&store->purging.list);
-    inlets_free(store);
+    incoming_transfers_free(store);
     units_free(store);
     logstore_peers_free(store);
     buf_done(&store->message);
     mem_free(store);
 }
 
-clk_ns logstore_turn(struct logstore *store)
+clk_ns logstore_process(struct logstore *store)
 {
-    read_own_clock(store);
+    update_store_clock(store);
     const bool is_round = store->now >= store->round_at;
     if (is_round) {
         store->round_at =
             store->now + clk_until_round(store->env.cluster_ms(store->env.self), LOGSTORE_ROUND);
-        move_horizon(store);
+        update_retention_horizon(store);
         buf_recycle(&store->message, MESSAGE_BYTES_KEPT);
     } else if (store->view.self.horizon != 0 &&
                store->env.aging(store->env.self) != LOGSTORE_BY_LINES) {
         /* The wall clock has stepped. Until the next round, new lines would look expired. */
-        move_horizon(store);
+        update_retention_horizon(store);
     }
     if (store->now >= store->sweep_at) {
         store->sweep_at = store->now + SWEEP_EVERY;
-        units_look_all(store);
+        units_reevaluate_all(store);
     }
     if (store->now >= store->refuses_until) {
         store->refuses = ERR_OK;
     }
-    logstore_judge_peers(store, is_round);
-    units_turn(store);
-    inlets_turn(store);
-    puts_turn(store);
-    outlets_turn(store);
-    chores_turn(store);
-    tell_turn(store);
-    if (!list_empty(&store->looks)) {
+    logstore_update_peer_status(store, is_round);
+    units_evict_and_evaluate(store);
+    incoming_transfers_process(store);
+    puts_process(store);
+    outgoing_transfers_process(store);
+    unit_tasks_start_next(store);
+    inventory_send_pending(store);
+    if (!list_empty(&store->to_evaluate)) {
         logstore_wake(store);
     }
     bool is_soon = !list_empty(&store->open.synced) && store->now + WAITING_TURN < store->round_at;
@@ -224,36 +224,36 @@ void logstore_set_limit(struct logstore *store, uint64_t bytes)
     logstore_wake(store);
 }
 
-uint64_t logstore_used(const struct logstore *store)
+uint64_t logstore_used_bytes(const struct logstore *store)
 {
     return store->used;
 }
 
 void logstore_receive(struct logstore *store, raft_node_id from, struct bytes message)
 {
-    struct logstore_peer *peer = logstore_peer(store, from);
+    struct logstore_peer *peer = logstore_find_peer(store, from);
     struct reader reader = reader_of(message);
     if (peer == NULL || store->is_stopping) {
         return;
     }
-    read_own_clock(store);
-    peer->heard_at = store->now;
-    peer->is_heard = true;
+    update_store_clock(store);
+    peer->last_contact_at = store->now;
+    peer->is_reachable = true;
     switch (read_u8(&reader)) {
-    case LOGSTORE_TELL:
-        tell_receive(store, peer, &reader);
+    case LOGSTORE_INVENTORY:
+        inventory_receive(store, peer, &reader);
         break;
     case LOGSTORE_OFFER:
-        inlets_offer(store, from, &reader);
+        incoming_transfers_on_offer(store, from, &reader);
         break;
     case LOGSTORE_PIECE:
-        inlets_piece(store, from, &reader);
+        incoming_transfers_on_piece(store, from, &reader);
         break;
-    case LOGSTORE_ANSWER:
-        outlets_receive(store, from, &reader);
+    case LOGSTORE_ACK:
+        outgoing_transfers_on_ack(store, from, &reader);
         break;
     case LOGSTORE_END:
-        inlets_end(store, from, &reader);
+        incoming_transfers_on_end(store, from, &reader);
         break;
     default:
         break;
@@ -266,45 +266,46 @@ void logstore_receive(struct logstore *store, raft_node_id from, struct bytes me
 /* Returns the description of a unit for readers. The time range of a corrupt unit is widened: the
  * lost lines may have other timestamps than the remaining lines, and a search for those times must
  * also notice the corruption. */
-static struct logs_unit unit_as_listed(const struct logstore *store, const struct unit *unit)
+static struct logstore_unit_info describe_unit(const struct logstore *store,
+                                               const struct stored_unit *unit)
 {
-    const struct copy mine = unit->is.mine;
-    const int64_t ended =
-        (int64_t)(CLK_MS(unit->is.key.number >> LOGSTORE_TIME_SHIFT) + store->cfg.segment_age);
-    return (struct logs_unit){.origin = unit->is.key.origin,
-                              .number = unit->is.key.number,
-                              .oldest = mine.is_damaged ? 0 : unit->oldest,
-                              .newest =
-                                  mine.is_damaged && ended > mine.newest ? ended : mine.newest,
-                              .is_sealed = mine.is_sealed,
-                              .size = mine.is_sealed ? unit->bytes : mine.covers};
+    const struct copy local_copy = unit->placement.mine;
+    const int64_t ended = (int64_t)(CLK_MS(unit->placement.key.number >> LOGSTORE_TIME_SHIFT) +
+                                    store->cfg.segment_age);
+    return (struct logstore_unit_info){
+        .origin = unit->placement.key.origin,
+        .number = unit->placement.key.number,
+        .oldest = local_copy.is_damaged ? 0 : unit->oldest,
+        .newest = local_copy.is_damaged && ended > local_copy.newest ? ended : local_copy.newest,
+        .is_sealed = local_copy.is_sealed,
+        .size = local_copy.is_sealed ? unit->bytes : local_copy.covers};
 }
 
-static bool has_lines_of(const struct logstore *store, const struct unit *unit, int64_t from,
-                         int64_t to)
+static bool unit_overlaps_range(const struct logstore *store, const struct stored_unit *unit,
+                                int64_t from, int64_t to)
 {
-    const struct logs_unit listed = unit_as_listed(store, unit);
-    return unit->is.mine.is_there && listed.oldest <= to && listed.newest >= from;
+    const struct logstore_unit_info listed = describe_unit(store, unit);
+    return unit->placement.mine.is_there && listed.oldest <= to && listed.newest >= from;
 }
 
-struct logs_unit *logstore_units(const struct logstore *store, int64_t from, int64_t to,
-                                 size_t *ret_count)
+struct logstore_unit_info *logstore_list_units(const struct logstore *store, int64_t from,
+                                               int64_t to, size_t *ret_count)
 {
     size_t count = 0;
     for (size_t i = 0; i < store->unit_count; i++) {
-        count += has_lines_of(store, store->units[i], from, to);
+        count += unit_overlaps_range(store, store->units[i], from, to);
     }
-    struct logs_unit *found = mem_alloc_array(count, sizeof(*found));
+    struct logstore_unit_info *found = mem_alloc_array(count, sizeof(*found));
     *ret_count = count;
     for (size_t i = 0, at = 0; at < count; i++) {
-        if (has_lines_of(store, store->units[i], from, to)) {
-            found[at++] = unit_as_listed(store, store->units[i]);
+        if (unit_overlaps_range(store, store->units[i], from, to)) {
+            found[at++] = describe_unit(store, store->units[i]);
         }
     }
     return found;
 }
 
-bool logstore_is_whole(const struct logstore *store)
+bool logstore_is_complete(const struct logstore *store)
 {
     for (uint32_t i = 0; i < store->view.peer_count; i++) {
         if (!store->view.peers[i]->is_listed) {
@@ -312,26 +313,26 @@ bool logstore_is_whole(const struct logstore *store)
         }
     }
     for (size_t i = 0; i < store->unit_count; i++) {
-        if (segment_placement_is_lacking(&store->view, &store->units[i]->is)) {
+        if (segment_placement_is_lacking(&store->view, &store->units[i]->placement)) {
             return false;
         }
     }
     return store->knows_members && !store->is_overrun;
 }
 
-bool logstore_damaged(struct logstore *store, const struct logs_unit *unit)
+bool logstore_report_corrupt(struct logstore *store, const struct logstore_unit_info *unit)
 {
-    struct unit *found =
+    struct stored_unit *found =
         units_find(store, (struct segment_placement_key){unit->number, unit->origin});
     if (found != NULL) {
-        unit_doubt(store, found);
+        unit_suspect_corruption(store, found);
         logstore_wake(store);
     }
-    return found != NULL && found->is.mine.is_there;
+    return found != NULL && found->placement.mine.is_there;
 }
 
-enum err logstore_open(const struct logstore *store, const struct logs_unit *unit,
-                       struct part_file *ret_file, struct err_note *note)
+enum err logstore_open_unit(const struct logstore *store, const struct logstore_unit_info *unit,
+                            struct part_file *ret_file, struct err_note *note)
 {
     const struct segment_placement_key key = {unit->number, unit->origin};
     struct part_file found = {.size = unit->size};
@@ -353,37 +354,37 @@ enum err logstore_open(const struct logstore *store, const struct logs_unit *uni
     return ERR_OK;
 }
 
-static uint64_t bytes_alone(const struct logstore *store, const struct unit *unit)
+static uint64_t unreplicated_bytes(const struct logstore *store, const struct stored_unit *unit)
 {
-    const struct copy mine = unit->is.mine;
-    uint64_t here = mine.is_open ? store->open.done : mine.covers;
-    uint64_t elsewhere = segment_placement_elsewhere(&store->view, &unit->is);
+    const struct copy local_copy = unit->placement.mine;
+    uint64_t here = local_copy.is_open ? store->open.done : local_copy.covers;
+    uint64_t elsewhere = segment_placement_elsewhere(&store->view, &unit->placement);
     if (elsewhere >= here) {
         return 0;
     }
-    return mine.is_sealed ? unit->bytes : here - elsewhere;
+    return local_copy.is_sealed ? unit->bytes : here - elsewhere;
 }
 
 struct logs_status logstore_status(const struct logstore *store)
 {
-    enum err room = units_room(store);
+    enum err writable = units_check_writable(store);
     struct logs_status status = {.disk_bytes = store->used,
                                  .units = store->held,
-                                 .follower = puts_follower(store),
-                                 .refuses = room == ERR_FULL ? ERR_OK : room};
+                                 .follower = open_segment_follower(store),
+                                 .refuses = writable == ERR_FULL ? ERR_OK : writable};
     for (size_t i = 0; i < store->unit_count; i++) {
-        const struct unit *unit = store->units[i];
-        if (!unit->is.mine.is_there) {
+        const struct stored_unit *unit = store->units[i];
+        if (!unit->placement.mine.is_there) {
             continue;
         }
         if (unit->oldest > 0 && (status.oldest == 0 || unit->oldest < status.oldest)) {
             status.oldest = unit->oldest;
         }
-        status.alone_bytes += bytes_alone(store, unit);
-        status.damaged += unit->is.mine.is_damaged;
+        status.alone_bytes += unreplicated_bytes(store, unit);
+        status.damaged += unit->placement.mine.is_damaged;
     }
-    status.hands_over = store->view.leaves && status.alone_bytes > 0 &&
-                        store->now < store->handed_at + store->cfg.patience;
+    status.is_handing_over = store->view.leaves && status.alone_bytes > 0 &&
+                             store->now < store->handed_at + store->cfg.repair_delay;
     return status;
 }
 

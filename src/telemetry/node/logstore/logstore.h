@@ -41,29 +41,29 @@ struct logstore_cfg {
     uint32_t piece_bytes;   /* file bytes sent per message; at most LOGSTORE_PIECE_BYTES */
     clk_ns segment_age;
     /* how long a member may be unreachable before its copies are recreated elsewhere */
-    clk_ns patience;
+    clk_ns repair_delay;
     /* rate at which parts are reread to detect corruption; 0 disables scrubbing */
     uint64_t scrub_bytes_per_s;
     clk_ns scrub_every; /* pause before each scrub pass */
 };
 
 /* How retention determines the age of a unit (a log segment or part). */
-enum logstore_aging {
+enum logstore_age_basis {
     LOGSTORE_BY_LINES, /* by the timestamp of its newest line */
     /* by creation time: the wall clock has jumped, so line timestamps do not give the age */
     LOGSTORE_BY_ARRIVAL,
-    LOGSTORE_NOT_NOW /* cluster time is not confirmed, so nothing expires */
+    LOGSTORE_NO_EXPIRY /* cluster time is not confirmed, so nothing expires */
 };
 
 struct logstore_env {
     void *self;
     clk_ns (*now)(void *self);
     clk_ms (*cluster_ms)(void *self);
-    enum logstore_aging (*aging)(void *self);
-    /* Requests that logstore_turn be called soon, but not from inside this callback. */
+    enum logstore_age_basis (*aging)(void *self);
+    /* Requests that logstore_process be called soon, but not from inside this callback. */
     void (*wake)(void *self);
     /* Sends a copy of `message` to node `to`. Messages arrive in order, and any loss is reported
-     * with logstore_lost. Returns false if the message was not accepted for sending. */
+     * with logstore_peer_lost. Returns false if the message was not accepted for sending. */
     bool (*send)(void *self, raft_node_id to, struct bytes message);
     /* Runs `job` on a worker thread, like jobs_run. The store runs one job at a time. */
     enum err (*run)(void *self, struct job *job);
@@ -72,13 +72,13 @@ struct logstore_env {
     enum err (*make_disk)(void *self, struct disk **ret_disk, struct err_note *note);
 };
 
-struct logs_put {
+struct logstore_put_request {
     struct bytes record; /* a record in the format of segment.h; borrowed until done() is called */
     /* Completion callback; never called from inside the call that submits the put. ERR_OK means
      * that the record is synced on this node, and on one more node unless no other node is
      * available. After ERR_NO_SPACE, ERR_IO or ERR_STOPPING the record may or may not be stored.
      * ERR_STOPPING is also reported when this node is leaving the cluster and has the only copy. */
-    void (*done)(struct logs_put *put, enum err err);
+    void (*done)(struct logstore_put_request *put, enum err err);
     /* The remaining fields are private to the log store. */
     struct list link;
     uint64_t end;
@@ -87,7 +87,7 @@ struct logs_put {
 
 /* A unit: a log segment, or the part sealed from it, stored on this node. A node keeps only one
  * version of each unit, the most complete. */
-struct logs_unit {
+struct logstore_unit_info {
     uint64_t origin; /* storage id of the node that ingested the unit's log lines */
     uint64_t number;
     int64_t oldest; /* timestamp of the oldest log line */
@@ -105,7 +105,7 @@ struct logs_status {
     uint64_t damaged;      /* number of corrupt segments and parts */
     /* True while this node is leaving the cluster and still tries to transfer its `alone_bytes` to
      * other nodes. Becomes false after `cfg.repair_delay` without progress. */
-    bool hands_over;
+    bool is_handing_over;
     enum err refuses; /* error with which puts currently fail; ERR_OK if puts are accepted */
 };
 
@@ -115,7 +115,7 @@ struct logstore_counts {
     uint64_t alone_puts;
     uint64_t sent_bytes; /* bytes of file data sent to other nodes */
     /* bytes of inventory messages (lists of stored files) sent to other nodes */
-    uint64_t told_bytes;
+    uint64_t inventory_bytes;
     uint64_t seals;
     uint64_t evictions; /* segments and parts deleted for lack of disk space */
     uint64_t failures;  /* disk errors */
@@ -127,7 +127,7 @@ struct logstore_counts {
 ERR_CHECKED enum err logstore_new(const struct logstore_cfg *cfg, const struct logstore_env *env,
                                   struct disk *disk, struct logstore **ret_store,
                                   struct err_note *note);
-/* Begins the shutdown: subsequent calls of logstore_turn end the operations in progress. */
+/* Begins the shutdown: subsequent calls of logstore_process end the operations in progress. */
 void logstore_stop(struct logstore *store);
 bool logstore_has_stopped(const struct logstore *store);
 /* Frees the store. Call only after the store has stopped, or when none of the operations that it
@@ -135,10 +135,10 @@ bool logstore_has_stopped(const struct logstore *store);
 void logstore_free(struct logstore *store);
 
 /* Does all pending work, and returns the latest time at which it must be called again. */
-clk_ns logstore_turn(struct logstore *store);
+clk_ns logstore_process(struct logstore *store);
 
 /* Sets the list of the other cluster members that store logs. Until the first call,
- * logstore_is_whole returns false. */
+ * logstore_is_complete returns false. */
 void logstore_set_members(struct logstore *store, const raft_node_id *members, uint32_t count);
 /* Sets which nodes have been asked to leave the cluster or have left it. `leaves` has
  * SEGMENT_PLACEMENT_NODES entries, indexed by node id, and includes this node. Leaving nodes
@@ -152,25 +152,26 @@ void logstore_set_deletions(struct logstore *store, struct bytes list);
  * store's files. */
 clk_ms logstore_purged_until(const struct logstore *store);
 /* Returns how many bytes of disk space the store's files use. */
-uint64_t logstore_used(const struct logstore *store);
+uint64_t logstore_used_bytes(const struct logstore *store);
 
 /* Handles a message from another node's log store. Malformed messages are dropped. */
 void logstore_receive(struct logstore *store, raft_node_id from, struct bytes message);
 /* Notifies the store that send() to `node` is worth retrying. */
-void logstore_room(struct logstore *store, raft_node_id node);
-void logstore_lost(struct logstore *store, raft_node_id node);
+void logstore_peer_writable(struct logstore *store, raft_node_id node);
+void logstore_peer_lost(struct logstore *store, raft_node_id node);
 
-/* The next four functions are documented in logstore_controller.h, as logs_put,
+/* The next four functions are documented in logstore_controller.h, as logstore_put_request,
  * logstore_controller_units, logstore_controller_is_whole and logs_damaged. */
-void logstore_put(struct logstore *store, struct logs_put *put);
-struct logs_unit *logstore_units(const struct logstore *store, int64_t from, int64_t to,
-                                 size_t *ret_count);
-bool logstore_is_whole(const struct logstore *store);
-bool logstore_damaged(struct logstore *store, const struct logs_unit *unit);
+void logstore_put(struct logstore *store, struct logstore_put_request *put);
+struct logstore_unit_info *logstore_list_units(const struct logstore *store, int64_t from,
+                                               int64_t to, size_t *ret_count);
+bool logstore_is_complete(const struct logstore *store);
+bool logstore_report_corrupt(struct logstore *store, const struct logstore_unit_info *unit);
 /* Opens the file of a segment or part for reading, as described at logstore_controller_open. May be
  * called on any thread. */
-ERR_CHECKED enum err logstore_open(const struct logstore *store, const struct logs_unit *unit,
-                                   struct part_file *ret_file, struct err_note *note);
+ERR_CHECKED enum err logstore_open_unit(const struct logstore *store,
+                                        const struct logstore_unit_info *unit,
+                                        struct part_file *ret_file, struct err_note *note);
 struct logs_status logstore_status(const struct logstore *store);
 struct logstore_counts logstore_counts(const struct logstore *store);
 

@@ -20,14 +20,14 @@ enum {
 
 static const char *const ENDINGS[FILES_OF_UNIT] = {"seg", "part", "new"};
 
-static void name_unit_file(struct segment_placement_key key, enum unit_file which,
+static void name_unit_file(struct segment_placement_key key, enum unit_file_kind which,
                            char name[DISK_NAME_MAX])
 {
     (void)snprintf(name, DISK_NAME_MAX, "%016llx-%016llx.%s", (unsigned long long)key.number,
                    (unsigned long long)key.origin, ENDINGS[which]);
 }
 
-enum err files_open(struct disk *disk, struct segment_placement_key key, enum unit_file which,
+enum err files_open(struct disk *disk, struct segment_placement_key key, enum unit_file_kind which,
                     struct disk_file **ret_file, struct err_note *note)
 {
     char name[DISK_NAME_MAX];
@@ -36,7 +36,7 @@ enum err files_open(struct disk *disk, struct segment_placement_key key, enum un
 }
 
 static enum err remove_unit_file(struct disk *disk, struct segment_placement_key key,
-                                 enum unit_file which, struct err_note *note)
+                                 enum unit_file_kind which, struct err_note *note)
 {
     char name[DISK_NAME_MAX];
     name_unit_file(key, which, name);
@@ -47,14 +47,14 @@ static enum err remove_unit_file(struct disk *disk, struct segment_placement_key
 /* Deletes a file of a unit, ignoring errors. If that fails, the file is deleted later together with
  * its unit, or at the next start. */
 static void discard_unit_file(struct disk *disk, struct segment_placement_key key,
-                              enum unit_file which)
+                              enum unit_file_kind which)
 {
     struct err_note ignored;
     (void)remove_unit_file(disk, key, which, &ignored);
 }
 
-enum err files_create(struct disk *disk, struct segment_placement_key key, enum unit_file which,
-                      struct disk_file **ret_file, struct err_note *note)
+enum err files_create(struct disk *disk, struct segment_placement_key key,
+                      enum unit_file_kind which, struct disk_file **ret_file, struct err_note *note)
 {
     char name[DISK_NAME_MAX];
     name_unit_file(key, which, name);
@@ -64,29 +64,29 @@ enum err files_create(struct disk *disk, struct segment_placement_key key, enum 
 
 /* ---- examining file contents ----------------------------------------------------------------- */
 
-static enum err read_part_facts(struct disk_file *file, struct unit_facts *facts,
-                                struct err_note *note)
+static enum err read_part_info(struct disk_file *file, struct unit_file_info *info,
+                               struct err_note *note)
 {
     struct part_summary summary;
-    TRY(disk_size(file, &facts->bytes, note));
+    TRY(disk_size(file, &info->bytes, note));
     TRY(part_summary_read(file, &summary, note));
-    facts->oldest = summary.oldest;
-    facts->copy = (struct copy){.is_there = true,
-                                .is_sealed = true,
-                                .is_damaged = summary.damaged_bytes > 0,
-                                .covers = (uint32_t)summary.segment_bytes,
-                                .newest = summary.newest};
+    info->oldest = summary.oldest;
+    info->copy = (struct copy){.is_there = true,
+                               .is_sealed = true,
+                               .is_damaged = summary.damaged_bytes > 0,
+                               .covers = (uint32_t)summary.segment_bytes,
+                               .newest = summary.newest};
     return ERR_OK;
 }
 
-static struct unit_facts examine_part(struct disk *disk, struct segment_placement_key key)
+static struct unit_file_info examine_part(struct disk *disk, struct segment_placement_key key)
 {
     struct err_note note;
     struct disk_file *file = NULL;
-    struct unit_facts facts = {0};
+    struct unit_file_info info = {0};
     enum err err = files_open(disk, key, FILE_OF_PART, &file, &note);
     if (err == ERR_OK) {
-        err = read_part_facts(file, &facts, &note);
+        err = read_part_info(file, &info, &note);
     }
     disk_close(file);
     if (err != ERR_OK) {
@@ -94,13 +94,13 @@ static struct unit_facts examine_part(struct disk *disk, struct segment_placemen
          * that no other copy replaces it. A unit's log lines are at most one day newer than its
          * creation time. */
         clk_ms began_ms = key.number >> LOGSTORE_TIME_SHIFT;
-        facts.copy = (struct copy){.is_there = true,
-                                   .is_sealed = true,
-                                   .is_damaged = true,
-                                   .covers = err == ERR_CORRUPT ? 0 : UINT32_MAX,
-                                   .newest = (int64_t)(CLK_MS(began_ms) + CLK_S(24 * 3600))};
+        info.copy = (struct copy){.is_there = true,
+                                  .is_sealed = true,
+                                  .is_damaged = true,
+                                  .covers = err == ERR_CORRUPT ? 0 : UINT32_MAX,
+                                  .newest = (int64_t)(CLK_MS(began_ms) + CLK_S(24 * 3600))};
     }
-    return facts;
+    return info;
 }
 
 static bool has_blank_sector(struct bytes all, size_t from, size_t to)
@@ -136,17 +136,17 @@ static bool is_torn_record(struct bytes all, size_t at)
 
 /* Reads a segment's records to fill in `info`, and sets `*last` to the offset of the last valid
  * record. Returns false if the segment is corrupt. */
-static bool walk_segment(struct bytes all, struct unit_facts *facts, size_t *last)
+static bool scan_segment_records(struct bytes all, struct unit_file_info *info, size_t *last)
 {
-    struct copy *copy = &facts->copy;
+    struct copy *copy = &info->copy;
     while (copy->covers < all.len) {
         struct segment_record record;
         enum err err = segment_record_read(bytes_from(all, copy->covers), &record);
         if (err != ERR_OK) {
             return err == ERR_INCOMPLETE || is_torn_record(all, copy->covers);
         }
-        facts->oldest =
-            !copy->is_there || record.oldest < facts->oldest ? record.oldest : facts->oldest;
+        info->oldest =
+            !copy->is_there || record.oldest < info->oldest ? record.oldest : info->oldest;
         copy->newest = record.newest > copy->newest ? record.newest : copy->newest;
         *last = copy->covers;
         copy->covers += (uint32_t)record.size;
@@ -158,7 +158,7 @@ static bool walk_segment(struct bytes all, struct unit_facts *facts, size_t *las
 /* Rewrites and syncs the end of a segment. The OS can return data that is not on disk: after the
  * process was killed, and indefinitely after a failed sync. Another node will rely on these bytes,
  * so they must be written again. */
-static enum err repeat_last_write(struct disk_file *file, struct bytes sound, size_t last)
+static enum err resync_segment_tail(struct disk_file *file, struct bytes sound, size_t last)
 {
     struct err_note note;
     const size_t from = last > LOGSTORE_WRITE_BYTES ? last - LOGSTORE_WRITE_BYTES : 0;
@@ -169,28 +169,28 @@ static enum err repeat_last_write(struct disk_file *file, struct bytes sound, si
 /* Reads a segment and fills in `info`. If the segment cannot be read, `info` is still set: it
  * then describes a corrupt segment that may contain log lines of any time. */
 static enum err examine_segment(struct disk *disk, struct segment_placement_key key,
-                                struct unit_facts *facts, struct err_note *note)
+                                struct unit_file_info *info, struct err_note *note)
 {
     struct disk_file *file = NULL;
-    *facts = (struct unit_facts){0};
+    *info = (struct unit_file_info){0};
     enum err err = files_open(disk, key, FILE_OF_SEGMENT, &file, note);
     if (err == ERR_OK) {
-        err = disk_size(file, &facts->bytes, note);
+        err = disk_size(file, &info->bytes, note);
     }
-    const bool fits = err == ERR_OK && facts->bytes < SEGMENT_BYTES_MAX;
-    size_t size = fits ? facts->bytes : SEGMENT_BYTES_MAX;
+    const bool fits = err == ERR_OK && info->bytes < SEGMENT_BYTES_MAX;
+    size_t size = fits ? info->bytes : SEGMENT_BYTES_MAX;
     size_t last = 0;
     uint8_t *all = mem_resize(NULL, size + 1);
     if (err == ERR_OK) {
         err = disk_read(file, 0, all, size, &size, note);
     }
-    if (err != ERR_OK || !walk_segment(bytes_of(all, size), facts, &last)) {
-        facts->oldest = 0;
-        facts->copy = (struct copy){
+    if (err != ERR_OK || !scan_segment_records(bytes_of(all, size), info, &last)) {
+        info->oldest = 0;
+        info->copy = (struct copy){
             .is_there = true, .is_damaged = true, .covers = (uint32_t)size, .newest = INT64_MAX};
-    } else if (facts->copy.is_there) {
-        facts->copy.is_damaged =
-            repeat_last_write(file, bytes_of(all, facts->copy.covers), last) != ERR_OK;
+    } else if (info->copy.is_there) {
+        info->copy.is_damaged =
+            resync_segment_tail(file, bytes_of(all, info->copy.covers), last) != ERR_OK;
     }
     mem_free(all);
     disk_close(file);
@@ -201,10 +201,10 @@ static enum err examine_segment(struct disk *disk, struct segment_placement_key 
 
 struct listed_file {
     struct segment_placement_key key;
-    enum unit_file which;
+    enum unit_file_kind which;
 };
 
-static uint64_t number_in_name(const char *digits)
+static uint64_t parse_hex_in_file_name(const char *digits)
 {
     uint64_t number = 0;
     for (size_t i = 0; i < KEY_DIGITS; i++) {
@@ -213,11 +213,12 @@ static uint64_t number_in_name(const char *digits)
     return number;
 }
 
-static void note_listed_file(void *context, const char *name)
+static void collect_listed_file(void *context, const char *name)
 {
     for (int which = 0; which < FILES_OF_UNIT && strlen(name) > KEY_LETTERS; which++) {
         const struct listed_file file = {
-            {number_in_name(name), number_in_name(name + KEY_DIGITS + 1)}, (enum unit_file)which};
+            {parse_hex_in_file_name(name), parse_hex_in_file_name(name + KEY_DIGITS + 1)},
+            (enum unit_file_kind)which};
         char proper[DISK_NAME_MAX];
         name_unit_file(file.key, file.which, proper);
         if (strcmp(name, proper) == 0) {
@@ -236,25 +237,25 @@ static int listed_file_cmp(const void *a, const void *b)
 
 static void load_unit_file(struct logstore *store, struct listed_file file)
 {
-    struct unit *unit = units_get(store, file.key);
-    struct unit_facts facts = {0};
+    struct stored_unit *unit = units_get_or_create(store, file.key);
+    struct unit_file_info info = {0};
     struct err_note note;
     if (file.which == FILE_OF_PART) {
-        facts = examine_part(store->disk, file.key);
+        info = examine_part(store->disk, file.key);
     } else if (file.which == FILE_OF_SEGMENT &&
-               examine_segment(store->disk, file.key, &facts, &note) != ERR_OK) {
-        logstore_complain(store, &note);
+               examine_segment(store->disk, file.key, &info, &note) != ERR_OK) {
+        logstore_report_disk_error(store, &note);
     }
-    const bool has_segment = unit->is.mine.is_there;
-    if (!facts.copy.is_there || (has_segment && !copy_replaces(facts.copy, unit->is.mine))) {
+    const bool has_segment = unit->placement.mine.is_there;
+    if (!info.copy.is_there || (has_segment && !copy_replaces(info.copy, unit->placement.mine))) {
         discard_unit_file(store->disk, file.key, file.which);
         return;
     }
     if (has_segment) {
         discard_unit_file(store->disk, file.key, FILE_OF_SEGMENT);
     }
-    unit_set(store, unit, facts);
-    unit->checks_left = facts.copy.covers == UINT32_MAX ? LOGSTORE_CHECKS : 0;
+    unit_set_file_info(store, unit, info);
+    unit->checks_left = info.copy.covers == UINT32_MAX ? LOGSTORE_CHECKS : 0;
     if (file.key.origin == store->cfg.storage_id) {
         store->open.last_number = file.key.number;
     }
@@ -265,7 +266,7 @@ enum err files_load(struct logstore *store, struct err_note *note)
     struct buf listed;
     buf_init(&listed, (size_t)FILES_OF_UNIT * 2 * LOGSTORE_UNITS_MAX * sizeof(struct listed_file));
     struct writer to = writer_of(&listed);
-    enum err err = disk_list(store->disk, note_listed_file, &to, note);
+    enum err err = disk_list(store->disk, collect_listed_file, &to, note);
     if (err == ERR_OK && to.err != ERR_OK) {
         err = err_note_set(note, ERR_IO, "the directory has far more files than a node stores");
     }
@@ -285,140 +286,140 @@ enum err files_load(struct logstore *store, struct err_note *note)
 
 /* ---- background tasks ------------------------------------------------------------------------ */
 
-static enum err make_draft_the_part(struct chore *chore)
+static enum err promote_draft_to_part(struct unit_task *task)
 {
     char name[DISK_NAME_MAX];
-    name_unit_file(chore->key, FILE_OF_PART, name);
-    TRY(disk_sync(chore->file, &chore->note));
-    TRY(disk_rename(chore->file, name, &chore->note));
-    chore->is_renamed = true;
-    TRY(disk_sync_dir(chore->disk, &chore->note));
-    discard_unit_file(chore->disk, chore->key, FILE_OF_SEGMENT);
+    name_unit_file(task->key, FILE_OF_PART, name);
+    TRY(disk_sync(task->file, &task->note));
+    TRY(disk_rename(task->file, name, &task->note));
+    task->is_renamed = true;
+    TRY(disk_sync_dir(task->disk, &task->note));
+    discard_unit_file(task->disk, task->key, FILE_OF_SEGMENT);
     return ERR_OK;
 }
 
-static enum err seal_unit(struct chore *chore)
+static enum err seal_unit(struct unit_task *task)
 {
-    struct err_note *note = &chore->note;
+    struct err_note *note = &task->note;
     struct disk_file *segment = NULL;
     struct part_summary summary;
     enum err err = ERR_OK;
-    if (chore->facts.copy.is_damaged && chore->facts.copy.newest == INT64_MAX) {
+    if (task->info.copy.is_damaged && task->info.copy.newest == INT64_MAX) {
         /* Examine the segment again, because reading it may have failed at startup. Otherwise an
          * incomplete write at its end would count as corruption. */
-        err = examine_segment(chore->disk, chore->key, &chore->facts, note);
+        err = examine_segment(task->disk, task->key, &task->info, note);
     }
     if (err == ERR_OK) {
-        err = files_open(chore->disk, chore->key, FILE_OF_SEGMENT, &segment, note);
+        err = files_open(task->disk, task->key, FILE_OF_SEGMENT, &segment, note);
     }
     if (err == ERR_OK) {
-        err = files_create(chore->disk, chore->key, FILE_OF_DRAFT, &chore->file, note);
+        err = files_create(task->disk, task->key, FILE_OF_DRAFT, &task->file, note);
     }
     if (err == ERR_OK) {
-        const struct part_file file = {.file = segment, .size = chore->facts.copy.covers};
-        err = part_seal_using(&chore->store->seal_memory, &file, chore->file, &chore->job.progress,
+        const struct part_file file = {.file = segment, .size = task->info.copy.covers};
+        err = part_seal_using(&task->store->seal_memory, &file, task->file, &task->job.progress,
                               &summary, note);
     }
     disk_close(segment);
     TRY(err);
-    TRY(read_part_facts(chore->file, &chore->facts, note));
-    return make_draft_the_part(chore);
+    TRY(read_part_info(task->file, &task->info, note));
+    return promote_draft_to_part(task);
 }
 
-static enum err install_part(struct chore *chore)
+static enum err install_part(struct unit_task *task)
 {
-    const struct copy old = chore->facts.copy;
-    TRY(part_verify(chore->file, &chore->job.progress, &chore->note));
-    TRY(read_part_facts(chore->file, &chore->facts, &chore->note));
-    if (!copy_replaces(chore->facts.copy, old)) {
-        return err_note_set(&chore->note, ERR_CORRUPT,
-                            "%s does not match the file that the peer offered", chore->file->name);
+    const struct copy old = task->info.copy;
+    TRY(part_verify(task->file, &task->job.progress, &task->note));
+    TRY(read_part_info(task->file, &task->info, &task->note));
+    if (!copy_replaces(task->info.copy, old)) {
+        return err_note_set(&task->note, ERR_CORRUPT,
+                            "%s does not match the file that the peer offered", task->file->name);
     }
-    return make_draft_the_part(chore);
+    return promote_draft_to_part(task);
 }
 
-static enum err check_part(struct chore *chore)
+static enum err verify_stored_part(struct unit_task *task)
 {
-    TRY(files_open(chore->disk, chore->key, FILE_OF_PART, &chore->file, &chore->note));
-    disk_uncache(chore->file);
-    if (chore->facts.copy.is_damaged) {
-        TRY(disk_sync_dir(chore->disk, &chore->note));
+    TRY(files_open(task->disk, task->key, FILE_OF_PART, &task->file, &task->note));
+    disk_uncache(task->file);
+    if (task->info.copy.is_damaged) {
+        TRY(disk_sync_dir(task->disk, &task->note));
     }
-    TRY(read_part_facts(chore->file, &chore->facts, &chore->note));
-    return part_verify(chore->file, &chore->job.progress, &chore->note);
+    TRY(read_part_info(task->file, &task->info, &task->note));
+    return part_verify(task->file, &task->job.progress, &task->note);
 }
 
-static enum err purge_open_part(struct chore *chore, struct disk_file *part,
+static enum err purge_open_part(struct unit_task *task, struct disk_file *part,
                                 struct deletion_filter *filter)
 {
-    struct err_note *note = &chore->note;
+    struct err_note *note = &task->note;
     bool has_deleted = false;
     const struct part_file file = {.file = part, .is_sealed = true};
-    TRY(part_has_deleted(&file, filter, &chore->job.progress, &has_deleted, note));
+    TRY(part_has_deleted(&file, filter, &task->job.progress, &has_deleted, note));
     if (!has_deleted) {
         return ERR_OK;
     }
-    TRY(files_create(chore->disk, chore->key, FILE_OF_DRAFT, &chore->file, note));
-    TRY(part_purge(part, filter, chore->file, &chore->job.progress, note));
-    TRY(read_part_facts(chore->file, &chore->facts, note));
-    return make_draft_the_part(chore);
+    TRY(files_create(task->disk, task->key, FILE_OF_DRAFT, &task->file, note));
+    TRY(part_purge(part, filter, task->file, &task->job.progress, note));
+    TRY(read_part_info(task->file, &task->info, note));
+    return promote_draft_to_part(task);
 }
 
-static enum err purge_part(struct chore *chore)
+static enum err purge_part(struct unit_task *task)
 {
     struct disk_file *part = NULL;
     struct deletion_filter *filter = NULL;
-    TRY(deletion_filter_new(buf_bytes(&chore->deletions), chore->facts.oldest,
-                            chore->facts.copy.newest, &chore->job.progress, &filter, &chore->note));
-    enum err err = files_open(chore->disk, chore->key, FILE_OF_PART, &part, &chore->note);
+    TRY(deletion_filter_new(buf_bytes(&task->deletions), task->info.oldest, task->info.copy.newest,
+                            &task->job.progress, &filter, &task->note));
+    enum err err = files_open(task->disk, task->key, FILE_OF_PART, &part, &task->note);
     if (err == ERR_OK) {
-        err = purge_open_part(chore, part, filter);
+        err = purge_open_part(task, part, filter);
     }
     disk_close(part);
     deletion_filter_free(filter);
     return err;
 }
 
-static enum err remove_unit_files(struct chore *chore)
+static enum err remove_unit_files(struct unit_task *task)
 {
     for (int which = 0; which < FILES_OF_UNIT; which++) {
-        TRY(remove_unit_file(chore->disk, chore->key, (enum unit_file)which, &chore->note));
+        TRY(remove_unit_file(task->disk, task->key, (enum unit_file_kind)which, &task->note));
     }
     return ERR_OK;
 }
 
-static enum err do_chore(struct chore *chore)
+static enum err dispatch_task(struct unit_task *task)
 {
-    const struct logstore_env *env = &chore->store->env;
-    switch (chore->kind) {
-    case CHORE_MAKE_DISK:
-        return env->make_disk(env->self, &chore->disk, &chore->note);
-    case CHORE_SEAL:
-        return seal_unit(chore);
-    case CHORE_INSTALL:
-        return install_part(chore);
-    case CHORE_CHECK:
-        return check_part(chore);
-    case CHORE_PURGE:
-        return purge_part(chore);
-    case CHORE_SCRAP:
-        return remove_unit_file(chore->disk, chore->key, FILE_OF_DRAFT, &chore->note);
-    case CHORE_REMOVE:
-        return remove_unit_files(chore);
-    case CHORE_NONE:
+    const struct logstore_env *env = &task->store->env;
+    switch (task->kind) {
+    case UNIT_TASK_CREATE_DIR:
+        return env->make_disk(env->self, &task->disk, &task->note);
+    case UNIT_TASK_SEAL:
+        return seal_unit(task);
+    case UNIT_TASK_INSTALL:
+        return install_part(task);
+    case UNIT_TASK_CHECK:
+        return verify_stored_part(task);
+    case UNIT_TASK_PURGE:
+        return purge_part(task);
+    case UNIT_TASK_DISCARD_DRAFT:
+        return remove_unit_file(task->disk, task->key, FILE_OF_DRAFT, &task->note);
+    case UNIT_TASK_REMOVE:
+        return remove_unit_files(task);
+    case UNIT_TASK_NONE:
         break;
     }
     CHECK_UNREACHABLE();
 }
 
-void files_work(struct job *job)
+void files_run_task(struct job *job)
 {
-    struct chore *chore = CONTAINER_OF(job, struct chore, job);
-    chore->err = do_chore(chore);
-    disk_close(chore->file);
-    chore->file = NULL;
-    if (chore->err != ERR_OK &&
-        (chore->kind == CHORE_SEAL || chore->kind == CHORE_INSTALL || chore->kind == CHORE_PURGE)) {
-        discard_unit_file(chore->disk, chore->key, FILE_OF_DRAFT);
+    struct unit_task *task = CONTAINER_OF(job, struct unit_task, job);
+    task->err = dispatch_task(task);
+    disk_close(task->file);
+    task->file = NULL;
+    if (task->err != ERR_OK && (task->kind == UNIT_TASK_SEAL || task->kind == UNIT_TASK_INSTALL ||
+                                task->kind == UNIT_TASK_PURGE)) {
+        discard_unit_file(task->disk, task->key, FILE_OF_DRAFT);
     }
 }

@@ -1,6 +1,6 @@
 /* Declarations shared by the files of the log store.
  *
- *   logstore.c         lifecycle, the processing step (logstore_turn), functions for readers
+ *   logstore.c         lifecycle, the processing step (logstore_process), functions for readers
  *   logstore_units.c   the table of units, the plans that segment_placement.h makes for them, disk
  *                      space
  *   logstore_files.c   all blocking I/O: loading at startup, and the work of background tasks
@@ -11,7 +11,7 @@
  *   logstore_send.c    outgoing file transfers
  *   logstore_receive.c incoming file transfers
  *
- * Message handlers and completion callbacks only record what has happened; logstore_turn acts on
+ * Message handlers and completion callbacks only record what has happened; logstore_process acts on
  * it.
  *
  * Messages between nodes:
@@ -44,40 +44,40 @@ enum {
     LOGSTORE_CHECKS = 5,
     LOGSTORE_WINDOW_PIECES = 8,
     /* concurrent outgoing transfers; the first is reserved for the open segment */
-    LOGSTORE_OUTLETS = 3,
+    LOGSTORE_SEND_SLOTS = 3,
     /* a unit's number is its creation time in ms since 1970, followed by this many random bits */
     LOGSTORE_TIME_SHIFT = 22
 };
 
-enum logstore_message {
-    LOGSTORE_TELL = 1,
+enum logstore_message_kind {
+    LOGSTORE_INVENTORY = 1,
     LOGSTORE_OFFER,
     LOGSTORE_PIECE,
-    LOGSTORE_ANSWER,
+    LOGSTORE_ACK,
     LOGSTORE_END
 };
 
-enum logstore_verdict {
-    VERDICT_GO_ON,
+enum transfer_status {
+    TRANSFER_CONTINUE,
     /* the receiver wants no more data in this transfer; the response's `copy` describes what it
      * has */
-    VERDICT_OVER,
-    VERDICT_REFUSED, /* the receiver cannot accept the file at present */
-    VERDICT_SPOILED  /* the received data is corrupt */
+    TRANSFER_DONE,
+    TRANSFER_REJECTED, /* the receiver cannot accept the file at present */
+    TRANSFER_CORRUPT   /* the received data is corrupt */
 };
 
-enum chore_kind {
-    CHORE_NONE,
-    CHORE_MAKE_DISK,
-    CHORE_SEAL,
-    CHORE_INSTALL, /* verifies and installs a part received from another node */
-    CHORE_CHECK,
-    CHORE_PURGE, /* rewrites a part if it has deleted lines */
-    CHORE_SCRAP, /* deletes an incompletely received part */
-    CHORE_REMOVE
+enum unit_task_kind {
+    UNIT_TASK_NONE,
+    UNIT_TASK_CREATE_DIR,
+    UNIT_TASK_SEAL,
+    UNIT_TASK_INSTALL, /* verifies and installs a part received from another node */
+    UNIT_TASK_CHECK,
+    UNIT_TASK_PURGE,         /* rewrites a part if it has deleted lines */
+    UNIT_TASK_DISCARD_DRAFT, /* deletes an incompletely received part */
+    UNIT_TASK_REMOVE
 };
 
-enum unit_file {
+enum unit_file_kind {
     FILE_OF_SEGMENT,
     FILE_OF_PART,
     FILE_OF_DRAFT, /* temporary file of a part that is being written */
@@ -85,7 +85,7 @@ enum unit_file {
 };
 
 /* Summary of the contents of a segment or part file. */
-struct unit_facts {
+struct unit_file_info {
     struct copy copy;
     int64_t oldest;
     uint64_t bytes;
@@ -93,16 +93,16 @@ struct unit_facts {
 
 /* A unit (a log segment or part) that is stored on this node or is being received, or that
  * originated on this node and now exists only on other nodes. */
-struct unit {
-    struct segment_placement_unit is;
+struct stored_unit {
+    struct segment_placement_unit placement;
     int64_t oldest;
-    uint64_t bytes;         /* size of the segment or part file */
-    uint64_t draft_bytes;   /* bytes written so far of a part that is being received */
-    struct disk_file *file; /* the file that is being written, if any */
-    struct list link;       /* in the store's `to_evaluate`, `to_send` or `tasks`, or in none */
-    enum chore_kind chore;  /* background job that is queued or running for this unit */
-    enum err installed;     /* result of the last CHORE_INSTALL */
-    uint32_t offers;        /* number of incoming transfers for this unit */
+    uint64_t bytes;           /* size of the segment or part file */
+    uint64_t draft_bytes;     /* bytes written so far of a part that is being received */
+    struct disk_file *file;   /* the file that is being written, if any */
+    struct list link;         /* in the store's `to_evaluate`, `to_send` or `tasks`, or in none */
+    enum unit_task_kind task; /* background job that is queued or running for this unit */
+    enum err installed;       /* result of the last UNIT_TASK_INSTALL */
+    uint32_t offers;          /* number of incoming transfers for this unit */
     /* generation of the deletions against which the part was checked, or the segment was begun */
     uint32_t purged;
     bool is_streamed; /* true if this is the open segment, or an incoming transfer writes to it */
@@ -111,16 +111,17 @@ struct unit {
 };
 
 /* The blocking operation on a unit that a worker thread runs. The store runs one at a time. */
-struct chore {
+struct unit_task {
     struct job job;
     struct logstore *store;
-    enum chore_kind kind; /* CHORE_NONE if no job is in progress */
-    struct unit *unit; /* must not be accessed by the worker thread, which uses the fields below */
+    enum unit_task_kind kind; /* UNIT_TASK_NONE if no job is in progress */
+    /* must not be accessed by the worker thread, which uses the fields below */
+    struct stored_unit *unit;
     struct disk *disk;
     struct segment_placement_key key;
     struct disk_file *file;
-    struct unit_facts facts; /* the file's state before the job; the job updates it */
-    struct buf deletions;    /* for CHORE_PURGE: a copy of the list, and its generation */
+    struct unit_file_info info; /* the file's state before the job; the job updates it */
+    struct buf deletions;       /* for UNIT_TASK_PURGE: a copy of the list, and its generation */
     uint32_t generation;
     bool is_renamed; /* true once the new part has its final name, even if a later step failed */
     enum err err;
@@ -129,27 +130,27 @@ struct chore {
 
 /* Another member's log store, and the exchange of inventories with it. */
 struct logstore_peer {
-    struct segment_placement_node is;
-    clk_ns heard_at; /* time of the peer's last message, or else when it became a member */
-    clk_ns shunned_until;
-    bool is_heard;
+    struct segment_placement_node placement;
+    clk_ns last_contact_at; /* time of the peer's last message, or else when it became a member */
+    clk_ns avoided_until;
+    bool is_reachable;
     /* State of the inventory (list of stored units) that is received from this peer. */
-    uint64_t its_listing;
-    uint64_t its_sequence; /* next sequence number expected from the peer */
-    uint64_t broken;       /* id of a listing from the peer in which a message was missed */
+    uint64_t peer_listing;
+    uint64_t peer_sequence; /* next sequence number expected from the peer */
+    uint64_t broken;        /* id of a listing from the peer in which a message was missed */
     /* State of the inventory that is sent to this peer: first all units from `cursor` on, then the
      * units that have changed. */
     uint64_t listing;
     uint64_t sequence;
     struct segment_placement_key cursor;
-    bool is_told_all;
-    struct buf news; /* queued changes, as an array of struct unit_news */
-    bool is_due;     /* true if a message must be sent even if nothing has changed */
+    bool is_listing_sent;
+    struct buf updates; /* queued changes, as an array of struct inventory_update */
+    bool is_due;        /* true if a message must be sent even if nothing has changed */
     bool is_blocked;
 };
 
 /* A slot for sending one unit's file to a peer: free --> offered --> accepted --> free. */
-struct outlet {
+struct outgoing_transfer {
     struct logstore *store;
     raft_node_id to; /* destination node; 0 if no transfer is in progress */
     uint64_t stream;
@@ -158,12 +159,12 @@ struct outlet {
     struct disk_file *file;
     uint64_t size;
     uint64_t sent;
-    uint64_t taken;
-    uint64_t kept; /* for a segment: bytes that the receiver has synced */
+    uint64_t acked;
+    uint64_t synced; /* for a segment: bytes that the receiver has synced */
     bool is_offered;
     bool is_accepted;
     bool is_reading;
-    clk_ns moved_at;
+    clk_ns progress_at;
     struct buf message; /* non-empty while a piece of the file is being read or waits to be sent */
     struct disk_op op;
     struct iovec iov;
@@ -171,11 +172,11 @@ struct outlet {
 
 /* An asynchronous write to a unit's file. Writes to a segment are synced, and the first write to a
  * segment also syncs the directory. */
-struct append {
+struct unit_append {
     struct disk_op op;
     struct logstore *store;
     bool is_first;
-    bool is_under_way;
+    bool is_in_flight;
     bool has_ended;
     enum err err;
     uint64_t bytes;
@@ -185,7 +186,7 @@ struct append {
 
 /* The segment to which this node appends, and the puts that wait for it (see logstore_put.c). */
 struct open_segment {
-    struct unit *unit; /* NULL if no segment is open */
+    struct stored_unit *unit; /* NULL if no segment is open */
     clk_ns since;
     bool is_ending; /* true if the segment accepts no more writes */
     uint64_t done;  /* end offset of the last put that has completed */
@@ -196,12 +197,12 @@ struct open_segment {
     struct list queued;
     struct list written;
     struct list synced; /* puts that are synced locally and wait for the follower */
-    struct append append;
+    struct unit_append append;
     struct iovec iov[LOGSTORE_WRITE_PUTS];
 };
 
 /* The removal of deleted lines from the files. */
-struct purging {
+struct purge_state {
     struct buf list;     /* see deletion.h */
     uint32_t generation; /* counts the changes of `list` */
     clk_ms newest;       /* latest creation time in `list` */
@@ -213,7 +214,7 @@ struct purging {
     bool has_failed;
 };
 
-/* One node's log store. It belongs to the thread that calls logstore_turn. */
+/* One node's log store. It belongs to the thread that calls logstore_process. */
 struct logstore {
     struct logstore_cfg cfg;
     struct logstore_env env;
@@ -240,7 +241,7 @@ struct logstore {
      * that change */
     clk_ns handed_at;
 
-    struct unit **units; /* sorted by key */
+    struct stored_unit **units; /* sorted by key */
     size_t unit_count;
     size_t unit_cap;
     /* true if peers have reported more of this node's units than the table can hold */
@@ -251,40 +252,41 @@ struct logstore {
     uint64_t leaving; /* bytes of `used` that belong to files being deleted */
     uint64_t limit;
     uint64_t largest_evicted;
-    struct list looks; /* units to evaluate, because they may need an action */
-    struct list sends;
+    struct list to_evaluate; /* units to evaluate, because they may need an action */
+    struct list to_send;
 
     enum err refuses;
     clk_ns refuses_until;
-    clk_ns complain_at;
+    clk_ns next_error_log_at;
 
-    struct list chores;
-    struct chore chore;
-    /* The buffer into which CHORE_SEAL reads a segment. The worker thread owns it during a
+    struct list tasks;
+    struct unit_task task;
+    /* The buffer into which UNIT_TASK_SEAL reads a segment. The worker thread owns it during a
      * task. */
     struct buf seal_memory;
     clk_ns sealed_at;
     bool wants_disk;
-    clk_ns chores_from;
+    clk_ns tasks_resume_at;
     struct segment_placement_key scrubbed;
     clk_ns scrub_at;
-    struct purging purging;
+    struct purge_state purging;
 
     struct open_segment open;
-    struct outlet outlets[LOGSTORE_OUTLETS];
-    struct list inlets;
+    struct outgoing_transfer outgoing[LOGSTORE_SEND_SLOTS];
+    struct list incoming;
     struct buf message;
 };
 
 /* ---- logstore.c ------------------------------------------------------------------------------ */
 void logstore_wake(struct logstore *store);
 /* Counts a disk failure, and logs it at most once a minute. */
-void logstore_complain(struct logstore *store, const struct err_note *note);
-/* Reports a disk failure like logstore_complain, and also rejects all writes for LOGSTORE_PAUSE. */
-void logstore_fail(struct logstore *store, enum err err, const struct err_note *note);
-/* Starts a new message of type `kind`, to be sent with logstore_send. */
-struct writer logstore_begin(struct logstore *store, enum logstore_message kind);
-bool logstore_send(struct logstore *store, raft_node_id to);
+void logstore_report_disk_error(struct logstore *store, const struct err_note *note);
+/* Reports a disk failure like logstore_report_disk_error, and also rejects all writes for
+ * LOGSTORE_PAUSE. */
+void logstore_suspend_writes(struct logstore *store, enum err err, const struct err_note *note);
+/* Starts a new message of type `kind`, to be sent with logstore_send_message. */
+struct writer logstore_begin_message(struct logstore *store, enum logstore_message_kind kind);
+bool logstore_send_message(struct logstore *store, raft_node_id to);
 void logstore_write_key(struct writer *to, struct segment_placement_key key);
 struct segment_placement_key logstore_read_key(struct reader *from);
 void logstore_write_copy(struct writer *to, struct copy copy);
@@ -292,92 +294,95 @@ struct copy logstore_read_copy(struct reader *from);
 
 /* ---- logstore_units.c ------------------------------------------------------------------------ */
 /* Returns the index of the first unit whose key is greater than or equal to `key`. */
-size_t units_place(const struct logstore *store, struct segment_placement_key key);
-struct unit *units_find(const struct logstore *store, struct segment_placement_key key);
+size_t units_lower_bound(const struct logstore *store, struct segment_placement_key key);
+struct stored_unit *units_find(const struct logstore *store, struct segment_placement_key key);
 /* Returns the unit with this key, creating it if it does not exist. */
-struct unit *units_get(struct logstore *store, struct segment_placement_key key);
+struct stored_unit *units_get_or_create(struct logstore *store, struct segment_placement_key key);
 void units_free(struct logstore *store);
-bool unit_is_busy(const struct unit *unit);
-struct unit_facts unit_facts(const struct unit *unit);
+bool unit_is_busy(const struct stored_unit *unit);
+struct unit_file_info unit_get_file_info(const struct stored_unit *unit);
 /* Records a change of the unit's local file: updates the store's totals and, where needed, notifies
  * the peers and queues the unit for evaluation. */
-void unit_set(struct logstore *store, struct unit *unit, struct unit_facts facts);
-void unit_set_draft(struct logstore *store, struct unit *unit, uint64_t bytes);
-void unit_set_holder(struct logstore *store, struct unit *unit, raft_node_id node,
+void unit_set_file_info(struct logstore *store, struct stored_unit *unit,
+                        struct unit_file_info info);
+void unit_set_draft_size(struct logstore *store, struct stored_unit *unit, uint64_t bytes);
+void unit_set_holder(struct logstore *store, struct stored_unit *unit, raft_node_id node,
                      struct copy copy);
 /* Reports that the unit's file seems corrupt. A part is queued for verification; a segment is
  * marked as corrupt. */
-void unit_doubt(struct logstore *store, struct unit *unit);
+void unit_suspect_corruption(struct logstore *store, struct stored_unit *unit);
 /* Releases a unit that is no longer written to, because the open segment was closed or an incoming
  * transfer has ended. */
-void unit_release(struct logstore *store, struct unit *unit);
-void unit_look(struct logstore *store, struct unit *unit);
-void units_look_all(struct logstore *store);
+void unit_end_writing(struct logstore *store, struct stored_unit *unit);
+void unit_queue_evaluation(struct logstore *store, struct stored_unit *unit);
+void units_reevaluate_all(struct logstore *store);
 /* Raises the floor (the unit number up to which this node has no disk space) as if a unit with this
  * number and size had been evicted. */
 void units_raise_floor(struct logstore *store, uint64_t number, uint64_t bytes);
 /* Returns ERR_OK if the store may write now, ERR_FULL if disk space is expected to be freed soon,
  * or else the error that prevents writing. */
-enum err units_room(const struct logstore *store);
-void units_turn(struct logstore *store);
+enum err units_check_writable(const struct logstore *store);
+void units_evict_and_evaluate(struct logstore *store);
 
 /* ---- logstore_files.c ------------------------------------------------------------------------ */
 ERR_CHECKED enum err files_open(struct disk *disk, struct segment_placement_key key,
-                                enum unit_file which, struct disk_file **ret_file,
+                                enum unit_file_kind which, struct disk_file **ret_file,
                                 struct err_note *note);
 /* Creates a file of a unit, replacing any file of that name that an earlier failure left behind. */
 ERR_CHECKED enum err files_create(struct disk *disk, struct segment_placement_key key,
-                                  enum unit_file which, struct disk_file **ret_file,
+                                  enum unit_file_kind which, struct disk_file **ret_file,
                                   struct err_note *note);
 ERR_CHECKED enum err files_load(struct logstore *store, struct err_note *note);
-void files_work(struct job *job);
+void files_run_task(struct job *job);
 
 /* ---- logstore_tasks.c ------------------------------------------------------------------------ */
-void chores_add(struct logstore *store, struct unit *unit, enum chore_kind kind);
-void chores_turn(struct logstore *store);
+void unit_queue_task(struct logstore *store, struct stored_unit *unit, enum unit_task_kind kind);
+void unit_tasks_start_next(struct logstore *store);
 
 /* ---- logstore_purge.c ------------------------------------------------------------------------ */
 /* Returns whether the unit may have deleted lines that it has not been checked for. */
-bool unit_awaits_purge(const struct logstore *store, const struct unit *unit);
-/* Queues CHORE_PURGE for the next part that needs it, if any. */
+bool unit_awaits_purge(const struct logstore *store, const struct stored_unit *unit);
+/* Queues UNIT_TASK_PURGE for the next part that needs it, if any. */
 void purge_next_part(struct logstore *store);
-void purge_failed(struct logstore *store);
+void purge_record_failure(struct logstore *store);
 
 /* ---- logstore_put.c -------------------------------------------------------------------------- */
-void append_init(struct append *append, struct logstore *store);
+void append_init(struct unit_append *append, struct logstore *store);
 /* Adds a record's size and time range to the totals of the next write. */
-void append_add(struct append *append, size_t bytes, int64_t oldest, int64_t newest);
-void append_start(struct append *append, struct unit *unit, struct iovec *iov, int count);
+void append_add(struct unit_append *append, size_t bytes, int64_t oldest, int64_t newest);
+void append_start(struct unit_append *append, struct stored_unit *unit, struct iovec *iov,
+                  int count);
 /* Processes a completed write: extends the unit on success, or puts the store into the failed
  * state. Resets `append` for the next write. */
-enum err append_finish(struct append *append, struct unit *unit);
+enum err append_finish(struct unit_append *append, struct stored_unit *unit);
 void puts_init(struct logstore *store);
-void puts_turn(struct logstore *store);
-raft_node_id puts_follower(const struct logstore *store);
+void puts_process(struct logstore *store);
+raft_node_id open_segment_follower(const struct logstore *store);
 
 /* ---- logstore_peers.c ------------------------------------------------------------------------ */
-struct logstore_peer *logstore_peer(const struct logstore *store, raft_node_id node);
+struct logstore_peer *logstore_find_peer(const struct logstore *store, raft_node_id node);
 void logstore_peers_free(struct logstore *store);
-void logstore_shun(struct logstore *store, raft_node_id node);
-void logstore_judge_peers(struct logstore *store, bool is_round);
-void tell_of(struct logstore *store, struct segment_placement_key key);
-void tell_receive(struct logstore *store, struct logstore_peer *peer, struct reader *from);
-void tell_turn(struct logstore *store);
+void logstore_avoid_peer(struct logstore *store, raft_node_id node);
+void logstore_update_peer_status(struct logstore *store, bool is_round);
+void inventory_announce_change(struct logstore *store, struct segment_placement_key key);
+void inventory_receive(struct logstore *store, struct logstore_peer *peer, struct reader *from);
+void inventory_send_pending(struct logstore *store);
 
 /* ---- logstore_send.c ------------------------------------------------------------------------- */
-void outlets_init(struct logstore *store);
-bool outlet_is_free(const struct outlet *outlet);
-void outlet_begin(struct outlet *outlet, struct unit *unit, raft_node_id to);
-void outlet_end(struct outlet *outlet);
-void outlets_receive(struct logstore *store, raft_node_id node, struct reader *from);
-void outlets_turn(struct logstore *store);
+void outgoing_transfers_init(struct logstore *store);
+bool outgoing_transfer_is_free(const struct outgoing_transfer *transfer);
+void outgoing_transfer_begin(struct outgoing_transfer *transfer, struct stored_unit *unit,
+                             raft_node_id to);
+void outgoing_transfer_end(struct outgoing_transfer *transfer);
+void outgoing_transfers_on_ack(struct logstore *store, raft_node_id node, struct reader *from);
+void outgoing_transfers_process(struct logstore *store);
 
 /* ---- logstore_receive.c ---------------------------------------------------------------------- */
-void inlets_offer(struct logstore *store, raft_node_id node, struct reader *from);
-void inlets_piece(struct logstore *store, raft_node_id node, struct reader *from);
-void inlets_end(struct logstore *store, raft_node_id node, struct reader *from);
-void inlets_lost(struct logstore *store, raft_node_id node);
-void inlets_turn(struct logstore *store);
-void inlets_free(struct logstore *store);
+void incoming_transfers_on_offer(struct logstore *store, raft_node_id node, struct reader *from);
+void incoming_transfers_on_piece(struct logstore *store, raft_node_id node, struct reader *from);
+void incoming_transfers_on_end(struct logstore *store, raft_node_id node, struct reader *from);
+void incoming_transfers_drop_peer(struct logstore *store, raft_node_id node);
+void incoming_transfers_process(struct logstore *store);
+void incoming_transfers_free(struct logstore *store);
 
 #endif

@@ -10,14 +10,14 @@
 
 void logstore_set_deletions(struct logstore *store, struct bytes list)
 {
-    struct purging *purging = &store->purging;
+    struct purge_state *purging = &store->purging;
     const struct bytes known = buf_bytes(&purging->list);
     if (bytes_eq(list, known)) {
         return;
     }
-    *purging = (struct purging){.list = purging->list,
-                                .generation = purging->generation + 1,
-                                .done_until = purging->done_until};
+    *purging = (struct purge_state){.list = purging->list,
+                                    .generation = purging->generation + 1,
+                                    .done_until = purging->done_until};
     struct deletion deletion;
     for (struct bytes rest = list; deletion_next(&rest, &deletion);) {
         purging->newest = max_u64(purging->newest, deletion.created);
@@ -36,14 +36,14 @@ clk_ms logstore_purged_until(const struct logstore *store)
     return store->purging.done_until;
 }
 
-bool unit_awaits_purge(const struct logstore *store, const struct unit *unit)
+bool unit_awaits_purge(const struct logstore *store, const struct stored_unit *unit)
 {
-    return unit->is.mine.is_there && unit->purged != store->purging.generation &&
+    return unit->placement.mine.is_there && unit->purged != store->purging.generation &&
            deletion_list_overlaps(buf_bytes(&store->purging.list), unit->oldest,
-                                  unit->is.mine.newest);
+                                  unit->placement.mine.newest);
 }
 
-void purge_failed(struct logstore *store)
+void purge_record_failure(struct logstore *store)
 {
     store->purging.is_incomplete = true;
     store->purging.has_failed = true;
@@ -51,25 +51,26 @@ void purge_failed(struct logstore *store)
 
 void purge_next_part(struct logstore *store)
 {
-    struct purging *purging = &store->purging;
+    struct purge_state *purging = &store->purging;
     if (purging->list.len == 0 || store->now < purging->pass_at) {
         return;
     }
-    for (size_t at = units_place(store, purging->cursor); at < store->unit_count; at++) {
-        struct unit *unit = store->units[at];
-        if (segment_placement_key_cmp(unit->is.key, purging->cursor) == 0) {
+    for (size_t at = units_lower_bound(store, purging->cursor); at < store->unit_count; at++) {
+        struct stored_unit *unit = store->units[at];
+        if (segment_placement_key_cmp(unit->placement.key, purging->cursor) == 0) {
             continue;
         }
         if (!unit_awaits_purge(store, unit)) {
-            unit->purged = unit->is.mine.is_sealed ? purging->generation : unit->purged;
-        } else if (!unit->is.mine.is_sealed) {
+            unit->purged = unit->placement.mine.is_sealed ? purging->generation : unit->purged;
+        } else if (!unit->placement.mine.is_sealed) {
             /* A later segment has only the lines that arrived after the requests. */
-            purging->is_incomplete |= unit->is.key.number >> LOGSTORE_TIME_SHIFT <= purging->newest;
+            purging->is_incomplete |=
+                unit->placement.key.number >> LOGSTORE_TIME_SHIFT <= purging->newest;
         } else if (unit_is_busy(unit)) {
             purging->is_incomplete = true;
         } else {
-            purging->cursor = unit->is.key;
-            chores_add(store, unit, CHORE_PURGE);
+            purging->cursor = unit->placement.key;
+            unit_queue_task(store, unit, UNIT_TASK_PURGE);
             return;
         }
     }

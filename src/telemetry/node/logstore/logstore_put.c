@@ -10,8 +10,8 @@
 #include "segment/segment.h"
 
 /* how long a put waits for a follower before another follower is tried */
-#define FOLLOWER_PATIENCE CLK_S(1)
-#define PUT_PATIENCE      CLK_S(2) /* how long a put waits in total for any follower */
+#define FOLLOWER_TIMEOUT    CLK_S(1)
+#define REPLICATION_TIMEOUT CLK_S(2) /* how long a put waits in total for any follower */
 
 enum {
     UNSEALED_MAX = 4,
@@ -24,7 +24,7 @@ enum {
 
 static void on_append_done(struct disk_op *op, enum err err, size_t bytes)
 {
-    struct append *append = CONTAINER_OF(op, struct append, op);
+    struct unit_append *append = CONTAINER_OF(op, struct unit_append, op);
     (void)bytes;
     if (err == ERR_OK && append->is_first && op->kind != DISK_SYNC_DIR) {
         op->kind = DISK_SYNC_DIR;
@@ -36,23 +36,24 @@ static void on_append_done(struct disk_op *op, enum err err, size_t bytes)
     logstore_wake(append->store);
 }
 
-void append_init(struct append *append, struct logstore *store)
+void append_init(struct unit_append *append, struct logstore *store)
 {
-    *append = (struct append){.store = store, .oldest = INT64_MAX};
+    *append = (struct unit_append){.store = store, .oldest = INT64_MAX};
 }
 
-void append_add(struct append *append, size_t bytes, int64_t oldest, int64_t newest)
+void append_add(struct unit_append *append, size_t bytes, int64_t oldest, int64_t newest)
 {
     append->bytes += bytes;
     append->oldest = oldest < append->oldest ? oldest : append->oldest;
     append->newest = newest > append->newest ? newest : append->newest;
 }
 
-void append_start(struct append *append, struct unit *unit, struct iovec *iov, int count)
+void append_start(struct unit_append *append, struct stored_unit *unit, struct iovec *iov,
+                  int count)
 {
     struct logstore *store = append->store;
-    struct unit_facts facts = unit_facts(unit);
-    const uint64_t offset = unit->has_draft ? unit->draft_bytes : facts.copy.covers;
+    struct unit_file_info info = unit_get_file_info(unit);
+    const uint64_t offset = unit->has_draft ? unit->draft_bytes : info.copy.covers;
     append->op = (struct disk_op){.kind = unit->has_draft ? DISK_WRITE : DISK_WRITE_DURABLE,
                                   .file = unit->file,
                                   .offset = offset,
@@ -60,34 +61,34 @@ void append_start(struct append *append, struct unit *unit, struct iovec *iov, i
                                   .iov_count = count,
                                   .on_done = on_append_done};
     append->is_first = !unit->has_draft && offset == 0;
-    append->is_under_way = true;
+    append->is_in_flight = true;
     if (unit->has_draft) {
-        unit_set_draft(store, unit, offset + append->bytes);
-    } else if (offset + append->bytes > facts.bytes) {
-        facts.bytes = offset + append->bytes;
-        unit_set(store, unit, facts);
+        unit_set_draft_size(store, unit, offset + append->bytes);
+    } else if (offset + append->bytes > info.bytes) {
+        info.bytes = offset + append->bytes;
+        unit_set_file_info(store, unit, info);
     }
     disk_start(store->disk, &append->op);
 }
 
-enum err append_finish(struct append *append, struct unit *unit)
+enum err append_finish(struct unit_append *append, struct stored_unit *unit)
 {
     struct logstore *store = append->store;
-    struct unit_facts facts = unit_facts(unit);
+    struct unit_file_info info = unit_get_file_info(unit);
     struct err_note note;
     enum err err = append->err;
     if (err != ERR_OK) {
         (void)err_note_set(&note, err, "write %s: %s", unit->file->name, err_text(err));
-        logstore_fail(store, err, &note);
+        logstore_suspend_writes(store, err, &note);
         err = store->refuses;
     } else if (!unit->has_draft) {
-        append_add(append, 0, facts.copy.is_there ? facts.oldest : INT64_MAX, facts.copy.newest);
-        facts.oldest = append->oldest;
-        facts.copy.newest = append->newest;
-        facts.copy.covers += (uint32_t)append->bytes;
-        facts.copy.is_there = true;
-        facts.copy.is_open = unit == store->open.unit;
-        unit_set(store, unit, facts);
+        append_add(append, 0, info.copy.is_there ? info.oldest : INT64_MAX, info.copy.newest);
+        info.oldest = append->oldest;
+        info.copy.newest = append->newest;
+        info.copy.covers += (uint32_t)append->bytes;
+        info.copy.is_there = true;
+        info.copy.is_open = unit == store->open.unit;
+        unit_set_file_info(store, unit, info);
     }
     append_init(append, store);
     return err;
@@ -104,15 +105,15 @@ void puts_init(struct logstore *store)
     store->open.salt = rnd_u64(&store->rnd);
 }
 
-void logstore_put(struct logstore *store, struct logs_put *put)
+void logstore_put(struct logstore *store, struct logstore_put_request *put)
 {
     list_push_back(&store->open.queued, &put->link);
     logstore_wake(store);
 }
 
-static struct logs_put *first_put(const struct list *puts)
+static struct logstore_put_request *first_put(const struct list *puts)
 {
-    return list_empty(puts) ? NULL : CONTAINER_OF(puts->next, struct logs_put, link);
+    return list_empty(puts) ? NULL : CONTAINER_OF(puts->next, struct logstore_put_request, link);
 }
 
 /* Completes the puts in the list with `err`. Puts that a done() callback adds meanwhile stay in the
@@ -121,7 +122,7 @@ static void fail_puts(struct list *puts, enum err err)
 {
     const struct list *last = puts->prev;
     for (bool is_last = list_empty(puts); !is_last;) {
-        struct logs_put *put = first_put(puts);
+        struct logstore_put_request *put = first_put(puts);
         is_last = &put->link == last;
         list_remove(&put->link);
         put->done(put, err);
@@ -154,11 +155,11 @@ static void begin_own_segment(struct logstore *store)
     struct err_note note;
     enum err err = files_create(store->disk, key, FILE_OF_SEGMENT, &file, &note);
     if (err != ERR_OK) {
-        logstore_fail(store, err, &note);
+        logstore_suspend_writes(store, err, &note);
         logstore_wake(store);
         return;
     }
-    open->unit = units_get(store, key);
+    open->unit = units_get_or_create(store, key);
     open->unit->file = file;
     open->unit->is_streamed = true;
     open->unit->purged = store->purging.generation;
@@ -171,11 +172,11 @@ static void begin_own_segment(struct logstore *store)
 static void write_queued_puts(struct logstore *store)
 {
     struct open_segment *open = &store->open;
-    struct append *append = &open->append;
-    const uint64_t offset = open->unit->is.mine.covers;
+    struct unit_append *append = &open->append;
+    const uint64_t offset = open->unit->placement.mine.covers;
     int count = 0;
     do {
-        struct logs_put *put = first_put(&open->queued);
+        struct logstore_put_request *put = first_put(&open->queued);
         struct segment_record record;
         enum err err = segment_head_read(put->record, &record);
         CHECK(err == ERR_OK && record.size == put->record.len);
@@ -190,13 +191,13 @@ static void write_queued_puts(struct logstore *store)
     append_start(append, open->unit, open->iov, count);
 }
 
-static void take_queued_puts(struct logstore *store)
+static void process_queued_puts(struct logstore *store)
 {
     struct open_segment *open = &store->open;
-    enum err room = units_room(store);
-    if (room != ERR_OK) {
-        if (room != ERR_FULL) {
-            fail_puts(&open->queued, room);
+    enum err writable = units_check_writable(store);
+    if (writable != ERR_OK) {
+        if (writable != ERR_FULL) {
+            fail_puts(&open->queued, writable);
         }
         return;
     }
@@ -204,12 +205,12 @@ static void take_queued_puts(struct logstore *store)
     if (open->unit == NULL && store->disk != NULL && store->unsealed < UNSEALED_MAX) {
         begin_own_segment(store);
     }
-    if (open->unit != NULL && !open->is_ending && !open->append.is_under_way) {
+    if (open->unit != NULL && !open->is_ending && !open->append.is_in_flight) {
         write_queued_puts(store);
     }
 }
 
-static void after_own_write(struct logstore *store)
+static void finish_local_write(struct logstore *store)
 {
     struct open_segment *open = &store->open;
     enum err err = append_finish(&open->append, open->unit);
@@ -217,7 +218,7 @@ static void after_own_write(struct logstore *store)
         open->is_ending = true;
         fail_puts(&open->written, err);
     }
-    for (struct logs_put *put; (put = first_put(&open->written)) != NULL;) {
+    for (struct logstore_put_request *put; (put = first_put(&open->written)) != NULL;) {
         put->synced_at = store->now;
         list_move_back(&open->synced, &put->link);
     }
@@ -225,55 +226,57 @@ static void after_own_write(struct logstore *store)
 
 /* ---- the follower ---------------------------------------------------------------------------- */
 
-raft_node_id puts_follower(const struct logstore *store)
+raft_node_id open_segment_follower(const struct logstore *store)
 {
     const struct open_segment *open = &store->open;
     const struct segment_placement_unit next = {.key = {.number = UINT64_MAX},
                                                 .mine = {.is_open = true}};
-    if (store->outlets[0].to != 0) {
-        return store->outlets[0].to;
+    if (store->outgoing[0].to != 0) {
+        return store->outgoing[0].to;
     }
-    bool has_begun = open->unit != NULL && open->unit->is.mine.is_there;
-    return segment_placement_follower(&store->view, has_begun ? &open->unit->is : &next,
+    bool has_begun = open->unit != NULL && open->unit->placement.mine.is_there;
+    return segment_placement_follower(&store->view, has_begun ? &open->unit->placement : &next,
                                       open->salt);
 }
 
 static void choose_follower(struct logstore *store)
 {
     struct open_segment *open = &store->open;
-    struct outlet *outlet = &store->outlets[0];
-    const struct logs_put *put = first_put(&open->synced);
-    if (outlet->to != 0 && put != NULL && put->end > outlet->kept &&
-        store->now >= put->synced_at + FOLLOWER_PATIENCE &&
-        store->now >= open->follower_since + FOLLOWER_PATIENCE) {
-        logstore_shun(store, outlet->to);
-        outlet_end(outlet);
+    struct outgoing_transfer *transfer = &store->outgoing[0];
+    const struct logstore_put_request *put = first_put(&open->synced);
+    if (transfer->to != 0 && put != NULL && put->end > transfer->synced &&
+        store->now >= put->synced_at + FOLLOWER_TIMEOUT &&
+        store->now >= open->follower_since + FOLLOWER_TIMEOUT) {
+        logstore_avoid_peer(store, transfer->to);
+        outgoing_transfer_end(transfer);
     }
-    if (outlet->to != 0 && store->leaves[outlet->to]) {
-        outlet_end(outlet);
+    if (transfer->to != 0 && store->leaves[transfer->to]) {
+        outgoing_transfer_end(transfer);
     }
-    raft_node_id to = outlet_is_free(outlet) && !store->is_stopping ? puts_follower(store) : 0;
-    if (to != 0 && open->unit->is.mine.is_there && !open->unit->is.mine.is_damaged) {
+    raft_node_id to = outgoing_transfer_is_free(transfer) && !store->is_stopping
+                          ? open_segment_follower(store)
+                          : 0;
+    if (to != 0 && open->unit->placement.mine.is_there && !open->unit->placement.mine.is_damaged) {
         open->follower_since = store->now;
-        outlet_begin(outlet, open->unit, to);
+        outgoing_transfer_begin(transfer, open->unit, to);
     }
 }
 
 /* Returns whether a follower may become available soon: true if a peer has not finished sending its
  * inventory since this node or that peer started. */
-static bool follower_is_coming(const struct logstore *store)
+static bool follower_is_expected(const struct logstore *store)
 {
     for (uint32_t i = 0; i < store->view.peer_count; i++) {
-        const struct logstore_peer *peer = logstore_peer(store, store->view.peers[i]->id);
-        if (!peer->is.is_listed &&
-            (peer->is_heard || store->now < store->started_at + PUT_PATIENCE)) {
+        const struct logstore_peer *peer = logstore_find_peer(store, store->view.peers[i]->id);
+        if (!peer->placement.is_listed &&
+            (peer->is_reachable || store->now < store->started_at + REPLICATION_TIMEOUT)) {
             return true;
         }
     }
     return false;
 }
 
-static void note_company(struct logstore *store, bool is_alone)
+static void record_replication_state(struct logstore *store, bool is_alone)
 {
     store->counts.alone_puts += is_alone;
     if (is_alone != store->open.is_alone && store->view.peer_count > 0) {
@@ -282,17 +285,17 @@ static void note_company(struct logstore *store, bool is_alone)
     }
 }
 
-static void end_synced_puts(struct logstore *store)
+static void complete_synced_puts(struct logstore *store)
 {
     struct open_segment *open = &store->open;
-    const struct outlet *outlet = &store->outlets[0];
-    if (store->is_stopping || open->unit->is.mine.is_damaged) {
+    const struct outgoing_transfer *transfer = &store->outgoing[0];
+    if (store->is_stopping || open->unit->placement.mine.is_damaged) {
         fail_puts(&open->synced, store->is_stopping ? ERR_STOPPING : ERR_IO);
     }
-    for (struct logs_put *put; (put = first_put(&open->synced)) != NULL;) {
-        bool is_alone = outlet->to == 0 || put->end > outlet->kept;
-        if (is_alone && store->now < put->synced_at + PUT_PATIENCE &&
-            (puts_follower(store) != 0 || follower_is_coming(store))) {
+    for (struct logstore_put_request *put; (put = first_put(&open->synced)) != NULL;) {
+        bool is_alone = transfer->to == 0 || put->end > transfer->synced;
+        if (is_alone && store->now < put->synced_at + REPLICATION_TIMEOUT &&
+            (open_segment_follower(store) != 0 || follower_is_expected(store))) {
             return;
         }
         list_remove(&put->link);
@@ -300,7 +303,7 @@ static void end_synced_puts(struct logstore *store)
             put->done(put, ERR_STOPPING);
             continue;
         }
-        note_company(store, is_alone);
+        record_replication_state(store, is_alone);
         open->done = put->end;
         put->done(put, ERR_OK);
     }
@@ -308,47 +311,47 @@ static void end_synced_puts(struct logstore *store)
 
 /* ---- advancing the open segment -------------------------------------------------------------- */
 
-static bool own_segment_is_over(const struct logstore *store)
+static bool open_segment_must_close(const struct logstore *store)
 {
-    const struct segment_placement_unit *is = &store->open.unit->is;
-    for (uint32_t i = 0; i < is->holder_count; i++) {
-        if (is->holders[i].copy.is_sealed || is->holders[i].copy.is_damaged) {
+    const struct segment_placement_unit *placement = &store->open.unit->placement;
+    for (uint32_t i = 0; i < placement->holder_count; i++) {
+        if (placement->holders[i].copy.is_sealed || placement->holders[i].copy.is_damaged) {
             /* That node's copy cannot be appended to, so it can only replicate a new segment. */
             return true;
         }
     }
     for (uint32_t i = 0; i < store->view.peer_count; i++) {
-        if (store->view.peers[i]->floor >= is->key.number && store->outlets[0].to == 0 &&
+        if (store->view.peers[i]->floor >= placement->key.number && store->outgoing[0].to == 0 &&
             store->now >= store->open.since + LOGSTORE_TIMEOUT) {
             /* That node has no disk space for segments this old, so it can only replicate a new
              * segment. */
             return true;
         }
     }
-    return store->is_stopping || is->mine.is_damaged ||
+    return store->is_stopping || placement->mine.is_damaged ||
            unit_awaits_purge(store, store->open.unit) ||
-           is->mine.covers >= full_segment_bytes(store) ||
+           placement->mine.covers >= full_segment_bytes(store) ||
            store->now >= store->open.since + store->cfg.segment_age;
 }
 
-void puts_turn(struct logstore *store)
+void puts_process(struct logstore *store)
 {
     struct open_segment *open = &store->open;
     if (open->append.has_ended) {
-        after_own_write(store);
+        finish_local_write(store);
     }
     if (open->unit != NULL) {
         choose_follower(store);
-        end_synced_puts(store);
-        open->is_ending = open->is_ending || own_segment_is_over(store);
-        if (open->is_ending && !open->append.is_under_way && list_empty(&open->synced)) {
-            outlet_end(&store->outlets[0]);
-            unit_release(store, open->unit);
+        complete_synced_puts(store);
+        open->is_ending = open->is_ending || open_segment_must_close(store);
+        if (open->is_ending && !open->append.is_in_flight && list_empty(&open->synced)) {
+            outgoing_transfer_end(&store->outgoing[0]);
+            unit_end_writing(store, open->unit);
             open->unit = NULL;
             open->salt = rnd_u64(&store->rnd);
         }
     }
     if (!list_empty(&open->queued)) {
-        take_queued_puts(store);
+        process_queued_puts(store);
     }
 }

@@ -10,71 +10,71 @@
 #include "segment/segment.h"
 
 enum {
-    INLETS_OF_A_PEER = 2 * LOGSTORE_OUTLETS,
-    INLET_BYTES_MAX = SEGMENT_RECORD_MAX + 2 * LOGSTORE_WINDOW_PIECES * LOGSTORE_PIECE_BYTES
+    TRANSFERS_PER_PEER = 2 * LOGSTORE_SEND_SLOTS,
+    INCOMING_BYTES_MAX = SEGMENT_RECORD_MAX + 2 * LOGSTORE_WINDOW_PIECES * LOGSTORE_PIECE_BYTES
 };
 
-enum inlet_state {
-    INLET_OFFERED,
-    INLET_FLOWING,
-    INLET_INSTALLING,
-    INLET_ENDING
+enum incoming_transfer_state {
+    INCOMING_OFFERED,
+    INCOMING_RECEIVING,
+    INCOMING_INSTALLING,
+    INCOMING_ENDING
 };
 
-struct inlet {
+struct incoming_transfer {
     struct list link;
     struct logstore *store;
     raft_node_id from;
     uint64_t stream;
-    uint8_t outlet;
+    uint8_t sender_slot;
     struct segment_placement_key key;
     struct copy offered;
     uint64_t size; /* total size in bytes, if the offered file is a part */
-    enum inlet_state state;
-    struct unit *unit; /* NULL until the transfer has opened the unit's file */
-    enum logstore_verdict verdict;
-    bool owes_answer;
-    clk_ns moved_at;
+    enum incoming_transfer_state state;
+    struct stored_unit *unit; /* NULL until the transfer has opened the unit's file */
+    enum transfer_status status;
+    bool owes_ack;
+    clk_ns progress_at;
     uint64_t received;
     /* value of `received` when data was last passed on for writing; acknowledged to the sender */
-    uint64_t taken;
-    struct buf come;
+    uint64_t acked;
+    struct buf pending;
     struct buf written;
     struct iovec iov;
-    struct append append;
+    struct unit_append append;
 };
 
-static void end_inlet(struct inlet *inlet, enum logstore_verdict verdict)
+static void end_transfer(struct incoming_transfer *transfer, enum transfer_status status)
 {
-    if (inlet->state != INLET_ENDING) {
-        inlet->state = INLET_ENDING;
-        inlet->verdict = verdict;
-        inlet->owes_answer = true;
+    if (transfer->state != INCOMING_ENDING) {
+        transfer->state = INCOMING_ENDING;
+        transfer->status = status;
+        transfer->owes_ack = true;
     }
 }
 
-static void free_inlet(struct inlet *inlet)
+static void free_transfer(struct incoming_transfer *transfer)
 {
-    list_remove(&inlet->link);
-    buf_done(&inlet->come);
-    buf_done(&inlet->written);
-    mem_free(inlet);
+    list_remove(&transfer->link);
+    buf_done(&transfer->pending);
+    buf_done(&transfer->written);
+    mem_free(transfer);
 }
 
-void inlets_free(struct logstore *store)
+void incoming_transfers_free(struct logstore *store)
 {
-    LIST_FOREACH_SAFE (link, after, &store->inlets) {
-        free_inlet(CONTAINER_OF(link, struct inlet, link));
+    LIST_FOREACH_SAFE (link, after, &store->incoming) {
+        free_transfer(CONTAINER_OF(link, struct incoming_transfer, link));
     }
 }
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-void inlets_offer(struct logstore *store, raft_node_id node, struct reader *from)
+void incoming_transfers_on_offer(struct logstore *store, raft_node_id node, struct reader *from)
 {
-    struct inlet offer = {.store = store, .from = node, .moved_at = store->now};
+    struct incoming_transfer offer = {.store = store, .from = node, .progress_at = store->now};
     offer.stream = read_u64(from);
-    offer.outlet = read_u8(from);
+    offer.sender_slot = read_u8(from);
     offer.key = logstore_read_key(from);
     offer.offered = logstore_read_copy(from);
     offer.size = read_u64(from);
@@ -82,150 +82,151 @@ void inlets_offer(struct logstore *store, raft_node_id node, struct reader *from
         return;
     }
     size_t count = 0;
-    LIST_FOREACH_ENTRY (struct inlet, other, &store->inlets, link) {
+    LIST_FOREACH_ENTRY (struct incoming_transfer, other, &store->incoming, link) {
         count += other->from == node;
-        if (other->from == node && (other->outlet == offer.outlet ||
+        if (other->from == node && (other->sender_slot == offer.sender_slot ||
                                     segment_placement_key_cmp(other->key, offer.key) == 0)) {
-            end_inlet(other, VERDICT_OVER);
+            end_transfer(other, TRANSFER_DONE);
         }
     }
-    if (count >= INLETS_OF_A_PEER) {
+    if (count >= TRANSFERS_PER_PEER) {
         /* Transfers are piling up because the disk hangs. The sender will treat this node as
          * slow. */
         return;
     }
-    struct inlet *inlet = mem_alloc(sizeof(*inlet));
-    *inlet = offer;
-    buf_init(&inlet->come, INLET_BYTES_MAX);
-    buf_init(&inlet->written, INLET_BYTES_MAX);
-    append_init(&inlet->append, store);
-    list_push_back(&store->inlets, &inlet->link);
-    struct unit *unit = units_get(store, offer.key);
+    struct incoming_transfer *transfer = mem_alloc(sizeof(*transfer));
+    *transfer = offer;
+    buf_init(&transfer->pending, INCOMING_BYTES_MAX);
+    buf_init(&transfer->written, INCOMING_BYTES_MAX);
+    append_init(&transfer->append, store);
+    list_push_back(&store->incoming, &transfer->link);
+    struct stored_unit *unit = units_get_or_create(store, offer.key);
     unit->offers++;
     unit_set_holder(store, unit, node, offer.offered);
 }
 
-void inlets_piece(struct logstore *store, raft_node_id node, struct reader *from)
+void incoming_transfers_on_piece(struct logstore *store, raft_node_id node, struct reader *from)
 {
     const uint64_t stream = read_u64(from);
     const uint64_t offset = read_u64(from);
     const struct bytes piece = read_raw(from, reader_left(from));
-    LIST_FOREACH_ENTRY (struct inlet, inlet, &store->inlets, link) {
-        if (inlet->from != node || inlet->stream != stream || inlet->state != INLET_FLOWING) {
+    LIST_FOREACH_ENTRY (struct incoming_transfer, transfer, &store->incoming, link) {
+        if (transfer->from != node || transfer->stream != stream ||
+            transfer->state != INCOMING_RECEIVING) {
             continue;
         }
-        const uint64_t end = inlet->offered.is_sealed ? inlet->size : SEGMENT_BYTES_MAX;
-        if (offset != inlet->received || offset + piece.len > end ||
-            buf_append(&inlet->come, piece) != ERR_OK) {
-            end_inlet(inlet, VERDICT_REFUSED);
+        const uint64_t end = transfer->offered.is_sealed ? transfer->size : SEGMENT_BYTES_MAX;
+        if (offset != transfer->received || offset + piece.len > end ||
+            buf_append(&transfer->pending, piece) != ERR_OK) {
+            end_transfer(transfer, TRANSFER_REJECTED);
         }
-        inlet->received += piece.len;
-        inlet->moved_at = store->now;
+        transfer->received += piece.len;
+        transfer->progress_at = store->now;
     }
 }
 
-void inlets_end(struct logstore *store, raft_node_id node, struct reader *from)
+void incoming_transfers_on_end(struct logstore *store, raft_node_id node, struct reader *from)
 {
     const uint64_t stream = read_u64(from);
-    LIST_FOREACH_ENTRY (struct inlet, inlet, &store->inlets, link) {
-        if (inlet->from == node && inlet->stream == stream) {
-            end_inlet(inlet, VERDICT_OVER);
-            inlet->owes_answer = false;
+    LIST_FOREACH_ENTRY (struct incoming_transfer, transfer, &store->incoming, link) {
+        if (transfer->from == node && transfer->stream == stream) {
+            end_transfer(transfer, TRANSFER_DONE);
+            transfer->owes_ack = false;
         }
     }
 }
 
-void inlets_lost(struct logstore *store, raft_node_id node)
+void incoming_transfers_drop_peer(struct logstore *store, raft_node_id node)
 {
-    LIST_FOREACH_ENTRY (struct inlet, inlet, &store->inlets, link) {
-        if (inlet->from == node) {
-            end_inlet(inlet, VERDICT_OVER);
-            inlet->owes_answer = false;
+    LIST_FOREACH_ENTRY (struct incoming_transfer, transfer, &store->incoming, link) {
+        if (transfer->from == node) {
+            end_transfer(transfer, TRANSFER_DONE);
+            transfer->owes_ack = false;
         }
     }
 }
 
-static void answer_outlet(struct inlet *inlet, const struct unit *unit)
+static void send_transfer_ack(struct incoming_transfer *transfer, const struct stored_unit *unit)
 {
-    struct writer to = logstore_begin(inlet->store, LOGSTORE_ANSWER);
-    write_u64(&to, inlet->stream);
-    write_u8(&to, (uint8_t)inlet->verdict);
-    write_u64(&to, inlet->taken);
-    logstore_write_copy(&to, unit->is.mine);
-    inlet->owes_answer = !logstore_send(inlet->store, inlet->from);
+    struct writer to = logstore_begin_message(transfer->store, LOGSTORE_ACK);
+    write_u64(&to, transfer->stream);
+    write_u8(&to, (uint8_t)transfer->status);
+    write_u64(&to, transfer->acked);
+    logstore_write_copy(&to, unit->placement.mine);
+    transfer->owes_ack = !logstore_send_message(transfer->store, transfer->from);
 }
 
 /* ---- writing the file ------------------------------------------------------------------------ */
 
 /* Returns whether received data may be written now. Rejects the transfer if writing is not expected
  * to become possible soon. */
-static bool inlet_has_room(struct inlet *inlet)
+static bool transfer_may_write(struct incoming_transfer *transfer)
 {
-    enum err room = units_room(inlet->store);
-    if (room != ERR_OK && room != ERR_FULL) {
-        end_inlet(inlet, VERDICT_REFUSED);
+    enum err writable = units_check_writable(transfer->store);
+    if (writable != ERR_OK && writable != ERR_FULL) {
+        end_transfer(transfer, TRANSFER_REJECTED);
     }
-    return room == ERR_OK;
+    return writable == ERR_OK;
 }
 
-static void open_inlet_file(struct inlet *inlet, struct unit *unit)
+static void open_transfer_file(struct incoming_transfer *transfer, struct stored_unit *unit)
 {
-    struct logstore *store = inlet->store;
-    const bool is_part = inlet->offered.is_sealed;
-    const bool goes_on = !is_part && unit->is.mine.is_there;
+    struct logstore *store = transfer->store;
+    const bool is_part = transfer->offered.is_sealed;
+    const bool resumes = !is_part && unit->placement.mine.is_there;
     struct err_note note;
-    enum err err = (goes_on ? files_open : files_create)(
-        store->disk, inlet->key, is_part ? FILE_OF_DRAFT : FILE_OF_SEGMENT, &unit->file, &note);
+    enum err err = (resumes ? files_open : files_create)(
+        store->disk, transfer->key, is_part ? FILE_OF_DRAFT : FILE_OF_SEGMENT, &unit->file, &note);
     if (err != ERR_OK) {
-        logstore_fail(store, err, &note);
-        if (goes_on) {
-            unit_doubt(store, unit);
+        logstore_suspend_writes(store, err, &note);
+        if (resumes) {
+            unit_suspect_corruption(store, unit);
         }
-        end_inlet(inlet, VERDICT_REFUSED);
+        end_transfer(transfer, TRANSFER_REJECTED);
         return;
     }
     unit->is_streamed = true;
     unit->has_draft = is_part;
-    inlet->unit = unit;
-    inlet->received = inlet->taken = goes_on ? unit->is.mine.covers : 0;
-    inlet->state = INLET_FLOWING;
-    inlet->owes_answer = true;
+    transfer->unit = unit;
+    transfer->received = transfer->acked = resumes ? unit->placement.mine.covers : 0;
+    transfer->state = INCOMING_RECEIVING;
+    transfer->owes_ack = true;
 }
 
-static void judge_offer(struct inlet *inlet, struct unit *unit)
+static void accept_or_reject_offer(struct incoming_transfer *transfer, struct stored_unit *unit)
 {
-    struct logstore *store = inlet->store;
-    const struct copy mine = unit->is.mine;
+    struct logstore *store = transfer->store;
+    const struct copy local_copy = unit->placement.mine;
     if (unit_is_busy(unit)) {
         return;
     }
-    if (inlet->offered.is_sealed ? !copy_replaces(inlet->offered, mine)
-                                 : mine.is_sealed || mine.is_damaged) {
-        end_inlet(inlet, VERDICT_OVER);
+    if (transfer->offered.is_sealed ? !copy_replaces(transfer->offered, local_copy)
+                                    : local_copy.is_sealed || local_copy.is_damaged) {
+        end_transfer(transfer, TRANSFER_DONE);
         return;
     }
-    if (inlet->size > store->limit / 2) {
-        units_raise_floor(store, inlet->key.number, inlet->size);
+    if (transfer->size > store->limit / 2) {
+        units_raise_floor(store, transfer->key.number, transfer->size);
     }
-    if (!segment_placement_is_wanted(&store->view.self, inlet->key, inlet->offered)) {
-        end_inlet(inlet, VERDICT_REFUSED);
-    } else if (inlet_has_room(inlet)) {
+    if (!segment_placement_is_wanted(&store->view.self, transfer->key, transfer->offered)) {
+        end_transfer(transfer, TRANSFER_REJECTED);
+    } else if (transfer_may_write(transfer)) {
         store->wants_disk = store->disk == NULL;
         if (store->disk != NULL) {
-            open_inlet_file(inlet, unit);
+            open_transfer_file(transfer, unit);
         }
     }
 }
 
 /* Adds the complete records received so far to the next write. Returns false if a record is
  * corrupt. */
-static bool gather_records(struct inlet *inlet)
+static bool collect_complete_records(struct incoming_transfer *transfer)
 {
-    struct append *append = &inlet->append;
+    struct unit_append *append = &transfer->append;
     while (append->bytes < LOGSTORE_WRITE_BYTES) {
         struct segment_record record;
         enum err err =
-            segment_record_read(bytes_from(buf_bytes(&inlet->come), append->bytes), &record);
+            segment_record_read(bytes_from(buf_bytes(&transfer->pending), append->bytes), &record);
         if (err != ERR_OK) {
             return err == ERR_INCOMPLETE;
         }
@@ -234,102 +235,104 @@ static bool gather_records(struct inlet *inlet)
     return true;
 }
 
-static void write_what_has_come(struct inlet *inlet)
+static void write_received_data(struct incoming_transfer *transfer)
 {
-    struct append *append = &inlet->append;
-    if (inlet->offered.is_sealed) {
-        append->bytes = inlet->come.len;
-    } else if (!gather_records(inlet)) {
-        end_inlet(inlet, VERDICT_SPOILED);
+    struct unit_append *append = &transfer->append;
+    if (transfer->offered.is_sealed) {
+        append->bytes = transfer->pending.len;
+    } else if (!collect_complete_records(transfer)) {
+        end_transfer(transfer, TRANSFER_CORRUPT);
         return;
     }
     /* After a small amount of data the sender still has most of its flow-control window, so the
      * acknowledgement can wait until the write completes. */
-    inlet->owes_answer = inlet->owes_answer ||
-                         (append->bytes == 0 && inlet->taken != inlet->received) ||
-                         append->bytes >= inlet->store->cfg.piece_bytes;
-    inlet->taken = inlet->received;
+    transfer->owes_ack = transfer->owes_ack ||
+                         (append->bytes == 0 && transfer->acked != transfer->received) ||
+                         append->bytes >= transfer->store->cfg.piece_bytes;
+    transfer->acked = transfer->received;
     if (append->bytes == 0) {
         return;
     }
-    const struct buf full = inlet->come;
-    inlet->come = inlet->written;
-    inlet->written = full;
-    buf_clear(&inlet->come);
-    CHECK_OK(buf_append(&inlet->come, bytes_from(buf_bytes(&full), append->bytes)));
-    inlet->iov = (struct iovec){full.data, append->bytes};
-    append_start(append, inlet->unit, &inlet->iov, 1);
+    const struct buf full = transfer->pending;
+    transfer->pending = transfer->written;
+    transfer->written = full;
+    buf_clear(&transfer->pending);
+    CHECK_OK(buf_append(&transfer->pending, bytes_from(buf_bytes(&full), append->bytes)));
+    transfer->iov = (struct iovec){full.data, append->bytes};
+    append_start(append, transfer->unit, &transfer->iov, 1);
 }
 
-static void let_inlet_flow(struct inlet *inlet)
+static void continue_receiving(struct incoming_transfer *transfer)
 {
-    struct logstore *store = inlet->store;
-    if (inlet->append.is_under_way) {
+    struct logstore *store = transfer->store;
+    if (transfer->append.is_in_flight) {
         return;
     }
-    if (inlet->come.len > 0) {
-        if (inlet_has_room(inlet)) {
-            write_what_has_come(inlet);
+    if (transfer->pending.len > 0) {
+        if (transfer_may_write(transfer)) {
+            write_received_data(transfer);
         }
-    } else if (inlet->offered.is_sealed && inlet->received == inlet->size) {
-        inlet->state = INLET_INSTALLING;
-        chores_add(store, inlet->unit, CHORE_INSTALL);
-    } else if (store->now >= inlet->moved_at + LOGSTORE_ROUND) {
-        buf_done(&inlet->come);
-        buf_done(&inlet->written);
+    } else if (transfer->offered.is_sealed && transfer->received == transfer->size) {
+        transfer->state = INCOMING_INSTALLING;
+        unit_queue_task(store, transfer->unit, UNIT_TASK_INSTALL);
+    } else if (store->now >= transfer->progress_at + LOGSTORE_ROUND) {
+        buf_done(&transfer->pending);
+        buf_done(&transfer->written);
     }
 }
 
 /* ---- advancing the transfers ----------------------------------------------------------------- */
 
-static bool inlet_is_forsaken(const struct inlet *inlet, const struct unit *unit)
+static bool transfer_is_abandoned(const struct incoming_transfer *transfer,
+                                  const struct stored_unit *unit)
 {
-    const struct logstore *store = inlet->store;
-    if (inlet->state == INLET_FLOWING && !inlet->offered.is_sealed) {
-        return !segment_placement_at(&unit->is, inlet->from).is_open || unit->is.mine.is_damaged;
+    const struct logstore *store = transfer->store;
+    if (transfer->state == INCOMING_RECEIVING && !transfer->offered.is_sealed) {
+        return !segment_placement_at(&unit->placement, transfer->from).is_open ||
+               unit->placement.mine.is_damaged;
     }
-    return store->now >= inlet->moved_at + 2 * LOGSTORE_TIMEOUT;
+    return store->now >= transfer->progress_at + 2 * LOGSTORE_TIMEOUT;
 }
 
-static void move_inlet(struct inlet *inlet, struct unit *unit)
+static void advance_incoming_transfer(struct incoming_transfer *transfer, struct stored_unit *unit)
 {
-    if (inlet->append.has_ended) {
-        inlet->owes_answer = inlet->owes_answer || inlet->state == INLET_FLOWING;
-        if (append_finish(&inlet->append, unit) != ERR_OK) {
-            end_inlet(inlet, VERDICT_REFUSED);
+    if (transfer->append.has_ended) {
+        transfer->owes_ack = transfer->owes_ack || transfer->state == INCOMING_RECEIVING;
+        if (append_finish(&transfer->append, unit) != ERR_OK) {
+            end_transfer(transfer, TRANSFER_REJECTED);
         }
     }
-    if (inlet->state == INLET_OFFERED) {
-        judge_offer(inlet, unit);
+    if (transfer->state == INCOMING_OFFERED) {
+        accept_or_reject_offer(transfer, unit);
     }
-    if (inlet->state == INLET_FLOWING) {
-        let_inlet_flow(inlet);
+    if (transfer->state == INCOMING_RECEIVING) {
+        continue_receiving(transfer);
     }
-    if (inlet->state == INLET_INSTALLING && unit->chore == CHORE_NONE) {
-        end_inlet(inlet, unit->installed == ERR_OK        ? VERDICT_OVER
-                         : unit->installed == ERR_CORRUPT ? VERDICT_SPOILED
-                                                          : VERDICT_REFUSED);
+    if (transfer->state == INCOMING_INSTALLING && unit->task == UNIT_TASK_NONE) {
+        end_transfer(transfer, unit->installed == ERR_OK        ? TRANSFER_DONE
+                               : unit->installed == ERR_CORRUPT ? TRANSFER_CORRUPT
+                                                                : TRANSFER_REJECTED);
     }
 }
 
-void inlets_turn(struct logstore *store)
+void incoming_transfers_process(struct logstore *store)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct inlet, inlet, &store->inlets, link) {
-        struct unit *unit = units_find(store, inlet->key);
-        const struct logstore_peer *peer = logstore_peer(store, inlet->from);
-        const bool is_gone = store->is_stopping || peer == NULL || !peer->is_heard;
-        if (is_gone || inlet_is_forsaken(inlet, unit)) {
-            end_inlet(inlet, store->is_stopping ? VERDICT_REFUSED : VERDICT_OVER);
+    LIST_FOREACH_ENTRY_SAFE (struct incoming_transfer, transfer, &store->incoming, link) {
+        struct stored_unit *unit = units_find(store, transfer->key);
+        const struct logstore_peer *peer = logstore_find_peer(store, transfer->from);
+        const bool is_gone = store->is_stopping || peer == NULL || !peer->is_reachable;
+        if (is_gone || transfer_is_abandoned(transfer, unit)) {
+            end_transfer(transfer, store->is_stopping ? TRANSFER_REJECTED : TRANSFER_DONE);
         }
-        move_inlet(inlet, unit);
-        if (inlet->owes_answer) {
-            answer_outlet(inlet, unit);
+        advance_incoming_transfer(transfer, unit);
+        if (transfer->owes_ack) {
+            send_transfer_ack(transfer, unit);
         }
-        if (inlet->state == INLET_ENDING && !inlet->append.is_under_way &&
-            (is_gone || !inlet->owes_answer)) {
+        if (transfer->state == INCOMING_ENDING && !transfer->append.is_in_flight &&
+            (is_gone || !transfer->owes_ack)) {
             unit->offers--;
-            (inlet->unit != NULL ? unit_release : unit_look)(store, unit);
-            free_inlet(inlet);
+            (transfer->unit != NULL ? unit_end_writing : unit_queue_evaluation)(store, unit);
+            free_transfer(transfer);
             logstore_wake(store);
         }
     }

@@ -10,226 +10,233 @@ enum {
     PIECE_HEAD_BYTES = 17
 };
 
-void outlets_init(struct logstore *store)
+void outgoing_transfers_init(struct logstore *store)
 {
-    for (size_t i = 0; i < LOGSTORE_OUTLETS; i++) {
-        store->outlets[i].store = store;
-        buf_init(&store->outlets[i].message, PIECE_HEAD_BYTES + LOGSTORE_PIECE_BYTES);
+    for (size_t i = 0; i < LOGSTORE_SEND_SLOTS; i++) {
+        store->outgoing[i].store = store;
+        buf_init(&store->outgoing[i].message, PIECE_HEAD_BYTES + LOGSTORE_PIECE_BYTES);
     }
 }
 
-bool outlet_is_free(const struct outlet *outlet)
+bool outgoing_transfer_is_free(const struct outgoing_transfer *transfer)
 {
-    return outlet->to == 0 && !outlet->is_reading;
+    return transfer->to == 0 && !transfer->is_reading;
 }
 
-void outlet_end(struct outlet *outlet)
+void outgoing_transfer_end(struct outgoing_transfer *transfer)
 {
-    struct unit *unit = outlet->to != 0 ? units_find(outlet->store, outlet->key) : NULL;
+    struct stored_unit *unit =
+        transfer->to != 0 ? units_find(transfer->store, transfer->key) : NULL;
     if (unit != NULL) {
-        unit_look(outlet->store, unit);
+        unit_queue_evaluation(transfer->store, unit);
     }
-    if (outlet->to != 0 && outlet->is_offered) {
-        struct writer to = logstore_begin(outlet->store, LOGSTORE_END);
-        write_u64(&to, outlet->stream);
+    if (transfer->to != 0 && transfer->is_offered) {
+        struct writer to = logstore_begin_message(transfer->store, LOGSTORE_END);
+        write_u64(&to, transfer->stream);
         /* If this message is not sent, the receiver abandons the transfer later. */
-        (void)logstore_send(outlet->store, outlet->to);
+        (void)logstore_send_message(transfer->store, transfer->to);
     }
-    outlet->to = 0;
-    if (!outlet->is_reading) {
-        disk_close(outlet->file);
-        outlet->file = NULL;
-        buf_done(&outlet->message);
+    transfer->to = 0;
+    if (!transfer->is_reading) {
+        disk_close(transfer->file);
+        transfer->file = NULL;
+        buf_done(&transfer->message);
     }
 }
 
-/* Ends a failed transfer; `doubts_file` means that the local file may be corrupt. For a part, the
+/* Ends a failed transfer; `suspects_file` means that the local file may be corrupt. For a part, the
  * peer is avoided for a while even in that case: a part that proves intact would otherwise be
  * resent immediately, in an endless loop. */
-static void outlet_fails(struct outlet *outlet, bool doubts_file)
+static void fail_transfer(struct outgoing_transfer *transfer, bool suspects_file)
 {
-    struct unit *unit = units_find(outlet->store, outlet->key);
-    if (unit != NULL && doubts_file && unit->is.mine.is_sealed == outlet->copy.is_sealed) {
-        unit_doubt(outlet->store, unit);
+    struct stored_unit *unit = units_find(transfer->store, transfer->key);
+    if (unit != NULL && suspects_file &&
+        unit->placement.mine.is_sealed == transfer->copy.is_sealed) {
+        unit_suspect_corruption(transfer->store, unit);
     }
-    if (outlet->copy.is_sealed || !doubts_file) {
-        logstore_shun(outlet->store, outlet->to);
+    if (transfer->copy.is_sealed || !suspects_file) {
+        logstore_avoid_peer(transfer->store, transfer->to);
     }
-    outlet_end(outlet);
-    logstore_wake(outlet->store);
+    outgoing_transfer_end(transfer);
+    logstore_wake(transfer->store);
 }
 
-void outlet_begin(struct outlet *outlet, struct unit *unit, raft_node_id to)
+void outgoing_transfer_begin(struct outgoing_transfer *transfer, struct stored_unit *unit,
+                             raft_node_id to)
 {
-    struct logstore *store = outlet->store;
+    struct logstore *store = transfer->store;
     struct err_note note;
-    CHECK(outlet_is_free(outlet));
-    outlet->to = to;
-    outlet->stream = rnd_u64(&store->rnd);
-    outlet->key = unit->is.key;
-    outlet->copy = unit->is.mine;
-    outlet->size = unit->bytes;
-    outlet->sent = outlet->taken = outlet->kept = 0;
-    outlet->is_offered = outlet->is_accepted = false;
-    outlet->moved_at = store->now;
-    enum err err =
-        files_open(store->disk, outlet->key,
-                   outlet->copy.is_sealed ? FILE_OF_PART : FILE_OF_SEGMENT, &outlet->file, &note);
+    CHECK(outgoing_transfer_is_free(transfer));
+    transfer->to = to;
+    transfer->stream = rnd_u64(&store->rnd);
+    transfer->key = unit->placement.key;
+    transfer->copy = unit->placement.mine;
+    transfer->size = unit->bytes;
+    transfer->sent = transfer->acked = transfer->synced = 0;
+    transfer->is_offered = transfer->is_accepted = false;
+    transfer->progress_at = store->now;
+    enum err err = files_open(store->disk, transfer->key,
+                              transfer->copy.is_sealed ? FILE_OF_PART : FILE_OF_SEGMENT,
+                              &transfer->file, &note);
     if (err != ERR_OK) {
-        logstore_complain(store, &note);
-        outlet_fails(outlet, err != ERR_FULL);
+        logstore_report_disk_error(store, &note);
+        fail_transfer(transfer, err != ERR_FULL);
     }
 }
 
 static void on_piece_read(struct disk_op *op, enum err err, size_t bytes)
 {
-    struct outlet *outlet = CONTAINER_OF(op, struct outlet, op);
-    outlet->is_reading = false;
-    if (outlet->to == 0) {
-        outlet_end(outlet);
-    } else if (err != ERR_OK || PIECE_HEAD_BYTES + bytes != outlet->message.len) {
-        outlet_fails(outlet, true);
+    struct outgoing_transfer *transfer = CONTAINER_OF(op, struct outgoing_transfer, op);
+    transfer->is_reading = false;
+    if (transfer->to == 0) {
+        outgoing_transfer_end(transfer);
+    } else if (err != ERR_OK || PIECE_HEAD_BYTES + bytes != transfer->message.len) {
+        fail_transfer(transfer, true);
     }
-    logstore_wake(outlet->store);
+    logstore_wake(transfer->store);
 }
 
-static void read_next_piece(struct outlet *outlet)
+static void read_next_piece(struct outgoing_transfer *transfer)
 {
-    const struct logstore *store = outlet->store;
-    uint64_t size = outlet->size - outlet->sent;
+    const struct logstore *store = transfer->store;
+    uint64_t size = transfer->size - transfer->sent;
     size = size < store->cfg.piece_bytes ? size : store->cfg.piece_bytes;
-    if (outlet->sent + size >
-        outlet->taken + (uint64_t)LOGSTORE_WINDOW_PIECES * store->cfg.piece_bytes) {
+    if (transfer->sent + size >
+        transfer->acked + (uint64_t)LOGSTORE_WINDOW_PIECES * store->cfg.piece_bytes) {
         return;
     }
-    struct writer to = writer_of(&outlet->message);
+    struct writer to = writer_of(&transfer->message);
     write_u8(&to, LOGSTORE_PIECE);
-    write_u64(&to, outlet->stream);
-    write_u64(&to, outlet->sent);
-    outlet->iov = (struct iovec){writer_take(&to, size), size};
+    write_u64(&to, transfer->stream);
+    write_u64(&to, transfer->sent);
+    transfer->iov = (struct iovec){writer_take(&to, size), size};
     CHECK(to.err == ERR_OK);
-    outlet->op = (struct disk_op){.kind = DISK_READ,
-                                  .file = outlet->file,
-                                  .offset = outlet->sent,
-                                  .iov = &outlet->iov,
-                                  .iov_count = 1,
-                                  .on_done = on_piece_read};
-    outlet->is_reading = true;
-    disk_start(store->disk, &outlet->op);
+    transfer->op = (struct disk_op){.kind = DISK_READ,
+                                    .file = transfer->file,
+                                    .offset = transfer->sent,
+                                    .iov = &transfer->iov,
+                                    .iov_count = 1,
+                                    .on_done = on_piece_read};
+    transfer->is_reading = true;
+    disk_start(store->disk, &transfer->op);
 }
 
-static void offer_file(struct outlet *outlet, const struct unit *unit)
+static void offer_file(struct outgoing_transfer *transfer, const struct stored_unit *unit)
 {
-    struct writer to = logstore_begin(outlet->store, LOGSTORE_OFFER);
-    write_u64(&to, outlet->stream);
-    write_u8(&to, (uint8_t)(outlet - outlet->store->outlets));
-    logstore_write_key(&to, outlet->key);
-    logstore_write_copy(&to, unit->is.mine);
-    write_u64(&to, outlet->copy.is_sealed ? outlet->size : 0);
-    outlet->is_offered = logstore_send(outlet->store, outlet->to);
+    struct writer to = logstore_begin_message(transfer->store, LOGSTORE_OFFER);
+    write_u64(&to, transfer->stream);
+    write_u8(&to, (uint8_t)(transfer - transfer->store->outgoing));
+    logstore_write_key(&to, transfer->key);
+    logstore_write_copy(&to, unit->placement.mine);
+    write_u64(&to, transfer->copy.is_sealed ? transfer->size : 0);
+    transfer->is_offered = logstore_send_message(transfer->store, transfer->to);
 }
 
-static void move_outlet(struct outlet *outlet)
+static void advance_outgoing_transfer(struct outgoing_transfer *transfer)
 {
-    struct logstore *store = outlet->store;
-    const struct unit *unit = units_find(store, outlet->key);
-    const struct logstore_peer *peer = logstore_peer(store, outlet->to);
-    if (store->is_stopping || !peer->is_heard || unit == NULL ||
-        !copy_includes(unit->is.mine, outlet->copy) ||
-        (outlet->copy.is_sealed && unit->is.mine.covers != outlet->copy.covers)) {
-        outlet_end(outlet);
+    struct logstore *store = transfer->store;
+    const struct stored_unit *unit = units_find(store, transfer->key);
+    const struct logstore_peer *peer = logstore_find_peer(store, transfer->to);
+    if (store->is_stopping || !peer->is_reachable || unit == NULL ||
+        !copy_includes(unit->placement.mine, transfer->copy) ||
+        (transfer->copy.is_sealed && unit->placement.mine.covers != transfer->copy.covers)) {
+        outgoing_transfer_end(transfer);
         return;
     }
-    outlet->size = outlet->copy.is_sealed ? outlet->size : unit->is.mine.covers;
-    if (outlet->kept == outlet->size) {
-        outlet->moved_at = store->now;
-    } else if (store->now >= outlet->moved_at + LOGSTORE_TIMEOUT) {
-        outlet_fails(outlet, false);
+    transfer->size = transfer->copy.is_sealed ? transfer->size : unit->placement.mine.covers;
+    if (transfer->synced == transfer->size) {
+        transfer->progress_at = store->now;
+    } else if (store->now >= transfer->progress_at + LOGSTORE_TIMEOUT) {
+        fail_transfer(transfer, false);
         return;
     }
-    if (!outlet->is_offered) {
-        offer_file(outlet, unit);
+    if (!transfer->is_offered) {
+        offer_file(transfer, unit);
     }
-    if (outlet->message.len > 0 && !outlet->is_reading &&
-        store->env.send(store->env.self, outlet->to, buf_bytes(&outlet->message))) {
-        outlet->sent += outlet->message.len - PIECE_HEAD_BYTES;
-        store->counts.sent_bytes += outlet->message.len - PIECE_HEAD_BYTES;
-        buf_clear(&outlet->message);
+    if (transfer->message.len > 0 && !transfer->is_reading &&
+        store->env.send(store->env.self, transfer->to, buf_bytes(&transfer->message))) {
+        transfer->sent += transfer->message.len - PIECE_HEAD_BYTES;
+        store->counts.sent_bytes += transfer->message.len - PIECE_HEAD_BYTES;
+        buf_clear(&transfer->message);
     }
-    if (outlet->is_accepted && outlet->message.len == 0 && outlet->sent < outlet->size) {
-        read_next_piece(outlet);
+    if (transfer->is_accepted && transfer->message.len == 0 && transfer->sent < transfer->size) {
+        read_next_piece(transfer);
     }
 }
 
-static bool is_on_its_way(const struct logstore *store, const struct unit *unit)
+static bool is_being_sent(const struct logstore *store, const struct stored_unit *unit)
 {
-    for (size_t i = 0; i < LOGSTORE_OUTLETS; i++) {
-        const struct outlet *outlet = &store->outlets[i];
-        if (outlet->to != 0 && segment_placement_key_cmp(outlet->key, unit->is.key) == 0) {
+    for (size_t i = 0; i < LOGSTORE_SEND_SLOTS; i++) {
+        const struct outgoing_transfer *transfer = &store->outgoing[i];
+        if (transfer->to != 0 &&
+            segment_placement_key_cmp(transfer->key, unit->placement.key) == 0) {
             return true;
         }
     }
     return false;
 }
 
-static void send_next_part(struct logstore *store, struct outlet *outlet)
+static void send_next_part(struct logstore *store, struct outgoing_transfer *transfer)
 {
-    while (outlet_is_free(outlet) && !list_empty(&store->sends) && !store->is_stopping) {
-        struct unit *unit = CONTAINER_OF(list_pop_front(&store->sends), struct unit, link);
-        struct segment_placement_step step = segment_placement_plan(&store->view, &unit->is);
+    while (outgoing_transfer_is_free(transfer) && !list_empty(&store->to_send) &&
+           !store->is_stopping) {
+        struct stored_unit *unit =
+            CONTAINER_OF(list_pop_front(&store->to_send), struct stored_unit, link);
+        struct segment_placement_step step = segment_placement_plan(&store->view, &unit->placement);
         if (step.act == SEGMENT_PLACEMENT_SEND && !unit_is_busy(unit) &&
-            !is_on_its_way(store, unit)) {
-            outlet_begin(outlet, unit, step.to);
+            !is_being_sent(store, unit)) {
+            outgoing_transfer_begin(transfer, unit, step.to);
         }
     }
 }
 
-void outlets_turn(struct logstore *store)
+void outgoing_transfers_process(struct logstore *store)
 {
-    for (size_t i = 0; i < LOGSTORE_OUTLETS; i++) {
+    for (size_t i = 0; i < LOGSTORE_SEND_SLOTS; i++) {
         if (i > 0) {
-            send_next_part(store, &store->outlets[i]);
+            send_next_part(store, &store->outgoing[i]);
         }
-        if (store->outlets[i].to != 0) {
-            move_outlet(&store->outlets[i]);
+        if (store->outgoing[i].to != 0) {
+            advance_outgoing_transfer(&store->outgoing[i]);
         }
     }
 }
 
-static void hear_verdict(struct outlet *outlet, uint8_t verdict, uint64_t taken, struct copy theirs)
+static void apply_transfer_ack(struct outgoing_transfer *transfer, uint8_t status, uint64_t taken,
+                               struct copy peer_copy)
 {
-    struct logstore *store = outlet->store;
-    struct unit *unit = units_find(store, outlet->key);
+    struct logstore *store = transfer->store;
+    struct stored_unit *unit = units_find(store, transfer->key);
     if (unit != NULL) {
-        unit_set_holder(store, unit, outlet->to, theirs);
-        unit->is.is_fresh = unit->is.is_fresh && !theirs.is_sealed;
+        unit_set_holder(store, unit, transfer->to, peer_copy);
+        unit->placement.is_fresh = unit->placement.is_fresh && !peer_copy.is_sealed;
     }
-    if (verdict == VERDICT_OVER) {
-        if (theirs.is_sealed && copy_includes(theirs, outlet->copy) &&
-            outlet->key.number >> LOGSTORE_TIME_SHIFT <= store->leaves_since_ms) {
+    if (status == TRANSFER_DONE) {
+        if (peer_copy.is_sealed && copy_includes(peer_copy, transfer->copy) &&
+            transfer->key.number >> LOGSTORE_TIME_SHIFT <= store->leaves_since_ms) {
             store->handed_at = store->now;
         }
-        outlet_end(outlet);
-    } else if (verdict != VERDICT_GO_ON || taken > outlet->size) {
-        outlet_fails(outlet, verdict == VERDICT_SPOILED);
+        outgoing_transfer_end(transfer);
+    } else if (status != TRANSFER_CONTINUE || taken > transfer->size) {
+        fail_transfer(transfer, status == TRANSFER_CORRUPT);
     } else {
-        outlet->sent = outlet->is_accepted ? outlet->sent : taken;
-        outlet->taken = taken;
-        outlet->kept = outlet->copy.is_sealed ? 0 : theirs.covers;
-        outlet->is_accepted = true;
-        outlet->moved_at = store->now;
+        transfer->sent = transfer->is_accepted ? transfer->sent : taken;
+        transfer->acked = taken;
+        transfer->synced = transfer->copy.is_sealed ? 0 : peer_copy.covers;
+        transfer->is_accepted = true;
+        transfer->progress_at = store->now;
     }
 }
 
-void outlets_receive(struct logstore *store, raft_node_id node, struct reader *from)
+void outgoing_transfers_on_ack(struct logstore *store, raft_node_id node, struct reader *from)
 {
     const uint64_t stream = read_u64(from);
-    const uint8_t verdict = read_u8(from);
+    const uint8_t status = read_u8(from);
     const uint64_t taken = read_u64(from);
-    const struct copy theirs = logstore_read_copy(from);
-    for (size_t i = 0; i < LOGSTORE_OUTLETS && reader_ok(from); i++) {
-        if (store->outlets[i].to == node && store->outlets[i].stream == stream) {
-            hear_verdict(&store->outlets[i], verdict, taken, theirs);
+    const struct copy peer_copy = logstore_read_copy(from);
+    for (size_t i = 0; i < LOGSTORE_SEND_SLOTS && reader_ok(from); i++) {
+        if (store->outgoing[i].to == node && store->outgoing[i].stream == stream) {
+            apply_transfer_ack(&store->outgoing[i], status, taken, peer_copy);
         }
     }
 }

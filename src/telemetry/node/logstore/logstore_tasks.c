@@ -7,140 +7,144 @@
 /* how long the memory for sealing is kept for the next segment */
 #define SEAL_MEMORY_KEPT CLK_S(3)
 
-void chores_add(struct logstore *store, struct unit *unit, enum chore_kind kind)
+void unit_queue_task(struct logstore *store, struct stored_unit *unit, enum unit_task_kind kind)
 {
-    CHECK(unit->chore == CHORE_NONE);
-    unit->chore = kind;
+    CHECK(unit->task == UNIT_TASK_NONE);
+    unit->task = kind;
     list_remove(&unit->link);
-    (kind == CHORE_REMOVE ? list_push_front : list_push_back)(&store->chores, &unit->link);
+    (kind == UNIT_TASK_REMOVE ? list_push_front : list_push_back)(&store->tasks, &unit->link);
     logstore_wake(store);
 }
 
-static void after_chore(struct logstore *store, const struct chore *chore, struct unit *unit)
+static void apply_task_result(struct logstore *store, const struct unit_task *task,
+                              struct stored_unit *unit)
 {
-    if (chore->kind == CHORE_REMOVE) {
+    if (task->kind == UNIT_TASK_REMOVE) {
         store->leaving -= unit->bytes;
-        unit_set(store, unit, (struct unit_facts){0});
-    } else if (chore->kind != CHORE_SCRAP) {
-        unit_set(store, unit, chore->facts);
+        unit_set_file_info(store, unit, (struct unit_file_info){0});
+    } else if (task->kind != UNIT_TASK_DISCARD_DRAFT) {
+        unit_set_file_info(store, unit, task->info);
     }
-    if (chore->kind == CHORE_SEAL) {
+    if (task->kind == UNIT_TASK_SEAL) {
         store->counts.seals++;
         store->sealed_at = store->now;
     }
-    if (chore->kind != CHORE_CHECK && chore->kind != CHORE_SCRAP) {
-        unit->is.is_fresh = chore->kind == CHORE_SEAL;
+    if (task->kind != UNIT_TASK_CHECK && task->kind != UNIT_TASK_DISCARD_DRAFT) {
+        unit->placement.is_fresh = task->kind == UNIT_TASK_SEAL;
     }
-    unit->checks_left = chore->kind == CHORE_SCRAP ? unit->checks_left : 0;
-    unit_look(store, unit);
+    unit->checks_left = task->kind == UNIT_TASK_DISCARD_DRAFT ? unit->checks_left : 0;
+    unit_queue_evaluation(store, unit);
 }
 
-/* Applies the result of CHORE_PURGE. A renamed file has replaced the part even if the task then
+/* Applies the result of UNIT_TASK_PURGE. A renamed file has replaced the part even if the task then
  * failed. */
-static void after_purge(struct logstore *store, const struct chore *chore, struct unit *unit)
+static void apply_purge_result(struct logstore *store, const struct unit_task *task,
+                               struct stored_unit *unit)
 {
-    if (chore->is_renamed) {
-        unit_set(store, unit, chore->facts);
+    if (task->is_renamed) {
+        unit_set_file_info(store, unit, task->info);
     }
-    if (chore->err == ERR_OK) {
-        unit->purged = chore->generation;
+    if (task->err == ERR_OK) {
+        unit->purged = task->generation;
     } else if (!store->is_stopping) {
-        purge_failed(store);
-        logstore_complain(store, &chore->note);
+        purge_record_failure(store);
+        logstore_report_disk_error(store, &task->note);
     }
-    if (chore->err == ERR_CORRUPT) {
-        unit_doubt(store, unit);
+    if (task->err == ERR_CORRUPT) {
+        unit_suspect_corruption(store, unit);
     }
-    unit_look(store, unit);
+    unit_queue_evaluation(store, unit);
 }
 
-static void after_failed_chore(struct logstore *store, const struct chore *chore, struct unit *unit)
+static void handle_task_failure(struct logstore *store, const struct unit_task *task,
+                                struct stored_unit *unit)
 {
-    struct unit_facts facts = unit_facts(unit);
-    const bool was_damaged = facts.copy.is_damaged;
-    const bool says_nothing = chore->err == ERR_NO_SPACE || chore->err == ERR_FULL;
-    const bool has_lost_part = chore->is_renamed && facts.copy.is_sealed;
+    struct unit_file_info info = unit_get_file_info(unit);
+    const bool was_damaged = info.copy.is_damaged;
+    const bool is_out_of_resources = task->err == ERR_NO_SPACE || task->err == ERR_FULL;
+    const bool has_lost_part = task->is_renamed && info.copy.is_sealed;
     if (has_lost_part) {
         /* The renamed file has replaced the old part, at least until a power failure. */
-        facts = chore->facts;
+        info = task->info;
     }
     if (has_lost_part ||
-        (!says_nothing && (chore->kind == CHORE_SEAL || chore->kind == CHORE_CHECK))) {
+        (!is_out_of_resources && (task->kind == UNIT_TASK_SEAL || task->kind == UNIT_TASK_CHECK))) {
         /* The mark stays until another node's copy replaces the file, or a retry succeeds. */
-        facts.copy.is_damaged = true;
-        if (chore->err == ERR_CORRUPT || !facts.copy.is_sealed) {
+        info.copy.is_damaged = true;
+        if (task->err == ERR_CORRUPT || !info.copy.is_sealed) {
             unit->checks_left = 0;
         } else if (has_lost_part || !was_damaged) {
             unit->checks_left = LOGSTORE_CHECKS;
         } else if (unit->checks_left > 0) {
             unit->checks_left--;
         }
-        unit_set(store, unit, facts);
+        unit_set_file_info(store, unit, info);
     }
-    if (chore->kind == CHORE_REMOVE || chore->kind == CHORE_SCRAP) {
-        unit->chore = chore->kind;
-        list_push_back(&store->chores, &unit->link);
-    } else if (says_nothing || !was_damaged) {
+    if (task->kind == UNIT_TASK_REMOVE || task->kind == UNIT_TASK_DISCARD_DRAFT) {
+        unit->task = task->kind;
+        list_push_back(&store->tasks, &unit->link);
+    } else if (is_out_of_resources || !was_damaged) {
         /* Otherwise the periodic sweep evaluates the unit again. */
-        unit_look(store, unit);
+        unit_queue_evaluation(store, unit);
     }
-    if (chore->err == ERR_NO_SPACE) {
-        logstore_fail(store, chore->err, &chore->note);
+    if (task->err == ERR_NO_SPACE) {
+        logstore_suspend_writes(store, task->err, &task->note);
     } else {
-        logstore_complain(store, &chore->note);
+        logstore_report_disk_error(store, &task->note);
     }
-    store->chores_from = store->now + LOGSTORE_ROUND;
+    store->tasks_resume_at = store->now + LOGSTORE_ROUND;
 }
 
-static void on_chore_done(struct job *job)
+static void on_task_done(struct job *job)
 {
-    struct chore *chore = CONTAINER_OF(job, struct chore, job);
-    struct logstore *store = chore->store;
-    struct unit *unit = chore->unit;
-    if (unit == NULL && chore->err == ERR_OK) {
-        store->disk = chore->disk;
+    struct unit_task *task = CONTAINER_OF(job, struct unit_task, job);
+    struct logstore *store = task->store;
+    struct stored_unit *unit = task->unit;
+    if (unit == NULL && task->err == ERR_OK) {
+        store->disk = task->disk;
     } else if (unit == NULL) {
-        logstore_fail(store, chore->err, &chore->note);
+        logstore_suspend_writes(store, task->err, &task->note);
     } else {
-        unit->chore = CHORE_NONE;
-        unit->installed = chore->err;
-        unit_set_draft(store, unit, 0);
-        unit->purged = chore->is_renamed ? 0 : unit->purged;
-        if (chore->kind == CHORE_PURGE) {
-            after_purge(store, chore, unit);
-        } else if (chore->err == ERR_OK) {
-            after_chore(store, chore, unit);
+        unit->task = UNIT_TASK_NONE;
+        unit->installed = task->err;
+        unit_set_draft_size(store, unit, 0);
+        unit->purged = task->is_renamed ? 0 : unit->purged;
+        if (task->kind == UNIT_TASK_PURGE) {
+            apply_purge_result(store, task, unit);
+        } else if (task->err == ERR_OK) {
+            apply_task_result(store, task, unit);
         } else if (!store->is_stopping) {
-            after_failed_chore(store, chore, unit);
+            handle_task_failure(store, task, unit);
         }
     }
     store->wants_disk = false;
-    chore->kind = CHORE_NONE;
+    task->kind = UNIT_TASK_NONE;
     logstore_wake(store);
 }
 
-static void begin_chore(struct logstore *store, struct unit *unit)
+static void start_task(struct logstore *store, struct stored_unit *unit)
 {
-    struct chore *chore = &store->chore;
-    buf_done(&chore->deletions);
-    *chore = (struct chore){.job = {.work = files_work, .done = on_chore_done, .rank = JOB_SEAL},
-                            .store = store,
-                            .kind = unit != NULL ? unit->chore : CHORE_MAKE_DISK,
-                            .unit = unit,
-                            .disk = store->disk};
+    struct unit_task *task = &store->task;
+    buf_done(&task->deletions);
+    *task =
+        (struct unit_task){.job = {.work = files_run_task, .done = on_task_done, .rank = JOB_SEAL},
+                           .store = store,
+                           .kind = unit != NULL ? unit->task : UNIT_TASK_CREATE_DIR,
+                           .unit = unit,
+                           .disk = store->disk};
     if (unit != NULL) {
-        chore->key = unit->is.key;
-        chore->facts = unit_facts(unit);
-        chore->file = unit->file;
+        task->key = unit->placement.key;
+        task->info = unit_get_file_info(unit);
+        task->file = unit->file;
     }
-    if (chore->kind == CHORE_PURGE) {
-        buf_init(&chore->deletions, DELETION_LIST_BYTES_MAX);
-        CHECK_OK(buf_append(&chore->deletions, buf_bytes(&store->purging.list)));
-        chore->generation = store->purging.generation;
+    if (task->kind == UNIT_TASK_PURGE) {
+        buf_init(&task->deletions, DELETION_LIST_BYTES_MAX);
+        CHECK_OK(buf_append(&task->deletions, buf_bytes(&store->purging.list)));
+        task->generation = store->purging.generation;
     }
-    if (store->env.run(store->env.self, &chore->job) != ERR_OK) {
-        chore->kind = CHORE_NONE; /* A later call of logstore_turn retries. */
-        chore->file = NULL;
+    if (store->env.run(store->env.self, &task->job) != ERR_OK) {
+        task->kind = UNIT_TASK_NONE; /* A later call of logstore_process retries. */
+        task->file = NULL;
     } else if (unit != NULL) {
         list_remove(&unit->link);
         unit->file = NULL;
@@ -150,15 +154,15 @@ static void begin_chore(struct logstore *store, struct unit *unit)
 
 static void scrub_next_part(struct logstore *store)
 {
-    for (size_t at = units_place(store, store->scrubbed); at < store->unit_count; at++) {
-        struct unit *unit = store->units[at];
-        if (unit->is.mine.is_sealed && !unit_is_busy(unit) &&
-            segment_placement_key_cmp(unit->is.key, store->scrubbed) > 0) {
-            store->scrubbed = unit->is.key;
+    for (size_t at = units_lower_bound(store, store->scrubbed); at < store->unit_count; at++) {
+        struct stored_unit *unit = store->units[at];
+        if (unit->placement.mine.is_sealed && !unit_is_busy(unit) &&
+            segment_placement_key_cmp(unit->placement.key, store->scrubbed) > 0) {
+            store->scrubbed = unit->placement.key;
             store->scrub_at = store->now +
                               CLK_MS(unit->bytes * 1000 / store->cfg.scrub_bytes_per_s) +
                               LOGSTORE_ROUND / 2;
-            chores_add(store, unit, CHORE_CHECK);
+            unit_queue_task(store, unit, UNIT_TASK_CHECK);
             return;
         }
     }
@@ -166,24 +170,25 @@ static void scrub_next_part(struct logstore *store)
     store->scrub_at = store->now + store->cfg.scrub_every;
 }
 
-void chores_turn(struct logstore *store)
+void unit_tasks_start_next(struct logstore *store)
 {
-    if (store->chore.kind == CHORE_NONE && store->now >= store->sealed_at + SEAL_MEMORY_KEPT) {
+    if (store->task.kind == UNIT_TASK_NONE && store->now >= store->sealed_at + SEAL_MEMORY_KEPT) {
         buf_done(&store->seal_memory);
     }
-    if (store->chore.kind != CHORE_NONE || store->is_stopping || store->now < store->chores_from) {
+    if (store->task.kind != UNIT_TASK_NONE || store->is_stopping ||
+        store->now < store->tasks_resume_at) {
         return;
     }
-    if (list_empty(&store->chores)) {
+    if (list_empty(&store->tasks)) {
         purge_next_part(store);
     }
-    if (list_empty(&store->chores) && store->cfg.scrub_bytes_per_s > 0 &&
+    if (list_empty(&store->tasks) && store->cfg.scrub_bytes_per_s > 0 &&
         store->now >= store->scrub_at) {
         scrub_next_part(store);
     }
     if (store->wants_disk) {
-        begin_chore(store, NULL);
-    } else if (!list_empty(&store->chores)) {
-        begin_chore(store, CONTAINER_OF(store->chores.next, struct unit, link));
+        start_task(store, NULL);
+    } else if (!list_empty(&store->tasks)) {
+        start_task(store, CONTAINER_OF(store->tasks.next, struct stored_unit, link));
     }
 }

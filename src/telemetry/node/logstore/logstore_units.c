@@ -8,20 +8,20 @@
 #include "mem/mem.h"
 
 enum {
-    LOOKS_PER_TURN = 1024,
+    EVALUATIONS_PER_STEP = 1024,
     /* Eviction keeps 1/HEADROOM_PART of the disk limit free, up to HEADROOM_BYTES_MAX, so that
      * writes do not have to wait for deletions. */
     HEADROOM_PART = 8,
     HEADROOM_BYTES_MAX = 128 * 1024 * 1024
 };
 
-size_t units_place(const struct logstore *store, struct segment_placement_key key)
+size_t units_lower_bound(const struct logstore *store, struct segment_placement_key key)
 {
     size_t low = 0;
     size_t high = store->unit_count;
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        if (segment_placement_key_cmp(store->units[middle]->is.key, key) < 0) {
+        if (segment_placement_key_cmp(store->units[middle]->placement.key, key) < 0) {
             low = middle + 1;
         } else {
             high = middle;
@@ -30,45 +30,45 @@ size_t units_place(const struct logstore *store, struct segment_placement_key ke
     return low;
 }
 
-struct unit *units_find(const struct logstore *store, struct segment_placement_key key)
+struct stored_unit *units_find(const struct logstore *store, struct segment_placement_key key)
 {
-    size_t at = units_place(store, key);
-    bool is_it =
-        at < store->unit_count && segment_placement_key_cmp(store->units[at]->is.key, key) == 0;
+    size_t at = units_lower_bound(store, key);
+    bool is_it = at < store->unit_count &&
+                 segment_placement_key_cmp(store->units[at]->placement.key, key) == 0;
     return is_it ? store->units[at] : NULL;
 }
 
-struct unit *units_get(struct logstore *store, struct segment_placement_key key)
+struct stored_unit *units_get_or_create(struct logstore *store, struct segment_placement_key key)
 {
-    struct unit *unit = units_find(store, key);
+    struct stored_unit *unit = units_find(store, key);
     if (unit != NULL) {
         return unit;
     }
     if (store->unit_count == store->unit_cap) {
         store->unit_cap = store->unit_cap * 2 + 16;
-        store->units = mem_resize(store->units, store->unit_cap * sizeof(struct unit *));
+        store->units = mem_resize(store->units, store->unit_cap * sizeof(struct stored_unit *));
     }
-    size_t at = units_place(store, key);
+    size_t at = units_lower_bound(store, key);
     memmove(store->units + at + 1, store->units + at,
-            (store->unit_count++ - at) * sizeof(struct unit *));
+            (store->unit_count++ - at) * sizeof(struct stored_unit *));
     unit = store->units[at] = mem_alloc(sizeof(*unit));
-    unit->is.key = key;
-    list_push_back(&store->looks, &unit->link);
+    unit->placement.key = key;
+    list_push_back(&store->to_evaluate, &unit->link);
     return unit;
 }
 
-static void free_unit(struct unit *unit)
+static void free_unit(struct stored_unit *unit)
 {
     disk_close(unit->file);
-    mem_free(unit->is.holders);
+    mem_free(unit->placement.holders);
     mem_free(unit);
 }
 
-static void forget_unit(struct logstore *store, struct unit *unit)
+static void forget_unit(struct logstore *store, struct stored_unit *unit)
 {
-    size_t at = units_place(store, unit->is.key);
+    size_t at = units_lower_bound(store, unit->placement.key);
     memmove(store->units + at, store->units + at + 1,
-            (--store->unit_count - at) * sizeof(struct unit *));
+            (--store->unit_count - at) * sizeof(struct stored_unit *));
     free_unit(unit);
 }
 
@@ -82,14 +82,14 @@ void units_free(struct logstore *store)
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-bool unit_is_busy(const struct unit *unit)
+bool unit_is_busy(const struct stored_unit *unit)
 {
-    return unit->is_streamed || unit->chore != CHORE_NONE;
+    return unit->is_streamed || unit->task != UNIT_TASK_NONE;
 }
 
-struct unit_facts unit_facts(const struct unit *unit)
+struct unit_file_info unit_get_file_info(const struct stored_unit *unit)
 {
-    return (struct unit_facts){unit->is.mine, unit->oldest, unit->bytes};
+    return (struct unit_file_info){unit->placement.mine, unit->oldest, unit->bytes};
 }
 
 static bool is_in_same_state(struct copy a, struct copy b)
@@ -98,101 +98,105 @@ static bool is_in_same_state(struct copy a, struct copy b)
            a.is_damaged == b.is_damaged;
 }
 
-static bool waits_for_seal(const struct logstore *store, const struct unit *unit)
+static bool waits_for_seal(const struct logstore *store, const struct stored_unit *unit)
 {
-    const struct copy mine = unit->is.mine;
-    return unit->is.key.origin == store->cfg.storage_id && mine.is_there && !mine.is_sealed &&
-           !mine.is_damaged;
+    const struct copy local_copy = unit->placement.mine;
+    return unit->placement.key.origin == store->cfg.storage_id && local_copy.is_there &&
+           !local_copy.is_sealed && !local_copy.is_damaged;
 }
 
-void unit_set(struct logstore *store, struct unit *unit, struct unit_facts facts)
+void unit_set_file_info(struct logstore *store, struct stored_unit *unit,
+                        struct unit_file_info info)
 {
-    const struct copy was = unit->is.mine;
+    const struct copy was = unit->placement.mine;
     store->unsealed -= waits_for_seal(store, unit);
-    store->held = store->held - was.is_there + facts.copy.is_there;
-    store->used = store->used - unit->bytes + facts.bytes;
-    unit->is.mine = facts.copy;
-    unit->oldest = facts.oldest;
-    unit->bytes = facts.bytes;
+    store->held = store->held - was.is_there + info.copy.is_there;
+    store->used = store->used - unit->bytes + info.bytes;
+    unit->placement.mine = info.copy;
+    unit->oldest = info.oldest;
+    unit->bytes = info.bytes;
     store->unsealed += waits_for_seal(store, unit);
-    if (facts.copy.is_damaged && !was.is_damaged) {
-        log_event(LOG_LOGS_DAMAGED, "unit=%016llx-%016llx", (unsigned long long)unit->is.key.number,
-                  (unsigned long long)unit->is.key.origin);
+    if (info.copy.is_damaged && !was.is_damaged) {
+        log_event(LOG_LOGS_DAMAGED, "unit=%016llx-%016llx",
+                  (unsigned long long)unit->placement.key.number,
+                  (unsigned long long)unit->placement.key.origin);
     }
     /* A segment's growth is not reported here: the peers are notified when writing to the segment
      * ends. */
-    if (!is_in_same_state(was, facts.copy) ||
-        (was.covers != facts.copy.covers && facts.copy.is_sealed)) {
-        tell_of(store, unit->is.key);
-        unit_look(store, unit);
+    if (!is_in_same_state(was, info.copy) ||
+        (was.covers != info.copy.covers && info.copy.is_sealed)) {
+        inventory_announce_change(store, unit->placement.key);
+        unit_queue_evaluation(store, unit);
     }
 }
 
-void unit_set_draft(struct logstore *store, struct unit *unit, uint64_t bytes)
+void unit_set_draft_size(struct logstore *store, struct stored_unit *unit, uint64_t bytes)
 {
     store->used = store->used - unit->draft_bytes + bytes;
     unit->draft_bytes = bytes;
 }
 
-void unit_set_holder(struct logstore *store, struct unit *unit, raft_node_id node, struct copy copy)
+void unit_set_holder(struct logstore *store, struct stored_unit *unit, raft_node_id node,
+                     struct copy copy)
 {
-    struct segment_placement_unit *is = &unit->is;
-    const struct copy was = segment_placement_at(is, node);
+    struct segment_placement_unit *placement = &unit->placement;
+    const struct copy was = segment_placement_at(placement, node);
     if (is_in_same_state(was, copy) && was.covers == copy.covers) {
         return;
     }
     uint32_t at = 0;
-    while (at < is->holder_count && is->holders[at].node != node) {
+    while (at < placement->holder_count && placement->holders[at].node != node) {
         at++;
     }
-    if (copy.is_there && at == is->holder_count) {
-        is->holders = mem_resize(is->holders, ++is->holder_count * sizeof(*is->holders));
+    if (copy.is_there && at == placement->holder_count) {
+        placement->holders =
+            mem_resize(placement->holders, ++placement->holder_count * sizeof(*placement->holders));
     }
     if (copy.is_there) {
-        is->holders[at] = (struct segment_placement_holder){node, copy};
-    } else if (at < is->holder_count) {
-        is->holders[at] = is->holders[--is->holder_count];
+        placement->holders[at] = (struct segment_placement_holder){node, copy};
+    } else if (at < placement->holder_count) {
+        placement->holders[at] = placement->holders[--placement->holder_count];
     }
-    unit_look(store, unit);
+    unit_queue_evaluation(store, unit);
 }
 
-void unit_doubt(struct logstore *store, struct unit *unit)
+void unit_suspect_corruption(struct logstore *store, struct stored_unit *unit)
 {
-    struct unit_facts facts = unit_facts(unit);
-    if (!facts.copy.is_there || facts.copy.is_damaged) {
+    struct unit_file_info info = unit_get_file_info(unit);
+    if (!info.copy.is_there || info.copy.is_damaged) {
         return;
     }
-    if (facts.copy.is_sealed) {
+    if (info.copy.is_sealed) {
         unit->checks_left = 1;
-        unit_look(store, unit);
+        unit_queue_evaluation(store, unit);
     } else { /* Sealing the segment will show whether it is really corrupt. */
-        facts.copy.is_damaged = true;
-        unit_set(store, unit, facts);
+        info.copy.is_damaged = true;
+        unit_set_file_info(store, unit, info);
     }
 }
 
-static void remove_unit(struct logstore *store, struct unit *unit)
+static void remove_unit(struct logstore *store, struct stored_unit *unit)
 {
-    unit_set(store, unit, (struct unit_facts){.bytes = unit->bytes});
+    unit_set_file_info(store, unit, (struct unit_file_info){.bytes = unit->bytes});
     store->leaving += unit->bytes;
-    chores_add(store, unit, CHORE_REMOVE);
+    unit_queue_task(store, unit, UNIT_TASK_REMOVE);
 }
 
-void unit_release(struct logstore *store, struct unit *unit)
+void unit_end_writing(struct logstore *store, struct stored_unit *unit)
 {
-    struct unit_facts facts = unit_facts(unit);
+    struct unit_file_info info = unit_get_file_info(unit);
     unit->is_streamed = false;
-    facts.copy.is_open = false;
-    unit_set(store, unit, facts);
-    tell_of(store, unit->is.key);
-    unit_look(store, unit);
-    if (unit->file == NULL || unit->chore != CHORE_NONE) {
+    info.copy.is_open = false;
+    unit_set_file_info(store, unit, info);
+    inventory_announce_change(store, unit->placement.key);
+    unit_queue_evaluation(store, unit);
+    if (unit->file == NULL || unit->task != UNIT_TASK_NONE) {
         return;
     }
-    if (!facts.copy.is_there) {
+    if (!info.copy.is_there) {
         remove_unit(store, unit);
     } else if (unit->has_draft) {
-        chores_add(store, unit, CHORE_SCRAP);
+        unit_queue_task(store, unit, UNIT_TASK_DISCARD_DRAFT);
     } else {
         disk_close(unit->file);
         unit->file = NULL;
@@ -213,7 +217,7 @@ void units_raise_floor(struct logstore *store, uint64_t number, uint64_t bytes)
     store->largest_evicted = bytes > store->largest_evicted ? bytes : store->largest_evicted;
 }
 
-static bool is_crowded_by_lines(const struct logstore *store)
+static bool store_needs_eviction(const struct logstore *store)
 {
     uint64_t headroom = store->limit / HEADROOM_PART;
     headroom = headroom < HEADROOM_BYTES_MAX ? headroom : HEADROOM_BYTES_MAX;
@@ -223,15 +227,15 @@ static bool is_crowded_by_lines(const struct logstore *store)
 
 static void evict_oldest_units(struct logstore *store)
 {
-    for (size_t i = 0; i < store->unit_count && is_crowded_by_lines(store); i++) {
-        struct unit *unit = store->units[i];
-        if (!unit->is.mine.is_there || unit->is_streamed) {
+    for (size_t i = 0; i < store->unit_count && store_needs_eviction(store); i++) {
+        struct stored_unit *unit = store->units[i];
+        if (!unit->placement.mine.is_there || unit->is_streamed) {
             continue;
         }
-        if (unit->chore != CHORE_NONE) {
+        if (unit->task != UNIT_TASK_NONE) {
             return; /* Wait for this unit's background job instead of evicting a newer unit. */
         }
-        units_raise_floor(store, unit->is.key.number, unit->bytes);
+        units_raise_floor(store, unit->placement.key.number, unit->bytes);
         store->counts.evictions++;
         remove_unit(store, unit);
     }
@@ -244,7 +248,7 @@ static void evict_oldest_units(struct logstore *store)
     }
 }
 
-enum err units_room(const struct logstore *store)
+enum err units_check_writable(const struct logstore *store)
 {
     if (store->is_stopping) {
         return ERR_STOPPING;
@@ -252,59 +256,60 @@ enum err units_room(const struct logstore *store)
     if (store->refuses != ERR_OK || store->used < store->limit) {
         return store->refuses;
     }
-    bool is_made = store->chore.kind != CHORE_NONE || !list_empty(&store->chores);
+    bool is_made = store->task.kind != UNIT_TASK_NONE || !list_empty(&store->tasks);
     return is_made && store->limit > 0 ? ERR_FULL : ERR_NO_SPACE;
 }
 
 /* ---- evaluating units ------------------------------------------------------------------------ */
 
-void unit_look(struct logstore *store, struct unit *unit)
+void unit_queue_evaluation(struct logstore *store, struct stored_unit *unit)
 {
     /* Otherwise the unit is queued when its background job ends. */
-    if (unit->chore == CHORE_NONE) {
-        list_move_back(&store->looks, &unit->link);
+    if (unit->task == UNIT_TASK_NONE) {
+        list_move_back(&store->to_evaluate, &unit->link);
     }
 }
 
-void units_look_all(struct logstore *store)
+void units_reevaluate_all(struct logstore *store)
 {
     for (size_t i = 0; i < store->unit_count; i++) {
-        unit_look(store, store->units[i]);
+        unit_queue_evaluation(store, store->units[i]);
     }
 }
 
-static void follow_plan_of(struct logstore *store, struct unit *unit)
+static void apply_placement_plan(struct logstore *store, struct stored_unit *unit)
 {
     if (unit_is_busy(unit)) {
         return;
     }
-    if (!unit->is.mine.is_there) {
-        if (unit->offers == 0 &&
-            (unit->is.key.origin != store->cfg.storage_id || unit->is.holder_count == 0)) {
+    if (!unit->placement.mine.is_there) {
+        if (unit->offers == 0 && (unit->placement.key.origin != store->cfg.storage_id ||
+                                  unit->placement.holder_count == 0)) {
             forget_unit(store, unit);
         }
         return;
     }
-    enum segment_placement_act act = segment_placement_plan(&store->view, &unit->is).act;
+    enum segment_placement_act act = segment_placement_plan(&store->view, &unit->placement).act;
     if (act == SEGMENT_PLACEMENT_DROP) {
         remove_unit(store, unit);
     } else if (act == SEGMENT_PLACEMENT_SEAL) {
-        chores_add(store, unit, CHORE_SEAL);
+        unit_queue_task(store, unit, UNIT_TASK_SEAL);
     } else if (unit->checks_left > 0) {
-        chores_add(store, unit, CHORE_CHECK);
-    } else if (act == SEGMENT_PLACEMENT_SEND && unit->is.is_fresh) {
+        unit_queue_task(store, unit, UNIT_TASK_CHECK);
+    } else if (act == SEGMENT_PLACEMENT_SEND && unit->placement.is_fresh) {
         /* A newly sealed part goes first, because the follower keeps the segment until the part
          * arrives. */
-        list_push_front(&store->sends, &unit->link);
+        list_push_front(&store->to_send, &unit->link);
     } else if (act == SEGMENT_PLACEMENT_SEND) {
-        list_push_back(&store->sends, &unit->link);
+        list_push_back(&store->to_send, &unit->link);
     }
 }
 
-void units_turn(struct logstore *store)
+void units_evict_and_evaluate(struct logstore *store)
 {
     evict_oldest_units(store);
-    for (int i = 0; i < LOOKS_PER_TURN && !list_empty(&store->looks); i++) {
-        follow_plan_of(store, CONTAINER_OF(list_pop_front(&store->looks), struct unit, link));
+    for (int i = 0; i < EVALUATIONS_PER_STEP && !list_empty(&store->to_evaluate); i++) {
+        apply_placement_plan(
+            store, CONTAINER_OF(list_pop_front(&store->to_evaluate), struct stored_unit, link));
     }
 }

@@ -52,12 +52,12 @@ static void on_controller_thread(uint32_t node, void (*fn)(void *self), void *se
 /* ---- lines ----------------------------------------------------------------------------------- */
 
 struct putting {
-    struct logs_put put; /* first */
+    struct logstore_put_request put; /* first */
     uint32_t node;
     enum err err;
 };
 
-static void on_put(struct logs_put *put, enum err err)
+static void on_put(struct logstore_put_request *put, enum err err)
 {
     ((struct putting *)put)->err = err;
     say_done(NULL);
@@ -339,7 +339,8 @@ static void player_hear(struct lanes_handler *handler, struct lanes_at from, str
     buf_init(&answer, 512);
     struct writer to = writer_of(&answer);
     if (body.data[0] == WIRE_LIST) {
-        agenda_write_list(7, true, &(struct logs_unit){7, 1, 0, INT64_MAX, true, 0}, 1, &to);
+        agenda_write_list(7, true, &(struct logstore_unit_info){7, 1, 0, INT64_MAX, true, 0}, 1,
+                          &to);
         player_answer(from.node, tag, buf_bytes(&answer), answer.len);
     } else if (body.data[0] == WIRE_READ && player.play >= PLAY_NONSENSE) {
         answer_unopened(ERR_IO, &answer);

@@ -17,7 +17,7 @@ enum {
 };
 
 struct held {
-    struct logs_unit unit;
+    struct logstore_unit_info unit;
     uint8_t holder;
     struct disk_file *file;
 };
@@ -130,7 +130,7 @@ static struct held *hold_bulk(struct world *w, uint64_t number, int second, size
 static void agenda_of(struct world *w, struct times times, struct agenda *agenda)
 {
     for (size_t holder = 0; holder < HOLDERS; holder++) {
-        struct logs_unit units[FILES_MAX];
+        struct logstore_unit_info units[FILES_MAX];
         size_t count = 0;
         for (const struct held *held = w->files; held < w->files + w->file_count; held++) {
             if (held->holder == holder && held->unit.oldest <= times.to &&

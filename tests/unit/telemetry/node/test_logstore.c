@@ -24,7 +24,7 @@ enum {
 };
 
 struct pushed {
-    struct logs_put put;
+    struct logstore_put_request put;
     struct buf record;
     int outcome; /* enum err; -1: none yet */
 };
@@ -55,7 +55,7 @@ static clk_ms rig_wall_ms(void *self)
     return 1000000 + rig.now / CLK_MS(1);
 }
 
-static enum logstore_aging rig_aging(void *self)
+static enum logstore_age_basis rig_aging(void *self)
 {
     (void)self;
     return LOGSTORE_BY_LINES;
@@ -98,7 +98,7 @@ static void start_on(struct disk *disk)
                                      .segment_bytes = rig.segment_bytes,
                                      .piece_bytes = 1000,
                                      .segment_age = CLK_S(3600),
-                                     .patience = CLK_S(300)};
+                                     .repair_delay = CLK_S(300)};
     const struct logstore_env env = {NULL,     rig_now,  rig_wall_ms, rig_aging,
                                      rig_wake, rig_send, rig_run,     rig_make_disk};
     struct err_note note;
@@ -122,7 +122,7 @@ static void settle(void)
 {
     do {
         rig.is_woken = false;
-        (void)logstore_turn(rig.store);
+        (void)logstore_process(rig.store);
         assert_true(mem_disk_drain(rig.disk, 100));
         struct job *job = rig.holds_seals ? NULL : rig.job;
         if (job != NULL) {
@@ -141,7 +141,7 @@ static void pass_seconds(int seconds)
     }
 }
 
-static void on_done(struct logs_put *put, enum err err)
+static void on_done(struct logstore_put_request *put, enum err err)
 {
     CONTAINER_OF(put, struct pushed, put)->outcome = (int)err;
 }
@@ -162,7 +162,8 @@ static struct pushed *make_put(size_t text_bytes)
     batch_add_line(&writer, (int64_t)rig.put_count, bytes_of(text, text_bytes), NULL, 0);
     segment_record_finish(pushed->record.data, pushed->record.len, bytes_of(NULL, 0));
     pushed->outcome = -1;
-    pushed->put = (struct logs_put){.record = buf_bytes(&pushed->record), .done = on_done};
+    pushed->put =
+        (struct logstore_put_request){.record = buf_bytes(&pushed->record), .done = on_done};
     return pushed;
 }
 
@@ -180,12 +181,12 @@ static int put_and_wait(size_t text_bytes)
     return pushed->outcome;
 }
 
-static struct logs_unit only_unit(void)
+static struct logstore_unit_info only_unit(void)
 {
     size_t count;
-    struct logs_unit *units = logstore_units(rig.store, 0, INT64_MAX, &count);
+    struct logstore_unit_info *units = logstore_list_units(rig.store, 0, INT64_MAX, &count);
     assert_int_equal(count, 1);
-    const struct logs_unit unit = units[0];
+    const struct logstore_unit_info unit = units[0];
     mem_free(units);
     return unit;
 }
@@ -215,10 +216,10 @@ static void puts_that_come_during_a_write_share_the_next(void **state)
 {
     (void)state;
     put(10);
-    (void)logstore_turn(rig.store);
+    (void)logstore_process(rig.store);
     for (int i = 0; i < 20; i++) {
         put(10);
-        (void)logstore_turn(rig.store);
+        (void)logstore_process(rig.store);
     }
     assert_int_equal(rig.puts[0].outcome, -1);
     settle();
@@ -232,7 +233,7 @@ static void a_crash_at_any_byte_leaves_the_whole_records(void **state)
     assert_int_equal(put_and_wait(300), ERR_OK);
     const size_t size = put(300)->record.len;
     put(300);
-    (void)logstore_turn(rig.store);
+    (void)logstore_process(rig.store);
     struct mem_disk *before = mem_disk_clone(rig.disk, 1);
     for (size_t bytes = 0; bytes <= 2 * size; bytes++) {
         logstore_free(rig.store);
@@ -288,7 +289,8 @@ static void a_store_without_a_directory_can_be_asked_for_a_unit(void **state)
     struct err_note note;
     logstore_free(rig.store);
     start_on(NULL);
-    assert_int_equal(logstore_open(rig.store, &(struct logs_unit){0}, &file, &note), ERR_NOT_FOUND);
+    assert_int_equal(logstore_open_unit(rig.store, &(struct logstore_unit_info){0}, &file, &note),
+                     ERR_NOT_FOUND);
 }
 
 static void a_torn_end_is_no_damage_though_the_start_could_not_read_it(void **state)
@@ -314,10 +316,10 @@ static void a_segment_that_was_sealed_meanwhile_is_opened_as_its_part(void **sta
     struct part_file file;
     struct err_note note;
     assert_int_equal(put_and_wait(10), ERR_OK);
-    const struct logs_unit listed = only_unit();
+    const struct logstore_unit_info listed = only_unit();
     restart(MEM_DISK_LOST);
     settle();
-    assert_int_equal(logstore_open(rig.store, &listed, &file, &note), ERR_OK);
+    assert_int_equal(logstore_open_unit(rig.store, &listed, &file, &note), ERR_OK);
     assert_true(file.is_sealed && !listed.is_sealed);
     disk_close(file.file);
 }
@@ -357,7 +359,7 @@ static void the_oldest_units_give_way_and_no_room_refuses(void **state)
     logstore_set_limit(rig.store, 4000);
     for (int i = 0; i < 40; i++) {
         assert_int_equal(put_and_wait(300), ERR_OK);
-        assert_in_range(logstore_used(rig.store), 1, 4000);
+        assert_in_range(logstore_used_bytes(rig.store), 1, 4000);
     }
     const struct logs_status status = logstore_status(rig.store);
     assert_in_range(status.units, 5, 39);
@@ -385,7 +387,8 @@ static void hear(struct buf *message)
     settle();
 }
 
-static void hear_offer(struct buf *message, const struct logs_unit *unit, size_t part_bytes)
+static void hear_offer(struct buf *message, const struct logstore_unit_info *unit,
+                       size_t part_bytes)
 {
     struct writer to = writer_of(message);
     write_u8(&to, OFFER);
@@ -418,7 +421,7 @@ static void a_part_whose_name_was_not_synced_counts_as_no_copy_until_it_is(void 
     assert_int_equal(put_and_wait(10), ERR_OK);
     struct mem_disk *older = mem_disk_clone(rig.disk, 1);
     assert_int_equal(put_and_wait(10), ERR_OK);
-    const struct logs_unit unit = only_unit();
+    const struct logstore_unit_info unit = only_unit();
     restart(MEM_DISK_LOST);
     settle();
     struct mem_disk *newer = rig.disk;
@@ -444,7 +447,8 @@ static void what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start(void **s
     struct buf message;
     buf_init(&message, 4096);
     logstore_set_members(rig.store, &(raft_node_id){PEER}, 1);
-    hear_offer(&message, &(struct logs_unit){.origin = STORAGE + 1, .number = 1, .size = 1}, 0);
+    hear_offer(&message,
+               &(struct logstore_unit_info){.origin = STORAGE + 1, .number = 1, .size = 1}, 0);
     uint64_t size = 0;
     for (int i = 0; i < 2; i++) {
         const struct bytes record = make_put(3000)->put.record;
@@ -461,7 +465,7 @@ static void what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start(void **s
 }
 
 /* A whole inventory: of that part, or (NULL) of nothing. */
-static void hear_listing(raft_node_id from, const struct logs_unit *part)
+static void hear_listing(raft_node_id from, const struct logstore_unit_info *part)
 {
     struct buf message;
     buf_init(&message, 4096);
@@ -490,27 +494,27 @@ static void who_leaves_hands_over_what_nobody_has_who_stays(void **state)
     assert_int_equal(put_and_wait(10), ERR_OK);
     restart(MEM_DISK_LOST);
     settle();
-    const struct logs_unit part = only_unit();
+    const struct logstore_unit_info part = only_unit();
     logstore_set_members(rig.store, (raft_node_id[]){PEER, OTHER_PEER}, 2);
     hear_listing(OTHER_PEER, &part);
     hear_listing(PEER, NULL);
     logstore_set_leaving(rig.store, leaves);
     settle();
-    assert_false(logstore_status(rig.store).hands_over);
+    assert_false(logstore_status(rig.store).is_handing_over);
     assert_int_equal(rig.offers, 0);
 
     leaves[OTHER_PEER] = true;
     logstore_set_leaving(rig.store, leaves);
-    assert_true(logstore_status(rig.store).hands_over);
+    assert_true(logstore_status(rig.store).is_handing_over);
     settle();
     assert_int_equal(rig.offers, 1);
     hear_listing(PEER, &part);
-    assert_false(logstore_status(rig.store).hands_over);
+    assert_false(logstore_status(rig.store).is_handing_over);
 
     pass_seconds(299); /* the one who has it falls silent */
-    assert_true(logstore_status(rig.store).hands_over);
+    assert_true(logstore_status(rig.store).is_handing_over);
     pass_seconds(1);
-    assert_false(logstore_status(rig.store).hands_over);
+    assert_false(logstore_status(rig.store).is_handing_over);
     assert_int_equal(put_and_wait(10), ERR_STOPPING); /* alone it would go with this node */
 }
 
@@ -561,9 +565,9 @@ static uint64_t lines_on_disk(void)
     struct part_file file;
     struct part_summary summary;
     struct err_note note;
-    const struct logs_unit unit = only_unit();
+    const struct logstore_unit_info unit = only_unit();
     assert_null(mem_disk_name(rig.disk, 1));
-    assert_int_equal(logstore_open(rig.store, &unit, &file, &note), ERR_OK);
+    assert_int_equal(logstore_open_unit(rig.store, &unit, &file, &note), ERR_OK);
     assert_int_equal(part_verify(file.file, NULL, &note), ERR_OK);
     assert_int_equal(part_summary_read(file.file, &summary, &note), ERR_OK);
     disk_close(file.file);
