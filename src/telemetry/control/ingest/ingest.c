@@ -207,7 +207,7 @@ static void store_push(void *self)
 {
     struct inflight_push *run = self;
     run->put.done = on_push_stored;
-    logs_put(run->ingest->logs, &run->put);
+    logstore_controller_put(run->ingest->logs, &run->put);
 }
 
 /* Admits a push if its sender has fewer bytes in flight than are still free. A single sender can

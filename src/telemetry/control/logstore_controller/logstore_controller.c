@@ -44,8 +44,8 @@ struct logstore_controller {
     struct node_status node_status; /* kept here because it is too large for the stack */
     /* guards `published`, which threads other than the controller thread read */
     pthread_mutex_t lock;
-    struct logs_status shown;
-    uint64_t shown_alone_puts;
+    struct logs_status published;
+    uint64_t published_alone_puts;
     struct metric_entry entries[LOGSTORE_CONTROLLER_METRICS];
 
     union {
@@ -56,7 +56,7 @@ struct logstore_controller {
 
 /* ---- metrics and status ---------------------------------------------------------------------- */
 
-static enum metric_id logstore_controller_metric(size_t place)
+static enum metric_id metric_id_at(size_t place)
 {
     static_assert(METRIC_LOGS_FAILURES - METRIC_LOGS_DISK + 1 == LOGSTORE_CONTROLLER_METRICS,
                   "in one run");
@@ -66,14 +66,14 @@ static enum metric_id logstore_controller_metric(size_t place)
 static void add_logs_metrics(struct logstore_controller *logs, struct node *node)
 {
     for (size_t i = 0; i < LOGSTORE_CONTROLLER_METRICS; i++) {
-        logs->entries[i] = metric_of(logstore_controller_metric(i));
+        logs->entries[i] = metric_of(metric_id_at(i));
         logs->entries[i].labels = "";
         logs->entries[i].metric = &logs->values[i];
         metrics_add(node_metrics(node), &logs->entries[i]);
     }
 }
 
-static void show_logs_metric(struct logstore_controller *logs, enum metric_id id, uint64_t value)
+static void publish_metric(struct logstore_controller *logs, enum metric_id id, uint64_t value)
 {
     const size_t place = (size_t)id - METRIC_LOGS_DISK;
     if (metric_of(id).kind == METRIC_GAUGE) {
@@ -83,50 +83,50 @@ static void show_logs_metric(struct logstore_controller *logs, enum metric_id id
     }
 }
 
-static void show_logs(struct logstore_controller *logs)
+static void publish_status(struct logstore_controller *logs)
 {
     const struct logs_status status = logstore_status(logs->store);
     const struct logstore_counts counts = logstore_counts(logs->store);
     (void)pthread_mutex_lock(&logs->lock);
-    logs->shown = status;
+    logs->published = status;
     (void)pthread_mutex_unlock(&logs->lock);
-    logs->shown_alone_puts = counts.alone_puts;
-    show_logs_metric(logs, METRIC_LOGS_DISK, status.disk_bytes);
-    show_logs_metric(logs, METRIC_LOGS_UNITS, status.units);
-    show_logs_metric(logs, METRIC_LOGS_ALONE, status.alone_bytes);
-    show_logs_metric(logs, METRIC_LOGS_DAMAGED, status.damaged);
-    show_logs_metric(logs, METRIC_LOGS_WHOLE, logstore_is_complete(logs->store));
-    show_logs_metric(logs, METRIC_LOGS_FOLLOWER, status.follower);
-    show_logs_metric(logs, METRIC_LOGS_SYNCS, counts.syncs);
-    show_logs_metric(logs, METRIC_LOGS_ALONE_PUTS, counts.alone_puts);
-    show_logs_metric(logs, METRIC_LOGS_SENT, counts.sent_bytes);
-    show_logs_metric(logs, METRIC_LOGS_TOLD, counts.inventory_bytes);
-    show_logs_metric(logs, METRIC_LOGS_SEALS, counts.seals);
-    show_logs_metric(logs, METRIC_LOGS_EVICTIONS, counts.evictions);
-    show_logs_metric(logs, METRIC_LOGS_FAILURES, counts.failures);
+    logs->published_alone_puts = counts.alone_puts;
+    publish_metric(logs, METRIC_LOGS_DISK, status.disk_bytes);
+    publish_metric(logs, METRIC_LOGS_UNITS, status.units);
+    publish_metric(logs, METRIC_LOGS_ALONE, status.alone_bytes);
+    publish_metric(logs, METRIC_LOGS_DAMAGED, status.damaged);
+    publish_metric(logs, METRIC_LOGS_WHOLE, logstore_is_complete(logs->store));
+    publish_metric(logs, METRIC_LOGS_FOLLOWER, status.follower);
+    publish_metric(logs, METRIC_LOGS_SYNCS, counts.syncs);
+    publish_metric(logs, METRIC_LOGS_ALONE_PUTS, counts.alone_puts);
+    publish_metric(logs, METRIC_LOGS_SENT, counts.sent_bytes);
+    publish_metric(logs, METRIC_LOGS_TOLD, counts.inventory_bytes);
+    publish_metric(logs, METRIC_LOGS_SEALS, counts.seals);
+    publish_metric(logs, METRIC_LOGS_EVICTIONS, counts.evictions);
+    publish_metric(logs, METRIC_LOGS_FAILURES, counts.failures);
 }
 
 /* ---- callbacks for the store ----------------------------------------------------------------- */
 
-static void take_logs_turn(struct logstore_controller *logs);
+static void process_store(struct logstore_controller *logs);
 
-static void on_logs_called(struct loop_call *call)
+static void on_store_wakeup(struct loop_call *call)
 {
-    take_logs_turn(CONTAINER_OF(call, struct logstore_controller, call));
+    process_store(CONTAINER_OF(call, struct logstore_controller, call));
 }
 
-static void on_logs_due(struct loop_timer *timer)
+static void on_store_timer(struct loop_timer *timer)
 {
-    take_logs_turn(CONTAINER_OF(timer, struct logstore_controller, timer));
+    process_store(CONTAINER_OF(timer, struct logstore_controller, timer));
 }
 
-static void take_logs_turn(struct logstore_controller *logs)
+static void process_store(struct logstore_controller *logs)
 {
     struct loop *loop = logs->controller.loop;
-    loop_timer_set(loop, &logs->timer, logstore_process(logs->store), on_logs_due);
-    if (logs->shown.alone_bytes == 0 &&
-        logstore_counts(logs->store).alone_puts != logs->shown_alone_puts) {
-        show_logs(logs);
+    loop_timer_set(loop, &logs->timer, logstore_process(logs->store), on_store_timer);
+    if (logs->published.alone_bytes == 0 &&
+        logstore_counts(logs->store).alone_puts != logs->published_alone_puts) {
+        publish_status(logs);
     }
     if (logstore_has_stopped(logs->store)) {
         loop_timer_cancel(loop, &logs->timer);
@@ -139,19 +139,19 @@ static void take_logs_turn(struct logstore_controller *logs)
     }
 }
 
-static clk_ns clock_for_store(void *self)
+static clk_ns env_now(void *self)
 {
     (void)self;
     return loop_clock();
 }
 
-static clk_ms cluster_time_for_store(void *self)
+static clk_ms env_cluster_ms(void *self)
 {
     (void)self;
     return clk_cluster_ms();
 }
 
-static enum logstore_age_basis aging_for_store(void *self)
+static enum logstore_age_basis env_age_basis(void *self)
 {
     const struct logstore_controller *logs = self;
     if (!cluster_clock_is_usable(node_clock(logs->controller.node))) {
@@ -160,20 +160,20 @@ static enum logstore_age_basis aging_for_store(void *self)
     return clk_cluster_offset_ms() == 0 ? LOGSTORE_BY_LINES : LOGSTORE_BY_ARRIVAL;
 }
 
-static void wake_for_store(void *self)
+static void env_wake_store(void *self)
 {
     struct logstore_controller *logs = self;
-    loop_defer(logs->controller.loop, &logs->call, on_logs_called);
+    loop_defer(logs->controller.loop, &logs->call, on_store_wakeup);
 }
 
-static bool send_for_store(void *self, raft_node_id to, struct bytes message)
+static bool env_send_message(void *self, raft_node_id to, struct bytes message)
 {
     const struct logstore_controller *logs = self;
     const struct lanes_at at = {to, LANES_CONTROLLER_THREAD};
     return lanes_send(node_lanes(logs->controller.edge), at, LANES_LOGS, message) == ERR_OK;
 }
 
-static enum err run_for_store(void *self, struct job *job)
+static enum err env_run_job(void *self, struct job *job)
 {
     const struct logstore_controller *logs = self;
     return jobs_run(node_jobs(logs->controller.edge), job);
@@ -198,40 +198,40 @@ static void on_logs_message(struct lanes_handler *handler, struct lanes_at from,
                      body);
 }
 
-static void on_logs_room(struct lanes_handler *handler, raft_node_id node)
+static void on_peer_writable(struct lanes_handler *handler, raft_node_id node)
 {
     logstore_peer_writable(CONTAINER_OF(handler, struct logstore_controller, handler)->store, node);
 }
 
-static void on_logs_lost(struct lanes_handler *handler, raft_node_id node)
+static void on_peer_lost(struct lanes_handler *handler, raft_node_id node)
 {
     logstore_peer_lost(CONTAINER_OF(handler, struct logstore_controller, handler)->store, node);
 }
 
-static bool is_other_keeper(const struct node_status *status, raft_node_id node)
+static bool is_log_storing_peer(const struct node_status *status, raft_node_id node)
 {
     return node != status->self && controller_peer_has_logs(node_status_peer(status, node));
 }
 
 /* Passes the other members of the AP store to the log store, except for nodes whose version cannot
  * store logs. */
-static void tell_store_members(struct logstore_controller *logs, const struct node_status *status)
+static void update_store_members(struct logstore_controller *logs, const struct node_status *status)
 {
-    struct node_soft_status soft;
+    struct node_soft_status ap_status;
     raft_node_id members[RAFT_PEERS_MAX];
     uint32_t count = 0;
-    node_soft_status_get(logs->controller.edge, &soft);
-    for (uint32_t i = 0; i < soft.member_count; i++) {
-        if (is_other_keeper(status, soft.members[i].id)) {
-            members[count++] = soft.members[i].id;
+    node_soft_status_get(logs->controller.edge, &ap_status);
+    for (uint32_t i = 0; i < ap_status.member_count; i++) {
+        if (is_log_storing_peer(status, ap_status.members[i].id)) {
+            members[count++] = ap_status.members[i].id;
         }
     }
-    if (soft.member_count > 0) {
+    if (ap_status.member_count > 0) {
         logstore_set_members(logs->store, members, count);
     }
 }
 
-static void tell_store_limit(struct logstore_controller *logs, const struct node_status *status)
+static void update_store_limit(struct logstore_controller *logs, const struct node_status *status)
 {
     uint64_t limit = logs->cfg.disk_bytes > 0 ? logs->cfg.disk_bytes : UINT64_MAX;
     struct statvfs fs;
@@ -243,38 +243,39 @@ static void tell_store_limit(struct logstore_controller *logs, const struct node
         budget_see(&of_full_disk, 0, status->room.reserve_bytes);
         const uint64_t stays = of_full_disk.owes[BUDGET_LOGS];
         const uint64_t all = logstore_used_bytes(logs->store) + (uint64_t)fs.f_bavail * fs.f_frsize;
-        const uint64_t room = all > stays ? all - stays : 0;
-        limit = room < limit ? room : limit;
+        const uint64_t available = all > stays ? all - stays : 0;
+        limit = available < limit ? available : limit;
     }
     logstore_set_limit(logs->store, limit);
 }
 
 /* The members that are leaving, read from the member table at a single Raft index. Of two nodes
  * that leave, the later therefore always knows about the earlier. */
-struct leavers {
+struct leaving_members {
     struct node_reading reading;
     const struct node_status *status;
     uint64_t index; /* Raft index of the read; 0 if the table could not be read */
     bool leaves[SEGMENT_PLACEMENT_NODES];
-    bool has_heir; /* true if another node that stores logs stays in the cluster */
+    bool has_successor; /* true if another node that stores logs stays in the cluster */
 };
 
-static enum err note_leaver(void *context, const struct member *member)
+static enum err record_member_state(void *context, const struct member *member)
 {
-    struct leavers *leavers = context;
+    struct leaving_members *leavers = context;
     if (member->state != MEMBER_LEFT) {
-        leavers->has_heir = leavers->has_heir || is_other_keeper(leavers->status, member->node);
+        leavers->has_successor =
+            leavers->has_successor || is_log_storing_peer(leavers->status, member->node);
     } else if (member->node < SEGMENT_PLACEMENT_NODES) {
         leavers->leaves[member->node] = true;
     }
     return ERR_OK;
 }
 
-static void on_leavers_read(struct node_reading *reading, enum err err,
-                            const struct node_snapshot *snapshot)
+static void on_member_table_read(struct node_reading *reading, enum err err,
+                                 const struct node_snapshot *snapshot)
 {
-    struct leavers *leavers = CONTAINER_OF(reading, struct leavers, reading);
-    if (err != ERR_OK || member_each_row(snapshot->txn, note_leaver, leavers) != ERR_OK ||
+    struct leaving_members *leavers = CONTAINER_OF(reading, struct leaving_members, reading);
+    if (err != ERR_OK || member_each_row(snapshot->txn, record_member_state, leavers) != ERR_OK ||
         member_index(snapshot->txn, &leavers->index) != ERR_OK) {
         leavers->index = 0;
     }
@@ -283,13 +284,14 @@ static void on_leavers_read(struct node_reading *reading, enum err err,
 /* Passes the set of leaving nodes to the store. If this node is leaving, also reports its
  * unreplicated bytes to the leader's member controller. Returns whether the leader must still wait
  * before it removes this node. */
-static bool tell_store_leavers(struct logstore_controller *logs, const struct node_status *status)
+static bool update_leaving_members(struct logstore_controller *logs,
+                                   const struct node_status *status)
 {
     const struct bytes no_key = {NULL, 0};
     const struct node_call call = {.principal = BYTES_LITERAL("system:logs"),
                                    .deadline =
                                        loop_now(logs->controller.loop) + LOGSTORE_CONTROLLER_ROUND};
-    struct leavers leavers = {.reading = {.done = on_leavers_read}, .status = status};
+    struct leaving_members leavers = {.reading = {.done = on_member_table_read}, .status = status};
     if (node_read(logs->controller.edge, &call, NODE_STALE, &leavers.reading) != ERR_OK ||
         leavers.index == 0) {
         return false;
@@ -300,7 +302,7 @@ static bool tell_store_leavers(struct logstore_controller *logs, const struct no
         return false;
     }
     const struct logs_status lines = logstore_status(logs->store);
-    const bool is_awaited = lines.is_handing_over && leavers.has_heir;
+    const bool is_awaited = lines.is_handing_over && leavers.has_successor;
     uint8_t value[16];
     put_u64(value, leavers.index);
     put_u64(value + 8, is_awaited ? lines.alone_bytes : 0);
@@ -310,7 +312,7 @@ static bool tell_store_leavers(struct logstore_controller *logs, const struct no
 }
 
 /* Passes the deletions to the store, and reports the store's progress to all nodes. */
-static void tell_store_deletions(struct logstore_controller *logs)
+static void update_store_deletions(struct logstore_controller *logs)
 {
     const struct bytes no_key = {NULL, 0};
     const struct bytes list = logstore_controller_deletions(logs);
@@ -326,17 +328,18 @@ static void tell_store_deletions(struct logstore_controller *logs)
         ERR_FULL));
 }
 
-static void on_logs_round(struct loop_timer *timer)
+static void on_periodic_update(struct loop_timer *timer)
 {
     struct logstore_controller *logs = CONTAINER_OF(timer, struct logstore_controller, round);
     node_status_get(logs->controller.edge, &logs->node_status);
-    tell_store_members(logs, &logs->node_status);
-    tell_store_limit(logs, &logs->node_status);
-    tell_store_deletions(logs);
-    clk_ns pause = tell_store_leavers(logs, &logs->node_status) ? LOGSTORE_CONTROLLER_ROUND_AWAITED
-                                                                : LOGSTORE_CONTROLLER_ROUND;
-    show_logs(logs);
-    loop_timer_after(logs->controller.loop, timer, pause, on_logs_round);
+    update_store_members(logs, &logs->node_status);
+    update_store_limit(logs, &logs->node_status);
+    update_store_deletions(logs);
+    clk_ns pause = update_leaving_members(logs, &logs->node_status)
+                       ? LOGSTORE_CONTROLLER_ROUND_AWAITED
+                       : LOGSTORE_CONTROLLER_ROUND;
+    publish_status(logs);
+    loop_timer_after(logs->controller.loop, timer, pause, on_periodic_update);
 }
 
 static void on_logs_members_changed(struct node_watch *watch, const struct apply_change *change)
@@ -344,26 +347,26 @@ static void on_logs_members_changed(struct node_watch *watch, const struct apply
     struct logstore_controller *logs = CONTAINER_OF(watch, struct logstore_controller, watch);
     (void)change;
     loop_timer_set(logs->controller.loop, &logs->round, loop_now(logs->controller.loop),
-                   on_logs_round);
+                   on_periodic_update);
 }
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
-static void open_logs(struct controller *controller)
+static void on_controller_open(struct controller *controller)
 {
     struct logstore_controller *logs =
         CONTAINER_OF(controller, struct logstore_controller, controller);
     logs->handler =
-        (struct lanes_handler){on_logs_message, on_logs_room, on_logs_lost, on_logs_room};
+        (struct lanes_handler){on_logs_message, on_peer_writable, on_peer_lost, on_peer_writable};
     lanes_handle(node_lanes(controller->edge), LANES_LOGS, &logs->handler);
     logs->watch.changed = on_logs_members_changed;
     /* Cannot fail, because this is among the first watches of this thread. */
     CHECK_OK(
         node_watch_add(controller->edge, &logs->watch, TABLE_MEMBERS, bytes_of(NULL, 0), true));
-    on_logs_round(&logs->round);
+    on_periodic_update(&logs->round);
 }
 
-static void close_logs(struct controller *controller)
+static void on_controller_close(struct controller *controller)
 {
     struct logstore_controller *logs =
         CONTAINER_OF(controller, struct logstore_controller, controller);
@@ -373,11 +376,11 @@ static void close_logs(struct controller *controller)
     logstore_stop(logs->store);
 }
 
-static const struct controller_kind LOGSTORE_CONTROLLER_CONTROLLER = {.open = open_logs,
-                                                                      .close = close_logs};
+static const struct controller_kind LOGSTORE_CONTROLLER_CONTROLLER = {.open = on_controller_open,
+                                                                      .close = on_controller_close};
 
-static enum err load_logs(struct logstore_controller *logs, struct node *node,
-                          struct err_note *note)
+static enum err load_store(struct logstore_controller *logs, struct node *node,
+                           struct err_note *note)
 {
     const struct node_cfg *of_node = node_config(node);
     /* Set early, because the store reads the time before the controller starts. */
@@ -396,8 +399,8 @@ static enum err load_logs(struct logstore_controller *logs, struct node *node,
                                      .scrub_bytes_per_s = of_node->scrub_bytes_per_s,
                                      .scrub_every = of_node->scrub_every};
     const struct logstore_env env = {
-        logs,           clock_for_store, cluster_time_for_store, aging_for_store,
-        wake_for_store, send_for_store,  run_for_store,          make_logs_directory};
+        logs,           env_now,          env_cluster_ms, env_age_basis,
+        env_wake_store, env_send_message, env_run_job,    make_logs_directory};
     struct loop *loop = node_edge_loop(node_duties(node));
     enum err err = disk_loop_open(loop, logs->path, false, &logs->disk, note);
     TRY(err_ignore(err, ERR_NOT_FOUND));
@@ -413,7 +416,7 @@ enum err logstore_controller_start(struct node *node, const struct logstore_cont
     logs->cfg = *cfg;
     logs->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
     (void)snprintf(logs->path, sizeof(logs->path), "%s/logs", node_config(node)->data_dir);
-    enum err err = load_logs(logs, node, note);
+    enum err err = load_store(logs, node, note);
     struct logstore *store = logs->store;
     struct disk_loop *disk = logs->disk;
     if (err != ERR_OK) {
@@ -443,7 +446,7 @@ logstore_controller_config(const struct logstore_controller *logs)
     return &logs->cfg;
 }
 
-void logs_put(struct logstore_controller *logs, struct logstore_put_request *put)
+void logstore_controller_put(struct logstore_controller *logs, struct logstore_put_request *put)
 {
     logstore_put(logs->store, put);
 }
@@ -454,13 +457,13 @@ struct logstore_unit_info *logstore_controller_units(struct logstore_controller 
     return logstore_list_units(logs->store, from, to, ret_count);
 }
 
-bool logstore_controller_is_whole(const struct logstore_controller *logs)
+bool logstore_controller_is_complete(const struct logstore_controller *logs)
 {
     return logstore_is_complete(logs->store);
 }
 
-bool logstore_controller_damaged(struct logstore_controller *logs,
-                                 const struct logstore_unit_info *unit)
+bool logstore_controller_mark_corrupt(struct logstore_controller *logs,
+                                      const struct logstore_unit_info *unit)
 {
     return logstore_report_corrupt(logs->store, unit);
 }
@@ -481,7 +484,7 @@ struct bytes logstore_controller_deletions(struct logstore_controller *logs)
 struct logs_status logs_status(struct logstore_controller *logs)
 {
     (void)pthread_mutex_lock(&logs->lock);
-    const struct logs_status status = logs->shown;
+    const struct logs_status status = logs->published;
     (void)pthread_mutex_unlock(&logs->lock);
     return status;
 }

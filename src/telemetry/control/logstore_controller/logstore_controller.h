@@ -37,7 +37,7 @@ logstore_controller_config(const struct logstore_controller *logs);
 
 /* Stores and replicates a record of log lines, then calls `put->done`. The caller must limit how
  * much data is in flight. */
-void logs_put(struct logstore_controller *logs, struct logstore_put_request *put);
+void logstore_controller_put(struct logstore_controller *logs, struct logstore_put_request *put);
 
 /* Returns the units (segments and parts) that have log lines with timestamps in from..to,
  * inclusive. They include the data of every completed put. A corrupt unit's time range is wider
@@ -46,11 +46,11 @@ struct logstore_unit_info *logstore_controller_units(struct logstore_controller 
                                                      int64_t to, size_t *ret_count);
 /* Returns whether this node still has every log line that it ever ingested, except for lines
  * deleted by retention. If so, a search need not read the copies on other nodes. */
-bool logstore_controller_is_whole(const struct logstore_controller *logs);
+bool logstore_controller_is_complete(const struct logstore_controller *logs);
 /* Reports that a reader found `unit` corrupt or its file missing. Returns false if this node no
  * longer stores the unit. */
-bool logstore_controller_damaged(struct logstore_controller *logs,
-                                 const struct logstore_unit_info *unit);
+bool logstore_controller_mark_corrupt(struct logstore_controller *logs,
+                                      const struct logstore_unit_info *unit);
 
 /* Returns the list of deletions (deletion.h) in this node's replicated state, or the last known
  * list if the state cannot be read now. The result is valid until the controller thread's next

@@ -82,7 +82,7 @@ static void reply_list(struct reply *reply)
         struct logstore_unit_info *units =
             logstore_controller_units(replies->logs, first, last, &count);
         struct writer to = writer_of(&reply->answer);
-        agenda_write_list(status->storage_id, logstore_controller_is_whole(replies->logs), units,
+        agenda_write_list(status->storage_id, logstore_controller_is_complete(replies->logs), units,
                           count, &to);
         CHECK(to.err == ERR_OK);
         mem_free(units);
@@ -125,9 +125,9 @@ static void reply_has_read(struct job *job)
     }
     metric_add(&replies->bytes_read, atomic_load(&job->progress.bytes));
     if (reply->damage == ERR_CORRUPT || reply->damage == ERR_IO) {
-        (void)logstore_controller_damaged(replies->logs, &reply->unit);
+        (void)logstore_controller_mark_corrupt(replies->logs, &reply->unit);
     } else if (reply->damage == ERR_NOT_FOUND &&
-               logstore_controller_damaged(replies->logs, &reply->unit)) {
+               logstore_controller_mark_corrupt(replies->logs, &reply->unit)) {
         /* The store still lists the missing file, so retention did not delete it. */
         answer_unopened(ERR_IO, &reply->answer);
     }

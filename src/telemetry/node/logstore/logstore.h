@@ -161,7 +161,7 @@ void logstore_peer_writable(struct logstore *store, raft_node_id node);
 void logstore_peer_lost(struct logstore *store, raft_node_id node);
 
 /* The next four functions are documented in logstore_controller.h, as logstore_put_request,
- * logstore_controller_units, logstore_controller_is_whole and logs_damaged. */
+ * logstore_controller_units, logstore_controller_is_complete and logs_damaged. */
 void logstore_put(struct logstore *store, struct logstore_put_request *put);
 struct logstore_unit_info *logstore_list_units(const struct logstore *store, int64_t from,
                                                int64_t to, size_t *ret_count);

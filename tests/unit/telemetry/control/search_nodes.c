@@ -66,7 +66,7 @@ static void on_put(struct logstore_put_request *put, enum err err)
 static void do_put(void *self)
 {
     struct putting *putting = self;
-    logs_put(logs[putting->node], &putting->put);
+    logstore_controller_put(logs[putting->node], &putting->put);
 }
 
 static void put(uint32_t node, const struct buf *record)
