@@ -32,8 +32,8 @@ ERR_CHECKED enum err otlp_read(struct otlp_format format, struct bytes body, int
                                struct batch_writer *to, struct err_note *note);
 /* Appends the body of a 200 response, which reports a partial success if records were rejected.
  * Returns ERR_FULL if `to` is full. */
-ERR_CHECKED enum err otlp_write_answer(struct otlp_format format, uint32_t refused, const char *why,
-                                       struct buf *to);
+ERR_CHECKED enum err otlp_write_response(struct otlp_format format, uint32_t refused,
+                                         const char *why, struct buf *to);
 /* Appends the body of a 4xx or 5xx response, a google.rpc.Status. Returns ERR_FULL if `to` is
  * full. */
 ERR_CHECKED enum err otlp_write_status(enum otlp_encoding encoding, unsigned http_status,

@@ -10,7 +10,7 @@
 #include "json/json_scan.h"
 
 /* The type of a field. The message types come first, then the scalar types from AS_TEXT on. */
-enum otlp_type {
+enum otlp_field_type {
     AS_REQUEST,
     AS_RESOURCE_LOGS,
     AS_RESOURCE,
@@ -55,15 +55,15 @@ enum {
 
 _Static_assert(BATCH_BYTES_MAX < 1 << (7 * OTLP_LENGTH_BYTES), "each length has room");
 
-struct otlp_member {
+struct otlp_json_field {
     const char *name;
     unsigned tag;
-    enum otlp_type type;
+    enum otlp_field_type type;
     bool is_list;
 };
 
 /* clang-format off */
-static const struct otlp_member OTLP_MEMBERS[AS_TEXT][OTLP_MEMBERS_MAX + 1] = {
+static const struct otlp_json_field OTLP_MEMBERS[AS_TEXT][OTLP_MEMBERS_MAX + 1] = {
     [AS_REQUEST] = {{"resourceLogs", OTLP_REQUEST_RESOURCES, AS_RESOURCE_LOGS, true}},
     [AS_RESOURCE_LOGS] = {{"resource", OTLP_GROUP_HEAD, AS_RESOURCE, false},
                           {"scopeLogs", OTLP_GROUP_ITEMS, AS_SCOPE_LOGS, true}},
@@ -156,7 +156,7 @@ static const struct otlp_member OTLP_MEMBERS[AS_TEXT][OTLP_MEMBERS_MAX + 1] = {
     [AS_MAP] = {{"values", OTLP_LIST_ITEMS, AS_PAIR, true}},
 };
 
-static const enum otlp_type REQUEST_TYPES[OTLP_SIGNALS] = {
+static const enum otlp_field_type REQUEST_TYPES[OTLP_SIGNALS] = {
     [OTLP_LOGS] = AS_REQUEST,
     [OTLP_TRACES] = AS_TRACES_REQUEST,
     [OTLP_METRICS] = AS_METRICS_REQUEST,
@@ -164,7 +164,7 @@ static const enum otlp_type REQUEST_TYPES[OTLP_SIGNALS] = {
 
 /* clang-format on */
 
-struct otlp_translation {
+struct otlp_json_translator {
     struct json_scan scan;
     struct writer out;
     const char *member; /* name of the most recently started field, for error messages */
@@ -172,17 +172,19 @@ struct otlp_translation {
     enum otlp_signal signal;
 };
 
-static void note_otlp_fault(const struct otlp_translation *work, struct err_note *note)
+static void describe_json_error(const struct otlp_json_translator *translator,
+                                struct err_note *note)
 {
     (void)err_note_set(note, ERR_BAD_INPUT,
                        "at byte %zu, near %s, the body is not an %s in "
                        "OTLP's JSON, where ids are hexadecimal and enums are numbers",
-                       work->scan.at, work->member, OTLP_SIGNAL_ROWS[work->signal].request);
+                       translator->scan.at, translator->member,
+                       OTLP_SIGNAL_INFO[translator->signal].request);
 }
 
 /* True if the JSON key matches the camelCase field `name`. Like the OpenTelemetry Collector, also
  * accepts the snake_case names of the .proto files, such as time_unix_nano. */
-static bool is_otlp_name(struct bytes key, const char *name)
+static bool key_matches_field(struct bytes key, const char *name)
 {
     for (size_t i = 0; i < key.len; i++, name++) {
         const bool is_raised = key.data[i] == '_' && i + 1 < key.len;
@@ -232,7 +234,7 @@ static bool read_otlp_int(struct bytes text, struct protobuf_field *field)
     return true;
 }
 
-static bool translate_scalar(struct writer *out, const struct otlp_member *member,
+static bool translate_scalar(struct writer *out, const struct otlp_json_field *member,
                              struct bytes text)
 {
     struct protobuf_field field = {.tag = member->tag, .bytes = text};
@@ -254,44 +256,45 @@ static bool translate_scalar(struct writer *out, const struct otlp_member *membe
     return is_good;
 }
 
-static void translate_message(struct otlp_translation *work, enum otlp_type type);
+static void translate_message(struct otlp_json_translator *translator, enum otlp_field_type type);
 
 /* Translates one message. If a record or one of its enclosing messages has the wrong structure, it
  * is skipped and replaced with a single byte that is not valid protobuf. If the item is not even
  * valid JSON, the scanner stays in the failed state. */
-static void translate_item(struct otlp_translation *work, enum otlp_type type)
+static void translate_item(struct otlp_json_translator *translator, enum otlp_field_type type)
 {
-    const struct json_scan before = work->scan;
-    const size_t start = work->out.to->len;
-    translate_message(work, type);
-    if (work->scan.failed && type <= AS_RECORD) {
-        if (work->fault->text[0] == '\0') {
-            note_otlp_fault(work, work->fault);
+    const struct json_scan before = translator->scan;
+    const size_t start = translator->out.to->len;
+    translate_message(translator, type);
+    if (translator->scan.failed && type <= AS_RECORD) {
+        if (translator->fault->text[0] == '\0') {
+            describe_json_error(translator, translator->fault);
         }
-        work->scan = before;
-        (void)json_scan_skip(&work->scan);
-        work->out.to->len = start;
-        write_u8(&work->out, UINT8_MAX);
+        translator->scan = before;
+        (void)json_scan_skip(&translator->scan);
+        translator->out.to->len = start;
+        write_u8(&translator->out, UINT8_MAX);
     }
 }
 
-static void translate_value(struct otlp_translation *work, const struct otlp_member *member)
+static void translate_value(struct otlp_json_translator *translator,
+                            const struct otlp_json_field *member)
 {
-    work->member = member->name;
+    translator->member = member->name;
     if (member->type >= AS_TEXT) {
-        uint8_t *room = work->scan.room;
-        if (!translate_scalar(&work->out, member, json_scan_text(&work->scan))) {
-            json_scan_fail(&work->scan);
+        uint8_t *scratch = translator->scan.room;
+        if (!translate_scalar(&translator->out, member, json_scan_text(&translator->scan))) {
+            json_scan_fail(&translator->scan);
         }
-        work->scan.room = room;
+        translator->scan.room = scratch;
         return;
     }
-    struct buf *to = work->out.to;
-    write_varint(&work->out, member->tag);
-    (void)writer_take(&work->out, OTLP_LENGTH_BYTES);
+    struct buf *to = translator->out.to;
+    write_varint(&translator->out, member->tag);
+    (void)writer_take(&translator->out, OTLP_LENGTH_BYTES);
     const size_t start = to->len;
-    translate_item(work, member->type);
-    for (size_t i = 0; i < OTLP_LENGTH_BYTES && work->out.err == ERR_OK; i++) {
+    translate_item(translator, member->type);
+    for (size_t i = 0; i < OTLP_LENGTH_BYTES && translator->out.err == ERR_OK; i++) {
         const size_t more = i + 1 < OTLP_LENGTH_BYTES ? 0x80 : 0;
         to->data[start - OTLP_LENGTH_BYTES + i] =
             (uint8_t)(((to->len - start) >> 7 * i & 0x7f) | more);
@@ -300,23 +303,23 @@ static void translate_value(struct otlp_translation *work, const struct otlp_mem
 
 /* Translates a JSON object to the protobuf message `type`. The JSON scanner's nesting limit bounds
  * the recursion. */
-static void translate_message(struct otlp_translation *work, enum otlp_type type)
+static void translate_message(struct otlp_json_translator *translator, enum otlp_field_type type)
 {
-    struct json_scan *scan = &work->scan;
+    struct json_scan *scan = &translator->scan;
     json_scan_object(scan);
     for (struct bytes key; json_scan_key(scan, &key);) {
-        const struct otlp_member *member = OTLP_MEMBERS[type];
-        while (member->name != NULL && !is_otlp_name(key, member->name)) {
+        const struct otlp_json_field *member = OTLP_MEMBERS[type];
+        while (member->name != NULL && !key_matches_field(key, member->name)) {
             member++;
         }
         if (member->name == NULL || json_scan_peek(scan) == JSON_SCAN_NULL) {
             (void)json_scan_skip(scan);
         } else if (!member->is_list) {
-            translate_value(work, member);
+            translate_value(translator, member);
         } else {
-            work->member = member->name;
+            translator->member = member->name;
             for (json_scan_array(scan); json_scan_item(scan);) {
-                translate_value(work, member);
+                translate_value(translator, member);
             }
         }
     }
@@ -326,18 +329,18 @@ enum err otlp_from_json(enum otlp_signal signal, struct bytes body, struct buf *
                         struct err_note *fault, struct err_note *note)
 {
     fault->text[0] = '\0';
-    struct buf room;
-    buf_init(&room, body.len + 1);
-    CHECK_OK(buf_reserve(&room, body.len));
-    struct otlp_translation work = {json_scan_of(body, room.data), writer_of(to), "its start",
-                                    fault, signal};
-    translate_message(&work, REQUEST_TYPES[signal]);
-    buf_done(&room);
-    if (!json_scan_end(&work.scan)) {
-        note_otlp_fault(&work, note);
+    struct buf scratch;
+    buf_init(&scratch, body.len + 1);
+    CHECK_OK(buf_reserve(&scratch, body.len));
+    struct otlp_json_translator translator = {json_scan_of(body, scratch.data), writer_of(to),
+                                              "its start", fault, signal};
+    translate_message(&translator, REQUEST_TYPES[signal]);
+    buf_done(&scratch);
+    if (!json_scan_end(&translator.scan)) {
+        describe_json_error(&translator, note);
         return ERR_BAD_INPUT;
     }
-    if (work.out.err != ERR_OK) {
+    if (translator.out.err != ERR_OK) {
         return err_note_set(note, ERR_TOO_LARGE, "the request is too large: send fewer records");
     }
     return ERR_OK;

@@ -22,28 +22,28 @@ static const char *const DIVISORS[][2] = {
 
 /* clang-format on */
 
-static bool is_word_byte(uint8_t byte)
+static bool is_name_token_char(uint8_t byte)
 {
     return text_is_digit(byte) || byte == ':' || ((byte | 0x20) >= 'a' && (byte | 0x20) <= 'z');
 }
 
 /* Removes the next word from the front of `*text`. Returns an empty word at the end. */
-static struct bytes take_word(struct bytes *text)
+static struct bytes next_name_token(struct bytes *text)
 {
-    while (text->len > 0 && !is_word_byte(text->data[0])) {
+    while (text->len > 0 && !is_name_token_char(text->data[0])) {
         *text = bytes_from(*text, 1);
     }
     struct bytes word = bytes_of(text->data, 0);
-    while (word.len < text->len && is_word_byte(word.data[word.len])) {
+    while (word.len < text->len && is_name_token_char(word.data[word.len])) {
         word.len++;
     }
     *text = bytes_from(*text, word.len);
     return word;
 }
 
-static bool has_word(struct bytes text, struct bytes wanted)
+static bool has_name_token(struct bytes text, struct bytes wanted)
 {
-    for (struct bytes word; (word = take_word(&text)).len > 0;) {
+    for (struct bytes word; (word = next_name_token(&text)).len > 0;) {
         if (bytes_eq(word, wanted)) {
             return true;
         }
@@ -52,9 +52,9 @@ static bool has_word(struct bytes text, struct bytes wanted)
 }
 
 /* Appends the words of `text`, except the word `omitted`, and joins them with underscores. */
-static void write_words(struct writer *out, struct bytes text, const char *omitted)
+static void write_name_tokens(struct writer *out, struct bytes text, const char *omitted)
 {
-    for (struct bytes word; (word = take_word(&text)).len > 0;) {
+    for (struct bytes word; (word = next_name_token(&text)).len > 0;) {
         if (!bytes_eq_str(word, omitted)) {
             const bool is_joined = out->to->len > 0 || text_is_digit(word.data[0]);
             write_raw(out, bytes_of_str(is_joined ? "_" : ""));
@@ -64,7 +64,7 @@ static void write_words(struct writer *out, struct bytes text, const char *omitt
 }
 
 /* Returns a unit as words. An annotation in braces, such as "{request}", has no words. */
-static struct bytes words_of_unit(struct bytes unit, const char *const (*table)[2])
+static struct bytes expand_unit(struct bytes unit, const char *const (*table)[2])
 {
     unit = text_trim(unit);
     for (; (*table)[0] != NULL; table++) {
@@ -75,29 +75,29 @@ static struct bytes words_of_unit(struct bytes unit, const char *const (*table)[
     return bytes_find(unit, '{') < unit.len ? BYTES_LITERAL("") : unit;
 }
 
-bool otlp_metric_name(struct bytes name, struct bytes unit, enum otlp_metric_kind kind,
-                      struct buf *to)
+bool otlp_translate_metric_name(struct bytes name, struct bytes unit, enum otlp_metric_kind kind,
+                                struct buf *to)
 {
     const char *ending = kind == OTLP_COUNTER                            ? "total"
                          : kind == OTLP_GAUGE && bytes_eq_str(unit, "1") ? "ratio"
                                                                          : "";
     const size_t slash = bytes_find(unit, '/');
-    const struct bytes main = words_of_unit(bytes_of(unit.data, slash), UNITS);
+    const struct bytes main = expand_unit(bytes_of(unit.data, slash), UNITS);
     const struct bytes divisor =
-        words_of_unit(bytes_from(unit, slash < unit.len ? slash + 1 : slash), DIVISORS);
+        expand_unit(bytes_from(unit, slash < unit.len ? slash + 1 : slash), DIVISORS);
     struct writer out = writer_of(to);
     struct bytes rest = name;
-    if (take_word(&rest).len == 0) {
+    if (next_name_token(&rest).len == 0) {
         return false;
     }
-    write_words(&out, name, ending);
-    if (!has_word(name, main)) {
-        write_words(&out, main, ending);
+    write_name_tokens(&out, name, ending);
+    if (!has_name_token(name, main)) {
+        write_name_tokens(&out, main, ending);
     }
     if (divisor.len > 0) {
-        write_words(&out, BYTES_LITERAL("per"), "");
-        write_words(&out, divisor, "");
+        write_name_tokens(&out, BYTES_LITERAL("per"), "");
+        write_name_tokens(&out, divisor, "");
     }
-    write_words(&out, bytes_of_str(ending), "");
+    write_name_tokens(&out, bytes_of_str(ending), "");
     return out.err == ERR_OK;
 }

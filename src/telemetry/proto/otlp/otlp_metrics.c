@@ -25,14 +25,14 @@ enum {
 #define LABEL_INSTANCE BYTES_LITERAL("instance")
 
 /* A number as the value of the label `le` or `quantile`. */
-struct bound_text {
+struct bucket_bound_text {
     uint64_t bits;
     size_t len; /* 0 if there is no text yet */
     char text[REAL_TEXT_MAX];
 };
 
 struct metrics_request {
-    struct otlp_walk walk;
+    struct otlp_request_walker walk;
     int64_t now_ns;
     size_t label_bytes; /* of all series so far */
 
@@ -55,19 +55,19 @@ struct metrics_request {
     uint64_t counts[BOUNDS_MAX + 1];
     uint64_t bounds[BOUNDS_MAX];
     /* The points of a histogram usually have equal bounds, so each text is formatted only once. */
-    struct bound_text bound_texts[BOUNDS_MAX];
+    struct bucket_bound_text bound_texts[BOUNDS_MAX];
 };
 
-static struct metrics_request *request_of(struct otlp_walk *walk)
+static struct metrics_request *metrics_request_of(struct otlp_request_walker *walk)
 {
     return CONTAINER_OF(walk, struct metrics_request, walk);
 }
 
-static struct protobuf_field field_of(struct metrics_request *request, struct bytes message,
-                                      uint64_t tag)
+static struct protobuf_field find_field(struct metrics_request *request, struct bytes message,
+                                        uint64_t tag)
 {
     struct protobuf_field field;
-    request->walk.texts.is_malformed |= !protobuf_find(message, tag, &field);
+    request->walk.state.is_malformed |= !protobuf_find(message, tag, &field);
     return field;
 }
 
@@ -89,21 +89,22 @@ static void reject_point(struct metrics_request *request, const char *reason)
  * attribute with such a name is renamed, as in a scrape. */
 static struct label label_of_attribute(struct metrics_request *request, struct bytes pair)
 {
-    struct otlp_texts *texts = &request->walk.texts;
-    struct label label = {otlp_find(texts, pair, OTLP_PAIR_KEY), {NULL, 0}};
-    label.value = otlp_text(texts, otlp_value(texts, otlp_find(texts, pair, OTLP_PAIR_VALUE)));
+    struct otlp_decode_state *state = &request->walk.state;
+    struct label label = {otlp_find_bytes(state, pair, OTLP_PAIR_KEY), {NULL, 0}};
+    label.value = otlp_value_to_text(
+        state, otlp_read_any_value(state, otlp_find_bytes(state, pair, OTLP_PAIR_VALUE)));
     if (request->job.len > 0 && bytes_eq(label.name, LABEL_JOB)) {
         label.name = BYTES_LITERAL("exported_job");
     } else if (request->instance.len > 0 && bytes_eq(label.name, LABEL_INSTANCE)) {
         label.name = BYTES_LITERAL("exported_instance");
     } else if (label.name.len > 0 && !label_name_is_valid(label.name)) {
-        const size_t start = texts->made.len;
+        const size_t start = state->generated.len;
         const char *prefix = text_is_digit(label.name.data[0]) ? "key" : "";
-        enum err err = buf_append(&texts->made, bytes_of_str(prefix));
+        enum err err = buf_append(&state->generated, bytes_of_str(prefix));
         if (err == ERR_OK) {
-            err = label_name_sanitize(label.name, &texts->made);
+            err = label_name_sanitize(label.name, &state->generated);
         }
-        label.name = otlp_made(texts, start, err);
+        label.name = otlp_generated_text(state, start, err);
     }
     return label;
 }
@@ -115,7 +116,7 @@ static void add_label(struct metrics_request *request, struct label label)
     }
 }
 
-static void begin_labels(struct metrics_request *request)
+static void reset_point_labels(struct metrics_request *request)
 {
     request->is_stale = request->is_rejected = false;
     request->label_count = 1;
@@ -126,7 +127,7 @@ static void begin_labels(struct metrics_request *request)
 /* Adds an attribute of a data point. The labels from index `first` on stay sorted by key. */
 static void add_point_attribute(struct metrics_request *request, size_t first, struct bytes pair)
 {
-    const struct bytes key = otlp_find(&request->walk.texts, pair, OTLP_PAIR_KEY);
+    const struct bytes key = otlp_find_bytes(&request->walk.state, pair, OTLP_PAIR_KEY);
     const struct label label = label_of_attribute(request, pair);
     size_t at = request->label_count;
     add_label(request, label);
@@ -142,23 +143,23 @@ static void add_point_attribute(struct metrics_request *request, size_t first, s
 }
 
 /* Joins two texts with `separator`, which is left out if one of them is empty. */
-static struct bytes join_texts(struct otlp_texts *texts, struct bytes first, char separator,
+static struct bytes join_texts(struct otlp_decode_state *state, struct bytes first, char separator,
                                struct bytes second)
 {
     if (first.len == 0 || second.len == 0) {
         return first.len > 0 ? first : second;
     }
-    const size_t start = texts->made.len;
-    struct writer out = writer_of(&texts->made);
+    const size_t start = state->generated.len;
+    struct writer out = writer_of(&state->generated);
     write_raw(&out, first);
     write_u8(&out, (uint8_t)separator);
     write_raw(&out, second);
-    return otlp_made(texts, start, out.err);
+    return otlp_generated_text(state, start, out.err);
 }
 
 /* Joins the values of labels that have the same name with ";", as Prometheus does. A full list may
  * have lost attributes, so it stays as it is and the writer rejects it. */
-static void join_equal_labels(struct metrics_request *request, size_t first)
+static void merge_duplicate_labels(struct metrics_request *request, size_t first)
 {
     if (request->label_count == POINT_LABELS_MAX - 1) {
         return;
@@ -174,21 +175,21 @@ static void join_equal_labels(struct metrics_request *request, size_t first)
             labels[count++] = labels[i];
         } else {
             labels[at].value =
-                join_texts(&request->walk.texts, labels[at].value, ';', labels[i].value);
+                join_texts(&request->walk.state, labels[at].value, ';', labels[i].value);
         }
     }
     request->label_count = count;
 }
 
 /* Formats a bound as Prometheus does, without an exponent unless the text would be too long. */
-static struct bytes text_of_bound(struct bound_text *cache, uint64_t bits)
+static struct bytes format_bucket_bound(struct bucket_bound_text *cache, uint64_t bits)
 {
     if (cache->len > 0 && cache->bits == bits) {
         return bytes_of(cache->text, cache->len);
     }
     const double bound = sample_from_bits(bits);
-    char room[REAL_TEXT_MAX];
-    const struct bytes shortest = real_text(bound, room);
+    char scratch[REAL_TEXT_MAX];
+    const struct bytes shortest = real_text(bound, scratch);
     struct buf text = {(uint8_t *)cache->text, 0, sizeof(cache->text), sizeof(cache->text)};
     const size_t e = bytes_find(shortest, 'e');
     uint64_t exponent = 0;
@@ -213,7 +214,7 @@ static void write_sample(struct metrics_request *request, const char *suffix,
                          const struct label *extra, double value)
 {
     struct batch_writer *to = request->walk.to;
-    if (request->is_rejected || request->walk.texts.is_malformed || to->err != ERR_OK) {
+    if (request->is_rejected || request->walk.state.is_malformed || to->err != ERR_OK) {
         return;
     }
     struct label labels[POINT_LABELS_MAX];
@@ -242,10 +243,10 @@ static void write_sample(struct metrics_request *request, const char *suffix,
     }
 }
 
-static void write_number(struct metrics_request *request, struct bytes point)
+static void write_number_point(struct metrics_request *request, struct bytes point)
 {
-    const struct protobuf_field real = field_of(request, point, OTLP_NUMBER_DOUBLE);
-    const struct protobuf_field whole = field_of(request, point, OTLP_NUMBER_INT);
+    const struct protobuf_field real = find_field(request, point, OTLP_NUMBER_DOUBLE);
+    const struct protobuf_field whole = find_field(request, point, OTLP_NUMBER_INT);
     if (real.tag == 0 && whole.tag == 0 && !request->is_stale) {
         reject_point(request, "has a data point without a value");
         return;
@@ -256,17 +257,17 @@ static void write_number(struct metrics_request *request, struct bytes point)
 
 /* Reads a repeated 64-bit field, packed or not. Returns the number of items, of which the first
  * `max` are stored. */
-static size_t read_list(struct metrics_request *request, struct bytes message, uint64_t tag,
-                        uint64_t *items, size_t max)
+static size_t read_repeated_fixed64(struct metrics_request *request, struct bytes message,
+                                    uint64_t tag, uint64_t *items, size_t max)
 {
-    struct otlp_texts *texts = &request->walk.texts;
+    struct otlp_decode_state *state = &request->walk.state;
     struct reader from = reader_of(message);
     size_t count = 0;
-    for (struct protobuf_field field; otlp_next(texts, &from, &field);) {
+    for (struct protobuf_field field; otlp_next_field(state, &from, &field);) {
         if (field.tag == tag && count++ < max) {
             items[count - 1] = field.number;
         } else if (field.tag == PROTOBUF_BYTES(tag / 8)) {
-            texts->is_malformed |= field.bytes.len % 8 != 0;
+            state->is_malformed |= field.bytes.len % 8 != 0;
             for (size_t at = 0; at + 8 <= field.bytes.len && count++ < max; at += 8) {
                 items[count - 1] = get_u64(field.bytes.data + at);
             }
@@ -277,10 +278,10 @@ static size_t read_list(struct metrics_request *request, struct bytes message, u
 
 static void write_histogram(struct metrics_request *request, struct bytes point)
 {
-    const size_t counts =
-        read_list(request, point, OTLP_HISTOGRAM_COUNTS, request->counts, BOUNDS_MAX + 1);
+    const size_t counts = read_repeated_fixed64(request, point, OTLP_HISTOGRAM_COUNTS,
+                                                request->counts, BOUNDS_MAX + 1);
     const size_t bounds =
-        read_list(request, point, OTLP_HISTOGRAM_BOUNDS, request->bounds, BOUNDS_MAX);
+        read_repeated_fixed64(request, point, OTLP_HISTOGRAM_BOUNDS, request->bounds, BOUNDS_MAX);
     bool is_valid = bounds <= BOUNDS_MAX && (counts == bounds + 1 || counts + bounds == 0);
     for (size_t i = 1; is_valid && i < bounds; i++) {
         is_valid = sample_from_bits(request->bounds[i - 1]) < sample_from_bits(request->bounds[i]);
@@ -289,14 +290,14 @@ static void write_histogram(struct metrics_request *request, struct bytes point)
         reject_point(request, "needs at most 255 ascending bounds, and one more bucket count");
         return;
     }
-    const double count = (double)field_of(request, point, OTLP_POINT_COUNT).number;
-    const struct protobuf_field sum = field_of(request, point, OTLP_POINT_SUM);
+    const double count = (double)find_field(request, point, OTLP_POINT_COUNT).number;
+    const struct protobuf_field sum = find_field(request, point, OTLP_POINT_SUM);
     struct label le = {BYTES_LITERAL("le"), BYTES_LITERAL("+Inf")};
     write_sample(request, "_bucket", &le, count);
     uint64_t below = 0;
     for (size_t i = 0; i < bounds && !request->is_rejected; i++) {
         below += request->counts[i];
-        le.value = text_of_bound(&request->bound_texts[i], request->bounds[i]);
+        le.value = format_bucket_bound(&request->bound_texts[i], request->bounds[i]);
         if (!bytes_eq_str(le.value, "+Inf")) {
             write_sample(request, "_bucket", &le, (double)below);
         }
@@ -312,31 +313,31 @@ static void write_summary(struct metrics_request *request, struct bytes point)
     struct reader from = reader_of(point);
     struct protobuf_field field;
     for (size_t i = 0; !request->is_rejected && request->walk.to->err == ERR_OK &&
-                       otlp_next(&request->walk.texts, &from, &field);) {
+                       otlp_next_field(&request->walk.state, &from, &field);) {
         if (field.tag == OTLP_SUMMARY_QUANTILES) {
-            const uint64_t rank = field_of(request, field.bytes, OTLP_QUANTILE_RANK).number;
-            const uint64_t value = field_of(request, field.bytes, OTLP_QUANTILE_VALUE).number;
+            const uint64_t rank = find_field(request, field.bytes, OTLP_QUANTILE_RANK).number;
+            const uint64_t value = find_field(request, field.bytes, OTLP_QUANTILE_VALUE).number;
             const struct label quantile = {
                 BYTES_LITERAL("quantile"),
-                text_of_bound(&request->bound_texts[i++ % BOUNDS_MAX], rank)};
+                format_bucket_bound(&request->bound_texts[i++ % BOUNDS_MAX], rank)};
             write_sample(request, "", &quantile, sample_from_bits(value));
         }
     }
     write_sample(request, "_count", NULL,
-                 (double)field_of(request, point, OTLP_POINT_COUNT).number);
+                 (double)find_field(request, point, OTLP_POINT_COUNT).number);
     write_sample(request, "_sum", NULL,
-                 sample_from_bits(field_of(request, point, OTLP_POINT_SUM).number));
+                 sample_from_bits(find_field(request, point, OTLP_POINT_SUM).number));
 }
 
-static void read_point(struct otlp_walk *walk, struct bytes point)
+static void read_point(struct otlp_request_walker *walk, struct bytes point)
 {
-    struct metrics_request *request = request_of(walk);
+    struct metrics_request *request = metrics_request_of(walk);
     const bool is_histogram = request->data_tag == OTLP_METRIC_HISTOGRAM;
     uint64_t time = 0;
-    begin_labels(request);
+    reset_point_labels(request);
     const size_t first = request->label_count;
     struct reader from = reader_of(point);
-    for (struct protobuf_field field; otlp_next(&walk->texts, &from, &field);) {
+    for (struct protobuf_field field; otlp_next_field(&walk->state, &from, &field);) {
         if (field.tag == OTLP_POINT_TIME) {
             time = field.number;
         } else if (field.tag == (is_histogram ? OTLP_HISTOGRAM_FLAGS : OTLP_POINT_FLAGS)) {
@@ -346,20 +347,20 @@ static void read_point(struct otlp_walk *walk, struct bytes point)
             add_point_attribute(request, first, field.bytes);
         }
     }
-    join_equal_labels(request, first);
+    merge_duplicate_labels(request, first);
     time = time != 0 ? time : (uint64_t)request->now_ns;
     request->time = sample_time_from_ms((int64_t)(time / 1000000));
-    if (walk->texts.is_malformed) {
+    if (walk->state.is_malformed) {
         return;
     }
-    if (walk->texts.is_over) {
+    if (walk->state.is_over_limit) {
         reject_point(request, "has attributes that are too long");
     } else if (is_histogram) {
         write_histogram(request, point);
     } else if (request->data_tag == OTLP_METRIC_SUMMARY) {
         write_summary(request, point);
     } else {
-        write_number(request, point);
+        write_number_point(request, point);
     }
 }
 
@@ -374,30 +375,30 @@ static const char *begin_metric(struct metrics_request *request, struct bytes da
         return "is an exponential histogram: use the explicit bucket aggregation";
     }
     if ((tag == OTLP_METRIC_SUM || tag == OTLP_METRIC_HISTOGRAM) &&
-        field_of(request, data, OTLP_DATA_TEMPORALITY).number != TEMPORALITY_CUMULATIVE) {
+        find_field(request, data, OTLP_DATA_TEMPORALITY).number != TEMPORALITY_CUMULATIVE) {
         return "is not cumulative: set "
                "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE=cumulative";
     }
     enum otlp_metric_kind kind = tag == OTLP_METRIC_GAUGE ? OTLP_GAUGE : OTLP_OTHER_KIND;
-    if (tag == OTLP_METRIC_SUM && field_of(request, data, OTLP_DATA_IS_MONOTONIC).number != 0) {
+    if (tag == OTLP_METRIC_SUM && find_field(request, data, OTLP_DATA_IS_MONOTONIC).number != 0) {
         kind = OTLP_COUNTER;
     }
     struct buf name = {request->name, 0, NAME_BYTES_MAX, NAME_BYTES_MAX};
-    if (!otlp_metric_name(request->metric_name, unit, kind, &name)) {
+    if (!otlp_translate_metric_name(request->metric_name, unit, kind, &name)) {
         return "needs a name with 1 to 512 letters, digits and separators, including its unit";
     }
     request->name_len = name.len;
     return NULL;
 }
 
-static void read_metric(struct otlp_walk *walk, struct bytes metric)
+static void read_metric(struct otlp_request_walker *walk, struct bytes metric)
 {
-    struct metrics_request *request = request_of(walk);
+    struct metrics_request *request = metrics_request_of(walk);
     struct protobuf_field data = {0};
     struct bytes unit = BYTES_LITERAL("");
     request->metric_name = BYTES_LITERAL("");
     struct reader from = reader_of(metric);
-    for (struct protobuf_field field; otlp_next(&walk->texts, &from, &field);) {
+    for (struct protobuf_field field; otlp_next_field(&walk->state, &from, &field);) {
         if (field.tag == OTLP_METRIC_NAME) {
             request->metric_name = field.bytes;
         } else if (field.tag == OTLP_METRIC_UNIT) {
@@ -415,20 +416,20 @@ static void read_metric(struct otlp_walk *walk, struct bytes metric)
         return;
     }
     from = reader_of(data.bytes);
-    for (struct protobuf_field field; otlp_next(&walk->texts, &from, &field);) {
+    for (struct protobuf_field field; otlp_next_field(&walk->state, &from, &field);) {
         if (field.tag == OTLP_DATA_POINTS) {
             reject_point(request, unsupported);
         }
     }
 }
 
-static void read_scope_metrics(struct otlp_walk *walk, struct bytes group)
+static void read_scope_metrics(struct otlp_request_walker *walk, struct bytes group)
 {
     otlp_walk_items(walk, group, OTLP_GROUP_ITEMS, read_metric);
 }
 
 /* The resource attributes that identify a target. The first three are left out of target_info. */
-enum identity {
+enum identity_attribute {
     SERVICE_NAMESPACE,
     SERVICE_NAME,
     SERVICE_INSTANCE,
@@ -437,12 +438,13 @@ enum identity {
     IDENTITIES
 };
 
-static enum identity identity_of(struct otlp_texts *texts, struct bytes pair)
+static enum identity_attribute classify_identity_attribute(struct otlp_decode_state *state,
+                                                           struct bytes pair)
 {
     static const char *const KEYS[IDENTITIES] = {"service.namespace", "service.name",
                                                  "service.instance.id", "host.name", "process.pid"};
-    const struct bytes key = otlp_find(texts, pair, OTLP_PAIR_KEY);
-    enum identity found = SERVICE_NAMESPACE;
+    const struct bytes key = otlp_find_bytes(state, pair, OTLP_PAIR_KEY);
+    enum identity_attribute found = SERVICE_NAMESPACE;
     while (found < IDENTITIES && !bytes_eq_str(key, KEYS[found])) {
         found++;
     }
@@ -450,26 +452,27 @@ static enum identity identity_of(struct otlp_texts *texts, struct bytes pair)
 }
 
 /* Some SDKs send no instance ID. The host and the process then keep two instances apart. */
-static void identify_resource(struct metrics_request *request, struct bytes resource)
+static void derive_job_and_instance(struct metrics_request *request, struct bytes resource)
 {
-    struct otlp_texts *texts = &request->walk.texts;
+    struct otlp_decode_state *state = &request->walk.state;
     struct bytes values[IDENTITIES] = {0};
     struct reader from = reader_of(resource);
-    for (struct protobuf_field pair; otlp_next(texts, &from, &pair);) {
-        const enum identity identity =
-            pair.tag == OTLP_RESOURCE_ATTRIBUTES ? identity_of(texts, pair.bytes) : IDENTITIES;
+    for (struct protobuf_field pair; otlp_next_field(state, &from, &pair);) {
+        const enum identity_attribute identity =
+            pair.tag == OTLP_RESOURCE_ATTRIBUTES ? classify_identity_attribute(state, pair.bytes)
+                                                 : IDENTITIES;
         if (identity < IDENTITIES) {
-            const struct bytes value = otlp_find(texts, pair.bytes, OTLP_PAIR_VALUE);
-            values[identity] = otlp_text(texts, otlp_value(texts, value));
+            const struct bytes value = otlp_find_bytes(state, pair.bytes, OTLP_PAIR_VALUE);
+            values[identity] = otlp_value_to_text(state, otlp_read_any_value(state, value));
         }
     }
-    request->job = join_texts(texts, values[SERVICE_NAMESPACE], '/', values[SERVICE_NAME]);
+    request->job = join_texts(state, values[SERVICE_NAMESPACE], '/', values[SERVICE_NAME]);
     request->instance = values[SERVICE_INSTANCE].len > 0
                             ? values[SERVICE_INSTANCE]
-                            : join_texts(texts, values[HOST_NAME], ':', values[PROCESS_ID]);
+                            : join_texts(state, values[HOST_NAME], ':', values[PROCESS_ID]);
 }
 
-static bool is_unused_name(const struct metrics_request *request, struct bytes name)
+static bool is_free_label_name(const struct metrics_request *request, struct bytes name)
 {
     for (size_t i = 1; i < request->label_count; i++) {
         if (bytes_eq(request->labels[i].name, name)) {
@@ -482,19 +485,20 @@ static bool is_unused_name(const struct metrics_request *request, struct bytes n
 /* Writes the series target_info, whose labels are those attributes of the resource that fit. */
 static void write_target_info(struct metrics_request *request, struct bytes resource)
 {
-    struct otlp_texts *texts = &request->walk.texts;
-    begin_labels(request);
+    struct otlp_decode_state *state = &request->walk.state;
+    reset_point_labels(request);
     const size_t identifying = request->label_count;
     size_t bytes = request->job.len + request->instance.len;
     struct reader from = reader_of(resource);
     for (struct protobuf_field pair;
-         request->label_count <= BATCH_LABELS_MAX && otlp_next(texts, &from, &pair);) {
-        if (pair.tag != OTLP_RESOURCE_ATTRIBUTES || identity_of(texts, pair.bytes) < HOST_NAME) {
+         request->label_count <= BATCH_LABELS_MAX && otlp_next_field(state, &from, &pair);) {
+        if (pair.tag != OTLP_RESOURCE_ATTRIBUTES ||
+            classify_identity_attribute(state, pair.bytes) < HOST_NAME) {
             continue;
         }
         const struct label label = label_of_attribute(request, pair.bytes);
         const size_t more = label.name.len + label.value.len;
-        if (is_unused_name(request, label.name) && bytes + more <= BATCH_LABELS_BYTES_MAX / 2) {
+        if (is_free_label_name(request, label.name) && bytes + more <= BATCH_LABELS_BYTES_MAX / 2) {
             bytes += more;
             add_label(request, label);
         }
@@ -507,11 +511,11 @@ static void write_target_info(struct metrics_request *request, struct bytes reso
     }
 }
 
-static void read_resource_metrics(struct otlp_walk *walk, struct bytes group)
+static void read_resource_metrics(struct otlp_request_walker *walk, struct bytes group)
 {
-    struct metrics_request *request = request_of(walk);
-    const struct bytes resource = otlp_find(&walk->texts, group, OTLP_GROUP_HEAD);
-    identify_resource(request, resource);
+    struct metrics_request *request = metrics_request_of(walk);
+    const struct bytes resource = otlp_find_bytes(&walk->state, group, OTLP_GROUP_HEAD);
+    derive_job_and_instance(request, resource);
     request->newest = -1;
     otlp_walk_items(walk, group, OTLP_GROUP_ITEMS, read_scope_metrics);
     if (request->newest >= 0) {
@@ -523,7 +527,7 @@ enum err otlp_read_metrics(struct bytes body, int64_t now_ns, const struct err_n
                            struct batch_writer *to, struct err_note *note)
 {
     struct metrics_request *request = mem_alloc(sizeof(*request));
-    request->walk = (struct otlp_walk){.why_malformed = why_malformed, .to = to};
+    request->walk = (struct otlp_request_walker){.why_malformed = why_malformed, .to = to};
     request->now_ns = now_ns;
     const enum err err = otlp_walk_request(&request->walk, body, read_resource_metrics, note);
     mem_free(request);

@@ -41,7 +41,7 @@ enum otlp_metric_kind {
 
 /* Writes the Prometheus name of a metric to `to`, which must be empty. Returns false if `name` has
  * no letters or digits, or if the result does not fit. */
-bool otlp_metric_name(struct bytes name, struct bytes unit, enum otlp_metric_kind kind,
-                      struct buf *to);
+bool otlp_translate_metric_name(struct bytes name, struct bytes unit, enum otlp_metric_kind kind,
+                                struct buf *to);
 
 #endif

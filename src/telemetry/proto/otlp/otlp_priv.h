@@ -63,55 +63,58 @@ otlp_decoder otlp_read_logs;
 otlp_decoder otlp_read_traces;
 otlp_decoder otlp_read_metrics;
 
-struct otlp_signal_row {
+struct otlp_signal_info {
     const char *request;  /* the name of the request message */
     const char *rejected; /* the JSON name of the count in a partial success */
     otlp_decoder *read;
 };
 
-extern const struct otlp_signal_row OTLP_SIGNAL_ROWS[OTLP_SIGNALS];
+extern const struct otlp_signal_info OTLP_SIGNAL_INFO[OTLP_SIGNALS];
 
 /* Scratch buffer and error flags used while decoding one request. */
-struct otlp_texts {
+struct otlp_decode_state {
     /* strings generated during decoding; never reallocated, so pointers stay valid */
-    struct buf made;
-    bool is_over; /* a buffer or count limit was exceeded */
+    struct buf generated;
+    bool is_over_limit; /* a buffer or count limit was exceeded */
     bool is_malformed;
 };
 
 /* Wrappers for protobuf_next and protobuf_find that set `state->is_malformed` on malformed
  * input. */
-bool otlp_next(struct otlp_texts *texts, struct reader *message, struct protobuf_field *ret_field);
-struct bytes otlp_find(struct otlp_texts *texts, struct bytes message, enum otlp_tag tag);
+bool otlp_next_field(struct otlp_decode_state *state, struct reader *message,
+                     struct protobuf_field *ret_field);
+struct bytes otlp_find_bytes(struct otlp_decode_state *state, struct bytes message,
+                             enum otlp_tag tag);
 /* Returns the field that is set in an AnyValue message. The tag is 0 if the value is empty. */
-struct protobuf_field otlp_value(struct otlp_texts *texts, struct bytes any_value);
+struct protobuf_field otlp_read_any_value(struct otlp_decode_state *state, struct bytes any_value);
 /* Writes a value as JSON. Bytes become a base64 string. */
-void otlp_write_value(struct otlp_texts *texts, struct json_out *out, struct protobuf_field value);
+void otlp_write_value(struct otlp_decode_state *state, struct json_out *out,
+                      struct protobuf_field value);
 /* Converts a value to text: a string is unchanged, bytes become base64, and other types become
  * JSON. */
-struct bytes otlp_text(struct otlp_texts *texts, struct protobuf_field value);
+struct bytes otlp_value_to_text(struct otlp_decode_state *state, struct protobuf_field value);
 /* Returns the text appended to `state->generated` since offset `start`. If `err` is an error, sets
  * `state->is_over_limit` and returns an empty text. */
-struct bytes otlp_made(struct otlp_texts *texts, size_t start, enum err err);
+struct bytes otlp_generated_text(struct otlp_decode_state *state, size_t start, enum err err);
 
 /* State for walking through the nested lists of a request. The decoder sets the first two
  * fields. */
-struct otlp_walk {
+struct otlp_request_walker {
     const struct err_note *why_malformed;
     struct batch_writer *to;
     bool has_malformed; /* some item was malformed */
-    struct otlp_texts texts;
+    struct otlp_decode_state state;
 };
 
-typedef void otlp_item_reader(struct otlp_walk *walk, struct bytes item);
+typedef void otlp_item_reader(struct otlp_request_walker *walk, struct bytes item);
 
 /* Calls `read_item` for each field of `message` that has this tag, and then discards the texts that
  * the item has made. A malformed item costs only its own data, and counts as at least one
  * rejection. */
-void otlp_walk_items(struct otlp_walk *walk, struct bytes message, uint64_t tag,
+void otlp_walk_items(struct otlp_request_walker *walk, struct bytes message, uint64_t tag,
                      otlp_item_reader *read_item);
 /* Walks through the resources of a request. Returns the same errors as otlp_read. */
-ERR_CHECKED enum err otlp_walk_request(struct otlp_walk *walk, struct bytes body,
+ERR_CHECKED enum err otlp_walk_request(struct otlp_request_walker *walk, struct bytes body,
                                        otlp_item_reader *read_resource, struct err_note *note);
 
 /* Translates a JSON request to the equivalent protobuf and appends it to `to`. A record, scope or

@@ -10,7 +10,7 @@
 #include "json/json_out.h"
 
 enum {
-    OTLP_MADE_MAX = BATCH_TEXT_MAX + 2 * BATCH_METADATA_BYTES_MAX,
+    OTLP_GENERATED_MAX = BATCH_TEXT_MAX + 2 * BATCH_METADATA_BYTES_MAX,
     /* a map attribute is flattened only if its name has at most this many bytes */
     OTLP_PREFIX_MAX = 128
 };
@@ -31,12 +31,12 @@ static const struct err_note OTLP_OVERSIZED = {
     "a record's body is too long, or it has too many attributes, including resource and scope "
     "attributes: the limits are 256 KiB for the body, and 128 attributes of 64 KiB in total"};
 
-struct otlp_request {
+struct otlp_logs_request {
     const struct err_note *why_malformed;
     bool has_malformed; /* a record, scope or resource was malformed */
     struct batch_writer *to;
     int64_t now_ns;
-    struct otlp_texts texts;
+    struct otlp_decode_state state;
     struct label stack[BATCH_METADATA_MAX];
     size_t count;     /* entries in use, at the end of `stack` */
     size_t bytes;     /* total size of the entries in use */
@@ -45,13 +45,13 @@ struct otlp_request {
 
 /* ---- metadata -------------------------------------------------------------------------------- */
 
-static void push_metadata(struct otlp_request *request, struct bytes name, struct bytes value)
+static void push_metadata(struct otlp_logs_request *request, struct bytes name, struct bytes value)
 {
     if (name.len == 0 || value.len == 0) {
         return;
     }
     if (request->count == BATCH_METADATA_MAX) {
-        request->texts.is_over = true;
+        request->state.is_over_limit = true;
         return;
     }
     request->stack[BATCH_METADATA_MAX - ++request->count] = (struct label){name, value};
@@ -60,11 +60,11 @@ static void push_metadata(struct otlp_request *request, struct bytes name, struc
 
 /* Adds a trace or span ID to the metadata, in hex. An all-zero ID means "not set" and is
  * skipped. */
-static void push_otlp_id(struct otlp_request *request, struct bytes name, struct bytes id)
+static void push_otlp_id(struct otlp_logs_request *request, struct bytes name, struct bytes id)
 {
     static const uint8_t digits[] = "0123456789abcdef";
-    const size_t start = request->texts.made.len;
-    struct writer out = writer_of(&request->texts.made);
+    const size_t start = request->state.generated.len;
+    struct writer out = writer_of(&request->state.generated);
     bool is_set = false;
     for (size_t i = 0; i < id.len; i++) {
         write_u8(&out, digits[id.data[i] / 16]);
@@ -72,32 +72,33 @@ static void push_otlp_id(struct otlp_request *request, struct bytes name, struct
         is_set |= id.data[i] != 0;
     }
     if (is_set) {
-        push_metadata(request, name, otlp_made(&request->texts, start, out.err));
+        push_metadata(request, name, otlp_generated_text(&request->state, start, out.err));
     }
 }
 
 /* Adds an attribute to the metadata. A map is flattened: each entry becomes a separate attribute
  * named PREFIX_KEY. */
-static void push_attribute(struct otlp_request *request, struct bytes prefix, struct bytes pair,
-                           unsigned depth)
+static void push_attribute(struct otlp_logs_request *request, struct bytes prefix,
+                           struct bytes pair, unsigned depth)
 {
-    struct otlp_texts *texts = &request->texts;
-    struct bytes name = otlp_find(texts, pair, OTLP_PAIR_KEY);
-    const struct protobuf_field value = otlp_value(texts, otlp_find(texts, pair, OTLP_PAIR_VALUE));
+    struct otlp_decode_state *state = &request->state;
+    struct bytes name = otlp_find_bytes(state, pair, OTLP_PAIR_KEY);
+    const struct protobuf_field value =
+        otlp_read_any_value(state, otlp_find_bytes(state, pair, OTLP_PAIR_VALUE));
     if (prefix.len > 0) {
-        const size_t start = texts->made.len;
-        struct writer out = writer_of(&texts->made);
+        const size_t start = state->generated.len;
+        struct writer out = writer_of(&state->generated);
         write_raw(&out, prefix);
         write_u8(&out, '_');
         write_raw(&out, name);
-        name = otlp_made(texts, start, out.err);
+        name = otlp_generated_text(state, start, out.err);
     }
     if (value.tag != OTLP_VALUE_MAP || name.len > OTLP_PREFIX_MAX || depth == JSON_DEPTH_MAX) {
-        push_metadata(request, name, otlp_text(texts, value));
+        push_metadata(request, name, otlp_value_to_text(state, value));
         return;
     }
     struct reader from = reader_of(value.bytes);
-    for (struct protobuf_field item; otlp_next(texts, &from, &item);) {
+    for (struct protobuf_field item; otlp_next_field(state, &from, &item);) {
         if (item.tag == OTLP_LIST_ITEMS) {
             push_attribute(request, name, item.bytes, depth + 1);
         }
@@ -107,44 +108,45 @@ static void push_attribute(struct otlp_request *request, struct bytes prefix, st
 /* Calls `read_item` for each field of `message` that has this tag, and afterwards pops the
  * attributes that the item pushed. A malformed item causes only its own records to be rejected; if
  * it has no readable record, it counts as one rejected record. */
-static void read_otlp_items(struct otlp_request *request, struct bytes message, enum otlp_tag tag,
-                            void (*read_item)(struct otlp_request *request, struct bytes item))
+static void read_otlp_items(struct otlp_logs_request *request, struct bytes message,
+                            enum otlp_tag tag,
+                            void (*read_item)(struct otlp_logs_request *request, struct bytes item))
 {
     const size_t count = request->count;
     const size_t bytes = request->bytes;
-    const size_t made = request->texts.made.len;
-    const bool is_over = request->texts.is_over;
-    const bool is_malformed = request->texts.is_malformed;
+    const size_t made = request->state.generated.len;
+    const bool is_over = request->state.is_over_limit;
+    const bool is_malformed = request->state.is_malformed;
     struct reader from = reader_of(message);
     struct protobuf_field field;
-    while (request->to->err == ERR_OK && otlp_next(&request->texts, &from, &field)) {
+    while (request->to->err == ERR_OK && otlp_next_field(&request->state, &from, &field)) {
         if (field.tag == tag) {
             const uint32_t refused = request->to->refused;
             read_item(request, field.bytes);
-            if (request->texts.is_malformed) {
+            if (request->state.is_malformed) {
                 request->has_malformed = true;
                 batch_reject_lines(request->to, request->to->refused == refused,
                                    request->why_malformed);
             }
-            request->texts.is_malformed = is_malformed;
+            request->state.is_malformed = is_malformed;
             request->count = count;
             request->bytes = bytes;
-            request->texts.made.len = made;
-            request->texts.is_over = is_over;
+            request->state.generated.len = made;
+            request->state.is_over_limit = is_over;
         }
     }
 }
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-struct otlp_record {
+struct otlp_log_record {
     uint64_t time;
     uint64_t observed_time;
     struct bytes body;
 };
 
-static void read_record_field(struct otlp_request *request, struct protobuf_field field,
-                              struct otlp_record *record)
+static void read_record_field(struct otlp_logs_request *request, struct protobuf_field field,
+                              struct otlp_log_record *record)
 {
     switch (field.tag) {
     case OTLP_RECORD_TIME:
@@ -161,7 +163,8 @@ static void read_record_field(struct otlp_request *request, struct protobuf_fiel
         break;
     case OTLP_RECORD_SEVERITY_NUMBER:
         field.tag = field.number != 0 ? OTLP_VALUE_INT : 0;
-        push_metadata(request, BYTES_LITERAL("severity_number"), otlp_text(&request->texts, field));
+        push_metadata(request, BYTES_LITERAL("severity_number"),
+                      otlp_value_to_text(&request->state, field));
         break;
     case OTLP_RECORD_SEVERITY_TEXT:
         push_metadata(request, BYTES_LITERAL("severity_text"), field.bytes);
@@ -180,13 +183,13 @@ static void read_record_field(struct otlp_request *request, struct protobuf_fiel
     }
 }
 
-static void read_otlp_record(struct otlp_request *request, struct bytes message)
+static void read_otlp_record(struct otlp_logs_request *request, struct bytes message)
 {
-    struct otlp_texts *texts = &request->texts;
-    if (texts->is_malformed) {
+    struct otlp_decode_state *state = &request->state;
+    if (state->is_malformed) {
         return;
     }
-    if (texts->is_over || request->bytes > BATCH_METADATA_BYTES_MAX) {
+    if (state->is_over_limit || request->bytes > BATCH_METADATA_BYTES_MAX) {
         batch_reject_lines(request->to, 1, &OTLP_OVERSIZED);
         return;
     }
@@ -195,16 +198,16 @@ static void read_otlp_record(struct otlp_request *request, struct bytes message)
         request->to->err = ERR_TOO_LARGE;
         return;
     }
-    struct otlp_record record = {0};
+    struct otlp_log_record record = {0};
     struct reader from = reader_of(message);
-    for (struct protobuf_field field; otlp_next(texts, &from, &field);) {
+    for (struct protobuf_field field; otlp_next_field(state, &from, &field);) {
         read_record_field(request, field, &record);
     }
-    const struct bytes text = otlp_text(texts, otlp_value(texts, record.body));
-    if (texts->is_malformed) {
+    const struct bytes text = otlp_value_to_text(state, otlp_read_any_value(state, record.body));
+    if (state->is_malformed) {
         return;
     }
-    if (texts->is_over) {
+    if (state->is_over_limit) {
         batch_reject_lines(request->to, 1, &OTLP_OVERSIZED);
         return;
     }
@@ -216,10 +219,10 @@ static void read_otlp_record(struct otlp_request *request, struct bytes message)
                    request->count);
 }
 
-static void read_otlp_scope(struct otlp_request *request, struct bytes group)
+static void read_otlp_scope(struct otlp_logs_request *request, struct bytes group)
 {
-    struct reader from = reader_of(otlp_find(&request->texts, group, OTLP_GROUP_HEAD));
-    for (struct protobuf_field field; otlp_next(&request->texts, &from, &field);) {
+    struct reader from = reader_of(otlp_find_bytes(&request->state, group, OTLP_GROUP_HEAD));
+    for (struct protobuf_field field; otlp_next_field(&request->state, &from, &field);) {
         if (field.tag == OTLP_SCOPE_NAME) {
             push_metadata(request, BYTES_LITERAL("scope_name"), field.bytes);
         } else if (field.tag == OTLP_SCOPE_VERSION) {
@@ -231,16 +234,16 @@ static void read_otlp_scope(struct otlp_request *request, struct bytes group)
     read_otlp_items(request, group, OTLP_GROUP_ITEMS, read_otlp_record);
 }
 
-static void read_otlp_resource(struct otlp_request *request, struct bytes group)
+static void read_otlp_resource(struct otlp_logs_request *request, struct bytes group)
 {
-    struct otlp_texts *texts = &request->texts;
+    struct otlp_decode_state *state = &request->state;
     struct label labels[OTLP_LABEL_COUNT] = {0};
-    struct reader from = reader_of(otlp_find(texts, group, OTLP_GROUP_HEAD));
-    for (struct protobuf_field field; otlp_next(texts, &from, &field);) {
+    struct reader from = reader_of(otlp_find_bytes(state, group, OTLP_GROUP_HEAD));
+    for (struct protobuf_field field; otlp_next_field(state, &from, &field);) {
         if (field.tag != OTLP_RESOURCE_ATTRIBUTES) {
             continue;
         }
-        const struct bytes name = otlp_find(texts, field.bytes, OTLP_PAIR_KEY);
+        const struct bytes name = otlp_find_bytes(state, field.bytes, OTLP_PAIR_KEY);
         size_t at = 0;
         while (at < OTLP_LABEL_COUNT && !bytes_eq_str(name, OTLP_LABELS[at])) {
             at++;
@@ -248,8 +251,9 @@ static void read_otlp_resource(struct otlp_request *request, struct bytes group)
         if (at == OTLP_LABEL_COUNT) {
             push_attribute(request, BYTES_LITERAL(""), field.bytes, 0);
         } else {
-            const struct bytes value = otlp_find(texts, field.bytes, OTLP_PAIR_VALUE);
-            labels[at] = (struct label){name, otlp_text(texts, otlp_value(texts, value))};
+            const struct bytes value = otlp_find_bytes(state, field.bytes, OTLP_PAIR_VALUE);
+            labels[at] =
+                (struct label){name, otlp_value_to_text(state, otlp_read_any_value(state, value))};
         }
     }
     size_t count = 0;
@@ -264,12 +268,12 @@ static void read_otlp_resource(struct otlp_request *request, struct bytes group)
 enum err otlp_read_logs(struct bytes body, int64_t now_ns, const struct err_note *why_malformed,
                         struct batch_writer *to, struct err_note *note)
 {
-    struct otlp_request request = {.why_malformed = why_malformed, .to = to, .now_ns = now_ns};
-    buf_init(&request.texts.made, OTLP_MADE_MAX);
-    CHECK_OK(buf_reserve(&request.texts.made, OTLP_MADE_MAX));
+    struct otlp_logs_request request = {.why_malformed = why_malformed, .to = to, .now_ns = now_ns};
+    buf_init(&request.state.generated, OTLP_GENERATED_MAX);
+    CHECK_OK(buf_reserve(&request.state.generated, OTLP_GENERATED_MAX));
     read_otlp_items(&request, body, OTLP_REQUEST_RESOURCES, read_otlp_resource);
-    buf_done(&request.texts.made);
-    if (request.texts.is_malformed || (request.has_malformed && to->lines == 0)) {
+    buf_done(&request.state.generated);
+    if (request.state.is_malformed || (request.has_malformed && to->lines == 0)) {
         return err_note_set(note, ERR_BAD_INPUT, "%s", why_malformed->text);
     }
     return batch_writer_error(to, note);

@@ -17,8 +17,8 @@ static void write_number_and_text(struct writer *out, uint64_t number, const cha
     }
 }
 
-enum err otlp_write_answer(struct otlp_format format, uint32_t refused, const char *why,
-                           struct buf *to)
+enum err otlp_write_response(struct otlp_format format, uint32_t refused, const char *why,
+                             struct buf *to)
 {
     if (why[0] == '\0') {
         return format.encoding == OTLP_JSON ? buf_append(to, BYTES_LITERAL("{}")) : ERR_OK;
@@ -39,7 +39,7 @@ enum err otlp_write_answer(struct otlp_format format, uint32_t refused, const ch
     json_out_init(&json, to, false);
     json_out_object(&json);
     json_out_field_object(&json, "partialSuccess");
-    json_out_field_bytes(&json, OTLP_SIGNAL_ROWS[format.signal].rejected,
+    json_out_field_bytes(&json, OTLP_SIGNAL_INFO[format.signal].rejected,
                          text_u64(refused, digits));
     json_out_field_str(&json, "errorMessage", why);
     json_out_object_end(&json);

@@ -27,19 +27,19 @@ static const struct err_note SPAN_OVERSIZED = {
     "OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT or OTEL_SPAN_EVENT_COUNT_LIMIT"};
 
 struct traces_request {
-    struct otlp_walk walk;
+    struct otlp_request_walker walk;
     struct bytes scope; /* the name of the current scope */
 };
 
 /* ---- the text of a span ---------------------------------------------------------------------- */
 
 /* Writes the member "attributes" with the fields of `message` that have this tag, if it has any. */
-static void write_attributes(struct otlp_texts *texts, struct json_out *out, struct bytes message,
-                             enum otlp_tag tag)
+static void write_attributes(struct otlp_decode_state *state, struct json_out *out,
+                             struct bytes message, enum otlp_tag tag)
 {
     bool is_open = false;
     struct reader from = reader_of(message);
-    for (struct protobuf_field pair; otlp_next(texts, &from, &pair);) {
+    for (struct protobuf_field pair; otlp_next_field(state, &from, &pair);) {
         if (pair.tag != tag) {
             continue;
         }
@@ -47,27 +47,29 @@ static void write_attributes(struct otlp_texts *texts, struct json_out *out, str
             json_out_field_object(out, "attributes");
             is_open = true;
         }
-        json_out_key_bytes(out, span_key(otlp_find(texts, pair.bytes, OTLP_PAIR_KEY)));
-        otlp_write_value(texts, out,
-                         otlp_value(texts, otlp_find(texts, pair.bytes, OTLP_PAIR_VALUE)));
+        json_out_key_bytes(out, span_key(otlp_find_bytes(state, pair.bytes, OTLP_PAIR_KEY)));
+        otlp_write_value(
+            state, out,
+            otlp_read_any_value(state, otlp_find_bytes(state, pair.bytes, OTLP_PAIR_VALUE)));
     }
     if (is_open) {
         json_out_object_end(out);
     }
 }
 
-static uint64_t find_number(struct otlp_texts *texts, struct bytes message, enum otlp_tag tag)
+static uint64_t find_number(struct otlp_decode_state *state, struct bytes message,
+                            enum otlp_tag tag)
 {
     struct protobuf_field field;
-    texts->is_malformed |= !protobuf_find(message, tag, &field);
+    state->is_malformed |= !protobuf_find(message, tag, &field);
     return field.number;
 }
 
-static void write_event(struct otlp_texts *texts, struct json_out *out, struct bytes event)
+static void write_event(struct otlp_decode_state *state, struct json_out *out, struct bytes event)
 {
-    json_out_field_u64(out, "time_us", find_number(texts, event, OTLP_EVENT_TIME) / 1000);
-    json_out_field_bytes(out, "name", otlp_find(texts, event, OTLP_EVENT_NAME));
-    write_attributes(texts, out, event, OTLP_EVENT_ATTRIBUTES);
+    json_out_field_u64(out, "time_us", find_number(state, event, OTLP_EVENT_TIME) / 1000);
+    json_out_field_bytes(out, "name", otlp_find_bytes(state, event, OTLP_EVENT_NAME));
+    write_attributes(state, out, event, OTLP_EVENT_ATTRIBUTES);
 }
 
 static void write_link_id(struct json_out *out, const char *key, struct bytes id)
@@ -77,22 +79,22 @@ static void write_link_id(struct json_out *out, const char *key, struct bytes id
     json_out_field_bytes(out, key, span_id_text(id, text));
 }
 
-static void write_link(struct otlp_texts *texts, struct json_out *out, struct bytes link)
+static void write_link(struct otlp_decode_state *state, struct json_out *out, struct bytes link)
 {
-    write_link_id(out, "trace_id", otlp_find(texts, link, OTLP_SPAN_TRACE_ID));
-    write_link_id(out, "span_id", otlp_find(texts, link, OTLP_SPAN_ID));
+    write_link_id(out, "trace_id", otlp_find_bytes(state, link, OTLP_SPAN_TRACE_ID));
+    write_link_id(out, "span_id", otlp_find_bytes(state, link, OTLP_SPAN_ID));
 }
 
 /* Writes an array with an object for each event or link of a span. */
-static void write_span_list(struct otlp_texts *texts, struct json_out *out, struct bytes span,
-                            enum otlp_tag tag)
+static void write_span_list(struct otlp_decode_state *state, struct json_out *out,
+                            struct bytes span, enum otlp_tag tag)
 {
     json_out_field_array(out, tag == OTLP_SPAN_EVENTS ? "events" : "links");
     struct reader from = reader_of(span);
-    for (struct protobuf_field item; otlp_next(texts, &from, &item);) {
+    for (struct protobuf_field item; otlp_next_field(state, &from, &item);) {
         if (item.tag == tag) {
             json_out_object(out);
-            (tag == OTLP_SPAN_EVENTS ? write_event : write_link)(texts, out, item.bytes);
+            (tag == OTLP_SPAN_EVENTS ? write_event : write_link)(state, out, item.bytes);
             json_out_object_end(out);
         }
     }
@@ -149,18 +151,18 @@ static void read_span_field(struct protobuf_field field, struct span_fields *fie
 static enum err make_span_text(struct traces_request *request, struct bytes message,
                                const struct span_fields *fields)
 {
-    struct otlp_texts *texts = &request->walk.texts;
-    const struct bytes why = otlp_find(texts, fields->status, OTLP_STATUS_MESSAGE);
+    struct otlp_decode_state *state = &request->walk.state;
+    const struct bytes why = otlp_find_bytes(state, fields->status, OTLP_STATUS_MESSAGE);
     struct json_out out;
-    buf_clear(&texts->made);
-    json_out_init(&out, &texts->made, false);
+    buf_clear(&state->generated);
+    json_out_init(&out, &state->generated, false);
     json_out_object(&out);
-    write_attributes(texts, &out, message, OTLP_SPAN_ATTRIBUTES);
+    write_attributes(state, &out, message, OTLP_SPAN_ATTRIBUTES);
     if (fields->has_events) {
-        write_span_list(texts, &out, message, OTLP_SPAN_EVENTS);
+        write_span_list(state, &out, message, OTLP_SPAN_EVENTS);
     }
     if (fields->has_links) {
-        write_span_list(texts, &out, message, OTLP_SPAN_LINKS);
+        write_span_list(state, &out, message, OTLP_SPAN_LINKS);
     }
     if (why.len > 0) {
         json_out_field_bytes(&out, "message", why);
@@ -172,18 +174,18 @@ static enum err make_span_text(struct traces_request *request, struct bytes mess
     return out.err;
 }
 
-static void read_span(struct otlp_walk *walk, struct bytes message)
+static void read_span(struct otlp_request_walker *walk, struct bytes message)
 {
     struct traces_request *request = CONTAINER_OF(walk, struct traces_request, walk);
-    struct otlp_texts *texts = &request->walk.texts;
+    struct otlp_decode_state *state = &request->walk.state;
     struct span_fields fields = {0};
     struct reader from = reader_of(message);
-    for (struct protobuf_field field; otlp_next(texts, &from, &field);) {
+    for (struct protobuf_field field; otlp_next_field(state, &from, &field);) {
         read_span_field(field, &fields);
     }
-    const uint64_t code = find_number(texts, fields.status, OTLP_STATUS_CODE);
+    const uint64_t code = find_number(state, fields.status, OTLP_STATUS_CODE);
     const enum err err = make_span_text(request, message, &fields);
-    if (texts->is_malformed) {
+    if (state->is_malformed) {
         return;
     }
     if (err != ERR_OK) {
@@ -195,35 +197,37 @@ static void read_span(struct otlp_walk *walk, struct bytes message)
     span->start_us = fields.start_ns / 1000;
     span->duration_us =
         fields.end_ns > fields.start_ns ? (fields.end_ns - fields.start_ns) / 1000 : 0;
-    span->text = buf_bytes(&texts->made);
+    span->text = buf_bytes(&state->generated);
     span_write(walk->to, span);
 }
 
-static void read_scope_spans(struct otlp_walk *walk, struct bytes group)
+static void read_scope_spans(struct otlp_request_walker *walk, struct bytes group)
 {
     struct traces_request *request = CONTAINER_OF(walk, struct traces_request, walk);
-    struct otlp_texts *texts = &request->walk.texts;
-    request->scope = otlp_find(texts, otlp_find(texts, group, OTLP_GROUP_HEAD), OTLP_SCOPE_NAME);
+    struct otlp_decode_state *state = &request->walk.state;
+    request->scope =
+        otlp_find_bytes(state, otlp_find_bytes(state, group, OTLP_GROUP_HEAD), OTLP_SCOPE_NAME);
     request->scope.len = request->scope.len < SCOPE_NAME_MAX ? request->scope.len : SCOPE_NAME_MAX;
     otlp_walk_items(walk, group, OTLP_GROUP_ITEMS, read_span);
 }
 
-static void read_resource_spans(struct otlp_walk *walk, struct bytes group)
+static void read_resource_spans(struct otlp_request_walker *walk, struct bytes group)
 {
-    struct otlp_texts *texts = &walk->texts;
+    struct otlp_decode_state *state = &walk->state;
     struct label labels[COUNT_OF(KEPT_ATTRIBUTES)] = {0};
-    struct reader from = reader_of(otlp_find(texts, group, OTLP_GROUP_HEAD));
-    buf_clear(&texts->made);
-    for (struct protobuf_field pair; otlp_next(texts, &from, &pair);) {
+    struct reader from = reader_of(otlp_find_bytes(state, group, OTLP_GROUP_HEAD));
+    buf_clear(&state->generated);
+    for (struct protobuf_field pair; otlp_next_field(state, &from, &pair);) {
         if (pair.tag != OTLP_RESOURCE_ATTRIBUTES) {
             continue;
         }
-        const struct bytes key = otlp_find(texts, pair.bytes, OTLP_PAIR_KEY);
+        const struct bytes key = otlp_find_bytes(state, pair.bytes, OTLP_PAIR_KEY);
         for (size_t i = 0; i < COUNT_OF(labels); i++) {
             if (bytes_eq_str(key, KEPT_ATTRIBUTES[i][0])) {
-                const struct bytes value = otlp_find(texts, pair.bytes, OTLP_PAIR_VALUE);
-                labels[i] = (struct label){bytes_of_str(KEPT_ATTRIBUTES[i][1]),
-                                           otlp_text(texts, otlp_value(texts, value))};
+                const struct bytes value = otlp_find_bytes(state, pair.bytes, OTLP_PAIR_VALUE);
+                labels[i] =
+                    (struct label){bytes_of_str(KEPT_ATTRIBUTES[i][1]),
+                                   otlp_value_to_text(state, otlp_read_any_value(state, value))};
             }
         }
     }

@@ -5,34 +5,36 @@
 #include "text/text.h"
 #include "json/json_out.h"
 
-bool otlp_next(struct otlp_texts *texts, struct reader *message, struct protobuf_field *ret_field)
+bool otlp_next_field(struct otlp_decode_state *state, struct reader *message,
+                     struct protobuf_field *ret_field)
 {
     const bool has_one = protobuf_next(message, ret_field);
-    texts->is_malformed |= !reader_ok(message);
+    state->is_malformed |= !reader_ok(message);
     return has_one;
 }
 
-struct bytes otlp_find(struct otlp_texts *texts, struct bytes message, enum otlp_tag tag)
+struct bytes otlp_find_bytes(struct otlp_decode_state *state, struct bytes message,
+                             enum otlp_tag tag)
 {
     struct protobuf_field field;
-    texts->is_malformed |= !protobuf_find(message, tag, &field);
+    state->is_malformed |= !protobuf_find(message, tag, &field);
     return field.bytes;
 }
 
-struct protobuf_field otlp_value(struct otlp_texts *texts, struct bytes any_value)
+struct protobuf_field otlp_read_any_value(struct otlp_decode_state *state, struct bytes any_value)
 {
     struct reader from = reader_of(any_value);
     struct protobuf_field value = {0};
-    for (struct protobuf_field field; otlp_next(texts, &from, &field);) {
+    for (struct protobuf_field field; otlp_next_field(state, &from, &field);) {
         value = field.tag <= OTLP_VALUE_BYTES ? field : value;
     }
     return value;
 }
 
-struct bytes otlp_made(struct otlp_texts *texts, size_t start, enum err err)
+struct bytes otlp_generated_text(struct otlp_decode_state *state, size_t start, enum err err)
 {
-    texts->is_over |= err != ERR_OK;
-    return bytes_from(buf_bytes(&texts->made), err == ERR_OK ? start : texts->made.len);
+    state->is_over_limit |= err != ERR_OK;
+    return bytes_from(buf_bytes(&state->generated), err == ERR_OK ? start : state->generated.len);
 }
 
 /* Writes the double whose bit pattern is `bits`. JSON has no NaN or infinity, so inside an array or
@@ -49,7 +51,7 @@ static void write_otlp_double(struct json_out *out, uint64_t bits)
     }
 }
 
-static void write_otlp_list(struct otlp_texts *texts, struct json_out *out,
+static void write_otlp_list(struct otlp_decode_state *state, struct json_out *out,
                             struct protobuf_field list)
 {
     if (out->depth == JSON_DEPTH_MAX) {
@@ -59,20 +61,21 @@ static void write_otlp_list(struct otlp_texts *texts, struct json_out *out,
     const bool is_map = list.tag == OTLP_VALUE_MAP;
     struct reader from = reader_of(list.bytes);
     (is_map ? json_out_object : json_out_array)(out);
-    for (struct protobuf_field item; out->err == ERR_OK && otlp_next(texts, &from, &item);) {
+    for (struct protobuf_field item; out->err == ERR_OK && otlp_next_field(state, &from, &item);) {
         if (item.tag != OTLP_LIST_ITEMS) {
             continue;
         }
         if (is_map) {
-            json_out_key_bytes(out, otlp_find(texts, item.bytes, OTLP_PAIR_KEY));
-            item.bytes = otlp_find(texts, item.bytes, OTLP_PAIR_VALUE);
+            json_out_key_bytes(out, otlp_find_bytes(state, item.bytes, OTLP_PAIR_KEY));
+            item.bytes = otlp_find_bytes(state, item.bytes, OTLP_PAIR_VALUE);
         }
-        otlp_write_value(texts, out, otlp_value(texts, item.bytes));
+        otlp_write_value(state, out, otlp_read_any_value(state, item.bytes));
     }
     (is_map ? json_out_object_end : json_out_array_end)(out);
 }
 
-void otlp_write_value(struct otlp_texts *texts, struct json_out *out, struct protobuf_field value)
+void otlp_write_value(struct otlp_decode_state *state, struct json_out *out,
+                      struct protobuf_field value)
 {
     switch (value.tag) {
     case OTLP_VALUE_STRING:
@@ -92,24 +95,25 @@ void otlp_write_value(struct otlp_texts *texts, struct json_out *out, struct pro
         break;
     case OTLP_VALUE_ARRAY:
     case OTLP_VALUE_MAP:
-        write_otlp_list(texts, out, value);
+        write_otlp_list(state, out, value);
         break;
     default:
         json_out_null(out);
     }
 }
 
-struct bytes otlp_text(struct otlp_texts *texts, struct protobuf_field value)
+struct bytes otlp_value_to_text(struct otlp_decode_state *state, struct protobuf_field value)
 {
-    const size_t start = texts->made.len;
+    const size_t start = state->generated.len;
     if (value.tag == OTLP_VALUE_STRING || value.tag == 0) {
         return value.bytes;
     }
     if (value.tag == OTLP_VALUE_BYTES) {
-        return otlp_made(texts, start, text_base64_encode(value.bytes, &texts->made));
+        return otlp_generated_text(state, start,
+                                   text_base64_encode(value.bytes, &state->generated));
     }
     struct json_out out;
-    json_out_init(&out, &texts->made, false);
-    otlp_write_value(texts, &out, value);
-    return otlp_made(texts, start, out.err);
+    json_out_init(&out, &state->generated, false);
+    otlp_write_value(state, &out, value);
+    return otlp_generated_text(state, start, out.err);
 }

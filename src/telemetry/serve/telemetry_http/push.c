@@ -117,7 +117,7 @@ static void answer_otlp_push(struct push *push)
     const struct batch_writer *writer = &push->ingest.writer;
     struct http_request *request = push->op.request;
     CHECK_OK(
-        otlp_write_answer(otlp_format_of(push), writer->refused, writer->why.text, request->out));
+        otlp_write_response(otlp_format_of(push), writer->refused, writer->why.text, request->out));
     const struct http_answer answer = {
         .status = 200,
         .content_type = bytes_of_str(push->is_json ? "application/json" : "application/x-protobuf"),

@@ -375,14 +375,15 @@ static void answers_have_the_encoding_of_the_request(void **state)
 {
     (void)state;
     buf_clear(&batch);
-    expect_written(otlp_write_answer((struct otlp_format){OTLP_LOGS, OTLP_PROTOBUF}, 0, "", &batch),
-                   BYTES_LITERAL(""));
-    expect_written(otlp_write_answer((struct otlp_format){OTLP_LOGS, OTLP_JSON}, 0, "", &batch),
+    expect_written(
+        otlp_write_response((struct otlp_format){OTLP_LOGS, OTLP_PROTOBUF}, 0, "", &batch),
+        BYTES_LITERAL(""));
+    expect_written(otlp_write_response((struct otlp_format){OTLP_LOGS, OTLP_JSON}, 0, "", &batch),
                    json("{}"));
     expect_written(
-        otlp_write_answer((struct otlp_format){OTLP_LOGS, OTLP_PROTOBUF}, 2, "no\xc3", &batch),
+        otlp_write_response((struct otlp_format){OTLP_LOGS, OTLP_PROTOBUF}, 2, "no\xc3", &batch),
         BYTES_LITERAL("\x0a\x07\x08\x02\x12\x03no?"));
-    expect_written(otlp_write_answer((struct otlp_format){OTLP_LOGS, OTLP_JSON}, 2, "no", &batch),
+    expect_written(otlp_write_response((struct otlp_format){OTLP_LOGS, OTLP_JSON}, 2, "no", &batch),
                    json("{'partialSuccess':{'rejectedLogRecords':'2','errorMessage':'no'}}"));
     expect_written(otlp_write_status(OTLP_PROTOBUF, 400, "no", &batch),
                    BYTES_LITERAL("\x08\x03\x12\x02no"));
