@@ -118,7 +118,7 @@ static void write_file(const char *path)
     end_batch();
 }
 
-static bool every_stream(struct part_scan *scan, const struct part_stream *stream)
+static bool every_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     (void)scan;
     (void)stream;
@@ -153,7 +153,7 @@ static double time_scan(const struct part_file *file, struct part_scan *scan, in
     for (int round = 0; round < rounds; round++) {
         scan->to = INT64_MAX;
         scan->stream = every_stream;
-        scan->blocks_read = scan->blocks_spared = 0;
+        scan->blocks_read = scan->blocks_skipped = 0;
         const double start = cpu_ns();
         CHECK(part_scan(reader, file, scan, NULL) == ERR_OK);
         const double took = cpu_ns() - start;

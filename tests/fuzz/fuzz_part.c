@@ -153,7 +153,7 @@ static void edit_chunks(struct bytes part, struct reader edits, struct buf *to)
     buf_done(&chunk);
 }
 
-static bool sum_stream(struct part_scan *scan, const struct part_stream *stream)
+static bool sum_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     struct sum *sum = (void *)scan;
     CHECK(stream->labels.len <= BATCH_LABELS_BYTES_MAX && stream->lines > 0);
@@ -176,7 +176,7 @@ static enum err sum_line(struct part_scan *scan, const struct part_line *given)
     return ERR_OK;
 }
 
-static enum err sum_template(struct part_scan *scan, const struct part_stream *lines,
+static enum err sum_template(struct part_scan *scan, const struct part_stream_stats *lines,
                              struct bytes text)
 {
     struct sum *sum = (void *)scan;

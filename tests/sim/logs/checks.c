@@ -66,7 +66,7 @@ void check_budget(const struct node *node)
 
 /* ---- searches -------------------------------------------------------------------------------- */
 
-static bool wants_stream(struct part_scan *scan, const struct part_stream *stream)
+static bool wants_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     (void)scan;
     (void)stream;

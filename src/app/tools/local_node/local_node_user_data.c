@@ -179,7 +179,7 @@ struct used_lines {
     const char *use;
 };
 
-static bool on_used_stream(struct part_scan *scan, const struct part_stream *stream)
+static bool on_used_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     struct bytes service = labels_get(stream->labels, LABEL_SERVICE);
     bool is_sample = labels_get(stream->labels, LABEL_METRIC).len > 0;

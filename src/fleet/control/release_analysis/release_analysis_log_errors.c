@@ -95,7 +95,7 @@ static struct release_analysis_suspect *suspect_of_line(struct advised *advised,
     struct release_analysis_lines *lines = &advised->trial->lines;
     struct release_analysis_suspect *rarest = lines->suspects;
     uint8_t room[PART_TEMPLATE_BYTES_MAX];
-    const struct bytes template = part_template_of(text, room);
+    const struct bytes template = part_derive_template(text, room);
     const uint64_t hash = hash_bytes(advised->advice->seed, template);
     if (is_known_error(lines, hash)) {
         return NULL;
@@ -182,7 +182,7 @@ static void take_stable_lines(struct advised *advised, const struct search_resul
         is_vague = is_vague || bytes_eq(result->tallies[i].key, OTHER_LINES);
     }
     for (size_t i = 0; i < result->line_count; i++) {
-        acquit(advised, part_template_of(result->lines[i].text, room));
+        acquit(advised, part_derive_template(result->lines[i].text, room));
     }
     const struct release_analysis_suspect *suspect = frequent_suspect(advised->trial);
     lines->is_vague = is_vague && suspect != NULL;

@@ -189,7 +189,7 @@ static enum err cells_refuse(struct cells_scan *self, struct bytes series, struc
                         BYTES_PRINT(error), BYTES_PRINT(service));
 }
 
-static bool cells_scan_stream(struct part_scan *scan, const struct part_stream *stream)
+static bool cells_scan_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     return logql_pipeline_selects(CONTAINER_OF(scan, struct cells_scan, scan)->pipeline,
                                   stream->labels);

@@ -37,7 +37,7 @@ struct tally *tallies_get(struct tallies *tallies, struct hash_seed seed, struct
     return tally;
 }
 
-static void tally_count(struct search_tally *tally, const struct part_stream *more)
+static void tally_count(struct search_tally *tally, const struct part_stream_stats *more)
 {
     tally->newest = more->newest > tally->newest ? more->newest : tally->newest;
     tally->lines += more->lines;
@@ -65,7 +65,7 @@ struct tallies_scan {
     enum err err; /* error from evaluating a selector */
 };
 
-static enum err tallies_scan_count(struct part_scan *scan, const struct part_stream *lines,
+static enum err tallies_scan_count(struct part_scan *scan, const struct part_stream_stats *lines,
                                    struct bytes key)
 {
     struct tallies_scan *self = CONTAINER_OF(scan, struct tallies_scan, scan);
@@ -81,7 +81,7 @@ static enum err tallies_scan_count(struct part_scan *scan, const struct part_str
     return ERR_OK;
 }
 
-static bool tallies_scan_stream(struct part_scan *scan, const struct part_stream *stream)
+static bool tallies_scan_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     struct tallies_scan *self = CONTAINER_OF(scan, struct tallies_scan, scan);
     struct walk *walk = self->walk;
@@ -129,7 +129,8 @@ enum err tallies_scan(struct walk *walk)
 
 /* Decodes the next tally of a response body, with its key in `tally->labels`. Returns false at the
  * end of the body or if the body is malformed. */
-static bool tally_read(struct reader *from, const struct query *query, struct part_stream *tally)
+static bool tally_read(struct reader *from, const struct query *query,
+                       struct part_stream_stats *tally)
 {
     if (reader_left(from) == 0) {
         return false;
@@ -145,7 +146,7 @@ static bool tally_read(struct reader *from, const struct query *query, struct pa
 enum err tallies_merge(struct tallies *tallies, const struct query *query, struct bytes body,
                        bool is_again)
 {
-    struct part_stream next;
+    struct part_stream_stats next;
     struct reader from = reader_of(body);
     while (tally_read(&from, query, &next)) {
     }

@@ -211,7 +211,7 @@ static bool lines_scan_absorb(struct lines_scan *self, const struct best_line *l
     return true;
 }
 
-static bool lines_scan_stream(struct part_scan *scan, const struct part_stream *stream)
+static bool lines_scan_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     return logql_pipeline_selects(CONTAINER_OF(scan, struct lines_scan, scan)->pipeline,
                                   stream->labels);

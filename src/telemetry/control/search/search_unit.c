@@ -10,7 +10,7 @@ struct hiding_scan {
     struct deletion_filter *deletions;
 };
 
-static bool hiding_stream(struct part_scan *scan, const struct part_stream *stream)
+static bool hiding_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     struct hiding_scan *self = CONTAINER_OF(scan, struct hiding_scan, scan);
     if (!self->inner->stream(self->inner, stream)) {
@@ -34,14 +34,14 @@ static enum err hiding_line(struct part_scan *scan, const struct part_line *line
     return err;
 }
 
-static bool hiding_template_stream(struct part_scan *scan, const struct part_stream *stream)
+static bool hiding_template_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     struct hiding_scan *self = CONTAINER_OF(scan, struct hiding_scan, scan);
     return !deletion_filter_select(self->deletions, stream->labels) &&
            self->inner->stream(self->inner, stream);
 }
 
-static enum err hiding_template(struct part_scan *scan, const struct part_stream *lines,
+static enum err hiding_template(struct part_scan *scan, const struct part_stream_stats *lines,
                                 struct bytes text)
 {
     struct part_scan *inner = CONTAINER_OF(scan, struct hiding_scan, scan)->inner;
@@ -54,8 +54,8 @@ static bool walk_hides_templates(const struct walk *walk)
 {
     struct err_note ignored;
     bool has_deleted = true;
-    return part_has_deleted(&walk->source->file, walk->deletions, walk->source->progress,
-                            &has_deleted, &ignored) != ERR_OK ||
+    return part_has_deleted_lines(&walk->source->file, walk->deletions, walk->source->progress,
+                                  &has_deleted, &ignored) != ERR_OK ||
            has_deleted;
 }
 
@@ -81,7 +81,7 @@ enum err walk_scan(struct walk *walk, struct part_scan *scan, struct times times
     struct err_note of_file = {{0}};
     enum err err = part_scan(walk->source->reader, &walk->source->file, scan, &of_file);
     walk->blocks_read += scan->blocks_read;
-    walk->blocks_spared += scan->blocks_spared;
+    walk->blocks_spared += scan->blocks_skipped;
     if (err == ERR_CORRUPT || err == ERR_IO || err == ERR_MISMATCH) {
         walk->damage = err;
         return ERR_OK;

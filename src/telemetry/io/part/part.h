@@ -44,9 +44,9 @@ ERR_CHECKED enum err part_seal(struct disk_file *segment, uint64_t size, struct 
                                struct err_note *note);
 /* Works like part_seal, but reads the segment into `memory`, whose size limit must be
  * SEGMENT_BYTES_MAX. Reusing that buffer for the next segment avoids thousands of page faults. */
-ERR_CHECKED enum err part_seal_using(struct buf *memory, const struct part_file *segment,
-                                     struct disk_file *to, struct progress *progress,
-                                     struct part_summary *ret_summary, struct err_note *note);
+ERR_CHECKED enum err part_seal_with_buffer(struct buf *memory, const struct part_file *segment,
+                                           struct disk_file *to, struct progress *progress,
+                                           struct part_summary *ret_summary, struct err_note *note);
 /* Reads a part's summary with one small read. Returns ERR_CORRUPT, ERR_MISMATCH (a newer format
  * version) or ERR_IO on failure. */
 ERR_CHECKED enum err part_summary_read(struct disk_file *part, struct part_summary *ret_summary,
@@ -62,12 +62,12 @@ enum {
 
 /* Returns the template under which a log line is counted: the line with its variable pieces
  * replaced by <_>. The result is stored in `scratch`. */
-struct bytes part_template_of(struct bytes line, uint8_t room[PART_TEMPLATE_BYTES_MAX]);
+struct bytes part_derive_template(struct bytes line, uint8_t scratch[PART_TEMPLATE_BYTES_MAX]);
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
 /* Describes a stream's lines within one file. A scan may report the same labels many times. */
-struct part_stream {
+struct part_stream_stats {
     /* valid until the next stream() callback, or until the last line() callback for this stream */
     struct bytes labels;
     int64_t oldest;
@@ -100,7 +100,7 @@ struct part_scan {
     struct progress *progress; /* counts the bytes of lines examined */
     /* Returns whether the stream's lines are wanted. Called only for streams that overlap the time
      * range. */
-    bool (*stream)(struct part_scan *scan, const struct part_stream *stream);
+    bool (*stream)(struct part_scan *scan, const struct part_stream_stats *stream);
     /* Called for each line of a wanted stream that is in the time range and not excluded by the
      * hints. Returning an error ends the scan. If NULL, no lines are read. */
     enum err (*line)(struct part_scan *scan, const struct part_line *line);
@@ -109,10 +109,10 @@ struct part_scan {
      * any of those lines may be in the time range, the count includes all of them. The caller must
      * add up the counts by `text`. The template "<_>" stands for all templates beyond the first
      * 256. Metric samples have no templates. If NULL, no templates are read. */
-    enum err (*template)(struct part_scan *scan, const struct part_stream *lines,
+    enum err (*template)(struct part_scan *scan, const struct part_stream_stats *lines,
                          struct bytes text);
     uint64_t blocks_read; /* statistics, incremented by the scan */
-    uint64_t blocks_spared;
+    uint64_t blocks_skipped;
 };
 
 /* Buffers (a few MiB) that are reused by all scans of one thread. */

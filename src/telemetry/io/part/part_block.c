@@ -8,13 +8,13 @@
 
 #include "bytes/word.h"
 
-struct part_blocks {
+struct part_block_writer {
     struct part_output *output;
     struct buf table;
     struct buf filters[PART_FILTERS]; /* one filter blob for each block of the section */
     /* The fields below describe the block being written. */
     struct buf columns[PART_COLUMNS];
-    struct part_keys *keys[PART_FILTERS];
+    struct part_bloom_keys *keys[PART_FILTERS];
     uint32_t batch; /* batch number of the block's last line */
     uint32_t lines;
     bool is_packed; /* the lines are packs, which have no tokens */
@@ -25,9 +25,9 @@ _Static_assert(PART_BLOCK_FULL_BYTES + BATCH_TEXT_MAX < PART_CHUNK_BYTES_MAX, "a
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-struct part_blocks *part_blocks_new(struct part_output *output, uint64_t segment_bytes)
+struct part_block_writer *part_blocks_new(struct part_output *output, uint64_t segment_bytes)
 {
-    struct part_blocks *blocks = mem_alloc(sizeof(*blocks));
+    struct part_block_writer *blocks = mem_alloc(sizeof(*blocks));
     blocks->output = output;
     buf_init(&blocks->table, PART_CHUNK_BYTES_MAX);
     for (size_t i = 0; i < PART_FILTERS; i++) {
@@ -41,7 +41,7 @@ struct part_blocks *part_blocks_new(struct part_output *output, uint64_t segment
     return blocks;
 }
 
-void part_blocks_free(struct part_blocks *blocks)
+void part_blocks_free(struct part_block_writer *blocks)
 {
     buf_done(&blocks->table);
     for (size_t i = 0; i < PART_FILTERS; i++) {
@@ -57,7 +57,7 @@ void part_blocks_free(struct part_blocks *blocks)
 /* Computes a block's time range and the coarsest unit that represents its timestamp differences
  * exactly. Most senders have millisecond or microsecond clocks, so this avoids storing trailing
  * zeros. */
-static struct part_block block_of_times(const int64_t *times, uint32_t count)
+static struct part_block describe_block_times(const int64_t *times, uint32_t count)
 {
     struct part_block block = {.oldest = INT64_MAX, .lines = count, .unit_ns = 1000000000};
     for (uint32_t i = 0; i < count; i++) {
@@ -72,7 +72,7 @@ static struct part_block block_of_times(const int64_t *times, uint32_t count)
 
 void part_write_times(const int64_t *times, uint32_t count, struct buf *column, struct buf *table)
 {
-    const struct part_block block = block_of_times(times, count);
+    const struct part_block block = describe_block_times(times, count);
     struct writer deltas = writer_of(column);
     int64_t before = block.oldest;
     for (uint32_t i = 0; i < count; i++) {
@@ -87,26 +87,26 @@ void part_write_times(const int64_t *times, uint32_t count, struct buf *column, 
     CHECK(deltas.err == ERR_OK && row.err == ERR_OK);
 }
 
-static void block_flush(struct part_blocks *blocks)
+static void block_flush(struct part_block_writer *blocks)
 {
     part_write_times(blocks->times, blocks->lines, &blocks->columns[PART_TIMES], &blocks->table);
     if (!blocks->is_packed) {
         part_keys_add_text(blocks->keys[PART_TOKENS], blocks->keys[PART_GRAMS],
                            buf_bytes(&blocks->columns[PART_TEXT]));
     }
-    for (enum part_filter kind = 0; kind < PART_FILTERS; kind++) {
+    for (enum part_filter_kind kind = 0; kind < PART_FILTERS; kind++) {
         struct writer filters = writer_of(&blocks->filters[kind]);
-        part_keys_flush(blocks->keys[kind], kind, &filters);
+        part_keys_build_filter(blocks->keys[kind], kind, &filters);
     }
     for (size_t i = 0; i < PART_COLUMNS; i++) {
-        part_output_pack(blocks->output, buf_bytes(&blocks->columns[i]));
+        part_output_compressed(blocks->output, buf_bytes(&blocks->columns[i]));
         buf_clear(&blocks->columns[i]);
     }
     blocks->lines = 0;
     blocks->batch = 0;
 }
 
-struct part_keys *part_blocks_begin_stream(struct part_blocks *blocks, bool is_packed)
+struct part_bloom_keys *part_blocks_begin_stream(struct part_block_writer *blocks, bool is_packed)
 {
     if (blocks->lines > 0 && blocks->is_packed != is_packed) {
         block_flush(blocks);
@@ -115,7 +115,7 @@ struct part_keys *part_blocks_begin_stream(struct part_blocks *blocks, bool is_p
     return blocks->keys[PART_VALUES];
 }
 
-void part_blocks_add(struct part_blocks *blocks, const struct log_entry *line, uint32_t batch)
+void part_blocks_add(struct part_block_writer *blocks, const struct log_entry *line, uint32_t batch)
 {
     struct writer batches = writer_of(&blocks->columns[PART_BATCHES]);
     struct writer lengths = writer_of(&blocks->columns[PART_LENGTHS]);
@@ -136,7 +136,7 @@ void part_blocks_add(struct part_blocks *blocks, const struct log_entry *line, u
     }
 }
 
-void part_blocks_end_section(struct part_blocks *blocks, struct bytes templates,
+void part_blocks_end_section(struct part_block_writer *blocks, struct bytes templates,
                              struct bytes streams)
 {
     if (blocks->lines > 0) {
@@ -145,13 +145,13 @@ void part_blocks_end_section(struct part_blocks *blocks, struct bytes templates,
     for (size_t kind = 0; kind < PART_FILTERS; kind++) {
         struct reader filters = reader_of(buf_bytes(&blocks->filters[kind]));
         while (reader_left(&filters) > 0) {
-            part_output_put(blocks->output, read_blob(&filters, PART_FILTER_BYTES_MAX));
+            part_output_uncompressed(blocks->output, read_blob(&filters, PART_FILTER_BYTES_MAX));
         }
         buf_clear(&blocks->filters[kind]);
     }
-    part_output_pack(blocks->output, templates);
-    part_output_pack(blocks->output, streams);
-    part_output_put(blocks->output, buf_bytes(&blocks->table));
+    part_output_compressed(blocks->output, templates);
+    part_output_compressed(blocks->output, streams);
+    part_output_uncompressed(blocks->output, buf_bytes(&blocks->table));
     buf_clear(&blocks->table);
 }
 
@@ -169,19 +169,19 @@ bool part_block_read(struct reader *table, struct part_block *ret_block)
            block.lines > 0 && block.lines <= PART_BLOCK_LINES_MAX;
 }
 
-static inline uint64_t cursor_number(struct reader *column)
+static inline uint64_t read_column_varint(struct reader *column)
 {
     return column->at != column->end && *column->at < 0x80 ? *column->at++ : read_varint(column);
 }
 
-bool part_cursor_next(struct part_cursor *cursor, struct log_entry *ret_line)
+bool part_cursor_next(struct part_block_cursor *cursor, struct log_entry *ret_line)
 {
     struct reader *columns = cursor->columns;
-    cursor->time += zigzag_undo(cursor_number(&columns[PART_TIMES])) * cursor->block.unit_ns;
-    cursor->batch += zigzag_undo(cursor_number(&columns[PART_BATCHES]));
-    const uint64_t text_bytes = cursor_number(&columns[PART_LENGTHS]);
+    cursor->time += zigzag_undo(read_column_varint(&columns[PART_TIMES])) * cursor->block.unit_ns;
+    cursor->batch += zigzag_undo(read_column_varint(&columns[PART_BATCHES]));
+    const uint64_t text_bytes = read_column_varint(&columns[PART_LENGTHS]);
     const uint64_t metadata_bytes =
-        cursor->has_metadata ? cursor_number(&columns[PART_METADATA]) : 0;
+        cursor->has_metadata ? read_column_varint(&columns[PART_METADATA]) : 0;
     ret_line->time = (int64_t)((uint64_t)cursor->block.oldest + cursor->time);
     ret_line->text = bytes_of(
         cursor->has_text ? reader_take(&columns[PART_TEXT], text_bytes) : NULL, text_bytes);

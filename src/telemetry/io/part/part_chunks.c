@@ -52,7 +52,7 @@ static void output_flush(struct part_output *output)
 
 /* Adds the directory entry for the chunk `stored`, which will be written right after the pending
  * bytes. */
-static void output_list(struct part_output *output, struct bytes stored, size_t raw_bytes)
+static void add_directory_entry(struct part_output *output, struct bytes stored, size_t raw_bytes)
 {
     struct writer to = writer_of(&output->directory);
     write_u32(&to, (uint32_t)(output->offset + output->pending.len + stored.len));
@@ -61,9 +61,9 @@ static void output_list(struct part_output *output, struct bytes stored, size_t 
     CHECK(to.err == ERR_OK);
 }
 
-void part_output_put(struct part_output *output, struct bytes chunk)
+void part_output_uncompressed(struct part_output *output, struct bytes chunk)
 {
-    output_list(output, chunk, chunk.len);
+    add_directory_entry(output, chunk, chunk.len);
     if (output->pending.len + chunk.len > WRITE_BYTES) {
         output_flush(output);
         output_write(output, chunk);
@@ -72,18 +72,18 @@ void part_output_put(struct part_output *output, struct bytes chunk)
     }
 }
 
-void part_output_pack(struct part_output *output, struct bytes chunk)
+void part_output_compressed(struct part_output *output, struct bytes chunk)
 {
-    const size_t room = ZSTD_compressBound(chunk.len);
-    CHECK(buf_reserve(&output->pending, room) == ERR_OK);
+    const size_t capacity = ZSTD_compressBound(chunk.len);
+    CHECK(buf_reserve(&output->pending, capacity) == ERR_OK);
     uint8_t *to = output->pending.data + output->pending.len;
-    const size_t size = ZSTD_compressCCtx(output->zstd, to, room, chunk.data, chunk.len, LEVEL);
+    const size_t size = ZSTD_compressCCtx(output->zstd, to, capacity, chunk.data, chunk.len, LEVEL);
     CHECK(!ZSTD_isError(size));
     if (size >= chunk.len) {
-        part_output_put(output, chunk);
+        part_output_uncompressed(output, chunk);
         return;
     }
-    output_list(output, bytes_of(to, size), chunk.len);
+    add_directory_entry(output, bytes_of(to, size), chunk.len);
     output->pending.len += size;
     if (output->pending.len > WRITE_BYTES) {
         output_flush(output);
@@ -91,7 +91,7 @@ void part_output_pack(struct part_output *output, struct bytes chunk)
 }
 
 /* Appends the summary and the checksum to the first AT_SUMMARY bytes of a header. */
-static void head_finish(struct writer *to, const struct part_summary *summary)
+static void finish_part_header(struct writer *to, const struct part_summary *summary)
 {
     write_u64(to, summary->segment_bytes);
     write_u64(to, (uint64_t)summary->oldest);
@@ -106,14 +106,14 @@ static void head_finish(struct writer *to, const struct part_summary *summary)
 enum err part_summary_replace(struct disk_file *part, const struct part_summary *summary,
                               struct err_note *note)
 {
-    uint8_t room[PART_HEAD_BYTES];
-    struct buf head = {room, 0, sizeof(room), sizeof(room)};
-    TRY(disk_read(part, 0, room, AT_SUMMARY, &head.len, note));
+    uint8_t scratch[PART_HEAD_BYTES];
+    struct buf head = {scratch, 0, sizeof(scratch), sizeof(scratch)};
+    TRY(disk_read(part, 0, scratch, AT_SUMMARY, &head.len, note));
     if (head.len < AT_SUMMARY) {
         return err_note_set(note, ERR_IO, "%s was truncated while being written", part->name);
     }
     struct writer to = writer_of(&head);
-    head_finish(&to, summary);
+    finish_part_header(&to, summary);
     return disk_write(part, 0, buf_bytes(&head), note);
 }
 
@@ -130,7 +130,7 @@ enum err part_output_finish(struct part_output *output, const struct part_summar
     write_u16(&to, (uint16_t)(directory.len / ENTRY_BYTES));
     write_u32(&to, (uint32_t)directory_at);
     write_u32(&to, crc32c(0, directory.data, directory.len));
-    head_finish(&to, summary);
+    finish_part_header(&to, summary);
     output->offset = 0;
     output_flush(output);
     return output->err;
@@ -152,7 +152,7 @@ void part_input_done(struct part_input *input)
     buf_done(&input->stored);
 }
 
-enum err part_input_damaged(const struct part_input *input, const char *what)
+enum err part_input_corrupt_error(const struct part_input *input, const char *what)
 {
     return err_note_set(input->note, ERR_CORRUPT, "%s: %s is corrupt", input->file->name, what);
 }
@@ -162,7 +162,7 @@ static enum err input_read_head(struct part_input *input, const uint8_t *head, u
     struct reader from = reader_of(bytes_of(head, AT_HEAD_CRC));
     if (!bytes_eq(read_raw(&from, PART_MAGIC.len), PART_MAGIC) ||
         get_u32(head + AT_HEAD_CRC) != crc32c(0, head, AT_HEAD_CRC)) {
-        return part_input_damaged(input, "the header");
+        return part_input_corrupt_error(input, "the header");
     }
     const unsigned format = read_u16(&from);
     if (format != FORMAT_LINES && format != FORMAT_SAMPLES) {
@@ -183,10 +183,10 @@ static enum err input_read_head(struct part_input *input, const uint8_t *head, u
     summary->text_bytes = read_u64(&from);
     summary->damaged_bytes = read_u64(&from);
     if (input->chunk_count == 0 || summary->oldest < 0 || summary->oldest > summary->newest) {
-        return part_input_damaged(input, "the header");
+        return part_input_corrupt_error(input, "the header");
     }
     if (file_bytes != input->directory_at + (uint64_t)input->chunk_count * ENTRY_BYTES) {
-        return part_input_damaged(input, "the footer");
+        return part_input_corrupt_error(input, "the footer");
     }
     return ERR_OK;
 }
@@ -204,12 +204,12 @@ enum err part_input_open(struct part_input *input, struct disk_file *file, struc
 }
 
 /* Reads the file range [from, to) into `into`, and verifies it against the checksum `crc`. */
-static enum err input_read(struct part_input *input, uint64_t from, uint64_t to, uint32_t crc,
-                           struct buf *into)
+static enum err read_verified_range(struct part_input *input, uint64_t from, uint64_t to,
+                                    uint32_t crc, struct buf *into)
 {
     buf_clear(into);
     if (from > to || buf_reserve(into, to - from) != ERR_OK) {
-        return part_input_damaged(input, "the directory");
+        return part_input_corrupt_error(input, "the directory");
     }
     size_t got = 0;
     if (from < to) {
@@ -223,13 +223,14 @@ static enum err input_read(struct part_input *input, uint64_t from, uint64_t to,
     return ERR_OK;
 }
 
-enum err part_input_directory(struct part_input *input)
+enum err part_input_read_directory(struct part_input *input)
 {
     const uint64_t end = input->directory_at + (uint64_t)input->chunk_count * ENTRY_BYTES;
-    return input_read(input, input->directory_at, end, input->directory_crc, &input->directory);
+    return read_verified_range(input, input->directory_at, end, input->directory_crc,
+                               &input->directory);
 }
 
-enum err part_input_chunk(struct part_input *input, uint32_t number, struct buf *to)
+enum err part_input_read_chunk(struct part_input *input, uint32_t number, struct buf *to)
 {
     CHECK(number < input->directory.len / ENTRY_BYTES);
     const uint8_t *entry = input->directory.data + (size_t)number * ENTRY_BYTES;
@@ -238,7 +239,8 @@ enum err part_input_chunk(struct part_input *input, uint32_t number, struct buf 
     const uint32_t raw_bytes = get_u32(entry + 4);
     const bool is_packed = end - start != raw_bytes;
     buf_clear(to);
-    TRY(input_read(input, start, end, get_u32(entry + 8), is_packed ? &input->stored : to));
+    TRY(read_verified_range(input, start, end, get_u32(entry + 8),
+                            is_packed ? &input->stored : to));
     if (!is_packed) {
         return ERR_OK;
     }
@@ -253,7 +255,7 @@ enum err part_input_chunk(struct part_input *input, uint32_t number, struct buf 
         buf_reserve(to, raw_bytes) != ERR_OK ||
         ZSTD_decompressDCtx(input->zstd, to->data, raw_bytes, input->stored.data,
                             input->stored.len) != raw_bytes) {
-        return part_input_damaged(input, "a compressed chunk");
+        return part_input_corrupt_error(input, "a compressed chunk");
     }
     to->len = raw_bytes;
     return ERR_OK;

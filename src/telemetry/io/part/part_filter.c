@@ -43,20 +43,20 @@ enum {
 static const struct {
     uint32_t bits_per_key;
     uint32_t probes;
-} filter_shapes[PART_FILTERS] = {
+} bloom_params[PART_FILTERS] = {
     [PART_TOKENS] = {8, 5}, [PART_GRAMS] = {1, 1}, [PART_VALUES] = {12, 8}};
 
-struct part_keys {
+struct part_bloom_keys {
     /* last key seen, indexed by its upper bits; filters out most duplicates */
     uint32_t seen[1 << SEEN_BITS];
     size_t count;
-    size_t sifted; /* this many keys at the start of `list` have been compared with `seen` */
+    size_t deduped; /* this many keys at the start of `list` have been compared with `seen` */
     uint32_t list[];
 };
 
 /* Returns a mask in which bit i is set if byte i of `eight` is a token byte: a letter, a digit, or
  * above 127. */
-static inline uint64_t token_bits(uint64_t eight)
+static inline uint64_t token_byte_mask(uint64_t eight)
 {
     const uint64_t low = eight & EACH_BYTE(0x7f);
     const uint64_t small = low | EACH_BYTE(0x20);
@@ -66,7 +66,7 @@ static inline uint64_t token_bits(uint64_t eight)
 }
 
 /* Returns a mask like token_bits, for sixteen bytes. */
-static inline uint64_t token_bits_of_sixteen(const uint8_t *sixteen)
+static inline uint64_t token_byte_mask_16(const uint8_t *sixteen)
 {
 #if defined(__SSE2__)
     __m128i bytes;
@@ -84,17 +84,17 @@ static inline uint64_t token_bits_of_sixteen(const uint8_t *sixteen)
 
 static size_t token_end(struct bytes text, size_t at)
 {
-    while (at + 8 <= text.len && token_bits(get_u64(text.data + at)) == 0xff) {
+    while (at + 8 <= text.len && token_byte_mask(get_u64(text.data + at)) == 0xff) {
         at += 8;
     }
-    while (at < text.len && token_bits(text.data[at]) != 0) {
+    while (at < text.len && token_byte_mask(text.data[at]) != 0) {
         at++;
     }
     return at;
 }
 
 /* Hashes two words to a filter key, which is never 0. */
-static inline uint32_t filter_key(uint64_t low, uint64_t high)
+static inline uint32_t hash_filter_key(uint64_t low, uint64_t high)
 {
     return (uint32_t)((low * ODD_1 + high * ODD_2) >> 32) | 1;
 }
@@ -106,20 +106,20 @@ static inline uint32_t token_key(const uint8_t *token, size_t len)
     static const uint8_t masks[2 * TOKEN_LONG] = {255, 255, 255, 255, 255, 255, 255, 255,
                                                   255, 255, 255, 255, 255, 255, 255, 255};
     const uint8_t *mask = masks + TOKEN_LONG - len;
-    return filter_key(get_u64(token) & get_u64(mask), get_u64(token + 8) & get_u64(mask + 8));
+    return hash_filter_key(get_u64(token) & get_u64(mask), get_u64(token + 8) & get_u64(mask + 8));
 }
 
 static inline uint32_t gram_key(const uint8_t *gram)
 {
-    return filter_key(get_u32(gram), 0);
+    return hash_filter_key(get_u32(gram), 0);
 }
 
 static uint32_t value_key(struct bytes value)
 {
-    return filter_key(crc32c(0, value.data, value.len), value.len);
+    return hash_filter_key(crc32c(0, value.data, value.len), value.len);
 }
 
-static inline size_t filter_bit(uint32_t key, uint32_t probe, size_t filter_bytes)
+static inline size_t bloom_bit_index(uint32_t key, uint32_t probe, size_t filter_bytes)
 {
     const uint64_t mixed = (key ^ key >> 15) * ODD_2;
     const uint32_t place = (uint32_t)(mixed >> 32) + probe * (uint32_t)(mixed >> 8);
@@ -128,14 +128,15 @@ static inline size_t filter_bit(uint32_t key, uint32_t probe, size_t filter_byte
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-struct part_keys *part_keys_new(size_t bytes_max)
+struct part_bloom_keys *part_keys_new(size_t bytes_max)
 {
-    struct part_keys *keys = mem_resize(NULL, sizeof(*keys) + bytes_max * sizeof(keys->list[0]));
+    struct part_bloom_keys *keys =
+        mem_resize(NULL, sizeof(*keys) + bytes_max * sizeof(keys->list[0]));
     memset(keys, 0, sizeof(*keys));
     return keys;
 }
 
-void part_keys_free(struct part_keys *keys)
+void part_keys_free(struct part_bloom_keys *keys)
 {
     mem_free(keys);
 }
@@ -143,7 +144,7 @@ void part_keys_free(struct part_keys *keys)
 /* Appends `key` and returns the new count. Duplicates are removed later, many at a time: waiting
  * here for each key's slot of `seen` would take half of the time. No bounds check is needed,
  * because the list can hold one key per byte of a column. */
-static inline size_t keys_add(struct part_keys *keys, size_t count, uint32_t key)
+static inline size_t keys_add(struct part_bloom_keys *keys, size_t count, uint32_t key)
 {
     keys->list[count] = key;
     return count + 1;
@@ -151,9 +152,9 @@ static inline size_t keys_add(struct part_keys *keys, size_t count, uint32_t key
 
 /* Removes the keys that were seen recently from the first `count` keys, and returns the new count.
  * A bit mask takes the place of a branch, which would often be mispredicted. */
-static size_t keys_sift(struct part_keys *keys, size_t count)
+static size_t dedup_keys(struct part_bloom_keys *keys, size_t count)
 {
-    size_t kept = keys->sifted;
+    size_t kept = keys->deduped;
     for (size_t at = kept; at < count; at += 64) {
         const uint32_t *group = &keys->list[at];
         const size_t size = min_u64(count - at, 64);
@@ -168,26 +169,27 @@ static size_t keys_sift(struct part_keys *keys, size_t count)
             keys->list[kept++] = group[__builtin_ctzll(are_new)];
         }
     }
-    keys->sifted = kept;
+    keys->deduped = kept;
     return kept;
 }
 
-static inline size_t keys_sift_if_due(struct part_keys *keys, size_t count)
+static inline size_t dedup_keys_if_due(struct part_bloom_keys *keys, size_t count)
 {
-    return count - keys->sifted < PENDING_KEYS ? count : keys_sift(keys, count);
+    return count - keys->deduped < PENDING_KEYS ? count : dedup_keys(keys, count);
 }
 
-static void keys_add_grams(struct part_keys *grams, struct bytes text, size_t start)
+static void keys_add_grams(struct part_bloom_keys *grams, struct bytes text, size_t start)
 {
     const size_t end = token_end(text, start + TOKEN_LONG);
     size_t count = grams->count;
     for (size_t at = start; at + GRAM_BYTES <= end; at++) {
         count = keys_add(grams, count, gram_key(text.data + at));
     }
-    grams->count = keys_sift_if_due(grams, count);
+    grams->count = dedup_keys_if_due(grams, count);
 }
 
-void part_keys_add_text(struct part_keys *tokens, struct part_keys *grams, struct bytes text)
+void part_keys_add_text(struct part_bloom_keys *tokens, struct part_bloom_keys *grams,
+                        struct bytes text)
 {
     CHECK(text.len < PART_CHUNK_BYTES_MAX && tokens->count == 0 && grams->count == 0);
     size_t count = 0;
@@ -202,7 +204,7 @@ void part_keys_add_text(struct part_keys *tokens, struct part_keys *grams, struc
         uint64_t bits = 0;
 #pragma GCC unroll 4
         for (unsigned i = 0; i < sizeof(last); i += 16) {
-            bits |= token_bits_of_sixteen(view + i) << i;
+            bits |= token_byte_mask_16(view + i) << i;
         }
         uint64_t starts = bits & bits >> 1 & bits >> (TOKEN_MIN - 1) & ~(bits << 1 | before) &
                           ((UINT64_C(1) << STRIDE) - 1);
@@ -216,17 +218,17 @@ void part_keys_add_text(struct part_keys *tokens, struct part_keys *grams, struc
                 keys_add_grams(grams, text, at + start);
             }
         }
-        count = keys_sift_if_due(tokens, count);
+        count = dedup_keys_if_due(tokens, count);
     }
     tokens->count = count;
 }
 
-void part_keys_add_value(struct part_keys *values, struct bytes value)
+void part_keys_add_value(struct part_bloom_keys *values, struct bytes value)
 {
-    values->count = keys_sift_if_due(values, keys_add(values, values->count, value_key(value)));
+    values->count = dedup_keys_if_due(values, keys_add(values, values->count, value_key(value)));
 }
 
-void part_keys_add_values(struct part_keys *values, struct bytes metadata)
+void part_keys_add_values(struct part_bloom_keys *values, struct bytes metadata)
 {
     struct label label;
     while (labels_next(&metadata, &label)) {
@@ -234,10 +236,11 @@ void part_keys_add_values(struct part_keys *values, struct bytes metadata)
     }
 }
 
-void part_keys_flush(struct part_keys *keys, enum part_filter kind, struct writer *to)
+void part_keys_build_filter(struct part_bloom_keys *keys, enum part_filter_kind kind,
+                            struct writer *to)
 {
-    keys->count = keys_sift(keys, keys->count);
-    size_t size = keys->count * filter_shapes[kind].bits_per_key / 8 + FILTER_BYTES_MIN;
+    keys->count = dedup_keys(keys, keys->count);
+    size_t size = keys->count * bloom_params[kind].bits_per_key / 8 + FILTER_BYTES_MIN;
     size = keys->count == 0 ? 0 : size < PART_FILTER_BYTES_MAX ? size : PART_FILTER_BYTES_MAX;
     write_varint(to, size);
     uint8_t *filter = writer_take(to, size);
@@ -246,20 +249,20 @@ void part_keys_flush(struct part_keys *keys, enum part_filter kind, struct write
     for (size_t i = 0; i < keys->count; i++) {
         const uint32_t key = keys->list[i];
         keys->seen[key >> (32 - SEEN_BITS)] = 0;
-        for (uint32_t probe = 0; probe < filter_shapes[kind].probes; probe++) {
-            const size_t bit = filter_bit(key, probe, size);
+        for (uint32_t probe = 0; probe < bloom_params[kind].probes; probe++) {
+            const size_t bit = bloom_bit_index(key, probe, size);
             filter[bit / 8] |= (uint8_t)(1u << bit % 8);
         }
     }
-    keys->count = keys->sifted = 0;
+    keys->count = keys->deduped = 0;
 }
 
 /* ---- querying -------------------------------------------------------------------------------- */
 
-static bool filter_may_have(enum part_filter kind, struct bytes filter, uint32_t key)
+static bool bloom_may_contain(enum part_filter_kind kind, struct bytes filter, uint32_t key)
 {
-    for (uint32_t probe = 0; probe < filter_shapes[kind].probes; probe++) {
-        const size_t bit = filter_bit(key, probe, filter.len);
+    for (uint32_t probe = 0; probe < bloom_params[kind].probes; probe++) {
+        const size_t bit = bloom_bit_index(key, probe, filter.len);
         if (filter.len == 0 || (filter.data[bit / 8] >> bit % 8 & 1) == 0) {
             return false;
         }
@@ -267,7 +270,7 @@ static bool filter_may_have(enum part_filter kind, struct bytes filter, uint32_t
     return true;
 }
 
-bool part_filter_may_have_text(enum part_filter kind, struct bytes filter, struct bytes needle)
+bool part_filter_may_have_text(enum part_filter_kind kind, struct bytes filter, struct bytes needle)
 {
     bool may = true;
     for (size_t start = 0, end = 0; may && start < needle.len; start = end + 1) {
@@ -275,24 +278,24 @@ bool part_filter_may_have_text(enum part_filter kind, struct bytes filter, struc
         const size_t len = end - start;
         if (kind == PART_GRAMS && len >= TOKEN_LONG) {
             for (size_t at = start; may && at + GRAM_BYTES <= end; at++) {
-                may = filter_may_have(kind, filter, gram_key(needle.data + at));
+                may = bloom_may_contain(kind, filter, gram_key(needle.data + at));
             }
         } else if (kind == PART_TOKENS && len >= TOKEN_MIN && len < TOKEN_LONG && start > 0 &&
                    end < needle.len) {
             uint8_t token[TOKEN_LONG] = {0};
             memcpy(token, needle.data + start, len);
-            may = filter_may_have(kind, filter, token_key(token, len));
+            may = bloom_may_contain(kind, filter, token_key(token, len));
         }
     }
     return may;
 }
 
-bool part_filter_knows(enum part_filter kind, struct bytes needle)
+bool part_filter_can_exclude(enum part_filter_kind kind, struct bytes needle)
 {
     return !part_filter_may_have_text(kind, (struct bytes){0}, needle);
 }
 
 bool part_filter_may_have_value(struct bytes filter, struct bytes value)
 {
-    return filter_may_have(PART_VALUES, filter, value_key(value));
+    return bloom_may_contain(PART_VALUES, filter, value_key(value));
 }

@@ -5,14 +5,14 @@
  * only be a trace ID or lie inside one text of an entry, because the other values are shorter. */
 #include "part/part_priv.h"
 
-static bool has_piece(struct bytes whole, struct bytes piece)
+static bool contains_bytes(struct bytes whole, struct bytes piece)
 {
     return memmem(whole.data, whole.len, piece.data, piece.len) != NULL;
 }
 
 /* Finds the next ID in `text` that ends after offset `*end`. `*run` is the number of ID characters
  * before that offset. Both start at 0. */
-static bool next_id(struct bytes text, size_t *end, size_t *run, struct bytes *ret_id)
+static bool find_next_hex_id(struct bytes text, size_t *end, size_t *run, struct bytes *ret_id)
 {
     while (*run + text.len - *end >= PART_ID_BYTES && *end < text.len) {
         const uint8_t c = text.data[(*end)++];
@@ -40,15 +40,15 @@ static bool may_be_in_number(struct bytes piece)
 }
 
 /* Returns whether `piece` could be part of a field name or of the value of "sampled". */
-static bool may_be_in_name(struct bytes piece)
+static bool may_be_in_field_name(struct bytes piece)
 {
-    uint8_t room[REQUEST_LINE_BYTES_MAX];
+    uint8_t scratch[REQUEST_LINE_BYTES_MAX];
     struct request_entry entry = {
         .texts = {[REQUEST_SUBJECT] = BYTES_LITERAL("0"), [REQUEST_BREAKER] = BYTES_LITERAL("0")},
         .flags = REQUEST_HAS_PARENT | REQUEST_HAS_GRPC_STATUS};
-    const bool is_in_unsampled = has_piece(request_line_render(&entry, room), piece);
+    const bool is_in_unsampled = contains_bytes(request_line_render(&entry, scratch), piece);
     entry.flags |= REQUEST_IS_SAMPLED;
-    return is_in_unsampled || has_piece(request_line_render(&entry, room), piece);
+    return is_in_unsampled || contains_bytes(request_line_render(&entry, scratch), piece);
 }
 
 struct part_pack_hints part_pack_hints_of(const struct part_hints *hints)
@@ -59,12 +59,13 @@ struct part_pack_hints part_pack_hints_of(const struct part_hints *hints)
         size_t end = 0;
         size_t run = 0;
         if (found.id.len == 0) {
-            (void)next_id(rest, &end, &run, &found.id);
+            (void)find_next_hex_id(rest, &end, &run, &found.id);
         }
         /* Quotes enclose each text, so a piece without quotes is either inside or outside it. */
         while (rest.len > 0) {
             const struct bytes piece = bytes_of(rest.data, bytes_find(rest, '"'));
-            if (piece.len > found.text.len && !may_be_in_number(piece) && !may_be_in_name(piece)) {
+            if (piece.len > found.text.len && !may_be_in_number(piece) &&
+                !may_be_in_field_name(piece)) {
                 found.text = piece;
             }
             rest = bytes_from(rest, piece.len + (piece.len < rest.len));
@@ -73,24 +74,26 @@ struct part_pack_hints part_pack_hints_of(const struct part_hints *hints)
     return found;
 }
 
-bool part_pack_of(const struct log_entry *line, struct request_pack *ret_pack)
+bool part_parse_pack(const struct log_entry *line, struct request_pack *ret_pack)
 {
     struct bytes rest = line->text;
     return request_pack_next(&rest, ret_pack) && rest.len == 0;
 }
 
-bool part_stream_count_pack(struct part_stream *stream, const struct log_entry *line)
+bool part_stream_count_pack(struct part_stream_stats *stream, const struct log_entry *line)
 {
     struct request_pack pack;
-    if (!part_pack_of(line, &pack)) {
+    if (!part_parse_pack(line, &pack)) {
         return false;
     }
-    part_stream_count(stream, &(struct log_entry){.time = line->time, .text.len = pack.line_bytes});
+    part_stream_count_line(stream,
+                           &(struct log_entry){.time = line->time, .text.len = pack.line_bytes});
     stream->lines += pack.count - 1;
     return true;
 }
 
-static void add_ids(struct part_keys *values, const struct request_cursor *cursor)
+static void add_entry_ids_to_filter(struct part_bloom_keys *values,
+                                    const struct request_cursor *cursor)
 {
     if ((cursor->entry.flags & REQUEST_HAS_TRACE) != 0) {
         uint8_t digits[PART_ID_BYTES];
@@ -100,34 +103,35 @@ static void add_ids(struct part_keys *values, const struct request_cursor *curso
     for (unsigned rest = cursor->changed; rest != 0; rest &= rest - 1) {
         size_t end = 0;
         size_t run = 0;
-        for (struct bytes id; next_id(cursor->entry.texts[__builtin_ctz(rest)], &end, &run, &id);) {
+        for (struct bytes id;
+             find_next_hex_id(cursor->entry.texts[__builtin_ctz(rest)], &end, &run, &id);) {
             part_keys_add_value(values, id);
         }
     }
 }
 
 void part_pack_index(const struct log_entry *line, struct part_templates *templates,
-                     struct part_keys *values)
+                     struct part_bloom_keys *values)
 {
-    uint8_t room[REQUEST_LINE_BYTES_MAX];
+    uint8_t scratch[REQUEST_LINE_BYTES_MAX];
     /* A template hides all strings and numbers, so one line of each shape is enough to find it. */
-    struct part_stream *of_shape[REQUEST_SHAPES] = {NULL};
+    struct part_stream_stats *of_shape[REQUEST_SHAPES] = {NULL};
     struct request_pack pack;
     struct request_cursor cursor;
-    CHECK(part_pack_of(line, &pack));
+    CHECK(part_parse_pack(line, &pack));
     request_cursor_init(&cursor, &pack);
     while (request_cursor_next(&cursor)) {
-        struct part_stream **counts = &of_shape[request_line_shape(&cursor.entry)];
+        struct part_stream_stats **counts = &of_shape[request_line_shape(&cursor.entry)];
         struct log_entry entry = {.time = line->time};
         if (*counts == NULL) {
-            entry.text = request_line_render(&cursor.entry, room);
+            entry.text = request_line_render(&cursor.entry, scratch);
             *counts = part_templates_add(templates, &entry);
         } else {
             entry.text.len = request_line_bytes(&cursor.entry);
-            part_stream_count(*counts, &entry);
+            part_stream_count_line(*counts, &entry);
         }
         if (values != NULL) {
-            add_ids(values, &cursor);
+            add_entry_ids_to_filter(values, &cursor);
         }
     }
 }
@@ -135,23 +139,24 @@ void part_pack_index(const struct log_entry *line, struct part_templates *templa
 static bool pack_may_match(struct bytes pack, const struct part_pack_hints *hints)
 {
     if (hints->id.len == 0) {
-        return hints->text.len == 0 || has_piece(pack, hints->text);
+        return hints->text.len == 0 || contains_bytes(pack, hints->text);
     }
     uint8_t binary[REQUEST_TRACE_ID_BYTES];
     request_id_from_hex(hints->id.data, sizeof(binary), binary);
-    return has_piece(pack, bytes_of(binary, sizeof(binary))) || has_piece(pack, hints->id);
+    return contains_bytes(pack, bytes_of(binary, sizeof(binary))) ||
+           contains_bytes(pack, hints->id);
 }
 
-enum err part_pack_give(struct part_reader *reader, struct part_scan *scan,
-                        const struct part_line *stored, bool *ret_is_malformed)
+enum err part_pack_deliver(struct part_reader *reader, struct part_scan *scan,
+                           const struct part_line *stored, bool *ret_is_malformed)
 {
-    uint8_t room[REQUEST_LINE_BYTES_MAX];
+    uint8_t scratch[REQUEST_LINE_BYTES_MAX];
     struct request_pack pack;
-    if (!part_pack_of(&stored->line, &pack)) {
+    if (!part_parse_pack(&stored->line, &pack)) {
         *ret_is_malformed = true;
         return ERR_OK;
     }
-    if (!part_overlaps(scan, stored->line.time, stored->line.time) ||
+    if (!part_scan_overlaps(scan, stored->line.time, stored->line.time) ||
         !pack_may_match(pack.whole, &reader->packs)) {
         return ERR_OK;
     }
@@ -163,10 +168,11 @@ enum err part_pack_give(struct part_reader *reader, struct part_scan *scan,
     line.order = stored->order * REQUEST_PACK_ENTRIES_MAX;
     struct request_cursor cursor;
     for (request_cursor_init(&cursor, &pack); request_cursor_next(&cursor); line.order++) {
-        line.line.text = has_text ? request_line_render(&cursor.entry, room)
+        line.line.text = has_text ? request_line_render(&cursor.entry, scratch)
                                   : bytes_of(NULL, request_line_bytes(&cursor.entry));
-        struct part_sieve sieve;
-        if (part_sieve_init(&sieve, scan, line.line.text) && part_sieve_passes(&sieve, &line)) {
+        struct part_hint_matcher matcher;
+        if (part_matcher_init(&matcher, scan, line.line.text) &&
+            part_matcher_accepts(&matcher, &line)) {
             TRY(scan->line(scan, &line));
         }
     }

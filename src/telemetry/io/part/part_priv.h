@@ -34,7 +34,7 @@ enum part_column {
     PART_COLUMNS
 };
 
-enum part_filter {
+enum part_filter_kind {
     PART_TOKENS,
     PART_GRAMS,
     PART_VALUES,
@@ -78,12 +78,13 @@ enum {
 };
 
 /* Returns the statistics of a stream that has these labels and no lines yet. */
-static inline struct part_stream part_stream_of(struct bytes labels)
+static inline struct part_stream_stats part_stream_stats_empty(struct bytes labels)
 {
-    return (struct part_stream){.labels = labels, .oldest = INT64_MAX};
+    return (struct part_stream_stats){.labels = labels, .oldest = INT64_MAX};
 }
 
-static inline void part_stream_count(struct part_stream *stream, const struct log_entry *line)
+static inline void part_stream_count_line(struct part_stream_stats *stream,
+                                          const struct log_entry *line)
 {
     stream->oldest = line->time < stream->oldest ? line->time : stream->oldest;
     stream->newest = line->time > stream->newest ? line->time : stream->newest;
@@ -91,14 +92,14 @@ static inline void part_stream_count(struct part_stream *stream, const struct lo
     stream->text_bytes += line->text.len;
 }
 
-static inline bool part_overlaps(const struct part_scan *scan, int64_t oldest, int64_t newest)
+static inline bool part_scan_overlaps(const struct part_scan *scan, int64_t oldest, int64_t newest)
 {
     return oldest <= scan->to && newest >= scan->from;
 }
 
 /* Adds `bytes` to the progress counter, if there is one. Returns ERR_CANCELED if the operation was
  * canceled. */
-static inline enum err part_advance(struct progress *progress, uint64_t bytes)
+static inline enum err part_report_progress(struct progress *progress, uint64_t bytes)
 {
     if (progress == NULL) {
         return ERR_OK;
@@ -109,7 +110,7 @@ static inline enum err part_advance(struct progress *progress, uint64_t bytes)
 
 /* ---- part_set.c: a set of strings, numbered from 0 in insertion order ------------------------ */
 
-struct part_set {
+struct part_string_set {
     struct buf keys; /* all keys, concatenated */
     uint32_t count;
     uint32_t count_max;
@@ -120,14 +121,14 @@ struct part_set {
     size_t ignored_bytes; /* this many bytes at the end of each key are stored but not compared */
 };
 
-void part_set_init(struct part_set *set, uint32_t count_max, size_t bytes_max);
+void part_set_init(struct part_string_set *set, uint32_t count_max, size_t bytes_max);
 /* Empties the set and frees its memory. The set may be used again afterwards. */
-void part_set_done(struct part_set *set);
-void part_set_clear(struct part_set *set);
+void part_set_done(struct part_string_set *set);
+void part_set_clear(struct part_string_set *set);
 /* Sets `*ret_number` to the key's number. A new key is copied and gets the next number. Returns
  * false if the key is new and the set is full. */
-bool part_set_add(struct part_set *set, struct bytes key, uint32_t *ret_number);
-struct bytes part_set_key(const struct part_set *set, uint32_t number);
+bool part_set_add(struct part_string_set *set, struct bytes key, uint32_t *ret_number);
+struct bytes part_set_key(const struct part_string_set *set, uint32_t number);
 
 /* ---- part_chunks.c: the file as a sequence of numbered chunks -------------------------------- */
 
@@ -146,10 +147,10 @@ struct part_output {
 
 void part_output_init(struct part_output *output, struct disk_file *file, struct err_note *note);
 void part_output_done(struct part_output *output);
-/* These two append the next chunk: part_output_pack compresses it, and part_output_put stores it
- * uncompressed. */
-void part_output_pack(struct part_output *output, struct bytes chunk);
-void part_output_put(struct part_output *output, struct bytes chunk);
+/* These two append the next chunk: part_output_compressed compresses it, and
+ * part_output_uncompressed stores it uncompressed. */
+void part_output_compressed(struct part_output *output, struct bytes chunk);
+void part_output_uncompressed(struct part_output *output, struct bytes chunk);
 ERR_CHECKED enum err part_output_finish(struct part_output *output,
                                         const struct part_summary *summary);
 /* Overwrites the summary in the header of a part that has just been written. */
@@ -173,42 +174,46 @@ struct part_input {
 
 void part_input_init(struct part_input *input);
 void part_input_done(struct part_input *input);
-/* part_input_open switches the input to `file` and reads its header. part_input_directory then
- * reads the chunk directory, which part_input_chunk requires. */
+/* part_input_open switches the input to `file` and reads its header. part_input_read_directory then
+ * reads the chunk directory, which part_input_read_chunk requires. */
 ERR_CHECKED enum err part_input_open(struct part_input *input, struct disk_file *file,
                                      struct err_note *note);
-ERR_CHECKED enum err part_input_directory(struct part_input *input);
+ERR_CHECKED enum err part_input_read_directory(struct part_input *input);
 /* Reads chunk `number` into `to`, replacing the buffer's contents. Returns ERR_IO, or ERR_CORRUPT
  * if the chunk is corrupt or exceeds the buffer's size limit. */
-ERR_CHECKED enum err part_input_chunk(struct part_input *input, uint32_t number, struct buf *to);
+ERR_CHECKED enum err part_input_read_chunk(struct part_input *input, uint32_t number,
+                                           struct buf *to);
 /* Returns ERR_CORRUPT, and sets the input's error message to say that `what` is corrupt. */
-enum err part_input_damaged(const struct part_input *input, const char *what);
+enum err part_input_corrupt_error(const struct part_input *input, const char *what);
 
 /* ---- part_filter.c: Bloom filters for blocks ------------------------------------------------- */
 
 /* Collects the keys of one Bloom filter while the filter is being built. */
-struct part_keys;
+struct part_bloom_keys;
 /* Creates a key collector for blocks that have at most `bytes_max` bytes of text or of metadata. */
-struct part_keys *part_keys_new(size_t bytes_max);
-void part_keys_free(struct part_keys *keys);
-void part_keys_add_text(struct part_keys *tokens, struct part_keys *grams, struct bytes text);
-void part_keys_add_value(struct part_keys *values, struct bytes value);
-void part_keys_add_values(struct part_keys *values, struct bytes metadata);
+struct part_bloom_keys *part_keys_new(size_t bytes_max);
+void part_keys_free(struct part_bloom_keys *keys);
+void part_keys_add_text(struct part_bloom_keys *tokens, struct part_bloom_keys *grams,
+                        struct bytes text);
+void part_keys_add_value(struct part_bloom_keys *values, struct bytes value);
+void part_keys_add_values(struct part_bloom_keys *values, struct bytes metadata);
 /* Builds the Bloom filter, appends it to `to` as a blob, and clears the keys. */
-void part_keys_flush(struct part_keys *keys, enum part_filter kind, struct writer *to);
+void part_keys_build_filter(struct part_bloom_keys *keys, enum part_filter_kind kind,
+                            struct writer *to);
 
-/* part_filter_knows returns whether a filter of this kind (PART_TOKENS or PART_GRAMS) can ever
- * exclude `needle`. The other two functions return false if `filter` proves that the block does not
- * contain the text or value. */
-bool part_filter_knows(enum part_filter kind, struct bytes needle);
-bool part_filter_may_have_text(enum part_filter kind, struct bytes filter, struct bytes needle);
+/* part_filter_can_exclude returns whether a filter of this kind (PART_TOKENS or PART_GRAMS) can
+ * ever exclude `needle`. The other two functions return false if `filter` proves that the block
+ * does not contain the text or value. */
+bool part_filter_can_exclude(enum part_filter_kind kind, struct bytes needle);
+bool part_filter_may_have_text(enum part_filter_kind kind, struct bytes filter,
+                               struct bytes needle);
 bool part_filter_may_have_value(struct bytes filter, struct bytes value);
 
 /* ---- part_template.c: the templates of one stream -------------------------------------------- */
 
 struct part_templates {
-    struct part_set texts;
-    struct part_stream lines[PART_TEMPLATES_MAX + 1];
+    struct part_string_set texts;
+    struct part_stream_stats lines[PART_TEMPLATES_MAX + 1];
     uint8_t recent[PART_TEMPLATES_RECENT]; /* by CRC: the probable number of a template */
     bool is_of_samples;
     struct bytes labels;
@@ -220,22 +225,22 @@ void part_templates_done(struct part_templates *templates);
  * stay valid. */
 void part_templates_begin(struct part_templates *templates, struct bytes labels);
 /* Counts the line, and returns the counts of its template; NULL in a stream of samples. */
-struct part_stream *part_templates_add(struct part_templates *templates,
-                                       const struct log_entry *line);
+struct part_stream_stats *part_templates_add(struct part_templates *templates,
+                                             const struct log_entry *line);
 
 /* ---- part_walk.c: iterating over a segment's intact lines, without duplicate batches --------- */
 
 /* Consecutive, well-formed lines of one batch and stream. The data is valid only during the
  * callback. With `part_walk.keeps_all`, `lines` stays valid as long as the window
  * does. */
-struct part_run {
-    struct part_stream stream;
+struct part_line_run {
+    struct part_stream_stats stream;
     struct bytes lines;
     const struct batch_id *id;
     uint32_t batch; /* the batch's number in `part_walk.ids` */
 };
 
-struct part_walk {
+struct part_segment_walk {
     struct disk_file *file;
     uint64_t size;
     /* time range and direction; NULL visits all records from the start */
@@ -245,9 +250,10 @@ struct part_walk {
     /* Keeps all that was read in `window`, at its file offset and without moving it. The window's
      * size limit must be SEGMENT_BYTES_MAX. */
     bool keeps_all;
-    enum err (*run)(struct part_walk *walk, const struct part_run *run);
+    enum err (*run)(struct part_segment_walk *walk, const struct part_line_run *run);
     struct err_note *note;
-    struct part_set *ids;   /* IDs of the batches delivered so far; must be empty at the start */
+    /* IDs of the batches delivered so far; must be empty at the start */
+    struct part_string_set *ids;
     uint64_t damaged_bytes; /* corrupt bytes skipped; a backward walk may count some twice */
     /* Private: the file offset of the data in `window`. */
     uint64_t window_at;
@@ -259,22 +265,23 @@ enum {
 
 /* Calls `walk->run` for each run of lines in the segment. Returns ERR_IO or the callback's error on
  * failure. */
-ERR_CHECKED enum err part_walk(struct part_walk *walk);
+ERR_CHECKED enum err part_walk_segment(struct part_segment_walk *walk);
 /* Repeats a forward walk that has `keeps_all`, without reading the file. */
-ERR_CHECKED enum err part_walk_again(struct part_walk *walk);
+ERR_CHECKED enum err part_walk_again(struct part_segment_walk *walk);
 
 /* ---- part_block.c: writing and reading the blocks of a section ------------------------------- */
 
-struct part_blocks;
-struct part_blocks *part_blocks_new(struct part_output *output, uint64_t segment_bytes);
-void part_blocks_free(struct part_blocks *blocks);
+struct part_block_writer;
+struct part_block_writer *part_blocks_new(struct part_output *output, uint64_t segment_bytes);
+void part_blocks_free(struct part_block_writer *blocks);
 /* Starts a stream. Packs and other lines never share a block. Returns the keys of the current
  * block's value filter, which stay valid until the blocks are freed. */
-struct part_keys *part_blocks_begin_stream(struct part_blocks *blocks, bool is_packed);
-void part_blocks_add(struct part_blocks *blocks, const struct log_entry *line, uint32_t batch);
+struct part_bloom_keys *part_blocks_begin_stream(struct part_block_writer *blocks, bool is_packed);
+void part_blocks_add(struct part_block_writer *blocks, const struct log_entry *line,
+                     uint32_t batch);
 /* Flushes the last block, then writes the filters of all blocks, the given template and stream
  * tables, and the block table. */
-void part_blocks_end_section(struct part_blocks *blocks, struct bytes templates,
+void part_blocks_end_section(struct part_block_writer *blocks, struct bytes templates,
                              struct bytes streams);
 
 /* A row of the table of blocks. */
@@ -291,7 +298,7 @@ void part_write_times(const int64_t *times, uint32_t count, struct buf *column, 
 bool part_block_read(struct reader *table, struct part_block *ret_block);
 
 /* An iterator over the lines of a block. */
-struct part_cursor {
+struct part_block_cursor {
     struct part_block block;
     struct reader columns[PART_COLUMNS];
     bool has_text; /* whether the text column was read; `has_metadata` likewise */
@@ -303,7 +310,7 @@ struct part_cursor {
 };
 
 /* Decodes the block's next line. Returns false if the data is malformed. */
-bool part_cursor_next(struct part_cursor *cursor, struct log_entry *ret_line);
+bool part_cursor_next(struct part_block_cursor *cursor, struct log_entry *ret_line);
 
 /* ---- part_scan.c, part_read.c: scanning a segment or a part ---------------------------------- */
 
@@ -323,14 +330,14 @@ struct part_reader {
     struct part_pack_hints packs; /* of the current scan */
     /* The fields below are used only to scan segments. */
     struct buf window;
-    struct part_set batches;
-    struct part_set streams;
+    struct part_string_set batches;
+    struct part_string_set streams;
     struct part_templates templates;
 };
 
 /* Searches a buffer of many lines for the first needle (search string) in one pass, instead of line
  * by line. The lines must be tested in buffer order. */
-struct part_sieve {
+struct part_hint_matcher {
     const struct part_scan *scan;
     const uint8_t *hit; /* next occurrence of the needle, or `end` if there is none */
     const uint8_t *end;
@@ -338,9 +345,10 @@ struct part_sieve {
 
 /* Prepares the search in `all`, a buffer of many lines. Returns false if some needle does not occur
  * in the buffer at all. */
-bool part_sieve_init(struct part_sieve *sieve, const struct part_scan *scan, struct bytes all);
+bool part_matcher_init(struct part_hint_matcher *matcher, const struct part_scan *scan,
+                       struct bytes all);
 /* True if the line is within the scan's time range and satisfies its hints. */
-bool part_sieve_passes(struct part_sieve *sieve, const struct part_line *line);
+bool part_matcher_accepts(struct part_hint_matcher *matcher, const struct part_line *line);
 bool part_labels_have_value(struct bytes labels, struct bytes value);
 
 /* Scans a sealed part. If `with_filters` is set, reads all Bloom filters, even those that the scan
@@ -356,18 +364,18 @@ enum {
 
 struct part_pack_hints part_pack_hints_of(const struct part_hints *hints);
 /* These two return false if the line is not exactly one pack. Neither reads the entries. */
-bool part_pack_of(const struct log_entry *line, struct request_pack *ret_pack);
-bool part_stream_count_pack(struct part_stream *stream, const struct log_entry *line);
+bool part_parse_pack(const struct log_entry *line, struct request_pack *ret_pack);
+bool part_stream_count_pack(struct part_stream_stats *stream, const struct log_entry *line);
 /* Adds the entries of a pack to `templates`, and their IDs to `values`, which may be NULL. */
 void part_pack_index(const struct log_entry *line, struct part_templates *templates,
-                     struct part_keys *values);
+                     struct part_bloom_keys *values);
 /* Passes the entries of a pack that match the scan to its line callback, and returns that
  * callback's error. Sets `*ret_is_malformed` if some entries cannot be read. */
-ERR_CHECKED enum err part_pack_give(struct part_reader *reader, struct part_scan *scan,
-                                    const struct part_line *stored, bool *ret_is_malformed);
+ERR_CHECKED enum err part_pack_deliver(struct part_reader *reader, struct part_scan *scan,
+                                       const struct part_line *stored, bool *ret_is_malformed);
 
 /* Returns the labels of a stream as the scan's callbacks get them. */
-static inline struct bytes part_labels_for(const struct part_scan *scan, struct bytes stored)
+static inline struct bytes part_visible_labels(const struct part_scan *scan, struct bytes stored)
 {
     return scan->keeps_packs ? stored : labels_without_pack_mark(stored);
 }
@@ -385,22 +393,22 @@ static inline double part_power_of_ten(uint8_t digits)
     return powers[digits];
 }
 
-static inline double part_decimal(int64_t whole, uint8_t digits)
+static inline double part_decimal_to_double(int64_t whole, uint8_t digits)
 {
     return (double)whole / part_power_of_ten(digits);
 }
 
 /* True if the run belongs in a sample section: its stream is a metric, and all its lines are binary
  * samples without metadata. */
-bool part_run_has_samples(const struct part_run *run);
+bool part_run_has_samples(const struct part_line_run *run);
 
-struct part_samples;
+struct part_sample_writer;
 /* Creates a writer for at most `sample_count` samples. Call after the last section of lines. */
-struct part_samples *part_samples_new(struct part_output *output, uint64_t sample_count);
-void part_samples_free(struct part_samples *samples);
+struct part_sample_writer *part_samples_new(struct part_output *output, uint64_t sample_count);
+void part_samples_free(struct part_sample_writer *samples);
 /* Adds a run for which part_run_has_samples is true. */
-void part_samples_add(struct part_samples *samples, const struct part_run *run);
-void part_samples_finish(struct part_samples *samples);
+void part_samples_add(struct part_sample_writer *samples, const struct part_line_run *run);
+void part_samples_finish(struct part_sample_writer *samples);
 
 /* Reads the table of sample sections of the open part, and finds their first chunk. Returns
  * ERR_CORRUPT or ERR_IO on failure. */

@@ -9,42 +9,44 @@
 
 /* ---- finding --------------------------------------------------------------------------------- */
 
-struct finding {
+struct deleted_line_search {
     struct part_scan scan;
     struct deletion_filter *filter;
     const struct deletion_matcher *matcher;
 };
 
-static bool finding_stream(struct part_scan *scan, const struct part_stream *stream)
+static bool on_deletion_search_stream(struct part_scan *scan,
+                                      const struct part_stream_stats *stream)
 {
-    struct finding *self = CONTAINER_OF(scan, struct finding, scan);
+    struct deleted_line_search *self = CONTAINER_OF(scan, struct deleted_line_search, scan);
     return deletion_filter_select(self->filter, stream->labels) && self->matcher->selects;
 }
 
-static enum err finding_line(struct part_scan *scan, const struct part_line *line)
+static enum err on_deletion_search_line(struct part_scan *scan, const struct part_line *line)
 {
-    struct finding *self = CONTAINER_OF(scan, struct finding, scan);
+    struct deleted_line_search *self = CONTAINER_OF(scan, struct deleted_line_search, scan);
     return deletion_filter_covers(self->filter, line->stream, line->labels, &line->line)
                ? ERR_EXISTS
                : ERR_OK;
 }
 
-enum err part_has_deleted(const struct part_file *file, struct deletion_filter *filter,
-                          struct progress *progress, bool *ret_has, struct err_note *note)
+enum err part_has_deleted_lines(const struct part_file *file, struct deletion_filter *filter,
+                                struct progress *progress, bool *ret_has, struct err_note *note)
 {
     struct part_reader *reader = part_reader_new();
     enum err err = ERR_OK;
     /* Each deletion gets its own scan, so that its hints skip most blocks. */
     for (size_t i = 0; i < filter->count && err == ERR_OK; i++) {
         const struct deletion_matcher *matcher = &filter->matchers[i];
-        struct finding self = {.scan = {.from = matcher->from,
-                                        .to = matcher->to,
-                                        .hints = logql_pipeline_hints(matcher->pipeline),
-                                        .progress = progress,
-                                        .stream = finding_stream,
-                                        .line = finding_line},
-                               .filter = filter,
-                               .matcher = matcher};
+        struct deleted_line_search self = {
+            .scan = {.from = matcher->from,
+                     .to = matcher->to,
+                     .hints = logql_pipeline_hints(matcher->pipeline),
+                     .progress = progress,
+                     .stream = on_deletion_search_stream,
+                     .line = on_deletion_search_line},
+            .filter = filter,
+            .matcher = matcher};
         self.scan.hints.no_text = self.scan.hints.no_metadata = false;
         err = part_scan(reader, file, &self.scan, note);
     }
@@ -59,13 +61,13 @@ enum err part_has_deleted(const struct part_file *file, struct deletion_filter *
 struct rebuilt_batch {
     struct batch_id id;
     uint32_t at;       /* offset of the record in the segment */
-    uint32_t room;     /* size of the record with all its lines; 0 if it has none */
+    uint32_t capacity; /* size of the record with all its lines; 0 if it has none */
     uint32_t size;     /* bytes written so far */
     uint32_t stream;   /* 1 + the number of the record's last stream */
     uint32_t lines_at; /* offset in the record of that stream's lines */
 };
 
-struct rebuilding {
+struct segment_rebuild {
     struct part_scan scan;
     struct disk disk; /* `disk` and `file` present `segment` to part_seal */
     struct disk_file file;
@@ -76,14 +78,14 @@ struct rebuilding {
     size_t size;
 };
 
-static bool rebuilding_stream(struct part_scan *scan, const struct part_stream *stream)
+static bool on_rebuild_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
-    struct rebuilding *self = CONTAINER_OF(scan, struct rebuilding, scan);
+    struct segment_rebuild *self = CONTAINER_OF(scan, struct segment_rebuild, scan);
     (void)deletion_filter_select(self->filter, labels_without_pack_mark(stream->labels));
     return true;
 }
 
-static size_t rebuilt_blob_bytes(size_t len)
+static size_t encoded_blob_size(size_t len)
 {
     size_t bytes = len + 1;
     for (; len >= 0x80; len >>= 7) {
@@ -92,9 +94,9 @@ static size_t rebuilt_blob_bytes(size_t len)
     return bytes;
 }
 
-static enum err rebuilding_measure(struct part_scan *scan, const struct part_line *line)
+static enum err measure_rebuilt_line(struct part_scan *scan, const struct part_line *line)
 {
-    struct rebuilding *self = CONTAINER_OF(scan, struct rebuilding, scan);
+    struct segment_rebuild *self = CONTAINER_OF(scan, struct segment_rebuild, scan);
     while (self->batches.len <= line->batch * sizeof(struct rebuilt_batch)) {
         const struct rebuilt_batch empty = {0};
         if (buf_append(&self->batches, bytes_of(&empty, sizeof(empty))) != ERR_OK) {
@@ -102,33 +104,33 @@ static enum err rebuilding_measure(struct part_scan *scan, const struct part_lin
         }
     }
     struct rebuilt_batch *batch = (struct rebuilt_batch *)(void *)self->batches.data + line->batch;
-    size_t more = sizeof(uint64_t) + rebuilt_blob_bytes(line->line.text.len) +
-                  rebuilt_blob_bytes(line->line.metadata.len);
-    more += batch->room == 0 ? SEGMENT_HEAD_BYTES : 0;
+    size_t more = sizeof(uint64_t) + encoded_blob_size(line->line.text.len) +
+                  encoded_blob_size(line->line.metadata.len);
+    more += batch->capacity == 0 ? SEGMENT_HEAD_BYTES : 0;
     more += batch->stream != line->stream + 1
-                ? rebuilt_blob_bytes(line->labels.len) + sizeof(uint32_t)
+                ? encoded_blob_size(line->labels.len) + sizeof(uint32_t)
                 : 0;
     batch->id = *line->id;
     batch->stream = line->stream + 1;
-    batch->room += (uint32_t)more;
+    batch->capacity += (uint32_t)more;
     self->size += more;
-    return batch->room <= SEGMENT_RECORD_MAX && self->size <= SEGMENT_BYTES_MAX ? ERR_OK
-                                                                                : ERR_CORRUPT;
+    return batch->capacity <= SEGMENT_RECORD_MAX && self->size <= SEGMENT_BYTES_MAX ? ERR_OK
+                                                                                    : ERR_CORRUPT;
 }
 
 /* Replaces `*text`, the pack of `line`, by a pack of the entries that are not deleted. That pack is
  * never larger, and is empty if no entry remains. */
-static enum err rebuild_pack(struct rebuilding *self, const struct part_line *line,
+static enum err rebuild_pack(struct segment_rebuild *self, const struct part_line *line,
                              struct bytes *text)
 {
-    uint8_t room[REQUEST_LINE_BYTES_MAX];
+    uint8_t scratch[REQUEST_LINE_BYTES_MAX];
     struct request_packer packer = request_packer_at(self->pack);
     struct log_entry entry = line->line;
     struct request_pack pack;
     struct request_cursor cursor;
-    CHECK(part_pack_of(&line->line, &pack));
+    CHECK(part_parse_pack(&line->line, &pack));
     for (request_cursor_init(&cursor, &pack); request_cursor_next(&cursor);) {
-        entry.text = request_line_render(&cursor.entry, room);
+        entry.text = request_line_render(&cursor.entry, scratch);
         if (!deletion_filter_covers(self->filter, line->stream,
                                     labels_without_pack_mark(line->labels), &entry)) {
             request_packer_add(&packer, &cursor.entry);
@@ -138,9 +140,9 @@ static enum err rebuild_pack(struct rebuilding *self, const struct part_line *li
     return request_cursor_ok(&cursor) ? ERR_OK : ERR_CORRUPT;
 }
 
-static enum err rebuilding_write(struct part_scan *scan, const struct part_line *line)
+static enum err write_rebuilt_line(struct part_scan *scan, const struct part_line *line)
 {
-    struct rebuilding *self = CONTAINER_OF(scan, struct rebuilding, scan);
+    struct segment_rebuild *self = CONTAINER_OF(scan, struct segment_rebuild, scan);
     const bool is_packed = labels_are_packed(line->labels);
     struct bytes text = line->line.text;
     if (is_packed) {
@@ -154,7 +156,7 @@ static enum err rebuilding_write(struct part_scan *scan, const struct part_line 
         return ERR_CORRUPT;
     }
     struct rebuilt_batch *batch = (struct rebuilt_batch *)(void *)self->batches.data + line->batch;
-    struct buf record = {self->segment + batch->at, batch->size, batch->room, batch->room};
+    struct buf record = {self->segment + batch->at, batch->size, batch->capacity, batch->capacity};
     struct writer to = writer_of(&record);
     if (batch->size == 0) {
         (void)writer_take(&to, SEGMENT_HEAD_BYTES);
@@ -176,18 +178,18 @@ static enum err rebuilding_write(struct part_scan *scan, const struct part_line 
     return ERR_OK;
 }
 
-static enum err rebuild_segment(struct rebuilding *self, struct part_reader *reader,
+static enum err rebuild_segment(struct segment_rebuild *self, struct part_reader *reader,
                                 struct disk_file *part, struct err_note *note)
 {
-    self->scan.line = rebuilding_measure;
+    self->scan.line = measure_rebuilt_line;
     TRY(part_read(reader, part, &self->scan, false, note));
     struct rebuilt_batch *batches = (void *)self->batches.data;
     const size_t count = self->batches.len / sizeof(*batches);
     for (size_t i = 1; i < count; i++) {
-        batches[i].at = batches[i - 1].at + batches[i - 1].room;
+        batches[i].at = batches[i - 1].at + batches[i - 1].capacity;
     }
     self->segment = mem_alloc(self->size + 1);
-    self->scan.line = rebuilding_write;
+    self->scan.line = write_rebuilt_line;
     TRY(part_read(reader, part, &self->scan, false, note));
     self->size = 0;
     for (size_t i = 0; i < count; i++) {
@@ -203,28 +205,29 @@ static enum err rebuild_segment(struct rebuilding *self, struct part_reader *rea
 
 /* ---- sealing --------------------------------------------------------------------------------- */
 
-static enum err rebuilt_size(struct disk_file *file, uint64_t *ret_bytes, struct err_note *note)
+static enum err get_rebuilt_file_size(struct disk_file *file, uint64_t *ret_bytes,
+                                      struct err_note *note)
 {
     (void)note;
-    *ret_bytes = CONTAINER_OF(file, struct rebuilding, file)->size;
+    *ret_bytes = CONTAINER_OF(file, struct segment_rebuild, file)->size;
     return ERR_OK;
 }
 
-static enum err rebuilt_read(struct disk_file *file, uint64_t offset, void *dest, size_t size,
-                             size_t *ret_got, struct err_note *note)
+static enum err read_rebuilt_file(struct disk_file *file, uint64_t offset, void *dest, size_t size,
+                                  size_t *ret_got, struct err_note *note)
 {
     (void)note;
-    const struct rebuilding *self = CONTAINER_OF(file, struct rebuilding, file);
+    const struct segment_rebuild *self = CONTAINER_OF(file, struct segment_rebuild, file);
     CHECK(offset + size <= self->size);
     bytes_copy(dest, bytes_of(self->segment + offset, size));
     *ret_got = size;
     return ERR_OK;
 }
 
-static enum err seal_rebuilt(struct rebuilding *self, struct part_summary old, struct disk_file *to,
-                             struct err_note *note)
+static enum err seal_rebuilt_segment(struct segment_rebuild *self, struct part_summary old,
+                                     struct disk_file *to, struct err_note *note)
 {
-    static const struct disk_ops ops = {.size = rebuilt_size, .read = rebuilt_read};
+    static const struct disk_ops ops = {.size = get_rebuilt_file_size, .read = read_rebuilt_file};
     self->disk.ops = &ops;
     self->file.disk = &self->disk;
     struct part_summary sealed;
@@ -239,13 +242,13 @@ enum err part_purge(struct disk_file *part, struct deletion_filter *filter, stru
 {
     struct part_summary summary;
     TRY(part_summary_read(part, &summary, note));
-    struct rebuilding self = {.scan = {.to = INT64_MAX,
-                                       .in_file_order = true,
-                                       .keeps_packs = true,
-                                       .progress = progress,
-                                       .stream = rebuilding_stream},
-                              .filter = filter,
-                              .pack = mem_resize(NULL, BATCH_TEXT_MAX)};
+    struct segment_rebuild self = {.scan = {.to = INT64_MAX,
+                                            .in_file_order = true,
+                                            .keeps_packs = true,
+                                            .progress = progress,
+                                            .stream = on_rebuild_stream},
+                                   .filter = filter,
+                                   .pack = mem_resize(NULL, BATCH_TEXT_MAX)};
     buf_init(&self.batches, SEGMENT_BYTES_MAX / SEGMENT_HEAD_BYTES * sizeof(struct rebuilt_batch));
     struct part_reader *reader = part_reader_new();
     enum err err = rebuild_segment(&self, reader, part, note);
@@ -257,7 +260,7 @@ enum err part_purge(struct disk_file *part, struct deletion_filter *filter, stru
                            part->name);
     }
     if (err == ERR_OK) {
-        err = seal_rebuilt(&self, summary, to, note);
+        err = seal_rebuilt_segment(&self, summary, to, note);
     }
     mem_free(self.segment);
     return err;

@@ -7,9 +7,10 @@
 
 /* Sets `*ret_has` to whether a part or segment has a line that `filter` covers. Returns the errors
  * of part_scan. */
-ERR_CHECKED enum err part_has_deleted(const struct part_file *file, struct deletion_filter *filter,
-                                      struct progress *progress, bool *ret_has,
-                                      struct err_note *note);
+ERR_CHECKED enum err part_has_deleted_lines(const struct part_file *file,
+                                            struct deletion_filter *filter,
+                                            struct progress *progress, bool *ret_has,
+                                            struct err_note *note);
 /* Writes a part without those lines to the empty file `to`, without syncing. The other lines keep
  * their batch IDs and their order. The summary keeps its segment size, time range and corrupt
  * bytes, so other nodes see the same copy as before. Returns the errors of part_scan and

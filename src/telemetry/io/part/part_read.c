@@ -33,11 +33,11 @@ struct wanted_block {
     bool is_packed;
 };
 
-struct reading {
+struct part_read_state {
     struct part_reader *reader;
     struct part_input *input;
     struct part_scan *scan;
-    bool asks[PART_FILTERS];
+    bool uses_filter[PART_FILTERS];
     bool with_filters;
     bool is_damaged;
     bool has_ids;
@@ -56,9 +56,10 @@ struct reading {
 
 /* Reads a chunk and returns true on success. Corruption only sets `is_damaged`, so that the scan
  * continues. Any other error is fatal and is stored in `*ret_err`. */
-static bool read_chunk(struct reading *self, uint32_t number, struct buf *to, enum err *ret_err)
+static bool read_chunk(struct part_read_state *self, uint32_t number, struct buf *to,
+                       enum err *ret_err)
 {
-    const enum err err = part_input_chunk(self->input, number, to);
+    const enum err err = part_input_read_chunk(self->input, number, to);
     self->is_damaged |= err == ERR_CORRUPT;
     if (err != ERR_OK && err != ERR_CORRUPT) {
         *ret_err = err;
@@ -66,20 +67,20 @@ static bool read_chunk(struct reading *self, uint32_t number, struct buf *to, en
     return err == ERR_OK;
 }
 
-static void note_malformed(struct reading *self, const char *what)
+static void record_corruption(struct part_read_state *self, const char *what)
 {
-    (void)part_input_damaged(self->input, what);
+    (void)part_input_corrupt_error(self->input, what);
     self->is_damaged = true;
 }
 
-static uint32_t table_chunk(const struct reading *self, enum part_table table)
+static uint32_t table_chunk_number(const struct part_read_state *self, enum part_table table)
 {
     return self->first_chunk + self->block_count * CHUNKS_PER_BLOCK + table;
 }
 
 /* ---- streams and templates ------------------------------------------------------------------- */
 
-static bool read_table_row(struct reader *from, size_t name_max, struct part_stream *ret_row)
+static bool read_table_row(struct reader *from, size_t name_max, struct part_stream_stats *ret_row)
 {
     ret_row->labels = read_blob(from, name_max);
     const uint64_t oldest = read_varint(from);
@@ -94,7 +95,8 @@ static bool read_table_row(struct reader *from, size_t name_max, struct part_str
 }
 
 /* Reads a row of the stream table, and the number of stored lines or packs of that stream. */
-static bool read_stream_row(struct reader *from, struct part_stream *ret_row, uint64_t *ret_stored)
+static bool read_stream_row(struct reader *from, struct part_stream_stats *ret_row,
+                            uint64_t *ret_stored)
 {
     if (!read_table_row(from, BATCH_LABELS_BYTES_MAX, ret_row)) {
         return false;
@@ -105,18 +107,18 @@ static bool read_stream_row(struct reader *from, struct part_stream *ret_row, ui
 
 /* Reads the next stream's templates and passes them to the template callback. `labels` is NULL if
  * the stream is not wanted. A malformed row causes the rest of the table to be skipped. */
-static enum err read_templates(struct reading *self, struct reader *from,
+static enum err read_templates(struct part_read_state *self, struct reader *from,
                                const struct bytes *labels)
 {
     enum err err = ERR_OK;
     for (uint64_t left = read_varint(from); left > 0 && err == ERR_OK; left--) {
-        struct part_stream row;
+        struct part_stream_stats row;
         if (!read_table_row(from, PART_TEMPLATE_BYTES_MAX, &row)) {
             (void)reader_take(from, SIZE_MAX);
             break;
         }
         const struct bytes text = row.labels;
-        if (labels != NULL && part_overlaps(self->scan, row.oldest, row.newest)) {
+        if (labels != NULL && part_scan_overlaps(self->scan, row.oldest, row.newest)) {
             row.labels = *labels;
             err = self->scan->template(self->scan, &row, text);
         }
@@ -126,11 +128,11 @@ static enum err read_templates(struct reading *self, struct reader *from,
 
 /* Returns the number of rows in the stream table. Returns 0 if a row is malformed, or if the
  * streams and the blocks disagree on the total number of lines. */
-static uint32_t count_stream_rows(const struct reading *self, struct reader from)
+static uint32_t count_stream_rows(const struct part_read_state *self, struct reader from)
 {
     uint32_t count = 0;
     uint64_t lines = 0;
-    for (struct part_stream row; reader_left(&from) > 0; count++) {
+    for (struct part_stream_stats row; reader_left(&from) > 0; count++) {
         uint64_t stored = 0;
         if (!read_stream_row(&from, &row, &stored)) {
             return 0;
@@ -140,33 +142,33 @@ static uint32_t count_stream_rows(const struct reading *self, struct reader from
     return lines == self->line_count ? count : 0;
 }
 
-static enum err choose_streams(struct reading *self)
+static enum err choose_streams(struct part_read_state *self)
 {
     struct part_scan *scan = self->scan;
     struct buf *tables = self->reader->tables;
     enum err err = ERR_OK;
-    if (!read_chunk(self, table_chunk(self, PART_STREAMS), &tables[PART_STREAMS], &err)) {
+    if (!read_chunk(self, table_chunk_number(self, PART_STREAMS), &tables[PART_STREAMS], &err)) {
         return err;
     }
     struct reader rows = reader_of(buf_bytes(&tables[PART_STREAMS]));
     const uint32_t count = count_stream_rows(self, rows);
     if (count == 0) {
-        note_malformed(self, "a table of streams");
+        record_corruption(self, "a table of streams");
         return ERR_OK;
     }
     const bool has_templates =
         scan->template != NULL &&
-        read_chunk(self, table_chunk(self, PART_TEMPLATES), &tables[PART_TEMPLATES], &err);
+        read_chunk(self, table_chunk_number(self, PART_TEMPLATES), &tables[PART_TEMPLATES], &err);
     struct reader templates = reader_of(buf_bytes(&tables[PART_TEMPLATES]));
     self->streams = mem_alloc_array(count, sizeof(*self->streams));
-    struct part_stream row;
+    struct part_stream_stats row;
     uint64_t stored = 0;
     for (uint32_t line = 0; err == ERR_OK && read_stream_row(&rows, &row, &stored);
          line += (uint32_t)stored) {
         const bool is_packed = labels_are_packed(row.labels);
-        row.labels = part_labels_for(scan, row.labels);
+        row.labels = part_visible_labels(scan, row.labels);
         const bool is_wanted =
-            part_overlaps(scan, row.oldest, row.newest) && scan->stream(scan, &row);
+            part_scan_overlaps(scan, row.oldest, row.newest) && scan->stream(scan, &row);
         if (is_wanted) {
             self->streams[self->stream_count++] = (struct wanted_stream){
                 row.labels, self->streams_wanted++, line, line + (uint32_t)stored, is_packed};
@@ -176,15 +178,15 @@ static enum err choose_streams(struct reading *self)
         }
     }
     if (has_templates && !reader_ok(&templates)) {
-        note_malformed(self, "a table of templates");
+        record_corruption(self, "a table of templates");
     }
     return err;
 }
 
 /* ---- filters --------------------------------------------------------------------------------- */
 
-static bool block_may_have_value(const struct reading *self, const struct wanted_block *block,
-                                 struct bytes value)
+static bool block_may_have_value(const struct part_read_state *self,
+                                 const struct wanted_block *block, struct bytes value)
 {
     bool may = part_filter_may_have_value(buf_bytes(&self->reader->filter), value);
     for (uint32_t i = block->first_stream; !may && i < block->end_stream; i++) {
@@ -193,23 +195,23 @@ static bool block_may_have_value(const struct reading *self, const struct wanted
     return may;
 }
 
-static bool block_asks(const struct reading *self, const struct wanted_block *block,
-                       enum part_filter kind)
+static bool block_uses_filter(const struct part_read_state *self, const struct wanted_block *block,
+                              enum part_filter_kind kind)
 {
     if (!block->is_packed || self->with_filters) {
-        return self->asks[kind];
+        return self->uses_filter[kind];
     }
-    return kind == PART_VALUES && (self->asks[kind] || self->reader->packs.id.len > 0);
+    return kind == PART_VALUES && (self->uses_filter[kind] || self->reader->packs.id.len > 0);
 }
 
-static bool block_passes(struct reading *self, const struct wanted_block *block,
-                         enum part_filter kind, enum err *ret_err)
+static bool block_passes_filter(struct part_read_state *self, const struct wanted_block *block,
+                                enum part_filter_kind kind, enum err *ret_err)
 {
     const struct part_hints *hints = &self->scan->hints;
     struct buf *filter = &self->reader->filter;
     const uint32_t chunk =
         self->first_chunk + self->block_count * (PART_COLUMNS + kind) + block->number;
-    if (!block_asks(self, block, kind) || !read_chunk(self, chunk, filter, ret_err)) {
+    if (!block_uses_filter(self, block, kind) || !read_chunk(self, chunk, filter, ret_err)) {
         return true;
     }
     const struct bytes id = self->reader->packs.id;
@@ -227,14 +229,14 @@ static bool block_passes(struct reading *self, const struct wanted_block *block,
 /* Removes the candidate blocks that the Bloom filters exclude. Handles one kind of filter at a
  * time, as they are grouped in the file, so that the kernel's read-ahead works. The most accurate
  * kind comes first. */
-static enum err filter_blocks(struct reading *self)
+static enum err filter_blocks(struct part_read_state *self)
 {
-    static const enum part_filter kinds[] = {PART_VALUES, PART_GRAMS, PART_TOKENS};
+    static const enum part_filter_kind kinds[] = {PART_VALUES, PART_GRAMS, PART_TOKENS};
     enum err err = ERR_OK;
     for (size_t k = 0; k < PART_FILTERS; k++) {
         uint32_t kept = 0;
         for (uint32_t i = 0; i < self->candidate_count && err == ERR_OK; i++) {
-            if (block_passes(self, &self->blocks[i], kinds[k], &err)) {
+            if (block_passes_filter(self, &self->blocks[i], kinds[k], &err)) {
                 self->blocks[kept++] = self->blocks[i];
             }
         }
@@ -247,7 +249,7 @@ static enum err filter_blocks(struct reading *self)
 
 /* Selects as candidates the blocks that have lines of a wanted stream and overlap the time
  * range. */
-static void choose_blocks(struct reading *self)
+static void choose_blocks(struct part_read_state *self)
 {
     uint32_t stream = 0;
     for (uint32_t i = 0; i < self->block_count; i++) {
@@ -261,14 +263,14 @@ static void choose_blocks(struct reading *self)
             block.end_stream++;
         }
         if (block.end_stream > stream &&
-            part_overlaps(self->scan, block.block.oldest, block.block.newest)) {
+            part_scan_overlaps(self->scan, block.block.oldest, block.block.newest)) {
             block.is_packed = self->streams[stream].is_packed;
             self->blocks[self->candidate_count++] = block;
         }
     }
 }
 
-static int blocks_by_time(const void *left, const void *right, void *scan)
+static int compare_blocks_by_time(const void *left, const void *right, void *scan)
 {
     const struct wanted_block *a = left;
     const struct wanted_block *b = right;
@@ -283,25 +285,26 @@ static int blocks_by_time(const void *left, const void *right, void *scan)
 
 /* Reads the needed columns of a block, and initializes `cursor` and `matcher`. Returns false if the
  * block has no line to deliver or cannot be read. */
-static bool open_block(struct reading *self, const struct wanted_block *block,
-                       struct part_cursor *cursor, struct part_sieve *sieve, enum err *ret_err)
+static bool open_block(struct part_read_state *self, const struct wanted_block *block,
+                       struct part_block_cursor *cursor, struct part_hint_matcher *matcher,
+                       enum err *ret_err)
 {
     const struct part_hints *hints = &self->scan->hints;
     struct buf *columns = self->reader->columns;
     const uint32_t chunk = self->first_chunk + block->number * PART_COLUMNS;
-    *cursor = (struct part_cursor){.block = block->block,
-                                   .has_text = block->is_packed || !hints->no_text ||
-                                               hints->needle_count > 0,
-                                   .has_metadata = !hints->no_metadata || hints->label_count > 0};
+    *cursor = (struct part_block_cursor){
+        .block = block->block,
+        .has_text = block->is_packed || !hints->no_text || hints->needle_count > 0,
+        .has_metadata = !hints->no_metadata || hints->label_count > 0};
     buf_clear(&columns[PART_TEXT]);
     buf_clear(&columns[PART_METADATA]);
     if (cursor->has_text && !read_chunk(self, chunk + PART_TEXT, &columns[PART_TEXT], ret_err)) {
         return false;
     }
-    *ret_err = part_advance(self->scan->progress, columns[PART_TEXT].len);
+    *ret_err = part_report_progress(self->scan->progress, columns[PART_TEXT].len);
     if (*ret_err != ERR_OK ||
         (!block->is_packed &&
-         !part_sieve_init(sieve, self->scan, buf_bytes(&columns[PART_TEXT])))) {
+         !part_matcher_init(matcher, self->scan, buf_bytes(&columns[PART_TEXT])))) {
         return false;
     }
     for (uint32_t i = 0; i < PART_COLUMNS; i++) {
@@ -319,26 +322,26 @@ static bool open_block(struct reading *self, const struct wanted_block *block,
 }
 
 /* Delivers the entries of a pack, and counts the bytes that rendering adds to it as examined. */
-static enum err give_pack(struct reading *self, const struct part_line *line)
+static enum err deliver_pack(struct part_read_state *self, const struct part_line *line)
 {
     bool is_malformed = false;
-    const enum err err = part_pack_give(self->reader, self->scan, line, &is_malformed);
+    const enum err err = part_pack_deliver(self->reader, self->scan, line, &is_malformed);
     if (is_malformed) {
-        note_malformed(self, "a pack of access log entries");
+        record_corruption(self, "a pack of access log entries");
     }
     struct request_pack pack;
-    if (err != ERR_OK || !part_pack_of(&line->line, &pack) || pack.line_bytes < pack.whole.len) {
+    if (err != ERR_OK || !part_parse_pack(&line->line, &pack) || pack.line_bytes < pack.whole.len) {
         return err;
     }
-    return part_advance(self->scan->progress, pack.line_bytes - pack.whole.len);
+    return part_report_progress(self->scan->progress, pack.line_bytes - pack.whole.len);
 }
 
-static enum err give_block(struct reading *self, const struct wanted_block *block)
+static enum err deliver_block(struct part_read_state *self, const struct wanted_block *block)
 {
-    struct part_cursor cursor;
-    struct part_sieve sieve = {.scan = self->scan};
+    struct part_block_cursor cursor;
+    struct part_hint_matcher matcher = {.scan = self->scan};
     enum err err = ERR_OK;
-    if (!open_block(self, block, &cursor, &sieve, &err)) {
+    if (!open_block(self, block, &cursor, &matcher, &err)) {
         return err;
     }
     const struct bytes ids = buf_bytes(&self->reader->ids);
@@ -349,46 +352,49 @@ static enum err give_block(struct reading *self, const struct wanted_block *bloc
     for (uint32_t i = block->first_line; i < end && i < last_wanted && err == ERR_OK; i++) {
         struct part_line line;
         if (!part_cursor_next(&cursor, &line.line) || cursor.batch >= ids.len / BATCH_ID_BYTES) {
-            note_malformed(self, "a block or the table of batches");
+            record_corruption(self, "a block or the table of batches");
             break;
         }
         unread_bytes += cursor.has_text ? 0 : line.line.text.len;
         stream += i == stream->end_line;
         if (stream->is_packed != block->is_packed) {
-            note_malformed(self, "a table of streams");
+            record_corruption(self, "a table of streams");
             break;
         }
         line.labels = stream->labels;
-        if (i >= stream->first_line && (block->is_packed || part_sieve_passes(&sieve, &line))) {
+        if (i >= stream->first_line &&
+            (block->is_packed || part_matcher_accepts(&matcher, &line))) {
             line.stream = stream->number;
             line.batch = (uint32_t)cursor.batch;
             line.id = (const void *)(ids.data + cursor.batch * BATCH_ID_BYTES);
             line.order = UINT32_MAX - self->lines_behind - self->line_count + i;
-            err = block->is_packed ? give_pack(self, &line) : self->scan->line(self->scan, &line);
+            err =
+                block->is_packed ? deliver_pack(self, &line) : self->scan->line(self->scan, &line);
         }
     }
     TRY(err);
-    return part_advance(self->scan->progress, unread_bytes);
+    return part_report_progress(self->scan->progress, unread_bytes);
 }
 
-static enum err give_blocks(struct reading *self)
+static enum err deliver_blocks(struct part_read_state *self)
 {
     struct part_scan *scan = self->scan;
     choose_blocks(self);
     enum err err = filter_blocks(self);
     if (!scan->in_file_order) {
-        qsort_r(self->blocks, self->candidate_count, sizeof(*self->blocks), blocks_by_time, scan);
+        qsort_r(self->blocks, self->candidate_count, sizeof(*self->blocks), compare_blocks_by_time,
+                scan);
     }
     uint32_t read = 0;
     for (uint32_t i = 0; i < self->candidate_count && err == ERR_OK; i++) {
         const struct wanted_block *block = &self->blocks[i];
-        if (part_overlaps(scan, block->block.oldest, block->block.newest)) {
+        if (part_scan_overlaps(scan, block->block.oldest, block->block.newest)) {
             read++;
-            err = give_block(self, block);
+            err = deliver_block(self, block);
         }
     }
     scan->blocks_read += read;
-    scan->blocks_spared += self->block_count - read;
+    scan->blocks_skipped += self->block_count - read;
     return err;
 }
 
@@ -396,11 +402,11 @@ static enum err give_blocks(struct reading *self)
 
 /* Reads the block table of the section that precedes the one read last. If this table is corrupt,
  * no earlier section can be located. */
-static enum err read_block_table(struct reading *self)
+static enum err read_block_table(struct part_read_state *self)
 {
     const uint32_t end = self->first_chunk;
     struct buf *table = &self->reader->tables[PART_BLOCKS];
-    TRY(part_input_chunk(self->input, end - 1, table));
+    TRY(part_input_read_chunk(self->input, end - 1, table));
     self->block_count = (uint32_t)(table->len / PART_BLOCK_ENTRY_BYTES);
     self->blocks = mem_alloc_array(self->block_count, sizeof(*self->blocks));
     self->line_count = 0;
@@ -413,20 +419,20 @@ static enum err read_block_table(struct reading *self)
         self->line_count += self->blocks[i].block.lines;
     }
     if (!is_sound) {
-        return part_input_damaged(self->input, "a table of blocks");
+        return part_input_corrupt_error(self->input, "a table of blocks");
     }
     self->first_chunk = end - chunks;
     return ERR_OK;
 }
 
-static enum err read_section(struct reading *self)
+static enum err read_section(struct part_read_state *self)
 {
     enum err err = read_block_table(self);
     if (err == ERR_OK) {
         err = choose_streams(self);
     }
     if (err == ERR_OK && self->scan->line != NULL) {
-        err = give_blocks(self);
+        err = deliver_blocks(self);
     }
     self->lines_behind += self->line_count;
     mem_free(self->streams);
@@ -435,11 +441,11 @@ static enum err read_section(struct reading *self)
     self->blocks = NULL;
     self->stream_count = self->candidate_count = 0;
     TRY(err);
-    return part_advance(self->scan->progress, 0);
+    return part_report_progress(self->scan->progress, 0);
 }
 
 /* Scans the sample sections, and moves `first_chunk` to the end of the sections of lines. */
-static enum err read_samples(struct reading *self, bool with_filters)
+static enum err read_samples(struct part_read_state *self, bool with_filters)
 {
     TRY(part_samples_locate(self->reader, &self->first_chunk));
     if (self->scan->hints.no_samples) {
@@ -454,21 +460,21 @@ static enum err read_samples(struct reading *self, bool with_filters)
 enum err part_read(struct part_reader *reader, struct disk_file *file, struct part_scan *scan,
                    bool with_filters, struct err_note *note)
 {
-    struct reading self = {
+    struct part_read_state self = {
         .reader = reader, .input = &reader->input, .scan = scan, .with_filters = with_filters};
     const struct part_hints *hints = &scan->hints;
     reader->packs = part_pack_hints_of(hints);
-    self.asks[PART_TOKENS] = self.asks[PART_GRAMS] = with_filters;
-    self.asks[PART_VALUES] = with_filters || hints->label_count > 0;
+    self.uses_filter[PART_TOKENS] = self.uses_filter[PART_GRAMS] = with_filters;
+    self.uses_filter[PART_VALUES] = with_filters || hints->label_count > 0;
     for (size_t i = 0; i < hints->needle_count; i++) {
-        self.asks[PART_TOKENS] |= part_filter_knows(PART_TOKENS, hints->needles[i]);
-        self.asks[PART_GRAMS] |= part_filter_knows(PART_GRAMS, hints->needles[i]);
+        self.uses_filter[PART_TOKENS] |= part_filter_can_exclude(PART_TOKENS, hints->needles[i]);
+        self.uses_filter[PART_GRAMS] |= part_filter_can_exclude(PART_GRAMS, hints->needles[i]);
     }
     TRY(part_input_open(self.input, file, note));
-    if (!part_overlaps(scan, self.input->summary.oldest, self.input->summary.newest)) {
+    if (!part_scan_overlaps(scan, self.input->summary.oldest, self.input->summary.newest)) {
         return ERR_OK;
     }
-    enum err err = part_input_directory(self.input);
+    enum err err = part_input_read_directory(self.input);
     self.first_chunk = self.input->chunk_count - 1;
     if (err == ERR_OK && self.input->has_samples) {
         err = read_samples(&self, with_filters);

@@ -10,7 +10,7 @@
 
 #include "bytes/word.h"
 
-struct sample_reading {
+struct sample_read_state {
     struct part_reader *reader;
     struct part_scan *scan;
     bool with_filters;
@@ -38,24 +38,25 @@ struct series_row {
 
 _Static_assert((int)PART_SAMPLE_CHUNKS <= (int)PART_COLUMNS, "each chunk has a buffer");
 
-static enum err malformed(const struct sample_reading *self)
+static enum err corrupt_samples_error(const struct sample_read_state *self)
 {
-    (void)part_input_damaged(&self->reader->input, "a section of samples");
+    (void)part_input_corrupt_error(&self->reader->input, "a section of samples");
     return ERR_CORRUPT;
 }
 
-static enum err open_chunk(struct sample_reading *self, enum part_sample_chunk kind,
+static enum err open_chunk(struct sample_read_state *self, enum part_sample_chunk kind,
                            struct reader *ret_chunk)
 {
     struct buf *chunk = &self->reader->columns[kind];
-    TRY(part_input_chunk(&self->reader->input, self->first_chunk + kind, chunk));
+    TRY(part_input_read_chunk(&self->reader->input, self->first_chunk + kind, chunk));
     *ret_chunk = reader_of(buf_bytes(chunk));
     return ERR_OK;
 }
 
 /* Replaces `row`, which is zeroed at first, with the next row. Returns false at the end of the
  * table, and puts the reader into its error state if the row is malformed. */
-static bool next_row(const struct sample_reading *self, struct reader *from, struct series_row *row)
+static bool next_series_row(const struct sample_read_state *self, struct reader *from,
+                            struct series_row *row)
 {
     if (reader_left(from) == 0) {
         return false;
@@ -75,7 +76,7 @@ static bool next_row(const struct sample_reading *self, struct reader *from, str
     return reader_ok(from);
 }
 
-static enum err read_times(struct sample_reading *self)
+static enum err read_sample_times(struct sample_read_state *self)
 {
     const struct part_block *block = &self->block;
     struct reader from;
@@ -84,18 +85,18 @@ static enum err read_times(struct sample_reading *self)
     for (uint32_t i = 0; i < block->lines; i++) {
         time += zigzag_undo(read_varint(&from)) * block->unit_ns;
         if (time > (uint64_t)(block->newest - block->oldest)) {
-            return malformed(self);
+            return corrupt_samples_error(self);
         }
         self->times[i] = block->oldest + (int64_t)time;
     }
-    return reader_ok(&from) ? ERR_OK : malformed(self);
+    return reader_ok(&from) ? ERR_OK : corrupt_samples_error(self);
 }
 
-static enum err read_batches(struct sample_reading *self)
+static enum err read_batch_numbers(struct sample_read_state *self)
 {
     struct part_reader *reader = self->reader;
     if (!self->has_ids) {
-        TRY(part_input_chunk(&reader->input, reader->input.chunk_count - 1, &reader->ids));
+        TRY(part_input_read_chunk(&reader->input, reader->input.chunk_count - 1, &reader->ids));
         self->has_ids = true;
     }
     struct reader from;
@@ -104,19 +105,19 @@ static enum err read_batches(struct sample_reading *self)
     for (uint32_t i = 0; i < self->block.lines; i++) {
         batch += zigzag_undo(read_varint(&from));
         if (batch >= reader->ids.len / BATCH_ID_BYTES) {
-            return malformed(self);
+            return corrupt_samples_error(self);
         }
         self->batches[i] = (uint32_t)batch;
     }
-    return reader_ok(&from) ? ERR_OK : malformed(self);
+    return reader_ok(&from) ? ERR_OK : corrupt_samples_error(self);
 }
 
-static enum err read_values(struct sample_reading *self)
+static enum err read_sample_values(struct sample_read_state *self)
 {
     struct reader from;
     TRY(open_chunk(self, PART_SAMPLE_VALUES, &from));
     struct reader rows = reader_of(buf_bytes(&self->reader->columns[PART_SAMPLE_SERIES]));
-    for (struct series_row row = {0}; next_row(self, &rows, &row);) {
+    for (struct series_row row = {0}; next_series_row(self, &rows, &row);) {
         uint64_t last = 0;
         for (uint32_t i = row.first; i < row.first + row.count; i++) {
             if (row.digits == PART_DIGITS_RAW) {
@@ -124,19 +125,19 @@ static enum err read_values(struct sample_reading *self)
                 self->values[i] = sample_from_bits(last);
             } else {
                 last += zigzag_undo(read_varint(&from));
-                self->values[i] = part_decimal((int64_t)last, row.digits);
+                self->values[i] = part_decimal_to_double((int64_t)last, row.digits);
             }
         }
     }
-    return reader_ok(&from) ? ERR_OK : malformed(self);
+    return reader_ok(&from) ? ERR_OK : corrupt_samples_error(self);
 }
 
-static enum err give_samples(struct sample_reading *self, const struct series_row *row,
-                             struct bytes labels)
+static enum err deliver_samples(struct sample_read_state *self, const struct series_row *row,
+                                struct bytes labels)
 {
     if (!self->has_values) {
-        TRY(read_batches(self));
-        TRY(read_values(self));
+        TRY(read_batch_numbers(self));
+        TRY(read_sample_values(self));
         self->has_values = true;
     }
     struct part_line line = {.labels = labels, .stream = self->streams_wanted++};
@@ -146,63 +147,64 @@ static enum err give_samples(struct sample_reading *self, const struct series_ro
         line.batch = self->batches[i];
         line.id = (const void *)(self->reader->ids.data + (size_t)line.batch * BATCH_ID_BYTES);
         line.order = self->delivered++;
-        struct part_sieve sieve;
-        if (part_sieve_init(&sieve, self->scan, line.line.text) &&
-            part_sieve_passes(&sieve, &line)) {
+        struct part_hint_matcher matcher;
+        if (part_matcher_init(&matcher, self->scan, line.line.text) &&
+            part_matcher_accepts(&matcher, &line)) {
             TRY(self->scan->line(self->scan, &line));
         }
     }
     return ERR_OK;
 }
 
-static enum err give_series(struct sample_reading *self)
+static enum err deliver_series(struct sample_read_state *self)
 {
     struct part_scan *scan = self->scan;
     struct reader rows;
-    TRY(read_times(self));
+    TRY(read_sample_times(self));
     TRY(open_chunk(self, PART_SAMPLE_SERIES, &rows));
     struct series_row row = {0};
     uint64_t wanted_bytes = 0;
-    while (next_row(self, &rows, &row)) {
+    while (next_series_row(self, &rows, &row)) {
         bytes_copy(self->labels + row.shared, row.rest);
-        struct part_stream stream =
-            part_stream_of(bytes_of(self->labels, row.shared + row.rest.len));
+        struct part_stream_stats stream =
+            part_stream_stats_empty(bytes_of(self->labels, row.shared + row.rest.len));
         for (uint32_t i = row.first; i < row.first + row.count; i++) {
-            part_stream_count(
+            part_stream_count_line(
                 &stream, &(struct log_entry){.time = self->times[i], .text.len = SAMPLE_BYTES});
         }
-        if (part_overlaps(scan, stream.oldest, stream.newest) && scan->stream(scan, &stream) &&
+        if (part_scan_overlaps(scan, stream.oldest, stream.newest) && scan->stream(scan, &stream) &&
             scan->line != NULL) {
-            TRY(give_samples(self, &row, stream.labels));
+            TRY(deliver_samples(self, &row, stream.labels));
             wanted_bytes += stream.text_bytes;
         }
     }
-    TRY(part_advance(scan->progress, wanted_bytes));
-    return reader_ok(&rows) && row.first + row.count == self->block.lines ? ERR_OK
-                                                                          : malformed(self);
+    TRY(part_report_progress(scan->progress, wanted_bytes));
+    return reader_ok(&rows) && row.first + row.count == self->block.lines
+               ? ERR_OK
+               : corrupt_samples_error(self);
 }
 
-static enum err read_section(struct sample_reading *self)
+static enum err read_section(struct sample_read_state *self)
 {
     struct part_scan *scan = self->scan;
     const struct part_hints *hints = &scan->hints;
-    bool is_wanted = part_overlaps(scan, self->block.oldest, self->block.newest);
+    bool is_wanted = part_scan_overlaps(scan, self->block.oldest, self->block.newest);
     enum err of_filter = ERR_OK;
     if (is_wanted && (self->with_filters || hints->stream_value_count > 0)) {
         struct reader from = {0};
         of_filter = open_chunk(self, PART_SAMPLE_FILTER, &from);
         const struct bytes filter = read_blob(&from, PART_FILTER_BYTES_MAX);
         if (of_filter == ERR_OK && !reader_ok(&from)) {
-            of_filter = malformed(self);
+            of_filter = corrupt_samples_error(self);
         }
         for (size_t i = 0; of_filter == ERR_OK && is_wanted && i < hints->stream_value_count; i++) {
             is_wanted = part_filter_may_have_value(filter, hints->stream_values[i]);
         }
     }
-    *(is_wanted ? &scan->blocks_read : &scan->blocks_spared) += 1;
+    *(is_wanted ? &scan->blocks_read : &scan->blocks_skipped) += 1;
     self->has_values = false;
     if (is_wanted) {
-        TRY(give_series(self));
+        TRY(deliver_series(self));
     }
     return of_filter;
 }
@@ -212,12 +214,12 @@ enum err part_samples_locate(struct part_reader *reader, uint32_t *ret_first_chu
     struct part_input *input = &reader->input;
     struct buf *table = &reader->sample_table;
     if (input->chunk_count < 2) {
-        return part_input_damaged(input, "the header");
+        return part_input_corrupt_error(input, "the header");
     }
-    TRY(part_input_chunk(input, input->chunk_count - 2, table));
+    TRY(part_input_read_chunk(input, input->chunk_count - 2, table));
     const size_t chunks = table->len / PART_BLOCK_ENTRY_BYTES * PART_SAMPLE_CHUNKS;
     if (chunks > input->chunk_count - 2) {
-        return part_input_damaged(input, "the table of sample sections");
+        return part_input_corrupt_error(input, "the table of sample sections");
     }
     *ret_first_chunk = input->chunk_count - 2 - (uint32_t)chunks;
     return ERR_OK;
@@ -226,8 +228,8 @@ enum err part_samples_locate(struct part_reader *reader, uint32_t *ret_first_chu
 enum err part_samples_read(struct part_reader *reader, struct part_scan *scan, bool with_filters,
                            uint32_t first_chunk, uint32_t *ret_streams_wanted)
 {
-    struct sample_reading *self = mem_resize(NULL, sizeof(*self));
-    memset(self, 0, offsetof(struct sample_reading, times));
+    struct sample_read_state *self = mem_resize(NULL, sizeof(*self));
+    memset(self, 0, offsetof(struct sample_read_state, times));
     self->reader = reader;
     self->scan = scan;
     self->with_filters = with_filters;
@@ -235,8 +237,8 @@ enum err part_samples_read(struct part_reader *reader, struct part_scan *scan, b
     struct reader table = reader_of(buf_bytes(&reader->sample_table));
     enum err result = ERR_OK;
     while (reader_left(&table) > 0 && (result == ERR_OK || result == ERR_CORRUPT)) {
-        const enum err err =
-            part_block_read(&table, &self->block) ? read_section(self) : malformed(self);
+        const enum err err = part_block_read(&table, &self->block) ? read_section(self)
+                                                                   : corrupt_samples_error(self);
         if (err != ERR_OK) {
             result = err;
         }

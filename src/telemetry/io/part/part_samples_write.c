@@ -20,30 +20,30 @@ enum {
     SAMPLE_LINE_BYTES = PART_LINE_BYTES_MIN + SAMPLE_BYTES
 };
 
-struct held_sample {
+struct buffered_sample {
     int64_t time;
     double value;
     uint32_t batch;
     uint32_t next; /* the series' next sample, or NO_SAMPLE */
 };
 
-struct held_series {
+struct buffered_series {
     struct bytes labels; /* set just before sorting, because the set's memory moves as it grows */
     uint32_t first;
     uint32_t last;
 };
 
-struct part_samples {
+struct part_sample_writer {
     struct part_output *output;
     struct buf table; /* a row for each section that has been written */
     /* The fields below hold the samples that are not in a section yet. */
-    struct part_set labels;
-    struct held_series *series;
-    struct held_sample *held;
+    struct part_string_set labels;
+    struct buffered_series *series;
+    struct buffered_sample *held;
     uint32_t held_count;
     /* The fields below describe the section being written. */
     struct buf chunks[PART_SAMPLE_CHUNKS];
-    struct part_keys *keys;
+    struct part_bloom_keys *keys;
     struct bytes last_labels;
     size_t labels_bytes;
     uint32_t last_batch;
@@ -52,7 +52,7 @@ struct part_samples {
     double values[PART_BLOCK_LINES_MAX];
 };
 
-bool part_run_has_samples(const struct part_run *run)
+bool part_run_has_samples(const struct part_line_run *run)
 {
     if (run->lines.len != run->stream.lines * SAMPLE_LINE_BYTES ||
         labels_get(run->stream.labels, LABEL_METRIC).len == 0) {
@@ -68,9 +68,9 @@ bool part_run_has_samples(const struct part_run *run)
     return true;
 }
 
-struct part_samples *part_samples_new(struct part_output *output, uint64_t sample_count)
+struct part_sample_writer *part_samples_new(struct part_output *output, uint64_t sample_count)
 {
-    struct part_samples *samples = mem_alloc(sizeof(*samples));
+    struct part_sample_writer *samples = mem_alloc(sizeof(*samples));
     const size_t count = sample_count < SAMPLES_MAX ? sample_count : SAMPLES_MAX;
     samples->output = output;
     buf_init(&samples->table, PART_CHUNK_BYTES_MAX);
@@ -84,7 +84,7 @@ struct part_samples *part_samples_new(struct part_output *output, uint64_t sampl
     return samples;
 }
 
-void part_samples_free(struct part_samples *samples)
+void part_samples_free(struct part_sample_writer *samples)
 {
     part_keys_free(samples->keys);
     for (size_t i = 0; i < PART_SAMPLE_CHUNKS; i++) {
@@ -101,23 +101,23 @@ void part_samples_free(struct part_samples *samples)
 
 /* Converts `value` to an integer with `digits` decimal places. Returns false if that would change
  * any bit of the value. */
-static bool to_decimal(double value, uint8_t digits, int64_t *ret_whole)
+static bool to_exact_decimal(double value, uint8_t digits, int64_t *ret_whole)
 {
     const double scaled = nearbyint(value * part_power_of_ten(digits));
     if (!(fabs(scaled) < 0x1p53)) {
         return false;
     }
     *ret_whole = (int64_t)scaled;
-    return sample_bits(part_decimal(*ret_whole, digits)) == sample_bits(value);
+    return sample_bits(part_decimal_to_double(*ret_whole, digits)) == sample_bits(value);
 }
 
 /* Returns the fewest decimal places that represent all the values, or PART_DIGITS_RAW. */
-static uint8_t digits_of(const double *values, size_t count)
+static uint8_t decimal_places_needed(const double *values, size_t count)
 {
     uint8_t digits = 0;
     int64_t whole = 0;
     for (size_t i = 0; i < count && digits < PART_DIGITS_RAW;) {
-        if (to_decimal(values[i], digits, &whole)) {
+        if (to_exact_decimal(values[i], digits, &whole)) {
             i++;
         } else {
             digits++;
@@ -136,7 +136,7 @@ static void write_values(struct writer *to, const double *values, size_t count, 
             write_u64(to, sample_bits(values[i]) ^ before);
             before = sample_bits(values[i]);
         } else {
-            CHECK(to_decimal(values[i], digits, &whole));
+            CHECK(to_exact_decimal(values[i], digits, &whole));
             write_varint(to, zigzag_of((uint64_t)whole - before));
             before = (uint64_t)whole;
         }
@@ -145,21 +145,21 @@ static void write_values(struct writer *to, const double *values, size_t count, 
 
 /* ---- sections -------------------------------------------------------------------------------- */
 
-static void end_section(struct part_samples *samples)
+static void end_section(struct part_sample_writer *samples)
 {
     struct buf *chunks = samples->chunks;
     part_write_times(samples->times, samples->count, &chunks[PART_SAMPLE_TIMES], &samples->table);
     struct writer filter = writer_of(&chunks[PART_SAMPLE_FILTER]);
-    part_keys_flush(samples->keys, PART_VALUES, &filter);
+    part_keys_build_filter(samples->keys, PART_VALUES, &filter);
     for (size_t i = 0; i < PART_SAMPLE_CHUNKS; i++) {
-        part_output_pack(samples->output, buf_bytes(&chunks[i]));
+        part_output_compressed(samples->output, buf_bytes(&chunks[i]));
         buf_clear(&chunks[i]);
     }
     samples->last_labels = (struct bytes){0};
     samples->labels_bytes = samples->last_batch = samples->count = 0;
 }
 
-static size_t common_prefix(struct bytes a, struct bytes b)
+static size_t common_prefix_length(struct bytes a, struct bytes b)
 {
     size_t len = 0;
     while (len < a.len && len < b.len && a.data[len] == b.data[len]) {
@@ -170,22 +170,22 @@ static size_t common_prefix(struct bytes a, struct bytes b)
 
 /* Adds a row with the samples from `next` on, as many as the section can take. Returns the first
  * sample that did not fit, or NO_SAMPLE. */
-static uint32_t write_series(struct part_samples *samples, struct bytes labels, uint32_t next)
+static uint32_t write_series(struct part_sample_writer *samples, struct bytes labels, uint32_t next)
 {
     struct writer series = writer_of(&samples->chunks[PART_SAMPLE_SERIES]);
     struct writer batches = writer_of(&samples->chunks[PART_SAMPLE_BATCHES]);
     struct writer values = writer_of(&samples->chunks[PART_SAMPLE_VALUES]);
     size_t count = 0;
     while (next != NO_SAMPLE && samples->count < PART_BLOCK_LINES_MAX) {
-        const struct held_sample *sample = &samples->held[next];
+        const struct buffered_sample *sample = &samples->held[next];
         write_varint(&batches, zigzag_of((uint64_t)sample->batch - samples->last_batch));
         samples->last_batch = sample->batch;
         samples->times[samples->count++] = sample->time;
         samples->values[count++] = sample->value;
         next = sample->next;
     }
-    const uint8_t digits = digits_of(samples->values, count);
-    const size_t shared = common_prefix(labels, samples->last_labels);
+    const uint8_t digits = decimal_places_needed(samples->values, count);
+    const size_t shared = common_prefix_length(labels, samples->last_labels);
     write_values(&values, samples->values, count, digits);
     write_varint(&series, shared);
     write_blob(&series, bytes_from(labels, shared));
@@ -201,19 +201,19 @@ static uint32_t write_series(struct part_samples *samples, struct bytes labels, 
     return next;
 }
 
-static int series_by_labels(const void *left, const void *right)
+static int compare_series_labels(const void *left, const void *right)
 {
-    return bytes_cmp(((const struct held_series *)left)->labels,
-                     ((const struct held_series *)right)->labels);
+    return bytes_cmp(((const struct buffered_series *)left)->labels,
+                     ((const struct buffered_series *)right)->labels);
 }
 
-static void write_held(struct part_samples *samples)
+static void flush_buffered_samples(struct part_sample_writer *samples)
 {
     const uint32_t count = samples->labels.count;
     for (uint32_t i = 0; i < count; i++) {
         samples->series[i].labels = part_set_key(&samples->labels, i);
     }
-    qsort(samples->series, count, sizeof(*samples->series), series_by_labels);
+    qsort(samples->series, count, sizeof(*samples->series), compare_series_labels);
     for (uint32_t i = 0; i < count; i++) {
         for (uint32_t next = samples->series[i].first; next != NO_SAMPLE;) {
             next = write_series(samples, samples->series[i].labels, next);
@@ -229,41 +229,43 @@ static void write_held(struct part_samples *samples)
 /* ---- collecting ------------------------------------------------------------------------------ */
 
 /* Returns the series with these labels. Writes the held samples first if the tables are full. */
-static struct held_series *hold_series(struct part_samples *samples, struct bytes labels)
+static struct buffered_series *get_buffered_series(struct part_sample_writer *samples,
+                                                   struct bytes labels)
 {
     uint32_t known = samples->labels.count;
     uint32_t number = 0;
     if (samples->held_count == SAMPLES_MAX || !part_set_add(&samples->labels, labels, &number)) {
-        write_held(samples);
+        flush_buffered_samples(samples);
         known = 0;
         CHECK(part_set_add(&samples->labels, labels, &number));
     }
     if (number == known) {
-        samples->series[number] = (struct held_series){.first = NO_SAMPLE};
+        samples->series[number] = (struct buffered_series){.first = NO_SAMPLE};
     }
     return &samples->series[number];
 }
 
-void part_samples_add(struct part_samples *samples, const struct part_run *run)
+void part_samples_add(struct part_sample_writer *samples, const struct part_line_run *run)
 {
-    struct held_series *series = NULL;
+    struct buffered_series *series = NULL;
     struct log_entry line;
     for (struct bytes rest = run->lines; batch_next_line(&rest, &line);) {
         if (series == NULL || samples->held_count == SAMPLES_MAX) {
-            series = hold_series(samples, run->stream.labels);
+            series = get_buffered_series(samples, run->stream.labels);
         }
         const uint32_t number = samples->held_count++;
-        struct held_sample *sample = &samples->held[number];
-        *sample = (struct held_sample){.time = line.time, .batch = run->batch, .next = NO_SAMPLE};
+        struct buffered_sample *sample = &samples->held[number];
+        *sample =
+            (struct buffered_sample){.time = line.time, .batch = run->batch, .next = NO_SAMPLE};
         CHECK(sample_decode(line.text, &sample->value));
         *(series->first == NO_SAMPLE ? &series->first : &samples->held[series->last].next) = number;
         series->last = number;
     }
 }
 
-void part_samples_finish(struct part_samples *samples)
+void part_samples_finish(struct part_sample_writer *samples)
 {
-    write_held(samples);
-    part_output_pack(samples->output, buf_bytes(&samples->table));
+    flush_buffered_samples(samples);
+    part_output_compressed(samples->output, buf_bytes(&samples->table));
     samples->output->has_samples = true;
 }

@@ -53,33 +53,34 @@ void part_reader_free(struct part_reader *reader)
 
 /* ---- the hints ------------------------------------------------------------------------------- */
 
-static const uint8_t *sieve_find(struct bytes text, struct bytes needle)
+static const uint8_t *find_needle(struct bytes text, struct bytes needle)
 {
     return text.len < needle.len ? NULL : memmem(text.data, text.len, needle.data, needle.len);
 }
 
-static bool sieve_has_all(const struct part_hints *hints, size_t first, struct bytes text)
+static bool contains_all_needles(const struct part_hints *hints, size_t first, struct bytes text)
 {
     for (size_t i = first; i < hints->needle_count; i++) {
-        if (hints->needles[i].len > 0 && sieve_find(text, hints->needles[i]) == NULL) {
+        if (hints->needles[i].len > 0 && find_needle(text, hints->needles[i]) == NULL) {
             return false;
         }
     }
     return true;
 }
 
-bool part_sieve_init(struct part_sieve *sieve, const struct part_scan *scan, struct bytes all)
+bool part_matcher_init(struct part_hint_matcher *matcher, const struct part_scan *scan,
+                       struct bytes all)
 {
     const struct part_hints *hints = &scan->hints;
-    *sieve = (struct part_sieve){.scan = scan};
+    *matcher = (struct part_hint_matcher){.scan = scan};
     if (hints->needle_count > 0 && hints->needles[0].len > 0) {
-        sieve->hit = sieve_find(all, hints->needles[0]);
-        if (sieve->hit == NULL) {
+        matcher->hit = find_needle(all, hints->needles[0]);
+        if (matcher->hit == NULL) {
             return false;
         }
-        sieve->end = all.data + all.len;
+        matcher->end = all.data + all.len;
     }
-    return sieve_has_all(hints, 1, all);
+    return contains_all_needles(hints, 1, all);
 }
 
 bool part_labels_have_value(struct bytes labels, struct bytes value)
@@ -94,23 +95,23 @@ bool part_labels_have_value(struct bytes labels, struct bytes value)
 
 /* True if the line `text` contains the first needle. If the next occurrence extends past the end of
  * the line, the line has no match, because that occurrence is the first from the line's start. */
-static bool sieve_hits(struct part_sieve *sieve, struct bytes text)
+static bool line_has_first_needle(struct part_hint_matcher *matcher, struct bytes text)
 {
-    const struct bytes needle = sieve->scan->hints.needles[0];
-    if (sieve->hit < text.data) {
+    const struct bytes needle = matcher->scan->hints.needles[0];
+    if (matcher->hit < text.data) {
         const uint8_t *hit =
-            sieve_find(bytes_of(text.data, (size_t)(sieve->end - text.data)), needle);
-        sieve->hit = hit != NULL ? hit : sieve->end;
+            find_needle(bytes_of(text.data, (size_t)(matcher->end - text.data)), needle);
+        matcher->hit = hit != NULL ? hit : matcher->end;
     }
-    return (size_t)(sieve->hit - text.data) + needle.len <= text.len;
+    return (size_t)(matcher->hit - text.data) + needle.len <= text.len;
 }
 
-bool part_sieve_passes(struct part_sieve *sieve, const struct part_line *line)
+bool part_matcher_accepts(struct part_hint_matcher *matcher, const struct part_line *line)
 {
-    const struct part_hints *hints = &sieve->scan->hints;
-    if (!part_overlaps(sieve->scan, line->line.time, line->line.time) ||
-        (sieve->hit != NULL && !sieve_hits(sieve, line->line.text)) ||
-        !sieve_has_all(hints, 1, line->line.text)) {
+    const struct part_hints *hints = &matcher->scan->hints;
+    if (!part_scan_overlaps(matcher->scan, line->line.time, line->line.time) ||
+        (matcher->hit != NULL && !line_has_first_needle(matcher, line->line.text)) ||
+        !contains_all_needles(hints, 1, line->line.text)) {
         return false;
     }
     for (size_t i = 0; i < hints->label_count; i++) {
@@ -125,7 +126,7 @@ bool part_sieve_passes(struct part_sieve *sieve, const struct part_line *line)
 /* ---- scanning a segment ---------------------------------------------------------------------- */
 
 struct segment_scan {
-    struct part_walk walk; /* must be first: the callback casts it to this struct */
+    struct part_segment_walk walk; /* must be first: the callback casts it to this struct */
     struct part_reader *reader;
     struct part_scan *scan;
     /* stream numbers assigned before the stream set was last cleared for being full */
@@ -134,11 +135,11 @@ struct segment_scan {
     bool has_malformed_pack;
 };
 
-static enum err scan_run_templates(struct segment_scan *self, const struct part_run *run)
+static enum err scan_run_templates(struct segment_scan *self, const struct part_line_run *run)
 {
     struct part_templates *templates = &self->reader->templates;
     const bool is_packed = labels_are_packed(run->stream.labels);
-    part_templates_begin(templates, part_labels_for(self->scan, run->stream.labels));
+    part_templates_begin(templates, part_visible_labels(self->scan, run->stream.labels));
     struct bytes rest = run->lines;
     struct log_entry line;
     while (batch_next_line(&rest, &line)) {
@@ -149,22 +150,22 @@ static enum err scan_run_templates(struct segment_scan *self, const struct part_
         }
     }
     for (uint32_t i = 0; i < templates->texts.count; i++) {
-        const struct part_stream *lines = &templates->lines[i];
-        if (part_overlaps(self->scan, lines->oldest, lines->newest)) {
+        const struct part_stream_stats *lines = &templates->lines[i];
+        if (part_scan_overlaps(self->scan, lines->oldest, lines->newest)) {
             TRY(self->scan->template(self->scan, lines, part_set_key(&templates->texts, i)));
         }
     }
     return ERR_OK;
 }
 
-static enum err scan_run_lines(struct segment_scan *self, const struct part_run *run)
+static enum err scan_run_lines(struct segment_scan *self, const struct part_line_run *run)
 {
     const bool is_packed = labels_are_packed(run->stream.labels);
-    struct part_sieve sieve = {.scan = self->scan};
-    if (!is_packed && !part_sieve_init(&sieve, self->scan, run->lines)) {
+    struct part_hint_matcher matcher = {.scan = self->scan};
+    if (!is_packed && !part_matcher_init(&matcher, self->scan, run->lines)) {
         return ERR_OK;
     }
-    struct part_set *streams = &self->reader->streams;
+    struct part_string_set *streams = &self->reader->streams;
     struct part_line line = {.labels = run->stream.labels, .batch = run->batch, .id = run->id};
     if (!part_set_add(streams, line.labels, &line.stream)) {
         self->streams_before += streams->count;
@@ -172,27 +173,27 @@ static enum err scan_run_lines(struct segment_scan *self, const struct part_run 
         CHECK(part_set_add(streams, line.labels, &line.stream));
     }
     line.stream += self->streams_before;
-    line.labels = part_labels_for(self->scan, line.labels);
+    line.labels = part_visible_labels(self->scan, line.labels);
     for (struct bytes rest = run->lines; batch_next_line(&rest, &line.line);) {
         line.order = self->lines++;
         if (is_packed) {
-            TRY(part_pack_give(self->reader, self->scan, &line, &self->has_malformed_pack));
-        } else if (part_sieve_passes(&sieve, &line)) {
+            TRY(part_pack_deliver(self->reader, self->scan, &line, &self->has_malformed_pack));
+        } else if (part_matcher_accepts(&matcher, &line)) {
             TRY(self->scan->line(self->scan, &line));
         }
     }
     return ERR_OK;
 }
 
-static enum err scan_run(struct part_walk *walk, const struct part_run *run)
+static enum err scan_line_run(struct part_segment_walk *walk, const struct part_line_run *run)
 {
     struct segment_scan *self = (void *)walk;
     struct part_scan *scan = self->scan;
-    struct part_stream stream = run->stream;
-    stream.labels = part_labels_for(scan, stream.labels);
+    struct part_stream_stats stream = run->stream;
+    stream.labels = part_visible_labels(scan, stream.labels);
     const bool is_wanted =
-        part_overlaps(scan, stream.oldest, stream.newest) && scan->stream(scan, &stream);
-    enum err err = part_advance(scan->progress, is_wanted ? run->stream.text_bytes : 0);
+        part_scan_overlaps(scan, stream.oldest, stream.newest) && scan->stream(scan, &stream);
+    enum err err = part_report_progress(scan->progress, is_wanted ? run->stream.text_bytes : 0);
     if (err == ERR_OK && is_wanted && scan->template != NULL) {
         err = scan_run_templates(self, run);
     }
@@ -213,13 +214,13 @@ enum err part_scan(struct part_reader *reader, const struct part_file *file, str
                                          .times = scan,
                                          .window = &reader->window,
                                          .ahead_bytes = AHEAD_BYTES,
-                                         .run = scan_run,
+                                         .run = scan_line_run,
                                          .note = note,
                                          .ids = &reader->batches},
                                 .reader = reader,
                                 .scan = scan};
     reader->packs = part_pack_hints_of(&scan->hints);
-    const enum err err = part_walk(&self.walk);
+    const enum err err = part_walk_segment(&self.walk);
     part_set_clear(&reader->batches);
     part_set_clear(&reader->streams);
     if (err == ERR_OK && (self.walk.damaged_bytes > 0 || self.has_malformed_pack)) {
@@ -230,21 +231,21 @@ enum err part_scan(struct part_reader *reader, const struct part_file *file, str
 
 /* ---- verifying ------------------------------------------------------------------------------- */
 
-static bool verify_stream(struct part_scan *scan, const struct part_stream *stream)
+static bool accept_every_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     (void)scan;
     (void)stream;
     return true;
 }
 
-static enum err verify_line(struct part_scan *scan, const struct part_line *line)
+static enum err ignore_line(struct part_scan *scan, const struct part_line *line)
 {
     (void)scan;
     (void)line;
     return ERR_OK;
 }
 
-static enum err verify_template(struct part_scan *scan, const struct part_stream *lines,
+static enum err ignore_template(struct part_scan *scan, const struct part_stream_stats *lines,
                                 struct bytes text)
 {
     (void)scan;
@@ -257,9 +258,9 @@ enum err part_verify(struct disk_file *part, struct progress *progress, struct e
 {
     struct part_scan scan = {.to = INT64_MAX,
                              .progress = progress,
-                             .stream = verify_stream,
-                             .line = verify_line,
-                             .template = verify_template};
+                             .stream = accept_every_stream,
+                             .line = ignore_line,
+                             .template = ignore_template};
     struct part_reader *reader = part_reader_new();
     const enum err err = part_read(reader, part, &scan, true, note);
     part_reader_free(reader);

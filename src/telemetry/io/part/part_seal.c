@@ -39,22 +39,22 @@ struct gathered_line {
     uint32_t batch;
 };
 
-struct sealing {
-    struct part_walk walk; /* must be first: the callback casts it to this struct */
+struct seal_state {
+    struct part_segment_walk walk; /* must be first: the callback casts it to this struct */
     struct buf segment;
     struct progress *progress;
-    struct part_stream all;
-    struct part_set ids;
-    struct part_set streams;
+    struct part_stream_stats all;
+    struct part_string_set ids;
+    struct part_string_set streams;
     struct part_templates templates;
     struct part_output output;
-    struct part_blocks *blocks;
+    struct part_block_writer *blocks;
     uint64_t sample_count;
-    struct part_samples *samples;
+    struct part_sample_writer *samples;
     struct buf template_table;
     struct buf stream_table;
     /* If the current stream is packed: where its IDs go, and its number of packs so far. */
-    struct part_keys *pack_ids;
+    struct part_bloom_keys *pack_ids;
     uint64_t packs;
     uint32_t run_count;
     struct gathered_stream *gathered;
@@ -62,7 +62,7 @@ struct sealing {
     struct gathered_line *lines;
 };
 
-static int gathered_by_time(const void *left, const void *right)
+static int compare_lines_by_time(const void *left, const void *right)
 {
     const struct gathered_line *a = left;
     const struct gathered_line *b = right;
@@ -72,15 +72,15 @@ static int gathered_by_time(const void *left, const void *right)
     return (a->at > b->at) - (a->at < b->at);
 }
 
-static int gathered_by_labels(const void *left, const void *right, void *streams)
+static int compare_streams_by_labels(const void *left, const void *right, void *streams)
 {
     const struct gathered_stream *a = left;
     const struct gathered_stream *b = right;
     return bytes_cmp(part_set_key(streams, a->number), part_set_key(streams, b->number));
 }
 
-static void seal_pack(struct sealing *self, const struct log_entry *line, uint32_t batch,
-                      struct part_stream *stream)
+static void seal_pack(struct seal_state *self, const struct log_entry *line, uint32_t batch,
+                      struct part_stream_stats *stream)
 {
     part_pack_index(line, &self->templates, self->pack_ids);
     part_blocks_add(self->blocks, line, batch);
@@ -90,14 +90,14 @@ static void seal_pack(struct sealing *self, const struct log_entry *line, uint32
 
 /* Sorts the first `count` entries of `self->lines` by time, writes them to blocks, and adds them to
  * the statistics in `stream`. */
-static enum err seal_lines(struct sealing *self, size_t count, struct part_stream *stream)
+static enum err seal_lines(struct seal_state *self, size_t count, struct part_stream_stats *stream)
 {
     size_t sorted = 1;
     while (sorted < count && self->lines[sorted - 1].time <= self->lines[sorted].time) {
         sorted++;
     }
     if (sorted < count) {
-        qsort(self->lines, count, sizeof(*self->lines), gathered_by_time);
+        qsort(self->lines, count, sizeof(*self->lines), compare_lines_by_time);
     }
     const uint64_t before = stream->text_bytes;
     for (size_t i = 0; i < count; i++) {
@@ -110,14 +110,15 @@ static enum err seal_lines(struct sealing *self, size_t count, struct part_strea
         }
         part_blocks_add(self->blocks, &line, self->lines[i].batch);
         part_templates_add(&self->templates, &line);
-        part_stream_count(stream, &line);
-        part_stream_count(&self->all, &line);
+        part_stream_count_line(stream, &line);
+        part_stream_count_line(&self->all, &line);
     }
     TRY(self->output.err);
-    return part_advance(self->progress, stream->text_bytes - before);
+    return part_report_progress(self->progress, stream->text_bytes - before);
 }
 
-static void seal_row(struct writer *to, struct bytes name, const struct part_stream *lines)
+static void write_table_row(struct writer *to, struct bytes name,
+                            const struct part_stream_stats *lines)
 {
     write_blob(to, name);
     write_varint(to, (uint64_t)lines->oldest);
@@ -127,7 +128,7 @@ static void seal_row(struct writer *to, struct bytes name, const struct part_str
     CHECK(to->err == ERR_OK);
 }
 
-static void seal_section(struct sealing *self)
+static void seal_section(struct seal_state *self)
 {
     if (self->stream_table.len > 0) {
         part_blocks_end_section(self->blocks, buf_bytes(&self->template_table),
@@ -137,29 +138,30 @@ static void seal_section(struct sealing *self)
     buf_clear(&self->stream_table);
 }
 
-static void seal_rows(struct sealing *self, const struct part_stream *stream)
+static void write_stream_rows(struct seal_state *self, const struct part_stream_stats *stream)
 {
     struct writer streams = writer_of(&self->stream_table);
     struct writer templates = writer_of(&self->template_table);
-    const struct part_set *texts = &self->templates.texts;
-    seal_row(&streams, stream->labels, stream);
+    const struct part_string_set *texts = &self->templates.texts;
+    write_table_row(&streams, stream->labels, stream);
     if (self->pack_ids != NULL) {
         write_varint(&streams, self->packs);
     }
     write_varint(&templates, texts->count);
     for (uint32_t i = 0; i < texts->count; i++) {
-        seal_row(&templates, part_set_key(texts, i), &self->templates.lines[i]);
+        write_table_row(&templates, part_set_key(texts, i), &self->templates.lines[i]);
     }
     if (streams.to->len >= PART_TABLE_FULL_BYTES || templates.to->len >= PART_TABLE_FULL_BYTES) {
         seal_section(self);
     }
 }
 
-static enum err seal_stream(struct sealing *self, const struct gathered_stream *gathered)
+static enum err seal_stream(struct seal_state *self, const struct gathered_stream *gathered)
 {
-    struct part_stream stream = part_stream_of(part_set_key(&self->streams, gathered->number));
+    struct part_stream_stats stream =
+        part_stream_stats_empty(part_set_key(&self->streams, gathered->number));
     const bool is_packed = labels_are_packed(stream.labels);
-    struct part_keys *values = part_blocks_begin_stream(self->blocks, is_packed);
+    struct part_bloom_keys *values = part_blocks_begin_stream(self->blocks, is_packed);
     self->pack_ids = is_packed ? values : NULL;
     self->packs = 0;
     part_templates_begin(&self->templates, stream.labels);
@@ -188,14 +190,15 @@ static enum err seal_stream(struct sealing *self, const struct gathered_stream *
     }
     TRY(err);
     TRY(seal_lines(self, count, &stream));
-    seal_rows(self, &stream);
+    write_stream_rows(self, &stream);
     return ERR_OK;
 }
 
-static enum err seal_gathered(struct sealing *self)
+static enum err seal_gathered_streams(struct seal_state *self)
 {
     const uint32_t count = self->streams.count;
-    qsort_r(self->gathered, count, sizeof(*self->gathered), gathered_by_labels, &self->streams);
+    qsort_r(self->gathered, count, sizeof(*self->gathered), compare_streams_by_labels,
+            &self->streams);
     enum err err = ERR_OK;
     for (uint32_t i = 0; i < count && err == ERR_OK; i++) {
         err = seal_stream(self, &self->gathered[i]);
@@ -205,9 +208,9 @@ static enum err seal_gathered(struct sealing *self)
     return err;
 }
 
-static enum err seal_gather(struct part_walk *walk, const struct part_run *run)
+static enum err gather_line_run(struct part_segment_walk *walk, const struct part_line_run *run)
 {
-    struct sealing *self = (void *)walk;
+    struct seal_state *self = (void *)walk;
     if (part_run_has_samples(run)) {
         self->sample_count += run->stream.lines;
         return ERR_OK;
@@ -215,7 +218,7 @@ static enum err seal_gather(struct part_walk *walk, const struct part_run *run)
     uint32_t known = self->streams.count;
     uint32_t stream = 0;
     if (self->run_count == RUNS_MAX || !part_set_add(&self->streams, run->stream.labels, &stream)) {
-        TRY(seal_gathered(self));
+        TRY(seal_gathered_streams(self));
         known = 0;
         CHECK(part_set_add(&self->streams, run->stream.labels, &stream));
     }
@@ -231,23 +234,23 @@ static enum err seal_gather(struct part_walk *walk, const struct part_run *run)
     return ERR_OK;
 }
 
-static enum err seal_sample_run(struct part_walk *walk, const struct part_run *run)
+static enum err seal_sample_run(struct part_segment_walk *walk, const struct part_line_run *run)
 {
-    struct sealing *self = (void *)walk;
+    struct seal_state *self = (void *)walk;
     if (!part_run_has_samples(run)) {
         return ERR_OK;
     }
     struct log_entry line;
     for (struct bytes rest = run->lines; batch_next_line(&rest, &line);) {
-        part_stream_count(&self->all, &line);
+        part_stream_count_line(&self->all, &line);
     }
     part_samples_add(self->samples, run);
     TRY(self->output.err);
-    return part_advance(self->progress, run->stream.text_bytes);
+    return part_report_progress(self->progress, run->stream.text_bytes);
 }
 
 /* Walks the segment again. It is still in memory, so the batches get the same numbers. */
-static enum err seal_samples(struct sealing *self)
+static enum err seal_samples(struct seal_state *self)
 {
     const uint64_t damaged_bytes = self->walk.damaged_bytes;
     self->samples = part_samples_new(&self->output, self->sample_count);
@@ -262,19 +265,20 @@ static enum err seal_samples(struct sealing *self)
     return err;
 }
 
-static enum err seal_all(struct sealing *self, uint64_t size, struct part_summary *ret_summary)
+static enum err seal_whole_segment(struct seal_state *self, uint64_t size,
+                                   struct part_summary *ret_summary)
 {
     /* Reserve the ID buffer in one step, because growing it gradually would leave old copies in
      * memory. */
     const uint64_t bytes = size < SEGMENT_BYTES_MAX ? size : SEGMENT_BYTES_MAX;
     CHECK(buf_reserve(&self->ids.keys, bytes / SEGMENT_HEAD_BYTES * BATCH_ID_BYTES) == ERR_OK);
-    TRY(part_walk(&self->walk));
-    TRY(seal_gathered(self));
+    TRY(part_walk_segment(&self->walk));
+    TRY(seal_gathered_streams(self));
     seal_section(self);
     if (self->sample_count > 0) {
         TRY(seal_samples(self));
     }
-    part_output_put(&self->output, buf_bytes(&self->ids.keys));
+    part_output_uncompressed(&self->output, buf_bytes(&self->ids.keys));
     const struct part_summary summary = {.segment_bytes = size,
                                          .oldest = self->all.lines > 0 ? self->all.oldest : 0,
                                          .newest = self->all.newest,
@@ -288,29 +292,29 @@ static enum err seal_all(struct sealing *self, uint64_t size, struct part_summar
 
 /* Allocates an array with one element per line that the segment could hold, up to `count_max`. The
  * memory is not initialized, so unused pages are never touched. */
-static void *seal_array(uint64_t segment_bytes, size_t count_max, size_t size)
+static void *alloc_per_line_array(uint64_t segment_bytes, size_t count_max, size_t size)
 {
     const uint64_t lines = segment_bytes / PART_LINE_BYTES_MIN + 1;
     return mem_resize(NULL, (lines < count_max ? lines : count_max) * size);
 }
 
-enum err part_seal_using(struct buf *memory, const struct part_file *segment, struct disk_file *to,
-                         struct progress *progress, struct part_summary *ret_summary,
-                         struct err_note *note)
+enum err part_seal_with_buffer(struct buf *memory, const struct part_file *segment,
+                               struct disk_file *to, struct progress *progress,
+                               struct part_summary *ret_summary, struct err_note *note)
 {
     CHECK(!segment->is_sealed && memory->max == SEGMENT_BYTES_MAX);
     const uint64_t size = segment->size;
-    struct sealing *self = mem_alloc(sizeof(*self));
-    self->walk = (struct part_walk){.file = segment->file,
-                                    .size = size,
-                                    .window = &self->segment,
-                                    .ahead_bytes = READ_AHEAD_BYTES,
-                                    .keeps_all = true,
-                                    .run = seal_gather,
-                                    .note = note,
-                                    .ids = &self->ids};
+    struct seal_state *self = mem_alloc(sizeof(*self));
+    self->walk = (struct part_segment_walk){.file = segment->file,
+                                            .size = size,
+                                            .window = &self->segment,
+                                            .ahead_bytes = READ_AHEAD_BYTES,
+                                            .keeps_all = true,
+                                            .run = gather_line_run,
+                                            .note = note,
+                                            .ids = &self->ids};
     self->progress = progress;
-    self->all = part_stream_of((struct bytes){0});
+    self->all = part_stream_stats_empty((struct bytes){0});
     self->segment = *memory;
     buf_init(&self->template_table, PART_CHUNK_BYTES_MAX);
     buf_init(&self->stream_table, PART_CHUNK_BYTES_MAX);
@@ -319,11 +323,11 @@ enum err part_seal_using(struct buf *memory, const struct part_file *segment, st
     part_templates_init(&self->templates);
     part_output_init(&self->output, to, note);
     self->blocks = part_blocks_new(&self->output, size);
-    self->gathered = seal_array(size, PART_STREAMS_MAX, sizeof(*self->gathered));
-    self->runs = seal_array(size, RUNS_MAX, sizeof(*self->runs));
-    self->lines = seal_array(size, SORTED_MAX, sizeof(*self->lines));
+    self->gathered = alloc_per_line_array(size, PART_STREAMS_MAX, sizeof(*self->gathered));
+    self->runs = alloc_per_line_array(size, RUNS_MAX, sizeof(*self->runs));
+    self->lines = alloc_per_line_array(size, SORTED_MAX, sizeof(*self->lines));
 
-    const enum err err = seal_all(self, size, ret_summary);
+    const enum err err = seal_whole_segment(self, size, ret_summary);
 
     mem_free(self->lines);
     mem_free(self->runs);
@@ -347,7 +351,7 @@ enum err part_seal(struct disk_file *segment, uint64_t size, struct disk_file *t
     struct buf memory;
     buf_init(&memory, SEGMENT_BYTES_MAX);
     const struct part_file file = {.file = segment, .size = size};
-    const enum err err = part_seal_using(&memory, &file, to, progress, ret_summary, note);
+    const enum err err = part_seal_with_buffer(&memory, &file, to, progress, ret_summary, note);
     buf_done(&memory);
     return err;
 }

@@ -10,25 +10,25 @@ enum {
     SLOTS_MIN = 16
 };
 
-void part_set_init(struct part_set *set, uint32_t count_max, size_t bytes_max)
+void part_set_init(struct part_string_set *set, uint32_t count_max, size_t bytes_max)
 {
-    *set = (struct part_set){.count_max = count_max};
+    *set = (struct part_string_set){.count_max = count_max};
     buf_init(&set->keys, bytes_max);
     process_random(&set->seed, sizeof(set->seed));
 }
 
-void part_set_done(struct part_set *set)
+void part_set_done(struct part_string_set *set)
 {
     buf_done(&set->keys);
     mem_free(set->ends);
     mem_free(set->slots);
-    *set = (struct part_set){.keys = set->keys,
-                             .count_max = set->count_max,
-                             .seed = set->seed,
-                             .ignored_bytes = set->ignored_bytes};
+    *set = (struct part_string_set){.keys = set->keys,
+                                    .count_max = set->count_max,
+                                    .seed = set->seed,
+                                    .ignored_bytes = set->ignored_bytes};
 }
 
-void part_set_clear(struct part_set *set)
+void part_set_clear(struct part_string_set *set)
 {
     if (set->slot_count > SLOTS_MIN) {
         part_set_done(set);
@@ -39,7 +39,7 @@ void part_set_clear(struct part_set *set)
     }
 }
 
-struct bytes part_set_key(const struct part_set *set, uint32_t number)
+struct bytes part_set_key(const struct part_string_set *set, uint32_t number)
 {
     CHECK(number < set->count);
     const struct bytes until = bytes_of(set->keys.data, set->ends[number]);
@@ -48,7 +48,7 @@ struct bytes part_set_key(const struct part_set *set, uint32_t number)
 
 /* Returns the slot that holds the key's number plus one, or the empty slot where the key would be
  * inserted. */
-static uint32_t *set_slot_of(const struct part_set *set, struct bytes key)
+static uint32_t *find_set_slot(const struct part_string_set *set, struct bytes key)
 {
     const struct bytes compared = bytes_of(key.data, key.len - set->ignored_bytes);
     for (uint64_t at = hash_bytes(set->seed, compared);; at++) {
@@ -63,23 +63,23 @@ static uint32_t *set_slot_of(const struct part_set *set, struct bytes key)
     }
 }
 
-static void set_grow(struct part_set *set)
+static void set_grow(struct part_string_set *set)
 {
     set->slot_count = set->slot_count == 0 ? SLOTS_MIN : set->slot_count * 2;
     set->ends = mem_resize(set->ends, set->slot_count / 2 * sizeof(*set->ends));
     mem_free(set->slots);
     set->slots = mem_alloc_array(set->slot_count, sizeof(*set->slots));
     for (uint32_t number = 0; number < set->count; number++) {
-        *set_slot_of(set, part_set_key(set, number)) = number + 1;
+        *find_set_slot(set, part_set_key(set, number)) = number + 1;
     }
 }
 
-bool part_set_add(struct part_set *set, struct bytes key, uint32_t *ret_number)
+bool part_set_add(struct part_string_set *set, struct bytes key, uint32_t *ret_number)
 {
     if (set->count == set->slot_count / 2) {
         set_grow(set);
     }
-    uint32_t *slot = set_slot_of(set, key);
+    uint32_t *slot = find_set_slot(set, key);
     if (*slot == 0) {
         if (set->count == set->count_max || buf_append(&set->keys, key) != ERR_OK) {
             return false;

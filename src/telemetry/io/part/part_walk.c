@@ -12,12 +12,12 @@
 enum {
     LINE_BYTES_MAX = BATCH_TEXT_MAX + BATCH_METADATA_BYTES_MAX + 32,
     STREAM_HEAD_BYTES_MAX = BATCH_LABELS_BYTES_MAX + 16,
-    STRETCH_BYTES = 256 * 1024
+    RANGE_BYTES = 256 * 1024
 };
 
-/* The file range and time range of the records that start within one STRETCH_BYTES interval of the
+/* The file range and time range of the records that start within one RANGE_BYTES interval of the
  * segment. */
-struct walk_stretch {
+struct segment_range {
     uint32_t start;
     uint32_t end;
     int64_t oldest;
@@ -25,7 +25,7 @@ struct walk_stretch {
 };
 
 /* Appends the next `size` bytes of the file to the window. */
-static enum err walk_read(struct part_walk *walk, size_t size)
+static enum err extend_read_window(struct part_segment_walk *walk, size_t size)
 {
     struct buf *window = walk->window;
     size_t got = 0;
@@ -44,21 +44,21 @@ static enum err walk_read(struct part_walk *walk, size_t size)
 /* Returns a view of the file that starts at `at` and does not extend past `end`, reading from disk
  * if needed. The view has at least `least` bytes if the range is that long, and more if they are
  * already buffered. */
-static enum err walk_view(struct part_walk *walk, uint64_t at, uint64_t end, uint64_t least,
-                          struct bytes *ret_view)
+static enum err view_file_range(struct part_segment_walk *walk, uint64_t at, uint64_t end,
+                                uint64_t least, struct bytes *ret_view)
 {
     struct buf *window = walk->window;
     least = least < end - at ? least : end - at;
     if (walk->keeps_all && at + least > window->len) {
         const uint64_t until = min_u64(at + least + walk->ahead_bytes, walk->size);
-        TRY(walk_read(walk, until - window->len));
+        TRY(extend_read_window(walk, until - window->len));
     } else if (at < walk->window_at || at + least > walk->window_at + window->len) {
         uint64_t size = end - at > walk->ahead_bytes ? end - at : walk->ahead_bytes;
         size = size < walk->size - at ? size : walk->size - at;
         size = size < window->max ? size : window->max;
         buf_clear(window);
         walk->window_at = at;
-        TRY(walk_read(walk, size));
+        TRY(extend_read_window(walk, size));
     }
     *ret_view = bytes_from(buf_bytes(window), at - walk->window_at);
     ret_view->len = ret_view->len < end - at ? ret_view->len : end - at;
@@ -67,19 +67,20 @@ static enum err walk_view(struct part_walk *walk, uint64_t at, uint64_t end, uin
 
 /* Passes the lines in the file range [at, end) to the `run` callback, in runs. Malformed bytes are
  * added to `damaged_bytes`. */
-static enum err walk_lines(struct part_walk *walk, struct part_run *run, uint64_t at, uint64_t end)
+static enum err walk_lines(struct part_segment_walk *walk, struct part_line_run *run, uint64_t at,
+                           uint64_t end)
 {
     const bool is_packed = labels_are_packed(run->stream.labels);
     while (at < end) {
         struct bytes rest;
-        TRY(walk_view(walk, at, end, LINE_BYTES_MAX, &rest));
-        run->stream = part_stream_of(run->stream.labels);
+        TRY(view_file_range(walk, at, end, LINE_BYTES_MAX, &rest));
+        run->stream = part_stream_stats_empty(run->stream.labels);
         run->lines = bytes_of(rest.data, 0);
         struct log_entry line;
         while (batch_next_line(&rest, &line) && line.text.len <= BATCH_TEXT_MAX &&
                line.metadata.len <= BATCH_METADATA_BYTES_MAX) {
             if (!is_packed) {
-                part_stream_count(&run->stream, &line);
+                part_stream_count_line(&run->stream, &line);
             } else if (!part_stream_count_pack(&run->stream, &line)) {
                 break;
             }
@@ -95,12 +96,13 @@ static enum err walk_lines(struct part_walk *walk, struct part_run *run, uint64_
     return ERR_OK;
 }
 
-static enum err walk_batch(struct part_walk *walk, struct part_run run, uint64_t at, uint64_t end)
+static enum err walk_batch(struct part_segment_walk *walk, struct part_line_run run, uint64_t at,
+                           uint64_t end)
 {
     uint8_t labels[BATCH_LABELS_BYTES_MAX]; /* a copy, because the read window may be refilled */
     while (at < end) {
         struct bytes view;
-        TRY(walk_view(walk, at, end, STREAM_HEAD_BYTES_MAX, &view));
+        TRY(view_file_range(walk, at, end, STREAM_HEAD_BYTES_MAX, &view));
         struct reader from = reader_of(view);
         const struct bytes found = read_blob(&from, sizeof(labels));
         const uint32_t size = read_u32(&from);
@@ -116,14 +118,14 @@ static enum err walk_batch(struct part_walk *walk, struct part_run run, uint64_t
     return ERR_OK;
 }
 
-static enum err walk_record(struct part_walk *walk, const struct segment_record *record,
+static enum err walk_record(struct part_segment_walk *walk, const struct segment_record *record,
                             uint64_t start)
 {
     const uint64_t end = start + record->size;
     uint32_t crc = 0;
     struct bytes view;
     for (uint64_t at = start + SEGMENT_HEAD_BYTES; at < end; at += view.len) {
-        TRY(walk_view(walk, at, end, walk->window->max, &view));
+        TRY(view_file_range(walk, at, end, walk->window->max, &view));
         crc = crc32c(crc, view.data, view.len);
     }
     if (crc != record->batch_crc) {
@@ -131,19 +133,19 @@ static enum err walk_record(struct part_walk *walk, const struct segment_record 
         return ERR_OK;
     }
     const uint32_t known = walk->ids->count;
-    struct part_run run = {.id = &record->id};
+    struct part_line_run run = {.id = &record->id};
     CHECK(part_set_add(walk->ids, bytes_of(record->id.bytes, BATCH_ID_BYTES), &run.batch));
     return run.batch < known ? ERR_OK : walk_batch(walk, run, start + SEGMENT_HEAD_BYTES, end);
 }
 
 /* Advances `*at` to the next valid record header before `end`, counting the skipped bytes as
  * corrupt. Sets `ret_record->size` to 0 if there is no complete record. */
-static enum err walk_to_head(struct part_walk *walk, uint64_t *at, uint64_t end,
-                             struct segment_record *ret_record)
+static enum err seek_next_record_header(struct part_segment_walk *walk, uint64_t *at, uint64_t end,
+                                        struct segment_record *ret_record)
 {
     for (; *at < end && walk->size - *at >= SEGMENT_HEAD_BYTES; ++*at, walk->damaged_bytes++) {
         struct bytes head;
-        TRY(walk_view(walk, *at, *at + SEGMENT_HEAD_BYTES, SEGMENT_HEAD_BYTES, &head));
+        TRY(view_file_range(walk, *at, *at + SEGMENT_HEAD_BYTES, SEGMENT_HEAD_BYTES, &head));
         if (segment_head_read(head, ret_record) == ERR_OK) {
             ret_record->size = ret_record->size <= walk->size - *at ? ret_record->size : 0;
             return ERR_OK;
@@ -153,12 +155,12 @@ static enum err walk_to_head(struct part_walk *walk, uint64_t *at, uint64_t end,
     return ERR_OK;
 }
 
-static enum err walk_forward(struct part_walk *walk, uint64_t at, uint64_t end)
+static enum err walk_forward(struct part_segment_walk *walk, uint64_t at, uint64_t end)
 {
     struct segment_record record;
     enum err err;
-    while ((err = walk_to_head(walk, &at, end, &record)) == ERR_OK && record.size > 0) {
-        if (walk->times == NULL || part_overlaps(walk->times, record.oldest, record.newest)) {
+    while ((err = seek_next_record_header(walk, &at, end, &record)) == ERR_OK && record.size > 0) {
+        if (walk->times == NULL || part_scan_overlaps(walk->times, record.oldest, record.newest)) {
             err = walk_record(walk, &record, at);
         }
         if (err != ERR_OK) {
@@ -172,32 +174,33 @@ static enum err walk_forward(struct part_walk *walk, uint64_t at, uint64_t end)
 /* Divides the segment into ranges using the record headers, and walks the ranges from last to
  * first. A caller that wants only the newest lines can then narrow the time range, so that the
  * earlier ranges are not read. */
-static enum err walk_backward(struct part_walk *walk)
+static enum err walk_backward(struct part_segment_walk *walk)
 {
-    struct walk_stretch stretches[SEGMENT_BYTES_MAX / STRETCH_BYTES + 1] = {0};
+    struct segment_range ranges[SEGMENT_BYTES_MAX / RANGE_BYTES + 1] = {0};
     struct segment_record record;
     enum err err;
     for (uint64_t at = 0;
-         (err = walk_to_head(walk, &at, walk->size, &record)) == ERR_OK && record.size > 0;
+         (err = seek_next_record_header(walk, &at, walk->size, &record)) == ERR_OK &&
+         record.size > 0;
          at += record.size) {
-        struct walk_stretch *stretch = &stretches[at / STRETCH_BYTES];
-        if (stretch->end == 0) {
-            stretch->start = (uint32_t)at;
-            stretch->oldest = INT64_MAX;
+        struct segment_range *range = &ranges[at / RANGE_BYTES];
+        if (range->end == 0) {
+            range->start = (uint32_t)at;
+            range->oldest = INT64_MAX;
         }
-        stretch->end = (uint32_t)(at + record.size);
-        stretch->oldest = record.oldest < stretch->oldest ? record.oldest : stretch->oldest;
-        stretch->newest = record.newest > stretch->newest ? record.newest : stretch->newest;
+        range->end = (uint32_t)(at + record.size);
+        range->oldest = record.oldest < range->oldest ? record.oldest : range->oldest;
+        range->newest = record.newest > range->newest ? record.newest : range->newest;
     }
-    for (size_t i = COUNT_OF(stretches); i-- > 0 && err == ERR_OK;) {
-        if (part_overlaps(walk->times, stretches[i].oldest, stretches[i].newest)) {
-            err = walk_forward(walk, stretches[i].start, stretches[i].end);
+    for (size_t i = COUNT_OF(ranges); i-- > 0 && err == ERR_OK;) {
+        if (part_scan_overlaps(walk->times, ranges[i].oldest, ranges[i].newest)) {
+            err = walk_forward(walk, ranges[i].start, ranges[i].end);
         }
     }
     return err;
 }
 
-enum err part_walk(struct part_walk *walk)
+enum err part_walk_segment(struct part_segment_walk *walk)
 {
     CHECK(walk->window->max >= PART_WINDOW_BYTES && walk->ids->count == 0);
     walk->ids->ignored_bytes = BATCH_ID_BYTES - BATCH_HASH_BYTES;
@@ -214,7 +217,7 @@ enum err part_walk(struct part_walk *walk)
                                                         : walk_forward(walk, 0, walk->size);
 }
 
-enum err part_walk_again(struct part_walk *walk)
+enum err part_walk_again(struct part_segment_walk *walk)
 {
     CHECK(walk->keeps_all && walk->ids->count == 0);
     return walk_forward(walk, 0, walk->size);

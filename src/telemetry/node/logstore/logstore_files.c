@@ -317,8 +317,8 @@ static enum err seal_unit(struct unit_task *task)
     }
     if (err == ERR_OK) {
         const struct part_file file = {.file = segment, .size = task->info.copy.covers};
-        err = part_seal_using(&task->store->seal_memory, &file, task->file, &task->job.progress,
-                              &summary, note);
+        err = part_seal_with_buffer(&task->store->seal_memory, &file, task->file,
+                                    &task->job.progress, &summary, note);
     }
     disk_close(segment);
     TRY(err);
@@ -355,7 +355,7 @@ static enum err purge_open_part(struct unit_task *task, struct disk_file *part,
     struct err_note *note = &task->note;
     bool has_deleted = false;
     const struct part_file file = {.file = part, .is_sealed = true};
-    TRY(part_has_deleted(&file, filter, &task->job.progress, &has_deleted, note));
+    TRY(part_has_deleted_lines(&file, filter, &task->job.progress, &has_deleted, note));
     if (!has_deleted) {
         return ERR_OK;
     }

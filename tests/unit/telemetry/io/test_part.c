@@ -148,7 +148,7 @@ static void count_line(struct seen *seen, const struct part_line *line)
     seen->lines++;
 }
 
-static bool on_stream(struct part_scan *scan, const struct part_stream *stream)
+static bool on_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     struct seen *seen = (void *)scan;
     seen->stream_lines += stream->lines;
@@ -173,7 +173,7 @@ static enum err on_line(struct part_scan *scan, const struct part_line *line)
     return ERR_OK;
 }
 
-static enum err on_template(struct part_scan *scan, const struct part_stream *lines,
+static enum err on_template(struct part_scan *scan, const struct part_stream_stats *lines,
                             struct bytes text)
 {
     struct seen *seen = (void *)scan;
@@ -191,7 +191,7 @@ static enum err scan_file(struct world *w, const char *name, struct seen *seen)
 {
     const struct part_file file = {opened(w, name), strcmp(name, "part") == 0, w->segment.len};
     seen->lines = seen->sum = seen->stream_lines = 0;
-    seen->scan.blocks_read = seen->scan.blocks_spared = 0;
+    seen->scan.blocks_read = seen->scan.blocks_skipped = 0;
     memset(seen->streams, 0, sizeof(seen->streams));
     const enum err err = part_scan(w->reader, &file, &seen->scan, NULL);
     disk_close(file.file);
@@ -386,7 +386,7 @@ static void filters_and_times_spare_blocks(void **state)
         seen->scan.hints = (struct part_hints){.needles = &needles[i], .needle_count = 1};
         assert_int_equal(all_agree(w, seen, ERR_OK), 1);
         assert_in_range(seen->scan.blocks_read, 1, 2);
-        assert_int_equal(seen->scan.blocks_read + seen->scan.blocks_spared, 10);
+        assert_int_equal(seen->scan.blocks_read + seen->scan.blocks_skipped, 10);
     }
     const struct label label = {BYTES_LITERAL("trace"), needles[0]};
     seen->scan.hints = (struct part_hints){.labels = &label, .label_count = 1};
@@ -578,8 +578,10 @@ static void a_template_does_not_depend_on_the_offset_in_the_line(void **state)
         bytes_copy(line + offset, pattern);
         line[offset + bytes_find(pattern, '#')] = (uint8_t)i;
         uint8_t rooms[2][PART_TEMPLATE_BYTES_MAX];
-        const struct bytes alone = part_template_of(bytes_of(line + offset, pattern.len), rooms[0]);
-        const struct bytes moved = part_template_of(bytes_of(line, offset + pattern.len), rooms[1]);
+        const struct bytes alone =
+            part_derive_template(bytes_of(line + offset, pattern.len), rooms[0]);
+        const struct bytes moved =
+            part_derive_template(bytes_of(line, offset + pattern.len), rooms[1]);
         assert_true(bytes_has_prefix(moved, BYTES_LITERAL("k=<_> ")));
         assert_true(bytes_eq(bytes_from(moved, 6), alone));
     }
@@ -592,8 +594,8 @@ static void only_whole_keys_describe_the_event(void **state)
                       "message=a severity=a exception=a");
     uint8_t room[PART_TEMPLATE_BYTES_MAX];
     (void)state;
-    assert_true(bytes_eq(part_template_of(kept, room), kept));
-    assert_true(bytes_eq_str(part_template_of(BYTES_LITERAL("sg=a blog=a label=a g=a"), room),
+    assert_true(bytes_eq(part_derive_template(kept, room), kept));
+    assert_true(bytes_eq_str(part_derive_template(BYTES_LITERAL("sg=a blog=a label=a g=a"), room),
                              "sg=<_> blog=<_> label=<_> g=<_>"));
 }
 
@@ -778,7 +780,7 @@ static void more_series_and_samples_than_the_tables_hold_are_kept(void **state)
     seen->only = name;
     seen->scan.hints = (struct part_hints){.stream_values = &name, .stream_value_count = 1};
     assert_int_equal(all_agree(w, seen, ERR_OK), 1);
-    assert_true(seen->scan.blocks_read < 5 && seen->scan.blocks_spared > 40);
+    assert_true(seen->scan.blocks_read < 5 && seen->scan.blocks_skipped > 40);
     mem_free(seen);
 }
 
@@ -813,7 +815,7 @@ static bool purge(struct world *w, const char *query, int64_t from, int64_t to)
                      ERR_OK);
     const struct part_file part = {.file = opened(w, "part"), .is_sealed = true};
     bool had = false;
-    assert_int_equal(part_has_deleted(&part, filter, NULL, &had, &note), ERR_OK);
+    assert_int_equal(part_has_deleted_lines(&part, filter, NULL, &had, &note), ERR_OK);
     struct disk_file *draft = NULL;
     assert_int_equal(disk_create(mem_disk_base(w->disk), "draft", &draft, NULL), ERR_OK);
     assert_int_equal(part_purge(part.file, filter, draft, NULL, &note), ERR_OK);

@@ -170,14 +170,14 @@ static uint64_t chained(uint64_t before, struct bytes more)
     return hash_bytes((struct hash_seed){before, 1}, more);
 }
 
-static bool on_stream(struct part_scan *scan, const struct part_stream *stream)
+static bool on_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     struct seen *seen = CONTAINER_OF(scan, struct seen, scan);
     seen->stream_sum += chained(0, stream->labels) * (stream->lines << 32 | stream->text_bytes);
     return true;
 }
 
-static enum err on_template(struct part_scan *scan, const struct part_stream *lines,
+static enum err on_template(struct part_scan *scan, const struct part_stream_stats *lines,
                             struct bytes text)
 {
     struct seen *seen = CONTAINER_OF(scan, struct seen, scan);
@@ -265,7 +265,7 @@ static void a_search_for_an_id_reads_one_block(void **state)
         const struct seen seen = search(files, ids[i]);
         assert_int_equal(seen.lines, 1);
         assert_int_equal(seen.scan.blocks_read, 1);
-        assert_true(seen.scan.blocks_spared >= 3);
+        assert_true(seen.scan.blocks_skipped >= 3);
     }
 }
 
@@ -311,7 +311,7 @@ static void purge(struct files *files, enum form form, const char *query)
                      ERR_OK);
     const struct part_file part = {.file = open_file(files, PARTS[form]), .is_sealed = true};
     bool has_deleted = false;
-    assert_int_equal(part_has_deleted(&part, filter, NULL, &has_deleted, &note), ERR_OK);
+    assert_int_equal(part_has_deleted_lines(&part, filter, NULL, &has_deleted, &note), ERR_OK);
     assert_true(has_deleted);
     struct disk_file *draft = NULL;
     assert_int_equal(disk_create(mem_disk_base(files->disk), "draft", &draft, NULL), ERR_OK);
