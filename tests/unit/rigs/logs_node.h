@@ -10,7 +10,7 @@ struct logs_node {
     struct gossip *gossip; /* the store has its members from there */
     struct logstore_controller *logs;
     struct ingest *ingest;
-    struct searches *searches;
+    struct search_service *searches;
 };
 
 /* Lines are kept for an hour. */

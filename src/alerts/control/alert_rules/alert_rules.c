@@ -103,7 +103,7 @@ static void on_rule_looked(struct search *search, enum err err, const struct sea
         why = "the query returns a scalar, but a rule needs a query that returns series only when "
               "it should fire";
     }
-    if (err == ERR_OK && result->is_cut) {
+    if (err == ERR_OK && result->is_truncated) {
         err = ERR_TOO_LARGE;
         why = "the query reached its time or memory limit: use a shorter range";
     }
@@ -338,7 +338,7 @@ static void close_rules(struct controller *controller)
 }
 
 enum err alert_rules_start(struct node *node, const struct secret_ring *ring,
-                           struct searches *searches, struct ingest *ingest,
+                           struct search_service *searches, struct ingest *ingest,
                            struct alert_rules **ret_rules)
 {
     static const struct controller_kind kind = {open_rules, on_rules_upset, close_rules};

@@ -28,7 +28,7 @@ struct alert_rules;
 /* Starts evaluating the alerting rules. `ring` holds the cluster secrets, if any, and is copied.
  * Returns ERR_FULL if the controller cannot be started. */
 ERR_CHECKED enum err alert_rules_start(struct node *node, const struct secret_ring *ring,
-                                       struct searches *searches, struct ingest *ingest,
+                                       struct search_service *searches, struct ingest *ingest,
                                        struct alert_rules **ret_rules);
 void alert_rules_stop(struct alert_rules *rules, void (*on_stopped)(void *self), void *self);
 

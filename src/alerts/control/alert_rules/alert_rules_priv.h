@@ -51,7 +51,7 @@ struct guard {
  * proposal in progress. */
 struct alert_rules {
     struct controller controller;
-    struct searches *searches;
+    struct search_service *searches;
     struct ingest *ingest;
     struct url_fetcher *visitor; /* HTTP client; NULL until the first notification */
     struct node_reading reading;

@@ -543,8 +543,8 @@ static void close_deployer(struct controller *controller)
     controller_end(controller);
 }
 
-enum err deployer_start(struct node *node, struct load_report *gauges, struct searches *searches,
-                        struct deployer **ret_deployer)
+enum err deployer_start(struct node *node, struct load_report *gauges,
+                        struct search_service *searches, struct deployer **ret_deployer)
 {
     static const struct controller_kind kind = {open_deployer, on_deployer_upset, close_deployer};
     struct deployer *deployer = mem_alloc(sizeof(*deployer));

@@ -12,12 +12,13 @@
 
 struct deployer;
 struct load_report;
-struct searches;
+struct search_service;
 
 /* Starts the deployer; may be called from any thread. `reporter` and `searches` are borrowed until
  * the on_stopped callback of deployer_stop. May return ERR_FULL. */
 ERR_CHECKED enum err deployer_start(struct node *node, struct load_report *gauges,
-                                    struct searches *searches, struct deployer **ret_deployer);
+                                    struct search_service *searches,
+                                    struct deployer **ret_deployer);
 /* Stops the deployer. `on_stopped` is called on the controller thread; the deployer is then no
  * longer valid. */
 void deployer_stop(struct deployer *deployer, void (*on_stopped)(void *self), void *self);

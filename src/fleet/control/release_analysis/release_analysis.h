@@ -16,13 +16,13 @@
 
 struct release_analysis;
 struct load_report;
-struct searches;
+struct search_service;
 
 /* The dependencies of this module. All pointers are borrowed until release_analysis_free. */
 struct release_analysis_cfg {
     struct node_edge *edge;
     struct load_report *gauges;
-    struct searches *searches;
+    struct search_service *searches;
     struct backlog_service *backlogs;
     /* Called when release_analysis_give would now return a different result for the service
      * `name`. */

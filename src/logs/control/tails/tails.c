@@ -227,7 +227,7 @@ static void tails_close(struct controller *controller)
     tails_stir(tails);
 }
 
-enum err tails_start(struct node *node, struct ingest *ingest, struct searches *searches,
+enum err tails_start(struct node *node, struct ingest *ingest, struct search_service *searches,
                      struct tails **ret_tails)
 {
     static const struct controller_kind kind = {tails_open, NULL, tails_close};

@@ -63,7 +63,7 @@ struct tail_news {
 };
 
 ERR_CHECKED enum err tails_start(struct node *node, struct ingest *ingest,
-                                 struct searches *searches, struct tails **ret_tails);
+                                 struct search_service *searches, struct tails **ret_tails);
 /* Stops the tail service and then calls `on_stopped`. May be called on any thread, after all tails
  * have been closed. */
 void tails_stop(struct tails *tails, void (*on_stopped)(void *self), void *self);

@@ -37,7 +37,7 @@ static void word_of_peer(struct tails *tails, raft_node_id node, const char *wha
                          struct err_note *ret_sentence)
 {
     (void)err_note_set(ret_sentence, ERR_OK, "node %s %s",
-                       run_name_of(tails->controller.edge, node).text, what);
+                       search_get_node_name(tails->controller.edge, node).text, what);
 }
 
 void tails_peer_word_missed(struct tails *tails, raft_node_id node, struct err_note *ret_sentence)
@@ -71,10 +71,10 @@ static void look_at_members(struct tails *tails)
 {
     struct node_status *status = mem_alloc(sizeof(*status));
     struct node_soft_status soft;
-    struct run_members members;
+    struct queried_members members;
     node_status_get(tails->controller.edge, status);
     node_soft_status_get(tails->controller.edge, &soft);
-    run_members_of(status, &soft, node_level(tails->controller.node), &members);
+    search_select_members(status, &soft, node_level(tails->controller.node), &members);
     mem_free(status);
     bool belongs[NODE_ID_MAX + 1] = {false};
     for (size_t i = 1; i < members.count; i++) {

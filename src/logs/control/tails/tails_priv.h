@@ -140,7 +140,7 @@ struct tails_sift {
 struct tails {
     struct controller controller; /* must be the first member */
     struct ingest *ingest;
-    struct searches *searches;
+    struct search_service *searches;
     struct lanes *lanes;
     struct lanes_handler handler;
     struct loop_timer tick;

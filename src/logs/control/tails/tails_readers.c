@@ -495,7 +495,7 @@ enum err tail_open(struct tails *tails, struct node_edge *edge, struct tail *tai
                                      .limit = tail->limit,
                                      .backward = true,
                                      .time = HISTORY_TIME,
-                                     .keeps = true,
+                                     .keeps_result = true,
                                      .done = history_on_found};
     list_init(&reader->link);
     list_init(&reader->opening);

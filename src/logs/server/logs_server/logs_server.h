@@ -45,7 +45,7 @@ struct logs_server {
 
     struct logstore_controller *logstore_controller;
     struct ingest *ingest;
-    struct searches *searches;
+    struct search_service *searches;
     struct tails *tails;
     struct alert_rules *alert_rules;
     struct loki *loki;

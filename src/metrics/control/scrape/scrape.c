@@ -50,7 +50,7 @@ struct scraper {
 struct scrape {
     struct controller controller;
     struct ingest *ingest;
-    struct searches *searches;
+    struct search_service *searches;
     clk_ns every;
     clk_ns next_round;
     struct loop_timer timer;
@@ -442,7 +442,7 @@ static void close_scrape(struct controller *controller)
     }
 }
 
-enum err scrape_start(struct node *node, struct ingest *ingest, struct searches *searches,
+enum err scrape_start(struct node *node, struct ingest *ingest, struct search_service *searches,
                       clk_ns every, struct scrape **ret_scrape)
 {
     static const struct controller_kind kind = {open_scrape, NULL, close_scrape};

@@ -18,12 +18,12 @@
 #include "ingest/ingest.h"
 
 struct scrape;
-struct searches;
+struct search_service;
 
 /* Starts scraping at the interval `every`, which must be greater than 0. Returns ERR_FULL if the
  * controller cannot be started. */
 ERR_CHECKED enum err scrape_start(struct node *node, struct ingest *ingest,
-                                  struct searches *searches, clk_ns every,
+                                  struct search_service *searches, clk_ns every,
                                   struct scrape **ret_scrape);
 void scrape_stop(struct scrape *scrape, void (*on_stopped)(void *self), void *self);
 

@@ -16,13 +16,13 @@ enum {
     SEARCHES_MAX = 128
 };
 
-static void searches_begin_next(struct searches *searches)
+static void searches_begin_next(struct search_service *searches)
 {
     LIST_FOREACH_SAFE (link, after, &searches->queued) {
         struct search_run *run = CONTAINER_OF(link, struct search_run, link);
-        if (run->stage == RUN_QUEUED && (run->is_urgent || runs_have_room(searches))) {
+        if (run->stage == RUN_QUEUED && (run->is_urgent || searches_have_capacity(searches))) {
             list_move_back(&searches->running, link);
-            run_begin(run);
+            search_run_begin(run);
         }
     }
 }
@@ -31,16 +31,16 @@ static void searches_begin_next(struct searches *searches)
 
 static void searches_on_tick(struct loop_timer *timer)
 {
-    struct searches *searches = CONTAINER_OF(timer, struct searches, tick);
+    struct search_service *searches = CONTAINER_OF(timer, struct search_service, tick);
     calls_tick(&searches->calls);
     replies_tick(&searches->replies);
     searches_begin_next(searches);
     if (request_table_count(&searches->calls.all) > 0 || searches->replies.count > 0) {
-        searches_wake(searches);
+        searches_start_ticking(searches);
     }
 }
 
-void searches_wake(struct searches *searches)
+void searches_start_ticking(struct search_service *searches)
 {
     struct loop *loop = searches->controller.loop;
     loop_timer_ensure(loop, &searches->tick, WIRE_TICK, searches_on_tick);
@@ -49,37 +49,37 @@ void searches_wake(struct searches *searches)
 static void searches_on_message(struct lanes_handler *handler, struct lanes_at from,
                                 struct bytes body)
 {
-    struct searches *searches = CONTAINER_OF(handler, struct searches, handler);
+    struct search_service *searches = CONTAINER_OF(handler, struct search_service, handler);
     if (body.len < WIRE_HEAD_BYTES) {
         return;
     }
-    const struct wire_message message = {from.node, body.data[0], get_u64(body.data + 1),
-                                         bytes_from(body, WIRE_HEAD_BYTES)};
-    calls_hear(&searches->calls, &message);
-    if (message.kind != WIRE_PIECE && message.kind != WIRE_BEAT) {
-        replies_hear(&searches->replies, &message);
-        searches_wake(searches);
+    const struct search_message message = {from.node, body.data[0], get_u64(body.data + 1),
+                                           bytes_from(body, WIRE_HEAD_BYTES)};
+    calls_on_message(&searches->calls, &message);
+    if (message.kind != WIRE_PIECE && message.kind != WIRE_HEARTBEAT) {
+        replies_on_message(&searches->replies, &message);
+        searches_start_ticking(searches);
     }
 }
 
-static void searches_on_room(struct lanes_handler *handler, raft_node_id node)
+static void searches_on_writable(struct lanes_handler *handler, raft_node_id node)
 {
     (void)node;
-    struct searches *searches = CONTAINER_OF(handler, struct searches, handler);
-    calls_send(&searches->calls);
-    replies_go_on(&searches->replies);
+    struct search_service *searches = CONTAINER_OF(handler, struct search_service, handler);
+    calls_send_pending(&searches->calls);
+    replies_process(&searches->replies);
 }
 
-static void searches_on_lost(struct lanes_handler *handler, raft_node_id node)
+static void searches_on_peer_lost(struct lanes_handler *handler, raft_node_id node)
 {
-    struct searches *searches = CONTAINER_OF(handler, struct searches, handler);
-    calls_lose(&searches->calls, node);
-    replies_lose(&searches->replies, node);
+    struct search_service *searches = CONTAINER_OF(handler, struct search_service, handler);
+    calls_on_peer_lost(&searches->calls, node);
+    replies_drop_for_node(&searches->replies, node);
 }
 
 /* ---- searches, on the controller thread ------------------------------------------------------ */
 
-static void searches_end_if_idle(struct searches *searches)
+static void searches_end_if_idle(struct search_service *searches)
 {
     if (!searches->is_closing || atomic_load(&searches->admitted) > 0 ||
         searches->replies.count > 0) {
@@ -94,39 +94,39 @@ static void searches_end_if_idle(struct searches *searches)
 static void searches_on_start(void *self)
 {
     struct search_run *run = self;
-    struct searches *searches = run->searches;
+    struct search_service *searches = run->searches;
     list_push_back(&searches->queued, &run->link);
-    run_arrive(run);
+    search_run_register(run);
     if (searches->is_closing) {
-        run_fail(run, ERR_STOPPING, err_text(ERR_STOPPING));
+        search_run_fail(run, ERR_STOPPING, err_text(ERR_STOPPING));
     }
     searches_begin_next(searches);
 }
 
 static void searches_on_cancel(void *self)
 {
-    run_fail(self, ERR_CANCELED, err_text(ERR_CANCELED));
+    search_run_fail(self, ERR_CANCELED, err_text(ERR_CANCELED));
 }
 
 static void searches_on_release(void *self)
 {
     struct search_run *run = self;
-    struct searches *searches = run->searches;
+    struct search_service *searches = run->searches;
     list_remove(&run->link);
-    run_free(run);
+    search_run_free(run);
     (void)atomic_fetch_sub(&searches->admitted, 1);
-    runs_take_turns(searches);
+    searches_resume_waiting(searches);
     searches_begin_next(searches);
     searches_end_if_idle(searches);
 }
 
 /* ---- searches, on the requesting edge thread ------------------------------------------------- */
 
-static void search_on_over(void *self)
+static void on_search_finished(void *self)
 {
     struct search_run *run = self;
     struct search *search = run->search;
-    bool is_kept = search != NULL && search->keeps && run->err == ERR_OK;
+    bool is_kept = search != NULL && search->keeps_result && run->err == ERR_OK;
     run->is_delivered = true;
     if (search != NULL) {
         search->run = is_kept ? run : NULL;
@@ -137,9 +137,9 @@ static void search_on_over(void *self)
     }
 }
 
-void searches_deliver(struct search_run *run)
+void searches_deliver_result(struct search_run *run)
 {
-    struct searches *searches = run->searches;
+    struct search_service *searches = run->searches;
     enum search_outcome outcome = run->err == ERR_FULL       ? SEARCH_BUSY
                                   : run->err == ERR_CANCELED ? SEARCH_CANCELED
                                   : run->err != ERR_OK       ? SEARCH_REFUSED
@@ -147,7 +147,7 @@ void searches_deliver(struct search_run *run)
                                                              : SEARCH_WHOLE;
     metric_add(&searches->outcomes[outcome], 1);
     metric_hist_add(&searches->took, (loop_clock() - run->began) / CLK_US(1));
-    NODE_EDGE_MUST_POST(run->edge, search_on_over, run);
+    NODE_EDGE_MUST_POST(run->edge, on_search_finished, run);
 }
 
 /* Copies the query text or selectors of `search` into `run`. Returns ERR_TOO_LARGE if they are too
@@ -158,7 +158,7 @@ static enum err search_copy_texts(const struct search *search, struct search_run
     for (size_t i = 0; i < search->text_count; i++) {
         bytes += search->texts[i].len;
     }
-    if (search->text_count > SEARCH_SELECTORS_MAX || bytes > QUESTION_TEXTS_BYTES_MAX) {
+    if (search->text_count > SEARCH_SELECTORS_MAX || bytes > SEARCH_REQUEST_TEXTS_BYTES_MAX) {
         return err_note_set(&run->why, ERR_TOO_LARGE,
                             "the query exceeds %d KiB or the search exceeds %d selectors",
                             QL_TEXT_MAX / 1024, SEARCH_SELECTORS_MAX);
@@ -166,14 +166,15 @@ static enum err search_copy_texts(const struct search *search, struct search_run
     uint8_t *at = run->texts = mem_alloc(bytes + 1);
     for (size_t i = 0; i < search->text_count; i++) {
         struct bytes text = search->texts[i];
-        run->question.texts[run->question.text_count++] =
+        run->request.texts[run->request.text_count++] =
             bytes_of(text.len > 0 ? memcpy(at, text.data, text.len) : at, text.len);
         at += text.len;
     }
     return ERR_OK;
 }
 
-enum err search_start(struct searches *searches, struct node_edge *edge, struct search *search)
+enum err search_start(struct search_service *searches, struct node_edge *edge,
+                      struct search *search)
 {
     CHECK(search->done != NULL);
     uint32_t admitted = atomic_load(&searches->admitted);
@@ -189,11 +190,11 @@ enum err search_start(struct searches *searches, struct node_edge *edge, struct 
     run->is_urgent = search->is_urgent;
     run->began = loop_clock();
     run->time = search->time > 0 && search->time < SEARCH_TIME ? search->time : SEARCH_TIME;
-    run->question = (struct question){.kind = search->kind,
-                                      .dialect = search->dialect,
-                                      .backward = search->backward,
-                                      .limit = search->limit,
-                                      .grid = search->grid};
+    run->request = (struct search_request){.kind = search->kind,
+                                           .dialect = search->dialect,
+                                           .backward = search->backward,
+                                           .limit = search->limit,
+                                           .grid = search->grid};
     run->err = search_copy_texts(search, run);
     search->run = run;
     NODE_EDGE_MUST_POST(searches->controller.edge, searches_on_start, run);
@@ -214,16 +215,16 @@ void search_cancel(struct search *search)
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
-static void searches_on_job_done(struct replies *replies)
+static void searches_on_job_done(struct search_replies *replies)
 {
-    searches_end_if_idle(CONTAINER_OF(replies, struct searches, replies));
+    searches_end_if_idle(CONTAINER_OF(replies, struct search_service, replies));
 }
 
 static void searches_open(struct controller *controller)
 {
-    struct searches *searches = CONTAINER_OF(controller, struct searches, controller);
-    searches->calls = (struct calls){.lanes = node_lanes(controller->edge),
-                                     .self = node_config(controller->node)->id};
+    struct search_service *searches = CONTAINER_OF(controller, struct search_service, controller);
+    searches->calls = (struct search_calls){.lanes = node_lanes(controller->edge),
+                                            .self = node_config(controller->node)->id};
     request_table_init(&searches->calls.all, loop_rnd(controller->loop));
     searches->replies.edge = controller->edge;
     searches->replies.logs = searches->logs;
@@ -232,31 +233,32 @@ static void searches_open(struct controller *controller)
     list_init(&searches->queued);
     list_init(&searches->running);
     searches->handler = (struct lanes_handler){.message = searches_on_message,
-                                               .room = searches_on_room,
-                                               .lost = searches_on_lost,
-                                               .found = searches_on_room};
+                                               .room = searches_on_writable,
+                                               .lost = searches_on_peer_lost,
+                                               .found = searches_on_writable};
     lanes_handle(searches->calls.lanes, LANES_SEARCH, &searches->handler);
 }
 
 static void searches_fail_all(struct list *runs)
 {
     LIST_FOREACH (link, runs) {
-        run_fail(CONTAINER_OF(link, struct search_run, link), ERR_STOPPING, err_text(ERR_STOPPING));
+        search_run_fail(CONTAINER_OF(link, struct search_run, link), ERR_STOPPING,
+                        err_text(ERR_STOPPING));
     }
 }
 
 static void searches_close(struct controller *controller)
 {
-    struct searches *searches = CONTAINER_OF(controller, struct searches, controller);
+    struct search_service *searches = CONTAINER_OF(controller, struct search_service, controller);
     searches->is_closing = true;
     lanes_handle(searches->calls.lanes, LANES_SEARCH, NULL);
     searches_fail_all(&searches->queued);
     searches_fail_all(&searches->running);
-    replies_lose(&searches->replies, 0);
+    replies_drop_for_node(&searches->replies, 0);
     searches_end_if_idle(searches);
 }
 
-static void searches_add_metric(struct searches *searches, size_t place, enum metric_id id,
+static void searches_add_metric(struct search_service *searches, size_t place, enum metric_id id,
                                 const char *labels, const void *metric)
 {
     struct metric_entry *entry = &searches->entries[place];
@@ -267,7 +269,7 @@ static void searches_add_metric(struct searches *searches, size_t place, enum me
 }
 
 enum err searches_start(struct node *node, struct logstore_controller *logs,
-                        struct searches **ret_searches)
+                        struct search_service **ret_searches)
 {
     static const struct controller_kind kind = {searches_open, NULL, searches_close};
     static const char *const outcomes[SEARCH_OUTCOMES] = {[SEARCH_WHOLE] = "outcome=\"whole\"",
@@ -276,7 +278,7 @@ enum err searches_start(struct node *node, struct logstore_controller *logs,
                                                           [SEARCH_BUSY] = "outcome=\"busy\"",
                                                           [SEARCH_CANCELED] =
                                                               "outcome=\"canceled\""};
-    struct searches *searches = mem_alloc(sizeof(*searches));
+    struct search_service *searches = mem_alloc(sizeof(*searches));
     searches->logs = logs;
     TRY(controller_start(&searches->controller, node, &kind));
     for (size_t i = 0; i < SEARCH_OUTCOMES; i++) {
@@ -289,7 +291,7 @@ enum err searches_start(struct node *node, struct logstore_controller *logs,
     return ERR_OK;
 }
 
-void searches_stop(struct searches *searches, void (*on_stopped)(void *self), void *self)
+void searches_stop(struct search_service *searches, void (*on_stopped)(void *self), void *self)
 {
     controller_stop(&searches->controller, on_stopped, self);
 }

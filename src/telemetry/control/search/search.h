@@ -19,7 +19,7 @@
 #include "logql_promql_eval/metric_eval.h"
 #include "logstore_controller/logstore_controller.h"
 
-struct searches;
+struct search_service;
 struct search_run;
 
 enum {
@@ -64,13 +64,14 @@ struct search_result {
     size_t line_count;
     const struct search_tally *tallies; /* sorted by key */
     size_t tally_count;
-    bool is_cut;     /* true if the time or memory limit ended the search; implies `is_partial` */
+    /* true if the time or memory limit ended the search; implies `is_partial` */
+    bool is_truncated;
     bool is_partial; /* true if lines may be missing; a complete result can still have warnings */
     const char *warnings[SEARCH_WARNINGS_MAX]; /* human-readable sentences */
     size_t warning_count;
     uint64_t bytes_read;
     uint64_t blocks_read;
-    uint64_t blocks_spared;
+    uint64_t blocks_skipped;
 };
 
 struct search {
@@ -89,7 +90,7 @@ struct search {
     /* If true, the result stays valid after done() returns, and any thread may read it until
      * search_cancel is called. Call search_cancel soon, because until then the search counts as
      * running. */
-    bool keeps;
+    bool keeps_result;
     /* Completion callback. Runs on the edge thread that started the search, never inside
      * search_start. All arguments are borrowed for the duration of the call. With ERR_OK, `result`
      * is set. Otherwise `why` is a human-readable message and `err` is ERR_BAD_INPUT (invalid
@@ -101,14 +102,14 @@ struct search {
 };
 
 ERR_CHECKED enum err searches_start(struct node *node, struct logstore_controller *logs,
-                                    struct searches **ret_searches);
+                                    struct search_service **ret_searches);
 /* Stops the search service and then calls `on_stopped`. May be called on any thread, once no search
  * started on this node is in progress. */
-void searches_stop(struct searches *searches, void (*on_stopped)(void *self), void *self);
+void searches_stop(struct search_service *searches, void (*on_stopped)(void *self), void *self);
 
 /* Starts a search. May be called on any edge thread or on the controller thread. Returns ERR_FULL
  * if there are too many searches; nothing is started then. */
-ERR_CHECKED enum err search_start(struct searches *searches, struct node_edge *edge,
+ERR_CHECKED enum err search_start(struct search_service *searches, struct node_edge *edge,
                                   struct search *search);
 /* Cancels a search: done() will not be called, and the work stops on all nodes. Call on the thread
  * that started the search. Does nothing if the search has finished or was never started. */

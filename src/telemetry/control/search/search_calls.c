@@ -4,25 +4,26 @@
 
 enum {
     /* memory budget for large responses; a single response may always be received */
-    CALLS_ROOM_BYTES = 8 * 1024 * 1024,
+    CALLS_BUDGET_BYTES = 8 * 1024 * 1024,
     CALL_SILENT_TICKS_MAX = 5,
     CALL_LONG_MESSAGE_BYTES = 16 * 1024
 };
 
-static struct writer call_begin(struct calls *calls, struct call *call, enum wire_kind kind)
+static struct writer call_begin(struct search_calls *calls, struct search_call *call,
+                                enum search_message_kind kind)
 {
     call->state = CALL_UNSENT;
-    buf_init(&call->request, 2 * QUESTION_BYTES_MAX);
-    buf_init(&call->answer, ANSWER_BYTES_MAX);
+    buf_init(&call->request, 2 * SEARCH_REQUEST_BYTES_MAX);
+    buf_init(&call->response, UNIT_RESPONSE_BYTES_MAX);
     struct writer to = writer_of(&call->request);
     write_u8(&to, (uint8_t)kind);
     write_u64(&to, request_table_add(&calls->all, &call->entry, call->to));
     return to;
 }
 
-static bool call_send_request(struct calls *calls, struct call *call)
+static bool call_send_request(struct search_calls *calls, struct search_call *call)
 {
-    enum err err = wire_send(calls->lanes, call->to, buf_bytes(&call->request));
+    enum err err = search_send_message(calls->lanes, call->to, buf_bytes(&call->request));
     if (err == ERR_OK) {
         call->state = CALL_WAITS;
         buf_done(&call->request);
@@ -30,7 +31,8 @@ static bool call_send_request(struct calls *calls, struct call *call)
     return err == ERR_OK || err == ERR_FULL;
 }
 
-bool call_for_list(struct calls *calls, struct call *call, struct times times)
+bool call_request_unit_list(struct search_calls *calls, struct search_call *call,
+                            struct search_time_range times)
 {
     struct writer to = call_begin(calls, call, WIRE_LIST);
     write_u64(&to, (uint64_t)times.from);
@@ -38,26 +40,28 @@ bool call_for_list(struct calls *calls, struct call *call, struct times times)
     return call_send_request(calls, call);
 }
 
-bool call_for_unit(struct calls *calls, struct call *call, const struct logstore_unit_info *unit,
-                   const struct question *question)
+bool call_request_unit_read(struct search_calls *calls, struct search_call *call,
+                            const struct logstore_unit_info *unit,
+                            const struct search_request *request)
 {
     struct writer to = call_begin(calls, call, WIRE_READ);
-    agenda_write_unit(unit, &to);
-    question_write(question, &to);
+    search_encode_unit(unit, &to);
+    search_request_write(request, &to);
     CHECK(to.err == ERR_OK);
     return call_send_request(calls, call);
 }
 
-void calls_send(struct calls *calls)
+void calls_send_pending(struct search_calls *calls)
 {
     /* Memory is granted in list order, or else the largest response would starve. */
-    bool has_room = true;
-    LIST_FOREACH_ENTRY (struct call, call, &calls->all.entries, entry.link) {
+    bool fits = true;
+    LIST_FOREACH_ENTRY (struct search_call, call, &calls->all.entries, entry.link) {
         if (call->state == CALL_UNSENT) {
             (void)call_send_request(calls, call);
-        } else if (call->state == CALL_NEEDS_ROOM) {
-            has_room &= calls->granted == 0 || calls->granted + call->size <= CALLS_ROOM_BYTES;
-            if (has_room && wire_say(calls->lanes, call->to, WIRE_MORE, call->entry.id) == ERR_OK) {
+        } else if (call->state == CALL_NEEDS_MEMORY) {
+            fits &= calls->granted == 0 || calls->granted + call->size <= CALLS_BUDGET_BYTES;
+            if (fits &&
+                search_send_header(calls->lanes, call->to, WIRE_MORE, call->entry.id) == ERR_OK) {
                 call->state = CALL_RECEIVES;
                 call->granted = call->size;
                 calls->granted += call->size;
@@ -66,28 +70,29 @@ void calls_send(struct calls *calls)
     }
 }
 
-void call_end(struct calls *calls, struct call *call)
+void call_end(struct search_calls *calls, struct search_call *call)
 {
     if (call->state != CALL_UNSENT && call->state != CALL_OVER) {
         /* If this send fails, the node's next heartbeat triggers another cancel. */
-        (void)wire_say(calls->lanes, call->to, WIRE_CANCEL, call->entry.id);
+        (void)search_send_header(calls->lanes, call->to, WIRE_CANCEL, call->entry.id);
     }
     request_table_remove(&calls->all, &call->entry);
     buf_done(&call->request);
-    buf_done(&call->answer);
+    buf_done(&call->response);
     calls->granted -= call->granted;
-    if (call->granted > 0 || call->state == CALL_NEEDS_ROOM) {
-        calls_send(calls);
+    if (call->granted > 0 || call->state == CALL_NEEDS_MEMORY) {
+        calls_send_pending(calls);
     }
 }
 
-static void call_finish(struct call *call, enum err err)
+static void call_finish(struct search_call *call, enum err err)
 {
     call->state = CALL_OVER;
     call->done(call, err);
 }
 
-static void call_take_piece(struct calls *calls, struct call *call, struct bytes message)
+static void call_receive_piece(struct search_calls *calls, struct search_call *call,
+                               struct bytes message)
 {
     struct reader from = reader_of(message);
     size_t size = read_u32(&from);
@@ -95,53 +100,54 @@ static void call_take_piece(struct calls *calls, struct call *call, struct bytes
     bool is_first = call->state == CALL_WAITS;
     bool is_expected = is_first ? piece.len <= WIRE_FIRST_PIECE_BYTES
                                 : call->state == CALL_RECEIVES && size == call->size;
-    if (!reader_ok(&from) || !is_expected || size > ANSWER_BYTES_MAX ||
-        call->answer.len + piece.len > size) {
+    if (!reader_ok(&from) || !is_expected || size > UNIT_RESPONSE_BYTES_MAX ||
+        call->response.len + piece.len > size) {
         call_finish(call, ERR_MISMATCH);
         return;
     }
-    CHECK_OK(buf_append(&call->answer, piece));
+    CHECK_OK(buf_append(&call->response, piece));
     call->size = size;
-    if (call->answer.len == size) {
+    if (call->response.len == size) {
         call_finish(call, ERR_OK);
     } else if (is_first) {
-        call->state = CALL_NEEDS_ROOM;
-        calls_send(calls);
+        call->state = CALL_NEEDS_MEMORY;
+        calls_send_pending(calls);
     }
 }
 
-void calls_hear(struct calls *calls, const struct wire_message *message)
+void calls_on_message(struct search_calls *calls, const struct search_message *message)
 {
     /* Heartbeats can be delayed behind long messages, so a long message resets the timeout of all
      * calls to that node. */
     if (message->rest.len >= CALL_LONG_MESSAGE_BYTES) {
-        LIST_FOREACH_ENTRY (struct call, call, &calls->all.entries, entry.link) {
+        LIST_FOREACH_ENTRY (struct search_call, call, &calls->all.entries, entry.link) {
             call->silent_ticks = call->to == message->from ? 0 : call->silent_ticks;
         }
     }
-    if (message->kind != WIRE_PIECE && message->kind != WIRE_BEAT) {
+    if (message->kind != WIRE_PIECE && message->kind != WIRE_HEARTBEAT) {
         return;
     }
     struct pending_request *entry = request_table_find(&calls->all, message->from, message->tag);
-    struct call *call = entry == NULL ? NULL : CONTAINER_OF(entry, struct call, entry);
+    struct search_call *call =
+        entry == NULL ? NULL : CONTAINER_OF(entry, struct search_call, entry);
     if (call != NULL && call->state != CALL_OVER) {
         call->silent_ticks = 0;
         if (message->kind == WIRE_PIECE) {
-            call_take_piece(calls, call, message->rest);
+            call_receive_piece(calls, call, message->rest);
         }
-    } else if (message->kind == WIRE_BEAT) {
-        (void)wire_say(calls->lanes, message->from, WIRE_CANCEL, message->tag);
+    } else if (message->kind == WIRE_HEARTBEAT) {
+        (void)search_send_header(calls->lanes, message->from, WIRE_CANCEL, message->tag);
     }
 }
 
 /* Fails the calls to `node` and the calls that have timed out; pass node 0 for only the timed-out
  * calls. Restarts from the head of the list after each failure, because done() may end other
  * calls. */
-static void calls_fail(struct calls *calls, raft_node_id node, enum err why)
+static void calls_fail(struct search_calls *calls, raft_node_id node, enum err why)
 {
     struct list *link = calls->all.entries.next;
     while (link != &calls->all.entries) {
-        struct call *call = CONTAINER_OF(link, struct call, entry.link);
+        struct search_call *call = CONTAINER_OF(link, struct search_call, entry.link);
         link = link->next;
         if (call->state != CALL_OVER &&
             (call->to == node || call->silent_ticks > CALL_SILENT_TICKS_MAX)) {
@@ -151,14 +157,14 @@ static void calls_fail(struct calls *calls, raft_node_id node, enum err why)
     }
 }
 
-void calls_lose(struct calls *calls, raft_node_id node)
+void calls_on_peer_lost(struct search_calls *calls, raft_node_id node)
 {
     calls_fail(calls, node, ERR_CLOSED);
 }
 
-void calls_tick(struct calls *calls)
+void calls_tick(struct search_calls *calls)
 {
-    LIST_FOREACH_ENTRY (struct call, call, &calls->all.entries, entry.link) {
+    LIST_FOREACH_ENTRY (struct search_call, call, &calls->all.entries, entry.link) {
         call->silent_ticks += call->to != calls->self ? 1 : 0;
     }
     calls_fail(calls, 0, ERR_TIMEOUT);

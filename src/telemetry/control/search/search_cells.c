@@ -15,7 +15,7 @@
 #include "crc/crc32c.h"
 #include "lines/batch_id.h"
 
-enum cells_record {
+enum cells_record_kind {
     CELLS_LEAF,
     CELLS_BATCH,
     CELLS_SERIES,
@@ -33,36 +33,36 @@ enum {
 
 /* ---- scanning one file ----------------------------------------------------------------------- */
 
-struct open_cell {
+struct unflushed_cell {
     uint32_t batch; /* batch number as assigned by the file scan */
     uint32_t series;
     int64_t slice;
     struct aggregate_cell cell;
 };
 
-struct open_extent {
+struct unflushed_extent {
     bool is_used;
     uint32_t batch; /* batch and stream numbers as assigned by the file scan */
     uint32_t stream;
-    struct extent extent;
+    struct batch_extent extent;
 };
 
 struct cells_scan {
     struct part_scan scan;
-    struct walk *walk;
+    struct unit_search *search;
     const struct metric_eval_leaf *leaf;
     struct logql_pipeline *pipeline;
     struct writer to;
     size_t whole; /* length of the output buffer up to the end of the last complete record */
-    struct tallies series;
+    struct tally_table series;
     /* array of u32, indexed by the scan's batch number: 1 + the batch's number in the body, or 0 if
      * not yet written */
     struct buf batches;
     uint32_t batch_count;
     /* cache of series, indexed by a hash that is cheaper than the map's */
-    const struct tally *recent[CELLS_RECENT];
-    struct open_cell open[1 << CELLS_OPEN_BITS];
-    struct open_extent extents[CELLS_EXTENTS];
+    const struct tally_entry *recent[CELLS_RECENT];
+    struct unflushed_cell open[1 << CELLS_OPEN_BITS];
+    struct unflushed_extent extents[CELLS_EXTENTS];
 };
 
 /* Completes the record being written. If the record did not fit, removes it and returns
@@ -79,14 +79,16 @@ static enum err cells_end_record(struct cells_scan *self)
 
 /* Returns the series with these labels; a new series is added and written to the body. Returns NULL
  * if the series table or the body is full. */
-static const struct tally *cells_series(struct cells_scan *self, struct bytes labels)
+static const struct tally_entry *cells_intern_series(struct cells_scan *self, struct bytes labels)
 {
-    const struct tally **recent = &self->recent[crc32c(0, labels.data, labels.len) % CELLS_RECENT];
+    const struct tally_entry **recent =
+        &self->recent[crc32c(0, labels.data, labels.len) % CELLS_RECENT];
     if (*recent != NULL && bytes_eq((*recent)->shown.key, labels)) {
         return *recent;
     }
     size_t known = self->series.map.count;
-    *recent = tallies_get(&self->series, self->walk->query->seed, labels, CELLS_TABLE_BYTES_MAX);
+    *recent = tallies_get_or_create(&self->series, self->search->query->seed, labels,
+                                    CELLS_TABLE_BYTES_MAX);
     if (self->series.map.count > known) {
         write_u8(&self->to, CELLS_SERIES);
         write_blob(&self->to, labels);
@@ -94,7 +96,7 @@ static const struct tally *cells_series(struct cells_scan *self, struct bytes la
     return cells_end_record(self) == ERR_OK ? *recent : NULL;
 }
 
-static enum err cells_name_batch(struct cells_scan *self, const struct part_line *line)
+static enum err cells_declare_batch(struct cells_scan *self, const struct part_line *line)
 {
     struct buf *batches = &self->batches;
     size_t at = (size_t)line->batch * sizeof(uint32_t);
@@ -115,7 +117,7 @@ static enum err cells_name_batch(struct cells_scan *self, const struct part_line
     return cells_end_record(self);
 }
 
-static enum err cells_close(struct cells_scan *self, const struct open_cell *open)
+static enum err cells_flush_cell(struct cells_scan *self, const struct unflushed_cell *open)
 {
     if (open->cell.count == 0) {
         return ERR_OK;
@@ -128,12 +130,12 @@ static enum err cells_close(struct cells_scan *self, const struct open_cell *ope
     return cells_end_record(self);
 }
 
-static enum err cells_close_extent(struct cells_scan *self, const struct open_extent *open)
+static enum err cells_flush_extent(struct cells_scan *self, const struct unflushed_extent *open)
 {
     if (!open->is_used) {
         return ERR_OK;
     }
-    const struct times times = open->extent.times;
+    const struct search_time_range times = open->extent.times;
     write_u8(&self->to, CELLS_EXTENT);
     write_varint(&self->to, get_u32(self->batches.data + open->batch * sizeof(uint32_t)) - 1);
     write_u32(&self->to, open->extent.stream);
@@ -143,17 +145,18 @@ static enum err cells_close_extent(struct cells_scan *self, const struct open_ex
 }
 
 /* Includes the line in the extent of its batch and stream. */
-static enum err cells_extend(struct cells_scan *self, const struct part_line *line)
+static enum err cells_extend_extent(struct cells_scan *self, const struct part_line *line)
 {
     const int64_t time = line->line.time;
-    struct open_extent *open = &self->extents[(line->batch + line->stream * 97) % CELLS_EXTENTS];
+    struct unflushed_extent *open =
+        &self->extents[(line->batch + line->stream * 97) % CELLS_EXTENTS];
     if (!open->is_used || open->batch != line->batch || open->stream != line->stream) {
-        TRY(cells_name_batch(self, line));
-        TRY(cells_close_extent(self, open));
+        TRY(cells_declare_batch(self, line));
+        TRY(cells_flush_extent(self, open));
         const uint32_t stream = crc32c(0, line->labels.data, line->labels.len);
-        *open = (struct open_extent){true, line->batch, line->stream, {{time, time}, stream}};
+        *open = (struct unflushed_extent){true, line->batch, line->stream, {{time, time}, stream}};
     }
-    struct times *times = &open->extent.times;
+    struct search_time_range *times = &open->extent.times;
     times->from = time < times->from ? time : times->from;
     times->to = time > times->to ? time : times->to;
     return ERR_OK;
@@ -167,7 +170,7 @@ static enum err cells_write_entry(struct cells_scan *self, const struct part_lin
     cell_add_value(&cell, line->line.time, value);
     write_u8(&self->to, CELLS_BATCH);
     write_u64(&self->to,
-              entry_fingerprint(self->walk->query->merging.seed, line->labels, &line->line));
+              entry_fingerprint(self->search->query->dedup.seed, line->labels, &line->line));
     write_u64(&self->to, 0);
     write_u64(&self->to, (uint64_t)line->line.time);
     write_u8(&self->to, CELLS_CELL);
@@ -178,11 +181,12 @@ static enum err cells_write_entry(struct cells_scan *self, const struct part_lin
     return cells_end_record(self);
 }
 
-static enum err cells_refuse(struct cells_scan *self, struct bytes series, struct bytes labels)
+static enum err pipeline_error_of_line(struct cells_scan *self, struct bytes series,
+                                       struct bytes labels)
 {
     struct bytes error = labels_get(series, BYTES_LITERAL("__error__"));
     struct bytes service = labels_get(labels, LABEL_SERVICE);
-    return err_note_set(&self->walk->note, ERR_BAD_INPUT,
+    return err_note_set(&self->search->note, ERR_BAD_INPUT,
                         "pipeline error: '%.*s' in a matching log entry. Skip such entries with | "
                         "__error__=\"\" after the failing stage, or inspect them with | "
                         "__error__!=\"\" in a log query. Service: %.*s",
@@ -203,23 +207,23 @@ static enum err cells_scan_line(struct part_scan *scan, const struct part_line *
         return ERR_OK;
     }
     struct logql_pipeline_result out;
-    TRY(logql_pipeline_run(self->pipeline, line->labels, &line->line, &out, &self->walk->note));
+    TRY(logql_pipeline_run(self->pipeline, line->labels, &line->line, &out, &self->search->note));
     if (!out.passes) {
         return ERR_OK;
     }
     if (out.has_error) {
-        return cells_refuse(self, out.series, line->labels);
+        return pipeline_error_of_line(self, out.series, line->labels);
     }
-    const struct tally *series = cells_series(self, out.series);
+    const struct tally_entry *series = cells_intern_series(self, out.series);
     if (series == NULL) {
         return ERR_FULL;
     }
-    const struct merging *merging = &self->walk->query->merging;
-    if (merging->is_on && batch_id_dedups_entries(line->id)) {
-        const struct times at = {line->line.time, line->line.time};
-        if (!merging->is_second_pass) {
-            TRY(cells_extend(self, line));
-        } else if (overlaps_within(merging->overlaps, at).len > 0) {
+    const struct entry_dedup *dedup = &self->search->query->dedup;
+    if (dedup->is_on && batch_id_dedups_entries(line->id)) {
+        const struct search_time_range at = {line->line.time, line->line.time};
+        if (!dedup->is_second_pass) {
+            TRY(cells_extend_extent(self, line));
+        } else if (overlaps_within(dedup->overlaps, at).len > 0) {
             return cells_write_entry(self, line, series->number, slice, out.value);
         }
     }
@@ -227,45 +231,48 @@ static enum err cells_scan_line(struct part_scan *scan, const struct part_line *
         line->batch * 0x9e3779b1u + series->number * 0x85ebca6bu + (uint32_t)slice * 0xc2b2ae35u;
     /* Values that need a cell of their own (METRIC_EVAL_OWN_CELL) all use slot 0. This keeps them
      * in order, so they pack better. */
-    struct open_cell *open =
+    struct unflushed_cell *open =
         &self->open[slice == METRIC_EVAL_OWN_CELL ? 0 : mixed >> (32 - CELLS_OPEN_BITS)];
     if (open->cell.count == 0 || open->batch != line->batch || open->series != series->number ||
         open->slice != slice || slice == METRIC_EVAL_OWN_CELL) {
-        if (cells_name_batch(self, line) != ERR_OK || cells_close(self, open) != ERR_OK) {
+        if (cells_declare_batch(self, line) != ERR_OK || cells_flush_cell(self, open) != ERR_OK) {
             return ERR_FULL;
         }
-        *open = (struct open_cell){.batch = line->batch, .series = series->number, .slice = slice};
+        *open =
+            (struct unflushed_cell){.batch = line->batch, .series = series->number, .slice = slice};
     }
     cell_add_value(&open->cell, line->line.time, out.value);
     return ERR_OK;
 }
 
-static enum err cells_scan_leaf(struct walk *walk, size_t number, struct logql_pipeline *pipeline)
+static enum err cells_scan_leaf(struct unit_search *search, size_t number,
+                                struct logql_pipeline *pipeline)
 {
     struct cells_scan *self = mem_alloc(sizeof(*self));
     self->scan = (struct part_scan){.hints = logql_pipeline_hints(pipeline),
                                     .stream = cells_scan_stream,
                                     .line = cells_scan_line};
-    if (walk->query->merging.overlaps.len > 0) {
+    if (search->query->dedup.overlaps.len > 0) {
         self->scan.hints.no_text = self->scan.hints.no_metadata = false;
     }
-    self->walk = walk;
-    self->leaf = metric_eval_leaf(walk->query->evaluation, number);
+    self->search = search;
+    self->leaf = metric_eval_leaf(search->query->evaluation, number);
     self->pipeline = pipeline;
-    logql_pipeline_watch_cancel(pipeline, walk->source->progress);
-    self->to = writer_of(walk->to);
-    self->whole = walk->to->len;
+    logql_pipeline_watch_cancel(pipeline, search->source->progress);
+    self->to = writer_of(search->to);
+    self->whole = search->to->len;
     buf_init(&self->batches, CELLS_TABLE_BYTES_MAX);
     write_u8(&self->to, CELLS_LEAF);
     write_u8(&self->to, (uint8_t)number);
-    walk->is_cut = cells_end_record(self) != ERR_OK;
-    const struct times times = {self->leaf->from, self->leaf->to};
-    enum err err = walk_scan(walk, &self->scan, times_common(times, walk->query->times));
+    search->is_truncated = cells_end_record(self) != ERR_OK;
+    const struct search_time_range times = {self->leaf->from, self->leaf->to};
+    enum err err =
+        unit_search_scan(search, &self->scan, time_range_intersect(times, search->query->times));
     for (size_t i = 0; self->batch_count > 0 && i < 1 << CELLS_OPEN_BITS; i++) {
-        walk->is_cut |= cells_close(self, &self->open[i]) != ERR_OK;
+        search->is_truncated |= cells_flush_cell(self, &self->open[i]) != ERR_OK;
     }
     for (size_t i = 0; self->batch_count > 0 && i < CELLS_EXTENTS; i++) {
-        walk->is_cut |= cells_close_extent(self, &self->extents[i]) != ERR_OK;
+        search->is_truncated |= cells_flush_extent(self, &self->extents[i]) != ERR_OK;
     }
     buf_done(&self->batches);
     tallies_done(&self->series);
@@ -273,17 +280,17 @@ static enum err cells_scan_leaf(struct walk *walk, size_t number, struct logql_p
     return err;
 }
 
-enum err cells_scan(struct walk *walk)
+enum err cells_scan(struct unit_search *search)
 {
     const struct metric_eval_leaf *leaf = NULL;
     enum err err = ERR_OK;
-    for (size_t i = 0; err == ERR_OK && !walk->is_cut &&
-                       (leaf = metric_eval_leaf(walk->query->evaluation, i)) != NULL;
+    for (size_t i = 0; err == ERR_OK && !search->is_truncated &&
+                       (leaf = metric_eval_leaf(search->query->evaluation, i)) != NULL;
          i++) {
         struct logql_pipeline *pipeline = NULL;
-        err = logql_pipeline_new(leaf->log, leaf->goal, leaf->grouping, &pipeline, &walk->note);
+        err = logql_pipeline_new(leaf->log, leaf->goal, leaf->grouping, &pipeline, &search->note);
         if (err == ERR_OK) {
-            err = cells_scan_leaf(walk, i, pipeline);
+            err = cells_scan_leaf(search, i, pipeline);
         }
         logql_pipeline_free(pipeline);
     }
@@ -292,17 +299,17 @@ enum err cells_scan(struct walk *walk)
 
 /* ---- merging the responses ------------------------------------------------------------------- */
 
-struct cells_reading {
+struct cells_decoder {
     struct reader from;
-    const struct query *query;
-    struct seen *seen; /* NULL if the body is only being validated */
+    const struct prepared_query *query;
+    struct seen_batches *seen; /* NULL if the body is only being validated */
     const struct metric_eval_leaf *leaf;
     uint8_t leaf_number;
     struct buf series;  /* array of struct bytes: the labels of each series */
     struct buf batches; /* array of u8: for each batch, 1 if it is counted and 0 if it is skipped */
 };
 
-static enum err cells_read_leaf(struct cells_reading *self)
+static enum err cells_read_leaf(struct cells_decoder *self)
 {
     self->leaf_number = read_u8(&self->from);
     self->leaf = metric_eval_leaf(self->query->evaluation, self->leaf_number);
@@ -311,7 +318,7 @@ static enum err cells_read_leaf(struct cells_reading *self)
     return self->leaf != NULL ? ERR_OK : ERR_MISMATCH;
 }
 
-static enum err cells_read_batch(struct cells_reading *self)
+static enum err cells_read_batch(struct cells_decoder *self)
 {
     const uint8_t *at = reader_take(&self->from, BATCH_ID_BYTES + 8);
     if (at == NULL) {
@@ -322,19 +329,19 @@ static enum err cells_read_batch(struct cells_reading *self)
     /* Make the id differ per leaf, because a batch counts once for each leaf of the query. */
     id.bytes[0] ^= self->leaf_number;
     int64_t time = (int64_t)get_u64(at + BATCH_ID_BYTES);
-    enum err err =
-        self->seen != NULL ? seen_add(self->seen, self->query->seed, &id, time) : ERR_EXISTS;
+    enum err err = self->seen != NULL ? seen_batches_add(self->seen, self->query->seed, &id, time)
+                                      : ERR_EXISTS;
     const uint8_t counts = err == ERR_OK;
     return err == ERR_FULL ? err : buf_append(&self->batches, bytes_of(&counts, 1));
 }
 
-static enum err cells_read_series(struct cells_reading *self)
+static enum err cells_read_series(struct cells_decoder *self)
 {
-    struct bytes labels = answer_read_labels(&self->from);
+    struct bytes labels = search_read_labels(&self->from);
     return buf_append(&self->series, bytes_of(&labels, sizeof(labels)));
 }
 
-static enum err cells_read_cell(struct cells_reading *self)
+static enum err cells_read_cell(struct cells_decoder *self)
 {
     uint64_t batch = read_varint(&self->from);
     uint64_t series = read_varint(&self->from);
@@ -355,13 +362,14 @@ static enum err cells_read_cell(struct cells_reading *self)
     return err == ERR_BAD_INPUT ? ERR_MISMATCH : err;
 }
 
-static enum err cells_read_extent(struct cells_reading *self)
+static enum err cells_read_extent(struct cells_decoder *self)
 {
     const uint64_t batch = read_varint(&self->from);
-    struct extent extent = {.stream = read_u32(&self->from) + self->leaf_number};
+    struct batch_extent extent = {.stream = read_u32(&self->from) + self->leaf_number};
     const uint64_t from = read_u64(&self->from);
-    extent.times = (struct times){(int64_t)from, (int64_t)(from + read_varint(&self->from))};
-    if (batch >= self->batches.len || times_are_empty(extent.times)) {
+    extent.times =
+        (struct search_time_range){(int64_t)from, (int64_t)(from + read_varint(&self->from))};
+    if (batch >= self->batches.len || time_range_is_empty(extent.times)) {
         return ERR_MISMATCH;
     }
     if (self->batches.data[batch] != 0) {
@@ -370,14 +378,15 @@ static enum err cells_read_extent(struct cells_reading *self)
     return ERR_OK;
 }
 
-static enum err cells_read_body(struct seen *seen, const struct query *query, struct bytes body)
+static enum err cells_read_body(struct seen_batches *seen, const struct prepared_query *query,
+                                struct bytes body)
 {
-    static enum err (*const readers[])(struct cells_reading *) = {
+    static enum err (*const readers[])(struct cells_decoder *) = {
         [CELLS_LEAF] = cells_read_leaf,     [CELLS_BATCH] = cells_read_batch,
         [CELLS_SERIES] = cells_read_series, [CELLS_CELL] = cells_read_cell,
         [CELLS_EXTENT] = cells_read_extent,
     };
-    struct cells_reading self = {.from = reader_of(body), .query = query, .seen = seen};
+    struct cells_decoder self = {.from = reader_of(body), .query = query, .seen = seen};
     buf_init(&self.series, CELLS_TABLE_BYTES_MAX);
     buf_init(&self.batches, CELLS_TABLE_BYTES_MAX);
     enum err err = ERR_OK;
@@ -390,7 +399,8 @@ static enum err cells_read_body(struct seen *seen, const struct query *query, st
     return reader_ok(&self.from) ? err : ERR_MISMATCH;
 }
 
-enum err cells_merge(struct seen *seen, const struct query *query, struct bytes body)
+enum err cells_merge(struct seen_batches *seen, const struct prepared_query *query,
+                     struct bytes body)
 {
     if (cells_read_body(NULL, query, body) != ERR_OK) {
         return ERR_MISMATCH;

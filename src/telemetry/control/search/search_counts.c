@@ -12,23 +12,23 @@ enum {
 
 static bool tally_has_key(const struct map_node *node, const void *key)
 {
-    return bytes_eq(CONTAINER_OF_CONST(node, struct tally, node)->shown.key,
+    return bytes_eq(CONTAINER_OF_CONST(node, struct tally_entry, node)->shown.key,
                     *(const struct bytes *)key);
 }
 
-struct tally *tallies_get(struct tallies *tallies, struct hash_seed seed, struct bytes key,
-                          size_t bytes_max)
+struct tally_entry *tallies_get_or_create(struct tally_table *tallies, struct hash_seed seed,
+                                          struct bytes key, size_t bytes_max)
 {
     uint64_t hash = hash_bytes(seed, key);
     struct map_node *node = map_find(&tallies->map, hash, tally_has_key, &key);
     if (node != NULL) {
-        return CONTAINER_OF(node, struct tally, node);
+        return CONTAINER_OF(node, struct tally_entry, node);
     }
-    size_t bytes = sizeof(struct tally) + key.len;
+    size_t bytes = sizeof(struct tally_entry) + key.len;
     if (tallies->bytes + bytes > bytes_max) {
         return NULL;
     }
-    struct tally *tally = mem_alloc(bytes);
+    struct tally_entry *tally = mem_alloc(bytes);
     bytes_copy(tally->key, key);
     tally->shown.key = bytes_of(tally->key, key.len);
     tally->number = (uint32_t)tallies->map.count;
@@ -37,19 +37,19 @@ struct tally *tallies_get(struct tallies *tallies, struct hash_seed seed, struct
     return tally;
 }
 
-static void tally_count(struct search_tally *tally, const struct part_stream_stats *more)
+static void add_to_tally(struct search_tally *tally, const struct part_stream_stats *more)
 {
     tally->newest = more->newest > tally->newest ? more->newest : tally->newest;
     tally->lines += more->lines;
     tally->text_bytes += more->text_bytes;
 }
 
-void tallies_done(struct tallies *tallies)
+void tallies_done(struct tally_table *tallies)
 {
     struct map_node *node = map_next(&tallies->map, NULL);
     while (node != NULL) {
         struct map_node *next = map_next(&tallies->map, node);
-        mem_free(CONTAINER_OF(node, struct tally, node));
+        mem_free(CONTAINER_OF(node, struct tally_entry, node));
         node = next;
     }
     map_done(&tallies->map);
@@ -60,60 +60,60 @@ void tallies_done(struct tallies *tallies)
 
 struct tallies_scan {
     struct part_scan scan;
-    struct walk *walk;
-    struct tallies tallies;
+    struct unit_search *search;
+    struct tally_table tallies;
     enum err err; /* error from evaluating a selector */
 };
 
-static enum err tallies_scan_count(struct part_scan *scan, const struct part_stream_stats *lines,
-                                   struct bytes key)
+static enum err tally_scanned_lines(struct part_scan *scan, const struct part_stream_stats *lines,
+                                    struct bytes key)
 {
     struct tallies_scan *self = CONTAINER_OF(scan, struct tallies_scan, scan);
-    struct walk *walk = self->walk;
+    struct unit_search *search = self->search;
     /* A tally is larger in memory than in the response body, so this memory limit ensures that the
      * body fits. */
-    struct tally *tally =
-        tallies_get(&self->tallies, walk->query->seed, key, walk->to->max - walk->to->len);
+    struct tally_entry *tally = tallies_get_or_create(&self->tallies, search->query->seed, key,
+                                                      search->to->max - search->to->len);
     if (tally == NULL) {
         return ERR_FULL;
     }
-    tally_count(&tally->shown, lines);
+    add_to_tally(&tally->shown, lines);
     return ERR_OK;
 }
 
 static bool tallies_scan_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     struct tallies_scan *self = CONTAINER_OF(scan, struct tallies_scan, scan);
-    struct walk *walk = self->walk;
-    const struct query *query = walk->query;
+    struct unit_search *search = self->search;
+    const struct prepared_query *query = search->query;
     bool is_wanted = false;
     for (size_t i = 0; i < query->pipeline_count && !is_wanted && self->err == ERR_OK; i++) {
         logql_pipeline_watch_cancel(query->pipelines[i], scan->progress);
         self->err = logql_pipeline_match_stream(query->pipelines[i], stream->labels, &is_wanted,
-                                                &walk->note);
+                                                &search->note);
     }
     if (is_wanted && !query->of_templates) {
-        walk->is_cut |= tallies_scan_count(scan, stream, stream->labels) != ERR_OK;
+        search->is_truncated |= tally_scanned_lines(scan, stream, stream->labels) != ERR_OK;
     }
     return is_wanted && query->of_templates;
 }
 
-enum err tallies_scan(struct walk *walk)
+enum err tallies_scan(struct unit_search *search)
 {
     struct tallies_scan self = {
         .scan = {.stream = tallies_scan_stream,
-                 .template = walk->query->of_templates ? tallies_scan_count : NULL},
-        .walk = walk};
-    const struct part_hints first = logql_pipeline_hints(walk->query->pipelines[0]);
+                 .template = search->query->of_templates ? tally_scanned_lines : NULL},
+        .search = search};
+    const struct part_hints first = logql_pipeline_hints(search->query->pipelines[0]);
     self.scan.hints.no_samples = first.no_samples;
-    if (walk->query->pipeline_count == 1) {
+    if (search->query->pipeline_count == 1) {
         self.scan.hints.stream_values = first.stream_values;
         self.scan.hints.stream_value_count = first.stream_value_count;
     }
-    enum err err = walk_scan(walk, &self.scan, walk->query->times);
-    struct writer to = writer_of(walk->to);
+    enum err err = unit_search_scan(search, &self.scan, search->query->times);
+    struct writer to = writer_of(search->to);
     MAP_FOREACH (node, &self.tallies.map) {
-        const struct search_tally *tally = &CONTAINER_OF(node, struct tally, node)->shown;
+        const struct search_tally *tally = &CONTAINER_OF(node, struct tally_entry, node)->shown;
         write_blob(&to, tally->key);
         write_u64(&to, (uint64_t)tally->newest);
         write_varint(&to, tally->lines);
@@ -129,22 +129,22 @@ enum err tallies_scan(struct walk *walk)
 
 /* Decodes the next tally of a response body, with its key in `tally->labels`. Returns false at the
  * end of the body or if the body is malformed. */
-static bool tally_read(struct reader *from, const struct query *query,
+static bool tally_read(struct reader *from, const struct prepared_query *query,
                        struct part_stream_stats *tally)
 {
     if (reader_left(from) == 0) {
         return false;
     }
     tally->labels =
-        query->of_templates ? read_blob(from, reader_left(from)) : answer_read_labels(from);
+        query->of_templates ? read_blob(from, reader_left(from)) : search_read_labels(from);
     tally->newest = (int64_t)read_u64(from);
     tally->lines = read_varint(from);
     tally->text_bytes = read_varint(from);
     return reader_ok(from);
 }
 
-enum err tallies_merge(struct tallies *tallies, const struct query *query, struct bytes body,
-                       bool is_again)
+enum err tallies_merge(struct tally_table *tallies, const struct prepared_query *query,
+                       struct bytes body, bool is_again)
 {
     struct part_stream_stats next;
     struct reader from = reader_of(body);
@@ -155,13 +155,14 @@ enum err tallies_merge(struct tallies *tallies, const struct query *query, struc
     }
     from = reader_of(body);
     while (tally_read(&from, query, &next)) {
-        struct tally *tally = tallies_get(tallies, query->seed, next.labels, TALLIES_BYTES_MAX);
+        struct tally_entry *tally =
+            tallies_get_or_create(tallies, query->seed, next.labels, TALLIES_BYTES_MAX);
         if (tally == NULL) {
             return ERR_FULL;
         }
         if (!is_again || tally->shown.files == 0) {
             tally->shown.files++;
-            tally_count(&tally->shown, &next);
+            add_to_tally(&tally->shown, &next);
         }
     }
     return ERR_OK;
@@ -172,11 +173,11 @@ static int tally_compare(const void *a, const void *b)
     return bytes_cmp(((const struct search_tally *)a)->key, ((const struct search_tally *)b)->key);
 }
 
-void tallies_show(struct tallies *tallies, struct search_result *result)
+void tallies_to_result(struct tally_table *tallies, struct search_result *result)
 {
     tallies->shown = mem_alloc_array(tallies->map.count, sizeof(*tallies->shown));
     MAP_FOREACH (node, &tallies->map) {
-        const struct tally *tally = CONTAINER_OF(node, struct tally, node);
+        const struct tally_entry *tally = CONTAINER_OF(node, struct tally_entry, node);
         tallies->shown[tally->number] = tally->shown;
     }
     qsort(tallies->shown, tallies->map.count, sizeof(*tallies->shown), tally_compare);

@@ -14,44 +14,45 @@ enum {
     SEEN_SLOTS_MAX = 1024 * 1024
 };
 
-struct seen_slot {
+struct seen_batch_slot {
     uint64_t id;
     uint32_t more_id;
     /* 1 + the timestamp, in seconds, of one line of the batch; 0 if the slot is free */
     uint32_t second;
 };
 
-static uint32_t seen_second(int64_t time)
+static uint32_t encode_slot_second(int64_t time)
 {
     int64_t second = time > 0 ? time / (int64_t)CLK_S(1) : 0;
     return second < UINT32_MAX ? (uint32_t)second + 1 : UINT32_MAX;
 }
 
 /* Returns the slot that holds the id of `wanted`, or else the free slot in which to insert it. */
-static struct seen_slot *seen_place(const struct seen *seen, struct hash_seed seed,
-                                    const struct seen_slot *wanted)
+static struct seen_batch_slot *find_batch_slot(const struct seen_batches *seen,
+                                               struct hash_seed seed,
+                                               const struct seen_batch_slot *wanted)
 {
     for (size_t at = hash_u64(wanted->id ^ seed.k0);; at++) {
-        struct seen_slot *slot = &seen->slots[at & (seen->size - 1)];
+        struct seen_batch_slot *slot = &seen->slots[at & (seen->size - 1)];
         if (slot->second == 0 || (slot->id == wanted->id && slot->more_id == wanted->more_id)) {
             return slot;
         }
     }
 }
 
-static bool seen_stays(const struct seen *seen, const struct seen_slot *slot)
+static bool batch_may_recur(const struct seen_batches *seen, const struct seen_batch_slot *slot)
 {
-    return slot->second != 0 && (slot->second <= seen_second(seen->horizon) ||
-                                 (slot->second >= seen_second(seen->kept.from) &&
-                                  slot->second <= seen_second(seen->kept.to)));
+    return slot->second != 0 && (slot->second <= encode_slot_second(seen->horizon) ||
+                                 (slot->second >= encode_slot_second(seen->kept.from) &&
+                                  slot->second <= encode_slot_second(seen->kept.to)));
 }
 
-static enum err seen_make_room(struct seen *seen, struct hash_seed seed)
+static enum err prune_and_resize_table(struct seen_batches *seen, struct hash_seed seed)
 {
-    struct seen next = *seen;
+    struct seen_batches next = *seen;
     next.count = 0;
     for (size_t i = 0; i < seen->size; i++) {
-        next.count += seen_stays(seen, &seen->slots[i]) ? 1 : 0;
+        next.count += batch_may_recur(seen, &seen->slots[i]) ? 1 : 0;
     }
     if (next.count > (size_t)SEEN_SLOTS_MAX / 8 * 5) {
         return ERR_FULL;
@@ -62,8 +63,8 @@ static enum err seen_make_room(struct seen *seen, struct hash_seed seed)
     }
     next.slots = mem_alloc_array(next.size, sizeof(*next.slots));
     for (size_t i = 0; i < seen->size; i++) {
-        if (seen_stays(seen, &seen->slots[i])) {
-            *seen_place(&next, seed, &seen->slots[i]) = seen->slots[i];
+        if (batch_may_recur(seen, &seen->slots[i])) {
+            *find_batch_slot(&next, seed, &seen->slots[i]) = seen->slots[i];
         }
     }
     mem_free(seen->slots);
@@ -71,14 +72,15 @@ static enum err seen_make_room(struct seen *seen, struct hash_seed seed)
     return ERR_OK;
 }
 
-enum err seen_add(struct seen *seen, struct hash_seed seed, const struct batch_id *id, int64_t time)
+enum err seen_batches_add(struct seen_batches *seen, struct hash_seed seed,
+                          const struct batch_id *id, int64_t time)
 {
-    if (seen->count >= seen->size / 4 * 3 && seen_make_room(seen, seed) != ERR_OK) {
+    if (seen->count >= seen->size / 4 * 3 && prune_and_resize_table(seen, seed) != ERR_OK) {
         return ERR_FULL;
     }
-    const struct seen_slot wanted = {get_u64(id->bytes), id->bytes[BATCH_HASH_BYTES - 1],
-                                     seen_second(time)};
-    struct seen_slot *slot = seen_place(seen, seed, &wanted);
+    const struct seen_batch_slot wanted = {get_u64(id->bytes), id->bytes[BATCH_HASH_BYTES - 1],
+                                           encode_slot_second(time)};
+    struct seen_batch_slot *slot = find_batch_slot(seen, seed, &wanted);
     if (slot->second != 0) {
         return ERR_EXISTS;
     }
@@ -87,12 +89,12 @@ enum err seen_add(struct seen *seen, struct hash_seed seed, const struct batch_i
     return ERR_OK;
 }
 
-size_t seen_memory(const struct seen *seen)
+size_t seen_batches_memory(const struct seen_batches *seen)
 {
-    return seen->size * sizeof(struct seen_slot);
+    return seen->size * sizeof(struct seen_batch_slot);
 }
 
-void seen_done(struct seen *seen)
+void seen_batches_done(struct seen_batches *seen)
 {
     mem_free(seen->slots);
 }

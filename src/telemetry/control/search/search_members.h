@@ -6,9 +6,9 @@
 #include "member/member.h"
 #include "search/search_plan.h"
 
-/* A member that a search queries. Its index in `run_members.holders` is its holder number in the
- * read plan. */
-struct run_holder {
+/* A member that a search queries. Its index in `queried_members.holders` is its holder number in
+ * the read plan. */
+struct queried_member {
     raft_node_id node;
     bool votes;
     bool is_connected; /* according to this node's status when the member list was built */
@@ -16,11 +16,11 @@ struct run_holder {
     /* error of the call after which the member is no longer queried; ERR_OK if none */
     enum err failure;
     /* number of requests that are in progress, or whose responses are not merged yet */
-    uint32_t asks;
+    uint32_t pending;
 };
 
-struct run_members {
-    struct run_holder holders[AGENDA_HOLDERS_MAX];
+struct queried_members {
+    struct queried_member holders[READ_PLAN_HOLDERS_MAX];
     uint8_t count;
     uint32_t voters;
     /* number of connected voters at feature level 1, which are not queried */
@@ -29,16 +29,17 @@ struct run_members {
 
 /* Builds the list of members to query, with this node first. `level` is the cluster's active
  * feature level; every member supports at least that feature level, whatever it last reported. */
-void run_members_of(const struct node_status *status, const struct node_soft_status *soft,
-                    uint32_t level, struct run_members *ret_members);
+void search_select_members(const struct node_status *status,
+                           const struct node_soft_status *ap_status, uint32_t level,
+                           struct queried_members *ret_members);
 
-struct run_name {
+struct search_node_name {
     raft_node_id node;
     char text[MEMBER_NAME_MAX + 1];
 };
 
 /* Returns a node's name for use in messages, or its id as text if the name is unknown. Call on the
  * thread of `edge`. */
-struct run_name run_name_of(struct node_edge *edge, raft_node_id node);
+struct search_node_name search_get_node_name(struct node_edge *edge, raft_node_id node);
 
 #endif

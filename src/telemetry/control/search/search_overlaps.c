@@ -24,18 +24,18 @@ uint64_t entry_fingerprint(struct hash_seed seed, struct bytes labels, const str
 
 /* ---- lists of ranges ------------------------------------------------------------------------- */
 
-static struct times range_at(struct bytes ranges, size_t index)
+static struct search_time_range range_at(struct bytes ranges, size_t index)
 {
-    struct times range;
+    struct search_time_range range;
     memcpy(&range, ranges.data + index * sizeof(range), sizeof(range));
     return range;
 }
 
 /* Returns the index of the first range that ends at or after `time`. */
-static size_t ranges_place(struct bytes ranges, int64_t time)
+static size_t ranges_lower_bound(struct bytes ranges, int64_t time)
 {
     size_t low = 0;
-    size_t high = ranges.len / sizeof(struct times);
+    size_t high = ranges.len / sizeof(struct search_time_range);
     while (low < high) {
         const size_t middle = low + (high - low) / 2;
         if (range_at(ranges, middle).to < time) {
@@ -47,9 +47,9 @@ static size_t ranges_place(struct bytes ranges, int64_t time)
     return low;
 }
 
-struct bytes overlaps_within(struct bytes ranges, struct times times)
+struct bytes overlaps_within(struct bytes ranges, struct search_time_range times)
 {
-    const size_t first = ranges_place(ranges, times.from);
+    const size_t first = ranges_lower_bound(ranges, times.from);
     size_t end = first;
     while (end < ranges.len / sizeof(times) && range_at(ranges, end).from <= times.to) {
         end++;
@@ -59,17 +59,17 @@ struct bytes overlaps_within(struct bytes ranges, struct times times)
 
 static int ranges_compare(const void *left, const void *right)
 {
-    const struct times *a = left;
-    const struct times *b = right;
+    const struct search_time_range *a = left;
+    const struct search_time_range *b = right;
     return (a->from > b->from) - (a->from < b->from);
 }
 
-static void ranges_unite(struct overlaps *self)
+static void coalesce_ranges(struct overlap_finder *self)
 {
     qsort(self->ranges, self->range_count, sizeof(*self->ranges), ranges_compare);
     size_t kept = 0;
     for (size_t i = 0; i < self->range_count; i++) {
-        const struct times next = self->ranges[i];
+        const struct search_time_range next = self->ranges[i];
         if (kept == 0 || next.from > self->ranges[kept - 1].to) {
             self->ranges[kept++] = next;
         } else if (next.to > self->ranges[kept - 1].to) {
@@ -84,14 +84,14 @@ static void ranges_unite(struct overlaps *self)
 
 static int extents_compare(const void *left, const void *right)
 {
-    const struct extent *a = left;
-    const struct extent *b = right;
+    const struct batch_extent *a = left;
+    const struct batch_extent *b = right;
     return a->stream != b->stream ? (a->stream > b->stream) - (a->stream < b->stream)
                                   : ranges_compare(&a->times, &b->times);
 }
 
 /* Records the overlaps among the extents, and keeps the extents that start by `horizon`. */
-static void overlaps_sweep(struct overlaps *self, int64_t horizon)
+static void record_extent_overlaps(struct overlap_finder *self, int64_t horizon)
 {
     if (self->extent_count == 0) {
         return;
@@ -99,13 +99,13 @@ static void overlaps_sweep(struct overlaps *self, int64_t horizon)
     qsort(self->extents, self->extent_count, sizeof(*self->extents), extents_compare);
     self->ranges =
         mem_resize(self->ranges, (self->range_count + self->extent_count) * sizeof(*self->ranges));
-    struct extent longest = {0}; /* the extent of the current stream that ends last */
+    struct batch_extent longest = {0}; /* the extent of the current stream that ends last */
     size_t kept = 0;
     for (size_t i = 0; i < self->extent_count; i++) {
-        const struct extent next = self->extents[i];
+        const struct batch_extent next = self->extents[i];
         const bool continues = i > 0 && next.stream == longest.stream;
         if (continues && next.times.from <= longest.times.to) {
-            self->ranges[self->range_count++] = times_common(next.times, longest.times);
+            self->ranges[self->range_count++] = time_range_intersect(next.times, longest.times);
         }
         longest = continues && next.times.to <= longest.times.to ? longest : next;
         if (next.times.from <= horizon) {
@@ -113,14 +113,14 @@ static void overlaps_sweep(struct overlaps *self, int64_t horizon)
         }
     }
     self->extent_count = kept;
-    ranges_unite(self);
+    coalesce_ranges(self);
     self->is_full |= kept > (size_t)EXTENTS_MAX / 4 * 3 || self->range_count > OVERLAPS_MAX;
 }
 
-void overlaps_add(struct overlaps *self, struct extent extent, int64_t horizon)
+void overlaps_add(struct overlap_finder *self, struct batch_extent extent, int64_t horizon)
 {
     if (!self->is_full && self->extent_count == self->extent_cap) {
-        overlaps_sweep(self, horizon);
+        record_extent_overlaps(self, horizon);
         self->extent_cap =
             min_u64(2 * self->extent_count + self->range_count + EXTENTS_FIRST, EXTENTS_MAX);
         self->extents = mem_resize(self->extents, self->extent_cap * sizeof(*self->extents));
@@ -130,20 +130,20 @@ void overlaps_add(struct overlaps *self, struct extent extent, int64_t horizon)
     }
 }
 
-void overlaps_finish(struct overlaps *self)
+void overlaps_finish(struct overlap_finder *self)
 {
-    overlaps_sweep(self, INT64_MIN);
+    record_extent_overlaps(self, INT64_MIN);
     mem_free(self->extents);
     self->extents = NULL;
     self->extent_cap = 0;
 }
 
-size_t overlaps_memory(const struct overlaps *self)
+size_t overlaps_memory(const struct overlap_finder *self)
 {
     return self->extent_cap * sizeof(*self->extents) + self->range_count * sizeof(*self->ranges);
 }
 
-void overlaps_done(struct overlaps *self)
+void overlaps_done(struct overlap_finder *self)
 {
     mem_free(self->extents);
     mem_free(self->ranges);

@@ -5,10 +5,10 @@
 #include <stdlib.h>
 
 enum {
-    AGENDA_UNIT_BYTES = 41
+    READ_PLAN_UNIT_BYTES = 41
 };
 
-void agenda_write_unit(const struct logstore_unit_info *unit, struct writer *to)
+void search_encode_unit(const struct logstore_unit_info *unit, struct writer *to)
 {
     write_u64(to, unit->origin);
     write_u64(to, unit->number);
@@ -18,7 +18,7 @@ void agenda_write_unit(const struct logstore_unit_info *unit, struct writer *to)
     write_u64(to, unit->size);
 }
 
-struct logstore_unit_info agenda_read_unit(struct reader *from)
+struct logstore_unit_info search_decode_unit(struct reader *from)
 {
     struct logstore_unit_info unit = {.origin = read_u64(from)};
     unit.number = read_u64(from);
@@ -29,47 +29,48 @@ struct logstore_unit_info agenda_read_unit(struct reader *from)
     return unit;
 }
 
-void agenda_write_list(uint64_t storage_id, bool is_whole, const struct logstore_unit_info *units,
-                       size_t count, struct writer *to)
+void search_encode_unit_list(uint64_t storage_id, bool is_whole,
+                             const struct logstore_unit_info *units, size_t count,
+                             struct writer *to)
 {
     write_u64(to, storage_id);
     write_u8(to, is_whole);
-    for (size_t i = 0; i < count && i <= AGENDA_STEPS_MAX; i++) {
-        agenda_write_unit(&units[i], to);
+    for (size_t i = 0; i < count && i <= READ_PLAN_STEPS_MAX; i++) {
+        search_encode_unit(&units[i], to);
     }
 }
 
-enum err agenda_add(struct agenda *agenda, uint8_t holder, struct bytes list)
+enum err read_plan_add_units(struct read_plan *plan, uint8_t holder, struct bytes list)
 {
-    CHECK(holder < AGENDA_HOLDERS_MAX);
+    CHECK(holder < READ_PLAN_HOLDERS_MAX);
     struct reader from = reader_of(list);
     uint64_t storage_id = read_u64(&from);
     bool is_whole = read_u8(&from) != 0;
-    if (!reader_ok(&from) || reader_left(&from) % AGENDA_UNIT_BYTES != 0) {
+    if (!reader_ok(&from) || reader_left(&from) % READ_PLAN_UNIT_BYTES != 0) {
         return ERR_MISMATCH;
     }
-    size_t count = agenda->count + reader_left(&from) / AGENDA_UNIT_BYTES;
-    if (count > AGENDA_STEPS_MAX) {
+    size_t count = plan->count + reader_left(&from) / READ_PLAN_UNIT_BYTES;
+    if (count > READ_PLAN_STEPS_MAX) {
         return ERR_TOO_LARGE;
     }
-    agenda->steps = mem_resize(agenda->steps, (count + 1) * sizeof(*agenda->steps));
-    while (agenda->count < count) {
-        struct logstore_unit_info unit = agenda_read_unit(&from);
-        agenda->steps[agenda->count++] = (struct agenda_step){
+    plan->steps = mem_resize(plan->steps, (count + 1) * sizeof(*plan->steps));
+    while (plan->count < count) {
+        struct logstore_unit_info unit = search_decode_unit(&from);
+        plan->steps[plan->count++] = (struct read_step){
             .unit = unit, .holder = holder, .is_origin = is_whole && unit.origin == storage_id};
     }
     return ERR_OK;
 }
 
-static bool agenda_are_copies(const struct agenda_step *a, const struct agenda_step *b)
+static bool steps_read_same_unit(const struct read_step *a, const struct read_step *b)
 {
     return a->unit.origin == b->unit.origin && a->unit.number == b->unit.number;
 }
 
-static int agenda_compare(const void *left, const void *right)
+static int compare_read_steps(const void *left, const void *right)
 {
-    const struct agenda_step *a = left;
-    const struct agenda_step *b = right;
+    const struct read_step *a = left;
+    const struct read_step *b = right;
     if (a->rank != b->rank) {
         return a->rank > b->rank ? -1 : 1;
     }
@@ -84,98 +85,101 @@ static int agenda_compare(const void *left, const void *right)
 
 /* Returns the widest time range that the unit can have when it is read. The range of a segment is
  * unbounded, because the segment may grow and be sealed into a part before it is opened. */
-static struct times agenda_times_at_most(const struct logstore_unit_info *unit)
+static struct search_time_range widest_time_range(const struct logstore_unit_info *unit)
 {
-    return unit->is_sealed ? (struct times){unit->oldest, unit->newest}
-                           : (struct times){0, INT64_MAX};
+    return unit->is_sealed ? (struct search_time_range){unit->oldest, unit->newest}
+                           : (struct search_time_range){0, INT64_MAX};
 }
 
 /* Sets the rank and initial state of the steps, starting at index `first`, that read copies of the
  * same unit. Returns the number of these steps. */
-static size_t agenda_rank_unit(struct agenda *agenda, size_t first, const struct query *query)
+static size_t rank_unit_copies(struct read_plan *plan, size_t first,
+                               const struct prepared_query *query)
 {
-    struct agenda_step *steps = &agenda->steps[first];
+    struct read_step *steps = &plan->steps[first];
     int64_t rank = INT64_MIN;
     size_t count = 0;
-    for (; first + count < agenda->count && agenda_are_copies(&steps[0], &steps[count]); count++) {
+    for (; first + count < plan->count && steps_read_same_unit(&steps[0], &steps[count]); count++) {
         const struct logstore_unit_info *unit = &steps[count].unit;
-        /* this rank also serves as `gather_input.horizon` */
-        int64_t own = query->shape == QUERY_SERIES ? agenda_times_at_most(unit).to
-                      : query->backward            ? unit->newest
-                                                   : -1 - unit->oldest;
+        /* this rank also serves as `merger_input.horizon` */
+        int64_t own = query->kind == QUERY_SERIES ? widest_time_range(unit).to
+                      : query->backward           ? unit->newest
+                                                  : -1 - unit->oldest;
         rank = own > rank ? own : rank;
     }
     for (size_t i = 0; i < count; i++) {
         steps[i].rank = rank;
         steps[i].is_read = false;
-        steps[i].state = i > 0 && steps[0].is_origin ? AGENDA_SPARE : AGENDA_DUE;
+        steps[i].state = i > 0 && steps[0].is_origin ? READ_STEP_FALLBACK : READ_STEP_DUE;
     }
     return count;
 }
 
-void agenda_sort(struct agenda *agenda, const struct query *query)
+void read_plan_sort(struct read_plan *plan, const struct prepared_query *query)
 {
-    agenda->first = 0;
-    if (agenda->count == 0) {
+    plan->first = 0;
+    if (plan->count == 0) {
         return;
     }
-    qsort(agenda->steps, agenda->count, sizeof(*agenda->steps), agenda_compare);
-    for (size_t i = 0; i < agenda->count;) {
-        i += agenda_rank_unit(agenda, i, query);
+    qsort(plan->steps, plan->count, sizeof(*plan->steps), compare_read_steps);
+    for (size_t i = 0; i < plan->count;) {
+        i += rank_unit_copies(plan, i, query);
     }
-    qsort(agenda->steps, agenda->count, sizeof(*agenda->steps), agenda_compare);
+    qsort(plan->steps, plan->count, sizeof(*plan->steps), compare_read_steps);
 }
 
-bool agenda_step_matters(const struct agenda_step *step, struct times times)
+bool read_step_overlaps(const struct read_step *step, struct search_time_range times)
 {
-    const struct times own = {step->unit.oldest, step->unit.newest};
-    return !times_are_empty(times_common(own, times));
+    const struct search_time_range own = {step->unit.oldest, step->unit.newest};
+    return !time_range_is_empty(time_range_intersect(own, times));
 }
 
-struct agenda_step *agenda_take(struct agenda *agenda, struct times times, uint64_t busy)
+struct read_step *read_plan_start_next(struct read_plan *plan, struct search_time_range times,
+                                       uint64_t busy)
 {
-    for (size_t i = agenda->first; i < agenda->count && i < agenda->first + AGENDA_WINDOW; i++) {
-        struct agenda_step *step = &agenda->steps[i];
-        if (step->state != AGENDA_DUE) {
+    for (size_t i = plan->first; i < plan->count && i < plan->first + READ_PLAN_WINDOW; i++) {
+        struct read_step *step = &plan->steps[i];
+        if (step->state != READ_STEP_DUE) {
             continue;
         }
-        if (!agenda_step_matters(step, times) || (agenda->lost >> step->holder & 1) != 0) {
-            agenda_settle(agenda, step, false);
+        if (!read_step_overlaps(step, times) || (plan->lost >> step->holder & 1) != 0) {
+            read_plan_finish_step(plan, step, false);
         } else if ((busy >> step->holder & 1) == 0) {
-            step->state = AGENDA_TAKEN;
+            step->state = READ_STEP_STARTED;
             return step;
         }
     }
     return NULL;
 }
 
-struct gather_input agenda_input(const struct agenda *agenda, const struct agenda_step *step)
+struct merger_input read_plan_merger_input(const struct read_plan *plan,
+                                           const struct read_step *step)
 {
-    CHECK(step->state == AGENDA_TAKEN);
-    struct gather_input input = {.times = agenda_times_at_most(&step->unit),
-                                 .horizon = agenda->steps[agenda->first].rank};
-    size_t at = (size_t)(step - agenda->steps);
-    for (size_t i = at > AGENDA_WINDOW ? at - AGENDA_WINDOW : 0;
-         i < agenda->count && i < at + AGENDA_WINDOW; i++) {
-        input.is_again |= agenda->steps[i].is_read && agenda_are_copies(&agenda->steps[i], step);
+    CHECK(step->state == READ_STEP_STARTED);
+    struct merger_input input = {.times = widest_time_range(&step->unit),
+                                 .horizon = plan->steps[plan->first].rank};
+    size_t at = (size_t)(step - plan->steps);
+    for (size_t i = at > READ_PLAN_WINDOW ? at - READ_PLAN_WINDOW : 0;
+         i < plan->count && i < at + READ_PLAN_WINDOW; i++) {
+        input.is_again |= plan->steps[i].is_read && steps_read_same_unit(&plan->steps[i], step);
     }
     return input;
 }
 
-void agenda_settle(struct agenda *agenda, struct agenda_step *step, bool is_sound)
+void read_plan_finish_step(struct read_plan *plan, struct read_step *step, bool succeeded)
 {
-    step->state = AGENDA_DONE;
-    step->is_read = is_sound;
-    for (struct agenda_step *copy = step + 1;
-         copy < agenda->steps + agenda->count && copy->state == AGENDA_SPARE; copy++) {
-        copy->state = is_sound ? AGENDA_DONE : AGENDA_DUE;
+    step->state = READ_STEP_DONE;
+    step->is_read = succeeded;
+    for (struct read_step *copy = step + 1;
+         copy < plan->steps + plan->count && copy->state == READ_STEP_FALLBACK; copy++) {
+        copy->state = succeeded ? READ_STEP_DONE : READ_STEP_DUE;
     }
-    while (agenda->first < agenda->count && agenda->steps[agenda->first].state == AGENDA_DONE) {
-        agenda->first++;
+    while (plan->first < plan->count && plan->steps[plan->first].state == READ_STEP_DONE) {
+        plan->first++;
     }
 }
 
-void agenda_done(struct agenda *agenda)
+void read_plan_done(struct read_plan *plan)
 {
-    mem_free(agenda->steps);
+    mem_free(plan->steps);
 }

@@ -13,24 +13,24 @@
 #include "search/search_response.h"
 
 enum {
-    AGENDA_HOLDERS_MAX = RAFT_MEMBERS_MAX + 1,
-    AGENDA_STEPS_MAX = 200000,
+    READ_PLAN_HOLDERS_MAX = RAFT_MEMBERS_MAX + 1,
+    READ_PLAN_STEPS_MAX = 200000,
     /* A step may start only within this many steps of the first unfinished step. A search that has
      * to end early thus has the newest lines of all nodes. */
-    AGENDA_WINDOW = 64
+    READ_PLAN_WINDOW = 64
 };
 
-enum agenda_state {
-    AGENDA_SPARE, /* a copy that is read only if reading the unit on its origin node fails */
-    AGENDA_DUE,
-    AGENDA_TAKEN,
-    AGENDA_DONE
+enum read_step_state {
+    READ_STEP_FALLBACK, /* a copy that is read only if reading the unit on its origin node fails */
+    READ_STEP_DUE,
+    READ_STEP_STARTED,
+    READ_STEP_DONE
 };
 
-struct agenda_step {
+struct read_step {
     struct logstore_unit_info unit;
     int64_t rank; /* sort key, the same for all copies of a unit; the highest rank is read first */
-    enum agenda_state state;
+    enum read_step_state state;
     uint8_t holder;
     /* true if the holder is the unit's origin node and still has all its own log lines */
     bool is_origin;
@@ -38,36 +38,40 @@ struct agenda_step {
 };
 
 /* The ordered list of file reads (steps) of a search. A zeroed struct is an empty plan. */
-struct agenda {
-    struct agenda_step *steps;
+struct read_plan {
+    struct read_step *steps;
     size_t count;
     size_t first; /* index of the first unfinished step; equals `count` when all steps are done */
     /* bit mask of the holders (nodes) that are no longer queried; set by the caller */
     uint64_t lost;
 };
 
-void agenda_write_unit(const struct logstore_unit_info *unit, struct writer *to);
-struct logstore_unit_info agenda_read_unit(struct reader *from);
-/* Encodes a node's list of units. Writes at most AGENDA_STEPS_MAX + 1 units, which is enough for
+void search_encode_unit(const struct logstore_unit_info *unit, struct writer *to);
+struct logstore_unit_info search_decode_unit(struct reader *from);
+/* Encodes a node's list of units. Writes at most READ_PLAN_STEPS_MAX + 1 units, which is enough for
  * the receiver to detect that there are too many. */
-void agenda_write_list(uint64_t storage_id, bool is_whole, const struct logstore_unit_info *units,
-                       size_t count, struct writer *to);
+void search_encode_unit_list(uint64_t storage_id, bool is_whole,
+                             const struct logstore_unit_info *units, size_t count,
+                             struct writer *to);
 
 /* Adds a step for each unit in the encoded `list` of node `holder`. Returns ERR_MISMATCH if the
- * list is malformed, and ERR_TOO_LARGE if the plan would exceed AGENDA_STEPS_MAX. */
-ERR_CHECKED enum err agenda_add(struct agenda *agenda, uint8_t holder, struct bytes list);
-/* Sorts the steps into reading order. Call after the last agenda_add, and again to start over. */
-void agenda_sort(struct agenda *agenda, const struct query *query);
+ * list is malformed, and ERR_TOO_LARGE if the plan would exceed READ_PLAN_STEPS_MAX. */
+ERR_CHECKED enum err read_plan_add_units(struct read_plan *plan, uint8_t holder, struct bytes list);
+/* Sorts the steps into reading order. Call after the last read_plan_add_units, and again to start
+ * over. */
+void read_plan_sort(struct read_plan *plan, const struct prepared_query *query);
 /* Returns whether the time range of the step's unit overlaps `times`. */
-bool agenda_step_matters(const struct agenda_step *step, struct times times);
+bool read_step_overlaps(const struct read_step *step, struct search_time_range times);
 /* Marks as taken, and returns, the next due step whose holder (node) has no bit set in `busy`.
  * Returns NULL if no step can start now. */
-struct agenda_step *agenda_take(struct agenda *agenda, struct times times, uint64_t busy);
-/* Returns the parameters that gather_add needs to merge the response of a taken step. */
-struct gather_input agenda_input(const struct agenda *agenda, const struct agenda_step *step);
-/* Marks a step as done. If the read was not successful (`is_sound` is false), the other copies of
+struct read_step *read_plan_start_next(struct read_plan *plan, struct search_time_range times,
+                                       uint64_t busy);
+/* Returns the parameters that merger_add_response needs to merge the response of a taken step. */
+struct merger_input read_plan_merger_input(const struct read_plan *plan,
+                                           const struct read_step *step);
+/* Marks a step as done. If the read was not successful (`succeeded` is false), the other copies of
  * the unit become due. */
-void agenda_settle(struct agenda *agenda, struct agenda_step *step, bool is_sound);
-void agenda_done(struct agenda *agenda);
+void read_plan_finish_step(struct read_plan *plan, struct read_step *step, bool succeeded);
+void read_plan_done(struct read_plan *plan);
 
 #endif

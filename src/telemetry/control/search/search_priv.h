@@ -27,14 +27,14 @@ enum search_outcome {
 };
 
 /* A node's search service: the searches that it coordinates, and its replies to other nodes. */
-struct searches {
+struct search_service {
     struct controller controller;
     _Atomic uint32_t admitted; /* number of searches not yet freed; accessed from any thread */
     struct logstore_controller *logs;
     struct lanes_handler handler;
     struct loop_timer tick;
-    struct calls calls;
-    struct replies replies;
+    struct search_calls calls;
+    struct search_replies replies;
     struct list queued;
     struct list running; /* searches that have left the queue; each stays here until it is freed */
     bool is_closing;
@@ -43,7 +43,7 @@ struct searches {
     struct metric_entry entries[SEARCH_OUTCOMES + 2];
 };
 
-enum run_stage {
+enum search_stage {
     RUN_QUEUED,
     RUN_PARSING,
     RUN_LISTING,
@@ -54,7 +54,7 @@ enum run_stage {
 };
 
 /* Records why a search stopped before it had read all files. */
-struct run_cut {
+struct search_cutoff {
     /* ERR_TIMEOUT for the time limit, ERR_FULL for the memory limit, ERR_OK if neither was
      * reached */
     enum err by;
@@ -62,19 +62,19 @@ struct run_cut {
 };
 
 /* The first pass of a metric query, while or after its second pass runs. */
-struct run_pass {
-    struct gather *gather; /* NULL if there is no second pass */
+struct search_first_pass {
+    struct result_merger *merger; /* NULL if there is no second pass */
     struct search_result result;
     struct bytes overlaps;
-    uint64_t answer_bytes;
+    uint64_t response_bytes;
 };
 
-struct run_ask;
+struct member_request;
 
 /* One search, on the node that coordinates it. */
 struct search_run {
     /* The following fields are set at the start and may be read by any thread. */
-    struct searches *searches;
+    struct search_service *searches;
     struct node_edge *edge;
     bool is_urgent;
     clk_ns began;
@@ -85,19 +85,19 @@ struct search_run {
     bool is_delivered;
     /* The following fields belong to the controller thread. The requesting edge thread may read
      * them once the search is over. */
-    struct question question;
+    struct search_request request;
     struct node_reading catching_up; /* counts as the job while it is in progress */
     uint8_t *deletions;              /* storage for the deletions of `request` */
     struct list link;
-    enum run_stage stage;
+    enum search_stage stage;
     clk_ns runs_since; /* when the search left the queue */
     struct loop_timer timer;
-    struct run_members members;
-    struct list asks;
-    struct agenda agenda;
-    struct run_cut cut;
-    uint64_t answer_bytes; /* total size of the responses merged in this pass */
-    struct run_pass first;
+    struct queried_members members;
+    struct list requests;
+    struct read_plan plan;
+    struct search_cutoff cut;
+    uint64_t response_bytes; /* total size of the responses merged in this pass */
+    struct search_first_pass first;
     bool has_unmerged; /* true if the result may count equal entries more than once */
     size_t memory;     /* bytes used by the results merged so far */
     enum err err;      /* error with which the search failed; ERR_OK otherwise */
@@ -108,9 +108,9 @@ struct search_run {
     struct job job;
     bool has_job;
     struct hash_seed seed;
-    struct gather *gather;
-    struct run_ask *gathering;
-    struct gather_input input;
+    struct result_merger *merger;
+    struct member_request *being_merged;
+    struct merger_input input;
     struct search_result result;
     enum err job_err;
     struct err_note job_note;
@@ -120,30 +120,30 @@ struct search_run {
 
 /* Starts the periodic timer, which keeps running as long as any calls or replies are in
  * progress. */
-void searches_wake(struct searches *searches);
+void searches_start_ticking(struct search_service *searches);
 /* Hands a finished search to the edge thread that requested it. */
-void searches_deliver(struct search_run *run);
+void searches_deliver_result(struct search_run *run);
 
 /* ---- search_run.c ---------------------------------------------------------------------------- */
 
 /* Takes over a new search on the controller thread and starts its deadline timer. */
-void run_arrive(struct search_run *run);
+void search_run_register(struct search_run *run);
 /* Returns whether another search may start. The result can change merely because time passes. */
-bool runs_have_room(const struct searches *searches);
+bool searches_have_capacity(const struct search_service *searches);
 /* Starts executing a search that leaves the queue. */
-void run_begin(struct search_run *run);
+void search_run_begin(struct search_run *run);
 /* Makes a search fail with `err` and the message `why`. Does nothing if the search is over or has
  * already failed. */
-void run_fail(struct search_run *run, enum err err, const char *why);
+void search_run_fail(struct search_run *run, enum err err, const char *why);
 /* Resumes the searches that were waiting for memory. Call when a search has released memory. */
-void runs_take_turns(struct searches *searches);
+void searches_resume_waiting(struct search_service *searches);
 /* Frees a search that is over. */
-void run_free(struct search_run *run);
+void search_run_free(struct search_run *run);
 
 /* ---- search_warnings.c ----------------------------------------------------------------------- */
 
 /* Adds warnings to the search result about unresponsive nodes, corrupt files and limits that were
  * reached. */
-void run_warn(struct search_run *run);
+void search_run_add_warnings(struct search_run *run);
 
 #endif

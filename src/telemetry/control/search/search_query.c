@@ -4,70 +4,71 @@
 #include "local_time/local_time.h"
 
 enum {
-    QUESTION_IS_EXTENDED = 0x80,
+    SEARCH_REQUEST_IS_EXTENDED = 0x80,
     TREE_CHUNK_BYTES = 4096,
     TREE_BYTES_MAX = 4 * 1024 * 1024,
     EVALUATION_BYTES_MAX = 48 * 1024 * 1024
 };
 
-void question_write(const struct question *question, struct writer *to)
+void search_request_write(const struct search_request *request, struct writer *to)
 {
-    write_u8(to, (uint8_t)(question->kind | (question->merging.is_on ? QUESTION_IS_EXTENDED : 0)));
-    write_u8(to, (uint8_t)question->dialect);
-    write_u8(to, question->backward);
-    write_u32(to, question->limit);
-    write_u64(to, (uint64_t)question->grid.start);
-    write_u64(to, (uint64_t)question->grid.end);
-    write_u64(to, (uint64_t)question->grid.step);
-    write_u64(to, (uint64_t)question->times.from);
-    write_u64(to, (uint64_t)question->times.to);
-    if (question->merging.is_on) {
-        write_u64(to, question->merging.seed.k0);
-        write_u64(to, question->merging.seed.k1);
-        write_u8(to, question->merging.is_second_pass);
-        write_blob(to, question->merging.overlaps);
-        write_blob(to, question->deletions);
+    write_u8(to,
+             (uint8_t)(request->kind | (request->dedup.is_on ? SEARCH_REQUEST_IS_EXTENDED : 0)));
+    write_u8(to, (uint8_t)request->dialect);
+    write_u8(to, request->backward);
+    write_u32(to, request->limit);
+    write_u64(to, (uint64_t)request->grid.start);
+    write_u64(to, (uint64_t)request->grid.end);
+    write_u64(to, (uint64_t)request->grid.step);
+    write_u64(to, (uint64_t)request->times.from);
+    write_u64(to, (uint64_t)request->times.to);
+    if (request->dedup.is_on) {
+        write_u64(to, request->dedup.seed.k0);
+        write_u64(to, request->dedup.seed.k1);
+        write_u8(to, request->dedup.is_second_pass);
+        write_blob(to, request->dedup.overlaps);
+        write_blob(to, request->deletions);
     }
-    for (size_t i = 0; i < question->text_count; i++) {
-        write_blob(to, question->texts[i]);
+    for (size_t i = 0; i < request->text_count; i++) {
+        write_blob(to, request->texts[i]);
     }
 }
 
-bool question_read(struct reader *from, struct question *ret_question)
+bool search_request_read(struct reader *from, struct search_request *ret_request)
 {
     const uint8_t first = read_u8(from);
-    uint8_t kind = first % QUESTION_IS_EXTENDED;
+    uint8_t kind = first % SEARCH_REQUEST_IS_EXTENDED;
     uint8_t dialect = read_u8(from);
     if (kind > SEARCH_TEMPLATES || dialect > QL_DIALECT_PROMQL) {
         return false;
     }
-    struct question question = {.kind = kind, .dialect = dialect};
-    question.backward = read_u8(from) != 0;
-    question.limit = read_u32(from);
-    question.grid.start = (int64_t)read_u64(from);
-    question.grid.end = (int64_t)read_u64(from);
-    question.grid.step = (int64_t)read_u64(from);
-    question.times.from = (int64_t)read_u64(from);
-    question.times.to = (int64_t)read_u64(from);
-    question.merging.is_on = first != kind;
-    if (question.merging.is_on) {
-        question.merging.seed.k0 = read_u64(from);
-        question.merging.seed.k1 = read_u64(from);
-        question.merging.is_second_pass = read_u8(from) != 0;
-        question.merging.overlaps = read_blob(from, QUESTION_OVERLAPS_BYTES_MAX);
-        question.deletions = read_blob(from, DELETION_LIST_BYTES_MAX);
+    struct search_request request = {.kind = kind, .dialect = dialect};
+    request.backward = read_u8(from) != 0;
+    request.limit = read_u32(from);
+    request.grid.start = (int64_t)read_u64(from);
+    request.grid.end = (int64_t)read_u64(from);
+    request.grid.step = (int64_t)read_u64(from);
+    request.times.from = (int64_t)read_u64(from);
+    request.times.to = (int64_t)read_u64(from);
+    request.dedup.is_on = first != kind;
+    if (request.dedup.is_on) {
+        request.dedup.seed.k0 = read_u64(from);
+        request.dedup.seed.k1 = read_u64(from);
+        request.dedup.is_second_pass = read_u8(from) != 0;
+        request.dedup.overlaps = read_blob(from, SEARCH_REQUEST_OVERLAPS_BYTES_MAX);
+        request.deletions = read_blob(from, DELETION_LIST_BYTES_MAX);
     }
-    while (reader_left(from) > 0 && question.text_count < SEARCH_SELECTORS_MAX) {
-        question.texts[question.text_count++] = read_blob(from, QUESTION_TEXTS_BYTES_MAX);
+    while (reader_left(from) > 0 && request.text_count < SEARCH_SELECTORS_MAX) {
+        request.texts[request.text_count++] = read_blob(from, SEARCH_REQUEST_TEXTS_BYTES_MAX);
     }
     if (!reader_ok(from) || reader_left(from) > 0) {
         return false;
     }
-    *ret_question = question;
+    *ret_request = request;
     return true;
 }
 
-static enum err query_add_pipeline(struct query *query, const struct ql_selection *log,
+static enum err query_add_pipeline(struct prepared_query *query, const struct ql_selection *log,
                                    struct err_note *note)
 {
     enum err err = logql_pipeline_new(log, LOGQL_PIPELINE_LINES, NULL,
@@ -76,26 +77,26 @@ static enum err query_add_pipeline(struct query *query, const struct ql_selectio
     return err;
 }
 
-static enum err query_of_selectors(struct query *query, const struct question *question,
-                                   struct err_note *note)
+static enum err prepare_selectors(struct prepared_query *query,
+                                  const struct search_request *request, struct err_note *note)
 {
-    query->shape = QUERY_TALLIES;
-    query->of_templates = question->kind == SEARCH_TEMPLATES;
-    if (question->text_count == 0) {
-        query->selectors[0].dialect = question->dialect;
+    query->kind = QUERY_TALLIES;
+    query->of_templates = request->kind == SEARCH_TEMPLATES;
+    if (request->text_count == 0) {
+        query->selectors[0].dialect = request->dialect;
         return query_add_pipeline(query, &query->selectors[0], note);
     }
-    for (size_t i = 0; i < question->text_count; i++) {
-        TRY(ql_parse_selector(question->texts[i], question->dialect, &query->arena,
+    for (size_t i = 0; i < request->text_count; i++) {
+        TRY(ql_parse_selector(request->texts[i], request->dialect, &query->arena,
                               &query->selectors[i], note));
         TRY(query_add_pipeline(query, &query->selectors[i], note));
     }
     return ERR_OK;
 }
 
-static struct times times_of_leaves(const struct metric_evaluation *evaluation)
+static struct search_time_range time_range_of_leaves(const struct metric_evaluation *evaluation)
 {
-    struct times all = {INT64_MAX, INT64_MIN};
+    struct search_time_range all = {INT64_MAX, INT64_MIN};
     const struct metric_eval_leaf *leaf = NULL;
     for (size_t i = 0; (leaf = metric_eval_leaf(evaluation, i)) != NULL; i++) {
         all.from = leaf->from < all.from ? leaf->from : all.from;
@@ -104,55 +105,56 @@ static struct times times_of_leaves(const struct metric_evaluation *evaluation)
     return all;
 }
 
-static enum err query_of_text(struct query *query, const struct question *question,
-                              struct err_note *note)
+static enum err prepare_query_text(struct prepared_query *query,
+                                   const struct search_request *request, struct err_note *note)
 {
-    if (question->text_count != 1) {
+    if (request->text_count != 1) {
         return err_note_set(note, ERR_BAD_INPUT, "a search requires exactly one query");
     }
     struct ql_query tree;
-    TRY(ql_parse_with_time_source(&LOCAL_TIME_HOST, question->texts[0], question->dialect,
+    TRY(ql_parse_with_time_source(&LOCAL_TIME_HOST, request->texts[0], request->dialect,
                                   &query->arena, &tree, note));
     if (tree.expr != NULL) {
-        query->shape = QUERY_SERIES;
-        return metric_eval_new(tree.expr, question->grid, EVALUATION_BYTES_MAX, query->seed,
+        query->kind = QUERY_SERIES;
+        return metric_eval_new(tree.expr, request->grid, EVALUATION_BYTES_MAX, query->seed,
                                &query->evaluation, note);
     }
-    if (question->limit == 0 || question->limit > SEARCH_LIMIT_MAX) {
+    if (request->limit == 0 || request->limit > SEARCH_LIMIT_MAX) {
         return err_note_set(note, ERR_BAD_INPUT, "the limit must be from 1 to %d entries",
                             SEARCH_LIMIT_MAX);
     }
-    query->shape = QUERY_LINES;
-    query->backward = question->backward;
-    query->limit = question->limit;
+    query->kind = QUERY_LINES;
+    query->backward = request->backward;
+    query->limit = request->limit;
     return query_add_pipeline(query, tree.log, note);
 }
 
-enum err query_new(const struct question *question, struct hash_seed seed, struct query **ret_query,
-                   struct err_note *note)
+enum err prepared_query_new(const struct search_request *request, struct hash_seed seed,
+                            struct prepared_query **ret_query, struct err_note *note)
 {
-    struct query *query = mem_alloc(sizeof(*query));
+    struct prepared_query *query = mem_alloc(sizeof(*query));
     query->backward = true;
     query->seed = seed;
-    query->merging = question->merging;
+    query->dedup = request->dedup;
     arena_init(&query->arena, TREE_CHUNK_BYTES, TREE_BYTES_MAX);
-    enum err err = question->kind == SEARCH_QUERY ? query_of_text(query, question, note)
-                                                  : query_of_selectors(query, question, note);
+    enum err err = request->kind == SEARCH_QUERY ? prepare_query_text(query, request, note)
+                                                 : prepare_selectors(query, request, note);
     if (err != ERR_OK) {
-        query_free(query);
+        prepared_query_free(query);
         return err;
     }
-    const struct metric_eval_grid *grid = &question->grid;
-    struct times asked = {grid->start, grid->end > 0 ? grid->end - 1 : -1};
-    if (query->shape == QUERY_SERIES) {
-        asked = times_of_leaves(query->evaluation);
+    const struct metric_eval_grid *grid = &request->grid;
+    struct search_time_range requested = {grid->start, grid->end > 0 ? grid->end - 1 : -1};
+    if (query->kind == QUERY_SERIES) {
+        requested = time_range_of_leaves(query->evaluation);
     }
-    query->times = times_common(times_common(asked, question->times), (struct times){0, INT64_MAX});
+    query->times = time_range_intersect(time_range_intersect(requested, request->times),
+                                        (struct search_time_range){0, INT64_MAX});
     *ret_query = query;
     return ERR_OK;
 }
 
-void query_free(struct query *query)
+void prepared_query_free(struct prepared_query *query)
 {
     if (query == NULL) {
         return;

@@ -12,30 +12,31 @@
 #include "search/search.h"
 
 enum {
-    QUESTION_TEXTS_BYTES_MAX = 2 * QL_TEXT_MAX,
-    QUESTION_OVERLAPS_BYTES_MAX = 128 * 1024,
-    QUESTION_BYTES_MAX =
-        QUESTION_TEXTS_BYTES_MAX + QUESTION_OVERLAPS_BYTES_MAX + DELETION_LIST_BYTES_MAX + 1024
+    SEARCH_REQUEST_TEXTS_BYTES_MAX = 2 * QL_TEXT_MAX,
+    SEARCH_REQUEST_OVERLAPS_BYTES_MAX = 128 * 1024,
+    SEARCH_REQUEST_BYTES_MAX = SEARCH_REQUEST_TEXTS_BYTES_MAX + SEARCH_REQUEST_OVERLAPS_BYTES_MAX +
+                               DELETION_LIST_BYTES_MAX + 1024
 };
 
 /* A time range that includes both `from` and `to`. It is empty if from > to. */
-struct times {
+struct search_time_range {
     int64_t from;
     int64_t to;
 };
 
-static inline struct times times_common(struct times a, struct times b)
+static inline struct search_time_range time_range_intersect(struct search_time_range a,
+                                                            struct search_time_range b)
 {
-    return (struct times){a.from > b.from ? a.from : b.from, a.to < b.to ? a.to : b.to};
+    return (struct search_time_range){a.from > b.from ? a.from : b.from, a.to < b.to ? a.to : b.to};
 }
 
-static inline bool times_are_empty(struct times times)
+static inline bool time_range_is_empty(struct search_time_range times)
 {
     return times.from > times.to;
 }
 
 /* How a search counts equal entries once (ADR 0082). */
-struct merging {
+struct entry_dedup {
     bool is_on;            /* false below feature level 3 */
     struct hash_seed seed; /* for entry_fingerprint; the same on all nodes */
     /* The first pass of a metric query reports extents. The second pass reports each entry in
@@ -46,39 +47,40 @@ struct merging {
 
 /* A search request as it is sent between nodes. The fields are as in struct search; `texts` are
  * borrowed. */
-struct question {
+struct search_request {
     enum search_kind kind;
     enum ql_dialect dialect;
     bool backward;
     uint32_t limit;
     struct metric_eval_grid grid;
-    struct times times; /* lines outside this range are ignored, even if `grid` covers them */
+    /* lines outside this range are ignored, even if `grid` covers them */
+    struct search_time_range times;
     struct bytes texts[SEARCH_SELECTORS_MAX];
     size_t text_count;
-    struct merging merging;
+    struct entry_dedup dedup;
     struct bytes deletions; /* the list of deletion.h; sent only if `dedup.is_on` is set */
 };
 
-void question_write(const struct question *question, struct writer *to);
+void search_request_write(const struct search_request *request, struct writer *to);
 /* Decodes a search request from all remaining bytes of `from`. Returns false if the request is
  * malformed. */
-bool question_read(struct reader *from, struct question *ret_question);
+bool search_request_read(struct reader *from, struct search_request *ret_request);
 
-enum query_shape {
+enum query_result_kind {
     QUERY_LINES,
     QUERY_SERIES,
     QUERY_TALLIES
 };
 
-struct query {
-    enum query_shape shape;
+struct prepared_query {
+    enum query_result_kind kind;
     bool of_templates; /* for QUERY_TALLIES: true to count line templates, false to count streams */
     /* true to read the newest data first; false only when log lines are requested oldest first */
     bool backward;
     uint32_t limit;
-    struct times times; /* time range of the log lines that affect the result */
+    struct search_time_range times; /* time range of the log lines that affect the result */
     struct hash_seed seed;
-    struct merging merging;
+    struct entry_dedup dedup;
     struct arena arena;
     /* A query for lines has one pipeline, and a query for tallies has one per selector. A query for
      * time series has none here: its pipelines are made from the leaves of `evaluation`. */
@@ -90,9 +92,9 @@ struct query {
 
 /* Parses a search request. The caller owns the resulting query, which borrows only the overlaps
  * from `request`. Returns ERR_BAD_INPUT or ERR_TOO_LARGE, with the reason in `note`. */
-ERR_CHECKED enum err query_new(const struct question *question, struct hash_seed seed,
-                               struct query **ret_query, struct err_note *note);
+ERR_CHECKED enum err prepared_query_new(const struct search_request *request, struct hash_seed seed,
+                                        struct prepared_query **ret_query, struct err_note *note);
 /* Frees `query`, which may be NULL. */
-void query_free(struct query *query);
+void prepared_query_free(struct prepared_query *query);
 
 #endif

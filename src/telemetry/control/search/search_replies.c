@@ -25,33 +25,33 @@ enum reply_state {
     REPLY_WANTED
 };
 
-struct reply {
+struct search_reply {
     struct list link;
-    struct replies *replies;
+    struct search_replies *replies;
     enum reply_state state;
     /* the bytes of `request.rest` are stored directly after this struct */
-    struct wire_message request;
+    struct search_message request;
     size_t sent;
     /* While the job is running, the worker thread owns the following fields. */
     struct job job;
     struct unit_source source;
     struct logstore_unit_info unit;
     enum err damage;
-    struct buf answer; /* empty if the request was malformed */
+    struct buf response; /* empty if the request was malformed */
 };
 
-static void reply_free(struct reply *reply)
+static void reply_free(struct search_reply *reply)
 {
-    struct replies *replies = reply->replies;
+    struct search_replies *replies = reply->replies;
     replies->count--;
     replies->request_bytes -= reply->request.rest.len;
-    replies->ready_bytes -= reply->state >= REPLY_READY ? reply->answer.len : 0;
+    replies->ready_bytes -= reply->state >= REPLY_READY ? reply->response.len : 0;
     list_remove(&reply->link);
-    buf_done(&reply->answer);
+    buf_done(&reply->response);
     mem_free(reply);
 }
 
-static void reply_drop(struct reply *reply)
+static void reply_drop(struct search_reply *reply)
 {
     if (reply->state == REPLY_RUNS || reply->state == REPLY_DROPPED) {
         reply->state = REPLY_DROPPED;
@@ -63,15 +63,15 @@ static void reply_drop(struct reply *reply)
 
 /* ---- building responses ---------------------------------------------------------------------- */
 
-static void reply_is_ready(struct reply *reply)
+static void mark_reply_ready(struct search_reply *reply)
 {
     reply->state = REPLY_READY;
-    reply->replies->ready_bytes += reply->answer.len;
+    reply->replies->ready_bytes += reply->response.len;
 }
 
-static void reply_list(struct reply *reply)
+static void build_unit_list_reply(struct search_reply *reply)
 {
-    struct replies *replies = reply->replies;
+    struct search_replies *replies = reply->replies;
     struct reader from = reader_of(reply->request.rest);
     int64_t first = (int64_t)read_u64(&from);
     int64_t last = (int64_t)read_u64(&from);
@@ -81,24 +81,24 @@ static void reply_list(struct reply *reply)
         size_t count = 0;
         struct logstore_unit_info *units =
             logstore_controller_units(replies->logs, first, last, &count);
-        struct writer to = writer_of(&reply->answer);
-        agenda_write_list(status->storage_id, logstore_controller_is_complete(replies->logs), units,
-                          count, &to);
+        struct writer to = writer_of(&reply->response);
+        search_encode_unit_list(status->storage_id, logstore_controller_is_complete(replies->logs),
+                                units, count, &to);
         CHECK(to.err == ERR_OK);
         mem_free(units);
         mem_free(status);
     }
-    reply_is_ready(reply);
+    mark_reply_ready(reply);
 }
 
-static void reply_read(struct job *job)
+static void run_unit_read_job(struct job *job)
 {
-    struct reply *reply = CONTAINER_OF(job, struct reply, job);
+    struct search_reply *reply = CONTAINER_OF(job, struct search_reply, job);
     struct unit_source *source = &reply->source;
     struct reader from = reader_of(reply->request.rest);
-    struct question question;
-    reply->unit = agenda_read_unit(&from);
-    if (!question_read(&from, &question)) {
+    struct search_request request;
+    reply->unit = search_decode_unit(&from);
+    if (!search_request_read(&from, &request)) {
         return;
     }
     struct err_note note = {{0}};
@@ -107,18 +107,18 @@ static void reply_read(struct job *job)
     if (err != ERR_OK) {
         /* After any other open error the file may still be intact. */
         reply->damage = err == ERR_NOT_FOUND ? err : ERR_OK;
-        answer_unopened(err, &reply->answer);
+        search_write_open_error(err, &reply->response);
         return;
     }
     source->reader = source->reader != NULL ? source->reader : part_reader_new();
-    reply->damage = answer_unit(&question, source, &reply->answer);
+    reply->damage = search_unit_file(&request, source, &reply->response);
     disk_close(source->file.file);
 }
 
-static void reply_has_read(struct job *job)
+static void on_unit_read_done(struct job *job)
 {
-    struct reply *reply = CONTAINER_OF(job, struct reply, job);
-    struct replies *replies = reply->replies;
+    struct search_reply *reply = CONTAINER_OF(job, struct search_reply, job);
+    struct search_replies *replies = reply->replies;
     replies->running--;
     if (reply->source.reader != NULL) {
         replies->readers[replies->reader_count++] = reply->source.reader;
@@ -129,32 +129,32 @@ static void reply_has_read(struct job *job)
     } else if (reply->damage == ERR_NOT_FOUND &&
                logstore_controller_mark_corrupt(replies->logs, &reply->unit)) {
         /* The store still lists the missing file, so retention did not delete it. */
-        answer_unopened(ERR_IO, &reply->answer);
+        search_write_open_error(ERR_IO, &reply->response);
     }
     /* Apart from reply_drop, only the node's shutdown cancels a job, so no response is needed in
      * either case. */
     if (reply->state == REPLY_DROPPED || reply->damage == ERR_CANCELED) {
         reply_free(reply);
     } else {
-        reply_is_ready(reply);
+        mark_reply_ready(reply);
     }
-    replies_go_on(replies);
+    replies_process(replies);
     replies->on_job_done(replies);
 }
 
 /* Starts the job that reads the requested log file. If the worker pool does not accept the job, the
  * next tick retries. */
-static void reply_start_reading(struct reply *reply)
+static void reply_start_reading(struct search_reply *reply)
 {
-    struct replies *replies = reply->replies;
+    struct search_replies *replies = reply->replies;
     struct rnd *rnd = loop_rnd(node_edge_loop(replies->edge));
     bool has_reader = replies->reader_count > 0;
     reply->source = (struct unit_source){
         .reader = has_reader ? replies->readers[replies->reader_count - 1] : NULL,
         .progress = &reply->job.progress,
         .seed = {rnd_u64(rnd), rnd_u64(rnd)}};
-    reply->job.work = reply_read;
-    reply->job.done = reply_has_read;
+    reply->job.work = run_unit_read_job;
+    reply->job.done = on_unit_read_done;
     reply->job.rank = JOB_SEARCH;
     if (jobs_run(node_jobs(replies->edge), &reply->job) == ERR_OK) {
         reply->state = REPLY_RUNS;
@@ -165,53 +165,53 @@ static void reply_start_reading(struct reply *reply)
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static enum err reply_send_piece(struct reply *reply, size_t most)
+static enum err reply_send_piece(struct search_reply *reply, size_t most)
 {
-    struct bytes piece = bytes_from(buf_bytes(&reply->answer), reply->sent);
+    struct bytes piece = bytes_from(buf_bytes(&reply->response), reply->sent);
     piece.len = piece.len < most ? piece.len : most;
     struct buf message;
     buf_init(&message, WIRE_HEAD_BYTES + sizeof(uint32_t) + piece.len);
     struct writer to = writer_of(&message);
     write_u8(&to, WIRE_PIECE);
     write_u64(&to, reply->request.tag);
-    write_u32(&to, (uint32_t)reply->answer.len);
+    write_u32(&to, (uint32_t)reply->response.len);
     write_raw(&to, piece);
     CHECK(to.err == ERR_OK);
-    enum err err =
-        wire_send(node_lanes(reply->replies->edge), reply->request.from, buf_bytes(&message));
+    enum err err = search_send_message(node_lanes(reply->replies->edge), reply->request.from,
+                                       buf_bytes(&message));
     buf_done(&message);
     reply->sent += err == ERR_OK ? piece.len : 0;
     return err;
 }
 
-static void reply_send(struct reply *reply)
+static void reply_send(struct search_reply *reply)
 {
     enum err err = ERR_OK;
     if (reply->state == REPLY_READY) {
         err = reply_send_piece(reply, WIRE_FIRST_PIECE_BYTES);
         reply->state = err == ERR_OK ? REPLY_OFFERED : REPLY_READY;
     }
-    while (err == ERR_OK && reply->state == REPLY_WANTED && reply->sent < reply->answer.len) {
+    while (err == ERR_OK && reply->state == REPLY_WANTED && reply->sent < reply->response.len) {
         err = reply_send_piece(reply, REPLY_PIECE_BYTES);
     }
-    if (err == ERR_OK && reply->sent == reply->answer.len) {
+    if (err == ERR_OK && reply->sent == reply->response.len) {
         reply_free(reply);
     }
 }
 
-void replies_go_on(struct replies *replies)
+void replies_process(struct search_replies *replies)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct reply, reply, &replies->all, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct search_reply, reply, &replies->all, link) {
         if (reply->state >= REPLY_READY) {
             reply_send(reply);
         }
     }
-    LIST_FOREACH_ENTRY_SAFE (struct reply, reply, &replies->all, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct search_reply, reply, &replies->all, link) {
         if (reply->state != REPLY_WAITS || replies->ready_bytes >= REPLIES_READY_BYTES_MAX) {
             continue;
         }
         if (reply->request.kind == WIRE_LIST) {
-            reply_list(reply);
+            build_unit_list_reply(reply);
             reply_send(reply);
         } else if (replies->running < REPLIES_AT_ONCE) {
             reply_start_reading(reply);
@@ -221,25 +221,26 @@ void replies_go_on(struct replies *replies)
 
 /* ---- handling messages and events ------------------------------------------------------------ */
 
-static void replies_add(struct replies *replies, const struct wire_message *request)
+static void replies_add(struct search_replies *replies, const struct search_message *request)
 {
     if (replies->count == REPLIES_MAX || request->rest.len == 0 ||
         replies->request_bytes + request->rest.len > REPLIES_REQUEST_BYTES_MAX) {
         return;
     }
-    struct reply *reply = mem_alloc(sizeof(*reply) + request->rest.len);
+    struct search_reply *reply = mem_alloc(sizeof(*reply) + request->rest.len);
     reply->replies = replies;
     reply->request = *request;
     reply->request.rest.data = memcpy(reply + 1, request->rest.data, request->rest.len);
-    buf_init(&reply->answer, ANSWER_BYTES_MAX);
+    buf_init(&reply->response, UNIT_RESPONSE_BYTES_MAX);
     list_push_back(&replies->all, &reply->link);
     replies->count++;
     replies->request_bytes += request->rest.len;
 }
 
-static struct reply *replies_find(struct replies *replies, const struct wire_message *message)
+static struct search_reply *replies_find(struct search_replies *replies,
+                                         const struct search_message *message)
 {
-    LIST_FOREACH_ENTRY (struct reply, reply, &replies->all, link) {
+    LIST_FOREACH_ENTRY (struct search_reply, reply, &replies->all, link) {
         if (reply->request.from == message->from && reply->request.tag == message->tag) {
             return reply;
         }
@@ -247,9 +248,9 @@ static struct reply *replies_find(struct replies *replies, const struct wire_mes
     return NULL;
 }
 
-void replies_hear(struct replies *replies, const struct wire_message *message)
+void replies_on_message(struct search_replies *replies, const struct search_message *message)
 {
-    struct reply *reply = replies_find(replies, message);
+    struct search_reply *reply = replies_find(replies, message);
     if (reply == NULL && (message->kind == WIRE_LIST || message->kind == WIRE_READ)) {
         replies_add(replies, message);
     } else if (reply != NULL && message->kind == WIRE_MORE && reply->state == REPLY_OFFERED) {
@@ -257,28 +258,28 @@ void replies_hear(struct replies *replies, const struct wire_message *message)
     } else if (reply != NULL && message->kind == WIRE_CANCEL) {
         reply_drop(reply);
     }
-    replies_go_on(replies);
+    replies_process(replies);
 }
 
-void replies_lose(struct replies *replies, raft_node_id node)
+void replies_drop_for_node(struct search_replies *replies, raft_node_id node)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct reply, reply, &replies->all, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct search_reply, reply, &replies->all, link) {
         if (node == 0 || reply->request.from == node) {
             reply_drop(reply);
         }
     }
-    replies_go_on(replies);
+    replies_process(replies);
 }
 
-void replies_tick(struct replies *replies)
+void replies_tick(struct search_replies *replies)
 {
-    LIST_FOREACH_ENTRY (const struct reply, reply, &replies->all, link) {
+    LIST_FOREACH_ENTRY (const struct search_reply, reply, &replies->all, link) {
         if (reply->state != REPLY_DROPPED) {
-            (void)wire_say(node_lanes(replies->edge), reply->request.from, WIRE_BEAT,
-                           reply->request.tag);
+            (void)search_send_header(node_lanes(replies->edge), reply->request.from, WIRE_HEARTBEAT,
+                                     reply->request.tag);
         }
     }
-    replies_go_on(replies);
+    replies_process(replies);
     while (replies->count == 0 && replies->reader_count > 0) {
         part_reader_free(replies->readers[--replies->reader_count]);
     }

@@ -17,18 +17,18 @@
 #include "search/search_query.h"
 
 enum {
-    ANSWER_HEAD_BYTES = 26,
-    ANSWER_BYTES_MAX = 16 * 1024 * 1024
+    UNIT_RESPONSE_HEAD_BYTES = 26,
+    UNIT_RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 };
 
 /* Outcome of reading one log file for a search. These values are sent between nodes. */
-enum answer_verdict {
-    ANSWER_SOUND,
-    ANSWER_DAMAGED,   /* the file is corrupt; the body has the data that could be read */
-    ANSWER_GONE,      /* the file no longer exists */
-    ANSWER_BAD_QUERY, /* this status and ANSWER_TOO_COSTLY end the whole search */
-    ANSWER_TOO_COSTLY,
-    ANSWER_VERDICTS
+enum unit_response_status {
+    UNIT_RESPONSE_OK,
+    UNIT_RESPONSE_CORRUPT,   /* the file is corrupt; the body has the data that could be read */
+    UNIT_RESPONSE_GONE,      /* the file no longer exists */
+    UNIT_RESPONSE_BAD_QUERY, /* this status and UNIT_RESPONSE_TOO_COSTLY end the whole search */
+    UNIT_RESPONSE_TOO_COSTLY,
+    UNIT_RESPONSE_STATUSES
 };
 
 /* ---- on the node that stores the file -------------------------------------------------------- */
@@ -44,18 +44,18 @@ struct unit_source {
  * truncated at the buffer's limit. Returns ERR_CORRUPT, ERR_IO or ERR_MISMATCH if the file has such
  * a problem, in which case the response is still valid. Only after ERR_CANCELED is there no
  * response. */
-enum err answer_unit(const struct question *question, const struct unit_source *source,
-                     struct buf *to);
+enum err search_unit_file(const struct search_request *request, const struct unit_source *source,
+                          struct buf *to);
 /* Writes the response for a log file that could not be opened because of the error `why`. */
-void answer_unopened(enum err why, struct buf *to);
+void search_write_open_error(enum err why, struct buf *to);
 
 /* ---- on the node that coordinates the search ------------------------------------------------- */
 
-struct gather;
+struct result_merger;
 
-struct gather_input {
-    struct bytes answer; /* the encoded response; untrusted, and may contain any bytes */
-    struct times times;  /* a time range that contains all log lines of the file */
+struct merger_input {
+    struct bytes response;          /* the encoded response; untrusted, and may contain any bytes */
+    struct search_time_range times; /* a time range that contains all log lines of the file */
     bool is_again; /* true if another copy of the same file has already been read successfully */
     /* no line in this file, or in any file still to be merged, is newer than this time */
     int64_t horizon;
@@ -63,34 +63,34 @@ struct gather_input {
 
 /* Parses the query and creates a merger, the state in which the responses are merged. Returns
  * ERR_BAD_INPUT or ERR_TOO_LARGE, with the reason in `note`. */
-ERR_CHECKED enum err gather_new(const struct question *question, struct hash_seed seed,
-                                struct gather **ret_gather, struct err_note *note);
+ERR_CHECKED enum err merger_new(const struct search_request *request, struct hash_seed seed,
+                                struct result_merger **ret_merger, struct err_note *note);
 /* Frees `merger`, which may be NULL. */
-void gather_free(struct gather *gather);
+void merger_free(struct result_merger *merger);
 /* Returns the parsed query, borrowed from `merger`. Its `kind` and `backward` fields may be read
  * on any thread. */
-const struct query *gather_query(const struct gather *gather);
+const struct prepared_query *merger_query(const struct result_merger *merger);
 /* Returns the time range of the log lines that can still affect the result. */
-struct times gather_times(const struct gather *gather);
-size_t gather_memory(const struct gather *gather);
+struct search_time_range merger_relevant_range(const struct result_merger *merger);
+size_t merger_memory(const struct result_merger *merger);
 /* Merges one response into the result. Returns:
  *   ERR_OK if the response was valid.
  *   ERR_NOT_FOUND (file deleted), ERR_CORRUPT (file corrupt) or ERR_MISMATCH (malformed response)
  *     if other copies of the file should be read.
  *   ERR_FULL if only a portion was merged; no more responses may be added.
  *   ERR_BAD_INPUT or ERR_TOO_LARGE, with the reason in `note`, if the query has failed. */
-ERR_CHECKED enum err gather_add(struct gather *gather, const struct gather_input *input,
-                                struct err_note *note);
+ERR_CHECKED enum err merger_add_response(struct result_merger *merger,
+                                         const struct merger_input *input, struct err_note *note);
 /* Computes the final result; call only once. The result borrows from `merger` and has no warnings
  * yet. It is marked partial if the memory limit truncated it. Returns ERR_BAD_INPUT or
  * ERR_TOO_LARGE, with the reason in `note`, or ERR_CANCELED. */
-ERR_CHECKED enum err gather_finish(struct gather *gather, struct progress *progress,
+ERR_CHECKED enum err merger_finish(struct result_merger *merger, struct progress *progress,
                                    struct search_result *ret_result, struct err_note *note);
-/* After gather_finish, returns the time ranges in which a metric query may have counted an entry
+/* After merger_finish, returns the time ranges in which a metric query may have counted an entry
  * twice, in the format of struct entry_dedup and borrowed from `merger`. Returns false if the query
  * has too many extents or overlaps to tell. */
-bool gather_overlaps(const struct gather *gather, struct bytes *ret_ranges);
+bool merger_overlaps(const struct result_merger *merger, struct bytes *ret_ranges);
 /* Returns those of such `ranges` that intersect `times`. */
-struct bytes overlaps_within(struct bytes ranges, struct times times);
+struct bytes overlaps_within(struct bytes ranges, struct search_time_range times);
 
 #endif

@@ -12,24 +12,25 @@
 #include "search/search_response.h"
 
 /* State for reading one log file (a segment or part) for a query. */
-struct walk {
-    const struct query *query;
+struct unit_search {
+    const struct prepared_query *query;
     const struct unit_source *source;
     struct deletion_filter *deletions;
     struct buf *to;
-    bool is_cut; /* true if the output was truncated because the buffer was full */
+    bool is_truncated; /* true if the output was truncated because the buffer was full */
     enum err damage;
     uint64_t blocks_read;
-    uint64_t blocks_spared;
+    uint64_t blocks_skipped;
     struct err_note note;
 };
 
 /* Runs `scan`, whose callbacks must be set, over the file. ERR_FULL from a callback and corruption
  * of the file are recorded in `search` instead of being returned as errors. */
-ERR_CHECKED enum err walk_scan(struct walk *walk, struct part_scan *scan, struct times times);
+ERR_CHECKED enum err unit_search_scan(struct unit_search *search, struct part_scan *scan,
+                                      struct search_time_range times);
 /* Reads a blob that must be a valid label set. If the blob is invalid, puts the reader into its
  * error state. */
-struct bytes answer_read_labels(struct reader *from);
+struct bytes search_read_labels(struct reader *from);
 
 /* Returns a hash of the stream, timestamp, text and metadata of an entry. */
 uint64_t entry_fingerprint(struct hash_seed seed, struct bytes labels,
@@ -37,34 +38,35 @@ uint64_t entry_fingerprint(struct hash_seed seed, struct bytes labels,
 
 /* ---- lines ----------------------------------------------------------------------------------- */
 
-struct best_line;
+struct ranked_line;
 
-struct best_lines {
-    struct best_line **lines; /* in the requested order */
+struct top_lines {
+    struct ranked_line **lines; /* in the requested order */
     size_t count;
     size_t bytes;
     /* true if the list was truncated for lack of memory, so the lines after the last are unknown */
-    bool is_cut;
+    bool is_truncated;
     struct search_line *shown;
 };
 
-ERR_CHECKED enum err best_lines_scan(struct walk *walk);
-ERR_CHECKED enum err best_lines_merge(struct best_lines *best, const struct query *query,
-                                      struct bytes body, bool is_cut);
-struct times best_lines_times(const struct best_lines *best, const struct query *query);
-void best_lines_show(struct best_lines *best, struct search_result *result);
-void best_lines_done(struct best_lines *best);
+ERR_CHECKED enum err top_lines_scan(struct unit_search *search);
+ERR_CHECKED enum err top_lines_merge(struct top_lines *best, const struct prepared_query *query,
+                                     struct bytes body, bool is_truncated);
+struct search_time_range top_lines_relevant_range(const struct top_lines *best,
+                                                  const struct prepared_query *query);
+void top_lines_to_result(struct top_lines *best, struct search_result *result);
+void top_lines_done(struct top_lines *best);
 
 /* ---- tallies --------------------------------------------------------------------------------- */
 
-struct tally {
+struct tally_entry {
     struct map_node node;
     uint32_t number; /* index of this tally in order of insertion */
     struct search_tally shown;
     uint8_t key[];
 };
 
-struct tallies {
+struct tally_table {
     struct map map;
     size_t bytes;
     struct search_tally *shown;
@@ -72,65 +74,66 @@ struct tallies {
 
 /* Returns the tally (the counters) for `key`, creating it with zero counts if necessary. Returns
  * NULL if a new tally would make all tallies use more than `bytes_max` bytes. */
-struct tally *tallies_get(struct tallies *tallies, struct hash_seed seed, struct bytes key,
-                          size_t bytes_max);
-ERR_CHECKED enum err tallies_scan(struct walk *walk);
+struct tally_entry *tallies_get_or_create(struct tally_table *tallies, struct hash_seed seed,
+                                          struct bytes key, size_t bytes_max);
+ERR_CHECKED enum err tallies_scan(struct unit_search *search);
 /* Merges the tallies of a response body into `tallies`. If `is_again` is true (the body may repeat
  * data that is already merged), only keys not seen before are counted. */
-ERR_CHECKED enum err tallies_merge(struct tallies *tallies, const struct query *query,
+ERR_CHECKED enum err tallies_merge(struct tally_table *tallies, const struct prepared_query *query,
                                    struct bytes body, bool is_again);
-void tallies_show(struct tallies *tallies, struct search_result *result);
-void tallies_done(struct tallies *tallies);
+void tallies_to_result(struct tally_table *tallies, struct search_result *result);
+void tallies_done(struct tally_table *tallies);
 
 /* ---- series ---------------------------------------------------------------------------------- */
 
 /* The time range of the entries that one batch has in one stream. */
-struct extent {
-    struct times times;
+struct batch_extent {
+    struct search_time_range times;
     uint32_t stream; /* hash of the stream's labels and the query's leaf */
 };
 
 /* Collects extents, and finds the time ranges in which two extents of one stream overlap. */
-struct overlaps {
-    struct extent *extents;
+struct overlap_finder {
+    struct batch_extent *extents;
     size_t extent_count;
     size_t extent_cap;
-    struct times *ranges; /* sorted and disjoint; complete after overlaps_finish */
+    struct search_time_range *ranges; /* sorted and disjoint; complete after overlaps_finish */
     size_t range_count;
     bool is_full; /* true if a limit was reached, so that overlaps may be missing */
 };
 
 /* Adds an extent. No extent that is still to be added ends after `horizon`. */
-void overlaps_add(struct overlaps *self, struct extent extent, int64_t horizon);
-void overlaps_finish(struct overlaps *self);
-size_t overlaps_memory(const struct overlaps *self);
-void overlaps_done(struct overlaps *self);
+void overlaps_add(struct overlap_finder *self, struct batch_extent extent, int64_t horizon);
+void overlaps_finish(struct overlap_finder *self);
+size_t overlaps_memory(const struct overlap_finder *self);
+void overlaps_done(struct overlap_finder *self);
 
-struct seen_slot;
+struct seen_batch_slot;
 
 /* The set of batches that a search has already counted, limited to those that can still appear in
  * another file. */
-struct seen {
-    struct seen_slot *slots;
+struct seen_batches {
+    struct seen_batch_slot *slots;
     size_t size;
     size_t count;
     /* A batch may be removed from the set if it has a line that is newer than `horizon` and outside
      * the range `kept`. */
     int64_t horizon;
-    struct times kept;
-    struct overlaps *overlaps; /* receives the extents of the counted batches */
+    struct search_time_range kept;
+    struct overlap_finder *overlaps; /* receives the extents of the counted batches */
 };
 
 /* Adds a batch to the set. `time` is the timestamp of any line of the batch. Returns ERR_EXISTS if
  * the batch is already in the set, and ERR_FULL if the set is full. */
-ERR_CHECKED enum err seen_add(struct seen *seen, struct hash_seed seed, const struct batch_id *id,
-                              int64_t time);
-size_t seen_memory(const struct seen *seen);
-void seen_done(struct seen *seen);
+ERR_CHECKED enum err seen_batches_add(struct seen_batches *seen, struct hash_seed seed,
+                                      const struct batch_id *id, int64_t time);
+size_t seen_batches_memory(const struct seen_batches *seen);
+void seen_batches_done(struct seen_batches *seen);
 
-ERR_CHECKED enum err cells_scan(struct walk *walk);
+ERR_CHECKED enum err cells_scan(struct unit_search *search);
 /* Merges the cells (partial aggregates) of a response body into `query->evaluation`, skipping the
  * batches that are already in `seen`. */
-ERR_CHECKED enum err cells_merge(struct seen *seen, const struct query *query, struct bytes body);
+ERR_CHECKED enum err cells_merge(struct seen_batches *seen, const struct prepared_query *query,
+                                 struct bytes body);
 
 #endif

@@ -15,89 +15,90 @@
 enum {
     RUNS_SHORT_MAX = 8,
     RUNS_MAX = 16,
-    RUN_ASKS_MAX = 18,
+    RUN_REQUESTS_MAX = 18,
     /* one more than a member has workers, so that its workers do not wait for the network */
-    RUN_ASKS_OF_HOLDER_MAX = REPLIES_AT_ONCE + 1,
+    MEMBER_REQUESTS_MAX = REPLIES_AT_ONCE + 1,
     /* Thresholds for the memory of merged results. A search below RUN_SMALL_BYTES counts as small.
-     * When all searches together exceed RUNS_CALM_BYTES, large searches take turns. RUNS_BYTES_MAX
-     * is the limit for all searches together. */
+     * When all searches together exceed RUNS_PRESSURE_BYTES, large searches take turns.
+     * RUNS_BYTES_MAX is the limit for all searches together. */
     RUN_SMALL_BYTES = 2 * 1024 * 1024,
-    RUNS_CALM_BYTES = 24 * 1024 * 1024,
+    RUNS_PRESSURE_BYTES = 24 * 1024 * 1024,
     RUNS_BYTES_MAX = 64 * 1024 * 1024,
     /* limit on the additional responses of a second pass: more than a million entries */
     RUN_SECOND_PASS_BYTES = 64 * 1024 * 1024
 };
 
-struct run_ask {
-    struct call call;
+struct member_request {
+    struct search_call call;
     struct list link;
     struct search_run *run;
     uint8_t holder;
     /* the file to read; NULL if this request is for the node's list of files */
-    struct agenda_step *step;
-    bool has_answer;
+    struct read_step *step;
+    bool has_response;
 };
 
-static void run_go_on(struct search_run *run);
-static void run_on_answer(struct call *call, enum err err);
-static void run_start_job(struct search_run *run, enum run_stage stage);
+static void advance_search(struct search_run *run);
+static void on_member_response(struct search_call *call, enum err err);
+static void start_stage_job(struct search_run *run, enum search_stage stage);
 
 /* ---- requests to members --------------------------------------------------------------------- */
 
-static struct run_ask *run_ask_new(struct search_run *run, uint8_t holder, struct agenda_step *step)
+static struct member_request *member_request_new(struct search_run *run, uint8_t holder,
+                                                 struct read_step *step)
 {
-    struct run_ask *ask = mem_alloc(sizeof(*ask));
-    ask->call.done = run_on_answer;
-    ask->call.to = run->members.holders[holder].node;
-    ask->run = run;
-    ask->holder = holder;
-    ask->step = step;
-    list_push_back(&run->asks, &ask->link);
-    run->members.holders[holder].asks++;
-    searches_wake(run->searches);
-    return ask;
+    struct member_request *request = mem_alloc(sizeof(*request));
+    request->call.done = on_member_response;
+    request->call.to = run->members.holders[holder].node;
+    request->run = run;
+    request->holder = holder;
+    request->step = step;
+    list_push_back(&run->requests, &request->link);
+    run->members.holders[holder].pending++;
+    searches_start_ticking(run->searches);
+    return request;
 }
 
-static void run_ask_free(struct run_ask *ask)
+static void member_request_free(struct member_request *request)
 {
-    ask->run->members.holders[ask->holder].asks--;
-    call_end(&ask->run->searches->calls, &ask->call);
-    list_remove(&ask->link);
-    mem_free(ask);
+    request->run->members.holders[request->holder].pending--;
+    call_end(&request->run->searches->calls, &request->call);
+    list_remove(&request->link);
+    mem_free(request);
 }
 
-static void run_ask_settle(struct run_ask *ask, bool is_sound)
+static void member_request_finish(struct member_request *request, bool succeeded)
 {
-    if (ask->step != NULL) {
-        agenda_settle(&ask->run->agenda, ask->step, is_sound);
+    if (request->step != NULL) {
+        read_plan_finish_step(&request->run->plan, request->step, succeeded);
     }
-    run_ask_free(ask);
+    member_request_free(request);
 }
 
 /* Cancels all requests of a search, except the request whose response the job is merging. */
-static void run_end_asks(struct search_run *run)
+static void cancel_member_requests(struct search_run *run)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct run_ask, ask, &run->asks, link) {
-        if (ask != run->gathering) {
-            run_ask_free(ask);
+    LIST_FOREACH_ENTRY_SAFE (struct member_request, request, &run->requests, link) {
+        if (request != run->being_merged) {
+            member_request_free(request);
         }
     }
 }
 
-static void run_lose_holder(struct search_run *run, uint8_t holder, enum err why)
+static void give_up_on_member(struct search_run *run, uint8_t holder, enum err why)
 {
     run->members.holders[holder].failure = why;
-    run->agenda.lost |= UINT64_C(1) << holder;
-    LIST_FOREACH_ENTRY_SAFE (struct run_ask, ask, &run->asks, link) {
-        if (ask->holder == holder && !ask->has_answer) {
-            run_ask_settle(ask, false);
+    run->plan.lost |= UINT64_C(1) << holder;
+    LIST_FOREACH_ENTRY_SAFE (struct member_request, request, &run->requests, link) {
+        if (request->holder == holder && !request->has_response) {
+            member_request_finish(request, false);
         }
     }
 }
 
 /* ---- ending early ---------------------------------------------------------------------------- */
 
-static void run_note_failure(struct search_run *run, enum err err, const char *why)
+static void record_search_failure(struct search_run *run, enum err err, const char *why)
 {
     if (run->err == ERR_OK) {
         run->err = err_note_set(&run->why, err, "%s", why);
@@ -105,36 +106,39 @@ static void run_note_failure(struct search_run *run, enum err err, const char *w
     }
 }
 
-void run_fail(struct search_run *run, enum err err, const char *why)
+void search_run_fail(struct search_run *run, enum err err, const char *why)
 {
     if (run->stage != RUN_OVER) {
-        run_note_failure(run, err, why);
-        run_go_on(run);
+        record_search_failure(run, err, why);
+        advance_search(run);
     }
 }
 
-static void run_on_last_moment(struct loop_timer *timer)
+static void on_grace_period_expired(struct loop_timer *timer)
 {
-    run_fail(CONTAINER_OF(timer, struct search_run, timer), ERR_TOO_LARGE,
-             "the query takes too long to evaluate: use a shorter time range, a longer step or a "
-             "shorter range in [...]");
+    search_run_fail(
+        CONTAINER_OF(timer, struct search_run, timer), ERR_TOO_LARGE,
+        "the query takes too long to evaluate: use a shorter time range, a longer step or a "
+        "shorter range in [...]");
 }
 
-static void run_on_deadline(struct loop_timer *timer)
+static void on_search_deadline(struct loop_timer *timer)
 {
     struct search_run *run = CONTAINER_OF(timer, struct search_run, timer);
     if (run->stage == RUN_QUEUED) {
-        run_fail(run, ERR_FULL, "the query timed out waiting for other queries: try again later");
+        search_run_fail(run, ERR_FULL,
+                        "the query timed out waiting for other queries: try again later");
         return;
     }
     struct loop *loop = run->searches->controller.loop;
-    loop_timer_after(loop, timer, RUN_GRACE, run_on_last_moment);
+    loop_timer_after(loop, timer, RUN_GRACE, on_grace_period_expired);
     if (run->stage < RUN_FINISHING && run->cut.by == ERR_OK) {
-        run->cut = (struct run_cut){ERR_TIMEOUT, run->searches->calls.self};
-        if (!list_empty(&run->asks)) {
-            run->cut.waits_for = CONTAINER_OF(run->asks.next, struct run_ask, link)->call.to;
+        run->cut = (struct search_cutoff){ERR_TIMEOUT, run->searches->calls.self};
+        if (!list_empty(&run->requests)) {
+            run->cut.waits_for =
+                CONTAINER_OF(run->requests.next, struct member_request, link)->call.to;
         }
-        run_go_on(run);
+        advance_search(run);
     }
 }
 
@@ -142,7 +146,7 @@ static void run_on_deadline(struct loop_timer *timer)
 
 /* Returns whether this search may request more files. When all searches together use a lot of
  * memory, only the small searches and the oldest large search may. */
-static bool run_has_its_turn(const struct search_run *run)
+static bool may_request_more_units(const struct search_run *run)
 {
     const struct search_run *oldest = NULL;
     size_t bytes = 0;
@@ -150,12 +154,12 @@ static bool run_has_its_turn(const struct search_run *run)
         bytes += other->memory;
         oldest = oldest == NULL && other->memory >= RUN_SMALL_BYTES ? other : oldest;
     }
-    return run->memory < RUN_SMALL_BYTES || bytes <= RUNS_CALM_BYTES || run == oldest;
+    return run->memory < RUN_SMALL_BYTES || bytes <= RUNS_PRESSURE_BYTES || run == oldest;
 }
 
 /* Long-running searches do not count toward RUNS_SHORT_MAX as long as total memory use is low, so
  * that they do not block new searches. */
-bool runs_have_room(const struct searches *searches)
+bool searches_have_capacity(const struct search_service *searches)
 {
     const clk_ns now = loop_now(searches->controller.loop);
     size_t count = 0;
@@ -166,21 +170,22 @@ bool runs_have_room(const struct searches *searches)
         long_ones += now >= run->runs_since + RUN_LONG;
         bytes += run->memory;
     }
-    return count < RUNS_MAX && count - (bytes <= RUNS_CALM_BYTES ? long_ones : 0) < RUNS_SHORT_MAX;
+    return count < RUNS_MAX &&
+           count - (bytes <= RUNS_PRESSURE_BYTES ? long_ones : 0) < RUNS_SHORT_MAX;
 }
 
-void runs_take_turns(struct searches *searches)
+void searches_resume_waiting(struct search_service *searches)
 {
     LIST_FOREACH_ENTRY (struct search_run, run, &searches->running, link) {
         if (run->stage == RUN_READING) {
-            run_go_on(run);
+            advance_search(run);
         }
     }
 }
 
 /* Enforces RUNS_BYTES_MAX, which responses that were already in flight can exceed: ends the largest
  * search early with a partial result. */
-static void runs_keep_the_limit(struct searches *searches)
+static void enforce_memory_limit(struct search_service *searches)
 {
     struct search_run *largest = NULL;
     size_t bytes = 0;
@@ -192,96 +197,98 @@ static void runs_keep_the_limit(struct searches *searches)
     }
     if (bytes > RUNS_BYTES_MAX) {
         largest->cut.by = ERR_FULL;
-        run_go_on(largest);
+        advance_search(largest);
     }
 }
 
 /* ---- the job --------------------------------------------------------------------------------- */
 
-static void run_work(struct job *job)
+static void run_stage_job(struct job *job)
 {
     struct search_run *run = CONTAINER_OF(job, struct search_run, job);
     struct err_note *note = &run->job_note;
     run->job_err = ERR_OK;
     if (run->stage == RUN_PARSING) {
-        run->job_err = gather_new(&run->question, run->seed, &run->gather, note);
+        run->job_err = merger_new(&run->request, run->seed, &run->merger, note);
     } else if (run->stage == RUN_SORTING) {
-        if (run->gather == NULL) {
-            run->job_err = gather_new(&run->question, run->seed, &run->gather, note);
+        if (run->merger == NULL) {
+            run->job_err = merger_new(&run->request, run->seed, &run->merger, note);
         }
         if (run->job_err == ERR_OK) {
-            agenda_sort(&run->agenda, gather_query(run->gather));
+            read_plan_sort(&run->plan, merger_query(run->merger));
         }
     } else if (run->stage == RUN_READING) {
-        run->job_err = gather_add(run->gather, &run->input, note);
-    } else if (run->first.gather == NULL || run->cut.by == ERR_OK) {
-        run->job_err = gather_finish(run->gather, &job->progress, &run->result, note);
+        run->job_err = merger_add_response(run->merger, &run->input, note);
+    } else if (run->first.merger == NULL || run->cut.by == ERR_OK) {
+        run->job_err = merger_finish(run->merger, &job->progress, &run->result, note);
     }
 }
 
-static void run_has_gathered(struct search_run *run, enum err err)
+static void on_response_merged(struct search_run *run, enum err err)
 {
-    struct run_ask *ask = run->gathering;
-    run->gathering = NULL;
-    run->members.holders[ask->holder].has_damage |= err == ERR_CORRUPT;
-    run->answer_bytes += ask->call.answer.len;
-    const bool is_too_much = run->first.gather != NULL &&
-                             run->answer_bytes > run->first.answer_bytes + RUN_SECOND_PASS_BYTES;
+    struct member_request *request = run->being_merged;
+    run->being_merged = NULL;
+    run->members.holders[request->holder].has_damage |= err == ERR_CORRUPT;
+    run->response_bytes += request->call.response.len;
+    const bool is_too_much =
+        run->first.merger != NULL &&
+        run->response_bytes > run->first.response_bytes + RUN_SECOND_PASS_BYTES;
     if (err == ERR_MISMATCH) {
-        run_lose_holder(run, ask->holder, err);
+        give_up_on_member(run, request->holder, err);
     } else if ((err == ERR_FULL || is_too_much) && run->cut.by == ERR_OK) {
         run->cut.by = ERR_FULL;
     }
-    run_ask_settle(ask, err == ERR_OK);
-    run->memory = gather_memory(run->gather) +
-                  (run->first.gather != NULL ? gather_memory(run->first.gather) : 0);
-    run->question.times = gather_times(run->gather);
-    LIST_FOREACH_SAFE (link, after, &run->asks) {
-        ask = CONTAINER_OF(link, struct run_ask, link);
-        if (!agenda_step_matters(ask->step, run->question.times)) {
-            run_ask_settle(ask, false);
+    member_request_finish(request, err == ERR_OK);
+    run->memory = merger_memory(run->merger) +
+                  (run->first.merger != NULL ? merger_memory(run->first.merger) : 0);
+    run->request.times = merger_relevant_range(run->merger);
+    LIST_FOREACH_SAFE (link, after, &run->requests) {
+        request = CONTAINER_OF(link, struct member_request, link);
+        if (!read_step_overlaps(request->step, run->request.times)) {
+            member_request_finish(request, false);
         }
     }
 }
 
-static void run_ask_for_lists(struct search_run *run)
+static void request_unit_lists(struct search_run *run)
 {
-    struct searches *searches = run->searches;
-    run->question.times = gather_times(run->gather);
-    if (times_are_empty(run->question.times)) {
+    struct search_service *searches = run->searches;
+    run->request.times = merger_relevant_range(run->merger);
+    if (time_range_is_empty(run->request.times)) {
         return;
     }
     struct node_status *status = mem_alloc(sizeof(*status));
     node_status_get(searches->controller.edge, status);
-    struct node_soft_status soft;
-    node_soft_status_get(searches->controller.edge, &soft);
-    run_members_of(status, &soft, node_level(searches->controller.node), &run->members);
+    struct node_soft_status ap_status;
+    node_soft_status_get(searches->controller.edge, &ap_status);
+    search_select_members(status, &ap_status, node_level(searches->controller.node), &run->members);
     mem_free(status);
     for (uint8_t i = 0; i < run->members.count; i++) {
-        struct run_ask *ask = run_ask_new(run, i, NULL);
+        struct member_request *request = member_request_new(run, i, NULL);
         /* A peer's lanes connect shortly after the peer itself, so give up only if the peer is not
          * connected either. */
-        if (!call_for_list(&searches->calls, &ask->call, run->question.times) &&
+        if (!call_request_unit_list(&searches->calls, &request->call, run->request.times) &&
             !run->members.holders[i].is_connected) {
-            run_lose_holder(run, i, ERR_CLOSED);
+            give_up_on_member(run, i, ERR_CLOSED);
         }
     }
 }
 
 /* Returns the overlaps that a request for this unit must carry. */
-static struct bytes run_overlaps_of(const struct search_run *run,
-                                    const struct logstore_unit_info *unit)
+static struct bytes overlaps_for_unit(const struct search_run *run,
+                                      const struct logstore_unit_info *unit)
 {
-    const struct times times = {unit->oldest, unit->is_sealed ? unit->newest : INT64_MAX};
+    const struct search_time_range times = {unit->oldest,
+                                            unit->is_sealed ? unit->newest : INT64_MAX};
     return overlaps_within(run->first.overlaps, times);
 }
 
 /* Starts the second pass of a metric query that needs one. If the second pass reaches a limit, the
  * result of the first pass is used, with a warning. */
-static void run_after_pass(struct search_run *run)
+static void finish_query_pass(struct search_run *run)
 {
     const bool is_whole = run->cut.by == ERR_OK && !run->result.is_partial;
-    if (run->first.gather != NULL) {
+    if (run->first.merger != NULL) {
         if (!is_whole) {
             run->result = run->first.result;
             run->cut.by = ERR_OK;
@@ -290,7 +297,7 @@ static void run_after_pass(struct search_run *run)
         return;
     }
     struct bytes overlaps;
-    run->has_unmerged = !gather_overlaps(run->gather, &overlaps);
+    run->has_unmerged = !merger_overlaps(run->merger, &overlaps);
     if (run->has_unmerged || overlaps.len == 0) {
         return;
     }
@@ -298,224 +305,229 @@ static void run_after_pass(struct search_run *run)
         run->has_unmerged = true;
         return;
     }
-    run->first = (struct run_pass){run->gather, run->result, overlaps, run->answer_bytes};
-    run->gather = NULL;
-    run->answer_bytes = 0;
-    run->question.merging.is_second_pass = true;
-    run_start_job(run, RUN_SORTING);
+    run->first =
+        (struct search_first_pass){run->merger, run->result, overlaps, run->response_bytes};
+    run->merger = NULL;
+    run->response_bytes = 0;
+    run->request.dedup.is_second_pass = true;
+    start_stage_job(run, RUN_SORTING);
 }
 
-static void run_has_worked(struct job *job)
+static void on_stage_job_done(struct job *job)
 {
     struct search_run *run = CONTAINER_OF(job, struct search_run, job);
-    struct searches *searches = run->searches;
+    struct search_service *searches = run->searches;
     run->has_job = false;
     if (run->job_err == ERR_BAD_INPUT || run->job_err == ERR_TOO_LARGE) {
-        run_note_failure(run, run->job_err, run->job_note.text);
+        record_search_failure(run, run->job_err, run->job_note.text);
     } else if (run->job_err == ERR_CANCELED) {
-        run_note_failure(run, ERR_STOPPING, err_text(ERR_STOPPING));
+        record_search_failure(run, ERR_STOPPING, err_text(ERR_STOPPING));
     }
     if (run->stage == RUN_READING) {
-        run_has_gathered(run, run->job_err);
+        on_response_merged(run, run->job_err);
     } else if (run->stage == RUN_PARSING && run->err == ERR_OK) {
         run->stage = RUN_LISTING;
-        run_ask_for_lists(run);
+        request_unit_lists(run);
     } else if (run->stage == RUN_SORTING) {
         run->stage = RUN_READING;
     } else if (run->stage == RUN_FINISHING && run->err == ERR_OK) {
-        run_after_pass(run);
+        finish_query_pass(run);
     }
-    run_go_on(run);
-    runs_keep_the_limit(searches);
-    runs_take_turns(searches);
+    advance_search(run);
+    enforce_memory_limit(searches);
+    searches_resume_waiting(searches);
 }
 
-static void run_start_job(struct search_run *run, enum run_stage stage)
+static void start_stage_job(struct search_run *run, enum search_stage stage)
 {
     run->stage = stage;
-    run->job.work = run_work;
-    run->job.done = run_has_worked;
+    run->job.work = run_stage_job;
+    run->job.done = on_stage_job_done;
     run->job.rank = JOB_GATHER;
     run->has_job = jobs_run(node_jobs(run->searches->controller.edge), &run->job) == ERR_OK;
     if (!run->has_job) {
-        run->gathering = NULL;
-        run_note_failure(run, ERR_FULL, "the node's worker queue is full: try again later");
+        run->being_merged = NULL;
+        record_search_failure(run, ERR_FULL, "the node's worker queue is full: try again later");
     }
 }
 
 /* ---- advancing the search -------------------------------------------------------------------- */
 
-static void run_on_answer(struct call *call, enum err err)
+static void on_member_response(struct search_call *call, enum err err)
 {
-    struct run_ask *ask = CONTAINER_OF(call, struct run_ask, call);
-    struct search_run *run = ask->run;
-    if (err == ERR_OK && ask->step == NULL) {
-        err = agenda_add(&run->agenda, ask->holder, buf_bytes(&call->answer));
+    struct member_request *request = CONTAINER_OF(call, struct member_request, call);
+    struct search_run *run = request->run;
+    if (err == ERR_OK && request->step == NULL) {
+        err = read_plan_add_units(&run->plan, request->holder, buf_bytes(&call->response));
     }
     if (err == ERR_TOO_LARGE) {
-        run_note_failure(run, err,
-                         "the time range covers too many files: use a shorter time range");
+        record_search_failure(run, err,
+                              "the time range covers too many files: use a shorter time range");
     } else if (err != ERR_OK) {
-        run_lose_holder(run, ask->holder, err);
-    } else if (ask->step == NULL) {
-        run_ask_free(ask);
+        give_up_on_member(run, request->holder, err);
+    } else if (request->step == NULL) {
+        member_request_free(request);
     } else {
-        ask->has_answer = true;
+        request->has_response = true;
     }
-    run_go_on(run);
+    advance_search(run);
 }
 
-static void run_ask_for_units(struct search_run *run)
+static void request_unit_reads(struct search_run *run)
 {
     for (;;) {
-        /* Even a search that must wait calls agenda_take, which may find that no steps are left. */
-        uint64_t busy = run_has_its_turn(run) ? 0 : UINT64_MAX;
-        uint32_t asks = 0;
+        /* Even a search that must wait calls read_plan_start_next, which may find that no steps are
+         * left. */
+        uint64_t busy = may_request_more_units(run) ? 0 : UINT64_MAX;
+        uint32_t pending = 0;
         for (uint8_t i = 0; i < run->members.count; i++) {
-            asks += run->members.holders[i].asks;
-            busy |= (uint64_t)(run->members.holders[i].asks >= RUN_ASKS_OF_HOLDER_MAX) << i;
+            pending += run->members.holders[i].pending;
+            busy |= (uint64_t)(run->members.holders[i].pending >= MEMBER_REQUESTS_MAX) << i;
         }
-        struct agenda_step *step =
-            asks < RUN_ASKS_MAX ? agenda_take(&run->agenda, run->question.times, busy) : NULL;
+        struct read_step *step = pending < RUN_REQUESTS_MAX
+                                     ? read_plan_start_next(&run->plan, run->request.times, busy)
+                                     : NULL;
         if (step == NULL) {
             return;
         }
-        run->question.merging.overlaps = run_overlaps_of(run, &step->unit);
-        if (run->question.merging.overlaps.len > QUESTION_OVERLAPS_BYTES_MAX) {
+        run->request.dedup.overlaps = overlaps_for_unit(run, &step->unit);
+        if (run->request.dedup.overlaps.len > SEARCH_REQUEST_OVERLAPS_BYTES_MAX) {
             run->cut.by = ERR_FULL;
             return;
         }
-        struct run_ask *ask = run_ask_new(run, step->holder, step);
-        if (!call_for_unit(&run->searches->calls, &ask->call, &step->unit, &run->question)) {
-            run_lose_holder(run, step->holder, ERR_CLOSED);
+        struct member_request *request = member_request_new(run, step->holder, step);
+        if (!call_request_unit_read(&run->searches->calls, &request->call, &step->unit,
+                                    &run->request)) {
+            give_up_on_member(run, step->holder, ERR_CLOSED);
         }
     }
 }
 
-static void run_gather_next(struct search_run *run)
+static void merge_next_response(struct search_run *run)
 {
-    LIST_FOREACH_ENTRY (struct run_ask, ask, &run->asks, link) {
-        if (ask->has_answer) {
-            run->gathering = ask;
-            run->input = agenda_input(&run->agenda, ask->step);
-            run->input.answer = buf_bytes(&ask->call.answer);
-            run_start_job(run, RUN_READING);
+    LIST_FOREACH_ENTRY (struct member_request, request, &run->requests, link) {
+        if (request->has_response) {
+            run->being_merged = request;
+            run->input = read_plan_merger_input(&run->plan, request->step);
+            run->input.response = buf_bytes(&request->call.response);
+            start_stage_job(run, RUN_READING);
             return;
         }
     }
 }
 
-static void run_take_next_step(struct search_run *run)
+static void schedule_next_step(struct search_run *run)
 {
     if (run->cut.by == ERR_OK && run->stage == RUN_READING) {
-        run_ask_for_units(run);
+        request_unit_reads(run);
     }
     if (run->cut.by != ERR_OK) {
-        run_end_asks(run);
+        cancel_member_requests(run);
     }
     if (run->has_job) {
         return;
     }
-    if (!list_empty(&run->asks)) {
-        run_gather_next(run);
-    } else if (run->stage == RUN_LISTING && run->agenda.count > 0) {
-        run_start_job(run, RUN_SORTING);
+    if (!list_empty(&run->requests)) {
+        merge_next_response(run);
+    } else if (run->stage == RUN_LISTING && run->plan.count > 0) {
+        start_stage_job(run, RUN_SORTING);
     } else if (run->stage < RUN_FINISHING &&
-               (run->cut.by != ERR_OK || run->agenda.first == run->agenda.count)) {
-        run_start_job(run, RUN_FINISHING);
+               (run->cut.by != ERR_OK || run->plan.first == run->plan.count)) {
+        start_stage_job(run, RUN_FINISHING);
     }
 }
 
-static void run_go_on(struct search_run *run)
+static void advance_search(struct search_run *run)
 {
     CHECK(run->stage != RUN_OVER);
     if (run->err == ERR_OK) {
-        run_take_next_step(run);
+        schedule_next_step(run);
     }
     if (run->err != ERR_OK) {
-        run_end_asks(run);
+        cancel_member_requests(run);
     }
     if (run->has_job || (run->err == ERR_OK && run->stage < RUN_FINISHING)) {
         return;
     }
     if (run->err == ERR_OK) {
-        run_warn(run);
+        search_run_add_warnings(run);
     }
     run->stage = RUN_OVER;
     loop_timer_cancel(run->searches->controller.loop, &run->timer);
-    searches_deliver(run);
+    searches_deliver_result(run);
 }
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
-void run_arrive(struct search_run *run)
+void search_run_register(struct search_run *run)
 {
-    list_init(&run->asks);
+    list_init(&run->requests);
     loop_timer_set(run->searches->controller.loop, &run->timer, run->began + run->time,
-                   run_on_deadline);
+                   on_search_deadline);
     if (run->err != ERR_OK) {
-        run_go_on(run);
+        advance_search(run);
     }
 }
 
-static void run_start_parsing(struct search_run *run)
+static void start_query_parsing(struct search_run *run)
 {
-    if (run->question.dialect == QL_DIALECT_LOGQL) {
+    if (run->request.dialect == QL_DIALECT_LOGQL) {
         const struct bytes deletions = logstore_controller_deletions(run->searches->logs);
         run->deletions = mem_alloc(deletions.len + 1);
         bytes_copy(run->deletions, deletions);
-        run->question.deletions = bytes_of(run->deletions, deletions.len);
+        run->request.deletions = bytes_of(run->deletions, deletions.len);
     }
-    run->question.merging = (struct merging){
+    run->request.dedup = (struct entry_dedup){
         .is_on = node_level(run->searches->controller.node) >= LEVEL_THIRD, .seed = run->seed};
-    run_start_job(run, RUN_PARSING);
-    run_go_on(run);
+    start_stage_job(run, RUN_PARSING);
+    advance_search(run);
 }
 
 /* Queries work without a quorum, so after an error the search uses the deletions that it knows. */
-static void run_on_caught_up(struct node_reading *reading, enum err err,
-                             const struct node_snapshot *snapshot)
+static void on_caught_up_with_leader(struct node_reading *reading, enum err err,
+                                     const struct node_snapshot *snapshot)
 {
     (void)err;
     (void)snapshot;
-    run_start_parsing(CONTAINER_OF(reading, struct search_run, catching_up));
+    start_query_parsing(CONTAINER_OF(reading, struct search_run, catching_up));
 }
 
 /* Starts a linearizable read, so that the search sees every acknowledged deletion. Returns false if
  * no read was started. */
-static bool run_catch_up(struct search_run *run)
+static bool start_linearizable_read(struct search_run *run)
 {
     const struct controller *controller = &run->searches->controller;
     const struct node_call call = {.principal = BYTES_LITERAL("system:logs"),
                                    .deadline = loop_now(controller->loop) + RUN_CATCH_UP};
     run->stage = RUN_PARSING;
     run->has_job = true;
-    run->catching_up.done = run_on_caught_up;
+    run->catching_up.done = on_caught_up_with_leader;
     return node_level(controller->node) >= LEVEL_THIRD &&
            node_read(controller->edge, &call, NODE_CONSISTENT, &run->catching_up) == ERR_OK;
 }
 
-void run_begin(struct search_run *run)
+void search_run_begin(struct search_run *run)
 {
     struct loop *loop = run->searches->controller.loop;
     /* A jump of the wall clock must not hide log lines before their retention period has passed. */
     clk_ms now = clk_cluster_offset_ms() > 0 ? clk_cluster_ms() : loop_wall_ms(loop);
     uint64_t retention = logstore_controller_config(run->searches->logs)->retention_ms;
     run->runs_since = loop_now(loop);
-    run->question.times =
-        (struct times){now > retention ? (int64_t)CLK_MS(now - retention) : 0, INT64_MAX};
+    run->request.times = (struct search_time_range){
+        now > retention ? (int64_t)CLK_MS(now - retention) : 0, INT64_MAX};
     run->seed = (struct hash_seed){rnd_u64(loop_rnd(loop)), rnd_u64(loop_rnd(loop))};
     /* Urgent searches run one after another, so without a quorum their waits would add up. */
-    if (run->question.dialect != QL_DIALECT_LOGQL || run->is_urgent || !run_catch_up(run)) {
-        run_start_parsing(run);
+    if (run->request.dialect != QL_DIALECT_LOGQL || run->is_urgent ||
+        !start_linearizable_read(run)) {
+        start_query_parsing(run);
     }
 }
 
-void run_free(struct search_run *run)
+void search_run_free(struct search_run *run)
 {
-    gather_free(run->gather);
-    gather_free(run->first.gather);
-    agenda_done(&run->agenda);
+    merger_free(run->merger);
+    merger_free(run->first.merger);
+    read_plan_done(&run->plan);
     mem_free(run->texts);
     mem_free(run->deletions);
     mem_free(run->warnings);

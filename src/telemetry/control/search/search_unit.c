@@ -4,15 +4,15 @@
 #include "search/search_results.h"
 
 /* A scan that passes everything but the deleted lines on to `inner`. */
-struct hiding_scan {
+struct deletion_hiding_scan {
     struct part_scan scan;
     struct part_scan *inner;
     struct deletion_filter *deletions;
 };
 
-static bool hiding_stream(struct part_scan *scan, const struct part_stream_stats *stream)
+static bool select_stream_for_hiding(struct part_scan *scan, const struct part_stream_stats *stream)
 {
-    struct hiding_scan *self = CONTAINER_OF(scan, struct hiding_scan, scan);
+    struct deletion_hiding_scan *self = CONTAINER_OF(scan, struct deletion_hiding_scan, scan);
     if (!self->inner->stream(self->inner, stream)) {
         return false;
     }
@@ -22,9 +22,9 @@ static bool hiding_stream(struct part_scan *scan, const struct part_stream_stats
     return true;
 }
 
-static enum err hiding_line(struct part_scan *scan, const struct part_line *line)
+static enum err forward_undeleted_line(struct part_scan *scan, const struct part_line *line)
 {
-    struct hiding_scan *self = CONTAINER_OF(scan, struct hiding_scan, scan);
+    struct deletion_hiding_scan *self = CONTAINER_OF(scan, struct deletion_hiding_scan, scan);
     if (deletion_filter_covers(self->deletions, line->stream, line->labels, &line->line)) {
         return ERR_OK;
     }
@@ -34,63 +34,66 @@ static enum err hiding_line(struct part_scan *scan, const struct part_line *line
     return err;
 }
 
-static bool hiding_template_stream(struct part_scan *scan, const struct part_stream_stats *stream)
+static bool select_undeleted_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
-    struct hiding_scan *self = CONTAINER_OF(scan, struct hiding_scan, scan);
+    struct deletion_hiding_scan *self = CONTAINER_OF(scan, struct deletion_hiding_scan, scan);
     return !deletion_filter_select(self->deletions, stream->labels) &&
            self->inner->stream(self->inner, stream);
 }
 
-static enum err hiding_template(struct part_scan *scan, const struct part_stream_stats *lines,
-                                struct bytes text)
+static enum err forward_template(struct part_scan *scan, const struct part_stream_stats *lines,
+                                 struct bytes text)
 {
-    struct part_scan *inner = CONTAINER_OF(scan, struct hiding_scan, scan)->inner;
+    struct part_scan *inner = CONTAINER_OF(scan, struct deletion_hiding_scan, scan)->inner;
     return inner->template(inner, lines, text);
 }
 
 /* A template can contain the text of a deleted line. Until a file is purged, the streams that a
  * deletion selects therefore report no templates from that file. */
-static bool walk_hides_templates(const struct walk *walk)
+static bool must_hide_templates(const struct unit_search *search)
 {
     struct err_note ignored;
     bool has_deleted = true;
-    return part_has_deleted_lines(&walk->source->file, walk->deletions, walk->source->progress,
-                                  &has_deleted, &ignored) != ERR_OK ||
+    return part_has_deleted_lines(&search->source->file, search->deletions,
+                                  search->source->progress, &has_deleted, &ignored) != ERR_OK ||
            has_deleted;
 }
 
-enum err walk_scan(struct walk *walk, struct part_scan *scan, struct times times)
+enum err unit_search_scan(struct unit_search *search, struct part_scan *scan,
+                          struct search_time_range times)
 {
-    if (times_are_empty(times)) {
+    if (time_range_is_empty(times)) {
         return ERR_OK;
     }
     scan->from = times.from;
     scan->to = times.to;
-    scan->backward = walk->query->backward;
-    scan->progress = walk->source->progress;
-    struct hiding_scan hiding = {.scan = *scan, .inner = scan, .deletions = walk->deletions};
-    if (scan->line != NULL && walk->deletions->count > 0) {
+    scan->backward = search->query->backward;
+    scan->progress = search->source->progress;
+    struct deletion_hiding_scan hiding = {
+        .scan = *scan, .inner = scan, .deletions = search->deletions};
+    if (scan->line != NULL && search->deletions->count > 0) {
         scan = &hiding.scan;
-        scan->stream = hiding_stream;
-        scan->line = hiding_line;
-    } else if (scan->template != NULL && walk->deletions->count > 0 && walk_hides_templates(walk)) {
+        scan->stream = select_stream_for_hiding;
+        scan->line = forward_undeleted_line;
+    } else if (scan->template != NULL && search->deletions->count > 0 &&
+               must_hide_templates(search)) {
         scan = &hiding.scan;
-        scan->stream = hiding_template_stream;
-        scan->template = hiding_template;
+        scan->stream = select_undeleted_stream;
+        scan->template = forward_template;
     }
     struct err_note of_file = {{0}};
-    enum err err = part_scan(walk->source->reader, &walk->source->file, scan, &of_file);
-    walk->blocks_read += scan->blocks_read;
-    walk->blocks_spared += scan->blocks_skipped;
+    enum err err = part_scan(search->source->reader, &search->source->file, scan, &of_file);
+    search->blocks_read += scan->blocks_read;
+    search->blocks_skipped += scan->blocks_skipped;
     if (err == ERR_CORRUPT || err == ERR_IO || err == ERR_MISMATCH) {
-        walk->damage = err;
+        search->damage = err;
         return ERR_OK;
     }
-    walk->is_cut |= err == ERR_FULL;
+    search->is_truncated |= err == ERR_FULL;
     return err == ERR_FULL ? ERR_OK : err;
 }
 
-struct bytes answer_read_labels(struct reader *from)
+struct bytes search_read_labels(struct reader *from)
 {
     struct bytes labels = read_blob(from, reader_left(from));
     struct bytes rest = labels;
@@ -103,32 +106,32 @@ struct bytes answer_read_labels(struct reader *from)
     return labels;
 }
 
-static void answer_begin(enum answer_verdict verdict, struct buf *to)
+static void begin_unit_response(enum unit_response_status status, struct buf *to)
 {
-    const uint8_t head[ANSWER_HEAD_BYTES] = {(uint8_t)verdict};
+    const uint8_t head[UNIT_RESPONSE_HEAD_BYTES] = {(uint8_t)status};
     buf_clear(to);
     CHECK_OK(buf_append(to, bytes_of(head, sizeof(head))));
 }
 
-void answer_unopened(enum err why, struct buf *to)
+void search_write_open_error(enum err why, struct buf *to)
 {
-    answer_begin(why == ERR_NOT_FOUND ? ANSWER_GONE : ANSWER_DAMAGED, to);
+    begin_unit_response(why == ERR_NOT_FOUND ? UNIT_RESPONSE_GONE : UNIT_RESPONSE_CORRUPT, to);
 }
 
-static enum err walk_unit(struct walk *walk, const struct question *question)
+static enum err run_query_on_unit(struct unit_search *search, const struct search_request *request)
 {
-    struct query *query = NULL;
-    TRY(query_new(question, walk->source->seed, &query, &walk->note));
-    walk->query = query;
-    enum err err = deletion_filter_new(question->deletions, query->times.from, query->times.to,
-                                       walk->source->progress, &walk->deletions, &walk->note);
+    struct prepared_query *query = NULL;
+    TRY(prepared_query_new(request, search->source->seed, &query, &search->note));
+    search->query = query;
+    enum err err = deletion_filter_new(request->deletions, query->times.from, query->times.to,
+                                       search->source->progress, &search->deletions, &search->note);
     if (err == ERR_OK) {
-        err = query->shape == QUERY_LINES    ? best_lines_scan(walk)
-              : query->shape == QUERY_SERIES ? cells_scan(walk)
-                                             : tallies_scan(walk);
+        err = query->kind == QUERY_LINES    ? top_lines_scan(search)
+              : query->kind == QUERY_SERIES ? cells_scan(search)
+                                            : tallies_scan(search);
     }
-    deletion_filter_free(walk->deletions);
-    query_free(query);
+    deletion_filter_free(search->deletions);
+    prepared_query_free(query);
     return err;
 }
 
@@ -142,27 +145,28 @@ static bool unit_has_lost_lines(const struct part_file *file)
            summary.damaged_bytes > 0;
 }
 
-enum err answer_unit(const struct question *question, const struct unit_source *source,
-                     struct buf *to)
+enum err search_unit_file(const struct search_request *request, const struct unit_source *source,
+                          struct buf *to)
 {
-    CHECK(to->max >= ANSWER_HEAD_BYTES + ERR_NOTE_MAX);
-    struct walk walk = {.source = source, .to = to};
-    answer_begin(ANSWER_SOUND, to);
-    enum err err = walk_unit(&walk, question);
+    CHECK(to->max >= UNIT_RESPONSE_HEAD_BYTES + ERR_NOTE_MAX);
+    struct unit_search search = {.source = source, .to = to};
+    begin_unit_response(UNIT_RESPONSE_OK, to);
+    enum err err = run_query_on_unit(&search, request);
     if (err == ERR_CANCELED) {
         return err;
     }
     if (err != ERR_OK) {
-        answer_begin(err == ERR_BAD_INPUT ? ANSWER_BAD_QUERY : ANSWER_TOO_COSTLY, to);
-        err = buf_append(to, bytes_of_str(walk.note.text));
+        begin_unit_response(
+            err == ERR_BAD_INPUT ? UNIT_RESPONSE_BAD_QUERY : UNIT_RESPONSE_TOO_COSTLY, to);
+        err = buf_append(to, bytes_of_str(search.note.text));
         CHECK(err == ERR_OK);
-        return walk.damage;
+        return search.damage;
     }
-    bool is_damaged = walk.damage != ERR_OK || unit_has_lost_lines(&source->file);
-    to->data[0] = is_damaged ? ANSWER_DAMAGED : ANSWER_SOUND;
-    to->data[1] = walk.is_cut;
+    bool is_damaged = search.damage != ERR_OK || unit_has_lost_lines(&source->file);
+    to->data[0] = is_damaged ? UNIT_RESPONSE_CORRUPT : UNIT_RESPONSE_OK;
+    to->data[1] = search.is_truncated;
     put_u64(to->data + 2, atomic_load_explicit(&source->progress->bytes, memory_order_relaxed));
-    put_u64(to->data + 10, walk.blocks_read);
-    put_u64(to->data + 18, walk.blocks_spared);
-    return walk.damage;
+    put_u64(to->data + 10, search.blocks_read);
+    put_u64(to->data + 18, search.blocks_skipped);
+    return search.damage;
 }

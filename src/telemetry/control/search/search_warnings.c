@@ -8,12 +8,12 @@ enum {
     WARNING_BYTES_MAX = 384
 };
 
-static_assert(AGENDA_HOLDERS_MAX + 4 <= SEARCH_WARNINGS_MAX,
+static_assert(READ_PLAN_HOLDERS_MAX + 4 <= SEARCH_WARNINGS_MAX,
               "members, voters, merging, time and memory");
 
 /* Adds a warning to the result, marks the result as partial, and returns a buffer of
  * WARNING_BYTES_MAX bytes for the warning's text. */
-static char *run_warning(struct search_run *run)
+static char *add_result_warning(struct search_run *run)
 {
     struct search_result *result = &run->result;
     if (run->warnings == NULL) {
@@ -25,36 +25,36 @@ static char *run_warning(struct search_run *run)
     return text;
 }
 
-static void run_warn_of_holder(struct search_run *run, const struct run_holder *holder)
+static void warn_about_member(struct search_run *run, const struct queried_member *holder)
 {
     if (holder->failure != ERR_OK) {
-        (void)snprintf(run_warning(run), WARNING_BYTES_MAX,
+        (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
                        "node %s %s: replicas on other nodes were read, but log entries stored only "
                        "on that node are missing; see flotilla status",
-                       run_name_of(run->searches->controller.edge, holder->node).text,
+                       search_get_node_name(run->searches->controller.edge, holder->node).text,
                        holder->failure == ERR_CLOSED    ? "is not connected"
                        : holder->failure == ERR_TIMEOUT ? "is not responding"
                                                         : "sent an invalid response");
     } else if (holder->has_damage) {
-        (void)snprintf(run_warning(run), WARNING_BYTES_MAX,
+        (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
                        "node %s has a corrupt or unreadable log file: replicas on other nodes were "
                        "read, but log entries may be missing; see flotilla status",
-                       run_name_of(run->searches->controller.edge, holder->node).text);
+                       search_get_node_name(run->searches->controller.edge, holder->node).text);
     }
 }
 
-static void run_warn_of_members(struct search_run *run)
+static void warn_about_members(struct search_run *run)
 {
-    const struct run_members *members = &run->members;
+    const struct queried_members *members = &run->members;
     uint32_t there = members->old_voters_there;
     for (uint8_t i = 0; i < members->count; i++) {
-        const struct run_holder *holder = &members->holders[i];
+        const struct queried_member *holder = &members->holders[i];
         there += holder->votes && holder->failure == ERR_OK ? 1 : 0;
-        run_warn_of_holder(run, holder);
+        warn_about_member(run, holder);
     }
     if (members->voters > 0 && 2 * there <= members->voters) {
         (void)snprintf(
-            run_warning(run), WARNING_BYTES_MAX,
+            add_result_warning(run), WARNING_BYTES_MAX,
             "this node cannot reach a quorum (%u of %u voters respond): logs are still accepted "
             "and queried, but both replicas of some entries may be on unreachable nodes",
             there, members->voters);
@@ -64,33 +64,34 @@ static void run_warn_of_members(struct search_run *run)
     }
 }
 
-void run_warn(struct search_run *run)
+void search_run_add_warnings(struct search_run *run)
 {
-    bool lacks_memory = run->result.is_partial || run->cut.by == ERR_FULL;
-    run->result.is_cut = lacks_memory || run->cut.by == ERR_TIMEOUT;
+    bool hit_memory_limit = run->result.is_partial || run->cut.by == ERR_FULL;
+    run->result.is_truncated = hit_memory_limit || run->cut.by == ERR_TIMEOUT;
     run->result.is_partial = false;
-    run_warn_of_members(run);
+    warn_about_members(run);
     if (run->has_unmerged) {
         const bool was_partial = run->result.is_partial;
-        (void)snprintf(run_warning(run), WARNING_BYTES_MAX,
+        (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
                        "the query has too many pushes to compare their entries, so an entry that "
                        "was resent in a different push may count twice: use a shorter time range, "
                        "or give each sender its own labels, such as instance");
         run->result.is_partial = was_partial;
     }
     if (run->cut.by == ERR_TIMEOUT) {
-        (void)snprintf(run_warning(run), WARNING_BYTES_MAX,
-                       "the query reached its time limit while waiting for node %s, so the result "
-                       "is partial, %s entries first: use a shorter time range, select fewer "
-                       "streams, or put a line filter (|= \"text\") before the parsers",
-                       run_name_of(run->searches->controller.edge, run->cut.waits_for).text,
-                       gather_query(run->gather)->backward ? "newest" : "oldest");
+        (void)snprintf(
+            add_result_warning(run), WARNING_BYTES_MAX,
+            "the query reached its time limit while waiting for node %s, so the result "
+            "is partial, %s entries first: use a shorter time range, select fewer "
+            "streams, or put a line filter (|= \"text\") before the parsers",
+            search_get_node_name(run->searches->controller.edge, run->cut.waits_for).text,
+            merger_query(run->merger)->backward ? "newest" : "oldest");
     }
-    if (lacks_memory) {
-        (void)snprintf(run_warning(run), WARNING_BYTES_MAX,
+    if (hit_memory_limit) {
+        (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
                        "the query reached its memory limit, so the result is partial, %s entries "
                        "first: use a shorter time range, a lower limit or a longer step, select "
                        "fewer streams, or aggregate with sum by (...)",
-                       gather_query(run->gather)->backward ? "newest" : "oldest");
+                       merger_query(run->merger)->backward ? "newest" : "oldest");
     }
 }

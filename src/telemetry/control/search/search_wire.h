@@ -30,94 +30,97 @@ enum {
     REPLIES_AT_ONCE = 2 /* equals the number of worker threads for JOB_SEARCH */
 };
 
-enum wire_kind {
+enum search_message_kind {
     WIRE_LIST = 1,
     WIRE_READ,
     WIRE_PIECE,
     WIRE_MORE,
-    WIRE_BEAT,
+    WIRE_HEARTBEAT,
     WIRE_CANCEL
 };
 
-struct wire_message {
+struct search_message {
     raft_node_id from;
     uint8_t kind;
     uint64_t tag;
     struct bytes rest;
 };
 
-static inline enum err wire_send(struct lanes *lanes, raft_node_id to, struct bytes message)
+static inline enum err search_send_message(struct lanes *lanes, raft_node_id to,
+                                           struct bytes message)
 {
     return lanes_send(lanes, (struct lanes_at){to, LANES_CONTROLLER_THREAD}, LANES_SEARCH, message);
 }
 
 /* Sends a message that consists only of the header: kind and tag. */
-static inline enum err wire_say(struct lanes *lanes, raft_node_id to, enum wire_kind kind,
-                                uint64_t tag)
+static inline enum err search_send_header(struct lanes *lanes, raft_node_id to,
+                                          enum search_message_kind kind, uint64_t tag)
 {
     uint8_t head[WIRE_HEAD_BYTES] = {(uint8_t)kind};
     put_u64(head + 1, tag);
-    return wire_send(lanes, to, bytes_of(head, sizeof(head)));
+    return search_send_message(lanes, to, bytes_of(head, sizeof(head)));
 }
 
 /* ---- calls ----------------------------------------------------------------------------------- */
 
-enum call_state {
+enum search_call_state {
     CALL_UNSENT,
     CALL_WAITS,
-    CALL_NEEDS_ROOM,
+    CALL_NEEDS_MEMORY,
     CALL_RECEIVES,
     CALL_OVER
 };
 
-struct call {
+struct search_call {
     /* Completion callback; never called from inside another function of the call API. With ERR_OK,
      * `response` holds the complete response until call_end. The errors are ERR_CLOSED, ERR_TIMEOUT
      * (the node stopped responding) and ERR_MISMATCH (malformed response). The callback may end any
      * call. */
-    void (*done)(struct call *call, enum err err);
+    void (*done)(struct search_call *call, enum err err);
     raft_node_id to;
-    struct buf answer;
+    struct buf response;
     /* The remaining fields are private to search_calls.c. */
     struct pending_request entry;
-    enum call_state state;
+    enum search_call_state state;
     struct buf request;
     size_t size;    /* total size of the response in bytes */
     size_t granted; /* bytes reserved for this call from the memory budget for responses */
     uint32_t silent_ticks;
 };
 
-struct calls {
+struct search_calls {
     struct lanes *lanes;
     raft_node_id self;
     struct request_table all;
     size_t granted;
 };
 
-/* call_for_list and call_for_unit start a request, and return whether the destination node is
- * connected. If it is not, the call waits for the connection with the same timeout as for a
- * response. */
-bool call_for_list(struct calls *calls, struct call *call, struct times times);
-bool call_for_unit(struct calls *calls, struct call *call, const struct logstore_unit_info *unit,
-                   const struct question *question);
+/* call_request_unit_list and call_request_unit_read start a request, and return whether the
+ * destination node is connected. If it is not, the call waits for the connection with the same
+ * timeout as for a response. */
+bool call_request_unit_list(struct search_calls *calls, struct search_call *call,
+                            struct search_time_range times);
+bool call_request_unit_read(struct search_calls *calls, struct search_call *call,
+                            const struct logstore_unit_info *unit,
+                            const struct search_request *request);
 /* Releases a call, cancelling it if it has not completed. Must be called exactly once for each
  * call. */
-void call_end(struct calls *calls, struct call *call);
-/* Handles an incoming WIRE_PIECE or WIRE_BEAT. Messages of other kinds serve only as a sign that
- * the sender is alive. */
-void calls_hear(struct calls *calls, const struct wire_message *message);
+void call_end(struct search_calls *calls, struct search_call *call);
+/* Handles an incoming WIRE_PIECE or WIRE_HEARTBEAT. Messages of other kinds serve only as a sign
+ * that the sender is alive. */
+void calls_on_message(struct search_calls *calls, const struct search_message *message);
 /* Sends the pending requests and WIRE_MORE messages that can be sent now. */
-void calls_send(struct calls *calls);
-void calls_lose(struct calls *calls, raft_node_id node);
-void calls_tick(struct calls *calls);
+void calls_send_pending(struct search_calls *calls);
+void calls_on_peer_lost(struct search_calls *calls, raft_node_id node);
+void calls_tick(struct search_calls *calls);
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
-struct replies {
+struct search_replies {
     struct node_edge *edge;
     struct logstore_controller *logs;
     /* called as the last step after a job, so the callback may free `replies` */
-    void (*on_job_done)(struct replies *replies);
+    void (*on_job_done)(struct search_replies *replies);
     struct metric_counter bytes_read;
     /* The remaining fields are private to search_replies.c, but the owner must initialize `all`. */
     struct list all;
@@ -131,14 +134,14 @@ struct replies {
 };
 
 /* Handles an incoming WIRE_LIST, WIRE_READ, WIRE_MORE or WIRE_CANCEL. */
-void replies_hear(struct replies *replies, const struct wire_message *message);
+void replies_on_message(struct search_replies *replies, const struct search_message *message);
 /* Sends the responses that are ready, and starts waiting requests as far as the limits allow. */
-void replies_go_on(struct replies *replies);
+void replies_process(struct search_replies *replies);
 /* Drops the replies to `node`, or to all nodes if `node` is 0. A reply whose job is running stays
  * in `all` until the job has ended. */
-void replies_lose(struct replies *replies, raft_node_id node);
+void replies_drop_for_node(struct search_replies *replies, raft_node_id node);
 /* Sends a heartbeat for each reply in progress. If there are no replies, frees the cached
  * readers. */
-void replies_tick(struct replies *replies);
+void replies_tick(struct search_replies *replies);
 
 #endif

@@ -281,7 +281,7 @@ static struct query *query_new(const struct web_ask *ask, enum search_kind kind,
         .kind = kind,
         .dialect = query->frontend->api == LOKI_API_LOKI ? QL_DIALECT_LOGQL : QL_DIALECT_PROMQL,
         .texts = query->texts,
-        .keeps = true,
+        .keeps_result = true,
         .done = on_query_found};
     query->op.cancel = cancel_query;
     query->op.for_client_only = true;

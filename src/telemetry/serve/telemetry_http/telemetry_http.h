@@ -35,7 +35,7 @@ struct loki_cfg {
     struct net_addr receivers[LOKI_RECEIVERS]; /* `len` 0 disables a receiver */
     struct tls_context *const *tls;            /* TLS contexts, indexed by edge thread number */
     struct ingest *ingest;
-    struct searches *searches;
+    struct search_service *searches;
     struct tails *tails;
 };
 

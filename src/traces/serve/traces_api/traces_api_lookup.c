@@ -173,8 +173,10 @@ void loki_read_traces(const struct web_ask *ask, struct loki_params *params,
     }
     run->frontend = loki_frontend_of(ask);
     run->deadline = loop_clock() + timeout;
-    run->search = (struct search){
-        .texts = &run->query.text, .text_count = 1, .keeps = true, .done = on_trace_rows_found};
+    run->search = (struct search){.texts = &run->query.text,
+                                  .text_count = 1,
+                                  .keeps_result = true,
+                                  .done = on_trace_rows_found};
     run->reading = trace_reading_new(request);
     run->op.cancel = cancel_trace_run;
     run->op.for_client_only = true;

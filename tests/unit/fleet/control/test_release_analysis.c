@@ -67,7 +67,7 @@ bool __wrap_load_report_is_current(const struct load_report *gauges, raft_node_i
     return node == 1;
 }
 
-enum err __wrap_search_start(struct searches *searches, struct node_edge *edge,
+enum err __wrap_search_start(struct search_service *searches, struct node_edge *edge,
                              struct search *search)
 {
     (void)searches;

@@ -97,7 +97,7 @@ void model_bulk(struct buf *record, const char *app, int64_t time, size_t lines,
     segment_record_finish(record->data, record->len, bytes_of(NULL, 0));
 }
 
-struct question model_question(struct model *model, enum model_query query)
+struct search_request model_question(struct model *model, enum model_query query)
 {
     struct rnd *rnd = &model->rnd;
     int64_t start = (int64_t)rnd_below(rnd, 6);
@@ -106,7 +106,7 @@ struct question model_question(struct model *model, enum model_query query)
         start = 0;
         end = MODEL_SECONDS;
     }
-    return (struct question){
+    return (struct search_request){
         .kind = query == MODEL_STREAMS ? SEARCH_STREAMS : SEARCH_QUERY,
         .backward = rnd_below(rnd, 2) == 0,
         .limit = (uint32_t)rnd_range(rnd, 1, rnd_below(rnd, 4) == 0 ? ALL_LINES_MAX : 30),
@@ -139,7 +139,7 @@ static int by_order_of_lines(const void *left, const void *right)
 }
 
 /* Those of the times from..to, as they were sent; app 0: of all. Their count. */
-static size_t lines_of(const struct model *model, char app, struct times times,
+static size_t lines_of(const struct model *model, char app, struct search_time_range times,
                        struct model_line *lines)
 {
     size_t count = 0;
@@ -155,11 +155,11 @@ static size_t lines_of(const struct model *model, char app, struct times times,
 }
 
 static void expect_lines(const struct model *model, enum model_query query,
-                         const struct question *question, struct buf *text)
+                         const struct search_request *question, struct buf *text)
 {
     static struct model_line lines[ALL_LINES_MAX];
-    size_t count =
-        lines_of(model, 0, (struct times){question->grid.start, question->grid.end - 1}, lines);
+    size_t count = lines_of(
+        model, 0, (struct search_time_range){question->grid.start, question->grid.end - 1}, lines);
     qsort(lines, count, sizeof(*lines), by_order_of_lines);
     uint32_t shown = 0;
     for (size_t i = 0; i < count && shown < question->limit; i++) {
@@ -177,7 +177,8 @@ static void expect_series(const struct model *model, enum model_query query,
 {
     static struct model_line lines[ALL_LINES_MAX];
     for (int64_t at = grid->start; at <= grid->end; at += grid->step) {
-        size_t count = lines_of(model, app, (struct times){at - RANGE_S * SECOND + 1, at}, lines);
+        size_t count =
+            lines_of(model, app, (struct search_time_range){at - RANGE_S * SECOND + 1, at}, lines);
         if (count > 0) {
             int middles = lines[(count - 1) / 2].number + lines[count / 2].number;
             SAY(text, "%c %d %g\n", app, (int)((at - model->zero) / SECOND),
@@ -188,7 +189,7 @@ static void expect_series(const struct model *model, enum model_query query,
 }
 
 char *model_expected(const struct model *model, enum model_query query,
-                     const struct question *question)
+                     const struct search_request *question)
 {
     static struct model_line lines[ALL_LINES_MAX];
     struct buf text;
@@ -199,7 +200,7 @@ char *model_expected(const struct model *model, enum model_query query,
     for (char app = 'a'; query > MODEL_ERRORS_WITHOUT_APP && app <= 'c'; app++) {
         if (query != MODEL_STREAMS) {
             expect_series(model, query, &question->grid, app, &text);
-        } else if (lines_of(model, app, (struct times){0, INT64_MAX}, lines) > 0) {
+        } else if (lines_of(model, app, (struct search_time_range){0, INT64_MAX}, lines) > 0) {
             SAY(&text, "%c\n", app);
         }
     }

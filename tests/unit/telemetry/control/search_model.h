@@ -53,10 +53,10 @@ enum model_query {
 void model_init(struct model *model, int64_t zero, size_t count);
 void model_done(struct model *model);
 /* Limit, direction and times are random. */
-struct question model_question(struct model *model, enum model_query query);
+struct search_request model_question(struct model *model, enum model_query query);
 /* Both are owned by the caller (mem_free). */
 char *model_expected(const struct model *model, enum model_query query,
-                     const struct question *question);
+                     const struct search_request *question);
 char *model_shown(const struct model *model, const struct search_result *result);
 
 /* A record of so many lines {app="APP"} of that time, each "<n>" with spaces to so many bytes. */

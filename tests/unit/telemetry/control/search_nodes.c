@@ -25,7 +25,7 @@ enum {
 static struct test_cluster cluster;
 static struct gossip *gossips[NODES]; /* the store has its members from there */
 static struct logstore_controller *logs[NODES];
-static struct searches *searches[NODES];
+static struct search_service *searches[NODES];
 static struct model model;
 static sem_t hogs_may_end;
 
@@ -89,7 +89,7 @@ static void put_bulk(uint32_t node, const char *app, int64_t time, size_t lines,
 
 struct asking {
     struct search search; /* first */
-    struct question question;
+    struct search_request question;
     uint32_t node;
     enum err err;
     char why[ERR_NOTE_MAX];
@@ -122,7 +122,7 @@ static void on_found(struct search *search, enum err err, const struct search_re
 static void do_start(void *self)
 {
     struct asking *asking = self;
-    const struct question *question = &asking->question;
+    const struct search_request *question = &asking->question;
     struct search *search = &asking->search;
     *search = (struct search){.kind = question->kind,
                               .texts = question->texts,
@@ -131,7 +131,7 @@ static void do_start(void *self)
                               .limit = question->limit,
                               .backward = question->backward,
                               .time = search->time,
-                              .keeps = search->keeps,
+                              .keeps_result = search->keeps_result,
                               .is_urgent = search->is_urgent,
                               .done = on_found};
     mem_free(asking->shown);
@@ -326,7 +326,7 @@ static void player_answer(raft_node_id node, uint64_t tag, struct bytes answer, 
     write_u64(&to, tag);
     write_u32(&to, (uint32_t)size);
     write_raw(&to, answer);
-    (void)wire_send(player_lanes(), node, buf_bytes(&piece));
+    (void)search_send_message(player_lanes(), node, buf_bytes(&piece));
     buf_done(&piece);
 }
 
@@ -339,11 +339,11 @@ static void player_hear(struct lanes_handler *handler, struct lanes_at from, str
     buf_init(&answer, 512);
     struct writer to = writer_of(&answer);
     if (body.data[0] == WIRE_LIST) {
-        agenda_write_list(7, true, &(struct logstore_unit_info){7, 1, 0, INT64_MAX, true, 0}, 1,
-                          &to);
+        search_encode_unit_list(7, true, &(struct logstore_unit_info){7, 1, 0, INT64_MAX, true, 0},
+                                1, &to);
         player_answer(from.node, tag, buf_bytes(&answer), answer.len);
     } else if (body.data[0] == WIRE_READ && player.play >= PLAY_NONSENSE) {
-        answer_unopened(ERR_IO, &answer);
+        search_write_open_error(ERR_IO, &answer);
         player_answer(from.node, tag, buf_bytes(&answer),
                       answer.len - (player.play == PLAY_NONSENSE ? 1 : 0));
     }
@@ -441,12 +441,12 @@ static void a_kept_result_stays_and_a_wrong_query_says_why(void **state)
     (void)state;
     struct asking asking = asking_of(0, "vector(1)+vector(1)", 0);
     asking.question.grid = (struct metric_eval_grid){model.zero, model.zero, SECOND};
-    asking.search.keeps = true;
+    asking.search.keeps_result = true;
     ask(&asking);
     struct asking wrong = asking_of(0, "{app=", 1);
     ask(&wrong);
     assert_true(wrong.err == ERR_BAD_INPUT && wrong.why[0] != '\0');
-    static const uint8_t too_long[QUESTION_BYTES_MAX];
+    static const uint8_t too_long[SEARCH_REQUEST_BYTES_MAX];
     wrong.question.texts[0] = bytes_of(too_long, sizeof(too_long));
     ask(&wrong);
     assert_int_equal(wrong.err, ERR_TOO_LARGE);
@@ -616,7 +616,8 @@ static void do_talk_nonsense(void *self)
         for (size_t j = 0; j < sizeof(message); j++) {
             message[j] = (uint8_t)rnd_below(rnd, j == 0 ? 8 : j < WIRE_HEAD_BYTES + 50 ? 2 : 256);
         }
-        (void)wire_send(player_lanes(), 1, bytes_of(message, rnd_below(rnd, sizeof(message))));
+        (void)search_send_message(player_lanes(), 1,
+                                  bytes_of(message, rnd_below(rnd, sizeof(message))));
     }
 }
 

@@ -33,7 +33,7 @@ struct world {
     bool is_whole[HOLDERS];
     size_t answer_max;
     /* Of the last search. */
-    struct gather *gather;
+    struct result_merger *gather;
     struct search_result result;
     struct err_note note;
     size_t opened;
@@ -45,7 +45,7 @@ static void world_clear(struct world *w)
     for (size_t i = 0; i < w->file_count; i++) {
         disk_close(w->files[i].file);
     }
-    gather_free(w->gather);
+    merger_free(w->gather);
     model_done(&w->model);
     mem_disk_free(w->disk);
     *w = (struct world){.model.rnd = w->model.rnd,
@@ -53,7 +53,7 @@ static void world_clear(struct world *w)
                         .disk = mem_disk_new(1),
                         .reader = w->reader,
                         .is_whole = {true, true, true},
-                        .answer_max = ANSWER_BYTES_MAX};
+                        .answer_max = UNIT_RESPONSE_BYTES_MAX};
 }
 
 static int world_up(void **state)
@@ -127,7 +127,7 @@ static struct held *hold_bulk(struct world *w, uint64_t number, int second, size
 
 /* ---- a search, as search_run.c makes it ------------------------------------------------------ */
 
-static void agenda_of(struct world *w, struct times times, struct agenda *agenda)
+static void agenda_of(struct world *w, struct search_time_range times, struct read_plan *agenda)
 {
     for (size_t holder = 0; holder < HOLDERS; holder++) {
         struct logstore_unit_info units[FILES_MAX];
@@ -139,40 +139,41 @@ static void agenda_of(struct world *w, struct times times, struct agenda *agenda
             }
         }
         struct buf list;
-        buf_init(&list, ANSWER_BYTES_MAX);
+        buf_init(&list, UNIT_RESPONSE_BYTES_MAX);
         struct writer to = writer_of(&list);
-        agenda_write_list(holder + 1u, w->is_whole[holder], units, count, &to);
+        search_encode_unit_list(holder + 1u, w->is_whole[holder], units, count, &to);
         /* One that is gone has gone before it was asked, or afterwards. */
         if (!w->is_gone[holder] || rnd_below(&w->model.rnd, 2) == 0) {
-            assert_int_equal(agenda_add(agenda, (uint8_t)holder, buf_bytes(&list)), ERR_OK);
+            assert_int_equal(read_plan_add_units(agenda, (uint8_t)holder, buf_bytes(&list)),
+                             ERR_OK);
         }
         agenda->lost |= (uint64_t)w->is_gone[holder] << holder;
         buf_done(&list);
     }
-    agenda_sort(agenda, gather_query(w->gather));
+    read_plan_sort(agenda, merger_query(w->gather));
 }
 
 /* The question travels. */
-static void answer_of(struct world *w, const struct held *held, const struct question *question,
-                      struct buf *answer)
+static void answer_of(struct world *w, const struct held *held,
+                      const struct search_request *question, struct buf *answer)
 {
     struct buf sent;
-    buf_init(&sent, QUESTION_BYTES_MAX);
+    buf_init(&sent, SEARCH_REQUEST_BYTES_MAX);
     struct writer to = writer_of(&sent);
-    question_write(question, &to);
+    search_request_write(question, &to);
     struct reader from = reader_of(buf_bytes(&sent));
-    struct question come;
-    assert_true(question_read(&from, &come));
+    struct search_request come;
+    assert_true(search_request_read(&from, &come));
     struct progress progress = {0};
     const struct unit_source source = {
         w->reader, {held->file, held->unit.is_sealed, held->unit.size}, &progress, {1, 2}};
     buf_init(answer, w->answer_max);
-    assert_int_not_equal(answer_unit(&come, &source, answer), ERR_CANCELED);
+    assert_int_not_equal(search_unit_file(&come, &source, answer), ERR_CANCELED);
     buf_done(&sent);
     w->opened++;
 }
 
-static const struct held *held_for(const struct world *w, const struct agenda_step *step)
+static const struct held *held_for(const struct world *w, const struct read_step *step)
 {
     const struct held *held = w->files;
     while (held->holder != step->holder || held->unit.origin != step->unit.origin ||
@@ -183,17 +184,17 @@ static const struct held *held_for(const struct world *w, const struct agenda_st
 }
 
 /* Up to so many units are asked for at once, and their answers come in any order. */
-static enum err read_agenda(struct world *w, struct agenda *agenda, struct question *question,
-                            size_t at_once)
+static enum err read_agenda(struct world *w, struct read_plan *agenda,
+                            struct search_request *question, size_t at_once)
 {
-    struct agenda_step *steps[8];
+    struct read_step *steps[8];
     struct buf answers[8];
     size_t count = 0;
     enum err err = ERR_OK;
     while (err != ERR_FULL && err != ERR_BAD_INPUT && err != ERR_TOO_LARGE) {
-        question->times = gather_times(w->gather);
+        question->times = merger_relevant_range(w->gather);
         while (count < at_once &&
-               (steps[count] = agenda_take(agenda, question->times, 0)) != NULL) {
+               (steps[count] = read_plan_start_next(agenda, question->times, 0)) != NULL) {
             answer_of(w, held_for(w, steps[count]), question, &answers[count]);
             count++;
         }
@@ -202,12 +203,12 @@ static enum err read_agenda(struct world *w, struct agenda *agenda, struct quest
             return ERR_OK;
         }
         size_t next = rnd_below(&w->model.rnd, count);
-        struct gather_input input = agenda_input(agenda, steps[next]);
-        input.answer = buf_bytes(&answers[next]);
-        err = gather_add(w->gather, &input, &w->note);
+        struct merger_input input = read_plan_merger_input(agenda, steps[next]);
+        input.response = buf_bytes(&answers[next]);
+        err = merger_add_response(w->gather, &input, &w->note);
         assert_int_not_equal(err, ERR_MISMATCH);
         w->damaged += err == ERR_CORRUPT ? 1 : 0;
-        agenda_settle(agenda, steps[next], err == ERR_OK);
+        read_plan_finish_step(agenda, steps[next], err == ERR_OK);
         buf_done(&answers[next]);
         steps[next] = steps[--count];
         answers[next] = answers[count];
@@ -218,38 +219,38 @@ static enum err read_agenda(struct world *w, struct agenda *agenda, struct quest
     return err == ERR_FULL ? ERR_OK : err;
 }
 
-static enum err search_with(struct world *w, struct question question, size_t at_once)
+static enum err search_with(struct world *w, struct search_request question, size_t at_once)
 {
-    gather_free(w->gather);
+    merger_free(w->gather);
     w->gather = NULL;
     w->opened = w->damaged = 0;
-    enum err err = gather_new(&question, (struct hash_seed){3, 4}, &w->gather, &w->note);
+    enum err err = merger_new(&question, (struct hash_seed){3, 4}, &w->gather, &w->note);
     if (err != ERR_OK) {
         return err;
     }
-    struct agenda agenda = {0};
+    struct read_plan agenda = {0};
     struct progress progress = {0};
-    agenda_of(w, gather_times(w->gather), &agenda);
+    agenda_of(w, merger_relevant_range(w->gather), &agenda);
     err = read_agenda(w, &agenda, &question, at_once);
-    agenda_done(&agenda);
+    read_plan_done(&agenda);
     TRY(err);
-    return gather_finish(w->gather, &progress, &w->result, &w->note);
+    return merger_finish(w->gather, &progress, &w->result, &w->note);
 }
 
-static struct question question_of(const char *text, uint32_t limit)
+static struct search_request question_of(const char *text, uint32_t limit)
 {
-    return (struct question){.backward = true,
-                             .limit = limit,
-                             .grid = {ZERO, ZERO + 100 * SECOND, 100 * SECOND},
-                             .times = {0, INT64_MAX},
-                             .texts = {bytes_of_str(text)},
-                             .text_count = 1};
+    return (struct search_request){.backward = true,
+                                   .limit = limit,
+                                   .grid = {ZERO, ZERO + 100 * SECOND, 100 * SECOND},
+                                   .times = {0, INT64_MAX},
+                                   .texts = {bytes_of_str(text)},
+                                   .text_count = 1};
 }
 
 static void all_queries_show_the_model(struct world *w)
 {
     for (enum model_query query = 0; query < MODEL_QUERIES; query++) {
-        struct question question = model_question(&w->model, query);
+        struct search_request question = model_question(&w->model, query);
         assert_int_equal(search_with(w, question, rnd_range(&w->model.rnd, 1, 8)), ERR_OK);
         char *expected = model_expected(&w->model, query, &question);
         char *shown = model_shown(&w->model, &w->result);
@@ -367,31 +368,31 @@ static void resent_entries_count_once_and_keep_their_order_of_arrival(void **sta
         model_init(&w->model, ZERO, 12);
         spread_resent_entries(w);
         const enum model_query query = (enum model_query)(round % MODEL_STREAMS);
-        struct question question = model_question(&w->model, query);
+        struct search_request question = model_question(&w->model, query);
         question.backward = false;
-        question.merging = (struct merging){.is_on = true, .seed = {7, 8}};
+        question.dedup = (struct entry_dedup){.is_on = true, .seed = {7, 8}};
         assert_int_equal(search_with(w, question, 3), ERR_OK);
-        struct gather *first = w->gather;
+        struct result_merger *first = w->gather;
         w->gather = NULL;
-        assert_true(gather_overlaps(first, &question.merging.overlaps));
-        question.merging.is_second_pass = true;
+        assert_true(merger_overlaps(first, &question.dedup.overlaps));
+        question.dedup.is_second_pass = true;
         assert_int_equal(search_with(w, question, 3), ERR_OK);
         char *expected = model_expected(&w->model, query, &question);
         char *shown = model_shown(&w->model, &w->result);
         assert_string_equal(shown, expected);
         mem_free(expected);
         mem_free(shown);
-        gather_free(first);
+        merger_free(first);
     }
 }
 
 static void extents_overlap_only_within_a_stream_and_are_bounded(void **state)
 {
     (void)state;
-    struct overlaps overlaps = {0};
+    struct overlap_finder overlaps = {0};
     for (int64_t time = 200000; time > 0; time -= 10) {
-        overlaps_add(&overlaps, (struct extent){{time, time + 9}, 1}, time + 100);
-        overlaps_add(&overlaps, (struct extent){{time, time + (time == 5000 ? 12 : 9)}, 2},
+        overlaps_add(&overlaps, (struct batch_extent){{time, time + 9}, 1}, time + 100);
+        overlaps_add(&overlaps, (struct batch_extent){{time, time + (time == 5000 ? 12 : 9)}, 2},
                      time + 100);
     }
     assert_true(overlaps_memory(&overlaps) < (size_t)16 * 1024);
@@ -399,7 +400,7 @@ static void extents_overlap_only_within_a_stream_and_are_bounded(void **state)
     assert_true(!overlaps.is_full && overlaps.range_count == 1);
     assert_true(overlaps.ranges[0].from == 5010 && overlaps.ranges[0].to == 5012);
     for (int64_t time = 0; !overlaps.is_full; time++) {
-        overlaps_add(&overlaps, (struct extent){{time, time}, 1}, INT64_MAX);
+        overlaps_add(&overlaps, (struct batch_extent){{time, time}, 1}, INT64_MAX);
     }
     assert_true(overlaps_memory(&overlaps) < (size_t)13 * 1024 * 1024);
     overlaps_done(&overlaps);
@@ -415,7 +416,7 @@ static void copies_and_units_that_cannot_matter_are_not_opened(void **state)
         (void)hold(w, (uint8_t)((i + 1) % 3), (uint8_t)(i % 3), (uint64_t)i, buf_bytes(&record));
         buf_done(&record);
     }
-    struct question question = question_of("{app=\"a\"}", 15);
+    struct search_request question = question_of("{app=\"a\"}", 15);
     for (int i = 0; i < 2; i++) {
         question.backward = i == 0;
         assert_int_equal(search_with(w, question, 1), ERR_OK);
@@ -460,7 +461,7 @@ static void a_damaged_unit_adds_only_what_no_sound_one_has(void **state)
 static void a_batch_is_not_taken_from_a_damaged_answer_that_comes_first(void **state)
 {
     struct world *w = *state;
-    const struct question question = question_of("count_over_time({app=\"a\"}[100s])", 0);
+    const struct search_request question = question_of("count_over_time({app=\"a\"}[100s])", 0);
     struct buf answers[2];
     struct buf record;
     model_bulk(&record, "a", ZERO + SECOND, 10, 8);
@@ -470,15 +471,16 @@ static void a_batch_is_not_taken_from_a_damaged_answer_that_comes_first(void **s
     memcpy(fewer.data, record.data, SEGMENT_HEAD_BYTES);
     segment_record_renew(fewer.data, fewer.len);
     answer_of(w, hold(w, 0, 0, 1, buf_bytes(&fewer)), &question, &answers[0]);
-    answers[0].data[0] = ANSWER_DAMAGED;
-    assert_int_equal(gather_new(&question, (struct hash_seed){0}, &w->gather, &w->note), ERR_OK);
+    answers[0].data[0] = UNIT_RESPONSE_CORRUPT;
+    assert_int_equal(merger_new(&question, (struct hash_seed){0}, &w->gather, &w->note), ERR_OK);
     for (size_t i = 0; i < 2; i++) {
-        const struct gather_input input = {
+        const struct merger_input input = {
             buf_bytes(&answers[i]), {0, INT64_MAX}, false, INT64_MAX};
-        assert_int_equal(gather_add(w->gather, &input, &w->note), i == 0 ? ERR_CORRUPT : ERR_OK);
+        assert_int_equal(merger_add_response(w->gather, &input, &w->note),
+                         i == 0 ? ERR_CORRUPT : ERR_OK);
         buf_done(&answers[i]);
     }
-    assert_int_equal(gather_finish(w->gather, &(struct progress){0}, &w->result, &w->note), ERR_OK);
+    assert_int_equal(merger_finish(w->gather, &(struct progress){0}, &w->result, &w->note), ERR_OK);
     assert_int_equal((int)w->result.series.series[0].points[0].value, 10);
     buf_done(&record);
     buf_done(&fewer);
@@ -557,7 +559,7 @@ static void streams_and_templates_count_a_unit_once(void **state)
     seal(w, hold(w, 2, 0, 1, buf_bytes(&record)));
     buf_done(&record);
     (void)hold_bulk(w, 2, 2, 3, 8);
-    struct question question = question_of("", 0);
+    struct search_request question = question_of("", 0);
     question.text_count = 0;
     for (question.kind = SEARCH_STREAMS; question.kind <= SEARCH_TEMPLATES; question.kind++) {
         assert_int_equal(search_with(w, question, 3), ERR_OK);
@@ -580,24 +582,24 @@ static void a_selector_that_costs_too_much_fails_a_listing(void **state)
     model_bulk(&record, memset(app, 'a', sizeof(app) - 1), ZERO + SECOND, 1, 8);
     (void)hold(w, 0, 0, 1, buf_bytes(&record));
     buf_done(&record);
-    struct question question = question_of("{app=~`.*(a?){900}\\d`}", 0);
+    struct search_request question = question_of("{app=~`.*(a?){900}\\d`}", 0);
     for (question.kind = SEARCH_STREAMS; question.kind <= SEARCH_TEMPLATES; question.kind++) {
         assert_int_equal(search_with(w, question, 1), ERR_TOO_LARGE);
         assert_non_null(strstr(w->note.text, "expression"));
     }
 }
 
-static enum err see(struct seen *seen, uint64_t number, int64_t time)
+static enum err see(struct seen_batches *seen, uint64_t number, int64_t time)
 {
     struct batch_id id = {{0}};
     put_u64(id.bytes, hash_u64(number));
-    return seen_add(seen, (struct hash_seed){5, 6}, &id, time);
+    return seen_batches_add(seen, (struct hash_seed){5, 6}, &id, time);
 }
 
 static void batches_are_remembered_as_long_as_they_can_come_again(void **state)
 {
     (void)state;
-    struct seen seen = {.kept = {9990 * SECOND, 9991 * SECOND}};
+    struct seen_batches seen = {.kept = {9990 * SECOND, 9991 * SECOND}};
     for (uint64_t i = 0; i < 100000; i++) {
         int64_t time = (10000 - (int64_t)i / 10) * SECOND;
         seen.horizon = time + 50 * SECOND;
@@ -605,14 +607,14 @@ static void batches_are_remembered_as_long_as_they_can_come_again(void **state)
         assert_int_equal(see(&seen, i >= 500 ? i - 500 : 0, time), ERR_EXISTS);
     }
     assert_int_equal(see(&seen, 95, 0), ERR_EXISTS);
-    assert_true(seen_memory(&seen) <= (size_t)32 * 1024);
+    assert_true(seen_batches_memory(&seen) <= (size_t)32 * 1024);
     enum err err = ERR_OK;
     for (uint64_t i = 100000; err == ERR_OK; i++) {
         err = see(&seen, i, 0);
     }
     assert_int_equal(err, ERR_FULL);
-    assert_true(seen.count > 700000 && seen_memory(&seen) == (size_t)16 * 1024 * 1024);
-    seen_done(&seen);
+    assert_true(seen.count > 700000 && seen_batches_memory(&seen) == (size_t)16 * 1024 * 1024);
+    seen_batches_done(&seen);
 }
 
 static void no_answer_however_spoiled_does_harm(void **state)
@@ -623,25 +625,27 @@ static void no_answer_however_spoiled_does_harm(void **state)
     const struct held *held = hold(w, 0, 0, 1, buf_bytes(&w->model.batches[0].record));
     size_t refused = 0;
     for (int i = 0; i < 100 * MODEL_QUERIES; i++) {
-        struct question question = model_question(&w->model, (enum model_query)(i % MODEL_QUERIES));
+        struct search_request question =
+            model_question(&w->model, (enum model_query)(i % MODEL_QUERIES));
         struct buf answer;
         answer_of(w, held, &question, &answer);
         answer.data[rnd_below(rnd, answer.len)] = (uint8_t)rnd_below(rnd, i % 5 == 0 ? 256 : 5);
         answer.len = i % 7 == 0 ? rnd_below(rnd, answer.len) : answer.len;
-        struct gather *gather = NULL;
-        assert_int_equal(gather_new(&question, (struct hash_seed){0}, &gather, &w->note), ERR_OK);
-        const struct gather_input input = {buf_bytes(&answer), {0, INT64_MAX}, false, INT64_MAX};
-        refused += gather_add(gather, &input, &w->note) == ERR_MISMATCH ? 1 : 0;
+        struct result_merger *gather = NULL;
+        assert_int_equal(merger_new(&question, (struct hash_seed){0}, &gather, &w->note), ERR_OK);
+        const struct merger_input input = {buf_bytes(&answer), {0, INT64_MAX}, false, INT64_MAX};
+        refused += merger_add_response(gather, &input, &w->note) == ERR_MISMATCH ? 1 : 0;
         buf_done(&answer);
-        if (gather_finish(gather, &(struct progress){0}, &w->result, &w->note) == ERR_OK) {
+        if (merger_finish(gather, &(struct progress){0}, &w->result, &w->note) == ERR_OK) {
             mem_free(model_shown(&w->model, &w->result));
         }
-        gather_free(gather);
+        merger_free(gather);
     }
     assert_true(refused > 0);
-    struct agenda agenda = {0};
-    assert_int_equal(agenda_add(&agenda, 0, BYTES_LITERAL("short")), ERR_MISMATCH);
-    assert_int_equal(agenda_add(&agenda, 0, BYTES_LITERAL("half of a unit")), ERR_MISMATCH);
+    struct read_plan agenda = {0};
+    assert_int_equal(read_plan_add_units(&agenda, 0, BYTES_LITERAL("short")), ERR_MISMATCH);
+    assert_int_equal(read_plan_add_units(&agenda, 0, BYTES_LITERAL("half of a unit")),
+                     ERR_MISMATCH);
 }
 
 static void members_of_level_one_are_not_asked_and_those_who_join_are(void **state)
@@ -658,13 +662,13 @@ static void members_of_level_one_are_not_asked_and_those_who_join_are(void **sta
         .peers = {{.id = 1, .connected = true, .level = 1}, {.id = 4, .level = 1}}};
     static const struct node_soft_status soft = {.member_count = 2,
                                                  .members = {{.id = 3}, {.id = 9}}};
-    struct run_members members;
-    run_members_of(&status, &soft, 1, &members);
+    struct queried_members members;
+    search_select_members(&status, &soft, 1, &members);
     assert_true(members.count == 3 && members.voters == 3 && members.old_voters_there == 1);
     assert_true(members.holders[0].node == 2 && members.holders[1].node == 3 &&
                 members.holders[2].node == 9);
     /* What they said last is outdated when the cluster's level has risen. */
-    run_members_of(&status, &soft, 2, &members);
+    search_select_members(&status, &soft, 2, &members);
     assert_true(members.count == 5 && members.old_voters_there == 0);
 }
 
