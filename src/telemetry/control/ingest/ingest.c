@@ -463,7 +463,7 @@ static void rewrite_record(struct batch_filter *filter)
                            &full);
     }
     if (writer->lines > 0) {
-        segment_record_renew(run->record.data, run->record.len);
+        segment_record_update_head(run->record.data, run->record.len);
     }
 }
 

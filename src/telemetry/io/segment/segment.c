@@ -41,7 +41,7 @@ static void write_batch_id(struct bytes of, uint8_t *id)
     memcpy(id, digest, BATCH_ID_BYTES);
 }
 
-void segment_record_renew(uint8_t *record, size_t size)
+void segment_record_update_head(uint8_t *record, size_t size)
 {
     CHECK(size > SEGMENT_HEAD_BYTES && size <= SEGMENT_RECORD_MAX);
     const struct bytes batch = bytes_from(bytes_of(record, size), SEGMENT_HEAD_BYTES);
@@ -69,13 +69,13 @@ void segment_record_finish(uint8_t *record, size_t size, struct bytes salt)
 {
     const struct bytes batch = bytes_from(bytes_of(record, size), SEGMENT_HEAD_BYTES);
     write_batch_id(salt.len > 0 ? salt : batch, record + AT_ID);
-    segment_record_renew(record, size);
+    segment_record_update_head(record, size);
 }
 
 void segment_record_restore(uint8_t *record, size_t size, const struct batch_id *id)
 {
     memcpy(record + AT_ID, id->bytes, BATCH_ID_BYTES);
-    segment_record_renew(record, size);
+    segment_record_update_head(record, size);
 }
 
 void segment_record_mark(uint8_t *record, bool merges, uint32_t stamp)

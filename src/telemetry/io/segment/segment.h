@@ -37,7 +37,7 @@ void segment_record_finish(uint8_t *record, size_t size, struct bytes salt);
 void segment_record_mark(uint8_t *record, bool merges, uint32_t stamp);
 /* Updates a record's header after its batch was rewritten, keeping the ID. The batch must have at
  * least one line. */
-void segment_record_renew(uint8_t *record, size_t size);
+void segment_record_update_head(uint8_t *record, size_t size);
 /* Fills in the header of a record that was rebuilt from the lines of the batch `id`. */
 void segment_record_restore(uint8_t *record, size_t size, const struct batch_id *id);
 /* Parses and verifies the record header at the start of `from`, without reading the batch. Returns

@@ -469,7 +469,7 @@ static void a_batch_is_not_taken_from_a_damaged_answer_that_comes_first(void **s
     struct buf fewer;
     model_bulk(&fewer, "a", ZERO + SECOND, 3, 8);
     memcpy(fewer.data, record.data, SEGMENT_HEAD_BYTES);
-    segment_record_renew(fewer.data, fewer.len);
+    segment_record_update_head(fewer.data, fewer.len);
     answer_of(w, hold(w, 0, 0, 1, buf_bytes(&fewer)), &question, &answers[0]);
     answers[0].data[0] = UNIT_RESPONSE_CORRUPT;
     assert_int_equal(merger_new(&question, (struct hash_seed){0}, &w->gather, &w->note), ERR_OK);
