@@ -31,8 +31,8 @@ struct segment_placement_key {
 };
 
 /* One node's copy of a unit of log lines. All zero if the node has no copy. */
-struct copy {
-    bool is_there;
+struct unit_copy {
+    bool is_present;
     bool is_sealed;
     bool is_open; /* the origin node is still appending to this copy */
     bool is_damaged;
@@ -42,12 +42,12 @@ struct copy {
 
 struct segment_placement_holder {
     uint32_t node;
-    struct copy copy;
+    struct unit_copy copy;
 };
 
 struct segment_placement_unit {
     struct segment_placement_key key;
-    struct copy mine;
+    struct unit_copy local;
     /* sealed by this node since startup and not sent yet, so no other node has this part */
     bool is_fresh;
     uint32_t holder_count;
@@ -63,37 +63,38 @@ struct segment_placement_node {
     /* the node deletes units below this number; known only for the local node */
     uint64_t first_kept;
     /* bitmap of the nodes that this node considers live */
-    uint8_t hears[SEGMENT_PLACEMENT_NODES / 8];
+    uint8_t live_peers[SEGMENT_PLACEMENT_NODES / 8];
     bool is_listed; /* the node has sent the complete list of its copies */
     bool is_live;   /* the node is reachable and `is_listed` is set */
     /* False if the node is leaving or has been unreachable for too long. Its copies are then
      * recreated on other nodes. */
     bool is_counted;
     /* send nothing to this node: it recently rejected data or was slow, or it is leaving */
-    bool is_shunned;
+    bool is_avoided;
 };
 
 struct segment_placement_view {
     struct segment_placement_node self;
     struct segment_placement_node **peers; /* the other cluster members */
     uint32_t peer_count;
-    bool leaves; /* the local node is leaving the cluster */
+    bool is_leaving; /* the local node is leaving the cluster */
 };
 
 /* Compares two keys by number, then by origin. Returns <0, 0 or >0. */
 int segment_placement_key_cmp(struct segment_placement_key a, struct segment_placement_key b);
 /* True if copy `a` is intact and contains every line of copy `b`. */
-bool copy_includes(struct copy a, struct copy b);
+bool copy_includes(struct unit_copy a, struct unit_copy b);
 /* True if the sealed copy `part` should replace `old`: it includes `old`, and `old` is closed and
  * either unsealed, corrupt or shorter. */
-bool copy_replaces(struct copy part, struct copy old);
+bool copy_replaces(struct unit_copy part, struct unit_copy old);
 /* Returns the copy of the unit that the peer `node` has, or all zeroes if it has none. */
-struct copy segment_placement_at(const struct segment_placement_unit *unit, uint32_t node);
+struct unit_copy segment_placement_copy_on(const struct segment_placement_unit *unit,
+                                           uint32_t node);
 /* True if the node would keep this copy, given its retention period and disk space. */
 bool segment_placement_is_wanted(const struct segment_placement_node *node,
-                                 struct segment_placement_key key, struct copy copy);
+                                 struct segment_placement_key key, struct unit_copy copy);
 
-enum segment_placement_act {
+enum segment_placement_action {
     SEGMENT_PLACEMENT_KEEP,
     SEGMENT_PLACEMENT_SEAL,
     SEGMENT_PLACEMENT_SEND,
@@ -101,7 +102,7 @@ enum segment_placement_act {
 };
 
 struct segment_placement_step {
-    enum segment_placement_act act;
+    enum segment_placement_action action;
     uint32_t to; /* destination node for SEGMENT_PLACEMENT_SEND */
 };
 
@@ -113,11 +114,11 @@ uint32_t segment_placement_follower(const struct segment_placement_view *view,
                                     const struct segment_placement_unit *unit, uint64_t salt);
 /* Returns the longest prefix of the segment, in bytes, that is known to be intact on another node
  * with `is_counted` set. */
-uint32_t segment_placement_elsewhere(const struct segment_placement_view *view,
-                                     const struct segment_placement_unit *unit);
+uint32_t segment_placement_remote_bytes(const struct segment_placement_view *view,
+                                        const struct segment_placement_unit *unit);
 /* True if this node is the unit's origin and another node has lines of the unit that are missing
  * locally. */
-bool segment_placement_is_lacking(const struct segment_placement_view *view,
-                                  const struct segment_placement_unit *unit);
+bool segment_placement_misses_lines(const struct segment_placement_view *view,
+                                    const struct segment_placement_unit *unit);
 
 #endif

@@ -64,21 +64,21 @@ struct segment_placement_key logstore_read_key(struct reader *from)
     return (struct segment_placement_key){number, read_u64(from)};
 }
 
-void logstore_write_copy(struct writer *to, struct copy copy)
+void logstore_write_copy(struct writer *to, struct unit_copy copy)
 {
-    write_u8(to, (uint8_t)(copy.is_there | copy.is_sealed << 1 | copy.is_open << 2 |
+    write_u8(to, (uint8_t)(copy.is_present | copy.is_sealed << 1 | copy.is_open << 2 |
                            copy.is_damaged << 3));
     write_u32(to, copy.covers);
     write_u64(to, (uint64_t)copy.newest);
 }
 
-struct copy logstore_read_copy(struct reader *from)
+struct unit_copy logstore_read_copy(struct reader *from)
 {
     uint8_t flags = read_u8(from);
-    struct copy copy = {.is_there = (flags & 1) != 0,
-                        .is_sealed = (flags & 2) != 0,
-                        .is_open = (flags & 4) != 0,
-                        .is_damaged = (flags & 8) != 0};
+    struct unit_copy copy = {.is_present = (flags & 1) != 0,
+                             .is_sealed = (flags & 2) != 0,
+                             .is_open = (flags & 4) != 0,
+                             .is_damaged = (flags & 8) != 0};
     copy.covers = read_u32(from);
     copy.newest = (int64_t)read_u64(from);
     return copy;
@@ -269,7 +269,7 @@ void logstore_receive(struct logstore *store, raft_node_id from, struct bytes me
 static struct logstore_unit_info describe_unit(const struct logstore *store,
                                                const struct stored_unit *unit)
 {
-    const struct copy local_copy = unit->placement.mine;
+    const struct unit_copy local_copy = unit->placement.local;
     const int64_t ended = (int64_t)(CLK_MS(unit->placement.key.number >> LOGSTORE_TIME_SHIFT) +
                                     store->cfg.segment_age);
     return (struct logstore_unit_info){
@@ -285,7 +285,7 @@ static bool unit_overlaps_range(const struct logstore *store, const struct store
                                 int64_t from, int64_t to)
 {
     const struct logstore_unit_info listed = describe_unit(store, unit);
-    return unit->placement.mine.is_there && listed.oldest <= to && listed.newest >= from;
+    return unit->placement.local.is_present && listed.oldest <= to && listed.newest >= from;
 }
 
 struct logstore_unit_info *logstore_list_units(const struct logstore *store, int64_t from,
@@ -313,7 +313,7 @@ bool logstore_is_complete(const struct logstore *store)
         }
     }
     for (size_t i = 0; i < store->unit_count; i++) {
-        if (segment_placement_is_lacking(&store->view, &store->units[i]->placement)) {
+        if (segment_placement_misses_lines(&store->view, &store->units[i]->placement)) {
             return false;
         }
     }
@@ -328,7 +328,7 @@ bool logstore_report_corrupt(struct logstore *store, const struct logstore_unit_
         unit_suspect_corruption(store, found);
         logstore_wake(store);
     }
-    return found != NULL && found->placement.mine.is_there;
+    return found != NULL && found->placement.local.is_present;
 }
 
 enum err logstore_open_unit(const struct logstore *store, const struct logstore_unit_info *unit,
@@ -356,9 +356,9 @@ enum err logstore_open_unit(const struct logstore *store, const struct logstore_
 
 static uint64_t unreplicated_bytes(const struct logstore *store, const struct stored_unit *unit)
 {
-    const struct copy local_copy = unit->placement.mine;
+    const struct unit_copy local_copy = unit->placement.local;
     uint64_t here = local_copy.is_open ? store->open.done : local_copy.covers;
-    uint64_t elsewhere = segment_placement_elsewhere(&store->view, &unit->placement);
+    uint64_t elsewhere = segment_placement_remote_bytes(&store->view, &unit->placement);
     if (elsewhere >= here) {
         return 0;
     }
@@ -374,16 +374,16 @@ struct logs_status logstore_status(const struct logstore *store)
                                  .refuses = writable == ERR_FULL ? ERR_OK : writable};
     for (size_t i = 0; i < store->unit_count; i++) {
         const struct stored_unit *unit = store->units[i];
-        if (!unit->placement.mine.is_there) {
+        if (!unit->placement.local.is_present) {
             continue;
         }
         if (unit->oldest > 0 && (status.oldest == 0 || unit->oldest < status.oldest)) {
             status.oldest = unit->oldest;
         }
         status.alone_bytes += unreplicated_bytes(store, unit);
-        status.damaged += unit->placement.mine.is_damaged;
+        status.damaged += unit->placement.local.is_damaged;
     }
-    status.is_handing_over = store->view.leaves && status.alone_bytes > 0 &&
+    status.is_handing_over = store->view.is_leaving && status.alone_bytes > 0 &&
                              store->now < store->handed_at + store->cfg.repair_delay;
     return status;
 }

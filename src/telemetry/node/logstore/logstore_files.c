@@ -71,11 +71,11 @@ static enum err read_part_info(struct disk_file *file, struct unit_file_info *in
     TRY(disk_size(file, &info->bytes, note));
     TRY(part_summary_read(file, &summary, note));
     info->oldest = summary.oldest;
-    info->copy = (struct copy){.is_there = true,
-                               .is_sealed = true,
-                               .is_damaged = summary.damaged_bytes > 0,
-                               .covers = (uint32_t)summary.segment_bytes,
-                               .newest = summary.newest};
+    info->copy = (struct unit_copy){.is_present = true,
+                                    .is_sealed = true,
+                                    .is_damaged = summary.damaged_bytes > 0,
+                                    .covers = (uint32_t)summary.segment_bytes,
+                                    .newest = summary.newest};
     return ERR_OK;
 }
 
@@ -94,11 +94,11 @@ static struct unit_file_info examine_part(struct disk *disk, struct segment_plac
          * that no other copy replaces it. A unit's log lines are at most one day newer than its
          * creation time. */
         clk_ms began_ms = key.number >> LOGSTORE_TIME_SHIFT;
-        info.copy = (struct copy){.is_there = true,
-                                  .is_sealed = true,
-                                  .is_damaged = true,
-                                  .covers = err == ERR_CORRUPT ? 0 : UINT32_MAX,
-                                  .newest = (int64_t)(CLK_MS(began_ms) + CLK_S(24 * 3600))};
+        info.copy = (struct unit_copy){.is_present = true,
+                                       .is_sealed = true,
+                                       .is_damaged = true,
+                                       .covers = err == ERR_CORRUPT ? 0 : UINT32_MAX,
+                                       .newest = (int64_t)(CLK_MS(began_ms) + CLK_S(24 * 3600))};
     }
     return info;
 }
@@ -138,7 +138,7 @@ static bool is_torn_record(struct bytes all, size_t at)
  * record. Returns false if the segment is corrupt. */
 static bool scan_segment_records(struct bytes all, struct unit_file_info *info, size_t *last)
 {
-    struct copy *copy = &info->copy;
+    struct unit_copy *copy = &info->copy;
     while (copy->covers < all.len) {
         struct segment_record record;
         enum err err = segment_record_read(bytes_from(all, copy->covers), &record);
@@ -146,11 +146,11 @@ static bool scan_segment_records(struct bytes all, struct unit_file_info *info, 
             return err == ERR_INCOMPLETE || is_torn_record(all, copy->covers);
         }
         info->oldest =
-            !copy->is_there || record.oldest < info->oldest ? record.oldest : info->oldest;
+            !copy->is_present || record.oldest < info->oldest ? record.oldest : info->oldest;
         copy->newest = record.newest > copy->newest ? record.newest : copy->newest;
         *last = copy->covers;
         copy->covers += (uint32_t)record.size;
-        copy->is_there = true;
+        copy->is_present = true;
     }
     return true;
 }
@@ -186,9 +186,9 @@ static enum err examine_segment(struct disk *disk, struct segment_placement_key 
     }
     if (err != ERR_OK || !scan_segment_records(bytes_of(all, size), info, &last)) {
         info->oldest = 0;
-        info->copy = (struct copy){
-            .is_there = true, .is_damaged = true, .covers = (uint32_t)size, .newest = INT64_MAX};
-    } else if (info->copy.is_there) {
+        info->copy = (struct unit_copy){
+            .is_present = true, .is_damaged = true, .covers = (uint32_t)size, .newest = INT64_MAX};
+    } else if (info->copy.is_present) {
         info->copy.is_damaged =
             resync_segment_tail(file, bytes_of(all, info->copy.covers), last) != ERR_OK;
     }
@@ -246,8 +246,9 @@ static void load_unit_file(struct logstore *store, struct listed_file file)
                examine_segment(store->disk, file.key, &info, &note) != ERR_OK) {
         logstore_report_disk_error(store, &note);
     }
-    const bool has_segment = unit->placement.mine.is_there;
-    if (!info.copy.is_there || (has_segment && !copy_replaces(info.copy, unit->placement.mine))) {
+    const bool has_segment = unit->placement.local.is_present;
+    if (!info.copy.is_present ||
+        (has_segment && !copy_replaces(info.copy, unit->placement.local))) {
         discard_unit_file(store->disk, file.key, file.which);
         return;
     }
@@ -328,7 +329,7 @@ static enum err seal_unit(struct unit_task *task)
 
 static enum err install_part(struct unit_task *task)
 {
-    const struct copy old = task->info.copy;
+    const struct unit_copy old = task->info.copy;
     TRY(part_verify(task->file, &task->job.progress, &task->note));
     TRY(read_part_info(task->file, &task->info, &task->note));
     if (!copy_replaces(task->info.copy, old)) {

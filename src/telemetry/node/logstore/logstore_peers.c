@@ -49,7 +49,7 @@ static void restart_inventory(struct logstore *store, struct logstore_peer *peer
 static void forget_peer_copies(struct logstore *store, raft_node_id node)
 {
     for (size_t i = 0; i < store->unit_count; i++) {
-        unit_set_holder(store, store->units[i], node, (struct copy){0});
+        unit_set_holder(store, store->units[i], node, (struct unit_copy){0});
     }
 }
 
@@ -112,7 +112,7 @@ void logstore_set_leaving(struct logstore *store, const bool *leaves)
         return;
     }
     memcpy(store->leaves, leaves, sizeof(store->leaves));
-    store->view.leaves = leaves[store->cfg.node];
+    store->view.is_leaving = leaves[store->cfg.node];
     store->leaves_since_ms = store->env.cluster_ms(store->env.self);
     store->handed_at = store->now;
     logstore_update_peer_status(store, true);
@@ -149,7 +149,7 @@ void logstore_avoid_peer(struct logstore *store, raft_node_id node)
 {
     struct logstore_peer *peer = logstore_find_peer(store, node);
     peer->avoided_until = store->now + LOGSTORE_PAUSE;
-    peer->placement.is_shunned = true;
+    peer->placement.is_avoided = true;
     units_reevaluate_all(store);
 }
 
@@ -160,9 +160,9 @@ void logstore_avoid_peer(struct logstore *store, raft_node_id node)
 void logstore_update_peer_status(struct logstore *store, bool is_round)
 {
     struct segment_placement_node *self = &store->view.self;
-    const bool stays = !store->view.leaves;
+    const bool stays = !store->view.is_leaving;
     bool has_changed = false;
-    memset(self->hears, 0, sizeof(self->hears));
+    memset(self->live_peers, 0, sizeof(self->live_peers));
     for (uint32_t i = 0; i < store->view.peer_count; i++) {
         struct logstore_peer *peer = peer_at_index(store, i);
         struct segment_placement_node *placement = &peer->placement;
@@ -174,12 +174,12 @@ void logstore_update_peer_status(struct logstore *store, bool is_round)
             !store->leaves[placement->id] &&
             (stays ? store->now < peer->last_contact_at + store->cfg.repair_delay
                    : placement->is_live);
-        placement->is_shunned = store->leaves[placement->id] || store->now < peer->avoided_until;
-        self->hears[placement->id / 8] |=
+        placement->is_avoided = store->leaves[placement->id] || store->now < peer->avoided_until;
+        self->live_peers[placement->id / 8] |=
             (uint8_t)((stays && placement->is_live) << placement->id % 8);
         has_changed = has_changed || placement->is_live != was.is_live ||
                       placement->is_counted != was.is_counted ||
-                      placement->is_shunned != was.is_shunned;
+                      placement->is_avoided != was.is_avoided;
         peer->is_due = peer->is_due || is_round;
         peer->is_blocked = peer->is_blocked && !is_round;
     }
@@ -213,7 +213,7 @@ static void write_inventory_entry(const struct logstore *store, struct writer *t
     const struct stored_unit *unit = units_find(store, update.key);
     logstore_write_key(to, update.key);
     write_u8(to, update.wants_reply);
-    logstore_write_copy(to, unit != NULL ? unit->placement.mine : (struct copy){0});
+    logstore_write_copy(to, unit != NULL ? unit->placement.local : (struct unit_copy){0});
 }
 
 static size_t cap_entries_per_message(size_t count)
@@ -239,7 +239,7 @@ static void send_inventory_message(struct logstore *store, struct logstore_peer 
     write_u64(&to, self->storage);
     write_u64(&to, self->floor);
     write_u64(&to, (uint64_t)self->horizon);
-    write_raw(&to, bytes_of(self->hears, sizeof(self->hears)));
+    write_raw(&to, bytes_of(self->live_peers, sizeof(self->live_peers)));
     write_u8(&to, end == store->unit_count);
     for (size_t i = from; i < end; i++) {
         write_inventory_entry(store, &to,
@@ -294,18 +294,18 @@ static void apply_inventory_entry(struct logstore *store, struct logstore_peer *
 {
     const struct segment_placement_key key = logstore_read_key(from);
     const bool wants_reply = read_u8(from) != 0;
-    const struct copy copy = logstore_read_copy(from);
+    const struct unit_copy copy = logstore_read_copy(from);
     struct stored_unit *unit = units_find(store, key);
     if (!reader_ok(from)) {
         return;
     }
-    if (unit == NULL && copy.is_there && key.origin == store->cfg.storage_id) {
+    if (unit == NULL && copy.is_present && key.origin == store->cfg.storage_id) {
         store->is_overrun = store->is_overrun || store->unit_count >= TRACKED_UNITS_MAX;
         unit = store->unit_count < TRACKED_UNITS_MAX ? units_get_or_create(store, key) : NULL;
     }
     if (unit != NULL) {
         unit_set_holder(store, unit, peer->placement.id, copy);
-        if (wants_reply && copy.is_there && unit->placement.mine.is_there) {
+        if (wants_reply && copy.is_present && unit->placement.local.is_present) {
             queue_inventory_update(store, peer, (struct inventory_update){key, false});
         }
     }
@@ -341,7 +341,7 @@ void inventory_receive(struct logstore *store, struct logstore_peer *peer, struc
     const uint64_t storage = read_u64(from);
     const uint64_t floor = read_u64(from);
     const int64_t horizon = (int64_t)read_u64(from);
-    const struct bytes live_peers = read_raw(from, sizeof(placement->hears));
+    const struct bytes live_peers = read_raw(from, sizeof(placement->live_peers));
     const bool is_complete = read_u8(from) != 0;
     if (!reader_ok(from)) {
         return;
@@ -353,14 +353,14 @@ void inventory_receive(struct logstore *store, struct logstore_peer *peer, struc
         return;
     }
     if (floor < placement->floor || (is_complete && !placement->is_listed) ||
-        memcmp(placement->hears, live_peers.data, live_peers.len) != 0) {
+        memcmp(placement->live_peers, live_peers.data, live_peers.len) != 0) {
         units_reevaluate_all(store);
     }
     placement->storage = storage;
     placement->floor = floor;
     placement->horizon = horizon;
     placement->is_listed = is_complete;
-    memcpy(placement->hears, live_peers.data, live_peers.len);
+    memcpy(placement->live_peers, live_peers.data, live_peers.len);
     while (reader_left(from) > 0) {
         apply_inventory_entry(store, peer, from);
     }

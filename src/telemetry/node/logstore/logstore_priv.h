@@ -86,7 +86,7 @@ enum unit_file_kind {
 
 /* Summary of the contents of a segment or part file. */
 struct unit_file_info {
-    struct copy copy;
+    struct unit_copy copy;
     int64_t oldest;
     uint64_t bytes;
 };
@@ -155,7 +155,7 @@ struct outgoing_transfer {
     raft_node_id to; /* destination node; 0 if no transfer is in progress */
     uint64_t stream;
     struct segment_placement_key key;
-    struct copy copy;
+    struct unit_copy copy;
     struct disk_file *file;
     uint64_t size;
     uint64_t sent;
@@ -289,8 +289,8 @@ struct writer logstore_begin_message(struct logstore *store, enum logstore_messa
 bool logstore_send_message(struct logstore *store, raft_node_id to);
 void logstore_write_key(struct writer *to, struct segment_placement_key key);
 struct segment_placement_key logstore_read_key(struct reader *from);
-void logstore_write_copy(struct writer *to, struct copy copy);
-struct copy logstore_read_copy(struct reader *from);
+void logstore_write_copy(struct writer *to, struct unit_copy copy);
+struct unit_copy logstore_read_copy(struct reader *from);
 
 /* ---- logstore_units.c ------------------------------------------------------------------------ */
 /* Returns the index of the first unit whose key is greater than or equal to `key`. */
@@ -307,7 +307,7 @@ void unit_set_file_info(struct logstore *store, struct stored_unit *unit,
                         struct unit_file_info info);
 void unit_set_draft_size(struct logstore *store, struct stored_unit *unit, uint64_t bytes);
 void unit_set_holder(struct logstore *store, struct stored_unit *unit, raft_node_id node,
-                     struct copy copy);
+                     struct unit_copy copy);
 /* Reports that the unit's file seems corrupt. A part is queued for verification; a segment is
  * marked as corrupt. */
 void unit_suspect_corruption(struct logstore *store, struct stored_unit *unit);

@@ -38,9 +38,9 @@ clk_ms logstore_purged_until(const struct logstore *store)
 
 bool unit_awaits_purge(const struct logstore *store, const struct stored_unit *unit)
 {
-    return unit->placement.mine.is_there && unit->purged != store->purging.generation &&
+    return unit->placement.local.is_present && unit->purged != store->purging.generation &&
            deletion_list_overlaps(buf_bytes(&store->purging.list), unit->oldest,
-                                  unit->placement.mine.newest);
+                                  unit->placement.local.newest);
 }
 
 void purge_record_failure(struct logstore *store)
@@ -61,8 +61,8 @@ void purge_next_part(struct logstore *store)
             continue;
         }
         if (!unit_awaits_purge(store, unit)) {
-            unit->purged = unit->placement.mine.is_sealed ? purging->generation : unit->purged;
-        } else if (!unit->placement.mine.is_sealed) {
+            unit->purged = unit->placement.local.is_sealed ? purging->generation : unit->purged;
+        } else if (!unit->placement.local.is_sealed) {
             /* A later segment has only the lines that arrived after the requests. */
             purging->is_incomplete |=
                 unit->placement.key.number >> LOGSTORE_TIME_SHIFT <= purging->newest;

@@ -82,11 +82,11 @@ enum err append_finish(struct unit_append *append, struct stored_unit *unit)
         logstore_suspend_writes(store, err, &note);
         err = store->refuses;
     } else if (!unit->has_draft) {
-        append_add(append, 0, info.copy.is_there ? info.oldest : INT64_MAX, info.copy.newest);
+        append_add(append, 0, info.copy.is_present ? info.oldest : INT64_MAX, info.copy.newest);
         info.oldest = append->oldest;
         info.copy.newest = append->newest;
         info.copy.covers += (uint32_t)append->bytes;
-        info.copy.is_there = true;
+        info.copy.is_present = true;
         info.copy.is_open = unit == store->open.unit;
         unit_set_file_info(store, unit, info);
     }
@@ -173,7 +173,7 @@ static void write_queued_puts(struct logstore *store)
 {
     struct open_segment *open = &store->open;
     struct unit_append *append = &open->append;
-    const uint64_t offset = open->unit->placement.mine.covers;
+    const uint64_t offset = open->unit->placement.local.covers;
     int count = 0;
     do {
         struct logstore_put_request *put = first_put(&open->queued);
@@ -230,11 +230,11 @@ raft_node_id open_segment_follower(const struct logstore *store)
 {
     const struct open_segment *open = &store->open;
     const struct segment_placement_unit next = {.key = {.number = UINT64_MAX},
-                                                .mine = {.is_open = true}};
+                                                .local = {.is_open = true}};
     if (store->outgoing[0].to != 0) {
         return store->outgoing[0].to;
     }
-    bool has_begun = open->unit != NULL && open->unit->placement.mine.is_there;
+    bool has_begun = open->unit != NULL && open->unit->placement.local.is_present;
     return segment_placement_follower(&store->view, has_begun ? &open->unit->placement : &next,
                                       open->salt);
 }
@@ -256,7 +256,8 @@ static void choose_follower(struct logstore *store)
     raft_node_id to = outgoing_transfer_is_free(transfer) && !store->is_stopping
                           ? open_segment_follower(store)
                           : 0;
-    if (to != 0 && open->unit->placement.mine.is_there && !open->unit->placement.mine.is_damaged) {
+    if (to != 0 && open->unit->placement.local.is_present &&
+        !open->unit->placement.local.is_damaged) {
         open->follower_since = store->now;
         outgoing_transfer_begin(transfer, open->unit, to);
     }
@@ -289,7 +290,7 @@ static void complete_synced_puts(struct logstore *store)
 {
     struct open_segment *open = &store->open;
     const struct outgoing_transfer *transfer = &store->outgoing[0];
-    if (store->is_stopping || open->unit->placement.mine.is_damaged) {
+    if (store->is_stopping || open->unit->placement.local.is_damaged) {
         fail_puts(&open->synced, store->is_stopping ? ERR_STOPPING : ERR_IO);
     }
     for (struct logstore_put_request *put; (put = first_put(&open->synced)) != NULL;) {
@@ -299,7 +300,7 @@ static void complete_synced_puts(struct logstore *store)
             return;
         }
         list_remove(&put->link);
-        if (is_alone && store->view.leaves) {
+        if (is_alone && store->view.is_leaving) {
             put->done(put, ERR_STOPPING);
             continue;
         }
@@ -328,9 +329,9 @@ static bool open_segment_must_close(const struct logstore *store)
             return true;
         }
     }
-    return store->is_stopping || placement->mine.is_damaged ||
+    return store->is_stopping || placement->local.is_damaged ||
            unit_awaits_purge(store, store->open.unit) ||
-           placement->mine.covers >= full_segment_bytes(store) ||
+           placement->local.covers >= full_segment_bytes(store) ||
            store->now >= store->open.since + store->cfg.segment_age;
 }
 

@@ -28,7 +28,7 @@ struct incoming_transfer {
     uint64_t stream;
     uint8_t sender_slot;
     struct segment_placement_key key;
-    struct copy offered;
+    struct unit_copy offered;
     uint64_t size; /* total size in bytes, if the offered file is a part */
     enum incoming_transfer_state state;
     struct stored_unit *unit; /* NULL until the transfer has opened the unit's file */
@@ -78,7 +78,7 @@ void incoming_transfers_on_offer(struct logstore *store, raft_node_id node, stru
     offer.key = logstore_read_key(from);
     offer.offered = logstore_read_copy(from);
     offer.size = read_u64(from);
-    if (!reader_ok(from) || !offer.offered.is_there) {
+    if (!reader_ok(from) || !offer.offered.is_present) {
         return;
     }
     size_t count = 0;
@@ -152,7 +152,7 @@ static void send_transfer_ack(struct incoming_transfer *transfer, const struct s
     write_u64(&to, transfer->stream);
     write_u8(&to, (uint8_t)transfer->status);
     write_u64(&to, transfer->acked);
-    logstore_write_copy(&to, unit->placement.mine);
+    logstore_write_copy(&to, unit->placement.local);
     transfer->owes_ack = !logstore_send_message(transfer->store, transfer->from);
 }
 
@@ -173,7 +173,7 @@ static void open_transfer_file(struct incoming_transfer *transfer, struct stored
 {
     struct logstore *store = transfer->store;
     const bool is_part = transfer->offered.is_sealed;
-    const bool resumes = !is_part && unit->placement.mine.is_there;
+    const bool resumes = !is_part && unit->placement.local.is_present;
     struct err_note note;
     enum err err = (resumes ? files_open : files_create)(
         store->disk, transfer->key, is_part ? FILE_OF_DRAFT : FILE_OF_SEGMENT, &unit->file, &note);
@@ -188,7 +188,7 @@ static void open_transfer_file(struct incoming_transfer *transfer, struct stored
     unit->is_streamed = true;
     unit->has_draft = is_part;
     transfer->unit = unit;
-    transfer->received = transfer->acked = resumes ? unit->placement.mine.covers : 0;
+    transfer->received = transfer->acked = resumes ? unit->placement.local.covers : 0;
     transfer->state = INCOMING_RECEIVING;
     transfer->owes_ack = true;
 }
@@ -196,7 +196,7 @@ static void open_transfer_file(struct incoming_transfer *transfer, struct stored
 static void accept_or_reject_offer(struct incoming_transfer *transfer, struct stored_unit *unit)
 {
     struct logstore *store = transfer->store;
-    const struct copy local_copy = unit->placement.mine;
+    const struct unit_copy local_copy = unit->placement.local;
     if (unit_is_busy(unit)) {
         return;
     }
@@ -288,8 +288,8 @@ static bool transfer_is_abandoned(const struct incoming_transfer *transfer,
 {
     const struct logstore *store = transfer->store;
     if (transfer->state == INCOMING_RECEIVING && !transfer->offered.is_sealed) {
-        return !segment_placement_at(&unit->placement, transfer->from).is_open ||
-               unit->placement.mine.is_damaged;
+        return !segment_placement_copy_on(&unit->placement, transfer->from).is_open ||
+               unit->placement.local.is_damaged;
     }
     return store->now >= transfer->progress_at + 2 * LOGSTORE_TIMEOUT;
 }

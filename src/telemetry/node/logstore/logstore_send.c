@@ -51,7 +51,7 @@ static void fail_transfer(struct outgoing_transfer *transfer, bool suspects_file
 {
     struct stored_unit *unit = units_find(transfer->store, transfer->key);
     if (unit != NULL && suspects_file &&
-        unit->placement.mine.is_sealed == transfer->copy.is_sealed) {
+        unit->placement.local.is_sealed == transfer->copy.is_sealed) {
         unit_suspect_corruption(transfer->store, unit);
     }
     if (transfer->copy.is_sealed || !suspects_file) {
@@ -70,7 +70,7 @@ void outgoing_transfer_begin(struct outgoing_transfer *transfer, struct stored_u
     transfer->to = to;
     transfer->stream = rnd_u64(&store->rnd);
     transfer->key = unit->placement.key;
-    transfer->copy = unit->placement.mine;
+    transfer->copy = unit->placement.local;
     transfer->size = unit->bytes;
     transfer->sent = transfer->acked = transfer->synced = 0;
     transfer->is_offered = transfer->is_accepted = false;
@@ -127,7 +127,7 @@ static void offer_file(struct outgoing_transfer *transfer, const struct stored_u
     write_u64(&to, transfer->stream);
     write_u8(&to, (uint8_t)(transfer - transfer->store->outgoing));
     logstore_write_key(&to, transfer->key);
-    logstore_write_copy(&to, unit->placement.mine);
+    logstore_write_copy(&to, unit->placement.local);
     write_u64(&to, transfer->copy.is_sealed ? transfer->size : 0);
     transfer->is_offered = logstore_send_message(transfer->store, transfer->to);
 }
@@ -138,12 +138,12 @@ static void advance_outgoing_transfer(struct outgoing_transfer *transfer)
     const struct stored_unit *unit = units_find(store, transfer->key);
     const struct logstore_peer *peer = logstore_find_peer(store, transfer->to);
     if (store->is_stopping || !peer->is_reachable || unit == NULL ||
-        !copy_includes(unit->placement.mine, transfer->copy) ||
-        (transfer->copy.is_sealed && unit->placement.mine.covers != transfer->copy.covers)) {
+        !copy_includes(unit->placement.local, transfer->copy) ||
+        (transfer->copy.is_sealed && unit->placement.local.covers != transfer->copy.covers)) {
         outgoing_transfer_end(transfer);
         return;
     }
-    transfer->size = transfer->copy.is_sealed ? transfer->size : unit->placement.mine.covers;
+    transfer->size = transfer->copy.is_sealed ? transfer->size : unit->placement.local.covers;
     if (transfer->synced == transfer->size) {
         transfer->progress_at = store->now;
     } else if (store->now >= transfer->progress_at + LOGSTORE_TIMEOUT) {
@@ -183,7 +183,7 @@ static void send_next_part(struct logstore *store, struct outgoing_transfer *tra
         struct stored_unit *unit =
             CONTAINER_OF(list_pop_front(&store->to_send), struct stored_unit, link);
         struct segment_placement_step step = segment_placement_plan(&store->view, &unit->placement);
-        if (step.act == SEGMENT_PLACEMENT_SEND && !unit_is_busy(unit) &&
+        if (step.action == SEGMENT_PLACEMENT_SEND && !unit_is_busy(unit) &&
             !is_being_sent(store, unit)) {
             outgoing_transfer_begin(transfer, unit, step.to);
         }
@@ -203,7 +203,7 @@ void outgoing_transfers_process(struct logstore *store)
 }
 
 static void apply_transfer_ack(struct outgoing_transfer *transfer, uint8_t status, uint64_t taken,
-                               struct copy peer_copy)
+                               struct unit_copy peer_copy)
 {
     struct logstore *store = transfer->store;
     struct stored_unit *unit = units_find(store, transfer->key);
@@ -233,7 +233,7 @@ void outgoing_transfers_on_ack(struct logstore *store, raft_node_id node, struct
     const uint64_t stream = read_u64(from);
     const uint8_t status = read_u8(from);
     const uint64_t taken = read_u64(from);
-    const struct copy peer_copy = logstore_read_copy(from);
+    const struct unit_copy peer_copy = logstore_read_copy(from);
     for (size_t i = 0; i < LOGSTORE_SEND_SLOTS && reader_ok(from); i++) {
         if (store->outgoing[i].to == node && store->outgoing[i].stream == stream) {
             apply_transfer_ack(&store->outgoing[i], status, taken, peer_copy);

@@ -156,7 +156,7 @@ static void scrub_next_part(struct logstore *store)
 {
     for (size_t at = units_lower_bound(store, store->scrubbed); at < store->unit_count; at++) {
         struct stored_unit *unit = store->units[at];
-        if (unit->placement.mine.is_sealed && !unit_is_busy(unit) &&
+        if (unit->placement.local.is_sealed && !unit_is_busy(unit) &&
             segment_placement_key_cmp(unit->placement.key, store->scrubbed) > 0) {
             store->scrubbed = unit->placement.key;
             store->scrub_at = store->now +

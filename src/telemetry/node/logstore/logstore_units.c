@@ -89,30 +89,30 @@ bool unit_is_busy(const struct stored_unit *unit)
 
 struct unit_file_info unit_get_file_info(const struct stored_unit *unit)
 {
-    return (struct unit_file_info){unit->placement.mine, unit->oldest, unit->bytes};
+    return (struct unit_file_info){unit->placement.local, unit->oldest, unit->bytes};
 }
 
-static bool is_in_same_state(struct copy a, struct copy b)
+static bool is_in_same_state(struct unit_copy a, struct unit_copy b)
 {
-    return a.is_there == b.is_there && a.is_sealed == b.is_sealed && a.is_open == b.is_open &&
+    return a.is_present == b.is_present && a.is_sealed == b.is_sealed && a.is_open == b.is_open &&
            a.is_damaged == b.is_damaged;
 }
 
 static bool waits_for_seal(const struct logstore *store, const struct stored_unit *unit)
 {
-    const struct copy local_copy = unit->placement.mine;
-    return unit->placement.key.origin == store->cfg.storage_id && local_copy.is_there &&
+    const struct unit_copy local_copy = unit->placement.local;
+    return unit->placement.key.origin == store->cfg.storage_id && local_copy.is_present &&
            !local_copy.is_sealed && !local_copy.is_damaged;
 }
 
 void unit_set_file_info(struct logstore *store, struct stored_unit *unit,
                         struct unit_file_info info)
 {
-    const struct copy was = unit->placement.mine;
+    const struct unit_copy was = unit->placement.local;
     store->unsealed -= waits_for_seal(store, unit);
-    store->held = store->held - was.is_there + info.copy.is_there;
+    store->held = store->held - was.is_present + info.copy.is_present;
     store->used = store->used - unit->bytes + info.bytes;
-    unit->placement.mine = info.copy;
+    unit->placement.local = info.copy;
     unit->oldest = info.oldest;
     unit->bytes = info.bytes;
     store->unsealed += waits_for_seal(store, unit);
@@ -137,10 +137,10 @@ void unit_set_draft_size(struct logstore *store, struct stored_unit *unit, uint6
 }
 
 void unit_set_holder(struct logstore *store, struct stored_unit *unit, raft_node_id node,
-                     struct copy copy)
+                     struct unit_copy copy)
 {
     struct segment_placement_unit *placement = &unit->placement;
-    const struct copy was = segment_placement_at(placement, node);
+    const struct unit_copy was = segment_placement_copy_on(placement, node);
     if (is_in_same_state(was, copy) && was.covers == copy.covers) {
         return;
     }
@@ -148,11 +148,11 @@ void unit_set_holder(struct logstore *store, struct stored_unit *unit, raft_node
     while (at < placement->holder_count && placement->holders[at].node != node) {
         at++;
     }
-    if (copy.is_there && at == placement->holder_count) {
+    if (copy.is_present && at == placement->holder_count) {
         placement->holders =
             mem_resize(placement->holders, ++placement->holder_count * sizeof(*placement->holders));
     }
-    if (copy.is_there) {
+    if (copy.is_present) {
         placement->holders[at] = (struct segment_placement_holder){node, copy};
     } else if (at < placement->holder_count) {
         placement->holders[at] = placement->holders[--placement->holder_count];
@@ -163,7 +163,7 @@ void unit_set_holder(struct logstore *store, struct stored_unit *unit, raft_node
 void unit_suspect_corruption(struct logstore *store, struct stored_unit *unit)
 {
     struct unit_file_info info = unit_get_file_info(unit);
-    if (!info.copy.is_there || info.copy.is_damaged) {
+    if (!info.copy.is_present || info.copy.is_damaged) {
         return;
     }
     if (info.copy.is_sealed) {
@@ -193,7 +193,7 @@ void unit_end_writing(struct logstore *store, struct stored_unit *unit)
     if (unit->file == NULL || unit->task != UNIT_TASK_NONE) {
         return;
     }
-    if (!info.copy.is_there) {
+    if (!info.copy.is_present) {
         remove_unit(store, unit);
     } else if (unit->has_draft) {
         unit_queue_task(store, unit, UNIT_TASK_DISCARD_DRAFT);
@@ -229,7 +229,7 @@ static void evict_oldest_units(struct logstore *store)
 {
     for (size_t i = 0; i < store->unit_count && store_needs_eviction(store); i++) {
         struct stored_unit *unit = store->units[i];
-        if (!unit->placement.mine.is_there || unit->is_streamed) {
+        if (!unit->placement.local.is_present || unit->is_streamed) {
             continue;
         }
         if (unit->task != UNIT_TASK_NONE) {
@@ -282,14 +282,15 @@ static void apply_placement_plan(struct logstore *store, struct stored_unit *uni
     if (unit_is_busy(unit)) {
         return;
     }
-    if (!unit->placement.mine.is_there) {
+    if (!unit->placement.local.is_present) {
         if (unit->offers == 0 && (unit->placement.key.origin != store->cfg.storage_id ||
                                   unit->placement.holder_count == 0)) {
             forget_unit(store, unit);
         }
         return;
     }
-    enum segment_placement_act act = segment_placement_plan(&store->view, &unit->placement).act;
+    enum segment_placement_action act =
+        segment_placement_plan(&store->view, &unit->placement).action;
     if (act == SEGMENT_PLACEMENT_DROP) {
         remove_unit(store, unit);
     } else if (act == SEGMENT_PLACEMENT_SEAL) {
