@@ -47,7 +47,8 @@ static void write_attributes(struct otlp_decode_state *state, struct json_out *o
             json_out_field_object(out, "attributes");
             is_open = true;
         }
-        json_out_key_bytes(out, span_key(otlp_find_bytes(state, pair.bytes, OTLP_PAIR_KEY)));
+        json_out_key_bytes(out,
+                           span_attribute_key(otlp_find_bytes(state, pair.bytes, OTLP_PAIR_KEY)));
         otlp_write_value(
             state, out,
             otlp_read_any_value(state, otlp_find_bytes(state, pair.bytes, OTLP_PAIR_VALUE)));
@@ -231,7 +232,7 @@ static void read_resource_spans(struct otlp_request_walker *walk, struct bytes g
             }
         }
     }
-    span_stream(walk->to, labels[0].value, labels + 1, COUNT_OF(labels) - 1);
+    span_begin_stream(walk->to, labels[0].value, labels + 1, COUNT_OF(labels) - 1);
     otlp_walk_items(walk, group, OTLP_GROUP_ITEMS, read_scope_spans);
 }
 

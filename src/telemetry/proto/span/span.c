@@ -12,8 +12,8 @@ static const struct err_note BAD_ID = {
     "bytes (16 digits), and neither may be all zeros"};
 static const struct err_note BAD_START = {"a span's start time is missing or out of range"};
 
-void span_stream(struct batch_writer *writer, struct bytes service, const struct label *process,
-                 size_t count)
+void span_begin_stream(struct batch_writer *writer, struct bytes service,
+                       const struct label *process, size_t count)
 {
     CHECK(count < BATCH_LABELS_MAX);
     struct label labels[BATCH_LABELS_MAX + 1] = {
@@ -25,7 +25,7 @@ void span_stream(struct batch_writer *writer, struct bytes service, const struct
     batch_begin_stream_as_is(writer, labels, 2 + count);
 }
 
-struct bytes span_key(struct bytes key)
+struct bytes span_attribute_key(struct bytes key)
 {
     const uint8_t *nul = key.len > 0 ? memchr(key.data, 0, key.len) : NULL;
     return nul != NULL ? bytes_of(key.data, (size_t)(nul - key.data)) : key;
@@ -57,7 +57,7 @@ static bool is_valid_id(struct bytes id, size_t size)
 }
 
 /* Truncates a name to SPAN_NAME_MAX bytes, between two UTF-8 characters. */
-static struct bytes shortened_name(struct bytes name)
+static struct bytes truncate_span_name(struct bytes name)
 {
     if (name.len > SPAN_NAME_MAX) {
         name.len = SPAN_NAME_MAX;
@@ -85,7 +85,7 @@ void span_write(struct batch_writer *writer, const struct span *span)
     /* The list is in the order of its names, which saves sorting it. */
     struct label metadata[] = {{SPAN_DURATION, text_u64(span->duration_us, digits)},
                                {SPAN_KIND, bytes_of_str(KIND_NAMES[span->kind])},
-                               {SPAN_NAME, shortened_name(span->name)},
+                               {SPAN_NAME, truncate_span_name(span->name)},
                                {SPAN_PARENT_ID, span_id_text(parent, ids[0])},
                                {SPAN_ID, span_id_text(span->id, ids[1])},
                                {SPAN_STATUS, bytes_of_str(STATUS_NAMES[span->status])},

@@ -71,13 +71,13 @@ struct span {
 
 /* Starts a stream of spans. `process` has further labels with valid names, fewer than
  * BATCH_LABELS_MAX. An empty `service` becomes BATCH_NO_SERVICE. */
-void span_stream(struct batch_writer *writer, struct bytes service, const struct label *process,
-                 size_t count);
+void span_begin_stream(struct batch_writer *writer, struct bytes service,
+                       const struct label *process, size_t count);
 /* Appends a span to the current stream. A span with an invalid ID or start time is counted as
  * rejected. */
 void span_write(struct batch_writer *writer, const struct span *span);
 /* Returns an attribute's key up to its first NUL, which many JSON parsers reject in a key. */
-struct bytes span_key(struct bytes key);
+struct bytes span_attribute_key(struct bytes key);
 /* Formats a binary ID in lower-case hexadecimal. `dest` needs two bytes for each byte of `id`. */
 struct bytes span_id_text(struct bytes id, uint8_t *dest);
 

@@ -122,7 +122,7 @@ static void begin_attribute(struct json_out *out, struct bytes key)
     if (out->depth == 1) {
         json_out_field_object(out, "attributes");
     }
-    json_out_key_bytes(out, span_key(key));
+    json_out_key_bytes(out, span_attribute_key(key));
 }
 
 /* The tag "error" marks a failure, whatever its value. OpenTelemetry's exporters add their status
@@ -255,7 +255,7 @@ static void read_zipkin_span(struct json_scan *scan, int64_t now_ns, struct buf 
     } else {
         read.span.start_us = read.span.start_us > 0 ? read.span.start_us : (uint64_t)now_ns / 1000;
         read.span.text = buf_bytes(text);
-        span_stream(to, read.service, NULL, 0);
+        span_begin_stream(to, read.service, NULL, 0);
         span_write(to, &read.span);
     }
     scan->room = before.room;
