@@ -187,13 +187,13 @@ int cli_alerts_history(const struct cli_work *work)
     size_t count = 0;
     CLIENT_TRY(history_target(work, target));
     CLIENT_TRY(client_json(&work->client, bytes_of_str(target), &answer));
-    cli_logs_warn(work, answer);
-    struct cli_line *lines =
-        cli_logs_gather(json_object_get(json_object_get(answer, "data"), "result"), true, &count);
+    cli_logs_print_warnings(work, answer);
+    struct cli_log_line *lines = cli_logs_collect_lines(
+        json_object_get(json_object_get(answer, "data"), "result"), true, &count);
     json_t *rows = json_array();
     for (size_t i = 0; i < count; i++) {
         char stamp[25];
-        json_t *row = cli_logs_parse(json_in_text(json_array_get(lines[i].value, 1)));
+        json_t *row = cli_logs_parse_json(json_in_text(json_array_get(lines[i].value, 1)));
         text_utc((uint64_t)(lines[i].time / CLI_LOGS_MS), stamp);
         if (json_object_set_new(row, "time", json_string(stamp)) == 0) {
             (void)json_array_append(rows, row);

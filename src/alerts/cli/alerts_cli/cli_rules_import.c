@@ -36,7 +36,7 @@ static void report_import(struct rule_import *import, struct rule_file_place pla
     json_out_field_str(&out, "result", result);
     json_out_field_str(&out, "detail", detail);
     json_out_object_end(&out);
-    (void)json_array_append_new(import->report, cli_logs_parse(buf_bytes(&row)));
+    (void)json_array_append_new(import->report, cli_logs_parse_json(buf_bytes(&row)));
     buf_done(&row);
 }
 

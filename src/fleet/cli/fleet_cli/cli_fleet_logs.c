@@ -51,7 +51,7 @@ json_t *cli_fleet_last_lines(const struct client *client, const char *name, unsi
         return NULL;
     }
     size_t count = 0;
-    struct cli_line *lines = cli_logs_gather(streams, true, &count);
+    struct cli_log_line *lines = cli_logs_collect_lines(streams, true, &count);
     json_t *all = json_array();
     for (size_t i = 0; i < count; i++) {
         char time[25];
@@ -90,7 +90,7 @@ static bool print_more_output(struct cli_output *output, const struct cli_watch 
                    OUTPUT_LINES);
     json_t *streams = ask_fleet_lines(&watch->client, query, more);
     size_t count = 0;
-    struct cli_line *lines = cli_logs_gather(streams, false, &count);
+    struct cli_log_line *lines = cli_logs_collect_lines(streams, false, &count);
     const size_t known = output->at_time;
     for (size_t i = known; i < count; i++) {
         const struct bytes text = json_in_text(json_array_get(lines[i].value, 1));

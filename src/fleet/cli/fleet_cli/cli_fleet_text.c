@@ -86,8 +86,8 @@ static void print_fleet_line(const struct cli_work *work, const char *before, st
             buf_clear(&line);
         }
     }
-    cli_logs_write_shown(&to, bytes_of_str(before));
-    cli_logs_write_shown(&to, text);
+    cli_logs_write_escaped(&to, bytes_of_str(before));
+    cli_logs_write_escaped(&to, text);
     if (!work->options.json) {
         (void)printf("%.*s\n", BYTES_PRINT(buf_bytes(&line)));
         (void)fflush(stdout);

@@ -37,7 +37,7 @@ static int read_fleet_reply(const struct client *client, const struct http_reply
     if (reply->status != 200) {
         return client_refused(client, reply);
     }
-    *ret_answer = cli_logs_parse(buf_bytes(&reply->body));
+    *ret_answer = cli_logs_parse_json(buf_bytes(&reply->body));
     return *ret_answer != NULL
                ? CLIENT_OK
                : client_fail(client, CLIENT_FAILED, "the response is not valid JSON");
@@ -91,7 +91,7 @@ json_t *cli_fleet_try(const struct client *client, const char *target)
     enum err err = client_try(client, HTTP1_METHOD_GET, bytes_of_str(target), bytes_of(NULL, 0),
                               &reply, &note);
     json_t *answer =
-        err == ERR_OK && reply.status == 200 ? cli_logs_parse(buf_bytes(&reply.body)) : NULL;
+        err == ERR_OK && reply.status == 200 ? cli_logs_parse_json(buf_bytes(&reply.body)) : NULL;
     http_reply_done(&reply);
     return answer;
 }

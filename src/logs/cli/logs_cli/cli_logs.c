@@ -125,12 +125,12 @@ static int ask_logs(struct cli_logs *logs, const char *path, struct bytes query,
     } else if (code == CLIENT_OK && reply.status != 200) {
         code = client_refused(client, &reply);
     } else if (code == CLIENT_OK) {
-        *ret_answer = cli_logs_parse(buf_bytes(&reply.body));
+        *ret_answer = cli_logs_parse_json(buf_bytes(&reply.body));
         code = *ret_answer != NULL
                    ? code
                    : client_fail(client, CLIENT_FAILED, "the response is not valid JSON");
         logs->is_partial |= http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Partial")).len > 0;
-        cli_logs_warn(&logs->work, *ret_answer);
+        cli_logs_print_warnings(&logs->work, *ret_answer);
     }
     http_reply_done(&reply);
     buf_done(&form);
@@ -164,7 +164,7 @@ static bool suggest_logged_service(const struct cli_logs *logs)
                    (long long)((age > NAMES_RANGE ? age : NAMES_RANGE) / CLI_LOGS_MS));
     if (client_try(client, HTTP1_METHOD_GET, bytes_of_str(target), bytes_of(NULL, 0), &reply,
                    &note) == ERR_OK) {
-        answer = cli_logs_parse(buf_bytes(&reply.body));
+        answer = cli_logs_parse_json(buf_bytes(&reply.body));
     }
     const char *nearest = cli_nearest_name(logs->service, json_object_get(answer, "data"), NULL);
     const bool is_found = nearest != NULL;
@@ -203,9 +203,9 @@ static int print_newest_lines(const struct cli_logs *logs, const json_t *streams
 {
     const struct cli_work *work = &logs->work;
     size_t count = 0;
-    struct cli_line *all = cli_logs_gather(streams, true, &count);
+    struct cli_log_line *all = cli_logs_collect_lines(streams, true, &count);
     bool is_cut = count >= logs->limit;
-    const struct cli_line *lines = is_cut ? all + count - logs->limit : all;
+    const struct cli_log_line *lines = is_cut ? all + count - logs->limit : all;
     count = is_cut ? logs->limit : count;
     int code = cli_logs_print(work, lines, count);
     if (ret_follow != NULL) {

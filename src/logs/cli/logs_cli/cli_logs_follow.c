@@ -61,7 +61,7 @@ struct cli_follow *cli_follow_new(int64_t start)
     return follow;
 }
 
-static uint64_t hash_of_line(const struct cli_line *line)
+static uint64_t hash_of_line(const struct cli_log_line *line)
 {
     const char *name = NULL;
     json_t *value = NULL;
@@ -74,7 +74,7 @@ static uint64_t hash_of_line(const struct cli_line *line)
     return hash_bytes(seed, json_in_text(json_array_get(line->value, 1)));
 }
 
-void cli_follow_note(struct cli_follow *follow, const struct cli_line *lines, size_t count)
+void cli_follow_note(struct cli_follow *follow, const struct cli_log_line *lines, size_t count)
 {
     int64_t now = follow_now();
     for (size_t i = 0; i < count; i++) {
@@ -91,7 +91,7 @@ void cli_follow_note(struct cli_follow *follow, const struct cli_line *lines, si
 
 /* True if `line` was already printed from an earlier connection. Identical lines that arrive on the
  * same connection are distinct log lines, not duplicates. */
-static bool was_printed(struct cli_follow *follow, const struct cli_line *line)
+static bool was_printed(struct cli_follow *follow, const struct cli_log_line *line)
 {
     for (size_t i = 0; i < PRINTED_MAX && i < follow->count; i++) {
         struct printed_line *one = &follow->printed[i];
@@ -107,10 +107,11 @@ static bool was_printed(struct cli_follow *follow, const struct cli_line *line)
 static int print_tail_message(struct cli_follow *follow, struct bytes text)
 {
     const struct client *client = &follow->work->client;
-    json_t *message = cli_logs_parse(text);
+    json_t *message = cli_logs_parse_json(text);
     size_t count = 0;
     size_t fresh = 0;
-    struct cli_line *lines = cli_logs_gather(json_object_get(message, "streams"), false, &count);
+    struct cli_log_line *lines =
+        cli_logs_collect_lines(json_object_get(message, "streams"), false, &count);
     for (size_t i = 0; i < count; i++) {
         if (lines[i].time < follow->connected && ++follow->caught_up == CATCH_UP_LINES) {
             (void)client_fail(
@@ -127,7 +128,7 @@ static int print_tail_message(struct cli_follow *follow, struct bytes text)
         (void)client_fail(client, CLIENT_OK,
                           "warning: logs are arriving too fast, so some entries were dropped");
     }
-    cli_logs_warn(follow->work, message);
+    cli_logs_print_warnings(follow->work, message);
     mem_free(lines);
     json_decref(message);
     return code;
@@ -308,7 +309,7 @@ static json_t *ask_follow_status(const struct client *client)
     if (!client->secure &&
         client_try(client, HTTP1_METHOD_GET, BYTES_LITERAL("/v1/flotilla/status"),
                    bytes_of(NULL, 0), &reply, &note) == ERR_OK) {
-        status = cli_logs_parse(buf_bytes(&reply.body));
+        status = cli_logs_parse_json(buf_bytes(&reply.body));
     }
     http_reply_done(&reply);
     return status;

@@ -56,9 +56,9 @@ static void add_series_cell(struct grid *grid, const json_t *series)
     json_object_foreach(json_object_get(series, "metric"), name, value)
     {
         write_raw(&to, bytes_of_str(text.len > 1 ? ", " : ""));
-        cli_logs_write_shown(&to, bytes_of_str(name));
+        cli_logs_write_escaped(&to, bytes_of_str(name));
         write_raw(&to, BYTES_LITERAL("=\""));
-        cli_logs_write_shown(&to, json_in_text(value));
+        cli_logs_write_escaped(&to, json_in_text(value));
         write_u8(&to, '"');
     }
     grid_cell(grid, "%.*s}", BYTES_PRINT(buf_bytes(&text)));

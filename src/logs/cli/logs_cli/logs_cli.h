@@ -53,7 +53,7 @@ struct cli_follow;
  * mem_free. */
 struct cli_follow *cli_follow_new(int64_t start);
 /* Records that `lines` have been printed, so that they are not printed again. */
-void cli_follow_note(struct cli_follow *follow, const struct cli_line *lines, size_t count);
+void cli_follow_note(struct cli_follow *follow, const struct cli_log_line *lines, size_t count);
 /* Prints new log lines as they arrive, until printing fails or a node rejects the query. */
 int cli_follow_run(struct cli_follow *follow, const struct cli_work *work, struct bytes query);
 

@@ -16,12 +16,12 @@ enum {
     PRINT_BYTES = 64 * 1024
 };
 
-json_t *cli_logs_parse(struct bytes text)
+json_t *cli_logs_parse_json(struct bytes text)
 {
     return json_loadb((const char *)text.data, text.len, JSON_ALLOW_NUL, NULL);
 }
 
-void cli_logs_write_shown(struct writer *to, struct bytes text)
+void cli_logs_write_escaped(struct writer *to, struct bytes text)
 {
     while (text.len > 0) {
         size_t len = text.data[0] == '\t' ? 1 : text_shown_len(text);
@@ -42,7 +42,7 @@ bool cli_logs_have_colour(void)
            (terminal == NULL || strcmp(terminal, "dumb") != 0);
 }
 
-void cli_logs_warn(const struct cli_work *work, const json_t *answer)
+void cli_logs_print_warnings(const struct cli_work *work, const json_t *answer)
 {
     const json_t *warnings = json_object_get(answer, "warnings");
     for (size_t i = 0; i < json_array_size(warnings); i++) {
@@ -56,19 +56,19 @@ void cli_logs_warn(const struct cli_work *work, const json_t *answer)
 
 static int compare_cli_lines(const void *left, const void *right)
 {
-    const struct cli_line *a = left;
-    const struct cli_line *b = right;
+    const struct cli_log_line *a = left;
+    const struct cli_log_line *b = right;
     return a->time != b->time ? (a->time > b->time) - (a->time < b->time)
                               : (a->place > b->place) - (a->place < b->place);
 }
 
-struct cli_line *cli_logs_gather(const json_t *streams, bool backward, size_t *ret_count)
+struct cli_log_line *cli_logs_collect_lines(const json_t *streams, bool backward, size_t *ret_count)
 {
     size_t count = 0;
     for (size_t i = 0; i < json_array_size(streams); i++) {
         count += json_array_size(json_object_get(json_array_get(streams, i), "values"));
     }
-    struct cli_line *lines = mem_alloc_array(count + 1, sizeof(*lines));
+    struct cli_log_line *lines = mem_alloc_array(count + 1, sizeof(*lines));
     size_t at = 0;
     JSON_IN_FOREACH (stream, streams) {
         const json_t *values = json_object_get(stream, "values");
@@ -76,10 +76,11 @@ struct cli_line *cli_logs_gather(const json_t *streams, bool backward, size_t *r
             const json_t *value = json_array_get(values, k);
             uint64_t time = 0;
             enum err err = text_parse_u64(json_in_text(json_array_get(value, 0)), &time);
-            lines[at] = (struct cli_line){.time = err == ERR_OK ? (int64_t)(time & INT64_MAX) : 0,
-                                          .place = backward ? count - at : at,
-                                          .stream = json_object_get(stream, "stream"),
-                                          .value = value};
+            lines[at] =
+                (struct cli_log_line){.time = err == ERR_OK ? (int64_t)(time & INT64_MAX) : 0,
+                                      .place = backward ? count - at : at,
+                                      .stream = json_object_get(stream, "stream"),
+                                      .value = value};
         }
     }
     qsort(lines, count, sizeof(*lines), compare_cli_lines);
@@ -87,14 +88,14 @@ struct cli_line *cli_logs_gather(const json_t *streams, bool backward, size_t *r
     return lines;
 }
 
-static json_t *category_of_line(const struct cli_line *line, const char *name)
+static json_t *category_of_line(const struct cli_log_line *line, const char *name)
 {
     return json_object_get(json_array_get(line->value, 2), name);
 }
 
 /* Returns the value of the first of `names` that the line has as a label or as structured metadata.
  * `names` is NULL-terminated. */
-static struct bytes label_of_line(const struct cli_line *line, const char *const *names)
+static struct bytes label_of_line(const struct cli_log_line *line, const char *const *names)
 {
     const json_t *found = NULL;
     for (; *names != NULL && found == NULL; names++) {
@@ -106,7 +107,7 @@ static struct bytes label_of_line(const struct cli_line *line, const char *const
     return json_in_text(found);
 }
 
-static const char *colour_of_line(const struct cli_line *line)
+static const char *colour_of_line(const struct cli_log_line *line)
 {
     static const char *const LEVEL[] = {"detected_level", NULL};
     static const char *const COLOURS[][2] = {{"fatal", "\x1b[1;31m"}, {"critical", "\x1b[1;31m"},
@@ -123,15 +124,16 @@ static const char *colour_of_line(const struct cli_line *line)
 
 /* Writes one escaped field of an output line, followed by the separator `behind`. `colour` is an
  * ANSI escape sequence, or NULL for no colour. */
-static void write_line_part(struct writer *to, const char *colour, struct bytes text, char behind)
+static void write_output_field(struct writer *to, const char *colour, struct bytes text,
+                               char behind)
 {
     write_raw(to, bytes_of_str(colour != NULL ? colour : ""));
-    cli_logs_write_shown(to, text.len > 0 ? text : BYTES_LITERAL("-"));
+    cli_logs_write_escaped(to, text.len > 0 ? text : BYTES_LITERAL("-"));
     write_raw(to, bytes_of_str(colour != NULL ? PLAIN : ""));
     write_u8(to, (uint8_t)behind);
 }
 
-static void write_cli_line(struct writer *to, const struct cli_line *line, bool colours)
+static void write_cli_line(struct writer *to, const struct cli_log_line *line, bool colours)
 {
     static const char *const PLACE[] = {
         "node", "host", "hostname", "host_name", "instance", "service_instance_id", NULL};
@@ -142,14 +144,14 @@ static void write_cli_line(struct writer *to, const struct cli_line *line, bool 
         text.len--;
     }
     text_utc((uint64_t)(line->time / CLI_LOGS_MS), time);
-    write_line_part(to, colours ? DIM : NULL, bytes_of_str(time), ' ');
-    write_line_part(to, colours ? "\x1b[35m" : NULL, label_of_line(line, PLACE), ' ');
-    write_line_part(to, colours ? "\x1b[36m" : NULL, label_of_line(line, SERVICE), ' ');
-    write_line_part(to, colours ? colour_of_line(line) : NULL, text, '\n');
+    write_output_field(to, colours ? DIM : NULL, bytes_of_str(time), ' ');
+    write_output_field(to, colours ? "\x1b[35m" : NULL, label_of_line(line, PLACE), ' ');
+    write_output_field(to, colours ? "\x1b[36m" : NULL, label_of_line(line, SERVICE), ' ');
+    write_output_field(to, colours ? colour_of_line(line) : NULL, text, '\n');
 }
 
 /* Prints the log line as a JSON object on a single line. */
-static bool print_line_as_json(const struct cli_line *line)
+static bool print_line_as_json(const struct cli_log_line *line)
 {
     json_t *object = json_pack("{sO*sO*sO*sO*sO*}", "time", json_array_get(line->value, 0),
                                "labels", line->stream, "line", json_array_get(line->value, 1),
@@ -164,7 +166,7 @@ static bool print_line_as_json(const struct cli_line *line)
     return is_printed;
 }
 
-int cli_logs_print(const struct cli_work *work, const struct cli_line *lines, size_t count)
+int cli_logs_print(const struct cli_work *work, const struct cli_log_line *lines, size_t count)
 {
     bool colours = cli_logs_have_colour();
     struct buf text;

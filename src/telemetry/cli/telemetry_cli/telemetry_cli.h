@@ -14,7 +14,7 @@ int cli_logs_read_time(const struct cli_call *call, const char *flag, const char
                        int64_t *ret_time);
 
 /* One log line. The JSON pointers are borrowed from the query response. */
-struct cli_line {
+struct cli_log_line {
     int64_t time;
     size_t place; /* position in the response, to order lines with equal times */
     const json_t *stream;
@@ -23,17 +23,18 @@ struct cli_line {
 
 /* Parses JSON whose strings may contain NUL bytes. Returns NULL if `text` is not valid JSON. The
  * caller owns the result. */
-json_t *cli_logs_parse(struct bytes text);
+json_t *cli_logs_parse_json(struct bytes text);
 /* Writes `text` with control characters (except tab) and invalid UTF-8 escaped, for example as \n
  * or \x1b. */
-void cli_logs_write_shown(struct writer *to, struct bytes text);
+void cli_logs_write_escaped(struct writer *to, struct bytes text);
 /* True if standard output is a terminal and colours are enabled. */
 bool cli_logs_have_colour(void);
 /* Prints each warning of a query response as one line on standard error. */
-void cli_logs_warn(const struct cli_work *work, const json_t *answer);
+void cli_logs_print_warnings(const struct cli_work *work, const json_t *answer);
 /* Collects the log lines of a JSON array of Loki streams, sorted oldest first. The caller frees the
  * result with mem_free. */
-struct cli_line *cli_logs_gather(const json_t *streams, bool backward, size_t *ret_count);
-int cli_logs_print(const struct cli_work *work, const struct cli_line *lines, size_t count);
+struct cli_log_line *cli_logs_collect_lines(const json_t *streams, bool backward,
+                                            size_t *ret_count);
+int cli_logs_print(const struct cli_work *work, const struct cli_log_line *lines, size_t count);
 
 #endif

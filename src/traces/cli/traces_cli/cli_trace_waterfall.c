@@ -40,7 +40,7 @@ static void write_member(struct waterfall *w, const char *before, const json_t *
     struct bytes text = text_trim(json_in_text(json_object_get(object, key)));
     if (text.len > 0) {
         write_raw(&w->to, bytes_of_str(before));
-        cli_logs_write_shown(&w->to, text);
+        cli_logs_write_escaped(&w->to, text);
     }
 }
 
@@ -87,9 +87,9 @@ static void write_attributes(struct waterfall *w, json_t *attributes)
         const size_t len = json_dumpb(value, NULL, 0, flags);
         char *text = mem_alloc(len + 1);
         write_u8(&w->to, ' ');
-        cli_logs_write_shown(&w->to, bytes_of_str(key));
+        cli_logs_write_escaped(&w->to, bytes_of_str(key));
         write_u8(&w->to, '=');
-        cli_logs_write_shown(&w->to, bytes_of(text, json_dumpb(value, text, len, flags)));
+        cli_logs_write_escaped(&w->to, bytes_of(text, json_dumpb(value, text, len, flags)));
         mem_free(text);
     }
 }

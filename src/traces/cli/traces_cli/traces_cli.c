@@ -95,7 +95,7 @@ static int print_traces_reply(const struct cli_work *work, const struct http_rep
     if (reply->status != 200) {
         return client_refused(&work->client, reply);
     }
-    json_t *response = cli_logs_parse(buf_bytes(&reply->body));
+    json_t *response = cli_logs_parse_json(buf_bytes(&reply->body));
     if (response == NULL) {
         return client_fail(&work->client, CLIENT_FAILED, "the response is not valid JSON");
     }
@@ -103,7 +103,7 @@ static int print_traces_reply(const struct cli_work *work, const struct http_rep
         work->options.json ? client_print_json(&work->client, response) : print(work, response);
     const bool is_partial = http_reply_header(reply, BYTES_LITERAL("X-Flotilla-Partial")).len > 0 ||
                             json_is_true(json_object_get(response, "truncated"));
-    cli_logs_warn(work, response);
+    cli_logs_print_warnings(work, response);
     json_decref(response);
     return code == CLIENT_OK && is_partial ? CLIENT_PARTIAL : code;
 }
