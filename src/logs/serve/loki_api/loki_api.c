@@ -38,26 +38,26 @@ static enum err decode_loki_push(struct bytes body, bool is_json, int64_t now,
 
 static void take_loki_push(const struct web_ask *ask)
 {
-    loki_push(ask, decode_loki_push);
+    telemetry_handle_push(ask, decode_loki_push);
 }
 
 /* clang-format off */
 static const struct web_route LOKI_ROUTES[] = {
     {"/loki/api/v1/push", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, take_loki_push},
-    READS("/loki/api/v1/query", loki_query),
-    READS("/loki/api/v1/query_range", loki_query_range),
-    READS("/loki/api/v1/labels", loki_labels),
-    READS("/loki/api/v1/label", loki_labels),
-    READS("/loki/api/v1/label/*", loki_label_values),
-    READS("/loki/api/v1/series", loki_series),
-    READS("/loki/api/v1/index/stats", loki_index_stats),
-    READS("/loki/api/v1/patterns", loki_patterns),
-    READS("/loki/api/v1/index/volume", loki_volume),
-    READS("/loki/api/v1/index/volume_range", loki_volume_range),
-    READS("/loki/api/v1/detected_labels", loki_detected_labels),
-    READS("/loki/api/v1/detected_fields", loki_detected_fields),
-    READS("/loki/api/v1/detected_field/*", loki_detected_values),
-    READS("/loki/api/v1/drilldown-limits", answer_drilldown_limits),
+    QUERY_ROUTE("/loki/api/v1/query", telemetry_handle_query),
+    QUERY_ROUTE("/loki/api/v1/query_range", telemetry_handle_query_range),
+    QUERY_ROUTE("/loki/api/v1/labels", telemetry_handle_labels),
+    QUERY_ROUTE("/loki/api/v1/label", telemetry_handle_labels),
+    QUERY_ROUTE("/loki/api/v1/label/*", telemetry_handle_label_values),
+    QUERY_ROUTE("/loki/api/v1/series", telemetry_handle_series),
+    QUERY_ROUTE("/loki/api/v1/index/stats", loki_handle_index_stats),
+    QUERY_ROUTE("/loki/api/v1/patterns", loki_handle_patterns),
+    QUERY_ROUTE("/loki/api/v1/index/volume", loki_volume),
+    QUERY_ROUTE("/loki/api/v1/index/volume_range", loki_volume_range),
+    QUERY_ROUTE("/loki/api/v1/detected_labels", loki_detected_labels),
+    QUERY_ROUTE("/loki/api/v1/detected_fields", loki_detected_fields),
+    QUERY_ROUTE("/loki/api/v1/detected_field/*", loki_detected_values),
+    QUERY_ROUTE("/loki/api/v1/drilldown-limits", answer_drilldown_limits),
     {"/loki/api/v1/tail", WEB_GET, ACCESS_LOGS, WEB_READS, loki_tail},
     {"/loki/api/v1/delete", WEB_GET | WEB_POST | WEB_PUT | WEB_DELETE, ACCESS_LOGS, WEB_WRITES,
      loki_delete},
@@ -70,9 +70,9 @@ static const struct web_route LOKI_ROUTES[] = {
 
 static bool is_large_loki_push(const struct http_request *request)
 {
-    return loki_is_large_post(request) && bytes_eq_str(request->path, "/loki/api/v1/push");
+    return telemetry_is_large_post(request) && bytes_eq_str(request->path, "/loki/api/v1/push");
 }
 
 const struct web_frontend LOKI_API = {ROUTES(LOKI_ROUTES), .errors = WEB_ERRORS_JSON,
                                       .wants_pieces = is_large_loki_push,
-                                      .word_refusal = loki_word_as_text};
+                                      .word_refusal = telemetry_write_text_error};

@@ -4,7 +4,7 @@
 
 #include "web/web_route.h"
 
-/* The routes and the error format. Mount a copy as part of a struct loki_frontend. */
+/* The routes and the error format. Mount a copy as part of a struct telemetry_frontend. */
 extern const struct web_frontend LOKI_API;
 
 #endif

@@ -59,7 +59,7 @@ static clk_ms purged_everywhere_until(struct node_edge *edge)
 
 static void list_deletions(const struct web_ask *ask, struct bytes list)
 {
-    const int64_t ms = LOKI_SECOND / 1000;
+    const int64_t ms = TELEMETRY_SECOND / 1000;
     const clk_ms purged_until = purged_everywhere_until(ask->frontend->web->edge);
     struct json_out out;
     web_json_begin(ask, &out);
@@ -83,29 +83,30 @@ static void list_deletions(const struct web_ask *ask, struct bytes list)
 
 /* Rejects milliseconds and microseconds. Read as nanoseconds they are in 1970, and such a start
  * would delete the whole history. */
-static int64_t read_deletion_time(struct loki_params *params, const char *name, int64_t usual)
+static int64_t read_deletion_time(struct telemetry_params *params, const char *name, int64_t usual)
 {
-    const struct bytes text = loki_param(params, name);
+    const struct bytes text = telemetry_param(params, name);
     uint64_t number = 0;
     if (text.len > SECONDS_DIGITS_MAX && text.len < NANOSECONDS_DIGITS_MIN &&
         text_parse_u64(text, &number) == ERR_OK) {
-        loki_params_fail(params, "%s: %.*s is neither Unix seconds nor nanoseconds", name,
-                         BYTES_PRINT(text));
+        telemetry_params_fail(params, "%s: %.*s is neither Unix seconds nor nanoseconds", name,
+                              BYTES_PRINT(text));
     }
-    return loki_param_time(params, name, usual);
+    return telemetry_param_time(params, name, usual);
 }
 
-static enum err encode_deletion(struct loki_params *params, struct bytes list, struct buf *command)
+static enum err encode_deletion(struct telemetry_params *params, struct bytes list,
+                                struct buf *command)
 {
     struct deletion deletion = {.from = read_deletion_time(params, "start", -1),
                                 .to = read_deletion_time(params, "end", params->now),
                                 .created = clk_cluster_ms(),
-                                .query = text_trim(loki_param(params, "query"))};
+                                .query = text_trim(telemetry_param(params, "query"))};
     deletion.to = deletion.to < params->now ? deletion.to : params->now;
     if (deletion.query.len == 0 || deletion.from < 0) {
-        loki_params_fail(params, "a deletion requires the parameters query and start");
+        telemetry_params_fail(params, "a deletion requires the parameters query and start");
     } else if (deletion.from > deletion.to) {
-        loki_params_fail(params, "start is after end, or in the future");
+        telemetry_params_fail(params, "start is after end, or in the future");
     }
     size_t count = 0;
     for (struct deletion other; deletion_next(&list, &other); count++) {
@@ -113,23 +114,24 @@ static enum err encode_deletion(struct loki_params *params, struct bytes list, s
         deletion.created = max_u64(deletion.created, other.created + 1);
     }
     if (count >= DELETIONS_MAX) {
-        loki_params_fail(params,
-                         "the limit of %d deletion requests is reached: remove processed requests "
-                         "with flotilla log-deletions rm",
-                         DELETIONS_MAX);
+        telemetry_params_fail(
+            params,
+            "the limit of %d deletion requests is reached: remove processed requests "
+            "with flotilla log-deletions rm",
+            DELETIONS_MAX);
     }
     TRY(params->err);
     return deletion_put_encode(&deletion, command, &params->note);
 }
 
-static enum err encode_cancellation(struct loki_params *params, struct bytes list,
+static enum err encode_cancellation(struct telemetry_params *params, struct bytes list,
                                     struct buf *command)
 {
-    const struct bytes wanted = loki_param(params, "request_id");
-    if (!bytes_eq_str(loki_param(params, "force"), "true")) {
-        loki_params_fail(params,
-                         "a deletion cannot be undone: add force=true to remove the request, "
-                         "which does not restore the entries that were removed");
+    const struct bytes wanted = telemetry_param(params, "request_id");
+    if (!bytes_eq_str(telemetry_param(params, "force"), "true")) {
+        telemetry_params_fail(params,
+                              "a deletion cannot be undone: add force=true to remove the request, "
+                              "which does not restore the entries that were removed");
     }
     TRY(params->err);
     for (struct deletion deletion; deletion_next(&list, &deletion);) {
@@ -146,13 +148,13 @@ static enum err encode_cancellation(struct loki_params *params, struct bytes lis
 static void change_deletions(const struct web_ask *ask, struct bytes list)
 {
     const bool cancels = ask->http->method == HTTP1_METHOD_DELETE;
-    struct loki_params params = loki_params_of(ask);
+    struct telemetry_params params = telemetry_params_of(ask);
     struct buf command;
     buf_init(&command, DELETION_COMMAND_MAX);
     const enum err err = cancels ? encode_cancellation(&params, list, &command)
                                  : encode_deletion(&params, list, &command);
     if (err != ERR_OK) {
-        loki_refuse(ask->frontend, ask->http, err, params.note.text);
+        telemetry_reject_query(ask->frontend, ask->http, err, params.note.text);
     } else {
         struct web_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
         if (write != NULL) {

@@ -5,7 +5,7 @@
 #include "loki_api/loki_api_priv.h"
 #include "text/text.h"
 
-#define DETECTED_SINCE (3600 * LOKI_SECOND)
+#define DETECTED_SINCE (3600 * TELEMETRY_SECOND)
 
 enum {
     DETECTED_LINES_USUAL = 1000,
@@ -33,7 +33,7 @@ static size_t count_rows_of_name(const struct census_row *rows, size_t count)
     return same;
 }
 
-static bool write_detected_labels(const struct loki_summary *summary,
+static bool write_detected_labels(const struct telemetry_summary_request *summary,
                                   const struct search_result *result, struct json_out *out)
 {
     (void)summary;
@@ -62,11 +62,12 @@ static bool write_detected_labels(const struct loki_summary *summary,
 
 void loki_detected_labels(const struct web_ask *ask)
 {
-    struct loki_params params = loki_params_of(ask);
-    struct loki_summary summary = {.kind = SEARCH_STREAMS, .write = write_detected_labels};
-    summary.text = loki_param(&params, "query");
-    summary.grid = loki_param_range(&params, DETECTED_SINCE);
-    loki_summarize(ask, &params, &summary);
+    struct telemetry_params params = telemetry_params_of(ask);
+    struct telemetry_summary_request summary = {.kind = SEARCH_STREAMS,
+                                                .write = write_detected_labels};
+    summary.text = telemetry_param(&params, "query");
+    summary.grid = telemetry_param_range(&params, DETECTED_SINCE);
+    telemetry_summarize(ask, &params, &summary);
 }
 
 /* ---- finding the fields of lines ------------------------------------------------------------- */
@@ -214,7 +215,7 @@ static void write_one_field(const struct census_row *rows, size_t count, struct 
     json_out_object_end(out);
 }
 
-static bool write_detected_fields(const struct loki_summary *summary,
+static bool write_detected_fields(const struct telemetry_summary_request *summary,
                                   const struct search_result *result, struct json_out *out)
 {
     struct census census;
@@ -240,7 +241,7 @@ static bool write_detected_fields(const struct loki_summary *summary,
     return !census.is_full;
 }
 
-static bool write_detected_values(const struct loki_summary *summary,
+static bool write_detected_values(const struct telemetry_summary_request *summary,
                                   const struct search_result *result, struct json_out *out)
 {
     struct census census;
@@ -258,30 +259,30 @@ static bool write_detected_values(const struct loki_summary *summary,
 /* Starts the search for a sample of lines. `name` is a field, or empty to list all fields. */
 static void sample_fields(const struct web_ask *ask, struct bytes name)
 {
-    struct loki_params params = loki_params_of(ask);
-    struct loki_summary summary = {.kind = SEARCH_QUERY,
-                                   .names = name,
-                                   .write = name.len > 0 ? write_detected_values
-                                                         : write_detected_fields};
-    summary.text = loki_param(&params, "query");
-    summary.grid = loki_param_range(&params, DETECTED_SINCE);
+    struct telemetry_params params = telemetry_params_of(ask);
+    struct telemetry_summary_request summary = {.kind = SEARCH_QUERY,
+                                                .names = name,
+                                                .write = name.len > 0 ? write_detected_values
+                                                                      : write_detected_fields};
+    summary.text = telemetry_param(&params, "query");
+    summary.grid = telemetry_param_range(&params, DETECTED_SINCE);
     summary.line_limit =
-        loki_param_count(&params, "line_limit", DETECTED_LINES_USUAL, DETECTED_LINES_MAX);
+        telemetry_param_count(&params, "line_limit", DETECTED_LINES_USUAL, DETECTED_LINES_MAX);
     summary.limit =
-        loki_param_count(&params, "field_limit", DETECTED_LIMIT_USUAL, DETECTED_LIMIT_MAX);
-    summary.limit = loki_param_count(&params, "limit", summary.limit, DETECTED_LIMIT_MAX);
+        telemetry_param_count(&params, "field_limit", DETECTED_LIMIT_USUAL, DETECTED_LIMIT_MAX);
+    summary.limit = telemetry_param_count(&params, "limit", summary.limit, DETECTED_LIMIT_MAX);
     struct ql_query parsed = {NULL, NULL};
     if (summary.text.len == 0) {
-        loki_params_fail(&params, "the parameter \"query\" is missing");
+        telemetry_params_fail(&params, "the parameter \"query\" is missing");
     }
     if (params.err == ERR_OK) {
         params.err =
             ql_parse(summary.text, QL_DIALECT_LOGQL, ask->http->arena, &parsed, &params.note);
     }
     if (parsed.log == NULL) {
-        loki_params_fail(&params, "fields are detected in a log query, not in a metric query");
+        telemetry_params_fail(&params, "fields are detected in a log query, not in a metric query");
     }
-    loki_summarize(ask, &params, &summary);
+    telemetry_summarize(ask, &params, &summary);
 }
 
 void loki_detected_fields(const struct web_ask *ask)
@@ -291,7 +292,7 @@ void loki_detected_fields(const struct web_ask *ask)
 
 void loki_detected_values(const struct web_ask *ask)
 {
-    const struct bytes name = loki_name_of_values(ask);
+    const struct bytes name = telemetry_label_name_in_path(ask);
     if (name.len > 0) {
         sample_fields(ask, name);
     }

@@ -87,7 +87,7 @@ static void write_tail_dropped(struct json_out *out, struct bytes dropped)
         json_out_object(out);
         json_out_field_bytes(out, "timestamp", text_u64(read_u64(&from), digits));
         json_out_key(out, "labels");
-        loki_write_set(out, read_blob(&from, dropped.len));
+        telemetry_write_label_set(out, read_blob(&from, dropped.len));
         json_out_object_end(out);
     }
     json_out_array_end(out);
@@ -222,7 +222,7 @@ static void on_tail_begun(struct tail *begun, enum err err, const char *why)
     if (err != ERR_OK) {
         cancel_tail(&tail->op);
         web_op_end(&tail->op);
-        loki_refuse(tail->op.frontend, tail->op.request, err, why);
+        telemetry_reject_query(tail->op.frontend, tail->op.request, err, why);
         return;
     }
     http_respond_websocket(tail->op.request, on_tail_bytes);
@@ -233,21 +233,22 @@ static void on_tail_begun(struct tail *begun, enum err err, const char *why)
 
 void loki_tail(const struct web_ask *ask)
 {
-    struct loki_params params = loki_params_of(ask);
-    int64_t since = loki_param_span(&params, "since", 3600 * LOKI_SECOND);
+    struct telemetry_params params = telemetry_params_of(ask);
+    int64_t since = telemetry_param_duration(&params, "since", 3600 * TELEMETRY_SECOND);
     const struct tail asked = {
-        .query = loki_param(&params, "query"),
-        .start = loki_param_time(&params, "start", since < params.now ? params.now - since : 0),
-        .limit = loki_param_count(&params, "limit", TAIL_LIMIT_USUAL, TAIL_LIMIT_MAX),
+        .query = telemetry_param(&params, "query"),
+        .start =
+            telemetry_param_time(&params, "start", since < params.now ? params.now - since : 0),
+        .limit = telemetry_param_count(&params, "limit", TAIL_LIMIT_USUAL, TAIL_LIMIT_MAX),
         .write = loki_wants_categories(ask->http) ? write_tail_categories : write_tail_plain,
         .begun = on_tail_begun,
         .more = on_tail_more};
     if (!http_websocket_is_asked(ask->http->head, ask->http->head_data)) {
-        loki_params_fail(&params,
-                         "tail requires a WebSocket connection: open one, or use flotilla logs -f");
+        telemetry_params_fail(
+            &params, "tail requires a WebSocket connection: open one, or use flotilla logs -f");
     }
     if (params.err != ERR_OK) {
-        loki_refuse(ask->frontend, ask->http, params.err, params.note.text);
+        telemetry_reject_query(ask->frontend, ask->http, params.err, params.note.text);
         return;
     }
     struct loki_tail *tail = web_op_new(ask->frontend, ask->http, sizeof(*tail));
@@ -256,10 +257,10 @@ void loki_tail(const struct web_ask *ask)
     }
     tail->ask = *ask;
     tail->tail = asked;
-    enum err err = tail_open(loki_frontend_of(ask)->cfg->tails, ask->frontend->web->edge,
+    enum err err = tail_open(telemetry_frontend_of(ask)->cfg->tails, ask->frontend->web->edge,
                              &tail->tail, &params.note);
     if (err != ERR_OK) {
-        loki_refuse(ask->frontend, ask->http, err, params.note.text);
+        telemetry_reject_query(ask->frontend, ask->http, err, params.note.text);
         return;
     }
     tail->op.cancel = cancel_tail;

@@ -8,7 +8,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define VOLUME_SINCE (3600 * LOKI_SECOND)
+#define VOLUME_SINCE (3600 * TELEMETRY_SECOND)
 
 enum {
     VOLUME_LIMIT_USUAL = 100,
@@ -31,7 +31,7 @@ static bool take_group_name(struct bytes *names, struct bytes name)
     return false;
 }
 
-static bool is_left_out(const struct loki_summary *summary, struct bytes labels)
+static bool is_left_out(const struct telemetry_summary_request *summary, struct bytes labels)
 {
     struct bytes names = summary->names;
     for (struct label wanted; summary->needs_all_names && labels_next(&names, &wanted);) {
@@ -43,8 +43,9 @@ static bool is_left_out(const struct loki_summary *summary, struct bytes labels)
 }
 
 /* Adds a stream to its groups. A row's name is a label name or, for a series, a label set. */
-static void add_stream_volume(const struct loki_summary *summary, const struct search_tally *stream,
-                              struct census *groups, struct buf *group)
+static void add_stream_volume(const struct telemetry_summary_request *summary,
+                              const struct search_tally *stream, struct census *groups,
+                              struct buf *group)
 {
     const bool takes_all =
         summary->names.len == 0 || (summary->by_label && !summary->needs_all_names);
@@ -77,8 +78,8 @@ static int compare_volumes(const void *left, const void *right)
     return a->sum != b->sum ? (a->sum < b->sum ? 1 : -1) : bytes_cmp(a->key.name, b->key.name);
 }
 
-static void write_one_volume(const struct loki_summary *summary, const struct census_row *row,
-                             struct json_out *out)
+static void write_one_volume(const struct telemetry_summary_request *summary,
+                             const struct census_row *row, struct json_out *out)
 {
     char digits[TEXT_U64_MAX];
     json_out_object(out);
@@ -89,17 +90,17 @@ static void write_one_volume(const struct loki_summary *summary, const struct ce
         json_out_str(out, "");
         json_out_object_end(out);
     } else {
-        loki_write_set(out, row->key.name);
+        telemetry_write_label_set(out, row->key.name);
     }
     json_out_field_array(out, "value");
-    json_out_i64(out, summary->grid.end / LOKI_SECOND);
+    json_out_i64(out, summary->grid.end / TELEMETRY_SECOND);
     json_out_bytes(out, text_u64(row->sum, digits));
     json_out_array_end(out);
     json_out_object_end(out);
 }
 
-static bool write_volumes(const struct loki_summary *summary, const struct search_result *result,
-                          struct json_out *out)
+static bool write_volumes(const struct telemetry_summary_request *summary,
+                          const struct search_result *result, struct json_out *out)
 {
     struct census groups;
     struct buf group;
@@ -128,20 +129,20 @@ static bool write_volumes(const struct loki_summary *summary, const struct searc
     return !groups.is_full;
 }
 
-static bool write_volume_series(const struct loki_summary *summary,
+static bool write_volume_series(const struct telemetry_summary_request *summary,
                                 const struct search_result *result, struct json_out *out)
 {
-    struct loki_rank *ranks = mem_alloc_array(result->series.count + 1, sizeof(*ranks));
+    struct telemetry_ranked_item *ranks = mem_alloc_array(result->series.count + 1, sizeof(*ranks));
     size_t count = 0;
     for (size_t i = 0; i < result->series.count; i++) {
         const struct metric_eval_series *series = &result->series.series[i];
-        ranks[count] = (struct loki_rank){.index = i};
+        ranks[count] = (struct telemetry_ranked_item){.index = i};
         for (size_t point = 0; point < series->count; point++) {
             ranks[count].size += series->points[point].value;
         }
         count += !is_left_out(summary, series->labels);
     }
-    loki_sort_ranks(ranks, count);
+    telemetry_sort_ranks(ranks, count);
     count = count < summary->limit ? count : summary->limit;
     struct metric_eval_series *largest = mem_alloc_array(count + 1, sizeof(*largest));
     for (size_t i = 0; i < count; i++) {
@@ -149,7 +150,8 @@ static bool write_volume_series(const struct loki_summary *summary,
     }
     json_out_field_str(out, "status", "success");
     json_out_field_object(out, "data");
-    loki_write_series(out, &(struct metric_eval_result){.series = largest, .count = count}, false);
+    telemetry_write_series(out, &(struct metric_eval_result){.series = largest, .count = count},
+                           false);
     json_out_object_end(out);
     mem_free(largest);
     mem_free(ranks);
@@ -159,20 +161,21 @@ static bool write_volume_series(const struct loki_summary *summary,
 /* ---- the request ----------------------------------------------------------------------------- */
 
 /* Moves the contents of `text` into the request's memory. `err` is the result of writing them. */
-static struct bytes keep_with_request(struct loki_params *params, struct buf *text, enum err err)
+static struct bytes keep_with_request(struct telemetry_params *params, struct buf *text,
+                                      enum err err)
 {
     const uint8_t *copy = arena_dup(params->request->arena, buf_bytes(text));
     const size_t len = text->len;
     buf_done(text);
     if (err != ERR_OK || copy == NULL) {
-        loki_params_fail(params, "the query is too long");
+        telemetry_params_fail(params, "the query is too long");
         return BYTES_LITERAL("");
     }
     return bytes_of(copy, len);
 }
 
 /* Returns the label set of the names in `targets` or, if that is empty, in the selector. */
-static struct bytes read_group_names(struct loki_params *params, struct bytes targets,
+static struct bytes read_group_names(struct telemetry_params *params, struct bytes targets,
                                      const struct ql_matcher *matcher)
 {
     struct label *list = mem_alloc_array(QL_LIST_MAX, sizeof(*list));
@@ -182,9 +185,9 @@ static struct bytes read_group_names(struct loki_params *params, struct bytes ta
     }
     for (struct bytes name; targets.len > 0 && text_next_item(&targets, &name);) {
         if (count == QL_LIST_MAX || !label_name_is_valid(name)) {
-            loki_params_fail(params,
-                             "targetLabels must be up to %d label names, separated by commas",
-                             QL_LIST_MAX);
+            telemetry_params_fail(params,
+                                  "targetLabels must be up to %d label names, separated by commas",
+                                  QL_LIST_MAX);
             break;
         }
         list[count++] = (struct label){name, BYTES_LITERAL("1")};
@@ -196,20 +199,20 @@ static struct bytes read_group_names(struct loki_params *params, struct bytes ta
     return keep_with_request(params, &set, err);
 }
 
-static struct loki_summary read_volume_request(struct loki_params *params)
+static struct telemetry_summary_request read_volume_request(struct telemetry_params *params)
 {
-    struct loki_summary summary = {.text = loki_param(params, "query")};
-    const struct bytes targets = loki_param(params, "targetLabels");
-    const struct bytes by = loki_param(params, "aggregateBy");
-    summary.grid = loki_param_range(params, VOLUME_SINCE);
-    summary.limit = loki_param_count(params, "limit", VOLUME_LIMIT_USUAL, VOLUME_LIMIT_MAX);
+    struct telemetry_summary_request summary = {.text = telemetry_param(params, "query")};
+    const struct bytes targets = telemetry_param(params, "targetLabels");
+    const struct bytes by = telemetry_param(params, "aggregateBy");
+    summary.grid = telemetry_param_range(params, VOLUME_SINCE);
+    summary.limit = telemetry_param_count(params, "limit", VOLUME_LIMIT_USUAL, VOLUME_LIMIT_MAX);
     summary.needs_all_names = targets.len > 0;
     summary.by_label = bytes_eq_str(by, "labels");
     if (by.len > 0 && !summary.by_label && !bytes_eq_str(by, "series")) {
-        loki_params_fail(params, "aggregateBy must be series or labels");
+        telemetry_params_fail(params, "aggregateBy must be series or labels");
     }
     if (summary.text.len == 0) {
-        loki_params_fail(params, "the parameter \"query\" is missing");
+        telemetry_params_fail(params, "the parameter \"query\" is missing");
     }
     struct ql_selection selector = {.matchers = NULL};
     if (params->err == ERR_OK) {
@@ -222,15 +225,16 @@ static struct loki_summary read_volume_request(struct loki_params *params)
 
 void loki_volume(const struct web_ask *ask)
 {
-    struct loki_params params = loki_params_of(ask);
-    struct loki_summary summary = read_volume_request(&params);
+    struct telemetry_params params = telemetry_params_of(ask);
+    struct telemetry_summary_request summary = read_volume_request(&params);
     summary.kind = SEARCH_STREAMS;
     summary.write = write_volumes;
-    loki_summarize(ask, &params, &summary);
+    telemetry_summarize(ask, &params, &summary);
 }
 
 /* Returns the metric query that sums the bytes of each group in each step. */
-static struct bytes query_of_volumes(struct loki_params *params, const struct loki_summary *summary)
+static struct bytes query_of_volumes(struct telemetry_params *params,
+                                     const struct telemetry_summary_request *summary)
 {
     struct buf text;
     buf_init(&text, QL_TEXT_MAX);
@@ -245,20 +249,20 @@ static struct bytes query_of_volumes(struct loki_params *params, const struct lo
     write_raw(&to, summary->text);
     /* The line break ends a comment after the selector. */
     const enum err err =
-        buf_printf(&text, "\n[%" PRId64 "ms]))", summary->grid.step / (LOKI_SECOND / 1000));
+        buf_printf(&text, "\n[%" PRId64 "ms]))", summary->grid.step / (TELEMETRY_SECOND / 1000));
     return keep_with_request(params, &text, to.err != ERR_OK ? to.err : err);
 }
 
 void loki_volume_range(const struct web_ask *ask)
 {
-    struct loki_params params = loki_params_of(ask);
-    struct loki_summary summary = read_volume_request(&params);
+    struct telemetry_params params = telemetry_params_of(ask);
+    struct telemetry_summary_request summary = read_volume_request(&params);
     if (summary.by_label) {
-        loki_params_fail(&params,
-                         "aggregateBy=labels is not supported for a range: use index/volume");
+        telemetry_params_fail(&params,
+                              "aggregateBy=labels is not supported for a range: use index/volume");
     }
     struct metric_eval_grid *grid = &summary.grid;
-    grid->step = loki_param_step(&params, *grid);
+    grid->step = telemetry_param_step(&params, *grid);
     if (params.err == ERR_OK) {
         /* Each point counts the step that ends at its time. */
         grid->start += grid->step - grid->start % grid->step;
@@ -268,5 +272,5 @@ void loki_volume_range(const struct web_ask *ask)
     }
     summary.kind = SEARCH_QUERY;
     summary.write = write_volume_series;
-    loki_summarize(ask, &params, &summary);
+    telemetry_summarize(ask, &params, &summary);
 }

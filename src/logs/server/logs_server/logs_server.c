@@ -169,12 +169,12 @@ static enum err start_scrape(void *state, struct err_note *note)
 static enum err start_loki(void *state, struct err_note *note)
 {
     struct logs_server *self = state;
-    struct loki_cfg cfg = {.addr = self->plan->loki,
-                           .secure = self->plan->loki_tls,
-                           .tls = self->cluster->certificates.shown,
-                           .ingest = self->ingest,
-                           .searches = self->searches,
-                           .tails = self->tails};
+    struct telemetry_http_cfg cfg = {.addr = self->plan->loki,
+                                     .secure = self->plan->loki_tls,
+                                     .tls = self->cluster->certificates.shown,
+                                     .ingest = self->ingest,
+                                     .searches = self->searches,
+                                     .tails = self->tails};
     memcpy(cfg.receivers, self->plan->receivers, sizeof(cfg.receivers));
     TRY(loki_start(self->cluster->node, &cfg, &self->loki, note));
     listeners_log("loki", &cfg.addr);

@@ -24,18 +24,18 @@ struct loki_port {
     struct web web;
     struct loki *loki;
     struct node_edge *edge;
-    struct loki_frontend doors[LOKI_APIS];
+    struct telemetry_frontend doors[TELEMETRY_APIS];
 };
 
 /* The ports of the frontend, and the memory budgets that all edge threads share. */
 struct loki {
-    struct loki_cfg cfg;
-    struct loki_room bodies;
-    atomic_size_t held[LOKI_SENDERS];
-    struct loki_room answers;
-    struct loki_turns turns[NODE_EDGES_MAX];
+    struct telemetry_http_cfg cfg;
+    struct telemetry_memory_budget bodies;
+    atomic_size_t held[TELEMETRY_SENDER_BUCKETS];
+    struct telemetry_memory_budget answers;
+    struct push_decode_queue turns[NODE_EDGES_MAX];
     /* the frontends mounted on the node's HTTP port, per edge thread */
-    struct loki_frontend beside[NODE_EDGES_MAX][LOKI_APIS];
+    struct telemetry_frontend beside[NODE_EDGES_MAX][TELEMETRY_APIS];
     struct loki_port *ports[PORT_EDGES_MAX + 1]; /* the last is for the receivers */
     uint32_t port_count;
 
@@ -47,35 +47,39 @@ struct loki {
     void *stopped_self;
 };
 
-static void init_apis(struct loki *loki, struct web *web, struct loki_frontend doors[LOKI_APIS])
+static void init_apis(struct loki *loki, struct web *web,
+                      struct telemetry_frontend doors[TELEMETRY_APIS])
 {
-    static const struct web_frontend *const APIS[LOKI_APIS] = {[LOKI_API_LOKI] = &LOKI_API,
-                                                               [LOKI_API_OTLP] = &OTLP_API,
-                                                               [LOKI_API_PROMETHEUS] =
-                                                                   &PROMETHEUS_API,
-                                                               [LOKI_API_ZIPKIN] = &ZIPKIN_API,
-                                                               [LOKI_API_TRACES] = &TRACES_API,
-                                                               [LOKI_API_JAEGER] = &JAEGER_API};
-    for (enum loki_api api = LOKI_API_LOKI; api < LOKI_APIS; api++) {
-        doors[api] = (struct loki_frontend){.frontend = *APIS[api],
-                                            .api = api,
-                                            .cfg = &loki->cfg,
-                                            .bodies = &loki->bodies,
-                                            .held = loki->held,
-                                            .answers = &loki->answers,
-                                            .turns = &loki->turns[node_edge_number(web->edge)]};
+    static const struct web_frontend *const APIS[TELEMETRY_APIS] = {
+        [TELEMETRY_API_LOKI] = &LOKI_API,
+        [TELEMETRY_API_OTLP] = &OTLP_API,
+        [TELEMETRY_API_PROMETHEUS] = &PROMETHEUS_API,
+        [TELEMETRY_API_ZIPKIN] = &ZIPKIN_API,
+        [TELEMETRY_API_TRACES] = &TRACES_API,
+        [TELEMETRY_API_JAEGER] = &JAEGER_API};
+    for (enum telemetry_api api = TELEMETRY_API_LOKI; api < TELEMETRY_APIS; api++) {
+        doors[api] =
+            (struct telemetry_frontend){.frontend = *APIS[api],
+                                        .api = api,
+                                        .cfg = &loki->cfg,
+                                        .bodies = &loki->bodies,
+                                        .held = loki->held,
+                                        .responses = &loki->answers,
+                                        .decode_queue = &loki->turns[node_edge_number(web->edge)]};
     }
 }
 
-static void mount_apis(struct loki *loki, struct web *web, struct loki_frontend doors[LOKI_APIS])
+static void mount_apis(struct loki *loki, struct web *web,
+                       struct telemetry_frontend doors[TELEMETRY_APIS])
 {
-    static const char *const PREFIXES[LOKI_APIS] = {
+    static const char *const PREFIXES[TELEMETRY_APIS] = {
         "/loki/", "/otlp/", "/prometheus/", "/zipkin/", "/v1/flotilla/traces", "/jaeger/"};
     init_apis(loki, web, doors);
-    for (enum loki_api api = LOKI_API_LOKI; api < LOKI_APIS; api++) {
+    for (enum telemetry_api api = TELEMETRY_API_LOKI; api < TELEMETRY_APIS; api++) {
         web_mount(web, bytes_of_str(PREFIXES[api]), &doors[api].frontend);
     }
-    web_mount(web, BYTES_LITERAL("/v1/flotilla/service-map"), &doors[LOKI_API_TRACES].frontend);
+    web_mount(web, BYTES_LITERAL("/v1/flotilla/service-map"),
+              &doors[TELEMETRY_API_TRACES].frontend);
 }
 
 void loki_mount(struct loki *loki, struct web *web)
@@ -93,15 +97,16 @@ static void open_port_web(struct loki_port *port)
     struct web_config config = WEB_CONFIG_DEFAULT;
     config.passwords = true;
     web_open(&port->web, port->edge, &config);
-    http_server_grpc(&port->web.server, BYTES_LITERAL(LOKI_GRPC_PREFIX));
+    http_server_grpc(&port->web.server, BYTES_LITERAL(OTLP_GRPC_PREFIX));
 }
 
 /* Mounts the paths that OpenTelemetry and Zipkin senders use by default. */
 static void mount_standard_paths(struct loki_port *port)
 {
-    web_mount(&port->web, BYTES_LITERAL("/v1/"), &port->doors[LOKI_API_OTLP].frontend);
-    web_mount(&port->web, BYTES_LITERAL(LOKI_GRPC_PREFIX), &port->doors[LOKI_API_OTLP].frontend);
-    web_mount(&port->web, BYTES_LITERAL("/api/v2/"), &port->doors[LOKI_API_ZIPKIN].frontend);
+    web_mount(&port->web, BYTES_LITERAL("/v1/"), &port->doors[TELEMETRY_API_OTLP].frontend);
+    web_mount(&port->web, BYTES_LITERAL(OTLP_GRPC_PREFIX),
+              &port->doors[TELEMETRY_API_OTLP].frontend);
+    web_mount(&port->web, BYTES_LITERAL("/api/v2/"), &port->doors[TELEMETRY_API_ZIPKIN].frontend);
 }
 
 static void open_receivers(void *self)
@@ -124,12 +129,13 @@ static void open_loki_port(void *self)
 {
     struct loki_port *port = self;
     struct loki *loki = port->loki;
-    const struct loki_cfg *cfg = &loki->cfg;
+    const struct telemetry_http_cfg *cfg = &loki->cfg;
     open_port_web(port);
     mount_apis(loki, &port->web, port->doors);
     mount_standard_paths(port);
-    web_mount(&port->web, BYTES_LITERAL("/"), &port->doors[LOKI_API_LOKI].frontend);
-    web_mount(&port->web, BYTES_LITERAL("/api/v1/"), &port->doors[LOKI_API_PROMETHEUS].frontend);
+    web_mount(&port->web, BYTES_LITERAL("/"), &port->doors[TELEMETRY_API_LOKI].frontend);
+    web_mount(&port->web, BYTES_LITERAL("/api/v1/"),
+              &port->doors[TELEMETRY_API_PROMETHEUS].frontend);
     if (cfg->addr.len > 0) {
         loki->err = http_server_listen(&port->web.server, &cfg->addr, NULL, true, &loki->note);
     }
@@ -151,7 +157,7 @@ static void add_port(struct loki *loki, struct node_edge *edge, void (*open)(voi
     semaphore_wait(&loki->answered);
 }
 
-static bool has_receivers(const struct loki_cfg *cfg)
+static bool has_receivers(const struct telemetry_http_cfg *cfg)
 {
     for (size_t i = 0; i < LOKI_RECEIVERS; i++) {
         if (cfg->receivers[i].len > 0) {
@@ -161,7 +167,7 @@ static bool has_receivers(const struct loki_cfg *cfg)
     return false;
 }
 
-enum err loki_start(struct node *node, const struct loki_cfg *cfg, struct loki **ret_loki,
+enum err loki_start(struct node *node, const struct telemetry_http_cfg *cfg, struct loki **ret_loki,
                     struct err_note *note)
 {
     struct loki *loki = mem_alloc(sizeof(*loki));

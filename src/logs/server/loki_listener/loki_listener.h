@@ -25,7 +25,7 @@ struct loki;
 
 /* Starts the frontend, and blocks until it is listening. Returns ERR_IN_USE or a similar error,
  * with the reason in `note`. */
-ERR_CHECKED enum err loki_start(struct node *node, const struct loki_cfg *cfg,
+ERR_CHECKED enum err loki_start(struct node *node, const struct telemetry_http_cfg *cfg,
                                 struct loki **ret_loki, struct err_note *note);
 /* Serves /loki/, /otlp/, /zipkin/ and /prometheus/ on the node's HTTP port. Call on the edge thread
  * that runs `web`. */

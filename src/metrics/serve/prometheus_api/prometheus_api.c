@@ -43,14 +43,15 @@ static void take_remote_write(const struct web_ask *ask)
         web_refuse_status(ask->frontend, ask->http, 415, "unknown_encoding",
                           PROMWRITE_ONLY_VERSION_1);
     } else {
-        loki_push(ask, decode_remote_write);
+        telemetry_handle_push(ask, decode_remote_write);
     }
 }
 
 static bool is_large_remote_write(const struct http_request *request)
 {
-    return loki_is_large_post(request) && (bytes_eq_str(request->path, "/api/v1/write") ||
-                                           bytes_eq_str(request->path, "/prometheus/api/v1/write"));
+    return telemetry_is_large_post(request) &&
+           (bytes_eq_str(request->path, "/api/v1/write") ||
+            bytes_eq_str(request->path, "/prometheus/api/v1/write"));
 }
 
 static const char *word_as_prometheus(struct http_request *request, uint16_t status,
@@ -72,13 +73,13 @@ static const char *word_as_prometheus(struct http_request *request, uint16_t sta
 /* clang-format off */
 #define PROMETHEUS_AT(root)                                                                        \
     {root "/write", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, take_remote_write},                  \
-    READS(root "/query", loki_query),                                                              \
-    READS(root "/query_range", loki_query_range),                                                  \
-    READS(root "/labels", loki_labels),                                                            \
-    READS(root "/label/*", loki_label_values),                                                     \
-    READS(root "/series", loki_series),                                                            \
-    READS(root "/metadata", answer_no_metadata),                                                   \
-    READS(root "/query_exemplars", answer_no_exemplars),                                           \
+    QUERY_ROUTE(root "/query", telemetry_handle_query),                                                              \
+    QUERY_ROUTE(root "/query_range", telemetry_handle_query_range),                                                  \
+    QUERY_ROUTE(root "/labels", telemetry_handle_labels),                                                            \
+    QUERY_ROUTE(root "/label/*", telemetry_handle_label_values),                                                     \
+    QUERY_ROUTE(root "/series", telemetry_handle_series),                                                            \
+    QUERY_ROUTE(root "/metadata", answer_no_metadata),                                                   \
+    QUERY_ROUTE(root "/query_exemplars", answer_no_exemplars),                                           \
     {root "/status/buildinfo", WEB_GET, ACCESS_LOGS, WEB_OPEN, answer_prometheus_build}
 
 static const struct web_route PROMETHEUS_ROUTES[] = {

@@ -10,22 +10,23 @@
 
 enum {
     SECONDS_DIGITS_MAX = 10,
-    STEPS_USUAL = 250,
+    DEFAULT_STEPS = 250,
     VALUE_SHOWN_MAX = 60
 };
 
 #define SHOWN(value)                                                                               \
     (int)((value).len < VALUE_SHOWN_MAX ? (value).len : VALUE_SHOWN_MAX), (value).data
 
-struct loki_params loki_params_of(const struct web_ask *ask)
+struct telemetry_params telemetry_params_of(const struct web_ask *request)
 {
     /* Round up to the end of the current millisecond, so that a log line stamped within it is not
      * in the future. */
     int64_t now_ms = (int64_t)loop_wall_clock() + 1;
-    return (struct loki_params){.request = ask->http, .now = now_ms * (LOKI_SECOND / 1000)};
+    return (struct telemetry_params){.request = request->http,
+                                     .now = now_ms * (TELEMETRY_SECOND / 1000)};
 }
 
-void loki_params_fail(struct loki_params *params, const char *format, ...)
+void telemetry_params_fail(struct telemetry_params *params, const char *format, ...)
 {
     if (params->err == ERR_OK) {
         va_list args;
@@ -36,18 +37,20 @@ void loki_params_fail(struct loki_params *params, const char *format, ...)
     }
 }
 
-static struct bytes decode_param(struct loki_params *params, struct bytes raw)
+static struct bytes decode_param(struct telemetry_params *params, struct bytes raw)
 {
     struct bytes plain = {NULL, 0};
     if (http_percent_decode(raw, HTTP_PLUS_IS_SPACE, params->request->arena, &plain) != ERR_OK) {
-        loki_params_fail(params, "\"%.*s\" has a malformed escape: write %% as %%25", SHOWN(raw));
+        telemetry_params_fail(params, "\"%.*s\" has a malformed escape: write %% as %%25",
+                              SHOWN(raw));
     }
     return plain;
 }
 
 /* Returns the next non-empty value of the parameter `name` in `*rest`, or an empty string if there
  * is none left. */
-static struct bytes next_param(struct loki_params *params, struct bytes *rest, const char *name)
+static struct bytes next_param(struct telemetry_params *params, struct bytes *rest,
+                               const char *name)
 {
     for (struct http_param param; params->err == ERR_OK && http_query_next(rest, &param);) {
         bool may_fit = param.name.len <= 3 * strlen(name) && param.value.len > 0;
@@ -58,7 +61,7 @@ static struct bytes next_param(struct loki_params *params, struct bytes *rest, c
     return BYTES_LITERAL("");
 }
 
-struct bytes loki_param(struct loki_params *params, const char *name)
+struct bytes telemetry_param(struct telemetry_params *params, const char *name)
 {
     struct bytes form = params->request->body;
     struct bytes target = params->request->query.text;
@@ -66,8 +69,8 @@ struct bytes loki_param(struct loki_params *params, const char *name)
     return value.len > 0 ? value : next_param(params, &target, name);
 }
 
-size_t loki_param_all(struct loki_params *params, const char *name, struct bytes *values,
-                      size_t count, size_t max)
+size_t telemetry_param_all(struct telemetry_params *params, const char *name, struct bytes *values,
+                           size_t count, size_t max)
 {
     struct bytes places[] = {params->request->body, params->request->query.text};
     for (size_t i = 0; i < 2; i++) {
@@ -76,21 +79,21 @@ size_t loki_param_all(struct loki_params *params, const char *name, struct bytes
             values[count++] = value;
         }
         if (value.len > 0) {
-            loki_params_fail(params, "%s: at most %zu values are allowed", name, max);
+            telemetry_params_fail(params, "%s: at most %zu values are allowed", name, max);
         }
     }
     return count;
 }
 
-uint32_t loki_param_count(struct loki_params *params, const char *name, uint32_t usual,
-                          uint32_t max)
+uint32_t telemetry_param_count(struct telemetry_params *params, const char *name, uint32_t fallback,
+                               uint32_t max)
 {
-    struct bytes text = loki_param(params, name);
-    uint64_t count = usual;
+    struct bytes text = telemetry_param(params, name);
+    uint64_t count = fallback;
     if (text.len > 0 && (text_parse_u64(text, &count) != ERR_OK || count == 0 || count > max)) {
-        loki_params_fail(params, "%s: \"%.*s\" is not a number from 1 to %u", name, SHOWN(text),
-                         max);
-        return usual;
+        telemetry_params_fail(params, "%s: \"%.*s\" is not a number from 1 to %u", name,
+                              SHOWN(text), max);
+        return fallback;
     }
     return (uint32_t)count;
 }
@@ -99,11 +102,11 @@ uint32_t loki_param_count(struct loki_params *params, const char *name, uint32_t
  * reliably for present-day timestamps. */
 static int64_t ns_of_seconds(double seconds, int64_t max)
 {
-    if (seconds >= (double)max / (double)LOKI_SECOND) {
+    if (seconds >= (double)max / (double)TELEMETRY_SECOND) {
         return max;
     }
     int64_t half_ms = seconds > 0 ? (int64_t)(seconds * 2000) : 0;
-    return (half_ms + 1) / 2 * (LOKI_SECOND / 1000);
+    return (half_ms + 1) / 2 * (TELEMETRY_SECOND / 1000);
 }
 
 static bool read_seconds(struct bytes text, double *ret_seconds)
@@ -111,13 +114,13 @@ static bool read_seconds(struct bytes text, double *ret_seconds)
     return ql_read_number(text, QL_NUMBER, ret_seconds) && !__builtin_isnan(*ret_seconds);
 }
 
-int64_t loki_param_time(struct loki_params *params, const char *name, int64_t usual)
+int64_t telemetry_param_time(struct telemetry_params *params, const char *name, int64_t fallback)
 {
-    struct bytes text = loki_param(params, name);
+    struct bytes text = telemetry_param(params, name);
     uint64_t ns = 0;
     double seconds = 0;
     if (text.len == 0) {
-        return usual;
+        return fallback;
     }
     if ((text.len > SECONDS_DIGITS_MAX && text_parse_u64(text, &ns) == ERR_OK) ||
         text_parse_utc_ns(text, &ns) == ERR_OK) {
@@ -126,19 +129,20 @@ int64_t loki_param_time(struct loki_params *params, const char *name, int64_t us
     if (read_seconds(text, &seconds)) {
         return ns_of_seconds(seconds, TIME_MAX);
     }
-    loki_params_fail(params,
-                     "%s: \"%.*s\" is not a valid time: use Unix seconds or nanoseconds, or a "
-                     "timestamp such as 2026-01-31T12:00:00Z",
-                     name, SHOWN(text));
-    return usual;
+    telemetry_params_fail(params,
+                          "%s: \"%.*s\" is not a valid time: use Unix seconds or nanoseconds, or a "
+                          "timestamp such as 2026-01-31T12:00:00Z",
+                          name, SHOWN(text));
+    return fallback;
 }
 
-int64_t loki_param_span(struct loki_params *params, const char *name, int64_t usual)
+int64_t telemetry_param_duration(struct telemetry_params *params, const char *name,
+                                 int64_t fallback)
 {
-    struct bytes text = loki_param(params, name);
+    struct bytes text = telemetry_param(params, name);
     double seconds = 0;
     if (text.len == 0) {
-        return usual;
+        return fallback;
     }
     if ((read_seconds(text, &seconds) || ql_read_number(text, QL_DURATION, &seconds)) &&
         seconds >= 0) {
@@ -148,39 +152,41 @@ int64_t loki_param_span(struct loki_params *params, const char *name, int64_t us
     if (text_read_time_ms(text, &ms) == ERR_OK) { /* has days, which LogQL's durations lack */
         return ns_of_seconds((double)ms / 1000, SPAN_MAX);
     }
-    loki_params_fail(params, "%s: \"%.*s\" is not a duration such as 30, 500ms or 1h", name,
-                     SHOWN(text));
-    return usual;
+    telemetry_params_fail(params, "%s: \"%.*s\" is not a duration such as 30, 500ms or 1h", name,
+                          SHOWN(text));
+    return fallback;
 }
 
-struct metric_eval_grid loki_param_range(struct loki_params *params, int64_t usual_since)
+struct metric_eval_grid telemetry_param_range(struct telemetry_params *params,
+                                              int64_t default_since)
 {
-    int64_t since = loki_param_span(params, "since", usual_since);
-    int64_t end = loki_param_time(params, "end", params->now);
+    int64_t since = telemetry_param_duration(params, "since", default_since);
+    int64_t end = telemetry_param_time(params, "end", params->now);
     int64_t latest = end < params->now ? end : params->now;
-    int64_t start = loki_param_time(params, "start", latest > since ? latest - since : 0);
+    int64_t start = telemetry_param_time(params, "start", latest > since ? latest - since : 0);
     if (end < start) {
-        loki_params_fail(params, "end is before start");
+        telemetry_params_fail(params, "end is before start");
     }
     return (struct metric_eval_grid){.start = start, .end = end};
 }
 
-int64_t loki_param_step(struct loki_params *params, struct metric_eval_grid range)
+int64_t telemetry_param_step(struct telemetry_params *params, struct metric_eval_grid range)
 {
-    const int64_t usual_s = (range.end - range.start) / LOKI_SECOND / STEPS_USUAL;
-    const int64_t step = loki_param_span(params, "step", (usual_s > 0 ? usual_s : 1) * LOKI_SECOND);
+    const int64_t usual_s = (range.end - range.start) / TELEMETRY_SECOND / DEFAULT_STEPS;
+    const int64_t step =
+        telemetry_param_duration(params, "step", (usual_s > 0 ? usual_s : 1) * TELEMETRY_SECOND);
     if (step == 0) {
-        loki_params_fail(params, "step must be at least 1ms");
+        telemetry_params_fail(params, "step must be at least 1ms");
     }
     return step;
 }
 
-struct bytes loki_name_of_values(const struct web_ask *ask)
+struct bytes telemetry_label_name_in_path(const struct web_ask *request)
 {
-    const struct bytes name = bytes_of(ask->rest.data, bytes_find(ask->rest, '/'));
-    if (name.len > 0 && bytes_eq_str(bytes_from(ask->rest, name.len), "/values")) {
+    const struct bytes name = bytes_of(request->rest.data, bytes_find(request->rest, '/'));
+    if (name.len > 0 && bytes_eq_str(bytes_from(request->rest, name.len), "/values")) {
         return name;
     }
-    web_refuse_path(ask->frontend, ask->http);
+    web_refuse_path(request->frontend, request->http);
     return BYTES_LITERAL("");
 }

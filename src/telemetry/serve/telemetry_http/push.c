@@ -28,29 +28,29 @@ enum {
 };
 
 enum push_state {
-    PUSH_RECEIVES,
-    PUSH_WAITS,
-    PUSH_IS_READ,
-    PUSH_IS_STORED
+    PUSH_RECEIVING,
+    PUSH_QUEUED,
+    PUSH_DECODING,
+    PUSH_STORING
 };
 
 /* State of one push request. Allocated by web_op_new. */
-struct push {
+struct push_request {
     struct web_op op; /* must be the first member */
-    struct loki_frontend *frontend;
+    struct telemetry_frontend *frontend;
     enum push_state state;
-    struct list link; /* link in the edge thread's queue, in PUSH_WAITS */
+    struct list link; /* link in the edge thread's queue, in PUSH_QUEUED */
     clk_ns until;
     struct loop_timer pace; /* checks the upload rate while the body is being received */
     size_t paced_bytes;     /* body length when the `pace` timer was set */
     struct ingest_sender sender;
-    size_t room;         /* bytes that this push has reserved from `frontend->bodies` */
+    size_t reserved;     /* bytes that this push has reserved from `frontend->bodies` */
     atomic_size_t *held; /* bytes reserved from that budget by all pushes of the same sender */
 
     /* The worker thread owns the following fields while it decodes the push. */
     struct buf body;
-    enum otlp_signal signal; /* for OTLP */
-    loki_decode_fn *decode;  /* for the other APIs */
+    enum otlp_signal signal;     /* for OTLP */
+    telemetry_decode_fn *decode; /* for the other APIs */
     bool is_grpc;
     bool is_json;
     bool is_packed;
@@ -62,37 +62,37 @@ struct push {
     struct err_note note;
 };
 
-bool loki_is_json(const struct http_request *request)
+bool telemetry_is_json(const struct http_request *request)
 {
     struct bytes type = http_request_header(request, BYTES_LITERAL("Content-Type"));
     type.len = bytes_find(type, ';');
     return !request->is_grpc && bytes_eq_nocase(text_trim(type), BYTES_LITERAL("application/json"));
 }
 
-static struct otlp_format otlp_format_of(const struct push *push)
+static struct otlp_format otlp_format_of(const struct push_request *push)
 {
     return (struct otlp_format){push->signal, push->is_json ? OTLP_JSON : OTLP_PROTOBUF};
 }
 
 /* ---- finishing a push ------------------------------------------------------------------------ */
 
-static void drop_push_body(struct push *push)
+static void drop_push_body(struct push_request *push)
 {
     loop_timer_cancel(push->op.frontend->web->loop, &push->pace);
     buf_done(&push->body);
-    loki_room_give(push->frontend->bodies, push->room);
-    *push->held -= push->room;
-    push->room = 0;
+    telemetry_budget_release(push->frontend->bodies, push->reserved);
+    *push->held -= push->reserved;
+    push->reserved = 0;
 }
 
 /* Rejects a push with an error response. The statuses for ERR_FULL and ERR_STOPPING make the sender
  * retry; other errors make it discard the log lines. By default Prometheus discards its samples
  * after a 429 too, so it gets 503 instead. */
-static void refuse_push(struct push *push, enum err err, const char *why)
+static void reject_push(struct push_request *push, enum err err, const char *why)
 {
     drop_push_body(push);
     web_op_end(&push->op);
-    if (err == ERR_FULL && push->frontend->api == LOKI_API_PROMETHEUS) {
+    if (err == ERR_FULL && push->frontend->api == TELEMETRY_API_PROMETHEUS) {
         web_refuse_status(push->op.frontend, push->op.request, 503, err_name(err), "%s", why);
     } else {
         web_refuse(push->op.frontend, push->op.request, err, "%s", why);
@@ -101,7 +101,7 @@ static void refuse_push(struct push *push, enum err err, const char *why)
 
 /* Responds with 503 and Retry-After, whichever status `err` normally maps to. Used for errors that
  * are not the sender's fault. */
-static void put_push_off(struct push *push, enum err err)
+static void respond_retry_later(struct push_request *push, enum err err)
 {
     struct http_request *request = push->op.request;
     drop_push_body(push);
@@ -112,7 +112,7 @@ static void put_push_off(struct push *push, enum err err)
                       err_text(err));
 }
 
-static void answer_otlp_push(struct push *push)
+static void respond_to_otlp_push(struct push_request *push)
 {
     const struct batch_writer *writer = &push->ingest.writer;
     struct http_request *request = push->op.request;
@@ -127,19 +127,19 @@ static void answer_otlp_push(struct push *push)
 
 static void on_push_stored(struct ingest_push *ingest, enum err err)
 {
-    struct push *push = CONTAINER_OF(ingest, struct push, ingest);
+    struct push_request *push = CONTAINER_OF(ingest, struct push_request, ingest);
     const struct batch_writer *writer = &ingest->writer;
     if (err != ERR_OK) {
-        put_push_off(push, err);
+        respond_retry_later(push, err);
         return;
     }
     web_op_end(&push->op);
-    const bool is_zipkin = push->frontend->api == LOKI_API_ZIPKIN;
-    const char *items = push->frontend->api == LOKI_API_PROMETHEUS ? "samples"
-                        : is_zipkin                                ? "spans"
-                                                                   : "entries";
-    if (push->frontend->api == LOKI_API_OTLP) {
-        answer_otlp_push(push);
+    const bool is_zipkin = push->frontend->api == TELEMETRY_API_ZIPKIN;
+    const char *items = push->frontend->api == TELEMETRY_API_PROMETHEUS ? "samples"
+                        : is_zipkin                                     ? "spans"
+                                                                        : "entries";
+    if (push->frontend->api == TELEMETRY_API_OTLP) {
+        respond_to_otlp_push(push);
     } else if (writer->refused > 0 && writer->lines == 0) {
         web_refuse_status(push->op.frontend, push->op.request, 400, "push_refused",
                           "none of the %u %s were stored: %s", writer->refused, items,
@@ -160,7 +160,7 @@ static void on_push_stored(struct ingest_push *ingest, enum err err)
 
 /* ---- decoding, on a worker thread ------------------------------------------------------------ */
 
-static enum err unpack_push(struct push *push, enum packing packing, const char *if_not)
+static enum err decompress_push(struct push_request *push, enum packing packing, const char *if_not)
 {
     struct buf plain;
     buf_init(&plain, PUSH_BYTES_MAX);
@@ -173,25 +173,26 @@ static enum err unpack_push(struct push *push, enum packing packing, const char 
     return ERR_OK;
 }
 
-static enum err decode_push(struct push *push)
+static enum err decode_push(struct push_request *push)
 {
     struct batch_writer *to = &push->ingest.writer;
-    if (push->frontend->api == LOKI_API_OTLP) {
+    if (push->frontend->api == TELEMETRY_API_OTLP) {
         return otlp_read(otlp_format_of(push), buf_bytes(&push->body), push->now, to, &push->note);
     }
-    if (push->frontend->api == LOKI_API_PROMETHEUS && !push->is_packed) {
-        TRY(unpack_push(push, PACKING_SNAPPY, "the body is not a snappy-compressed WriteRequest"));
+    if (push->frontend->api == TELEMETRY_API_PROMETHEUS && !push->is_packed) {
+        TRY(decompress_push(push, PACKING_SNAPPY,
+                            "the body is not a snappy-compressed WriteRequest"));
     }
-    if (push->frontend->api == LOKI_API_LOKI && !push->is_json) {
-        TRY(unpack_push(push, PACKING_SNAPPY,
-                        "the body is not snappy-compressed protobuf; JSON needs Content-Type: "
-                        "application/json"));
+    if (push->frontend->api == TELEMETRY_API_LOKI && !push->is_json) {
+        TRY(decompress_push(push, PACKING_SNAPPY,
+                            "the body is not snappy-compressed protobuf; JSON needs Content-Type: "
+                            "application/json"));
     }
     return push->decode(buf_bytes(&push->body), push->is_json, push->now, to, &push->note);
 }
 
 /* Removes gRPC's framing from the body. The framing says whether this message is compressed. */
-static enum err unframe_push(struct push *push)
+static enum err strip_grpc_framing(struct push_request *push)
 {
     struct grpc_message message;
     if (!grpc_message_read(buf_bytes(&push->body), &message) ||
@@ -205,12 +206,12 @@ static enum err unframe_push(struct push *push)
     return ERR_OK;
 }
 
-static void read_push(struct job *job)
+static void run_decode_job(struct job *job)
 {
-    struct push *push = CONTAINER_OF(job, struct push, job);
-    enum err err = push->is_grpc ? unframe_push(push) : ERR_OK;
+    struct push_request *push = CONTAINER_OF(job, struct push_request, job);
+    enum err err = push->is_grpc ? strip_grpc_framing(push) : ERR_OK;
     if (err == ERR_OK && push->is_packed) {
-        err = unpack_push(push, push->packing, "the body does not match its Content-Encoding");
+        err = decompress_push(push, push->packing, "the body does not match its Content-Encoding");
     }
     if (err == ERR_OK) {
         err = decode_push(push);
@@ -224,119 +225,120 @@ static void read_push(struct job *job)
 
 /* ---- the queue of pushes to decode ----------------------------------------------------------- */
 
-static void begin_reading_push(struct push *push)
+static void start_decoding_push(struct push_request *push)
 {
     struct web *web = push->op.frontend->web;
     enum err err =
         ingest_begin(push->frontend->cfg->ingest, web->edge, &push->sender, &push->ingest);
     if (err != ERR_OK) {
-        refuse_push(push, ERR_FULL,
+        reject_push(push, ERR_FULL,
                     "this client sends logs faster than they can be stored: retry later");
         return;
     }
-    push->now = (int64_t)loop_wall_ms(web->loop) * (LOKI_SECOND / 1000);
+    push->now = (int64_t)loop_wall_ms(web->loop) * (TELEMETRY_SECOND / 1000);
     err = jobs_run(node_jobs(web->edge), &push->job);
     if (err != ERR_OK) {
         ingest_cancel(&push->ingest);
-        put_push_off(push, err);
+        respond_retry_later(push, err);
         return;
     }
-    push->state = PUSH_IS_READ;
-    push->frontend->turns->is_reading = true;
+    push->state = PUSH_DECODING;
+    push->frontend->decode_queue->is_decoding = true;
 }
 
-static void next_push(struct loki_turns *turns)
+static void decode_next_push(struct push_decode_queue *queue)
 {
-    while (!turns->is_reading && !list_empty(&turns->waiting)) {
-        begin_reading_push(CONTAINER_OF(list_pop_front(&turns->waiting), struct push, link));
+    while (!queue->is_decoding && !list_empty(&queue->waiting)) {
+        start_decoding_push(
+            CONTAINER_OF(list_pop_front(&queue->waiting), struct push_request, link));
     }
 }
 
-static void on_push_read(struct job *job)
+static void on_push_decoded(struct job *job)
 {
-    struct push *push = CONTAINER_OF(job, struct push, job);
-    struct loki_turns *turns = push->frontend->turns;
+    struct push_request *push = CONTAINER_OF(job, struct push_request, job);
+    struct push_decode_queue *queue = push->frontend->decode_queue;
     if (push->err == ERR_OK) {
         drop_push_body(push);
-        push->state = PUSH_IS_STORED;
+        push->state = PUSH_STORING;
         ingest_commit(&push->ingest);
     } else {
         ingest_cancel(&push->ingest);
-        refuse_push(push, push->err, push->err == ERR_TOO_LARGE ? PUSH_TOO_LARGE : push->note.text);
+        reject_push(push, push->err, push->err == ERR_TOO_LARGE ? PUSH_TOO_LARGE : push->note.text);
     }
-    turns->is_reading = false;
-    next_push(turns);
+    queue->is_decoding = false;
+    decode_next_push(queue);
 }
 
 static void cancel_push(struct web_op *op)
 {
-    struct push *push = CONTAINER_OF(op, struct push, op);
-    if (push->state == PUSH_WAITS) {
+    struct push_request *push = CONTAINER_OF(op, struct push_request, op);
+    if (push->state == PUSH_QUEUED) {
         list_remove(&push->link);
     }
-    if (push->state == PUSH_IS_READ) {
+    if (push->state == PUSH_DECODING) {
         jobs_stop(&push->job);
-        push->frontend->turns->is_reading = false;
+        push->frontend->decode_queue->is_decoding = false;
     }
-    if (push->state == PUSH_IS_READ || push->state == PUSH_IS_STORED) {
+    if (push->state == PUSH_DECODING || push->state == PUSH_STORING) {
         ingest_cancel(&push->ingest);
     }
     drop_push_body(push);
-    next_push(push->frontend->turns);
+    decode_next_push(push->frontend->decode_queue);
 }
 
 /* ---- receiving ------------------------------------------------------------------------------- */
 
 /* Rejects a push that arrives below the minimum rate while more than half of the memory budget for
  * bodies is in use. */
-static void on_push_pace(struct loop_timer *timer)
+static void on_upload_rate_check(struct loop_timer *timer)
 {
-    struct push *push = CONTAINER_OF(timer, struct push, pace);
+    struct push_request *push = CONTAINER_OF(timer, struct push_request, pace);
     struct loop *loop = push->op.frontend->web->loop;
-    const struct loki_room *room = push->frontend->bodies;
+    const struct telemetry_memory_budget *budget = push->frontend->bodies;
     if (push->body.len - push->paced_bytes < INFLOW_RATE * INFLOW_GRACE / CLK_S(1) &&
-        atomic_load(&room->used) > room->max / 2) {
-        refuse_push(push, ERR_FULL, "the push arrived too slowly on a busy node: send it again");
+        atomic_load(&budget->used) > budget->max / 2) {
+        reject_push(push, ERR_FULL, "the push arrived too slowly on a busy node: send it again");
         return;
     }
     push->paced_bytes = push->body.len;
-    loop_timer_after(loop, timer, INFLOW_GRACE, on_push_pace);
+    loop_timer_after(loop, timer, INFLOW_GRACE, on_upload_rate_check);
 }
 
 /* Handles the next piece of a request body. The memory budget is charged for the bytes received,
  * not for the announced length. */
-static void on_push_piece(struct http_request *request, struct bytes piece)
+static void on_push_body_chunk(struct http_request *request, struct bytes piece)
 {
-    struct push *push = CONTAINER_OF(request->user, struct push, op);
+    struct push_request *push = CONTAINER_OF(request->user, struct push_request, op);
     if (buf_append(&push->body, piece) != ERR_OK) {
-        refuse_push(push, ERR_TOO_LARGE, PUSH_TOO_LARGE);
+        reject_push(push, ERR_TOO_LARGE, PUSH_TOO_LARGE);
         return;
     }
-    size_t more = PUSH_BYTES_OWN + push->body.len - push->room;
+    size_t more = PUSH_BYTES_OWN + push->body.len - push->reserved;
     bool is_small = !request->in_pieces && push->body.len <= INFLOW_SMALL_BYTES;
-    if (!loki_room_take(push->frontend->bodies, is_small ? 0 : *push->held, more)) {
-        refuse_push(push, ERR_FULL,
+    if (!telemetry_budget_reserve(push->frontend->bodies, is_small ? 0 : *push->held, more)) {
+        reject_push(push, ERR_FULL,
                     "too many pushes are in progress: retry later, or send smaller batches");
         return;
     }
-    push->room += more;
+    push->reserved += more;
     *push->held += more;
     if (!request->in_pieces) {
         loop_timer_cancel(request->server->loop, &push->pace);
-        push->state = PUSH_WAITS;
+        push->state = PUSH_QUEUED;
         push->op.for_client_only = false;
-        list_push_back(&push->frontend->turns->waiting, &push->link);
-        next_push(push->frontend->turns);
+        list_push_back(&push->frontend->decode_queue->waiting, &push->link);
+        decode_next_push(push->frontend->decode_queue);
     } else if (loop_now(request->server->loop) < push->until) {
-        http_request_take(request, on_push_piece);
+        http_request_take(request, on_push_body_chunk);
     } else {
-        put_push_off(push, ERR_TIMEOUT);
+        respond_retry_later(push, ERR_TIMEOUT);
     }
 }
 
 /* Selects the decompression for the Content-Encoding value `coding`. Returns false if the encoding
  * is not supported. */
-static bool read_push_coding(struct push *push, struct bytes coding)
+static bool parse_content_encoding(struct push_request *push, struct bytes coding)
 {
     static const struct {
         const char *name;
@@ -356,18 +358,18 @@ static bool read_push_coding(struct push *push, struct bytes coding)
     /* The protobuf bodies of Loki and remote write are snappy-compressed, whether or not the client
      * declares that. */
     return coding.len == 0 || bytes_eq_nocase(coding, BYTES_LITERAL("identity")) ||
-           (push->frontend->api != LOKI_API_OTLP &&
+           (push->frontend->api != TELEMETRY_API_OTLP &&
             bytes_eq_nocase(coding, BYTES_LITERAL("snappy")));
 }
 
 /* Rejects a push of spans and returns true while a released version may still be in the cluster,
  * because it would show the spans as log lines. */
-static bool refuses_spans(const struct web_ask *ask)
+static bool reject_spans_if_unsupported(const struct web_ask *request)
 {
-    if (node_level(ask->frontend->web->node) >= LEVEL_THIRD) {
+    if (node_level(request->frontend->web->node) >= LEVEL_THIRD) {
         return false;
     }
-    web_refuse_status(ask->frontend, ask->http, 503, err_name(ERR_UNSUPPORTED),
+    web_refuse_status(request->frontend, request->http, 503, err_name(ERR_UNSUPPORTED),
                       "traces need the cluster's feature version 3: upgrade all nodes, and see "
                       "\"flotilla members level\"");
     return true;
@@ -375,44 +377,44 @@ static bool refuses_spans(const struct web_ask *ask)
 
 /* Returns the name under which a push is charged. Deployed services share one address and have no
  * token, so their sender keys tell them apart. */
-static struct bytes sender_name(const struct web_ask *ask)
+static struct bytes sender_name(const struct web_ask *request)
 {
-    const struct bytes key = http_request_header(ask->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
-    const struct bytes service = token_cache_sender_of(ask->frontend->web->node, key);
-    return service.len > 0 ? service : web_registrar(ask->http).principal;
+    const struct bytes key = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
+    const struct bytes service = token_cache_sender_of(request->frontend->web->node, key);
+    return service.len > 0 ? service : web_registrar(request->http).principal;
 }
 
-static void begin_push(const struct web_ask *ask, enum otlp_signal signal, loki_decode_fn *decode)
+static void begin_push(const struct web_ask *web_request, enum otlp_signal signal,
+                       telemetry_decode_fn *decode)
 {
-    struct http_request *request = ask->http;
-    struct push *push = web_op_new(ask->frontend, request, sizeof(*push));
+    struct http_request *request = web_request->http;
+    struct push_request *push = web_op_new(web_request->frontend, request, sizeof(*push));
     if (push == NULL) {
         return;
     }
-    push->frontend = loki_frontend_of(ask);
+    push->frontend = telemetry_frontend_of(web_request);
     push->signal = signal;
     push->decode = decode;
     push->is_grpc = request->is_grpc;
     const char *coding = request->is_grpc ? "grpc-encoding" : "Content-Encoding";
-    if (!read_push_coding(push, http_request_header(request, bytes_of_str(coding)))) {
-        web_refuse_status(ask->frontend, request, request->is_grpc ? 501 : 415, "unknown_encoding",
-                          "%s must be gzip, deflate, zstd or absent", coding);
+    if (!parse_content_encoding(push, http_request_header(request, bytes_of_str(coding)))) {
+        web_refuse_status(web_request->frontend, request, request->is_grpc ? 501 : 415,
+                          "unknown_encoding", "%s must be gzip, deflate, zstd or absent", coding);
         return;
     }
     if (request->head->content_length > PUSH_BYTES_MAX) {
-        web_refuse(ask->frontend, request, ERR_TOO_LARGE, PUSH_TOO_LARGE);
+        web_refuse(web_request->frontend, request, ERR_TOO_LARGE, PUSH_TOO_LARGE);
         return;
     }
-    push->is_json = loki_is_json(request);
+    push->is_json = telemetry_is_json(request);
     push->until = loop_now(request->server->loop) + PUSH_BODY_TIME;
     push->sender =
-        (struct ingest_sender){.name = sender_name(ask),
+        (struct ingest_sender){.name = sender_name(web_request),
                                .may_resend = true,
                                .dedups_entries = bytes_eq_str(request->path, "/loki/api/v1/push")};
-    push->held =
-        &push->frontend
-             ->held[crc32c(0, push->sender.name.data, push->sender.name.len) % LOKI_SENDERS];
-    push->job = (struct job){.work = read_push, .done = on_push_read, .rank = JOB_WEB};
+    push->held = &push->frontend->held[crc32c(0, push->sender.name.data, push->sender.name.len) %
+                                       TELEMETRY_SENDER_BUCKETS];
+    push->job = (struct job){.work = run_decode_job, .done = on_push_decoded, .rank = JOB_WEB};
     push->ingest.done = on_push_stored;
     push->op.cancel = cancel_push;
     push->op.for_client_only = true;
@@ -420,21 +422,22 @@ static void begin_push(const struct web_ask *ask, enum otlp_signal signal, loki_
     web_op_begin(&push->op);
     if (request->in_pieces) {
         struct loop *loop = request->server->loop;
-        loop_timer_after(loop, &push->pace, INFLOW_GRACE, on_push_pace);
+        loop_timer_after(loop, &push->pace, INFLOW_GRACE, on_upload_rate_check);
     }
-    on_push_piece(request, request->body);
+    on_push_body_chunk(request, request->body);
 }
 
-void loki_push(const struct web_ask *ask, loki_decode_fn *decode)
+void telemetry_handle_push(const struct web_ask *request, telemetry_decode_fn *decode)
 {
-    if (loki_frontend_of(ask)->api != LOKI_API_ZIPKIN || !refuses_spans(ask)) {
-        begin_push(ask, OTLP_LOGS, decode);
+    if (telemetry_frontend_of(request)->api != TELEMETRY_API_ZIPKIN ||
+        !reject_spans_if_unsupported(request)) {
+        begin_push(request, OTLP_LOGS, decode);
     }
 }
 
-void loki_push_otlp(const struct web_ask *ask, enum otlp_signal signal)
+void telemetry_handle_otlp_push(const struct web_ask *request, enum otlp_signal signal)
 {
-    if (signal != OTLP_TRACES || !refuses_spans(ask)) {
-        begin_push(ask, signal, NULL);
+    if (signal != OTLP_TRACES || !reject_spans_if_unsupported(request)) {
+        begin_push(request, signal, NULL);
     }
 }

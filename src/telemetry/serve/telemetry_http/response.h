@@ -5,12 +5,12 @@
 #include "telemetry_http/telemetry_http.h"
 
 enum {
-    LOKI_ANSWER_BYTES_MAX = 64 * 1024 * 1024
+    TELEMETRY_RESPONSE_MAX = 64 * 1024 * 1024
 };
 
 /* Ends the request with `text`, or rejects it if the budget is used up. Takes ownership of the
  * buffer's memory. Defined in query.c. */
-void loki_answer(struct loki_frontend *frontend, struct http_request *request, struct buf *text,
-                 bool is_partial);
+void telemetry_respond_json(struct telemetry_frontend *frontend, struct http_request *request,
+                            struct buf *text, bool is_partial);
 
 #endif

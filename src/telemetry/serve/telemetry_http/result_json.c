@@ -5,8 +5,8 @@
 #include <stdlib.h>
 
 enum {
-    WORDS_BYTES_MAX = 1 << 30, /* never reached, because the search's own memory limit is lower */
-    WORDS_UNSORTED_MIN = 1024
+    STRINGS_BYTES_MAX = 1 << 30, /* never reached, because the search's own memory limit is lower */
+    STRINGS_UNSORTED_MIN = 1024
 };
 
 bool loki_wants_categories(const struct http_request *request)
@@ -29,7 +29,7 @@ static void write_label_members(struct json_out *out, struct bytes labels)
     }
 }
 
-void loki_write_set(struct json_out *out, struct bytes labels)
+void telemetry_write_label_set(struct json_out *out, struct bytes labels)
 {
     json_out_object(out);
     write_label_members(out, labels);
@@ -38,12 +38,12 @@ void loki_write_set(struct json_out *out, struct bytes labels)
 
 /* ---- lines ----------------------------------------------------------------------------------- */
 
-struct line_order {
+struct line_sort_context {
     const struct search_line *lines;
     bool categories;
 };
 
-static int compare_streams(const struct line_order *order, size_t left, size_t right)
+static int compare_streams(const struct line_sort_context *order, size_t left, size_t right)
 {
     const struct search_line *a = &order->lines[left];
     const struct search_line *b = &order->lines[right];
@@ -55,7 +55,7 @@ static int compare_streams(const struct line_order *order, size_t left, size_t r
     return sign;
 }
 
-static int compare_line_places(const void *left, const void *right, void *order)
+static int compare_line_indexes(const void *left, const void *right, void *order)
 {
     size_t a = *(const size_t *)left;
     size_t b = *(const size_t *)right;
@@ -67,7 +67,7 @@ static void write_category(struct json_out *out, const char *name, struct bytes 
 {
     if (labels.len > 0) {
         json_out_key(out, name);
-        loki_write_set(out, labels);
+        telemetry_write_label_set(out, labels);
     }
 }
 
@@ -89,12 +89,12 @@ static void write_line_value(struct json_out *out, const struct search_line *lin
 void loki_write_lines(struct json_out *out, const struct search_line *lines, size_t count,
                       bool categories)
 {
-    struct line_order order = {lines, categories};
+    struct line_sort_context order = {lines, categories};
     size_t *places = mem_alloc_array(count + 1, sizeof(*places));
     for (size_t i = 0; i < count; i++) {
         places[i] = i;
     }
-    qsort_r(places, count, sizeof(*places), compare_line_places, &order);
+    qsort_r(places, count, sizeof(*places), compare_line_indexes, &order);
     json_out_array(out);
     for (size_t i = 0; i < count;) {
         size_t first = places[i];
@@ -122,7 +122,7 @@ void loki_write_lines(struct json_out *out, const struct search_line *lines, siz
 static void write_series_point(struct json_out *out, struct metric_eval_point point)
 {
     char digits[METRIC_EVAL_NUMBER_MAX];
-    int64_t ms = point.time / (LOKI_SECOND / 1000);
+    int64_t ms = point.time / (TELEMETRY_SECOND / 1000);
     json_out_array(out);
     json_out_double(out, (double)ms / 1000);
     json_out_bytes(out, metric_eval_format_number(point.value, digits));
@@ -134,7 +134,7 @@ static void write_one_series(struct json_out *out, const struct metric_eval_seri
 {
     json_out_object(out);
     json_out_key(out, "metric");
-    loki_write_set(out, series->labels);
+    telemetry_write_label_set(out, series->labels);
     if (instant) {
         json_out_key(out, "value");
         write_series_point(out, series->points[0]);
@@ -148,7 +148,8 @@ static void write_one_series(struct json_out *out, const struct metric_eval_seri
     json_out_object_end(out);
 }
 
-void loki_write_series(struct json_out *out, const struct metric_eval_result *result, bool instant)
+void telemetry_write_series(struct json_out *out, const struct metric_eval_result *result,
+                            bool instant)
 {
     if (instant && result->is_scalar && result->count > 0) {
         json_out_field_str(out, "resultType", "scalar");
@@ -166,45 +167,46 @@ void loki_write_series(struct json_out *out, const struct metric_eval_result *re
 
 /* ---- streams and templates ------------------------------------------------------------------- */
 
-void loki_write_streams(struct json_out *out, const struct search_result *result)
+void telemetry_write_streams(struct json_out *out, const struct search_result *result)
 {
     json_out_array(out);
     for (size_t i = 0; i < result->tally_count; i++) {
-        loki_write_set(out, result->tallies[i].key);
+        telemetry_write_label_set(out, result->tallies[i].key);
     }
     json_out_array_end(out);
 }
 
-static int compare_label_words(const void *left, const void *right)
+static int compare_strings(const void *left, const void *right)
 {
     return bytes_cmp(*(const struct bytes *)left, *(const struct bytes *)right);
 }
 
 /* Sorts `strings`, an array of struct bytes, and removes duplicates. Returns the number of
  * remaining elements. */
-static size_t settle_label_words(struct buf *words)
+static size_t sort_unique_strings(struct buf *strings)
 {
-    struct bytes *all = (struct bytes *)(void *)words->data;
-    size_t count = words->len / sizeof(*all);
+    struct bytes *all = (struct bytes *)(void *)strings->data;
+    size_t count = strings->len / sizeof(*all);
     size_t kept = 0;
     if (count > 0) {
-        qsort(all, count, sizeof(*all), compare_label_words);
+        qsort(all, count, sizeof(*all), compare_strings);
     }
     for (size_t i = 0; i < count; i++) {
         if (kept == 0 || !bytes_eq(all[kept - 1], all[i])) {
             all[kept++] = all[i];
         }
     }
-    words->len = kept * sizeof(*all);
+    strings->len = kept * sizeof(*all);
     return kept;
 }
 
-void loki_write_labels(struct json_out *out, const struct search_result *result, struct bytes name)
+void telemetry_write_labels(struct json_out *out, const struct search_result *result,
+                            struct bytes name)
 {
-    struct buf words;
+    struct buf strings;
     size_t settled = 0;
-    buf_init(&words, WORDS_BYTES_MAX);
-    struct writer to = writer_of(&words);
+    buf_init(&strings, STRINGS_BYTES_MAX);
+    struct writer to = writer_of(&strings);
     for (size_t i = 0; i < result->tally_count; i++) {
         struct bytes labels = result->tallies[i].key;
         for (struct label label; labels_next(&labels, &label);) {
@@ -212,23 +214,23 @@ void loki_write_labels(struct json_out *out, const struct search_result *result,
                 write_raw(&to, bytes_of(name.len == 0 ? &label.name : &label.value, sizeof(name)));
             }
         }
-        if (words.len / sizeof(name) > 2 * settled + WORDS_UNSORTED_MIN) {
-            settled = settle_label_words(&words);
+        if (strings.len / sizeof(name) > 2 * settled + STRINGS_UNSORTED_MIN) {
+            settled = sort_unique_strings(&strings);
         }
     }
-    settled = settle_label_words(&words);
+    settled = sort_unique_strings(&strings);
     if (out->err == ERR_OK) {
         out->err = to.err;
     }
     json_out_array(out);
     for (size_t i = 0; i < settled; i++) {
-        json_out_bytes(out, ((const struct bytes *)(void *)words.data)[i]);
+        json_out_bytes(out, ((const struct bytes *)(void *)strings.data)[i]);
     }
     json_out_array_end(out);
-    buf_done(&words);
+    buf_done(&strings);
 }
 
-void loki_write_sums(struct json_out *out, const struct search_result *result)
+void loki_write_index_stats(struct json_out *out, const struct search_result *result)
 {
     struct search_tally sum = {.files = 0};
     for (size_t i = 0; i < result->tally_count; i++) {
@@ -244,13 +246,13 @@ void loki_write_sums(struct json_out *out, const struct search_result *result)
 
 static int compare_ranks(const void *left, const void *right)
 {
-    const struct loki_rank *a = left;
-    const struct loki_rank *b = right;
+    const struct telemetry_ranked_item *a = left;
+    const struct telemetry_ranked_item *b = right;
     const int sign = (a->size < b->size) - (a->size > b->size);
     return sign != 0 ? sign : (a->index > b->index) - (a->index < b->index);
 }
 
-void loki_sort_ranks(struct loki_rank *ranks, size_t count)
+void telemetry_sort_ranks(struct telemetry_ranked_item *ranks, size_t count)
 {
     qsort(ranks, count, sizeof(*ranks), compare_ranks);
 }
@@ -258,11 +260,11 @@ void loki_sort_ranks(struct loki_rank *ranks, size_t count)
 /* Logs Drilldown shows only the first 500 patterns. */
 void loki_write_patterns(struct json_out *out, const struct search_result *result)
 {
-    struct loki_rank *ranks = mem_alloc_array(result->tally_count + 1, sizeof(*ranks));
+    struct telemetry_ranked_item *ranks = mem_alloc_array(result->tally_count + 1, sizeof(*ranks));
     for (size_t i = 0; i < result->tally_count; i++) {
-        ranks[i] = (struct loki_rank){i, (double)result->tallies[i].lines};
+        ranks[i] = (struct telemetry_ranked_item){i, (double)result->tallies[i].lines};
     }
-    loki_sort_ranks(ranks, result->tally_count);
+    telemetry_sort_ranks(ranks, result->tally_count);
     json_out_array(out);
     for (size_t i = 0; i < result->tally_count; i++) {
         const struct search_tally *tally = &result->tallies[ranks[i].index];
@@ -270,7 +272,7 @@ void loki_write_patterns(struct json_out *out, const struct search_result *resul
         json_out_field_bytes(out, "pattern", tally->key);
         json_out_field_array(out, "samples");
         json_out_array(out);
-        json_out_i64(out, tally->newest / LOKI_SECOND);
+        json_out_i64(out, tally->newest / TELEMETRY_SECOND);
         json_out_u64(out, tally->lines);
         json_out_array_end(out);
         json_out_array_end(out);

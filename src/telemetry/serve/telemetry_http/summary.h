@@ -5,7 +5,7 @@
 #include "telemetry_http/telemetry_http.h"
 
 /* A request for a summary. All slices are borrowed from the HTTP request. */
-struct loki_summary {
+struct telemetry_summary_request {
     enum search_kind kind;
     struct bytes text; /* the query or selector to search for; empty selects all streams */
     struct metric_eval_grid grid;
@@ -17,12 +17,12 @@ struct loki_summary {
     bool by_label;        /* volumes are summed per label name, instead of per set of values */
     /* Writes the JSON members of the response, on a worker thread. Returns false if the memory
      * limit allowed only a part of the result to be examined. */
-    bool (*write)(const struct loki_summary *summary, const struct search_result *result,
-                  struct json_out *out);
+    bool (*write)(const struct telemetry_summary_request *summary,
+                  const struct search_result *result, struct json_out *out);
 };
 
 /* Runs the search and sends the summary, or rejects the request if `params` has an error. */
-void loki_summarize(const struct web_ask *ask, struct loki_params *params,
-                    const struct loki_summary *summary);
+void telemetry_summarize(const struct web_ask *request, struct telemetry_params *params,
+                         const struct telemetry_summary_request *summary);
 
 #endif

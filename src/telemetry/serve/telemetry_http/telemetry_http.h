@@ -11,16 +11,16 @@
 
 #include <stdatomic.h>
 
-#define LOKI_SECOND INT64_C(1000000000)
+#define TELEMETRY_SECOND INT64_C(1000000000)
 /* the beginning of the paths of OTLP's gRPC methods */
-#define LOKI_GRPC_PREFIX "/opentelemetry.proto.collector."
+#define OTLP_GRPC_PREFIX "/opentelemetry.proto.collector."
 
 struct ingest;
 struct tails;
 
 /* The receivers are the standard ports of OpenTelemetry and Zipkin. They only accept data, and each
  * of them accepts all three protocols. */
-enum loki_receiver {
+enum telemetry_receiver_port {
     LOKI_OTLP_HTTP,
     LOKI_OTLP_GRPC,
     LOKI_ZIPKIN,
@@ -29,7 +29,7 @@ enum loki_receiver {
 
 /* Configuration of the frontends. The pointers are borrowed, and must stay valid until both the
  * frontend's listeners and the node's HTTP port are closed. */
-struct loki_cfg {
+struct telemetry_http_cfg {
     struct net_addr addr;   /* address of the plain HTTP listener; `len` 0 disables it */
     struct net_addr secure; /* address of the TLS listener; `len` 0 disables it */
     struct net_addr receivers[LOKI_RECEIVERS]; /* `len` 0 disables a receiver */
@@ -41,125 +41,129 @@ struct loki_cfg {
 
 /* The API that a request belongs to, which determines the paths and the format of error
  * responses. */
-enum loki_api {
-    LOKI_API_LOKI,
-    LOKI_API_OTLP,
-    LOKI_API_PROMETHEUS,
-    LOKI_API_ZIPKIN,
-    LOKI_API_TRACES,
-    LOKI_API_JAEGER,
-    LOKI_APIS
+enum telemetry_api {
+    TELEMETRY_API_LOKI,
+    TELEMETRY_API_OTLP,
+    TELEMETRY_API_PROMETHEUS,
+    TELEMETRY_API_ZIPKIN,
+    TELEMETRY_API_TRACES,
+    TELEMETRY_API_JAEGER,
+    TELEMETRY_APIS
 };
 
 /* A memory budget shared by all edge threads. */
-struct loki_room {
+struct telemetry_memory_budget {
     atomic_size_t used;
     size_t max;
 };
 
 enum {
     /* number of hash buckets for per-sender accounting, keyed by the sender's name */
-    LOKI_SENDERS = 1024
+    TELEMETRY_SENDER_BUCKETS = 1024
 };
 
 /* One edge thread's queue of pushes whose bodies have been fully received. Pushes are decoded one
  * at a time, so that ingestion knows the decoded size of the previous push when it admits the
  * next. */
-struct loki_turns {
+struct push_decode_queue {
     struct list waiting;
-    bool is_reading;
+    bool is_decoding;
 };
 
-struct loki_frontend {
+struct telemetry_frontend {
     struct web_frontend frontend;
-    enum loki_api api;
-    const struct loki_cfg *cfg;
-    struct loki_room *bodies;
-    atomic_size_t *held; /* bytes of `bodies` in use, for each of the LOKI_SENDERS sender buckets */
-    struct loki_room *answers;
-    struct loki_turns *turns;
+    enum telemetry_api api;
+    const struct telemetry_http_cfg *cfg;
+    struct telemetry_memory_budget *bodies;
+    /* bytes of `bodies` in use, for each of the TELEMETRY_SENDER_BUCKETS sender buckets */
+    atomic_size_t *held;
+    struct telemetry_memory_budget *responses;
+    struct push_decode_queue *decode_queue;
 };
 
-static inline struct loki_frontend *loki_frontend_of(const struct web_ask *ask)
+static inline struct telemetry_frontend *telemetry_frontend_of(const struct web_ask *request)
 {
-    return CONTAINER_OF(ask->frontend, struct loki_frontend, frontend);
+    return CONTAINER_OF(request->frontend, struct telemetry_frontend, frontend);
 }
 
 /* ---- telemetry_http.c ------------------------------------------------------------------------ */
 
 /* Reserves `more` bytes of the memory budget for a user that already holds `held` bytes. Returns
  * false if that much is not available now. */
-bool loki_room_take(struct loki_room *room, size_t held, size_t more);
-void loki_room_give(struct loki_room *room, size_t bytes);
+bool telemetry_budget_reserve(struct telemetry_memory_budget *budget, size_t held, size_t more);
+void telemetry_budget_release(struct telemetry_memory_budget *budget, size_t bytes);
 /* Returns whether the request is a POST with a large body or a body of unknown length. The HTTP
  * server receives small pushes completely before it passes them on, so unfinished small pushes use
  * none of the memory budget for pushes. */
-bool loki_is_large_post(const struct http_request *request);
+bool telemetry_is_large_post(const struct http_request *request);
 /* Writes the body of an error response as plain text, and returns its Content-Type. */
-const char *loki_word_as_text(struct http_request *request, uint16_t status, const char *text);
+const char *telemetry_write_text_error(struct http_request *request, uint16_t status,
+                                       const char *text);
 
 /* These macros make the row of a route that takes pushes or reads, and a frontend's routes. */
 /* clang-format off */
-#define TAKES(path, handle) {path, WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, handle}
-#define READS(path, handle) {path, WEB_GET | WEB_POST, ACCESS_LOGS, WEB_READS, handle}
+#define PUSH_ROUTE(path, handle) {path, WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, handle}
+#define QUERY_ROUTE(path, handle) {path, WEB_GET | WEB_POST, ACCESS_LOGS, WEB_READS, handle}
 /* clang-format on */
 #define ROUTES(rows) .routes = (rows), .route_count = COUNT_OF(rows)
 
 /* ---- push.c ---------------------------------------------------------------------------------- */
 
 /* Decodes an uncompressed body into `to`, on a worker thread. `now` is in ns since 1970. */
-typedef enum err loki_decode_fn(struct bytes body, bool is_json, int64_t now,
-                                struct batch_writer *to, struct err_note *note);
+typedef enum err telemetry_decode_fn(struct bytes body, bool is_json, int64_t now,
+                                     struct batch_writer *to, struct err_note *note);
 
 /* These two handle a push in the format of the frontend's API, and an OTLP export request. */
-void loki_push(const struct web_ask *ask, loki_decode_fn *decode);
-void loki_push_otlp(const struct web_ask *ask, enum otlp_signal signal);
+void telemetry_handle_push(const struct web_ask *request, telemetry_decode_fn *decode);
+void telemetry_handle_otlp_push(const struct web_ask *request, enum otlp_signal signal);
 /* Returns whether the request's Content-Type is application/json. Any other push is treated as
  * protobuf. */
-bool loki_is_json(const struct http_request *request);
+bool telemetry_is_json(const struct http_request *request);
 
 /* ---- params.c -------------------------------------------------------------------------------- */
 
 /* Parses the parameters of a request from its form body and its query string. The first error is
  * kept in `err` and `note`, and an invalid parameter is replaced by its default. A parameter with
  * an empty value counts as absent. */
-struct loki_params {
+struct telemetry_params {
     const struct http_request *request;
     int64_t now; /* current time, in ns since 1970 */
     enum err err;
     struct err_note note;
 };
 
-struct loki_params loki_params_of(const struct web_ask *ask);
+struct telemetry_params telemetry_params_of(const struct web_ask *request);
 /* Records a parameter error with a formatted message, unless an earlier error is already
  * recorded. */
-void loki_params_fail(struct loki_params *params, const char *format, ...)
+void telemetry_params_fail(struct telemetry_params *params, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Returns the percent-decoded value of a parameter, borrowed from the request. The result is empty
  * if the parameter is absent. */
-struct bytes loki_param(struct loki_params *params, const char *name);
+struct bytes telemetry_param(struct telemetry_params *params, const char *name);
 /* Appends all values of the parameter `name` to `values`, which already has `count` entries, and
  * returns the new count. */
-size_t loki_param_all(struct loki_params *params, const char *name, struct bytes *values,
-                      size_t count, size_t max);
+size_t telemetry_param_all(struct telemetry_params *params, const char *name, struct bytes *values,
+                           size_t count, size_t max);
 /* Returns an integer parameter in the range 1 to `max`, or `fallback` if the parameter is absent or
  * invalid. */
-uint32_t loki_param_count(struct loki_params *params, const char *name, uint32_t usual,
-                          uint32_t max);
+uint32_t telemetry_param_count(struct telemetry_params *params, const char *name, uint32_t fallback,
+                               uint32_t max);
 /* Returns a time parameter in ns since 1970. Accepts seconds (up to ten digits, or with a decimal
  * point), nanoseconds, or RFC 3339. Times and durations are clamped so that adding them cannot
  * overflow. */
-int64_t loki_param_time(struct loki_params *params, const char *name, int64_t usual);
+int64_t telemetry_param_time(struct telemetry_params *params, const char *name, int64_t fallback);
 /* Returns a duration parameter in ns. Accepts a number of seconds, or a form like "1m30s". */
-int64_t loki_param_span(struct loki_params *params, const char *name, int64_t usual);
+int64_t telemetry_param_duration(struct telemetry_params *params, const char *name,
+                                 int64_t fallback);
 /* Returns the time range given by the parameters "start", "end" and "since". The result's `step` is
  * 0. */
-struct metric_eval_grid loki_param_range(struct loki_params *params, int64_t usual_since);
+struct metric_eval_grid telemetry_param_range(struct telemetry_params *params,
+                                              int64_t default_since);
 /* Returns the parameter "step" in ns. The default depends on the length of `range`. */
-int64_t loki_param_step(struct loki_params *params, struct metric_eval_grid range);
+int64_t telemetry_param_step(struct telemetry_params *params, struct metric_eval_grid range);
 /* Returns the NAME of a path that ends in NAME/values. For any other path, rejects the request and
  * returns an empty name. */
-struct bytes loki_name_of_values(const struct web_ask *ask);
+struct bytes telemetry_label_name_in_path(const struct web_ask *request);
 
 /* ---- result_json.c (pure functions, for any thread) ------------------------------------------ */
 
@@ -167,43 +171,45 @@ struct bytes loki_name_of_values(const struct web_ask *ask);
  * instead of merged into the stream's labels. */
 bool loki_wants_categories(const struct http_request *request);
 /* Writes a label set as a JSON object. */
-void loki_write_set(struct json_out *out, struct bytes labels);
+void telemetry_write_label_set(struct json_out *out, struct bytes labels);
 /* Writes log lines as a JSON array of {"stream", "values"} objects. The lines of each stream keep
  * their order. */
 void loki_write_lines(struct json_out *out, const struct search_line *lines, size_t count,
                       bool categories);
 /* Writes the JSON members "resultType" and "result" for the result of a metric query. */
-void loki_write_series(struct json_out *out, const struct metric_eval_result *result, bool instant);
+void telemetry_write_series(struct json_out *out, const struct metric_eval_result *result,
+                            bool instant);
 /* Writes the label sets of the result's streams as a JSON array. */
-void loki_write_streams(struct json_out *out, const struct search_result *result);
+void telemetry_write_streams(struct json_out *out, const struct search_result *result);
 /* Writes a JSON array of the values that the result's streams have for the label `name`. If `name`
  * is empty, writes their label names instead. */
-void loki_write_labels(struct json_out *out, const struct search_result *result, struct bytes name);
+void telemetry_write_labels(struct json_out *out, const struct search_result *result,
+                            struct bytes name);
 /* Writes the JSON members of the index/stats response: totals over the result's streams. */
-void loki_write_sums(struct json_out *out, const struct search_result *result);
+void loki_write_index_stats(struct json_out *out, const struct search_result *result);
 
 /* The position of an item in a result, and a size to order it by. */
-struct loki_rank {
+struct telemetry_ranked_item {
     size_t index;
     double size;
 };
 
 /* Sorts by descending size, and then by position. */
-void loki_sort_ranks(struct loki_rank *ranks, size_t count);
+void telemetry_sort_ranks(struct telemetry_ranked_item *ranks, size_t count);
 /* Writes the result's line templates (patterns) as a JSON array, the most frequent first. */
 void loki_write_patterns(struct json_out *out, const struct search_result *result);
 
 /* ---- query.c --------------------------------------------------------------------------------- */
 
 /* Sends the error response for a query or tail request that has failed. */
-void loki_refuse(struct web_frontend *frontend, struct http_request *request, enum err err,
-                 const char *why);
-void loki_query(const struct web_ask *ask);
-void loki_query_range(const struct web_ask *ask);
-void loki_labels(const struct web_ask *ask);
-void loki_label_values(const struct web_ask *ask);
-void loki_series(const struct web_ask *ask);
-void loki_index_stats(const struct web_ask *ask);
-void loki_patterns(const struct web_ask *ask);
+void telemetry_reject_query(struct web_frontend *frontend, struct http_request *request,
+                            enum err err, const char *why);
+void telemetry_handle_query(const struct web_ask *request);
+void telemetry_handle_query_range(const struct web_ask *request);
+void telemetry_handle_labels(const struct web_ask *request);
+void telemetry_handle_label_values(const struct web_ask *request);
+void telemetry_handle_series(const struct web_ask *request);
+void loki_handle_index_stats(const struct web_ask *request);
+void loki_handle_patterns(const struct web_ask *request);
 
 #endif

@@ -12,24 +12,24 @@ enum {
 };
 
 /* Returns a parameter that is a whole number of `unit` ns, in ns. */
-static int64_t jaeger_param(struct loki_params *params, const char *name, int64_t unit,
+static int64_t jaeger_param(struct telemetry_params *params, const char *name, int64_t unit,
                             int64_t usual)
 {
-    const struct bytes text = loki_param(params, name);
+    const struct bytes text = telemetry_param(params, name);
     uint64_t number = 0;
     if (text.len == 0) {
         return usual;
     }
     if (text_parse_u64(text, &number) != ERR_OK) {
-        loki_params_fail(params, "%s: \"%.*s\" is not a whole number", name,
-                         BYTES_PRINT(text_truncate(text, 60)));
+        telemetry_params_fail(params, "%s: \"%.*s\" is not a whole number", name,
+                              BYTES_PRINT(text_truncate(text, 60)));
     }
     return (int64_t)min_u64(number, (uint64_t)(TIME_MAX / unit - 1)) * unit;
 }
 
-static void read_jaeger_tags(struct loki_params *params, struct trace_request *request)
+static void read_jaeger_tags(struct telemetry_params *params, struct trace_request *request)
 {
-    const struct bytes text = loki_param(params, "tags");
+    const struct bytes text = telemetry_param(params, "tags");
     if (text.len == 0) {
         return;
     }
@@ -41,7 +41,7 @@ static void read_jaeger_tags(struct loki_params *params, struct trace_request *r
         add_trace_tag(params, request, name, json_scan_text(&scan));
     }
     if (!json_scan_end(&scan)) {
-        loki_params_fail(params, "tags: expected a JSON object such as {\"error\":\"true\"}");
+        telemetry_params_fail(params, "tags: expected a JSON object such as {\"error\":\"true\"}");
     }
 }
 
@@ -52,7 +52,7 @@ static void get_jaeger_trace(const struct web_ask *ask)
 
 static void search_jaeger_traces(const struct web_ask *ask)
 {
-    struct loki_params params = loki_params_of(ask);
+    struct telemetry_params params = telemetry_params_of(ask);
     const int64_t limit = jaeger_param(&params, "limit", 1, 0);
     struct trace_request request = {
         .goal = TRACE_SEARCH,
@@ -61,23 +61,23 @@ static void search_jaeger_traces(const struct web_ask *ask)
             limit > 0 ? (uint32_t)min_u64((uint64_t)limit, TRACE_FOUND_MAX) : JAEGER_FOUND_USUAL};
     request.start = jaeger_param(&params, "start", 1000, params.now - 2 * DAY);
     request.end = jaeger_param(&params, "end", 1000, params.now) + 1000;
-    request.service = loki_param(&params, "service");
-    request.operation = loki_param(&params, "operation");
+    request.service = telemetry_param(&params, "service");
+    request.operation = telemetry_param(&params, "operation");
     request.min_duration_us = duration_param_us(&params, "minDuration");
     request.max_duration_us = duration_param_us(&params, "maxDuration");
     read_tag_params(&params, ':', &request);
     read_jaeger_tags(&params, &request);
     if (request.service.len == 0) {
-        loki_params_fail(&params, "parameter 'service' is required");
+        telemetry_params_fail(&params, "parameter 'service' is required");
     } else if (request.start < 0 || request.start >= request.end) {
-        loki_params_fail(&params, "end is before start");
+        telemetry_params_fail(&params, "end is before start");
     }
     loki_read_traces(ask, &params, &request);
 }
 
 static void list_jaeger_services(const struct web_ask *ask)
 {
-    struct loki_params params = loki_params_of(ask);
+    struct telemetry_params params = telemetry_params_of(ask);
     const struct trace_request request = {
         .goal = TRACE_SERVICES, .as_jaeger = true, .end = TIME_MAX};
     loki_read_traces(ask, &params, &request);
@@ -91,7 +91,7 @@ static void list_jaeger_operations(const struct web_ask *ask)
         web_refuse_path(ask->frontend, ask->http);
         return;
     }
-    struct loki_params params = loki_params_of(ask);
+    struct telemetry_params params = telemetry_params_of(ask);
     const struct trace_request request = {.goal = TRACE_OPERATIONS,
                                           .as_jaeger = true,
                                           .end = TIME_MAX,
@@ -101,15 +101,15 @@ static void list_jaeger_operations(const struct web_ask *ask)
 
 static void list_jaeger_dependencies(const struct web_ask *ask)
 {
-    const int64_t ms = LOKI_SECOND / 1000;
-    struct loki_params params = loki_params_of(ask);
+    const int64_t ms = TELEMETRY_SECOND / 1000;
+    struct telemetry_params params = telemetry_params_of(ask);
     const int64_t end = jaeger_param(&params, "endTs", ms, params.now) + ms;
     const int64_t lookback = jaeger_param(&params, "lookback", ms, DAY) + ms;
     const struct trace_request request = {.goal = TRACE_MAP,
                                           .as_jaeger = true,
                                           .start = end > lookback ? end - lookback : 0,
                                           .end = end,
-                                          .service = loki_param(&params, "service")};
+                                          .service = telemetry_param(&params, "service")};
     loki_read_traces(ask, &params, &request);
 }
 

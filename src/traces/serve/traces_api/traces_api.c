@@ -9,40 +9,40 @@ enum {
     FOUND_USUAL = 20
 };
 
-uint64_t duration_param_us(struct loki_params *params, const char *name)
+uint64_t duration_param_us(struct telemetry_params *params, const char *name)
 {
-    const struct bytes text = loki_param(params, name);
+    const struct bytes text = telemetry_param(params, name);
     double seconds = 0;
     if (text.len > 0 &&
         (!ql_read_number(text, QL_DURATION, &seconds) || !(seconds >= 0 && seconds < 1e9))) {
-        loki_params_fail(params, "%s: \"%.*s\" is not a duration such as 100us, 500ms or 1.5s",
-                         name, BYTES_PRINT(text_truncate(text, 60)));
+        telemetry_params_fail(params, "%s: \"%.*s\" is not a duration such as 100us, 500ms or 1.5s",
+                              name, BYTES_PRINT(text_truncate(text, 60)));
         return 0;
     }
     return (uint64_t)(seconds * 1e6 + 0.5);
 }
 
-void add_trace_tag(struct loki_params *params, struct trace_request *request, struct bytes name,
-                   struct bytes value)
+void add_trace_tag(struct telemetry_params *params, struct trace_request *request,
+                   struct bytes name, struct bytes value)
 {
     if (bytes_eq_str(name, "error") && bytes_eq_str(value, "true")) {
         request->only_errors = true;
     } else if (request->tag_count == TRACE_TAGS_MAX) {
-        loki_params_fail(params, "a search can have at most %d tags", TRACE_TAGS_MAX);
+        telemetry_params_fail(params, "a search can have at most %d tags", TRACE_TAGS_MAX);
     } else {
         request->tags[request->tag_count++] = (struct label){name, value};
     }
 }
 
-void read_tag_params(struct loki_params *params, char separator, struct trace_request *request)
+void read_tag_params(struct telemetry_params *params, char separator, struct trace_request *request)
 {
     struct bytes tags[TRACE_TAGS_MAX];
-    const size_t count = loki_param_all(params, "tag", tags, 0, COUNT_OF(tags));
+    const size_t count = telemetry_param_all(params, "tag", tags, 0, COUNT_OF(tags));
     for (size_t i = 0; i < count; i++) {
         const size_t at = bytes_find(tags[i], (uint8_t)separator);
         if (at == 0 || at == tags[i].len) {
-            loki_params_fail(params, "tag: \"%.*s\" does not have the form NAME%cVALUE",
-                             BYTES_PRINT(text_truncate(tags[i], 60)), separator);
+            telemetry_params_fail(params, "tag: \"%.*s\" does not have the form NAME%cVALUE",
+                                  BYTES_PRINT(text_truncate(tags[i], 60)), separator);
         } else {
             add_trace_tag(params, request, bytes_of(tags[i].data, at), bytes_from(tags[i], at + 1));
         }
@@ -51,30 +51,30 @@ void read_tag_params(struct loki_params *params, char separator, struct trace_re
 
 void read_trace_by_id(const struct web_ask *ask, bool as_jaeger)
 {
-    struct loki_params params = loki_params_of(ask);
+    struct telemetry_params params = telemetry_params_of(ask);
     struct trace_request request = {.goal = TRACE_BY_ID, .as_jaeger = as_jaeger, .end = TIME_MAX};
     if (!trace_id_parse(ask->rest, request.id)) {
-        loki_params_fail(&params,
-                         "\"%.*s\" is not a trace ID: expected up to 32 hexadecimal digits",
-                         BYTES_PRINT(text_truncate(ask->rest, 60)));
+        telemetry_params_fail(&params,
+                              "\"%.*s\" is not a trace ID: expected up to 32 hexadecimal digits",
+                              BYTES_PRINT(text_truncate(ask->rest, 60)));
     }
     loki_read_traces(ask, &params, &request);
 }
 
 /* ---- Flotilla's API -------------------------------------------------------------------------- */
 
-static struct trace_request request_with_range(struct loki_params *params, enum trace_goal goal,
-                                               int64_t usual_since)
+static struct trace_request request_with_range(struct telemetry_params *params,
+                                               enum trace_goal goal, int64_t usual_since)
 {
-    const int64_t since = loki_param_span(params, "since", usual_since);
-    const int64_t end = loki_param_time(params, "until", params->now);
+    const int64_t since = telemetry_param_duration(params, "since", usual_since);
+    const int64_t end = telemetry_param_time(params, "until", params->now);
     if (since == 0 || end == 0) {
-        loki_params_fail(params, "the time range is empty: check since and until");
+        telemetry_params_fail(params, "the time range is empty: check since and until");
     }
     return (struct trace_request){.goal = goal,
                                   .start = end > since ? end - since : 0,
                                   .end = end,
-                                  .service = loki_param(params, "service")};
+                                  .service = telemetry_param(params, "service")};
 }
 
 static void get_trace(const struct web_ask *ask)
@@ -84,20 +84,20 @@ static void get_trace(const struct web_ask *ask)
 
 static void search_traces(const struct web_ask *ask)
 {
-    struct loki_params params = loki_params_of(ask);
+    struct telemetry_params params = telemetry_params_of(ask);
     struct trace_request request = request_with_range(&params, TRACE_SEARCH, HOUR);
-    request.operation = loki_param(&params, "operation");
+    request.operation = telemetry_param(&params, "operation");
     request.only_errors = web_flag(ask, "errors");
     request.min_duration_us = duration_param_us(&params, "min_duration");
     request.max_duration_us = duration_param_us(&params, "max_duration");
-    request.limit = loki_param_count(&params, "limit", FOUND_USUAL, TRACE_FOUND_MAX);
+    request.limit = telemetry_param_count(&params, "limit", FOUND_USUAL, TRACE_FOUND_MAX);
     read_tag_params(&params, '=', &request);
     loki_read_traces(ask, &params, &request);
 }
 
 static void get_service_map(const struct web_ask *ask)
 {
-    struct loki_params params = loki_params_of(ask);
+    struct telemetry_params params = telemetry_params_of(ask);
     const struct trace_request request = request_with_range(&params, TRACE_MAP, 5 * MINUTE);
     loki_read_traces(ask, &params, &request);
 }

@@ -5,7 +5,7 @@
 
 #include "web/web_route.h"
 
-/* The routes and the error formats. Mount a copy as part of a struct loki_frontend. */
+/* The routes and the error formats. Mount a copy as part of a struct telemetry_frontend. */
 extern const struct web_frontend TRACES_API;
 extern const struct web_frontend JAEGER_API;
 

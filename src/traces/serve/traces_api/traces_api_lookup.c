@@ -11,7 +11,7 @@
 /* State of one request. Allocated by web_op_new. */
 struct trace_run {
     struct web_op op; /* must be the first member */
-    struct loki_frontend *frontend;
+    struct telemetry_frontend *frontend;
     struct search search;
     clk_ns deadline;
     size_t held; /* bytes taken from the budget */
@@ -70,7 +70,7 @@ static void release_reading(struct trace_run *run)
 {
     search_cancel(&run->search);
     trace_reading_free(run->reading);
-    loki_room_give(run->frontend->answers, run->held);
+    telemetry_budget_release(run->frontend->responses, run->held);
 }
 
 static void refuse_trace_run(struct trace_run *run, enum err err, const char *why)
@@ -80,7 +80,7 @@ static void refuse_trace_run(struct trace_run *run, enum err err, const char *wh
     web_op_end(&run->op);
     release_reading(run);
     buf_done(&run->text);
-    loki_refuse(run->op.frontend, run->op.request, err, note.text);
+    telemetry_reject_query(run->op.frontend, run->op.request, err, note.text);
 }
 
 static void search_for_reading(struct trace_run *run)
@@ -89,7 +89,7 @@ static void search_for_reading(struct trace_run *run)
     const bool of_samples = query->kind == TRACE_QUERY_SAMPLES;
     const size_t memory = trace_reading_memory(run->reading);
     const size_t more = memory > run->held ? memory - run->held : 0;
-    if (!loki_room_take(run->frontend->answers, run->held, more)) {
+    if (!telemetry_budget_reserve(run->frontend->responses, run->held, more)) {
         refuse_trace_run(run, ERR_FULL, "too many traces are being read: try again");
         return;
     }
@@ -97,7 +97,7 @@ static void search_for_reading(struct trace_run *run)
     struct search *search = &run->search;
     search->kind = query->kind == TRACE_QUERY_STREAMS ? SEARCH_STREAMS : SEARCH_QUERY;
     search->dialect = of_samples ? QL_DIALECT_PROMQL : QL_DIALECT_LOGQL;
-    search->grid = of_samples ? (struct metric_eval_grid){query->end, query->end, LOKI_SECOND}
+    search->grid = of_samples ? (struct metric_eval_grid){query->end, query->end, TELEMETRY_SECOND}
                               : (struct metric_eval_grid){query->start, query->end, 0};
     search->limit = query->limit;
     search->backward = query->backward;
@@ -118,7 +118,7 @@ static void continue_trace_run(struct trace_run *run)
     } else {
         web_op_end(&run->op);
         release_reading(run);
-        loki_answer(run->frontend, run->op.request, &run->text, run->is_partial);
+        telemetry_respond_json(run->frontend, run->op.request, &run->text, run->is_partial);
     }
 }
 
@@ -159,19 +159,20 @@ static void cancel_trace_run(struct web_op *op)
     buf_done(&run->text);
 }
 
-void loki_read_traces(const struct web_ask *ask, struct loki_params *params,
+void loki_read_traces(const struct web_ask *ask, struct telemetry_params *params,
                       const struct trace_request *request)
 {
-    const clk_ns timeout = (clk_ns)loki_param_span(params, "timeout", 20 * LOKI_SECOND);
+    const clk_ns timeout =
+        (clk_ns)telemetry_param_duration(params, "timeout", 20 * TELEMETRY_SECOND);
     if (params->err != ERR_OK) {
-        loki_refuse(ask->frontend, ask->http, params->err, params->note.text);
+        telemetry_reject_query(ask->frontend, ask->http, params->err, params->note.text);
         return;
     }
     struct trace_run *run = web_op_new(ask->frontend, ask->http, sizeof(*run));
     if (run == NULL) {
         return;
     }
-    run->frontend = loki_frontend_of(ask);
+    run->frontend = telemetry_frontend_of(ask);
     run->deadline = loop_clock() + timeout;
     run->search = (struct search){.texts = &run->query.text,
                                   .text_count = 1,
@@ -180,7 +181,7 @@ void loki_read_traces(const struct web_ask *ask, struct loki_params *params,
     run->reading = trace_reading_new(request);
     run->op.cancel = cancel_trace_run;
     run->op.for_client_only = true;
-    buf_init(&run->text, LOKI_ANSWER_BYTES_MAX);
+    buf_init(&run->text, TELEMETRY_RESPONSE_MAX);
     web_op_begin(&run->op);
     advance_reading(run);
     continue_trace_run(run);

@@ -13,14 +13,14 @@ static enum err decode_zipkin_spans(struct bytes body, bool is_json, int64_t now
 
 static void take_zipkin_spans(const struct web_ask *ask)
 {
-    loki_push(ask, decode_zipkin_spans);
+    telemetry_handle_push(ask, decode_zipkin_spans);
 }
 
 static const struct web_route ZIPKIN_ROUTES[] = {
-    TAKES("/zipkin/api/v2/spans", take_zipkin_spans),
-    TAKES("/api/v2/spans", take_zipkin_spans),
+    PUSH_ROUTE("/zipkin/api/v2/spans", take_zipkin_spans),
+    PUSH_ROUTE("/api/v2/spans", take_zipkin_spans),
 };
 
 const struct web_frontend ZIPKIN_API = {ROUTES(ZIPKIN_ROUTES), .errors = WEB_ERRORS_JSON,
-                                        .wants_pieces = loki_is_large_post,
-                                        .word_refusal = loki_word_as_text};
+                                        .wants_pieces = telemetry_is_large_post,
+                                        .word_refusal = telemetry_write_text_error};
