@@ -50,7 +50,8 @@ static void connect_subsystems(struct server_state *s, struct server_plan *plan,
     plan->cluster.node.machine = &APP_MACHINE;
     s->gateway.cfg.log_fd = cfg->access_log_fd;
     if (plan->logs.requests) {
-        s->gateway.cfg.log_reader = (struct gateway_log_reader){journal_add_requests, cfg->journal};
+        s->gateway.cfg.log_reader =
+            (struct gateway_log_reader){journal_add_access_log, cfg->journal};
     }
     CHECK(sem_init(&cluster->done, 0, 0) == 0);
 }

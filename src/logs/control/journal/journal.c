@@ -14,13 +14,13 @@
 #include <pthread.h>
 
 /* buffering delay, so that a burst of events needs only one sync */
-#define GATHER_TIME      CLK_MS(250)
+#define FLUSH_DELAY      CLK_MS(250)
 #define REQUESTS_SERVICE BYTES_LITERAL("flotilla-gateway")
 
 enum {
     STAMP_BYTES = 24,
     /* with this many bytes buffered, lines are pushed without further delay */
-    HURRY_BYTES = 256 * 1024,
+    FLUSH_AT_ONCE_BYTES = 256 * 1024,
     /* limit on the lines of the buffered packs, so that they also fit in one batch as text */
     RENDERED_BYTES_MAX = 12 * 1024 * 1024
 };
@@ -52,14 +52,14 @@ struct journal {
 };
 
 /* Returns the number of buffered bytes. The caller holds the lock. */
-static size_t gathered_bytes(const struct journal *journal)
+static size_t buffered_bytes(const struct journal *journal)
 {
     return journal->lines[JOURNAL_EVENTS].len + journal->lines[JOURNAL_REQUESTS].len;
 }
 
 /* Removes the first line from `*lines`, which consists of complete lines, and returns it without
  * its line feed. */
-static struct bytes next_own_line(struct bytes *lines)
+static struct bytes pop_first_line(struct bytes *lines)
 {
     const struct bytes line = bytes_of(lines->data, bytes_find(*lines, '\n'));
     *lines = bytes_from(*lines, line.len + 1);
@@ -68,7 +68,7 @@ static struct bytes next_own_line(struct bytes *lines)
 
 /* ---- on the controller thread ---------------------------------------------------------------- */
 
-static void plan_journal_push(void *self);
+static void schedule_flush(void *self);
 
 static void begin_stream(struct journal *journal, struct bytes service, bool is_packed)
 {
@@ -84,7 +84,7 @@ static void write_events(struct journal *journal, struct bytes lines)
     uint64_t time = 0;
     begin_stream(journal, BYTES_LITERAL("flotilla"), false);
     while (lines.len > 0) {
-        const struct bytes line = next_own_line(&lines);
+        const struct bytes line = pop_first_line(&lines);
         CHECK(line.len > STAMP_BYTES);
         uint64_t stamp = 0;
         time = text_parse_utc_ns(bytes_of(line.data, STAMP_BYTES), &stamp) == ERR_OK ? stamp : time;
@@ -95,7 +95,7 @@ static void write_events(struct journal *journal, struct bytes lines)
     }
 }
 
-static void write_packs(struct journal *journal, struct bytes packs)
+static void write_packed_access_log(struct journal *journal, struct bytes packs)
 {
     struct batch_writer *writer = &journal->push.writer;
     begin_stream(journal, REQUESTS_SERVICE, true);
@@ -108,37 +108,37 @@ static void write_packs(struct journal *journal, struct bytes packs)
 }
 
 /* Writes the access log as text, which nodes below feature level 3 can read. */
-static void write_rendered(struct journal *journal, struct bytes packs)
+static void write_text_access_log(struct journal *journal, struct bytes packs)
 {
-    uint8_t room[REQUEST_LINE_BYTES_MAX];
+    uint8_t scratch[REQUEST_LINE_BYTES_MAX];
     begin_stream(journal, REQUESTS_SERVICE, false);
     for (struct request_pack pack; request_pack_next(&packs, &pack);) {
         struct request_cursor cursor;
         for (request_cursor_init(&cursor, &pack); request_cursor_next(&cursor);) {
             batch_add_line(&journal->push.writer, (int64_t)CLK_MS(pack.time_ms),
-                           request_line_render(&cursor.entry, room), NULL, 0);
+                           request_line_render(&cursor.entry, scratch), NULL, 0);
         }
     }
 }
 
-static void on_own_lines_stored(struct ingest_push *push, enum err err)
+static void on_journal_lines_stored(struct ingest_push *push, enum err err)
 {
     struct journal *journal = CONTAINER_OF(push, struct journal, push);
     mutex_lock(&journal->lock);
     metric_add(&journal->lost, err == ERR_OK ? push->writer.refused : journal->pushed);
     mutex_unlock(&journal->lock);
     journal->pushed = 0;
-    plan_journal_push(journal);
+    schedule_flush(journal);
 }
 
 /* Pushes the buffered lines to the log store. Returns false if no lines are buffered, or if
  * ingestion has no capacity now. */
-static bool push_own_lines(struct journal *journal)
+static bool push_buffered_lines(struct journal *journal)
 {
     const struct ingest_sender sender = {.name = BYTES_LITERAL("system:journal"), .is_own = true};
     struct buf taken[JOURNAL_SOURCES];
     mutex_lock(&journal->lock);
-    const bool has_lines = gathered_bytes(journal) > 0;
+    const bool has_lines = buffered_bytes(journal) > 0;
     mutex_unlock(&journal->lock);
     if (!has_lines || ingest_begin(journal->ingest, node_duties(journal->node), &sender,
                                    &journal->push) != ERR_OK) {
@@ -153,41 +153,41 @@ static bool push_own_lines(struct journal *journal)
     mutex_unlock(&journal->lock);
     write_events(journal, buf_bytes(&taken[JOURNAL_EVENTS]));
     if (node_level(journal->node) >= LEVEL_THIRD) {
-        write_packs(journal, buf_bytes(&taken[JOURNAL_REQUESTS]));
+        write_packed_access_log(journal, buf_bytes(&taken[JOURNAL_REQUESTS]));
     } else {
-        write_rendered(journal, buf_bytes(&taken[JOURNAL_REQUESTS]));
+        write_text_access_log(journal, buf_bytes(&taken[JOURNAL_REQUESTS]));
     }
     for (size_t i = 0; i < JOURNAL_SOURCES; i++) {
         buf_done(&taken[i]);
     }
     journal->pushed = journal->push.writer.lines + journal->push.writer.refused;
-    journal->push.done = on_own_lines_stored;
+    journal->push.done = on_journal_lines_stored;
     ingest_commit(&journal->push);
     return true;
 }
 
-static void on_gathered(struct loop_timer *timer)
+static void on_flush_timer(struct loop_timer *timer)
 {
     struct journal *journal = CONTAINER_OF(timer, struct journal, timer);
     struct loop *loop = node_edge_loop(node_duties(journal->node));
-    if (!push_own_lines(journal)) {
-        loop_timer_after(loop, timer, GATHER_TIME, on_gathered);
+    if (!push_buffered_lines(journal)) {
+        loop_timer_after(loop, timer, FLUSH_DELAY, on_flush_timer);
     }
 }
 
-static void plan_journal_push(void *self)
+static void schedule_flush(void *self)
 {
     struct journal *journal = self;
     struct loop *loop = node_edge_loop(node_duties(journal->node));
     mutex_lock(&journal->lock);
-    const size_t bytes = gathered_bytes(journal);
+    const size_t bytes = buffered_bytes(journal);
     mutex_unlock(&journal->lock);
     if (journal->pushed > 0 || bytes == 0) {
         return;
     }
-    if (bytes >= HURRY_BYTES || !loop_timer_is_set(&journal->timer)) {
-        loop_timer_after(loop, &journal->timer, bytes >= HURRY_BYTES ? 0 : GATHER_TIME,
-                         on_gathered);
+    if (bytes >= FLUSH_AT_ONCE_BYTES || !loop_timer_is_set(&journal->timer)) {
+        loop_timer_after(loop, &journal->timer, bytes >= FLUSH_AT_ONCE_BYTES ? 0 : FLUSH_DELAY,
+                         on_flush_timer);
     }
 }
 
@@ -199,7 +199,7 @@ static void close_journal(void *self)
         /* Only the callback is cancelled; the lines are still stored. */
         ingest_cancel(&journal->push);
     }
-    if (push_own_lines(journal)) {
+    if (push_buffered_lines(journal)) {
         ingest_cancel(&journal->push);
     }
     journal->pushed = 0;
@@ -209,34 +209,35 @@ static void close_journal(void *self)
 /* ---- on any thread --------------------------------------------------------------------------- */
 
 /* Schedules `fn` on the controller thread. The caller holds the lock. */
-static void post_to_journal(struct journal *journal, void (*fn)(void *self))
+static void post_to_controller_thread(struct journal *journal, void (*fn)(void *self))
 {
     NODE_EDGE_MUST_POST(journal->controller_thread, fn, journal);
 }
 
 /* Buffers the bytes, or returns false if they do not fit. The caller holds the lock. */
-static bool gather(struct journal *journal, enum journal_source source, struct bytes more)
+static bool buffer_log_data(struct journal *journal, enum journal_source source, struct bytes more)
 {
-    const size_t before = gathered_bytes(journal);
+    const size_t before = buffered_bytes(journal);
     if (buf_append(&journal->lines[source], more) != ERR_OK) {
         return false;
     }
     if (journal->controller_thread != NULL &&
-        (before == 0 || (before < HURRY_BYTES && before + more.len >= HURRY_BYTES))) {
-        post_to_journal(journal, plan_journal_push);
+        (before == 0 ||
+         (before < FLUSH_AT_ONCE_BYTES && before + more.len >= FLUSH_AT_ONCE_BYTES))) {
+        post_to_controller_thread(journal, schedule_flush);
     }
     return true;
 }
 
-static void gather_event(void *self, struct bytes line)
+static void buffer_event_line(void *self, struct bytes line)
 {
     struct journal *journal = self;
     mutex_lock(&journal->lock);
-    metric_add(&journal->lost, gather(journal, JOURNAL_EVENTS, line) ? 0 : 1);
+    metric_add(&journal->lost, buffer_log_data(journal, JOURNAL_EVENTS, line) ? 0 : 1);
     mutex_unlock(&journal->lock);
 }
 
-void journal_add_requests(void *self, struct bytes packs)
+void journal_add_access_log(void *self, struct bytes packs)
 {
     struct journal *journal = self;
     size_t count = 0;
@@ -248,7 +249,7 @@ void journal_add_requests(void *self, struct bytes packs)
     }
     mutex_lock(&journal->lock);
     if (journal->rendered_bytes + line_bytes <= RENDERED_BYTES_MAX &&
-        gather(journal, JOURNAL_REQUESTS, packs)) {
+        buffer_log_data(journal, JOURNAL_REQUESTS, packs)) {
         journal->rendered_bytes += line_bytes;
     } else {
         metric_add(&journal->lost, count);
@@ -263,7 +264,7 @@ struct journal *journal_new(void)
     /* Events have their own buffer, so that a flood of requests cannot crowd them out. */
     buf_init(&journal->lines[JOURNAL_EVENTS], JOURNAL_BYTES_MAX / 4);
     buf_init(&journal->lines[JOURNAL_REQUESTS], JOURNAL_BYTES_MAX - JOURNAL_BYTES_MAX / 4);
-    log_follow(gather_event, journal);
+    log_follow(buffer_event_line, journal);
     return journal;
 }
 
@@ -286,7 +287,7 @@ void journal_start(struct journal *journal, struct node *node, struct ingest *in
     metrics_add(node_metrics(node), &journal->entry);
     mutex_lock(&journal->lock);
     journal->controller_thread = node_duties(node);
-    post_to_journal(journal, plan_journal_push);
+    post_to_controller_thread(journal, schedule_flush);
     mutex_unlock(&journal->lock);
 }
 
@@ -295,7 +296,7 @@ void journal_stop(struct journal *journal, void (*on_stopped)(void *self), void 
     journal->on_stopped = on_stopped;
     journal->on_stopped_self = self;
     mutex_lock(&journal->lock);
-    post_to_journal(journal, close_journal);
+    post_to_controller_thread(journal, close_journal);
     journal->controller_thread = NULL;
     mutex_unlock(&journal->lock);
 }

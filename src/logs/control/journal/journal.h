@@ -27,6 +27,6 @@ void journal_stop(struct journal *journal, void (*on_stopped)(void *self), void 
 
 /* Copies packs of access log entries (request_pack.h) into the journal. `self` points to a struct
  * journal. May be called on any thread. */
-void journal_add_requests(void *self, struct bytes packs);
+void journal_add_access_log(void *self, struct bytes packs);
 
 #endif
