@@ -9,19 +9,19 @@
 #include <stdio.h>
 
 enum {
-    LINES_USUAL = 1000,
+    LINES_DEFAULT = 1000,
     FORM_BYTES_MAX = 4 * QL_TEXT_MAX,
     TREE_CHUNK_BYTES = 4096,
     TREE_BYTES_MAX = 4 * 1024 * 1024,
-    ASKED_MAX = 192
+    URL_PART_MAX = 192
 };
 
-#define RANGE_USUAL (3600 * (1000 * CLI_LOGS_MS))
+#define RANGE_DEFAULT (3600 * (1000 * CLI_LOGS_MS))
 /* how far back to look for service names that resemble a name without logs, at least */
-#define NAMES_RANGE (24 * RANGE_USUAL)
+#define NAMES_RANGE (24 * RANGE_DEFAULT)
 
 /* The state of a running `flotilla logs` command. */
-struct cli_logs {
+struct logs_command {
     struct cli_work work;
     int64_t start;
     int64_t end;
@@ -31,8 +31,8 @@ struct cli_logs {
     bool is_partial;     /* at least one response was incomplete */
 };
 
-static int read_logs_span(const struct cli_call *call, const char *flag, const char *text,
-                          int64_t *ret_span)
+static int parse_duration_flag(const struct cli_call *call, const char *flag, const char *text,
+                               int64_t *ret_span)
 {
     uint64_t ms = 0;
     if (text_read_time_ms(bytes_of_str(text), &ms) != ERR_OK || ms > INT64_MAX / CLI_LOGS_MS) {
@@ -44,7 +44,7 @@ static int read_logs_span(const struct cli_call *call, const char *flag, const c
     return CLIENT_OK;
 }
 
-static int read_logs_range(const struct cli_call *call, struct cli_logs *logs)
+static int parse_time_range_flags(const struct cli_call *call, struct logs_command *logs)
 {
     const struct logs_cli_options *options = logs_options(&logs->work);
     const int64_t now = ((int64_t)loop_wall_clock() + 1) * CLI_LOGS_MS;
@@ -55,7 +55,7 @@ static int read_logs_range(const struct cli_call *call, struct cli_logs *logs)
     if (options->until != NULL) {
         CLIENT_TRY(cli_logs_read_time(call, "until", options->until, now, &logs->end));
     }
-    logs->start = logs->end > RANGE_USUAL ? logs->end - RANGE_USUAL : 0;
+    logs->start = logs->end > RANGE_DEFAULT ? logs->end - RANGE_DEFAULT : 0;
     if (options->since != NULL) {
         CLIENT_TRY(cli_logs_read_time(call, "since", options->since, now, &logs->start));
     }
@@ -68,36 +68,36 @@ static int read_logs_range(const struct cli_call *call, struct cli_logs *logs)
 
 /* Parses the command line and computes the time range and the line limit. Returns false if the
  * command must exit with `*ret_code`. */
-static bool begin_logs(const struct cli_call *call, size_t min, struct cli_logs *logs,
-                       int *ret_code)
+static bool begin_logs_command(const struct cli_call *call, size_t min, struct logs_command *logs,
+                               int *ret_code)
 {
     *ret_code = cli_begin(call, min, 1, &logs->work);
     if (logs->work.ended) {
         return false;
     }
     const struct logs_cli_options *options = logs_options(&logs->work);
-    logs->limit = options->limit != CLI_NOT_GIVEN ? options->limit : LINES_USUAL;
+    logs->limit = options->limit != CLI_NOT_GIVEN ? options->limit : LINES_DEFAULT;
     *ret_code = (logs->limit == 0 && !options->common.follow) || logs->limit > SEARCH_LIMIT_MAX
                     ? cli_usage(call, "--tail and --limit must be from 1 to %d, or 0 with --follow",
                                 SEARCH_LIMIT_MAX)
-                    : read_logs_range(call, logs);
+                    : parse_time_range_flags(call, logs);
     return *ret_code == CLIENT_OK;
 }
 
 /* Writes the form body of a query. The server-side timeout is 80% of the client's, so that the node
  * returns partial results before the client gives up. */
-static enum err write_logs_form(const struct cli_logs *logs, struct bytes query, const char *more,
-                                struct buf *to)
+static enum err write_query_form(const struct logs_command *logs, struct bytes query,
+                                 const char *more, struct buf *to)
 {
-    unsigned long long patience_ms = logs->work.client.timeout_s * 800;
-    TRY(buf_printf(to, "timeout=%llums&%s&query=", patience_ms, more));
+    unsigned long long timeout_ms = logs->work.client.timeout_s * 800;
+    TRY(buf_printf(to, "timeout=%llums&%s&query=", timeout_ms, more));
     return text_percent_encode(query, "", to);
 }
 
 /* Sends a query and prints the warnings in the response. `more` holds additional URL-encoded
- * parameters. The caller owns `*ret_answer`. */
-static int ask_logs(struct cli_logs *logs, const char *path, struct bytes query, const char *more,
-                    json_t **ret_answer)
+ * parameters. The caller owns `*ret_response`. */
+static int send_logs_query(struct logs_command *logs, const char *path, struct bytes query,
+                           const char *more, json_t **ret_response)
 {
     const struct client *client = &logs->work.client;
     const struct http_field fields[] = {
@@ -109,7 +109,7 @@ static int ask_logs(struct cli_logs *logs, const char *path, struct bytes query,
     struct err_note note = {{0}};
     struct buf form;
     buf_init(&form, FORM_BYTES_MAX);
-    int code = write_logs_form(logs, query, more, &form) == ERR_OK
+    int code = write_query_form(logs, query, more, &form) == ERR_OK
                    ? CLIENT_OK
                    : cli_usage(logs->work.call, "the query is too long: the limit is %d bytes",
                                QL_TEXT_MAX);
@@ -125,24 +125,24 @@ static int ask_logs(struct cli_logs *logs, const char *path, struct bytes query,
     } else if (code == CLIENT_OK && reply.status != 200) {
         code = client_refused(client, &reply);
     } else if (code == CLIENT_OK) {
-        *ret_answer = cli_logs_parse_json(buf_bytes(&reply.body));
-        code = *ret_answer != NULL
+        *ret_response = cli_logs_parse_json(buf_bytes(&reply.body));
+        code = *ret_response != NULL
                    ? code
                    : client_fail(client, CLIENT_FAILED, "the response is not valid JSON");
         logs->is_partial |= http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Partial")).len > 0;
-        cli_logs_print_warnings(&logs->work, *ret_answer);
+        cli_logs_print_warnings(&logs->work, *ret_response);
     }
     http_reply_done(&reply);
     buf_done(&form);
     return code;
 }
 
-static json_t *result_of_answer(const json_t *answer)
+static json_t *result_of_response(const json_t *response)
 {
-    return json_object_get(json_object_get(answer, "data"), "result");
+    return json_object_get(json_object_get(response, "data"), "result");
 }
 
-static int end_logs(const struct cli_logs *logs, int code)
+static int logs_exit_code(const struct logs_command *logs, int code)
 {
     return code == CLIENT_OK && logs->is_partial ? CLIENT_PARTIAL : code;
 }
@@ -151,33 +151,33 @@ static int end_logs(const struct cli_logs *logs, int code)
 
 /* If the named service has no recent logs but a similarly named service has, prints that suggestion
  * and returns true. */
-static bool suggest_logged_service(const struct cli_logs *logs)
+static bool suggest_logged_service(const struct logs_command *logs)
 {
     const struct client *client = &logs->work.client;
     const int64_t age = (int64_t)loop_wall_clock() * CLI_LOGS_MS - logs->start;
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
-    char target[ASKED_MAX];
-    json_t *answer = NULL;
+    char target[URL_PART_MAX];
+    json_t *response = NULL;
     (void)snprintf(target, sizeof(target),
                    "/loki/api/v1/label/service_name/values?timeout=2s&since=%lldms",
                    (long long)((age > NAMES_RANGE ? age : NAMES_RANGE) / CLI_LOGS_MS));
     if (client_try(client, HTTP1_METHOD_GET, bytes_of_str(target), bytes_of(NULL, 0), &reply,
                    &note) == ERR_OK) {
-        answer = cli_logs_parse_json(buf_bytes(&reply.body));
+        response = cli_logs_parse_json(buf_bytes(&reply.body));
     }
-    const char *nearest = cli_nearest_name(logs->service, json_object_get(answer, "data"), NULL);
+    const char *nearest = cli_nearest_name(logs->service, json_object_get(response, "data"), NULL);
     const bool is_found = nearest != NULL;
     if (is_found) {
         (void)client_fail(client, CLIENT_OK, "no logs for service \"%s\"; did you mean \"%s\"?",
                           logs->service, nearest);
     }
-    json_decref(answer);
+    json_decref(response);
     http_reply_done(&reply);
     return is_found;
 }
 
-static void explain_no_lines(const struct cli_logs *logs)
+static void explain_empty_result(const struct logs_command *logs)
 {
     const struct client *client = &logs->work.client;
     const char *since = logs_options(&logs->work)->since;
@@ -198,25 +198,25 @@ static void explain_no_lines(const struct cli_logs *logs)
     (void)client_fail(client, CLIENT_OK, "no logs from %s to %s", start, end);
 }
 
-static int print_newest_lines(const struct cli_logs *logs, const json_t *streams,
-                              struct cli_follow **ret_follow)
+static int print_newest_lines(const struct logs_command *logs, const json_t *streams,
+                              struct log_follower **ret_follow)
 {
     const struct cli_work *work = &logs->work;
     size_t count = 0;
     struct cli_log_line *all = cli_logs_collect_lines(streams, true, &count);
-    bool is_cut = count >= logs->limit;
-    const struct cli_log_line *lines = is_cut ? all + count - logs->limit : all;
-    count = is_cut ? logs->limit : count;
+    bool is_truncated = count >= logs->limit;
+    const struct cli_log_line *lines = is_truncated ? all + count - logs->limit : all;
+    count = is_truncated ? logs->limit : count;
     int code = cli_logs_print(work, lines, count);
     if (ret_follow != NULL) {
-        *ret_follow = cli_follow_new(is_cut ? lines[0].time : logs->start);
-        cli_follow_note(*ret_follow, lines, count);
-    } else if (is_cut && logs_options(work)->limit == CLI_NOT_GIVEN) {
+        *ret_follow = cli_follow_new(is_truncated ? lines[0].time : logs->start);
+        cli_follow_mark_printed(*ret_follow, lines, count);
+    } else if (is_truncated && logs_options(work)->limit == CLI_NOT_GIVEN) {
         (void)client_fail(&work->client, code,
                           "showing only the newest %zu log entries; use --tail to see more", count);
     }
     if (count == 0) {
-        explain_no_lines(logs);
+        explain_empty_result(logs);
     }
     mem_free(all);
     return code;
@@ -224,11 +224,11 @@ static int print_newest_lines(const struct cli_logs *logs, const json_t *streams
 
 /* Prints the merged log lines of `queries`, whose results must not overlap. With -f, then follows
  * the query `live`. */
-static int show_lines(struct cli_logs *logs, const struct bytes *queries, size_t count,
-                      struct bytes live)
+static int run_log_queries(struct logs_command *logs, const struct bytes *queries, size_t count,
+                           struct bytes live)
 {
-    struct cli_follow *follow = NULL;
-    char more[ASKED_MAX];
+    struct log_follower *follow = NULL;
+    char more[URL_PART_MAX];
     json_t *streams = json_array();
     int code = CLIENT_OK;
     if (logs->is_recent) { /* a relative range, so that the node's clock is used */
@@ -239,10 +239,10 @@ static int show_lines(struct cli_logs *logs, const struct bytes *queries, size_t
                        (long long)logs->start, (long long)logs->end, logs->limit);
     }
     for (size_t i = 0; i < count && logs->limit > 0 && code == CLIENT_OK; i++) {
-        json_t *answer = NULL;
-        code = ask_logs(logs, "/loki/api/v1/query_range", queries[i], more, &answer);
-        (void)json_array_extend(streams, result_of_answer(answer));
-        json_decref(answer);
+        json_t *response = NULL;
+        code = send_logs_query(logs, "/loki/api/v1/query_range", queries[i], more, &response);
+        (void)json_array_extend(streams, result_of_response(response));
+        json_decref(response);
     }
     if (logs->limit == 0) {
         follow = cli_follow_new(logs->end);
@@ -254,7 +254,7 @@ static int show_lines(struct cli_logs *logs, const struct bytes *queries, size_t
         code = cli_follow_run(follow, &logs->work, live);
     }
     mem_free(follow);
-    return end_logs(logs, code);
+    return logs_exit_code(logs, code);
 }
 
 /* Writes `before`, followed by `text` as a quoted LogQL string. */
@@ -273,14 +273,14 @@ static void write_logql_string(struct writer *to, const char *before, const char
 
 /* Where a query searches for a trace ID. The first two forms can use the filters that the log store
  * keeps for stored lines. TRACE_ANYWHERE covers both in a single query, for following new lines. */
-enum trace_place {
+enum trace_id_location {
     TRACE_IN_TEXT,
     TRACE_IN_METADATA_ONLY,
     TRACE_ANYWHERE,
-    TRACE_PLACES
+    TRACE_LOCATIONS
 };
 
-static enum err write_logs_query(const struct cli_work *work, enum trace_place place,
+static enum err write_logs_query(const struct cli_work *work, enum trace_id_location place,
                                  struct buf *query)
 {
     const char *trace = logs_options(work)->trace;
@@ -307,7 +307,7 @@ static enum err write_logs_query(const struct cli_work *work, enum trace_place p
 
 /* Returns a regular expression for the log level `name` and all higher levels, or NULL if there is
  * no such level. */
-static const char *levels_from(const char *name)
+static const char *level_regex_at_least(const char *name)
 {
     static const char LEVELS[] = "trace|debug|info|warn|error|critical|fatal";
     struct bytes wanted = bytes_of_str(name);
@@ -322,12 +322,12 @@ static const char *levels_from(const char *name)
     return NULL;
 }
 
-int cli_logs_lines(const struct cli_call *call)
+int cli_logs_show(const struct cli_call *call)
 {
     static const char ID[] = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-_";
-    struct cli_logs logs = {.is_partial = false};
+    struct logs_command logs = {.is_partial = false};
     int code = CLIENT_OK;
-    if (!begin_logs(call, 0, &logs, &code)) {
+    if (!begin_logs_command(call, 0, &logs, &code)) {
         return code;
     }
     if (logs.work.words.count > 0 && strchr(logs.work.words.at[0], '{') != NULL) {
@@ -341,7 +341,7 @@ int cli_logs_lines(const struct cli_call *call)
             "--trace: an ID must consist of letters, digits, - and _; use --grep for other text");
     }
     const char *level = logs_options(&logs.work)->level;
-    const char *levels = level != NULL ? levels_from(level) : NULL;
+    const char *levels = level != NULL ? level_regex_at_least(level) : NULL;
     if (level != NULL && levels == NULL) {
         return cli_usage(call,
                          "--level: unknown level \"%s\": expected trace, debug, info, warn, error, "
@@ -349,10 +349,10 @@ int cli_logs_lines(const struct cli_call *call)
                          level);
     }
     logs.service = logs.work.words.count > 0 ? logs.work.words.at[0] : NULL;
-    struct buf texts[TRACE_PLACES];
-    struct bytes queries[TRACE_PLACES];
+    struct buf texts[TRACE_LOCATIONS];
+    struct bytes queries[TRACE_LOCATIONS];
     enum err err = ERR_OK;
-    for (enum trace_place place = TRACE_IN_TEXT; place < TRACE_PLACES; place++) {
+    for (enum trace_id_location place = TRACE_IN_TEXT; place < TRACE_LOCATIONS; place++) {
         buf_init(&texts[place], QL_TEXT_MAX);
         if (err == ERR_OK) {
             err = write_logs_query(&logs.work, place, &texts[place]);
@@ -364,12 +364,12 @@ int cli_logs_lines(const struct cli_call *call)
     }
     code =
         err == ERR_OK
-            ? show_lines(&logs, queries, trace != NULL ? 2 : 1, queries[TRACE_ANYWHERE])
+            ? run_log_queries(&logs, queries, trace != NULL ? 2 : 1, queries[TRACE_ANYWHERE])
             : cli_usage(
                   call,
                   "the filters are too long: the query built from them can have at most %d bytes",
                   QL_TEXT_MAX);
-    for (size_t i = 0; i < TRACE_PLACES; i++) {
+    for (size_t i = 0; i < TRACE_LOCATIONS; i++) {
         buf_done(&texts[i]);
     }
     return code;
@@ -377,19 +377,19 @@ int cli_logs_lines(const struct cli_call *call)
 
 /* ---- metric queries -------------------------------------------------------------------------- */
 
-static int show_numbers(struct cli_logs *logs, struct bytes query)
+static int run_metric_query(struct logs_command *logs, struct bytes query)
 {
     const struct logs_cli_options *options = logs_options(&logs->work);
     const int64_t second = 1000 * CLI_LOGS_MS;
-    int64_t step = ((logs->end - logs->start) / cli_logs_plot_steps() / second + 1) * second;
-    char path[ASKED_MAX];
-    char more[ASKED_MAX];
-    json_t *answer = NULL;
+    int64_t step = ((logs->end - logs->start) / cli_logs_plot_width() / second + 1) * second;
+    char path[URL_PART_MAX];
+    char more[URL_PART_MAX];
+    json_t *response = NULL;
     int code = options->step == NULL
                    ? CLIENT_OK
-                   : read_logs_span(logs->work.call, "step", options->step, &step);
+                   : parse_duration_flag(logs->work.call, "step", options->step, &step);
     (void)snprintf(path, sizeof(path), "/%s/api/v1/query%s",
-                   options->promql ? "prometheus" : "loki", options->once ? "" : "_range");
+                   options->promql ? "prometheus" : "loki", options->instant ? "" : "_range");
     /* align the last point with the current time; a later point would cover only part of its
      * range */
     if (step > 0) {
@@ -397,25 +397,26 @@ static int show_numbers(struct cli_logs *logs, struct bytes query)
     }
     (void)snprintf(more, sizeof(more), "start=%019lld&end=%019lld&step=%lldms&align=false",
                    (long long)logs->start, (long long)logs->end, (long long)(step / CLI_LOGS_MS));
-    if (options->once && options->until != NULL) {
+    if (options->instant && options->until != NULL) {
         (void)snprintf(more, sizeof(more), "time=%019lld", (long long)logs->end);
     }
     if (code == CLIENT_OK) {
-        code = ask_logs(logs, path, query, more, &answer);
+        code = send_logs_query(logs, path, query, more, &response);
     }
-    const json_t *data = json_object_get(answer, "data");
+    const json_t *data = json_object_get(response, "data");
     if (code == CLIENT_OK && options->common.json) {
         code = client_print_json(&logs->work.client, data);
-    } else if (code == CLIENT_OK && json_array_size(result_of_answer(answer)) == 0) {
+    } else if (code == CLIENT_OK && json_array_size(result_of_response(response)) == 0) {
         code = client_fail(&logs->work.client, CLIENT_OK,
                            "the query returned no data for this time range");
     } else if (code == CLIENT_OK && strcmp(client_text(data, "resultType"), "matrix") == 0) {
-        code = cli_logs_plot(&logs->work, result_of_answer(answer), logs->start, logs->end);
+        code =
+            cli_logs_print_plot(&logs->work, result_of_response(response), logs->start, logs->end);
     } else if (code == CLIENT_OK) {
-        code = cli_logs_table(&logs->work, result_of_answer(answer));
+        code = cli_logs_print_table(&logs->work, result_of_response(response));
     }
-    json_decref(answer);
-    return end_logs(logs, code);
+    json_decref(response);
+    return logs_exit_code(logs, code);
 }
 
 static enum err check_logs_query(struct bytes text, enum ql_dialect dialect, bool *ret_has_lines,
@@ -432,9 +433,9 @@ static enum err check_logs_query(struct bytes text, enum ql_dialect dialect, boo
 
 int cli_logs_query(const struct cli_call *call)
 {
-    struct cli_logs logs = {.is_partial = false};
+    struct logs_command logs = {.is_partial = false};
     int code = CLIENT_OK;
-    if (!begin_logs(call, 1, &logs, &code)) {
+    if (!begin_logs_command(call, 1, &logs, &code)) {
         return code;
     }
     const struct logs_cli_options *options = logs_options(&logs.work);
@@ -448,9 +449,9 @@ int cli_logs_query(const struct cli_call *call)
         return cli_usage(call, "%s%s", note.text,
                          is_promql ? "; for a PromQL query, add --promql" : "");
     }
-    if (has_lines ? options->once : options->common.follow) {
+    if (has_lines ? options->instant : options->common.follow) {
         return cli_usage(
             call, "--follow works only with log queries, and --instant only with metric queries");
     }
-    return has_lines ? show_lines(&logs, &text, 1, text) : show_numbers(&logs, text);
+    return has_lines ? run_log_queries(&logs, &text, 1, text) : run_metric_query(&logs, text);
 }

@@ -14,7 +14,7 @@
 /* extra time for the node to search for the first lines before it responds */
 #define FOLLOW_SEARCH CLK_S(15)
 /* idle time before a ping, and again before the connection is dropped */
-#define FOLLOW_SILENCE CLK_S(10)
+#define FOLLOW_IDLE_TIMEOUT CLK_S(10)
 
 enum {
     PRINTED_MAX = 8192,
@@ -25,7 +25,7 @@ enum {
     FRAME_IS_MASKED = 0x80
 };
 
-struct cli_follow {
+struct log_follower {
     /* earliest time to request; older lines are unwanted, or may be printed but no longer
      * remembered */
     int64_t floor;
@@ -47,16 +47,16 @@ struct cli_follow {
     struct tls_context *tls; /* NULL for a plaintext connection */
 };
 
-static int64_t follow_now(void)
+static int64_t wall_clock_ns(void)
 {
     return (int64_t)loop_wall_clock() * CLI_LOGS_MS;
 }
 
 /* ---- removing duplicate lines ---------------------------------------------------------------- */
 
-struct cli_follow *cli_follow_new(int64_t start)
+struct log_follower *cli_follow_new(int64_t start)
 {
-    struct cli_follow *follow = mem_alloc(sizeof(*follow));
+    struct log_follower *follow = mem_alloc(sizeof(*follow));
     follow->floor = start;
     return follow;
 }
@@ -74,9 +74,10 @@ static uint64_t hash_of_line(const struct cli_log_line *line)
     return hash_bytes(seed, json_in_text(json_array_get(line->value, 1)));
 }
 
-void cli_follow_note(struct cli_follow *follow, const struct cli_log_line *lines, size_t count)
+void cli_follow_mark_printed(struct log_follower *follow, const struct cli_log_line *lines,
+                             size_t count)
 {
-    int64_t now = follow_now();
+    int64_t now = wall_clock_ns();
     for (size_t i = 0; i < count; i++) {
         struct printed_line *place = &follow->printed[follow->count++ % PRINTED_MAX];
         if (place->time >= follow->floor && place->time < now) {
@@ -91,7 +92,7 @@ void cli_follow_note(struct cli_follow *follow, const struct cli_log_line *lines
 
 /* True if `line` was already printed from an earlier connection. Identical lines that arrive on the
  * same connection are distinct log lines, not duplicates. */
-static bool was_printed(struct cli_follow *follow, const struct cli_log_line *line)
+static bool was_printed(struct log_follower *follow, const struct cli_log_line *line)
 {
     for (size_t i = 0; i < PRINTED_MAX && i < follow->count; i++) {
         struct printed_line *one = &follow->printed[i];
@@ -104,7 +105,7 @@ static bool was_printed(struct cli_follow *follow, const struct cli_log_line *li
     return false;
 }
 
-static int print_tail_message(struct cli_follow *follow, struct bytes text)
+static int print_tail_message(struct log_follower *follow, struct bytes text)
 {
     const struct client *client = &follow->work->client;
     json_t *message = cli_logs_parse_json(text);
@@ -122,7 +123,7 @@ static int print_tail_message(struct cli_follow *follow, struct bytes text)
             lines[fresh++] = lines[i];
         }
     }
-    cli_follow_note(follow, lines, fresh);
+    cli_follow_mark_printed(follow, lines, fresh);
     int code = cli_logs_print(follow->work, lines, fresh);
     if (json_array_size(json_object_get(message, "dropped_entries")) > 0) {
         (void)client_fail(client, CLIENT_OK,
@@ -136,8 +137,8 @@ static int print_tail_message(struct cli_follow *follow, struct bytes text)
 
 /* ---- frames ---------------------------------------------------------------------------------- */
 
-static void send_tail_control(struct cli_follow *follow, enum websocket_opcode opcode,
-                              struct bytes payload)
+static void send_control_frame(struct log_follower *follow, enum websocket_opcode opcode,
+                               struct bytes payload)
 {
     struct writer to = writer_of(dialer_out(follow->dialer));
     uint8_t mask[4];
@@ -152,7 +153,8 @@ static void send_tail_control(struct cli_follow *follow, enum websocket_opcode o
 
 /* Consumes one WebSocket frame from the input. Returns false if the frame is still incomplete.
  * Nodes send each message as a single frame. */
-static bool take_tail_frame(struct dialer *dialer, uint8_t *ret_opcode, struct bytes *ret_payload)
+static bool read_websocket_frame(struct dialer *dialer, uint8_t *ret_opcode,
+                                 struct bytes *ret_payload)
 {
     struct bytes unread = dialer_unread(dialer);
     struct reader from = reader_of(unread);
@@ -168,41 +170,42 @@ static bool take_tail_frame(struct dialer *dialer, uint8_t *ret_opcode, struct b
 
 /* Reads frames and prints their log lines until an error occurs. Returns CLIENT_UNREACHABLE if the
  * connection has ended. */
-static int read_tail(struct cli_follow *follow)
+static int print_tail_stream(struct log_follower *follow)
 {
-    clk_ns until = loop_clock() + FOLLOW_SILENCE;
+    clk_ns until = loop_clock() + FOLLOW_IDLE_TIMEOUT;
     bool has_pinged = false;
     int code = CLIENT_OK;
     while (code == CLIENT_OK) {
         uint8_t opcode = 0;
         struct bytes payload;
-        if (!take_tail_frame(follow->dialer, &opcode, &payload)) {
+        if (!read_websocket_frame(follow->dialer, &opcode, &payload)) {
             enum err err = dialer_wait(follow->dialer, until);
             code = err == ERR_OK || (err == ERR_TIMEOUT && !has_pinged) ? code : CLIENT_UNREACHABLE;
             if (err == ERR_TIMEOUT) {
-                send_tail_control(follow, WEBSOCKET_PING, BYTES_LITERAL(""));
+                send_control_frame(follow, WEBSOCKET_PING, BYTES_LITERAL(""));
                 has_pinged = true;
-                until = loop_clock() + FOLLOW_SILENCE;
+                until = loop_clock() + FOLLOW_IDLE_TIMEOUT;
             }
             continue;
         }
         if (opcode == WEBSOCKET_TEXT) {
             code = print_tail_message(follow, payload);
         } else if (opcode == WEBSOCKET_PING && payload.len <= WEBSOCKET_CONTROL_MAX) {
-            send_tail_control(follow, WEBSOCKET_PONG, payload);
+            send_control_frame(follow, WEBSOCKET_PONG, payload);
         } else if (opcode != WEBSOCKET_PONG) {
             code = CLIENT_UNREACHABLE;
         }
         has_pinged = false;
-        until = loop_clock() + FOLLOW_SILENCE;
+        until = loop_clock() + FOLLOW_IDLE_TIMEOUT;
     }
     return code;
 }
 
 /* ---- connections ----------------------------------------------------------------------------- */
 
-static enum err write_tail_request(const struct cli_follow *follow, const struct client *client,
-                                   struct bytes query, struct buf *to)
+static enum err write_handshake_request(const struct log_follower *follow,
+                                        const struct client *client, struct bytes query,
+                                        struct buf *to)
 {
     int64_t start = follow->newest - FOLLOW_OVERLAP;
     char host[NET_ADDR_TEXT_MAX];
@@ -223,11 +226,12 @@ static enum err write_tail_request(const struct cli_follow *follow, const struct
 
 /* Reads the response to the WebSocket handshake: the headers and, for an error, the body. The
  * caller must free `reply`, even after a failure. */
-static enum err read_tail_reply(struct dialer *dialer, clk_ns until, struct http_reply *reply)
+static enum err read_handshake_response(struct dialer *dialer, clk_ns until,
+                                        struct http_reply *reply)
 {
-    const struct http1_asked asked = {.upgrade = true};
+    const struct http1_asked expected = {.upgrade = true};
     struct http1_head *head = &reply->head;
-    http1_head_init_response(head, &HTTP1_LIMITS_DEFAULT, asked);
+    http1_head_init_response(head, &HTTP1_LIMITS_DEFAULT, expected);
     enum err err = ERR_INCOMPLETE;
     while (err == ERR_INCOMPLETE) {
         err = dialer_wait(dialer, until);
@@ -248,7 +252,8 @@ static enum err read_tail_reply(struct dialer *dialer, clk_ns until, struct http
 
 /* Connects to a node and opens the WebSocket. Returns CLIENT_UNREACHABLE if a retry, on this node
  * or another, may succeed. */
-static int open_tail(struct cli_follow *follow, const struct client *client, struct bytes query)
+static int connect_tail_websocket(struct log_follower *follow, const struct client *client,
+                                  struct bytes query)
 {
     clk_ns until = loop_clock() + CLK_S(client->timeout_s);
     struct http_reply reply = {.status = 0};
@@ -260,28 +265,29 @@ static int open_tail(struct cli_follow *follow, const struct client *client, str
     if (tls != NULL) {
         dialer_secure(follow->dialer, tls);
     }
-    follow->connected = follow_now();
+    follow->connected = wall_clock_ns();
     if (err == ERR_OK) {
-        err = write_tail_request(follow, client, query, dialer_out(follow->dialer));
+        err = write_handshake_request(follow, client, query, dialer_out(follow->dialer));
     }
     if (err == ERR_OK) {
-        err = read_tail_reply(follow->dialer, until + FOLLOW_SEARCH, &reply);
+        err = read_handshake_response(follow->dialer, until + FOLLOW_SEARCH, &reply);
     }
     /* After a lost connection, 404 is also retried: the failover node may run a version without
      * this endpoint. */
-    bool passes =
+    bool is_retryable =
         reply.status == 429 || reply.status >= 500 || (reply.status == 404 && follow->is_lost);
     int code = CLIENT_UNREACHABLE;
-    if (err == ERR_OK && !passes) {
+    if (err == ERR_OK && !is_retryable) {
         code = reply.status == 101 ? CLIENT_OK : client_refused(client, &reply);
     }
     http_reply_done(&reply);
     return code;
 }
 
-static int follow_at(struct cli_follow *follow, const struct client *client, struct bytes query)
+static int follow_logs_on_node(struct log_follower *follow, const struct client *client,
+                               struct bytes query)
 {
-    int code = open_tail(follow, client, query);
+    int code = connect_tail_websocket(follow, client, query);
     if (code == CLIENT_OK) {
         if (follow->is_lost) {
             (void)client_fail(client, CLIENT_OK, "reconnected to %s", client->addr_text);
@@ -289,7 +295,7 @@ static int follow_at(struct cli_follow *follow, const struct client *client, str
         follow->is_lost = false;
         follow->connection++;
         follow->caught_up = 0;
-        code = read_tail(follow);
+        code = print_tail_stream(follow);
     }
     if (code == CLIENT_UNREACHABLE && !follow->is_lost) {
         follow->is_lost = true;
@@ -301,7 +307,7 @@ static int follow_at(struct cli_follow *follow, const struct client *client, str
 
 /* Fetches the cluster status, whose member list is used for failover. Returns NULL if failover is
  * not possible. Members advertise only their plaintext port, so a TLS client does not fail over. */
-static json_t *ask_follow_status(const struct client *client)
+static json_t *fetch_failover_status(const struct client *client)
 {
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
@@ -315,7 +321,7 @@ static json_t *ask_follow_status(const struct client *client)
     return status;
 }
 
-int cli_follow_run(struct cli_follow *follow, const struct cli_work *work, struct bytes query)
+int cli_follow_run(struct log_follower *follow, const struct cli_work *work, struct bytes query)
 {
     const struct client *first = &work->client;
     struct err_note note = {{0}};
@@ -323,7 +329,7 @@ int cli_follow_run(struct cli_follow *follow, const struct cli_work *work, struc
         return client_fail(first, CLIENT_FAILED, "%s", note.text);
     }
     int code = CLIENT_OK;
-    json_t *status = ask_follow_status(first);
+    json_t *status = fetch_failover_status(first);
     const json_t *members = json_object_get(status, "members");
     follow->work = work;
     follow->dialer = dialer_new(MESSAGE_BYTES_MAX);
@@ -337,7 +343,7 @@ int cli_follow_run(struct cli_follow *follow, const struct cli_work *work, struc
             }
             client.addr_text = addr;
         }
-        code = follow_at(follow, &client, query);
+        code = follow_logs_on_node(follow, &client, query);
         cli_pause_ms(code == CLIENT_UNREACHABLE ? FOLLOW_PAUSE_MS : 0);
     }
     dialer_free(follow->dialer);

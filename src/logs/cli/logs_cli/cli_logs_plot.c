@@ -16,7 +16,7 @@ enum {
     PLOT_AXIS = 12, /* width of the y-axis area, in columns */
     PLOT_COLUMNS_MIN = 44,
     PLOT_COLUMNS_MAX = 240,
-    TERMINAL_USUAL = 80,
+    TERMINAL_COLUMNS_DEFAULT = 80,
     PLOTTED_MAX = sizeof(MARKS) - 1,
     UTC_SECONDS_LEN = 19
 };
@@ -24,12 +24,12 @@ enum {
 /* A series to plot, with the minimum and maximum of its finite values. */
 struct plot_series {
     const json_t *series;
-    double least;
-    double most;
-    size_t place;
+    double min;
+    double max;
+    size_t index;
 };
 
-struct plot {
+struct ascii_plot {
     int64_t start;
     int64_t end;
     double low;
@@ -65,7 +65,7 @@ static void add_series_cell(struct grid *grid, const json_t *series)
     buf_done(&text);
 }
 
-int cli_logs_table(const struct cli_work *work, const json_t *result)
+int cli_logs_print_table(const struct cli_work *work, const json_t *result)
 {
     static const char *const HEADINGS[] = {"VALUE", "SERIES"};
     bool is_scalar = json_is_number(json_array_get(result, 0));
@@ -80,11 +80,11 @@ int cli_logs_table(const struct cli_work *work, const json_t *result)
     return cli_print_grid(work, &grid);
 }
 
-int64_t cli_logs_plot_steps(void)
+int64_t cli_logs_plot_width(void)
 {
     struct winsize size = {0};
     bool is_known = ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 0;
-    int64_t columns = (is_known ? size.ws_col : TERMINAL_USUAL) - PLOT_AXIS - 1;
+    int64_t columns = (is_known ? size.ws_col : TERMINAL_COLUMNS_DEFAULT) - PLOT_AXIS - 1;
     columns = columns < PLOT_COLUMNS_MAX ? columns : PLOT_COLUMNS_MAX;
     return columns > PLOT_COLUMNS_MIN ? columns : PLOT_COLUMNS_MIN;
 }
@@ -94,13 +94,13 @@ static int compare_plot_series(const void *left, const void *right)
 {
     const struct plot_series *a = left;
     const struct plot_series *b = right;
-    int sign = (a->most < b->most) - (a->most > b->most);
-    return sign != 0 ? sign : (a->place > b->place) - (a->place < b->place);
+    int sign = (a->max < b->max) - (a->max > b->max);
+    return sign != 0 ? sign : (a->index > b->index) - (a->index < b->index);
 }
 
 /* Returns the series of `result` sorted by their maximum value, highest first. The caller owns the
  * array. */
-static struct plot_series *rank_plot_series(const json_t *result)
+static struct plot_series *sort_series_by_max(const json_t *result)
 {
     size_t count = json_array_size(result);
     struct plot_series *all = mem_alloc_array(count + 1, sizeof(*all));
@@ -109,8 +109,8 @@ static struct plot_series *rank_plot_series(const json_t *result)
         const json_t *points = json_object_get(all[i].series, "values");
         for (size_t k = 0; k < json_array_size(points); k++) {
             double value = value_of_point(json_array_get(points, k));
-            all[i].least = isfinite(value) && value < all[i].least ? value : all[i].least;
-            all[i].most = isfinite(value) && value > all[i].most ? value : all[i].most;
+            all[i].min = isfinite(value) && value < all[i].min ? value : all[i].min;
+            all[i].max = isfinite(value) && value > all[i].max ? value : all[i].max;
         }
     }
     qsort(all, count, sizeof(*all), compare_plot_series);
@@ -118,27 +118,27 @@ static struct plot_series *rank_plot_series(const json_t *result)
 }
 
 /* Maps `share`, a fraction from 0 to 1, to the nearest index from 0 to `count` - 1. */
-static size_t place_in_plot(double share, size_t count)
+static size_t fraction_to_index(double share, size_t count)
 {
     share = share > 0 ? share : 0; /* also maps NaN to 0 */
     return share < 1 ? (size_t)lround(share * (double)(count - 1)) : count - 1;
 }
 
-static void mark_plot_series(struct plot *plot, const json_t *series, uint8_t number)
+static void draw_series(struct ascii_plot *plot, const json_t *series, uint8_t number)
 {
     const json_t *points = json_object_get(series, "values");
     JSON_IN_FOREACH (point, points) {
         double time = json_number_value(json_array_get(point, 0)) * 1e9;
         double value = value_of_point(point);
         double across = (time - (double)plot->start) / (double)(plot->end - plot->start + 1);
-        size_t row = place_in_plot((plot->high - value) / (plot->high - plot->low), PLOT_ROWS);
+        size_t row = fraction_to_index((plot->high - value) / (plot->high - plot->low), PLOT_ROWS);
         if (isfinite(value)) {
-            plot->cells[row][place_in_plot(across, plot->columns)] = number;
+            plot->cells[row][fraction_to_index(across, plot->columns)] = number;
         }
     }
 }
 
-static enum err write_plot_row(const struct plot *plot, size_t row, struct buf *to)
+static enum err write_plot_row(const struct ascii_plot *plot, size_t row, struct buf *to)
 {
     bool colours = cli_logs_have_colour();
     double value =
@@ -159,7 +159,7 @@ static enum err write_plot_row(const struct plot *plot, size_t row, struct buf *
     return buf_printf(to, "\n");
 }
 
-static enum err write_plot(const struct plot *plot, struct buf *to)
+static enum err write_plot(const struct ascii_plot *plot, struct buf *to)
 {
     char rule[PLOT_COLUMNS_MAX];
     char start[25];
@@ -183,10 +183,10 @@ static int print_plot_legend(const struct cli_work *work, const struct plot_seri
     grid_init(&grid, COUNT_OF(HEADINGS), HEADINGS);
     for (size_t i = 0; i < count; i++) {
         const json_t *points = json_object_get(all[i].series, "values");
-        bool has_numbers = isfinite(all[i].most);
+        bool has_numbers = isfinite(all[i].max);
         grid_cell(&grid, "%c", i < PLOTTED_MAX ? MARKS[i] : ' ');
-        grid_cell(&grid, "%.6g", has_numbers ? all[i].least : (double)NAN);
-        grid_cell(&grid, "%.6g", has_numbers ? all[i].most : (double)NAN);
+        grid_cell(&grid, "%.6g", has_numbers ? all[i].min : (double)NAN);
+        grid_cell(&grid, "%.6g", has_numbers ? all[i].max : (double)NAN);
         grid_cell(&grid, "%.6g",
                   value_of_point(json_array_get(points, json_array_size(points) - 1)));
         add_series_cell(&grid, all[i].series);
@@ -194,20 +194,21 @@ static int print_plot_legend(const struct cli_work *work, const struct plot_seri
     return cli_print_grid(work, &grid);
 }
 
-int cli_logs_plot(const struct cli_work *work, const json_t *result, int64_t start, int64_t end)
+int cli_logs_print_plot(const struct cli_work *work, const json_t *result, int64_t start,
+                        int64_t end)
 {
     size_t count = json_array_size(result);
     size_t plotted = count < PLOTTED_MAX ? count : PLOTTED_MAX;
-    struct plot_series *all = rank_plot_series(result);
-    struct plot plot = {.start = start, .end = end, .columns = (size_t)cli_logs_plot_steps()};
+    struct plot_series *all = sort_series_by_max(result);
+    struct ascii_plot plot = {.start = start, .end = end, .columns = (size_t)cli_logs_plot_width()};
     /* the y range starts at zero, so it always includes zero */
     for (size_t i = 0; i < plotted; i++) {
-        plot.low = all[i].least < plot.low ? all[i].least : plot.low;
-        plot.high = all[i].most > plot.high ? all[i].most : plot.high;
+        plot.low = all[i].min < plot.low ? all[i].min : plot.low;
+        plot.high = all[i].max > plot.high ? all[i].max : plot.high;
     }
     plot.high = plot.high > plot.low ? plot.high : 1;
     for (size_t number = plotted; number > 0; number--) {
-        mark_plot_series(&plot, all[number - 1].series, (uint8_t)number);
+        draw_series(&plot, all[number - 1].series, (uint8_t)number);
     }
     struct buf text;
     buf_init(&text, GRID_BYTES_MAX);

@@ -35,7 +35,7 @@ static const struct flag FLAGS_LOGS[] = {
     CLI_FLAGS_COMMON};
 static const struct flag FLAGS_LOGS_QUERY[] = {
     FLAGS_OF_LINES,
-    {"instant", FLAG_SWITCH, NULL, "Print a table of the current values instead of a plot", AT(once)},
+    {"instant", FLAG_SWITCH, NULL, "Print a table of the current values instead of a plot", AT(instant)},
     {"step", FLAG_TEXT, "TIME", "Interval between the points of a plot (default: one per column)",
      AT(step)},
     {"promql", FLAG_SWITCH, NULL, "Run a PromQL query on the stored metrics", AT(promql)},
@@ -50,7 +50,7 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla logs --since 2h --until 90m\n"
      "  flotilla logs -f\n"
      "  flotilla logs --trace 4bf92f3577b34da6a3ce929d0e0e4736\n",
-     FLAGS_OF(FLAGS_LOGS), .run = cli_logs_lines},
+     FLAGS_OF(FLAGS_LOGS), .run = cli_logs_show},
     {"logs query", "QUERY", "Run a LogQL or PromQL query and show logs, a plot or a table",
      "Exit code 4 means that the result may be incomplete; standard error gives the reason.\n",
      "  flotilla logs query '{service_name=\"orders\"} | json | total > 100'\n"
@@ -81,11 +81,11 @@ static const struct cli_topic TOPIC_LOGS = {"logs", "Logs and alerts",
     "  flotilla logs flotilla-gateway --since 10m\n",
     CLI_ROWS(COMMANDS)};
 
-#define THE_LINES   "the response describes the invalid log entries: fix the sender"
+#define INVALID_ENTRIES_HINT   "the response describes the invalid log entries: fix the sender"
 static const struct error_help REASONS[] = {
-    {ERROR_HELP_OF_FRONTEND, "label_refused", "the log entries were stored, but a label was rejected", THE_LINES},
-    {ERROR_HELP_OF_FRONTEND, "lines_refused", "some log entries were rejected; the others were stored", THE_LINES},
-    {ERROR_HELP_OF_FRONTEND, "push_refused", "none of the log entries were stored", THE_LINES},
+    {ERROR_HELP_OF_FRONTEND, "label_refused", "the log entries were stored, but a label was rejected", INVALID_ENTRIES_HINT},
+    {ERROR_HELP_OF_FRONTEND, "lines_refused", "some log entries were rejected; the others were stored", INVALID_ENTRIES_HINT},
+    {ERROR_HELP_OF_FRONTEND, "push_refused", "none of the log entries were stored", INVALID_ENTRIES_HINT},
     {ERROR_HELP_OF_FRONTEND, "unknown_encoding", "the request body uses an unsupported compression", "send the body uncompressed, or with gzip, deflate or zstd"},
 };
 

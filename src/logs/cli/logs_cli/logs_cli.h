@@ -21,7 +21,7 @@ struct logs_cli_options {
     const char *step;
     struct flag_texts greps;
     uint64_t limit; /* CLI_NOT_GIVEN without --limit or --tail */
-    bool once;
+    bool instant;
     bool promql;
 };
 
@@ -33,28 +33,30 @@ static inline struct logs_cli_options *logs_options(const struct cli_work *work)
 int cli_deletions_add(const struct cli_work *work);
 int cli_deletions_ls(const struct cli_work *work);
 int cli_deletions_rm(const struct cli_work *work);
-int cli_logs_lines(const struct cli_call *call);
+int cli_logs_show(const struct cli_call *call);
 int cli_logs_query(const struct cli_call *call);
 
 /* ---- cli_logs_plot.c ------------------------------------------------------------------------- */
 
 /* Returns the number of time steps that fit in a plot, based on the terminal width. */
-int64_t cli_logs_plot_steps(void);
+int64_t cli_logs_plot_width(void);
 /* Prints a query result of type "matrix" (time series) as a text plot. */
-int cli_logs_plot(const struct cli_work *work, const json_t *result, int64_t start, int64_t end);
+int cli_logs_print_plot(const struct cli_work *work, const json_t *result, int64_t start,
+                        int64_t end);
 /* Prints a query result of type "vector" or "scalar" as a table. */
-int cli_logs_table(const struct cli_work *work, const json_t *result);
+int cli_logs_print_table(const struct cli_work *work, const json_t *result);
 
 /* ---- cli_logs_follow.c ----------------------------------------------------------------------- */
 
-struct cli_follow;
+struct log_follower;
 
 /* Creates the state for following log lines from the time `start` onward. The caller frees it with
  * mem_free. */
-struct cli_follow *cli_follow_new(int64_t start);
+struct log_follower *cli_follow_new(int64_t start);
 /* Records that `lines` have been printed, so that they are not printed again. */
-void cli_follow_note(struct cli_follow *follow, const struct cli_log_line *lines, size_t count);
+void cli_follow_mark_printed(struct log_follower *follow, const struct cli_log_line *lines,
+                             size_t count);
 /* Prints new log lines as they arrive, until printing fails or a node rejects the query. */
-int cli_follow_run(struct cli_follow *follow, const struct cli_work *work, struct bytes query);
+int cli_follow_run(struct log_follower *follow, const struct cli_work *work, struct bytes query);
 
 #endif
