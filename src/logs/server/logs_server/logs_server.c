@@ -30,7 +30,7 @@ enum {
 
 static const struct {
     const char *flag;
-    const char *usual;
+    const char *default_addr;
 } RECEIVERS[LOKI_RECEIVERS] = {[LOKI_OTLP_HTTP] = {"otlp-http", "127.0.0.1:4318"},
                                [LOKI_OTLP_GRPC] = {"otlp-grpc", "127.0.0.1:4317"},
                                [LOKI_ZIPKIN] = {"zipkin", "127.0.0.1:9411"}};
@@ -43,8 +43,8 @@ static void set_defaults(void *settings)
         (struct logs_settings){.retention = 30 * 86400, .requests = "on", .scrape_every = 15000};
 }
 
-static enum err plan_logs_limits(const struct logs_settings *given, struct logs_plan *plan,
-                                 struct planner *p)
+static enum err validate_logs_limits(const struct logs_settings *given, struct logs_plan *plan,
+                                     struct planner *p)
 {
     /* Reject a retention below one hour: writing "90" for 90 days, or "6m" for six months, would
      * delete all logs. */
@@ -76,13 +76,13 @@ static enum err plan_logs_limits(const struct logs_settings *given, struct logs_
 
 /* A node whose Loki listener is off or on another port probably shares its machine with other nodes
  * or another telemetry system. Such a node opens only the receivers that its settings name. */
-static enum err plan_receivers(const struct logs_settings *given, struct logs_plan *plan,
-                               struct planner *p)
+static enum err plan_otlp_zipkin_listeners(const struct logs_settings *given,
+                                           struct logs_plan *plan, struct planner *p)
 {
     const bool has_defaults = plan->loki.len > 0 && net_addr_port(&plan->loki) == LOKI_DEFAULT_PORT;
     for (size_t i = 0; i < LOKI_RECEIVERS; i++) {
-        const char *usual = has_defaults ? RECEIVERS[i].usual : "off";
-        const char *addr = given->receivers[i] != NULL ? given->receivers[i] : usual;
+        const char *fallback = has_defaults ? RECEIVERS[i].default_addr : "off";
+        const char *addr = given->receivers[i] != NULL ? given->receivers[i] : fallback;
         plan->receivers_unnamed[i] = given->receivers[i] == NULL;
         if (!text_is_off(bytes_of_str(addr))) {
             TRY(planner_listen(p, RECEIVERS[i].flag, addr, PLANNER_TOKENS, &plan->receivers[i]));
@@ -91,7 +91,7 @@ static enum err plan_receivers(const struct logs_settings *given, struct logs_pl
     return ERR_OK;
 }
 
-static enum err check_logs(const void *settings, void *dest, struct planner *p)
+static enum err validate_logs_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct logs_settings *given = settings;
     struct logs_plan *plan = dest;
@@ -99,7 +99,7 @@ static enum err check_logs(const void *settings, void *dest, struct planner *p)
     const char *syslog = given->syslog != NULL ? given->syslog : SYSLOG_DEFAULT;
     plan->loki_unnamed = given->loki == NULL;
     plan->syslog_unnamed = given->syslog == NULL;
-    TRY(plan_logs_limits(given, plan, p));
+    TRY(validate_logs_limits(given, plan, p));
     if (given->syslog_timezone != NULL) {
         (void)snprintf(plan->syslog_timezone, sizeof(plan->syslog_timezone), "%s",
                        given->syslog_timezone);
@@ -110,7 +110,7 @@ static enum err check_logs(const void *settings, void *dest, struct planner *p)
     if (!text_is_off(bytes_of_str(syslog))) { /* syslog messages cannot carry a token */
         TRY(planner_listen(p, "syslog", syslog, PLANNER_UNGUARDED, &plan->syslog));
     }
-    TRY(plan_receivers(given, plan, p));
+    TRY(plan_otlp_zipkin_listeners(given, plan, p));
     TRY(planner_listen_tls_api(p, "loki-tls", given->loki_tls, &plan->loki_tls));
     return planner_listen_tls(p, "syslog-tls", given->syslog_tls, p->given.tls_clients,
                               &plan->syslog_tls);
@@ -131,7 +131,7 @@ COMPONENT_RELEASE(logs_server, loki)
 COMPONENT_STOP(logs_server, syslog)
 COMPONENT_RELEASE(logs_server, syslog)
 
-static void on_secret(void *self, const struct secret_ring *ring)
+static void on_cluster_secrets_changed(void *self, const struct secret_ring *ring)
 {
     alert_rules_set_ring(((struct logs_server *)self)->alert_rules, ring);
 }
@@ -144,7 +144,8 @@ static enum err start_alert_rules(void *state, struct err_note *note)
     TRY(alert_rules_start(cluster->node, &cluster->ring, self->searches, self->ingest,
                           &self->alert_rules));
     secret_forget(&cluster->ring); /* no later component needs the secrets */
-    cluster->on_secret[cluster->on_secret_count++] = (struct cluster_secret_user){on_secret, self};
+    cluster->on_secret[cluster->on_secret_count++] =
+        (struct cluster_secret_user){on_cluster_secrets_changed, self};
     return ERR_OK;
 }
 
@@ -207,7 +208,7 @@ static void mount_loki(const struct frontend_edge *at)
     loki_mount(((struct logs_server *)at->self)->loki, at->web);
 }
 
-static void mount_api(const struct frontend_edge *at)
+static void mount_alerts_api(const struct frontend_edge *at)
 {
     logs_api_mount(at->web, ((struct logs_server *)at->self)->alert_rules);
 }
@@ -231,7 +232,7 @@ static const struct flag FLAGS[] = {
 };
 
 static const struct settings_section SECTIONS[] = {
-    {700, check_logs, FLAG_TABLE(FLAGS)},
+    {700, validate_logs_settings, FLAG_TABLE(FLAGS)},
 };
 
 static const struct listener LISTENERS[] = {
@@ -258,7 +259,7 @@ static const struct component COMPONENTS[] = {
 };
 
 static const struct frontend FRONTENDS[] = {
-    {130, .open = mount_api},
+    {130, .open = mount_alerts_api},
     {230, .open = mount_loki},
 };
 /* clang-format on */
