@@ -14,19 +14,19 @@
     "{\"version\":\"3.0.0\",\"pattern_ingester_enabled\":true,\"limits\":{\"volume_enabled\":"     \
     "true,\"max_entries_limit_per_query\":50000}}"
 
-static void answer_loki_ready(const struct web_ask *ask)
+static void respond_ready(const struct web_ask *request)
 {
-    web_answer_text(ask, 200, "text/plain; charset=utf-8", "ready\n");
+    web_answer_text(request, 200, "text/plain; charset=utf-8", "ready\n");
 }
 
-static void answer_loki_build(const struct web_ask *ask)
+static void respond_build_info(const struct web_ask *request)
 {
-    web_answer_text(ask, 200, "application/json", LOKI_BUILD);
+    web_answer_text(request, 200, "application/json", LOKI_BUILD);
 }
 
-static void answer_drilldown_limits(const struct web_ask *ask)
+static void respond_drilldown_limits(const struct web_ask *request)
 {
-    web_answer_text(ask, 200, "application/json", DRILLDOWN_LIMITS);
+    web_answer_text(request, 200, "application/json", DRILLDOWN_LIMITS);
 }
 
 static enum err decode_loki_push(struct bytes body, bool is_json, int64_t now,
@@ -36,14 +36,14 @@ static enum err decode_loki_push(struct bytes body, bool is_json, int64_t now,
     return is_json ? lokimsg_read_json(body, to, note) : lokimsg_read_protobuf(body, to, note);
 }
 
-static void take_loki_push(const struct web_ask *ask)
+static void handle_loki_push(const struct web_ask *request)
 {
-    telemetry_handle_push(ask, decode_loki_push);
+    telemetry_handle_push(request, decode_loki_push);
 }
 
 /* clang-format off */
 static const struct web_route LOKI_ROUTES[] = {
-    {"/loki/api/v1/push", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, take_loki_push},
+    {"/loki/api/v1/push", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, handle_loki_push},
     QUERY_ROUTE("/loki/api/v1/query", telemetry_handle_query),
     QUERY_ROUTE("/loki/api/v1/query_range", telemetry_handle_query_range),
     QUERY_ROUTE("/loki/api/v1/labels", telemetry_handle_labels),
@@ -52,17 +52,17 @@ static const struct web_route LOKI_ROUTES[] = {
     QUERY_ROUTE("/loki/api/v1/series", telemetry_handle_series),
     QUERY_ROUTE("/loki/api/v1/index/stats", loki_handle_index_stats),
     QUERY_ROUTE("/loki/api/v1/patterns", loki_handle_patterns),
-    QUERY_ROUTE("/loki/api/v1/index/volume", loki_volume),
-    QUERY_ROUTE("/loki/api/v1/index/volume_range", loki_volume_range),
-    QUERY_ROUTE("/loki/api/v1/detected_labels", loki_detected_labels),
-    QUERY_ROUTE("/loki/api/v1/detected_fields", loki_detected_fields),
-    QUERY_ROUTE("/loki/api/v1/detected_field/*", loki_detected_values),
-    QUERY_ROUTE("/loki/api/v1/drilldown-limits", answer_drilldown_limits),
-    {"/loki/api/v1/tail", WEB_GET, ACCESS_LOGS, WEB_READS, loki_tail},
+    QUERY_ROUTE("/loki/api/v1/index/volume", loki_handle_volume),
+    QUERY_ROUTE("/loki/api/v1/index/volume_range", loki_handle_volume_range),
+    QUERY_ROUTE("/loki/api/v1/detected_labels", loki_handle_detected_labels),
+    QUERY_ROUTE("/loki/api/v1/detected_fields", loki_handle_detected_fields),
+    QUERY_ROUTE("/loki/api/v1/detected_field/*", loki_handle_detected_values),
+    QUERY_ROUTE("/loki/api/v1/drilldown-limits", respond_drilldown_limits),
+    {"/loki/api/v1/tail", WEB_GET, ACCESS_LOGS, WEB_READS, loki_handle_tail},
     {"/loki/api/v1/delete", WEB_GET | WEB_POST | WEB_PUT | WEB_DELETE, ACCESS_LOGS, WEB_WRITES,
-     loki_delete},
-    {"/loki/api/v1/status/buildinfo", WEB_GET, ACCESS_LOGS, WEB_OPEN, answer_loki_build},
-    {"/ready", WEB_GET, ACCESS_LOGS, WEB_OPEN, answer_loki_ready},
+     loki_handle_delete},
+    {"/loki/api/v1/status/buildinfo", WEB_GET, ACCESS_LOGS, WEB_OPEN, respond_build_info},
+    {"/ready", WEB_GET, ACCESS_LOGS, WEB_OPEN, respond_ready},
     {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, web_answer_numbers},
 };
 

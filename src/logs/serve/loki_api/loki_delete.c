@@ -20,8 +20,8 @@ enum {
 static void on_deletion_written(struct web_write *write, const struct node_result *result)
 {
     (void)result;
-    const struct web_ask ask = {.frontend = write->op.frontend, .http = write->op.request};
-    web_answer_text(&ask, 204, NULL, "");
+    const struct web_ask request = {.frontend = write->op.frontend, .http = write->op.request};
+    web_answer_text(&request, 204, NULL, "");
 }
 
 static void write_deletion_time(struct json_out *out, const char *key, int64_t ms)
@@ -34,7 +34,7 @@ struct purge_report {
     clk_ms until;
 };
 
-static void note_purge_report(void *context, const struct news_fact *fact)
+static void read_purge_report(void *context, const struct news_fact *fact)
 {
     struct purge_report *report = context;
     if (fact->node == report->node && fact->value.len == sizeof(uint64_t)) {
@@ -46,23 +46,23 @@ static void note_purge_report(void *context, const struct news_fact *fact)
  * counts as having processed none. */
 static clk_ms purged_everywhere_until(struct node_edge *edge)
 {
-    struct node_soft_status soft;
-    node_soft_status_get(edge, &soft);
-    clk_ms until = soft.member_count > 0 ? UINT64_MAX : 0;
-    for (uint32_t i = 0; i < soft.member_count; i++) {
-        struct purge_report report = {.node = soft.members[i].id};
-        news_each_told(edge, NEWS_PURGED, note_purge_report, &report);
+    struct node_soft_status ap_status;
+    node_soft_status_get(edge, &ap_status);
+    clk_ms until = ap_status.member_count > 0 ? UINT64_MAX : 0;
+    for (uint32_t i = 0; i < ap_status.member_count; i++) {
+        struct purge_report report = {.node = ap_status.members[i].id};
+        news_each_told(edge, NEWS_PURGED, read_purge_report, &report);
         until = min_u64(until, report.until);
     }
     return until;
 }
 
-static void list_deletions(const struct web_ask *ask, struct bytes list)
+static void list_deletions(const struct web_ask *request, struct bytes list)
 {
     const int64_t ms = TELEMETRY_SECOND / 1000;
-    const clk_ms purged_until = purged_everywhere_until(ask->frontend->web->edge);
+    const clk_ms purged_until = purged_everywhere_until(request->frontend->web->edge);
     struct json_out out;
-    web_json_begin(ask, &out);
+    web_json_begin(request, &out);
     json_out_array(&out);
     for (struct deletion deletion; deletion_next(&list, &deletion);) {
         char id[DELETION_ID_SIZE];
@@ -78,12 +78,13 @@ static void list_deletions(const struct web_ask *ask, struct bytes list)
         json_out_object_end(&out);
     }
     json_out_array_end(&out);
-    web_answer_json(ask, &out, NULL, 0);
+    web_answer_json(request, &out, NULL, 0);
 }
 
 /* Rejects milliseconds and microseconds. Read as nanoseconds they are in 1970, and such a start
  * would delete the whole history. */
-static int64_t read_deletion_time(struct telemetry_params *params, const char *name, int64_t usual)
+static int64_t read_deletion_time(struct telemetry_params *params, const char *name,
+                                  int64_t fallback)
 {
     const struct bytes text = telemetry_param(params, name);
     uint64_t number = 0;
@@ -92,7 +93,7 @@ static int64_t read_deletion_time(struct telemetry_params *params, const char *n
         telemetry_params_fail(params, "%s: %.*s is neither Unix seconds nor nanoseconds", name,
                               BYTES_PRINT(text));
     }
-    return telemetry_param_time(params, name, usual);
+    return telemetry_param_time(params, name, fallback);
 }
 
 static enum err encode_deletion(struct telemetry_params *params, struct bytes list,
@@ -145,21 +146,21 @@ static enum err encode_cancellation(struct telemetry_params *params, struct byte
                         "no deletion request has this request_id: see flotilla log-deletions ls");
 }
 
-static void change_deletions(const struct web_ask *ask, struct bytes list)
+static void add_or_cancel_deletion(const struct web_ask *request, struct bytes list)
 {
-    const bool cancels = ask->http->method == HTTP1_METHOD_DELETE;
-    struct telemetry_params params = telemetry_params_of(ask);
+    const bool cancels = request->http->method == HTTP1_METHOD_DELETE;
+    struct telemetry_params params = telemetry_params_of(request);
     struct buf command;
     buf_init(&command, DELETION_COMMAND_MAX);
     const enum err err = cancels ? encode_cancellation(&params, list, &command)
                                  : encode_deletion(&params, list, &command);
     if (err != ERR_OK) {
-        telemetry_reject_query(ask->frontend, ask->http, err, params.note.text);
+        telemetry_reject_query(request->frontend, request->http, err, params.note.text);
     } else {
-        struct web_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
+        struct web_write *write = web_op_new(request->frontend, request->http, sizeof(*write));
         if (write != NULL) {
             /* Nodes below feature level 3 would keep the lines and return them. */
-            const bool is_known = node_level(ask->frontend->web->node) >= LEVEL_THIRD;
+            const bool is_known = node_level(request->frontend->web->node) >= LEVEL_THIRD;
             write->done = on_deletion_written;
             web_write_start(write, is_known ? ERR_OK : ERR_UNSUPPORTED,
                             cancels ? SETTING_CMD_REMOVE : SETTING_CMD_PUT, buf_bytes(&command));
@@ -168,17 +169,18 @@ static void change_deletions(const struct web_ask *ask, struct bytes list)
     buf_done(&command);
 }
 
-void loki_delete(const struct web_ask *ask)
+void loki_handle_delete(const struct web_ask *request)
 {
     struct buf list;
     buf_init(&list, DELETION_LIST_BYTES_MAX);
-    const enum err err = node_peek(ask->frontend->web->edge, 0, deletion_list_read, &list);
+    const enum err err = node_peek(request->frontend->web->edge, 0, deletion_list_read, &list);
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, NULL);
-    } else if (ask->http->method == HTTP1_METHOD_GET || ask->http->method == HTTP1_METHOD_HEAD) {
-        list_deletions(ask, buf_bytes(&list));
+        web_refuse(request->frontend, request->http, err, NULL);
+    } else if (request->http->method == HTTP1_METHOD_GET ||
+               request->http->method == HTTP1_METHOD_HEAD) {
+        list_deletions(request, buf_bytes(&list));
     } else {
-        change_deletions(ask, buf_bytes(&list));
+        add_or_cancel_deletion(request, buf_bytes(&list));
     }
     buf_done(&list);
 }

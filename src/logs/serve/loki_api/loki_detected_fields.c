@@ -8,9 +8,9 @@
 #define DETECTED_SINCE (3600 * TELEMETRY_SECOND)
 
 enum {
-    DETECTED_LINES_USUAL = 1000,
+    DETECTED_LINES_DEFAULT = 1000,
     DETECTED_LINES_MAX = 5000,
-    DETECTED_LIMIT_USUAL = 1000,
+    DETECTED_LIMIT_DEFAULT = 1000,
     DETECTED_LIMIT_MAX = 50000
 };
 
@@ -24,7 +24,7 @@ enum detected_parser {
 /* ---- labels ---------------------------------------------------------------------------------- */
 
 /* Returns how many of the `count` rows have the name of the first row. */
-static size_t count_rows_of_name(const struct census_row *rows, size_t count)
+static size_t count_rows_of_name(const struct label_count *rows, size_t count)
 {
     size_t same = 1;
     while (same < count && bytes_eq(rows[same].key.name, rows->key.name)) {
@@ -37,18 +37,18 @@ static bool write_detected_labels(const struct telemetry_summary_request *summar
                                   const struct search_result *result, struct json_out *out)
 {
     (void)summary;
-    struct census census;
-    census_init(&census);
-    for (size_t i = 0; i < result->tally_count && !census.is_full; i++) {
+    struct label_counts counts;
+    label_counts_init(&counts);
+    for (size_t i = 0; i < result->tally_count && !counts.is_full; i++) {
         struct bytes labels = result->tallies[i].key;
         for (struct label label; labels_next(&labels, &label);) {
-            census_add(&census, (struct census_row){.key = label});
+            label_counts_add(&counts, (struct label_count){.key = label});
         }
     }
-    const struct census_row *rows = census_settle(&census);
+    const struct label_count *rows = label_counts_sort_and_merge(&counts);
     json_out_field_array(out, "detectedLabels");
-    for (size_t at = 0; at < census.count;) {
-        const size_t values = count_rows_of_name(&rows[at], census.count - at);
+    for (size_t at = 0; at < counts.count;) {
+        const size_t values = count_rows_of_name(&rows[at], counts.count - at);
         json_out_object(out);
         json_out_field_bytes(out, "label", rows[at].key.name);
         json_out_field_u64(out, "cardinality", values);
@@ -56,24 +56,24 @@ static bool write_detected_labels(const struct telemetry_summary_request *summar
         at += values;
     }
     json_out_array_end(out);
-    census_done(&census);
-    return !census.is_full;
+    label_counts_done(&counts);
+    return !counts.is_full;
 }
 
-void loki_detected_labels(const struct web_ask *ask)
+void loki_handle_detected_labels(const struct web_ask *request)
 {
-    struct telemetry_params params = telemetry_params_of(ask);
+    struct telemetry_params params = telemetry_params_of(request);
     struct telemetry_summary_request summary = {.kind = SEARCH_STREAMS,
                                                 .write = write_detected_labels};
     summary.text = telemetry_param(&params, "query");
     summary.grid = telemetry_param_range(&params, DETECTED_SINCE);
-    telemetry_summarize(ask, &params, &summary);
+    telemetry_summarize(request, &params, &summary);
 }
 
 /* ---- finding the fields of lines ------------------------------------------------------------- */
 
 struct field_finder {
-    struct census *census;
+    struct label_counts *counts;
     struct bytes only; /* the name of the field to find, or empty for all fields */
     struct logql_pipeline *parsers[DETECTED_PARSERS];
 };
@@ -84,13 +84,14 @@ static void add_found_fields(struct field_finder *finder, struct bytes fields, u
                              bool is_borrowed)
 {
     const bool wants_all = finder->only.len == 0;
-    fields = is_borrowed && wants_all ? census_keep(finder->census, fields) : fields;
+    fields = is_borrowed && wants_all ? label_counts_copy_text(finder->counts, fields) : fields;
     for (struct label field; labels_next(&fields, &field);) {
         if (wants_all && !bytes_has_prefix(field.name, BYTES_LITERAL("__error"))) {
-            census_add(finder->census, (struct census_row){.key = field, .flags = flags});
+            label_counts_add(finder->counts, (struct label_count){.key = field, .flags = flags});
         } else if (bytes_eq(field.name, finder->only)) {
-            const struct label kept = {finder->only, census_keep(finder->census, field.value)};
-            census_add(finder->census, (struct census_row){.key = kept});
+            const struct label kept = {finder->only,
+                                       label_counts_copy_text(finder->counts, field.value)};
+            label_counts_add(finder->counts, (struct label_count){.key = kept});
         }
     }
 }
@@ -114,26 +115,26 @@ static void find_fields_of_line(struct field_finder *finder, const struct search
 }
 
 /* Initializes `counts` with the fields of the result's lines, and returns its sorted rows. */
-static const struct census_row *find_fields(const struct search_result *result, struct bytes only,
-                                            struct census *census)
+static const struct label_count *find_fields(const struct search_result *result, struct bytes only,
+                                             struct label_counts *counts)
 {
     const struct logql_stage stages[DETECTED_PARSERS] = {{.kind = LOGQL_JSON},
                                                          {.kind = LOGQL_LOGFMT}};
     const struct ql_selection logs[DETECTED_PARSERS] = {{.stages = &stages[0]},
                                                         {.stages = &stages[1]}};
-    struct field_finder finder = {.census = census, .only = only};
-    census_init(census);
+    struct field_finder finder = {.counts = counts, .only = only};
+    label_counts_init(counts);
     for (size_t i = 0; i < DETECTED_PARSERS; i++) {
         CHECK_OK(
             logql_pipeline_new(&logs[i], LOGQL_PIPELINE_LINES, NULL, &finder.parsers[i], NULL));
     }
-    for (size_t i = 0; i < result->line_count && !census->is_full; i++) {
+    for (size_t i = 0; i < result->line_count && !counts->is_full; i++) {
         find_fields_of_line(&finder, &result->lines[i]);
     }
     for (size_t i = 0; i < DETECTED_PARSERS; i++) {
         logql_pipeline_free(finder.parsers[i]);
     }
-    return census_settle(census);
+    return label_counts_sort_and_merge(counts);
 }
 
 /* ---- types ----------------------------------------------------------------------------------- */
@@ -158,7 +159,7 @@ static bool value_is_boolean(struct bytes value)
 }
 
 /* Returns the first of Loki's types that all values have. Grafana unwraps the numeric types. */
-static const char *type_of_field(const struct census_row *rows, size_t count)
+static const char *type_of_field(const struct label_count *rows, size_t count)
 {
     static const char *const NAMES[] = {"int", "float", "boolean", "duration", "bytes"};
     bool fits[] = {true, true, true, true, true};
@@ -182,8 +183,8 @@ static const char *type_of_field(const struct census_row *rows, size_t count)
 
 /* Returns the JSON path of a field, or an empty path unless there is exactly one. `*at` is the
  * position in the sorted `paths`; request names in ascending order. */
-static struct bytes path_of_field(const struct census_row *paths, size_t count, size_t *at,
-                                  struct bytes name)
+static struct bytes json_path_of_field(const struct label_count *paths, size_t count, size_t *at,
+                                       struct bytes name)
 {
     while (*at < count && bytes_cmp(paths[*at].key.name, name) < 0) {
         ++*at;
@@ -193,8 +194,8 @@ static struct bytes path_of_field(const struct census_row *paths, size_t count, 
     return has_one ? paths[*at].key.value : BYTES_LITERAL("");
 }
 
-static void write_one_field(const struct census_row *rows, size_t count, struct bytes path,
-                            struct json_out *out)
+static void write_detected_field(const struct label_count *rows, size_t count, struct bytes path,
+                                 struct json_out *out)
 {
     /* Indexed by the flags. Grafana takes a field without parsers for structured metadata. */
     static const char *const PARSERS[] = {"null", "[\"json\"]", "[\"logfmt\"]",
@@ -218,48 +219,49 @@ static void write_one_field(const struct census_row *rows, size_t count, struct 
 static bool write_detected_fields(const struct telemetry_summary_request *summary,
                                   const struct search_result *result, struct json_out *out)
 {
-    struct census census;
-    const struct census_row *rows = find_fields(result, BYTES_LITERAL(""), &census);
-    struct census paths;
-    census_init(&paths);
+    struct label_counts counts;
+    const struct label_count *rows = find_fields(result, BYTES_LITERAL(""), &counts);
+    struct label_counts paths;
+    label_counts_init(&paths);
     for (size_t i = 0; i < result->line_count && !paths.is_full; i++) {
         loki_find_json_paths(result->lines[i].text, &paths);
     }
-    const struct census_row *all_paths = census_settle(&paths);
+    const struct label_count *all_paths = label_counts_sort_and_merge(&paths);
     json_out_field_array(out, "fields");
-    for (size_t at = 0, path_at = 0, fields = 0; at < census.count && fields < summary->limit;
+    for (size_t at = 0, path_at = 0, fields = 0; at < counts.count && fields < summary->limit;
          fields++) {
-        const size_t values = count_rows_of_name(&rows[at], census.count - at);
-        write_one_field(&rows[at], values,
-                        path_of_field(all_paths, paths.count, &path_at, rows[at].key.name), out);
+        const size_t values = count_rows_of_name(&rows[at], counts.count - at);
+        write_detected_field(
+            &rows[at], values,
+            json_path_of_field(all_paths, paths.count, &path_at, rows[at].key.name), out);
         at += values;
     }
-    census_done(&paths);
+    label_counts_done(&paths);
     json_out_array_end(out);
     json_out_field_u64(out, "limit", summary->limit);
-    census_done(&census);
-    return !census.is_full;
+    label_counts_done(&counts);
+    return !counts.is_full;
 }
 
 static bool write_detected_values(const struct telemetry_summary_request *summary,
                                   const struct search_result *result, struct json_out *out)
 {
-    struct census census;
-    const struct census_row *rows = find_fields(result, summary->names, &census);
+    struct label_counts counts;
+    const struct label_count *rows = find_fields(result, summary->names, &counts);
     json_out_field_array(out, "values");
-    for (size_t i = 0; i < census.count && i < summary->limit; i++) {
+    for (size_t i = 0; i < counts.count && i < summary->limit; i++) {
         json_out_bytes(out, rows[i].key.value);
     }
     json_out_array_end(out);
     json_out_field_u64(out, "limit", summary->limit);
-    census_done(&census);
-    return !census.is_full;
+    label_counts_done(&counts);
+    return !counts.is_full;
 }
 
 /* Starts the search for a sample of lines. `name` is a field, or empty to list all fields. */
-static void sample_fields(const struct web_ask *ask, struct bytes name)
+static void start_field_detection(const struct web_ask *request, struct bytes name)
 {
-    struct telemetry_params params = telemetry_params_of(ask);
+    struct telemetry_params params = telemetry_params_of(request);
     struct telemetry_summary_request summary = {.kind = SEARCH_QUERY,
                                                 .names = name,
                                                 .write = name.len > 0 ? write_detected_values
@@ -267,9 +269,9 @@ static void sample_fields(const struct web_ask *ask, struct bytes name)
     summary.text = telemetry_param(&params, "query");
     summary.grid = telemetry_param_range(&params, DETECTED_SINCE);
     summary.line_limit =
-        telemetry_param_count(&params, "line_limit", DETECTED_LINES_USUAL, DETECTED_LINES_MAX);
+        telemetry_param_count(&params, "line_limit", DETECTED_LINES_DEFAULT, DETECTED_LINES_MAX);
     summary.limit =
-        telemetry_param_count(&params, "field_limit", DETECTED_LIMIT_USUAL, DETECTED_LIMIT_MAX);
+        telemetry_param_count(&params, "field_limit", DETECTED_LIMIT_DEFAULT, DETECTED_LIMIT_MAX);
     summary.limit = telemetry_param_count(&params, "limit", summary.limit, DETECTED_LIMIT_MAX);
     struct ql_query parsed = {NULL, NULL};
     if (summary.text.len == 0) {
@@ -277,23 +279,23 @@ static void sample_fields(const struct web_ask *ask, struct bytes name)
     }
     if (params.err == ERR_OK) {
         params.err =
-            ql_parse(summary.text, QL_DIALECT_LOGQL, ask->http->arena, &parsed, &params.note);
+            ql_parse(summary.text, QL_DIALECT_LOGQL, request->http->arena, &parsed, &params.note);
     }
     if (parsed.log == NULL) {
         telemetry_params_fail(&params, "fields are detected in a log query, not in a metric query");
     }
-    telemetry_summarize(ask, &params, &summary);
+    telemetry_summarize(request, &params, &summary);
 }
 
-void loki_detected_fields(const struct web_ask *ask)
+void loki_handle_detected_fields(const struct web_ask *request)
 {
-    sample_fields(ask, BYTES_LITERAL(""));
+    start_field_detection(request, BYTES_LITERAL(""));
 }
 
-void loki_detected_values(const struct web_ask *ask)
+void loki_handle_detected_values(const struct web_ask *request)
 {
-    const struct bytes name = telemetry_label_name_in_path(ask);
+    const struct bytes name = telemetry_label_name_in_path(request);
     if (name.len > 0) {
-        sample_fields(ask, name);
+        start_field_detection(request, name);
     }
 }

@@ -8,61 +8,61 @@ enum {
     PATH_BYTES_MAX = 1024
 };
 
-struct path_walk {
+struct json_path_finder {
     struct json_scan scan;
-    struct census *paths;
+    struct label_counts *paths;
     struct buf joined; /* the keys that lead to the current value, each after a '_' */
     struct buf path;   /* the same keys, each as a blob */
     struct buf name;
 };
 
-static void add_current_path(struct path_walk *walk)
+static void add_current_path(struct json_path_finder *finder)
 {
-    walk->name.len = 0;
-    if (label_name_sanitize(bytes_from(buf_bytes(&walk->joined), 1), &walk->name) == ERR_OK) {
-        const struct bytes name = census_keep(walk->paths, buf_bytes(&walk->name));
-        const struct bytes path = census_keep(walk->paths, buf_bytes(&walk->path));
-        census_add(walk->paths, (struct census_row){.key = {name, path}});
+    finder->name.len = 0;
+    if (label_name_sanitize(bytes_from(buf_bytes(&finder->joined), 1), &finder->name) == ERR_OK) {
+        const struct bytes name = label_counts_copy_text(finder->paths, buf_bytes(&finder->name));
+        const struct bytes path = label_counts_copy_text(finder->paths, buf_bytes(&finder->path));
+        label_counts_add(finder->paths, (struct label_count){.key = {name, path}});
     }
 }
 
-static void walk_json_object(struct path_walk *walk)
+static void walk_json_object(struct json_path_finder *finder)
 {
-    const size_t joined_len = walk->joined.len;
-    const size_t path_len = walk->path.len;
-    json_scan_object(&walk->scan);
-    for (struct bytes key; json_scan_key(&walk->scan, &key);) {
-        struct writer joined = writer_of(&walk->joined);
-        struct writer path = writer_of(&walk->path);
+    const size_t joined_len = finder->joined.len;
+    const size_t path_len = finder->path.len;
+    json_scan_object(&finder->scan);
+    for (struct bytes key; json_scan_key(&finder->scan, &key);) {
+        struct writer joined = writer_of(&finder->joined);
+        struct writer path = writer_of(&finder->path);
         write_u8(&joined, '_');
         write_raw(&joined, key);
         write_blob(&path, key);
         /* The path syntax of the `json` stage has no escape for a quote. */
         const bool is_usable = joined.err == ERR_OK && path.err == ERR_OK && key.len > 0 &&
                                bytes_find(key, '"') == key.len;
-        const bool is_object = json_scan_peek(&walk->scan) == JSON_SCAN_OBJECT;
-        if (is_usable && is_object && walk->scan.depth < PATH_DEPTH_MAX) {
-            walk_json_object(walk);
-        } else if (json_scan_skip(&walk->scan).len > 0 && is_usable && !is_object) {
-            add_current_path(walk);
+        const bool is_object = json_scan_peek(&finder->scan) == JSON_SCAN_OBJECT;
+        if (is_usable && is_object && finder->scan.depth < PATH_DEPTH_MAX) {
+            walk_json_object(finder);
+        } else if (json_scan_skip(&finder->scan).len > 0 && is_usable && !is_object) {
+            add_current_path(finder);
         }
-        walk->joined.len = joined_len;
-        walk->path.len = path_len;
+        finder->joined.len = joined_len;
+        finder->path.len = path_len;
     }
 }
 
-void loki_find_json_paths(struct bytes line, struct census *paths)
+void loki_find_json_paths(struct bytes line, struct label_counts *paths)
 {
-    uint8_t *room = mem_alloc(line.len + 1);
-    struct path_walk walk = {.scan = json_scan_of(line, room), .paths = paths};
-    buf_init(&walk.joined, PATH_BYTES_MAX);
-    buf_init(&walk.path, PATH_BYTES_MAX);
-    buf_init(&walk.name, PATH_BYTES_MAX);
-    walk_json_object(&walk);
-    buf_done(&walk.name);
-    buf_done(&walk.path);
-    buf_done(&walk.joined);
-    mem_free(room);
+    uint8_t *scratch = mem_alloc(line.len + 1);
+    struct json_path_finder finder = {.scan = json_scan_of(line, scratch), .paths = paths};
+    buf_init(&finder.joined, PATH_BYTES_MAX);
+    buf_init(&finder.path, PATH_BYTES_MAX);
+    buf_init(&finder.name, PATH_BYTES_MAX);
+    walk_json_object(&finder);
+    buf_done(&finder.name);
+    buf_done(&finder.path);
+    buf_done(&finder.joined);
+    mem_free(scratch);
 }
 
 void loki_write_json_path(struct json_out *out, struct bytes path)

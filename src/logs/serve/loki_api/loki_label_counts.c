@@ -4,70 +4,70 @@
 #include <stdlib.h>
 
 enum {
-    CENSUS_DISTINCT_MAX = 100000,
-    CENSUS_UNSORTED_MIN = 1024,
-    CENSUS_CHUNK_BYTES = 64 * 1024,
-    CENSUS_COPIES_BYTES_MAX = 16 * 1024 * 1024
+    COUNTS_DISTINCT_MAX = 100000,
+    COUNTS_UNSORTED_MIN = 1024,
+    COUNTS_CHUNK_BYTES = 64 * 1024,
+    COUNTS_COPIES_BYTES_MAX = 16 * 1024 * 1024
 };
 
-void census_init(struct census *census)
+void label_counts_init(struct label_counts *counts)
 {
-    *census = (struct census){.is_full = false};
-    buf_init(&census->rows,
-             (2 * (size_t)CENSUS_DISTINCT_MAX + CENSUS_UNSORTED_MIN) * sizeof(struct census_row));
-    arena_init(&census->copies, CENSUS_CHUNK_BYTES, CENSUS_COPIES_BYTES_MAX);
+    *counts = (struct label_counts){.is_full = false};
+    buf_init(&counts->rows,
+             (2 * (size_t)COUNTS_DISTINCT_MAX + COUNTS_UNSORTED_MIN) * sizeof(struct label_count));
+    arena_init(&counts->copies, COUNTS_CHUNK_BYTES, COUNTS_COPIES_BYTES_MAX);
 }
 
-void census_done(struct census *census)
+void label_counts_done(struct label_counts *counts)
 {
-    buf_done(&census->rows);
-    arena_done(&census->copies);
+    buf_done(&counts->rows);
+    arena_done(&counts->copies);
 }
 
-struct bytes census_keep(struct census *census, struct bytes text)
+struct bytes label_counts_copy_text(struct label_counts *counts, struct bytes text)
 {
-    const uint8_t *copy = arena_dup(&census->copies, text);
-    census->is_full |= copy == NULL;
+    const uint8_t *copy = arena_dup(&counts->copies, text);
+    counts->is_full |= copy == NULL;
     return copy != NULL ? bytes_of(copy, text.len) : BYTES_LITERAL("");
 }
 
-void census_add(struct census *census, struct census_row row)
+void label_counts_add(struct label_counts *counts, struct label_count row)
 {
-    if (census->is_full) {
+    if (counts->is_full) {
         return;
     }
-    CHECK_OK(buf_append(&census->rows, bytes_of(&row, sizeof(row))));
-    if (census->rows.len / sizeof(row) >= 2 * census->count + CENSUS_UNSORTED_MIN) {
-        (void)census_settle(census);
+    CHECK_OK(buf_append(&counts->rows, bytes_of(&row, sizeof(row))));
+    if (counts->rows.len / sizeof(row) >= 2 * counts->count + COUNTS_UNSORTED_MIN) {
+        (void)label_counts_sort_and_merge(counts);
     }
 }
 
-static int compare_census_keys(const void *left, const void *right)
+static int compare_label_count_keys(const void *left, const void *right)
 {
-    const struct census_row *a = left;
-    const struct census_row *b = right;
+    const struct label_count *a = left;
+    const struct label_count *b = right;
     const int sign = bytes_cmp(a->key.name, b->key.name);
     return sign != 0 ? sign : bytes_cmp(a->key.value, b->key.value);
 }
 
-struct census_row *census_settle(struct census *census)
+struct label_count *label_counts_sort_and_merge(struct label_counts *counts)
 {
-    struct census_row *rows = (struct census_row *)(void *)census->rows.data;
-    const size_t count = census->rows.len / sizeof(*rows);
+    struct label_count *rows = (struct label_count *)(void *)counts->rows.data;
+    const size_t count = counts->rows.len / sizeof(*rows);
     size_t kept = 0;
     if (count > 0) {
-        qsort(rows, count, sizeof(*rows), compare_census_keys);
+        qsort(rows, count, sizeof(*rows), compare_label_count_keys);
     }
     for (size_t i = 0; i < count; i++) {
-        if (kept > 0 && compare_census_keys(&rows[kept - 1], &rows[i]) == 0) {
+        if (kept > 0 && compare_label_count_keys(&rows[kept - 1], &rows[i]) == 0) {
             rows[kept - 1].sum += rows[i].sum;
             rows[kept - 1].flags |= rows[i].flags;
         } else {
             rows[kept++] = rows[i];
         }
     }
-    census->is_full |= kept > CENSUS_DISTINCT_MAX;
-    census->count = kept;
-    census->rows.len = kept * sizeof(*rows);
+    counts->is_full |= kept > COUNTS_DISTINCT_MAX;
+    counts->count = kept;
+    counts->rows.len = kept * sizeof(*rows);
     return rows;
 }

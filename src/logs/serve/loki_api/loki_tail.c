@@ -16,18 +16,18 @@
 #define TAIL_PING CLK_S(25)
 
 enum {
-    TAIL_LIMIT_USUAL = 100,
+    TAIL_LIMIT_DEFAULT = 100,
     TAIL_LIMIT_MAX = 5000,
     /* bytes written per round; the backlog stays in the tail's queue, where readers share it */
     TAIL_ROUND_BYTES = 32 * 1024,
-    TAIL_NOTES_MAX = 1024 * 1024,
+    TAIL_NOTICES_MAX = 1024 * 1024,
     TAIL_CLOSE_POLICY = 1008
 };
 
 /* State of one tail connection. Allocated by web_op_new. */
-struct loki_tail {
+struct loki_tail_connection {
     struct web_op op; /* must be the first member */
-    struct web_ask ask;
+    struct web_ask request;
     struct tail tail;
     struct websocket_reader frames;
     struct loop_timer ping;
@@ -40,10 +40,10 @@ struct loki_tail {
  * space in `to`. */
 static size_t begin_tail_message(struct json_out *out, struct buf *to)
 {
-    static const uint8_t room[WEBSOCKET_HEAD_MAX];
+    static const uint8_t scratch[WEBSOCKET_HEAD_MAX];
     size_t at = to->len;
     json_out_init(out, to, false);
-    out->err = buf_append(to, bytes_of(room, sizeof(room)));
+    out->err = buf_append(to, bytes_of(scratch, sizeof(scratch)));
     json_out_object(out);
     json_out_key(out, "streams");
     return at;
@@ -62,7 +62,8 @@ static enum err end_tail_message(struct json_out *out, size_t at)
     return out->err;
 }
 
-static enum err write_tail_plain(const struct search_line *lines, size_t count, struct buf *to)
+static enum err encode_plain_tail_message(const struct search_line *lines, size_t count,
+                                          struct buf *to)
 {
     struct json_out out;
     size_t at = begin_tail_message(&out, to);
@@ -70,7 +71,8 @@ static enum err write_tail_plain(const struct search_line *lines, size_t count, 
     return end_tail_message(&out, at);
 }
 
-static enum err write_tail_categories(const struct search_line *lines, size_t count, struct buf *to)
+static enum err encode_categorized_tail_message(const struct search_line *lines, size_t count,
+                                                struct buf *to)
 {
     struct json_out out;
     size_t at = begin_tail_message(&out, to);
@@ -79,7 +81,7 @@ static enum err write_tail_categories(const struct search_line *lines, size_t co
     return end_tail_message(&out, at);
 }
 
-static void write_tail_dropped(struct json_out *out, struct bytes dropped)
+static void write_dropped_entries(struct json_out *out, struct bytes dropped)
 {
     json_out_field_array(out, "dropped_entries");
     for (struct reader from = reader_of(dropped); reader_left(&from) > 0;) {
@@ -93,18 +95,18 @@ static void write_tail_dropped(struct json_out *out, struct bytes dropped)
     json_out_array_end(out);
 }
 
-static void write_tail_notes(const struct tail_news *news, struct buf *to)
+static void encode_tail_notices(const struct tail_news *item, struct buf *to)
 {
     struct json_out out;
     size_t at = begin_tail_message(&out, to);
     json_out_raw(&out, BYTES_LITERAL("[]"));
-    if (news->dropped_count > 0) {
-        write_tail_dropped(&out, news->dropped);
-        json_out_field_u64(&out, "dropped_lines", news->dropped_count);
+    if (item->dropped_count > 0) {
+        write_dropped_entries(&out, item->dropped);
+        json_out_field_u64(&out, "dropped_lines", item->dropped_count);
     } else {
         json_out_field_array(&out, "warnings");
-        for (struct reader from = reader_of(news->warnings); reader_left(&from) > 0;) {
-            json_out_bytes(&out, read_blob(&from, news->warnings.len));
+        for (struct reader from = reader_of(item->warnings); reader_left(&from) > 0;) {
+            json_out_bytes(&out, read_blob(&from, item->warnings.len));
         }
         json_out_array_end(&out);
     }
@@ -115,14 +117,14 @@ static void write_tail_notes(const struct tail_news *news, struct buf *to)
 
 static void cancel_tail(struct web_op *op)
 {
-    struct loki_tail *tail = CONTAINER_OF(op, struct loki_tail, op);
+    struct loki_tail_connection *tail = CONTAINER_OF(op, struct loki_tail_connection, op);
     loop_timer_cancel(op->frontend->web->loop, &tail->ping);
     tail_close(&tail->tail);
 }
 
 /* Sends a WebSocket control frame. The frame is dropped if the client has too much unread data. */
-static void say_tail_control(struct loki_tail *tail, enum websocket_opcode opcode,
-                             struct bytes payload)
+static void send_control_frame(struct loki_tail_connection *tail, enum websocket_opcode opcode,
+                               struct bytes payload)
 {
     uint8_t frame[WEBSOCKET_CONTROL_FRAME_MAX];
     enum err err =
@@ -130,94 +132,96 @@ static void say_tail_control(struct loki_tail *tail, enum websocket_opcode opcod
     (void)err;
 }
 
-static void end_tail(struct loki_tail *tail, unsigned status, const char *why)
+static void close_tail_connection(struct loki_tail_connection *tail, unsigned status,
+                                  const char *why)
 {
     struct http_request *request = tail->op.request;
     uint8_t payload[WEBSOCKET_CONTROL_MAX] = {(uint8_t)(status >> 8), (uint8_t)status};
     memcpy(payload + 2, why, strlen(why));
-    say_tail_control(tail, WEBSOCKET_CLOSE, bytes_of(payload, 2 + strlen(why)));
+    send_control_frame(tail, WEBSOCKET_CLOSE, bytes_of(payload, 2 + strlen(why)));
     cancel_tail(&tail->op);
     web_op_end(&tail->op);
     http_respond_end(request);
 }
 
-static void send_tail_news(struct loki_tail *tail);
+static void send_pending_tail_items(struct loki_tail_connection *tail);
 
-static void on_tail_room(struct http_request *request)
+static void on_tail_writable(struct http_request *request)
 {
-    struct loki_tail *tail = request->user;
+    struct loki_tail_connection *tail = request->user;
     tail->waits = false;
-    send_tail_news(tail);
+    send_pending_tail_items(tail);
 }
 
-static void send_tail_news(struct loki_tail *tail)
+static void send_pending_tail_items(struct loki_tail_connection *tail)
 {
-    if (!web_may(&tail->ask, ACCESS_LOGS, ACCESS_READ, bytes_of(NULL, 0))) {
-        end_tail(tail, TAIL_CLOSE_POLICY,
-                 "denied: the token no longer has permission to read logs");
+    if (!web_may(&tail->request, ACCESS_LOGS, ACCESS_READ, bytes_of(NULL, 0))) {
+        close_tail_connection(tail, TAIL_CLOSE_POLICY,
+                              "denied: the token no longer has permission to read logs");
         return;
     }
-    struct buf notes;
-    buf_init(&notes, TAIL_NOTES_MAX);
+    struct buf notices;
+    buf_init(&notices, TAIL_NOTICES_MAX);
     enum err err = ERR_OK;
     size_t written = 0;
-    for (struct tail_news news;
-         err == ERR_OK && written < TAIL_ROUND_BYTES && tail_next(&tail->tail, &news);) {
-        if (news.message.len == 0) {
-            buf_clear(&notes);
-            write_tail_notes(&news, &notes);
-            news.message = buf_bytes(&notes);
+    for (struct tail_news item;
+         err == ERR_OK && written < TAIL_ROUND_BYTES && tail_next(&tail->tail, &item);) {
+        if (item.message.len == 0) {
+            buf_clear(&notices);
+            encode_tail_notices(&item, &notices);
+            item.message = buf_bytes(&notices);
         }
-        err = http_respond_write(tail->op.request, news.message);
-        written += news.message.len;
+        err = http_respond_write(tail->op.request, item.message);
+        written += item.message.len;
     }
-    buf_done(&notes);
+    buf_done(&notices);
     /* The client has disconnected, or sends thousands of pings without reading the pongs. */
     if (err != ERR_OK) {
-        end_tail(tail, TAIL_CLOSE_POLICY, "full: the client is not reading");
+        close_tail_connection(tail, TAIL_CLOSE_POLICY, "full: the client is not reading");
     } else if (written > 0) {
         tail->waits = true;
-        http_respond_on_room(tail->op.request, on_tail_room);
+        http_respond_on_room(tail->op.request, on_tail_writable);
     }
 }
 
-static void on_tail_more(struct tail *more)
+static void on_tail_items_available(struct tail *more)
 {
-    struct loki_tail *tail = CONTAINER_OF(more, struct loki_tail, tail);
+    struct loki_tail_connection *tail = CONTAINER_OF(more, struct loki_tail_connection, tail);
     if (!tail->waits) {
-        send_tail_news(tail);
+        send_pending_tail_items(tail);
     }
 }
 
 /* Handles data from the client. Everything except ping and close frames is ignored. */
-static void on_tail_bytes(struct http_request *request, struct bytes data)
+static void on_tail_client_data(struct http_request *request, struct bytes data)
 {
-    struct loki_tail *tail = request->user;
-    struct buf said;
-    buf_init(&said, data.len);
-    enum err err = websocket_read(&tail->frames, data, &said);
-    buf_done(&said);
+    struct loki_tail_connection *tail = request->user;
+    struct buf payload;
+    buf_init(&payload, data.len);
+    enum err err = websocket_read(&tail->frames, data, &payload);
+    buf_done(&payload);
     if (tail->frames.is_pinged) {
         tail->frames.is_pinged = false;
-        say_tail_control(tail, WEBSOCKET_PONG,
-                         bytes_of(tail->frames.ping.data, tail->frames.ping.len));
+        send_control_frame(tail, WEBSOCKET_PONG,
+                           bytes_of(tail->frames.ping.data, tail->frames.ping.len));
     }
     if (err != ERR_OK || tail->frames.is_closed) {
-        end_tail(tail, err != ERR_OK ? WEBSOCKET_PROTOCOL_ERROR : WEBSOCKET_NORMAL, "");
+        close_tail_connection(tail, err != ERR_OK ? WEBSOCKET_PROTOCOL_ERROR : WEBSOCKET_NORMAL,
+                              "");
     }
 }
 
-static void on_tail_ping(struct loop_timer *timer)
+static void on_tail_ping_timer(struct loop_timer *timer)
 {
-    struct loki_tail *tail = CONTAINER_OF(timer, struct loki_tail, ping);
+    struct loki_tail_connection *tail = CONTAINER_OF(timer, struct loki_tail_connection, ping);
     struct loop *loop = tail->op.frontend->web->loop;
-    say_tail_control(tail, WEBSOCKET_PING, bytes_of(NULL, 0));
-    loop_timer_after(loop, timer, TAIL_PING, on_tail_ping);
+    send_control_frame(tail, WEBSOCKET_PING, bytes_of(NULL, 0));
+    loop_timer_after(loop, timer, TAIL_PING, on_tail_ping_timer);
 }
 
 static void on_tail_begun(struct tail *begun, enum err err, const char *why)
 {
-    struct loki_tail *tail = CONTAINER_OF(begun, struct loki_tail, tail);
+    struct loki_tail_connection *tail = CONTAINER_OF(begun, struct loki_tail_connection, tail);
     struct loop *loop = tail->op.frontend->web->loop;
     if (err != ERR_OK) {
         cancel_tail(&tail->op);
@@ -225,42 +229,43 @@ static void on_tail_begun(struct tail *begun, enum err err, const char *why)
         telemetry_reject_query(tail->op.frontend, tail->op.request, err, why);
         return;
     }
-    http_respond_websocket(tail->op.request, on_tail_bytes);
+    http_respond_websocket(tail->op.request, on_tail_client_data);
     http_request_rests(tail->op.request);
-    loop_timer_after(loop, &tail->ping, TAIL_PING, on_tail_ping);
-    send_tail_news(tail);
+    loop_timer_after(loop, &tail->ping, TAIL_PING, on_tail_ping_timer);
+    send_pending_tail_items(tail);
 }
 
-void loki_tail(const struct web_ask *ask)
+void loki_handle_tail(const struct web_ask *request)
 {
-    struct telemetry_params params = telemetry_params_of(ask);
+    struct telemetry_params params = telemetry_params_of(request);
     int64_t since = telemetry_param_duration(&params, "since", 3600 * TELEMETRY_SECOND);
-    const struct tail asked = {
+    const struct tail requested = {
         .query = telemetry_param(&params, "query"),
         .start =
             telemetry_param_time(&params, "start", since < params.now ? params.now - since : 0),
-        .limit = telemetry_param_count(&params, "limit", TAIL_LIMIT_USUAL, TAIL_LIMIT_MAX),
-        .write = loki_wants_categories(ask->http) ? write_tail_categories : write_tail_plain,
+        .limit = telemetry_param_count(&params, "limit", TAIL_LIMIT_DEFAULT, TAIL_LIMIT_MAX),
+        .write = loki_wants_categories(request->http) ? encode_categorized_tail_message
+                                                      : encode_plain_tail_message,
         .begun = on_tail_begun,
-        .more = on_tail_more};
-    if (!http_websocket_is_asked(ask->http->head, ask->http->head_data)) {
+        .more = on_tail_items_available};
+    if (!http_websocket_is_asked(request->http->head, request->http->head_data)) {
         telemetry_params_fail(
             &params, "tail requires a WebSocket connection: open one, or use flotilla logs -f");
     }
     if (params.err != ERR_OK) {
-        telemetry_reject_query(ask->frontend, ask->http, params.err, params.note.text);
+        telemetry_reject_query(request->frontend, request->http, params.err, params.note.text);
         return;
     }
-    struct loki_tail *tail = web_op_new(ask->frontend, ask->http, sizeof(*tail));
+    struct loki_tail_connection *tail = web_op_new(request->frontend, request->http, sizeof(*tail));
     if (tail == NULL) {
         return;
     }
-    tail->ask = *ask;
-    tail->tail = asked;
-    enum err err = tail_open(telemetry_frontend_of(ask)->cfg->tails, ask->frontend->web->edge,
-                             &tail->tail, &params.note);
+    tail->request = *request;
+    tail->tail = requested;
+    enum err err = tail_open(telemetry_frontend_of(request)->cfg->tails,
+                             request->frontend->web->edge, &tail->tail, &params.note);
     if (err != ERR_OK) {
-        telemetry_reject_query(ask->frontend, ask->http, err, params.note.text);
+        telemetry_reject_query(request->frontend, request->http, err, params.note.text);
         return;
     }
     tail->op.cancel = cancel_tail;

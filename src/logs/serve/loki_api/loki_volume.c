@@ -11,7 +11,7 @@
 #define VOLUME_SINCE (3600 * TELEMETRY_SECOND)
 
 enum {
-    VOLUME_LIMIT_USUAL = 100,
+    VOLUME_LIMIT_DEFAULT = 100,
     VOLUME_LIMIT_MAX = 50000
 };
 
@@ -19,7 +19,7 @@ enum {
 
 /* Returns whether the label set `*names` has `name`, and removes the names up to `name` from its
  * front. Request names in ascending order. */
-static bool take_group_name(struct bytes *names, struct bytes name)
+static bool advance_to_label_name(struct bytes *names, struct bytes name)
 {
     struct bytes rest = *names;
     for (struct label next; labels_next(&rest, &next) && bytes_cmp(next.name, name) <= 0;) {
@@ -31,11 +31,12 @@ static bool take_group_name(struct bytes *names, struct bytes name)
     return false;
 }
 
-static bool is_left_out(const struct telemetry_summary_request *summary, struct bytes labels)
+static bool is_missing_target_label(const struct telemetry_summary_request *summary,
+                                    struct bytes labels)
 {
     struct bytes names = summary->names;
     for (struct label wanted; summary->needs_all_names && labels_next(&names, &wanted);) {
-        if (!take_group_name(&labels, wanted.name)) {
+        if (!advance_to_label_name(&labels, wanted.name)) {
             return true;
         }
     }
@@ -44,42 +45,42 @@ static bool is_left_out(const struct telemetry_summary_request *summary, struct 
 
 /* Adds a stream to its groups. A row's name is a label name or, for a series, a label set. */
 static void add_stream_volume(const struct telemetry_summary_request *summary,
-                              const struct search_tally *stream, struct census *groups,
+                              const struct search_tally *stream, struct label_counts *groups,
                               struct buf *group)
 {
     const bool takes_all =
         summary->names.len == 0 || (summary->by_label && !summary->needs_all_names);
     struct bytes names = summary->names;
     struct bytes rest = stream->key;
-    struct census_row row = {.key.value = BYTES_LITERAL(""), .sum = stream->text_bytes};
+    struct label_count row = {.key.value = BYTES_LITERAL(""), .sum = stream->text_bytes};
     group->len = 0;
     struct label label;
     for (struct bytes before = rest; labels_next(&rest, &label); before = rest) {
-        if (!takes_all && !take_group_name(&names, label.name)) {
+        if (!takes_all && !advance_to_label_name(&names, label.name)) {
             continue;
         }
         if (summary->by_label) {
             row.key.name = label.name;
-            census_add(groups, row);
+            label_counts_add(groups, row);
         } else {
             CHECK_OK(buf_append(group, bytes_of(before.data, before.len - rest.len)));
         }
     }
     if (group->len > 0) {
-        row.key.name = census_keep(groups, buf_bytes(group));
-        census_add(groups, row);
+        row.key.name = label_counts_copy_text(groups, buf_bytes(group));
+        label_counts_add(groups, row);
     }
 }
 
 static int compare_volumes(const void *left, const void *right)
 {
-    const struct census_row *a = left;
-    const struct census_row *b = right;
+    const struct label_count *a = left;
+    const struct label_count *b = right;
     return a->sum != b->sum ? (a->sum < b->sum ? 1 : -1) : bytes_cmp(a->key.name, b->key.name);
 }
 
-static void write_one_volume(const struct telemetry_summary_request *summary,
-                             const struct census_row *row, struct json_out *out)
+static void write_group_volume(const struct telemetry_summary_request *summary,
+                               const struct label_count *row, struct json_out *out)
 {
     char digits[TEXT_U64_MAX];
     json_out_object(out);
@@ -102,16 +103,16 @@ static void write_one_volume(const struct telemetry_summary_request *summary,
 static bool write_volumes(const struct telemetry_summary_request *summary,
                           const struct search_result *result, struct json_out *out)
 {
-    struct census groups;
+    struct label_counts groups;
     struct buf group;
-    census_init(&groups);
+    label_counts_init(&groups);
     buf_init(&group, SIZE_MAX / 2); /* a group is no longer than the labels of its stream */
     for (size_t i = 0; i < result->tally_count && !groups.is_full; i++) {
-        if (!is_left_out(summary, result->tallies[i].key)) {
+        if (!is_missing_target_label(summary, result->tallies[i].key)) {
             add_stream_volume(summary, &result->tallies[i], &groups, &group);
         }
     }
-    struct census_row *rows = census_settle(&groups);
+    struct label_count *rows = label_counts_sort_and_merge(&groups);
     if (groups.count > 0) {
         qsort(rows, groups.count, sizeof(*rows), compare_volumes);
     }
@@ -120,12 +121,12 @@ static bool write_volumes(const struct telemetry_summary_request *summary,
     json_out_field_str(out, "resultType", "vector");
     json_out_field_array(out, "result");
     for (size_t i = 0; i < groups.count && i < summary->limit; i++) {
-        write_one_volume(summary, &rows[i], out);
+        write_group_volume(summary, &rows[i], out);
     }
     json_out_array_end(out);
     json_out_object_end(out);
     buf_done(&group);
-    census_done(&groups);
+    label_counts_done(&groups);
     return !groups.is_full;
 }
 
@@ -140,7 +141,7 @@ static bool write_volume_series(const struct telemetry_summary_request *summary,
         for (size_t point = 0; point < series->count; point++) {
             ranks[count].size += series->points[point].value;
         }
-        count += !is_left_out(summary, series->labels);
+        count += !is_missing_target_label(summary, series->labels);
     }
     telemetry_sort_ranks(ranks, count);
     count = count < summary->limit ? count : summary->limit;
@@ -161,8 +162,8 @@ static bool write_volume_series(const struct telemetry_summary_request *summary,
 /* ---- the request ----------------------------------------------------------------------------- */
 
 /* Moves the contents of `text` into the request's memory. `err` is the result of writing them. */
-static struct bytes keep_with_request(struct telemetry_params *params, struct buf *text,
-                                      enum err err)
+static struct bytes move_to_request_arena(struct telemetry_params *params, struct buf *text,
+                                          enum err err)
 {
     const uint8_t *copy = arena_dup(params->request->arena, buf_bytes(text));
     const size_t len = text->len;
@@ -175,8 +176,8 @@ static struct bytes keep_with_request(struct telemetry_params *params, struct bu
 }
 
 /* Returns the label set of the names in `targets` or, if that is empty, in the selector. */
-static struct bytes read_group_names(struct telemetry_params *params, struct bytes targets,
-                                     const struct ql_matcher *matcher)
+static struct bytes read_grouping_labels(struct telemetry_params *params, struct bytes targets,
+                                         const struct ql_matcher *matcher)
 {
     struct label *list = mem_alloc_array(QL_LIST_MAX, sizeof(*list));
     size_t count = 0;
@@ -196,7 +197,7 @@ static struct bytes read_group_names(struct telemetry_params *params, struct byt
     buf_init(&set, QL_TEXT_MAX);
     const enum err err = labels_encode(list, count, &set);
     mem_free(list);
-    return keep_with_request(params, &set, err);
+    return move_to_request_arena(params, &set, err);
 }
 
 static struct telemetry_summary_request read_volume_request(struct telemetry_params *params)
@@ -205,7 +206,7 @@ static struct telemetry_summary_request read_volume_request(struct telemetry_par
     const struct bytes targets = telemetry_param(params, "targetLabels");
     const struct bytes by = telemetry_param(params, "aggregateBy");
     summary.grid = telemetry_param_range(params, VOLUME_SINCE);
-    summary.limit = telemetry_param_count(params, "limit", VOLUME_LIMIT_USUAL, VOLUME_LIMIT_MAX);
+    summary.limit = telemetry_param_count(params, "limit", VOLUME_LIMIT_DEFAULT, VOLUME_LIMIT_MAX);
     summary.needs_all_names = targets.len > 0;
     summary.by_label = bytes_eq_str(by, "labels");
     if (by.len > 0 && !summary.by_label && !bytes_eq_str(by, "series")) {
@@ -219,22 +220,22 @@ static struct telemetry_summary_request read_volume_request(struct telemetry_par
         params->err = ql_parse_selector(summary.text, QL_DIALECT_LOGQL, params->request->arena,
                                         &selector, &params->note);
     }
-    summary.names = read_group_names(params, targets, selector.matchers);
+    summary.names = read_grouping_labels(params, targets, selector.matchers);
     return summary;
 }
 
-void loki_volume(const struct web_ask *ask)
+void loki_handle_volume(const struct web_ask *request)
 {
-    struct telemetry_params params = telemetry_params_of(ask);
+    struct telemetry_params params = telemetry_params_of(request);
     struct telemetry_summary_request summary = read_volume_request(&params);
     summary.kind = SEARCH_STREAMS;
     summary.write = write_volumes;
-    telemetry_summarize(ask, &params, &summary);
+    telemetry_summarize(request, &params, &summary);
 }
 
 /* Returns the metric query that sums the bytes of each group in each step. */
-static struct bytes query_of_volumes(struct telemetry_params *params,
-                                     const struct telemetry_summary_request *summary)
+static struct bytes build_volume_range_query(struct telemetry_params *params,
+                                             const struct telemetry_summary_request *summary)
 {
     struct buf text;
     buf_init(&text, QL_TEXT_MAX);
@@ -250,12 +251,12 @@ static struct bytes query_of_volumes(struct telemetry_params *params,
     /* The line break ends a comment after the selector. */
     const enum err err =
         buf_printf(&text, "\n[%" PRId64 "ms]))", summary->grid.step / (TELEMETRY_SECOND / 1000));
-    return keep_with_request(params, &text, to.err != ERR_OK ? to.err : err);
+    return move_to_request_arena(params, &text, to.err != ERR_OK ? to.err : err);
 }
 
-void loki_volume_range(const struct web_ask *ask)
+void loki_handle_volume_range(const struct web_ask *request)
 {
-    struct telemetry_params params = telemetry_params_of(ask);
+    struct telemetry_params params = telemetry_params_of(request);
     struct telemetry_summary_request summary = read_volume_request(&params);
     if (summary.by_label) {
         telemetry_params_fail(&params,
@@ -268,9 +269,9 @@ void loki_volume_range(const struct web_ask *ask)
         grid->start += grid->step - grid->start % grid->step;
         grid->end += (grid->step - grid->end % grid->step) % grid->step;
         grid->end = grid->end > grid->start ? grid->end : grid->start;
-        summary.text = query_of_volumes(&params, &summary);
+        summary.text = build_volume_range_query(&params, &summary);
     }
     summary.kind = SEARCH_QUERY;
     summary.write = write_volume_series;
-    telemetry_summarize(ask, &params, &summary);
+    telemetry_summarize(request, &params, &summary);
 }
