@@ -48,7 +48,7 @@ struct logs_server {
     struct search_service *searches;
     struct tails *tails;
     struct alert_rules *alert_rules;
-    struct loki *loki;
+    struct loki_listener *loki;
     struct syslog *syslog; /* NULL if disabled */
     struct scrape *scrape; /* NULL if disabled */
 };

@@ -16,30 +16,30 @@ enum {
      * upgrade */
     PORT_EDGES_MAX = 4,
     BODIES_BYTES_MAX = 32 * 1024 * 1024,
-    ANSWERS_BYTES_MAX = 96 * 1024 * 1024
+    RESPONSES_BYTES_MAX = 96 * 1024 * 1024
 };
 
 /* The web server of the listeners on one edge thread. */
 struct loki_port {
     struct web web;
-    struct loki *loki;
+    struct loki_listener *loki;
     struct node_edge *edge;
-    struct telemetry_frontend doors[TELEMETRY_APIS];
+    struct telemetry_frontend frontends[TELEMETRY_APIS];
 };
 
 /* The ports of the frontend, and the memory budgets that all edge threads share. */
-struct loki {
+struct loki_listener {
     struct telemetry_http_cfg cfg;
     struct telemetry_memory_budget bodies;
     atomic_size_t held[TELEMETRY_SENDER_BUCKETS];
-    struct telemetry_memory_budget answers;
+    struct telemetry_memory_budget responses;
     struct push_decode_queue turns[NODE_EDGES_MAX];
     /* the frontends mounted on the node's HTTP port, per edge thread */
-    struct telemetry_frontend beside[NODE_EDGES_MAX][TELEMETRY_APIS];
+    struct telemetry_frontend http_port_frontends[NODE_EDGES_MAX][TELEMETRY_APIS];
     struct loki_port *ports[PORT_EDGES_MAX + 1]; /* the last is for the receivers */
     uint32_t port_count;
 
-    sem_t answered;
+    sem_t step_done;
     enum err err; /* result of opening the listeners */
     struct err_note note;
     atomic_uint closing; /* number of listeners that are still closing */
@@ -47,8 +47,8 @@ struct loki {
     void *stopped_self;
 };
 
-static void init_apis(struct loki *loki, struct web *web,
-                      struct telemetry_frontend doors[TELEMETRY_APIS])
+static void init_api_frontends(struct loki_listener *loki, struct web *web,
+                               struct telemetry_frontend frontends[TELEMETRY_APIS])
 {
     static const struct web_frontend *const APIS[TELEMETRY_APIS] = {
         [TELEMETRY_API_LOKI] = &LOKI_API,
@@ -58,41 +58,41 @@ static void init_apis(struct loki *loki, struct web *web,
         [TELEMETRY_API_TRACES] = &TRACES_API,
         [TELEMETRY_API_JAEGER] = &JAEGER_API};
     for (enum telemetry_api api = TELEMETRY_API_LOKI; api < TELEMETRY_APIS; api++) {
-        doors[api] =
+        frontends[api] =
             (struct telemetry_frontend){.frontend = *APIS[api],
                                         .api = api,
                                         .cfg = &loki->cfg,
                                         .bodies = &loki->bodies,
                                         .held = loki->held,
-                                        .responses = &loki->answers,
+                                        .responses = &loki->responses,
                                         .decode_queue = &loki->turns[node_edge_number(web->edge)]};
     }
 }
 
-static void mount_apis(struct loki *loki, struct web *web,
-                       struct telemetry_frontend doors[TELEMETRY_APIS])
+static void mount_apis(struct loki_listener *loki, struct web *web,
+                       struct telemetry_frontend frontends[TELEMETRY_APIS])
 {
     static const char *const PREFIXES[TELEMETRY_APIS] = {
         "/loki/", "/otlp/", "/prometheus/", "/zipkin/", "/v1/flotilla/traces", "/jaeger/"};
-    init_apis(loki, web, doors);
+    init_api_frontends(loki, web, frontends);
     for (enum telemetry_api api = TELEMETRY_API_LOKI; api < TELEMETRY_APIS; api++) {
-        web_mount(web, bytes_of_str(PREFIXES[api]), &doors[api].frontend);
+        web_mount(web, bytes_of_str(PREFIXES[api]), &frontends[api].frontend);
     }
     web_mount(web, BYTES_LITERAL("/v1/flotilla/service-map"),
-              &doors[TELEMETRY_API_TRACES].frontend);
+              &frontends[TELEMETRY_API_TRACES].frontend);
 }
 
-void loki_mount(struct loki *loki, struct web *web)
+void loki_mount(struct loki_listener *loki, struct web *web)
 {
-    mount_apis(loki, web, loki->beside[node_edge_number(web->edge)]);
+    mount_apis(loki, web, loki->http_port_frontends[node_edge_number(web->edge)]);
 }
 
-static void tell_loki_answered(void *self)
+static void signal_waiting_thread(void *self)
 {
-    (void)sem_post(&((struct loki *)self)->answered);
+    (void)sem_post(&((struct loki_listener *)self)->step_done);
 }
 
-static void open_port_web(struct loki_port *port)
+static void open_port_web_server(struct loki_port *port)
 {
     struct web_config config = WEB_CONFIG_DEFAULT;
     config.passwords = true;
@@ -103,18 +103,19 @@ static void open_port_web(struct loki_port *port)
 /* Mounts the paths that OpenTelemetry and Zipkin senders use by default. */
 static void mount_standard_paths(struct loki_port *port)
 {
-    web_mount(&port->web, BYTES_LITERAL("/v1/"), &port->doors[TELEMETRY_API_OTLP].frontend);
+    web_mount(&port->web, BYTES_LITERAL("/v1/"), &port->frontends[TELEMETRY_API_OTLP].frontend);
     web_mount(&port->web, BYTES_LITERAL(OTLP_GRPC_PREFIX),
-              &port->doors[TELEMETRY_API_OTLP].frontend);
-    web_mount(&port->web, BYTES_LITERAL("/api/v2/"), &port->doors[TELEMETRY_API_ZIPKIN].frontend);
+              &port->frontends[TELEMETRY_API_OTLP].frontend);
+    web_mount(&port->web, BYTES_LITERAL("/api/v2/"),
+              &port->frontends[TELEMETRY_API_ZIPKIN].frontend);
 }
 
-static void open_receivers(void *self)
+static void open_otlp_zipkin_ports(void *self)
 {
     struct loki_port *port = self;
-    struct loki *loki = port->loki;
-    open_port_web(port);
-    init_apis(loki, &port->web, port->doors);
+    struct loki_listener *loki = port->loki;
+    open_port_web_server(port);
+    init_api_frontends(loki, &port->web, port->frontends);
     mount_standard_paths(port);
     for (size_t i = 0; i < LOKI_RECEIVERS && loki->err == ERR_OK; i++) {
         const struct net_addr *addr = &loki->cfg.receivers[i];
@@ -122,20 +123,20 @@ static void open_receivers(void *self)
             loki->err = http_server_listen(&port->web.server, addr, NULL, true, &loki->note);
         }
     }
-    tell_loki_answered(loki);
+    signal_waiting_thread(loki);
 }
 
 static void open_loki_port(void *self)
 {
     struct loki_port *port = self;
-    struct loki *loki = port->loki;
+    struct loki_listener *loki = port->loki;
     const struct telemetry_http_cfg *cfg = &loki->cfg;
-    open_port_web(port);
-    mount_apis(loki, &port->web, port->doors);
+    open_port_web_server(port);
+    mount_apis(loki, &port->web, port->frontends);
     mount_standard_paths(port);
-    web_mount(&port->web, BYTES_LITERAL("/"), &port->doors[TELEMETRY_API_LOKI].frontend);
+    web_mount(&port->web, BYTES_LITERAL("/"), &port->frontends[TELEMETRY_API_LOKI].frontend);
     web_mount(&port->web, BYTES_LITERAL("/api/v1/"),
-              &port->doors[TELEMETRY_API_PROMETHEUS].frontend);
+              &port->frontends[TELEMETRY_API_PROMETHEUS].frontend);
     if (cfg->addr.len > 0) {
         loki->err = http_server_listen(&port->web.server, &cfg->addr, NULL, true, &loki->note);
     }
@@ -143,21 +144,22 @@ static void open_loki_port(void *self)
         loki->err = http_server_listen(&port->web.server, &cfg->secure,
                                        cfg->tls[node_edge_number(port->edge)], true, &loki->note);
     }
-    tell_loki_answered(loki);
+    signal_waiting_thread(loki);
 }
 
 /* Runs `open` for a new port on the edge's thread, and waits for it. */
-static void add_port(struct loki *loki, struct node_edge *edge, void (*open)(void *port))
+static void open_port_and_wait(struct loki_listener *loki, struct node_edge *edge,
+                               void (*open)(void *port))
 {
     struct loki_port *port = mem_alloc_aligned(64, sizeof(*port));
     port->loki = loki;
     port->edge = edge;
     loki->ports[loki->port_count++] = port;
     NODE_EDGE_MUST_POST(edge, open, port);
-    semaphore_wait(&loki->answered);
+    semaphore_wait(&loki->step_done);
 }
 
-static bool has_receivers(const struct telemetry_http_cfg *cfg)
+static bool has_otlp_zipkin_ports(const struct telemetry_http_cfg *cfg)
 {
     for (size_t i = 0; i < LOKI_RECEIVERS; i++) {
         if (cfg->receivers[i].len > 0) {
@@ -167,29 +169,30 @@ static bool has_receivers(const struct telemetry_http_cfg *cfg)
     return false;
 }
 
-enum err loki_start(struct node *node, const struct telemetry_http_cfg *cfg, struct loki **ret_loki,
-                    struct err_note *note)
+enum err loki_start(struct node *node, const struct telemetry_http_cfg *cfg,
+                    struct loki_listener **ret_loki, struct err_note *note)
 {
-    struct loki *loki = mem_alloc(sizeof(*loki));
-    CHECK(sem_init(&loki->answered, 0, 0) == 0);
+    struct loki_listener *loki = mem_alloc(sizeof(*loki));
+    CHECK(sem_init(&loki->step_done, 0, 0) == 0);
     loki->cfg = *cfg;
     loki->bodies.max = BODIES_BYTES_MAX;
-    loki->answers.max = ANSWERS_BYTES_MAX;
+    loki->responses.max = RESPONSES_BYTES_MAX;
     for (size_t i = 0; i < NODE_EDGES_MAX; i++) {
         list_init(&loki->turns[i].waiting);
     }
     uint32_t edges = cfg->addr.len > 0 || cfg->secure.len > 0 ? node_edge_count(node) : 0;
     for (uint32_t i = 0; i < edges && i < PORT_EDGES_MAX && loki->err == ERR_OK; i++) {
-        add_port(loki, node_edge_at(node, i), open_loki_port);
+        open_port_and_wait(loki, node_edge_at(node, i), open_loki_port);
     }
-    if (loki->err == ERR_OK && has_receivers(cfg)) {
-        add_port(loki, node_edge_at(node, node_edge_count(node) - 1), open_receivers);
+    if (loki->err == ERR_OK && has_otlp_zipkin_ports(cfg)) {
+        open_port_and_wait(loki, node_edge_at(node, node_edge_count(node) - 1),
+                           open_otlp_zipkin_ports);
     }
     enum err err = loki->err;
     if (err != ERR_OK) {
         *note = loki->note;
-        loki_stop(loki, tell_loki_answered, loki);
-        semaphore_wait(&loki->answered);
+        loki_stop(loki, signal_waiting_thread, loki);
+        semaphore_wait(&loki->step_done);
         loki_free(loki);
         return err_note_wrap(note, err, "loki");
     }
@@ -197,7 +200,7 @@ enum err loki_start(struct node *node, const struct telemetry_http_cfg *cfg, str
     return ERR_OK;
 }
 
-static void count_loki_closed(struct loki *loki)
+static void count_port_closed(struct loki_listener *loki)
 {
     if (atomic_fetch_sub(&loki->closing, 1) == 1) {
         loki->on_stopped(loki->stopped_self);
@@ -206,7 +209,7 @@ static void count_loki_closed(struct loki *loki)
 
 static void on_loki_port_closed(struct web *web)
 {
-    count_loki_closed(CONTAINER_OF(web, struct loki_port, web)->loki);
+    count_port_closed(CONTAINER_OF(web, struct loki_port, web)->loki);
 }
 
 static void close_loki_port(void *self)
@@ -214,7 +217,7 @@ static void close_loki_port(void *self)
     web_drain(&((struct loki_port *)self)->web, on_loki_port_closed);
 }
 
-void loki_stop(struct loki *loki, void (*on_stopped)(void *self), void *self)
+void loki_stop(struct loki_listener *loki, void (*on_stopped)(void *self), void *self)
 {
     loki->on_stopped = on_stopped;
     loki->stopped_self = self;
@@ -222,10 +225,10 @@ void loki_stop(struct loki *loki, void (*on_stopped)(void *self), void *self)
     for (uint32_t i = 0; i < loki->port_count; i++) {
         NODE_EDGE_MUST_POST(loki->ports[i]->edge, close_loki_port, loki->ports[i]);
     }
-    count_loki_closed(loki);
+    count_port_closed(loki);
 }
 
-void loki_free(struct loki *loki)
+void loki_free(struct loki_listener *loki)
 {
     if (loki == NULL) {
         return;
@@ -233,6 +236,6 @@ void loki_free(struct loki *loki)
     for (uint32_t i = 0; i < loki->port_count; i++) {
         mem_free(loki->ports[i]);
     }
-    (void)sem_destroy(&loki->answered);
+    (void)sem_destroy(&loki->step_done);
     mem_free(loki);
 }

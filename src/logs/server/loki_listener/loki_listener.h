@@ -21,19 +21,19 @@
 
 #include "telemetry_http/telemetry_http.h"
 
-struct loki;
+struct loki_listener;
 
 /* Starts the frontend, and blocks until it is listening. Returns ERR_IN_USE or a similar error,
  * with the reason in `note`. */
 ERR_CHECKED enum err loki_start(struct node *node, const struct telemetry_http_cfg *cfg,
-                                struct loki **ret_loki, struct err_note *note);
+                                struct loki_listener **ret_loki, struct err_note *note);
 /* Serves /loki/, /otlp/, /zipkin/ and /prometheus/ on the node's HTTP port. Call on the edge thread
  * that runs `web`. */
-void loki_mount(struct loki *loki, struct web *web);
+void loki_mount(struct loki_listener *loki, struct web *web);
 /* Closes the frontend's own listeners and then calls `on_stopped`. May be called on any thread. */
-void loki_stop(struct loki *loki, void (*on_stopped)(void *self), void *self);
+void loki_stop(struct loki_listener *loki, void (*on_stopped)(void *self), void *self);
 /* Frees `loki`, which may be NULL. Call after every web server on which it is mounted has been
  * closed. */
-void loki_free(struct loki *loki);
+void loki_free(struct loki_listener *loki);
 
 #endif
