@@ -7,18 +7,18 @@
 #include "text/text.h"
 #include "json/json_scan.h"
 
-struct json_push {
+struct json_push_decoder {
     struct json_scan scan;
     struct batch_writer *to;
-    struct lokimsg_pairs pairs;
-    bool has_labels;       /* the current stream's labels were parsed successfully */
-    struct err_note fault; /* describes the first format error; empty if there was none */
+    struct lokimsg_label_list pairs;
+    bool has_labels;             /* the current stream's labels were parsed successfully */
+    struct err_note first_error; /* describes the first format error; empty if there was none */
 };
 
 static const struct err_note BAD_JSON_TIME = {
     "an entry's timestamp must be Unix nanoseconds in digits, such as \"1700000000000000000\""};
 
-static void note_json_fault(struct err_note *note, size_t at)
+static void describe_json_error(struct err_note *note, size_t at)
 {
     (void)err_note_set(note, ERR_BAD_INPUT,
                        "at byte %zu the body is not JSON of the form {\"streams\":[{\"stream\":"
@@ -26,16 +26,16 @@ static void note_json_fault(struct err_note *note, size_t at)
                        at);
 }
 
-static void keep_json_fault(struct json_push *push, size_t at)
+static void record_first_json_error(struct json_push_decoder *push, size_t at)
 {
-    if (push->fault.text[0] == '\0') {
-        note_json_fault(&push->fault, at);
+    if (push->first_error.text[0] == '\0') {
+        describe_json_error(&push->first_error, at);
     }
 }
 
 /* Calls `enter` to open the next JSON array or object and returns true. If the value is null, skips
  * it and returns false. */
-static bool enters_unless_null(struct json_scan *scan, void (*enter)(struct json_scan *scan))
+static bool enter_unless_null(struct json_scan *scan, void (*enter)(struct json_scan *scan))
 {
     if (json_scan_peek(scan) == JSON_SCAN_NULL) {
         (void)json_scan_skip(scan);
@@ -45,16 +45,16 @@ static bool enters_unless_null(struct json_scan *scan, void (*enter)(struct json
     return true;
 }
 
-static void read_json_pairs(struct json_scan *scan, struct lokimsg_pairs *pairs)
+static void read_json_pairs(struct json_scan *scan, struct lokimsg_label_list *pairs)
 {
-    if (enters_unless_null(scan, json_scan_object)) {
+    if (enter_unless_null(scan, json_scan_object)) {
         for (struct bytes name; json_scan_key(scan, &name);) {
-            lokimsg_add(pairs, name, json_scan_text(scan));
+            lokimsg_add_label(pairs, name, json_scan_text(scan));
         }
     }
 }
 
-static struct bytes take_json_item(struct json_scan *scan)
+static struct bytes read_required_array_item(struct json_scan *scan)
 {
     if (!json_scan_item(scan)) {
         json_scan_fail(scan);
@@ -62,13 +62,13 @@ static struct bytes take_json_item(struct json_scan *scan)
     return json_scan_text(scan);
 }
 
-static void read_json_line(struct json_push *push)
+static void read_json_line(struct json_push_decoder *push)
 {
     struct json_scan *scan = &push->scan;
-    uint8_t *room = scan->room;
+    uint8_t *scratch = scan->room;
     json_scan_array(scan);
-    const struct bytes digits = take_json_item(scan);
-    const struct bytes text = take_json_item(scan);
+    const struct bytes digits = read_required_array_item(scan);
+    const struct bytes text = read_required_array_item(scan);
     push->pairs.count = 0;
     if (json_scan_item(scan)) {
         read_json_pairs(scan, &push->pairs);
@@ -81,18 +81,18 @@ static void read_json_line(struct json_push *push)
         return;
     }
     if (!push->has_labels) {
-        batch_reject_lines(push->to, 1, &push->fault);
+        batch_reject_lines(push->to, 1, &push->first_error);
     } else if (text_parse_u64(digits, &time) == ERR_OK && time <= INT64_MAX) {
         batch_add_line(push->to, (int64_t)time, text, push->pairs.list, push->pairs.count);
     } else {
         batch_reject_lines(push->to, 1, &BAD_JSON_TIME);
     }
-    scan->room = room;
+    scan->room = scratch;
 }
 
 /* Finds the labels of the stream object that was just entered, and starts the stream in the batch.
  * Looks ahead with a copy of the scanner, because the lines may come before the labels. */
-static void open_json_stream(struct json_push *push)
+static void open_json_stream(struct json_push_decoder *push)
 {
     struct json_scan ahead = push->scan;
     push->pairs.count = 0;
@@ -107,20 +107,21 @@ static void open_json_stream(struct json_push *push)
     if (push->has_labels) {
         batch_begin_stream(push->to, push->pairs.list, push->pairs.count);
     } else {
-        keep_json_fault(push, ahead.at);
+        record_first_json_error(push, ahead.at);
     }
 }
 
 /* Reads one line or stream with `read_item`. An item with the wrong structure is skipped and counts
  * as one rejected line. If the item is not even valid JSON, the scanner stays in the failed state,
  * because the item's end is unknown. */
-static void read_json_item(struct json_push *push, void (*read_item)(struct json_push *push))
+static void read_or_skip_json_item(struct json_push_decoder *push,
+                                   void (*read_item)(struct json_push_decoder *push))
 {
     const struct json_scan before = push->scan;
     read_item(push);
     if (push->scan.failed) {
-        keep_json_fault(push, push->scan.at);
-        batch_reject_lines(push->to, 1, &push->fault);
+        record_first_json_error(push, push->scan.at);
+        batch_reject_lines(push->to, 1, &push->first_error);
         push->scan = before;
         (void)json_scan_skip(&push->scan);
     }
@@ -128,8 +129,8 @@ static void read_json_item(struct json_push *push, void (*read_item)(struct json
 
 /* Reads the rest of a JSON object, calling `read_item` for each element of the array under the key
  * `name`. Fails the scanner if the key is missing. */
-static void read_json_list(struct json_push *push, struct bytes name,
-                           void (*read_item)(struct json_push *push))
+static void read_json_list(struct json_push_decoder *push, struct bytes name,
+                           void (*read_item)(struct json_push_decoder *push))
 {
     struct json_scan *scan = &push->scan;
     bool is_found = false;
@@ -139,9 +140,9 @@ static void read_json_list(struct json_push *push, struct bytes name,
             continue;
         }
         is_found = true;
-        if (enters_unless_null(scan, json_scan_array)) {
+        if (enter_unless_null(scan, json_scan_array)) {
             while (json_scan_item(scan)) {
-                read_json_item(push, read_item);
+                read_or_skip_json_item(push, read_item);
             }
         }
     }
@@ -150,7 +151,7 @@ static void read_json_list(struct json_push *push, struct bytes name,
     }
 }
 
-static void read_json_stream(struct json_push *push)
+static void read_json_stream(struct json_push_decoder *push)
 {
     json_scan_object(&push->scan);
     open_json_stream(push);
@@ -159,19 +160,19 @@ static void read_json_stream(struct json_push *push)
 
 enum err lokimsg_read_json(struct bytes body, struct batch_writer *to, struct err_note *note)
 {
-    struct buf room;
-    buf_init(&room, body.len + 1);
-    CHECK_OK(buf_reserve(&room, body.len));
-    struct json_push push = {.scan = json_scan_of(body, room.data), .to = to};
+    struct buf scratch;
+    buf_init(&scratch, body.len + 1);
+    CHECK_OK(buf_reserve(&scratch, body.len));
+    struct json_push_decoder push = {.scan = json_scan_of(body, scratch.data), .to = to};
     json_scan_object(&push.scan);
     read_json_list(&push, BYTES_LITERAL("streams"), read_json_stream);
-    buf_done(&room);
+    buf_done(&scratch);
     if (!json_scan_end(&push.scan)) {
-        note_json_fault(note, push.scan.at);
+        describe_json_error(note, push.scan.at);
         return ERR_BAD_INPUT;
     }
-    if (push.fault.text[0] != '\0' && to->lines == 0) {
-        return err_note_set(note, ERR_BAD_INPUT, "%s", push.fault.text);
+    if (push.first_error.text[0] != '\0' && to->lines == 0) {
+        return err_note_set(note, ERR_BAD_INPUT, "%s", push.first_error.text);
     }
     return batch_writer_error(to, note);
 }

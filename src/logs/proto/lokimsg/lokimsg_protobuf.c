@@ -13,9 +13,9 @@ enum {
     PUSH_NS_PER_S = 1000000000
 };
 
-struct protobuf_push {
+struct protobuf_push_decoder {
     struct batch_writer *to;
-    struct lokimsg_pairs pairs;
+    struct lokimsg_label_list pairs;
     struct buf unquoted;
     bool has_malformed; /* a line or stream was malformed */
 };
@@ -29,24 +29,24 @@ static const struct err_note BAD_PROTOBUF_TIME = {
 
 /* ---- parsing the label string ---------------------------------------------------------------- */
 
-static void pass_label_blanks(struct bytes *text)
+static void skip_whitespace(struct bytes *text)
 {
     while (text->len > 0 && text->data[0] <= ' ') {
         *text = bytes_from(*text, 1);
     }
 }
 
-static bool takes_label_sign(struct bytes *text, uint8_t sign)
+static bool consume_delimiter(struct bytes *text, uint8_t delimiter)
 {
-    pass_label_blanks(text);
-    bool is_there = text->len > 0 && text->data[0] == sign;
-    *text = bytes_from(*text, is_there);
-    return is_there;
+    skip_whitespace(text);
+    bool is_present = text->len > 0 && text->data[0] == delimiter;
+    *text = bytes_from(*text, is_present);
+    return is_present;
 }
 
 /* Returns the number formed by the `count` digits at offset `at`, or -1 if a digit is missing or
  * invalid in `base`. */
-static int64_t escaped_number(struct bytes text, size_t at, size_t count, int base)
+static int64_t parse_escape_digits(struct bytes text, size_t at, size_t count, int base)
 {
     int64_t number = 0;
     for (size_t i = at; i < at + count; i++) {
@@ -71,14 +71,15 @@ static size_t unquote_escape(struct bytes text, struct writer *to)
         return 2;
     }
     const int64_t byte =
-        kind == 'x' ? escaped_number(text, 2, 2, 16) : escaped_number(text, 1, 3, 8);
+        kind == 'x' ? parse_escape_digits(text, 2, 2, 16) : parse_escape_digits(text, 1, 3, 8);
     if (byte >= 0 && byte <= UINT8_MAX) {
         write_u8(to, (uint8_t)byte);
         return 4;
     }
     const size_t digits = kind == 'u' ? 4 : 8;
-    const int64_t letter = (kind | 0x20) == 'u' ? escaped_number(text, 2, digits, 16) : -1;
-    if (letter >= 0 && letter <= 0x10ffff && text_put_letter((uint32_t)letter, to->to) == ERR_OK) {
+    const int64_t code_point = (kind | 0x20) == 'u' ? parse_escape_digits(text, 2, digits, 16) : -1;
+    if (code_point >= 0 && code_point <= 0x10ffff &&
+        text_put_letter((uint32_t)code_point, to->to) == ERR_OK) {
         return 2 + digits;
     }
     write_u8(to, '\\');
@@ -88,7 +89,8 @@ static size_t unquote_escape(struct bytes text, struct writer *to)
 /* Decodes a quoted string whose opening quote was already consumed. The closing quote must be
  * followed by the byte `delimiter`, which is consumed too, or by the end of the text. `to` must be
  * large enough for all of `*text`. */
-static bool unquote_label(struct bytes *text, uint8_t sign, struct buf *to, struct bytes *ret_plain)
+static bool unquote_label(struct bytes *text, uint8_t delimiter, struct buf *to,
+                          struct bytes *ret_plain)
 {
     struct writer out = writer_of(to);
     const size_t start = to->len;
@@ -100,7 +102,7 @@ static bool unquote_label(struct bytes *text, uint8_t sign, struct buf *to, stru
         }
         *text = bytes_from(*text, 1);
         struct bytes rest = *text;
-        if (byte == '"' && (takes_label_sign(&rest, sign) || rest.len == 0)) {
+        if (byte == '"' && (consume_delimiter(&rest, delimiter) || rest.len == 0)) {
             *text = rest;
             *ret_plain = bytes_from(buf_bytes(to), start);
             return true;
@@ -110,34 +112,34 @@ static bool unquote_label(struct bytes *text, uint8_t sign, struct buf *to, stru
     return false;
 }
 
-static bool take_label_name(struct bytes *text, struct buf *unquoted, struct bytes *ret_name)
+static bool parse_label_name(struct bytes *text, struct buf *unquoted, struct bytes *ret_name)
 {
-    if (takes_label_sign(text, '"')) {
+    if (consume_delimiter(text, '"')) {
         return unquote_label(text, '=', unquoted, ret_name);
     }
     const size_t len = bytes_find(*text, '=');
     *ret_name = text_trim(bytes_of(text->data, len));
     *text = bytes_from(*text, len);
-    return takes_label_sign(text, '=');
+    return consume_delimiter(text, '=');
 }
 
-static bool read_labels_text(struct protobuf_push *push, struct bytes text)
+static bool parse_label_string(struct protobuf_push_decoder *push, struct bytes text)
 {
     text = text_trim(text);
     buf_clear(&push->unquoted);
     push->pairs.count = 0;
-    if (!takes_label_sign(&text, '{') || text.len == 0 || text.data[--text.len] != '}' ||
+    if (!consume_delimiter(&text, '{') || text.len == 0 || text.data[--text.len] != '}' ||
         buf_reserve(&push->unquoted, text.len) != ERR_OK) {
         return false;
     }
     for (text = text_trim(text); text.len > 0;) {
         struct label label;
-        if (!take_label_name(&text, &push->unquoted, &label.name) ||
-            !takes_label_sign(&text, '"') ||
+        if (!parse_label_name(&text, &push->unquoted, &label.name) ||
+            !consume_delimiter(&text, '"') ||
             !unquote_label(&text, ',', &push->unquoted, &label.value)) {
             return false;
         }
-        lokimsg_add(&push->pairs, label.name, label.value);
+        lokimsg_add_label(&push->pairs, label.name, label.value);
     }
     return true;
 }
@@ -146,7 +148,8 @@ static bool read_labels_text(struct protobuf_push *push, struct bytes text)
 
 /* Reads fields 1 and 2 of a message into `two`. Used for timestamps (seconds, nanoseconds) and for
  * metadata pairs (name, value). Returns false if the message is malformed. */
-static bool read_two_fields(struct bytes message, uint64_t first_tag, struct protobuf_field two[2])
+static bool read_first_two_fields(struct bytes message, uint64_t first_tag,
+                                  struct protobuf_field two[2])
 {
     struct reader from = reader_of(message);
     two[0] = two[1] = (struct protobuf_field){0};
@@ -158,25 +161,25 @@ static bool read_two_fields(struct bytes message, uint64_t first_tag, struct pro
     return reader_ok(&from);
 }
 
-static bool read_protobuf_line(struct protobuf_push *push, struct bytes message)
+static bool read_protobuf_line(struct protobuf_push_decoder *push, struct bytes message)
 {
     struct reader from = reader_of(message);
     struct protobuf_field stamp[2] = {0};
     struct bytes text = {0};
-    bool is_sound = true;
+    bool is_valid = true;
     push->pairs.count = 0;
-    for (struct protobuf_field field; is_sound && protobuf_next(&from, &field);) {
+    for (struct protobuf_field field; is_valid && protobuf_next(&from, &field);) {
         if (field.tag == PROTOBUF_BYTES(1)) {
-            is_sound = read_two_fields(field.bytes, PROTOBUF_VARINT(1), stamp);
+            is_valid = read_first_two_fields(field.bytes, PROTOBUF_VARINT(1), stamp);
         } else if (field.tag == PROTOBUF_BYTES(2)) {
             text = field.bytes;
         } else if (field.tag == PROTOBUF_BYTES(3)) {
             struct protobuf_field pair[2];
-            is_sound = read_two_fields(field.bytes, PROTOBUF_BYTES(1), pair);
-            lokimsg_add(&push->pairs, pair[0].bytes, pair[1].bytes);
+            is_valid = read_first_two_fields(field.bytes, PROTOBUF_BYTES(1), pair);
+            lokimsg_add_label(&push->pairs, pair[0].bytes, pair[1].bytes);
         }
     }
-    if (!is_sound || !reader_ok(&from)) {
+    if (!is_valid || !reader_ok(&from)) {
         return false;
     }
     int64_t time = 0;
@@ -189,17 +192,17 @@ static bool read_protobuf_line(struct protobuf_push *push, struct bytes message)
     return true;
 }
 
-static void reject_protobuf_item(struct protobuf_push *push)
+static void reject_protobuf_item(struct protobuf_push_decoder *push)
 {
     push->has_malformed = true;
     batch_reject_lines(push->to, 1, &BAD_PROTOBUF_ITEM);
 }
 
-static bool read_protobuf_stream(struct protobuf_push *push, struct bytes message)
+static bool read_protobuf_stream(struct protobuf_push_decoder *push, struct bytes message)
 {
     struct protobuf_field field;
-    const bool is_sound = protobuf_find(message, PROTOBUF_BYTES(1), &field);
-    const bool has_labels = read_labels_text(push, field.bytes);
+    const bool is_valid = protobuf_find(message, PROTOBUF_BYTES(1), &field);
+    const bool has_labels = parse_label_string(push, field.bytes);
     if (has_labels) {
         batch_begin_stream(push->to, push->pairs.list, push->pairs.count);
     }
@@ -210,12 +213,12 @@ static bool read_protobuf_stream(struct protobuf_push *push, struct bytes messag
             reject_protobuf_item(push);
         }
     }
-    return is_sound;
+    return is_valid;
 }
 
 enum err lokimsg_read_protobuf(struct bytes body, struct batch_writer *to, struct err_note *note)
 {
-    struct protobuf_push push = {.to = to};
+    struct protobuf_push_decoder push = {.to = to};
     buf_init(&push.unquoted, body.len + 1);
     struct reader from = reader_of(body);
     for (struct protobuf_field field; protobuf_next(&from, &field);) {
