@@ -12,8 +12,8 @@
 
 #include <stdio.h>
 
-#define SYSLOG_TELL_EVERY CLK_S(60)
-#define SYSLOG_STOP_TIME  CLK_S(2)
+#define SYSLOG_DROP_LOG_INTERVAL CLK_S(60)
+#define SYSLOG_STOP_TIME         CLK_S(2)
 
 /* clang-format off */
 static const struct {
@@ -24,7 +24,7 @@ static const struct {
     [SYSLOG_BY_UDP]     = {METRIC_SYSLOG_MESSAGES, "by=\"udp\"", NULL},
     [SYSLOG_BY_TCP]     = {METRIC_SYSLOG_MESSAGES, "by=\"tcp\"", NULL},
     [SYSLOG_BY_TLS]     = {METRIC_SYSLOG_MESSAGES, "by=\"tls\"", NULL},
-    [SYSLOG_CUT]        = {METRIC_SYSLOG_CUT, "", NULL},
+    [SYSLOG_TRUNCATED]        = {METRIC_SYSLOG_CUT, "", NULL},
 #define WITH_REASON(metric, reason) {metric, "reason=\"" reason "\"", reason}
     [SYSLOG_BUSY]       = WITH_REASON(METRIC_SYSLOG_DROPPED, "busy"),
     [SYSLOG_DENIED]     = WITH_REASON(METRIC_SYSLOG_DROPPED, "denied"),
@@ -36,21 +36,21 @@ static const struct {
 
 /* clang-format on */
 
-void syslog_drop(struct syslog *frontend, enum syslog_count reason, uint64_t count,
-                 const char *detail)
+void syslog_count_dropped(struct syslog *frontend, enum syslog_counter reason, uint64_t count,
+                          const char *detail)
 {
     const clk_ns now = loop_now(frontend->loop);
-    clk_ns *told_at = &frontend->told_at[reason];
+    clk_ns *logged_at = &frontend->logged_at[reason];
     metric_add(&frontend->counts[reason], count);
-    if (count > 0 && (*told_at == 0 || now >= *told_at + SYSLOG_TELL_EVERY)) {
-        *told_at = now;
+    if (count > 0 && (*logged_at == 0 || now >= *logged_at + SYSLOG_DROP_LOG_INTERVAL)) {
+        *logged_at = now;
         log_event(LOG_SYSLOG_DROPPED, "reason=%s detail=%s", SYSLOG_METRICS[reason].reason, detail);
     }
 }
 
 /* ---- access control -------------------------------------------------------------------------- */
 
-enum err syslog_admit(struct syslog *frontend, const struct tls *tls)
+enum err syslog_authorize(struct syslog *frontend, const struct tls *tls)
 {
     const struct access_table *table = token_cache_table_meanwhile(frontend->edge);
     if (table == NULL) {
@@ -65,14 +65,14 @@ enum err syslog_admit(struct syslog *frontend, const struct tls *tls)
                                                                                 : ERR_DENIED;
 }
 
-void syslog_deny(struct syslog *frontend, const char *host)
+void syslog_count_denied(struct syslog *frontend, const char *host)
 {
     struct err_note note;
     (void)err_note_set(&note, ERR_DENIED,
                        "%s is not allowed to send logs: grant logs_intake = \"write\" to the "
                        "anonymous token, or to the token of the sender's certificate",
                        host);
-    syslog_drop(frontend, SYSLOG_DENIED, 1, note.text);
+    syslog_count_dropped(frontend, SYSLOG_DENIED, 1, note.text);
 }
 
 /* ---- datagrams ------------------------------------------------------------------------------- */
@@ -85,7 +85,7 @@ static void on_syslog_datagrams(struct udp_socket *socket, enum err err,
     uint64_t dropped = kernel_drops - frontend->kernel_drops;
     frontend->kernel_drops = kernel_drops;
     /* The socket's `err` can be overwritten, because an error arrives without datagrams. */
-    err = syslog_admit(frontend, NULL);
+    err = syslog_authorize(frontend, NULL);
     for (size_t i = 0; i < count; i++) {
         struct bytes message = datagrams[i].data;
         struct net_addr peer = datagrams[i].path.peer;
@@ -93,17 +93,17 @@ static void on_syslog_datagrams(struct udp_socket *socket, enum err err,
         net_addr_unmap(&peer);
         (void)net_ip_format(&peer, host);
         if (err == ERR_DENIED) {
-            syslog_deny(frontend, host);
-        } else if (err != ERR_OK || frontend->queue.len >= SYSLOG_DATAGRAMS_ENOUGH) {
+            syslog_count_denied(frontend, host);
+        } else if (err != ERR_OK || frontend->queue.len >= SYSLOG_UDP_QUEUE_LIMIT) {
             dropped++;
         } else if (message.len > 0) {
             metric_add(&frontend->counts[SYSLOG_BY_UDP], 1);
-            metric_add(&frontend->counts[SYSLOG_CUT], message.len > SYSLOGMSG_MAX);
+            metric_add(&frontend->counts[SYSLOG_TRUNCATED], message.len > SYSLOGMSG_MAX);
             message.len = message.len < SYSLOGMSG_MAX ? message.len : SYSLOGMSG_MAX;
             syslog_queue_add(frontend, bytes_of_str(host), message);
         }
     }
-    syslog_drop(
+    syslog_count_dropped(
         frontend, SYSLOG_BUSY, dropped,
         "UDP datagrams arrive faster than they can be stored: use TCP, which makes senders wait");
 }
@@ -114,14 +114,14 @@ static void on_syslog_udp_closed(struct udp_socket *udp)
 {
     struct syslog *frontend = CONTAINER_OF(udp, struct syslog, udp);
     frontend->sockets--;
-    syslog_work_soon(frontend);
+    syslog_schedule_processing(frontend);
 }
 
 static void on_syslog_listener_closed(struct tcp_listener *listener)
 {
     struct syslog *frontend = CONTAINER_OF(listener, struct syslog_listener, tcp)->frontend;
     frontend->sockets--;
-    syslog_work_soon(frontend);
+    syslog_schedule_processing(frontend);
 }
 
 static void stop_syslog_frontend(void *self)
@@ -138,7 +138,7 @@ static void stop_syslog_frontend(void *self)
         }
     }
     syslog_conns_stop(frontend);
-    syslog_work_soon(frontend);
+    syslog_schedule_processing(frontend);
 }
 
 void syslog_stop(struct syslog *syslog, void (*on_stopped)(void *self), void *self)
@@ -159,24 +159,24 @@ void syslog_free(struct syslog *syslog)
 
 /* ---- starting -------------------------------------------------------------------------------- */
 
-static void post_syslog_done(void *self)
+static void signal_waiting_thread(void *self)
 {
     (void)sem_post(&((struct syslog *)self)->done);
 }
 
 /* Starts receiving datagrams once the ACL tokens are loaded. Until then, datagrams wait in the
  * kernel's socket buffer. */
-static void on_syslog_tokens_known(struct token_cache_wait *wait, enum err err)
+static void on_acl_tokens_loaded(struct token_cache_wait *wait, enum err err)
 {
     struct syslog *frontend = CONTAINER_OF(wait, struct syslog, tokens);
-    (void)err; /* After an error, syslog_admit reports that the node is not ready. */
+    (void)err; /* After an error, syslog_authorize reports that the node is not ready. */
     if (frontend->has_udp) {
         udp_recv_start(&frontend->udp, on_syslog_datagrams);
     }
 }
 
-static enum err listen_for_streams(struct syslog *frontend, const struct net_addr *addr,
-                                   struct tls_context *tls)
+static enum err open_tcp_listener(struct syslog *frontend, const struct net_addr *addr,
+                                  struct tls_context *tls)
 {
     struct syslog_listener *listener = &frontend->listeners[tls != NULL];
     listener->frontend = frontend;
@@ -193,7 +193,7 @@ static void start_syslog_frontend(void *self)
     struct syslog *frontend = self;
     const struct syslog_cfg *cfg = &frontend->cfg;
     frontend->loop = node_edge_loop(frontend->edge);
-    frontend->tokens.done = on_syslog_tokens_known;
+    frontend->tokens.done = on_acl_tokens_loaded;
     list_init(&frontend->tokens.link);
     list_init(&frontend->reading);
     list_init(&frontend->waiting);
@@ -204,20 +204,20 @@ static void start_syslog_frontend(void *self)
     }
     if (frontend->has_udp) {
         frontend->sockets++;
-        udp_widen(&frontend->udp, SYSLOGMSG_MAX + 1, SYSLOG_DATAGRAMS_ENOUGH);
+        udp_widen(&frontend->udp, SYSLOGMSG_MAX + 1, SYSLOG_UDP_QUEUE_LIMIT);
         frontend->kernel_drops = udp_dropped(&frontend->udp);
-        frontend->err = listen_for_streams(frontend, &cfg->addr, NULL);
+        frontend->err = open_tcp_listener(frontend, &cfg->addr, NULL);
     }
     if (frontend->err == ERR_OK && cfg->secure.len > 0) {
         frontend->err =
-            listen_for_streams(frontend, &cfg->secure, cfg->tls[node_edge_number(frontend->edge)]);
+            open_tcp_listener(frontend, &cfg->secure, cfg->tls[node_edge_number(frontend->edge)]);
     }
     if (token_cache_table(frontend->edge) != NULL) {
-        on_syslog_tokens_known(&frontend->tokens, ERR_OK);
+        on_acl_tokens_loaded(&frontend->tokens, ERR_OK);
     } else {
         token_cache_catch_up(frontend->edge, &frontend->tokens);
     }
-    post_syslog_done(frontend);
+    signal_waiting_thread(frontend);
 }
 
 static void add_syslog_metrics(struct syslog *frontend, struct metrics_set *set)
@@ -234,7 +234,8 @@ static void add_syslog_metrics(struct syslog *frontend, struct metrics_set *set)
     metrics_add(set, &frontend->entries[SYSLOG_COUNTS]);
 }
 
-static enum err load_syslog_zone(struct syslog *frontend, const char *name, struct err_note *note)
+static enum err load_syslog_timezone(struct syslog *frontend, const char *name,
+                                     struct err_note *note)
 {
     struct buf rules = {frontend->zone, 0, sizeof(frontend->zone), sizeof(frontend->zone)};
     enum err err = local_time_load_zone(bytes_of_str(name), &rules);
@@ -251,7 +252,7 @@ enum err syslog_start(struct node *node, const struct syslog_cfg *cfg, struct sy
                       struct err_note *note)
 {
     struct syslog *frontend = mem_alloc(sizeof(*frontend));
-    if (cfg->timezone[0] != '\0' && load_syslog_zone(frontend, cfg->timezone, note) != ERR_OK) {
+    if (cfg->timezone[0] != '\0' && load_syslog_timezone(frontend, cfg->timezone, note) != ERR_OK) {
         mem_free(frontend);
         return ERR_BAD_INPUT;
     }
@@ -263,7 +264,7 @@ enum err syslog_start(struct node *node, const struct syslog_cfg *cfg, struct sy
     enum err err = frontend->err;
     if (err != ERR_OK) {
         *note = frontend->note;
-        syslog_stop(frontend, post_syslog_done, frontend);
+        syslog_stop(frontend, signal_waiting_thread, frontend);
         semaphore_wait(&frontend->done);
         syslog_free(frontend);
         return err_note_wrap(note, err, "syslog");

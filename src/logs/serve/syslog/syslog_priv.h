@@ -18,15 +18,15 @@ enum {
     /* Queue sizes in bytes at which no more messages are accepted from connections and from
      * datagrams. The limit for connections is lower, so that a busy connection leaves space for
      * datagrams. */
-    SYSLOG_STREAMS_ENOUGH = 2 * 1024 * 1024,
-    SYSLOG_DATAGRAMS_ENOUGH = 4 * 1024 * 1024
+    SYSLOG_TCP_QUEUE_LIMIT = 2 * 1024 * 1024,
+    SYSLOG_UDP_QUEUE_LIMIT = 4 * 1024 * 1024
 };
 
-enum syslog_count {
+enum syslog_counter {
     SYSLOG_BY_UDP,
     SYSLOG_BY_TCP,
     SYSLOG_BY_TLS,
-    SYSLOG_CUT,
+    SYSLOG_TRUNCATED,
     /* Counters of dropped messages, by reason. */
     SYSLOG_BUSY,
     SYSLOG_DENIED,
@@ -64,7 +64,7 @@ struct syslog {
     /* connections with data that the queue has not accepted yet, in FIFO order */
     struct list waiting;
     uint32_t conn_count;
-    struct loop_timer sweep;
+    struct loop_timer idle_timer;
 
     /* messages to store, encoded as { arrival time i64 | host blob | message blob } */
     struct buf queue;
@@ -81,7 +81,7 @@ struct syslog {
     void (*on_stopped)(void *self);
     void *on_stopped_self;
 
-    clk_ns told_at[SYSLOG_COUNTS]; /* when each drop reason was last logged; 0 if never */
+    clk_ns logged_at[SYSLOG_COUNTS]; /* when each drop reason was last logged; 0 if never */
     struct metric_counter counts[SYSLOG_COUNTS];
     struct metric_gauge connections;
     struct metric_entry entries[SYSLOG_COUNTS + 1];
@@ -96,23 +96,23 @@ struct syslog {
 
 /* Adds `count` to the counter for `reason`, which must be SYSLOG_BUSY or a later value. Logs each
  * reason at most once a minute. */
-void syslog_drop(struct syslog *frontend, enum syslog_count reason, uint64_t count,
-                 const char *detail);
+void syslog_count_dropped(struct syslog *frontend, enum syslog_counter reason, uint64_t count,
+                          const char *detail);
 /* Checks whether a sender with this TLS session (NULL without TLS) may send logs now. Returns
- * ERR_DENIED if it may not (report that with syslog_deny), and ERR_NO_LEADER if the node has not
- * loaded the ACL tokens yet. */
-ERR_CHECKED enum err syslog_admit(struct syslog *frontend, const struct tls *tls);
-void syslog_deny(struct syslog *frontend, const char *host);
+ * ERR_DENIED if it may not (report that with syslog_count_denied), and ERR_NO_LEADER if the node
+ * has not loaded the ACL tokens yet. */
+ERR_CHECKED enum err syslog_authorize(struct syslog *frontend, const struct tls *tls);
+void syslog_count_denied(struct syslog *frontend, const char *host);
 
 /* ---- syslog_queue.c -------------------------------------------------------------------------- */
 
 void syslog_queue_init(struct syslog *frontend);
-/* Appends a message to the queue. Call only while the queue holds less than SYSLOG_DATAGRAMS_ENOUGH
+/* Appends a message to the queue. Call only while the queue holds less than SYSLOG_UDP_QUEUE_LIMIT
  * bytes. */
 void syslog_queue_add(struct syslog *frontend, struct bytes host, struct bytes message);
 /* Schedules work for the end of the event loop iteration: storing queued messages, resuming paused
  * connections, and completing a shutdown once nothing is left to do. */
-void syslog_work_soon(struct syslog *frontend);
+void syslog_schedule_processing(struct syslog *frontend);
 
 /* ---- syslog_tcp.c ---------------------------------------------------------------------------- */
 

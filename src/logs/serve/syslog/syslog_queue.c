@@ -12,7 +12,7 @@
 
 enum {
     /* batch size limit: about the bytes that an edge thread encodes in a few milliseconds */
-    SYSLOG_BATCH_ENOUGH = 1024 * 1024,
+    SYSLOG_BATCH_LIMIT = 1024 * 1024,
     SYSLOG_QUEUE_KEPT = 64 * 1024
 };
 
@@ -27,39 +27,39 @@ void syslog_queue_add(struct syslog *frontend, struct bytes host, struct bytes m
     write_blob(&out, host);
     write_blob(&out, message);
     CHECK(out.err == ERR_OK);
-    syslog_work_soon(frontend);
+    syslog_schedule_processing(frontend);
 }
 
-static void on_syslog_retry(struct loop_timer *timer)
+static void on_push_retry_timer(struct loop_timer *timer)
 {
-    syslog_work_soon(CONTAINER_OF(timer, struct syslog, retry));
+    syslog_schedule_processing(CONTAINER_OF(timer, struct syslog, retry));
 }
 
-static void pause_syslog(struct syslog *frontend, clk_ns pause)
+static void schedule_push_retry(struct syslog *frontend, clk_ns pause)
 {
-    loop_timer_after(frontend->loop, &frontend->retry, pause, on_syslog_retry);
+    loop_timer_after(frontend->loop, &frontend->retry, pause, on_push_retry_timer);
 }
 
-static void on_syslog_stored(struct ingest_push *push, enum err err)
+static void on_syslog_batch_stored(struct ingest_push *push, enum err err)
 {
     struct syslog *frontend = CONTAINER_OF(push, struct syslog, push);
     if (err == ERR_OK) {
-        syslog_drop(frontend, SYSLOG_REFUSED, push->writer.refused, push->writer.why.text);
+        syslog_count_dropped(frontend, SYSLOG_REFUSED, push->writer.refused, push->writer.why.text);
     } else if (frontend->stop_by != 0) {
-        syslog_drop(frontend, SYSLOG_NOT_STORED, frontend->sent_count, err_text(err));
+        syslog_count_dropped(frontend, SYSLOG_NOT_STORED, frontend->sent_count, err_text(err));
     } else {
         frontend->sent_bytes = 0;
-        pause_syslog(frontend, SYSLOG_FAILED_PAUSE);
+        schedule_push_retry(frontend, SYSLOG_FAILED_PAUSE);
     }
     buf_consume(&frontend->queue, frontend->sent_bytes);
     frontend->sent_bytes = 0;
     if (frontend->queue.len == 0) {
         buf_recycle(&frontend->queue, SYSLOG_QUEUE_KEPT);
     }
-    syslog_work_soon(frontend);
+    syslog_schedule_processing(frontend);
 }
 
-static int64_t offset_in_zone(struct bytes zone, int64_t time_s)
+static int64_t utc_offset_in_zone(struct bytes zone, int64_t time_s)
 {
     return timezone_period_at(zone, time_s).offset_s;
 }
@@ -69,27 +69,28 @@ static void push_syslog_queue(struct syslog *frontend)
     const struct ingest_sender sender = {.name = BYTES_LITERAL("syslog"), .may_resend = false};
     struct batch_writer *writer = &frontend->push.writer;
     if (ingest_begin(frontend->cfg.ingest, frontend->edge, &sender, &frontend->push) != ERR_OK) {
-        pause_syslog(frontend, SYSLOG_BUSY_PAUSE);
+        schedule_push_retry(frontend, SYSLOG_BUSY_PAUSE);
         return;
     }
     struct reader from = reader_of(buf_bytes(&frontend->queue));
     const int64_t oldest_ms =
         (int64_t)loop_wall_ms(frontend->loop) - (int64_t)frontend->cfg.retention_ms;
     struct syslogmsg_arrival arrival = {.oldest = (oldest_ms + SYSLOG_EXPIRY_MARGIN_MS) * 1000000,
-                                        .offset_s = frontend->zone_len > 0 ? offset_in_zone : NULL,
+                                        .offset_s =
+                                            frontend->zone_len > 0 ? utc_offset_in_zone : NULL,
                                         .zone = {frontend->zone, frontend->zone_len}};
-    while (reader_left(&from) > 0 && writer->to->len < SYSLOG_BATCH_ENOUGH) {
+    while (reader_left(&from) > 0 && writer->to->len < SYSLOG_BATCH_LIMIT) {
         arrival.time = (int64_t)read_u64(&from);
         arrival.host = read_blob(&from, NET_IP_TEXT_MAX);
         syslogmsg_write(read_blob(&from, SYSLOGMSG_MAX), &arrival, writer);
     }
     frontend->sent_bytes = frontend->queue.len - reader_left(&from);
     frontend->sent_count = writer->lines;
-    frontend->push.done = on_syslog_stored;
+    frontend->push.done = on_syslog_batch_stored;
     ingest_commit(&frontend->push);
 }
 
-static void on_syslog_work(struct loop_call *call)
+static void process_syslog_queue(struct loop_call *call)
 {
     struct syslog *frontend = CONTAINER_OF(call, struct syslog, work);
     syslog_conns_resume(frontend);
@@ -98,22 +99,23 @@ static void on_syslog_work(struct loop_call *call)
             push_syslog_queue(frontend);
         }
     } else if (!list_empty(&frontend->waiting)) {
-        pause_syslog(frontend, SYSLOG_BUSY_PAUSE); /* Poll until the ACL tokens are loaded. */
+        /* Poll until the ACL tokens are loaded. */
+        schedule_push_retry(frontend, SYSLOG_BUSY_PAUSE);
     } else if (frontend->stop_by != 0 && frontend->sockets == 0 && frontend->conn_count == 0) {
         loop_timer_cancel(frontend->loop, &frontend->retry);
-        loop_timer_cancel(frontend->loop, &frontend->sweep);
+        loop_timer_cancel(frontend->loop, &frontend->idle_timer);
         loop_call_cancel(&frontend->work);
         buf_done(&frontend->queue);
         frontend->on_stopped(frontend->on_stopped_self);
     }
 }
 
-void syslog_work_soon(struct syslog *frontend)
+void syslog_schedule_processing(struct syslog *frontend)
 {
-    loop_defer(frontend->loop, &frontend->work, on_syslog_work);
+    loop_defer(frontend->loop, &frontend->work, process_syslog_queue);
 }
 
 void syslog_queue_init(struct syslog *frontend)
 {
-    buf_init(&frontend->queue, SYSLOG_DATAGRAMS_ENOUGH + 2 * SYSLOGMSG_MAX);
+    buf_init(&frontend->queue, SYSLOG_UDP_QUEUE_LIMIT + 2 * SYSLOGMSG_MAX);
 }

@@ -10,16 +10,16 @@
 
 #include <unistd.h>
 
-/* Idle timeouts of a connection: SYSLOG_IDLE normally, SYSLOG_GIVE_WAY when a new connection needs
- * its slot, and SYSLOG_LAST during shutdown. */
-#define SYSLOG_IDLE     CLK_S(3600)
-#define SYSLOG_GIVE_WAY CLK_S(10)
-#define SYSLOG_LAST     CLK_MS(100)
+/* Idle timeouts of a connection: SYSLOG_IDLE normally, SYSLOG_EVICT_IDLE when a new connection
+ * needs its slot, and SYSLOG_SHUTDOWN_IDLE during shutdown. */
+#define SYSLOG_IDLE          CLK_S(3600)
+#define SYSLOG_EVICT_IDLE    CLK_S(10)
+#define SYSLOG_SHUTDOWN_IDLE CLK_MS(100)
 
 enum {
     SYSLOG_CONNS_MAX = 512,
     /* limit on connections that were evicted for new connections but are not closed yet */
-    SYSLOG_LEAVING_MAX = 32,
+    SYSLOG_EVICTED_MAX = 32,
     SYSLOG_KEEPALIVE_S = 120,
     SYSLOG_IN_MAX = 1024 * 1024 /* input buffer limit, far above one message plus one read chunk */
 };
@@ -29,10 +29,10 @@ struct syslog_conn {
     /* link in the `reading` or `waiting` list, until the connection has ended and is drained */
     struct list link;
     struct conn conn;
-    struct syslogmsg_frames frames;
+    struct syslogmsg_frames framer;
     struct buf in;
     struct inflow inflow;
-    clk_ns heard_at;
+    clk_ns last_read_at;
     char host[NET_IP_TEXT_MAX];
     bool has_ended; /* true if no more data is read from the connection */
     bool is_done;   /* true if the sender has closed the connection */
@@ -45,16 +45,16 @@ static void on_syslog_conn_closed(struct conn *closed)
     buf_done(&conn->in);
     mem_free(conn);
     metric_gauge_set(&frontend->connections, --frontend->conn_count);
-    syslog_work_soon(frontend);
+    syslog_schedule_processing(frontend);
 }
 
 /* Moves a connection's buffered messages into the queue, or drops them if the sender is not
  * authorized. Returns false if the connection has to wait. */
-static bool hand_messages_on(struct syslog_conn *conn)
+static bool enqueue_buffered_messages(struct syslog_conn *conn)
 {
     struct syslog *frontend = conn->frontend;
     const struct tls *tls = conn_tls(&conn->conn);
-    const enum err err = syslog_admit(frontend, tls);
+    const enum err err = syslog_authorize(frontend, tls);
     if (err == ERR_NO_LEADER && frontend->stop_by == 0) {
         return false;
     }
@@ -62,26 +62,26 @@ static bool hand_messages_on(struct syslog_conn *conn)
     const struct bytes host = bytes_of_str(conn->host);
     struct bytes rest = buf_bytes(&conn->in);
     struct bytes message;
-    bool has_room = true;
-    while ((has_room = err != ERR_OK || frontend->queue.len < SYSLOG_STREAMS_ENOUGH) &&
-           syslogmsg_next(&conn->frames, &rest, conn->has_ended, &message)) {
+    bool has_capacity = true;
+    while ((has_capacity = err != ERR_OK || frontend->queue.len < SYSLOG_TCP_QUEUE_LIMIT) &&
+           syslogmsg_next(&conn->framer, &rest, conn->has_ended, &message)) {
         if (err == ERR_DENIED) {
-            syslog_deny(frontend, conn->host);
+            syslog_count_denied(frontend, conn->host);
         } else if (err != ERR_OK) {
-            syslog_drop(frontend, SYSLOG_NOT_STORED, 1,
-                        "the node is stopping and has not loaded the ACL tokens");
+            syslog_count_dropped(frontend, SYSLOG_NOT_STORED, 1,
+                                 "the node is stopping and has not loaded the ACL tokens");
         } else {
             metric_add(&frontend->counts[tls != NULL ? SYSLOG_BY_TLS : SYSLOG_BY_TCP], 1);
-            metric_add(&frontend->counts[SYSLOG_CUT], conn->frames.is_cut);
+            metric_add(&frontend->counts[SYSLOG_TRUNCATED], conn->framer.is_cut);
             syslog_queue_add(frontend, host, message);
         }
     }
     buf_consume(&conn->in, conn->in.len - rest.len);
-    return has_room;
+    return has_capacity;
 }
 
 static void on_syslog_recv(struct conn *from, enum err err, struct bytes data);
-static void on_syslog_sweep(struct loop_timer *timer);
+static void close_idle_conns(struct loop_timer *timer);
 
 /* Processes a connection's buffered data, and then pauses, closes or continues to read the
  * connection. Returns false if the connection is paused. */
@@ -92,7 +92,7 @@ static bool advance_syslog_conn(struct syslog_conn *conn)
         list_remove(&conn->link);
     }
     const size_t before = conn->in.len;
-    const bool waits = conn->in.len > 0 && !hand_messages_on(conn);
+    const bool waits = conn->in.len > 0 && !enqueue_buffered_messages(conn);
     if (waits || conn->has_ended || conn->in.len < before) {
         inflow_release(&conn->inflow);
     }
@@ -111,11 +111,11 @@ static bool advance_syslog_conn(struct syslog_conn *conn)
         buf_recycle(&conn->in, 0);
     }
     inflow_update(&conn->inflow, conn->in.len, 0);
-    conn->heard_at = loop_now(frontend->loop);
+    conn->last_read_at = loop_now(frontend->loop);
     list_push_back(&frontend->reading, &conn->link);
     conn_recv_start(&conn->conn, on_syslog_recv);
-    if (!loop_timer_is_set(&frontend->sweep)) {
-        loop_timer_set(frontend->loop, &frontend->sweep, 0, on_syslog_sweep);
+    if (!loop_timer_is_set(&frontend->idle_timer)) {
+        loop_timer_set(frontend->loop, &frontend->idle_timer, 0, close_idle_conns);
     }
     return true;
 }
@@ -124,7 +124,7 @@ static void end_syslog_conn(struct syslog_conn *conn)
 {
     conn->has_ended = true;
     (void)advance_syslog_conn(conn);
-    syslog_work_soon(conn->frontend);
+    syslog_schedule_processing(conn->frontend);
 }
 
 /* Ends an evicted connection. Any partial message is stored, as when the sender closes the
@@ -145,18 +145,18 @@ static void on_syslog_recv(struct conn *from, enum err err, struct bytes data)
     if (err != ERR_OK && tls != NULL && !tls_is_open(tls) && tls_reason(tls)[0] != '\0') {
         struct err_note note;
         (void)err_note_set(&note, err, "%s: %s", conn->host, tls_reason(tls));
-        syslog_drop(conn->frontend, SYSLOG_TLS_FAILED, 1, note.text);
+        syslog_count_dropped(conn->frontend, SYSLOG_TLS_FAILED, 1, note.text);
     }
     conn->is_done = data.len == 0;
     conn->has_ended = conn->is_done || buf_append(&conn->in, data) != ERR_OK;
     if (!advance_syslog_conn(conn)) {
-        syslog_work_soon(conn->frontend);
+        syslog_schedule_processing(conn->frontend);
     }
 }
 
 void syslog_conns_resume(struct syslog *frontend)
 {
-    while (!list_empty(&frontend->waiting) && frontend->queue.len < SYSLOG_STREAMS_ENOUGH &&
+    while (!list_empty(&frontend->waiting) && frontend->queue.len < SYSLOG_TCP_QUEUE_LIMIT &&
            advance_syslog_conn(CONTAINER_OF(frontend->waiting.next, struct syslog_conn, link))) {
     }
 }
@@ -164,23 +164,24 @@ void syslog_conns_resume(struct syslog *frontend)
 /* ---- idle connections ------------------------------------------------------------------------ */
 
 /* Returns the connection that has been idle longest, or NULL if no connection is being read. */
-static struct syslog_conn *longest_silent(const struct syslog *frontend)
+static struct syslog_conn *longest_idle_conn(const struct syslog *frontend)
 {
     return list_empty(&frontend->reading)
                ? NULL
                : CONTAINER_OF(frontend->reading.next, struct syslog_conn, link);
 }
 
-static void on_syslog_sweep(struct loop_timer *timer)
+static void close_idle_conns(struct loop_timer *timer)
 {
-    struct syslog *frontend = CONTAINER_OF(timer, struct syslog, sweep);
+    struct syslog *frontend = CONTAINER_OF(timer, struct syslog, idle_timer);
     const clk_ns now = loop_now(frontend->loop);
-    const clk_ns patience = frontend->stop_by == 0    ? SYSLOG_IDLE
-                            : now < frontend->stop_by ? SYSLOG_LAST
-                                                      : 0;
-    for (struct syslog_conn *conn; (conn = longest_silent(frontend)) != NULL;) {
-        if (now < conn->heard_at + patience) {
-            loop_timer_set(frontend->loop, timer, conn->heard_at + patience, on_syslog_sweep);
+    const clk_ns idle_timeout = frontend->stop_by == 0    ? SYSLOG_IDLE
+                                : now < frontend->stop_by ? SYSLOG_SHUTDOWN_IDLE
+                                                          : 0;
+    for (struct syslog_conn *conn; (conn = longest_idle_conn(frontend)) != NULL;) {
+        if (now < conn->last_read_at + idle_timeout) {
+            loop_timer_set(frontend->loop, timer, conn->last_read_at + idle_timeout,
+                           close_idle_conns);
             return;
         }
         end_syslog_conn(conn);
@@ -194,23 +195,24 @@ void syslog_conns_stop(struct syslog *frontend)
     struct list *const lists[] = {&frontend->reading, &frontend->waiting};
     for (size_t i = 0; i < 2; i++) {
         LIST_FOREACH_ENTRY (struct syslog_conn, conn, lists[i], link) {
-            conn->heard_at = loop_now(frontend->loop);
+            conn->last_read_at = loop_now(frontend->loop);
             conn_shutdown(&conn->conn);
         }
     }
-    loop_timer_set(frontend->loop, &frontend->sweep, 0, on_syslog_sweep);
+    loop_timer_set(frontend->loop, &frontend->idle_timer, 0, close_idle_conns);
 }
 
-static bool has_place_for_conn(struct syslog *frontend)
+static bool admit_new_conn(struct syslog *frontend)
 {
     if (frontend->conn_count < SYSLOG_CONNS_MAX) {
         return true;
     }
-    struct syslog_conn *other = longest_silent(frontend);
-    if (frontend->conn_count == SYSLOG_CONNS_MAX + SYSLOG_LEAVING_MAX || other == NULL ||
-        loop_now(frontend->loop) < other->heard_at + SYSLOG_GIVE_WAY) {
-        syslog_drop(frontend, SYSLOG_TOO_MANY, 1,
-                    "all 512 connections are in use: send to several nodes, or through a relay");
+    struct syslog_conn *other = longest_idle_conn(frontend);
+    if (frontend->conn_count == SYSLOG_CONNS_MAX + SYSLOG_EVICTED_MAX || other == NULL ||
+        loop_now(frontend->loop) < other->last_read_at + SYSLOG_EVICT_IDLE) {
+        syslog_count_dropped(
+            frontend, SYSLOG_TOO_MANY, 1,
+            "all 512 connections are in use: send to several nodes, or through a relay");
         return false;
     }
     end_syslog_conn(other);
@@ -221,7 +223,7 @@ void syslog_on_accept(struct tcp_listener *listener, int fd)
 {
     const struct syslog_listener *at = CONTAINER_OF(listener, struct syslog_listener, tcp);
     struct syslog *frontend = at->frontend;
-    if (!has_place_for_conn(frontend)) {
+    if (!admit_new_conn(frontend)) {
         (void)close(fd);
         return;
     }
