@@ -80,14 +80,14 @@ static void write_stream(struct bytes stream, size_t piece, struct batch_writer 
                                               .host = BYTES_LITERAL("::1"),
                                               .offset_s =
                                                   stream.len % 2 == 0 ? offset_of_seasons : NULL};
-    struct syslogmsg_frames frames = {0};
+    struct syslogmsg_framer frames = {0};
     struct bytes rest = bytes_of(stream.data, 0);
     for (size_t left = stream.len; left > 0;) {
         const size_t more = left < piece ? left : piece;
         left -= more;
         rest.len += more;
-        for (struct bytes message; syslogmsg_next(&frames, &rest, left == 0, &message);) {
-            syslogmsg_write(message, &arrival, to);
+        for (struct bytes message; syslogmsg_next_frame(&frames, &rest, left == 0, &message);) {
+            syslogmsg_write_line(message, &arrival, to);
         }
     }
     CHECK(rest.len == 0 && to->refused == 0);

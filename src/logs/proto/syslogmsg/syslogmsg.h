@@ -13,8 +13,8 @@ enum {
 };
 
 /* Framing state of one syslog stream. Initialize it to zero. */
-struct syslogmsg_frames {
-    bool is_cut; /* the last returned message was truncated */
+struct syslogmsg_framer {
+    bool is_truncated; /* the last returned message was truncated */
     /* The fields below are private to the framing code. */
     size_t searched; /* bytes of the next message already searched for a terminator */
     size_t surplus;  /* bytes still to skip of a truncated, length-prefixed message */
@@ -25,8 +25,8 @@ struct syslogmsg_frames {
  * empty and points into the input. Returns false if more data is needed; `*stream` then holds at
  * most SYSLOGMSG_MAX bytes plus a length prefix, or nothing if `has_ended` is set. The result does
  * not depend on how the stream was split into reads. */
-bool syslogmsg_next(struct syslogmsg_frames *frames, struct bytes *stream, bool has_ended,
-                    struct bytes *ret_message);
+bool syslogmsg_next_frame(struct syslogmsg_framer *framer, struct bytes *stream, bool has_ended,
+                          struct bytes *ret_message);
 
 /* Arrival time and sender of a message. Used when the message has no host or timestamp of its own,
  * or its timestamp is implausible. */
@@ -42,7 +42,7 @@ struct syslogmsg_arrival {
 
 /* Converts a message of up to SYSLOGMSG_MAX bytes to one log line in the batch. The line is always
  * within the batch writer's limits. */
-void syslogmsg_write(struct bytes message, const struct syslogmsg_arrival *arrival,
-                     struct batch_writer *to);
+void syslogmsg_write_line(struct bytes message, const struct syslogmsg_arrival *arrival,
+                          struct batch_writer *to);
 
 #endif

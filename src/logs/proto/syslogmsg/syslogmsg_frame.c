@@ -29,7 +29,7 @@ static size_t find_frame_end(struct bytes stream, size_t at)
 
 /* Parses a "COUNT " length prefix at the start of `stream` into `*ret_count`. Returns the size of
  * the prefix, or 0 if there is no prefix or it has not fully arrived. */
-static size_t read_frame_count(struct bytes stream, size_t *ret_count)
+static size_t parse_length_prefix(struct bytes stream, size_t *ret_count)
 {
     size_t at = 0;
     size_t count = 0;
@@ -43,14 +43,14 @@ static size_t read_frame_count(struct bytes stream, size_t *ret_count)
 
 /* Advances `*stream` to the next frame, skipping the rest of a truncated message and any empty
  * frames. */
-static void pass_to_frame(struct syslogmsg_frames *frames, struct bytes *stream)
+static void skip_to_next_frame(struct syslogmsg_framer *framer, struct bytes *stream)
 {
-    const size_t surplus = frames->surplus < stream->len ? frames->surplus : stream->len;
-    frames->surplus -= surplus;
+    const size_t surplus = framer->surplus < stream->len ? framer->surplus : stream->len;
+    framer->surplus -= surplus;
     *stream = bytes_from(*stream, surplus);
-    if (frames->seeks_end) {
+    if (framer->seeks_end) {
         *stream = bytes_from(*stream, find_frame_end(*stream, 0));
-        frames->seeks_end = stream->len == 0;
+        framer->seeks_end = stream->len == 0;
     }
     while (stream->len > 0 &&
            (stream->data[0] == '\n' || stream->data[0] == '\r' || stream->data[0] == 0)) {
@@ -58,24 +58,25 @@ static void pass_to_frame(struct syslogmsg_frames *frames, struct bytes *stream)
     }
 }
 
-bool syslogmsg_next(struct syslogmsg_frames *frames, struct bytes *stream, bool has_ended,
-                    struct bytes *ret_message)
+bool syslogmsg_next_frame(struct syslogmsg_framer *framer, struct bytes *stream, bool has_ended,
+                          struct bytes *ret_message)
 {
-    pass_to_frame(frames, stream);
+    skip_to_next_frame(framer, stream);
     size_t size = 0;
-    const size_t head = read_frame_count(*stream, &size);
+    const size_t head = parse_length_prefix(*stream, &size);
     const struct bytes rest = bytes_from(*stream, head);
     if (head == 0) {
-        size = frames->searched = find_frame_end(rest, frames->searched);
+        size = framer->searched = find_frame_end(rest, framer->searched);
     }
     size_t taken = size < SYSLOGMSG_MAX ? size : SYSLOGMSG_MAX;
-    const bool is_there = head > 0 ? rest.len >= taken : rest.len > taken;
-    if (rest.len == 0 || !(is_there || has_ended)) {
+    const bool is_present = head > 0 ? rest.len >= taken : rest.len > taken;
+    if (rest.len == 0 || !(is_present || has_ended)) {
         return false;
     }
-    taken = is_there ? taken : rest.len;
-    *frames = (struct syslogmsg_frames){.is_cut = taken<size, .surplus = head> 0 ? size - taken : 0,
-                                        .seeks_end = head == 0 && taken < size};
+    taken = is_present ? taken : rest.len;
+    *framer =
+        (struct syslogmsg_framer){.is_truncated = taken<size, .surplus = head> 0 ? size - taken : 0,
+                                  .seeks_end = head == 0 && taken < size};
     *ret_message = bytes_of(rest.data, taken);
     *stream = bytes_from(rest, taken);
     return true;

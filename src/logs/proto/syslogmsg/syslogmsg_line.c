@@ -34,7 +34,7 @@ static const char *const FACILITIES[] = {
     "local0", "local1", "local2",   "local3", "local4", "local5", "local6", "local7"};
 
 /* The header fields of a syslog message. A field is empty if the message does not have it. */
-struct syslog_head {
+struct syslog_header {
     struct bytes severity;
     struct bytes facility;
     struct bytes stamp;
@@ -44,16 +44,16 @@ struct syslog_head {
     struct bytes msgid;
 };
 
-static bool takes_sign(struct bytes *text, uint8_t sign)
+static bool consume_byte(struct bytes *text, uint8_t expected)
 {
-    const bool is_there = text->len > 0 && text->data[0] == sign;
-    *text = bytes_from(*text, is_there);
-    return is_there;
+    const bool is_present = text->len > 0 && text->data[0] == expected;
+    *text = bytes_from(*text, is_present);
+    return is_present;
 }
 
 /* Consumes and returns the text up to a space, a control character, or the byte `one` or
  * `other`. */
-static struct bytes take_syslog_word(struct bytes *text, uint8_t one, uint8_t other)
+static struct bytes consume_word(struct bytes *text, uint8_t one, uint8_t other)
 {
     size_t len = 0;
     while (len < text->len && len < SYSLOG_WORD_MAX && text->data[len] > ' ' &&
@@ -67,18 +67,18 @@ static struct bytes take_syslog_word(struct bytes *text, uint8_t one, uint8_t ot
 
 /* True if the text is empty or starts with a space, as required after a word. Consumes the
  * space. */
-static bool takes_word_end(struct bytes *text)
+static bool consume_word_end(struct bytes *text)
 {
-    return text->len == 0 || takes_sign(text, ' ');
+    return text->len == 0 || consume_byte(text, ' ');
 }
 
-static bool take_priority(struct bytes *text, struct syslog_head *head)
+static bool parse_priority(struct bytes *text, struct syslog_header *head)
 {
     struct bytes rest = *text;
     uint64_t priority = 0;
-    if (!takes_sign(&rest, '<') ||
-        text_parse_u64(take_syslog_word(&rest, '>', '>'), &priority) != ERR_OK ||
-        priority > PRIORITY_MAX || !takes_sign(&rest, '>')) {
+    if (!consume_byte(&rest, '<') ||
+        text_parse_u64(consume_word(&rest, '>', '>'), &priority) != ERR_OK ||
+        priority > PRIORITY_MAX || !consume_byte(&rest, '>')) {
         return false;
     }
     head->severity = bytes_of_str(SEVERITIES[priority % 8]);
@@ -91,7 +91,7 @@ static bool take_priority(struct bytes *text, struct syslog_head *head)
 
 /* True if `text` starts with the pattern `form`, in which '0' matches a digit and '?' matches any
  * byte. */
-static bool begins_in_form(struct bytes text, const char *form)
+static bool starts_with_pattern(struct bytes text, const char *form)
 {
     for (size_t i = 0; form[i] != '\0'; i++) {
         const uint8_t byte = i < text.len ? text.data[i] : 0;
@@ -105,11 +105,11 @@ static bool begins_in_form(struct bytes text, const char *form)
 
 /* Returns the offset of "hh:mm:ss" in the timestamp at the start of `text`, or 0 if the text does
  * not start with a timestamp. */
-static size_t clock_offset(struct bytes text)
+static size_t time_of_day_offset(struct bytes text)
 {
     static const char *const forms[] = {"0000-00-00T00:00:00", "??? ?0 00:00:00", "??? 0 00:00:00"};
     for (size_t i = 0; i < COUNT_OF(forms); i++) {
-        if (begins_in_form(text, forms[i])) {
+        if (starts_with_pattern(text, forms[i])) {
             return strlen(forms[i]) - strlen("hh:mm:ss");
         }
     }
@@ -118,9 +118,9 @@ static size_t clock_offset(struct bytes text)
 
 /* True if the minutes and seconds of `stamp` match the arrival time in some time zone, within a
  * margin. */
-static bool is_arrival_somewhere(struct bytes stamp, int64_t arrival)
+static bool matches_arrival_in_any_zone(struct bytes stamp, int64_t arrival)
 {
-    const uint8_t *clock = stamp.data + clock_offset(stamp);
+    const uint8_t *clock = stamp.data + time_of_day_offset(stamp);
     const int64_t seconds =
         ((clock[3] - '0') * 10 + clock[4] - '0') * 60 + (clock[6] - '0') * 10 + clock[7] - '0';
     const int64_t margin = SYSLOG_MARGIN / SYSLOG_SECOND;
@@ -130,7 +130,7 @@ static bool is_arrival_somewhere(struct bytes stamp, int64_t arrival)
 
 /* Writes the date of an RFC 3164 timestamp to the start of `dest` as "YYYY-MM-DDT". The timestamp
  * has no year, so it gets the year of the last such month up to the day after arrival. */
-static void write_3164_date(struct bytes stamp, int64_t arrival, char dest[25])
+static void write_rfc3164_date(struct bytes stamp, int64_t arrival, char dest[25])
 {
     static const char months[] = "JanFebMarAprMayJunJulAugSepOctNovDec";
     size_t month = 1;
@@ -143,7 +143,7 @@ static void write_3164_date(struct bytes stamp, int64_t arrival, char dest[25])
     if (is_last_year && tomorrow >= SYSLOG_YEAR_S) {
         text_utc((uint64_t)(tomorrow - SYSLOG_YEAR_S) * 1000, dest);
     }
-    const uint8_t *day = stamp.data + clock_offset(stamp) - 3;
+    const uint8_t *day = stamp.data + time_of_day_offset(stamp) - 3;
     dest[5] = (char)('0' + month / 10);
     dest[6] = (char)('0' + month % 10);
     dest[8] = (char)(day[0] == ' ' ? '0' : day[0]);
@@ -151,18 +151,18 @@ static void write_3164_date(struct bytes stamp, int64_t arrival, char dest[25])
 }
 
 /* Returns a timestamp without a zone as if it were in UTC, or -1 if it is invalid. */
-static int64_t local_time_of(struct bytes stamp, int64_t arrival)
+static int64_t parse_local_time(struct bytes stamp, int64_t arrival)
 {
     const size_t date_len = strlen("YYYY-MM-DDT");
-    const struct bytes clock = bytes_from(stamp, clock_offset(stamp));
+    const struct bytes clock = bytes_from(stamp, time_of_day_offset(stamp));
     char text[SYSLOG_STAMP_MAX];
     if (date_len + clock.len >= sizeof(text)) {
         return -1;
     }
-    if (begins_in_form(stamp, "0000-")) {
+    if (starts_with_pattern(stamp, "0000-")) {
         memcpy(text, stamp.data, date_len);
     } else {
-        write_3164_date(stamp, arrival, text);
+        write_rfc3164_date(stamp, arrival, text);
     }
     memcpy(text + date_len, clock.data, clock.len);
     text[date_len + clock.len] = 'Z';
@@ -175,9 +175,9 @@ static int64_t local_time_of(struct bytes stamp, int64_t arrival)
 /* Returns the Unix time of a timestamp in the configured zone, or -1 if it is invalid or in the
  * future. A local time occurs twice when daylight saving time ends; the later one that has passed
  * is chosen. */
-static int64_t time_in_zone(struct bytes stamp, const struct syslogmsg_arrival *arrival)
+static int64_t parse_time_in_zone(struct bytes stamp, const struct syslogmsg_arrival *arrival)
 {
-    const int64_t local = local_time_of(stamp, arrival->time);
+    const int64_t local = parse_local_time(stamp, arrival->time);
     int64_t best = -1;
     for (int64_t side = -1; local >= 0 && side <= 1; side += 2) {
         const int64_t offset_s =
@@ -205,9 +205,9 @@ static int64_t time_of_message(struct bytes *stamp, const struct syslogmsg_arriv
         time = parsed <= (uint64_t)(arrival->time + SYSLOG_MARGIN) ? (int64_t)parsed : -1;
     } else if (arrival->offset_s != NULL) {
         /* The arrival time of a punctual message is more precise than its whole seconds. */
-        time = time_in_zone(*stamp, arrival);
+        time = parse_time_in_zone(*stamp, arrival);
         time = time >= arrival->time - SYSLOG_MARGIN ? arrival->time : time;
-    } else if (is_arrival_somewhere(*stamp, arrival->time)) {
+    } else if (matches_arrival_in_any_zone(*stamp, arrival->time)) {
         time = arrival->time;
     }
     if (time < 0 || time < arrival->oldest) {
@@ -219,23 +219,23 @@ static int64_t time_of_message(struct bytes *stamp, const struct syslogmsg_arriv
 
 /* ---- RFC 5424 -------------------------------------------------------------------------------- */
 
-static bool take_5424_head(struct bytes *text, struct syslog_head *head)
+static bool parse_rfc5424_header(struct bytes *text, struct syslog_header *head)
 {
-    struct syslog_head found = *head;
+    struct syslog_header found = *head;
     struct bytes *const fields[] = {&found.stamp,  &found.host,  &found.app,
                                     &found.procid, &found.msgid, NULL};
     struct bytes rest = *text;
-    if (!takes_sign(&rest, '1') || !takes_sign(&rest, ' ')) {
+    if (!consume_byte(&rest, '1') || !consume_byte(&rest, ' ')) {
         return false;
     }
     for (size_t i = 0; fields[i] != NULL; i++) {
-        const struct bytes word = take_syslog_word(&rest, ' ', ' ');
-        if (word.len == 0 || !takes_word_end(&rest)) {
+        const struct bytes word = consume_word(&rest, ' ', ' ');
+        if (word.len == 0 || !consume_word_end(&rest)) {
             return false;
         }
         *fields[i] = bytes_of(word.data, word.len == 1 && word.data[0] == '-' ? 0 : word.len);
     }
-    if (found.stamp.len > 0 && clock_offset(found.stamp) == 0) {
+    if (found.stamp.len > 0 && time_of_day_offset(found.stamp) == 0) {
         return false;
     }
     *head = found;
@@ -245,16 +245,16 @@ static bool take_5424_head(struct bytes *text, struct syslog_head *head)
 
 /* Parses one structured data parameter NAME="VALUE" into a label named ID_NAME. By RFC 5424 section
  * 6.3.3, a backslash escapes only a quote, a backslash or ']'. */
-static bool take_parameter(struct bytes *text, struct bytes id, struct buf *room,
-                           struct label *ret_label)
+static bool parse_structured_param(struct bytes *text, struct bytes id, struct buf *scratch,
+                                   struct label *ret_label)
 {
-    struct writer out = writer_of(room);
-    const size_t name_at = room->len;
+    struct writer out = writer_of(scratch);
+    const size_t name_at = scratch->len;
     write_raw(&out, id);
     write_u8(&out, '_');
-    write_raw(&out, take_syslog_word(text, '=', ']'));
-    const size_t value_at = room->len;
-    if (!takes_sign(text, '=') || !takes_sign(text, '"')) {
+    write_raw(&out, consume_word(text, '=', ']'));
+    const size_t value_at = scratch->len;
+    if (!consume_byte(text, '=') || !consume_byte(text, '"')) {
         return false;
     }
     size_t at = 0;
@@ -264,40 +264,40 @@ static bool take_parameter(struct bytes *text, struct bytes id, struct buf *room
         write_u8(&out, text->data[at]);
     }
     *text = bytes_from(*text, at);
-    *ret_label = (struct label){{room->data + name_at, value_at - name_at},
-                                {room->data + value_at, room->len - value_at}};
-    return takes_sign(text, '"') && out.err == ERR_OK;
+    *ret_label = (struct label){{scratch->data + name_at, value_at - name_at},
+                                {scratch->data + value_at, scratch->len - value_at}};
+    return consume_byte(text, '"') && out.err == ERR_OK;
 }
 
 /* Parses RFC 5424 structured data into `list` and returns the number of parameters. The "@NUMBER"
  * suffix of an element ID is removed. */
-static size_t take_structured(struct bytes *text, struct buf *room, struct label *list)
+static size_t parse_structured_data(struct bytes *text, struct buf *scratch, struct label *list)
 {
     struct bytes rest = *text;
     size_t count = 0;
-    const bool is_nil = takes_sign(&rest, '-');
-    while (!is_nil && takes_sign(&rest, '[')) {
-        struct bytes id = take_syslog_word(&rest, ']', ']');
+    const bool is_nil = consume_byte(&rest, '-');
+    while (!is_nil && consume_byte(&rest, '[')) {
+        struct bytes id = consume_word(&rest, ']', ']');
         const size_t before = count;
         id.len = bytes_find(id, '@');
-        while (takes_sign(&rest, ' ')) {
+        while (consume_byte(&rest, ' ')) {
             if (count == BATCH_METADATA_MAX - HEADER_METADATA ||
-                !take_parameter(&rest, id, room, &list[count++])) {
+                !parse_structured_param(&rest, id, scratch, &list[count++])) {
                 return 0;
             }
         }
-        if (count == before || !takes_sign(&rest, ']')) {
+        if (count == before || !consume_byte(&rest, ']')) {
             return 0;
         }
     }
-    if (!takes_word_end(&rest)) {
+    if (!consume_word_end(&rest)) {
         return 0;
     }
     const struct bytes mark = BYTES_LITERAL("\xef\xbb\xbf");
     *text = bytes_from(rest, bytes_has_prefix(rest, mark) ? mark.len : 0);
     /* rsyslog forwards the space that followed the tag's colon */
-    if (!begins_in_form(*text, "  ")) {
-        (void)takes_sign(text, ' ');
+    if (!starts_with_pattern(*text, "  ")) {
+        (void)consume_byte(text, ' ');
     }
     return count;
 }
@@ -306,7 +306,7 @@ static size_t take_structured(struct bytes *text, struct buf *room, struct label
 
 static bool has_digit(struct bytes text)
 {
-    while (text.len > 0 && !begins_in_form(text, "0")) {
+    while (text.len > 0 && !starts_with_pattern(text, "0")) {
         text = bytes_from(text, 1);
     }
     return text.len > 0;
@@ -329,29 +329,29 @@ static bool has_level_prefix(struct bytes word)
  * that may be unique IDs are not accepted: a router's message counter, or a word with a digit in a
  * message that has no timestamp. Docker's tag is a container ID, or may contain "IMAGE:VERSION",
  * and always has a PROCID. */
-static bool take_tag(struct bytes *text, struct syslog_head *head)
+static bool parse_app_tag(struct bytes *text, struct syslog_header *head)
 {
     struct bytes rest = *text;
     struct bytes procid = {0};
-    struct bytes app = take_syslog_word(&rest, '[', '[');
+    struct bytes app = consume_word(&rest, '[', '[');
     const bool is_whole_word =
-        head->stamp.len > 0 && begins_in_form(rest, "[0") && !has_level_prefix(app);
+        head->stamp.len > 0 && starts_with_pattern(rest, "[0") && !has_level_prefix(app);
     if (!is_whole_word) {
         rest = *text;
-        app = take_syslog_word(&rest, ':', '[');
+        app = consume_word(&rest, ':', '[');
     }
     if (app.len == 0 ||
-        (!is_whole_word && (app.len > SYSLOG_TAG_MAX || begins_in_form(app, "0"))) ||
+        (!is_whole_word && (app.len > SYSLOG_TAG_MAX || starts_with_pattern(app, "0"))) ||
         bytes_find(app, '"') < app.len || bytes_find(app, '=') < app.len) {
         return false;
     }
-    if (takes_sign(&rest, '[')) {
-        procid = take_syslog_word(&rest, ']', ']');
-        if (!takes_sign(&rest, ']')) {
+    if (consume_byte(&rest, '[')) {
+        procid = consume_word(&rest, ']', ']');
+        if (!consume_byte(&rest, ']')) {
             return false;
         }
     }
-    if (!takes_sign(&rest, ':') || !(takes_word_end(&rest) || procid.len > 0)) {
+    if (!consume_byte(&rest, ':') || !(consume_word_end(&rest) || procid.len > 0)) {
         return false;
     }
     if (head->stamp.len == 0 && procid.len == 0 && has_digit(app)) {
@@ -363,44 +363,44 @@ static bool take_tag(struct bytes *text, struct syslog_head *head)
     return true;
 }
 
-static void take_3164_head(struct bytes *text, struct syslog_head *head)
+static void parse_rfc3164_header(struct bytes *text, struct syslog_header *head)
 {
-    const size_t clock = clock_offset(*text);
+    const size_t clock = time_of_day_offset(*text);
     struct bytes rest = bytes_from(*text, clock);
-    const size_t len = clock + take_syslog_word(&rest, ' ', ' ').len;
-    if (clock > 0 && takes_word_end(&rest)) {
+    const size_t len = clock + consume_word(&rest, ' ', ' ').len;
+    if (clock > 0 && consume_word_end(&rest)) {
         head->stamp = bytes_of(text->data, len);
         *text = rest;
     }
-    if (take_tag(text, head) || head->stamp.len == 0) {
+    if (parse_app_tag(text, head) || head->stamp.len == 0) {
         return;
     }
-    const struct bytes host = take_syslog_word(&rest, '"', '=');
+    const struct bytes host = consume_word(&rest, '"', '=');
     const bool is_text = bytes_find(host, '[') < host.len && host.data[host.len - 1] == ':';
-    if (host.len > 0 && !is_text && takes_sign(&rest, ' ')) {
+    if (host.len > 0 && !is_text && consume_byte(&rest, ' ')) {
         head->host = host;
         *text = rest;
-        (void)take_tag(text, head);
+        (void)parse_app_tag(text, head);
     }
 }
 
-void syslogmsg_write(struct bytes message, const struct syslogmsg_arrival *arrival,
-                     struct batch_writer *to)
+void syslogmsg_write_line(struct bytes message, const struct syslogmsg_arrival *arrival,
+                          struct batch_writer *to)
 {
     uint8_t bytes[STRUCTURED_MAX];
-    struct buf room = {bytes, 0, sizeof(bytes), sizeof(bytes)};
+    struct buf scratch = {bytes, 0, sizeof(bytes), sizeof(bytes)};
     struct label metadata[BATCH_METADATA_MAX];
     size_t count = 0;
-    struct syslog_head head = {0};
+    struct syslog_header head = {0};
     struct bytes text = message;
     while (text.len > 0 && bytes_find(BYTES_LITERAL("\r\n\0"), text.data[text.len - 1]) < 3) {
         text.len--;
     }
-    if (take_priority(&text, &head)) {
-        if (take_5424_head(&text, &head)) {
-            count = take_structured(&text, &room, metadata);
+    if (parse_priority(&text, &head)) {
+        if (parse_rfc5424_header(&text, &head)) {
+            count = parse_structured_data(&text, &scratch, metadata);
         } else {
-            take_3164_head(&text, &head);
+            parse_rfc3164_header(&text, &head);
         }
     }
     const int64_t time = time_of_message(&head.stamp, arrival);

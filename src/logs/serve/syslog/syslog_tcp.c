@@ -29,7 +29,7 @@ struct syslog_conn {
     /* link in the `reading` or `waiting` list, until the connection has ended and is drained */
     struct list link;
     struct conn conn;
-    struct syslogmsg_frames framer;
+    struct syslogmsg_framer framer;
     struct buf in;
     struct inflow inflow;
     clk_ns last_read_at;
@@ -64,7 +64,7 @@ static bool enqueue_buffered_messages(struct syslog_conn *conn)
     struct bytes message;
     bool has_capacity = true;
     while ((has_capacity = err != ERR_OK || frontend->queue.len < SYSLOG_TCP_QUEUE_LIMIT) &&
-           syslogmsg_next(&conn->framer, &rest, conn->has_ended, &message)) {
+           syslogmsg_next_frame(&conn->framer, &rest, conn->has_ended, &message)) {
         if (err == ERR_DENIED) {
             syslog_count_denied(frontend, conn->host);
         } else if (err != ERR_OK) {
@@ -72,7 +72,7 @@ static bool enqueue_buffered_messages(struct syslog_conn *conn)
                                  "the node is stopping and has not loaded the ACL tokens");
         } else {
             metric_add(&frontend->counts[tls != NULL ? SYSLOG_BY_TLS : SYSLOG_BY_TCP], 1);
-            metric_add(&frontend->counts[SYSLOG_TRUNCATED], conn->framer.is_cut);
+            metric_add(&frontend->counts[SYSLOG_TRUNCATED], conn->framer.is_truncated);
             syslog_queue_add(frontend, host, message);
         }
     }

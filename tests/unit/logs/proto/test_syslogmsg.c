@@ -13,7 +13,7 @@
 /* The messages, each with '|' behind it, or '!' if it was cut. */
 static void expect_frames_in_pieces(struct bytes stream, size_t piece, struct bytes expected)
 {
-    struct syslogmsg_frames frames = {0};
+    struct syslogmsg_framer frames = {0};
     struct buf shown;
     buf_init(&shown, 1 << 20);
     struct writer out = writer_of(&shown);
@@ -22,9 +22,9 @@ static void expect_frames_in_pieces(struct bytes stream, size_t piece, struct by
         const size_t more = left < piece ? left : piece;
         left -= more;
         rest.len += more;
-        for (struct bytes message; syslogmsg_next(&frames, &rest, left == 0, &message);) {
+        for (struct bytes message; syslogmsg_next_frame(&frames, &rest, left == 0, &message);) {
             write_raw(&out, message);
-            write_u8(&out, frames.is_cut ? '!' : '|');
+            write_u8(&out, frames.is_truncated ? '!' : '|');
         }
         assert_true(rest.len <= (left == 0 ? 0 : SYSLOGMSG_MAX + 10));
     }
@@ -81,7 +81,7 @@ static void expect_line_at(const struct syslogmsg_arrival *arrival, const char *
     buf_init(&batch, BATCH_BYTES_MAX);
     buf_init(&shown, BATCH_BYTES_MAX);
     batch_writer_init(&writer, &batch);
-    syslogmsg_write(bytes_of_str(message), arrival, &writer);
+    syslogmsg_write_line(bytes_of_str(message), arrival, &writer);
     struct bytes streams = buf_bytes(&batch);
     struct bytes labels;
     struct bytes lines;
