@@ -53,7 +53,7 @@ struct tail {
 
 /* One item returned by tail_next: either a message, or warnings, or a report of dropped lines. The
  * bytes are borrowed until the next call for the same tail. */
-struct tail_news {
+struct tail_item {
     struct bytes message;  /* log lines, as encoded by the tail's write() callback */
     struct bytes warnings; /* warning texts, encoded as { text blob } */
     /* Number of lines dropped for this reader. `dropped` lists some of these lines, encoded as {
@@ -74,7 +74,7 @@ ERR_CHECKED enum err tail_open(struct tails *tails, struct node_edge *edge, stru
                                struct err_note *note);
 /* Gets the tail's next item. Call only after begun() has reported ERR_OK. Returns false if no item
  * is available now; more() is then called when there is a new item. */
-bool tail_next(struct tail *tail, struct tail_news *ret_news);
+bool tail_next(struct tail *tail, struct tail_item *ret_item);
 /* Closes the tail. No callback is called afterwards. */
 void tail_close(struct tail *tail);
 

@@ -7,21 +7,21 @@
 
 #include <time.h>
 
-/* CPU time that a query may use in one job: SHARE_LEAST, plus SHARE_NS_PER_BYTE for each byte of
- * the job's input. */
-#define SHARE_LEAST       CLK_MS(200)
-#define SHARE_NS_PER_BYTE 200
-#define CHARGE_EVERY      CLK_MS(1)
+/* CPU time that a query may use in one job: CPU_SHARE_MIN, plus CPU_SHARE_NS_PER_BYTE for each byte
+ * of the job's input. */
+#define CPU_SHARE_MIN         CLK_MS(200)
+#define CPU_SHARE_NS_PER_BYTE 200
+#define CHARGE_EVERY          CLK_MS(1)
 
 enum {
     /* size at which an outgoing message is full; may be exceeded by one line and its labels */
-    PIECE_FULL_BYTES = 512 * 1024,
-    FEED_CHUNK = 4096
+    OUTGOING_FULL_BYTES = 512 * 1024,
+    FORWARDER_ARENA_CHUNK = 4096
 };
 
 /* Records the source (node and serial number) from which a batch first arrived. Messages of that
  * batch from any other source are duplicates. */
-struct tails_recent {
+struct tails_recent_batch {
     struct map_node by_batch;
     raft_node_id from;
     uint64_t serial;
@@ -43,7 +43,7 @@ void tails_selector_write(const struct ql_matcher *matchers, struct buf *to)
 
 /* Compiles a selector received from a peer. Returns NULL if the selector cannot be used on this
  * node; the peer then receives all streams. */
-static struct logql_pipeline *selector_read(struct bytes selector, struct arena *arena)
+static struct logql_pipeline *compile_peer_selector(struct bytes selector, struct arena *arena)
 {
     struct ql_selection log = {.dialect = QL_DIALECT_LOGQL};
     struct reader from = reader_of(selector);
@@ -61,37 +61,39 @@ static struct logql_pipeline *selector_read(struct bytes selector, struct arena 
                : NULL;
 }
 
-static void feed_prepare(struct tails_feed *feed)
+static void compile_peer_subscription(struct tails_forwarder *forwarder)
 {
-    struct reader from = reader_of(buf_bytes(&feed->wishes));
+    struct reader from = reader_of(buf_bytes(&forwarder->subscription));
     uint32_t count = read_u32(&from);
-    arena_init(&feed->arena, FEED_CHUNK, 4 * TAILS_WIRE_MAX);
-    feed->count = count < TAILS_MAX ? count : TAILS_MAX;
-    feed->selectors = mem_alloc_array(feed->count, sizeof(struct logql_pipeline *));
-    for (size_t i = 0; i < feed->count; i++) {
-        feed->selectors[i] = selector_read(read_blob(&from, TAILS_SELECTOR_MAX), &feed->arena);
+    arena_init(&forwarder->arena, FORWARDER_ARENA_CHUNK, 4 * TAILS_WIRE_MAX);
+    forwarder->count = count < TAILS_MAX ? count : TAILS_MAX;
+    forwarder->selectors = mem_alloc_array(forwarder->count, sizeof(struct logql_pipeline *));
+    for (size_t i = 0; i < forwarder->count; i++) {
+        forwarder->selectors[i] =
+            compile_peer_selector(read_blob(&from, TAILS_SELECTOR_MAX), &forwarder->arena);
     }
 }
 
-void tails_feed_done(struct tails_feed *feed)
+void tails_forwarder_done(struct tails_forwarder *forwarder)
 {
-    for (size_t i = 0; i < feed->count; i++) {
-        logql_pipeline_free(feed->selectors[i]);
+    for (size_t i = 0; i < forwarder->count; i++) {
+        logql_pipeline_free(forwarder->selectors[i]);
     }
-    mem_free(feed->selectors);
-    feed->selectors = NULL;
-    feed->count = 0;
-    arena_done(&feed->arena);
-    buf_done(&feed->wishes);
+    mem_free(forwarder->selectors);
+    forwarder->selectors = NULL;
+    forwarder->count = 0;
+    arena_done(&forwarder->arena);
+    buf_done(&forwarder->subscription);
 }
 
-static bool feed_wants(struct tails_feed *feed, struct bytes labels)
+static bool is_stream_subscribed(struct tails_forwarder *forwarder, struct bytes labels)
 {
-    if (feed->selectors == NULL) {
-        feed_prepare(feed);
+    if (forwarder->selectors == NULL) {
+        compile_peer_subscription(forwarder);
     }
-    for (size_t i = 0; i < feed->count; i++) {
-        if (feed->selectors[i] == NULL || logql_pipeline_selects(feed->selectors[i], labels)) {
+    for (size_t i = 0; i < forwarder->count; i++) {
+        if (forwarder->selectors[i] == NULL ||
+            logql_pipeline_selects(forwarder->selectors[i], labels)) {
             return true;
         }
     }
@@ -100,53 +102,57 @@ static bool feed_wants(struct tails_feed *feed, struct bytes labels)
 
 /* Queues the collected streams for a peer, or records their loss. A peer's backlog may be as large
  * as the memory that is still free, so a stalled peer leaves memory for the other peers. */
-static void feed_flush(struct tails *tails, struct tails_peer *peer, const struct tails_piece *of,
-                       struct buf *streams)
+static void queue_streams_for_peer(struct tails *tails, struct tails_peer *peer,
+                                   const struct tails_batch_message *source, struct buf *streams)
 {
     if (streams->len > 0 && peer->outgoing_bytes + tails->outgoing_bytes >= TAILS_OUTGOING_BYTES) {
-        peer->feed.has_lost = true;
+        peer->forwarder.has_lost = true;
     } else if (streams->len > 0) {
-        struct tails_piece *piece =
-            tails_piece_new(0, bytes_of(of->bytes, TAILS_PIECE_HEAD), buf_bytes(streams));
-        peer->outgoing_bytes += piece->size + TAILS_ITEM_COST;
-        tails->outgoing_bytes += piece->size + TAILS_ITEM_COST;
-        list_push_back(&peer->feed.made, &piece->link);
+        struct tails_batch_message *message = tails_batch_message_new(
+            0, bytes_of(source->bytes, TAILS_BATCH_HEAD), buf_bytes(streams));
+        peer->outgoing_bytes += message->size + TAILS_ITEM_COST;
+        tails->outgoing_bytes += message->size + TAILS_ITEM_COST;
+        list_push_back(&peer->forwarder.selected, &message->link);
     }
     buf_clear(streams);
 }
 
-static struct bytes batch_of_piece(const struct tails_piece *piece)
+static struct bytes batch_of_message(const struct tails_batch_message *message)
 {
-    return bytes_of(piece->bytes + TAILS_PIECE_HEAD, piece->size - TAILS_PIECE_HEAD);
+    return bytes_of(message->bytes + TAILS_BATCH_HEAD, message->size - TAILS_BATCH_HEAD);
 }
 
-static void feed_peer(struct tails *tails, struct tails_peer *peer, const struct tails_piece *piece)
+static void forward_subscribed_streams(struct tails *tails, struct tails_peer *peer,
+                                       const struct tails_batch_message *message)
 {
     struct buf streams;
     buf_init(&streams, TAILS_WIRE_MAX);
     struct writer to = writer_of(&streams);
     struct bytes labels;
     struct bytes lines;
-    for (struct bytes rest = batch_of_piece(piece); batch_next_stream(&rest, &labels, &lines);) {
-        lines.len = feed_wants(&peer->feed, labels_without_pack_mark(labels)) ? lines.len : 0;
+    for (struct bytes rest = batch_of_message(message);
+         batch_next_stream(&rest, &labels, &lines);) {
+        lines.len = is_stream_subscribed(&peer->forwarder, labels_without_pack_mark(labels))
+                        ? lines.len
+                        : 0;
         while (lines.len > 0) {
             struct bytes some = lines;
             struct log_entry line;
             do {
                 bool is_one = batch_next_line(&lines, &line);
                 CHECK(is_one); /* Cannot fail, because this node wrote the batch. */
-            } while (lines.len > 0 && streams.len + some.len - lines.len < PIECE_FULL_BYTES);
+            } while (lines.len > 0 && streams.len + some.len - lines.len < OUTGOING_FULL_BYTES);
             some.len -= lines.len;
             write_blob(&to, labels);
             write_u32(&to, (uint32_t)some.len);
             write_raw(&to, some);
             CHECK(to.err == ERR_OK);
-            if (streams.len >= PIECE_FULL_BYTES) {
-                feed_flush(tails, peer, piece, &streams);
+            if (streams.len >= OUTGOING_FULL_BYTES) {
+                queue_streams_for_peer(tails, peer, message, &streams);
             }
         }
     }
-    feed_flush(tails, peer, piece, &streams);
+    queue_streams_for_peer(tails, peer, message, &streams);
     buf_done(&streams);
 }
 
@@ -154,24 +160,26 @@ static void feed_peer(struct tails *tails, struct tails_peer *peer, const struct
 
 /* Returns whether the message belongs to a batch that has already arrived from another source, and
  * remembers new batches. 64 bits of the batch id are enough to distinguish so few batches. */
-static bool piece_is_repeated(struct tails_sift *sift, const struct tails_piece *piece)
+static bool is_duplicate_batch(struct tails_filter_job *filter,
+                               const struct tails_batch_message *message)
 {
-    uint64_t batch = get_u64(piece->bytes + 1);
-    uint64_t serial = get_u64(piece->bytes + 1 + BATCH_ID_BYTES);
-    const struct map_node *found = map_find_hashed(&sift->recent_by_batch, batch);
+    uint64_t batch = get_u64(message->bytes + 1);
+    uint64_t serial = get_u64(message->bytes + 1 + BATCH_ID_BYTES);
+    const struct map_node *found = map_find_hashed(&filter->recent_by_batch, batch);
     if (found != NULL) {
-        const struct tails_recent *first = CONTAINER_OF_CONST(found, struct tails_recent, by_batch);
-        return first->from != piece->from || first->serial != serial;
+        const struct tails_recent_batch *first =
+            CONTAINER_OF_CONST(found, struct tails_recent_batch, by_batch);
+        return first->from != message->from || first->serial != serial;
     }
-    if (sift->recent == NULL) {
-        sift->recent = mem_alloc_sparse(TAILS_RECENT_MAX * sizeof(*sift->recent));
+    if (filter->recent == NULL) {
+        filter->recent = mem_alloc_sparse(TAILS_RECENT_MAX * sizeof(*filter->recent));
     }
-    struct tails_recent *recent = &sift->recent[sift->recent_count % TAILS_RECENT_MAX];
-    if (sift->recent_count++ >= TAILS_RECENT_MAX) {
-        map_remove(&sift->recent_by_batch, &recent->by_batch);
+    struct tails_recent_batch *recent = &filter->recent[filter->recent_count % TAILS_RECENT_MAX];
+    if (filter->recent_count++ >= TAILS_RECENT_MAX) {
+        map_remove(&filter->recent_by_batch, &recent->by_batch);
     }
-    *recent = (struct tails_recent){.from = piece->from, .serial = serial};
-    map_insert(&sift->recent_by_batch, &recent->by_batch, batch);
+    *recent = (struct tails_recent_batch){.from = message->from, .serial = serial};
+    map_insert(&filter->recent_by_batch, &recent->by_batch, batch);
     return false;
 }
 
@@ -179,135 +187,138 @@ static bool piece_is_repeated(struct tails_sift *sift, const struct tails_piece 
  * penalized for a busy machine. Reading it is a system call, so it is sampled only every
  * CHARGE_EVERY (returning 0 in between), and the query running at that moment is charged for the
  * whole interval. */
-static clk_ns sift_charge(struct tails_sift *sift)
+static clk_ns sample_cpu_time(struct tails_filter_job *filter)
 {
     clk_ns now = loop_clock();
-    if (now < sift->charge_at) {
+    if (now < filter->charge_at) {
         return 0;
     }
     struct timespec used;
     CHECK(clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used) == 0);
-    clk_ns before = sift->charged;
-    sift->charged = CLK_S(used.tv_sec) + (clk_ns)used.tv_nsec;
-    sift->charge_at = now + CHARGE_EVERY;
-    return sift->charged - before;
+    clk_ns before = filter->charged;
+    filter->charged = CLK_S(used.tv_sec) + (clk_ns)used.tv_nsec;
+    filter->charge_at = now + CHARGE_EVERY;
+    return filter->charged - before;
 }
 
 /* Returns whether the query may continue; checked before each stream and line. Returns false if the
  * job was cancelled, or if the query has used up its CPU time, which is then explained in
  * `note`. */
-static bool sift_goes_on(const struct tail_maker *maker, struct err_note *note)
+static bool query_may_continue(const struct tail_encoder *encoder, struct err_note *note)
 {
-    const struct tails_sift *sift = maker->tails->sift;
-    if (maker->query->spent > sift->share) {
+    const struct tails_filter_job *filter = encoder->tails->filter;
+    if (encoder->query->spent > filter->share) {
         (void)err_note_set(note, ERR_TOO_LARGE,
                            "the query exceeds its share of the processing time for tails: select "
                            "fewer streams, or put a line filter first");
         return false;
     }
-    return !progress_is_canceled(&sift->job.progress);
+    return !progress_is_canceled(&filter->job.progress);
 }
 
-static void sift_one(struct tail_maker *maker, struct bytes labels, const struct log_entry *line,
-                     struct err_note *note)
+static void filter_line(struct tail_encoder *encoder, struct bytes labels,
+                        const struct log_entry *line, struct err_note *note)
 {
     struct logql_pipeline_result out;
-    if (logql_pipeline_run(maker->query->pipeline, labels, line, &out,
+    if (logql_pipeline_run(encoder->query->pipeline, labels, line, &out,
                            note->text[0] == '\0' ? note : NULL) == ERR_OK &&
         out.passes) {
-        tail_maker_add(maker, &(struct search_line){.time = line->time,
-                                                    .text = out.text,
-                                                    .stream = out.stream,
-                                                    .metadata = out.metadata,
-                                                    .parsed = out.parsed});
+        tail_encoder_add(encoder, &(struct search_line){.time = line->time,
+                                                        .text = out.text,
+                                                        .stream = out.stream,
+                                                        .metadata = out.metadata,
+                                                        .parsed = out.parsed});
     }
-    maker->query->spent += sift_charge(maker->tails->sift);
+    encoder->query->spent += sample_cpu_time(encoder->tails->filter);
 }
 
-static void sift_pack(struct tail_maker *maker, struct bytes labels, struct log_entry line,
-                      struct err_note *note)
+static void filter_access_log_pack(struct tail_encoder *encoder, struct bytes labels,
+                                   struct log_entry line, struct err_note *note)
 {
-    uint8_t room[REQUEST_LINE_BYTES_MAX];
+    uint8_t scratch[REQUEST_LINE_BYTES_MAX];
     struct request_pack pack;
     struct request_cursor cursor;
     if (!request_pack_next(&line.text, &pack)) {
         return;
     }
     request_cursor_init(&cursor, &pack);
-    while (request_cursor_next(&cursor) && sift_goes_on(maker, note)) {
-        line.text = request_line_render(&cursor.entry, room);
-        sift_one(maker, labels, &line, note);
+    while (request_cursor_next(&cursor) && query_may_continue(encoder, note)) {
+        line.text = request_line_render(&cursor.entry, scratch);
+        filter_line(encoder, labels, &line, note);
     }
 }
 
 /* Runs the query's pipeline on the lines of one stream, and passes the matches to `encoder`. If
  * lines are skipped, `note` gives the reason. */
-static void sift_lines(struct tail_maker *maker, struct bytes labels, struct bytes lines,
-                       struct err_note *note)
+static void filter_stream_lines(struct tail_encoder *encoder, struct bytes labels,
+                                struct bytes lines, struct err_note *note)
 {
     const bool is_packed = labels_are_packed(labels);
-    for (struct log_entry line; batch_next_line(&lines, &line) && sift_goes_on(maker, note);) {
+    for (struct log_entry line;
+         batch_next_line(&lines, &line) && query_may_continue(encoder, note);) {
         if (is_packed) {
-            sift_pack(maker, labels_without_pack_mark(labels), line, note);
+            filter_access_log_pack(encoder, labels_without_pack_mark(labels), line, note);
         } else {
-            sift_one(maker, labels, &line, note);
+            filter_line(encoder, labels, &line, note);
         }
     }
 }
 
-static void sift_for_query(struct tail_maker *maker, const struct tails_piece *piece)
+static void filter_batch_for_query(struct tail_encoder *encoder,
+                                   const struct tails_batch_message *message)
 {
     struct err_note note;
     note.text[0] = '\0';
     struct bytes labels;
     struct bytes lines;
-    logql_pipeline_watch_cancel(maker->query->pipeline, &maker->tails->sift->job.progress);
-    for (struct bytes rest = batch_of_piece(piece);
-         batch_next_stream(&rest, &labels, &lines) && sift_goes_on(maker, &note);) {
-        if (logql_pipeline_selects(maker->query->pipeline, labels_without_pack_mark(labels)) &&
-            !piece_is_repeated(maker->tails->sift, piece)) {
-            sift_lines(maker, labels, lines, &note);
+    logql_pipeline_watch_cancel(encoder->query->pipeline, &encoder->tails->filter->job.progress);
+    for (struct bytes rest = batch_of_message(message);
+         batch_next_stream(&rest, &labels, &lines) && query_may_continue(encoder, &note);) {
+        if (logql_pipeline_selects(encoder->query->pipeline, labels_without_pack_mark(labels)) &&
+            !is_duplicate_batch(encoder->tails->filter, message)) {
+            filter_stream_lines(encoder, labels, lines, &note);
         }
-        maker->query->spent += sift_charge(maker->tails->sift);
+        encoder->query->spent += sample_cpu_time(encoder->tails->filter);
     }
-    tail_maker_flush(maker);
+    tail_encoder_flush(encoder);
     /* Delivery time is not charged, so that having many readers does not make a query expensive. */
-    (void)sift_charge(maker->tails->sift);
+    (void)sample_cpu_time(encoder->tails->filter);
     if (note.text[0] != '\0') {
         (void)err_note_wrap(&note, ERR_TOO_LARGE, "log entries were skipped");
-        tail_query_warn(maker->tails, maker->query, note.text);
+        tail_query_warn(encoder->tails, encoder->query, note.text);
     }
 }
 
-static void sift_deal_shares(struct tails_sift *sift)
+static void assign_cpu_shares(struct tails_filter_job *filter)
 {
-    sift->share = SHARE_LEAST;
-    LIST_FOREACH (link, &sift->pieces) {
-        sift->share += SHARE_NS_PER_BYTE * CONTAINER_OF(link, struct tails_piece, link)->size;
+    filter->share = CPU_SHARE_MIN;
+    LIST_FOREACH (link, &filter->messages) {
+        filter->share +=
+            CPU_SHARE_NS_PER_BYTE * CONTAINER_OF(link, struct tails_batch_message, link)->size;
     }
-    for (size_t i = 0; i < sift->query_count; i++) {
-        sift->queries[i]->spent = 0;
+    for (size_t i = 0; i < filter->query_count; i++) {
+        filter->queries[i]->spent = 0;
     }
 }
 
-void tails_sift_pieces(struct tails *tails)
+void tails_filter_batches(struct tails *tails)
 {
-    struct tails_sift *sift = tails->sift;
-    struct tail_maker maker;
-    tail_maker_init(&maker, tails);
-    sift_deal_shares(sift);
-    LIST_FOREACH_ENTRY (const struct tails_piece, piece, &sift->pieces, link) {
-        for (size_t i = 0; piece->from == 0 && i < sift->peer_count; i++) {
-            feed_peer(tails, sift->peers[i], piece);
+    struct tails_filter_job *filter = tails->filter;
+    struct tail_encoder encoder;
+    tail_encoder_init(&encoder, tails);
+    assign_cpu_shares(filter);
+    LIST_FOREACH_ENTRY (const struct tails_batch_message, message, &filter->messages, link) {
+        for (size_t i = 0; message->from == 0 && i < filter->peer_count; i++) {
+            forward_subscribed_streams(tails, filter->peers[i], message);
         }
         /* The time spent on forwarding to peers is not charged to any query. */
-        (void)sift_charge(sift);
-        maker.batch = get_u64(piece->bytes + 1);
-        for (size_t i = 0; i < sift->query_count; i++) {
-            maker.query = sift->queries[i];
-            sift_for_query(&maker, piece);
+        (void)sample_cpu_time(filter);
+        encoder.batch = get_u64(message->bytes + 1);
+        for (size_t i = 0; i < filter->query_count; i++) {
+            encoder.query = filter->queries[i];
+            filter_batch_for_query(&encoder, message);
         }
     }
-    tail_maker_done(&maker);
-    tails_pieces_free(&sift->pieces);
+    tail_encoder_done(&encoder);
+    tails_batch_messages_free(&filter->messages);
 }

@@ -21,14 +21,14 @@
 
 #include <pthread.h>
 
-enum tails_wire {
-    TAILS_WISHES = 1,
-    TAILS_HEARD,
-    TAILS_PIECE
+enum tails_message_kind {
+    TAILS_SUBSCRIPTION = 1,
+    TAILS_ACK,
+    TAILS_BATCH
 };
 
 enum {
-    TAILS_PIECE_HEAD = 1 + BATCH_ID_BYTES + 8,
+    TAILS_BATCH_HEAD = 1 + BATCH_ID_BYTES + 8,
     /* bytes per selector, so that all selectors fit in one message; further matchers are omitted */
     TAILS_SELECTOR_MAX = 1000,
     TAILS_WIRE_MAX = 1024 * 1024,
@@ -40,9 +40,9 @@ enum {
     TAILS_ITEM_COST = 64 /* fixed overhead charged for each queued item, in addition to its bytes */
 };
 
-/* A TAILS_PIECE message: either some streams of a batch as sent between nodes, or a whole local
+/* A TAILS_BATCH message: either some streams of a batch as sent between nodes, or a whole local
  * batch in the same format. */
-struct tails_piece {
+struct tails_batch_message {
     struct list link;
     raft_node_id from; /* source node; 0 for this node */
     size_t size;
@@ -65,17 +65,17 @@ struct tail_query {
 
 /* A reference-counted message of encoded log lines, shared by all readers of a query. */
 struct tail_message {
-    atomic_uint holders;
+    atomic_uint references;
     uint64_t batch; /* first 8 bytes of the batch id; 0 for history lines */
     uint32_t line_count;
-    /* time and labels of the first line, encoded as in tail_news.dropped; like `text`, stored after
+    /* time and labels of the first line, encoded as in tail_item.dropped; like `text`, stored after
      * this struct */
     struct bytes first;
     struct bytes text;
 };
 
 /* Collects log lines and encodes them into messages for tail readers. Used on a worker thread. */
-struct tail_maker {
+struct tail_encoder {
     struct tails *tails;
     struct tail_query *query;
     /* the only reader that receives the messages; NULL for all readers of the query */
@@ -91,47 +91,48 @@ struct tails_peer {
     raft_node_id node;
     /* State of this node's subscription to the peer's log lines. */
     bool is_member;
-    bool is_missed;  /* true if readers have been warned that the peer's lines are not arriving */
-    bool is_asked;   /* true if the subscription was sent and the peer has not responded yet */
-    uint64_t heard;  /* subscription version that the peer has acknowledged */
-    uint32_t silent; /* ticks since the peer's last message */
+    /* true if readers have been warned that the peer's lines are not arriving */
+    bool is_unresponsive;
+    bool awaits_ack; /* true if the subscription was sent and the peer has not responded yet */
+    uint64_t acked_version; /* subscription version that the peer has acknowledged */
+    uint32_t silent_ticks;  /* ticks since the peer's last message */
     /* State of the peer's subscription to this node's log lines. */
     uint64_t version;
-    uint32_t unrenewed; /* ticks since the peer last renewed its subscription */
-    struct buf wishes;  /* the peer's subscription: an encoded count, then the selectors */
-    bool wishes_are_new;
+    uint32_t unrenewed_ticks; /* ticks since the peer last renewed its subscription */
+    struct buf subscription;  /* the peer's subscription: an encoded count, then the selectors */
+    bool has_new_subscription;
     bool has_lost;
-    struct list outgoing; /* list of struct tails_piece waiting to be sent */
+    struct list outgoing; /* list of struct tails_batch_message waiting to be sent */
     atomic_size_t outgoing_bytes;
 
     /* The worker thread's state for selecting the lines to forward to this peer. */
-    struct tails_feed {
-        struct buf wishes;
+    struct tails_forwarder {
+        struct buf subscription;
         struct arena arena;
         /* compiled on first use; a NULL entry matches every stream */
         struct logql_pipeline **selectors;
         size_t count;
-        struct list made;
+        struct list selected;
         bool has_lost;
-    } feed;
+    } forwarder;
 };
 
 /* State of the job that filters new log lines for the tails. The worker thread owns it while the
  * job is running. */
-struct tails_sift {
+struct tails_filter_job {
     struct job job;
     struct tails *tails;
-    bool is_under_way;
-    struct list pieces;
+    bool is_running;
+    struct list messages;
     struct tail_query *queries[TAILS_MAX];
     size_t query_count;
     struct tails_peer *peers[NODE_ID_MAX]; /* the peers that subscribe to this node's lines */
     size_t peer_count;
-    clk_ns share;                /* CPU time that each query may use in this job */
-    clk_ns charged;              /* the thread's CPU time when usage was last charged to a query */
-    clk_ns charge_at;            /* when CPU time is next charged, by loop_clock */
-    struct tails_recent *recent; /* ring buffer of recent batches, for detecting duplicates */
-    size_t recent_count;         /* total number of batches ever added to `recent` */
+    clk_ns share;     /* CPU time that each query may use in this job */
+    clk_ns charged;   /* the thread's CPU time when usage was last charged to a query */
+    clk_ns charge_at; /* when CPU time is next charged, by loop_clock */
+    struct tails_recent_batch *recent; /* ring buffer of recent batches, for detecting duplicates */
+    size_t recent_count;               /* total number of batches ever added to `recent` */
     struct map recent_by_batch;
 };
 
@@ -144,21 +145,21 @@ struct tails {
     struct lanes *lanes;
     struct lanes_handler handler;
     struct loop_timer tick;
-    struct loop_call settle;
+    struct loop_call update;
     bool is_closing;
     struct list queries;
     /* true if the other members have, or are being sent, the selectors of `queries` */
-    bool is_asking;
+    bool is_subscribed;
     uint64_t version;     /* version of this node's subscription */
     struct list openings; /* readers that are waiting to start */
     uint32_t search_count;
     struct tails_peer *peers[NODE_ID_MAX + 1]; /* indexed by node id; allocated on demand */
-    uint32_t wisher_count; /* number of peers that subscribe to this node's lines */
-    struct list waiting;   /* list of struct tails_piece waiting for the worker thread */
+    uint32_t subscriber_count; /* number of peers that subscribe to this node's lines */
+    struct list waiting; /* list of struct tails_batch_message waiting for the worker thread */
     size_t waiting_bytes;
     bool has_lost; /* true if lines were dropped since the last tick */
     uint64_t serial;
-    struct tails_sift *sift; /* allocated on demand */
+    struct tails_filter_job *filter; /* allocated on demand */
     atomic_size_t outgoing_bytes;
     atomic_size_t unread_bytes;
 
@@ -175,43 +176,46 @@ struct tails {
 
 /* Schedules the work that follows from a state change, to run at the end of the event loop
  * iteration. */
-void tails_stir(struct tails *tails);
+void tails_schedule_update(struct tails *tails);
 /* Allocates a batch message that holds a copy of `head` followed by `rest`. */
-struct tails_piece *tails_piece_new(raft_node_id from, struct bytes head, struct bytes rest);
-void tails_pieces_free(struct list *pieces);
+struct tails_batch_message *tails_batch_message_new(raft_node_id from, struct bytes head,
+                                                    struct bytes rest);
+void tails_batch_messages_free(struct list *messages);
 /* Queues a copy of `head` and `rest` as a message for the worker thread. If the queue is full,
  * drops the lines and records the loss. */
-void tails_take(struct tails *tails, raft_node_id from, struct bytes head, struct bytes rest);
+void tails_enqueue_batch(struct tails *tails, raft_node_id from, struct bytes head,
+                         struct bytes rest);
 
 /* ---- tails_readers.c ------------------------------------------------------------------------- */
 
 void tail_query_free(struct tail_query *query);
 /* Starts the history search of each waiting reader whose selector the other nodes have
  * acknowledged. */
-void tail_openings_go_on(struct tails *tails);
+void tail_start_history_searches(struct tails *tails);
 /* Sends a warning to the readers of `query`; may be called on any thread. If `query` is NULL, warns
  * the readers of all queries, which is allowed only on the controller thread. */
-void tail_query_warn(struct tails *tails, struct tail_query *query, const char *sentence);
-void tail_maker_init(struct tail_maker *maker, struct tails *tails);
-void tail_maker_add(struct tail_maker *maker, const struct search_line *line);
+void tail_query_warn(struct tails *tails, struct tail_query *query, const char *warning);
+void tail_encoder_init(struct tail_encoder *encoder, struct tails *tails);
+void tail_encoder_add(struct tail_encoder *encoder, const struct search_line *line);
 /* Encodes the collected lines as a message and queues it for the readers. Call before changing
- * `encoder->query` or `encoder->batch`, and before tail_maker_done. */
-void tail_maker_flush(struct tail_maker *maker);
-void tail_maker_done(struct tail_maker *maker);
+ * `encoder->query` or `encoder->batch`, and before tail_encoder_done. */
+void tail_encoder_flush(struct tail_encoder *encoder);
+void tail_encoder_done(struct tail_encoder *encoder);
 
 /* ---- tails_peers.c --------------------------------------------------------------------------- */
 
 void tails_peers_open(struct tails *tails);
 /* Sends this node's subscription (its tails' selectors) to the members that do not have the current
  * version. */
-void tails_peers_ask(struct tails *tails);
+void tails_peers_subscribe(struct tails *tails);
 void tails_peers_tick(struct tails *tails);
 /* Returns whether all members, except the unresponsive members, have acknowledged this subscription
  * version or a later version. */
-bool tails_peers_have(const struct tails *tails, uint64_t version);
+bool tails_peers_have_acked(const struct tails *tails, uint64_t version);
 /* Writes the warning that informs a reader that `node` is not responding. */
-void tails_peer_word_missed(struct tails *tails, raft_node_id node, struct err_note *ret_sentence);
-void tails_peer_send(struct tails *tails, struct tails_peer *peer);
+void tails_format_peer_missing(struct tails *tails, raft_node_id node,
+                               struct err_note *ret_warning);
+void tails_peer_flush_outgoing(struct tails *tails, struct tails_peer *peer);
 void tails_peers_close(struct tails *tails);
 void tails_peers_free(struct tails *tails);
 
@@ -220,8 +224,8 @@ void tails_peers_free(struct tails *tails);
 void tails_selector_write(const struct ql_matcher *matchers, struct buf *to);
 /* Filters the job's batches of new log lines for subscribed peers and for local queries.
  * Runs on the worker thread. */
-void tails_sift_pieces(struct tails *tails);
+void tails_filter_batches(struct tails *tails);
 /* Frees the worker thread's copy of a peer's subscription, and the selectors compiled from it. */
-void tails_feed_done(struct tails_feed *feed);
+void tails_forwarder_done(struct tails_forwarder *forwarder);
 
 #endif

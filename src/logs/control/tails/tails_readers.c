@@ -27,13 +27,13 @@ enum {
     /* limit per reader: messages can be shared, but each reader has its own list */
     UNREAD_MESSAGES_MAX = 8192,
     /* limit on a reader's queued warnings, and on its list of dropped lines */
-    NOTES_BYTES_MAX = 16 * 1024
+    NOTICES_BYTES_MAX = 16 * 1024
 };
 
 enum reader_stage {
     READER_WAITS,
     READER_SEARCHES,
-    READER_IS_WRITTEN,
+    READER_ENCODES_HISTORY,
     READER_HAS_BEGUN
 };
 
@@ -50,10 +50,10 @@ struct tail_reader {
 
     /* The following fields belong to the edge thread. */
     struct tail *tail; /* NULL once the tail is closed */
-    bool knows_beginning;
-    bool gave_notes; /* true if the last item was a warning or drop report, so lines come next */
+    bool has_reported_start;
+    bool gave_notices; /* true if the last item was a warning or drop report, so lines come next */
     struct tail_message *given;
-    struct buf given_notes;
+    struct buf given_notices;
 
     /* The following fields belong to the controller thread. Once the tail has begun, the edge
      * thread may read `shown`, `shown_count`, `err` and `why`. */
@@ -72,9 +72,9 @@ struct tail_reader {
     /* The following fields are guarded by `tails->lock`. */
     struct list link; /* link in the query's `readers` list, until the tail is closed */
     bool is_closed;
-    bool listens; /* true if the edge thread must be notified of new data */
-    bool is_called;
-    struct message_queue before;
+    bool wants_wakeup; /* true if the edge thread must be notified of new data */
+    bool is_wakeup_posted;
+    struct message_queue history;
     struct message_queue live;
     size_t unread_bytes;
     struct buf warnings;
@@ -84,24 +84,25 @@ struct tail_reader {
 
 /* ---- a reader's message queue ---------------------------------------------------------------- */
 
-static size_t cost_of_message(const struct tail_message *message)
+static size_t message_memory_cost(const struct tail_message *message)
 {
     return message->text.len + message->first.len + TAILS_ITEM_COST;
 }
 
 /* Releases a reference to `message`, which may be NULL. Frees the message after the last
  * reference. */
-static void let_message_go(struct tails *tails, struct tail_message *message)
+static void unref_message(struct tails *tails, struct tail_message *message)
 {
-    if (message != NULL && atomic_fetch_sub(&message->holders, 1) == 1) {
-        tails->unread_bytes -= cost_of_message(message);
+    if (message != NULL && atomic_fetch_sub(&message->references, 1) == 1) {
+        tails->unread_bytes -= message_memory_cost(message);
         mem_free(message);
     }
 }
 
 static struct tail_message *pop_message(struct tail_reader *reader)
 {
-    struct message_queue *queue = reader->before.pointers.len > 0 ? &reader->before : &reader->live;
+    struct message_queue *queue =
+        reader->history.pointers.len > 0 ? &reader->history : &reader->live;
     struct tail_message *message = NULL;
     if (queue->pointers.len == 0) {
         return NULL;
@@ -115,155 +116,156 @@ static struct tail_message *pop_message(struct tail_reader *reader)
     if (queue->pointers.len == 0) {
         buf_recycle(&queue->pointers, 1024);
     }
-    reader->unread_bytes -= cost_of_message(message);
+    reader->unread_bytes -= message_memory_cost(message);
     return message;
 }
 
-static void reader_on_call(void *self);
+static void on_reader_wakeup(void *self);
 
 /* Notifies the reader's edge thread, if the reader is waiting for data. The caller holds the
  * lock. */
-static void call_reader(struct tail_reader *reader)
+static void wake_reader(struct tail_reader *reader)
 {
-    if (reader->listens && !reader->is_closed) {
-        reader->listens = false;
-        reader->is_called = true;
-        NODE_EDGE_MUST_POST(reader->edge, reader_on_call, reader);
+    if (reader->wants_wakeup && !reader->is_closed) {
+        reader->wants_wakeup = false;
+        reader->is_wakeup_posted = true;
+        NODE_EDGE_MUST_POST(reader->edge, on_reader_wakeup, reader);
     }
 }
 
 /* Queues a message for a reader, or counts its lines as dropped. A reader's backlog may be as large
  * as the memory that is still free, the same rule as in log ingestion. The caller holds the
  * lock. */
-static void offer_message(struct tail_reader *reader, struct message_queue *queue,
-                          struct tail_message *message)
+static void enqueue_or_drop_message(struct tail_reader *reader, struct message_queue *queue,
+                                    struct tail_message *message)
 {
     struct tails *tails = reader->tails;
-    bool has_room = reader->unread_bytes == 0 ||
-                    reader->unread_bytes + tails->unread_bytes <= TAILS_UNREAD_BYTES;
-    if (has_room && buf_append(&queue->pointers, bytes_of(&message, sizeof(void *))) == ERR_OK) {
-        message->holders++;
-        reader->unread_bytes += cost_of_message(message);
+    bool has_capacity = reader->unread_bytes == 0 ||
+                        reader->unread_bytes + tails->unread_bytes <= TAILS_UNREAD_BYTES;
+    if (has_capacity &&
+        buf_append(&queue->pointers, bytes_of(&message, sizeof(void *))) == ERR_OK) {
+        message->references++;
+        reader->unread_bytes += message_memory_cost(message);
     } else {
         reader->dropped_count += message->line_count;
         metric_add(&tails->dropped, message->line_count);
         enum err err = buf_append(&reader->dropped, message->first);
         (void)err; /* If the list is full, the dropped lines are only counted. */
     }
-    call_reader(reader);
+    wake_reader(reader);
 }
 
 /* Queues a warning for a reader, unless it repeats the last queued warning or does not fit. The
  * caller holds the lock. */
-static void warn_reader(struct tail_reader *reader, const char *sentence)
+static void warn_reader(struct tail_reader *reader, const char *warning)
 {
-    struct bytes text = bytes_of_str(sentence);
+    struct bytes text = bytes_of_str(warning);
     size_t before = reader->warnings.len;
     struct reader waiting = reader_of(buf_bytes(&reader->warnings));
     struct bytes last = {0};
     while (reader_left(&waiting) > 0) {
-        last = read_blob(&waiting, NOTES_BYTES_MAX);
+        last = read_blob(&waiting, NOTICES_BYTES_MAX);
     }
     struct writer to = writer_of(&reader->warnings);
     if (!bytes_eq(last, text)) {
         write_blob(&to, text);
     }
     reader->warnings.len = to.err == ERR_OK ? reader->warnings.len : before;
-    call_reader(reader);
+    wake_reader(reader);
 }
 
-static void warn_readers_of(struct tails *tails, struct tail_query *query, const char *sentence)
+static void warn_query_readers(struct tails *tails, struct tail_query *query, const char *warning)
 {
     mutex_lock(&tails->lock);
     LIST_FOREACH (link, &query->readers) {
-        warn_reader(CONTAINER_OF(link, struct tail_reader, link), sentence);
+        warn_reader(CONTAINER_OF(link, struct tail_reader, link), warning);
     }
     mutex_unlock(&tails->lock);
 }
 
-void tail_query_warn(struct tails *tails, struct tail_query *query, const char *sentence)
+void tail_query_warn(struct tails *tails, struct tail_query *query, const char *warning)
 {
     if (query != NULL) {
-        warn_readers_of(tails, query, sentence);
+        warn_query_readers(tails, query, warning);
         return;
     }
     LIST_FOREACH (link, &tails->queries) {
-        warn_readers_of(tails, CONTAINER_OF(link, struct tail_query, link), sentence);
+        warn_query_readers(tails, CONTAINER_OF(link, struct tail_query, link), warning);
     }
 }
 
 /* ---- encoding messages, on a worker thread --------------------------------------------------- */
 
-void tail_maker_init(struct tail_maker *maker, struct tails *tails)
+void tail_encoder_init(struct tail_encoder *encoder, struct tails *tails)
 {
-    *maker = (struct tail_maker){.tails = tails};
-    arena_init(&maker->copies, 2 * MESSAGE_FULL_BYTES, MESSAGE_BYTES_MAX);
-    buf_init(&maker->lines, MESSAGE_BYTES_MAX);
-    buf_init(&maker->text, MESSAGE_BYTES_MAX);
+    *encoder = (struct tail_encoder){.tails = tails};
+    arena_init(&encoder->copies, 2 * MESSAGE_FULL_BYTES, MESSAGE_BYTES_MAX);
+    buf_init(&encoder->lines, MESSAGE_BYTES_MAX);
+    buf_init(&encoder->text, MESSAGE_BYTES_MAX);
 }
 
-void tail_maker_done(struct tail_maker *maker)
+void tail_encoder_done(struct tail_encoder *encoder)
 {
-    arena_done(&maker->copies);
-    buf_done(&maker->lines);
-    buf_done(&maker->text);
+    arena_done(&encoder->copies);
+    buf_done(&encoder->lines);
+    buf_done(&encoder->text);
 }
 
-void tail_maker_add(struct tail_maker *maker, const struct search_line *line)
+void tail_encoder_add(struct tail_encoder *encoder, const struct search_line *line)
 {
     struct search_line copy = *line;
     struct bytes *parts[] = {&copy.text, &copy.stream, &copy.metadata, &copy.parsed};
     for (size_t i = 0; i < COUNT_OF(parts); i++) {
-        parts[i]->data = arena_dup(&maker->copies, *parts[i]);
+        parts[i]->data = arena_dup(&encoder->copies, *parts[i]);
         /* A pipeline's output for one line is always below the arena's limit. */
         CHECK(parts[i]->data != NULL);
     }
-    CHECK_OK(buf_append(&maker->lines, bytes_of(&copy, sizeof(copy))));
-    if (maker->copies.used + maker->lines.len >= MESSAGE_FULL_BYTES) {
-        tail_maker_flush(maker);
+    CHECK_OK(buf_append(&encoder->lines, bytes_of(&copy, sizeof(copy))));
+    if (encoder->copies.used + encoder->lines.len >= MESSAGE_FULL_BYTES) {
+        tail_encoder_flush(encoder);
     }
 }
 
-static struct tail_message *make_message(struct tail_maker *maker)
+static struct tail_message *encode_message(struct tail_encoder *encoder)
 {
-    const struct search_line *lines = (const void *)maker->lines.data;
-    size_t count = maker->lines.len / sizeof(*lines);
-    struct writer to = writer_from_start(&maker->text);
+    const struct search_line *lines = (const void *)encoder->lines.data;
+    size_t count = encoder->lines.len / sizeof(*lines);
+    struct writer to = writer_from_start(&encoder->text);
     write_u64(&to, (uint64_t)lines[0].time);
     write_blob(&to, lines[0].stream);
-    size_t first = maker->text.len;
-    enum err err = maker->query->write(lines, count, &maker->text);
+    size_t first = encoder->text.len;
+    enum err err = encoder->query->write(lines, count, &encoder->text);
     CHECK(err == ERR_OK && to.err == ERR_OK);
-    struct tail_message *message = mem_resize(NULL, sizeof(*message) + maker->text.len);
+    struct tail_message *message = mem_resize(NULL, sizeof(*message) + encoder->text.len);
     struct bytes all =
-        bytes_of(memcpy(message + 1, maker->text.data, maker->text.len), maker->text.len);
-    *message = (struct tail_message){.holders = 1,
-                                     .batch = maker->batch,
+        bytes_of(memcpy(message + 1, encoder->text.data, encoder->text.len), encoder->text.len);
+    *message = (struct tail_message){.references = 1,
+                                     .batch = encoder->batch,
                                      .line_count = (uint32_t)count,
                                      .first = bytes_of(all.data, first),
                                      .text = bytes_from(all, first)};
-    maker->tails->unread_bytes += cost_of_message(message);
+    encoder->tails->unread_bytes += message_memory_cost(message);
     return message;
 }
 
-void tail_maker_flush(struct tail_maker *maker)
+void tail_encoder_flush(struct tail_encoder *encoder)
 {
-    if (maker->lines.len == 0) {
+    if (encoder->lines.len == 0) {
         return;
     }
-    struct tail_message *message = make_message(maker);
-    mutex_lock(&maker->tails->lock);
-    if (maker->only != NULL) {
-        offer_message(maker->only, &maker->only->before, message);
+    struct tail_message *message = encode_message(encoder);
+    mutex_lock(&encoder->tails->lock);
+    if (encoder->only != NULL) {
+        enqueue_or_drop_message(encoder->only, &encoder->only->history, message);
     } else {
-        LIST_FOREACH_ENTRY (struct tail_reader, reader, &maker->query->readers, link) {
-            offer_message(reader, &reader->live, message);
+        LIST_FOREACH_ENTRY (struct tail_reader, reader, &encoder->query->readers, link) {
+            enqueue_or_drop_message(reader, &reader->live, message);
         }
     }
-    mutex_unlock(&maker->tails->lock);
-    let_message_go(maker->tails, message);
-    buf_clear(&maker->lines);
-    arena_reset(&maker->copies);
+    mutex_unlock(&encoder->tails->lock);
+    unref_message(encoder->tails, message);
+    buf_clear(&encoder->lines);
+    arena_reset(&encoder->copies);
 }
 
 /* ---- on the controller thread ---------------------------------------------------------------- */
@@ -276,11 +278,11 @@ static void free_reader(struct tail_reader *reader)
     list_remove(&reader->opening);
     reader->query->users--;
     for (struct tail_message *message; (message = pop_message(reader)) != NULL;) {
-        let_message_go(tails, message);
+        unref_message(tails, message);
     }
-    let_message_go(tails, reader->given);
-    struct buf *buffers[] = {&reader->before.pointers, &reader->live.pointers, &reader->warnings,
-                             &reader->dropped, &reader->given_notes};
+    unref_message(tails, reader->given);
+    struct buf *buffers[] = {&reader->history.pointers, &reader->live.pointers, &reader->warnings,
+                             &reader->dropped, &reader->given_notices};
     for (size_t i = 0; i < COUNT_OF(buffers); i++) {
         buf_done(buffers[i]);
     }
@@ -290,70 +292,70 @@ static void free_reader(struct tail_reader *reader)
     mutex_unlock(&tails->lock);
     mem_free(reader->shown);
     mem_free(reader);
-    tails_stir(tails);
+    tails_schedule_update(tails);
 }
 
-static void reader_on_release(void *self)
+static void on_reader_released(void *self)
 {
     struct tail_reader *reader = self;
     reader->is_released = true;
-    if (reader->stage != READER_IS_WRITTEN) {
+    if (reader->stage != READER_ENCODES_HISTORY) {
         free_reader(reader);
     }
 }
 
-static void begin_reader(struct tail_reader *reader, enum err err, const char *why)
+static void finish_reader_startup(struct tail_reader *reader, enum err err, const char *why)
 {
     struct tails *tails = reader->tails;
     search_cancel(&reader->search);
     tails->search_count--;
     reader->stage = READER_HAS_BEGUN;
     reader->err = err_note_set(&reader->why, err, "%s", why);
-    tails_stir(tails);
+    tails_schedule_update(tails);
     if (reader->is_released) {
         free_reader(reader);
         return;
     }
     mutex_lock(&tails->lock);
-    reader->listens = true;
-    call_reader(reader);
+    reader->wants_wakeup = true;
+    wake_reader(reader);
     mutex_unlock(&tails->lock);
 }
 
-static int compare_batches(const void *a, const void *b)
+static int compare_batch_ids(const void *a, const void *b)
 {
     return (get_u64(a) > get_u64(b)) - (get_u64(a) < get_u64(b));
 }
 
-static void history_write(struct job *job)
+static void encode_history_job(struct job *job)
 {
     struct tail_reader *reader = CONTAINER_OF(job, struct tail_reader, job);
     const struct search_result *result = reader->result;
-    struct tail_maker maker;
-    tail_maker_init(&maker, reader->tails);
-    maker.query = reader->query;
-    maker.only = reader;
+    struct tail_encoder encoder;
+    tail_encoder_init(&encoder, reader->tails);
+    encoder.query = reader->query;
+    encoder.only = reader;
     reader->shown = mem_alloc_array(result->line_count, sizeof(*reader->shown));
     for (size_t i = result->line_count; i > 0; i--) {
-        tail_maker_add(&maker, &result->lines[i - 1]);
+        tail_encoder_add(&encoder, &result->lines[i - 1]);
         reader->shown[reader->shown_count++] = get_u64(result->lines[i - 1].batch.bytes);
     }
-    tail_maker_flush(&maker);
-    tail_maker_done(&maker);
-    qsort(reader->shown, reader->shown_count, sizeof(*reader->shown), compare_batches);
+    tail_encoder_flush(&encoder);
+    tail_encoder_done(&encoder);
+    qsort(reader->shown, reader->shown_count, sizeof(*reader->shown), compare_batch_ids);
 }
 
-static void history_on_written(struct job *job)
+static void on_history_encoded(struct job *job)
 {
-    begin_reader(CONTAINER_OF(job, struct tail_reader, job), ERR_OK, "");
+    finish_reader_startup(CONTAINER_OF(job, struct tail_reader, job), ERR_OK, "");
 }
 
-static void history_on_found(struct search *search, enum err err,
+static void on_history_found(struct search *search, enum err err,
                              const struct search_result *result, const char *why)
 {
     struct tail_reader *reader = CONTAINER_OF(search, struct tail_reader, search);
     if (err != ERR_OK) {
-        begin_reader(reader, err, why);
+        finish_reader_startup(reader, err, why);
         return;
     }
     mutex_lock(&reader->tails->lock);
@@ -362,20 +364,21 @@ static void history_on_found(struct search *search, enum err err,
     }
     mutex_unlock(&reader->tails->lock);
     reader->result = result;
-    reader->stage = READER_IS_WRITTEN;
-    reader->job = (struct job){.work = history_write, .done = history_on_written, .rank = JOB_WEB};
+    reader->stage = READER_ENCODES_HISTORY;
+    reader->job =
+        (struct job){.work = encode_history_job, .done = on_history_encoded, .rank = JOB_WEB};
     err = jobs_run(node_jobs(reader->tails->controller.edge), &reader->job);
     if (err != ERR_OK) {
-        begin_reader(reader, err, "the node is too busy to start a tail: try again");
+        finish_reader_startup(reader, err, "the node is too busy to start a tail: try again");
     }
 }
 
-void tail_openings_go_on(struct tails *tails)
+void tail_start_history_searches(struct tails *tails)
 {
     while (!list_empty(&tails->openings) && tails->search_count < HISTORIES_AT_ONCE) {
         struct tail_reader *reader =
             CONTAINER_OF(tails->openings.next, struct tail_reader, opening);
-        if (!tails_peers_have(tails, reader->query->version) ||
+        if (!tails_peers_have_acked(tails, reader->query->version) ||
             search_start(tails->searches, tails->controller.edge, &reader->search) != ERR_OK) {
             return; /* Retried when a peer acknowledges the subscription, or at the next tick. */
         }
@@ -385,7 +388,7 @@ void tail_openings_go_on(struct tails *tails)
     }
 }
 
-static struct tail_query *share_query(struct tails *tails, struct tail_query *own)
+static struct tail_query *find_or_add_shared_query(struct tails *tails, struct tail_query *own)
 {
     LIST_FOREACH_ENTRY (struct tail_query, query, &tails->queries, link) {
         if (query->users > 0 && query->write == own->write &&
@@ -399,11 +402,11 @@ static struct tail_query *share_query(struct tails *tails, struct tail_query *ow
     return own;
 }
 
-static void reader_on_arrival(void *self)
+static void register_reader(void *self)
 {
     struct tail_reader *reader = self;
     struct tails *tails = reader->tails;
-    reader->query = share_query(tails, reader->query);
+    reader->query = find_or_add_shared_query(tails, reader->query);
     reader->query->users++;
     reader->text = buf_bytes(&reader->query->text);
     list_push_back(&tails->openings, &reader->opening);
@@ -414,15 +417,15 @@ static void reader_on_arrival(void *self)
     mutex_unlock(&tails->lock);
     for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
         const struct tails_peer *peer = tails->peers[node];
-        if (peer != NULL && peer->is_member && peer->is_missed) {
-            struct err_note sentence;
-            tails_peer_word_missed(tails, node, &sentence);
+        if (peer != NULL && peer->is_member && peer->is_unresponsive) {
+            struct err_note warning;
+            tails_format_peer_missing(tails, node, &warning);
             mutex_lock(&tails->lock);
-            warn_reader(reader, sentence.text);
+            warn_reader(reader, warning.text);
             mutex_unlock(&tails->lock);
         }
     }
-    tails_stir(tails);
+    tails_schedule_update(tails);
 }
 
 /* ---- on the reader's edge thread ------------------------------------------------------------- */
@@ -436,8 +439,8 @@ void tail_query_free(struct tail_query *query)
     mem_free(query);
 }
 
-static enum err prepare_query(struct tail_query *query, const struct tail *tail,
-                              struct err_note *note)
+static enum err compile_tail_query(struct tail_query *query, const struct tail *tail,
+                                   struct err_note *note)
 {
     query->write = tail->write;
     list_init(&query->readers);
@@ -460,21 +463,21 @@ static enum err prepare_query(struct tail_query *query, const struct tail *tail,
 static bool admit_reader(struct tails *tails, size_t text_bytes)
 {
     mutex_lock(&tails->lock);
-    bool has_room =
+    bool has_capacity =
         tails->reader_count < TAILS_MAX && tails->text_bytes + text_bytes <= TAILS_TEXT_BYTES_MAX;
-    if (has_room) {
+    if (has_capacity) {
         tails->text_bytes += text_bytes;
         metric_gauge_set(&tails->open, ++tails->reader_count);
     }
     mutex_unlock(&tails->lock);
-    return has_room;
+    return has_capacity;
 }
 
 enum err tail_open(struct tails *tails, struct node_edge *edge, struct tail *tail,
                    struct err_note *note)
 {
     struct tail_query *query = mem_alloc(sizeof(*query));
-    enum err err = prepare_query(query, tail, note);
+    enum err err = compile_tail_query(query, tail, note);
     if (err == ERR_OK && !admit_reader(tails, tail->query.len)) {
         err = err_note_set(note, ERR_FULL,
                            "this node has reached its limit of %d tails or %d MiB of tail queries: "
@@ -496,76 +499,76 @@ enum err tail_open(struct tails *tails, struct node_edge *edge, struct tail *tai
                                      .backward = true,
                                      .time = HISTORY_TIME,
                                      .keeps_result = true,
-                                     .done = history_on_found};
+                                     .done = on_history_found};
     list_init(&reader->link);
     list_init(&reader->opening);
-    buf_init(&reader->before.pointers, TAILS_UNREAD_BYTES);
+    buf_init(&reader->history.pointers, TAILS_UNREAD_BYTES);
     buf_init(&reader->live.pointers, UNREAD_MESSAGES_MAX * sizeof(void *));
-    buf_init(&reader->warnings, NOTES_BYTES_MAX);
-    buf_init(&reader->dropped, NOTES_BYTES_MAX);
-    buf_init(&reader->given_notes, NOTES_BYTES_MAX);
-    NODE_EDGE_MUST_POST(tails->controller.edge, reader_on_arrival, reader);
+    buf_init(&reader->warnings, NOTICES_BYTES_MAX);
+    buf_init(&reader->dropped, NOTICES_BYTES_MAX);
+    buf_init(&reader->given_notices, NOTICES_BYTES_MAX);
+    NODE_EDGE_MUST_POST(tails->controller.edge, register_reader, reader);
     return ERR_OK;
 }
 
-static void reader_on_call(void *self)
+static void on_reader_wakeup(void *self)
 {
     struct tail_reader *reader = self;
     mutex_lock(&reader->tails->lock);
-    reader->is_called = false;
+    reader->is_wakeup_posted = false;
     mutex_unlock(&reader->tails->lock);
     if (reader->tail == NULL) {
-        NODE_EDGE_MUST_POST(reader->tails->controller.edge, reader_on_release, reader);
-    } else if (reader->knows_beginning) {
+        NODE_EDGE_MUST_POST(reader->tails->controller.edge, on_reader_released, reader);
+    } else if (reader->has_reported_start) {
         reader->tail->more(reader->tail);
     } else {
-        reader->knows_beginning = true;
+        reader->has_reported_start = true;
         struct err_note why = reader->why; /* Copied, because the callback may close the tail. */
         reader->tail->begun(reader->tail, reader->err, why.text);
     }
 }
 
-static struct bytes take_notes(struct tail_reader *reader, struct buf *notes)
+static struct bytes pop_notices(struct tail_reader *reader, struct buf *notices)
 {
-    reader->given_notes = *notes;
-    buf_init(notes, NOTES_BYTES_MAX);
-    return buf_bytes(&reader->given_notes);
+    reader->given_notices = *notices;
+    buf_init(notices, NOTICES_BYTES_MAX);
+    return buf_bytes(&reader->given_notices);
 }
 
 /* Takes the reader's next item, and returns false if there is none. Warnings and drop reports
  * alternate with messages of log lines. The caller holds the lock. */
-static bool take_news(struct tail_reader *reader, struct tail_news *news)
+static bool pop_next_item(struct tail_reader *reader, struct tail_item *item)
 {
-    bool has_notes = reader->warnings.len > 0 || reader->dropped_count > 0;
-    reader->given = has_notes && !reader->gave_notes ? NULL : pop_message(reader);
-    reader->gave_notes = reader->given == NULL && has_notes;
+    bool has_notices = reader->warnings.len > 0 || reader->dropped_count > 0;
+    reader->given = has_notices && !reader->gave_notices ? NULL : pop_message(reader);
+    reader->gave_notices = reader->given == NULL && has_notices;
     if (reader->given != NULL) {
-        news->message = reader->given->text;
+        item->message = reader->given->text;
     } else if (reader->warnings.len > 0) {
-        news->warnings = take_notes(reader, &reader->warnings);
+        item->warnings = pop_notices(reader, &reader->warnings);
     } else if (reader->dropped_count > 0) {
-        news->dropped = take_notes(reader, &reader->dropped);
-        news->dropped_count = reader->dropped_count;
+        item->dropped = pop_notices(reader, &reader->dropped);
+        item->dropped_count = reader->dropped_count;
         reader->dropped_count = 0;
     }
-    reader->listens = reader->given == NULL && !has_notes && !reader->is_called;
-    return reader->given != NULL || has_notes;
+    reader->wants_wakeup = reader->given == NULL && !has_notices && !reader->is_wakeup_posted;
+    return reader->given != NULL || has_notices;
 }
 
-bool tail_next(struct tail *tail, struct tail_news *ret_news)
+bool tail_next(struct tail *tail, struct tail_item *ret_item)
 {
     struct tail_reader *reader = tail->reader;
     bool is_some = false;
     do {
-        let_message_go(reader->tails, reader->given);
-        buf_done(&reader->given_notes);
-        *ret_news = (struct tail_news){.dropped_count = 0};
+        unref_message(reader->tails, reader->given);
+        buf_done(&reader->given_notices);
+        *ret_item = (struct tail_item){.dropped_count = 0};
         mutex_lock(&reader->tails->lock);
-        is_some = take_news(reader, ret_news);
+        is_some = pop_next_item(reader, ret_item);
         mutex_unlock(&reader->tails->lock);
     } while (reader->given != NULL && reader->given->batch != 0 &&
              bsearch(&reader->given->batch, reader->shown, reader->shown_count,
-                     sizeof(*reader->shown), compare_batches) != NULL);
+                     sizeof(*reader->shown), compare_batch_ids) != NULL);
     return is_some;
 }
 
@@ -577,9 +580,9 @@ void tail_close(struct tail *tail)
     mutex_lock(&reader->tails->lock);
     reader->is_closed = true;
     list_remove(&reader->link);
-    bool is_called = reader->is_called;
+    bool is_called = reader->is_wakeup_posted;
     mutex_unlock(&reader->tails->lock);
     if (!is_called) {
-        NODE_EDGE_MUST_POST(reader->tails->controller.edge, reader_on_release, reader);
+        NODE_EDGE_MUST_POST(reader->tails->controller.edge, on_reader_released, reader);
     }
 }

@@ -95,7 +95,7 @@ static void write_dropped_entries(struct json_out *out, struct bytes dropped)
     json_out_array_end(out);
 }
 
-static void encode_tail_notices(const struct tail_news *item, struct buf *to)
+static void encode_tail_notices(const struct tail_item *item, struct buf *to)
 {
     struct json_out out;
     size_t at = begin_tail_message(&out, to);
@@ -164,7 +164,7 @@ static void send_pending_tail_items(struct loki_tail_connection *tail)
     buf_init(&notices, TAIL_NOTICES_MAX);
     enum err err = ERR_OK;
     size_t written = 0;
-    for (struct tail_news item;
+    for (struct tail_item item;
          err == ERR_OK && written < TAIL_ROUND_BYTES && tail_next(&tail->tail, &item);) {
         if (item.message.len == 0) {
             buf_clear(&notices);

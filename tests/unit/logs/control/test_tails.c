@@ -116,7 +116,7 @@ static void note_message(struct reading *reading, struct bytes message)
 static void on_more(struct tail *tail)
 {
     struct reading *reading = (struct reading *)tail;
-    for (struct tail_news news; !reading->is_slow && tail_next(tail, &news);) {
+    for (struct tail_item news; !reading->is_slow && tail_next(tail, &news);) {
         note_message(reading, news.message);
         CHECK(buf_append(&reading->warnings, news.warnings) == ERR_OK);
         reading->dropped_count += news.dropped_count;
