@@ -10,19 +10,19 @@
     "\"buildDate\":\"\",\"goVersion\":\"\"}"
 #define SUCCESS(data) "{\"status\":\"success\",\"data\":" data "}"
 
-static void answer_prometheus_build(const struct web_ask *ask)
+static void respond_build_info(const struct web_ask *request)
 {
-    web_answer_text(ask, 200, "application/json", SUCCESS(PROMETHEUS_BUILD));
+    web_answer_text(request, 200, "application/json", SUCCESS(PROMETHEUS_BUILD));
 }
 
-static void answer_no_metadata(const struct web_ask *ask)
+static void respond_empty_metadata(const struct web_ask *request)
 {
-    web_answer_text(ask, 200, "application/json", SUCCESS("{}"));
+    web_answer_text(request, 200, "application/json", SUCCESS("{}"));
 }
 
-static void answer_no_exemplars(const struct web_ask *ask)
+static void respond_empty_exemplars(const struct web_ask *request)
 {
-    web_answer_text(ask, 200, "application/json", SUCCESS("[]"));
+    web_answer_text(request, 200, "application/json", SUCCESS("[]"));
 }
 
 static enum err decode_remote_write(struct bytes body, bool is_json, int64_t now,
@@ -35,15 +35,15 @@ static enum err decode_remote_write(struct bytes body, bool is_json, int64_t now
 
 /* A sender of remote write 2.0 names its message in the Content-Type, and expects 415 from a
  * receiver that supports only version 1.0. */
-static void take_remote_write(const struct web_ask *ask)
+static void handle_remote_write(const struct web_ask *request)
 {
-    const struct bytes type = http_request_header(ask->http, BYTES_LITERAL("Content-Type"));
+    const struct bytes type = http_request_header(request->http, BYTES_LITERAL("Content-Type"));
     const struct bytes newer = BYTES_LITERAL("io.prometheus.write.");
     if (type.len > 0 && memmem(type.data, type.len, newer.data, newer.len) != NULL) {
-        web_refuse_status(ask->frontend, ask->http, 415, "unknown_encoding",
+        web_refuse_status(request->frontend, request->http, 415, "unknown_encoding",
                           PROMWRITE_ONLY_VERSION_1);
     } else {
-        telemetry_handle_push(ask, decode_remote_write);
+        telemetry_handle_push(request, decode_remote_write);
     }
 }
 
@@ -54,16 +54,16 @@ static bool is_large_remote_write(const struct http_request *request)
             bytes_eq_str(request->path, "/prometheus/api/v1/write"));
 }
 
-static const char *word_as_prometheus(struct http_request *request, uint16_t status,
-                                      const char *text)
+static const char *write_prometheus_error(struct http_request *request, uint16_t status,
+                                          const char *text)
 {
-    bool passes = status == 429 || status >= 500;
+    bool is_retryable = status == 429 || status >= 500;
     struct json_out out;
     json_out_init(&out, request->out, false);
     json_out_object(&out);
     json_out_field_str(&out, "status", "error");
     json_out_field_str(&out, "errorType",
-                       status == 404 ? "not_found" : (passes ? "unavailable" : "bad_data"));
+                       status == 404 ? "not_found" : (is_retryable ? "unavailable" : "bad_data"));
     json_out_field_str(&out, "error", text);
     json_out_object_end(&out);
     CHECK(out.err == ERR_OK);
@@ -72,15 +72,15 @@ static const char *word_as_prometheus(struct http_request *request, uint16_t sta
 
 /* clang-format off */
 #define PROMETHEUS_AT(root)                                                                        \
-    {root "/write", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, take_remote_write},                  \
+    {root "/write", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, handle_remote_write},                  \
     QUERY_ROUTE(root "/query", telemetry_handle_query),                                                              \
     QUERY_ROUTE(root "/query_range", telemetry_handle_query_range),                                                  \
     QUERY_ROUTE(root "/labels", telemetry_handle_labels),                                                            \
     QUERY_ROUTE(root "/label/*", telemetry_handle_label_values),                                                     \
     QUERY_ROUTE(root "/series", telemetry_handle_series),                                                            \
-    QUERY_ROUTE(root "/metadata", answer_no_metadata),                                                   \
-    QUERY_ROUTE(root "/query_exemplars", answer_no_exemplars),                                           \
-    {root "/status/buildinfo", WEB_GET, ACCESS_LOGS, WEB_OPEN, answer_prometheus_build}
+    QUERY_ROUTE(root "/metadata", respond_empty_metadata),                                                   \
+    QUERY_ROUTE(root "/query_exemplars", respond_empty_exemplars),                                           \
+    {root "/status/buildinfo", WEB_GET, ACCESS_LOGS, WEB_OPEN, respond_build_info}
 
 static const struct web_route PROMETHEUS_ROUTES[] = {
     PROMETHEUS_AT("/api/v1"),
@@ -90,4 +90,4 @@ static const struct web_route PROMETHEUS_ROUTES[] = {
 
 const struct web_frontend PROMETHEUS_API = {ROUTES(PROMETHEUS_ROUTES), .errors = WEB_ERRORS_JSON,
                                             .wants_pieces = is_large_remote_write,
-                                            .word_refusal = word_as_prometheus};
+                                            .word_refusal = write_prometheus_error};
