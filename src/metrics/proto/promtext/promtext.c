@@ -13,24 +13,24 @@ enum {
 };
 
 /* Parser state for one sample line. */
-struct sample {
+struct sample_parser {
     struct bytes rest;
     const struct promtext_target *target;
     double time_unit_ms; /* the unit of timestamps */
     struct label labels[SAMPLE_LABELS_MAX];
     size_t count;
-    struct buf made; /* storage for renamed label names and unescaped values */
+    struct buf storage; /* storage for renamed label names and unescaped values */
 };
 
-static bool is_sample_blank(uint8_t byte)
+static bool is_space_or_tab(uint8_t byte)
 {
     return byte == ' ' || byte == '\t';
 }
 
 /* Skips spaces and tabs, then consumes `byte` and returns true if it is next. */
-static bool take_sample_byte(struct sample *sample, uint8_t byte)
+static bool consume_byte(struct sample_parser *sample, uint8_t byte)
 {
-    while (sample->rest.len > 0 && is_sample_blank(sample->rest.data[0])) {
+    while (sample->rest.len > 0 && is_space_or_tab(sample->rest.data[0])) {
         sample->rest = bytes_from(sample->rest, 1);
     }
     const bool is_next = sample->rest.len > 0 && sample->rest.data[0] == byte;
@@ -40,12 +40,12 @@ static bool take_sample_byte(struct sample *sample, uint8_t byte)
 
 /* Skips spaces and tabs, then consumes and returns the text up to the next space, tab or `end`
  * byte. */
-static struct bytes take_sample_word(struct sample *sample, uint8_t end)
+static struct bytes consume_word(struct sample_parser *sample, uint8_t end)
 {
-    (void)take_sample_byte(sample, ' ');
+    (void)consume_byte(sample, ' ');
     struct bytes word = bytes_of(sample->rest.data, 0);
     while (word.len < sample->rest.len && word.data[word.len] != end &&
-           !is_sample_blank(word.data[word.len])) {
+           !is_space_or_tab(word.data[word.len])) {
         word.len++;
     }
     sample->rest = bytes_from(sample->rest, word.len);
@@ -54,10 +54,10 @@ static struct bytes take_sample_word(struct sample *sample, uint8_t end)
 
 /* Reads and unescapes a quoted label value, starting after the opening quote. As in Prometheus, a
  * backslash that begins none of the three escapes is kept. */
-static bool take_sample_value(struct sample *sample, struct bytes *ret_value)
+static bool parse_label_value(struct sample_parser *sample, struct bytes *ret_value)
 {
-    struct writer to = writer_of(&sample->made);
-    const size_t at = sample->made.len;
+    struct writer to = writer_of(&sample->storage);
+    const size_t at = sample->storage.len;
     const struct bytes rest = sample->rest;
     size_t i = 0;
     for (; i < rest.len && rest.data[i] != '"'; i++) {
@@ -68,11 +68,11 @@ static bool take_sample_value(struct sample *sample, struct bytes *ret_value)
         write_u8(&to, is_escape && rest.data[i] == 'n' ? '\n' : rest.data[i]);
     }
     sample->rest = bytes_from(rest, i);
-    *ret_value = bytes_of(sample->made.data + at, sample->made.len - at);
-    return take_sample_byte(sample, '"') && to.err == ERR_OK;
+    *ret_value = bytes_of(sample->storage.data + at, sample->storage.len - at);
+    return consume_byte(sample, '"') && to.err == ERR_OK;
 }
 
-static bool has_sample_label(const struct sample *sample, struct bytes name)
+static bool has_sample_label(const struct sample_parser *sample, struct bytes name)
 {
     for (size_t i = 0; i < sample->count; i++) {
         if (bytes_eq(sample->labels[i].name, name)) {
@@ -83,28 +83,28 @@ static bool has_sample_label(const struct sample *sample, struct bytes name)
 }
 
 /* Puts "exported_" before the name of `label` until no other label has that name. */
-static bool export_label(struct sample *sample, struct label *label)
+static bool add_exported_prefix(struct sample_parser *sample, struct label *label)
 {
-    struct writer to = writer_of(&sample->made);
+    struct writer to = writer_of(&sample->storage);
     struct bytes name = label->name;
     while (to.err == ERR_OK && has_sample_label(sample, name)) {
-        const size_t at = sample->made.len;
+        const size_t at = sample->storage.len;
         write_raw(&to, BYTES_LITERAL("exported_"));
         write_raw(&to, name);
-        name = bytes_of(sample->made.data + at, sample->made.len - at);
+        name = bytes_of(sample->storage.data + at, sample->storage.len - at);
     }
     label->name = name;
     return to.err == ERR_OK;
 }
 
 /* Renames the sample's labels that collide with the labels of the target. */
-static bool export_colliding_labels(struct sample *sample)
+static bool rename_colliding_labels(struct sample_parser *sample)
 {
     const struct promtext_target *target = sample->target;
     for (size_t i = 1 + target->label_count; i < sample->count; i++) {
         for (size_t k = 0; k < target->label_count; k++) {
             if (bytes_eq(sample->labels[i].name, target->labels[k].name) &&
-                !export_label(sample, &sample->labels[i])) {
+                !add_exported_prefix(sample, &sample->labels[i])) {
                 return false;
             }
         }
@@ -113,19 +113,19 @@ static bool export_colliding_labels(struct sample *sample)
 }
 
 /* Reads a sample's labels, starting after the opening brace. A trailing comma is allowed. */
-static bool take_sample_labels(struct sample *sample)
+static bool parse_sample_labels(struct sample_parser *sample)
 {
-    while (!take_sample_byte(sample, '}')) {
-        struct label label = {.name = take_sample_word(sample, '=')};
-        if (!label_name_is_valid(label.name) || !take_sample_byte(sample, '=') ||
-            !take_sample_byte(sample, '"') || !take_sample_value(sample, &label.value)) {
+    while (!consume_byte(sample, '}')) {
+        struct label label = {.name = consume_word(sample, '=')};
+        if (!label_name_is_valid(label.name) || !consume_byte(sample, '=') ||
+            !consume_byte(sample, '"') || !parse_label_value(sample, &label.value)) {
             return false;
         }
         if (label.value.len > 0 && sample->count < SAMPLE_LABELS_MAX) {
             sample->labels[sample->count++] = label;
         }
-        if (!take_sample_byte(sample, ',')) {
-            return take_sample_byte(sample, '}');
+        if (!consume_byte(sample, ',')) {
+            return consume_byte(sample, '}');
         }
     }
     return true;
@@ -146,9 +146,9 @@ static bool is_metric_name(struct bytes name)
 
 /* Reads the optional timestamp that follows the value. Returns ERR_BAD_INPUT if it is not a number,
  * and ERR_TOO_LARGE if it is too far from the time of the scrape. */
-static enum err take_sample_time(struct sample *sample, int64_t *ret_time)
+static enum err parse_sample_timestamp(struct sample_parser *sample, int64_t *ret_time)
 {
-    const struct bytes word = take_sample_word(sample, '#');
+    const struct bytes word = consume_word(sample, '#');
     double time_ms = 0;
     if (word.len == 0) {
         *ret_time = sample->target->time;
@@ -166,42 +166,42 @@ static enum err take_sample_time(struct sample *sample, int64_t *ret_time)
     return ERR_OK;
 }
 
-/* Writes the sample of one line. Returns the same errors as take_sample_time. */
-static enum err read_sample(struct bytes line, const struct promtext_target *target,
-                            double time_unit_ms, struct batch_writer *to)
+/* Writes the sample of one line. Returns the same errors as parse_sample_timestamp. */
+static enum err parse_sample_line(struct bytes line, const struct promtext_target *target,
+                                  double time_unit_ms, struct batch_writer *to)
 {
-    uint8_t room[BATCH_LABELS_BYTES_MAX];
-    struct sample sample = {.rest = line,
-                            .target = target,
-                            .time_unit_ms = time_unit_ms,
-                            .made = {room, 0, sizeof(room), sizeof(room)}};
-    const struct bytes name = take_sample_word(&sample, '{');
+    uint8_t scratch[BATCH_LABELS_BYTES_MAX];
+    struct sample_parser sample = {.rest = line,
+                                   .target = target,
+                                   .time_unit_ms = time_unit_ms,
+                                   .storage = {scratch, 0, sizeof(scratch), sizeof(scratch)}};
+    const struct bytes name = consume_word(&sample, '{');
     sample.labels[sample.count++] = (struct label){LABEL_METRIC, name};
     for (size_t i = 0; i < target->label_count; i++) {
         sample.labels[sample.count++] = target->labels[i];
     }
     double value = 0;
     int64_t time = 0;
-    if (!is_metric_name(name) || (take_sample_byte(&sample, '{') && !take_sample_labels(&sample)) ||
-        !export_colliding_labels(&sample) ||
-        !ql_read_number(take_sample_word(&sample, ' '), QL_NUMBER, &value)) {
+    if (!is_metric_name(name) || (consume_byte(&sample, '{') && !parse_sample_labels(&sample)) ||
+        !rename_colliding_labels(&sample) ||
+        !ql_read_number(consume_word(&sample, ' '), QL_NUMBER, &value)) {
         return ERR_BAD_INPUT;
     }
-    TRY(take_sample_time(&sample, &time));
+    TRY(parse_sample_timestamp(&sample, &time));
     batch_begin_series(to, sample.labels, sample.count);
     batch_add_sample(to, time, value);
     return ERR_OK;
 }
 
 /* Returns the unit of timestamps. OpenMetrics, which always ends with "# EOF", uses seconds. */
-static double time_unit_ms_of(struct bytes text)
+static double detect_timestamp_unit_ms(struct bytes text)
 {
     const struct bytes end = BYTES_LITERAL("\n# EOF");
     text = text_trim(text);
     return text.len >= end.len && bytes_eq(bytes_from(text, text.len - end.len), end) ? 1000 : 1;
 }
 
-static void refuse_sample(struct batch_writer *to, enum err err, size_t line_number)
+static void reject_sample(struct batch_writer *to, enum err err, size_t line_number)
 {
     struct err_note why;
     (void)err_note_set(&why, err, "line %zu %s", line_number,
@@ -218,7 +218,7 @@ enum err promtext_read(struct bytes text, const struct promtext_target *target,
     /* UTF-8 byte order mark, which .NET writers put first */
     const struct bytes mark = BYTES_LITERAL("\xef\xbb\xbf");
     text = bytes_from(text, bytes_has_prefix(text, mark) ? mark.len : 0);
-    const double time_unit_ms = time_unit_ms_of(text);
+    const double time_unit_ms = detect_timestamp_unit_ms(text);
     bool has_sample = false;
     size_t samples = 0;
     for (size_t number = 1; text.len > 0; number++) {
@@ -228,9 +228,9 @@ enum err promtext_read(struct bytes text, const struct promtext_target *target,
         if (line.len == 0 || line.data[0] == '#') {
             continue;
         }
-        const enum err err = read_sample(line, target, time_unit_ms, to);
+        const enum err err = parse_sample_line(line, target, time_unit_ms, to);
         if (err != ERR_OK) {
-            refuse_sample(to, err, number);
+            reject_sample(to, err, number);
         }
         has_sample |= err != ERR_BAD_INPUT;
         if (samples++ == 0 && line.data[0] == '<') {
