@@ -47,7 +47,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     const struct bytes body = bytes_of(data + 1, size - 1);
     const unsigned decoder = data[0] / 2 % 3;
     const struct otlp_format format = {OTLP_METRICS, decoder == 1 ? OTLP_PROTOBUF : OTLP_JSON};
-    const enum err err = decoder == 0 ? promwrite_read(body, &writer, &note)
+    const enum err err = decoder == 0 ? remote_write_decode(body, &writer, &note)
                                       : otlp_read(format, body, NOW_NS, &writer, &note);
     if (err == ERR_OK) {
         check_samples(&writer);

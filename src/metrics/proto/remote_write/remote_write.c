@@ -4,7 +4,7 @@
 #include "lines/sample.h"
 #include "protobuf/protobuf.h"
 
-enum promwrite_tag {
+enum remote_write_tag {
     REQUEST_SERIES = PROTOBUF_BYTES(1),
     /* Only version 2 has this field. Such a request would otherwise read as an empty version 1. */
     REQUEST_SERIES_V2 = PROTOBUF_BYTES(5),
@@ -36,7 +36,7 @@ static bool read_label(struct bytes message, struct label *ret_label)
 }
 
 /* Starts the stream of a series. Returns false if the message is malformed. */
-static bool open_series(struct bytes series, struct batch_writer *to)
+static bool begin_series_stream(struct bytes series, struct batch_writer *to)
 {
     struct label labels[BATCH_LABELS_MAX + 2]; /* one too many, which the writer rejects */
     size_t count = 0;
@@ -72,7 +72,7 @@ static void read_sample(struct bytes message, struct batch_writer *to)
 
 static void read_series(struct bytes series, struct batch_writer *to)
 {
-    if (!open_series(series, to)) {
+    if (!begin_series_stream(series, to)) {
         batch_reject_lines(to, 1, &MALFORMED);
         return;
     }
@@ -86,14 +86,14 @@ static void read_series(struct bytes series, struct batch_writer *to)
     }
 }
 
-enum err promwrite_read(struct bytes body, struct batch_writer *to, struct err_note *note)
+enum err remote_write_decode(struct bytes body, struct batch_writer *to, struct err_note *note)
 {
     struct reader from = reader_of(body);
     for (struct protobuf_field field; to->err == ERR_OK && protobuf_next(&from, &field);) {
         if (field.tag == REQUEST_SERIES) {
             read_series(field.bytes, to);
         } else if (field.tag == REQUEST_SERIES_V2) {
-            return err_note_set(note, ERR_BAD_INPUT, PROMWRITE_ONLY_VERSION_1);
+            return err_note_set(note, ERR_BAD_INPUT, REMOTE_WRITE_ONLY_VERSION_1);
         }
     }
     if (!reader_ok(&from)) {

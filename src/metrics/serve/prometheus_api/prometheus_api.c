@@ -30,7 +30,7 @@ static enum err decode_remote_write(struct bytes body, bool is_json, int64_t now
 {
     (void)is_json;
     (void)now;
-    return promwrite_read(body, to, note);
+    return remote_write_decode(body, to, note);
 }
 
 /* A sender of remote write 2.0 names its message in the Content-Type, and expects 415 from a
@@ -41,7 +41,7 @@ static void handle_remote_write(const struct web_ask *request)
     const struct bytes newer = BYTES_LITERAL("io.prometheus.write.");
     if (type.len > 0 && memmem(type.data, type.len, newer.data, newer.len) != NULL) {
         web_refuse_status(request->frontend, request->http, 415, "unknown_encoding",
-                          PROMWRITE_ONLY_VERSION_1);
+                          REMOTE_WRITE_ONLY_VERSION_1);
     } else {
         telemetry_handle_push(request, decode_remote_write);
     }
