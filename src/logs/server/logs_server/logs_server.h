@@ -49,8 +49,8 @@ struct logs_server {
     struct tails *tails;
     struct alert_rules *alert_rules;
     struct loki_listener *loki;
-    struct syslog *syslog; /* NULL if disabled */
-    struct scrape *scrape; /* NULL if disabled */
+    struct syslog *syslog;            /* NULL if disabled */
+    struct scrape_controller *scrape; /* NULL if disabled */
 };
 
 extern const struct subsystem LOGS_SUBSYSTEM;

@@ -17,14 +17,14 @@
 
 #include "ingest/ingest.h"
 
-struct scrape;
+struct scrape_controller;
 struct search_service;
 
 /* Starts scraping at the interval `every`, which must be greater than 0. Returns ERR_FULL if the
  * controller cannot be started. */
 ERR_CHECKED enum err scrape_start(struct node *node, struct ingest *ingest,
                                   struct search_service *searches, clk_ns every,
-                                  struct scrape **ret_scrape);
-void scrape_stop(struct scrape *scrape, void (*on_stopped)(void *self), void *self);
+                                  struct scrape_controller **ret_scrape);
+void scrape_stop(struct scrape_controller *scrape, void (*on_stopped)(void *self), void *self);
 
 #endif

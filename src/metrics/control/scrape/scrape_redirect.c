@@ -6,7 +6,8 @@
 
 /* Returns the start of `url` that precedes the reference `location` in the resolved URL (RFC 3986
  * section 5.2). Dot segments are left to the server. */
-static struct bytes base_of(struct bytes url, const struct text_url *parts, struct bytes location)
+static struct bytes redirect_base_url(struct bytes url, const struct text_url *parts,
+                                      struct bytes location)
 {
     const struct bytes path = bytes_of(location.data, bytes_find(location, '?'));
     const size_t origin = (size_t)(parts->path.data - url.data);
@@ -25,22 +26,22 @@ static struct bytes base_of(struct bytes url, const struct text_url *parts, stru
     return bytes_of(url.data, kept);
 }
 
-enum err scrape_redirect(char url[URL_FETCH_URL_MAX + 1], struct bytes location,
-                         struct err_note *note)
+enum err scrape_resolve_redirect(char url[URL_FETCH_URL_MAX + 1], struct bytes location,
+                                 struct err_note *note)
 {
     struct text_url from;
     struct text_url to;
     const bool is_url = text_url_split(bytes_of_str(url), &from);
     CHECK(is_url);
-    uint8_t room[URL_FETCH_URL_MAX];
-    struct buf next = {room, 0, sizeof(room), sizeof(room)};
+    uint8_t scratch[URL_FETCH_URL_MAX];
+    struct buf next = {scratch, 0, sizeof(scratch), sizeof(scratch)};
     struct writer out = writer_of(&next);
     location.len = bytes_find(location, '#');
     if (location.len > 0) {
-        const struct bytes base = base_of(bytes_of_str(url), &from, location);
-        const bool lacks_slash = base.data + base.len == from.path.data && location.data[0] != '/';
+        const struct bytes base = redirect_base_url(bytes_of_str(url), &from, location);
+        const bool needs_slash = base.data + base.len == from.path.data && location.data[0] != '/';
         write_raw(&out, base);
-        write_raw(&out, bytes_of_str(lacks_slash ? "/" : ""));
+        write_raw(&out, bytes_of_str(needs_slash ? "/" : ""));
         write_raw(&out, location);
     }
     if (out.err != ERR_OK || !url_fetch_takes(buf_bytes(&next)) ||

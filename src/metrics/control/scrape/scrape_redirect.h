@@ -10,7 +10,7 @@
 
 /* Replaces `url`, a valid URL, with the place that the header `location` names. Returns ERR_DENIED
  * or ERR_BAD_INPUT, with the reason in `note`, if the redirect must not be followed. */
-ERR_CHECKED enum err scrape_redirect(char url[URL_FETCH_URL_MAX + 1], struct bytes location,
-                                     struct err_note *note);
+ERR_CHECKED enum err scrape_resolve_redirect(char url[URL_FETCH_URL_MAX + 1], struct bytes location,
+                                             struct err_note *note);
 
 #endif

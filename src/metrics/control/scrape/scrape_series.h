@@ -15,14 +15,14 @@
 #include "search/search.h"
 
 /* Queries do not see a series whose last sample is older than this. */
-#define SCRAPE_LOOK_BACK ((int64_t)CLK_S(300))
+#define SCRAPE_LOOKBACK ((int64_t)CLK_S(300))
 
 enum {
     SCRAPE_SERIES_BYTES_MAX = 64 * 1024 * 1024
 };
 
 /* To initialize, zero the struct and set `seed`. */
-struct scrape_series {
+struct scrape_series_tracker {
     struct hash_seed seed;
     struct map targets;
     struct map series;
@@ -31,29 +31,32 @@ struct scrape_series {
     int64_t round_time; /* Unix time in ns at which the round began; the time of its markers */
 };
 
-void scrape_series_done(struct scrape_series *all);
+void scrape_series_done(struct scrape_series_tracker *tracker);
 
-/* Begins a round at `time`. Call scrape_series_list for each target next. */
-void scrape_series_begin(struct scrape_series *all, int64_t time);
-void scrape_series_list(struct scrape_series *all, const struct scrape_target *target,
-                        raft_node_id self);
+/* Begins a round at `time`. Call scrape_series_list_target for each target next. */
+void scrape_series_begin_round(struct scrape_series_tracker *tracker, int64_t time);
+void scrape_series_list_target(struct scrape_series_tracker *tracker,
+                               const struct scrape_target *target, raft_node_id self);
 /* Declares that the list is complete, so that all targets that are not in it have gone. */
-void scrape_series_end_list(struct scrape_series *all, const struct controller_heard *heard);
+void scrape_series_end_target_list(struct scrape_series_tracker *tracker,
+                                   const struct controller_heard *reachable);
 
 /* Copies the samples of a scrape at `time` from `batch` to `to`. Skips a sample if its series
  * already has a sample with that timestamp, or if it has its own timestamp and is out of order. */
-void scrape_series_copy(struct scrape_series *all, const struct scrape_target *target,
-                        struct bytes batch, int64_t time, struct batch_writer *to);
+void scrape_series_copy_samples(struct scrape_series_tracker *tracker,
+                                const struct scrape_target *target, struct bytes batch,
+                                int64_t time, struct batch_writer *to);
 /* Writes the markers of the series that have ended, as far as they fit, and forgets those series.
  * Call only after the last scrape of a round. */
-void scrape_series_write_markers(struct scrape_series *all, struct batch_writer *to);
+void scrape_series_mark_stale(struct scrape_series_tracker *tracker, struct batch_writer *to);
 
 /* Begins a lookup: prints the selectors of up to SEARCH_SELECTORS_MAX targets to `texts`, and
  * returns their number. `ret_selectors` points into `texts`. */
-size_t scrape_series_begin_lookup(struct scrape_series *all, struct buf *texts,
+size_t scrape_series_begin_lookup(struct scrape_series_tracker *tracker, struct buf *texts,
                                   struct bytes ret_selectors[SEARCH_SELECTORS_MAX]);
 /* Ends the lookup with the streams that were found. If `result` is NULL, the lookup has failed, and
  * the same targets are due again. */
-void scrape_series_end_lookup(struct scrape_series *all, const struct search_result *result);
+void scrape_series_end_lookup(struct scrape_series_tracker *tracker,
+                              const struct search_result *result);
 
 #endif

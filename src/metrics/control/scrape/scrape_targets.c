@@ -10,32 +10,33 @@
 
 #include <stdio.h>
 
-enum offer_part {
-    OFFER_PATH,
-    OFFER_PORT,
-    OFFER_SCHEME,
-    OFFER_PARTS
+enum scrape_option {
+    OPTION_PATH,
+    OPTION_PORT,
+    OPTION_SCHEME,
+    OPTION_COUNT
 };
 
 /* Instance metadata keys that configure scraping, each in two spellings. Consul keys contain no
  * dots; the dotted keys are what Prometheus users write for Eureka. */
-static const char *const OFFER_KEYS[OFFER_PARTS][2] = {
-    [OFFER_PATH] = {"metrics_path", "prometheus.path"},
-    [OFFER_PORT] = {"metrics_port", "prometheus.port"},
-    [OFFER_SCHEME] = {"metrics_scheme", "prometheus.scheme"},
+static const char *const OPTION_KEYS[OPTION_COUNT][2] = {
+    [OPTION_PATH] = {"metrics_path", "prometheus.path"},
+    [OPTION_PORT] = {"metrics_port", "prometheus.port"},
+    [OPTION_SCHEME] = {"metrics_scheme", "prometheus.scheme"},
 };
 
 struct target_search {
     struct table_txn *txn;
-    const struct controller_heard *heard;
+    const struct controller_heard *reachable;
     struct buf *to;
 };
 
 /* Reads the metrics path, port and scheme from an instance's metadata into `parts`. Returns false
  * if the instance exposes no metrics. */
-static bool read_offer(const struct registry_instance *instance, struct bytes parts[OFFER_PARTS])
+static bool read_scrape_options(const struct registry_instance *instance,
+                                struct bytes parts[OPTION_COUNT])
 {
-    bool offers = false;
+    bool exposes_metrics = false;
     struct registry_list list = instance->meta;
     struct registry_pair pair;
     while (registry_pair_next(&list, &pair)) {
@@ -43,33 +44,33 @@ static bool read_offer(const struct registry_instance *instance, struct bytes pa
             if (text_is_off(pair.value)) {
                 return false;
             }
-            offers = true;
+            exposes_metrics = true;
         }
-        for (size_t i = 0; i < OFFER_PARTS && pair.value.len > 0; i++) {
-            if (bytes_eq_str(pair.key, OFFER_KEYS[i][0]) ||
-                bytes_eq_str(pair.key, OFFER_KEYS[i][1])) {
+        for (size_t i = 0; i < OPTION_COUNT && pair.value.len > 0; i++) {
+            if (bytes_eq_str(pair.key, OPTION_KEYS[i][0]) ||
+                bytes_eq_str(pair.key, OPTION_KEYS[i][1])) {
                 parts[i] = pair.value;
-                offers = true;
+                exposes_metrics = true;
             }
         }
     }
     struct bytes tag;
-    for (list = instance->tags; !offers && registry_tag_next(&list, &tag);) {
-        offers = bytes_eq_str(tag, "metrics");
+    for (list = instance->tags; !exposes_metrics && registry_tag_next(&list, &tag);) {
+        exposes_metrics = bytes_eq_str(tag, "metrics");
     }
-    return offers;
+    return exposes_metrics;
 }
 
 /* Returns the node that scrapes `address`: `home` if it is reachable, or else the
  * reachable node with the highest hash of node id and address (rendezvous hashing). When a node is
  * down, only its own targets move. */
-static raft_node_id asker_of(const struct controller_heard *heard, uint32_t home,
-                             struct bytes place)
+static raft_node_id choose_scraper_node(const struct controller_heard *reachable, uint32_t home,
+                                        struct bytes address)
 {
-    const uint64_t hash = crc32c(0, place.data, place.len);
-    raft_node_id best = heard->ids[0];
-    for (size_t i = 0; i < heard->count; i++) {
-        const raft_node_id id = heard->ids[i];
+    const uint64_t hash = crc32c(0, address.data, address.len);
+    raft_node_id best = reachable->ids[0];
+    for (size_t i = 0; i < reachable->count; i++) {
+        const raft_node_id id = reachable->ids[i];
         if (id == home) {
             return id;
         }
@@ -79,14 +80,14 @@ static raft_node_id asker_of(const struct controller_heard *heard, uint32_t home
 }
 
 /* Unhealthy instances are scraped too, since their metrics matter most. */
-static enum err add_target(void *context, const struct registry_instance *instance)
+static enum err add_instance_target(void *context, const struct registry_instance *instance)
 {
     const struct target_search *search = context;
     char digits[TEXT_U64_MAX];
-    struct bytes parts[OFFER_PARTS] = {[OFFER_PATH] = BYTES_LITERAL("/metrics"),
-                                       [OFFER_PORT] = text_u64(instance->port, digits),
-                                       [OFFER_SCHEME] = BYTES_LITERAL("http")};
-    if (!read_offer(instance, parts)) {
+    struct bytes parts[OPTION_COUNT] = {[OPTION_PATH] = BYTES_LITERAL("/metrics"),
+                                        [OPTION_PORT] = text_u64(instance->port, digits),
+                                        [OPTION_SCHEME] = BYTES_LITERAL("http")};
+    if (!read_scrape_options(instance, parts)) {
         return ERR_OK;
     }
     bool is_shown = false;
@@ -97,32 +98,33 @@ static enum err add_target(void *context, const struct registry_instance *instan
     struct bytes host = {NULL, 0};
     enum err err = catalog_address(search->txn, instance, &host);
     const bool is_v6 = bytes_find(host, ':') < host.len;
-    char place[REGISTRY_ADDRESS_MAX + 16];
-    (void)snprintf(place, sizeof(place), "%s%.*s%s:%.*s", is_v6 ? "[" : "", BYTES_PRINT(host),
-                   is_v6 ? "]" : "", BYTES_PRINT(parts[OFFER_PORT]));
+    char address[REGISTRY_ADDRESS_MAX + 16];
+    (void)snprintf(address, sizeof(address), "%s%.*s%s:%.*s", is_v6 ? "[" : "", BYTES_PRINT(host),
+                   is_v6 ? "]" : "", BYTES_PRINT(parts[OPTION_PORT]));
     if (err != ERR_OK) {
         return err;
     }
-    const raft_node_id asker = asker_of(search->heard, instance->node, bytes_of_str(place));
+    const raft_node_id scraper_node =
+        choose_scraper_node(search->reachable, instance->node, bytes_of_str(address));
     /* sized so that a truncated URL exceeds URL_FETCH_URL_MAX and is never requested */
     char url[URL_FETCH_URL_MAX + 2];
-    (void)snprintf(url, sizeof(url), "%.*s://%s%s%.*s", BYTES_PRINT(parts[OFFER_SCHEME]), place,
-                   parts[OFFER_PATH].data[0] == '/' ? "" : "/", BYTES_PRINT(parts[OFFER_PATH]));
+    (void)snprintf(url, sizeof(url), "%.*s://%s%s%.*s", BYTES_PRINT(parts[OPTION_SCHEME]), address,
+                   parts[OPTION_PATH].data[0] == '/' ? "" : "/", BYTES_PRINT(parts[OPTION_PATH]));
     const size_t before = search->to->len;
     struct writer to = writer_of(search->to);
     write_blob(&to, instance->service);
-    write_blob(&to, bytes_of_str(place));
-    write_blob(&to, bytes_of_str(asker == search->heard->self ? url : ""));
-    write_u32(&to, asker);
+    write_blob(&to, bytes_of_str(address));
+    write_blob(&to, bytes_of_str(scraper_node == search->reachable->self ? url : ""));
+    write_u32(&to, scraper_node);
     search->to->len = to.err == ERR_OK ? search->to->len : before;
     return to.err;
 }
 
-enum err scrape_targets_find(struct table_txn *catalog, const struct controller_heard *heard,
+enum err scrape_targets_find(struct table_txn *catalog, const struct controller_heard *reachable,
                              struct buf *to)
 {
-    struct target_search search = {catalog, heard, to};
-    return registry_definitions(catalog, add_target, &search);
+    struct target_search search = {catalog, reachable, to};
+    return registry_definitions(catalog, add_instance_target, &search);
 }
 
 bool scrape_target_next(struct reader *from, struct scrape_target *ret_target)
@@ -133,6 +135,6 @@ bool scrape_target_next(struct reader *from, struct scrape_target *ret_target)
     ret_target->job = read_blob(from, reader_left(from));
     ret_target->instance = read_blob(from, reader_left(from));
     ret_target->url = read_blob(from, reader_left(from));
-    ret_target->asker = read_u32(from);
+    ret_target->scraper_node = read_u32(from);
     return true;
 }

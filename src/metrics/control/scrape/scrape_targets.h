@@ -8,16 +8,16 @@
 #define SCRAPE_LABEL_INSTANCE BYTES_LITERAL("instance")
 
 struct scrape_target {
-    struct bytes job;      /* name of the instance's service */
-    struct bytes instance; /* the instance's address, as HOST:PORT */
-    struct bytes url;      /* empty unless this node scrapes the target */
-    raft_node_id asker;    /* the node that scrapes the target */
+    struct bytes job;          /* name of the instance's service */
+    struct bytes instance;     /* the instance's address, as HOST:PORT */
+    struct bytes url;          /* empty unless this node scrapes the target */
+    raft_node_id scraper_node; /* the node that scrapes the target */
 };
 
 /* Appends to `to` the targets of all nodes. On ERR_FULL the buffer holds the targets that fit.
  * Other errors: ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err scrape_targets_find(struct table_txn *catalog,
-                                         const struct controller_heard *heard, struct buf *to);
+                                         const struct controller_heard *reachable, struct buf *to);
 /* Reads the next target from the output of scrape_targets_find; the target borrows those bytes.
  * Returns false at the end. */
 bool scrape_target_next(struct reader *from, struct scrape_target *ret_target);

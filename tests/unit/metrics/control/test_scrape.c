@@ -28,7 +28,7 @@ static void redirects_stay_on_the_host_and_keep_tls(void **state)
         char url[URL_FETCH_URL_MAX + 1];
         struct err_note note = {""};
         (void)snprintf(url, sizeof(url), "%s", rows[i][0]);
-        if (scrape_redirect(url, bytes_of_str(rows[i][1]), &note) == ERR_OK) {
+        if (scrape_resolve_redirect(url, bytes_of_str(rows[i][1]), &note) == ERR_OK) {
             assert_string_equal(url, rows[i][2]);
         } else if (strstr(note.text, rows[i][2]) == NULL) {
             fail_msg("%s gives %s", rows[i][1], note.text);
@@ -44,7 +44,7 @@ enum {
     NOBODY = 0
 };
 
-static struct scrape_series all = {.seed = {1, 2}};
+static struct scrape_series_tracker all = {.seed = {1, 2}};
 static char stored[256];
 
 static void describe(const struct buf *batch)
@@ -67,7 +67,8 @@ static void describe(const struct buf *batch)
  * stored. Returns the names of the stored samples, with "-" before each marker. */
 static const char *run_round(raft_node_id asker, const char *page)
 {
-    const struct scrape_target target = {BYTES_LITERAL("j"), BYTES_LITERAL("i"), .asker = asker};
+    const struct scrape_target target = {BYTES_LITERAL("j"), BYTES_LITERAL("i"),
+                                         .scraper_node = asker};
     const struct label labels[] = {{SCRAPE_LABEL_JOB, target.job},
                                    {SCRAPE_LABEL_INSTANCE, target.instance}};
     const int64_t time = all.round_time + (int64_t)CLK_S(15);
@@ -78,19 +79,19 @@ static const char *run_round(raft_node_id asker, const char *page)
         batch_writer_init(&writers[i], &batches[i]);
         writers[i].has_binary_samples = true;
     }
-    scrape_series_begin(&all, time);
+    scrape_series_begin_round(&all, time);
     if (asker != NOBODY) {
-        scrape_series_list(&all, &target, SELF);
+        scrape_series_list_target(&all, &target, SELF);
     }
-    scrape_series_end_list(&all, &(struct controller_heard){SELF, 2, {SELF, OTHER}});
+    scrape_series_end_target_list(&all, &(struct controller_heard){SELF, 2, {SELF, OTHER}});
     if (page != NULL) {
         assert_int_equal(promtext_read(bytes_of_str(page),
                                        &(struct promtext_target){labels, 2, time}, &writers[0],
                                        NULL),
                          ERR_OK);
-        scrape_series_copy(&all, &target, buf_bytes(&batches[0]), time, &writers[1]);
+        scrape_series_copy_samples(&all, &target, buf_bytes(&batches[0]), time, &writers[1]);
     }
-    scrape_series_write_markers(&all, &writers[1]);
+    scrape_series_mark_stale(&all, &writers[1]);
     describe(&batches[1]);
     buf_done(&batches[0]);
     buf_done(&batches[1]);
@@ -121,7 +122,7 @@ static int end(void **state)
 {
     (void)state;
     scrape_series_done(&all);
-    all = (struct scrape_series){.seed = {1, 2}};
+    all = (struct scrape_series_tracker){.seed = {1, 2}};
     return 0;
 }
 
