@@ -16,7 +16,7 @@ static struct bytes next_piece(struct bytes *rest, uint8_t separator)
     return piece;
 }
 
-static void give_rows(struct trace_reading *reading, struct bytes rows)
+static void give_rows(struct trace_lookup *reading, struct bytes rows)
 {
     static const char *const NAMES[] = {"service_name", "span_id", "parent_id", "kind",
                                         "status",       "client",  "server",    "duration_us"};
@@ -24,7 +24,7 @@ static void give_rows(struct trace_reading *reading, struct bytes rows)
     buf_init(&set, 1 << 24);
     for (int64_t time = 0; rows.len > 0; time += 1000000) {
         struct bytes line = next_piece(&rows, '\n');
-        struct trace_row row = {.time = time, .text = next_piece(&line, '|'), .value = 3};
+        struct trace_result_row row = {.time = time, .text = next_piece(&line, '|'), .value = 3};
         struct label labels[COUNT_OF(NAMES) + 1] = {{BYTES_LITERAL("trace_id"), BYTES_LITERAL(ID)}};
         for (size_t i = 0; i < COUNT_OF(NAMES); i++) {
             labels[i + 1] = (struct label){bytes_of_str(NAMES[i]), next_piece(&line, '|')};
@@ -32,7 +32,7 @@ static void give_rows(struct trace_reading *reading, struct bytes rows)
         buf_clear(&set);
         CHECK_OK(labels_encode(labels, COUNT_OF(labels), &set));
         row.labels = row.metadata = buf_bytes(&set);
-        trace_reading_take(reading, &row);
+        trace_lookup_add_row(reading, &row);
     }
     buf_done(&set);
 }
@@ -57,8 +57,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct bytes rows = bytes_of(data + 1, size - 1);
     struct bytes conditions = next_piece(&rows, '\n');
     struct trace_request request = {
-        .goal = (enum trace_goal)(data[0] % 8 % TRACE_GOALS), .end = INT64_C(1) << 40, .limit = 2};
-    request.as_jaeger = (data[0] & 8) != 0 || request.goal > TRACE_MAP;
+        .kind = (enum trace_request_kind)(data[0] % 8 % TRACE_REQUEST_KINDS),
+        .end = INT64_C(1) << 40,
+        .limit = 2};
+    request.as_jaeger = (data[0] & 8) != 0 || request.kind > TRACE_MAP;
     request.service = next_piece(&conditions, '|');
     request.operation = next_piece(&conditions, '|');
     request.tags[0].name = next_piece(&conditions, '|');
@@ -66,17 +68,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     request.tag_count = request.tags[0].name.len > 0;
     CHECK(trace_id_parse(BYTES_LITERAL(ID), request.id));
 
-    struct trace_reading *reading = trace_reading_new(&request);
-    for (struct trace_query query; trace_reading_next(reading, &query);) {
+    struct trace_lookup *reading = trace_lookup_new(&request);
+    for (struct trace_query query; trace_lookup_next_query(reading, &query);) {
         check_query_parses(&query);
         give_rows(reading, rows);
     }
     struct buf response;
     struct err_note note = {""};
     buf_init(&response, 1 << 24);
-    const enum err err = trace_reading_write(reading, false, &response, &note);
+    const enum err err = trace_lookup_write_json(reading, false, &response, &note);
     CHECK(err == ERR_OK || err == ERR_NOT_FOUND || err == ERR_TOO_LARGE);
     buf_done(&response);
-    trace_reading_free(reading);
+    trace_lookup_free(reading);
     return 0;
 }

@@ -3,8 +3,8 @@
  * A lookup is a short sequence of LogQL and PromQL queries, each of which may depend on the
  * results before it. This module writes the queries and the response, and the caller runs them:
  *
- *   while (trace_reading_next(lookup, &query)) { trace_reading_take() for each row of its result }
- *   trace_reading_write()
+ *   while (trace_lookup_next_query(lookup, &query)) { trace_lookup_add_row() for each row of its
+ *   result } trace_lookup_write_json()
  *
  * Spans come from two sources: stored spans (span/span.h), and the gateway's access log, in which
  * each line is a span. Stored data is untrusted.
@@ -23,19 +23,19 @@ enum {
     TRACE_TAGS_MAX = 8
 };
 
-enum trace_goal {
+enum trace_request_kind {
     TRACE_BY_ID,
     TRACE_SEARCH,
     TRACE_MAP,
     TRACE_SERVICES, /* this kind and the next have only Jaeger's format */
     TRACE_OPERATIONS,
-    TRACE_GOALS
+    TRACE_REQUEST_KINDS
 };
 
 /* What to read. All bytes are borrowed until the lookup is freed. A search finds the traces in
  * which one span meets all conditions; an empty or zero condition is not applied. */
 struct trace_request {
-    enum trace_goal goal;
+    enum trace_request_kind kind;
     bool as_jaeger;           /* respond in the format of Jaeger's query API */
     char id[TRACE_ID_DIGITS]; /* for TRACE_BY_ID; see trace_id_parse */
     int64_t start;            /* Unix time in ns: 0 <= start <= time < end <= 2^62 */
@@ -58,7 +58,7 @@ enum trace_query_kind {
 
 struct trace_query {
     enum trace_query_kind kind;
-    struct bytes text; /* valid until the next call of trace_reading_next */
+    struct bytes text; /* valid until the next call of trace_lookup_next_query */
     int64_t start;
     int64_t end;
     uint32_t limit;
@@ -66,7 +66,7 @@ struct trace_query {
 };
 
 /* One row of a query's result. */
-struct trace_row {
+struct trace_result_row {
     struct bytes labels;
     int64_t time;
     struct bytes text;
@@ -74,27 +74,27 @@ struct trace_row {
     double value;
 };
 
-struct trace_reading;
+struct trace_lookup;
 
 /* Converts an ID of 1 to 32 hexadecimal digits to the stored form: lower case, padded with zeros.
  * Returns false for any other text. */
 bool trace_id_parse(struct bytes text, char ret_id[TRACE_ID_DIGITS]);
 
 /* The caller owns the result. Only one thread may use a lookup at a time. */
-struct trace_reading *trace_reading_new(const struct trace_request *request);
-void trace_reading_free(struct trace_reading *reading);
+struct trace_lookup *trace_lookup_new(const struct trace_request *request);
+void trace_lookup_free(struct trace_lookup *lookup);
 /* Returns about how many bytes the lookup holds. */
-size_t trace_reading_memory(const struct trace_reading *reading);
+size_t trace_lookup_memory_used(const struct trace_lookup *lookup);
 /* Ends the current query, if any. Returns false if no further query is needed. */
-bool trace_reading_next(struct trace_reading *reading, struct trace_query *ret_query);
+bool trace_lookup_next_query(struct trace_lookup *lookup, struct trace_query *ret_query);
 /* Adds a row of the current query's result. The row is copied. */
-void trace_reading_take(struct trace_reading *reading, const struct trace_row *row);
+void trace_lookup_add_row(struct trace_lookup *lookup, const struct trace_result_row *row);
 /* Adds a warning to the response, unless the same text is there already. The text is copied. */
-void trace_reading_warn(struct trace_reading *reading, const char *text);
+void trace_lookup_warn(struct trace_lookup *lookup, const char *text);
 /* Appends the response as JSON. Call once, after the last query. `is_partial` says that a query may
  * have missed rows. Sets `note` and returns ERR_NOT_FOUND if the requested trace was not found, and
  * ERR_TOO_LARGE if the request's conditions or the response are too long. */
-ERR_CHECKED enum err trace_reading_write(struct trace_reading *reading, bool is_partial,
-                                         struct buf *to, struct err_note *note);
+ERR_CHECKED enum err trace_lookup_write_json(struct trace_lookup *lookup, bool is_partial,
+                                             struct buf *to, struct err_note *note);
 
 #endif

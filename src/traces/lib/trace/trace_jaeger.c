@@ -48,10 +48,11 @@ static const char *tag_type(enum json_scan_kind kind, struct bytes value)
 }
 
 /* Writes the attributes of a span or an event. `omitted` is a key to leave out, or NULL. */
-static void write_attribute_tags(const struct trace_reading *reading, struct bytes owner,
+static void write_attribute_tags(const struct trace_lookup *lookup, struct bytes owner,
                                  const char *omitted, struct json_out *out)
 {
-    struct json_scan scan = json_scan_of(trace_member(reading, owner, "attributes"), reading->room);
+    struct json_scan scan =
+        json_scan_of(trace_json_member(lookup, owner, "attributes"), lookup->scan_buffer);
     struct bytes key;
     json_scan_object(&scan);
     while (json_scan_key(&scan, &key)) {
@@ -63,46 +64,47 @@ static void write_attribute_tags(const struct trace_reading *reading, struct byt
     }
 }
 
-static void write_span_tags(const struct trace_reading *reading, const struct trace_span *span,
+static void write_span_tags(const struct trace_lookup *lookup, const struct trace_span *span,
                             struct json_out *out)
 {
     json_out_field_array(out, "tags");
-    write_attribute_tags(reading, span->text, span->is_error ? "error" : NULL, out);
+    write_attribute_tags(lookup, span->text, span->is_error ? "error" : NULL, out);
     write_text_tag(out, "span.kind", span->kind);
-    write_text_tag(out, "otel.scope.name", trace_member_text(reading, span->text, "scope"));
+    write_text_tag(out, "otel.scope.name", trace_json_string(lookup, span->text, "scope"));
     if (span->is_error) {
         write_tag(out, BYTES_LITERAL("error"), "bool", BYTES_LITERAL("true"));
-        write_text_tag(out, "error.message", trace_member_text(reading, span->text, "message"));
+        write_text_tag(out, "error.message", trace_json_string(lookup, span->text, "message"));
     }
     json_out_array_end(out);
 }
 
-static void write_span_logs(const struct trace_reading *reading, const struct trace_span *span,
+static void write_span_logs(const struct trace_lookup *lookup, const struct trace_span *span,
                             struct json_out *out)
 {
     struct json_scan scan =
-        json_scan_of(trace_member(reading, span->text, "events"), reading->room);
+        json_scan_of(trace_json_member(lookup, span->text, "events"), lookup->scan_buffer);
     json_out_field_array(out, "logs");
     json_scan_array(&scan);
     while (json_scan_item(&scan)) {
         const struct bytes event = json_scan_skip(&scan);
         uint64_t time_us = 0;
-        const enum err err = text_parse_u64(trace_member(reading, event, "time_us"), &time_us);
+        const enum err err = text_parse_u64(trace_json_member(lookup, event, "time_us"), &time_us);
         json_out_object(out);
         json_out_field_u64(out, "timestamp", err == ERR_OK ? time_us : span->start_us);
         json_out_field_array(out, "fields");
-        write_text_tag(out, "event", trace_member_text(reading, event, "name"));
-        write_attribute_tags(reading, event, NULL, out);
+        write_text_tag(out, "event", trace_json_string(lookup, event, "name"));
+        write_attribute_tags(lookup, event, NULL, out);
         json_out_array_end(out);
         json_out_object_end(out);
     }
     json_out_array_end(out);
 }
 
-static void write_span_references(const struct trace_reading *reading,
-                                  const struct trace_span *span, struct json_out *out)
+static void write_span_references(const struct trace_lookup *lookup, const struct trace_span *span,
+                                  struct json_out *out)
 {
-    struct json_scan scan = json_scan_of(trace_member(reading, span->text, "links"), reading->room);
+    struct json_scan scan =
+        json_scan_of(trace_json_member(lookup, span->text, "links"), lookup->scan_buffer);
     json_out_field_array(out, "references");
     if (span->parent_id.len > 0) {
         json_out_object(out);
@@ -117,20 +119,20 @@ static void write_span_references(const struct trace_reading *reading,
         json_out_object(out);
         json_out_field_str(out, "refType", "FOLLOWS_FROM");
         json_out_field_bytes(out, "traceID",
-                             jaeger_trace_id(trace_member_text(reading, link, "trace_id")));
-        json_out_field_bytes(out, "spanID", trace_member_text(reading, link, "span_id"));
+                             jaeger_trace_id(trace_json_string(lookup, link, "trace_id")));
+        json_out_field_bytes(out, "spanID", trace_json_string(lookup, link, "span_id"));
         json_out_object_end(out);
     }
     json_out_array_end(out);
 }
 
-static const char *process_id(size_t number, char dest[PROCESS_ID_BYTES])
+static const char *format_process_id(size_t number, char dest[PROCESS_ID_BYTES])
 {
     (void)snprintf(dest, PROCESS_ID_BYTES, "p%zu", number);
     return dest;
 }
 
-static void write_jaeger_span(const struct trace_reading *reading, const struct trace_span *span,
+static void write_jaeger_span(const struct trace_lookup *lookup, const struct trace_span *span,
                               size_t process, struct json_out *out)
 {
     char text[128];
@@ -138,12 +140,12 @@ static void write_jaeger_span(const struct trace_reading *reading, const struct 
     json_out_field_bytes(out, "traceID", jaeger_trace_id(span->trace_id));
     json_out_field_bytes(out, "spanID", span->id);
     json_out_field_bytes(out, "operationName", span->name);
-    write_span_references(reading, span, out);
+    write_span_references(lookup, span, out);
     json_out_field_u64(out, "startTime", span->start_us);
     json_out_field_u64(out, "duration", span->duration_us);
-    write_span_tags(reading, span, out);
-    write_span_logs(reading, span, out);
-    json_out_field_str(out, "processID", process_id(process, text));
+    write_span_tags(lookup, span, out);
+    write_span_logs(lookup, span, out);
+    json_out_field_str(out, "processID", format_process_id(process, text));
     if (span->parent == NULL && span->parent_id.len > 0) {
         (void)snprintf(text, sizeof(text), "the parent span %.*s is missing",
                        BYTES_PRINT(text_truncate(span->parent_id, TRACE_SPAN_ID_DIGITS)));
@@ -159,7 +161,7 @@ static void write_jaeger_span(const struct trace_reading *reading, const struct 
 static void write_process(const struct trace_span *span, size_t number, struct json_out *out)
 {
     char id[PROCESS_ID_BYTES];
-    json_out_field_object(out, process_id(number, id));
+    json_out_field_object(out, format_process_id(number, id));
     json_out_field_bytes(out, "serviceName", span->service);
     json_out_field_array(out, "tags");
     struct bytes labels = span->process;
@@ -180,14 +182,14 @@ static int compare_processes(const void *left, const void *right)
     return order != 0 ? order : (a > b) - (a < b);
 }
 
-static bool begins_process(const struct trace *trace, size_t i)
+static bool is_first_span_of_process(const struct trace *trace, size_t i)
 {
     return i == 0 || !bytes_eq(trace->spans[i]->process, trace->spans[i - 1]->process);
 }
 
 /* Grafana names a trace after its first span, so the root comes first. The other spans are sorted
  * by process, which numbers the processes. */
-static void write_jaeger_trace(const struct trace_reading *reading, const struct trace *trace,
+static void write_jaeger_trace(const struct trace_lookup *lookup, const struct trace *trace,
                                struct json_out *out)
 {
     const struct trace_span *root = trace->spans[0];
@@ -197,29 +199,29 @@ static void write_jaeger_trace(const struct trace_reading *reading, const struct
     json_out_field_array(out, "spans");
     for (int pass = 0; pass < 2; pass++) {
         for (size_t i = 0, process = 0; i < trace->count; i++) {
-            process += begins_process(trace, i);
+            process += is_first_span_of_process(trace, i);
             if ((trace->spans[i] == root) == (pass == 0)) {
-                write_jaeger_span(reading, trace->spans[i], process, out);
+                write_jaeger_span(lookup, trace->spans[i], process, out);
             }
         }
     }
     json_out_array_end(out);
     json_out_field_object(out, "processes");
     for (size_t i = 0, process = 0; i < trace->count; i++) {
-        if (begins_process(trace, i)) {
+        if (is_first_span_of_process(trace, i)) {
             write_process(trace->spans[i], ++process, out);
         }
     }
     json_out_object_end(out);
-    if (reading->warning_count > 0) {
-        trace_write_warnings(reading, out);
+    if (lookup->warning_count > 0) {
+        trace_write_warnings(lookup, out);
     } else {
         json_out_field_raw(out, "warnings", BYTES_LITERAL("null"));
     }
     json_out_object_end(out);
 }
 
-static void write_dependency(const struct trace_edge *edge, struct json_out *out)
+static void write_dependency(const struct service_map_edge *edge, struct json_out *out)
 {
     json_out_object(out);
     json_out_field_bytes(out, "parent", edge->client);
@@ -228,25 +230,25 @@ static void write_dependency(const struct trace_edge *edge, struct json_out *out
     json_out_object_end(out);
 }
 
-void trace_write_jaeger(struct trace_reading *reading, struct json_out *out)
+void trace_write_jaeger(struct trace_lookup *lookup, struct json_out *out)
 {
-    const enum trace_goal goal = reading->request.goal;
+    const enum trace_request_kind kind = lookup->request.kind;
     size_t total = 0;
     json_out_key(out, "data");
-    if (goal == TRACE_SERVICES || goal == TRACE_OPERATIONS) {
-        const struct trace_span *spans = TRACE_ITEMS(reading->spans, struct trace_span);
-        for (size_t i = 0; i < TRACE_COUNT(reading->spans, struct trace_span); i++) {
-            (void)trace_append(reading, &reading->names, &spans[i].name, sizeof(spans[i].name));
+    if (kind == TRACE_SERVICES || kind == TRACE_OPERATIONS) {
+        const struct trace_span *spans = TRACE_ITEMS(lookup->spans, struct trace_span);
+        for (size_t i = 0; i < TRACE_COUNT(lookup->spans, struct trace_span); i++) {
+            (void)trace_array_append(lookup, &lookup->names, &spans[i].name, sizeof(spans[i].name));
         }
-        total = trace_write_names(reading, out);
+        total = trace_write_unique_names(lookup, out);
     } else {
         json_out_array(out);
-        for (size_t i = 0; i < TRACE_COUNT(reading->edges, struct trace_edge); i++) {
-            write_dependency(&TRACE_ITEMS(reading->edges, struct trace_edge)[i], out);
+        for (size_t i = 0; i < TRACE_COUNT(lookup->edges, struct service_map_edge); i++) {
+            write_dependency(&TRACE_ITEMS(lookup->edges, struct service_map_edge)[i], out);
         }
-        for (size_t i = 0; goal != TRACE_MAP && i < TRACE_COUNT(reading->traces, struct trace);
+        for (size_t i = 0; kind != TRACE_MAP && i < TRACE_COUNT(lookup->traces, struct trace);
              i++) {
-            write_jaeger_trace(reading, &TRACE_ITEMS(reading->traces, struct trace)[i], out);
+            write_jaeger_trace(lookup, &TRACE_ITEMS(lookup->traces, struct trace)[i], out);
         }
         json_out_array_end(out);
     }

@@ -7,11 +7,11 @@ enum {
     SUMMARY_MESSAGE_MAX = 256
 };
 
-void trace_write_warnings(const struct trace_reading *reading, struct json_out *out)
+void trace_write_warnings(const struct trace_lookup *lookup, struct json_out *out)
 {
     json_out_field_array(out, "warnings");
-    for (size_t i = 0; i < reading->warning_count; i++) {
-        json_out_str(out, reading->warnings[i]);
+    for (size_t i = 0; i < lookup->warning_count; i++) {
+        json_out_str(out, lookup->warnings[i]);
     }
     json_out_array_end(out);
 }
@@ -21,13 +21,13 @@ static int compare_names(const void *left, const void *right)
     return bytes_cmp(*(const struct bytes *)left, *(const struct bytes *)right);
 }
 
-size_t trace_write_names(struct trace_reading *reading, struct json_out *out)
+size_t trace_write_unique_names(struct trace_lookup *lookup, struct json_out *out)
 {
     size_t written = 0;
-    trace_sort(&reading->names, sizeof(struct bytes), compare_names);
-    const struct bytes *names = TRACE_ITEMS(reading->names, struct bytes);
+    trace_array_sort(&lookup->names, sizeof(struct bytes), compare_names);
+    const struct bytes *names = TRACE_ITEMS(lookup->names, struct bytes);
     json_out_array(out);
-    for (size_t i = 0; i < TRACE_COUNT(reading->names, struct bytes); i++) {
+    for (size_t i = 0; i < TRACE_COUNT(lookup->names, struct bytes); i++) {
         if (names[i].len > 0 && (i == 0 || !bytes_eq(names[i], names[i - 1]))) {
             json_out_bytes(out, names[i]);
             written++;
@@ -37,39 +37,39 @@ size_t trace_write_names(struct trace_reading *reading, struct json_out *out)
     return written;
 }
 
-static void write_if_any(struct json_out *out, const char *key, struct bytes text)
+static void write_nonempty_field(struct json_out *out, const char *key, struct bytes text)
 {
     if (text.len > 0) {
         json_out_field_bytes(out, key, text);
     }
 }
 
-static void write_stored_member(const struct trace_reading *reading, const struct trace_span *span,
+static void write_stored_member(const struct trace_lookup *lookup, const struct trace_span *span,
                                 const char *key, const char *absent, struct json_out *out)
 {
-    const struct bytes json = trace_member(reading, span->text, key);
+    const struct bytes json = trace_json_member(lookup, span->text, key);
     json_out_field_raw(out, key, json.len > 0 ? json : bytes_of_str(absent));
 }
 
-static void write_waterfall_span(const struct trace_reading *reading, const struct trace_span *span,
+static void write_waterfall_span(const struct trace_lookup *lookup, const struct trace_span *span,
                                  struct json_out *out)
 {
     json_out_object(out);
     json_out_field_bytes(out, "span_id", span->id);
-    write_if_any(out, "parent_id", span->parent_id);
+    write_nonempty_field(out, "parent_id", span->parent_id);
     json_out_field_bool(out, "parent_missing", span->parent == NULL && span->parent_id.len > 0);
     json_out_field_u64(out, "depth", span->depth);
     json_out_field_bytes(out, "service", span->service);
-    write_if_any(out, "callee", span->callee);
+    write_nonempty_field(out, "callee", span->callee);
     json_out_field_bytes(out, "name", span->name);
-    write_if_any(out, "kind", span->kind);
+    write_nonempty_field(out, "kind", span->kind);
     json_out_field_u64(out, "start_us", span->start_us);
     json_out_field_u64(out, "duration_us", span->duration_us);
     json_out_field_bool(out, "error", span->is_error);
-    write_if_any(out, "message", trace_span_message(reading, span));
-    write_stored_member(reading, span, "attributes", "{}", out);
-    write_stored_member(reading, span, "events", "[]", out);
-    write_stored_member(reading, span, "links", "[]", out);
+    write_nonempty_field(out, "message", trace_span_error_message(lookup, span));
+    write_stored_member(lookup, span, "attributes", "{}", out);
+    write_stored_member(lookup, span, "events", "[]", out);
+    write_stored_member(lookup, span, "links", "[]", out);
     json_out_field_object(out, "process");
     struct bytes labels = span->process;
     for (struct label label; labels_next(&labels, &label);) {
@@ -82,13 +82,13 @@ static void write_waterfall_span(const struct trace_reading *reading, const stru
     json_out_object_end(out);
 }
 
-static void write_waterfall_log(const struct trace_log *log, struct json_out *out)
+static void write_waterfall_log(const struct trace_log_entry *log, struct json_out *out)
 {
     json_out_object(out);
     json_out_field_u64(out, "time_us", log->time_us);
     json_out_field_bytes(out, "service", labels_get(log->labels, LABEL_SERVICE));
-    write_if_any(out, "instance", labels_get(log->labels, BYTES_LITERAL("instance")));
-    write_if_any(out, "level", labels_get(log->metadata, BYTES_LITERAL("detected_level")));
+    write_nonempty_field(out, "instance", labels_get(log->labels, BYTES_LITERAL("instance")));
+    write_nonempty_field(out, "level", labels_get(log->metadata, BYTES_LITERAL("detected_level")));
     json_out_field_bytes(out, "text", log->text);
     if (log->span != NULL) {
         json_out_field_bytes(out, "span_id", log->span->id);
@@ -98,26 +98,26 @@ static void write_waterfall_log(const struct trace_log *log, struct json_out *ou
     json_out_object_end(out);
 }
 
-void trace_write_one(struct trace_reading *reading, struct json_out *out)
+void trace_write_waterfall(struct trace_lookup *lookup, struct json_out *out)
 {
-    const struct trace_log *logs = TRACE_ITEMS(reading->logs, struct trace_log);
-    const size_t log_count = TRACE_COUNT(reading->logs, struct trace_log);
+    const struct trace_log_entry *logs = TRACE_ITEMS(lookup->logs, struct trace_log_entry);
+    const size_t log_count = TRACE_COUNT(lookup->logs, struct trace_log_entry);
     struct trace trace = {0};
-    if (reading->traces.len > 0) {
-        trace = *TRACE_ITEMS(reading->traces, struct trace);
+    if (lookup->traces.len > 0) {
+        trace = *TRACE_ITEMS(lookup->traces, struct trace);
     }
-    trace_place_logs(reading, &trace);
+    trace_assign_logs_to_spans(lookup, &trace);
     if (trace.count == 0) {
         trace.start_us = logs[0].time_us;
         trace.end_us = logs[log_count - 1].time_us;
     }
-    json_out_field_bytes(out, "trace_id", bytes_of(reading->request.id, TRACE_ID_DIGITS));
+    json_out_field_bytes(out, "trace_id", bytes_of(lookup->request.id, TRACE_ID_DIGITS));
     json_out_field_u64(out, "start_us", trace.start_us);
     json_out_field_u64(out, "duration_us", trace.end_us - trace.start_us);
-    json_out_field_bool(out, "truncated", reading->is_truncated);
+    json_out_field_bool(out, "truncated", lookup->is_truncated);
     json_out_field_array(out, "spans");
     for (size_t i = 0; i < trace.count; i++) {
-        write_waterfall_span(reading, trace.spans[i], out);
+        write_waterfall_span(lookup, trace.spans[i], out);
     }
     json_out_array_end(out);
     json_out_field_array(out, "logs");
@@ -134,16 +134,16 @@ static void write_operation(const struct trace_span *span, struct json_out *out)
     json_out_field_bytes(out, "name", span->name);
 }
 
-static void write_summary(struct trace_reading *reading, const struct trace *trace,
-                          struct json_out *out)
+static void write_trace_summary(struct trace_lookup *lookup, const struct trace *trace,
+                                struct json_out *out)
 {
     const struct trace_span *cause = NULL; /* the deepest failed span */
     size_t errors = 0;
-    buf_clear(&reading->names);
+    buf_clear(&lookup->names);
     for (size_t i = 0; i < trace->count; i++) {
         const struct trace_span *span = trace->spans[i];
         const struct bytes *service = span->callee.len > 0 ? &span->callee : &span->service;
-        (void)trace_append(reading, &reading->names, service, sizeof(*service));
+        (void)trace_array_append(lookup, &lookup->names, service, sizeof(*service));
         errors += span->is_error;
         cause = span->is_error && (cause == NULL || span->depth > cause->depth) ? span : cause;
     }
@@ -155,23 +155,24 @@ static void write_summary(struct trace_reading *reading, const struct trace *tra
     json_out_field_u64(out, "spans", trace->count);
     json_out_field_u64(out, "errors", errors);
     json_out_key(out, "services");
-    (void)trace_write_names(reading, out);
+    (void)trace_write_unique_names(lookup, out);
     if (cause != NULL) {
         json_out_field_object(out, "cause");
         write_operation(cause, out);
         json_out_field_bytes(
-            out, "message", text_truncate(trace_span_message(reading, cause), SUMMARY_MESSAGE_MAX));
+            out, "message",
+            text_truncate(trace_span_error_message(lookup, cause), SUMMARY_MESSAGE_MAX));
         json_out_object_end(out);
     }
     json_out_object_end(out);
 }
 
-void trace_write_summaries(struct trace_reading *reading, struct json_out *out)
+void trace_write_summaries(struct trace_lookup *lookup, struct json_out *out)
 {
-    json_out_field_bool(out, "truncated", reading->is_truncated);
+    json_out_field_bool(out, "truncated", lookup->is_truncated);
     json_out_field_array(out, "traces");
-    for (size_t i = 0; i < TRACE_COUNT(reading->traces, struct trace); i++) {
-        write_summary(reading, &TRACE_ITEMS(reading->traces, struct trace)[i], out);
+    for (size_t i = 0; i < TRACE_COUNT(lookup->traces, struct trace); i++) {
+        write_trace_summary(lookup, &TRACE_ITEMS(lookup->traces, struct trace)[i], out);
     }
     json_out_array_end(out);
 }

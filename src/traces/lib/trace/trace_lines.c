@@ -12,7 +12,7 @@ enum {
 };
 
 /* The access log's fields that a span is made of. */
-enum request_field {
+enum access_log_field {
     REQUEST_TRACE_ID,
     REQUEST_SPAN_ID,
     REQUEST_PARENT_ID,
@@ -48,7 +48,7 @@ static const struct {
     {"sampled", "flotilla.sampled"},
 };
 
-const char *trace_request_field(struct bytes attribute)
+const char *trace_access_log_field(struct bytes attribute)
 {
     for (size_t i = 0; i < COUNT_OF(REQUEST_FIELDS); i++) {
         const char *name = REQUEST_FIELDS[i].attribute;
@@ -59,9 +59,10 @@ const char *trace_request_field(struct bytes attribute)
     return NULL;
 }
 
-struct bytes trace_member(const struct trace_reading *reading, struct bytes object, const char *key)
+struct bytes trace_json_member(const struct trace_lookup *lookup, struct bytes object,
+                               const char *key)
 {
-    struct json_scan scan = json_scan_of(object, reading->room);
+    struct json_scan scan = json_scan_of(object, lookup->scan_buffer);
     struct bytes name;
     json_scan_object(&scan);
     while (json_scan_key(&scan, &name)) {
@@ -74,28 +75,30 @@ struct bytes trace_member(const struct trace_reading *reading, struct bytes obje
     return BYTES_LITERAL("");
 }
 
-struct bytes trace_member_text(const struct trace_reading *reading, struct bytes object,
+struct bytes trace_json_string(const struct trace_lookup *lookup, struct bytes object,
                                const char *key)
 {
-    struct json_scan scan = json_scan_of(trace_member(reading, object, key), reading->room);
+    struct json_scan scan =
+        json_scan_of(trace_json_member(lookup, object, key), lookup->scan_buffer);
     return json_scan_text(&scan);
 }
 
-static uint64_t number_of(struct bytes text)
+static uint64_t parse_number_or_zero(struct bytes text)
 {
     uint64_t number = 0;
     return text_parse_u64(text, &number) == ERR_OK ? min_u64(number, DURATION_MAX_US) : 0;
 }
 
 /* OpenTelemetry's HTTP instrumentations set no message if the status code explains the failure. */
-static struct bytes http_failure(const struct trace_reading *reading, const struct trace_span *span)
+static struct bytes http_error_message(const struct trace_lookup *lookup,
+                                       const struct trace_span *span)
 {
     static const char *const KEYS[] = {"http.response.status_code", "http.status_code"};
-    const struct bytes attributes = trace_member(reading, span->text, "attributes");
+    const struct bytes attributes = trace_json_member(lookup, span->text, "attributes");
     for (size_t i = 0; i < COUNT_OF(KEYS); i++) {
-        const uint64_t code = number_of(trace_member_text(reading, attributes, KEYS[i]));
+        const uint64_t code = parse_number_or_zero(trace_json_string(lookup, attributes, KEYS[i]));
         if (code >= 400 && code < 600) {
-            char *text = (char *)reading->room;
+            char *text = (char *)lookup->scan_buffer;
             (void)snprintf(text, BATCH_TEXT_MAX, "HTTP %u", (unsigned)code);
             return bytes_of_str(text);
         }
@@ -103,21 +106,22 @@ static struct bytes http_failure(const struct trace_reading *reading, const stru
     return BYTES_LITERAL("");
 }
 
-struct bytes trace_span_message(const struct trace_reading *reading, const struct trace_span *span)
+struct bytes trace_span_error_message(const struct trace_lookup *lookup,
+                                      const struct trace_span *span)
 {
     struct json_scan events =
-        json_scan_of(trace_member(reading, span->text, "events"), reading->room);
-    struct bytes message = trace_member_text(reading, span->text, "message");
+        json_scan_of(trace_json_member(lookup, span->text, "events"), lookup->scan_buffer);
+    struct bytes message = trace_json_string(lookup, span->text, "message");
     json_scan_array(&events);
     while (message.len == 0 && json_scan_item(&events)) {
         const struct bytes attributes =
-            trace_member(reading, json_scan_skip(&events), "attributes");
-        message = trace_member_text(reading, attributes, "exception.message");
+            trace_json_member(lookup, json_scan_skip(&events), "attributes");
+        message = trace_json_string(lookup, attributes, "exception.message");
     }
-    return message.len == 0 && span->is_error ? http_failure(reading, span) : message;
+    return message.len == 0 && span->is_error ? http_error_message(lookup, span) : message;
 }
 
-static bool is_id(struct bytes text, size_t digits)
+static bool is_hex_id(struct bytes text, size_t digits)
 {
     size_t at = 0;
     while (at < text.len && text_hex_digit(text.data[at]) >= 0) {
@@ -126,26 +130,26 @@ static bool is_id(struct bytes text, size_t digits)
     return at == digits && text.len == digits;
 }
 
-static void add_span(struct trace_reading *reading, struct trace_span *span)
+static void add_span(struct trace_lookup *lookup, struct trace_span *span)
 {
-    if (is_id(span->trace_id, TRACE_ID_DIGITS) && is_id(span->id, TRACE_SPAN_ID_DIGITS)) {
+    if (is_hex_id(span->trace_id, TRACE_ID_DIGITS) && is_hex_id(span->id, TRACE_SPAN_ID_DIGITS)) {
         span->service = labels_get(span->process, LABEL_SERVICE);
-        (void)trace_append(reading, &reading->spans, span, sizeof(*span));
+        (void)trace_array_append(lookup, &lookup->spans, span, sizeof(*span));
     }
 }
 
-void trace_take_span(struct trace_reading *reading, const struct trace_row *row)
+void trace_add_stored_span(struct trace_lookup *lookup, const struct trace_result_row *row)
 {
-    const struct trace_request *request = &reading->request;
+    const struct trace_request *request = &lookup->request;
     /* The first step of a search and a list of operations need no attributes. */
     const bool needs_text =
-        request->goal == TRACE_BY_ID || request->goal == TRACE_MAP || reading->chosen.len > 0;
+        request->kind == TRACE_BY_ID || request->kind == TRACE_MAP || lookup->chosen.len > 0;
     struct bytes metadata = row->metadata;
     struct trace_span span = {.process = row->labels,
                               .text = needs_text ? row->text : BYTES_LITERAL(""),
                               .start_us = (uint64_t)row->time / 1000};
-    if (!trace_keep(reading, &metadata) || !trace_keep(reading, &span.process) ||
-        !trace_keep(reading, &span.text)) {
+    if (!trace_arena_copy(lookup, &metadata) || !trace_arena_copy(lookup, &span.process) ||
+        !trace_arena_copy(lookup, &span.text)) {
         return;
     }
     span.trace_id = labels_get(metadata, SPAN_TRACE_ID);
@@ -153,34 +157,34 @@ void trace_take_span(struct trace_reading *reading, const struct trace_row *row)
     span.parent_id = labels_get(metadata, SPAN_PARENT_ID);
     span.name = labels_get(metadata, SPAN_NAME);
     span.kind = labels_get(metadata, SPAN_KIND);
-    span.duration_us = number_of(labels_get(metadata, SPAN_DURATION));
+    span.duration_us = parse_number_or_zero(labels_get(metadata, SPAN_DURATION));
     span.is_error = bytes_eq_str(labels_get(metadata, SPAN_STATUS), "error");
-    add_span(reading, &span);
+    add_span(lookup, &span);
 }
 
-void trace_take_log(struct trace_reading *reading, const struct trace_row *row)
+void trace_add_log_entry(struct trace_lookup *lookup, const struct trace_result_row *row)
 {
-    struct trace_log log = {.time_us = (uint64_t)row->time / 1000,
-                            .labels = row->labels,
-                            .metadata = row->metadata,
-                            .text = text_truncate(row->text, LOG_TEXT_MAX),
-                            .arrival = reading->logs.len};
-    (void)(trace_keep(reading, &log.labels) && trace_keep(reading, &log.metadata) &&
-           trace_keep(reading, &log.text) &&
-           trace_append(reading, &reading->logs, &log, sizeof(log)));
+    struct trace_log_entry log = {.time_us = (uint64_t)row->time / 1000,
+                                  .labels = row->labels,
+                                  .metadata = row->metadata,
+                                  .text = text_truncate(row->text, LOG_TEXT_MAX),
+                                  .arrival = lookup->logs.len};
+    (void)(trace_arena_copy(lookup, &log.labels) && trace_arena_copy(lookup, &log.metadata) &&
+           trace_arena_copy(lookup, &log.text) &&
+           trace_array_append(lookup, &lookup->logs, &log, sizeof(log)));
 }
 
 /* ---- the access log -------------------------------------------------------------------------- */
 
-struct request_line {
+struct access_log_line {
     struct bytes values[COUNT_OF(REQUEST_FIELDS)];
     enum json_scan_kind kinds[COUNT_OF(REQUEST_FIELDS)];
 };
 
-static bool read_request_line(const struct trace_reading *reading, struct bytes text,
-                              struct request_line *line)
+static bool parse_access_log_line(const struct trace_lookup *lookup, struct bytes text,
+                                  struct access_log_line *line)
 {
-    struct json_scan scan = json_scan_of(text, reading->room);
+    struct json_scan scan = json_scan_of(text, lookup->scan_buffer);
     struct bytes key;
     json_scan_object(&scan);
     while (json_scan_key(&scan, &key)) {
@@ -197,42 +201,42 @@ static bool read_request_line(const struct trace_reading *reading, struct bytes 
 }
 
 /* The gRPC codes are those that OpenTelemetry counts as errors of a server. */
-static bool is_failed_request(const struct request_line *line)
+static bool is_failed_request(const struct access_log_line *line)
 {
-    const uint64_t code = number_of(line->values[REQUEST_GRPC_STATUS]);
-    return number_of(line->values[REQUEST_STATUS]) / 100 == 5 || code == 2 || code == 4 ||
-           (code >= 12 && code <= 15);
+    const uint64_t code = parse_number_or_zero(line->values[REQUEST_GRPC_STATUS]);
+    return parse_number_or_zero(line->values[REQUEST_STATUS]) / 100 == 5 || code == 2 ||
+           code == 4 || (code >= 12 && code <= 15);
 }
 
 /* Keeps the non-empty parts, joined by spaces. */
-static bool keep_words(struct trace_reading *reading, const struct bytes *words, size_t count,
-                       struct bytes *ret_text)
+static bool join_with_spaces(struct trace_lookup *lookup, const struct bytes *parts, size_t count,
+                             struct bytes *ret_text)
 {
-    struct writer to = writer_from_start(&reading->scratch);
+    struct writer to = writer_from_start(&lookup->scratch);
     for (size_t i = 0; i < count; i++) {
-        if (words[i].len > 0 && reading->scratch.len > 0) {
+        if (parts[i].len > 0 && lookup->scratch.len > 0) {
             write_u8(&to, ' ');
         }
-        write_raw(&to, words[i]);
+        write_raw(&to, parts[i]);
     }
-    *ret_text = buf_bytes(&reading->scratch);
-    return trace_keep(reading, ret_text);
+    *ret_text = buf_bytes(&lookup->scratch);
+    return trace_arena_copy(lookup, ret_text);
 }
 
-static bool keep_request_text(struct trace_reading *reading, const struct request_line *line,
-                              struct trace_span *span)
+static bool build_gateway_span_json(struct trace_lookup *lookup, const struct access_log_line *line,
+                                    struct trace_span *span)
 {
     const bool is_grpc = line->values[REQUEST_GRPC_STATUS].len > 0;
-    const struct bytes words[] = {is_grpc ? BYTES_LITERAL("gRPC status") : BYTES_LITERAL("HTTP"),
+    const struct bytes parts[] = {is_grpc ? BYTES_LITERAL("gRPC status") : BYTES_LITERAL("HTTP"),
                                   line->values[is_grpc ? REQUEST_GRPC_STATUS : REQUEST_STATUS],
                                   line->values[REQUEST_REASON]};
     struct bytes message = {NULL, 0};
-    if (span->is_error && !keep_words(reading, words, COUNT_OF(words), &message)) {
+    if (span->is_error && !join_with_spaces(lookup, parts, COUNT_OF(parts), &message)) {
         return false;
     }
     struct json_out out;
-    buf_clear(&reading->scratch);
-    json_out_init(&out, &reading->scratch, false);
+    buf_clear(&lookup->scratch);
+    json_out_init(&out, &lookup->scratch, false);
     json_out_object(&out);
     json_out_field_object(&out, "attributes");
     for (size_t i = 0; i < COUNT_OF(REQUEST_FIELDS); i++) {
@@ -241,7 +245,7 @@ static bool keep_request_text(struct trace_reading *reading, const struct reques
             continue;
         }
         if (line->kinds[i] == JSON_SCAN_NUMBER) {
-            json_out_field_u64(&out, attribute, number_of(line->values[i]));
+            json_out_field_u64(&out, attribute, parse_number_or_zero(line->values[i]));
         } else if (line->kinds[i] == JSON_SCAN_BOOL) {
             json_out_field_bool(&out, attribute, bytes_eq_str(line->values[i], "true"));
         } else {
@@ -253,14 +257,14 @@ static bool keep_request_text(struct trace_reading *reading, const struct reques
         json_out_field_bytes(&out, "message", message);
     }
     json_out_object_end(&out);
-    span->text = buf_bytes(&reading->scratch);
-    return out.err == ERR_OK && trace_keep(reading, &span->text);
+    span->text = buf_bytes(&lookup->scratch);
+    return out.err == ERR_OK && trace_arena_copy(lookup, &span->text);
 }
 
-void trace_take_request(struct trace_reading *reading, const struct trace_row *row)
+void trace_add_gateway_span(struct trace_lookup *lookup, const struct trace_result_row *row)
 {
-    struct request_line line = {0};
-    if (!read_request_line(reading, row->text, &line)) {
+    struct access_log_line line = {0};
+    if (!parse_access_log_line(lookup, row->text, &line)) {
         return;
     }
     /* The line's time is the end of the request, rounded down to a millisecond. */
@@ -271,14 +275,14 @@ void trace_take_request(struct trace_reading *reading, const struct trace_row *r
                               .process = row->labels,
                               .callee = line.values[REQUEST_SERVICE],
                               .kind = BYTES_LITERAL("server"),
-                              .duration_us = number_of(line.values[REQUEST_DURATION]),
+                              .duration_us = parse_number_or_zero(line.values[REQUEST_DURATION]),
                               .is_error = is_failed_request(&line)};
     span.start_us = end_us - min_u64(span.duration_us, end_us);
-    if (trace_keep(reading, &span.trace_id) && trace_keep(reading, &span.id) &&
-        trace_keep(reading, &span.parent_id) && trace_keep(reading, &span.process) &&
-        trace_keep(reading, &span.callee) &&
-        keep_words(reading, &line.values[REQUEST_METHOD], 2, &span.name) &&
-        keep_request_text(reading, &line, &span)) {
-        add_span(reading, &span);
+    if (trace_arena_copy(lookup, &span.trace_id) && trace_arena_copy(lookup, &span.id) &&
+        trace_arena_copy(lookup, &span.parent_id) && trace_arena_copy(lookup, &span.process) &&
+        trace_arena_copy(lookup, &span.callee) &&
+        join_with_spaces(lookup, &line.values[REQUEST_METHOD], 2, &span.name) &&
+        build_gateway_span_json(lookup, &line, &span)) {
+        add_span(lookup, &span);
     }
 }

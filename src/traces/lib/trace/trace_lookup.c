@@ -19,51 +19,51 @@ enum {
     "request fewer traces, or read a trace by its ID"
 
 /* What it means if a query returns as many rows as its limit allows. */
-enum at_limit {
+enum row_limit_effect {
     LIMIT_UNREACHABLE,
     LIMIT_SAMPLES,
     LIMIT_CUTS_SPANS,
     LIMIT_CUTS_LOGS
 };
 
-struct reading_step {
-    bool (*prepare)(struct trace_reading *reading);
-    void (*take)(struct trace_reading *reading, const struct trace_row *row);
-    enum at_limit at_limit;
+struct trace_lookup_step {
+    bool (*prepare)(struct trace_lookup *lookup);
+    void (*add_row)(struct trace_lookup *lookup, const struct trace_result_row *row);
+    enum row_limit_effect at_limit;
 };
 
-static void take_service(struct trace_reading *reading, const struct trace_row *row)
+static void add_service_name(struct trace_lookup *lookup, const struct trace_result_row *row)
 {
     struct bytes name = labels_get(row->labels, LABEL_SERVICE);
-    (void)(trace_keep(reading, &name) &&
-           trace_append(reading, &reading->names, &name, sizeof(name)));
+    (void)(trace_arena_copy(lookup, &name) &&
+           trace_array_append(lookup, &lookup->names, &name, sizeof(name)));
 }
 
 /* clang-format off */
-static const struct reading_step STEPS[TRACE_GOALS][STEPS_MAX] = {
+static const struct trace_lookup_step STEPS[TRACE_REQUEST_KINDS][STEPS_MAX] = {
     [TRACE_BY_ID] = {
-        {trace_query_requests_by_id, trace_take_request, LIMIT_CUTS_SPANS},
-        {trace_query_spans_by_id, trace_take_span, LIMIT_CUTS_SPANS},
-        {trace_query_logs_by_text, trace_take_log, LIMIT_CUTS_LOGS},
-        {trace_query_logs_by_upper_text, trace_take_log, LIMIT_CUTS_LOGS},
-        {trace_query_logs_by_metadata, trace_take_log, LIMIT_CUTS_LOGS}},
+        {trace_query_requests_by_id, trace_add_gateway_span, LIMIT_CUTS_SPANS},
+        {trace_query_spans_by_id, trace_add_stored_span, LIMIT_CUTS_SPANS},
+        {trace_query_logs_by_text, trace_add_log_entry, LIMIT_CUTS_LOGS},
+        {trace_query_logs_by_upper_text, trace_add_log_entry, LIMIT_CUTS_LOGS},
+        {trace_query_logs_by_metadata, trace_add_log_entry, LIMIT_CUTS_LOGS}},
     [TRACE_SEARCH] = {
-        {trace_query_matching_spans, trace_take_span, LIMIT_SAMPLES},
-        {trace_query_matching_requests, trace_take_request, LIMIT_SAMPLES},
-        {trace_query_chosen_requests, trace_take_request, LIMIT_CUTS_SPANS},
-        {trace_query_chosen_spans, trace_take_span, LIMIT_CUTS_SPANS}},
+        {trace_query_matching_spans, trace_add_stored_span, LIMIT_SAMPLES},
+        {trace_query_matching_requests, trace_add_gateway_span, LIMIT_SAMPLES},
+        {trace_query_chosen_requests, trace_add_gateway_span, LIMIT_CUTS_SPANS},
+        {trace_query_chosen_spans, trace_add_stored_span, LIMIT_CUTS_SPANS}},
     [TRACE_MAP] = {
-        {trace_query_calls, trace_take_calls, LIMIT_UNREACHABLE},
-        {trace_query_failed_calls, trace_take_failed_calls, LIMIT_UNREACHABLE},
-        {trace_query_p50, trace_take_p50, LIMIT_UNREACHABLE},
-        {trace_query_p95, trace_take_p95, LIMIT_UNREACHABLE},
-        {trace_query_recent_spans, trace_take_span, LIMIT_SAMPLES}},
+        {trace_query_call_counts, trace_add_call_count, LIMIT_UNREACHABLE},
+        {trace_query_failed_calls, trace_set_failed_calls, LIMIT_UNREACHABLE},
+        {trace_query_p50_latency, trace_set_p50_latency, LIMIT_UNREACHABLE},
+        {trace_query_p95_latency, trace_set_p95_latency, LIMIT_UNREACHABLE},
+        {trace_query_recent_spans, trace_add_stored_span, LIMIT_SAMPLES}},
     [TRACE_SERVICES] = {
-        {trace_query_span_streams, take_service, LIMIT_UNREACHABLE},
-        {trace_query_request_streams, take_service, LIMIT_UNREACHABLE}},
+        {trace_query_span_streams, add_service_name, LIMIT_UNREACHABLE},
+        {trace_query_request_streams, add_service_name, LIMIT_UNREACHABLE}},
     [TRACE_OPERATIONS] = {
-        {trace_query_matching_spans, trace_take_span, LIMIT_SAMPLES},
-        {trace_query_matching_requests, trace_take_request, LIMIT_SAMPLES}},
+        {trace_query_matching_spans, trace_add_stored_span, LIMIT_SAMPLES},
+        {trace_query_matching_requests, trace_add_gateway_span, LIMIT_SAMPLES}},
 };
 
 /* clang-format on */
@@ -86,114 +86,115 @@ bool trace_id_parse(struct bytes text, char ret_id[TRACE_ID_DIGITS])
     return true;
 }
 
-struct trace_reading *trace_reading_new(const struct trace_request *request)
+struct trace_lookup *trace_lookup_new(const struct trace_request *request)
 {
-    struct trace_reading *reading = mem_alloc(sizeof(*reading));
-    reading->request = *request;
-    reading->room = mem_resize(NULL, BATCH_TEXT_MAX);
-    arena_init(&reading->arena, ARENA_CHUNK_BYTES, ARENA_BYTES_MAX);
-    buf_init(&reading->query_text, QUERY_BYTES_MAX);
-    buf_init(&reading->chosen, QUERY_BYTES_MAX);
-    buf_init(&reading->scratch, BATCH_TEXT_MAX);
-    buf_init(&reading->spans, ARRAY_BYTES_MAX);
-    buf_init(&reading->logs, ARRAY_BYTES_MAX);
-    buf_init(&reading->names, ARRAY_BYTES_MAX);
-    buf_init(&reading->edges, ARRAY_BYTES_MAX);
-    buf_init(&reading->traces, ARRAY_BYTES_MAX);
-    return reading;
+    struct trace_lookup *lookup = mem_alloc(sizeof(*lookup));
+    lookup->request = *request;
+    lookup->scan_buffer = mem_resize(NULL, BATCH_TEXT_MAX);
+    arena_init(&lookup->arena, ARENA_CHUNK_BYTES, ARENA_BYTES_MAX);
+    buf_init(&lookup->query_text, QUERY_BYTES_MAX);
+    buf_init(&lookup->chosen, QUERY_BYTES_MAX);
+    buf_init(&lookup->scratch, BATCH_TEXT_MAX);
+    buf_init(&lookup->spans, ARRAY_BYTES_MAX);
+    buf_init(&lookup->logs, ARRAY_BYTES_MAX);
+    buf_init(&lookup->names, ARRAY_BYTES_MAX);
+    buf_init(&lookup->edges, ARRAY_BYTES_MAX);
+    buf_init(&lookup->traces, ARRAY_BYTES_MAX);
+    return lookup;
 }
 
-void trace_reading_free(struct trace_reading *reading)
+void trace_lookup_free(struct trace_lookup *lookup)
 {
-    struct buf *const buffers[] = {&reading->query_text, &reading->chosen, &reading->scratch,
-                                   &reading->spans,      &reading->logs,   &reading->names,
-                                   &reading->edges,      &reading->traces};
+    struct buf *const buffers[] = {&lookup->query_text, &lookup->chosen, &lookup->scratch,
+                                   &lookup->spans,      &lookup->logs,   &lookup->names,
+                                   &lookup->edges,      &lookup->traces};
     for (size_t i = 0; i < COUNT_OF(buffers); i++) {
         buf_done(buffers[i]);
     }
-    for (size_t i = 0; i < reading->warning_count; i++) {
-        mem_free(reading->warnings[i]);
+    for (size_t i = 0; i < lookup->warning_count; i++) {
+        mem_free(lookup->warnings[i]);
     }
-    arena_done(&reading->arena);
-    mem_free(reading->order);
-    mem_free(reading->room);
-    mem_free(reading);
+    arena_done(&lookup->arena);
+    mem_free(lookup->order);
+    mem_free(lookup->scan_buffer);
+    mem_free(lookup);
 }
 
-size_t trace_reading_memory(const struct trace_reading *reading)
+size_t trace_lookup_memory_used(const struct trace_lookup *lookup)
 {
-    return BATCH_TEXT_MAX + reading->arena.used + reading->spans.len + reading->logs.len;
+    return BATCH_TEXT_MAX + lookup->arena.used + lookup->spans.len + lookup->logs.len;
 }
 
-void trace_reading_warn(struct trace_reading *reading, const char *text)
+void trace_lookup_warn(struct trace_lookup *lookup, const char *text)
 {
-    for (size_t i = 0; i < reading->warning_count; i++) {
-        if (strcmp(reading->warnings[i], text) == 0) {
+    for (size_t i = 0; i < lookup->warning_count; i++) {
+        if (strcmp(lookup->warnings[i], text) == 0) {
             return;
         }
     }
-    if (reading->warning_count < TRACE_WARNINGS_MAX) {
-        reading->warnings[reading->warning_count++] = mem_strdup(text);
+    if (lookup->warning_count < TRACE_WARNINGS_MAX) {
+        lookup->warnings[lookup->warning_count++] = mem_strdup(text);
     }
 }
 
-static const struct reading_step *current_step(const struct trace_reading *reading)
+static const struct trace_lookup_step *current_step(const struct trace_lookup *lookup)
 {
-    return &STEPS[reading->request.goal][reading->step - 1];
+    return &STEPS[lookup->request.kind][lookup->step - 1];
 }
 
-static void note_limit(struct trace_reading *reading)
+static void record_limit_reached(struct trace_lookup *lookup)
 {
-    const enum at_limit meaning = current_step(reading)->at_limit;
-    if (meaning == LIMIT_SAMPLES) {
-        reading->is_sample = true;
+    const enum row_limit_effect effect = current_step(lookup)->at_limit;
+    if (effect == LIMIT_SAMPLES) {
+        lookup->is_sample = true;
     } else {
-        reading->is_truncated = true;
-        trace_reading_warn(reading, meaning == LIMIT_CUTS_LOGS              ? TRUNCATED_LOGS
-                                    : reading->request.goal == TRACE_SEARCH ? TRUNCATED_FOUND
-                                                                            : TRUNCATED_SPANS);
+        lookup->is_truncated = true;
+        trace_lookup_warn(lookup, effect == LIMIT_CUTS_LOGS              ? TRUNCATED_LOGS
+                                  : lookup->request.kind == TRACE_SEARCH ? TRUNCATED_FOUND
+                                                                         : TRUNCATED_SPANS);
     }
 }
 
-bool trace_keep(struct trace_reading *reading, struct bytes *text)
+bool trace_arena_copy(struct trace_lookup *lookup, struct bytes *text)
 {
-    const uint8_t *copy = arena_dup(&reading->arena, *text);
+    const uint8_t *copy = arena_dup(&lookup->arena, *text);
     if (copy == NULL) {
-        note_limit(reading);
+        record_limit_reached(lookup);
         return false;
     }
     text->data = copy;
     return true;
 }
 
-bool trace_append(struct trace_reading *reading, struct buf *array, const void *item, size_t size)
+bool trace_array_append(struct trace_lookup *lookup, struct buf *array, const void *item,
+                        size_t size)
 {
     if (buf_append(array, bytes_of(item, size)) != ERR_OK) {
-        note_limit(reading);
+        record_limit_reached(lookup);
         return false;
     }
     return true;
 }
 
-void trace_sort(struct buf *array, size_t size, int (*compare)(const void *, const void *))
+void trace_array_sort(struct buf *array, size_t size, int (*compare)(const void *, const void *))
 {
     if (array->len > 0) {
         qsort(array->data, array->len / size, size, compare);
     }
 }
 
-bool trace_reading_next(struct trace_reading *reading, struct trace_query *ret_query)
+bool trace_lookup_next_query(struct trace_lookup *lookup, struct trace_query *ret_query)
 {
-    const struct reading_step *steps = STEPS[reading->request.goal];
-    while (reading->step < STEPS_MAX && steps[reading->step].prepare != NULL) {
-        reading->step++;
-        reading->rows = 0;
-        reading->query =
-            (struct trace_query){.start = reading->request.start, .end = reading->request.end};
-        buf_clear(&reading->query_text);
-        if (current_step(reading)->prepare(reading) && !reading->is_too_long) {
-            *ret_query = reading->query;
-            ret_query->text = buf_bytes(&reading->query_text);
+    const struct trace_lookup_step *steps = STEPS[lookup->request.kind];
+    while (lookup->step < STEPS_MAX && steps[lookup->step].prepare != NULL) {
+        lookup->step++;
+        lookup->rows = 0;
+        lookup->query =
+            (struct trace_query){.start = lookup->request.start, .end = lookup->request.end};
+        buf_clear(&lookup->query_text);
+        if (current_step(lookup)->prepare(lookup) && !lookup->is_too_long) {
+            *ret_query = lookup->query;
+            ret_query->text = buf_bytes(&lookup->query_text);
             /* One more row shows whether the limit has cut the result. */
             ret_query->limit++;
             return true;
@@ -202,50 +203,50 @@ bool trace_reading_next(struct trace_reading *reading, struct trace_query *ret_q
     return false;
 }
 
-void trace_reading_take(struct trace_reading *reading, const struct trace_row *row)
+void trace_lookup_add_row(struct trace_lookup *lookup, const struct trace_result_row *row)
 {
-    if (reading->query.kind == TRACE_QUERY_LINES && reading->rows++ >= reading->query.limit) {
-        note_limit(reading);
+    if (lookup->query.kind == TRACE_QUERY_LINES && lookup->rows++ >= lookup->query.limit) {
+        record_limit_reached(lookup);
     } else if (row->text.len <= BATCH_TEXT_MAX) {
-        current_step(reading)->take(reading, row);
+        current_step(lookup)->add_row(lookup, row);
     }
 }
 
-static enum err check_trace_exists(const struct trace_reading *reading, bool is_partial,
+static enum err check_trace_exists(const struct trace_lookup *lookup, bool is_partial,
                                    struct err_note *note)
 {
-    if (reading->request.goal != TRACE_BY_ID || reading->spans.len + reading->logs.len > 0) {
+    if (lookup->request.kind != TRACE_BY_ID || lookup->spans.len + lookup->logs.len > 0) {
         return ERR_OK;
     }
-    if (is_partial && reading->warning_count > 0) {
+    if (is_partial && lookup->warning_count > 0) {
         return err_note_set(note, ERR_NOT_FOUND, "trace not found, but the search is partial: %s",
-                            reading->warnings[0]);
+                            lookup->warnings[0]);
     }
     return err_note_set(note, ERR_NOT_FOUND, "trace not found");
 }
 
-enum err trace_reading_write(struct trace_reading *reading, bool is_partial, struct buf *to,
-                             struct err_note *note)
+enum err trace_lookup_write_json(struct trace_lookup *lookup, bool is_partial, struct buf *to,
+                                 struct err_note *note)
 {
-    const struct trace_request *request = &reading->request;
-    if (reading->is_too_long) {
+    const struct trace_request *request = &lookup->request;
+    if (lookup->is_too_long) {
         return err_note_set(note, ERR_TOO_LARGE, "the search conditions are too long");
     }
-    TRY(check_trace_exists(reading, is_partial, note));
-    trace_arrange(reading);
-    if (request->goal == TRACE_MAP) {
-        trace_complete_map(reading);
+    TRY(check_trace_exists(lookup, is_partial, note));
+    trace_build_span_trees(lookup);
+    if (request->kind == TRACE_MAP) {
+        trace_complete_service_map(lookup);
     }
     struct json_out out;
     json_out_init(&out, to, false);
     json_out_object(&out);
     if (request->as_jaeger) {
-        trace_write_jaeger(reading, &out);
+        trace_write_jaeger(lookup, &out);
     } else {
-        (request->goal == TRACE_BY_ID    ? trace_write_one
-         : request->goal == TRACE_SEARCH ? trace_write_summaries
-                                         : trace_write_map)(reading, &out);
-        trace_write_warnings(reading, &out);
+        (request->kind == TRACE_BY_ID    ? trace_write_waterfall
+         : request->kind == TRACE_SEARCH ? trace_write_summaries
+                                         : trace_write_service_map)(lookup, &out);
+        trace_write_warnings(lookup, &out);
     }
     json_out_object_end(&out);
     return out.err == ERR_OK ? ERR_OK

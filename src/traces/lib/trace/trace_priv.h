@@ -30,7 +30,7 @@ struct trace_span {
     uint64_t duration_us;
     bool is_error;
 
-    /* The remaining fields are set by trace_arrange. */
+    /* The remaining fields are set by trace_build_span_trees. */
     struct trace_span *parent; /* NULL for a root, and if the parent is missing */
     struct trace_span *first_child;
     struct trace_span *next_sibling;
@@ -39,13 +39,13 @@ struct trace_span {
     char new_id[TRACE_SPAN_ID_DIGITS + 1];
 };
 
-struct trace_log {
+struct trace_log_entry {
     uint64_t time_us;
     struct bytes labels;
     struct bytes metadata;
     struct bytes text;
     size_t arrival; /* orders lines with equal times */
-    /* The remaining fields are set by trace_place_logs. */
+    /* The remaining fields are set by trace_assign_logs_to_spans. */
     const struct trace_span *span; /* the span that wrote the line, or NULL if unknown */
     size_t position;               /* the number of spans that the waterfall shows above the line */
 };
@@ -58,7 +58,7 @@ struct trace {
 };
 
 /* An edge of the service map. */
-struct trace_edge {
+struct service_map_edge {
     struct bytes client;
     struct bytes server;
     bool of_gateway;
@@ -70,7 +70,7 @@ struct trace_edge {
 };
 
 /* The state of one request for traces: the current query, and the rows of the queries so far. */
-struct trace_reading {
+struct trace_lookup {
     struct trace_request request;
     size_t step; /* number of steps begun */
     struct trace_query query;
@@ -79,14 +79,14 @@ struct trace_reading {
     bool is_too_long; /* a query did not fit */
     struct arena arena;
     struct buf scratch;
-    uint8_t *room; /* for json_scan; BATCH_TEXT_MAX bytes */
+    uint8_t *scan_buffer; /* for json_scan; BATCH_TEXT_MAX bytes */
 
     /* These buffers are arrays of the named type. */
     struct buf spans;  /* struct trace_span */
-    struct buf logs;   /* struct trace_log */
+    struct buf logs;   /* struct trace_log_entry */
     struct buf names;  /* struct bytes */
-    struct buf edges;  /* struct trace_edge */
-    struct buf traces; /* struct trace, newest first; see trace_arrange */
+    struct buf edges;  /* struct service_map_edge */
+    struct buf traces; /* struct trace, newest first; see trace_build_span_trees */
     struct trace_span **order;
 
     /* The traces that a search has chosen: their IDs, joined by "|", and the time range in which
@@ -108,75 +108,77 @@ struct trace_reading {
 
 /* Copies `*text` into the arena, or appends an item to an array. If memory is exhausted, these
  * functions mark the lookup as truncated and return false. */
-bool trace_keep(struct trace_reading *reading, struct bytes *text);
-bool trace_append(struct trace_reading *reading, struct buf *array, const void *item, size_t size);
+bool trace_arena_copy(struct trace_lookup *lookup, struct bytes *text);
+bool trace_array_append(struct trace_lookup *lookup, struct buf *array, const void *item,
+                        size_t size);
 /* Sorts an array, which may be empty. */
-void trace_sort(struct buf *array, size_t size, int (*compare)(const void *, const void *));
+void trace_array_sort(struct buf *array, size_t size, int (*compare)(const void *, const void *));
 
 /* ---- trace_queries.c: each function prepares `lookup->query`, or returns false to skip it
  * ---- */
 
-bool trace_query_spans_by_id(struct trace_reading *reading);
-bool trace_query_requests_by_id(struct trace_reading *reading);
-bool trace_query_logs_by_text(struct trace_reading *reading);
-bool trace_query_logs_by_upper_text(struct trace_reading *reading);
-bool trace_query_logs_by_metadata(struct trace_reading *reading);
-bool trace_query_matching_spans(struct trace_reading *reading);
-bool trace_query_matching_requests(struct trace_reading *reading);
-bool trace_query_chosen_spans(struct trace_reading *reading);
-bool trace_query_chosen_requests(struct trace_reading *reading);
-bool trace_query_span_streams(struct trace_reading *reading);
-bool trace_query_request_streams(struct trace_reading *reading);
-bool trace_query_recent_spans(struct trace_reading *reading);
-bool trace_query_calls(struct trace_reading *reading);
-bool trace_query_failed_calls(struct trace_reading *reading);
-bool trace_query_p50(struct trace_reading *reading);
-bool trace_query_p95(struct trace_reading *reading);
+bool trace_query_spans_by_id(struct trace_lookup *lookup);
+bool trace_query_requests_by_id(struct trace_lookup *lookup);
+bool trace_query_logs_by_text(struct trace_lookup *lookup);
+bool trace_query_logs_by_upper_text(struct trace_lookup *lookup);
+bool trace_query_logs_by_metadata(struct trace_lookup *lookup);
+bool trace_query_matching_spans(struct trace_lookup *lookup);
+bool trace_query_matching_requests(struct trace_lookup *lookup);
+bool trace_query_chosen_spans(struct trace_lookup *lookup);
+bool trace_query_chosen_requests(struct trace_lookup *lookup);
+bool trace_query_span_streams(struct trace_lookup *lookup);
+bool trace_query_request_streams(struct trace_lookup *lookup);
+bool trace_query_recent_spans(struct trace_lookup *lookup);
+bool trace_query_call_counts(struct trace_lookup *lookup);
+bool trace_query_failed_calls(struct trace_lookup *lookup);
+bool trace_query_p50_latency(struct trace_lookup *lookup);
+bool trace_query_p95_latency(struct trace_lookup *lookup);
 
 /* ---- trace_lines.c --------------------------------------------------------------------------- */
 
 /* These functions add a stored span, an access log line or a log line to the lookup. A line that
  * is not a valid span is ignored. */
-void trace_take_span(struct trace_reading *reading, const struct trace_row *row);
-void trace_take_request(struct trace_reading *reading, const struct trace_row *row);
-void trace_take_log(struct trace_reading *reading, const struct trace_row *row);
+void trace_add_stored_span(struct trace_lookup *lookup, const struct trace_result_row *row);
+void trace_add_gateway_span(struct trace_lookup *lookup, const struct trace_result_row *row);
+void trace_add_log_entry(struct trace_lookup *lookup, const struct trace_result_row *row);
 /* Returns the access log's field for an attribute of the gateway's spans, or NULL. */
-const char *trace_request_field(struct bytes attribute);
+const char *trace_access_log_field(struct bytes attribute);
 /* Returns the source text of the member `key` of a JSON object; empty if there is none. */
-struct bytes trace_member(const struct trace_reading *reading, struct bytes object,
-                          const char *key);
-/* Like trace_member, but decodes a string. The result is valid until the next scan. */
-struct bytes trace_member_text(const struct trace_reading *reading, struct bytes object,
+struct bytes trace_json_member(const struct trace_lookup *lookup, struct bytes object,
+                               const char *key);
+/* Like trace_json_member, but decodes a string. The result is valid until the next scan. */
+struct bytes trace_json_string(const struct trace_lookup *lookup, struct bytes object,
                                const char *key);
 /* Returns a span's status message, or else the message of its first exception, or else the HTTP
  * status of a failed span. The result is valid until the next scan. */
-struct bytes trace_span_message(const struct trace_reading *reading, const struct trace_span *span);
+struct bytes trace_span_error_message(const struct trace_lookup *lookup,
+                                      const struct trace_span *span);
 
 /* ---- trace_tree.c ---------------------------------------------------------------------------- */
 
 /* Drops duplicate spans, links the others to their parents, and fills `lookup->traces`. No span
  * may be added afterwards. */
-void trace_arrange(struct trace_reading *reading);
+void trace_build_span_trees(struct trace_lookup *lookup);
 /* Assigns each log line to a span of `trace`, and sorts the lines in waterfall order. */
-void trace_place_logs(struct trace_reading *reading, const struct trace *trace);
+void trace_assign_logs_to_spans(struct trace_lookup *lookup, const struct trace *trace);
 
 /* ---- trace_service_map.c --------------------------------------------------------------------- */
 
-void trace_take_calls(struct trace_reading *reading, const struct trace_row *row);
-void trace_take_failed_calls(struct trace_reading *reading, const struct trace_row *row);
-void trace_take_p50(struct trace_reading *reading, const struct trace_row *row);
-void trace_take_p95(struct trace_reading *reading, const struct trace_row *row);
+void trace_add_call_count(struct trace_lookup *lookup, const struct trace_result_row *row);
+void trace_set_failed_calls(struct trace_lookup *lookup, const struct trace_result_row *row);
+void trace_set_p50_latency(struct trace_lookup *lookup, const struct trace_result_row *row);
+void trace_set_p95_latency(struct trace_lookup *lookup, const struct trace_result_row *row);
 /* Adds the edges that only the arranged spans show, and sorts all edges by client and server. */
-void trace_complete_map(struct trace_reading *reading);
-void trace_write_map(struct trace_reading *reading, struct json_out *out);
+void trace_complete_service_map(struct trace_lookup *lookup);
+void trace_write_service_map(struct trace_lookup *lookup, struct json_out *out);
 
 /* ---- trace_json.c and trace_jaeger.c: the members of a response ------------------------------ */
 
-void trace_write_one(struct trace_reading *reading, struct json_out *out);
-void trace_write_summaries(struct trace_reading *reading, struct json_out *out);
-void trace_write_warnings(const struct trace_reading *reading, struct json_out *out);
+void trace_write_waterfall(struct trace_lookup *lookup, struct json_out *out);
+void trace_write_summaries(struct trace_lookup *lookup, struct json_out *out);
+void trace_write_warnings(const struct trace_lookup *lookup, struct json_out *out);
 /* Sorts `lookup->names`, writes each name once as a JSON array, and returns their number. */
-size_t trace_write_names(struct trace_reading *reading, struct json_out *out);
-void trace_write_jaeger(struct trace_reading *reading, struct json_out *out);
+size_t trace_write_unique_names(struct trace_lookup *lookup, struct json_out *out);
+void trace_write_jaeger(struct trace_lookup *lookup, struct json_out *out);
 
 #endif

@@ -12,15 +12,15 @@ enum {
 
 /* One call that the spans show. */
 struct traced_call {
-    struct trace_edge edge;
+    struct service_map_edge edge;
     const struct trace_span *span;
 };
 
-static struct trace_edge *find_edge(struct trace_reading *reading, struct bytes client,
-                                    struct bytes server)
+static struct service_map_edge *find_edge(struct trace_lookup *lookup, struct bytes client,
+                                          struct bytes server)
 {
-    struct trace_edge *edges = TRACE_ITEMS(reading->edges, struct trace_edge);
-    for (size_t i = 0; i < TRACE_COUNT(reading->edges, struct trace_edge); i++) {
+    struct service_map_edge *edges = TRACE_ITEMS(lookup->edges, struct service_map_edge);
+    for (size_t i = 0; i < TRACE_COUNT(lookup->edges, struct service_map_edge); i++) {
         if (bytes_eq(edges[i].client, client) && bytes_eq(edges[i].server, server)) {
             return &edges[i];
         }
@@ -28,71 +28,72 @@ static struct trace_edge *find_edge(struct trace_reading *reading, struct bytes 
     return NULL;
 }
 
-static void add_edge(struct trace_reading *reading, struct trace_edge edge)
+static void add_edge(struct trace_lookup *lookup, struct service_map_edge edge)
 {
-    const struct bytes wanted = reading->request.service;
+    const struct bytes wanted = lookup->request.service;
     if (wanted.len > 0 && !bytes_eq(edge.client, wanted) && !bytes_eq(edge.server, wanted)) {
         return;
     }
-    if (TRACE_COUNT(reading->edges, struct trace_edge) == EDGES_MAX) {
-        trace_reading_warn(reading, "the map is truncated at 2048 edges: select one service");
+    if (TRACE_COUNT(lookup->edges, struct service_map_edge) == EDGES_MAX) {
+        trace_lookup_warn(lookup, "the map is truncated at 2048 edges: select one service");
     } else if (!edge.of_gateway ||
-               (trace_keep(reading, &edge.client) && trace_keep(reading, &edge.server))) {
-        (void)trace_append(reading, &reading->edges, &edge, sizeof(edge));
+               (trace_arena_copy(lookup, &edge.client) && trace_arena_copy(lookup, &edge.server))) {
+        (void)trace_array_append(lookup, &lookup->edges, &edge, sizeof(edge));
     }
 }
 
 /* ---- the gateway's counters ------------------------------------------------------------------ */
 
 /* Any sender of metrics can store these series, so the values are not trusted. */
-static double counted_value(const struct trace_row *row, double factor)
+static double sanitize_metric_value(const struct trace_result_row *row, double factor)
 {
     return isfinite(row->value) && row->value > 0 ? fmin(row->value * factor, 1e15) : 0;
 }
 
-static struct trace_edge edge_named_by(const struct trace_row *row)
+static struct service_map_edge edge_from_labels(const struct trace_result_row *row)
 {
-    return (struct trace_edge){.client = labels_get(row->labels, BYTES_LITERAL("client")),
-                               .server = labels_get(row->labels, BYTES_LITERAL("server")),
-                               .of_gateway = true};
+    return (struct service_map_edge){.client = labels_get(row->labels, BYTES_LITERAL("client")),
+                                     .server = labels_get(row->labels, BYTES_LITERAL("server")),
+                                     .of_gateway = true};
 }
 
-void trace_take_calls(struct trace_reading *reading, const struct trace_row *row)
+void trace_add_call_count(struct trace_lookup *lookup, const struct trace_result_row *row)
 {
-    struct trace_edge edge = edge_named_by(row);
-    edge.requests = counted_value(row, 1);
+    struct service_map_edge edge = edge_from_labels(row);
+    edge.requests = sanitize_metric_value(row, 1);
     if (edge.requests > 0) {
-        add_edge(reading, edge);
+        add_edge(lookup, edge);
     }
 }
 
-static struct trace_edge *edge_of_row(struct trace_reading *reading, const struct trace_row *row)
+static struct service_map_edge *find_edge_of_row(struct trace_lookup *lookup,
+                                                 const struct trace_result_row *row)
 {
-    const struct trace_edge named = edge_named_by(row);
-    return find_edge(reading, named.client, named.server);
+    const struct service_map_edge named = edge_from_labels(row);
+    return find_edge(lookup, named.client, named.server);
 }
 
-void trace_take_failed_calls(struct trace_reading *reading, const struct trace_row *row)
+void trace_set_failed_calls(struct trace_lookup *lookup, const struct trace_result_row *row)
 {
-    struct trace_edge *edge = edge_of_row(reading, row);
+    struct service_map_edge *edge = find_edge_of_row(lookup, row);
     if (edge != NULL) {
-        edge->errors = fmin(counted_value(row, 1), edge->requests);
+        edge->errors = fmin(sanitize_metric_value(row, 1), edge->requests);
     }
 }
 
-void trace_take_p50(struct trace_reading *reading, const struct trace_row *row)
+void trace_set_p50_latency(struct trace_lookup *lookup, const struct trace_result_row *row)
 {
-    struct trace_edge *edge = edge_of_row(reading, row);
+    struct service_map_edge *edge = find_edge_of_row(lookup, row);
     if (edge != NULL) {
-        edge->p50_us = counted_value(row, 1e6);
+        edge->p50_us = sanitize_metric_value(row, 1e6);
     }
 }
 
-void trace_take_p95(struct trace_reading *reading, const struct trace_row *row)
+void trace_set_p95_latency(struct trace_lookup *lookup, const struct trace_result_row *row)
 {
-    struct trace_edge *edge = edge_of_row(reading, row);
+    struct service_map_edge *edge = find_edge_of_row(lookup, row);
     if (edge != NULL) {
-        edge->p95_us = counted_value(row, 1e6);
+        edge->p95_us = sanitize_metric_value(row, 1e6);
     }
 }
 
@@ -100,13 +101,13 @@ void trace_take_p95(struct trace_reading *reading, const struct trace_row *row)
 
 /* Returns the database or other uninstrumented server that a client span names, borrowed from the
  * span's text and therefore without escapes. */
-static struct bytes inferred_server(const struct trace_reading *reading,
+static struct bytes inferred_server(const struct trace_lookup *lookup,
                                     const struct trace_span *span)
 {
     static const char *const KEYS[] = {"peer.service", "db.system.name", "db.system"};
-    const struct bytes attributes = trace_member(reading, span->text, "attributes");
+    const struct bytes attributes = trace_json_member(lookup, span->text, "attributes");
     for (size_t i = 0; i < COUNT_OF(KEYS); i++) {
-        const struct bytes json = trace_member(reading, attributes, KEYS[i]);
+        const struct bytes json = trace_json_member(lookup, attributes, KEYS[i]);
         if (json.len > 2 && json.data[0] == '"' && bytes_find(json, '\\') == json.len) {
             return bytes_of(json.data + 1, json.len - 2);
         }
@@ -114,31 +115,32 @@ static struct bytes inferred_server(const struct trace_reading *reading,
     return BYTES_LITERAL("");
 }
 
-static void collect_calls(struct trace_reading *reading, struct buf *calls)
+static void collect_calls(struct trace_lookup *lookup, struct buf *calls)
 {
-    const struct trace_span *spans = TRACE_ITEMS(reading->spans, struct trace_span);
-    for (size_t i = 0; i < TRACE_COUNT(reading->spans, struct trace_span); i++) {
+    const struct trace_span *spans = TRACE_ITEMS(lookup->spans, struct trace_span);
+    for (size_t i = 0; i < TRACE_COUNT(lookup->spans, struct trace_span); i++) {
         const struct trace_span *span = &spans[i];
         struct traced_call call = {.span = span};
         if (span->parent != NULL && !bytes_eq(span->parent->service, span->service)) {
             call.edge.client = span->parent->service;
             call.edge.server = span->service;
-            (void)trace_append(reading, calls, &call, sizeof(call));
+            (void)trace_array_append(lookup, calls, &call, sizeof(call));
         }
         if (span->first_child == NULL && bytes_eq_str(span->kind, "client") &&
-            !reading->request.as_jaeger) {
+            !lookup->request.as_jaeger) {
             call.edge.client = span->service;
-            call.edge.server = inferred_server(reading, span);
+            call.edge.server = inferred_server(lookup, span);
             call.edge.is_inferred = true;
-            (void)(call.edge.server.len > 0 && trace_append(reading, calls, &call, sizeof(call)));
+            (void)(call.edge.server.len > 0 &&
+                   trace_array_append(lookup, calls, &call, sizeof(call)));
         }
     }
 }
 
 static int compare_edges(const void *left, const void *right)
 {
-    const struct trace_edge *a = left;
-    const struct trace_edge *b = right;
+    const struct service_map_edge *a = left;
+    const struct service_map_edge *b = right;
     const int order = bytes_cmp(a->client, b->client);
     return order != 0 ? order : bytes_cmp(a->server, b->server);
 }
@@ -154,11 +156,11 @@ static int compare_calls(const void *left, const void *right)
 }
 
 /* `calls` belong to one edge and are sorted by duration. */
-static struct trace_edge edge_of_calls(const struct traced_call *calls, size_t count)
+static struct service_map_edge summarize_calls(const struct traced_call *calls, size_t count)
 {
     const struct trace_span *median = calls[(count - 1) / 2].span;
     const struct trace_span *slow = calls[(count * 95 - 1) / 100].span;
-    struct trace_edge edge = calls[0].edge;
+    struct service_map_edge edge = calls[0].edge;
     edge.requests = (double)count;
     edge.p50_us = (double)median->duration_us;
     edge.p95_us = (double)slow->duration_us;
@@ -168,51 +170,51 @@ static struct trace_edge edge_of_calls(const struct traced_call *calls, size_t c
     return edge;
 }
 
-void trace_complete_map(struct trace_reading *reading)
+void trace_complete_service_map(struct trace_lookup *lookup)
 {
     struct buf array;
     buf_init(&array, sizeof(struct traced_call) * 2 * TRACE_SPANS_MAX);
-    collect_calls(reading, &array);
-    trace_sort(&array, sizeof(struct traced_call), compare_calls);
+    collect_calls(lookup, &array);
+    trace_array_sort(&array, sizeof(struct traced_call), compare_calls);
     const struct traced_call *calls = TRACE_ITEMS(array, struct traced_call);
     const size_t count = TRACE_COUNT(array, struct traced_call);
     for (size_t first = 0, end = 0; first < count; first = end) {
-        const struct trace_edge *edge = &calls[first].edge;
+        const struct service_map_edge *edge = &calls[first].edge;
         end = first + 1;
         while (end < count && compare_edges(edge, &calls[end].edge) == 0) {
             end++;
         }
-        if (find_edge(reading, edge->client, edge->server) == NULL) {
-            add_edge(reading, edge_of_calls(&calls[first], end - first));
+        if (find_edge(lookup, edge->client, edge->server) == NULL) {
+            add_edge(lookup, summarize_calls(&calls[first], end - first));
         }
     }
     buf_done(&array);
-    trace_sort(&reading->edges, sizeof(struct trace_edge), compare_edges);
+    trace_array_sort(&lookup->edges, sizeof(struct service_map_edge), compare_edges);
 }
 
 /* ---- the response ---------------------------------------------------------------------------- */
 
 /* Returns the length of the time range that the spans cover, which is shorter for a sample. */
-static double traced_seconds(const struct trace_reading *reading, double range_s)
+static double seconds_covered_by_spans(const struct trace_lookup *lookup, double range_s)
 {
-    if (!reading->is_sample || reading->traces.len == 0) {
+    if (!lookup->is_sample || lookup->traces.len == 0) {
         return range_s;
     }
-    const size_t oldest = TRACE_COUNT(reading->traces, struct trace) - 1;
-    const uint64_t start_us = TRACE_ITEMS(reading->traces, struct trace)[oldest].start_us;
-    return fmax((double)reading->request.end / 1e9 - (double)start_us / 1e6, 1e-3);
+    const size_t oldest = TRACE_COUNT(lookup->traces, struct trace) - 1;
+    const uint64_t start_us = TRACE_ITEMS(lookup->traces, struct trace)[oldest].start_us;
+    return fmax((double)lookup->request.end / 1e9 - (double)start_us / 1e6, 1e-3);
 }
 
-void trace_write_map(struct trace_reading *reading, struct json_out *out)
+void trace_write_service_map(struct trace_lookup *lookup, struct json_out *out)
 {
-    const double range_s = (double)(reading->request.end - reading->request.start) / 1e9;
-    const double traced_s = traced_seconds(reading, range_s);
-    const struct trace_edge *edges = TRACE_ITEMS(reading->edges, struct trace_edge);
+    const double range_s = (double)(lookup->request.end - lookup->request.start) / 1e9;
+    const double traced_s = seconds_covered_by_spans(lookup, range_s);
+    const struct service_map_edge *edges = TRACE_ITEMS(lookup->edges, struct service_map_edge);
     json_out_field_double(out, "range_s", range_s);
     json_out_field_double(out, "traced_s", traced_s);
     json_out_field_array(out, "edges");
-    for (size_t i = 0; i < TRACE_COUNT(reading->edges, struct trace_edge); i++) {
-        const struct trace_edge *edge = &edges[i];
+    for (size_t i = 0; i < TRACE_COUNT(lookup->edges, struct service_map_edge); i++) {
+        const struct service_map_edge *edge = &edges[i];
         json_out_object(out);
         json_out_field_bytes(out, "client", edge->client);
         json_out_field_bytes(out, "server", edge->server);

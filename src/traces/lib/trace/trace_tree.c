@@ -17,31 +17,31 @@ static int compare_u64(uint64_t a, uint64_t b)
     return (a > b) - (a < b);
 }
 
-static bool is_server(const struct trace_span *span)
+static bool is_server_span(const struct trace_span *span)
 {
     return bytes_eq_str(span->kind, "server");
 }
 
 /* Returns 0 for duplicates. A server span sorts after the client span whose ID it shares. */
-static int compare_identities(const void *left, const void *right)
+static int compare_span_identities(const void *left, const void *right)
 {
     const struct trace_span *a = left;
     const struct trace_span *b = right;
     int order = bytes_cmp(a->trace_id, b->trace_id);
     order = order != 0 ? order : bytes_cmp(a->id, b->id);
-    order = order != 0 ? order : (int)is_server(a) - (int)is_server(b);
+    order = order != 0 ? order : (int)is_server_span(a) - (int)is_server_span(b);
     order = order != 0 ? order : bytes_cmp(a->kind, b->kind);
     order = order != 0 ? order : bytes_cmp(a->service, b->service);
     /* A client that retries with the same ID reaches a server twice. */
     return order != 0 ? order : compare_u64(a->start_us, b->start_us);
 }
 
-static int compare_starts(const void *left, const void *right)
+static int compare_span_starts(const void *left, const void *right)
 {
     const struct trace_span *a = *(struct trace_span *const *)left;
     const struct trace_span *b = *(struct trace_span *const *)right;
     const int order = compare_u64(a->start_us, b->start_us);
-    return order != 0 ? order : compare_identities(a, b);
+    return order != 0 ? order : compare_span_identities(a, b);
 }
 
 static int compare_traces(const void *left, const void *right)
@@ -76,7 +76,7 @@ static void link_parents(struct trace_span *spans, size_t count)
     for (size_t i = 0, first = 0; i < count; i++) {
         struct trace_span *span = &spans[i];
         first = bytes_eq(span->id, spans[first].id) ? first : i;
-        const bool is_shared = is_server(span) && !is_server(&spans[first]);
+        const bool is_shared = is_server_span(span) && !is_server_span(&spans[first]);
         span->parent = is_shared ? &spans[first] : find_span(spans, count, span->parent_id);
         for (bool is_taken = first != i; is_taken;) {
             text_hex64(++unused, span->new_id);
@@ -88,7 +88,7 @@ static void link_parents(struct trace_span *spans, size_t count)
     }
 }
 
-static void cut_cycles(struct trace_span *const *spans, size_t count)
+static void break_parent_cycles(struct trace_span *const *spans, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         struct trace_span *span = spans[i];
@@ -112,7 +112,8 @@ static struct trace_span *next_in_waterfall(struct trace_span *span)
     return span != NULL ? span->next_sibling : NULL;
 }
 
-static struct trace arrange_trace(struct trace_span *spans, size_t count, struct trace_span **order)
+static struct trace build_span_tree(struct trace_span *spans, size_t count,
+                                    struct trace_span **order)
 {
     struct trace trace = {.spans = order, .count = count, .start_us = UINT64_MAX};
     link_parents(spans, count);
@@ -121,8 +122,8 @@ static struct trace arrange_trace(struct trace_span *spans, size_t count, struct
         trace.start_us = min_u64(trace.start_us, spans[i].start_us);
         trace.end_us = max_u64(trace.end_us, spans[i].start_us + spans[i].duration_us);
     }
-    qsort(order, count, sizeof(struct trace_span *), compare_starts);
-    cut_cycles(order, count);
+    qsort(order, count, sizeof(struct trace_span *), compare_span_starts);
+    break_parent_cycles(order, count);
     struct trace_span *span = NULL;
     for (size_t i = count; i-- > 0;) {
         struct trace_span *parent = order[i]->parent;
@@ -140,30 +141,30 @@ static struct trace arrange_trace(struct trace_span *spans, size_t count, struct
     return trace;
 }
 
-void trace_arrange(struct trace_reading *reading)
+void trace_build_span_trees(struct trace_lookup *lookup)
 {
-    trace_sort(&reading->spans, sizeof(struct trace_span), compare_identities);
-    struct trace_span *spans = TRACE_ITEMS(reading->spans, struct trace_span);
+    trace_array_sort(&lookup->spans, sizeof(struct trace_span), compare_span_identities);
+    struct trace_span *spans = TRACE_ITEMS(lookup->spans, struct trace_span);
     size_t count = 0;
-    for (size_t i = 0; i < TRACE_COUNT(reading->spans, struct trace_span); i++) {
-        if (count == 0 || compare_identities(&spans[count - 1], &spans[i]) != 0) {
+    for (size_t i = 0; i < TRACE_COUNT(lookup->spans, struct trace_span); i++) {
+        if (count == 0 || compare_span_identities(&spans[count - 1], &spans[i]) != 0) {
             spans[count++] = spans[i];
         } else if (spans[i].text.len > spans[count - 1].text.len) {
             spans[count - 1] = spans[i]; /* a search first reads its matches without their text */
         }
     }
-    reading->spans.len = count * sizeof(*spans);
-    reading->order = mem_alloc_array(count, sizeof(struct trace_span *));
+    lookup->spans.len = count * sizeof(*spans);
+    lookup->order = mem_alloc_array(count, sizeof(struct trace_span *));
     for (size_t first = 0, end = 0; first < count; first = end) {
         end = first + 1;
         while (end < count && bytes_eq(spans[end].trace_id, spans[first].trace_id)) {
             end++;
         }
         const struct trace trace =
-            arrange_trace(&spans[first], end - first, &reading->order[first]);
-        (void)trace_append(reading, &reading->traces, &trace, sizeof(trace));
+            build_span_tree(&spans[first], end - first, &lookup->order[first]);
+        (void)trace_array_append(lookup, &lookup->traces, &trace, sizeof(trace));
     }
-    trace_sort(&reading->traces, sizeof(struct trace), compare_traces);
+    trace_array_sort(&lookup->traces, sizeof(struct trace), compare_traces);
 }
 
 /* ---- log lines ------------------------------------------------------------------------------- */
@@ -171,7 +172,7 @@ void trace_arrange(struct trace_reading *reading)
 /* Returns the index of the span that most likely wrote the line, or the number of spans. That is
  * the span which the line's metadata names, or else the innermost span of the line's service that
  * was running, or else the one that ended last before the line. */
-static size_t find_writer(const struct trace *trace, const struct trace_log *log)
+static size_t find_span_of_log(const struct trace *trace, const struct trace_log_entry *log)
 {
     const struct bytes id = labels_get(log->metadata, SPAN_ID);
     const struct bytes service = labels_get(log->labels, LABEL_SERVICE);
@@ -197,9 +198,9 @@ static size_t find_writer(const struct trace *trace, const struct trace_log *log
 }
 
 /* A line is shown below its span, before the first descendant that starts later. */
-static void place_log(const struct trace *trace, struct trace_log *log)
+static void assign_log_to_span(const struct trace *trace, struct trace_log_entry *log)
 {
-    const size_t writer = find_writer(trace, log);
+    const size_t writer = find_span_of_log(trace, log);
     log->span = writer < trace->count ? trace->spans[writer] : NULL;
     for (log->position = log->span != NULL ? writer + 1 : 0; log->position < trace->count;
          log->position++) {
@@ -213,18 +214,18 @@ static void place_log(const struct trace *trace, struct trace_log *log)
 
 static int compare_logs(const void *left, const void *right)
 {
-    const struct trace_log *a = left;
-    const struct trace_log *b = right;
+    const struct trace_log_entry *a = left;
+    const struct trace_log_entry *b = right;
     int order = compare_u64(a->position, b->position);
     order = order != 0 ? order : compare_u64(a->time_us, b->time_us);
     return order != 0 ? order : compare_u64(a->arrival, b->arrival);
 }
 
-void trace_place_logs(struct trace_reading *reading, const struct trace *trace)
+void trace_assign_logs_to_spans(struct trace_lookup *lookup, const struct trace *trace)
 {
-    struct trace_log *logs = TRACE_ITEMS(reading->logs, struct trace_log);
-    for (size_t i = 0; i < TRACE_COUNT(reading->logs, struct trace_log); i++) {
-        place_log(trace, &logs[i]);
+    struct trace_log_entry *logs = TRACE_ITEMS(lookup->logs, struct trace_log_entry);
+    for (size_t i = 0; i < TRACE_COUNT(lookup->logs, struct trace_log_entry); i++) {
+        assign_log_to_span(trace, &logs[i]);
     }
-    trace_sort(&reading->logs, sizeof(*logs), compare_logs);
+    trace_array_sort(&lookup->logs, sizeof(*logs), compare_logs);
 }

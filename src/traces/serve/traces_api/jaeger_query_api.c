@@ -55,7 +55,7 @@ static void search_jaeger_traces(const struct web_ask *ask)
     struct telemetry_params params = telemetry_params_of(ask);
     const int64_t limit = jaeger_param(&params, "limit", 1, 0);
     struct trace_request request = {
-        .goal = TRACE_SEARCH,
+        .kind = TRACE_SEARCH,
         .as_jaeger = true,
         .limit =
             limit > 0 ? (uint32_t)min_u64((uint64_t)limit, TRACE_FOUND_MAX) : JAEGER_FOUND_USUAL};
@@ -79,7 +79,7 @@ static void list_jaeger_services(const struct web_ask *ask)
 {
     struct telemetry_params params = telemetry_params_of(ask);
     const struct trace_request request = {
-        .goal = TRACE_SERVICES, .as_jaeger = true, .end = TIME_MAX};
+        .kind = TRACE_SERVICES, .as_jaeger = true, .end = TIME_MAX};
     loki_read_traces(ask, &params, &request);
 }
 
@@ -92,7 +92,7 @@ static void list_jaeger_operations(const struct web_ask *ask)
         return;
     }
     struct telemetry_params params = telemetry_params_of(ask);
-    const struct trace_request request = {.goal = TRACE_OPERATIONS,
+    const struct trace_request request = {.kind = TRACE_OPERATIONS,
                                           .as_jaeger = true,
                                           .end = TIME_MAX,
                                           .service = bytes_of(ask->rest.data, len)};
@@ -105,7 +105,7 @@ static void list_jaeger_dependencies(const struct web_ask *ask)
     struct telemetry_params params = telemetry_params_of(ask);
     const int64_t end = jaeger_param(&params, "endTs", ms, params.now) + ms;
     const int64_t lookback = jaeger_param(&params, "lookback", ms, DAY) + ms;
-    const struct trace_request request = {.goal = TRACE_MAP,
+    const struct trace_request request = {.kind = TRACE_MAP,
                                           .as_jaeger = true,
                                           .start = end > lookback ? end - lookback : 0,
                                           .end = end,

@@ -52,7 +52,7 @@ void read_tag_params(struct telemetry_params *params, char separator, struct tra
 void read_trace_by_id(const struct web_ask *ask, bool as_jaeger)
 {
     struct telemetry_params params = telemetry_params_of(ask);
-    struct trace_request request = {.goal = TRACE_BY_ID, .as_jaeger = as_jaeger, .end = TIME_MAX};
+    struct trace_request request = {.kind = TRACE_BY_ID, .as_jaeger = as_jaeger, .end = TIME_MAX};
     if (!trace_id_parse(ask->rest, request.id)) {
         telemetry_params_fail(&params,
                               "\"%.*s\" is not a trace ID: expected up to 32 hexadecimal digits",
@@ -64,14 +64,14 @@ void read_trace_by_id(const struct web_ask *ask, bool as_jaeger)
 /* ---- Flotilla's API -------------------------------------------------------------------------- */
 
 static struct trace_request request_with_range(struct telemetry_params *params,
-                                               enum trace_goal goal, int64_t usual_since)
+                                               enum trace_request_kind goal, int64_t usual_since)
 {
     const int64_t since = telemetry_param_duration(params, "since", usual_since);
     const int64_t end = telemetry_param_time(params, "until", params->now);
     if (since == 0 || end == 0) {
         telemetry_params_fail(params, "the time range is empty: check since and until");
     }
-    return (struct trace_request){.goal = goal,
+    return (struct trace_request){.kind = goal,
                                   .start = end > since ? end - since : 0,
                                   .end = end,
                                   .service = telemetry_param(params, "service")};

@@ -19,7 +19,7 @@ struct trace_run {
     /* The worker thread owns the following fields while `result` is set. */
     const struct search_result *result;
     struct job job;
-    struct trace_reading *reading;
+    struct trace_lookup *reading;
     struct trace_query query;
     bool has_query;
     bool is_partial;
@@ -28,33 +28,33 @@ struct trace_run {
     struct err_note note;
 };
 
-static void take_trace_rows(struct trace_reading *reading, const struct search_result *result)
+static void take_trace_rows(struct trace_lookup *reading, const struct search_result *result)
 {
     for (size_t i = 0; i < result->line_count; i++) {
         const struct search_line *line = &result->lines[i];
-        trace_reading_take(reading, &(struct trace_row){.labels = line->stream,
-                                                        .time = line->time,
-                                                        .text = line->text,
-                                                        .metadata = line->metadata});
+        trace_lookup_add_row(reading, &(struct trace_result_row){.labels = line->stream,
+                                                                 .time = line->time,
+                                                                 .text = line->text,
+                                                                 .metadata = line->metadata});
     }
     for (size_t i = 0; i < result->tally_count; i++) {
-        trace_reading_take(reading, &(struct trace_row){.labels = result->tallies[i].key});
+        trace_lookup_add_row(reading, &(struct trace_result_row){.labels = result->tallies[i].key});
     }
     for (size_t i = 0; result->has_series && i < result->series.count; i++) {
         const struct metric_eval_series *series = &result->series.series[i];
-        trace_reading_take(reading, &(struct trace_row){.labels = series->labels,
-                                                        .value = series->points[0].value});
+        trace_lookup_add_row(reading, &(struct trace_result_row){.labels = series->labels,
+                                                                 .value = series->points[0].value});
     }
     for (size_t i = 0; i < result->warning_count; i++) {
-        trace_reading_warn(reading, result->warnings[i]);
+        trace_lookup_warn(reading, result->warnings[i]);
     }
 }
 
 static void advance_reading(struct trace_run *run)
 {
-    run->has_query = trace_reading_next(run->reading, &run->query);
+    run->has_query = trace_lookup_next_query(run->reading, &run->query);
     if (!run->has_query) {
-        run->err = trace_reading_write(run->reading, run->is_partial, &run->text, &run->note);
+        run->err = trace_lookup_write_json(run->reading, run->is_partial, &run->text, &run->note);
     }
 }
 
@@ -69,7 +69,7 @@ static void take_trace_result(struct job *job)
 static void release_reading(struct trace_run *run)
 {
     search_cancel(&run->search);
-    trace_reading_free(run->reading);
+    trace_lookup_free(run->reading);
     telemetry_budget_release(run->frontend->responses, run->held);
 }
 
@@ -87,7 +87,7 @@ static void search_for_reading(struct trace_run *run)
 {
     const struct trace_query *query = &run->query;
     const bool of_samples = query->kind == TRACE_QUERY_SAMPLES;
-    const size_t memory = trace_reading_memory(run->reading);
+    const size_t memory = trace_lookup_memory_used(run->reading);
     const size_t more = memory > run->held ? memory - run->held : 0;
     if (!telemetry_budget_reserve(run->frontend->responses, run->held, more)) {
         refuse_trace_run(run, ERR_FULL, "too many traces are being read: try again");
@@ -178,7 +178,7 @@ void loki_read_traces(const struct web_ask *ask, struct telemetry_params *params
                                   .text_count = 1,
                                   .keeps_result = true,
                                   .done = on_trace_rows_found};
-    run->reading = trace_reading_new(request);
+    run->reading = trace_lookup_new(request);
     run->op.cancel = cancel_trace_run;
     run->op.for_client_only = true;
     buf_init(&run->text, TELEMETRY_RESPONSE_MAX);

@@ -12,7 +12,7 @@
 #define START_US INT64_C(1700000000000000)
 
 struct rig {
-    struct trace_reading *reading;
+    struct trace_lookup *reading;
     struct trace_query query;
     struct buf text;
     json_t *response;
@@ -43,7 +43,7 @@ static int rig_down(void **state)
 {
     struct rig *rig = *state;
     if (rig->reading != NULL) {
-        trace_reading_free(rig->reading);
+        trace_lookup_free(rig->reading);
     }
     json_decref(rig->response);
     buf_done(&rig->text);
@@ -56,7 +56,7 @@ static void begin(struct rig *rig, struct trace_request request)
     assert_true(trace_id_parse(BYTES_LITERAL(ID), request.id));
     request.start = START_US * 1000;
     request.end = request.start + INT64_C(100000000000);
-    rig->reading = trace_reading_new(&request);
+    rig->reading = trace_lookup_new(&request);
 }
 
 /* Begins the next query, which must be valid and contain `part`. */
@@ -65,7 +65,7 @@ static void expect_query(struct rig *rig, const char *part)
     struct arena arena;
     struct ql_query parsed;
     struct err_note note = {""};
-    assert_true(trace_reading_next(rig->reading, &rig->query));
+    assert_true(trace_lookup_next_query(rig->reading, &rig->query));
     const struct bytes text = rig->query.text;
     const bool of_samples = rig->query.kind == TRACE_QUERY_SAMPLES;
     arena_init(&arena, 4096, 1 << 20);
@@ -82,8 +82,8 @@ static struct label label_of(const char *name, const char *value)
     return (struct label){bytes_of_str(name), bytes_of_str(value != NULL ? value : "")};
 }
 
-static void give_row(struct rig *rig, struct trace_row row, struct label *labels, size_t count,
-                     struct label *metadata, size_t metadata_count)
+static void give_row(struct rig *rig, struct trace_result_row row, struct label *labels,
+                     size_t count, struct label *metadata, size_t metadata_count)
 {
     buf_clear(&rig->text);
     assert_int_equal(labels_encode(labels, count, &rig->text), ERR_OK);
@@ -93,7 +93,7 @@ static void give_row(struct rig *rig, struct trace_row row, struct label *labels
     }
     row.labels = bytes_of(rig->text.data, len);
     row.metadata = bytes_from(buf_bytes(&rig->text), len);
-    trace_reading_take(rig->reading, &row);
+    trace_lookup_add_row(rig->reading, &row);
 }
 
 static void give_span(struct rig *rig, struct given_span span)
@@ -112,8 +112,9 @@ static void give_span(struct rig *rig, struct given_span span)
                                label_of("kind", span.kind),
                                label_of("status", span.status),
                                label_of("duration_us", duration)};
-    const struct trace_row row = {.time = (START_US + span.start_us) * 1000,
-                                  .text = bytes_of_str(span.text != NULL ? span.text : "{}")};
+    const struct trace_result_row row = {.time = (START_US + span.start_us) * 1000,
+                                         .text =
+                                             bytes_of_str(span.text != NULL ? span.text : "{}")};
     give_row(rig, row, labels, 1, metadata, COUNT_OF(metadata));
 }
 
@@ -122,23 +123,24 @@ static void give_span(struct rig *rig, struct given_span span)
 static void give_line(struct rig *rig, const char *service, int64_t time_us, const char *text)
 {
     struct label labels[] = {label_of("service_name", service)};
-    const struct trace_row row = {.time = (START_US + time_us) * 1000, .text = bytes_of_str(text)};
+    const struct trace_result_row row = {.time = (START_US + time_us) * 1000,
+                                         .text = bytes_of_str(text)};
     give_row(rig, row, labels, 1, NULL, 0);
 }
 
 static void give_sample(struct rig *rig, const char *client, const char *server, double value)
 {
     struct label labels[] = {label_of("client", client), label_of("server", server)};
-    give_row(rig, (struct trace_row){.value = value}, labels, 2, NULL, 0);
+    give_row(rig, (struct trace_result_row){.value = value}, labels, 2, NULL, 0);
 }
 
 static enum err finish(struct rig *rig)
 {
     struct err_note note = {""};
-    while (trace_reading_next(rig->reading, &rig->query)) {
+    while (trace_lookup_next_query(rig->reading, &rig->query)) {
     }
     buf_clear(&rig->text);
-    TRY(trace_reading_write(rig->reading, false, &rig->text, &note));
+    TRY(trace_lookup_write_json(rig->reading, false, &rig->text, &note));
     rig->response = json_loadb((const char *)rig->text.data, rig->text.len, 0, NULL);
     assert_non_null(rig->response);
     return ERR_OK;
@@ -171,7 +173,7 @@ static const json_t *member(const struct rig *rig, const char *key)
 
 static void begin_with_spans(struct rig *rig, bool as_jaeger)
 {
-    begin(rig, (struct trace_request){.goal = TRACE_BY_ID, .as_jaeger = as_jaeger});
+    begin(rig, (struct trace_request){.kind = TRACE_BY_ID, .as_jaeger = as_jaeger});
     expect_query(rig, "flotilla-gateway");
     expect_query(rig, "| trace_id=\"" ID "\"");
 }
@@ -231,7 +233,7 @@ static void a_shared_server_span_becomes_a_child_of_its_client(void **state)
 static void an_access_line_is_a_span_and_logs_lie_between_spans(void **state)
 {
     struct rig *rig = *state;
-    begin(rig, (struct trace_request){.goal = TRACE_BY_ID});
+    begin(rig, (struct trace_request){.kind = TRACE_BY_ID});
     expect_query(rig, ID);
     give_line(rig, "flotilla-gateway", 90000,
               "{\"trace_id\":\"" ID "\",\"span_id\":\"0000000000000001\",\"method\":\"GET\","
@@ -302,7 +304,7 @@ static void a_search_quotes_its_conditions_and_reads_the_newest_traces(void **st
 {
     static const char OLD[] = "000000000000000000000000000000aa";
     struct rig *rig = *state;
-    begin(rig, (struct trace_request){.goal = TRACE_SEARCH,
+    begin(rig, (struct trace_request){.kind = TRACE_SEARCH,
                                       .service = BYTES_LITERAL("a\"} or `"),
                                       .only_errors = true,
                                       .min_duration_us = 5,
@@ -328,7 +330,7 @@ static void a_huge_trace_does_not_hide_the_other_matches(void **state)
 {
     static const char SMALL[] = "000000000000000000000000000000aa";
     struct rig *rig = *state;
-    begin(rig, (struct trace_request){.goal = TRACE_SEARCH, .limit = 2});
+    begin(rig, (struct trace_request){.kind = TRACE_SEARCH, .limit = 2});
     expect_query(rig, "__span__");
     SPAN("a", "small", 1, 0, 0, 10, .trace = SMALL);
     SPAN("a", "huge", 1, 0, 1, 10);
@@ -348,7 +350,7 @@ static void conditions_that_are_too_long_are_rejected(void **state)
     static char name[40000];
     memset(name, 'x', sizeof(name));
     begin(*state, (struct trace_request){
-                      .goal = TRACE_SEARCH, .service = bytes_of(name, sizeof(name)), .limit = 1});
+                      .kind = TRACE_SEARCH, .service = bytes_of(name, sizeof(name)), .limit = 1});
     assert_int_equal(finish(*state), ERR_TOO_LARGE);
 }
 
@@ -370,7 +372,7 @@ static void jaeger_gets_typed_tags_and_the_root_first(void **state)
 static void the_map_prefers_the_gateway_and_gains_edges_from_spans(void **state)
 {
     struct rig *rig = *state;
-    begin(rig, (struct trace_request){.goal = TRACE_MAP});
+    begin(rig, (struct trace_request){.kind = TRACE_MAP});
     expect_query(rig, "traces_service_graph_request_total[100000ms]");
     give_sample(rig, "web", "cart", 200);
     give_sample(rig, "web", "idle", 0);
