@@ -8,17 +8,17 @@
 #define DAY (24 * HOUR)
 
 enum {
-    JAEGER_FOUND_USUAL = 100
+    JAEGER_FOUND_DEFAULT = 100
 };
 
 /* Returns a parameter that is a whole number of `unit` ns, in ns. */
-static int64_t jaeger_param(struct telemetry_params *params, const char *name, int64_t unit,
-                            int64_t usual)
+static int64_t read_jaeger_number_param(struct telemetry_params *params, const char *name,
+                                        int64_t unit, int64_t fallback)
 {
     const struct bytes text = telemetry_param(params, name);
     uint64_t number = 0;
     if (text.len == 0) {
-        return usual;
+        return fallback;
     }
     if (text_parse_u64(text, &number) != ERR_OK) {
         telemetry_params_fail(params, "%s: \"%.*s\" is not a whole number", name,
@@ -33,87 +33,88 @@ static void read_jaeger_tags(struct telemetry_params *params, struct trace_reque
     if (text.len == 0) {
         return;
     }
-    uint8_t *room = arena_alloc(params->request->arena, text.len);
-    struct json_scan scan = json_scan_of(room != NULL ? text : BYTES_LITERAL(""), room);
+    uint8_t *scratch = arena_alloc(params->request->arena, text.len);
+    struct json_scan scan = json_scan_of(scratch != NULL ? text : BYTES_LITERAL(""), scratch);
     struct bytes name;
     json_scan_object(&scan);
     while (json_scan_key(&scan, &name)) {
-        add_trace_tag(params, request, name, json_scan_text(&scan));
+        traces_api_add_tag(params, request, name, json_scan_text(&scan));
     }
     if (!json_scan_end(&scan)) {
         telemetry_params_fail(params, "tags: expected a JSON object such as {\"error\":\"true\"}");
     }
 }
 
-static void get_jaeger_trace(const struct web_ask *ask)
+static void get_jaeger_trace(const struct web_ask *request)
 {
-    read_trace_by_id(ask, true);
+    traces_api_get_by_id(request, true);
 }
 
-static void search_jaeger_traces(const struct web_ask *ask)
+static void search_jaeger_traces(const struct web_ask *web_request)
 {
-    struct telemetry_params params = telemetry_params_of(ask);
-    const int64_t limit = jaeger_param(&params, "limit", 1, 0);
+    struct telemetry_params params = telemetry_params_of(web_request);
+    const int64_t limit = read_jaeger_number_param(&params, "limit", 1, 0);
     struct trace_request request = {
         .kind = TRACE_SEARCH,
         .as_jaeger = true,
         .limit =
-            limit > 0 ? (uint32_t)min_u64((uint64_t)limit, TRACE_FOUND_MAX) : JAEGER_FOUND_USUAL};
-    request.start = jaeger_param(&params, "start", 1000, params.now - 2 * DAY);
-    request.end = jaeger_param(&params, "end", 1000, params.now) + 1000;
+            limit > 0 ? (uint32_t)min_u64((uint64_t)limit, TRACE_FOUND_MAX) : JAEGER_FOUND_DEFAULT};
+    request.start = read_jaeger_number_param(&params, "start", 1000, params.now - 2 * DAY);
+    request.end = read_jaeger_number_param(&params, "end", 1000, params.now) + 1000;
     request.service = telemetry_param(&params, "service");
     request.operation = telemetry_param(&params, "operation");
-    request.min_duration_us = duration_param_us(&params, "minDuration");
-    request.max_duration_us = duration_param_us(&params, "maxDuration");
-    read_tag_params(&params, ':', &request);
+    request.min_duration_us = traces_api_duration_param(&params, "minDuration");
+    request.max_duration_us = traces_api_duration_param(&params, "maxDuration");
+    traces_api_read_tags(&params, ':', &request);
     read_jaeger_tags(&params, &request);
     if (request.service.len == 0) {
         telemetry_params_fail(&params, "parameter 'service' is required");
     } else if (request.start < 0 || request.start >= request.end) {
         telemetry_params_fail(&params, "end is before start");
     }
-    loki_read_traces(ask, &params, &request);
+    traces_api_start_lookup(web_request, &params, &request);
 }
 
-static void list_jaeger_services(const struct web_ask *ask)
+static void list_jaeger_services(const struct web_ask *web_request)
 {
-    struct telemetry_params params = telemetry_params_of(ask);
+    struct telemetry_params params = telemetry_params_of(web_request);
     const struct trace_request request = {
         .kind = TRACE_SERVICES, .as_jaeger = true, .end = TIME_MAX};
-    loki_read_traces(ask, &params, &request);
+    traces_api_start_lookup(web_request, &params, &request);
 }
 
-static void list_jaeger_operations(const struct web_ask *ask)
+static void list_jaeger_operations(const struct web_ask *web_request)
 {
     const struct bytes suffix = BYTES_LITERAL("/operations");
-    const size_t len = ask->rest.len > suffix.len ? ask->rest.len - suffix.len : 0;
-    if (len == 0 || !bytes_eq(bytes_from(ask->rest, len), suffix)) {
-        web_refuse_path(ask->frontend, ask->http);
+    const size_t len = web_request->rest.len > suffix.len ? web_request->rest.len - suffix.len : 0;
+    if (len == 0 || !bytes_eq(bytes_from(web_request->rest, len), suffix)) {
+        web_refuse_path(web_request->frontend, web_request->http);
         return;
     }
-    struct telemetry_params params = telemetry_params_of(ask);
+    struct telemetry_params params = telemetry_params_of(web_request);
     const struct trace_request request = {.kind = TRACE_OPERATIONS,
                                           .as_jaeger = true,
                                           .end = TIME_MAX,
-                                          .service = bytes_of(ask->rest.data, len)};
-    loki_read_traces(ask, &params, &request);
+                                          .service = bytes_of(web_request->rest.data, len)};
+    traces_api_start_lookup(web_request, &params, &request);
 }
 
-static void list_jaeger_dependencies(const struct web_ask *ask)
+static void list_jaeger_dependencies(const struct web_ask *web_request)
 {
     const int64_t ms = TELEMETRY_SECOND / 1000;
-    struct telemetry_params params = telemetry_params_of(ask);
-    const int64_t end = jaeger_param(&params, "endTs", ms, params.now) + ms;
-    const int64_t lookback = jaeger_param(&params, "lookback", ms, DAY) + ms;
+    struct telemetry_params params = telemetry_params_of(web_request);
+    const int64_t end = read_jaeger_number_param(&params, "endTs", ms, params.now) + ms;
+    const int64_t lookback = read_jaeger_number_param(&params, "lookback", ms, DAY) + ms;
     const struct trace_request request = {.kind = TRACE_MAP,
                                           .as_jaeger = true,
                                           .start = end > lookback ? end - lookback : 0,
                                           .end = end,
                                           .service = telemetry_param(&params, "service")};
-    loki_read_traces(ask, &params, &request);
+    traces_api_start_lookup(web_request, &params, &request);
 }
 
-static const char *word_as_jaeger(struct http_request *request, uint16_t status, const char *text)
+static const char *write_jaeger_error(struct http_request *request, uint16_t status,
+                                      const char *text)
 {
     struct json_out out;
     json_out_init(&out, request->out, false);
@@ -142,4 +143,4 @@ static const struct web_route JAEGER_ROUTES[] = {
 };
 
 const struct web_frontend JAEGER_API = {ROUTES(JAEGER_ROUTES), .errors = WEB_ERRORS_JSON,
-                                        .word_refusal = word_as_jaeger};
+                                        .word_refusal = write_jaeger_error};

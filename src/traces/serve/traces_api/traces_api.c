@@ -6,10 +6,10 @@
 #include "traces_api/traces_api_priv.h"
 
 enum {
-    FOUND_USUAL = 20
+    FOUND_DEFAULT = 20
 };
 
-uint64_t duration_param_us(struct telemetry_params *params, const char *name)
+uint64_t traces_api_duration_param(struct telemetry_params *params, const char *name)
 {
     const struct bytes text = telemetry_param(params, name);
     double seconds = 0;
@@ -22,8 +22,8 @@ uint64_t duration_param_us(struct telemetry_params *params, const char *name)
     return (uint64_t)(seconds * 1e6 + 0.5);
 }
 
-void add_trace_tag(struct telemetry_params *params, struct trace_request *request,
-                   struct bytes name, struct bytes value)
+void traces_api_add_tag(struct telemetry_params *params, struct trace_request *request,
+                        struct bytes name, struct bytes value)
 {
     if (bytes_eq_str(name, "error") && bytes_eq_str(value, "true")) {
         request->only_errors = true;
@@ -34,7 +34,8 @@ void add_trace_tag(struct telemetry_params *params, struct trace_request *reques
     }
 }
 
-void read_tag_params(struct telemetry_params *params, char separator, struct trace_request *request)
+void traces_api_read_tags(struct telemetry_params *params, char separator,
+                          struct trace_request *request)
 {
     struct bytes tags[TRACE_TAGS_MAX];
     const size_t count = telemetry_param_all(params, "tag", tags, 0, COUNT_OF(tags));
@@ -44,62 +45,64 @@ void read_tag_params(struct telemetry_params *params, char separator, struct tra
             telemetry_params_fail(params, "tag: \"%.*s\" does not have the form NAME%cVALUE",
                                   BYTES_PRINT(text_truncate(tags[i], 60)), separator);
         } else {
-            add_trace_tag(params, request, bytes_of(tags[i].data, at), bytes_from(tags[i], at + 1));
+            traces_api_add_tag(params, request, bytes_of(tags[i].data, at),
+                               bytes_from(tags[i], at + 1));
         }
     }
 }
 
-void read_trace_by_id(const struct web_ask *ask, bool as_jaeger)
+void traces_api_get_by_id(const struct web_ask *web_request, bool as_jaeger)
 {
-    struct telemetry_params params = telemetry_params_of(ask);
+    struct telemetry_params params = telemetry_params_of(web_request);
     struct trace_request request = {.kind = TRACE_BY_ID, .as_jaeger = as_jaeger, .end = TIME_MAX};
-    if (!trace_id_parse(ask->rest, request.id)) {
+    if (!trace_id_parse(web_request->rest, request.id)) {
         telemetry_params_fail(&params,
                               "\"%.*s\" is not a trace ID: expected up to 32 hexadecimal digits",
-                              BYTES_PRINT(text_truncate(ask->rest, 60)));
+                              BYTES_PRINT(text_truncate(web_request->rest, 60)));
     }
-    loki_read_traces(ask, &params, &request);
+    traces_api_start_lookup(web_request, &params, &request);
 }
 
 /* ---- Flotilla's API -------------------------------------------------------------------------- */
 
-static struct trace_request request_with_range(struct telemetry_params *params,
-                                               enum trace_request_kind goal, int64_t usual_since)
+static struct trace_request read_range_and_service(struct telemetry_params *params,
+                                                   enum trace_request_kind kind,
+                                                   int64_t default_since)
 {
-    const int64_t since = telemetry_param_duration(params, "since", usual_since);
+    const int64_t since = telemetry_param_duration(params, "since", default_since);
     const int64_t end = telemetry_param_time(params, "until", params->now);
     if (since == 0 || end == 0) {
         telemetry_params_fail(params, "the time range is empty: check since and until");
     }
-    return (struct trace_request){.kind = goal,
+    return (struct trace_request){.kind = kind,
                                   .start = end > since ? end - since : 0,
                                   .end = end,
                                   .service = telemetry_param(params, "service")};
 }
 
-static void get_trace(const struct web_ask *ask)
+static void get_trace(const struct web_ask *request)
 {
-    read_trace_by_id(ask, false);
+    traces_api_get_by_id(request, false);
 }
 
-static void search_traces(const struct web_ask *ask)
+static void search_traces(const struct web_ask *web_request)
 {
-    struct telemetry_params params = telemetry_params_of(ask);
-    struct trace_request request = request_with_range(&params, TRACE_SEARCH, HOUR);
+    struct telemetry_params params = telemetry_params_of(web_request);
+    struct trace_request request = read_range_and_service(&params, TRACE_SEARCH, HOUR);
     request.operation = telemetry_param(&params, "operation");
-    request.only_errors = web_flag(ask, "errors");
-    request.min_duration_us = duration_param_us(&params, "min_duration");
-    request.max_duration_us = duration_param_us(&params, "max_duration");
-    request.limit = telemetry_param_count(&params, "limit", FOUND_USUAL, TRACE_FOUND_MAX);
-    read_tag_params(&params, '=', &request);
-    loki_read_traces(ask, &params, &request);
+    request.only_errors = web_flag(web_request, "errors");
+    request.min_duration_us = traces_api_duration_param(&params, "min_duration");
+    request.max_duration_us = traces_api_duration_param(&params, "max_duration");
+    request.limit = telemetry_param_count(&params, "limit", FOUND_DEFAULT, TRACE_FOUND_MAX);
+    traces_api_read_tags(&params, '=', &request);
+    traces_api_start_lookup(web_request, &params, &request);
 }
 
-static void get_service_map(const struct web_ask *ask)
+static void get_service_map(const struct web_ask *web_request)
 {
-    struct telemetry_params params = telemetry_params_of(ask);
-    const struct trace_request request = request_with_range(&params, TRACE_MAP, 5 * MINUTE);
-    loki_read_traces(ask, &params, &request);
+    struct telemetry_params params = telemetry_params_of(web_request);
+    const struct trace_request request = read_range_and_service(&params, TRACE_MAP, 5 * MINUTE);
+    traces_api_start_lookup(web_request, &params, &request);
 }
 
 static const struct web_route TRACE_ROUTES[] = {

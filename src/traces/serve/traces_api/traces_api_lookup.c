@@ -9,7 +9,7 @@
 #include "traces_api/traces_api_priv.h"
 
 /* State of one request. Allocated by web_op_new. */
-struct trace_run {
+struct trace_lookup_op {
     struct web_op op; /* must be the first member */
     struct telemetry_frontend *frontend;
     struct search search;
@@ -19,7 +19,7 @@ struct trace_run {
     /* The worker thread owns the following fields while `result` is set. */
     const struct search_result *result;
     struct job job;
-    struct trace_lookup *reading;
+    struct trace_lookup *lookup;
     struct trace_query query;
     bool has_query;
     bool is_partial;
@@ -28,73 +28,74 @@ struct trace_run {
     struct err_note note;
 };
 
-static void take_trace_rows(struct trace_lookup *reading, const struct search_result *result)
+static void add_search_result_rows(struct trace_lookup *lookup, const struct search_result *result)
 {
     for (size_t i = 0; i < result->line_count; i++) {
         const struct search_line *line = &result->lines[i];
-        trace_lookup_add_row(reading, &(struct trace_result_row){.labels = line->stream,
-                                                                 .time = line->time,
-                                                                 .text = line->text,
-                                                                 .metadata = line->metadata});
+        trace_lookup_add_row(lookup, &(struct trace_result_row){.labels = line->stream,
+                                                                .time = line->time,
+                                                                .text = line->text,
+                                                                .metadata = line->metadata});
     }
     for (size_t i = 0; i < result->tally_count; i++) {
-        trace_lookup_add_row(reading, &(struct trace_result_row){.labels = result->tallies[i].key});
+        trace_lookup_add_row(lookup, &(struct trace_result_row){.labels = result->tallies[i].key});
     }
     for (size_t i = 0; result->has_series && i < result->series.count; i++) {
         const struct metric_eval_series *series = &result->series.series[i];
-        trace_lookup_add_row(reading, &(struct trace_result_row){.labels = series->labels,
-                                                                 .value = series->points[0].value});
+        trace_lookup_add_row(lookup, &(struct trace_result_row){.labels = series->labels,
+                                                                .value = series->points[0].value});
     }
     for (size_t i = 0; i < result->warning_count; i++) {
-        trace_lookup_warn(reading, result->warnings[i]);
+        trace_lookup_warn(lookup, result->warnings[i]);
     }
 }
 
-static void advance_reading(struct trace_run *run)
+static void prepare_query_or_response(struct trace_lookup_op *lookup_op)
 {
-    run->has_query = trace_lookup_next_query(run->reading, &run->query);
-    if (!run->has_query) {
-        run->err = trace_lookup_write_json(run->reading, run->is_partial, &run->text, &run->note);
+    lookup_op->has_query = trace_lookup_next_query(lookup_op->lookup, &lookup_op->query);
+    if (!lookup_op->has_query) {
+        lookup_op->err = trace_lookup_write_json(lookup_op->lookup, lookup_op->is_partial,
+                                                 &lookup_op->text, &lookup_op->note);
     }
 }
 
-static void take_trace_result(struct job *job)
+static void process_search_result_job(struct job *job)
 {
-    struct trace_run *run = CONTAINER_OF(job, struct trace_run, job);
-    take_trace_rows(run->reading, run->result);
-    run->is_partial |= run->result->is_partial;
-    advance_reading(run);
+    struct trace_lookup_op *lookup_op = CONTAINER_OF(job, struct trace_lookup_op, job);
+    add_search_result_rows(lookup_op->lookup, lookup_op->result);
+    lookup_op->is_partial |= lookup_op->result->is_partial;
+    prepare_query_or_response(lookup_op);
 }
 
-static void release_reading(struct trace_run *run)
+static void free_trace_lookup(struct trace_lookup_op *lookup_op)
 {
-    search_cancel(&run->search);
-    trace_lookup_free(run->reading);
-    telemetry_budget_release(run->frontend->responses, run->held);
+    search_cancel(&lookup_op->search);
+    trace_lookup_free(lookup_op->lookup);
+    telemetry_budget_release(lookup_op->frontend->responses, lookup_op->held);
 }
 
-static void refuse_trace_run(struct trace_run *run, enum err err, const char *why)
+static void fail_trace_lookup(struct trace_lookup_op *lookup_op, enum err err, const char *why)
 {
     struct err_note note; /* `why` may belong to the search */
     (void)err_note_set(&note, err, "%s", why);
-    web_op_end(&run->op);
-    release_reading(run);
-    buf_done(&run->text);
-    telemetry_reject_query(run->op.frontend, run->op.request, err, note.text);
+    web_op_end(&lookup_op->op);
+    free_trace_lookup(lookup_op);
+    buf_done(&lookup_op->text);
+    telemetry_reject_query(lookup_op->op.frontend, lookup_op->op.request, err, note.text);
 }
 
-static void search_for_reading(struct trace_run *run)
+static void start_next_search(struct trace_lookup_op *lookup_op)
 {
-    const struct trace_query *query = &run->query;
+    const struct trace_query *query = &lookup_op->query;
     const bool of_samples = query->kind == TRACE_QUERY_SAMPLES;
-    const size_t memory = trace_lookup_memory_used(run->reading);
-    const size_t more = memory > run->held ? memory - run->held : 0;
-    if (!telemetry_budget_reserve(run->frontend->responses, run->held, more)) {
-        refuse_trace_run(run, ERR_FULL, "too many traces are being read: try again");
+    const size_t memory = trace_lookup_memory_used(lookup_op->lookup);
+    const size_t more = memory > lookup_op->held ? memory - lookup_op->held : 0;
+    if (!telemetry_budget_reserve(lookup_op->frontend->responses, lookup_op->held, more)) {
+        fail_trace_lookup(lookup_op, ERR_FULL, "too many traces are being read: try again");
         return;
     }
-    run->held += more;
-    struct search *search = &run->search;
+    lookup_op->held += more;
+    struct search *search = &lookup_op->search;
     search->kind = query->kind == TRACE_QUERY_STREAMS ? SEARCH_STREAMS : SEARCH_QUERY;
     search->dialect = of_samples ? QL_DIALECT_PROMQL : QL_DIALECT_LOGQL;
     search->grid = of_samples ? (struct metric_eval_grid){query->end, query->end, TELEMETRY_SECOND}
@@ -103,86 +104,90 @@ static void search_for_reading(struct trace_run *run)
     search->backward = query->backward;
     /* Each query gets a second at least, so that a slow one does not empty the later ones. */
     const clk_ns now = loop_clock();
-    search->time = max_u64(run->deadline, now + CLK_S(1)) - now;
-    if (search_start(run->frontend->cfg->searches, run->op.frontend->web->edge, search) != ERR_OK) {
-        refuse_trace_run(run, ERR_FULL, "too many queries are in progress: try again");
+    search->time = max_u64(lookup_op->deadline, now + CLK_S(1)) - now;
+    if (search_start(lookup_op->frontend->cfg->searches, lookup_op->op.frontend->web->edge,
+                     search) != ERR_OK) {
+        fail_trace_lookup(lookup_op, ERR_FULL, "too many queries are in progress: try again");
     }
 }
 
-static void continue_trace_run(struct trace_run *run)
+static void continue_trace_lookup(struct trace_lookup_op *lookup_op)
 {
-    if (run->has_query) {
-        search_for_reading(run);
-    } else if (run->err != ERR_OK) {
-        refuse_trace_run(run, run->err, run->note.text);
+    if (lookup_op->has_query) {
+        start_next_search(lookup_op);
+    } else if (lookup_op->err != ERR_OK) {
+        fail_trace_lookup(lookup_op, lookup_op->err, lookup_op->note.text);
     } else {
-        web_op_end(&run->op);
-        release_reading(run);
-        telemetry_respond_json(run->frontend, run->op.request, &run->text, run->is_partial);
+        web_op_end(&lookup_op->op);
+        free_trace_lookup(lookup_op);
+        telemetry_respond_json(lookup_op->frontend, lookup_op->op.request, &lookup_op->text,
+                               lookup_op->is_partial);
     }
 }
 
-static void on_trace_result_taken(struct job *job)
+static void on_search_result_processed(struct job *job)
 {
-    struct trace_run *run = CONTAINER_OF(job, struct trace_run, job);
-    search_cancel(&run->search);
-    run->result = NULL;
-    run->op.for_client_only = true;
-    continue_trace_run(run);
+    struct trace_lookup_op *lookup_op = CONTAINER_OF(job, struct trace_lookup_op, job);
+    search_cancel(&lookup_op->search);
+    lookup_op->result = NULL;
+    lookup_op->op.for_client_only = true;
+    continue_trace_lookup(lookup_op);
 }
 
-static void on_trace_rows_found(struct search *search, enum err err,
-                                const struct search_result *result, const char *why)
+static void on_trace_search_done(struct search *search, enum err err,
+                                 const struct search_result *result, const char *why)
 {
-    struct trace_run *run = CONTAINER_OF(search, struct trace_run, search);
+    struct trace_lookup_op *lookup_op = CONTAINER_OF(search, struct trace_lookup_op, search);
     if (err != ERR_OK) {
-        refuse_trace_run(run, err, why);
+        fail_trace_lookup(lookup_op, err, why);
         return;
     }
-    run->result = result;
+    lookup_op->result = result;
     /* A cancellation would make the edge thread wait for the worker. */
-    run->op.for_client_only = false;
-    run->job =
-        (struct job){.work = take_trace_result, .done = on_trace_result_taken, .rank = JOB_WEB};
-    if (jobs_run(node_jobs(run->op.frontend->web->edge), &run->job) != ERR_OK) {
-        refuse_trace_run(run, ERR_FULL, "too many responses are being written: try again");
+    lookup_op->op.for_client_only = false;
+    lookup_op->job = (struct job){
+        .work = process_search_result_job, .done = on_search_result_processed, .rank = JOB_WEB};
+    if (jobs_run(node_jobs(lookup_op->op.frontend->web->edge), &lookup_op->job) != ERR_OK) {
+        fail_trace_lookup(lookup_op, ERR_FULL, "too many responses are being written: try again");
     }
 }
 
-static void cancel_trace_run(struct web_op *op)
+static void cancel_trace_lookup(struct web_op *op)
 {
-    struct trace_run *run = CONTAINER_OF(op, struct trace_run, op);
-    if (run->result != NULL) {
-        jobs_stop(&run->job);
+    struct trace_lookup_op *lookup_op = CONTAINER_OF(op, struct trace_lookup_op, op);
+    if (lookup_op->result != NULL) {
+        jobs_stop(&lookup_op->job);
     }
-    release_reading(run);
-    buf_done(&run->text);
+    free_trace_lookup(lookup_op);
+    buf_done(&lookup_op->text);
 }
 
-void loki_read_traces(const struct web_ask *ask, struct telemetry_params *params,
-                      const struct trace_request *request)
+void traces_api_start_lookup(const struct web_ask *web_request, struct telemetry_params *params,
+                             const struct trace_request *request)
 {
     const clk_ns timeout =
         (clk_ns)telemetry_param_duration(params, "timeout", 20 * TELEMETRY_SECOND);
     if (params->err != ERR_OK) {
-        telemetry_reject_query(ask->frontend, ask->http, params->err, params->note.text);
+        telemetry_reject_query(web_request->frontend, web_request->http, params->err,
+                               params->note.text);
         return;
     }
-    struct trace_run *run = web_op_new(ask->frontend, ask->http, sizeof(*run));
-    if (run == NULL) {
+    struct trace_lookup_op *lookup_op =
+        web_op_new(web_request->frontend, web_request->http, sizeof(*lookup_op));
+    if (lookup_op == NULL) {
         return;
     }
-    run->frontend = telemetry_frontend_of(ask);
-    run->deadline = loop_clock() + timeout;
-    run->search = (struct search){.texts = &run->query.text,
-                                  .text_count = 1,
-                                  .keeps_result = true,
-                                  .done = on_trace_rows_found};
-    run->reading = trace_lookup_new(request);
-    run->op.cancel = cancel_trace_run;
-    run->op.for_client_only = true;
-    buf_init(&run->text, TELEMETRY_RESPONSE_MAX);
-    web_op_begin(&run->op);
-    advance_reading(run);
-    continue_trace_run(run);
+    lookup_op->frontend = telemetry_frontend_of(web_request);
+    lookup_op->deadline = loop_clock() + timeout;
+    lookup_op->search = (struct search){.texts = &lookup_op->query.text,
+                                        .text_count = 1,
+                                        .keeps_result = true,
+                                        .done = on_trace_search_done};
+    lookup_op->lookup = trace_lookup_new(request);
+    lookup_op->op.cancel = cancel_trace_lookup;
+    lookup_op->op.for_client_only = true;
+    buf_init(&lookup_op->text, TELEMETRY_RESPONSE_MAX);
+    web_op_begin(&lookup_op->op);
+    prepare_query_or_response(lookup_op);
+    continue_trace_lookup(lookup_op);
 }
