@@ -16,7 +16,7 @@ enum {
     PIECE_BYTES_MAX = 256
 };
 
-struct waterfall {
+struct waterfall_printer {
     struct writer to;
     uint64_t start_us;
     uint64_t duration_us;
@@ -24,7 +24,7 @@ struct waterfall {
     bool with_attributes;
 };
 
-const char *traces_cli_duration(uint64_t us, char dest[TRACES_CLI_DURATION_MAX])
+const char *traces_cli_format_duration(uint64_t us, char dest[TRACES_CLI_DURATION_MAX])
 {
     const double value = (double)us / (us < 1000 ? 1 : us < 1000000 ? 1e3 : 1e6);
     const int decimals = us < 1000 || value >= 100 ? 0 : value >= 10 ? 1 : 2;
@@ -34,8 +34,8 @@ const char *traces_cli_duration(uint64_t us, char dest[TRACES_CLI_DURATION_MAX])
 }
 
 /* Writes `before` and the escaped member `key` of `object`, unless that member is empty. */
-static void write_member(struct waterfall *w, const char *before, const json_t *object,
-                         const char *key)
+static void write_json_member(struct waterfall_printer *w, const char *before, const json_t *object,
+                              const char *key)
 {
     struct bytes text = text_trim(json_in_text(json_object_get(object, key)));
     if (text.len > 0) {
@@ -44,7 +44,7 @@ static void write_member(struct waterfall *w, const char *before, const json_t *
     }
 }
 
-static size_t column_of(const struct waterfall *w, uint64_t time_us)
+static size_t bar_column_at_time(const struct waterfall_printer *w, uint64_t time_us)
 {
     const uint64_t offset_us = time_us > w->start_us ? time_us - w->start_us : 0;
     const double share = (double)offset_us / (double)max_u64(w->duration_us, 1);
@@ -52,7 +52,7 @@ static size_t column_of(const struct waterfall *w, uint64_t time_us)
 }
 
 /* Writes the columns before a row's text. `duration_us` is NULL for a point in time. */
-static void begin_row(struct waterfall *w, const char *colour, uint64_t time_us,
+static void begin_row(struct waterfall_printer *w, const char *colour, uint64_t time_us,
                       const uint64_t *duration_us, uint64_t depth)
 {
     char offset[TRACES_CLI_DURATION_MAX + 1] = "-";
@@ -60,24 +60,24 @@ static void begin_row(struct waterfall *w, const char *colour, uint64_t time_us,
     char bar[BAR_COLUMNS + 1] = "";
     char text[PIECE_BYTES_MAX];
     const bool is_early = time_us < w->start_us;
-    const size_t first = column_of(w, time_us);
-    const size_t last = column_of(w, time_us + (duration_us != NULL ? *duration_us : 0));
+    const size_t first = bar_column_at_time(w, time_us);
+    const size_t last = bar_column_at_time(w, time_us + (duration_us != NULL ? *duration_us : 0));
     memset(bar, ' ', BAR_COLUMNS);
     memset(bar + first, duration_us != NULL ? '=' : '.', last > first ? last - first + 1 : 1);
-    (void)traces_cli_duration(is_early ? w->start_us - time_us : time_us - w->start_us,
-                              offset + is_early);
+    (void)traces_cli_format_duration(is_early ? w->start_us - time_us : time_us - w->start_us,
+                                     offset + is_early);
     (void)snprintf(text, sizeof(text), "%s%8s %8s |%s| %*s", w->has_colour ? colour : "", offset,
-                   duration_us != NULL ? traces_cli_duration(*duration_us, duration) : "", bar,
-                   (int)(2 * min_u64(depth, INDENT_MAX)), "");
+                   duration_us != NULL ? traces_cli_format_duration(*duration_us, duration) : "",
+                   bar, (int)(2 * min_u64(depth, INDENT_MAX)), "");
     write_raw(&w->to, bytes_of_str(text));
 }
 
-static void end_row(struct waterfall *w)
+static void end_row(struct waterfall_printer *w)
 {
     write_raw(&w->to, bytes_of_str(w->has_colour ? PLAIN "\n" : "\n"));
 }
 
-static void write_attributes(struct waterfall *w, json_t *attributes)
+static void write_attributes(struct waterfall_printer *w, json_t *attributes)
 {
     const char *key = NULL;
     const json_t *value = NULL;
@@ -94,21 +94,21 @@ static void write_attributes(struct waterfall *w, json_t *attributes)
     }
 }
 
-static void write_span_rows(struct waterfall *w, const json_t *span)
+static void write_span_rows(struct waterfall_printer *w, const json_t *span)
 {
     const uint64_t duration_us = client_number(span, "duration_us");
     const uint64_t depth = client_number(span, "depth");
     const bool is_error = json_is_true(json_object_get(span, "error"));
     begin_row(w, is_error ? RED : "", client_number(span, "start_us"), &duration_us, depth);
-    write_member(w, "", span, "service");
-    write_member(w, " -> ", span, "callee");
-    write_member(w, ": ", span, "name");
+    write_json_member(w, "", span, "service");
+    write_json_member(w, " -> ", span, "callee");
+    write_json_member(w, ": ", span, "name");
     if (is_error) {
         write_raw(&w->to, BYTES_LITERAL("  ERROR"));
-        write_member(w, " ", span, "message");
+        write_json_member(w, " ", span, "message");
     }
     if (json_is_true(json_object_get(span, "parent_missing"))) {
-        write_member(w, "  (missing parent ", span, "parent_id");
+        write_json_member(w, "  (missing parent ", span, "parent_id");
         write_u8(&w->to, ')');
     }
     write_attributes(w, w->with_attributes ? json_object_get(span, "attributes") : NULL);
@@ -116,30 +116,30 @@ static void write_span_rows(struct waterfall *w, const json_t *span)
     const json_t *events = w->with_attributes ? json_object_get(span, "events") : NULL;
     JSON_IN_FOREACH (event, events) {
         begin_row(w, DIM, client_number(event, "time_us"), NULL, depth + 1);
-        write_member(w, "event ", event, "name");
+        write_json_member(w, "event ", event, "name");
         write_attributes(w, json_object_get(event, "attributes"));
         end_row(w);
     }
 }
 
-static void write_log_row(struct waterfall *w, const json_t *log)
+static void write_log_row(struct waterfall_printer *w, const json_t *log)
 {
     begin_row(w, DIM, client_number(log, "time_us"), NULL, client_number(log, "depth"));
-    write_member(w, "log ", log, "service");
-    write_member(w, ": ", log, "text");
+    write_json_member(w, "log ", log, "service");
+    write_json_member(w, ": ", log, "text");
     end_row(w);
 }
 
-static void write_waterfall_head(struct waterfall *w, const json_t *trace)
+static void write_waterfall_head(struct waterfall_printer *w, const json_t *trace)
 {
     char start[25];
     char duration[TRACES_CLI_DURATION_MAX];
     char text[PIECE_BYTES_MAX];
     text_utc(w->start_us / 1000, start);
-    write_member(w, "Trace ", trace, "trace_id");
+    write_json_member(w, "Trace ", trace, "trace_id");
     (void)snprintf(text, sizeof(text),
                    "  start %s  duration %s  spans %zu  log entries %zu\n\n%8s %8s  %*s  SPAN\n",
-                   start, traces_cli_duration(w->duration_us, duration),
+                   start, traces_cli_format_duration(w->duration_us, duration),
                    json_array_size(json_object_get(trace, "spans")),
                    json_array_size(json_object_get(trace, "logs")), "START", "DURATION",
                    BAR_COLUMNS, "");
@@ -153,11 +153,11 @@ int traces_cli_print_waterfall(const struct cli_work *work, const json_t *trace,
     const json_t *logs = json_object_get(trace, "logs");
     struct buf text;
     buf_init(&text, WATERFALL_BYTES_MAX);
-    struct waterfall w = {.to = writer_of(&text),
-                          .start_us = client_number(trace, "start_us"),
-                          .duration_us = client_number(trace, "duration_us"),
-                          .has_colour = cli_logs_have_colour(),
-                          .with_attributes = with_attributes};
+    struct waterfall_printer w = {.to = writer_of(&text),
+                                  .start_us = client_number(trace, "start_us"),
+                                  .duration_us = client_number(trace, "duration_us"),
+                                  .has_colour = cli_logs_have_colour(),
+                                  .with_attributes = with_attributes};
     write_waterfall_head(&w, trace);
     for (size_t i = 0, k = 0; i <= json_array_size(spans); i++) {
         while (k < json_array_size(logs) &&

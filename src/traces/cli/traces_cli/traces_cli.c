@@ -23,14 +23,14 @@ struct traces_cli_options {
 };
 
 /* A time range in ns. The node chooses the default for a field that is 0. */
-struct traces_range {
+struct traces_time_range {
     int64_t length;
     int64_t end;
 };
 
 typedef int traces_print_fn(const struct cli_work *work, const json_t *response);
 
-static enum err add_parameter(struct buf *target, const char *name, const char *value)
+static enum err append_query_parameter(struct buf *target, const char *name, const char *value)
 {
     if (value == NULL) {
         return ERR_OK;
@@ -40,7 +40,7 @@ static enum err add_parameter(struct buf *target, const char *name, const char *
 }
 
 /* Reads --since and --until as `flotilla logs` does. */
-static int read_traces_range(const struct cli_work *work, struct traces_range *ret_range)
+static int read_traces_range(const struct cli_work *work, struct traces_time_range *ret_range)
 {
     const struct traces_cli_options *options = work->own;
     const int64_t now = ((int64_t)loop_wall_clock() + 1) * CLI_LOGS_MS;
@@ -52,16 +52,16 @@ static int read_traces_range(const struct cli_work *work, struct traces_range *r
     if (options->since != NULL) {
         CLIENT_TRY(cli_logs_read_time(work->call, "since", options->since, now, &start));
     }
-    *ret_range = (struct traces_range){.length = options->since != NULL ? end - start : 0,
-                                       .end = options->until != NULL ? end : 0};
+    *ret_range = (struct traces_time_range){.length = options->since != NULL ? end - start : 0,
+                                            .end = options->until != NULL ? end : 0};
     return start < end
                ? CLIENT_OK
                : cli_usage(work->call, "--since must be earlier than --until (default: now)");
 }
 
 /* The node's timeout is 60% of the client's, so that a partial result still arrives. */
-static enum err write_traces_target(const struct cli_work *work, const char *path, const char *id,
-                                    struct traces_range range, struct buf *target)
+static enum err write_request_url(const struct cli_work *work, const char *path, const char *id,
+                                  struct traces_time_range range, struct buf *target)
 {
     const struct traces_cli_options *options = work->own;
     const char *const parameters[][2] = {
@@ -81,10 +81,10 @@ static enum err write_traces_target(const struct cli_work *work, const char *pat
         TRY(buf_printf(target, "&until=%019lld", (long long)range.end));
     }
     for (size_t i = 0; i < COUNT_OF(parameters); i++) {
-        TRY(add_parameter(target, parameters[i][0], parameters[i][1]));
+        TRY(append_query_parameter(target, parameters[i][0], parameters[i][1]));
     }
     for (size_t i = 0; i < options->tags.count; i++) {
-        TRY(add_parameter(target, "tag", options->tags.at[i]));
+        TRY(append_query_parameter(target, "tag", options->tags.at[i]));
     }
     return ERR_OK;
 }
@@ -109,16 +109,16 @@ static int print_traces_reply(const struct cli_work *work, const struct http_rep
 }
 
 /* `id` is the last segment of the path, or NULL if the command's argument is a service. */
-static int show_traces(const struct cli_work *work, const char *path, const char *id,
-                       traces_print_fn *print)
+static int fetch_and_print(const struct cli_work *work, const char *path, const char *id,
+                           traces_print_fn *print)
 {
-    struct traces_range range;
+    struct traces_time_range range;
     CLIENT_TRY(read_traces_range(work, &range));
     struct http_reply reply = {.status = 0};
     struct buf target;
     buf_init(&target, CLIENT_TARGET_TEXT_MAX);
     int code =
-        write_traces_target(work, path, id, range, &target) == ERR_OK
+        write_request_url(work, path, id, range, &target) == ERR_OK
             ? client_ask(&work->client, HTTP1_METHOD_GET, buf_bytes(&target), bytes_of(NULL, 0),
                          &reply)
             : cli_usage(work->call,
@@ -137,10 +137,10 @@ static int show_traces(const struct cli_work *work, const char *path, const char
 static void duration_cell(struct grid *grid, const json_t *row, const char *key)
 {
     char text[TRACES_CLI_DURATION_MAX];
-    grid_cell(grid, "%s", traces_cli_duration(client_number(row, key), text));
+    grid_cell(grid, "%s", traces_cli_format_duration(client_number(row, key), text));
 }
 
-static void start_cell(struct grid *grid, const json_t *row, const char *key)
+static void start_time_cell(struct grid *grid, const json_t *row, const char *key)
 {
     char text[25];
     text_utc(client_number(row, key) / 1000, text);
@@ -155,7 +155,7 @@ static void operation_cell(struct grid *grid, const json_t *row, const char *key
     grid_cell(grid, "%.*s%s", BYTES_PRINT(shown), shown.len < name.len ? "..." : "");
 }
 
-static void cause_cell(struct grid *grid, const json_t *row, const char *key)
+static void error_cause_cell(struct grid *grid, const json_t *row, const char *key)
 {
     const json_t *cause = json_object_get(row, key);
     const char *message = client_text(cause, "message");
@@ -168,7 +168,7 @@ static void rate_cell(struct grid *grid, const json_t *row, const char *key)
     grid_cell(grid, "%.2f", json_number_value(json_object_get(row, key)));
 }
 
-static void error_share_cell(struct grid *grid, const json_t *row, const char *key)
+static void error_percent_cell(struct grid *grid, const json_t *row, const char *key)
 {
     const double requests = (double)max_u64(client_number(row, "requests"), 1);
     grid_cell(grid, "%.1f%%", 100 * (double)client_number(row, key) / requests);
@@ -182,13 +182,11 @@ static int print_trace(const struct cli_work *work, const json_t *response)
 
 static int print_found_traces(const struct cli_work *work, const json_t *response)
 {
-    static const struct cli_column COLUMNS[] = {{"TRACE ID", "trace_id", cli_text_cell},
-                                                {"START", "start_us", start_cell},
-                                                {"DURATION", "duration_us", duration_cell},
-                                                {"SPANS", "spans", cli_field_cell},
-                                                {"SERVICE", "service", cli_text_cell},
-                                                {"OPERATION", "name", operation_cell},
-                                                {"ERROR", "cause", cause_cell}};
+    static const struct cli_column COLUMNS[] = {
+        {"TRACE ID", "trace_id", cli_text_cell},    {"START", "start_us", start_time_cell},
+        {"DURATION", "duration_us", duration_cell}, {"SPANS", "spans", cli_field_cell},
+        {"SERVICE", "service", cli_text_cell},      {"OPERATION", "name", operation_cell},
+        {"ERROR", "cause", error_cause_cell}};
     const json_t *traces = json_object_get(response, "traces");
     return json_array_size(traces) > 0
                ? cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), traces)
@@ -201,7 +199,7 @@ static int print_service_map(const struct cli_work *work, const json_t *response
     static const struct cli_column COLUMNS[] = {
         {"CLIENT", "client", cli_text_cell},      {"SERVER", "server", cli_text_cell},
         {"REQUESTS", "requests", cli_field_cell}, {"REQ/S", "rate", rate_cell},
-        {"ERRORS", "errors", error_share_cell},   {"P50", "p50_us", duration_cell},
+        {"ERRORS", "errors", error_percent_cell}, {"P50", "p50_us", duration_cell},
         {"P95", "p95_us", duration_cell},         {"SOURCE", "source", cli_text_cell}};
     const json_t *edges = json_object_get(response, "edges");
     return json_array_size(edges) > 0
@@ -212,19 +210,19 @@ static int print_service_map(const struct cli_work *work, const json_t *response
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-static int run_trace(const struct cli_work *work)
+static int run_trace_command(const struct cli_work *work)
 {
-    return show_traces(work, "/v1/flotilla/traces/", work->words.at[0], print_trace);
+    return fetch_and_print(work, "/v1/flotilla/traces/", work->words.at[0], print_trace);
 }
 
-static int run_traces(const struct cli_work *work)
+static int run_traces_command(const struct cli_work *work)
 {
-    return show_traces(work, "/v1/flotilla/traces", NULL, print_found_traces);
+    return fetch_and_print(work, "/v1/flotilla/traces", NULL, print_found_traces);
 }
 
-static int run_map(const struct cli_work *work)
+static int run_service_map_command(const struct cli_work *work)
 {
-    return show_traces(work, "/v1/flotilla/service-map", NULL, print_service_map);
+    return fetch_and_print(work, "/v1/flotilla/service-map", NULL, print_service_map);
 }
 
 /* clang-format off */
@@ -254,20 +252,20 @@ static const struct cli_command COMMANDS[] = {
      "The log entries are those with the trace ID in their text or as their trace_id.\n"
      "Exit code 4 means that the result may be incomplete; standard error gives the reason.\n",
      "  flotilla trace 4bf92f3577b34da6a3ce929d0e0e4736\n",
-     FLAGS_OF(FLAGS_TRACE), CLI_ACTION(run_trace, 1, 1)},
+     FLAGS_OF(FLAGS_TRACE), CLI_ACTION(run_trace_command, 1, 1)},
     {"traces", "[SERVICE]", "Search for traces",
      "Lists the newest traces in which one span meets all conditions. A request through the gateway\n"
      "counts as a span of its service. See docs/guides/traces.md.\n",
      "  flotilla traces orders --errors\n"
      "  flotilla traces --min-duration 500ms --since 6h --until 90m\n"
      "  flotilla traces orders --tag http.response.status_code=409\n",
-     FLAGS_OF(FLAGS_TRACES), CLI_ACTION(run_traces, 0, 1)},
+     FLAGS_OF(FLAGS_TRACES), CLI_ACTION(run_traces_command, 0, 1)},
     {"map", "[SERVICE]", "Show the calls between services, with rate, errors and latency",
      "The gateway counts the calls that pass through it. Other calls are taken from recent traces.\n"
      "The client \"user\" stands for requests that matched a route.\n",
      "  flotilla map\n"
      "  flotilla map orders --since 1h\n",
-     FLAGS_OF(FLAGS_MAP), CLI_ACTION(run_map, 0, 1)},
+     FLAGS_OF(FLAGS_MAP), CLI_ACTION(run_service_map_command, 0, 1)},
 };
 
 static const struct cli_topic TOPIC_LOGS = {"logs", CLI_ROWS(COMMANDS)};

@@ -12,7 +12,7 @@ enum {
 };
 
 /* Formats a duration with three significant digits, as in "250us" or "1.25s". Returns `dest`. */
-const char *traces_cli_duration(uint64_t us, char dest[TRACES_CLI_DURATION_MAX]);
+const char *traces_cli_format_duration(uint64_t us, char dest[TRACES_CLI_DURATION_MAX]);
 /* Prints a trace as a waterfall, with its log lines between the spans. */
 int traces_cli_print_waterfall(const struct cli_work *work, const json_t *trace,
                                bool with_attributes);
