@@ -15,7 +15,7 @@ static const struct err_note ZIPKIN_MALFORMED = {
     "microseconds"};
 static const struct err_note ZIPKIN_OVERSIZED = {"a span's tags and annotations exceed 256 KiB"};
 
-struct zipkin_span {
+struct parsed_zipkin_span {
     struct span span;
     uint8_t ids[3][SPAN_TRACE_ID_BYTES];
     struct bytes service;
@@ -29,7 +29,7 @@ struct zipkin_span {
 /* ---- values ---------------------------------------------------------------------------------- */
 
 /* Reads a hexadecimal ID into `size` bytes at `dest`. A short ID is padded with leading zeros. */
-static struct bytes read_id(struct json_scan *scan, uint8_t *dest, size_t size)
+static struct bytes read_hex_id(struct json_scan *scan, uint8_t *dest, size_t size)
 {
     const struct bytes hex = json_scan_string(scan);
     memset(dest, 0, size);
@@ -60,7 +60,7 @@ static uint64_t read_microseconds(struct json_scan *scan)
     return 0;
 }
 
-static enum span_kind read_kind(struct json_scan *scan)
+static enum span_kind read_span_kind(struct json_scan *scan)
 {
     static const char *const NAMES[SPAN_KINDS] = {"",       "INTERNAL", "SERVER",
                                                   "CLIENT", "PRODUCER", "CONSUMER"};
@@ -73,7 +73,7 @@ static enum span_kind read_kind(struct json_scan *scan)
     return SPAN_UNSPECIFIED;
 }
 
-static struct bytes read_service(struct json_scan *scan)
+static struct bytes read_service_name(struct json_scan *scan)
 {
     struct bytes service = {NULL, 0};
     json_scan_object(scan);
@@ -84,31 +84,32 @@ static struct bytes read_service(struct json_scan *scan)
     return service;
 }
 
-static void read_member(struct json_scan *scan, struct bytes key, struct zipkin_span *read)
+static void read_span_member(struct json_scan *scan, struct bytes key,
+                             struct parsed_zipkin_span *parsed)
 {
-    struct span *span = &read->span;
+    struct span *span = &parsed->span;
     if (bytes_eq_str(key, "traceId")) {
-        span->trace_id = read_id(scan, read->ids[0], SPAN_TRACE_ID_BYTES);
+        span->trace_id = read_hex_id(scan, parsed->ids[0], SPAN_TRACE_ID_BYTES);
     } else if (bytes_eq_str(key, "id")) {
-        span->id = read_id(scan, read->ids[1], SPAN_ID_BYTES);
+        span->id = read_hex_id(scan, parsed->ids[1], SPAN_ID_BYTES);
     } else if (bytes_eq_str(key, "parentId")) {
-        span->parent_id = read_id(scan, read->ids[2], SPAN_ID_BYTES);
+        span->parent_id = read_hex_id(scan, parsed->ids[2], SPAN_ID_BYTES);
     } else if (bytes_eq_str(key, "name")) {
         span->name = json_scan_string(scan);
     } else if (bytes_eq_str(key, "kind")) {
-        span->kind = read_kind(scan);
+        span->kind = read_span_kind(scan);
     } else if (bytes_eq_str(key, "timestamp")) {
         span->start_us = read_microseconds(scan);
     } else if (bytes_eq_str(key, "duration")) {
         span->duration_us = read_microseconds(scan);
     } else if (bytes_eq_str(key, "localEndpoint")) {
-        read->service = read_service(scan);
+        parsed->service = read_service_name(scan);
     } else if (bytes_eq_str(key, "tags")) {
-        read->tags = json_scan_skip(scan);
+        parsed->tags = json_scan_skip(scan);
     } else if (bytes_eq_str(key, "remoteEndpoint")) {
-        read->remote = json_scan_skip(scan);
+        parsed->remote = json_scan_skip(scan);
     } else if (bytes_eq_str(key, "annotations")) {
-        read->annotations = json_scan_skip(scan);
+        parsed->annotations = json_scan_skip(scan);
     } else {
         (void)json_scan_skip(scan);
     }
@@ -127,31 +128,33 @@ static void begin_attribute(struct json_out *out, struct bytes key)
 
 /* The tag "error" marks a failure, whatever its value. OpenTelemetry's exporters add their status
  * as the tag "otel.status_code". */
-static void write_tags(struct json_scan *scan, struct json_out *out, struct zipkin_span *read)
+static void write_tags(struct json_scan *scan, struct json_out *out,
+                       struct parsed_zipkin_span *parsed)
 {
     json_scan_object(scan);
     for (struct bytes key; json_scan_key(scan, &key);) {
         const struct bytes value = json_scan_text(scan);
         if (bytes_eq_str(key, "error")) {
-            read->span.status = SPAN_ERROR;
-            read->error = value;
+            parsed->span.status = SPAN_ERROR;
+            parsed->error = value;
             continue;
         }
         if (bytes_eq_str(key, "otel.status_code") && bytes_eq_str(value, "ERROR")) {
-            read->span.status = SPAN_ERROR;
+            parsed->span.status = SPAN_ERROR;
         }
         begin_attribute(out, key);
         json_out_bytes(out, value);
     }
 }
 
-static void write_remote(struct json_scan *scan, struct json_out *out, struct zipkin_span *read)
+static void write_remote_endpoint(struct json_scan *scan, struct json_out *out,
+                                  struct parsed_zipkin_span *parsed)
 {
     static const char *const NAMES[][2] = {{"serviceName", "peer.service"},
                                            {"ipv4", "peer.ipv4"},
                                            {"ipv6", "peer.ipv6"},
                                            {"port", "peer.port"}};
-    (void)read;
+    (void)parsed;
     json_scan_object(scan);
     for (struct bytes key; json_scan_key(scan, &key);) {
         const struct bytes value = json_scan_text(scan);
@@ -184,9 +187,9 @@ static void write_annotation(struct json_scan *scan, struct json_out *out)
 }
 
 static void write_annotations(struct json_scan *scan, struct json_out *out,
-                              struct zipkin_span *read)
+                              struct parsed_zipkin_span *parsed)
 {
-    (void)read;
+    (void)parsed;
     json_scan_array(scan);
     if (json_scan_item(scan)) {
         json_out_field_array(out, "events");
@@ -199,13 +202,14 @@ static void write_annotations(struct json_scan *scan, struct json_out *out,
 
 /* Scans a nested member that was skipped, unless `member` is empty. Fails `scan` if the member has
  * the wrong structure. */
-static void rescan(struct json_scan *scan, struct bytes member, struct json_out *out,
-                   struct zipkin_span *read,
-                   void (*write)(struct json_scan *, struct json_out *, struct zipkin_span *))
+static void rescan_nested_member(struct json_scan *scan, struct bytes member, struct json_out *out,
+                                 struct parsed_zipkin_span *parsed,
+                                 void (*write)(struct json_scan *, struct json_out *,
+                                               struct parsed_zipkin_span *))
 {
     if (member.len > 0) {
         struct json_scan inner = json_scan_of(member, scan->room);
-        write(&inner, out, read);
+        write(&inner, out, parsed);
         scan->room = inner.room;
         if (inner.failed) {
             json_scan_fail(scan);
@@ -214,20 +218,21 @@ static void rescan(struct json_scan *scan, struct bytes member, struct json_out 
 }
 
 /* Replaces the contents of `text` with the span's text. Returns ERR_FULL if it is too long. */
-static enum err make_zipkin_text(struct json_scan *scan, struct zipkin_span *read, struct buf *text)
+static enum err build_span_text(struct json_scan *scan, struct parsed_zipkin_span *parsed,
+                                struct buf *text)
 {
     struct json_out out;
     buf_clear(text);
     json_out_init(&out, text, false);
     json_out_object(&out);
-    rescan(scan, read->tags, &out, read, write_tags);
-    rescan(scan, read->remote, &out, read, write_remote);
+    rescan_nested_member(scan, parsed->tags, &out, parsed, write_tags);
+    rescan_nested_member(scan, parsed->remote, &out, parsed, write_remote_endpoint);
     if (out.depth > 1) {
         json_out_object_end(&out);
     }
-    rescan(scan, read->annotations, &out, read, write_annotations);
-    if (read->error.len > 0 && !bytes_eq_str(read->error, "true")) {
-        json_out_field_bytes(&out, "message", read->error);
+    rescan_nested_member(scan, parsed->annotations, &out, parsed, write_annotations);
+    if (parsed->error.len > 0 && !bytes_eq_str(parsed->error, "true")) {
+        json_out_field_bytes(&out, "message", parsed->error);
     }
     json_out_object_end(&out);
     return out.err;
@@ -240,12 +245,13 @@ static void read_zipkin_span(struct json_scan *scan, int64_t now_ns, struct buf 
                              struct batch_writer *to)
 {
     const struct json_scan before = *scan;
-    struct zipkin_span read = {0};
+    struct parsed_zipkin_span parsed = {0};
     json_scan_object(scan);
     for (struct bytes key; json_scan_key(scan, &key);) {
-        read_member(scan, json_scan_peek(scan) == JSON_SCAN_NULL ? BYTES_LITERAL("") : key, &read);
+        read_span_member(scan, json_scan_peek(scan) == JSON_SCAN_NULL ? BYTES_LITERAL("") : key,
+                         &parsed);
     }
-    const enum err err = make_zipkin_text(scan, &read, text);
+    const enum err err = build_span_text(scan, &parsed, text);
     if (scan->failed) {
         batch_reject_lines(to, 1, &ZIPKIN_MALFORMED);
         *scan = before;
@@ -253,10 +259,11 @@ static void read_zipkin_span(struct json_scan *scan, int64_t now_ns, struct buf 
     } else if (err != ERR_OK) {
         batch_reject_lines(to, 1, &ZIPKIN_OVERSIZED);
     } else {
-        read.span.start_us = read.span.start_us > 0 ? read.span.start_us : (uint64_t)now_ns / 1000;
-        read.span.text = buf_bytes(text);
-        span_begin_stream(to, read.service, NULL, 0);
-        span_write(to, &read.span);
+        parsed.span.start_us =
+            parsed.span.start_us > 0 ? parsed.span.start_us : (uint64_t)now_ns / 1000;
+        parsed.span.text = buf_bytes(text);
+        span_begin_stream(to, parsed.service, NULL, 0);
+        span_write(to, &parsed.span);
     }
     scan->room = before.room;
 }
@@ -264,17 +271,17 @@ static void read_zipkin_span(struct json_scan *scan, int64_t now_ns, struct buf 
 enum err zipkin_read(struct bytes body, int64_t now_ns, struct batch_writer *to,
                      struct err_note *note)
 {
-    struct buf room;
+    struct buf scratch;
     struct buf text;
-    buf_init(&room, body.len + 1);
-    CHECK_OK(buf_reserve(&room, body.len + 1));
+    buf_init(&scratch, body.len + 1);
+    CHECK_OK(buf_reserve(&scratch, body.len + 1));
     buf_init(&text, BATCH_TEXT_MAX);
-    struct json_scan scan = json_scan_of(body, room.data);
+    struct json_scan scan = json_scan_of(body, scratch.data);
     for (json_scan_array(&scan); to->err == ERR_OK && json_scan_item(&scan);) {
         read_zipkin_span(&scan, now_ns, &text, to);
     }
     buf_done(&text);
-    buf_done(&room);
+    buf_done(&scratch);
     if (to->err == ERR_OK && !json_scan_end(&scan)) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "at byte %zu, the body is not a JSON array of Zipkin spans; Zipkin's "
