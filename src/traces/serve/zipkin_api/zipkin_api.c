@@ -11,14 +11,14 @@ static enum err decode_zipkin_spans(struct bytes body, bool is_json, int64_t now
     return zipkin_read(body, now, to, note);
 }
 
-static void take_zipkin_spans(const struct web_ask *ask)
+static void handle_zipkin_spans(const struct web_ask *request)
 {
-    telemetry_handle_push(ask, decode_zipkin_spans);
+    telemetry_handle_push(request, decode_zipkin_spans);
 }
 
 static const struct web_route ZIPKIN_ROUTES[] = {
-    PUSH_ROUTE("/zipkin/api/v2/spans", take_zipkin_spans),
-    PUSH_ROUTE("/api/v2/spans", take_zipkin_spans),
+    PUSH_ROUTE("/zipkin/api/v2/spans", handle_zipkin_spans),
+    PUSH_ROUTE("/api/v2/spans", handle_zipkin_spans),
 };
 
 const struct web_frontend ZIPKIN_API = {ROUTES(ZIPKIN_ROUTES), .errors = WEB_ERRORS_JSON,
