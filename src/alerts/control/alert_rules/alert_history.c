@@ -3,32 +3,32 @@
 #include "alert_rules/alert_rules_priv.h"
 #include "clk/clk_now.h"
 
-static void write_history_entry(const struct guard *guard, const char *event,
+static void write_history_entry(const struct rule_runtime *runtime, const char *event,
                                 const struct alert *alert, const char *detail, struct json_out *out)
 {
     char number[METRIC_EVAL_NUMBER_MAX];
     json_out_object(out);
     json_out_field_str(out, "event", event);
-    json_out_field_str(out, "rule", guard->rule.name);
+    json_out_field_str(out, "rule", runtime->rule.name);
     if (alert != NULL) {
         json_out_field_object(out, "labels");
-        alerts_write_pairs(out, buf_bytes(&alert->labels), ALERT_NAME_LABEL);
+        alerts_write_label_set(out, buf_bytes(&alert->labels), ALERT_NAME_LABEL);
         json_out_object_end(out);
         json_out_field_bytes(out, "value", metric_eval_format_number(alert->value, number));
         json_out_field_bool(out, "silenced", alert->is_silenced);
         json_out_field_bytes(out, "detail",
                              labels_get(buf_bytes(&alert->annotations), BYTES_LITERAL("summary")));
     } else {
-        json_out_field_str(out, "receiver", guard->delivery.receiver);
+        json_out_field_str(out, "receiver", runtime->delivery.receiver);
         json_out_field_str(out, "detail", detail);
     }
     json_out_object_end(out);
 }
 
-void alert_history_add(const struct guard *guard, const char *event, const struct alert *alert,
-                       const char *detail)
+void alert_history_add(const struct rule_runtime *runtime, const char *event,
+                       const struct alert *alert, const char *detail)
 {
-    const struct controller *controller = &guard->rules->controller;
+    const struct controller *controller = &runtime->rules->controller;
     const struct ingest_sender sender = {.name = BYTES_LITERAL("system:alerts"), .is_own = true};
     struct label labels[] = {
         {LABEL_SERVICE, BYTES_LITERAL("flotilla-alerts")},
@@ -38,9 +38,9 @@ void alert_history_add(const struct guard *guard, const char *event, const struc
     struct buf line;
     buf_init(&line, BATCH_TEXT_MAX);
     json_out_init(&out, &line, false);
-    write_history_entry(guard, event, alert, detail, &out);
+    write_history_entry(runtime, event, alert, detail, &out);
     if (out.err == ERR_OK &&
-        ingest_begin(guard->rules->ingest, controller->edge, &sender, &push) == ERR_OK) {
+        ingest_begin(runtime->rules->ingest, controller->edge, &sender, &push) == ERR_OK) {
         batch_begin_stream(&push.writer, labels, COUNT_OF(labels));
         batch_add_line(&push.writer, (int64_t)CLK_MS(clk_wall_ms()), buf_bytes(&line), NULL, 0);
         ingest_commit(&push);

@@ -24,45 +24,47 @@ static uint64_t change_hash(struct bytes text, uint64_t seed)
     return hash_bytes((struct hash_seed){seed, 0}, text) | 1;
 }
 
-static enum err read_guard_record(void *context, struct table_txn *txn)
+static enum err load_alert_record(void *context, struct table_txn *txn)
 {
-    struct guard *guard = context;
+    struct rule_runtime *runtime = context;
     struct bytes record = {NULL, 0};
-    TRY(err_ignore(alert_store_get(txn, ALERT_ITEM_RECORD, bytes_of_str(guard->rule.name), &record),
-                   ERR_NOT_FOUND));
+    TRY(err_ignore(
+        alert_store_get(txn, ALERT_ITEM_RECORD, bytes_of_str(runtime->rule.name), &record),
+        ERR_NOT_FOUND));
     const uint64_t hash = change_hash(record, 0);
-    if (hash != guard->record_hash && !guard->is_removed) {
-        mutex_lock(&guard->rules->lock);
-        alerts_read_record(&guard->alerts, record, &guard->rule,
-                           guard->has_read_record ? guard->rules->self : 0);
-        mutex_unlock(&guard->rules->lock);
+    if (hash != runtime->record_hash && !runtime->is_removed) {
+        mutex_lock(&runtime->rules->lock);
+        alerts_read_record(&runtime->alerts, record, &runtime->rule,
+                           runtime->has_read_record ? runtime->rules->self : 0);
+        mutex_unlock(&runtime->rules->lock);
     }
-    guard->record_hash = hash;
-    guard->has_read_record = true;
+    runtime->record_hash = hash;
+    runtime->has_read_record = true;
     return ERR_OK;
 }
 
-void guard_read_record(struct guard *guard)
+void rule_runtime_load_record(struct rule_runtime *runtime)
 {
     /* After a failure, the next evaluation reads the record. */
-    (void)err_ignore(node_peek(guard->rules->controller.edge, 0, read_guard_record, guard), ERR_OK);
+    (void)err_ignore(node_peek(runtime->rules->controller.edge, 0, load_alert_record, runtime),
+                     ERR_OK);
 }
 
 static void on_notify_timer(struct loop_timer *timer)
 {
-    guard_notify(CONTAINER_OF(timer, struct guard, delivery.timer));
+    rule_runtime_notify(CONTAINER_OF(timer, struct rule_runtime, delivery.timer));
 }
 
-void guard_notify_soon(struct guard *guard)
+void rule_runtime_notify_soon(struct rule_runtime *runtime)
 {
-    loop_timer_after(guard->rules->controller.loop, &guard->delivery.timer, 0, on_notify_timer);
+    loop_timer_after(runtime->rules->controller.loop, &runtime->delivery.timer, 0, on_notify_timer);
 }
 
-void guard_notify_cancel(struct guard *guard)
+void rule_runtime_cancel_notify(struct rule_runtime *runtime)
 {
-    loop_timer_cancel(guard->rules->controller.loop, &guard->delivery.timer);
-    if (guard->delivery.is_calling) {
-        url_fetch_cancel(&guard->delivery.call);
+    loop_timer_cancel(runtime->rules->controller.loop, &runtime->delivery.timer);
+    if (runtime->delivery.is_sending) {
+        url_fetch_cancel(&runtime->delivery.fetch);
     }
 }
 
@@ -73,84 +75,84 @@ static void clear_delivery_failure(struct alert_delivery *delivery)
     delivery->problem.text[0] = '\0';
 }
 
-static void note_delivery_failure(struct guard *guard, const char *why)
+static void record_delivery_failure(struct rule_runtime *runtime, const char *why)
 {
-    struct alert_delivery *delivery = &guard->delivery;
+    struct alert_delivery *delivery = &runtime->delivery;
     const uint64_t delay_ms =
         min_u64((uint64_t)RETRY_FIRST_MS << min_u64(delivery->failures, 16), RETRY_MAX_MS);
     if (delivery->failures == 0) {
-        log_event(LOG_RULE_WEBHOOK_FAILED, "rule=%s reason=%s", guard->rule.name, why);
-        alert_history_add(guard, "undelivered", NULL, why);
+        log_event(LOG_RULE_WEBHOOK_FAILED, "rule=%s reason=%s", runtime->rule.name, why);
+        alert_history_add(runtime, "undelivered", NULL, why);
     }
-    mutex_lock(&guard->rules->lock);
+    mutex_lock(&runtime->rules->lock);
     delivery->failures++;
     delivery->retry_ms = clk_cluster_ms() + delay_ms;
     (void)err_note_set(&delivery->problem, ERR_OK, "webhook failed: %s", why);
-    alert_rules_unlock_and_tell(guard->rules);
-    delivery->retry_at = loop_now(guard->rules->controller.loop) + CLK_MS(delay_ms);
-    loop_timer_set(guard->rules->controller.loop, &delivery->timer, delivery->retry_at,
+    alert_rules_unlock_and_publish(runtime->rules);
+    delivery->retry_at = loop_now(runtime->rules->controller.loop) + CLK_MS(delay_ms);
+    loop_timer_set(runtime->rules->controller.loop, &delivery->timer, delivery->retry_at,
                    on_notify_timer);
 }
 
-static bool changes_what_was_told(const struct alerts *alerts)
+static bool notification_has_changes(const struct alert_set *alerts)
 {
     for (size_t i = 0; i < alerts->count; i++) {
-        if (alerts->at[i].sent != alerts->at[i].told) {
+        if (alerts->at[i].sent != alerts->at[i].notified) {
             return true;
         }
     }
     return false;
 }
 
-static void on_notified(struct url_fetch *call, enum err err, struct bytes answer,
-                        struct err_note *note)
+static void on_notification_response(struct url_fetch *call, enum err err, struct bytes response,
+                                     struct err_note *note)
 {
-    struct guard *guard = CONTAINER_OF(call, struct guard, delivery.call);
-    guard->delivery.is_calling = false;
+    struct rule_runtime *runtime = CONTAINER_OF(call, struct rule_runtime, delivery.fetch);
+    runtime->delivery.is_sending = false;
     if (err == ERR_OK) {
-        err = notification_check_response(guard->delivery.format, answer, note);
+        err = notification_check_response(runtime->delivery.format, response, note);
     }
     if (err != ERR_OK) {
-        note_delivery_failure(guard, note->text[0] != '\0' ? note->text : err_text(err));
+        record_delivery_failure(runtime, note->text[0] != '\0' ? note->text : err_text(err));
         return;
     }
-    if (changes_what_was_told(&guard->alerts)) {
-        alert_history_add(guard, "delivered", NULL, "");
+    if (notification_has_changes(&runtime->alerts)) {
+        alert_history_add(runtime, "delivered", NULL, "");
     }
-    mutex_lock(&guard->rules->lock);
-    clear_delivery_failure(&guard->delivery);
-    guard->delivery.accepted_ms = clk_cluster_ms();
-    alerts_told(&guard->alerts);
-    alert_rules_unlock_and_tell(guard->rules);
-    guard_notify_soon(guard);
+    mutex_lock(&runtime->rules->lock);
+    clear_delivery_failure(&runtime->delivery);
+    runtime->delivery.accepted_ms = clk_cluster_ms();
+    alerts_mark_notified(&runtime->alerts);
+    alert_rules_unlock_and_publish(runtime->rules);
+    rule_runtime_notify_soon(runtime);
 }
 
 /* `problem` is NULL, or the reason why the receiver could not be decrypted. */
-static void send_notification(struct guard *guard, const struct receiver *receiver,
-                              const char *fault, clk_ms now_ms)
+static void send_notification(struct rule_runtime *runtime, const struct receiver *receiver,
+                              const char *problem, clk_ms now_ms)
 {
-    struct alert_rules *rules = guard->rules;
-    struct alert_delivery *delivery = &guard->delivery;
-    const struct notification notification = {receiver, &guard->rule, &guard->alerts,
+    struct alert_rules *rules = runtime->rules;
+    struct alert_delivery *delivery = &runtime->delivery;
+    const struct notification notification = {receiver, &runtime->rule, &runtime->alerts,
                                               node_config(rules->controller.node)->http_addr,
                                               now_ms};
     struct notification_request request;
     struct err_note note = {""};
     CHECK_OK(bytes_to_cstr(receiver->name, delivery->receiver, sizeof(delivery->receiver)));
-    if (fault != NULL) {
-        note_delivery_failure(guard, fault);
+    if (problem != NULL) {
+        record_delivery_failure(runtime, problem);
         return;
     }
     if (notification_write(&notification, &request, &note) != ERR_OK) {
-        note_delivery_failure(guard, note.text);
+        record_delivery_failure(runtime, note.text);
     } else {
-        rules->visitor =
-            rules->visitor != NULL ? rules->visitor : url_fetcher_new(rules->controller.loop);
-        alerts_sending(&guard->alerts);
-        delivery->is_calling = true;
+        rules->fetcher =
+            rules->fetcher != NULL ? rules->fetcher : url_fetcher_new(rules->controller.loop);
+        alerts_mark_sent(&runtime->alerts);
+        delivery->is_sending = true;
         delivery->format = receiver->format;
-        delivery->call.done = on_notified;
-        url_fetch_start(rules->visitor, &delivery->call,
+        delivery->fetch.done = on_notification_response;
+        url_fetch_start(rules->fetcher, &delivery->fetch,
                         &(struct url_fetch_request){.url = buf_bytes(&request.url),
                                                     .accept = BYTES_LITERAL("*/*"),
                                                     .body = buf_bytes(&request.body),
@@ -162,13 +164,13 @@ static void send_notification(struct guard *guard, const struct receiver *receiv
 
 /* Has the sender add the alerts' changes to the history. Another node leaves the resolution of a
  * recorded alert unreported, in case it becomes the sender. */
-static void report_alert_changes(struct guard *guard)
+static void add_changes_to_history(struct rule_runtime *runtime)
 {
-    const bool is_sender = alert_rules_is_sender(guard->rules);
-    for (size_t i = 0; i < guard->alerts.count; i++) {
-        struct alert *alert = &guard->alerts.at[i];
+    const bool is_sender = alert_rules_is_sender(runtime->rules);
+    for (size_t i = 0; i < runtime->alerts.count; i++) {
+        struct alert *alert = &runtime->alerts.at[i];
         if (is_sender && alert->state != alert->reported) {
-            alert_history_add(guard, ALERT_STATES[alert->state], alert, NULL);
+            alert_history_add(runtime, ALERT_STATES[alert->state], alert, NULL);
         }
         if (is_sender || alert->state != ALERT_RESOLVED) {
             alert->reported = alert->state;
@@ -176,23 +178,24 @@ static void report_alert_changes(struct guard *guard)
     }
 }
 
-static bool needs_resending(const struct guard *guard, const struct receiver *receiver,
+static bool needs_resending(const struct rule_runtime *runtime, const struct receiver *receiver,
                             clk_ms now_ms)
 {
     bool has_listed = false;
-    for (size_t i = 0; i < guard->alerts.count; i++) {
-        has_listed = has_listed || alert_is_listed(&guard->alerts.at[i]);
+    for (size_t i = 0; i < runtime->alerts.count; i++) {
+        has_listed = has_listed || alert_is_in_notification(&runtime->alerts.at[i]);
     }
     return has_listed && receiver->format == RECEIVER_ALERTMANAGER &&
-           now_ms >= guard->delivery.accepted_ms + NOTIFICATION_RESEND_MS;
+           now_ms >= runtime->delivery.accepted_ms + NOTIFICATION_RESEND_MS;
 }
 
 /* Returns whether a request is needed. `receiver` is NULL if the rule has none. The caller holds
  * the lock. */
-static bool prepare_delivery(struct guard *guard, const struct receiver *receiver, clk_ms now_ms)
+static bool prepare_delivery(struct rule_runtime *runtime, const struct receiver *receiver,
+                             clk_ms now_ms)
 {
-    struct alert_delivery *delivery = &guard->delivery;
-    const bool sends = receiver != NULL && alert_rules_is_sender(guard->rules);
+    struct alert_delivery *delivery = &runtime->delivery;
+    const bool sends = receiver != NULL && alert_rules_is_sender(runtime->rules);
     const uint64_t previous =
         delivery->destination != 0 ? delivery->destination : DESTINATION_UNKNOWN;
     const uint64_t destination = receiver == NULL ? 0
@@ -200,68 +203,68 @@ static bool prepare_delivery(struct guard *guard, const struct receiver *receive
                                      ? change_hash(receiver->url, receiver->format)
                                      : previous;
     if (destination == 0 || (previous != DESTINATION_UNKNOWN && previous != destination)) {
-        alerts_untell(&guard->alerts);
+        alerts_reset_notified(&runtime->alerts);
         clear_delivery_failure(delivery);
     }
     delivery->destination = destination;
-    const bool is_needed = alerts_have_news(&guard->alerts, sends) ||
-                           (sends && needs_resending(guard, receiver, now_ms));
+    const bool is_needed = alerts_need_notification(&runtime->alerts, sends) ||
+                           (sends && needs_resending(runtime, receiver, now_ms));
     if (!is_needed) {
         clear_delivery_failure(delivery);
     }
-    if (receiver == NULL && guard->rule.receiver.len > 0) {
+    if (receiver == NULL && runtime->rule.receiver.len > 0) {
         (void)err_note_set(&delivery->problem, ERR_OK, "receiver %.*s does not exist",
-                           BYTES_PRINT(guard->rule.receiver));
+                           BYTES_PRINT(runtime->rule.receiver));
     }
     return is_needed;
 }
 
-static enum err notify_with_tables(void *context, struct table_txn *txn)
+static enum err notify_in_transaction(void *context, struct table_txn *txn)
 {
-    struct guard *guard = context;
-    struct alert_delivery *delivery = &guard->delivery;
+    struct rule_runtime *runtime = context;
+    struct alert_delivery *delivery = &runtime->delivery;
     const clk_ms now_ms = clk_cluster_ms();
     struct receiver receiver;
-    TRY(read_guard_record(guard, txn));
-    const enum err found = receiver_of_rule(txn, &guard->rule, &receiver);
+    TRY(load_alert_record(runtime, txn));
+    const enum err found = receiver_of_rule(txn, &runtime->rule, &receiver);
     TRY(err_ignore(found, ERR_NOT_FOUND));
-    mutex_lock(&guard->rules->lock);
-    const enum err err = silences_apply(txn, &guard->alerts, now_ms);
-    mutex_unlock(&guard->rules->lock);
+    mutex_lock(&runtime->rules->lock);
+    const enum err err = silences_apply(txn, &runtime->alerts, now_ms);
+    mutex_unlock(&runtime->rules->lock);
     TRY(err);
-    report_alert_changes(guard);
-    guard->must_save = true;
-    if (delivery->is_calling) {
+    add_changes_to_history(runtime);
+    runtime->must_save = true;
+    if (delivery->is_sending) {
         return ERR_OK;
     }
-    if (delivery->failures > 0 && alerts_give_up(&guard->alerts, now_ms) > 0) {
-        alert_history_add(guard, "abandoned", NULL, "a resolution was undelivered for one hour");
+    if (delivery->failures > 0 && alerts_abandon_undelivered(&runtime->alerts, now_ms) > 0) {
+        alert_history_add(runtime, "abandoned", NULL, "a resolution was undelivered for one hour");
     }
     struct buf plain = {0};
-    const char *fault =
-        found == ERR_OK ? alert_rules_open_receiver(guard->rules, &receiver, &plain) : NULL;
-    mutex_lock(&guard->rules->lock);
-    const bool is_needed = prepare_delivery(guard, found == ERR_OK ? &receiver : NULL, now_ms);
-    alert_rules_unlock_and_tell(guard->rules);
-    struct loop *loop = guard->rules->controller.loop;
+    const char *problem =
+        found == ERR_OK ? alert_rules_decrypt_receiver(runtime->rules, &receiver, &plain) : NULL;
+    mutex_lock(&runtime->rules->lock);
+    const bool is_needed = prepare_delivery(runtime, found == ERR_OK ? &receiver : NULL, now_ms);
+    alert_rules_unlock_and_publish(runtime->rules);
+    struct loop *loop = runtime->rules->controller.loop;
     if (delivery->failures > 0 && loop_now(loop) < delivery->retry_at) {
         loop_timer_set(loop, &delivery->timer, delivery->retry_at, on_notify_timer);
     } else if (is_needed && found == ERR_OK) {
-        send_notification(guard, &receiver, fault, now_ms);
+        send_notification(runtime, &receiver, problem, now_ms);
     }
     secret_box_wipe(&plain);
     return ERR_OK;
 }
 
-void guard_notify(struct guard *guard)
+void rule_runtime_notify(struct rule_runtime *runtime)
 {
-    struct controller *controller = &guard->rules->controller;
-    if (!guard->has_looked) {
+    struct controller *controller = &runtime->rules->controller;
+    if (!runtime->is_evaluated) {
         return;
     }
-    if (node_peek(controller->edge, 0, notify_with_tables, guard) != ERR_OK) {
-        loop_timer_after(controller->loop, &guard->delivery.timer, CLK_MS(RETRY_FIRST_MS),
+    if (node_peek(controller->edge, 0, notify_in_transaction, runtime) != ERR_OK) {
+        loop_timer_after(controller->loop, &runtime->delivery.timer, CLK_MS(RETRY_FIRST_MS),
                          on_notify_timer);
     }
-    alert_rules_save_soon(guard->rules);
+    alert_rules_save_soon(runtime->rules);
 }

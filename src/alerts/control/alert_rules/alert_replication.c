@@ -6,58 +6,58 @@
 #include "clk/clk_now.h"
 #include "level/level.h"
 
-#define REKEY_AGAIN CLK_MS(500)
+#define REKEY_RETRY_DELAY CLK_MS(500)
 
 /* The next command to propose. `kind` is 0 if there is none. */
-struct alert_write {
+struct alert_command {
     struct alert_rules *rules;
     uint16_t kind;
     struct buf body;
 };
 
-static enum err plan_alert_removal(struct alert_write *write, enum alert_item item,
+static enum err plan_alert_removal(struct alert_command *command, enum alert_item item,
                                    const char *name)
 {
-    if (write->kind != 0) {
+    if (command->kind != 0) {
         return ERR_OK;
     }
-    write->kind = SETTING_CMD_REMOVE;
-    return alert_store_remove_encode(item, bytes_of_str(name), &write->body, NULL);
+    command->kind = SETTING_CMD_REMOVE;
+    return alert_store_remove_encode(item, bytes_of_str(name), &command->body, NULL);
 }
 
-static enum err plan_record(struct alert_write *write, struct table_txn *txn,
-                            const struct guard *guard)
+static enum err plan_record_update(struct alert_command *command, struct table_txn *txn,
+                                   const struct rule_runtime *runtime)
 {
-    const struct bytes name = bytes_of_str(guard->rule.name);
+    const struct bytes name = bytes_of_str(runtime->rule.name);
     struct bytes stored = {NULL, 0};
     TRY(err_ignore(alert_store_get(txn, ALERT_ITEM_RECORD, name, &stored), ERR_NOT_FOUND));
     enum err err = ERR_OK;
     struct buf record;
     buf_init(&record, SETTING_LARGE_MAX);
-    alerts_write_record(&guard->alerts, write->rules->self, &record);
-    if (record.len == ALERTS_RECORD_HEAD || guard->delivery.destination == 0) {
+    alerts_write_record(&runtime->alerts, command->rules->self, &record);
+    if (record.len == ALERTS_RECORD_HEAD || runtime->delivery.destination == 0) {
         if (stored.len > 0) {
-            err = plan_alert_removal(write, ALERT_ITEM_RECORD, guard->rule.name);
+            err = plan_alert_removal(command, ALERT_ITEM_RECORD, runtime->rule.name);
         }
     } else if (alerts_records_differ(buf_bytes(&record), stored)) {
-        write->kind = SETTING_CMD_PUT;
-        err =
-            alert_store_put_encode(ALERT_ITEM_RECORD, name, buf_bytes(&record), &write->body, NULL);
+        command->kind = SETTING_CMD_PUT;
+        err = alert_store_put_encode(ALERT_ITEM_RECORD, name, buf_bytes(&record), &command->body,
+                                     NULL);
     }
     buf_done(&record);
     return err;
 }
 
-static enum err sweep_record(void *context, const char *name, struct bytes value)
+static enum err remove_orphaned_record(void *context, const char *name, struct bytes value)
 {
     (void)value;
-    struct alert_write *write = context;
-    return guard_named(write->rules, name) == NULL
-               ? plan_alert_removal(write, ALERT_ITEM_RECORD, name)
+    struct alert_command *command = context;
+    return rule_runtime_find(command->rules, name) == NULL
+               ? plan_alert_removal(command, ALERT_ITEM_RECORD, name)
                : ERR_OK;
 }
 
-static enum err sweep_silence(void *context, const char *id, struct bytes value)
+static enum err remove_expired_silence(void *context, const char *id, struct bytes value)
 {
     struct silence silence;
     return silence_decode(value, 0, &silence) && silence.end_ms <= clk_cluster_ms()
@@ -65,31 +65,31 @@ static enum err sweep_silence(void *context, const char *id, struct bytes value)
                : ERR_OK;
 }
 
-static enum err plan_alert_write(void *context, struct table_txn *txn)
+static enum err plan_alert_command(void *context, struct table_txn *txn)
 {
-    struct alert_write *write = context;
-    struct alert_rules *rules = write->rules;
-    LIST_FOREACH_ENTRY (struct guard, guard, &rules->guards, link) {
-        if (guard->must_save && write->kind == 0) {
-            guard->must_save = false;
-            TRY(plan_record(write, txn, guard));
+    struct alert_command *command = context;
+    struct alert_rules *rules = command->rules;
+    LIST_FOREACH_ENTRY (struct rule_runtime, runtime, &rules->runtimes, link) {
+        if (runtime->must_save && command->kind == 0) {
+            runtime->must_save = false;
+            TRY(plan_record_update(command, txn, runtime));
         }
     }
     /* While a change of the rules is unread, a record may belong to a rule that is not loaded. */
-    if (write->kind == 0 && rules->must_sweep && !loop_timer_is_set(&rules->read_timer)) {
-        TRY(alert_store_each(txn, ALERT_ITEM_RECORD, sweep_record, write));
-        TRY(alert_store_each(txn, ALERT_ITEM_SILENCE, sweep_silence, write));
-        rules->must_sweep = write->kind != 0;
+    if (command->kind == 0 && rules->must_clean_up && !loop_timer_is_set(&rules->read_timer)) {
+        TRY(alert_store_for_each(txn, ALERT_ITEM_RECORD, remove_orphaned_record, command));
+        TRY(alert_store_for_each(txn, ALERT_ITEM_SILENCE, remove_expired_silence, command));
+        rules->must_clean_up = command->kind != 0;
     }
     return ERR_OK;
 }
 
 static enum err rekey_receiver(void *context, const char *name, struct bytes value)
 {
-    struct alert_write *write = context;
-    if (write->kind == 0) {
-        TRY(alert_rules_encode_rekey(write->rules, bytes_of_str(name), value, &write->body));
-        write->kind = write->body.len > 0 ? SETTING_CMD_PUT : 0;
+    struct alert_command *command = context;
+    if (command->kind == 0) {
+        TRY(alert_rules_encode_rekey(command->rules, bytes_of_str(name), value, &command->body));
+        command->kind = command->body.len > 0 ? SETTING_CMD_PUT : 0;
     }
     return ERR_OK;
 }
@@ -97,29 +97,30 @@ static enum err rekey_receiver(void *context, const char *name, struct bytes val
 /* A stale read is safe, because the command is rejected if the receiver has changed. */
 static enum err plan_rekey(void *context, struct table_txn *txn)
 {
-    struct alert_write *write = context;
+    struct alert_command *command = context;
     struct node_status *status = mem_alloc(sizeof(*status));
-    node_status_get(write->rules->controller.edge, status);
-    const bool leads = status->meta.leader == status->self;
+    node_status_get(command->rules->controller.edge, status);
+    const bool is_leader = status->meta.leader == status->self;
     mem_free(status);
-    if (leads) {
-        TRY(alert_store_each(txn, ALERT_ITEM_RECEIVER, rekey_receiver, write));
+    if (is_leader) {
+        TRY(alert_store_for_each(txn, ALERT_ITEM_RECEIVER, rekey_receiver, command));
     }
-    write->rules->must_rekey = write->kind != 0;
+    command->rules->must_rekey = command->kind != 0;
     return ERR_OK;
 }
 
-static void save_alerts(struct loop_timer *timer);
+static void propose_alert_command(struct loop_timer *timer);
 
 static void retry_rekey(struct alert_rules *rules)
 {
     if (rules->must_rekey) {
-        loop_timer_ensure(rules->controller.loop, &rules->save_timer, REKEY_AGAIN, save_alerts);
+        loop_timer_ensure(rules->controller.loop, &rules->save_timer, REKEY_RETRY_DELAY,
+                          propose_alert_command);
     }
 }
 
-static void on_alert_write(struct controller *controller, enum err err,
-                           const struct node_result *result)
+static void on_alert_command_done(struct controller *controller, enum err err,
+                                  const struct node_result *result)
 {
     struct alert_rules *rules = CONTAINER_OF(controller, struct alert_rules, controller);
     (void)result;
@@ -131,26 +132,26 @@ static void on_alert_write(struct controller *controller, enum err err,
     }
 }
 
-static void save_alerts(struct loop_timer *timer)
+static void propose_alert_command(struct loop_timer *timer)
 {
     struct alert_rules *rules = CONTAINER_OF(timer, struct alert_rules, save_timer);
     const struct node_call call = {.principal = BYTES_LITERAL("system:rules")};
     if (rules->controller.is_proposing || node_level(rules->controller.node) < LEVEL_THIRD) {
         return;
     }
-    struct alert_write write = {.rules = rules};
-    buf_init(&write.body, ALERT_COMMAND_MAX);
+    struct alert_command command = {.rules = rules};
+    buf_init(&command.body, ALERT_COMMAND_MAX);
     struct node_edge *edge = rules->controller.edge;
-    enum err err = rules->must_rekey ? node_peek(edge, 0, plan_rekey, &write) : ERR_OK;
-    if (err == ERR_OK && write.kind == 0 && alert_rules_is_sender(rules)) {
-        err = node_peek(edge, 0, plan_alert_write, &write);
+    enum err err = rules->must_rekey ? node_peek(edge, 0, plan_rekey, &command) : ERR_OK;
+    if (err == ERR_OK && command.kind == 0 && alert_rules_is_sender(rules)) {
+        err = node_peek(edge, 0, plan_alert_command, &command);
     }
-    if (err == ERR_OK && write.kind != 0) {
-        (void)err_ignore(controller_propose(&rules->controller, &call, write.kind,
-                                            buf_bytes(&write.body), on_alert_write),
+    if (err == ERR_OK && command.kind != 0) {
+        (void)err_ignore(controller_propose(&rules->controller, &call, command.kind,
+                                            buf_bytes(&command.body), on_alert_command_done),
                          ERR_OK);
     }
-    buf_done(&write.body);
+    buf_done(&command.body);
     if (!rules->controller.is_proposing) {
         retry_rekey(rules);
     }
@@ -164,5 +165,5 @@ void alert_rules_rekey_soon(struct alert_rules *rules)
 
 void alert_rules_save_soon(struct alert_rules *rules)
 {
-    loop_timer_ensure(rules->controller.loop, &rules->save_timer, 0, save_alerts);
+    loop_timer_ensure(rules->controller.loop, &rules->save_timer, 0, propose_alert_command);
 }

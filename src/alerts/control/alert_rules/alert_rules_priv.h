@@ -14,8 +14,8 @@
 
 /* The state of a rule's notifications on this node. */
 struct alert_delivery {
-    struct url_fetch call;
-    bool is_calling;
+    struct url_fetch fetch;
+    bool is_sending;
     enum receiver_format format;       /* of the request in progress */
     char receiver[ALERT_NAME_MAX + 1]; /* name of the last request's receiver */
     uint64_t destination;              /* hash of the receiver's URL and format; 0 without one */
@@ -28,19 +28,19 @@ struct alert_delivery {
 };
 
 /* An alerting rule together with this node's runtime state for it. */
-struct guard {
+struct rule_runtime {
     struct list link;
     struct alert_rules *rules;
     struct rule rule; /* borrows from `stored` */
     struct buf stored;
     enum ql_dialect dialect;
-    bool is_there;   /* true if the current scan of the rules table has found this rule */
+    bool is_stored;  /* true if the current scan of the rules table has found this rule */
     bool is_removed; /* the rule is gone, but the resolutions of its alerts are not delivered yet */
-    bool has_looked;
+    bool is_evaluated;
     bool has_failed; /* true if the last evaluation failed */
     clk_ns due;
-    struct alerts alerts;
-    struct err_note of_look; /* problem of the last evaluation; "" if there is none */
+    struct alert_set alerts;
+    struct err_note eval_problem; /* problem of the last evaluation; "" if there is none */
     struct alert_delivery delivery;
     bool has_read_record;
     uint64_t record_hash; /* of the record that was read last */
@@ -53,25 +53,26 @@ struct alert_rules {
     struct controller controller;
     struct search_service *searches;
     struct ingest *ingest;
-    struct url_fetcher *visitor; /* HTTP client; NULL until the first notification */
+    struct url_fetcher *fetcher; /* HTTP client; NULL until the first notification */
     struct node_reading reading;
-    uint64_t told; /* Raft index of the last change notification */
+    uint64_t changed_index; /* Raft index of the last change notification */
     struct loop_timer read_timer;
-    struct loop_timer look_timer;
+    struct loop_timer eval_timer;
     struct loop_timer save_timer;
-    clk_ns first_look;
+    clk_ns first_eval_at;
     struct search search;
-    struct guard *looked_at; /* rule whose search is in progress; NULL if no search is running */
+    /* rule whose search is in progress; NULL if no search is running */
+    struct rule_runtime *evaluating;
     raft_node_id self;
-    bool must_sweep; /* ended silences or records of removed rules may be stored */
-    bool must_rekey; /* a receiver may not be encrypted with the current cluster secrets */
+    bool must_clean_up; /* ended silences or records of removed rules may be stored */
+    bool must_rekey;    /* a receiver may not be encrypted with the current cluster secrets */
     size_t count;
 
     /* The controller thread holds this lock to modify `sender` and `runtimes`; other threads hold
      * it to read them. All threads hold it to use `keys`. */
     pthread_mutex_t lock;
     raft_node_id sender;
-    struct list guards;
+    struct list runtimes;
     struct secret_box_keys keys;
 };
 
@@ -84,24 +85,24 @@ static inline bool alert_rules_is_sender(const struct alert_rules *rules)
 
 /* Returns a rule's runtime state, or NULL. Threads other than the controller's must hold the
  * lock. */
-struct guard *guard_named(struct alert_rules *rules, const char *name);
+struct rule_runtime *rule_runtime_find(struct alert_rules *rules, const char *name);
 /* Releases the lock and notifies the subscribers of TOPIC_RULES. Call after changing state that the
  * API shows. */
-void alert_rules_unlock_and_tell(struct alert_rules *rules);
+void alert_rules_unlock_and_publish(struct alert_rules *rules);
 
 /* ---- alert_notify.c -------------------------------------------------------------------------- */
 
 /* Continues from the rule's replicated record, if that has changed. */
-void guard_read_record(struct guard *guard);
+void rule_runtime_load_record(struct rule_runtime *runtime);
 /* Applies the silences, writes the history, and notifies the receiver if that is due. */
-void guard_notify(struct guard *guard);
-/* Calls guard_notify from the event loop. */
-void guard_notify_soon(struct guard *guard);
-void guard_notify_cancel(struct guard *guard);
+void rule_runtime_notify(struct rule_runtime *runtime);
+/* Calls rule_runtime_notify from the event loop. */
+void rule_runtime_notify_soon(struct rule_runtime *runtime);
+void rule_runtime_cancel_notify(struct rule_runtime *runtime);
 
 /* ---- alert_replication.c --------------------------------------------------------------------- */
 
-/* Has the sender store the records that `must_save` marks, and act on `must_sweep`. */
+/* Has the sender store the records that `must_save` marks, and act on `must_clean_up`. */
 void alert_rules_save_soon(struct alert_rules *rules);
 /* Has the leader re-encrypt the receivers that need it. */
 void alert_rules_rekey_soon(struct alert_rules *rules);
@@ -116,7 +117,7 @@ ERR_CHECKED enum err alert_rules_encode_rekey(struct alert_rules *rules, struct 
 /* ---- alert_history.c ------------------------------------------------------------------------- */
 
 /* Adds an entry to the alert history. Either `alert` or `detail` is NULL. */
-void alert_history_add(const struct guard *guard, const char *event, const struct alert *alert,
-                       const char *detail);
+void alert_history_add(const struct rule_runtime *runtime, const char *event,
+                       const struct alert *alert, const char *detail);
 
 #endif

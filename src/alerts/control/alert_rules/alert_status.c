@@ -2,39 +2,39 @@
 #include "alert_rules/alert_rules_priv.h"
 #include "change_notify/change_notify.h"
 
-struct guard *guard_named(struct alert_rules *rules, const char *name)
+struct rule_runtime *rule_runtime_find(struct alert_rules *rules, const char *name)
 {
-    LIST_FOREACH_ENTRY (struct guard, guard, &rules->guards, link) {
-        if (strcmp(guard->rule.name, name) == 0) {
-            return guard;
+    LIST_FOREACH_ENTRY (struct rule_runtime, runtime, &rules->runtimes, link) {
+        if (strcmp(runtime->rule.name, name) == 0) {
+            return runtime;
         }
     }
     return NULL;
 }
 
-void alert_rules_unlock_and_tell(struct alert_rules *rules)
+void alert_rules_unlock_and_publish(struct alert_rules *rules)
 {
     mutex_unlock(&rules->lock);
     change_notify_tell(rules->controller.node, TOPIC_RULES);
 }
 
-static const char *guard_state(const struct guard *guard, const struct rule *rule)
+static const char *rule_state_name(const struct rule_runtime *runtime, const struct rule *rule)
 {
     bool is_pending = false;
-    for (size_t i = 0; i < guard->alerts.count; i++) {
-        is_pending = is_pending || guard->alerts.at[i].found_ms != 0;
+    for (size_t i = 0; i < runtime->alerts.count; i++) {
+        is_pending = is_pending || runtime->alerts.at[i].found_ms != 0;
     }
     if (rule->is_inactive) {
         return rule->is_disabled ? "disabled" : "inactive";
     }
-    return alerts_firing(&guard->alerts) > 0 ? "firing"
-           : guard->has_failed               ? "failing"
-           : is_pending                      ? "pending"
-           : guard->has_looked               ? "ok"
-                                             : "unknown";
+    return alerts_count_firing(&runtime->alerts) > 0 ? "firing"
+           : runtime->has_failed                     ? "failing"
+           : is_pending                              ? "pending"
+           : runtime->is_evaluated                   ? "ok"
+                                                     : "unknown";
 }
 
-static void write_guard_delivery(const struct alert_delivery *delivery, struct json_out *out)
+static void write_delivery_status(const struct alert_delivery *delivery, struct json_out *out)
 {
     json_out_field_object(out, "delivery");
     json_out_field_u64(out, "failures", delivery->failures);
@@ -47,20 +47,20 @@ static void write_guard_delivery(const struct alert_delivery *delivery, struct j
     json_out_object_end(out);
 }
 
-void alert_rules_write_state(struct alert_rules *rules, const struct rule *rule,
-                             struct json_out *out)
+void alert_rules_write_rule_state(struct alert_rules *rules, const struct rule *rule,
+                                  struct json_out *out)
 {
-    static const struct guard unknown;
+    static const struct rule_runtime unknown;
     mutex_lock(&rules->lock);
-    const struct guard *guard = guard_named(rules, rule->name);
-    guard = guard != NULL ? guard : &unknown;
-    json_out_field_str(out, "state", guard_state(guard, rule));
+    const struct rule_runtime *runtime = rule_runtime_find(rules, rule->name);
+    runtime = runtime != NULL ? runtime : &unknown;
+    json_out_field_str(out, "state", rule_state_name(runtime, rule));
     json_out_key(out, "alerts");
-    alerts_write(&guard->alerts, out);
-    write_guard_delivery(&guard->delivery, out);
+    alerts_write_json(&runtime->alerts, out);
+    write_delivery_status(&runtime->delivery, out);
     json_out_field_str(out, "problem",
-                       guard->delivery.problem.text[0] != '\0' ? guard->delivery.problem.text
-                                                               : guard->of_look.text);
+                       runtime->delivery.problem.text[0] != '\0' ? runtime->delivery.problem.text
+                                                                 : runtime->eval_problem.text);
     mutex_unlock(&rules->lock);
 }
 
@@ -68,15 +68,15 @@ void alert_rules_write_unwell(struct alert_rules *rules, struct json_out *out)
 {
     json_out_array(out);
     mutex_lock(&rules->lock);
-    LIST_FOREACH_ENTRY (const struct guard, guard, &rules->guards, link) {
-        const size_t firing = alerts_firing(&guard->alerts);
-        const bool is_failing = guard->has_failed || guard->delivery.problem.text[0] != '\0';
-        if ((firing > 0 || (is_failing && !guard->rule.is_builtin)) && !guard->is_removed) {
+    LIST_FOREACH_ENTRY (const struct rule_runtime, runtime, &rules->runtimes, link) {
+        const size_t firing = alerts_count_firing(&runtime->alerts);
+        const bool is_failing = runtime->has_failed || runtime->delivery.problem.text[0] != '\0';
+        if ((firing > 0 || (is_failing && !runtime->rule.is_builtin)) && !runtime->is_removed) {
             json_out_object(out);
-            json_out_field_str(out, "name", guard->rule.name);
-            json_out_field_u64(out, "firing", firing + (firing > 0 ? guard->alerts.more : 0));
+            json_out_field_str(out, "name", runtime->rule.name);
+            json_out_field_u64(out, "firing", firing + (firing > 0 ? runtime->alerts.overflow : 0));
             json_out_field_bool(out, "failing", is_failing);
-            json_out_field_bool(out, "builtin", guard->rule.is_builtin);
+            json_out_field_bool(out, "builtin", runtime->rule.is_builtin);
             json_out_object_end(out);
         }
     }
@@ -84,7 +84,7 @@ void alert_rules_write_unwell(struct alert_rules *rules, struct json_out *out)
     json_out_array_end(out);
 }
 
-raft_node_id alert_rules_sender(struct alert_rules *rules)
+raft_node_id alert_rules_sender_node(struct alert_rules *rules)
 {
     mutex_lock(&rules->lock);
     const raft_node_id sender = rules->sender;

@@ -14,21 +14,21 @@ static const struct {
 
 enum err alert_store_check_name(enum alert_item item, struct bytes name, struct err_note *note)
 {
-    bool is_good = name.len > 0 && name.len <= ALERT_NAME_MAX;
-    for (size_t i = 0; is_good && i < name.len; i++) {
+    bool is_valid = name.len > 0 && name.len <= ALERT_NAME_MAX;
+    for (size_t i = 0; is_valid && i < name.len; i++) {
         const uint8_t byte = name.data[i];
-        is_good = (byte >= 'a' && byte <= 'z') || (byte >= '0' && byte <= '9') || byte == '_' ||
-                  byte == '-';
+        is_valid = (byte >= 'a' && byte <= 'z') || (byte >= '0' && byte <= '9') || byte == '_' ||
+                   byte == '-';
     }
-    return is_good ? ERR_OK
-                   : err_note_set(note, ERR_BAD_INPUT,
-                                  "a %s name must be 1 to %d characters from a-z, 0-9, - and _",
-                                  ITEMS[item].noun, ALERT_NAME_MAX);
+    return is_valid ? ERR_OK
+                    : err_note_set(note, ERR_BAD_INPUT,
+                                   "a %s name must be 1 to %d characters from a-z, 0-9, - and _",
+                                   ITEMS[item].noun, ALERT_NAME_MAX);
 }
 
-static enum err setting_of_item(enum alert_item item, struct bytes name,
-                                uint8_t dest[SETTING_NAME_MAX], struct bytes *ret_setting,
-                                struct err_note *note)
+static enum err make_item_setting_name(enum alert_item item, struct bytes name,
+                                       uint8_t dest[SETTING_NAME_MAX], struct bytes *ret_setting,
+                                       struct err_note *note)
 {
     const struct bytes prefix = bytes_of_str(ITEMS[item].prefix);
     TRY(alert_store_check_name(item, name, note));
@@ -43,9 +43,9 @@ static enum err setting_of_item(enum alert_item item, struct bytes name,
 enum err alert_store_put_encode(enum alert_item item, struct bytes name, struct bytes value,
                                 struct buf *to, struct err_note *note)
 {
-    uint8_t room[SETTING_NAME_MAX];
+    uint8_t scratch[SETTING_NAME_MAX];
     struct bytes setting;
-    TRY(setting_of_item(item, name, room, &setting, note));
+    TRY(make_item_setting_name(item, name, scratch, &setting, note));
     return value.len > 0 && value.data[0] == ALERT_STORE_VERSION
                ? setting_put_large_encode(setting, value, to)
                : setting_put_encode(setting, value, to);
@@ -54,32 +54,32 @@ enum err alert_store_put_encode(enum alert_item item, struct bytes name, struct 
 enum err alert_store_remove_encode(enum alert_item item, struct bytes name, struct buf *to,
                                    struct err_note *note)
 {
-    uint8_t room[SETTING_NAME_MAX];
+    uint8_t scratch[SETTING_NAME_MAX];
     struct bytes setting;
-    TRY(setting_of_item(item, name, room, &setting, note));
+    TRY(make_item_setting_name(item, name, scratch, &setting, note));
     return setting_remove_encode(setting, to);
 }
 
 enum err alert_store_replace_encode(enum alert_item item, struct bytes name, struct bytes previous,
                                     struct bytes value, struct buf *to)
 {
-    uint8_t room[SETTING_NAME_MAX];
+    uint8_t scratch[SETTING_NAME_MAX];
     struct bytes setting;
-    TRY(setting_of_item(item, name, room, &setting, NULL));
+    TRY(make_item_setting_name(item, name, scratch, &setting, NULL));
     return setting_replace_encode(setting, previous, value, to);
 }
 
 enum err alert_store_get(struct table_txn *txn, enum alert_item item, struct bytes name,
                          struct bytes *ret_value)
 {
-    uint8_t room[SETTING_NAME_MAX];
+    uint8_t scratch[SETTING_NAME_MAX];
     struct bytes setting;
-    return setting_of_item(item, name, room, &setting, NULL) == ERR_OK
+    return make_item_setting_name(item, name, scratch, &setting, NULL) == ERR_OK
                ? setting_text(txn, setting, ret_value)
                : ERR_NOT_FOUND;
 }
 
-struct item_walk {
+struct alert_item_visitor {
     struct table_txn *txn;
     size_t prefix_len;
     alert_store_visit_fn *visit;
@@ -89,26 +89,26 @@ struct item_walk {
 static enum err visit_item_row(void *context, struct bytes key, struct bytes row)
 {
     (void)row;
-    const struct item_walk *walk = context;
-    const struct bytes stored = bytes_from(key, walk->prefix_len);
+    const struct alert_item_visitor *visitor = context;
+    const struct bytes stored = bytes_from(key, visitor->prefix_len);
     char name[ALERT_NAME_MAX + 1] = "";
     struct bytes value;
-    TRY(setting_text(walk->txn, key, &value));
+    TRY(setting_text(visitor->txn, key, &value));
     for (size_t i = 0; i < stored.len && i < ALERT_NAME_MAX; i++) {
         name[i] = (char)(stored.data[i] == '.' ? '-' : stored.data[i]);
     }
-    return walk->visit(walk->context, name, value);
+    return visitor->visit(visitor->context, name, value);
 }
 
-enum err alert_store_each(struct table_txn *txn, enum alert_item item, alert_store_visit_fn *visit,
-                          void *context)
+enum err alert_store_for_each(struct table_txn *txn, enum alert_item item,
+                              alert_store_visit_fn *visit, void *context)
 {
     const struct bytes prefix = bytes_of_str(ITEMS[item].prefix);
-    struct item_walk walk = {txn, prefix.len, visit, context};
-    return table_each(txn, TABLE_SETTINGS, prefix, visit_item_row, &walk);
+    struct alert_item_visitor visitor = {txn, prefix.len, visit, context};
+    return table_each(txn, TABLE_SETTINGS, prefix, visit_item_row, &visitor);
 }
 
-bool alert_store_is(enum alert_item item, struct bytes setting)
+bool alert_store_is_item_setting(enum alert_item item, struct bytes setting)
 {
     return bytes_has_prefix(setting, bytes_of_str(ITEMS[item].prefix));
 }

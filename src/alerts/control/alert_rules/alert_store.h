@@ -47,9 +47,9 @@ ERR_CHECKED enum err alert_store_get(struct table_txn *txn, enum alert_item item
 
 typedef enum err alert_store_visit_fn(void *context, const char *name, struct bytes value);
 /* Calls `visit` for each item of a kind, in order of name. */
-ERR_CHECKED enum err alert_store_each(struct table_txn *txn, enum alert_item item,
-                                      alert_store_visit_fn *visit, void *context);
+ERR_CHECKED enum err alert_store_for_each(struct table_txn *txn, enum alert_item item,
+                                          alert_store_visit_fn *visit, void *context);
 /* True if `setting` is the name of a setting that stores an item of this kind. */
-bool alert_store_is(enum alert_item item, struct bytes setting);
+bool alert_store_is_item_setting(enum alert_item item, struct bytes setting);
 
 #endif

@@ -16,7 +16,7 @@ enum {
 const char *const ALERT_STATES[] = {
     [ALERT_PENDING] = "pending", [ALERT_FIRING] = "firing", [ALERT_RESOLVED] = "resolved"};
 
-static void forget_alert(struct alerts *alerts, size_t number)
+static void remove_alert(struct alert_set *alerts, size_t number)
 {
     struct alert *alert = &alerts->at[number];
     buf_done(&alert->series);
@@ -26,21 +26,21 @@ static void forget_alert(struct alerts *alerts, size_t number)
     memmove(alert, alert + 1, (alerts->count - number) * sizeof(*alert));
 }
 
-void alerts_done(struct alerts *alerts)
+void alerts_done(struct alert_set *alerts)
 {
     while (alerts->count > 0) {
-        forget_alert(alerts, alerts->count - 1);
+        remove_alert(alerts, alerts->count - 1);
     }
     mem_free(alerts->at);
-    *alerts = (struct alerts){0};
+    *alerts = (struct alert_set){0};
 }
 
 /* ---- labels and annotations ------------------------------------------------------------------ */
 
 /* Replaces `to` with the label set that has `first`, the expanded `templates`, and `rest`. If a
  * name occurs several times, the earliest of these wins. */
-static void expand_alert_pairs(const struct alert *alert, struct label first,
-                               struct bytes templates, struct bytes rest, struct buf *to)
+static void expand_label_templates(const struct alert *alert, struct label first,
+                                   struct bytes templates, struct bytes rest, struct buf *to)
 {
     struct label list[1 + RULE_PAIRS_MAX + ALERT_SERIES_LABELS_MAX] = {first};
     size_t count = first.name.len > 0 ? 1 : 0;
@@ -60,21 +60,21 @@ static void expand_alert_pairs(const struct alert *alert, struct label first,
     buf_done(&texts);
 }
 
-static void expand_alert(struct alert *alert, const struct rule *rule)
+static void expand_alert_templates(struct alert *alert, const struct rule *rule)
 {
-    if (alert->state != ALERT_FIRING && alert->told != ALERT_FIRING) {
-        expand_alert_pairs(alert, (struct label){ALERT_NAME_LABEL, rule_alertname(rule)},
-                           rule->labels, buf_bytes(&alert->series), &alert->labels);
+    if (alert->state != ALERT_FIRING && alert->notified != ALERT_FIRING) {
+        expand_label_templates(alert, (struct label){ALERT_NAME_LABEL, rule_alertname(rule)},
+                               rule->labels, buf_bytes(&alert->series), &alert->labels);
     }
-    expand_alert_pairs(alert, (struct label){0}, rule->annotations, bytes_of(NULL, 0),
-                       &alert->annotations);
+    expand_label_templates(alert, (struct label){0}, rule->annotations, bytes_of(NULL, 0),
+                           &alert->annotations);
 }
 
 /* ---- applying evaluation results ------------------------------------------------------------- */
 
 /* Returns the alert for a series. If there is none, creates it if `creates` is true and there are
  * fewer than ALERTS_MAX alerts, and otherwise returns NULL. */
-static struct alert *alert_for(struct alerts *alerts, struct bytes series, bool creates)
+static struct alert *find_or_add_alert(struct alert_set *alerts, struct bytes series, bool creates)
 {
     struct bytes kept = bytes_of(series.data, 0);
     struct label label;
@@ -100,22 +100,22 @@ static struct alert *alert_for(struct alerts *alerts, struct bytes series, bool 
     return alert;
 }
 
-bool alerts_see(struct alerts *alerts, const struct metric_eval_result *found,
-                const struct rule *rule, clk_ms now_ms)
+bool alerts_apply_evaluation(struct alert_set *alerts, const struct metric_eval_result *found,
+                             const struct rule *rule, clk_ms now_ms)
 {
     bool has_changed = false;
     bool is_found[ALERTS_MAX] = {false};
-    alerts->more = 0;
+    alerts->overflow = 0;
     for (size_t i = 0; i < found->count; i++) {
-        struct alert *alert = alert_for(alerts, found->series[i].labels, true);
+        struct alert *alert = find_or_add_alert(alerts, found->series[i].labels, true);
         if (alert == NULL || is_found[alert - alerts->at]) {
-            alerts->more += alert == NULL ? 1 : 0;
+            alerts->overflow += alert == NULL ? 1 : 0;
             continue;
         }
         is_found[alert - alerts->at] = true;
         alert->value = found->series[i].points[0].value;
         alert->found_ms = alert->found_ms != 0 ? alert->found_ms : now_ms;
-        expand_alert(alert, rule);
+        expand_alert_templates(alert, rule);
         if (alert->state != ALERT_FIRING && now_ms >= alert->found_ms + rule->for_ms) {
             alert->state = ALERT_FIRING;
             alert->since_ms = alert->found_ms;
@@ -130,13 +130,13 @@ bool alerts_see(struct alerts *alerts, const struct metric_eval_result *found,
             alert->until_ms = now_ms;
             has_changed = true;
         } else if (!is_found[i] && alert->state == ALERT_PENDING) {
-            forget_alert(alerts, i);
+            remove_alert(alerts, i);
         }
     }
     return has_changed;
 }
 
-size_t alerts_firing(const struct alerts *alerts)
+size_t alerts_count_firing(const struct alert_set *alerts)
 {
     size_t count = 0;
     for (size_t i = 0; i < alerts->count; i++) {
@@ -147,68 +147,69 @@ size_t alerts_firing(const struct alerts *alerts)
 
 /* ---- notifications --------------------------------------------------------------------------- */
 
-bool alert_is_listed(const struct alert *alert)
+bool alert_is_in_notification(const struct alert *alert)
 {
     if (alert->state == ALERT_RESOLVED) {
-        return alert->told == ALERT_FIRING || (alert->told == ALERT_PENDING && !alert->is_silenced);
+        return alert->notified == ALERT_FIRING ||
+               (alert->notified == ALERT_PENDING && !alert->is_silenced);
     }
     return alert->state == ALERT_FIRING && !alert->is_silenced;
 }
 
-bool alerts_have_news(struct alerts *alerts, bool is_sender)
+bool alerts_need_notification(struct alert_set *alerts, bool is_sender)
 {
-    bool has_news = false;
+    bool needs_notifying = false;
     for (size_t i = alerts->count; i-- > 0;) {
         struct alert *alert = &alerts->at[i];
-        const bool is_due = alert_is_listed(alert) && alert->state != alert->told;
-        const bool is_own =
-            alert->state == ALERT_RESOLVED && alert->told == ALERT_FIRING && !alert->is_recorded;
-        has_news = has_news || (is_due && (is_sender || is_own));
+        const bool is_due = alert_is_in_notification(alert) && alert->state != alert->notified;
+        const bool is_own = alert->state == ALERT_RESOLVED && alert->notified == ALERT_FIRING &&
+                            !alert->is_recorded;
+        needs_notifying = needs_notifying || (is_due && (is_sender || is_own));
         if (alert->state != ALERT_RESOLVED ||
             (is_due && (is_sender || is_own || alert->is_recorded))) {
             continue;
         }
         if (alert->found_ms == 0) {
-            forget_alert(alerts, i);
+            remove_alert(alerts, i);
         } else {
-            alert->state = alert->told = alert->sent = alert->reported = ALERT_PENDING;
+            alert->state = alert->notified = alert->sent = alert->reported = ALERT_PENDING;
             alert->is_recorded = false;
         }
     }
-    return has_news;
+    return needs_notifying;
 }
 
-void alerts_sending(struct alerts *alerts)
+void alerts_mark_sent(struct alert_set *alerts)
 {
     for (size_t i = 0; i < alerts->count; i++) {
         struct alert *alert = &alerts->at[i];
-        alert->sent = alert_is_listed(alert) ? alert->state : alert->told;
+        alert->sent = alert_is_in_notification(alert) ? alert->state : alert->notified;
     }
 }
 
-void alerts_told(struct alerts *alerts)
+void alerts_mark_notified(struct alert_set *alerts)
 {
     for (size_t i = 0; i < alerts->count; i++) {
-        alerts->at[i].told = alerts->at[i].sent;
+        alerts->at[i].notified = alerts->at[i].sent;
     }
 }
 
-void alerts_untell(struct alerts *alerts)
+void alerts_reset_notified(struct alert_set *alerts)
 {
     for (size_t i = 0; i < alerts->count; i++) {
-        alerts->at[i].told = alerts->at[i].sent = ALERT_PENDING;
+        alerts->at[i].notified = alerts->at[i].sent = ALERT_PENDING;
         alerts->at[i].is_recorded = false;
     }
 }
 
-size_t alerts_give_up(struct alerts *alerts, clk_ms now_ms)
+size_t alerts_abandon_undelivered(struct alert_set *alerts, clk_ms now_ms)
 {
     size_t count = 0;
     for (size_t i = 0; i < alerts->count; i++) {
         struct alert *alert = &alerts->at[i];
-        if (alert->state == ALERT_RESOLVED && alert->told != ALERT_RESOLVED &&
+        if (alert->state == ALERT_RESOLVED && alert->notified != ALERT_RESOLVED &&
             now_ms >= alert->until_ms + ALERTS_RETRY_MS) {
-            alert->told = ALERT_RESOLVED;
+            alert->notified = ALERT_RESOLVED;
             count++;
         }
     }
@@ -217,7 +218,7 @@ size_t alerts_give_up(struct alerts *alerts, clk_ms now_ms)
 
 /* ---- the replicated record ------------------------------------------------------------------- */
 
-void alerts_write_record(const struct alerts *alerts, uint32_t sender, struct buf *to)
+void alerts_write_record(const struct alert_set *alerts, uint32_t sender, struct buf *to)
 {
     struct writer writer = writer_of(to);
     write_u8(&writer, ALERT_STORE_VERSION);
@@ -225,13 +226,13 @@ void alerts_write_record(const struct alerts *alerts, uint32_t sender, struct bu
     for (size_t i = 0; i < alerts->count && writer.err == ERR_OK; i++) {
         const struct alert *alert = &alerts->at[i];
         const size_t before = to->len;
-        if (alert->state == ALERT_FIRING || alert_is_listed(alert)) {
+        if (alert->state == ALERT_FIRING || alert_is_in_notification(alert)) {
             uint64_t bits = 0;
             memcpy(&bits, &alert->value, sizeof(bits));
             write_blob(&writer, buf_bytes(&alert->series));
             write_varint(&writer, alert->since_ms);
             write_u64(&writer, bits);
-            write_u8(&writer, alert->told == ALERT_FIRING);
+            write_u8(&writer, alert->notified == ALERT_FIRING);
         }
         to->len = writer.err == ERR_OK ? to->len : before;
     }
@@ -253,25 +254,25 @@ bool alerts_records_differ(struct bytes one, struct bytes other)
     return !is_same;
 }
 
-static void adopt_alert(struct alert *alert, const struct rule *rule, clk_ms since_ms,
-                        uint64_t value_bits, bool is_told)
+static void adopt_recorded_alert(struct alert *alert, const struct rule *rule, clk_ms since_ms,
+                                 uint64_t value_bits, bool is_notified)
 {
     if (alert->state == ALERT_PENDING) {
         memcpy(&alert->value, &value_bits, sizeof(value_bits));
-        expand_alert(alert, rule);
+        expand_alert_templates(alert, rule);
         alert->state = alert->reported = ALERT_FIRING;
     }
     alert->since_ms = since_ms;
     alert->found_ms = alert->state == ALERT_FIRING ? since_ms : alert->found_ms;
-    if (is_told && alert->told == ALERT_PENDING) {
-        alert->told = alert->sent = ALERT_FIRING;
+    if (is_notified && alert->notified == ALERT_PENDING) {
+        alert->notified = alert->sent = ALERT_FIRING;
     }
 }
 
-void alerts_read_record(struct alerts *alerts, struct bytes record, const struct rule *rule,
+void alerts_read_record(struct alert_set *alerts, struct bytes record, const struct rule *rule,
                         uint32_t self)
 {
-    bool is_there[ALERTS_MAX] = {false};
+    bool is_present[ALERTS_MAX] = {false};
     struct reader from = reader_of(record);
     const bool is_known = read_u8(&from) == ALERT_STORE_VERSION;
     const bool adopts = read_u32(&from) != self;
@@ -279,24 +280,24 @@ void alerts_read_record(struct alerts *alerts, struct bytes record, const struct
         const struct bytes series = read_blob(&from, ALERT_SERIES_MAX);
         const clk_ms since_ms = read_varint(&from);
         const uint64_t value_bits = read_u64(&from);
-        const bool is_told = read_u8(&from) != 0;
-        struct alert *alert = reader_ok(&from) ? alert_for(alerts, series, adopts) : NULL;
+        const bool is_notified = read_u8(&from) != 0;
+        struct alert *alert = reader_ok(&from) ? find_or_add_alert(alerts, series, adopts) : NULL;
         if (alert != NULL && adopts) {
-            adopt_alert(alert, rule, since_ms, value_bits, is_told);
+            adopt_recorded_alert(alert, rule, since_ms, value_bits, is_notified);
         }
         if (alert != NULL) {
-            is_there[alert - alerts->at] = true;
+            is_present[alert - alerts->at] = true;
         }
     }
     for (size_t i = 0; i < alerts->count; i++) {
         struct alert *alert = &alerts->at[i];
-        if (alert->is_recorded && !is_there[i] && (adopts || !is_known)) {
+        if (alert->is_recorded && !is_present[i] && (adopts || !is_known)) {
             /* The sender has delivered the resolution. */
-            alert->told = alert->state == ALERT_RESOLVED ? ALERT_RESOLVED : ALERT_PENDING;
-            alert->sent = alert->told;
+            alert->notified = alert->state == ALERT_RESOLVED ? ALERT_RESOLVED : ALERT_PENDING;
+            alert->sent = alert->notified;
             alert->reported = alert->state;
         }
-        alert->is_recorded = is_there[i];
+        alert->is_recorded = is_present[i];
     }
 }
 
@@ -309,18 +310,18 @@ void alerts_write_time(struct json_out *out, const char *key, clk_ms time_ms)
     json_out_field_str(out, key, stamp);
 }
 
-void alerts_write_pairs(struct json_out *out, struct bytes pairs, struct bytes but)
+void alerts_write_label_set(struct json_out *out, struct bytes pairs, struct bytes except)
 {
     struct label label;
     while (labels_next(&pairs, &label)) {
-        if (!bytes_eq(label.name, but)) {
+        if (!bytes_eq(label.name, except)) {
             json_out_key_bytes(out, label.name);
             json_out_bytes(out, label.value);
         }
     }
 }
 
-void alerts_write(const struct alerts *alerts, struct json_out *out)
+void alerts_write_json(const struct alert_set *alerts, struct json_out *out)
 {
     char number[METRIC_EVAL_NUMBER_MAX];
     json_out_array(out);
@@ -332,10 +333,10 @@ void alerts_write(const struct alerts *alerts, struct json_out *out)
         json_out_object(out);
         json_out_field_str(out, "state", alert->state == ALERT_FIRING ? "firing" : "pending");
         json_out_field_object(out, "labels");
-        alerts_write_pairs(out, buf_bytes(&alert->labels), ALERT_NAME_LABEL);
+        alerts_write_label_set(out, buf_bytes(&alert->labels), ALERT_NAME_LABEL);
         json_out_object_end(out);
         json_out_field_object(out, "annotations");
-        alerts_write_pairs(out, buf_bytes(&alert->annotations), bytes_of(NULL, 0));
+        alerts_write_label_set(out, buf_bytes(&alert->annotations), bytes_of(NULL, 0));
         json_out_object_end(out);
         json_out_field_bytes(out, "value", metric_eval_format_number(alert->value, number));
         alerts_write_time(out, "since", alert->found_ms);

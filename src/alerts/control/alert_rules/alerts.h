@@ -42,7 +42,7 @@ struct alert {
     struct buf annotations; /* a label set, expanded with the most recent value */
     enum alert_state state;
     /* last state that the receiver has accepted; ALERT_PENDING if none */
-    enum alert_state told;
+    enum alert_state notified;
     enum alert_state sent;     /* becomes `notified` if the request in progress succeeds */
     enum alert_state reported; /* last state that the alert history has */
     bool is_silenced;
@@ -55,48 +55,49 @@ struct alert {
 };
 
 /* The alerts of one rule. Initialize by zeroing. */
-struct alerts {
+struct alert_set {
     struct alert *at;
     size_t count;
-    size_t more; /* number of series in the last evaluation that exceeded ALERTS_MAX */
+    size_t overflow; /* number of series in the last evaluation that exceeded ALERTS_MAX */
 };
 
-void alerts_done(struct alerts *alerts);
+void alerts_done(struct alert_set *alerts);
 /* Updates the alerts with the series that an evaluation of the rule has returned. Returns whether
  * any alert started or stopped firing. */
-bool alerts_see(struct alerts *alerts, const struct metric_eval_result *found,
-                const struct rule *rule, clk_ms now_ms);
-size_t alerts_firing(const struct alerts *alerts);
+bool alerts_apply_evaluation(struct alert_set *alerts, const struct metric_eval_result *found,
+                             const struct rule *rule, clk_ms now_ms);
+size_t alerts_count_firing(const struct alert_set *alerts);
 
 /* Returns whether the receiver must be notified. The sender reports all changes, except those of
  * silenced alerts that the receiver does not know. Any other node reports only the resolution of
  * unrecorded alerts that it reported as firing. Also discards the resolved alerts that no node has
  * to report. */
-bool alerts_have_news(struct alerts *alerts, bool is_sender);
+bool alerts_need_notification(struct alert_set *alerts, bool is_sender);
 /* True if a notification lists this alert. */
-bool alert_is_listed(const struct alert *alert);
-/* Call alerts_sending when a notification is sent, and alerts_told if the receiver accepts it. */
-void alerts_sending(struct alerts *alerts);
-void alerts_told(struct alerts *alerts);
+bool alert_is_in_notification(const struct alert *alert);
+/* Call alerts_mark_sent when a notification is sent, and alerts_mark_notified if the receiver
+ * accepts it. */
+void alerts_mark_sent(struct alert_set *alerts);
+void alerts_mark_notified(struct alert_set *alerts);
 /* Marks all alerts as not notified. Call when the rule's receiver changes. */
-void alerts_untell(struct alerts *alerts);
+void alerts_reset_notified(struct alert_set *alerts);
 /* Abandons the resolutions that are undelivered after ALERTS_RETRY_MS. Returns their number. */
-size_t alerts_give_up(struct alerts *alerts, clk_ms now_ms);
+size_t alerts_abandon_undelivered(struct alert_set *alerts, clk_ms now_ms);
 
 /* Appends the record of the alerts, as far as they fit. */
-void alerts_write_record(const struct alerts *alerts, uint32_t sender, struct buf *to);
+void alerts_write_record(const struct alert_set *alerts, uint32_t sender, struct buf *to);
 /* True if two records differ in more than their senders and values. */
 bool alerts_records_differ(struct bytes one, struct bytes other);
 /* Takes note of the replicated record, which is empty if there is none. Also adopts its alerts,
  * unless the node `self` wrote it. Pass 0 as `self` for the first record after a start. */
-void alerts_read_record(struct alerts *alerts, struct bytes record, const struct rule *rule,
+void alerts_read_record(struct alert_set *alerts, struct bytes record, const struct rule *rule,
                         uint32_t self);
 
 /* Writes a cluster time as a JSON field. */
 void alerts_write_time(struct json_out *out, const char *key, clk_ms time_ms);
 /* Writes a label set, except the label `except`, into an open JSON object. */
-void alerts_write_pairs(struct json_out *out, struct bytes pairs, struct bytes but);
+void alerts_write_label_set(struct json_out *out, struct bytes pairs, struct bytes except);
 /* Writes the pending and firing alerts as a JSON array, for the API. */
-void alerts_write(const struct alerts *alerts, struct json_out *out);
+void alerts_write_json(const struct alert_set *alerts, struct json_out *out);
 
 #endif

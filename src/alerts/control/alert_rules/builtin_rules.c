@@ -65,7 +65,7 @@ static enum err read_builtin_options(struct table_txn *txn, const struct builtin
     stored.every_ms = read_varint(&from);
     stored.receiver = read_blob(&from, ALERT_NAME_MAX);
     const bool is_stored = version == ALERT_STORE_VERSION && reader_ok(&from) &&
-                           rule_check_times(stored.for_ms, stored.every_ms, NULL) == ERR_OK;
+                           rule_check_durations(stored.for_ms, stored.every_ms, NULL) == ERR_OK;
     *ret_options = is_stored ? stored
                              : (struct builtin_options){.for_ms = builtin->for_ms,
                                                         .every_ms = BUILTIN_EVERY_MS};
@@ -86,7 +86,7 @@ enum err builtin_options_get(struct table_txn *txn, struct bytes name,
 enum err builtin_options_encode(struct bytes name, const struct builtin_options *options,
                                 struct buf *to, struct err_note *note)
 {
-    TRY(rule_check_times(options->for_ms, options->every_ms, note));
+    TRY(rule_check_durations(options->for_ms, options->every_ms, note));
     if (options->receiver.len > 0) {
         TRY(alert_store_check_name(ALERT_ITEM_RECEIVER, options->receiver, note));
     }
@@ -136,7 +136,7 @@ static enum err visit_builtin_rule(struct table_txn *txn, const struct builtin_r
     return err;
 }
 
-enum err builtin_rules_each(struct table_txn *txn, rule_visit_fn *visit, void *context)
+enum err builtin_rules_for_each(struct table_txn *txn, rule_visit_fn *visit, void *context)
 {
     for (size_t i = 0; i < COUNT_OF(BUILTIN_RULES); i++) {
         struct bytes value;

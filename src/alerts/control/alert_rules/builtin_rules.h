@@ -34,6 +34,7 @@ ERR_CHECKED enum err builtin_options_encode(struct bytes name,
                                             const struct builtin_options *options, struct buf *to,
                                             struct err_note *note);
 /* Calls `visit` for each built-in rule that no stored rule replaces, active or not. */
-ERR_CHECKED enum err builtin_rules_each(struct table_txn *txn, rule_visit_fn *visit, void *context);
+ERR_CHECKED enum err builtin_rules_for_each(struct table_txn *txn, rule_visit_fn *visit,
+                                            void *context);
 
 #endif

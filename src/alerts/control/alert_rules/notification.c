@@ -31,7 +31,7 @@ enum {
 
 /* Appends untrusted text as inline code, because chat services act on @all and on links elsewhere.
  * Some act on tags such as <!channel> even there, so no tag may begin. */
-static void add_quoted(struct writer *to, struct bytes text)
+static void append_inline_code(struct writer *to, struct bytes text)
 {
     text = text_truncate(text, CHAT_QUOTE_MAX);
     write_raw(to, BYTES_LITERAL(" `"));
@@ -44,7 +44,8 @@ static void add_quoted(struct writer *to, struct bytes text)
 }
 
 /* Appends one line about an alert. Returns false, and appends nothing, if the line does not fit. */
-static bool add_alert_line(const struct alert *alert, const struct rule *rule, struct buf *text)
+static bool append_alert_chat_line(const struct alert *alert, const struct rule *rule,
+                                   struct buf *text)
 {
     const size_t before = text->len;
     const struct bytes annotations = buf_bytes(&alert->annotations);
@@ -58,10 +59,10 @@ static bool add_alert_line(const struct alert *alert, const struct rule *rule, s
     struct buf labels;
     buf_init(&labels, SETTING_LARGE_MAX);
     if (alert->series.len > 0 && labels_print(buf_bytes(&alert->series), &labels) == ERR_OK) {
-        add_quoted(&to, buf_bytes(&labels));
+        append_inline_code(&to, buf_bytes(&labels));
     }
     if (summary.len > 0) {
-        add_quoted(&to, summary);
+        append_inline_code(&to, summary);
     }
     buf_done(&labels);
     const bool fits = to.err == ERR_OK && text->len <= CHAT_TEXT_MAX - CHAT_ENDING_MAX;
@@ -72,14 +73,15 @@ static bool add_alert_line(const struct alert *alert, const struct rule *rule, s
 /* Writes the chat text as a JSON field. Changed alerts come first, so that they are not omitted. */
 static void write_chat_text(const struct notification *n, const char *key, struct json_out *out)
 {
-    size_t omitted = n->alerts->more;
+    size_t omitted = n->alerts->overflow;
     struct buf text;
     buf_init(&text, CHAT_TEXT_MAX);
     for (int pass = 0; pass < 2; pass++) {
         for (size_t i = 0; i < n->alerts->count; i++) {
             const struct alert *alert = &n->alerts->at[i];
-            if (alert_is_listed(alert) && (alert->state != alert->told) == (pass == 0)) {
-                omitted += add_alert_line(alert, n->rule, &text) ? 0 : 1;
+            if (alert_is_in_notification(alert) &&
+                (alert->state != alert->notified) == (pass == 0)) {
+                omitted += append_alert_chat_line(alert, n->rule, &text) ? 0 : 1;
             }
         }
     }
@@ -110,8 +112,8 @@ static uint64_t alert_fingerprint(struct bytes labels)
 }
 
 /* Writes an annotation that every alert has, unless the rule defines one with that name. */
-static void write_own_annotation(const struct alert *alert, const char *name, struct bytes value,
-                                 struct json_out *out)
+static void write_default_annotation(const struct alert *alert, const char *name,
+                                     struct bytes value, struct json_out *out)
 {
     if (labels_get(buf_bytes(&alert->annotations), bytes_of_str(name)).len == 0) {
         json_out_field_bytes(out, name, value);
@@ -126,12 +128,12 @@ static void write_notified_alert(const struct notification *n, const struct aler
     char text[LINK_MAX];
     json_out_object(out);
     json_out_field_object(out, "labels");
-    alerts_write_pairs(out, buf_bytes(&alert->labels), NO_LABEL);
+    alerts_write_label_set(out, buf_bytes(&alert->labels), NO_LABEL);
     json_out_object_end(out);
     json_out_field_object(out, "annotations");
-    alerts_write_pairs(out, buf_bytes(&alert->annotations), NO_LABEL);
-    write_own_annotation(alert, "query", n->rule->query, out);
-    write_own_annotation(alert, "value", metric_eval_format_number(alert->value, number), out);
+    alerts_write_label_set(out, buf_bytes(&alert->annotations), NO_LABEL);
+    write_default_annotation(alert, "query", n->rule->query, out);
+    write_default_annotation(alert, "value", metric_eval_format_number(alert->value, number), out);
     json_out_object_end(out);
     alerts_write_time(out, "startsAt", alert->since_ms);
     if (alert->state == ALERT_RESOLVED) {
@@ -159,7 +161,7 @@ static void write_notified_alerts(const struct notification *n, struct json_out 
 {
     json_out_array(out);
     for (size_t i = 0; i < n->alerts->count; i++) {
-        if (alert_is_listed(&n->alerts->at[i])) {
+        if (alert_is_in_notification(&n->alerts->at[i])) {
             write_notified_alert(n, &n->alerts->at[i], out);
         }
     }
@@ -167,8 +169,8 @@ static void write_notified_alerts(const struct notification *n, struct json_out 
 }
 
 /* Writes the pairs that all `sets` have in common as the JSON field `key`. */
-static void write_common_pairs(const char *key, const struct bytes *sets, size_t count,
-                               struct json_out *out)
+static void write_common_labels(const char *key, const struct bytes *sets, size_t count,
+                                struct json_out *out)
 {
     struct label pair;
     json_out_field_object(out, key);
@@ -193,7 +195,7 @@ static void write_webhook_fields(const struct notification *n, struct json_out *
     bool is_firing = false;
     for (size_t i = 0; i < n->alerts->count; i++) {
         const struct alert *alert = &n->alerts->at[i];
-        if (alert_is_listed(alert)) {
+        if (alert_is_in_notification(alert)) {
             labels[count] = buf_bytes(&alert->labels);
             annotations[count++] = buf_bytes(&alert->annotations);
             is_firing = is_firing || alert->state == ALERT_FIRING;
@@ -204,13 +206,13 @@ static void write_webhook_fields(const struct notification *n, struct json_out *
     json_out_field_str(out, "version", "4");
     json_out_field_str(out, "groupKey", n->rule->name);
     json_out_field_str(out, "status", is_firing ? "firing" : "resolved");
-    json_out_field_u64(out, "truncatedAlerts", n->alerts->more);
+    json_out_field_u64(out, "truncatedAlerts", n->alerts->overflow);
     json_out_field_bytes(out, "receiver", n->receiver->name);
     json_out_field_object(out, "groupLabels");
     json_out_field_bytes(out, "alertname", rule_alertname(n->rule));
     json_out_object_end(out);
-    write_common_pairs("commonLabels", labels, count, out);
-    write_common_pairs("commonAnnotations", annotations, count, out);
+    write_common_labels("commonLabels", labels, count, out);
+    write_common_labels("commonAnnotations", annotations, count, out);
     json_out_field_str(out, "externalURL", link);
     json_out_key(out, "alerts");
     write_notified_alerts(n, out);
@@ -307,9 +309,9 @@ enum err notification_write_test(const struct receiver *receiver, const char *co
                               .annotations = buf_bytes(&annotations)};
     const struct metric_eval_point point = {.value = 1};
     struct metric_eval_series series = {bytes_of(NULL, 0), &point, 1};
-    struct alerts alerts = {0};
-    (void)alerts_see(&alerts, &(struct metric_eval_result){.series = &series, .count = 1}, &rule,
-                     now_ms);
+    struct alert_set alerts = {0};
+    (void)alerts_apply_evaluation(
+        &alerts, &(struct metric_eval_result){.series = &series, .count = 1}, &rule, now_ms);
     const enum err err = notification_write(
         &(struct notification){receiver, &rule, &alerts, console, now_ms}, ret_request, note);
     alerts_done(&alerts);

@@ -14,9 +14,9 @@ enum {
 struct notification {
     const struct receiver *receiver;
     const struct rule *rule;
-    const struct alerts *alerts; /* those that alert_is_listed selects are sent */
-    const char *console;         /* HOST:PORT of this node's console, for links */
-    clk_ms now_ms;               /* cluster time */
+    const struct alert_set *alerts; /* those that alert_is_in_notification selects are sent */
+    const char *console;            /* HOST:PORT of this node's console, for links */
+    clk_ms now_ms;                  /* cluster time */
 };
 
 /* The URL and the JSON body of a POST request. */

@@ -75,7 +75,7 @@ static enum err read_receiver_format(struct bytes name, enum receiver_format *re
                         "feishu or wecom");
 }
 
-enum err receiver_check(struct receiver *receiver, struct bytes format, struct err_note *note)
+enum err receiver_validate(struct receiver *receiver, struct bytes format, struct err_note *note)
 {
     if (!url_fetch_takes(receiver->url)) {
         return err_note_set(note, ERR_BAD_INPUT,
@@ -99,7 +99,7 @@ enum err receiver_check(struct receiver *receiver, struct bytes format, struct e
 }
 
 /* The version separates these boxes from those of certificates (0) and service secrets (from 1). */
-static struct secret_box_name receiver_box_name(const struct receiver *receiver)
+static struct secret_box_name receiver_secret_box_name(const struct receiver *receiver)
 {
     return (struct secret_box_name){receiver->name, UINT32_MAX};
 }
@@ -121,7 +121,8 @@ void receiver_encode(const struct receiver *receiver, const struct secret_box_ke
     write_blob(&writer, receiver->secret);
     CHECK(writer.err == ERR_OK);
     if (encrypts) {
-        CHECK_OK(secret_box_close(keys, receiver_box_name(receiver), buf_bytes(&plain), &boxes));
+        CHECK_OK(
+            secret_box_close(keys, receiver_secret_box_name(receiver), buf_bytes(&plain), &boxes));
     }
     writer = writer_of(ret_value);
     write_u8(&writer, ALERT_STORE_VERSION);
@@ -135,14 +136,15 @@ void receiver_encode(const struct receiver *receiver, const struct secret_box_ke
     buf_done(&boxes);
 }
 
-enum err receiver_open(struct receiver *receiver, const struct secret_box_keys *keys,
-                       struct buf *plain)
+enum err receiver_decrypt(struct receiver *receiver, const struct secret_box_keys *keys,
+                          struct buf *plain)
 {
     if (receiver->url.len > 0) {
         return ERR_OK; /* the webhook of a rule */
     }
     if (receiver->is_encrypted) {
-        TRY(secret_box_open(keys, receiver_box_name(receiver), receiver->credentials, plain));
+        TRY(secret_box_open(keys, receiver_secret_box_name(receiver), receiver->credentials,
+                            plain));
     }
     struct reader from =
         reader_of(receiver->is_encrypted ? buf_bytes(plain) : receiver->credentials);

@@ -37,7 +37,8 @@ extern const char *const RECEIVER_FORMATS[RECEIVER_FORMAT_COUNT];
 struct receiver {
     struct bytes name; /* "webhook" for the webhook of a rule */
     enum receiver_format format;
-    struct bytes url; /* of a stored receiver, `url` and `secret` are empty before receiver_open */
+    /* of a stored receiver, `url` and `secret` are empty before receiver_decrypt */
+    struct bytes url;
     struct bytes secret; /* signs requests to DingTalk and Feishu; may be empty */
     /* The remaining fields are set only for a stored receiver. */
     struct bytes host;
@@ -51,8 +52,8 @@ enum receiver_format receiver_format_of_url(struct bytes url);
 /* Validates a receiver that a user has entered, and sets its format. `format` is a name from
  * RECEIVER_FORMATS, or empty to use receiver_format_of_url. Returns ERR_BAD_INPUT with the reason
  * in `note`. */
-ERR_CHECKED enum err receiver_check(struct receiver *receiver, struct bytes format,
-                                    struct err_note *note);
+ERR_CHECKED enum err receiver_validate(struct receiver *receiver, struct bytes format,
+                                       struct err_note *note);
 /* Initializes `ret_value` with the value that stores a valid or opened receiver. The credentials
  * are encrypted unless `keys` is empty. The caller calls secret_box_wipe. */
 void receiver_encode(const struct receiver *receiver, const struct secret_box_keys *keys,
@@ -60,8 +61,8 @@ void receiver_encode(const struct receiver *receiver, const struct secret_box_ke
 /* Sets the URL and the signing secret of a stored receiver, which may borrow from `plain`. `plain`
  * has a limit of RECEIVER_CREDENTIALS_MAX, and the caller calls secret_box_wipe. Errors: ERR_DENIED
  * if no key fits, ERR_CORRUPT. */
-ERR_CHECKED enum err receiver_open(struct receiver *receiver, const struct secret_box_keys *keys,
-                                   struct buf *plain);
+ERR_CHECKED enum err receiver_decrypt(struct receiver *receiver, const struct secret_box_keys *keys,
+                                      struct buf *plain);
 /* Decodes a stored value, from which the receiver borrows. Returns false if this version cannot. */
 bool receiver_decode(struct bytes name, struct bytes value, struct receiver *ret_receiver);
 /* These two return ERR_NOT_FOUND if there is no such receiver. */

@@ -26,18 +26,18 @@ enum err alert_rules_encode_receiver(struct alert_rules *rules, const struct rec
     return err;
 }
 
-const char *alert_rules_open_receiver(struct alert_rules *rules, struct receiver *receiver,
-                                      struct buf *ret_plain)
+const char *alert_rules_decrypt_receiver(struct alert_rules *rules, struct receiver *receiver,
+                                         struct buf *ret_plain)
 {
     buf_init(ret_plain, RECEIVER_CREDENTIALS_MAX);
     mutex_lock(&rules->lock);
-    const enum err err = receiver_open(receiver, &rules->keys, ret_plain);
+    const enum err err = receiver_decrypt(receiver, &rules->keys, ret_plain);
     const char *foreign = rules->keys.count > 0 ? RECEIVER_FOREIGN : RECEIVER_KEYLESS;
     mutex_unlock(&rules->lock);
     return err == ERR_OK ? NULL : err == ERR_DENIED ? foreign : RECEIVER_CORRUPT;
 }
 
-const char *alert_rules_receiver_fault(struct alert_rules *rules, const struct receiver *receiver)
+const char *alert_rules_receiver_problem(struct alert_rules *rules, const struct receiver *receiver)
 {
     mutex_lock(&rules->lock);
     const bool has_secret = rules->keys.sealing > 0;
@@ -57,12 +57,12 @@ enum err alert_rules_encode_rekey(struct alert_rules *rules, struct bytes name, 
 {
     struct receiver receiver;
     if (!receiver_decode(name, stored, &receiver) ||
-        alert_rules_receiver_fault(rules, &receiver) == NULL) {
+        alert_rules_receiver_problem(rules, &receiver) == NULL) {
         return ERR_OK;
     }
     enum err err = ERR_OK;
     struct buf plain;
-    if (alert_rules_open_receiver(rules, &receiver, &plain) == NULL) {
+    if (alert_rules_decrypt_receiver(rules, &receiver, &plain) == NULL) {
         struct buf value;
         mutex_lock(&rules->lock);
         receiver_encode(&receiver, &rules->keys, &value);
@@ -74,15 +74,15 @@ enum err alert_rules_encode_rekey(struct alert_rules *rules, struct bytes name, 
     return err;
 }
 
-static void on_new_keys(void *self)
+static void on_cluster_secrets_changed(void *self)
 {
     alert_rules_rekey_soon(self);
 }
 
-void alert_rules_set_ring(struct alert_rules *rules, const struct secret_ring *ring)
+void alert_rules_set_key_ring(struct alert_rules *rules, const struct secret_ring *ring)
 {
     mutex_lock(&rules->lock);
     secret_box_keys_take(&rules->keys, ring);
-    alert_rules_unlock_and_tell(rules);
-    NODE_EDGE_MUST_POST(rules->controller.edge, on_new_keys, rules);
+    alert_rules_unlock_and_publish(rules);
+    NODE_EDGE_MUST_POST(rules->controller.edge, on_cluster_secrets_changed, rules);
 }

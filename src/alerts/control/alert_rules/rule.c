@@ -33,27 +33,28 @@ static enum err check_rule_query(struct bytes text, enum ql_dialect dialect, str
     return err;
 }
 
-enum err rule_dialect(struct bytes query, enum ql_dialect *ret_dialect, struct err_note *note)
+enum err rule_detect_dialect(struct bytes query, enum ql_dialect *ret_dialect,
+                             struct err_note *note)
 {
-    struct err_note of_lines = {""};
-    struct err_note of_samples = {""};
-    if (check_rule_query(query, QL_DIALECT_LOGQL, &of_lines) == ERR_OK) {
+    struct err_note logql_error = {""};
+    struct err_note promql_error = {""};
+    if (check_rule_query(query, QL_DIALECT_LOGQL, &logql_error) == ERR_OK) {
         *ret_dialect = QL_DIALECT_LOGQL;
         return ERR_OK;
     }
     /* Do not try a bare selector as PromQL: a log selector would parse as a metric selector and
      * never match anything. */
     const bool is_selector = bytes_has_prefix(query, BYTES_LITERAL("{"));
-    if (!is_selector && check_rule_query(query, QL_DIALECT_PROMQL, &of_samples) == ERR_OK) {
+    if (!is_selector && check_rule_query(query, QL_DIALECT_PROMQL, &promql_error) == ERR_OK) {
         *ret_dialect = QL_DIALECT_PROMQL;
         return ERR_OK;
     }
-    return is_selector ? err_note_set(note, ERR_BAD_INPUT, "%s", of_lines.text)
+    return is_selector ? err_note_set(note, ERR_BAD_INPUT, "%s", logql_error.text)
                        : err_note_set(note, ERR_BAD_INPUT, "as LogQL: %.120s; as PromQL: %.110s",
-                                      of_lines.text, of_samples.text);
+                                      logql_error.text, promql_error.text);
 }
 
-enum err rule_check_times(uint64_t for_ms, uint64_t every_ms, struct err_note *note)
+enum err rule_check_durations(uint64_t for_ms, uint64_t every_ms, struct err_note *note)
 {
     if (for_ms > RULE_TIME_MAX_MS || every_ms < RULE_EVERY_MIN_MS || every_ms > RULE_TIME_MAX_MS) {
         return err_note_set(note, ERR_BAD_INPUT,
@@ -85,7 +86,7 @@ static enum err check_rule(const struct rule *rule, struct err_note *note)
                             "the query must not exceed %d bytes, and the alert name %d bytes",
                             RULE_QUERY_MAX, RULE_ALERTNAME_MAX);
     }
-    TRY(rule_check_times(rule->for_ms, rule->every_ms, note));
+    TRY(rule_check_durations(rule->for_ms, rule->every_ms, note));
     if (rule->webhook.len > 0 && !url_fetch_takes(rule->webhook)) {
         return err_note_set(
             note, ERR_BAD_INPUT,
@@ -101,7 +102,7 @@ static enum err check_rule(const struct rule *rule, struct err_note *note)
     }
     TRY(check_rule_templates(rule->labels, "label", note));
     TRY(check_rule_templates(rule->annotations, "annotation", note));
-    enum err err = rule_dialect(rule->query, &dialect, note);
+    enum err err = rule_detect_dialect(rule->query, &dialect, note);
     return err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "query");
 }
 
@@ -158,23 +159,23 @@ bool rule_decode(const char *name, struct bytes value, struct rule *ret_rule)
     }
     *ret_rule = rule;
     return (version == RULE_FIRST_VERSION || version == ALERT_STORE_VERSION) && reader_ok(&from) &&
-           rule_check_times(rule.for_ms, rule.every_ms, NULL) == ERR_OK;
+           rule_check_durations(rule.for_ms, rule.every_ms, NULL) == ERR_OK;
 }
 
-struct rule_walk {
+struct rule_visitor {
     rule_visit_fn *visit;
     void *context;
 };
 
 static enum err visit_rule_row(void *context, const char *name, struct bytes value)
 {
-    const struct rule_walk *walk = context;
+    const struct rule_visitor *visitor = context;
     struct rule rule;
-    return rule_decode(name, value, &rule) ? walk->visit(walk->context, &rule) : ERR_OK;
+    return rule_decode(name, value, &rule) ? visitor->visit(visitor->context, &rule) : ERR_OK;
 }
 
-enum err rule_each(struct table_txn *txn, rule_visit_fn *visit, void *context)
+enum err rule_for_each(struct table_txn *txn, rule_visit_fn *visit, void *context)
 {
-    struct rule_walk walk = {visit, context};
-    return alert_store_each(txn, ALERT_ITEM_RULE, visit_rule_row, &walk);
+    struct rule_visitor visitor = {visit, context};
+    return alert_store_for_each(txn, ALERT_ITEM_RULE, visit_rule_row, &visitor);
 }

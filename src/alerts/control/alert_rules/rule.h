@@ -45,10 +45,11 @@ static inline struct bytes rule_alertname(const struct rule *rule)
 /* Detects the language of a rule's query: LogQL, unless the query is valid only as PromQL. Returns
  * ERR_BAD_INPUT, with the reason in `note`, if the query is valid in neither language or returns
  * log lines instead of numbers. */
-ERR_CHECKED enum err rule_dialect(struct bytes query, enum ql_dialect *ret_dialect,
-                                  struct err_note *note);
+ERR_CHECKED enum err rule_detect_dialect(struct bytes query, enum ql_dialect *ret_dialect,
+                                         struct err_note *note);
 /* Returns ERR_BAD_INPUT, with the reason in `note`, if `for_ms` or `every_ms` is out of range. */
-ERR_CHECKED enum err rule_check_times(uint64_t for_ms, uint64_t every_ms, struct err_note *note);
+ERR_CHECKED enum err rule_check_durations(uint64_t for_ms, uint64_t every_ms,
+                                          struct err_note *note);
 /* Validates a rule and writes the body of the SETTING_CMD_PUT that stores it as `name`;
  * `rule->name` is ignored. Returns ERR_BAD_INPUT or ERR_TOO_LARGE, with the reason in `note`. */
 ERR_CHECKED enum err rule_put_encode(struct bytes name, const struct rule *rule, struct buf *to,
@@ -61,6 +62,6 @@ bool rule_decode(const char *name, struct bytes value, struct rule *ret_rule);
 typedef enum err rule_visit_fn(void *context, const struct rule *rule);
 /* Calls `visit` for each rule, in order of name. The rule is borrowed from the transaction. Rows
  * that this version cannot decode are skipped. */
-ERR_CHECKED enum err rule_each(struct table_txn *txn, rule_visit_fn *visit, void *context);
+ERR_CHECKED enum err rule_for_each(struct table_txn *txn, rule_visit_fn *visit, void *context);
 
 #endif

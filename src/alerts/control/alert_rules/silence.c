@@ -106,8 +106,8 @@ static void write_matchable_labels(struct bytes labels, const struct ql_selectio
     }
 }
 
-struct silence_walk {
-    struct alerts *alerts;
+struct silence_match_state {
+    struct alert_set *alerts;
     clk_ms now_ms;
     bool is_silenced[ALERTS_MAX];
     struct buf labels;
@@ -116,37 +116,37 @@ struct silence_walk {
 static enum err apply_silence(void *context, const char *id, struct bytes value)
 {
     (void)id;
-    struct silence_walk *walk = context;
+    struct silence_match_state *state = context;
     struct err_note note = {""};
     struct silence silence;
     struct silence_matcher matcher;
-    if (!silence_decode(value, walk->now_ms, &silence)) {
+    if (!silence_decode(value, state->now_ms, &silence)) {
         return ERR_OK;
     }
     const bool is_open = open_silence_matcher(silence.matchers, &matcher, &note) == ERR_OK;
-    for (size_t i = 0; is_open && i < walk->alerts->count; i++) {
-        struct writer labels = writer_from_start(&walk->labels);
+    for (size_t i = 0; is_open && i < state->alerts->count; i++) {
+        struct writer labels = writer_from_start(&state->labels);
         bool matches = false;
-        write_matchable_labels(buf_bytes(&walk->alerts->at[i].labels), &matcher.selector, &labels);
-        const enum err err = logql_pipeline_match_stream(matcher.pipeline, buf_bytes(&walk->labels),
-                                                         &matches, &note);
-        walk->is_silenced[i] = walk->is_silenced[i] || (err == ERR_OK && matches);
+        write_matchable_labels(buf_bytes(&state->alerts->at[i].labels), &matcher.selector, &labels);
+        const enum err err = logql_pipeline_match_stream(
+            matcher.pipeline, buf_bytes(&state->labels), &matches, &note);
+        state->is_silenced[i] = state->is_silenced[i] || (err == ERR_OK && matches);
     }
     close_silence_matcher(&matcher);
     return ERR_OK;
 }
 
-enum err silences_apply(struct table_txn *txn, struct alerts *alerts, clk_ms now_ms)
+enum err silences_apply(struct table_txn *txn, struct alert_set *alerts, clk_ms now_ms)
 {
     if (alerts->count == 0) {
         return ERR_OK;
     }
-    struct silence_walk walk = {.alerts = alerts, .now_ms = now_ms};
-    buf_init(&walk.labels, SETTING_LARGE_MAX);
-    const enum err err = alert_store_each(txn, ALERT_ITEM_SILENCE, apply_silence, &walk);
+    struct silence_match_state state = {.alerts = alerts, .now_ms = now_ms};
+    buf_init(&state.labels, SETTING_LARGE_MAX);
+    const enum err err = alert_store_for_each(txn, ALERT_ITEM_SILENCE, apply_silence, &state);
     for (size_t i = 0; err == ERR_OK && i < alerts->count; i++) {
-        alerts->at[i].is_silenced = walk.is_silenced[i];
+        alerts->at[i].is_silenced = state.is_silenced[i];
     }
-    buf_done(&walk.labels);
+    buf_done(&state.labels);
     return err;
 }

@@ -28,6 +28,6 @@ ERR_CHECKED enum err silence_put_encode(struct bytes id, const struct silence *s
  * if the silence has ended at `now_ms`. */
 bool silence_decode(struct bytes value, clk_ms now_ms, struct silence *ret_silence);
 /* Sets `is_silenced` of each alert according to the stored silences. */
-ERR_CHECKED enum err silences_apply(struct table_txn *txn, struct alerts *alerts, clk_ms now_ms);
+ERR_CHECKED enum err silences_apply(struct table_txn *txn, struct alert_set *alerts, clk_ms now_ms);
 
 #endif

@@ -24,7 +24,7 @@ static enum err write_receiver(void *context, const char *name, struct bytes val
     struct json_out *out = listing->out;
     struct receiver receiver;
     if (receiver_decode(bytes_of_str(name), value, &receiver)) {
-        const char *fault = alert_rules_receiver_fault(listing->rules, &receiver);
+        const char *fault = alert_rules_receiver_problem(listing->rules, &receiver);
         json_out_object(out);
         json_out_field_str(out, "name", name);
         json_out_field_str(out, "format", RECEIVER_FORMATS[receiver.format]);
@@ -59,17 +59,17 @@ static enum err render_alerts(struct api_read *read, struct json_out *out,
 {
     (void)index;
     json_out_object(out);
-    json_out_field_u64(out, "sender", alert_rules_sender(api_context(&read->ask)));
+    json_out_field_u64(out, "sender", alert_rules_sender_node(api_context(&read->ask)));
     enum err err = api_write_rules(&read->ask, snapshot->txn, true, out);
     json_out_field_array(out, "receivers");
     if (err == ERR_OK) {
         struct receiver_listing listing = {api_context(&read->ask), out};
-        err = alert_store_each(snapshot->txn, ALERT_ITEM_RECEIVER, write_receiver, &listing);
+        err = alert_store_for_each(snapshot->txn, ALERT_ITEM_RECEIVER, write_receiver, &listing);
     }
     json_out_array_end(out);
     json_out_field_array(out, "silences");
     if (err == ERR_OK) {
-        err = alert_store_each(snapshot->txn, ALERT_ITEM_SILENCE, write_silence, out);
+        err = alert_store_for_each(snapshot->txn, ALERT_ITEM_SILENCE, write_silence, out);
     }
     json_out_array_end(out);
     json_out_object_end(out);
@@ -90,7 +90,7 @@ static enum err encode_receiver(void *context, struct table_txn *txn)
                                        {"format", WEB_STRING, &format},
                                        {"secret", WEB_STRING, &receiver.secret}};
     TRY(web_json_fields_only(put->body, fields, COUNT_OF(fields), put->note));
-    TRY(receiver_check(&receiver, format, put->note));
+    TRY(receiver_validate(&receiver, format, put->note));
     TRY(alert_rules_encode_receiver(api_context(put->ask), &receiver, put->command, put->note));
     return api_check_alert_count(put, txn, ALERT_ITEM_RECEIVER, RECEIVERS_MAX);
 }
@@ -164,7 +164,7 @@ static enum err write_test_request(void *context, struct table_txn *txn)
     TRY(err);
     target->format = receiver.format;
     struct buf plain;
-    const char *fault = alert_rules_open_receiver(target->rules, &receiver, &plain);
+    const char *fault = alert_rules_decrypt_receiver(target->rules, &receiver, &plain);
     err = fault != NULL ? err_note_set(&target->note, ERR_CONFLICT, "%s", fault)
                         : notification_write_test(&receiver, target->console, clk_cluster_ms(),
                                                   &target->request, &target->note);

@@ -41,13 +41,13 @@ static enum err write_rule(void *context, const struct rule *rule)
     json_out_field_bytes(page->out, "receiver", rule->receiver);
     json_out_field_bytes(page->out, "alertname", rule_alertname(rule));
     json_out_field_object(page->out, "labels");
-    alerts_write_pairs(page->out, rule->labels, bytes_of(NULL, 0));
+    alerts_write_label_set(page->out, rule->labels, bytes_of(NULL, 0));
     json_out_object_end(page->out);
     json_out_field_object(page->out, "annotations");
-    alerts_write_pairs(page->out, rule->annotations, bytes_of(NULL, 0));
+    alerts_write_label_set(page->out, rule->annotations, bytes_of(NULL, 0));
     json_out_object_end(page->out);
     json_out_field_bool(page->out, "builtin", rule->is_builtin);
-    alert_rules_write_state(page->rules, rule, page->out);
+    alert_rules_write_rule_state(page->rules, rule, page->out);
     json_out_object_end(page->out);
     return page->out->err;
 }
@@ -57,9 +57,9 @@ enum err api_write_rules(const struct web_ask *ask, struct table_txn *txn, bool 
 {
     struct rules_page page = {api_context(ask), out};
     json_out_field_array(out, "rules");
-    enum err err = rule_each(txn, write_rule, &page);
+    enum err err = rule_for_each(txn, write_rule, &page);
     if (err == ERR_OK && has_builtin) {
-        err = builtin_rules_each(txn, write_rule, &page);
+        err = builtin_rules_for_each(txn, write_rule, &page);
     }
     json_out_array_end(out);
     return err;
@@ -102,7 +102,7 @@ enum err api_check_alert_count(const struct api_alert_put *put, struct table_txn
                                enum alert_item item, size_t max)
 {
     struct item_count count = {item, put->ask->rest, 0};
-    TRY(alert_store_each(txn, item, count_other_item, &count));
+    TRY(alert_store_for_each(txn, item, count_other_item, &count));
     if (count.others < max) {
         return ERR_OK;
     }

@@ -100,7 +100,7 @@ void release_analysis_query_numbers(struct release_analysis_query *query)
     const int64_t now = (int64_t)CLK_MS(loop_wall_ms(advised_loop(query->advised)));
     struct search search = {.kind = SEARCH_QUERY, .grid = {now, now, 0}, .limit = 1};
     struct err_note note = {{0}};
-    if (rule_dialect(buf_bytes(&query->text), &search.dialect, &note) == ERR_OK) {
+    if (rule_detect_dialect(buf_bytes(&query->text), &search.dialect, &note) == ERR_OK) {
         release_analysis_query_start(query, search);
     } else {
         query->began = loop_now(advised_loop(query->advised));

@@ -86,7 +86,7 @@ static enum err check_service_query(const char *key, struct bytes query, struct 
     for (uint8_t *at = NULL; (at = memmem(copy, query.len, VARIABLE, strlen(VARIABLE))) != NULL;) {
         memset(at, '1', strlen(VARIABLE));
     }
-    enum err err = rule_dialect(bytes_of(copy, query.len), &dialect, note);
+    enum err err = rule_detect_dialect(bytes_of(copy, query.len), &dialect, note);
     if (err != ERR_OK) {
         return err_note_wrap(note, err, "%s", key);
     }

@@ -133,7 +133,7 @@ COMPONENT_RELEASE(logs_server, syslog)
 
 static void on_cluster_secrets_changed(void *self, const struct secret_ring *ring)
 {
-    alert_rules_set_ring(((struct logs_server *)self)->alert_rules, ring);
+    alert_rules_set_key_ring(((struct logs_server *)self)->alert_rules, ring);
 }
 
 static enum err start_alert_rules(void *state, struct err_note *note)

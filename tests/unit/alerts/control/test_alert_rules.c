@@ -94,7 +94,7 @@ enum {
 static const struct rule RULE = {.name = "r", .for_ms = FOR_MS, .query = {(const uint8_t *)"q", 1}};
 
 /* A look that finds a series {s="X"} for each letter. */
-static bool see(struct alerts *alerts, const char *letters, clk_ms after_ms)
+static bool see(struct alert_set *alerts, const char *letters, clk_ms after_ms)
 {
     static const struct metric_eval_point point = {0, 7};
     uint8_t labels[128][4];
@@ -104,19 +104,19 @@ static bool see(struct alerts *alerts, const char *letters, clk_ms after_ms)
         memcpy(labels[i], (uint8_t[]){1, 's', 1, (uint8_t)letters[i]}, 4);
         series[i] = (struct metric_eval_series){bytes_of(labels[i], 4), &point, 1};
     }
-    return alerts_see(alerts, &found, &RULE, NOON + after_ms);
+    return alerts_apply_evaluation(alerts, &found, &RULE, NOON + after_ms);
 }
 
 /* The webhook is called, and gets this text. */
-static void assert_notice(struct alerts *alerts, bool speaks, const char *text)
+static void assert_notice(struct alert_set *alerts, bool speaks, const char *text)
 {
     const struct receiver receiver = {.format = RECEIVER_SLACK};
     struct notification_request request;
-    assert_true(alerts_have_news(alerts, speaks));
+    assert_true(alerts_need_notification(alerts, speaks));
     assert_int_equal(notification_write(&(struct notification){&receiver, &RULE, alerts, "", NOON},
                                         &request, NULL),
                      ERR_OK);
-    alerts_sending(alerts);
+    alerts_mark_sent(alerts);
     request.body.data[request.body.len - 2] = '\0';
     assert_string_equal((const char *)request.body.data + strlen("{\"text\":\""), text);
     notification_request_done(&request);
@@ -125,20 +125,20 @@ static void assert_notice(struct alerts *alerts, bool speaks, const char *text)
 static void a_series_fires_when_each_look_has_found_it_for_long_enough(void **state)
 {
     (void)state;
-    struct alerts alerts = {0};
+    struct alert_set alerts = {0};
     assert_false(see(&alerts, "ab", 0));
     assert_false(see(&alerts, "a", FOR_MS / 2));
     assert_false(see(&alerts, "ab", FOR_MS - 1));
-    assert_false(alerts_have_news(&alerts, true));
+    assert_false(alerts_need_notification(&alerts, true));
     assert_true(see(&alerts, "ab", FOR_MS));
-    assert_int_equal(alerts_firing(&alerts), 1);
+    assert_int_equal(alerts_count_firing(&alerts), 1);
     assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
-    alerts_told(&alerts);
-    assert_false(alerts_have_news(&alerts, true));
+    alerts_mark_notified(&alerts);
+    assert_false(alerts_need_notification(&alerts, true));
     assert_true(see(&alerts, "", FOR_MS + 1));
     assert_notice(&alerts, true, "resolved: r is 7 `{s=\\\"a\\\"}`");
-    alerts_told(&alerts);
-    assert_false(alerts_have_news(&alerts, true));
+    alerts_mark_notified(&alerts);
+    assert_false(alerts_need_notification(&alerts, true));
     assert_int_equal(alerts.count, 0);
     alerts_done(&alerts);
 }
@@ -146,17 +146,17 @@ static void a_series_fires_when_each_look_has_found_it_for_long_enough(void **st
 static void a_notice_is_repeated_until_it_is_taken_and_what_happens_meanwhile_follows(void **state)
 {
     (void)state;
-    struct alerts alerts = {0};
+    struct alert_set alerts = {0};
     (void)see(&alerts, "<", 0);
     (void)see(&alerts, "<", FOR_MS);
     assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
     assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
     (void)see(&alerts, "", FOR_MS + 1);
     (void)see(&alerts, "<", FOR_MS + 2);
-    alerts_told(&alerts);
+    alerts_mark_notified(&alerts);
     assert_notice(&alerts, true, "resolved: r is 7 `{s=\\\"?\\\"}`");
-    alerts_told(&alerts);
-    assert_false(alerts_have_news(&alerts, true));
+    alerts_mark_notified(&alerts);
+    assert_false(alerts_need_notification(&alerts, true));
     assert_true(see(&alerts, "<", 2 * FOR_MS + 2));
     assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
     alerts_done(&alerts);
@@ -165,15 +165,15 @@ static void a_notice_is_repeated_until_it_is_taken_and_what_happens_meanwhile_fo
 static void who_does_not_speak_tells_only_the_end_of_what_it_has_told(void **state)
 {
     (void)state;
-    struct alerts alerts = {0};
+    struct alert_set alerts = {0};
     (void)see(&alerts, "a", 0);
     (void)see(&alerts, "ab", FOR_MS);
-    assert_false(alerts_have_news(&alerts, false));
+    assert_false(alerts_need_notification(&alerts, false));
     assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
-    alerts_told(&alerts);
+    alerts_mark_notified(&alerts);
     (void)see(&alerts, "ab", 2 * FOR_MS);
     (void)see(&alerts, "a", 2 * FOR_MS + 1);
-    assert_false(alerts_have_news(&alerts, false));
+    assert_false(alerts_need_notification(&alerts, false));
     (void)see(&alerts, "", 2 * FOR_MS + 2);
     assert_notice(&alerts, false, "resolved: r is 7 `{s=\\\"a\\\"}`");
     alerts_done(&alerts);
@@ -182,19 +182,19 @@ static void who_does_not_speak_tells_only_the_end_of_what_it_has_told(void **sta
 static void series_beyond_the_limit_are_counted(void **state)
 {
     (void)state;
-    struct alerts alerts = {0};
+    struct alert_set alerts = {0};
     char letters[ALERTS_MAX + 4] = "";
     for (size_t i = 0; i < ALERTS_MAX + 3; i++) {
         letters[i] = (char)('0' + i);
     }
     (void)see(&alerts, letters, 0);
     assert_int_equal(alerts.count, ALERTS_MAX);
-    assert_int_equal(alerts.more, 3);
+    assert_int_equal(alerts.overflow, 3);
     alerts_done(&alerts);
 }
 
 /* Has node 2 read the record that node 1 writes for its alerts. */
-static void pass_record(const struct alerts *sender, struct alerts *standby)
+static void pass_record(const struct alert_set *sender, struct alert_set *standby)
 {
     struct buf record;
     buf_init(&record, SETTING_LARGE_MAX);
@@ -206,21 +206,21 @@ static void pass_record(const struct alerts *sender, struct alerts *standby)
 static void a_standby_keeps_a_resolution_until_the_sender_has_delivered_it(void **state)
 {
     (void)state;
-    struct alerts sender = {0};
-    struct alerts standby = {0};
+    struct alert_set sender = {0};
+    struct alert_set standby = {0};
     (void)see(&sender, "ab", 0);
     (void)see(&sender, "ab", FOR_MS);
-    alerts_sending(&sender);
-    alerts_told(&sender);
+    alerts_mark_sent(&sender);
+    alerts_mark_notified(&sender);
     pass_record(&sender, &standby);
-    assert_int_equal(alerts_firing(&standby), 2);
-    assert_false(alerts_have_news(&standby, true));
+    assert_int_equal(alerts_count_firing(&standby), 2);
+    assert_false(alerts_need_notification(&standby, true));
 
     (void)see(&standby, "", FOR_MS + 1);
-    assert_false(alerts_have_news(&standby, false));
+    assert_false(alerts_need_notification(&standby, false));
     (void)see(&sender, "b", FOR_MS + 1);
-    alerts_sending(&sender);
-    alerts_told(&sender);
+    alerts_mark_sent(&sender);
+    alerts_mark_notified(&sender);
     pass_record(&sender, &standby);
     assert_notice(&standby, true, "resolved: r is 7 `{s=\\\"b\\\"}`");
     alerts_done(&sender);
@@ -230,12 +230,12 @@ static void a_standby_keeps_a_resolution_until_the_sender_has_delivered_it(void 
 static void a_silence_hides_only_the_resolutions_of_unknown_alerts(void **state)
 {
     (void)state;
-    struct alerts alerts = {0};
+    struct alert_set alerts = {0};
     (void)see(&alerts, "ab", 0);
     (void)see(&alerts, "ab", FOR_MS);
     alerts.at[1].is_silenced = true;
     assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
-    alerts_told(&alerts);
+    alerts_mark_notified(&alerts);
     alerts.at[0].is_silenced = true;
     (void)see(&alerts, "", FOR_MS + 1);
     assert_notice(&alerts, true, "resolved: r is 7 `{s=\\\"a\\\"}`");
@@ -245,12 +245,12 @@ static void a_silence_hides_only_the_resolutions_of_unknown_alerts(void **state)
 static void an_undelivered_resolution_is_abandoned_after_an_hour(void **state)
 {
     (void)state;
-    struct alerts alerts = {0};
+    struct alert_set alerts = {0};
     (void)see(&alerts, "ab", 0);
     (void)see(&alerts, "ab", FOR_MS);
     (void)see(&alerts, "b", FOR_MS + 1);
-    assert_int_equal(alerts_give_up(&alerts, NOON + FOR_MS + ALERTS_RETRY_MS), 0);
-    assert_int_equal(alerts_give_up(&alerts, NOON + FOR_MS + ALERTS_RETRY_MS + 1), 1);
+    assert_int_equal(alerts_abandon_undelivered(&alerts, NOON + FOR_MS + ALERTS_RETRY_MS), 0);
+    assert_int_equal(alerts_abandon_undelivered(&alerts, NOON + FOR_MS + ALERTS_RETRY_MS + 1), 1);
     assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"b\\\"}`");
     alerts_done(&alerts);
 }
