@@ -102,7 +102,7 @@ static bool translate_template(struct bytes text, struct writer *to)
 }
 
 /* Appends `labels` plus ALL_LABELS, whose value is the label set as Go prints a map. */
-static enum err add_all_labels(struct bytes labels, struct buf *to)
+static enum err append_labels_with_map_text(struct bytes labels, struct buf *to)
 {
     struct label list[TEMPLATE_LABELS_MAX + 1];
     size_t count = 0;
@@ -161,14 +161,14 @@ static void release_template(struct compiled_template *compiled)
     buf_done(&compiled->text);
 }
 
-static bool has_action(struct bytes text)
+static bool has_template_action(struct bytes text)
 {
     return bytes_find(text, '{') < text.len;
 }
 
 enum err alert_template_check(struct bytes text, struct err_note *note)
 {
-    if (!has_action(text)) {
+    if (!has_template_action(text)) {
         return ERR_OK;
     }
     struct compiled_template compiled;
@@ -177,15 +177,15 @@ enum err alert_template_check(struct bytes text, struct err_note *note)
     return err;
 }
 
-static void append_what_fits(struct bytes text, struct buf *to)
+static void append_truncated(struct bytes text, struct buf *to)
 {
     CHECK_OK(buf_append(to, text_truncate(text, to->max - to->len)));
 }
 
 void alert_template_expand(struct bytes text, struct bytes labels, double value, struct buf *to)
 {
-    if (!has_action(text)) {
-        append_what_fits(text, to);
+    if (!has_template_action(text)) {
+        append_truncated(text, to);
         return;
     }
     char number[METRIC_EVAL_NUMBER_MAX];
@@ -197,10 +197,10 @@ void alert_template_expand(struct bytes text, struct bytes labels, double value,
     buf_init(&stream, TRANSLATION_MAX);
     const bool has_run =
         compile_template(text, &compiled, &note) == ERR_OK &&
-        add_all_labels(labels, &stream) == ERR_OK &&
+        append_labels_with_map_text(labels, &stream) == ERR_OK &&
         logql_pipeline_run(compiled.pipeline, buf_bytes(&stream), &line, &out, &note) == ERR_OK &&
         out.passes && !out.has_error;
-    append_what_fits(has_run ? out.text : text, to);
+    append_truncated(has_run ? out.text : text, to);
     release_template(&compiled);
     buf_done(&stream);
 }
