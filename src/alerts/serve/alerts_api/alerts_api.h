@@ -12,32 +12,34 @@ struct alert_rules;
 void logs_api_mount(struct web *web, struct alert_rules *rules);
 
 /* The handlers of the routes. */
-void api_rules(const struct web_ask *ask);
-void api_rule(const struct web_ask *ask);
-void api_builtin_rule(const struct web_ask *ask);
-void api_alerts(const struct web_ask *ask);
-void api_receiver(const struct web_ask *ask);
-void api_silence(const struct web_ask *ask);
-void api_test_notification(const struct web_ask *ask);
+void alerts_api_list_rules(const struct web_ask *request);
+void alerts_api_change_rule(const struct web_ask *request);
+void alerts_api_set_builtin_rule(const struct web_ask *request);
+void alerts_api_list_alerts(const struct web_ask *request);
+void alerts_api_change_receiver(const struct web_ask *request);
+void alerts_api_change_silence(const struct web_ask *request);
+void alerts_api_test_notification(const struct web_ask *request);
 
 /* Writes the JSON field "rules" with the stored rules, and the built-in ones if `has_builtin`. */
-ERR_CHECKED enum err api_write_rules(const struct web_ask *ask, struct table_txn *txn,
-                                     bool has_builtin, struct json_out *out);
+ERR_CHECKED enum err alerts_api_write_rules(const struct web_ask *request, struct table_txn *txn,
+                                            bool has_builtin, struct json_out *out);
 
 /* A PUT request for an item of alerting, while it is converted to a command. */
-struct api_alert_put {
-    const struct web_ask *ask;
+struct alert_put_request {
+    const struct web_ask *request;
     const json_t *body;
     struct buf *command;
     struct err_note *note;
 };
 
 /* Handles a PUT or DELETE request for the item that the path names. For a PUT, `encode` is called
- * with a struct api_alert_put and writes the body of the SETTING_CMD_PUT. */
-void api_change_alert_item(const struct web_ask *ask, enum alert_item item, node_peek_fn *encode);
+ * with a struct alert_put_request and writes the body of the SETTING_CMD_PUT. */
+void alerts_api_change_item(const struct web_ask *request, enum alert_item item,
+                            node_peek_fn *encode);
 /* Returns ERR_TOO_LARGE, with the reason in the note, if the request would store more than `max`
  * items of its kind. */
-ERR_CHECKED enum err api_check_alert_count(const struct api_alert_put *put, struct table_txn *txn,
-                                           enum alert_item item, size_t max);
+ERR_CHECKED enum err alerts_api_check_item_limit(const struct alert_put_request *put,
+                                                 struct table_txn *txn, enum alert_item item,
+                                                 size_t max);
 
 #endif

@@ -24,14 +24,14 @@ static enum err write_receiver(void *context, const char *name, struct bytes val
     struct json_out *out = listing->out;
     struct receiver receiver;
     if (receiver_decode(bytes_of_str(name), value, &receiver)) {
-        const char *fault = alert_rules_receiver_problem(listing->rules, &receiver);
+        const char *problem = alert_rules_receiver_problem(listing->rules, &receiver);
         json_out_object(out);
         json_out_field_str(out, "name", name);
         json_out_field_str(out, "format", RECEIVER_FORMATS[receiver.format]);
         json_out_field_bytes(out, "host", receiver.host);
         json_out_field_bool(out, "signed", receiver.is_signed);
         json_out_field_bool(out, "encrypted", receiver.is_encrypted);
-        json_out_field_str(out, "problem", fault != NULL ? fault : "");
+        json_out_field_str(out, "problem", problem != NULL ? problem : "");
         json_out_object_end(out);
     }
     return out->err;
@@ -60,7 +60,7 @@ static enum err render_alerts(struct api_read *read, struct json_out *out,
     (void)index;
     json_out_object(out);
     json_out_field_u64(out, "sender", alert_rules_sender_node(api_context(&read->ask)));
-    enum err err = api_write_rules(&read->ask, snapshot->txn, true, out);
+    enum err err = alerts_api_write_rules(&read->ask, snapshot->txn, true, out);
     json_out_field_array(out, "receivers");
     if (err == ERR_OK) {
         struct receiver_listing listing = {api_context(&read->ask), out};
@@ -76,60 +76,60 @@ static enum err render_alerts(struct api_read *read, struct json_out *out,
     return err;
 }
 
-void api_alerts(const struct web_ask *ask)
+void alerts_api_list_alerts(const struct web_ask *request)
 {
-    api_read_render(ask, render_alerts);
+    api_read_render(request, render_alerts);
 }
 
 static enum err encode_receiver(void *context, struct table_txn *txn)
 {
-    const struct api_alert_put *put = context;
-    struct receiver receiver = {.name = put->ask->rest};
+    const struct alert_put_request *put = context;
+    struct receiver receiver = {.name = put->request->rest};
     struct bytes format = {NULL, 0};
     const struct web_field fields[] = {{"url", WEB_STRING, &receiver.url},
                                        {"format", WEB_STRING, &format},
                                        {"secret", WEB_STRING, &receiver.secret}};
     TRY(web_json_fields_only(put->body, fields, COUNT_OF(fields), put->note));
     TRY(receiver_validate(&receiver, format, put->note));
-    TRY(alert_rules_encode_receiver(api_context(put->ask), &receiver, put->command, put->note));
-    return api_check_alert_count(put, txn, ALERT_ITEM_RECEIVER, RECEIVERS_MAX);
+    TRY(alert_rules_encode_receiver(api_context(put->request), &receiver, put->command, put->note));
+    return alerts_api_check_item_limit(put, txn, ALERT_ITEM_RECEIVER, RECEIVERS_MAX);
 }
 
-void api_receiver(const struct web_ask *ask)
+void alerts_api_change_receiver(const struct web_ask *request)
 {
-    api_change_alert_item(ask, ALERT_ITEM_RECEIVER, encode_receiver);
+    alerts_api_change_item(request, ALERT_ITEM_RECEIVER, encode_receiver);
 }
 
 static enum err encode_silence(void *context, struct table_txn *txn)
 {
-    const struct api_alert_put *put = context;
+    const struct alert_put_request *put = context;
     struct silence silence = {.start_ms = clk_cluster_ms(),
-                              .author = web_call(put->ask->http).principal};
+                              .author = web_call(put->request->http).principal};
     uint64_t duration_ms = 0;
     const struct web_field fields[] = {{"matchers", WEB_STRING, &silence.matchers},
                                        {"duration", WEB_DURATION, &duration_ms},
                                        {"comment", WEB_STRING, &silence.comment}};
     TRY(web_json_fields_only(put->body, fields, COUNT_OF(fields), put->note));
     silence.end_ms = silence.start_ms + duration_ms;
-    TRY(silence_put_encode(put->ask->rest, &silence, put->command, put->note));
-    return api_check_alert_count(put, txn, ALERT_ITEM_SILENCE, SILENCES_MAX);
+    TRY(silence_put_encode(put->request->rest, &silence, put->command, put->note));
+    return alerts_api_check_item_limit(put, txn, ALERT_ITEM_SILENCE, SILENCES_MAX);
 }
 
-void api_silence(const struct web_ask *ask)
+void alerts_api_change_silence(const struct web_ask *request)
 {
-    api_change_alert_item(ask, ALERT_ITEM_SILENCE, encode_silence);
+    alerts_api_change_item(request, ALERT_ITEM_SILENCE, encode_silence);
 }
 
 /* ---- test notifications ---------------------------------------------------------------------- */
 
 struct test_notification {
     struct web_visit visit; /* must be the first member, because it begins with struct web_op */
-    struct web_ask ask;
+    struct web_ask request;
     enum receiver_format format;
 };
 
 /* The destination of a test notification, and the request for it. */
-struct test_target {
+struct test_notification_target {
     struct alert_rules *rules;
     struct bytes receiver;
     struct bytes rule;
@@ -141,7 +141,7 @@ struct test_target {
 
 static enum err write_test_request(void *context, struct table_txn *txn)
 {
-    struct test_target *target = context;
+    struct test_notification_target *target = context;
     struct rule rule = {.receiver = target->receiver};
     struct receiver receiver;
     if (target->rule.len > 0) {
@@ -164,45 +164,46 @@ static enum err write_test_request(void *context, struct table_txn *txn)
     TRY(err);
     target->format = receiver.format;
     struct buf plain;
-    const char *fault = alert_rules_decrypt_receiver(target->rules, &receiver, &plain);
-    err = fault != NULL ? err_note_set(&target->note, ERR_CONFLICT, "%s", fault)
-                        : notification_write_test(&receiver, target->console, clk_cluster_ms(),
-                                                  &target->request, &target->note);
+    const char *problem = alert_rules_decrypt_receiver(target->rules, &receiver, &plain);
+    err = problem != NULL ? err_note_set(&target->note, ERR_CONFLICT, "%s", problem)
+                          : notification_write_test(&receiver, target->console, clk_cluster_ms(),
+                                                    &target->request, &target->note);
     secret_box_wipe(&plain);
     return err;
 }
 
-static void on_test_notified(struct web_visit *visit, enum err err, struct bytes answer,
-                             struct err_note *note)
+static void on_test_notification_done(struct web_visit *visit, enum err err, struct bytes response,
+                                      struct err_note *note)
 {
     const struct test_notification *test = CONTAINER_OF(visit, struct test_notification, visit);
     struct json_out out;
     if (err == ERR_OK) {
-        err = notification_check_response(test->format, answer, note);
+        err = notification_check_response(test->format, response, note);
     }
     if (err != ERR_OK) {
-        web_refuse_status(test->ask.frontend, test->ask.http, 502, "notification_failed",
+        web_refuse_status(test->request.frontend, test->request.http, 502, "notification_failed",
                           "the test notification was not delivered: %s",
                           note->text[0] != '\0' ? note->text : err_text(err));
         return;
     }
-    web_object_begin(&test->ask, &out);
+    web_object_begin(&test->request, &out);
     json_out_field_str(&out, "format", RECEIVER_FORMATS[test->format]);
-    web_answer_object(&test->ask, &out);
+    web_answer_object(&test->request, &out);
 }
 
-void api_test_notification(const struct web_ask *ask)
+void alerts_api_test_notification(const struct web_ask *request)
 {
-    struct test_notification *test = web_op_new(ask->frontend, ask->http, sizeof(*test));
+    struct test_notification *test = web_op_new(request->frontend, request->http, sizeof(*test));
     if (test == NULL) {
         return;
     }
     json_t *body = NULL;
-    struct test_target target = {.rules = api_context(ask),
-                                 .console = node_config(ask->frontend->web->node)->http_addr};
+    struct test_notification_target target = {
+        .rules = api_context(request),
+        .console = node_config(request->frontend->web->node)->http_addr};
     const struct web_field fields[] = {{"receiver", WEB_STRING, &target.receiver},
                                        {"rule", WEB_STRING, &target.rule}};
-    enum err err = web_json_parse(ask->http->body, &body, &target.note);
+    enum err err = web_json_parse(request->http->body, &body, &target.note);
     if (err == ERR_OK) {
         err = web_json_fields_only(body, fields, COUNT_OF(fields), &target.note);
     }
@@ -210,15 +211,15 @@ void api_test_notification(const struct web_ask *ask)
         err = err_note_set(&target.note, ERR_BAD_INPUT, "name a receiver or a rule, not both");
     }
     if (err == ERR_OK) {
-        err = node_peek(ask->frontend->web->edge, 0, write_test_request, &target);
+        err = node_peek(request->frontend->web->edge, 0, write_test_request, &target);
     }
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, "%s",
+        web_refuse(request->frontend, request->http, err, "%s",
                    target.note.text[0] != '\0' ? target.note.text : err_text(err));
     } else {
-        test->ask = *ask;
+        test->request = *request;
         test->format = target.format;
-        test->visit.done = on_test_notified;
+        test->visit.done = on_test_notification_done;
         web_visit_start(&test->visit,
                         &(struct web_fetch_request){.url = buf_bytes(&target.request.url),
                                                     .body = buf_bytes(&target.request.body)});

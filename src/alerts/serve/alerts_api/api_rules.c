@@ -14,12 +14,12 @@
 #include "text/text.h"
 #include "text/url.h"
 
-struct rules_page {
+struct rule_listing {
     struct alert_rules *rules;
     struct json_out *out;
 };
 
-static void write_rule_time(struct json_out *out, const char *key, uint64_t ms)
+static void write_duration_field(struct json_out *out, const char *key, uint64_t ms)
 {
     char text[TEXT_DURATION_MAX];
     text_duration(ms, text);
@@ -28,38 +28,38 @@ static void write_rule_time(struct json_out *out, const char *key, uint64_t ms)
 
 static enum err write_rule(void *context, const struct rule *rule)
 {
-    const struct rules_page *page = context;
+    const struct rule_listing *listing = context;
     struct text_url url = {0};
-    json_out_object(page->out);
-    json_out_field_str(page->out, "name", rule->name);
-    json_out_field_bytes(page->out, "query", rule->query);
-    write_rule_time(page->out, "for", rule->for_ms);
-    write_rule_time(page->out, "every", rule->every_ms);
+    json_out_object(listing->out);
+    json_out_field_str(listing->out, "name", rule->name);
+    json_out_field_bytes(listing->out, "query", rule->query);
+    write_duration_field(listing->out, "for", rule->for_ms);
+    write_duration_field(listing->out, "every", rule->every_ms);
     /* Show only the webhook's host, because its path is a secret. */
-    json_out_field_bytes(page->out, "webhook_host",
+    json_out_field_bytes(listing->out, "webhook_host",
                          text_url_split(rule->webhook, &url) ? url.authority : BYTES_LITERAL(""));
-    json_out_field_bytes(page->out, "receiver", rule->receiver);
-    json_out_field_bytes(page->out, "alertname", rule_alertname(rule));
-    json_out_field_object(page->out, "labels");
-    alerts_write_label_set(page->out, rule->labels, bytes_of(NULL, 0));
-    json_out_object_end(page->out);
-    json_out_field_object(page->out, "annotations");
-    alerts_write_label_set(page->out, rule->annotations, bytes_of(NULL, 0));
-    json_out_object_end(page->out);
-    json_out_field_bool(page->out, "builtin", rule->is_builtin);
-    alert_rules_write_rule_state(page->rules, rule, page->out);
-    json_out_object_end(page->out);
-    return page->out->err;
+    json_out_field_bytes(listing->out, "receiver", rule->receiver);
+    json_out_field_bytes(listing->out, "alertname", rule_alertname(rule));
+    json_out_field_object(listing->out, "labels");
+    alerts_write_label_set(listing->out, rule->labels, bytes_of(NULL, 0));
+    json_out_object_end(listing->out);
+    json_out_field_object(listing->out, "annotations");
+    alerts_write_label_set(listing->out, rule->annotations, bytes_of(NULL, 0));
+    json_out_object_end(listing->out);
+    json_out_field_bool(listing->out, "builtin", rule->is_builtin);
+    alert_rules_write_rule_state(listing->rules, rule, listing->out);
+    json_out_object_end(listing->out);
+    return listing->out->err;
 }
 
-enum err api_write_rules(const struct web_ask *ask, struct table_txn *txn, bool has_builtin,
-                         struct json_out *out)
+enum err alerts_api_write_rules(const struct web_ask *request, struct table_txn *txn,
+                                bool has_builtin, struct json_out *out)
 {
-    struct rules_page page = {api_context(ask), out};
+    struct rule_listing listing = {api_context(request), out};
     json_out_field_array(out, "rules");
-    enum err err = rule_for_each(txn, write_rule, &page);
+    enum err err = rule_for_each(txn, write_rule, &listing);
     if (err == ERR_OK && has_builtin) {
-        err = builtin_rules_for_each(txn, write_rule, &page);
+        err = builtin_rules_for_each(txn, write_rule, &listing);
     }
     json_out_array_end(out);
     return err;
@@ -70,38 +70,38 @@ static enum err render_rules(struct api_read *read, struct json_out *out,
 {
     (void)index;
     json_out_object(out);
-    const enum err err = api_write_rules(&read->ask, snapshot->txn, false, out);
+    const enum err err = alerts_api_write_rules(&read->ask, snapshot->txn, false, out);
     json_out_object_end(out);
     return err;
 }
 
-void api_rules(const struct web_ask *ask)
+void alerts_api_list_rules(const struct web_ask *request)
 {
-    api_read_render(ask, render_rules);
+    api_read_render(request, render_rules);
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-struct item_count {
+struct alert_item_count {
     enum alert_item item;
-    struct bytes but;
+    struct bytes except;
     size_t others;
 };
 
 static enum err count_other_item(void *context, const char *name, struct bytes value)
 {
-    struct item_count *count = context;
+    struct alert_item_count *count = context;
     struct silence silence;
     const bool has_ended =
         count->item == ALERT_ITEM_SILENCE && !silence_decode(value, clk_cluster_ms(), &silence);
-    count->others += has_ended || bytes_eq_str(count->but, name) ? 0 : 1;
+    count->others += has_ended || bytes_eq_str(count->except, name) ? 0 : 1;
     return ERR_OK;
 }
 
-enum err api_check_alert_count(const struct api_alert_put *put, struct table_txn *txn,
-                               enum alert_item item, size_t max)
+enum err alerts_api_check_item_limit(const struct alert_put_request *put, struct table_txn *txn,
+                                     enum alert_item item, size_t max)
 {
-    struct item_count count = {item, put->ask->rest, 0};
+    struct alert_item_count count = {item, put->request->rest, 0};
     TRY(alert_store_for_each(txn, item, count_other_item, &count));
     if (count.others < max) {
         return ERR_OK;
@@ -114,16 +114,17 @@ enum err api_check_alert_count(const struct api_alert_put *put, struct table_txn
                                      : "receivers is reached: remove one first");
 }
 
-struct item_removal {
+struct alert_item_removal {
     struct web_write write;
     enum alert_item item;
     char name[ALERT_NAME_MAX + 1];
 };
 
 /* The state machine's own reason names the setting that stores the item. */
-static void on_removal_refused(struct web_write *write, const struct node_result *result)
+static void on_removal_rejected(struct web_write *write, const struct node_result *result)
 {
-    const struct item_removal *removal = CONTAINER_OF(write, struct item_removal, write);
+    const struct alert_item_removal *removal =
+        CONTAINER_OF(write, struct alert_item_removal, write);
     if (result->verdict.err != ERR_NOT_FOUND) {
         web_refuse(write->op.frontend, write->op.request, result->verdict.err, "%s",
                    web_rejection_text(result->verdict.reason));
@@ -136,50 +137,53 @@ static void on_removal_refused(struct web_write *write, const struct node_result
                removal->name);
 }
 
-static void propose_removal(const struct web_ask *ask, enum alert_item item, struct bytes command)
+static void propose_removal(const struct web_ask *request, enum alert_item item,
+                            struct bytes command)
 {
-    struct item_removal *removal = web_op_new(ask->frontend, ask->http, sizeof(*removal));
+    struct alert_item_removal *removal =
+        web_op_new(request->frontend, request->http, sizeof(*removal));
     if (removal != NULL) {
         removal->write.done = web_answer_index;
-        removal->write.refused = on_removal_refused;
+        removal->write.refused = on_removal_rejected;
         removal->item = item;
-        bytes_copy(removal->name, text_truncate(ask->rest, ALERT_NAME_MAX));
+        bytes_copy(removal->name, text_truncate(request->rest, ALERT_NAME_MAX));
         web_write_start(&removal->write, ERR_OK, SETTING_CMD_REMOVE, command);
     }
 }
 
-void api_change_alert_item(const struct web_ask *ask, enum alert_item item, node_peek_fn *encode)
+void alerts_api_change_item(const struct web_ask *request, enum alert_item item,
+                            node_peek_fn *encode)
 {
     /* Notifications contain query results, so the caller must be allowed to read logs. */
-    if (web_refuse_access(ask, ACCESS_LOGS, ACCESS_READ, bytes_of(NULL, 0))) {
+    if (web_refuse_access(request, ACCESS_LOGS, ACCESS_READ, bytes_of(NULL, 0))) {
         return;
     }
-    const bool removes = ask->http->method == HTTP1_METHOD_DELETE;
+    const bool removes = request->http->method == HTTP1_METHOD_DELETE;
     json_t *body = NULL;
     struct err_note note = {""};
     struct buf command;
     buf_init(&command, ALERT_COMMAND_MAX);
-    enum err err = removes ? alert_store_remove_encode(item, ask->rest, &command, &note)
-                           : web_json_parse(ask->http->body, &body, &note);
+    enum err err = removes ? alert_store_remove_encode(item, request->rest, &command, &note)
+                           : web_json_parse(request->http->body, &body, &note);
     if (err == ERR_OK && !removes) {
-        struct api_alert_put put = {ask, body, &command, &note};
-        err = node_peek(ask->frontend->web->edge, 0, encode, &put);
+        struct alert_put_request put = {request, body, &command, &note};
+        err = node_peek(request->frontend->web->edge, 0, encode, &put);
     }
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, "%s",
+        web_refuse(request->frontend, request->http, err, "%s",
                    note.text[0] != '\0' ? note.text : err_text(err));
     } else if (removes) {
-        propose_removal(ask, item, buf_bytes(&command));
+        propose_removal(request, item, buf_bytes(&command));
     } else {
-        web_propose(ask, SETTING_CMD_PUT, err, &command);
+        web_propose(request, SETTING_CMD_PUT, err, &command);
     }
     json_decref(body);
     buf_done(&command);
 }
 
 /* Converts a JSON object of strings, which may be NULL, to a label set. */
-static enum err read_rule_pairs(json_t *object, const char *key, struct buf *to,
-                                struct err_note *note)
+static enum err json_object_to_label_set(json_t *object, const char *key, struct buf *to,
+                                         struct err_note *note)
 {
     struct label list[RULE_PAIRS_MAX];
     size_t count = 0;
@@ -200,8 +204,8 @@ static enum err read_rule_pairs(json_t *object, const char *key, struct buf *to,
 }
 
 /* A rule may name only a receiver that exists, so that a misspelled name does not lose alerts. */
-static enum err check_named_receiver(struct table_txn *txn, struct bytes name,
-                                     struct err_note *note)
+static enum err check_receiver_exists(struct table_txn *txn, struct bytes name,
+                                      struct err_note *note)
 {
     struct receiver receiver;
     const enum err err = name.len > 0 ? receiver_get(txn, name, &receiver) : ERR_OK;
@@ -226,7 +230,7 @@ static enum err keep_rule_webhook(struct table_txn *txn, struct bytes name, stru
 
 static enum err encode_rule(void *context, struct table_txn *txn)
 {
-    const struct api_alert_put *put = context;
+    const struct alert_put_request *put = context;
     struct rule rule = {.every_ms = RULE_EVERY_DEFAULT_MS};
     json_t *given_labels = NULL;
     json_t *given_annotations = NULL;
@@ -241,43 +245,43 @@ static enum err encode_rule(void *context, struct table_txn *txn)
                                        {"labels", WEB_OBJECT, &given_labels},
                                        {"annotations", WEB_OBJECT, &given_annotations}};
     TRY(web_json_fields_only(put->body, fields, COUNT_OF(fields), put->note));
-    TRY(check_named_receiver(txn, rule.receiver, put->note));
+    TRY(check_receiver_exists(txn, rule.receiver, put->note));
     if (keeps_webhook && rule.webhook.len + rule.receiver.len == 0) {
-        TRY(keep_rule_webhook(txn, put->ask->rest, &rule));
+        TRY(keep_rule_webhook(txn, put->request->rest, &rule));
     }
     rule.query = text_trim(rule.query);
-    rule.alertname.len = bytes_eq(rule.alertname, put->ask->rest) ? 0 : rule.alertname.len;
+    rule.alertname.len = bytes_eq(rule.alertname, put->request->rest) ? 0 : rule.alertname.len;
     struct buf labels;
     struct buf annotations;
     buf_init(&labels, RULE_PAIRS_BYTES_MAX);
     buf_init(&annotations, RULE_PAIRS_BYTES_MAX);
-    enum err err = read_rule_pairs(given_labels, "labels", &labels, put->note);
+    enum err err = json_object_to_label_set(given_labels, "labels", &labels, put->note);
     if (err == ERR_OK) {
-        err = read_rule_pairs(given_annotations, "annotations", &annotations, put->note);
+        err = json_object_to_label_set(given_annotations, "annotations", &annotations, put->note);
     }
     rule.labels = buf_bytes(&labels);
     rule.annotations = buf_bytes(&annotations);
     if (err == ERR_OK) {
-        err = rule_put_encode(put->ask->rest, &rule, put->command, put->note);
+        err = rule_put_encode(put->request->rest, &rule, put->command, put->note);
     }
     buf_done(&labels);
     buf_done(&annotations);
     TRY(err);
-    return api_check_alert_count(put, txn, ALERT_ITEM_RULE, ALERT_RULES_MAX);
+    return alerts_api_check_item_limit(put, txn, ALERT_ITEM_RULE, ALERT_RULES_MAX);
 }
 
-void api_rule(const struct web_ask *ask)
+void alerts_api_change_rule(const struct web_ask *request)
 {
-    api_change_alert_item(ask, ALERT_ITEM_RULE, encode_rule);
+    alerts_api_change_item(request, ALERT_ITEM_RULE, encode_rule);
 }
 
 static enum err encode_builtin_options(void *context, struct table_txn *txn)
 {
-    const struct api_alert_put *put = context;
+    const struct alert_put_request *put = context;
     struct builtin_options options;
     struct bytes receiver = {NULL, 0};
     bool is_enabled = false;
-    const enum err err = builtin_options_get(txn, put->ask->rest, &options);
+    const enum err err = builtin_options_get(txn, put->request->rest, &options);
     if (err != ERR_OK) {
         return err != ERR_NOT_FOUND
                    ? err
@@ -288,15 +292,15 @@ static enum err encode_builtin_options(void *context, struct table_txn *txn)
                                        {"every", WEB_DURATION, &options.every_ms},
                                        {"receiver", WEB_STRING, &receiver}};
     TRY(web_json_fields_only(put->body, fields, COUNT_OF(fields), put->note));
-    TRY(check_named_receiver(txn, receiver, put->note));
+    TRY(check_receiver_exists(txn, receiver, put->note));
     options.receiver = receiver.data != NULL ? receiver : options.receiver;
     if (json_is_boolean(json_object_get(put->body, "enabled"))) {
         options.mode = is_enabled ? BUILTIN_ENABLED : BUILTIN_DISABLED;
     }
-    return builtin_options_encode(put->ask->rest, &options, put->command, put->note);
+    return builtin_options_encode(put->request->rest, &options, put->command, put->note);
 }
 
-void api_builtin_rule(const struct web_ask *ask)
+void alerts_api_set_builtin_rule(const struct web_ask *request)
 {
-    api_change_alert_item(ask, ALERT_ITEM_BUILTIN, encode_builtin_options);
+    alerts_api_change_item(request, ALERT_ITEM_BUILTIN, encode_builtin_options);
 }
