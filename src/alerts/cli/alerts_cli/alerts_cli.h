@@ -65,11 +65,11 @@ struct cli_alert_field {
 };
 
 /* Sends a JSON object with `fields` to the path `prefix` followed by `name`. */
-int cli_alerts_send(const struct cli_work *work, enum http1_method method, const char *prefix,
-                    const char *name, const struct cli_alert_field *fields);
+int cli_alerts_send_json(const struct cli_work *work, enum http1_method method, const char *prefix,
+                         const char *name, const struct cli_alert_field *fields);
 /* Asks for confirmation, and deletes the path `prefix` followed by the command's argument. */
-int cli_alerts_remove(const struct cli_work *work, const char *prefix, const char *noun);
+int cli_alerts_remove_item(const struct cli_work *work, const char *prefix, const char *noun);
 /* Sends a test notification. `key` says what the argument names: "receiver" or "rule". */
-int cli_alerts_test(const struct cli_work *work, const char *key);
+int cli_alerts_send_test(const struct cli_work *work, const char *key);
 
 #endif

@@ -14,8 +14,8 @@ enum {
     SILENCE_ID_LEN = 8
 };
 
-int cli_alerts_send(const struct cli_work *work, enum http1_method method, const char *prefix,
-                    const char *name, const struct cli_alert_field *fields)
+int cli_alerts_send_json(const struct cli_work *work, enum http1_method method, const char *prefix,
+                         const char *name, const struct cli_alert_field *fields)
 {
     char target[CLIENT_TARGET_MAX];
     CLIENT_TRY(cli_target(work, prefix, name, "", target));
@@ -50,7 +50,7 @@ int cli_alerts_send(const struct cli_work *work, enum http1_method method, const
     return code;
 }
 
-int cli_alerts_remove(const struct cli_work *work, const char *prefix, const char *noun)
+int cli_alerts_remove_item(const struct cli_work *work, const char *prefix, const char *noun)
 {
     char target[CLIENT_TARGET_MAX];
     const char *name = work->words.at[0];
@@ -62,10 +62,10 @@ int cli_alerts_remove(const struct cli_work *work, const char *prefix, const cha
     return CLIENT_OK;
 }
 
-int cli_alerts_test(const struct cli_work *work, const char *key)
+int cli_alerts_send_test(const struct cli_work *work, const char *key)
 {
     const struct cli_alert_field fields[] = {{key, work->words.at[0], CLI_ALERT_TEXT}, {0}};
-    CLIENT_TRY(cli_alerts_send(work, HTTP1_METHOD_POST, ALERTS_PATH "/test", "", fields));
+    CLIENT_TRY(cli_alerts_send_json(work, HTTP1_METHOD_POST, ALERTS_PATH "/test", "", fields));
     return work->options.json
                ? CLIENT_OK
                : client_print(&work->client,
@@ -102,7 +102,7 @@ static void alert_labels_cell(struct grid *grid, const json_t *row, const char *
 /* ---- alerts ---------------------------------------------------------------------------------- */
 
 /* Reads the alerts from the node that sends the notifications, or else from the contacted node. */
-static int read_alerts(const struct cli_work *work, json_t **ret_alerts)
+static int fetch_alerts(const struct cli_work *work, json_t **ret_alerts)
 {
     char target[CLIENT_TARGET_MAX];
     struct http_reply reply = {0};
@@ -140,7 +140,7 @@ int cli_alerts_ls(const struct cli_work *work)
         {"SINCE", "since", cli_text_cell},       {"VALUE", "value", cli_text_cell},
         {"LABELS", "labels", alert_labels_cell}, {"SUMMARY", "summary", alert_summary_cell}};
     json_t *all = NULL;
-    CLIENT_TRY(read_alerts(work, &all));
+    CLIENT_TRY(fetch_alerts(work, &all));
     json_t *rows = json_array();
     JSON_IN_FOREACH (rule, json_object_get(all, "rules")) {
         JSON_IN_FOREACH (alert, json_object_get(rule, "alerts")) {
@@ -153,7 +153,7 @@ int cli_alerts_ls(const struct cli_work *work)
     return print_alert_rows(work, COLUMNS, COUNT_OF(COLUMNS), rows);
 }
 
-static int history_target(const struct cli_work *work, char target[CLIENT_TARGET_MAX])
+static int write_history_query_url(const struct cli_work *work, char target[CLIENT_TARGET_MAX])
 {
     const struct alerts_cli_options *options = alerts_options(work);
     const char *rule = work->words.count > 0 ? work->words.at[0] : "";
@@ -183,13 +183,13 @@ int cli_alerts_history(const struct cli_work *work)
         {"EVENT", "event", alert_state_cell},    {"RECEIVER", "receiver", cli_field_cell},
         {"LABELS", "labels", alert_labels_cell}, {"DETAIL", "detail", cli_field_cell}};
     char target[CLIENT_TARGET_MAX];
-    json_t *answer = NULL;
+    json_t *response = NULL;
     size_t count = 0;
-    CLIENT_TRY(history_target(work, target));
-    CLIENT_TRY(client_json(&work->client, bytes_of_str(target), &answer));
-    cli_logs_print_warnings(work, answer);
+    CLIENT_TRY(write_history_query_url(work, target));
+    CLIENT_TRY(client_json(&work->client, bytes_of_str(target), &response));
+    cli_logs_print_warnings(work, response);
     struct cli_log_line *lines = cli_logs_collect_lines(
-        json_object_get(json_object_get(answer, "data"), "result"), true, &count);
+        json_object_get(json_object_get(response, "data"), "result"), true, &count);
     json_t *rows = json_array();
     for (size_t i = 0; i < count; i++) {
         char stamp[25];
@@ -201,7 +201,7 @@ int cli_alerts_history(const struct cli_work *work)
         json_decref(row);
     }
     mem_free(lines);
-    json_decref(answer);
+    json_decref(response);
     return print_alert_rows(work, COLUMNS, COUNT_OF(COLUMNS), rows);
 }
 
@@ -222,16 +222,16 @@ int cli_receivers_ls(const struct cli_work *work)
 }
 
 /* Reads an argument with cli_read_value. `*ret_text` is trimmed and borrowed from `scratch`. */
-static int read_credential(const struct cli_work *work, const char *word, struct buf *room,
+static int read_credential(const struct cli_work *work, const char *arg, struct buf *scratch,
                            const char **ret_text)
 {
-    CLIENT_TRY(cli_read_value(work, word, room));
-    room->max++; /* for the terminating zero */
-    while (room->len > 0 && room->data[room->len - 1] <= ' ') {
-        room->len--;
+    CLIENT_TRY(cli_read_value(work, arg, scratch));
+    scratch->max++; /* for the terminating zero */
+    while (scratch->len > 0 && scratch->data[scratch->len - 1] <= ' ') {
+        scratch->len--;
     }
-    CHECK_OK(buf_append(room, bytes_of("", 1)));
-    *ret_text = (const char *)room->data;
+    CHECK_OK(buf_append(scratch, bytes_of("", 1)));
+    *ret_text = (const char *)scratch->data;
     return CLIENT_OK;
 }
 
@@ -251,8 +251,8 @@ int cli_receivers_set(const struct cli_work *work)
         code = read_credential(work, options->signing_secret, &secret, &fields[1].value);
     }
     if (code == CLIENT_OK) {
-        code = cli_alerts_send(work, HTTP1_METHOD_PUT, ALERTS_PATH "/receivers/", work->words.at[0],
-                               fields);
+        code = cli_alerts_send_json(work, HTTP1_METHOD_PUT, ALERTS_PATH "/receivers/",
+                                    work->words.at[0], fields);
     }
     buf_done(&url);
     buf_done(&secret);
@@ -261,12 +261,12 @@ int cli_receivers_set(const struct cli_work *work)
 
 int cli_receivers_rm(const struct cli_work *work)
 {
-    return cli_alerts_remove(work, ALERTS_PATH "/receivers/", "receiver");
+    return cli_alerts_remove_item(work, ALERTS_PATH "/receivers/", "receiver");
 }
 
 int cli_receivers_test(const struct cli_work *work)
 {
-    return cli_alerts_test(work, "receiver");
+    return cli_alerts_send_test(work, "receiver");
 }
 
 /* ---- silences -------------------------------------------------------------------------------- */
@@ -287,13 +287,13 @@ int cli_silences_ls(const struct cli_work *work)
 }
 
 /* Appends an argument such as job=shop, job=~shop.* or ALERTNAME in the syntax of a selector. */
-static void add_silence_matcher(const char *word, struct writer *to)
+static void append_silence_matcher(const char *arg, struct writer *to)
 {
-    const size_t name_len = strcspn(word, "=!");
-    const bool is_bare = word[name_len] == '\0';
-    const size_t head_len = is_bare ? 0 : name_len + min_u64(strspn(word + name_len, "=!~"), 2);
-    struct bytes value = bytes_of_str(word + head_len);
-    write_raw(to, is_bare ? BYTES_LITERAL("alertname=") : bytes_of(word, head_len));
+    const size_t name_len = strcspn(arg, "=!");
+    const bool is_bare = arg[name_len] == '\0';
+    const size_t head_len = is_bare ? 0 : name_len + min_u64(strspn(arg + name_len, "=!~"), 2);
+    struct bytes value = bytes_of_str(arg + head_len);
+    write_raw(to, is_bare ? BYTES_LITERAL("alertname=") : bytes_of(arg, head_len));
     if (bytes_has_prefix(value, BYTES_LITERAL("\""))) {
         write_raw(to, value);
         return;
@@ -322,7 +322,7 @@ int cli_silences_add(const struct cli_work *work)
     struct writer to = writer_of(&selector);
     for (size_t i = 0; i < work->words.count; i++) {
         write_raw(&to, bytes_of_str(i == 0 ? "{" : ", "));
-        add_silence_matcher(work->words.at[i], &to);
+        append_silence_matcher(work->words.at[i], &to);
     }
     write_raw(&to, bytes_of("}", 2));
     const struct cli_alert_field fields[] = {
@@ -331,8 +331,8 @@ int cli_silences_add(const struct cli_work *work)
         {"comment", options->comment, CLI_ALERT_TEXT},
         {0}};
     const int code = to.err != ERR_OK ? cli_usage(work->call, "the matchers are too long")
-                                      : cli_alerts_send(work, HTTP1_METHOD_PUT,
-                                                        ALERTS_PATH "/silences/", id, fields);
+                                      : cli_alerts_send_json(work, HTTP1_METHOD_PUT,
+                                                             ALERTS_PATH "/silences/", id, fields);
     buf_done(&selector);
     CLIENT_TRY(code);
     char line[32];
@@ -342,5 +342,5 @@ int cli_silences_add(const struct cli_work *work)
 
 int cli_silences_rm(const struct cli_work *work)
 {
-    return cli_alerts_remove(work, ALERTS_PATH "/silences/", "silence");
+    return cli_alerts_remove_item(work, ALERTS_PATH "/silences/", "silence");
 }

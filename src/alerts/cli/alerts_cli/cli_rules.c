@@ -9,7 +9,7 @@ enum {
     RULE_BODY_MAX = 1024 * 1024 /* generous, because the server enforces the real limits */
 };
 
-static enum err add_alert_details(const char *name, const json_t *alert, struct buf *to)
+static enum err append_alert_details(const char *name, const json_t *alert, struct buf *to)
 {
     const char *key = NULL;
     const json_t *value = NULL;
@@ -23,7 +23,7 @@ static enum err add_alert_details(const char *name, const json_t *alert, struct 
     return ERR_OK;
 }
 
-static enum err add_rule_problem(const char *name, const json_t *rule, struct buf *to)
+static enum err append_rule_problem(const char *name, const json_t *rule, struct buf *to)
 {
     const json_t *delivery = json_object_get(rule, "delivery");
     TRY(buf_printf(to, "%s: %s", name, client_text(rule, "problem")));
@@ -45,18 +45,18 @@ static enum err end_details_line(struct buf *to, size_t at, enum err err)
 
 /* Appends the rule's firing and pending alerts and its error, if any. They are printed below the
  * table. */
-static enum err add_rule_details(const json_t *rule, struct buf *to)
+static enum err append_rule_details(const json_t *rule, struct buf *to)
 {
     const char *name = client_text(rule, "name");
     JSON_IN_FOREACH (alert, json_object_get(rule, "alerts")) {
         const size_t at = to->len;
-        TRY(end_details_line(to, at, add_alert_details(name, alert, to)));
+        TRY(end_details_line(to, at, append_alert_details(name, alert, to)));
     }
     if (client_text(rule, "problem")[0] == '\0') {
         return ERR_OK;
     }
     const size_t at = to->len;
-    return end_details_line(to, at, add_rule_problem(name, rule, to));
+    return end_details_line(to, at, append_rule_problem(name, rule, to));
 }
 
 static int print_rules(const struct cli_work *work, const json_t *rules)
@@ -71,7 +71,7 @@ static int print_rules(const struct cli_work *work, const json_t *rules)
     enum err err = ERR_OK;
     buf_init(&details, 64 * RULE_BODY_MAX);
     for (size_t i = 0; i < json_array_size(rules) && err == ERR_OK; i++) {
-        err = add_rule_details(json_array_get(rules, i), &details);
+        err = append_rule_details(json_array_get(rules, i), &details);
     }
     int code = cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), rules);
     if (code == CLIENT_OK) {
@@ -91,10 +91,10 @@ int cli_rules_ls(const struct cli_work *work)
 /* Converts NAME=VALUE arguments to a JSON object in `scratch`. `*ret_json` is borrowed from
  * `scratch`, and stays unchanged if there are no arguments. */
 static int read_rule_pairs(const struct cli_work *work, const struct flag_texts *pairs,
-                           struct buf *room, const char **ret_json)
+                           struct buf *scratch, const char **ret_json)
 {
     struct json_out out;
-    json_out_init(&out, room, false);
+    json_out_init(&out, scratch, false);
     json_out_object(&out);
     for (size_t i = 0; i < pairs->count; i++) {
         const char *value = strchr(pairs->at[i], '=');
@@ -105,10 +105,10 @@ static int read_rule_pairs(const struct cli_work *work, const struct flag_texts 
         json_out_str(&out, value + 1);
     }
     json_out_object_end(&out);
-    if (out.err != ERR_OK || buf_append(room, bytes_of("", 1)) != ERR_OK) {
+    if (out.err != ERR_OK || buf_append(scratch, bytes_of("", 1)) != ERR_OK) {
         return cli_usage(work->call, "the labels or annotations are too long");
     }
-    *ret_json = pairs->count > 0 ? (const char *)room->data : *ret_json;
+    *ret_json = pairs->count > 0 ? (const char *)scratch->data : *ret_json;
     return CLIENT_OK;
 }
 
@@ -133,7 +133,8 @@ int cli_rules_set(const struct cli_work *work)
         code = read_rule_pairs(work, &options->annotations, &annotations, &fields[1].value);
     }
     if (code == CLIENT_OK) {
-        code = cli_alerts_send(work, HTTP1_METHOD_PUT, CLI_RULE_TARGET, work->words.at[0], fields);
+        code = cli_alerts_send_json(work, HTTP1_METHOD_PUT, CLI_RULE_TARGET, work->words.at[0],
+                                    fields);
     }
     buf_done(&labels);
     buf_done(&annotations);
@@ -142,12 +143,12 @@ int cli_rules_set(const struct cli_work *work)
 
 int cli_rules_rm(const struct cli_work *work)
 {
-    return cli_alerts_remove(work, CLI_RULE_TARGET, "alerting rule");
+    return cli_alerts_remove_item(work, CLI_RULE_TARGET, "alerting rule");
 }
 
 int cli_rules_test(const struct cli_work *work)
 {
-    return cli_alerts_test(work, "rule");
+    return cli_alerts_send_test(work, "rule");
 }
 
 static int set_builtin_rule(const struct cli_work *work, const char *enabled)
@@ -158,8 +159,8 @@ static int set_builtin_rule(const struct cli_work *work, const char *enabled)
                                              {"for", options->since, CLI_ALERT_DURATION},
                                              {"every", options->every, CLI_ALERT_DURATION},
                                              {0}};
-    return cli_alerts_send(work, HTTP1_METHOD_PUT, "/v1/flotilla/alerts/builtin/",
-                           work->words.at[0], fields);
+    return cli_alerts_send_json(work, HTTP1_METHOD_PUT, "/v1/flotilla/alerts/builtin/",
+                                work->words.at[0], fields);
 }
 
 int cli_rules_enable(const struct cli_work *work)
@@ -178,9 +179,9 @@ enum err cli_rules_add_unwell(const json_t *rows, struct buf *to)
 {
     const json_t *rules = NULL;
     for (size_t i = 0; i < json_array_size(rows); i++) {
-        const json_t *said =
+        const json_t *reported =
             json_object_get(json_object_get(json_array_get(rows, i), "status"), "rules");
-        rules = json_array_size(said) > json_array_size(rules) ? said : rules;
+        rules = json_array_size(reported) > json_array_size(rules) ? reported : rules;
     }
     JSON_IN_FOREACH (rule, rules) {
         const unsigned long long firing = client_number(rule, "firing");

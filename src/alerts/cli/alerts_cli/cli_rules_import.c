@@ -22,8 +22,8 @@ struct rule_import {
 };
 
 /* Adds a row to the report. `detail` is the name of an imported rule, or else a reason. */
-static void report_import(struct rule_import *import, struct rule_file_place place,
-                          const char *result, const char *detail)
+static void add_import_report_row(struct rule_import *import, struct rule_file_place place,
+                                  const char *result, const char *detail)
 {
     struct buf row;
     struct json_out out;
@@ -45,7 +45,7 @@ static void on_import_problem(struct rule_file_reader *reader, struct rule_file_
 {
     struct rule_import *import = CONTAINER_OF(reader, struct rule_import, reader);
     import->skipped += is_skipped ? 1 : 0;
-    report_import(import, place, is_skipped ? "skipped" : "ignored", why);
+    add_import_report_row(import, place, is_skipped ? "skipped" : "ignored", why);
 }
 
 static void on_import_rule(struct rule_file_reader *reader, struct rule_file_place place,
@@ -55,7 +55,7 @@ static void on_import_rule(struct rule_file_reader *reader, struct rule_file_pla
     const struct client *client = &import->work->client;
     char target[CLIENT_TARGET_MAX];
     struct http_reply reply = {0};
-    json_t *refusal = NULL;
+    json_t *rejection = NULL;
     if (import->code == CLIENT_OK) {
         import->code = cli_target(import->work, CLI_RULE_TARGET, name, "", target);
     }
@@ -64,17 +64,17 @@ static void on_import_rule(struct rule_file_reader *reader, struct rule_file_pla
     }
     if (reply.status == 200) {
         import->imported++;
-        report_import(import, place, "imported", name);
+        add_import_report_row(import, place, "imported", name);
     } else if ((reply.status == 400 || reply.status == 413) &&
-               client_parse(buf_bytes(&reply.body), &refusal) == ERR_OK) {
-        on_import_problem(reader, place, true, client_text(refusal, "error"));
+               client_parse(buf_bytes(&reply.body), &rejection) == ERR_OK) {
+        on_import_problem(reader, place, true, client_text(rejection, "error"));
     } else {
         if (import->code == CLIENT_OK) {
             import->code = client_refused(client, &reply);
         }
         on_import_problem(reader, place, true, "the import was aborted");
     }
-    json_decref(refusal);
+    json_decref(rejection);
     http_reply_done(&reply);
 }
 
@@ -94,7 +94,7 @@ static void import_rule_file(struct rule_import *import)
     buf_done(&file);
 }
 
-static void import_place_cell(struct grid *grid, const json_t *row, const char *key)
+static void import_source_cell(struct grid *grid, const json_t *row, const char *key)
 {
     const unsigned long long line = client_number(row, "line");
     if (line > 0) {
@@ -106,7 +106,7 @@ static void import_place_cell(struct grid *grid, const json_t *row, const char *
 
 int cli_rules_import(const struct cli_work *work)
 {
-    static const struct cli_column COLUMNS[] = {{"SOURCE", "file", import_place_cell},
+    static const struct cli_column COLUMNS[] = {{"SOURCE", "file", import_source_cell},
                                                 {"NAME", "name", cli_field_cell},
                                                 {"RESULT", "result", cli_text_cell},
                                                 {"RULE OR REASON", "detail", cli_text_cell}};
