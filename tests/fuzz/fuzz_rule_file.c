@@ -10,7 +10,7 @@ enum {
     TEMPLATE_MAX = 4000
 };
 
-static void check_rule(struct rule_file_reader *reader, struct rule_file_place place,
+static void check_rule(struct rule_file_reader *reader, struct rule_file_location place,
                        const char *name, struct bytes body)
 {
     (void)reader;
@@ -22,7 +22,7 @@ static void check_rule(struct rule_file_reader *reader, struct rule_file_place p
     json_decref(root);
 }
 
-static void check_problem(struct rule_file_reader *reader, struct rule_file_place place,
+static void check_problem(struct rule_file_reader *reader, struct rule_file_location place,
                           bool is_skipped, const char *why)
 {
     (void)reader;

@@ -22,7 +22,7 @@ struct rule_import {
 };
 
 /* Adds a row to the report. `detail` is the name of an imported rule, or else a reason. */
-static void add_import_report_row(struct rule_import *import, struct rule_file_place place,
+static void add_import_report_row(struct rule_import *import, struct rule_file_location place,
                                   const char *result, const char *detail)
 {
     struct buf row;
@@ -40,7 +40,7 @@ static void add_import_report_row(struct rule_import *import, struct rule_file_p
     buf_done(&row);
 }
 
-static void on_import_problem(struct rule_file_reader *reader, struct rule_file_place place,
+static void on_import_problem(struct rule_file_reader *reader, struct rule_file_location place,
                               bool is_skipped, const char *why)
 {
     struct rule_import *import = CONTAINER_OF(reader, struct rule_import, reader);
@@ -48,7 +48,7 @@ static void on_import_problem(struct rule_file_reader *reader, struct rule_file_
     add_import_report_row(import, place, is_skipped ? "skipped" : "ignored", why);
 }
 
-static void on_import_rule(struct rule_file_reader *reader, struct rule_file_place place,
+static void on_import_rule(struct rule_file_reader *reader, struct rule_file_location place,
                            const char *name, struct bytes body)
 {
     struct rule_import *import = CONTAINER_OF(reader, struct rule_import, reader);
@@ -88,7 +88,7 @@ static void import_rule_file(struct rule_import *import)
         err = rule_file_read(&import->reader, buf_bytes(&file), &note);
     }
     if (err != ERR_OK) {
-        on_import_problem(&import->reader, (struct rule_file_place){0, BYTES_LITERAL("")}, true,
+        on_import_problem(&import->reader, (struct rule_file_location){0, BYTES_LITERAL("")}, true,
                           note.text[0] != '\0' ? note.text : err_text(err));
     }
     buf_done(&file);

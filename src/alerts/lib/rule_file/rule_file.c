@@ -19,11 +19,11 @@ enum {
 };
 
 /* A rule that is being converted. */
-struct rule_source {
+struct rule_conversion {
     struct rule_file_reader *reader;
     const struct doc *group;
     const struct doc *rule;
-    struct rule_file_place place;
+    struct rule_file_location location;
 };
 
 static struct bytes text_of_key(const struct doc *map, const char *key)
@@ -51,7 +51,7 @@ static void report_ignored_keys(struct rule_file_reader *reader, const struct do
             (void)err_note_set(&why, ERR_OK, "the key \"%.*s\" is %s",
                                BYTES_PRINT(text_truncate(value->name->text, KEY_SHOWN_MAX)),
                                *name == NULL ? "not supported" : "repeated");
-            reader->problem(reader, (struct rule_file_place){value->name->line, title}, false,
+            reader->problem(reader, (struct rule_file_location){value->name->line, title}, false,
                             why.text);
         }
     }
@@ -61,7 +61,7 @@ static void report_ignored_keys(struct rule_file_reader *reader, const struct do
 
 /* Appends the words of `text` in lower case, separated by '-': "HighErrorRate" becomes
  * "high-error-rate". Stops when `to` is full. */
-static void add_name_words(struct bytes text, struct writer *to)
+static void append_kebab_case(struct bytes text, struct writer *to)
 {
     for (size_t i = 0; i < text.len; i++) {
         const uint8_t before = i > 0 ? text.data[i - 1] : ' ';
@@ -86,21 +86,21 @@ static bool is_ascii(struct bytes text)
 
 /* Appends the words of a group's and an alert's name. Where words are lost, because they are too
  * long or not ASCII, a hash keeps the rule from replacing one that another import has created. */
-static void add_rule_words(struct bytes group, struct bytes alert, struct buf *words)
+static void append_rule_slug(struct bytes group, struct bytes alert, struct buf *slug)
 {
     const struct bytes kept = text_truncate(group, RULE_FILE_NAME_MAX / 3);
-    struct writer to = writer_of(words);
-    add_name_words(kept, &to);
-    add_name_words(alert, &to);
+    struct writer to = writer_of(slug);
+    append_kebab_case(kept, &to);
+    append_kebab_case(alert, &to);
     if (to.err == ERR_OK && kept.len == group.len && is_ascii(group) && is_ascii(alert)) {
         return;
     }
     char hex[17];
     text_hex64(hash_bytes((struct hash_seed){hash_bytes((struct hash_seed){0}, group), 0}, alert),
                hex);
-    words->len = min_u64(words->len, words->max - NAME_HASH_LEN - 1);
-    to = writer_of(words);
-    add_name_words(bytes_of(hex, NAME_HASH_LEN), &to);
+    slug->len = min_u64(slug->len, slug->max - NAME_HASH_LEN - 1);
+    to = writer_of(slug);
+    append_kebab_case(bytes_of(hex, NAME_HASH_LEN), &to);
 }
 
 static bool is_name_taken(const struct rule_file_reader *reader, const char *name)
@@ -114,23 +114,23 @@ static bool is_name_taken(const struct rule_file_reader *reader, const char *nam
 }
 
 /* Chooses and reserves the name of a rule. */
-static const char *take_rule_name(const struct rule_source *source)
+static const char *reserve_rule_name(const struct rule_conversion *source)
 {
     struct rule_file_reader *reader = source->reader;
     if (reader->names == NULL) {
         reader->names = mem_alloc_array(RULE_FILE_RULES_MAX, sizeof(*reader->names));
     }
     char *name = reader->names[reader->name_count];
-    struct buf words;
-    buf_init(&words, RULE_FILE_NAME_MAX - NAME_NUMBER_MAX);
-    add_rule_words(text_of_key(source->group, "name"), source->place.title, &words);
-    const struct bytes base = words.len > 0 ? buf_bytes(&words) : BYTES_LITERAL("rule");
+    struct buf slug;
+    buf_init(&slug, RULE_FILE_NAME_MAX - NAME_NUMBER_MAX);
+    append_rule_slug(text_of_key(source->group, "name"), source->location.title, &slug);
+    const struct bytes base = slug.len > 0 ? buf_bytes(&slug) : BYTES_LITERAL("rule");
     (void)snprintf(name, sizeof(*reader->names), "%.*s", BYTES_PRINT(base));
     for (unsigned number = 2; is_name_taken(reader, name); number++) {
         (void)snprintf(name, sizeof(*reader->names), "%.*s-%u", BYTES_PRINT(base), number);
     }
     reader->name_count++;
-    buf_done(&words);
+    buf_done(&slug);
     return name;
 }
 
@@ -158,8 +158,9 @@ static enum err write_rule_duration(const struct doc *value, const char *field,
 
 /* Writes the entries of a mapping into an open JSON object. An annotation with an unsupported
  * template is omitted, because the alert is useful without it. */
-static enum err write_rule_pairs(const struct rule_source *source, const struct doc *map,
-                                 bool are_annotations, struct json_out *out, struct err_note *note)
+static enum err write_label_mapping(const struct rule_conversion *source, const struct doc *map,
+                                    bool are_annotations, struct json_out *out,
+                                    struct err_note *note)
 {
     if (is_unset(map)) {
         return ERR_OK;
@@ -172,7 +173,7 @@ static enum err write_rule_pairs(const struct rule_source *source, const struct 
             (void)err_note_wrap(&why, ERR_BAD_INPUT, "annotation %.*s",
                                 BYTES_PRINT(text_truncate(pair->name->text, KEY_SHOWN_MAX)));
             source->reader->problem(source->reader,
-                                    (struct rule_file_place){pair->line, source->place.title},
+                                    (struct rule_file_location){pair->line, source->location.title},
                                     false, why.text);
         } else if (is_valid) {
             json_out_key_bytes(out, pair->name->text);
@@ -184,76 +185,76 @@ static enum err write_rule_pairs(const struct rule_source *source, const struct 
                                    BYTES_PRINT(map->name->text));
 }
 
-static enum err write_rule_body(const struct rule_source *source, struct json_out *out,
+static enum err write_rule_body(const struct rule_conversion *source, struct json_out *out,
                                 struct err_note *note)
 {
     json_out_object(out);
-    json_out_field_bytes(out, "alertname", source->place.title);
+    json_out_field_bytes(out, "alertname", source->location.title);
     json_out_field_bytes(out, "query", text_of_key(source->rule, "expr"));
     json_out_field_bytes(out, "receiver", source->reader->receiver);
     TRY(write_rule_duration(doc_find(source->rule, "for"), "for", out, note));
     TRY(write_rule_duration(doc_find(source->group, "interval"), "every", out, note));
     /* The last of two equal keys counts, so the rule's labels override the group's. */
     json_out_field_object(out, "labels");
-    TRY(write_rule_pairs(source, doc_find(source->group, "labels"), false, out, note));
-    TRY(write_rule_pairs(source, doc_find(source->rule, "labels"), false, out, note));
+    TRY(write_label_mapping(source, doc_find(source->group, "labels"), false, out, note));
+    TRY(write_label_mapping(source, doc_find(source->rule, "labels"), false, out, note));
     json_out_object_end(out);
     json_out_field_object(out, "annotations");
-    TRY(write_rule_pairs(source, doc_find(source->rule, "annotations"), true, out, note));
+    TRY(write_label_mapping(source, doc_find(source->rule, "annotations"), true, out, note));
     json_out_object_end(out);
     json_out_object_end(out);
     return out->err == ERR_OK ? ERR_OK : err_note_set(note, ERR_TOO_LARGE, "the rule is too large");
 }
 
-static void read_file_rule(struct rule_file_reader *reader, const struct doc *group,
-                           const struct doc *rule)
+static void convert_rule(struct rule_file_reader *reader, const struct doc *group,
+                         const struct doc *rule)
 {
     static const char *const KEYS[] = {"alert", "expr", "for", "labels", "annotations", NULL};
     const struct bytes record = text_of_key(rule, "record");
-    const struct rule_source source = {
+    const struct rule_conversion source = {
         reader, group, rule, {rule->line, record.len > 0 ? record : text_of_key(rule, "alert")}};
     const char *why = record.len > 0 ? "recording rules are not supported"
-                      : source.place.title.len == 0 || text_of_key(rule, "expr").len == 0
+                      : source.location.title.len == 0 || text_of_key(rule, "expr").len == 0
                           ? "a rule needs the keys \"alert\" and \"expr\""
                       : reader->name_count == RULE_FILE_RULES_MAX ? "there are too many rules"
                                                                   : NULL;
     if (why != NULL) {
-        reader->problem(reader, source.place, true, why);
+        reader->problem(reader, source.location, true, why);
         return;
     }
     /* The name is reserved first, so that correcting a rule does not rename the later ones. */
-    const char *name = take_rule_name(&source);
+    const char *name = reserve_rule_name(&source);
     struct err_note note = {""};
     struct json_out out;
     struct buf body;
     buf_init(&body, RULE_FILE_BODY_MAX);
     json_out_init(&out, &body, false);
     if (write_rule_body(&source, &out, &note) == ERR_OK) {
-        report_ignored_keys(reader, rule, source.place.title, KEYS);
-        reader->rule(reader, source.place, name, buf_bytes(&body));
+        report_ignored_keys(reader, rule, source.location.title, KEYS);
+        reader->rule(reader, source.location, name, buf_bytes(&body));
     } else {
-        reader->problem(reader, source.place, true, note.text);
+        reader->problem(reader, source.location, true, note.text);
     }
     buf_done(&body);
 }
 
-static void read_file_group(struct rule_file_reader *reader, const struct doc *group)
+static void convert_rule_group(struct rule_file_reader *reader, const struct doc *group)
 {
     static const char *const KEYS[] = {"name", "interval", "labels", "rules", NULL};
-    const struct rule_file_place place = {group->line, text_of_key(group, "name")};
+    const struct rule_file_location location = {group->line, text_of_key(group, "name")};
     const struct doc *rules = group->kind == DOC_MAP ? doc_find(group, "rules") : NULL;
     if (rules == NULL || (rules->kind != DOC_LIST && !is_unset(rules))) {
-        reader->problem(reader, place, true, "a group needs the key \"rules\" with a list");
+        reader->problem(reader, location, true, "a group needs the key \"rules\" with a list");
         return;
     }
-    report_ignored_keys(reader, group, place.title, KEYS);
+    report_ignored_keys(reader, group, location.title, KEYS);
     for (const struct doc *rule = rules->first; rule != NULL; rule = rule->next) {
-        read_file_rule(reader, group, rule);
+        convert_rule(reader, group, rule);
     }
 }
 
-static enum err read_file_groups(struct rule_file_reader *reader, const struct doc *root,
-                                 struct err_note *note)
+static enum err convert_rule_groups(struct rule_file_reader *reader, const struct doc *root,
+                                    struct err_note *note)
 {
     static const char *const KEYS[] = {"groups", "namespace", NULL};
     if (root != NULL && bytes_eq_str(text_of_key(root, "kind"), "PrometheusRule")) {
@@ -267,7 +268,7 @@ static enum err read_file_groups(struct rule_file_reader *reader, const struct d
     }
     report_ignored_keys(reader, root, BYTES_LITERAL(""), KEYS);
     for (const struct doc *group = groups->first; group != NULL; group = group->next) {
-        read_file_group(reader, group);
+        convert_rule_group(reader, group);
     }
     return ERR_OK;
 }
@@ -279,7 +280,7 @@ enum err rule_file_read(struct rule_file_reader *reader, struct bytes file, stru
     arena_init(&arena, 64 * 1024, RULE_FILE_TREE_MAX);
     enum err err = doc_parse_settings(file, &arena, &root, note);
     if (err == ERR_OK) {
-        err = read_file_groups(reader, root, note);
+        err = convert_rule_groups(reader, root, note);
     }
     arena_done(&arena);
     return err;

@@ -15,7 +15,7 @@ enum {
 };
 
 /* A group or a rule in a file. `title` is its name there, which is untrusted and may be empty. */
-struct rule_file_place {
+struct rule_file_location {
     uint32_t line;
     struct bytes title;
 };
@@ -25,11 +25,11 @@ struct rule_file_reader {
     struct bytes receiver; /* the receiver of all rules; may be empty */
     /* Called for each converted rule. `name` is made from the names of the group and the alert, and
      * is unique among the files of this reader. */
-    void (*rule)(struct rule_file_reader *reader, struct rule_file_place place, const char *name,
-                 struct bytes body);
+    void (*rule)(struct rule_file_reader *reader, struct rule_file_location location,
+                 const char *name, struct bytes body);
     /* Called when a group or rule is skipped (`is_skipped`), or a part of it is ignored. */
-    void (*problem)(struct rule_file_reader *reader, struct rule_file_place place, bool is_skipped,
-                    const char *why);
+    void (*problem)(struct rule_file_reader *reader, struct rule_file_location location,
+                    bool is_skipped, const char *why);
     /* The remaining fields are private. */
     char (*names)[RULE_FILE_NAME_MAX + 1];
     size_t name_count;
