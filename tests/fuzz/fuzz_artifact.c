@@ -103,7 +103,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         (void)snprintf(inside, sizeof(inside), "%s%.*s", root, len, INSIDE);
         CHECK(mkdir(inside, 0700) == 0);
     }
-    const struct artifact_sink sink = {open(inside, O_RDONLY), allow, NULL, 0};
+    const struct artifact_unpack_options sink = {open(inside, O_RDONLY), allow, NULL, 0};
     const int fd = packed_file(data, size);
     enum err err = artifact_unpack(fd, &sink, &entries, &note);
     CHECK(err == ERR_OK ||

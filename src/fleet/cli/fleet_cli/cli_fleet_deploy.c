@@ -125,7 +125,7 @@ static int upload_service(const struct deploying *d, struct deploy_service *s)
     mem_free(only);
     CLIENT_TRY(code);
     (void)snprintf(s->query, sizeof(s->query), "&artifact=%s",
-                   artifact_name(&upload.packed.hash, name));
+                   artifact_format_name(&upload.packed.hash, name));
     say_uploaded(s, &upload);
     return CLIENT_OK;
 }

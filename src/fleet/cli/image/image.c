@@ -171,7 +171,7 @@ static bool fetch_config(struct image *image, const struct image_source *source,
     buf_done(&config);
     (void)mkdir(image_path(image, "", BLOBS, to), 0700);
     (void)snprintf(to + strlen(to), sizeof(to) - strlen(to), "/%s",
-                   artifact_name(&hash, image->blobs.digests[0]));
+                   artifact_format_name(&hash, image->blobs.digests[0]));
     return rename(image_path(image, "", "config", from), to) == 0;
 }
 

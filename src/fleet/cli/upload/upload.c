@@ -100,7 +100,7 @@ static bool put_patch(const struct sending *s, const struct artifact_hash *base,
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
     (void)snprintf(target, sizeof(target), "%s?base=%s&size=%zu", s->target,
-                   artifact_name(base, name), s->packed.len);
+                   artifact_format_name(base, name), s->packed.len);
     const bool is_stored = client_try(&s->client, HTTP1_METHOD_PUT, bytes_of_str(target), patch,
                                       &reply, &note) == ERR_OK &&
                            reply.status == 200;
@@ -141,7 +141,8 @@ static struct sending sending_of(const struct client *client, const struct artif
     char name[ARTIFACT_NAME_MAX];
     struct sending s = {.client = *client};
     s.client.timeout_s += VOTERS_WAIT_S + bytes / SLOWEST_BYTES_PER_S;
-    (void)snprintf(s.target, sizeof(s.target), "/v1/fleet/artifacts/%s", artifact_name(hash, name));
+    (void)snprintf(s.target, sizeof(s.target), "/v1/fleet/artifacts/%s",
+                   artifact_format_name(hash, name));
     return s;
 }
 
@@ -213,14 +214,14 @@ int upload_directory(const struct client *client, const struct upload_source *so
                      struct upload *ret_upload)
 {
     struct packing packing = {.client = client};
-    const struct artifact_source files = {.dir = source->dir,
-                                          .ignore = source->ignore,
-                                          .ignore_count = source->ignore_count,
-                                          .only = source->only,
-                                          .only_count = source->only_count,
-                                          .remark = show_remark,
-                                          .review = review_packed_file,
-                                          .self = &packing};
+    const struct artifact_pack_options files = {.dir = source->dir,
+                                                .ignore = source->ignore,
+                                                .ignore_count = source->ignore_count,
+                                                .only = source->only,
+                                                .only_count = source->only_count,
+                                                .warn = show_remark,
+                                                .review = review_packed_file,
+                                                .self = &packing};
     struct upload upload = {.sent_bytes = 0};
     struct err_note note = {{0}};
     int fd = -1;

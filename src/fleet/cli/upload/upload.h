@@ -9,7 +9,7 @@
 struct upload_source {
     const char *service; /* the service whose earlier files the node may reuse */
     const char *dir;
-    /* the fields `ignore` and `only` of struct artifact_source */
+    /* the fields `ignore` and `only` of struct artifact_pack_options */
     const struct bytes *ignore;
     size_t ignore_count;
     const struct bytes *only;
@@ -17,8 +17,8 @@ struct upload_source {
 };
 
 struct upload {
-    struct artifact_packed packed; /* the artifact's hash and size */
-    uint64_t sent_bytes;           /* 0 if the cluster already had the artifact */
+    struct artifact_pack_result packed; /* the artifact's hash and size */
+    uint64_t sent_bytes;                /* 0 if the cluster already had the artifact */
 };
 
 /* Packs the directory with artifact_pack and uploads it, as a patch if the node has similar files

@@ -45,7 +45,8 @@ struct artifact_sync_item *artifact_sync_item(struct artifact_sync *artifacts,
     item = mem_alloc(sizeof(*item));
     item->artifacts = artifacts;
     item->hash = *hash;
-    item->used[SHELF_PACKED] = item->used[SHELF_UNPACKED] = item->used[SHELF_LAYER] = loop_clock();
+    item->used[ARTIFACT_PACKED] = item->used[ARTIFACT_UNPACKED] = item->used[ARTIFACT_LAYER] =
+        loop_clock();
     list_init(&item->queued);
     list_init(&item->waiting);
     list_init(&item->holding);
@@ -73,7 +74,7 @@ static void free_items(struct artifact_sync *artifacts)
 
 bool artifact_sync_is_sound(const struct artifact_sync_item *item)
 {
-    return item->has[SHELF_PACKED] &&
+    return item->has[ARTIFACT_PACKED] &&
            loop_now(item->artifacts->controller.loop) < item->sound_until;
 }
 
@@ -99,27 +100,27 @@ bool artifact_sync_keeps(const struct raft_config *config, raft_node_id node)
 
 /* ---- the next step --------------------------------------------------------------------------- */
 
-static bool is_available(const struct artifact_sync_item *item, enum shelf_form form)
+static bool is_available(const struct artifact_sync_item *item, enum artifact_form form)
 {
-    return form == SHELF_PACKED ? artifact_sync_is_sound(item) : item->has[form];
+    return form == ARTIFACT_PACKED ? artifact_sync_is_sound(item) : item->has[form];
 }
 
-/* Returns a form that is requested but not available, or SHELF_FORMS if there is none. */
-static enum shelf_form find_missing_form(struct artifact_sync_item *item)
+/* Returns a form that is requested but not available, or ARTIFACT_FORMS if there is none. */
+static enum artifact_form find_missing_form(struct artifact_sync_item *item)
 {
     LIST_FOREACH_ENTRY (struct artifact_sync_want, want, &item->waiting, link) {
         if (!is_available(item, want->form)) {
             return want->form;
         }
     }
-    return SHELF_FORMS;
+    return ARTIFACT_FORMS;
 }
 
 /* Notifies each waiting request of the path of its form if available, and otherwise of `status`. */
 static void tell_wants(struct artifact_sync_item *item, enum err news)
 {
-    const struct shelf_task task = {.shelf = &item->artifacts->shelf, .hash = item->hash};
-    char path[SHELF_PATH_MAX];
+    const struct artifact_task task = {.store = &item->artifacts->shelf, .hash = item->hash};
+    char path[ARTIFACT_STORE_PATH_MAX];
     struct list told;
     struct list *link = NULL;
     list_init(&told);
@@ -129,8 +130,8 @@ static void tell_wants(struct artifact_sync_item *item, enum err news)
     while ((link = list_pop_front(&told)) != NULL) {
         struct artifact_sync_want *want = CONTAINER_OF(link, struct artifact_sync_want, link);
         /* An operator may have deleted the directory to free disk space. */
-        item->has[want->form] =
-            item->has[want->form] && access(shelf_path(&task, want->form, path), F_OK) == 0;
+        item->has[want->form] = item->has[want->form] &&
+                                access(artifact_store_path(&task, want->form, path), F_OK) == 0;
         const bool is_there = is_available(item, want->form);
         const bool waits = !is_there && (news == ERR_OK || news == ERR_INCOMPLETE);
         list_push_back(waits ? &item->waiting : &item->holding, link);
@@ -152,13 +153,14 @@ static void tell_all(struct artifact_sync_item *item)
 
 /* True if this form of the artifact has been unused for long enough to be removed. `is_short`
  * selects the rules for low disk space, which remove more and sooner. */
-static bool is_needless(const struct artifact_sync_item *item, enum shelf_form form, bool is_short)
+static bool is_needless(const struct artifact_sync_item *item, enum artifact_form form,
+                        bool is_short)
 {
     const struct artifact_sync *artifacts = item->artifacts;
     const clk_ns grace = artifacts->cfg.grace;
     const enum artifact_sync_need stays =
-        form >= SHELF_UNPACKED ? ARTIFACT_SYNC_LIVE : ARTIFACT_SYNC_PAST;
-    const clk_ns used = item->used[form == SHELF_PART ? SHELF_PACKED : form];
+        form >= ARTIFACT_UNPACKED ? ARTIFACT_SYNC_LIVE : ARTIFACT_SYNC_PAST;
+    const clk_ns used = item->used[form == ARTIFACT_PARTIAL ? ARTIFACT_PACKED : form];
     const clk_ns now = loop_now(artifacts->controller.loop);
     if (!item->has[form] || artifacts->is_stale || is_in_use(item)) {
         return false;
@@ -169,14 +171,14 @@ static bool is_needless(const struct artifact_sync_item *item, enum shelf_form f
         return is_spare && now >= used + (GRACE_SHORT < grace ? GRACE_SHORT : grace);
     }
     return item->need < stays && now >= used + grace &&
-           (form >= SHELF_UNPACKED || now >= item->named + grace);
+           (form >= ARTIFACT_UNPACKED || now >= item->named + grace);
 }
 
 static void remove_needless(struct artifact_sync_item *item)
 {
     struct artifact_sync_work *work = NULL;
     char name[ARTIFACT_NAME_MAX];
-    for (enum shelf_form form = 0; form < SHELF_FORMS; form++) {
+    for (enum artifact_form form = 0; form < ARTIFACT_FORMS; form++) {
         if (is_needless(item, form, item->gives_way) &&
             (work != NULL || (work = artifact_sync_work_new(item)) != NULL)) {
             work->removes[form] = true;
@@ -184,9 +186,9 @@ static void remove_needless(struct artifact_sync_item *item)
             item->has[form] = false;
         }
     }
-    if (work != NULL && work->removes[SHELF_PACKED]) {
-        log_event(LOG_ARTIFACT_REMOVED, "artifact=%s why=%s", artifact_name(&item->hash, name),
-                  item->gives_way ? "room" : "unused");
+    if (work != NULL && work->removes[ARTIFACT_PACKED]) {
+        log_event(LOG_ARTIFACT_REMOVED, "artifact=%s why=%s",
+                  artifact_format_name(&item->hash, name), item->gives_way ? "room" : "unused");
     }
     if (work != NULL) {
         artifact_sync_work_run(work, ARTIFACT_SYNC_REMOVE);
@@ -202,13 +204,13 @@ static void take_step(struct loop_call *call)
     if (item->work != NULL) {
         return;
     }
-    const enum shelf_form wanted = find_missing_form(item);
+    const enum artifact_form wanted = find_missing_form(item);
     const bool is_missed =
-        artifacts->is_keeper && item->need != ARTIFACT_SYNC_UNNAMED && !item->has[SHELF_PACKED];
-    if ((wanted != SHELF_FORMS || item->asker_count > 0 || is_missed) &&
+        artifacts->is_keeper && item->need != ARTIFACT_SYNC_UNNAMED && !item->has[ARTIFACT_PACKED];
+    if ((wanted != ARTIFACT_FORMS || item->asker_count > 0 || is_missed) &&
         loop_now(artifacts->controller.loop) >= item->retry_at) {
         struct artifact_sync_work *work = artifact_sync_work_new(item);
-        if (work != NULL && wanted != SHELF_FORMS && artifact_sync_is_sound(item)) {
+        if (work != NULL && wanted != ARTIFACT_FORMS && artifact_sync_is_sound(item)) {
             work->form = wanted;
             artifact_sync_work_run(work, ARTIFACT_SYNC_UNPACK);
         } else if (work != NULL) {
@@ -243,13 +245,13 @@ void artifact_sync_want(struct artifact_sync *artifacts, struct bytes hash,
     struct artifact_hash copy;
     CHECK(hash.len == sizeof(copy));
     bytes_copy(&copy, hash);
-    artifact_sync_want_form(artifacts, &copy, SHELF_UNPACKED, want);
+    artifact_sync_want_form(artifacts, &copy, ARTIFACT_UNPACKED, want);
 }
 
 void artifact_sync_want_form(struct artifact_sync *artifacts, const struct artifact_hash *hash,
-                             enum shelf_form form, struct artifact_sync_want *want)
+                             enum artifact_form form, struct artifact_sync_want *want)
 {
-    CHECK(want->item == NULL && form != SHELF_PART);
+    CHECK(want->item == NULL && form != ARTIFACT_PARTIAL);
     want->item = artifact_sync_item(artifacts, hash);
     want->form = form;
     want->item->retry_at = 0;
@@ -258,10 +260,10 @@ void artifact_sync_want_form(struct artifact_sync *artifacts, const struct artif
 }
 
 const char *artifact_sync_path(const struct artifact_sync *artifacts,
-                               const struct artifact_hash *hash, char dest[SHELF_PATH_MAX])
+                               const struct artifact_hash *hash, char dest[ARTIFACT_STORE_PATH_MAX])
 {
-    return shelf_path(&(struct shelf_task){.shelf = &artifacts->shelf, .hash = *hash}, SHELF_PACKED,
-                      dest);
+    return artifact_store_path(&(struct artifact_task){.store = &artifacts->shelf, .hash = *hash},
+                               ARTIFACT_PACKED, dest);
 }
 
 void artifact_sync_unwant(struct artifact_sync_want *want)
@@ -377,17 +379,17 @@ static void note_use(struct artifact_sync_item *item)
         item->named = now;
     }
     if (is_in_use(item)) {
-        item->used[SHELF_PACKED] = now;
-        item->used[SHELF_UNPACKED] = now;
-        item->used[SHELF_LAYER] = now;
+        item->used[ARTIFACT_PACKED] = now;
+        item->used[ARTIFACT_UNPACKED] = now;
+        item->used[ARTIFACT_LAYER] = now;
     }
 }
 
 static bool is_nothing(const struct artifact_sync_item *item)
 {
-    return !item->has[SHELF_PART] && !item->has[SHELF_PACKED] && !item->has[SHELF_UNPACKED] &&
-           !item->has[SHELF_LAYER] && item->need == ARTIFACT_SYNC_UNNAMED && item->work == NULL &&
-           !is_in_use(item);
+    return !item->has[ARTIFACT_PARTIAL] && !item->has[ARTIFACT_PACKED] &&
+           !item->has[ARTIFACT_UNPACKED] && !item->has[ARTIFACT_LAYER] &&
+           item->need == ARTIFACT_SYNC_UNNAMED && item->work == NULL && !is_in_use(item);
 }
 
 static void on_round(struct loop_timer *timer)
@@ -412,9 +414,9 @@ static void on_round(struct loop_timer *timer)
         note_progress(item);
         item->gives_way = spare < status->room.budget.owes[BUDGET_RELEASES];
         /* The packed size also serves for the unpacked directory, which is at least as large. */
-        spare += is_needless(item, SHELF_PACKED, true) ? item->bytes : 0;
-        spare += is_needless(item, SHELF_UNPACKED, true) ? item->bytes : 0;
-        spare += is_needless(item, SHELF_LAYER, true) ? item->bytes : 0;
+        spare += is_needless(item, ARTIFACT_PACKED, true) ? item->bytes : 0;
+        spare += is_needless(item, ARTIFACT_UNPACKED, true) ? item->bytes : 0;
+        spare += is_needless(item, ARTIFACT_LAYER, true) ? item->bytes : 0;
         artifact_sync_look(item);
     }
     atomic_store_explicit(&artifacts->spare_bytes, spare, memory_order_relaxed);
@@ -446,12 +448,12 @@ static void close_artifacts(struct controller *controller)
     controller_end(controller);
 }
 
-static void on_shelf_found(void *self, const struct artifact_hash *hash, enum shelf_form form,
+static void on_shelf_found(void *self, const struct artifact_hash *hash, enum artifact_form form,
                            uint64_t bytes)
 {
     struct artifact_sync_item *item = artifact_sync_item(self, hash);
     item->has[form] = true;
-    item->bytes = form == SHELF_PACKED ? bytes : item->bytes;
+    item->bytes = form == ARTIFACT_PACKED ? bytes : item->bytes;
 }
 
 enum err artifact_sync_start(struct node *node, const struct artifact_sync_cfg *cfg,
@@ -469,8 +471,8 @@ enum err artifact_sync_start(struct node *node, const struct artifact_sync_cfg *
     list_init(&artifacts->queue);
     list_init(&artifacts->works);
     list_init(&artifacts->readings);
-    enum err err =
-        shelf_open(&artifacts->shelf, node_config(node)->data_dir, on_shelf_found, artifacts, note);
+    enum err err = artifact_store_open(&artifacts->shelf, node_config(node)->data_dir,
+                                       on_shelf_found, artifacts, note);
     if (err != ERR_OK) {
         free_items(artifacts);
         mem_free(artifacts);

@@ -66,7 +66,7 @@ struct artifact_sync_want {
     /* The remaining fields are private and must be zero-initialized. */
     struct artifact_sync_item *item;
     struct list link;
-    enum shelf_form form;
+    enum artifact_form form;
 };
 
 /* Requests the unpacked directory of an artifact. `hash` has ARTIFACT_HASH_BYTES bytes and is
@@ -75,12 +75,13 @@ struct artifact_sync_want {
  * quorum is required. */
 void artifact_sync_want(struct artifact_sync *artifacts, struct bytes hash,
                         struct artifact_sync_want *want);
-/* Like artifact_sync_want, for the file itself (SHELF_PACKED) or either unpacked form. */
+/* Like artifact_sync_want, for the file itself (ARTIFACT_PACKED) or either unpacked form. */
 void artifact_sync_want_form(struct artifact_sync *artifacts, const struct artifact_hash *hash,
-                             enum shelf_form form, struct artifact_sync_want *want);
+                             enum artifact_form form, struct artifact_sync_want *want);
 /* Writes to `dest` the path of an artifact's file, which may not exist, and returns `dest`. */
 const char *artifact_sync_path(const struct artifact_sync *artifacts,
-                               const struct artifact_hash *hash, char dest[SHELF_PATH_MAX]);
+                               const struct artifact_hash *hash,
+                               char dest[ARTIFACT_STORE_PATH_MAX]);
 /* Withdraws a request made with artifact_sync_want; this is also required after a failure. Does
  * nothing if the request is not active. */
 void artifact_sync_unwant(struct artifact_sync_want *want);
@@ -110,7 +111,7 @@ struct artifact_sync_offer {
     struct artifact_hash base;
 };
 
-/* Calls shelf_read_index for a stored artifact. Blocks; may be called on any thread. */
+/* Calls artifact_store_read_index for a stored artifact. Blocks; may be called on any thread. */
 ERR_CHECKED enum err artifact_sync_read_index(const struct artifact_sync *artifacts,
                                               const struct artifact_hash *hash, struct buf *to);
 

@@ -143,7 +143,7 @@ struct piece_reading {
     struct list link;
     struct artifact_sync *artifacts;
     struct lanes_at to;
-    struct shelf_task task;
+    struct artifact_task task;
     uint64_t offset;
     struct buf message; /* the response to send; empty if this node does not have the artifact */
 };
@@ -158,8 +158,8 @@ static void read_piece_to_give(struct job *job)
     write_u64(&w, reading->offset);
     const size_t size_at = message->len;
     write_u64(&w, 0);
-    if (w.err == ERR_OK &&
-        shelf_read(&reading->task, reading->offset, ARTIFACT_SYNC_PIECE, message) == ERR_OK) {
+    if (w.err == ERR_OK && artifact_store_read(&reading->task, reading->offset, ARTIFACT_SYNC_PIECE,
+                                               message) == ERR_OK) {
         put_u64(message->data + size_at, reading->task.bytes);
     } else {
         buf_clear(message);
@@ -200,7 +200,7 @@ static void on_piece_asked(struct artifact_sync *artifacts, struct lanes_at from
         .job = {.work = read_piece_to_give, .done = give_piece, .rank = JOB_SHORT},
         .artifacts = artifacts,
         .to = from,
-        .task = {.shelf = &artifacts->shelf, .hash = ask->hash},
+        .task = {.store = &artifacts->shelf, .hash = ask->hash},
         .offset = get_u64(ask->rest.data)};
     buf_init(&reading->message, ARTIFACT_SYNC_HEAD_MAX + ARTIFACT_SYNC_PIECE);
     list_push_back(&artifacts->readings, &reading->link);
@@ -233,7 +233,7 @@ static void on_keep(struct artifact_sync_item *item, struct lanes_at from)
         item->askers[item->asker_count++] = from;
         item->retry_at = 0;
     }
-    item->used[SHELF_PACKED] = loop_now(item->artifacts->controller.loop);
+    item->used[ARTIFACT_PACKED] = loop_now(item->artifacts->controller.loop);
     say_word(item->artifacts, from, ARTIFACT_SYNC_BUSY, &item->hash);
     artifact_sync_look(item);
 }
@@ -257,7 +257,7 @@ static void on_copy_message(struct lanes_handler *handler, struct lanes_at from,
         ask_next_source(item->work);
     } else if (message.word == ARTIFACT_SYNC_KEEP) {
         on_keep(artifact_sync_item(artifacts, &message.hash), from);
-    } else if (message.word == ARTIFACT_SYNC_DOUBT && item != NULL && item->has[SHELF_PACKED]) {
+    } else if (message.word == ARTIFACT_SYNC_DOUBT && item != NULL && item->has[ARTIFACT_PACKED]) {
         item->sound_until = 0;
         on_keep(item, from);
     }

@@ -41,24 +41,24 @@ void artifact_sync_layer_prepare(struct artifact_sync_work *work)
 }
 
 /* Opens the descriptors that the spawner needs. Returns false and sets errno on failure. */
-static bool open_for_spawner(const struct shelf_task *task, struct wire_fds *fds)
+static bool open_for_spawner(const struct artifact_task *task, struct wire_fds *fds)
 {
-    char path[SHELF_PATH_MAX];
-    (void)snprintf(path, sizeof(path), "%s/shims", task->shelf->root);
+    char path[ARTIFACT_STORE_PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/shims", task->store->root);
     if ((mkdir(path, 0700) != 0 && errno != EEXIST) ||
         (fds->fds[LAYERS_FD_HOME] = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) < 0) {
         return false;
     }
     return fds->count <= LAYERS_FD_ARCHIVE ||
            (fds->fds[LAYERS_FD_ARCHIVE] =
-                open(shelf_path(task, SHELF_PACKED, path), O_RDONLY | O_CLOEXEC)) >= 0;
+                open(artifact_store_path(task, ARTIFACT_PACKED, path), O_RDONLY | O_CLOEXEC)) >= 0;
 }
 
 enum err artifact_sync_layer_change(struct artifact_sync_work *work)
 {
     const enum layers_action action =
         work->step == ARTIFACT_SYNC_REMOVE ? LAYERS_REMOVE : LAYERS_UNPACK;
-    struct shelf_task *task = &work->task;
+    struct artifact_task *task = &work->task;
     struct wire_fds fds = {{-1, -1, -1}, action == LAYERS_UNPACK ? LAYERS_FDS : LAYERS_FD_ARCHIVE};
     int pair[2] = {-1, -1};
     enum err err = ERR_OK;

@@ -34,26 +34,26 @@ static struct node_room room_now(struct node_edge *edge)
     return room;
 }
 
-void artifact_sync_allow(struct node_edge *edge, bool may_push, struct shelf_task *task)
+void artifact_sync_allow(struct node_edge *edge, bool may_push, struct artifact_task *task)
 {
     const struct node_room room = room_now(edge);
-    task->floor_bytes = may_push ? budget_release_floor(room.free_bytes, room.reserve_bytes)
-                                 : budget_resume_floor(BUDGET_LOGS, room.reserve_bytes);
-    task->patience = may_push ? OTHERS_YIELD : 0;
+    task->min_free_bytes = may_push ? budget_release_floor(room.free_bytes, room.reserve_bytes)
+                                    : budget_resume_floor(BUDGET_LOGS, room.reserve_bytes);
+    task->space_timeout = may_push ? OTHERS_YIELD : 0;
 }
 
 /* Checks the space in advance, so that logs are not deleted for an artifact that cannot fit
  * anyway. */
 enum err artifact_sync_foresee(struct artifact_sync *artifacts, struct node_edge *edge,
-                               uint64_t bytes, struct shelf_task *task)
+                               uint64_t bytes, struct artifact_task *task)
 {
     const uint64_t free_bytes = room_now(edge).free_bytes;
     uint64_t room = free_bytes;
-    if (task->patience > 0) {
+    if (task->space_timeout > 0) {
         room += atomic_load_explicit(&artifacts->spare_bytes, memory_order_relaxed);
         room += artifacts->cfg.logs != NULL ? logs_status(artifacts->cfg.logs).disk_bytes : 0;
     }
-    room = room > task->floor_bytes ? room - task->floor_bytes : 0;
+    room = room > task->min_free_bytes ? room - task->min_free_bytes : 0;
     if (free_bytes == 0 || bytes <= room) {
         return ERR_OK;
     }
@@ -78,8 +78,8 @@ struct artifact_sync_work *artifact_sync_work_new(struct artifact_sync_item *ite
     struct artifact_sync_work *work = mem_alloc(sizeof(*work));
     work->item = item;
     work->spawner = -1;
-    work->task = (struct shelf_task){
-        .shelf = &artifacts->shelf, .hash = item->hash, .progress = &work->job.progress};
+    work->task = (struct artifact_task){
+        .store = &artifacts->shelf, .hash = item->hash, .progress = &work->job.progress};
     artifact_sync_allow(artifacts->controller.edge, is_awaited || item->need == ARTIFACT_SYNC_LIVE,
                         &work->task);
     buf_init(&work->piece, ARTIFACT_SYNC_PIECE);
@@ -104,7 +104,7 @@ void artifact_sync_work_free(struct artifact_sync_work *work)
 
 static void note_failure(struct artifact_sync_item *item, enum err err, const struct err_note *note)
 {
-    const bool is_layer = item->work->form == SHELF_LAYER;
+    const bool is_layer = item->work->form == ARTIFACT_LAYER;
     const char *text = note->text[0] != '\0' ? note->text : err_text(err);
     const bool passes = err == ERR_NOT_FOUND || err == ERR_CORRUPT || err == ERR_FULL;
     char name[ARTIFACT_NAME_MAX];
@@ -113,8 +113,8 @@ static void note_failure(struct artifact_sync_item *item, enum err err, const st
     const bool matters = item->need == ARTIFACT_SYNC_LIVE || !list_empty(&item->waiting) ||
                          (item->asker_count > 0 && err != ERR_NOT_FOUND);
     if (item->pause == 0 && matters) {
-        log_event(LOG_ARTIFACT_MISSING, "artifact=%s detail=%s", artifact_name(&item->hash, name),
-                  text);
+        log_event(LOG_ARTIFACT_MISSING, "artifact=%s detail=%s",
+                  artifact_format_name(&item->hash, name), text);
     }
     item->pause = item->pause == 0 || artifact_sync_is_awaited(item) ? ARTIFACT_SYNC_ROUND / 2
                   : item->pause < PAUSE_MAX                          ? 2 * item->pause
@@ -151,26 +151,26 @@ void artifact_sync_work_end(struct artifact_sync_work *work, enum err err)
 static void do_step(struct job *job)
 {
     struct artifact_sync_work *work = CONTAINER_OF(job, struct artifact_sync_work, job);
-    struct shelf_task *task = &work->task;
+    struct artifact_task *task = &work->task;
     task->note.text[0] = '\0';
     if (work->step == ARTIFACT_SYNC_VERIFY) {
-        work->err = shelf_verify(task, &work->offset);
+        work->err = artifact_store_verify(task, &work->offset);
     } else if (work->step == ARTIFACT_SYNC_WRITE) {
-        work->err = shelf_write(task, work->offset, buf_bytes(&work->piece));
+        work->err = artifact_store_write(task, work->offset, buf_bytes(&work->piece));
     } else if (work->step == ARTIFACT_SYNC_COMMIT) {
-        work->err = shelf_commit(task);
+        work->err = artifact_store_commit(task);
     } else if (work->step == ARTIFACT_SYNC_UNPACK) {
-        work->err =
-            work->form == SHELF_LAYER ? artifact_sync_layer_change(work) : shelf_unpack(task);
-    } else if (work->removes[SHELF_LAYER]) {
-        work->removes[SHELF_LAYER] = artifact_sync_layer_change(work) == ERR_OK;
+        work->err = work->form == ARTIFACT_LAYER ? artifact_sync_layer_change(work)
+                                                 : artifact_store_unpack(task);
+    } else if (work->removes[ARTIFACT_LAYER]) {
+        work->removes[ARTIFACT_LAYER] = artifact_sync_layer_change(work) == ERR_OK;
     }
     /* If the disk is full, remove the partial file, so that it does not hold space that other data
      * needs. */
-    work->removes[SHELF_PART] |= work->err == ERR_NO_SPACE;
-    for (enum shelf_form form = 0; form < SHELF_LAYER; form++) {
+    work->removes[ARTIFACT_PARTIAL] |= work->err == ERR_NO_SPACE;
+    for (enum artifact_form form = 0; form < ARTIFACT_LAYER; form++) {
         if (work->removes[form]) {
-            shelf_remove(task, form);
+            artifact_store_remove(task, form);
         }
     }
 }
@@ -181,9 +181,9 @@ static void on_verified(struct artifact_sync_work *work)
     const clk_ns now = loop_now(item->artifacts->controller.loop);
     char name[ARTIFACT_NAME_MAX];
     if (work->err == ERR_OK) {
-        item->has[SHELF_PACKED] = true;
+        item->has[ARTIFACT_PACKED] = true;
         item->bytes = work->task.bytes;
-        item->used[SHELF_PACKED] = now;
+        item->used[ARTIFACT_PACKED] = now;
         item->sound_until = now + SOUND_FOR;
     } else if (work->step == ARTIFACT_SYNC_COMMIT && work->err == ERR_CORRUPT) {
         artifact_sync_doubt(work);
@@ -192,10 +192,10 @@ static void on_verified(struct artifact_sync_work *work)
     } else if (work->step == ARTIFACT_SYNC_VERIFY &&
                (work->err == ERR_CORRUPT || work->err == ERR_NOT_FOUND)) {
         if (work->err == ERR_CORRUPT) {
-            log_event(LOG_ARTIFACT_REMOVED, "artifact=%s why=%s", artifact_name(&item->hash, name),
-                      "damaged");
+            log_event(LOG_ARTIFACT_REMOVED, "artifact=%s why=%s",
+                      artifact_format_name(&item->hash, name), "damaged");
         }
-        item->has[SHELF_PACKED] = false;
+        item->has[ARTIFACT_PACKED] = false;
         controller_heard_get(&item->artifacts->controller, &work->heard);
         artifact_sync_fetch(work);
         return;
@@ -221,10 +221,10 @@ static void on_step_done(struct job *job)
             item->has[work->form] = work->err == ERR_OK;
             item->used[work->form] = loop_now(item->artifacts->controller.loop);
             item->sound_until = work->err == ERR_OK ? item->sound_until : 0;
-        } else if (work->form == SHELF_LAYER && !work->removes[SHELF_LAYER]) {
+        } else if (work->form == ARTIFACT_LAYER && !work->removes[ARTIFACT_LAYER]) {
             /* The removal failed, and is repeated after another grace period. */
-            item->has[SHELF_LAYER] = true;
-            item->used[SHELF_LAYER] = loop_now(item->artifacts->controller.loop);
+            item->has[ARTIFACT_LAYER] = true;
+            item->used[ARTIFACT_LAYER] = loop_now(item->artifacts->controller.loop);
         }
         artifact_sync_work_end(work, work->err);
     }
@@ -232,12 +232,12 @@ static void on_step_done(struct job *job)
 
 struct dating {
     struct node_reading reading;
-    struct shelf_task *task;
+    struct artifact_task *task;
 };
 
 static enum err date_by_release(void *context, const struct fleet_row *row)
 {
-    struct shelf_task *task = context;
+    struct artifact_task *task = context;
     if (bytes_eq(row->release.artifact, bytes_of(&task->hash, sizeof(task->hash))) &&
         (task->modified_ms == 0 || row->release.made_ms < task->modified_ms)) {
         task->modified_ms = row->release.made_ms;
@@ -248,7 +248,7 @@ static enum err date_by_release(void *context, const struct fleet_row *row)
 static void on_rows_for_dating(struct node_reading *reading, enum err err,
                                const struct node_snapshot *snapshot)
 {
-    struct shelf_task *task = CONTAINER_OF(reading, struct dating, reading)->task;
+    struct artifact_task *task = CONTAINER_OF(reading, struct dating, reading)->task;
     if (err != ERR_OK || fleet_each(snapshot->txn, FLEET_RELEASE, bytes_of(NULL, 0),
                                     date_by_release, task) != ERR_OK) {
         task->modified_ms = 0;
@@ -274,14 +274,14 @@ void artifact_sync_work_run(struct artifact_sync_work *work, enum artifact_sync_
     work->job.done = on_step_done;
     work->job.rank = JOB_RELEASE;
     work->job.name = step == ARTIFACT_SYNC_UNPACK ? "unpacking" : NULL;
-    work->item->has[SHELF_PART] |= step == ARTIFACT_SYNC_WRITE;
-    if (work->form == SHELF_LAYER) {
+    work->item->has[ARTIFACT_PARTIAL] |= step == ARTIFACT_SYNC_WRITE;
+    if (work->form == ARTIFACT_LAYER) {
         artifact_sync_layer_prepare(work);
     } else if (step == ARTIFACT_SYNC_UNPACK) {
         date_files(work);
     }
     if (jobs_run(node_jobs(work->item->artifacts->controller.edge), &work->job) != ERR_OK) {
-        for (enum shelf_form form = 0; form < SHELF_FORMS; form++) {
+        for (enum artifact_form form = 0; form < ARTIFACT_FORMS; form++) {
             work->item->has[form] |= work->removes[form];
         }
         artifact_sync_work_end(work,

@@ -64,7 +64,7 @@ struct artifact_sync_item {
     struct list queued; /* entry in the controller's `queue` while the item waits for a free slot */
     struct artifact_sync *artifacts;
     struct artifact_hash hash;
-    bool has[SHELF_FORMS];
+    bool has[ARTIFACT_FORMS];
     uint64_t bytes; /* size of the packed artifact; 0 if unknown */
     /* time until which the packed file is trusted without verifying its hash again */
     clk_ns sound_until;
@@ -75,7 +75,7 @@ struct artifact_sync_item {
     /* true if the artifact may be evicted in this periodic pass to free disk space */
     bool gives_way;
     /* last time at which each form (such as packed or unpacked) was needed */
-    clk_ns used[SHELF_FORMS];
+    clk_ns used[ARTIFACT_FORMS];
     /* list of struct artifact_sync_want that have not received their result yet */
     struct list waiting;
     struct list holding; /* list of struct artifact_sync_want that have received their result */
@@ -108,11 +108,11 @@ struct artifact_sync_work {
     struct list link; /* entry in the controller's `operations` list */
     struct artifact_sync_item *item;
     enum artifact_sync_step step;
-    struct shelf_task task;
+    struct artifact_task task;
     enum err err;
-    bool removes[SHELF_FORMS];
-    enum shelf_form form; /* the form to unpack, or SHELF_LAYER if a layer is to be removed */
-    int spawner;          /* copy of the spawner's socket while a layer is changed; otherwise -1 */
+    bool removes[ARTIFACT_FORMS];
+    enum artifact_form form; /* the form to unpack, or ARTIFACT_LAYER if a layer is to be removed */
+    int spawner; /* copy of the spawner's socket while a layer is changed; otherwise -1 */
     /* State for fetching the artifact from other nodes: */
     struct controller_heard heard;
     size_t tried; /* number of nodes in `sources` that were tried without success */
@@ -133,7 +133,7 @@ struct artifact_sync_desk {
 struct artifact_sync {
     struct controller controller;
     struct artifact_sync_cfg cfg;
-    struct shelf shelf;
+    struct artifact_store shelf;
     struct lanes_handler handler;
     struct map by_hash;
     struct list items;
@@ -173,11 +173,11 @@ bool artifact_sync_keeps(const struct raft_config *config, raft_node_id node);
 
 /* Sets the limits on the task's use of disk space. If `may_push` is true, the task may take space
  * from logs and unused releases, which are then evicted. May be called on any edge thread. */
-void artifact_sync_allow(struct node_edge *edge, bool may_push, struct shelf_task *task);
+void artifact_sync_allow(struct node_edge *edge, bool may_push, struct artifact_task *task);
 /* Checks that the disk can take `bytes` more bytes. If not, returns ERR_NO_SPACE and sets the
  * task's note. May be called on any edge thread. */
 ERR_CHECKED enum err artifact_sync_foresee(struct artifact_sync *artifacts, struct node_edge *edge,
-                                           uint64_t bytes, struct shelf_task *task);
+                                           uint64_t bytes, struct artifact_task *task);
 /* Allocates the operation for `item`, to be started with artifact_sync_work_run. Returns NULL if
  * too many operations are in progress; the item is then queued and evaluated again later. */
 struct artifact_sync_work *artifact_sync_work_new(struct artifact_sync_item *item);

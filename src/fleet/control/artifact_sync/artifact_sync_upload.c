@@ -39,12 +39,12 @@ struct artifact_sync_upload {
     struct artifact_sync_desk *desk;
     struct node_edge *edge;
     const struct node *node;
-    struct shelf shelf;
-    struct shelf_task task;
+    struct artifact_store shelf;
+    struct artifact_task task;
     enum err err;
     uint64_t offset; /* number of received bytes that have been written */
     bool is_patch;
-    struct shelf_patch patch;
+    struct artifact_patch_state patch;
     struct buf gathered;
     bool is_ended;
     bool runs;    /* true while `job` is running */
@@ -246,14 +246,15 @@ static void write_upload(struct job *job)
 {
     struct artifact_sync_upload *upload = CONTAINER_OF(job, struct artifact_sync_upload, job);
     if (upload->removes) {
-        shelf_remove(&upload->task, SHELF_PART);
+        artifact_store_remove(&upload->task, ARTIFACT_PARTIAL);
         return;
     }
     const struct bytes piece = buf_bytes(&upload->gathered);
-    upload->err = upload->is_patch ? shelf_patch(&upload->task, &upload->patch, piece)
-                                   : shelf_write(&upload->task, upload->offset, piece);
+    upload->err = upload->is_patch
+                      ? artifact_store_apply_patch(&upload->task, &upload->patch, piece)
+                      : artifact_store_write(&upload->task, upload->offset, piece);
     if (upload->err == ERR_OK && upload->is_ended) {
-        upload->err = shelf_commit(&upload->task);
+        upload->err = artifact_store_commit(&upload->task);
     }
 }
 
@@ -335,7 +336,7 @@ enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_ed
 {
     CHECK(node_edge_number(edge) < NODE_EDGES_MAX);
     struct artifact_sync_desk *desk = &artifacts->desks[node_edge_number(edge)];
-    struct shelf_task task = {.hash = offer->hash};
+    struct artifact_task task = {.hash = offer->hash};
     if (desk->count == UPLOADS_MAX) {
         return err_note_set(
             note, ERR_FULL,
@@ -358,7 +359,7 @@ enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_ed
         .task = task,
         .is_patch = offer->is_patch,
         .patch = {.base = offer->base}};
-    upload->task.shelf = &upload->shelf;
+    upload->task.store = &upload->shelf;
     upload->task.progress = &upload->job.progress;
     upload->task.part = 1 + atomic_fetch_add_explicit(&artifacts->uploads, 1, memory_order_relaxed);
     buf_init(&upload->gathered, UPLOAD_WRITE + UPLOAD_PIECE_MAX);
@@ -375,6 +376,6 @@ enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_ed
 enum err artifact_sync_read_index(const struct artifact_sync *artifacts,
                                   const struct artifact_hash *hash, struct buf *to)
 {
-    struct shelf_task task = {.shelf = &artifacts->shelf, .hash = *hash};
-    return shelf_read_index(&task, to);
+    struct artifact_task task = {.store = &artifacts->shelf, .hash = *hash};
+    return artifact_store_read_index(&task, to);
 }

@@ -51,7 +51,7 @@ static enum err load_image_config(struct supervised *it, struct err_note *note)
 {
     struct supervised_image *image = image_of(it);
     const struct artifact_hash hash = blob_hash(it, 0);
-    char path[SHELF_PATH_MAX];
+    char path[ARTIFACT_STORE_PATH_MAX];
     struct buf json;
     if (image->has_config) {
         return ERR_OK;
@@ -125,7 +125,7 @@ bool supervised_image_equip(struct supervised *it)
         blob->of = it;
         blob->want.told = on_blob_told;
         artifact_sync_want_form(it->supervisor->beside.artifacts, &hash,
-                                image->wanted == 0 ? SHELF_PACKED : SHELF_LAYER, &blob->want);
+                                image->wanted == 0 ? ARTIFACT_PACKED : ARTIFACT_LAYER, &blob->want);
     }
     for (size_t i = 0; i < image->count; i++) {
         if (!image->blobs[i].is_ready) {

@@ -12,7 +12,7 @@ enum {
     SHOWN_PATH_MAX = 150
 };
 
-const char *artifact_name(const struct artifact_hash *hash, char dest[ARTIFACT_NAME_MAX])
+const char *artifact_format_name(const struct artifact_hash *hash, char dest[ARTIFACT_NAME_MAX])
 {
     for (size_t i = 0; i < ARTIFACT_HASH_BYTES; i++) {
         (void)snprintf(dest + 2 * i, 3, "%02x", hash->bytes[i]);
@@ -27,14 +27,14 @@ bool artifact_name_parse(struct bytes name, struct artifact_hash *ret_hash)
     for (size_t i = 0; i < name.len && i / 2 < ARTIFACT_HASH_BYTES; i++) {
         hash.bytes[i / 2] = (uint8_t)(hash.bytes[i / 2] << 4 | (text_hex_digit(name.data[i]) & 15));
     }
-    if (!bytes_eq_str(name, artifact_name(&hash, again))) {
+    if (!bytes_eq_str(name, artifact_format_name(&hash, again))) {
         return false;
     }
     *ret_hash = hash;
     return true;
 }
 
-enum err artifact_fail(const char *path, struct err_note *note)
+enum err artifact_errno_error(const char *path, struct err_note *note)
 {
     const int cause = errno;
     const size_t len = strlen(path);
@@ -43,20 +43,20 @@ enum err artifact_fail(const char *path, struct err_note *note)
                         strerrordesc_np(cause));
 }
 
-EVP_MD_CTX *artifact_sum_new(void)
+EVP_MD_CTX *artifact_sha256_new(void)
 {
     EVP_MD_CTX *sum = EVP_MD_CTX_new();
     check_allocated(sum != NULL && EVP_DigestInit_ex(sum, EVP_sha256(), NULL) == 1);
     return sum;
 }
 
-void artifact_sum_add(EVP_MD_CTX *sum, struct bytes piece)
+void artifact_sha256_update(EVP_MD_CTX *sum, struct bytes piece)
 {
     int rc = EVP_DigestUpdate(sum, piece.data, piece.len);
     CHECK(rc == 1);
 }
 
-struct artifact_hash artifact_sum_end(EVP_MD_CTX *sum)
+struct artifact_hash artifact_sha256_finish(EVP_MD_CTX *sum)
 {
     struct artifact_hash hash;
     int rc = EVP_DigestFinal_ex(sum, hash.bytes, NULL);

@@ -42,12 +42,12 @@ struct artifact_hash {
 };
 
 /* Writes `hash` to `dest` in lower-case hexadecimal, and returns `dest`. */
-const char *artifact_name(const struct artifact_hash *hash, char dest[ARTIFACT_NAME_MAX]);
+const char *artifact_format_name(const struct artifact_hash *hash, char dest[ARTIFACT_NAME_MAX]);
 /* Parses an artifact's name into its hash. Returns false unless `name` has the format that
- * artifact_name produces. */
+ * artifact_format_name produces. */
 bool artifact_name_parse(struct bytes name, struct artifact_hash *ret_hash);
 
-struct artifact_source {
+struct artifact_pack_options {
     const char *dir;
     /* Shell glob patterns of the files to exclude. A pattern without a slash matches a name at any
      * depth; other patterns match the path from the top directory. A trailing slash matches only
@@ -56,7 +56,7 @@ struct artifact_source {
     size_t ignore_count;
     /* Callback that warns about a file that is excluded although no pattern matches it, or that
      * will not work on another machine. `.git` is excluded without a warning. */
-    void (*remark)(void *self, const char *path, const char *text);
+    void (*warn)(void *self, const char *path, const char *text);
     void *self;
     /* If `only_count` is not 0, only these paths below the top directory are packed. */
     const struct bytes *only;
@@ -65,7 +65,7 @@ struct artifact_source {
     void (*review)(void *self, const char *path, struct bytes start);
 };
 
-struct artifact_packed {
+struct artifact_pack_result {
     struct artifact_hash hash;
     uint64_t bytes;
     uint64_t content_bytes; /* total uncompressed size of the files */
@@ -76,10 +76,10 @@ struct artifact_packed {
 /* Packs the source directory and writes the artifact to `to_fd`. Errors: ERR_TOO_LARGE,
  * ERR_CONFLICT if a file changed while it was packed, and system errors. `note` names the file that
  * caused the error. */
-ERR_CHECKED enum err artifact_pack(const struct artifact_source *source, int to_fd,
-                                   struct artifact_packed *ret_packed, struct err_note *note);
+ERR_CHECKED enum err artifact_pack(const struct artifact_pack_options *source, int to_fd,
+                                   struct artifact_pack_result *ret_packed, struct err_note *note);
 
-struct artifact_sink {
+struct artifact_unpack_options {
     int dir_fd; /* the empty directory to unpack into */
     /* Called before each few MiB are written. Any result other than ERR_OK aborts the unpacking
      * with that error. */
@@ -92,7 +92,7 @@ struct artifact_sink {
  * `*ret_entries`. Directories get mode 0755, and files 0444 or 0555. Nothing is synced, and a
  * failure may leave some files behind. Errors, explained in `note`: ERR_BAD_INPUT, ERR_TOO_LARGE,
  * and system errors. */
-ERR_CHECKED enum err artifact_unpack(int from_fd, const struct artifact_sink *sink,
+ERR_CHECKED enum err artifact_unpack(int from_fd, const struct artifact_unpack_options *sink,
                                      uint32_t *ret_entries, struct err_note *note);
 
 #endif

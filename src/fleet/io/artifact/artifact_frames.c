@@ -37,15 +37,15 @@ struct bytes artifact_index_entries(struct bytes tail)
     return len <= end ? bytes_of(tail.data + end - len, len) : bytes_of(NULL, 0);
 }
 
-enum err shelf_read_index(struct shelf_task *task, struct buf *to)
+enum err artifact_store_read_index(struct artifact_task *task, struct buf *to)
 {
     struct buf tail;
     buf_init(&tail, ARTIFACT_INDEX_MAX + 1);
-    enum err err = shelf_read(task, 0, 1, &tail); /* sets task->bytes */
+    enum err err = artifact_store_read(task, 0, 1, &tail); /* sets task->bytes */
     buf_clear(&tail);
     if (err == ERR_OK) {
         const uint64_t len = min_u64(task->bytes, ARTIFACT_INDEX_MAX);
-        err = shelf_read(task, task->bytes - len, len, &tail);
+        err = artifact_store_read(task, task->bytes - len, len, &tail);
     }
     const struct bytes entries = artifact_index_entries(buf_bytes(&tail));
     if (err == ERR_OK) {
@@ -67,8 +67,8 @@ static int compare_entries(const void *a, const void *b)
     return memcmp(a, b, ARTIFACT_ENTRY_BYTES);
 }
 
-static enum err write_record(int fd, uint64_t offset, uint32_t len, struct bytes literal,
-                             uint64_t *total)
+static enum err write_patch_record(int fd, uint64_t offset, uint32_t len, struct bytes literal,
+                                   uint64_t *total)
 {
     uint8_t head[ARTIFACT_RECORD_BYTES];
     put_u64(head, offset);
@@ -97,12 +97,12 @@ enum err artifact_patch_write(struct bytes packed, struct bytes base, int to_fd,
         const uint32_t len = (uint32_t)min_u64(get_u32(entries.data + at), packed.len);
         const struct base_frame *same =
             bsearch(entries.data + at, frames, count, sizeof(*frames), compare_entries);
-        err = same != NULL ? write_record(to_fd, same->offset, len, bytes_of(NULL, 0), &total)
-                           : write_record(to_fd, 0, 0, bytes_of(packed.data, len), &total);
+        err = same != NULL ? write_patch_record(to_fd, same->offset, len, bytes_of(NULL, 0), &total)
+                           : write_patch_record(to_fd, 0, 0, bytes_of(packed.data, len), &total);
         packed = bytes_from(packed, len);
     }
     if (err == ERR_OK) {
-        err = write_record(to_fd, 0, 0, packed, &total);
+        err = write_patch_record(to_fd, 0, 0, packed, &total);
     }
     mem_free(frames);
     if (err == ERR_OK) {
@@ -113,31 +113,31 @@ enum err artifact_patch_write(struct bytes packed, struct bytes base, int to_fd,
 
 /* ---- applying a patch ------------------------------------------------------------------------ */
 
-static enum err append_patched(struct shelf_task *task, struct shelf_patch *patch,
-                               struct bytes piece)
+static enum err append_patch_output(struct artifact_task *task, struct artifact_patch_state *patch,
+                                    struct bytes piece)
 {
     if (patch->written + piece.len > ARTIFACT_SMALL_BYTES_MAX) {
         return err_note_set(&task->note, ERR_CORRUPT, "the artifact exceeds the limit of 4 GiB");
     }
-    TRY(shelf_write(task, patch->written, piece));
+    TRY(artifact_store_write(task, patch->written, piece));
     patch->written += piece.len;
     return ERR_OK;
 }
 
-static enum err copy_from_base(struct shelf_task *task, struct shelf_patch *patch, uint64_t offset,
-                               uint32_t len)
+static enum err copy_from_base(struct artifact_task *task, struct artifact_patch_state *patch,
+                               uint64_t offset, uint32_t len)
 {
-    struct shelf_task base = {.shelf = task->shelf, .hash = patch->base};
+    struct artifact_task base = {.store = task->store, .hash = patch->base};
     struct buf step;
     enum err err = ERR_OK;
     buf_init(&step, COPY_STEP);
     for (uint64_t done = 0; done < len && err == ERR_OK; done += step.len) {
         buf_clear(&step);
-        const bool is_read =
-            offset < ARTIFACT_SMALL_BYTES_MAX &&
-            shelf_read(&base, offset + done, min_u64(len - done, COPY_STEP), &step) == ERR_OK;
+        const bool is_read = offset < ARTIFACT_SMALL_BYTES_MAX &&
+                             artifact_store_read(&base, offset + done,
+                                                 min_u64(len - done, COPY_STEP), &step) == ERR_OK;
         err = is_read && step.len > 0
-                  ? append_patched(task, patch, buf_bytes(&step))
+                  ? append_patch_output(task, patch, buf_bytes(&step))
                   : err_note_set(&task->note, ERR_CORRUPT,
                                  "this node lacks data of the base artifact: upload the whole "
                                  "artifact");
@@ -146,12 +146,13 @@ static enum err copy_from_base(struct shelf_task *task, struct shelf_patch *patc
     return err;
 }
 
-enum err shelf_patch(struct shelf_task *task, struct shelf_patch *patch, struct bytes piece)
+enum err artifact_store_apply_patch(struct artifact_task *task, struct artifact_patch_state *patch,
+                                    struct bytes piece)
 {
     while (piece.len > 0) {
         size_t len = min_u64(patch->literal_left, piece.len);
         if (len > 0) {
-            TRY(append_patched(task, patch, bytes_of(piece.data, len)));
+            TRY(append_patch_output(task, patch, bytes_of(piece.data, len)));
             patch->literal_left -= (uint32_t)len;
         } else {
             len = min_u64(sizeof(patch->head) - patch->head_len, piece.len);

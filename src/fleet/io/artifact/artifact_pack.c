@@ -28,8 +28,8 @@ enum {
     LISTING_MAX = 64 * 1024 * 1024 /* maximum total size in bytes of the names in one directory */
 };
 
-struct packer {
-    const struct artifact_source *source;
+struct artifact_packer {
+    const struct artifact_pack_options *source;
     struct err_note *note;
     int to_fd;
     struct stat to;
@@ -39,7 +39,7 @@ struct packer {
     uint64_t frame_start; /* offset of the current frame in the packed file */
     bool is_frame_due;    /* the current frame ends before the next entry */
     struct buf index;     /* the entries of the finished frames; see artifact_frames.h */
-    struct artifact_packed packed;
+    struct artifact_pack_result packed;
     uint64_t tar_bytes;
     uint32_t depth;                /* number of directories that enclose `path` */
     char path[ARTIFACT_PATH_MAX];  /* path of the current entry, relative to the top directory */
@@ -48,11 +48,11 @@ struct packer {
     uint8_t out[ARTIFACT_STEP];
 };
 
-static enum err pack_children(struct packer *p, DIR *dir);
+static enum err pack_children(struct artifact_packer *p, DIR *dir);
 
 /* ---- writing the archive --------------------------------------------------------------------- */
 
-static enum err pack_too_large(struct packer *p, const char *limit)
+static enum err fail_size_limit(struct artifact_packer *p, const char *limit)
 {
     return err_note_set(
         p->note, ERR_TOO_LARGE,
@@ -60,19 +60,19 @@ static enum err pack_too_large(struct packer *p, const char *limit)
         p->path);
 }
 
-static enum err pack_output(struct packer *p, struct bytes packed)
+static enum err write_compressed(struct artifact_packer *p, struct bytes packed)
 {
     if (p->packed.bytes + packed.len > ARTIFACT_SMALL_BYTES_MAX) {
-        return pack_too_large(p, "4 GiB after compression");
+        return fail_size_limit(p, "4 GiB after compression");
     }
-    artifact_sum_add(p->sum, packed);
-    artifact_sum_add(p->frame_sum, packed);
+    artifact_sha256_update(p->sum, packed);
+    artifact_sha256_update(p->frame_sum, packed);
     p->packed.bytes += packed.len;
     return file_write_fd(p->to_fd, packed) == ERR_OK ? ERR_OK
-                                                     : artifact_fail("the archive", p->note);
+                                                     : artifact_errno_error("the archive", p->note);
 }
 
-static enum err pack_compress(struct packer *p, struct bytes plain, ZSTD_EndDirective how)
+static enum err compress_bytes(struct artifact_packer *p, struct bytes plain, ZSTD_EndDirective how)
 {
     ZSTD_inBuffer in = {plain.data, plain.len, 0};
     size_t left = 1;
@@ -80,30 +80,30 @@ static enum err pack_compress(struct packer *p, struct bytes plain, ZSTD_EndDire
         ZSTD_outBuffer out = {p->out, sizeof(p->out), 0};
         left = ZSTD_compressStream2(p->zstd, &out, &in, how);
         CHECK(!ZSTD_isError(left));
-        TRY(pack_output(p, bytes_of(p->out, out.pos)));
+        TRY(write_compressed(p, bytes_of(p->out, out.pos)));
     }
     p->tar_bytes += plain.len;
     if (p->tar_bytes >= ARTIFACT_CONTENTS_MAX) {
-        return pack_too_large(p, "8 GiB");
+        return fail_size_limit(p, "8 GiB");
     }
     return ERR_OK;
 }
 
-static enum err pack_end_frame(struct packer *p)
+static enum err end_zstd_frame(struct artifact_packer *p)
 {
-    TRY(pack_compress(p, bytes_of(NULL, 0), ZSTD_e_end));
-    const struct artifact_hash hash = artifact_sum_end(p->frame_sum);
+    TRY(compress_bytes(p, bytes_of(NULL, 0), ZSTD_e_end));
+    const struct artifact_hash hash = artifact_sha256_finish(p->frame_sum);
     struct writer w = writer_of(&p->index);
     write_u32(&w, (uint32_t)(p->packed.bytes - p->frame_start));
     write_raw(&w, bytes_of(hash.bytes, ARTIFACT_FRAME_HASH_BYTES));
-    p->frame_sum = artifact_sum_new();
+    p->frame_sum = artifact_sha256_new();
     p->frame_start = p->packed.bytes;
     return w.err;
 }
 
 /* Ends the frame before an entry of `size` bytes if that is due. The chance that the frame ends
  * after the entry is proportional to the entry's size. */
-static enum err pack_choose_frame(struct packer *p, uint64_t size)
+static enum err end_frame_if_due(struct artifact_packer *p, uint64_t size)
 {
     const bool ends = (p->is_frame_due || size >= FRAME_AVERAGE) && p->tar_bytes > 0 &&
                       p->tar_bytes + size >= FRAMED_FROM &&
@@ -111,63 +111,63 @@ static enum err pack_choose_frame(struct packer *p, uint64_t size)
     /* A CRC is linear, so numbered names would get related values without the multiplication. */
     const uint64_t draw = crc32c(0, p->path, strlen(p->path)) * UINT64_C(0x9e3779b97f4a7c15) >> 32;
     p->is_frame_due = draw % FRAME_AVERAGE < TAR_BLOCK + size;
-    return ends ? pack_end_frame(p) : ERR_OK;
+    return ends ? end_zstd_frame(p) : ERR_OK;
 }
 
-static enum err pack_index(struct packer *p)
+static enum err write_frame_index(struct artifact_packer *p)
 {
     struct buf frame;
     buf_init(&frame, ARTIFACT_INDEX_MAX);
     enum err err = artifact_index_write(buf_bytes(&p->index), &frame);
     if (err == ERR_OK) {
-        err = pack_output(p, buf_bytes(&frame));
+        err = write_compressed(p, buf_bytes(&frame));
     }
     buf_done(&frame);
     return err;
 }
 
-static enum err pack_zeros(struct packer *p, size_t count)
+static enum err write_zero_padding(struct artifact_packer *p, size_t count)
 {
     static const uint8_t ZEROS[2 * TAR_BLOCK];
-    return pack_compress(p, bytes_of(ZEROS, count), ZSTD_e_continue);
+    return compress_bytes(p, bytes_of(ZEROS, count), ZSTD_e_continue);
 }
 
-static enum err pack_block(struct packer *p, const struct tar_head *head)
+static enum err write_header_block(struct artifact_packer *p, const struct tar_head *head)
 {
     uint8_t block[TAR_BLOCK];
     tar_head_write(head, block);
-    return pack_compress(p, bytes_of(block, sizeof(block)), ZSTD_e_continue);
+    return compress_bytes(p, bytes_of(block, sizeof(block)), ZSTD_e_continue);
 }
 
-static enum err pack_long(struct packer *p, enum tar_type type, struct bytes text)
+static enum err write_long_name(struct artifact_packer *p, enum tar_type type, struct bytes text)
 {
     if (text.len < TAR_NAME_BYTES) {
         return ERR_OK;
     }
     const struct tar_head head = {
         .type = (uint8_t)type, .size = text.len + 1, .name = BYTES_LITERAL("././@LongLink")};
-    TRY(pack_block(p, &head));
-    TRY(pack_compress(p, text, ZSTD_e_continue));
-    return pack_zeros(p, 1 + tar_padding(head.size));
+    TRY(write_header_block(p, &head));
+    TRY(compress_bytes(p, text, ZSTD_e_continue));
+    return write_zero_padding(p, 1 + tar_padding(head.size));
 }
 
-static enum err pack_head(struct packer *p, struct tar_head head)
+static enum err write_entry_header(struct artifact_packer *p, struct tar_head head)
 {
     if (++p->packed.entries > ARTIFACT_ENTRIES_MAX) {
-        return pack_too_large(p, "5,000,000 files");
+        return fail_size_limit(p, "5,000,000 files");
     }
     head.name = bytes_of_str(p->path);
-    TRY(pack_choose_frame(p, head.size));
-    TRY(pack_long(p, TAR_LONG_TARGET, head.target));
-    TRY(pack_long(p, TAR_LONG_NAME, head.name));
-    return pack_block(p, &head);
+    TRY(end_frame_if_due(p, head.size));
+    TRY(write_long_name(p, TAR_LONG_TARGET, head.target));
+    TRY(write_long_name(p, TAR_LONG_NAME, head.name));
+    return write_header_block(p, &head);
 }
 
 /* ---- excluded files -------------------------------------------------------------------------- */
 
-static void pack_remark(struct packer *p, const char *text)
+static void warn_about_file(struct artifact_packer *p, const char *text)
 {
-    p->source->remark(p->source->self, p->path, text);
+    p->source->warn(p->source->self, p->path, text);
 }
 
 static bool pattern_matches(char *pattern, const char *path, const char *name, bool is_dir)
@@ -196,7 +196,7 @@ static bool pattern_matches(char *pattern, const char *path, const char *name, b
 }
 
 /* True if the current entry is one of the `only` paths, is inside one, or contains one. */
-static bool is_wanted(const struct packer *p)
+static bool is_selected_path(const struct artifact_packer *p)
 {
     const struct bytes path = bytes_of_str(p->path);
     for (size_t i = 0; i < p->source->only_count; i++) {
@@ -211,7 +211,7 @@ static bool is_wanted(const struct packer *p)
     return p->source->only_count == 0;
 }
 
-static bool is_left_out(struct packer *p, const char *name, bool is_dir)
+static bool is_excluded(struct artifact_packer *p, const char *name, bool is_dir)
 {
     for (size_t i = 0; i < p->source->ignore_count; i++) {
         if (bytes_to_cstr(p->source->ignore[i], p->other, sizeof(p->other)) == ERR_OK &&
@@ -219,7 +219,7 @@ static bool is_left_out(struct packer *p, const char *name, bool is_dir)
             return true;
         }
     }
-    return strcmp(name, ".git") == 0 || !is_wanted(p);
+    return strcmp(name, ".git") == 0 || !is_selected_path(p);
 }
 
 static bool is_data_directory(int fd)
@@ -230,7 +230,7 @@ static bool is_data_directory(int fd)
 
 /* True if the relative link `target` points outside the top directory. Only its leading "../"
  * components are considered. */
-static bool leads_outside(const char *target, uint32_t depth)
+static bool link_points_outside(const char *target, uint32_t depth)
 {
     uint32_t up = 0;
     while (strncmp(target, "..", 2) == 0 && (target[2] == '/' || target[2] == '\0')) {
@@ -242,31 +242,32 @@ static bool leads_outside(const char *target, uint32_t depth)
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
-static enum err pack_content(struct packer *p, int fd, const struct stat *seen)
+static enum err pack_file_content(struct artifact_packer *p, int fd, const struct stat *seen)
 {
     const uint64_t size = (uint64_t)seen->st_size;
     ssize_t got = read(fd, p->in, sizeof(p->in));
     if (got > 0 && bytes_has_prefix(bytes_of(p->in, (size_t)got), CLUSTER_SECRET)) {
-        pack_remark(p, "was skipped: it is a cluster secret");
+        warn_about_file(p, "was skipped: it is a cluster secret");
         return ERR_OK;
     }
     if (size >= ARTIFACT_CONTENTS_MAX) {
-        return pack_too_large(p, "8 GiB");
+        return fail_size_limit(p, "8 GiB");
     }
     if (got >= 0 && p->source->review != NULL) {
         p->source->review(p->source->self, p->path, bytes_of(p->in, (size_t)got));
     }
     const uint32_t mode = (seen->st_mode & S_IXUSR) != 0 ? 0755 : 0644;
-    enum err err =
-        got < 0 ? artifact_fail(p->path, p->note)
-                : pack_head(p, (struct tar_head){.type = TAR_FILE, .mode = mode, .size = size});
+    enum err err = got < 0
+                       ? artifact_errno_error(p->path, p->note)
+                       : write_entry_header(
+                             p, (struct tar_head){.type = TAR_FILE, .mode = mode, .size = size});
     uint64_t done = 0;
     while (err == ERR_OK && got > 0 && done <= size) {
         done += (uint64_t)got;
-        err = pack_compress(p, bytes_of(p->in, (size_t)got), ZSTD_e_continue);
+        err = compress_bytes(p, bytes_of(p->in, (size_t)got), ZSTD_e_continue);
         got = read(fd, p->in, sizeof(p->in));
         if (err == ERR_OK && got < 0) {
-            err = artifact_fail(p->path, p->note);
+            err = artifact_errno_error(p->path, p->note);
         }
     }
     if (err == ERR_OK && done != size) {
@@ -277,49 +278,51 @@ static enum err pack_content(struct packer *p, int fd, const struct stat *seen)
     p->packed.files++;
     p->packed.content_bytes += size;
     TRY(err);
-    return pack_zeros(p, tar_padding(size));
+    return write_zero_padding(p, tar_padding(size));
 }
 
-static enum err pack_file(struct packer *p, int at, const char *name, const struct stat *seen)
+static enum err pack_file(struct artifact_packer *p, int at, const char *name,
+                          const struct stat *seen)
 {
     if (seen->st_dev == p->to.st_dev && seen->st_ino == p->to.st_ino) {
         return ERR_OK;
     }
     int fd = openat(at, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     if (fd < 0) {
-        return artifact_fail(p->path, p->note);
+        return artifact_errno_error(p->path, p->note);
     }
-    enum err err = pack_content(p, fd, seen);
+    enum err err = pack_file_content(p, fd, seen);
     (void)close(fd);
     return err;
 }
 
-static enum err pack_link(struct packer *p, int at, const char *name)
+static enum err pack_link(struct artifact_packer *p, int at, const char *name)
 {
     ssize_t len = readlinkat(at, name, p->other, sizeof(p->other));
     if (len < 0) {
-        return artifact_fail(p->path, p->note);
+        return artifact_errno_error(p->path, p->note);
     }
     if ((size_t)len == sizeof(p->other)) {
-        return pack_too_large(p, "3071 bytes in a link's target");
+        return fail_size_limit(p, "3071 bytes in a link's target");
     }
     p->other[len] = '\0';
-    if (leads_outside(p->other, p->depth)) {
-        pack_remark(p, "is a link to a target outside the directory; the target is not uploaded");
+    if (link_points_outside(p->other, p->depth)) {
+        warn_about_file(p,
+                        "is a link to a target outside the directory; the target is not uploaded");
     }
-    return pack_head(
+    return write_entry_header(
         p, (struct tar_head){.type = TAR_LINK, .mode = 0777, .target = bytes_of_str(p->other)});
 }
 
 /* Packs a directory and its contents. The top directory has an empty path and gets no tar
  * header. */
-static enum err pack_directory(struct packer *p, int at, const char *name)
+static enum err pack_directory(struct artifact_packer *p, int at, const char *name)
 {
     const bool is_top = p->path[0] == '\0';
     int fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | (is_top ? 0 : O_NOFOLLOW));
     DIR *dir = fd < 0 ? NULL : fdopendir(fd);
     if (dir == NULL) {
-        return artifact_fail(is_top ? name : p->path, p->note);
+        return artifact_errno_error(is_top ? name : p->path, p->note);
     }
     enum err err = ERR_OK;
     if (is_top) {
@@ -327,11 +330,11 @@ static enum err pack_directory(struct packer *p, int at, const char *name)
                   ? err_note_set(p->note, ERR_BAD_INPUT, "%s is a node's data directory", name)
                   : pack_children(p, dir);
     } else if (is_data_directory(fd)) {
-        pack_remark(p, "was skipped: it is a node's data directory");
+        warn_about_file(p, "was skipped: it is a node's data directory");
     } else if (p->depth + 1 == ARTIFACT_DEPTH_MAX) {
-        err = pack_too_large(p, "99 directories in a path");
+        err = fail_size_limit(p, "99 directories in a path");
     } else {
-        err = pack_head(p, (struct tar_head){.type = TAR_DIRECTORY, .mode = 0755});
+        err = write_entry_header(p, (struct tar_head){.type = TAR_DIRECTORY, .mode = 0755});
         p->depth++;
         if (err == ERR_OK) {
             err = pack_children(p, dir);
@@ -342,12 +345,12 @@ static enum err pack_directory(struct packer *p, int at, const char *name)
     return err;
 }
 
-static enum err pack_entry(struct packer *p, int at, const char *name)
+static enum err pack_entry(struct artifact_packer *p, int at, const char *name)
 {
     struct stat seen;
     const bool is_there = fstatat(at, name, &seen, AT_SYMLINK_NOFOLLOW) == 0;
-    const enum err err = is_there ? ERR_OK : artifact_fail(p->path, p->note);
-    if (is_left_out(p, name, is_there && S_ISDIR(seen.st_mode))) {
+    const enum err err = is_there ? ERR_OK : artifact_errno_error(p->path, p->note);
+    if (is_excluded(p, name, is_there && S_ISDIR(seen.st_mode))) {
         return ERR_OK;
     }
     if (!is_there) {
@@ -361,39 +364,39 @@ static enum err pack_entry(struct packer *p, int at, const char *name)
     case S_IFLNK:
         return pack_link(p, at, name);
     default:
-        pack_remark(p, "was skipped: it is a socket, a pipe or a device");
+        warn_about_file(p, "was skipped: it is a socket, a pipe or a device");
         return ERR_OK;
     }
 }
 
 /* ---- directories ----------------------------------------------------------------------------- */
 
-static int compare_listed(const void *a, const void *b)
+static int compare_names(const void *a, const void *b)
 {
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
 /* Appends the name of each entry of `dir`, with its terminating zero, to `names`, and counts the
  * entries in `*count`. */
-static enum err list_names(struct packer *p, DIR *dir, struct buf *names, size_t *count)
+static enum err list_names(struct artifact_packer *p, DIR *dir, struct buf *names, size_t *count)
 {
     for (;;) {
         errno = 0;
         const struct dirent *entry = readdir(dir);
         if (entry == NULL) {
-            return errno == 0 ? ERR_OK : artifact_fail(p->path, p->note);
+            return errno == 0 ? ERR_OK : artifact_errno_error(p->path, p->note);
         }
         if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0) {
             continue;
         }
         if (buf_append(names, bytes_of(entry->d_name, strlen(entry->d_name) + 1)) != ERR_OK) {
-            return pack_too_large(p, "64 MiB of file names in one directory");
+            return fail_size_limit(p, "64 MiB of file names in one directory");
         }
         ++*count;
     }
 }
 
-static enum err pack_children(struct packer *p, DIR *dir)
+static enum err pack_children(struct artifact_packer *p, DIR *dir)
 {
     struct buf names;
     size_t count = 0;
@@ -404,7 +407,7 @@ static enum err pack_children(struct packer *p, DIR *dir)
         sorted[i] = (const char *)names.data + at;
         at += strlen(sorted[i]) + 1;
     }
-    qsort(sorted, count, sizeof(*sorted), compare_listed);
+    qsort(sorted, count, sizeof(*sorted), compare_names);
     const size_t len = strlen(p->path);
     const size_t name_at = len > 0 ? len + 1 : 0;
     for (size_t i = 0; err == ERR_OK && i < count; i++) {
@@ -414,7 +417,7 @@ static enum err pack_children(struct packer *p, DIR *dir)
             err = pack_entry(p, dirfd(dir), sorted[i]);
         } else {
             p->path[len] = '\0';
-            err = pack_too_large(p, "3071 bytes in a path");
+            err = fail_size_limit(p, "3071 bytes in a path");
         }
     }
     p->path[len] = '\0';
@@ -423,33 +426,33 @@ static enum err pack_children(struct packer *p, DIR *dir)
     return err;
 }
 
-enum err artifact_pack(const struct artifact_source *source, int to_fd,
-                       struct artifact_packed *ret_packed, struct err_note *note)
+enum err artifact_pack(const struct artifact_pack_options *source, int to_fd,
+                       struct artifact_pack_result *ret_packed, struct err_note *note)
 {
-    struct packer *p = mem_alloc(sizeof(*p));
+    struct artifact_packer *p = mem_alloc(sizeof(*p));
     p->source = source;
     p->note = note;
     p->to_fd = to_fd;
     p->zstd = ZSTD_createCCtx();
-    p->sum = artifact_sum_new();
-    p->frame_sum = artifact_sum_new();
+    p->sum = artifact_sha256_new();
+    p->frame_sum = artifact_sha256_new();
     buf_init(&p->index, ARTIFACT_INDEX_MAX);
     check_allocated(p->zstd != NULL);
     CHECK(fstat(to_fd, &p->to) == 0);
     (void)ZSTD_CCtx_setParameter(p->zstd, ZSTD_c_compressionLevel, PACK_LEVEL);
     enum err err = pack_directory(p, AT_FDCWD, source->dir);
     if (err == ERR_OK) {
-        err = pack_zeros(p, (size_t)2 * TAR_BLOCK);
+        err = write_zero_padding(p, (size_t)2 * TAR_BLOCK);
     }
     if (err == ERR_OK) {
-        err = pack_end_frame(p);
+        err = end_zstd_frame(p);
     }
     if (err == ERR_OK && p->index.len > ARTIFACT_ENTRY_BYTES) {
-        err = pack_index(p);
+        err = write_frame_index(p);
     }
-    (void)artifact_sum_end(p->frame_sum);
+    (void)artifact_sha256_finish(p->frame_sum);
     buf_done(&p->index);
-    p->packed.hash = artifact_sum_end(p->sum);
+    p->packed.hash = artifact_sha256_finish(p->sum);
     if (err == ERR_OK) {
         *ret_packed = p->packed;
     }

@@ -11,11 +11,11 @@ enum {
 };
 
 /* Returns the error code for errno, and sets `note` to "PATH: description of errno". */
-ERR_CHECKED enum err artifact_fail(const char *path, struct err_note *note);
+ERR_CHECKED enum err artifact_errno_error(const char *path, struct err_note *note);
 
-EVP_MD_CTX *artifact_sum_new(void);
-void artifact_sum_add(EVP_MD_CTX *sum, struct bytes piece);
+EVP_MD_CTX *artifact_sha256_new(void);
+void artifact_sha256_update(EVP_MD_CTX *sum, struct bytes piece);
 /* Returns the final hash and frees `sum`. */
-struct artifact_hash artifact_sum_end(EVP_MD_CTX *sum);
+struct artifact_hash artifact_sha256_finish(EVP_MD_CTX *sum);
 
 #endif

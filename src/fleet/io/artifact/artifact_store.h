@@ -16,75 +16,79 @@
 #include "progress/progress.h"
 
 enum {
-    SHELF_ROOT_MAX = 512,
-    SHELF_PATH_MAX = SHELF_ROOT_MAX + 128
+    ARTIFACT_STORE_ROOT_MAX = 512,
+    ARTIFACT_STORE_PATH_MAX = ARTIFACT_STORE_ROOT_MAX + 128
 };
 
-struct shelf {
-    char root[SHELF_ROOT_MAX]; /* absolute path of the data directory */
+struct artifact_store {
+    char root[ARTIFACT_STORE_ROOT_MAX]; /* absolute path of the data directory */
 };
 
 /* Parameters of an operation on the store: the artifact that it acts on, and how much disk space it
  * may use. */
-struct shelf_task {
-    const struct shelf *shelf;
+struct artifact_task {
+    const struct artifact_store *store;
     struct artifact_hash hash;
     uint64_t part; /* the N in the name of the partial file, HASH.N.part */
     /* disk space that must stay free; a write that would use it fails with ERR_NO_SPACE */
-    uint64_t floor_bytes;
-    clk_ns patience; /* how long a write waits for space to be freed before it fails */
+    uint64_t min_free_bytes;
+    clk_ns space_timeout; /* how long a write waits for space to be freed before it fails */
     /* counts the bytes processed; if it is cancelled, the call returns ERR_CANCELED */
     struct progress *progress;
-    uint64_t modified_ms; /* for shelf_unpack; see struct artifact_sink */
+    uint64_t modified_ms; /* for artifact_store_unpack; see struct artifact_unpack_options */
     struct err_note note;
-    /* total size of the artifact; set by shelf_commit, shelf_verify and shelf_read */
+    /* total size of the artifact; set by artifact_store_commit, artifact_store_verify and
+     * artifact_store_read */
     uint64_t bytes;
 };
 
-enum shelf_form {
-    SHELF_PART,
-    SHELF_PACKED,
-    SHELF_UNPACKED,
-    SHELF_LAYER,
-    SHELF_FORMS
+enum artifact_form {
+    ARTIFACT_PARTIAL,
+    ARTIFACT_PACKED,
+    ARTIFACT_UNPACKED,
+    ARTIFACT_LAYER,
+    ARTIFACT_FORMS
 };
 
-typedef void shelf_found_fn(void *self, const struct artifact_hash *hash, enum shelf_form form,
-                            uint64_t bytes);
+typedef void artifact_found_fn(void *self, const struct artifact_hash *hash,
+                               enum artifact_form form, uint64_t bytes);
 
 /* Opens the store and calls `found` for each stored file or directory. Removes the leftovers of an
  * earlier process's uploads and unpacking. */
-ERR_CHECKED enum err shelf_open(struct shelf *shelf, const char *data_dir, shelf_found_fn *found,
-                                void *self, struct err_note *note);
+ERR_CHECKED enum err artifact_store_open(struct artifact_store *store, const char *data_dir,
+                                         artifact_found_fn *found, void *self,
+                                         struct err_note *note);
 /* Writes to `dest` the path of the task's artifact in the given form (partial, packed or unpacked),
  * and returns `dest`. */
-const char *shelf_path(const struct shelf_task *task, enum shelf_form form,
-                       char dest[SHELF_PATH_MAX]);
+const char *artifact_store_path(const struct artifact_task *task, enum artifact_form form,
+                                char dest[ARTIFACT_STORE_PATH_MAX]);
 
-/* Waits until `bytes` can be written within the limits of `self`, a struct shelf_task. Errors:
+/* Waits until `bytes` can be written within the limits of `self`, a struct artifact_task. Errors:
  * ERR_NO_SPACE, ERR_CANCELED, system errors. */
-ERR_CHECKED enum err shelf_may_write(void *self, uint64_t bytes, struct err_note *note);
+ERR_CHECKED enum err artifact_store_wait_for_space(void *self, uint64_t bytes,
+                                                   struct err_note *note);
 /* Reads `fd` to its end, and returns ERR_CORRUPT unless the contents have the task's hash. */
-ERR_CHECKED enum err shelf_check_hash(struct shelf_task *task, int fd);
+ERR_CHECKED enum err artifact_store_check_hash(struct artifact_task *task, int fd);
 
 /* Truncates the partial file to `offset` and appends `piece`. */
-ERR_CHECKED enum err shelf_write(struct shelf_task *task, uint64_t offset, struct bytes piece);
+ERR_CHECKED enum err artifact_store_write(struct artifact_task *task, uint64_t offset,
+                                          struct bytes piece);
 /* Verifies the partial file and renames it to the artifact's final name. If its hash is wrong,
  * removes the file and returns ERR_CORRUPT. */
-ERR_CHECKED enum err shelf_commit(struct shelf_task *task);
+ERR_CHECKED enum err artifact_store_commit(struct artifact_task *task);
 /* Reads the whole artifact and checks its hash. Returns ERR_CORRUPT, after removing the file, if
  * the hash is wrong, and ERR_NOT_FOUND if the file is missing. In both cases `*ret_part_bytes` is
  * the size of the partial file, or 0 if there is none. */
-ERR_CHECKED enum err shelf_verify(struct shelf_task *task, uint64_t *ret_part_bytes);
+ERR_CHECKED enum err artifact_store_verify(struct artifact_task *task, uint64_t *ret_part_bytes);
 /* Appends to `to` up to `most` bytes of the packed artifact, starting at `offset`. Errors:
  * ERR_NOT_FOUND, ERR_FULL. */
-ERR_CHECKED enum err shelf_read(struct shelf_task *task, uint64_t offset, size_t most,
-                                struct buf *to);
+ERR_CHECKED enum err artifact_store_read(struct artifact_task *task, uint64_t offset, size_t max,
+                                         struct buf *to);
 /* Unpacks the artifact into releases/HASH. Returns the same errors as artifact_unpack, but leaves
  * nothing behind on failure. */
-ERR_CHECKED enum err shelf_unpack(struct shelf_task *task);
-/* Removes the given form of the artifact, which must not be SHELF_LAYER. Errors are ignored, and
+ERR_CHECKED enum err artifact_store_unpack(struct artifact_task *task);
+/* Removes the given form of the artifact, which must not be ARTIFACT_LAYER. Errors are ignored, and
  * the file or directory need not exist. */
-void shelf_remove(const struct shelf_task *task, enum shelf_form form);
+void artifact_store_remove(const struct artifact_task *task, enum artifact_form form);
 
 #endif

@@ -18,12 +18,12 @@
 
 enum {
     WINDOW_LOG_MAX = 23, /* 8 MiB, the window size of zstd -19 */
-    ASK_EVERY = 4 * 1024 * 1024,
+    SPACE_CHECK_BYTES = 4 * 1024 * 1024,
     ENTRY_BYTES = 4096 /* assumed disk space per directory entry */
 };
 
-struct unpacker {
-    const struct artifact_sink *sink;
+struct artifact_unpacker {
+    const struct artifact_unpack_options *sink;
     struct err_note *note;
     int from_fd;
     ZSTD_DCtx *zstd;
@@ -42,7 +42,7 @@ struct unpacker {
     uint8_t out[ARTIFACT_STEP];
 };
 
-static enum err unpack_unsound(struct unpacker *u, const char *why)
+static enum err reject_archive(struct artifact_unpacker *u, const char *why)
 {
     return err_note_set(u->note, ERR_BAD_INPUT, "%s%s%.150s", why, u->path[0] == '\0' ? "" : ": ",
                         u->path);
@@ -50,23 +50,23 @@ static enum err unpack_unsound(struct unpacker *u, const char *why)
 
 /* Returns the error for errno. A failure that is caused by a name in the archive is the artifact's
  * fault, and becomes ERR_BAD_INPUT. */
-static enum err unpack_failed(struct unpacker *u)
+static enum err unpack_errno_error(struct artifact_unpacker *u)
 {
     const bool by_name = errno == EEXIST || errno == ELOOP || errno == ENOTDIR || errno == ENOENT ||
                          errno == ENAMETOOLONG;
-    enum err err = artifact_fail(u->path, u->note);
+    enum err err = artifact_errno_error(u->path, u->note);
     return by_name ? ERR_BAD_INPUT : err;
 }
 
 /* ---- reading the archive --------------------------------------------------------------------- */
 
-static enum err unpack_more(struct unpacker *u)
+static enum err decompress_more(struct artifact_unpacker *u)
 {
     for (;;) {
         ZSTD_outBuffer out = {u->out, sizeof(u->out), 0};
         /* Decompress before reading more input, because zstd may still have buffered output. */
         if (ZSTD_isError(ZSTD_decompressStream(u->zstd, &out, &u->packed))) {
-            return unpack_unsound(u,
+            return reject_archive(u,
                                   "the archive must be compressed with zstd, at level 19 or lower");
         }
         if (out.pos > 0) {
@@ -78,8 +78,8 @@ static enum err unpack_more(struct unpacker *u)
         }
         ssize_t got = read(u->from_fd, u->in, sizeof(u->in));
         if (got <= 0) {
-            return got < 0 ? artifact_fail("the archive", u->note)
-                           : unpack_unsound(u, "the archive is truncated");
+            return got < 0 ? artifact_errno_error("the archive", u->note)
+                           : reject_archive(u, "the archive is truncated");
         }
         u->packed = (ZSTD_inBuffer){u->in, (size_t)got, 0};
     }
@@ -87,22 +87,22 @@ static enum err unpack_more(struct unpacker *u)
 
 /* Consumes the next bytes of the tar stream, at least one and at most `most`, and returns them in
  * `*ret_piece`. */
-static enum err unpack_take(struct unpacker *u, uint64_t most, struct bytes *ret_piece)
+static enum err next_tar_bytes(struct artifact_unpacker *u, uint64_t max, struct bytes *ret_piece)
 {
     if (u->plain.len == 0) {
-        TRY(unpack_more(u));
+        TRY(decompress_more(u));
     }
-    *ret_piece = bytes_of(u->plain.data, most < u->plain.len ? most : u->plain.len);
+    *ret_piece = bytes_of(u->plain.data, max < u->plain.len ? max : u->plain.len);
     u->plain = bytes_from(u->plain, ret_piece->len);
     return ERR_OK;
 }
 
 /* Reads exactly `size` bytes of the tar stream into `dest`, or skips them if `dest` is NULL. */
-static enum err unpack_read(struct unpacker *u, void *dest, size_t size)
+static enum err read_tar_bytes(struct artifact_unpacker *u, void *dest, size_t size)
 {
     struct bytes piece = {NULL, 0};
     for (size_t done = 0; done < size; done += piece.len) {
-        TRY(unpack_take(u, size - done, &piece));
+        TRY(next_tar_bytes(u, size - done, &piece));
         if (dest != NULL) {
             memcpy((uint8_t *)dest + done, piece.data, piece.len);
         }
@@ -110,12 +110,12 @@ static enum err unpack_read(struct unpacker *u, void *dest, size_t size)
     return ERR_OK;
 }
 
-static enum err unpack_spend(struct unpacker *u, size_t bytes)
+static enum err reserve_disk_space(struct artifact_unpacker *u, size_t bytes)
 {
     enum err err = ERR_OK;
     if (u->allowed < bytes) {
-        err = u->sink->may_write(u->sink->self, ASK_EVERY, u->note);
-        u->allowed = ASK_EVERY;
+        err = u->sink->may_write(u->sink->self, SPACE_CHECK_BYTES, u->note);
+        u->allowed = SPACE_CHECK_BYTES;
     }
     u->allowed -= bytes;
     return err;
@@ -123,30 +123,31 @@ static enum err unpack_spend(struct unpacker *u, size_t bytes)
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
-static enum err unpack_long(struct unpacker *u, uint64_t size, char dest[ARTIFACT_PATH_MAX])
+static enum err read_long_name(struct artifact_unpacker *u, uint64_t size,
+                               char dest[ARTIFACT_PATH_MAX])
 {
     if (size == 0 || size > ARTIFACT_PATH_MAX || dest[0] != '\0') {
-        return unpack_unsound(u, "a name is too long, or a file has two long names");
+        return reject_archive(u, "a name is too long, or a file has two long names");
     }
-    enum err err = unpack_read(u, dest, size);
+    enum err err = read_tar_bytes(u, dest, size);
     const bool is_ended = dest[0] != '\0' && dest[size - 1] == '\0';
     dest[size - 1] = '\0';
     TRY(err);
     if (!is_ended) {
-        return unpack_unsound(u, "a long name is malformed");
+        return reject_archive(u, "a long name is malformed");
     }
-    return unpack_read(u, NULL, tar_padding(size));
+    return read_tar_bytes(u, NULL, tar_padding(size));
 }
 
 /* Validates `u->path` and removes "." components and redundant slashes. The path of the top
  * directory becomes empty. */
-static enum err unpack_tidy_path(struct unpacker *u)
+static enum err normalize_entry_path(struct artifact_unpacker *u)
 {
     struct bytes rest = bytes_of_str(u->path);
     size_t len = 0;
     uint32_t depth = 0;
     if (u->path[0] == '/') {
-        return unpack_unsound(u, "a path is absolute");
+        return reject_archive(u, "a path is absolute");
     }
     while (rest.len > 0) {
         const struct bytes name = bytes_of(rest.data, bytes_find(rest, '/'));
@@ -155,7 +156,7 @@ static enum err unpack_tidy_path(struct unpacker *u)
             continue;
         }
         if (bytes_eq_str(name, "..") || ++depth > ARTIFACT_DEPTH_MAX) {
-            return unpack_unsound(u, "a path contains \"..\" or is too deep");
+            return reject_archive(u, "a path contains \"..\" or is too deep");
         }
         if (len > 0) {
             u->path[len++] = '/';
@@ -167,7 +168,7 @@ static enum err unpack_tidy_path(struct unpacker *u)
     return ERR_OK;
 }
 
-static void unpack_leave(struct unpacker *u)
+static void close_parent_directory(struct artifact_unpacker *u)
 {
     if (u->parent_fd >= 0) {
         (void)close(u->parent_fd);
@@ -176,23 +177,23 @@ static void unpack_leave(struct unpacker *u)
 }
 
 /* Opens, as `u->parent_fd`, the directory named by the first `len` bytes of `u->path`. */
-static enum err unpack_enter(struct unpacker *u, size_t len)
+static enum err open_parent_directory(struct artifact_unpacker *u, size_t len)
 {
     if (u->parent_fd >= 0 && bytes_eq_str(bytes_of(u->path, len), u->parent)) {
         return ERR_OK;
     }
-    unpack_leave(u);
+    close_parent_directory(u);
     memcpy(u->parent, u->path, len);
     u->parent[len] = '\0';
     u->parent_fd = fcntl(u->sink->dir_fd, F_DUPFD_CLOEXEC, 0);
-    enum err err = u->parent_fd < 0 ? unpack_failed(u) : ERR_OK;
+    enum err err = u->parent_fd < 0 ? unpack_errno_error(u) : ERR_OK;
     for (size_t at = 0; err == ERR_OK && at < len;) {
         const size_t end = at + strcspn(u->parent + at, "/");
         u->parent[end] = '\0';
         int fd =
             openat(u->parent_fd, u->parent + at, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-        err = fd < 0 ? unpack_failed(u) : ERR_OK;
-        unpack_leave(u);
+        err = fd < 0 ? unpack_errno_error(u) : ERR_OK;
+        close_parent_directory(u);
         u->parent_fd = fd;
         u->parent[end] = end < len ? '/' : '\0';
         at = end + 1;
@@ -202,51 +203,52 @@ static enum err unpack_enter(struct unpacker *u, size_t len)
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
-static enum err unpack_file(struct unpacker *u, const char *name, const struct tar_head *head)
+static enum err unpack_file(struct artifact_unpacker *u, const char *name,
+                            const struct tar_head *head)
 {
     const mode_t mode = (head->mode & S_IXUSR) != 0 ? 0555 : 0444;
     int fd = openat(u->parent_fd, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0) {
-        return unpack_failed(u);
+        return unpack_errno_error(u);
     }
     enum err err = ERR_OK;
     struct bytes piece = {NULL, 0};
     for (uint64_t left = head->size; err == ERR_OK && left > 0; left -= piece.len) {
-        err = unpack_take(u, left, &piece);
+        err = next_tar_bytes(u, left, &piece);
         if (err == ERR_OK) {
-            err = unpack_spend(u, piece.len);
+            err = reserve_disk_space(u, piece.len);
         }
         if (err == ERR_OK && file_write_fd(fd, piece) != ERR_OK) {
-            err = unpack_failed(u);
+            err = unpack_errno_error(u);
         }
     }
     const uint64_t ms = u->sink->modified_ms;
     const struct timespec times[2] = {{0, UTIME_OMIT},
                                       {(time_t)(ms / 1000), (long)(ms % 1000) * 1000000}};
     if (err == ERR_OK && (fchmod(fd, mode) != 0 || (ms > 0 && futimens(fd, times) != 0))) {
-        err = unpack_failed(u);
+        err = unpack_errno_error(u);
     }
     (void)close(fd);
     TRY(err);
-    return unpack_read(u, NULL, tar_padding(head->size));
+    return read_tar_bytes(u, NULL, tar_padding(head->size));
 }
 
-static enum err unpack_make(struct unpacker *u, const struct tar_head *head)
+static enum err create_entry(struct artifact_unpacker *u, const struct tar_head *head)
 {
     const char *slash = strrchr(u->path, '/');
     const char *name = slash == NULL ? u->path : slash + 1;
-    TRY(unpack_enter(u, slash == NULL ? 0 : (size_t)(slash - u->path)));
-    TRY(unpack_spend(u, ENTRY_BYTES));
+    TRY(open_parent_directory(u, slash == NULL ? 0 : (size_t)(slash - u->path)));
+    TRY(reserve_disk_space(u, ENTRY_BYTES));
     if (head->type == TAR_FILE) {
         return unpack_file(u, name, head);
     }
     const bool made = head->type == TAR_LINK ? symlinkat(u->target, u->parent_fd, name) == 0
                                              : mkdirat(u->parent_fd, name, 0700) == 0 &&
                                                    fchmodat(u->parent_fd, name, 0755, 0) == 0;
-    return made ? ERR_OK : unpack_failed(u);
+    return made ? ERR_OK : unpack_errno_error(u);
 }
 
-static enum err unpack_entry(struct unpacker *u, const struct tar_head *head)
+static enum err unpack_entry(struct artifact_unpacker *u, const struct tar_head *head)
 {
     if (u->path[0] == '\0') {
         (void)snprintf(u->path, sizeof(u->path), "%.*s%s%.*s", BYTES_PRINT(head->prefix),
@@ -257,48 +259,48 @@ static enum err unpack_entry(struct unpacker *u, const struct tar_head *head)
     }
     const bool has_no_content = head->type == TAR_DIRECTORY || head->type == TAR_LINK;
     if (head->type != TAR_FILE && !(has_no_content && head->size == 0)) {
-        return unpack_unsound(u, "only files, directories and symbolic links are supported (tar "
+        return reject_archive(u, "only files, directories and symbolic links are supported (tar "
                                  "--format=gnu --hard-dereference)");
     }
     if (++u->entries > ARTIFACT_ENTRIES_MAX) {
         return err_note_set(u->note, ERR_TOO_LARGE, "the archive exceeds the limit of %d files",
                             ARTIFACT_ENTRIES_MAX);
     }
-    enum err err = unpack_tidy_path(u);
+    enum err err = normalize_entry_path(u);
     if (err == ERR_OK && (u->path[0] != '\0' || head->type != TAR_DIRECTORY)) {
-        err = unpack_make(u, head);
+        err = create_entry(u, head);
     }
     u->path[0] = '\0';
     u->target[0] = '\0';
     return err;
 }
 
-static enum err unpack_all(struct unpacker *u)
+static enum err unpack_all_entries(struct artifact_unpacker *u)
 {
     uint8_t block[TAR_BLOCK];
     struct tar_head head;
     enum err err = ERR_OK;
-    while (err == ERR_OK && (err = unpack_read(u, block, sizeof(block))) == ERR_OK) {
+    while (err == ERR_OK && (err = read_tar_bytes(u, block, sizeof(block))) == ERR_OK) {
         err = tar_head_read(block, &head);
         if (err != ERR_OK) {
             return err == ERR_NOT_FOUND ? ERR_OK
-                                        : unpack_unsound(u, "the archive is not a tar file");
+                                        : reject_archive(u, "the archive is not a tar file");
         }
         u->tar_bytes += TAR_BLOCK + head.size;
         if (head.size >= ARTIFACT_CONTENTS_MAX || u->tar_bytes >= ARTIFACT_CONTENTS_MAX) {
             return err_note_set(u->note, ERR_TOO_LARGE, "the archive unpacks to 8 GiB or more");
         }
-        err = head.type == TAR_LONG_NAME     ? unpack_long(u, head.size, u->path)
-              : head.type == TAR_LONG_TARGET ? unpack_long(u, head.size, u->target)
+        err = head.type == TAR_LONG_NAME     ? read_long_name(u, head.size, u->path)
+              : head.type == TAR_LONG_TARGET ? read_long_name(u, head.size, u->target)
                                              : unpack_entry(u, &head);
     }
     return err;
 }
 
-enum err artifact_unpack(int from_fd, const struct artifact_sink *sink, uint32_t *ret_entries,
-                         struct err_note *note)
+enum err artifact_unpack(int from_fd, const struct artifact_unpack_options *sink,
+                         uint32_t *ret_entries, struct err_note *note)
 {
-    struct unpacker *u = mem_alloc(sizeof(*u));
+    struct artifact_unpacker *u = mem_alloc(sizeof(*u));
     u->sink = sink;
     u->note = note;
     u->from_fd = from_fd;
@@ -306,11 +308,11 @@ enum err artifact_unpack(int from_fd, const struct artifact_sink *sink, uint32_t
     u->zstd = ZSTD_createDCtx();
     check_allocated(u->zstd != NULL);
     (void)ZSTD_DCtx_setParameter(u->zstd, ZSTD_d_windowLogMax, WINDOW_LOG_MAX);
-    enum err err = unpack_all(u);
+    enum err err = unpack_all_entries(u);
     if (err == ERR_OK) {
         *ret_entries = u->entries;
     }
-    unpack_leave(u);
+    close_parent_directory(u);
     (void)ZSTD_freeDCtx(u->zstd);
     mem_free(u);
     return err;

@@ -58,7 +58,7 @@ static enum err open_layer(int store, struct bytes digest, struct layers *layers
     if (!artifact_name_parse(digest, &hash)) {
         return err_note_set(note, ERR_BAD_INPUT, "a layer's digest is not a SHA-256");
     }
-    const int fd = openat(store, artifact_name(&hash, name), LAYERS_DIR_FLAGS);
+    const int fd = openat(store, artifact_format_name(&hash, name), LAYERS_DIR_FLAGS);
     /* The layer may have been removed between openat and flock. */
     if (fd < 0 || flock(fd, LOCK_SH) != 0 || faccessat(fd, LAYERS_FILES, F_OK, 0) != 0) {
         layers_close_fd(fd);

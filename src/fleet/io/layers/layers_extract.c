@@ -36,7 +36,7 @@ enum {
 };
 
 struct extraction {
-    struct shelf_task *task;
+    struct artifact_task *task;
     pid_t child;
     int output; /* socket to bsdtar's standard output and standard error */
     char line[MESSAGE_MAX];
@@ -178,14 +178,14 @@ static uint64_t count_written(pid_t child)
 
 static enum err check_limits(const struct extraction *self)
 {
-    struct shelf_task *task = self->task;
-    struct shelf_task at_once = *task;
+    struct artifact_task *task = self->task;
+    struct artifact_task at_once = *task;
     struct statvfs fs;
-    at_once.patience = 0;
-    if (shelf_may_write(&at_once, 0, NULL) != ERR_OK) {
+    at_once.space_timeout = 0;
+    if (artifact_store_wait_for_space(&at_once, 0, NULL) != ERR_OK) {
         /* Logs and unused releases are being deleted to make space. */
         (void)kill(self->child, SIGSTOP);
-        TRY(shelf_may_write(task, 0, &task->note));
+        TRY(artifact_store_wait_for_space(task, 0, &task->note));
         (void)kill(self->child, SIGCONT);
     }
     if (statvfs(".", &fs) == 0 && fs.f_files > 0 && fs.f_favail < SPARE_INODES) {
@@ -238,11 +238,11 @@ static enum err judge_exit(const struct extraction *self, int status)
                         "the layer is corrupt or unsafe (%s). Rebuild the image", self->fault);
 }
 
-enum err layers_extract(int dir, int archive, int server, struct shelf_task *task)
+enum err layers_extract(int dir, int archive, int server, struct artifact_task *task)
 {
     struct extraction self = {.task = task, .child = -1, .output = -1};
     int status = 0;
-    TRY(shelf_may_write(task, task->bytes, &task->note));
+    TRY(artifact_store_wait_for_space(task, task->bytes, &task->note));
     const int files =
         mkdirat(dir, LAYERS_FILES, 0755) == 0 ? openat(dir, LAYERS_FILES, LAYERS_DIR_FLAGS) : -1;
     enum err err =

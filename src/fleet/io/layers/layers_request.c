@@ -28,12 +28,12 @@ enum {
 /* Other errors are sent as the first entry. */
 static const enum err RESULTS[] = {ERR_IO, ERR_OK, ERR_CORRUPT, ERR_BAD_INPUT, ERR_NO_SPACE};
 
-enum err layers_request(int socket, enum layers_action action, struct shelf_task *task)
+enum err layers_request(int socket, enum layers_action action, struct artifact_task *task)
 {
     uint8_t packet[ERR_NOTE_MAX] = {(uint8_t)action};
     memcpy(packet + 1, task->hash.bytes, ARTIFACT_HASH_BYTES);
-    put_u64(packet + 1 + ARTIFACT_HASH_BYTES, task->floor_bytes);
-    put_u64(packet + 1 + ARTIFACT_HASH_BYTES + sizeof(uint64_t), task->patience);
+    put_u64(packet + 1 + ARTIFACT_HASH_BYTES, task->min_free_bytes);
+    put_u64(packet + 1 + ARTIFACT_HASH_BYTES + sizeof(uint64_t), task->space_timeout);
     /* If this fails, the other end is closed, which recv reports below. */
     (void)send(socket, packet, REQUEST_BYTES, MSG_NOSIGNAL);
     while (poll(&(struct pollfd){socket, POLLIN, 0}, 1, CANCEL_CHECK_MS) != 1) {
@@ -82,12 +82,12 @@ static enum err remove_layer(int store, const char *name, char *scratch, struct 
 }
 
 static enum err add_layer(int store, const char *name, char *scratch, const int *fds,
-                          struct shelf_task *task)
+                          struct artifact_task *task)
 {
     if (access(name, F_OK) == 0) {
         return ERR_OK;
     }
-    TRY(shelf_check_hash(task, fds[LAYERS_FD_ARCHIVE]));
+    TRY(artifact_store_check_hash(task, fds[LAYERS_FD_ARCHIVE]));
     const int dir = mkdir(scratch, 0700) == 0 ? open(scratch, LAYERS_DIR_FLAGS) : -1;
     enum err err = dir < 0
                        ? layers_fail(scratch, &task->note)
@@ -120,12 +120,12 @@ static void prepare_cgroups(void)
 
 /* Holds a lock for the digest meanwhile, because the request of a server that has just been killed
  * may still be in progress. */
-static enum err change_layer(int store, uint8_t action, const int *fds, struct shelf_task *task)
+static enum err change_layer(int store, uint8_t action, const int *fds, struct artifact_task *task)
 {
     char name[ARTIFACT_NAME_MAX];
     char scratch[ARTIFACT_NAME_MAX + sizeof(".tmp")];
     struct flock range = {.l_type = F_WRLCK, .l_start = get_u32(task->hash.bytes) / 2, .l_len = 1};
-    (void)snprintf(scratch, sizeof(scratch), "%s.tmp", artifact_name(&task->hash, name));
+    (void)snprintf(scratch, sizeof(scratch), "%s.tmp", artifact_format_name(&task->hash, name));
     const int lock = openat(store, ".lock", O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (lock < 0 || fcntl(lock, F_SETLKW, &range) != 0 || fchdir(store) != 0) {
         layers_close_fd(lock);
@@ -145,7 +145,8 @@ static bool is_owned(int fd, uid_t owner, mode_t type)
     return fstat(fd, &status) == 0 && status.st_uid == owner && (status.st_mode & S_IFMT) == type;
 }
 
-static enum err serve_layer(uid_t owner, const int *fds, size_t fd_count, struct shelf_task *task)
+static enum err serve_layer(uid_t owner, const int *fds, size_t fd_count,
+                            struct artifact_task *task)
 {
     uint8_t request[REQUEST_BYTES];
     int store = -1;
@@ -163,8 +164,8 @@ static enum err serve_layer(uid_t owner, const int *fds, size_t fd_count, struct
                             "containers require root privileges. Start the server as root");
     }
     memcpy(task->hash.bytes, request + 1, ARTIFACT_HASH_BYTES);
-    task->floor_bytes = get_u64(request + 1 + ARTIFACT_HASH_BYTES);
-    task->patience = get_u64(request + 1 + ARTIFACT_HASH_BYTES + sizeof(uint64_t));
+    task->min_free_bytes = get_u64(request + 1 + ARTIFACT_HASH_BYTES);
+    task->space_timeout = get_u64(request + 1 + ARTIFACT_HASH_BYTES + sizeof(uint64_t));
     if (mkdirat(fds[LAYERS_FD_HOME], LAYERS_DIR, 0755) != 0 && errno != EEXIST) {
         return layers_fail("cannot create shims/" LAYERS_DIR " in the data directory", &task->note);
     }
@@ -176,9 +177,9 @@ static enum err serve_layer(uid_t owner, const int *fds, size_t fd_count, struct
 
 void layers_serve(uid_t owner, const int *fds, size_t fd_count)
 {
-    static const struct shelf here = {"."};
+    static const struct artifact_store here = {"."};
     struct progress progress = {0};
-    struct shelf_task task = {.shelf = &here, .progress = &progress};
+    struct artifact_task task = {.store = &here, .progress = &progress};
     uint8_t response[ERR_NOTE_MAX] = {0};
     const enum err err = serve_layer(owner, fds, fd_count, &task);
     const size_t len = err == ERR_OK ? 0 : strlen(task.note.text);

@@ -26,7 +26,8 @@ enum layers_fd {
 /* Sends a request for the task's layer, with the task's limits on disk space, and waits for the
  * response. Errors, explained in the task's note: ERR_CORRUPT (wrong digest), ERR_BAD_INPUT (not a
  * valid layer), ERR_NO_SPACE, ERR_CANCELED, ERR_IO. */
-ERR_CHECKED enum err layers_request(int socket, enum layers_action action, struct shelf_task *task);
+ERR_CHECKED enum err layers_request(int socket, enum layers_action action,
+                                    struct artifact_task *task);
 
 /* Serves one request in a child of the spawner. `owner` is the server's user. */
 void layers_serve(uid_t owner, const int *fds, size_t fd_count);

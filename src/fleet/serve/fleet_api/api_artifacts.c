@@ -147,7 +147,7 @@ static void answer_frames(struct api_look *look)
         return;
     }
     web_object_begin(&look->ask, &out);
-    json_out_field_str(&out, "artifact", artifact_name(&self->hash, name));
+    json_out_field_str(&out, "artifact", artifact_format_name(&self->hash, name));
     json_out_field_base64(&out, "frames", buf_bytes(&self->entries));
     free_frames(look);
     web_answer_object(&look->ask, &out);

@@ -58,7 +58,7 @@ static void show_fleet_hash(struct json_out *out, const char *key, struct bytes 
     char text[ARTIFACT_NAME_MAX] = "";
     if (hash.len == sizeof(copy.bytes)) {
         memcpy(copy.bytes, hash.data, hash.len);
-        (void)artifact_name(&copy, text);
+        (void)artifact_format_name(&copy, text);
     }
     json_out_field_str(out, key, text);
 }

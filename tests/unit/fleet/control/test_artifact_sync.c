@@ -31,7 +31,7 @@ static struct test_cluster cluster;
 static struct artifact_sync *parts[NODES];
 
 struct sample {
-    struct artifact_packed packed;
+    struct artifact_pack_result packed;
     uint8_t bytes[CONTENT + 4096];
 };
 
@@ -63,7 +63,7 @@ static void make_sample(void)
     const int file = openat(dir, "file", O_WRONLY | O_CREAT, 0600);
     const int packed = memfd_create("packed", 0);
     OK(file_write_fd(file, bytes_of(sample.bytes, CONTENT)));
-    OK(artifact_pack(&(struct artifact_source){.dir = path}, packed, &sample.packed, NULL));
+    OK(artifact_pack(&(struct artifact_pack_options){.dir = path}, packed, &sample.packed, NULL));
     assert_int_equal(pread(packed, sample.bytes, sizeof(sample.bytes), 0), sample.packed.bytes);
     assert_int_equal(close(dir) | close(file) | close(packed), 0);
 }
@@ -75,7 +75,7 @@ static const char *path_at(uint32_t node, const char *home, const char *end)
     char name[ARTIFACT_NAME_MAX];
     (void)snprintf(path, sizeof(path), "%s/%s/%s%s",
                    test_cluster_dir(&cluster, node, dir, sizeof(dir)), home,
-                   artifact_name(&sample.packed.hash, name), end);
+                   artifact_format_name(&sample.packed.hash, name), end);
     return path;
 }
 
@@ -237,7 +237,7 @@ static void propose(uint16_t kind, struct buf *body)
 static void begin_wanting_layer(void *self)
 {
     wanting.want.told = on_told;
-    artifact_sync_want_form(self, &sample.packed.hash, SHELF_LAYER, &wanting.want);
+    artifact_sync_want_form(self, &sample.packed.hash, ARTIFACT_LAYER, &wanting.want);
 }
 
 static void an_unused_layer_is_removed_unless_it_is_open(void **state)
@@ -259,7 +259,7 @@ static void an_unused_layer_is_removed_unless_it_is_open(void **state)
 
     const int data = open(test_cluster_dir(&cluster, 2, dir, sizeof(dir)), O_RDONLY);
     const int home = openat(data, "shims", O_RDONLY);
-    const struct bytes digest = bytes_of_str(artifact_name(&sample.packed.hash, name));
+    const struct bytes digest = bytes_of_str(artifact_format_name(&sample.packed.hash, name));
     OK(layers_open(home, &digest, 1, &layers, NULL));
     assert_int_equal(close(home) | close(data), 0);
     stop_part(2);

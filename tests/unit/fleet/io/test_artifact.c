@@ -71,19 +71,19 @@ static void remark(void *self, const char *path, const char *text)
 
 /* Returns the file. */
 static int pack(const char *dir, const struct bytes *ignore, size_t count,
-                struct artifact_packed *ret_packed)
+                struct artifact_pack_result *ret_packed)
 {
     int fd = memfd_create("packed", 0);
     OK(artifact_pack(
-        &(struct artifact_source){
-            .dir = dir, .ignore = ignore, .ignore_count = count, .remark = remark},
+        &(struct artifact_pack_options){
+            .dir = dir, .ignore = ignore, .ignore_count = count, .warn = remark},
         fd, ret_packed, &note));
     return fd;
 }
 
 static struct artifact_hash hash_of(const char *dir)
 {
-    struct artifact_packed packed;
+    struct artifact_pack_result packed;
     DONE(close(pack(dir, NULL, 0, &packed)));
     return packed.hash;
 }
@@ -104,7 +104,7 @@ static enum err allow(void *self, uint64_t bytes, struct err_note *why)
 
 static enum err unpack(int fd)
 {
-    const struct artifact_sink sink = {open("out", O_RDONLY), allow, NULL, 1500000000123};
+    const struct artifact_unpack_options sink = {open("out", O_RDONLY), allow, NULL, 1500000000123};
     uint32_t entries = 0;
     DONE(lseek(fd, 0, SEEK_SET));
     enum err err = artifact_unpack(fd, &sink, &entries, &note);
@@ -117,7 +117,7 @@ static enum err unpack(int fd)
 static void what_is_unpacked_packs_to_the_same_hash(void **state)
 {
     (void)state;
-    struct artifact_packed packed;
+    struct artifact_pack_result packed;
     DONE(mkdir("in/empty", 0700) | mkdir("in/.bin", 0700) | mkdir("in/" LONG_NAME, 0700));
     put("in/run", "#!/bin/sh\n", 06700);
     put("in/" LONG_NAME "/" LONG_NAME, "text", 0666);
@@ -151,7 +151,7 @@ static void what_does_not_belong_is_left_out(void **state)
     const char *gone[] = {"a/x.log",    "top",       "cache/x",     "a/deep",
                           "a/b/c/deep", ".git/HEAD", "n1/identity", "n1/lock"};
     const char *kept[] = {"a/top", "a/cache", "deep", ".gitignore"};
-    struct artifact_packed packed;
+    struct artifact_pack_result packed;
     for (size_t i = 0; i < sizeof(dirs) / sizeof(dirs[0]); i++) {
         DONE(mkdir(dirs[i], 0700));
     }
@@ -273,12 +273,12 @@ enum err __wrap_file_write_fd(int fd, struct bytes data)
     return faked_frame_bytes > 0 ? ERR_OK : __real_file_write_fd(fd, data);
 }
 
-static enum err pack_to_size(size_t size, struct artifact_packed *ret_packed)
+static enum err pack_to_size(size_t size, struct artifact_pack_result *ret_packed)
 {
     const int fd = memfd_create("packed", 0);
     faked_frame_bytes = size;
     const enum err err =
-        artifact_pack(&(struct artifact_source){.dir = "in"}, fd, ret_packed, &note);
+        artifact_pack(&(struct artifact_pack_options){.dir = "in"}, fd, ret_packed, &note);
     faked_frame_bytes = 0;
     DONE(close(fd));
     return err;
@@ -288,7 +288,7 @@ static enum err pack_to_size(size_t size, struct artifact_packed *ret_packed)
 static void the_compressed_size_of_a_release_is_limited(void **state)
 {
     (void)state;
-    struct artifact_packed packed;
+    struct artifact_pack_result packed;
     OK(pack_to_size(ARTIFACT_SMALL_BYTES_MAX, &packed));
     assert_int_equal(packed.bytes, ARTIFACT_SMALL_BYTES_MAX);
     assert_int_equal(pack_to_size(ARTIFACT_SMALL_BYTES_MAX + 1, &packed), ERR_TOO_LARGE);
@@ -328,11 +328,11 @@ static void the_files_of_a_release_are_limited(void **state)
 
 static void assert_not_packed(const char *limit)
 {
-    struct artifact_packed packed;
+    struct artifact_pack_result packed;
     int fd = memfd_create("packed", 0);
-    assert_int_equal(
-        artifact_pack(&(struct artifact_source){.dir = "in", .remark = remark}, fd, &packed, &note),
-        ERR_TOO_LARGE);
+    assert_int_equal(artifact_pack(&(struct artifact_pack_options){.dir = "in", .warn = remark}, fd,
+                                   &packed, &note),
+                     ERR_TOO_LARGE);
     assert_non_null(strstr(note.text, limit));
     DONE(close(fd));
 }
@@ -342,7 +342,7 @@ static void assert_not_packed(const char *limit)
 static void the_paths_of_a_release_are_limited(void **state)
 {
     (void)state;
-    struct artifact_packed packed;
+    struct artifact_pack_result packed;
     char path[PATH_MAX] = "in/";
     char *end = path + strlen(path);
     for (int i = 1; i < ARTIFACT_DEPTH_MAX; i++) {
@@ -364,7 +364,7 @@ static void the_paths_of_a_release_are_limited(void **state)
 
 /* ---- the store ------------------------------------------------------------------------------- */
 
-static void count_found(void *self, const struct artifact_hash *hash, enum shelf_form form,
+static void count_found(void *self, const struct artifact_hash *hash, enum artifact_form form,
                         uint64_t bytes)
 {
     (void)hash;
@@ -375,46 +375,46 @@ static void count_found(void *self, const struct artifact_hash *hash, enum shelf
 static void only_what_is_whole_gets_its_name(void **state)
 {
     (void)state;
-    struct shelf shelf;
+    struct artifact_store shelf;
     struct progress progress = {0};
-    struct artifact_packed packed;
-    unsigned found[SHELF_FORMS] = {0};
+    struct artifact_pack_result packed;
+    unsigned found[ARTIFACT_FORMS] = {0};
     uint8_t bytes[512];
-    char path[SHELF_PATH_MAX];
+    char path[ARTIFACT_STORE_PATH_MAX];
     uint64_t part = 0;
     put("in/a", "text", 0600);
     int fd = pack("in", NULL, 0, &packed);
     const struct bytes all = bytes_of(bytes, (size_t)pread(fd, bytes, sizeof(bytes), 0));
     DONE(close(fd));
-    OK(shelf_open(&shelf, "out", count_found, found, &note));
-    struct shelf_task task = {.shelf = &shelf, .hash = packed.hash, .progress = &progress};
+    OK(artifact_store_open(&shelf, "out", count_found, found, &note));
+    struct artifact_task task = {.store = &shelf, .hash = packed.hash, .progress = &progress};
 
-    OK(shelf_write(&task, 0, bytes_from(all, 1)));
-    assert_int_equal(shelf_commit(&task), ERR_CORRUPT);
-    OK(shelf_write(&task, 0, bytes_of(bytes, 10)));
-    assert_int_equal(shelf_verify(&task, &part), ERR_NOT_FOUND);
+    OK(artifact_store_write(&task, 0, bytes_from(all, 1)));
+    assert_int_equal(artifact_store_commit(&task), ERR_CORRUPT);
+    OK(artifact_store_write(&task, 0, bytes_of(bytes, 10)));
+    assert_int_equal(artifact_store_verify(&task, &part), ERR_NOT_FOUND);
     assert_int_equal(part, 10);
-    OK(shelf_write(&task, part, bytes_from(all, part)));
-    OK(shelf_commit(&task));
+    OK(artifact_store_write(&task, part, bytes_from(all, part)));
+    OK(artifact_store_commit(&task));
 
-    task.floor_bytes = UINT64_MAX;
-    assert_int_equal(shelf_unpack(&task), ERR_NO_SPACE);
-    assert_int_equal(shelf_write(&task, 0, all), ERR_NO_SPACE);
+    task.min_free_bytes = UINT64_MAX;
+    assert_int_equal(artifact_store_unpack(&task), ERR_NO_SPACE);
+    assert_int_equal(artifact_store_write(&task, 0, all), ERR_NO_SPACE);
     assert_int_equal(rmdir("out/releases"), 0);
-    task.floor_bytes = 0;
-    OK(shelf_unpack(&task));
-    assert_int_equal(mode_of(shelf_path(&task, SHELF_UNPACKED, path)), S_IFDIR | 0755);
+    task.min_free_bytes = 0;
+    OK(artifact_store_unpack(&task));
+    assert_int_equal(mode_of(artifact_store_path(&task, ARTIFACT_UNPACKED, path)), S_IFDIR | 0755);
     assert_true(is_hash_of(path, packed.hash));
 
     task.part = 7;
-    OK(shelf_write(&task, 0, all));
-    OK(shelf_open(&shelf, "out", count_found, found, &note));
+    OK(artifact_store_write(&task, 0, all));
+    OK(artifact_store_open(&shelf, "out", count_found, found, &note));
     assert_memory_equal(found, ((unsigned[]){0, 1, 1}), sizeof(found));
-    assert_int_equal(mode_of(shelf_path(&task, SHELF_PART, path)), 0);
+    assert_int_equal(mode_of(artifact_store_path(&task, ARTIFACT_PARTIAL, path)), 0);
 
-    put(shelf_path(&task, SHELF_PACKED, path), "rotten", 0600);
-    assert_int_equal(shelf_verify(&task, &part), ERR_CORRUPT);
-    shelf_remove(&task, SHELF_UNPACKED);
+    put(artifact_store_path(&task, ARTIFACT_PACKED, path), "rotten", 0600);
+    assert_int_equal(artifact_store_verify(&task, &part), ERR_CORRUPT);
+    artifact_store_remove(&task, ARTIFACT_UNPACKED);
     DONE(rmdir("out/artifacts") | rmdir("out/releases"));
 }
 
@@ -490,27 +490,28 @@ static void read_and_close(int fd, struct buf *to)
     DONE(close(fd));
 }
 
-static enum err apply_patch(struct shelf_task *task, struct artifact_hash base, struct bytes patch)
+static enum err apply_patch(struct artifact_task *task, struct artifact_hash base,
+                            struct bytes patch)
 {
-    struct shelf_patch state = {.base = base};
+    struct artifact_patch_state state = {.base = base};
     for (size_t step = 1; patch.len > 0; step = step * 3 % 50021) { /* splits records anywhere */
         const size_t len = min_u64(step, patch.len);
-        TRY(shelf_patch(task, &state, bytes_of(patch.data, len)));
+        TRY(artifact_store_apply_patch(task, &state, bytes_of(patch.data, len)));
         patch = bytes_from(patch, len);
     }
-    return shelf_commit(task);
+    return artifact_store_commit(task);
 }
 
 static void a_patch_has_about_the_changed_files_and_must_give_the_hash(void **state)
 {
     (void)state;
-    struct artifact_packed old;
-    struct artifact_packed new;
+    struct artifact_pack_result old;
+    struct artifact_pack_result new;
     struct buf packed;
     struct buf index;
     struct buf patch;
     struct progress progress = {0};
-    struct shelf shelf;
+    struct artifact_store shelf;
     char path[32];
     for (unsigned i = 0; i < 200; i++) {
         (void)snprintf(path, sizeof(path), "in/lib%03u", i);
@@ -519,12 +520,12 @@ static void a_patch_has_about_the_changed_files_and_must_give_the_hash(void **st
     put_noise("in/big", 2 << 20, 1000);
     (void)snprintf(shelf.root, sizeof(shelf.root), "%s", root);
     read_and_close(pack("in", NULL, 0, &old), &packed);
-    struct shelf_task task = {.shelf = &shelf, .hash = old.hash, .progress = &progress};
-    OK(shelf_write(&task, 0, buf_bytes(&packed)));
-    OK(shelf_commit(&task));
+    struct artifact_task task = {.store = &shelf, .hash = old.hash, .progress = &progress};
+    OK(artifact_store_write(&task, 0, buf_bytes(&packed)));
+    OK(artifact_store_commit(&task));
     buf_done(&packed);
     buf_init(&index, ARTIFACT_INDEX_MAX);
-    OK(shelf_read_index(&task, &index));
+    OK(artifact_store_read_index(&task, &index));
 
     put("in/app", "shifts all other files", 0600);
     put_noise("in/lib100", 50000, 2000);
@@ -551,8 +552,8 @@ static void only_the_listed_paths_are_packed(void **state)
 {
     (void)state;
     const struct bytes only[] = {BYTES_LITERAL("conf/a"), BYTES_LITERAL("sql")};
-    const struct artifact_source source = {.dir = "in", .only = only, .only_count = 2};
-    struct artifact_packed packed;
+    const struct artifact_pack_options source = {.dir = "in", .only = only, .only_count = 2};
+    struct artifact_pack_result packed;
     DONE(mkdir("in/conf", 0700) | mkdir("in/sql", 0700));
     put("in/conf/a", "", 0600);
     put("in/conf/ab", "", 0600);
