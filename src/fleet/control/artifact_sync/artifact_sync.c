@@ -21,24 +21,25 @@ enum {
 
 /* ---- items ----------------------------------------------------------------------------------- */
 
-static bool is_item_of(const struct map_node *node, const void *hash)
+static bool item_has_hash(const struct map_node *node, const void *hash)
 {
     const struct artifact_sync_item *item =
         CONTAINER_OF_CONST(node, struct artifact_sync_item, by_hash);
     return memcmp(&item->hash, hash, sizeof(item->hash)) == 0;
 }
 
-struct artifact_sync_item *artifact_sync_find(struct artifact_sync *artifacts,
-                                              const struct artifact_hash *hash)
+struct artifact_sync_item *artifact_sync_find_item(struct artifact_sync *artifacts,
+                                                   const struct artifact_hash *hash)
 {
-    struct map_node *node = map_find(&artifacts->by_hash, get_u64(hash->bytes), is_item_of, hash);
+    struct map_node *node =
+        map_find(&artifacts->by_hash, get_u64(hash->bytes), item_has_hash, hash);
     return node == NULL ? NULL : CONTAINER_OF(node, struct artifact_sync_item, by_hash);
 }
 
-struct artifact_sync_item *artifact_sync_item(struct artifact_sync *artifacts,
-                                              const struct artifact_hash *hash)
+struct artifact_sync_item *artifact_sync_ensure_item(struct artifact_sync *artifacts,
+                                                     const struct artifact_hash *hash)
 {
-    struct artifact_sync_item *item = artifact_sync_find(artifacts, hash);
+    struct artifact_sync_item *item = artifact_sync_find_item(artifacts, hash);
     if (item != NULL) {
         return item;
     }
@@ -57,7 +58,7 @@ struct artifact_sync_item *artifact_sync_item(struct artifact_sync *artifacts,
 
 static void free_item(struct artifact_sync_item *item)
 {
-    loop_call_cancel(&item->look);
+    loop_call_cancel(&item->step_call);
     list_remove(&item->queued);
     list_remove(&item->link);
     map_remove(&item->artifacts->by_hash, &item->by_hash);
@@ -72,23 +73,23 @@ static void free_items(struct artifact_sync *artifacts)
     map_done(&artifacts->by_hash);
 }
 
-bool artifact_sync_is_sound(const struct artifact_sync_item *item)
+bool artifact_sync_is_verified(const struct artifact_sync_item *item)
 {
     return item->has[ARTIFACT_PACKED] &&
-           loop_now(item->artifacts->controller.loop) < item->sound_until;
+           loop_now(item->artifacts->controller.loop) < item->verified_until;
 }
 
 bool artifact_sync_is_awaited(const struct artifact_sync_item *item)
 {
-    return !list_empty(&item->waiting) || item->asker_count > 0;
+    return !list_empty(&item->waiting) || item->requester_count > 0;
 }
 
-static bool is_in_use(const struct artifact_sync_item *item)
+static bool is_item_in_use(const struct artifact_sync_item *item)
 {
     return item->runs_here || artifact_sync_is_awaited(item) || !list_empty(&item->holding);
 }
 
-bool artifact_sync_keeps(const struct raft_config *config, raft_node_id node)
+bool artifact_sync_is_replica(const struct raft_config *config, raft_node_id node)
 {
     const struct raft_member *member = raft_config_find(config, node);
     uint32_t voters = 0;
@@ -100,358 +101,364 @@ bool artifact_sync_keeps(const struct raft_config *config, raft_node_id node)
 
 /* ---- the next step --------------------------------------------------------------------------- */
 
-static bool is_available(const struct artifact_sync_item *item, enum artifact_form form)
+static bool is_form_available(const struct artifact_sync_item *item, enum artifact_form form)
 {
-    return form == ARTIFACT_PACKED ? artifact_sync_is_sound(item) : item->has[form];
+    return form == ARTIFACT_PACKED ? artifact_sync_is_verified(item) : item->has[form];
 }
 
 /* Returns a form that is requested but not available, or ARTIFACT_FORMS if there is none. */
 static enum artifact_form find_missing_form(struct artifact_sync_item *item)
 {
-    LIST_FOREACH_ENTRY (struct artifact_sync_want, want, &item->waiting, link) {
-        if (!is_available(item, want->form)) {
-            return want->form;
+    LIST_FOREACH_ENTRY (struct artifact_sync_request, request, &item->waiting, link) {
+        if (!is_form_available(item, request->form)) {
+            return request->form;
         }
     }
     return ARTIFACT_FORMS;
 }
 
 /* Notifies each waiting request of the path of its form if available, and otherwise of `status`. */
-static void tell_wants(struct artifact_sync_item *item, enum err news)
+static void notify_requests(struct artifact_sync_item *item, enum err status)
 {
-    const struct artifact_task task = {.store = &item->artifacts->shelf, .hash = item->hash};
+    const struct artifact_task task = {.store = &item->artifacts->store, .hash = item->hash};
     char path[ARTIFACT_STORE_PATH_MAX];
-    struct list told;
+    struct list notified;
     struct list *link = NULL;
-    list_init(&told);
+    list_init(&notified);
     while ((link = list_pop_front(&item->waiting)) != NULL) {
-        list_push_back(&told, link);
+        list_push_back(&notified, link);
     }
-    while ((link = list_pop_front(&told)) != NULL) {
-        struct artifact_sync_want *want = CONTAINER_OF(link, struct artifact_sync_want, link);
+    while ((link = list_pop_front(&notified)) != NULL) {
+        struct artifact_sync_request *request =
+            CONTAINER_OF(link, struct artifact_sync_request, link);
         /* An operator may have deleted the directory to free disk space. */
-        item->has[want->form] = item->has[want->form] &&
-                                access(artifact_store_path(&task, want->form, path), F_OK) == 0;
-        const bool is_there = is_available(item, want->form);
-        const bool waits = !is_there && (news == ERR_OK || news == ERR_INCOMPLETE);
+        item->has[request->form] =
+            item->has[request->form] &&
+            access(artifact_store_path(&task, request->form, path), F_OK) == 0;
+        const bool is_there = is_form_available(item, request->form);
+        const bool waits = !is_there && (status == ERR_OK || status == ERR_INCOMPLETE);
         list_push_back(waits ? &item->waiting : &item->holding, link);
-        if (is_there || news != ERR_OK) {
-            want->told(want, is_there ? ERR_OK : news, is_there ? path : item->note.text);
+        if (is_there || status != ERR_OK) {
+            request->on_status(request, is_there ? ERR_OK : status,
+                               is_there ? path : item->note.text);
         }
     }
 }
 
-static void tell_all(struct artifact_sync_item *item)
+static void notify_requests_and_peers(struct artifact_sync_item *item)
 {
-    const enum err news = item->news;
-    item->news = ERR_OK;
-    tell_wants(item, news);
-    if (artifact_sync_is_sound(item)) {
-        artifact_sync_answer(item, ARTIFACT_SYNC_KEPT, "");
+    const enum err status = item->pending_status;
+    item->pending_status = ERR_OK;
+    notify_requests(item, status);
+    if (artifact_sync_is_verified(item)) {
+        artifact_sync_reply_to_requesters(item, ARTIFACT_MSG_STORED, "");
     }
 }
 
-/* True if this form of the artifact has been unused for long enough to be removed. `is_short`
+/* True if this form of the artifact has been unused for long enough to be removed. `is_disk_low`
  * selects the rules for low disk space, which remove more and sooner. */
-static bool is_needless(const struct artifact_sync_item *item, enum artifact_form form,
-                        bool is_short)
+static bool is_form_removable(const struct artifact_sync_item *item, enum artifact_form form,
+                              bool is_disk_low)
 {
     const struct artifact_sync *artifacts = item->artifacts;
     const clk_ns grace = artifacts->cfg.grace;
-    const enum artifact_sync_need stays =
-        form >= ARTIFACT_UNPACKED ? ARTIFACT_SYNC_LIVE : ARTIFACT_SYNC_PAST;
+    const enum artifact_sync_need_level stays =
+        form >= ARTIFACT_UNPACKED ? ARTIFACT_SYNC_LIVE : ARTIFACT_SYNC_ENDED;
     const clk_ns used = item->used[form == ARTIFACT_PARTIAL ? ARTIFACT_PACKED : form];
     const clk_ns now = loop_now(artifacts->controller.loop);
-    if (!item->has[form] || artifacts->is_stale || is_in_use(item)) {
+    if (!item->has[form] || artifacts->is_stale || is_item_in_use(item)) {
         return false;
     }
-    if (is_short) {
-        const bool is_spare =
-            item->need <= stays || (item->need == ARTIFACT_SYNC_PROVEN && !artifacts->is_keeper);
+    if (is_disk_low) {
+        const bool is_spare = item->need <= stays || (item->need == ARTIFACT_SYNC_ROLLBACK_TARGET &&
+                                                      !artifacts->is_replica);
         return is_spare && now >= used + (GRACE_SHORT < grace ? GRACE_SHORT : grace);
     }
     return item->need < stays && now >= used + grace &&
-           (form >= ARTIFACT_UNPACKED || now >= item->named + grace);
+           (form >= ARTIFACT_UNPACKED || now >= item->referenced_at + grace);
 }
 
-static void remove_needless(struct artifact_sync_item *item)
+static void remove_unused_forms(struct artifact_sync_item *item)
 {
-    struct artifact_sync_work *work = NULL;
+    struct artifact_sync_operation *op = NULL;
     char name[ARTIFACT_NAME_MAX];
     for (enum artifact_form form = 0; form < ARTIFACT_FORMS; form++) {
-        if (is_needless(item, form, item->gives_way) &&
-            (work != NULL || (work = artifact_sync_work_new(item)) != NULL)) {
-            work->removes[form] = true;
-            work->form = form;
+        if (is_form_removable(item, form, item->is_evictable) &&
+            (op != NULL || (op = artifact_sync_op_new(item)) != NULL)) {
+            op->removes[form] = true;
+            op->form = form;
             item->has[form] = false;
         }
     }
-    if (work != NULL && work->removes[ARTIFACT_PACKED]) {
+    if (op != NULL && op->removes[ARTIFACT_PACKED]) {
         log_event(LOG_ARTIFACT_REMOVED, "artifact=%s why=%s",
-                  artifact_format_name(&item->hash, name), item->gives_way ? "room" : "unused");
+                  artifact_format_name(&item->hash, name), item->is_evictable ? "room" : "unused");
     }
-    if (work != NULL) {
-        artifact_sync_work_run(work, ARTIFACT_SYNC_REMOVE);
+    if (op != NULL) {
+        artifact_sync_op_run(op, ARTIFACT_SYNC_REMOVE);
     }
 }
 
-static void take_step(struct loop_call *call)
+static void run_next_step(struct loop_call *call)
 {
-    struct artifact_sync_item *item = CONTAINER_OF(call, struct artifact_sync_item, look);
+    struct artifact_sync_item *item = CONTAINER_OF(call, struct artifact_sync_item, step_call);
     const struct artifact_sync *artifacts = item->artifacts;
     list_remove(&item->queued);
-    tell_all(item);
-    if (item->work != NULL) {
+    notify_requests_and_peers(item);
+    if (item->op != NULL) {
         return;
     }
     const enum artifact_form wanted = find_missing_form(item);
-    const bool is_missed =
-        artifacts->is_keeper && item->need != ARTIFACT_SYNC_UNNAMED && !item->has[ARTIFACT_PACKED];
-    if ((wanted != ARTIFACT_FORMS || item->asker_count > 0 || is_missed) &&
+    const bool is_missed = artifacts->is_replica && item->need != ARTIFACT_SYNC_UNREFERENCED &&
+                           !item->has[ARTIFACT_PACKED];
+    if ((wanted != ARTIFACT_FORMS || item->requester_count > 0 || is_missed) &&
         loop_now(artifacts->controller.loop) >= item->retry_at) {
-        struct artifact_sync_work *work = artifact_sync_work_new(item);
-        if (work != NULL && wanted != ARTIFACT_FORMS && artifact_sync_is_sound(item)) {
-            work->form = wanted;
-            artifact_sync_work_run(work, ARTIFACT_SYNC_UNPACK);
-        } else if (work != NULL) {
-            artifact_sync_work_run(work, ARTIFACT_SYNC_VERIFY);
+        struct artifact_sync_operation *op = artifact_sync_op_new(item);
+        if (op != NULL && wanted != ARTIFACT_FORMS && artifact_sync_is_verified(item)) {
+            op->form = wanted;
+            artifact_sync_op_run(op, ARTIFACT_SYNC_UNPACK);
+        } else if (op != NULL) {
+            artifact_sync_op_run(op, ARTIFACT_SYNC_VERIFY);
         }
     } else {
-        remove_needless(item);
+        remove_unused_forms(item);
     }
 }
 
-static void on_round(struct loop_timer *timer);
+static void on_periodic_pass(struct loop_timer *timer);
 
-static void keep_rounds(struct artifact_sync *artifacts)
+static void schedule_periodic_pass(struct artifact_sync *artifacts)
 {
     struct loop *loop = artifacts->controller.loop;
     const clk_ns grace = artifacts->cfg.grace;
-    if (!loop_timer_is_set(&artifacts->round)) {
-        loop_timer_after(loop, &artifacts->round,
-                         grace < ARTIFACT_SYNC_ROUND ? grace : ARTIFACT_SYNC_ROUND, on_round);
+    if (!loop_timer_is_set(&artifacts->pass_timer)) {
+        loop_timer_after(loop, &artifacts->pass_timer,
+                         grace < ARTIFACT_SYNC_INTERVAL ? grace : ARTIFACT_SYNC_INTERVAL,
+                         on_periodic_pass);
     }
 }
 
-void artifact_sync_look(struct artifact_sync_item *item)
+void artifact_sync_schedule_step(struct artifact_sync_item *item)
 {
-    loop_defer(item->artifacts->controller.loop, &item->look, take_step);
-    keep_rounds(item->artifacts);
+    loop_defer(item->artifacts->controller.loop, &item->step_call, run_next_step);
+    schedule_periodic_pass(item->artifacts);
 }
 
-void artifact_sync_want(struct artifact_sync *artifacts, struct bytes hash,
-                        struct artifact_sync_want *want)
+void artifact_sync_request_dir(struct artifact_sync *artifacts, struct bytes hash,
+                               struct artifact_sync_request *request)
 {
     struct artifact_hash copy;
     CHECK(hash.len == sizeof(copy));
     bytes_copy(&copy, hash);
-    artifact_sync_want_form(artifacts, &copy, ARTIFACT_UNPACKED, want);
+    artifact_sync_request_form(artifacts, &copy, ARTIFACT_UNPACKED, request);
 }
 
-void artifact_sync_want_form(struct artifact_sync *artifacts, const struct artifact_hash *hash,
-                             enum artifact_form form, struct artifact_sync_want *want)
+void artifact_sync_request_form(struct artifact_sync *artifacts, const struct artifact_hash *hash,
+                                enum artifact_form form, struct artifact_sync_request *request)
 {
-    CHECK(want->item == NULL && form != ARTIFACT_PARTIAL);
-    want->item = artifact_sync_item(artifacts, hash);
-    want->form = form;
-    want->item->retry_at = 0;
-    list_push_back(&want->item->waiting, &want->link);
-    artifact_sync_look(want->item);
+    CHECK(request->item == NULL && form != ARTIFACT_PARTIAL);
+    request->item = artifact_sync_ensure_item(artifacts, hash);
+    request->form = form;
+    request->item->retry_at = 0;
+    list_push_back(&request->item->waiting, &request->link);
+    artifact_sync_schedule_step(request->item);
 }
 
-const char *artifact_sync_path(const struct artifact_sync *artifacts,
-                               const struct artifact_hash *hash, char dest[ARTIFACT_STORE_PATH_MAX])
+const char *artifact_sync_file_path(const struct artifact_sync *artifacts,
+                                    const struct artifact_hash *hash,
+                                    char dest[ARTIFACT_STORE_PATH_MAX])
 {
-    return artifact_store_path(&(struct artifact_task){.store = &artifacts->shelf, .hash = *hash},
+    return artifact_store_path(&(struct artifact_task){.store = &artifacts->store, .hash = *hash},
                                ARTIFACT_PACKED, dest);
 }
 
-void artifact_sync_unwant(struct artifact_sync_want *want)
+void artifact_sync_withdraw(struct artifact_sync_request *request)
 {
-    if (want->item != NULL) {
-        want->item->used[want->form] = loop_now(want->item->artifacts->controller.loop);
-        want->item = NULL;
-        list_remove(&want->link);
+    if (request->item != NULL) {
+        request->item->used[request->form] = loop_now(request->item->artifacts->controller.loop);
+        request->item = NULL;
+        list_remove(&request->link);
     }
 }
 
 /* ---- reading the fleet table ----------------------------------------------------------------- */
 
-struct service_summary {
+struct reference_scan {
     struct artifact_sync *artifacts;
     struct table_txn *txn;
 };
 
-static enum err count_row(void *context, const struct fleet_row *row)
+static enum err mark_referenced_artifacts(void *context, const struct fleet_row *row)
 {
-    const struct service_summary *service_summary = context;
+    const struct reference_scan *scan = context;
     const bool is_instance = row->kind == FLEET_INSTANCE;
     struct fleet_row of = *row;
-    enum err err = is_instance ? fleet_get(service_summary->txn, FLEET_RELEASE, row->name,
-                                           row->instance.release, &of)
-                               : ERR_OK;
-    const bool runs_here =
-        is_instance && row->instance.node == service_summary->artifacts->status.self;
+    enum err err = is_instance
+                       ? fleet_get(scan->txn, FLEET_RELEASE, row->name, row->instance.release, &of)
+                       : ERR_OK;
+    const bool runs_here = is_instance && row->instance.node == scan->artifacts->status.self;
     /* The row of a release that has not ended says as much as another node's instance. */
     if (err != ERR_OK || (is_instance && !runs_here && of.release.phase <= FLEET_STABLE)) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
     const bool is_live = is_instance || of.release.phase <= FLEET_STABLE;
-    const enum artifact_sync_need ended =
-        of.release.phase == FLEET_RETIRED ? ARTIFACT_SYNC_PROVEN : ARTIFACT_SYNC_PAST;
-    const enum artifact_sync_need need = is_live ? ARTIFACT_SYNC_LIVE : ended;
+    const enum artifact_sync_need_level ended =
+        of.release.phase == FLEET_RETIRED ? ARTIFACT_SYNC_ROLLBACK_TARGET : ARTIFACT_SYNC_ENDED;
+    const enum artifact_sync_need_level need = is_live ? ARTIFACT_SYNC_LIVE : ended;
     struct artifact_hash hashes[ARTIFACT_SYNC_LIST_MAX];
-    for (size_t i = artifact_sync_list(&of.release, hashes); i-- > 0;) {
-        struct artifact_sync_item *item =
-            artifact_sync_item(service_summary->artifacts, &hashes[i]);
+    for (size_t i = artifact_sync_list_hashes(&of.release, hashes); i-- > 0;) {
+        struct artifact_sync_item *item = artifact_sync_ensure_item(scan->artifacts, &hashes[i]);
         item->need = need > item->need ? need : item->need;
         item->runs_here |= runs_here;
     }
     return ERR_OK;
 }
 
-static void on_fleet_rows(struct node_reading *reading, enum err err,
-                          const struct node_snapshot *snapshot)
+static void on_fleet_snapshot(struct node_reading *reading, enum err err,
+                              const struct node_snapshot *snapshot)
 {
     struct artifact_sync *artifacts = CONTAINER_OF(reading, struct artifact_sync, rows);
     const struct bytes all = {NULL, 0};
     if (err != ERR_OK) {
         return;
     }
-    struct service_summary service_summary = {artifacts, snapshot->txn};
+    struct reference_scan scan = {artifacts, snapshot->txn};
     LIST_FOREACH_ENTRY (struct artifact_sync_item, item, &artifacts->items, link) {
-        item->need = ARTIFACT_SYNC_UNNAMED;
+        item->need = ARTIFACT_SYNC_UNREFERENCED;
         item->runs_here = false;
     }
     /* A change notification can arrive just before a snapshot contains the change, so an older
      * snapshot leaves the state stale. */
     artifacts->is_stale =
-        fleet_each(snapshot->txn, FLEET_RELEASE, all, count_row, &service_summary) != ERR_OK ||
-        fleet_each(snapshot->txn, FLEET_INSTANCE, all, count_row, &service_summary) != ERR_OK ||
-        snapshot->index < artifacts->told;
+        fleet_each(snapshot->txn, FLEET_RELEASE, all, mark_referenced_artifacts, &scan) != ERR_OK ||
+        fleet_each(snapshot->txn, FLEET_INSTANCE, all, mark_referenced_artifacts, &scan) !=
+            ERR_OK ||
+        snapshot->index < artifacts->notified_index;
 }
 
-static void on_artifacts_upset(struct controller *controller, enum node_event event)
+static void on_node_event(struct controller *controller, enum node_event event)
 {
     struct artifact_sync *artifacts = CONTAINER_OF(controller, struct artifact_sync, controller);
     if (event == NODE_EVENT_LAGGED) {
         artifacts->is_stale = true;
-        keep_rounds(artifacts);
+        schedule_periodic_pass(artifacts);
     }
 }
 
 static void on_fleet_row_change(struct controller *controller, const struct apply_change *change)
 {
-    CONTAINER_OF(controller, struct artifact_sync, controller)->told = change->index;
-    on_artifacts_upset(controller, NODE_EVENT_LAGGED);
+    CONTAINER_OF(controller, struct artifact_sync, controller)->notified_index = change->index;
+    on_node_event(controller, NODE_EVENT_LAGGED);
 }
 
 /* ---- periodic pass --------------------------------------------------------------------------- */
 
-static void note_progress(struct artifact_sync_item *item)
+static void update_progress_message(struct artifact_sync_item *item)
 {
-    const struct artifact_sync_work *work = item->work;
-    if (item->news != ERR_OK || list_empty(&item->waiting)) {
+    const struct artifact_sync_operation *op = item->op;
+    if (item->pending_status != ERR_OK || list_empty(&item->waiting)) {
         return;
     }
-    if (work != NULL && work->step == ARTIFACT_SYNC_UNPACK) {
-        item->news = err_note_set(&item->note, ERR_INCOMPLETE, "unpacking the release's files");
-    } else if (work != NULL && work->size > 0) {
-        item->news =
+    if (op != NULL && op->step == ARTIFACT_SYNC_UNPACK) {
+        item->pending_status =
+            err_note_set(&item->note, ERR_INCOMPLETE, "unpacking the release's files");
+    } else if (op != NULL && op->size > 0) {
+        item->pending_status =
             err_note_set(&item->note, ERR_INCOMPLETE,
                          "downloading the release's files from node %u: %llu of %llu MiB",
-                         artifact_sync_source(work), (unsigned long long)(work->offset / MIB),
-                         (unsigned long long)(work->size / MIB));
-    } else if (item->pause == 0) {
-        item->news = err_note_set(&item->note, ERR_INCOMPLETE, "%s",
-                                  work != NULL ? "looking for a node that has the release's files"
-                                               : "waiting for other downloads to finish");
+                         artifact_sync_source_node(op), (unsigned long long)(op->offset / MIB),
+                         (unsigned long long)(op->size / MIB));
+    } else if (item->retry_delay == 0) {
+        item->pending_status =
+            err_note_set(&item->note, ERR_INCOMPLETE, "%s",
+                         op != NULL ? "looking for a node that has the release's files"
+                                    : "waiting for other downloads to finish");
     }
 }
 
-static void note_use(struct artifact_sync_item *item)
+static void update_last_used(struct artifact_sync_item *item)
 {
     const struct artifact_sync *artifacts = item->artifacts;
     const clk_ns now = loop_now(artifacts->controller.loop);
     /* Without a leader the rows may be stale, so assume that a release still refers to the
      * artifact. */
-    if (item->need != ARTIFACT_SYNC_UNNAMED || artifacts->status.meta.leader == 0) {
-        item->named = now;
+    if (item->need != ARTIFACT_SYNC_UNREFERENCED || artifacts->status.meta.leader == 0) {
+        item->referenced_at = now;
     }
-    if (is_in_use(item)) {
+    if (is_item_in_use(item)) {
         item->used[ARTIFACT_PACKED] = now;
         item->used[ARTIFACT_UNPACKED] = now;
         item->used[ARTIFACT_LAYER] = now;
     }
 }
 
-static bool is_nothing(const struct artifact_sync_item *item)
+static bool is_item_empty(const struct artifact_sync_item *item)
 {
     return !item->has[ARTIFACT_PARTIAL] && !item->has[ARTIFACT_PACKED] &&
            !item->has[ARTIFACT_UNPACKED] && !item->has[ARTIFACT_LAYER] &&
-           item->need == ARTIFACT_SYNC_UNNAMED && item->work == NULL && !is_in_use(item);
+           item->need == ARTIFACT_SYNC_UNREFERENCED && item->op == NULL && !is_item_in_use(item);
 }
 
-static void on_round(struct loop_timer *timer)
+static void on_periodic_pass(struct loop_timer *timer)
 {
     static const struct node_call call = {.principal = {(const uint8_t *)"system:artifacts", 16}};
-    struct artifact_sync *artifacts = CONTAINER_OF(timer, struct artifact_sync, round);
+    struct artifact_sync *artifacts = CONTAINER_OF(timer, struct artifact_sync, pass_timer);
     const struct node_status *status = &artifacts->status;
     uint64_t spare = 0;
     node_status_get(artifacts->controller.edge, &artifacts->status);
-    artifacts->is_keeper = artifact_sync_keeps(&status->meta.config, status->self);
+    artifacts->is_replica = artifact_sync_is_replica(&status->meta.config, status->self);
     if (artifacts->is_stale &&
         (node_read(artifacts->controller.edge, &call, NODE_STALE, &artifacts->rows) != ERR_OK ||
          artifacts->is_stale)) {
-        keep_rounds(artifacts);
+        schedule_periodic_pass(artifacts);
     }
     LIST_FOREACH_ENTRY_SAFE (struct artifact_sync_item, item, &artifacts->items, link) {
-        if (is_nothing(item)) {
+        if (is_item_empty(item)) {
             free_item(item);
             continue;
         }
-        note_use(item);
-        note_progress(item);
-        item->gives_way = spare < status->room.budget.owes[BUDGET_RELEASES];
+        update_last_used(item);
+        update_progress_message(item);
+        item->is_evictable = spare < status->room.budget.owes[BUDGET_RELEASES];
         /* The packed size also serves for the unpacked directory, which is at least as large. */
-        spare += is_needless(item, ARTIFACT_PACKED, true) ? item->bytes : 0;
-        spare += is_needless(item, ARTIFACT_UNPACKED, true) ? item->bytes : 0;
-        spare += is_needless(item, ARTIFACT_LAYER, true) ? item->bytes : 0;
-        artifact_sync_look(item);
+        spare += is_form_removable(item, ARTIFACT_PACKED, true) ? item->bytes : 0;
+        spare += is_form_removable(item, ARTIFACT_UNPACKED, true) ? item->bytes : 0;
+        spare += is_form_removable(item, ARTIFACT_LAYER, true) ? item->bytes : 0;
+        artifact_sync_schedule_step(item);
     }
-    atomic_store_explicit(&artifacts->spare_bytes, spare, memory_order_relaxed);
+    atomic_store_explicit(&artifacts->evictable_bytes, spare, memory_order_relaxed);
 }
 
 /* ---- startup and shutdown -------------------------------------------------------------------- */
 
-static void open_artifacts(struct controller *controller)
+static void open_artifact_sync(struct controller *controller)
 {
     struct artifact_sync *artifacts = CONTAINER_OF(controller, struct artifact_sync, controller);
     controller_watch(controller, 0, TABLE_FLEET, bytes_of(&(uint8_t){FLEET_RELEASE}, 1),
                      on_fleet_row_change);
     controller_watch(controller, 0, TABLE_FLEET, bytes_of(&(uint8_t){FLEET_INSTANCE}, 1),
                      on_fleet_row_change);
-    artifacts->rows.done = on_fleet_rows;
+    artifacts->rows.done = on_fleet_snapshot;
     artifact_sync_copy_open(artifacts);
-    on_artifacts_upset(controller, NODE_EVENT_LAGGED);
+    on_node_event(controller, NODE_EVENT_LAGGED);
 }
 
-static void close_artifacts(struct controller *controller)
+static void close_artifact_sync(struct controller *controller)
 {
     struct artifact_sync *artifacts = CONTAINER_OF(controller, struct artifact_sync, controller);
     artifact_sync_copy_close(artifacts);
-    LIST_FOREACH_SAFE (link, after, &artifacts->works) {
-        artifact_sync_work_free(CONTAINER_OF(link, struct artifact_sync_work, link));
+    LIST_FOREACH_SAFE (link, after, &artifacts->operations) {
+        artifact_sync_op_free(CONTAINER_OF(link, struct artifact_sync_operation, link));
     }
-    loop_timer_cancel(controller->loop, &artifacts->round);
+    loop_timer_cancel(controller->loop, &artifacts->pass_timer);
     free_items(artifacts);
     controller_end(controller);
 }
 
-static void on_shelf_found(void *self, const struct artifact_hash *hash, enum artifact_form form,
-                           uint64_t bytes)
+static void on_stored_artifact_found(void *self, const struct artifact_hash *hash,
+                                     enum artifact_form form, uint64_t bytes)
 {
-    struct artifact_sync_item *item = artifact_sync_item(self, hash);
+    struct artifact_sync_item *item = artifact_sync_ensure_item(self, hash);
     item->has[form] = true;
     item->bytes = form == ARTIFACT_PACKED ? bytes : item->bytes;
 }
@@ -459,8 +466,8 @@ static void on_shelf_found(void *self, const struct artifact_hash *hash, enum ar
 enum err artifact_sync_start(struct node *node, const struct artifact_sync_cfg *cfg,
                              struct artifact_sync **ret_artifacts, struct err_note *note)
 {
-    static const struct controller_kind kind = {open_artifacts, on_artifacts_upset,
-                                                close_artifacts};
+    static const struct controller_kind kind = {open_artifact_sync, on_node_event,
+                                                close_artifact_sync};
     struct artifact_sync *artifacts = mem_alloc(sizeof(*artifacts));
     artifacts->cfg = *cfg;
     artifacts->cfg.grace = cfg->grace > 0 ? cfg->grace : GRACE_DEFAULT;
@@ -469,10 +476,10 @@ enum err artifact_sync_start(struct node *node, const struct artifact_sync_cfg *
     map_init(&artifacts->by_hash, 0);
     list_init(&artifacts->items);
     list_init(&artifacts->queue);
-    list_init(&artifacts->works);
+    list_init(&artifacts->operations);
     list_init(&artifacts->readings);
-    enum err err = artifact_store_open(&artifacts->shelf, node_config(node)->data_dir,
-                                       on_shelf_found, artifacts, note);
+    enum err err = artifact_store_open(&artifacts->store, node_config(node)->data_dir,
+                                       on_stored_artifact_found, artifacts, note);
     if (err != ERR_OK) {
         free_items(artifacts);
         mem_free(artifacts);

@@ -49,20 +49,20 @@ void artifact_sync_stop(struct artifact_sync *artifacts, void (*on_stopped)(void
                         void *self);
 
 /* Writes to `dest` the artifacts that a release refers to, and returns their number. */
-size_t artifact_sync_list(const struct fleet_release *release,
-                          struct artifact_hash dest[ARTIFACT_SYNC_LIST_MAX]);
+size_t artifact_sync_list_hashes(const struct fleet_release *release,
+                                 struct artifact_hash dest[ARTIFACT_SYNC_LIST_MAX]);
 
 /* ---- on the controller thread ---------------------------------------------------------------- */
 
 /* A request to have an artifact available as an unpacked directory on this node. */
-struct artifact_sync_want {
+struct artifact_sync_request {
     /* Callback for progress and for the result. It may be called any number of times with
      * ERR_INCOMPLETE and a `text` that describes what the request is waiting for; retries continue
      * even while no node has the artifact. It is then called once with the result: ERR_OK with the
      * directory's absolute path in `text`, or ERR_NO_SPACE, ERR_BAD_INPUT, ERR_TOO_LARGE or ERR_IO
      * with the reason in `text`. `text` is valid only during the call. The callback may call
-     * artifact_sync_want or artifact_sync_unwant for any request. */
-    void (*told)(struct artifact_sync_want *want, enum err err, const char *text);
+     * artifact_sync_want or artifact_sync_withdraw for any request. */
+    void (*on_status)(struct artifact_sync_request *request, enum err err, const char *text);
     /* The remaining fields are private and must be zero-initialized. */
     struct artifact_sync_item *item;
     struct list link;
@@ -71,20 +71,20 @@ struct artifact_sync_want {
 
 /* Requests the unpacked directory of an artifact. `hash` has ARTIFACT_HASH_BYTES bytes and is
  * copied. `request->on_status` is never called inside this call; if the directory already exists,
- * it is called in the same loop iteration. The directory is kept until artifact_sync_unwant. No
+ * it is called in the same loop iteration. The directory is kept until artifact_sync_withdraw. No
  * quorum is required. */
-void artifact_sync_want(struct artifact_sync *artifacts, struct bytes hash,
-                        struct artifact_sync_want *want);
+void artifact_sync_request_dir(struct artifact_sync *artifacts, struct bytes hash,
+                               struct artifact_sync_request *request);
 /* Like artifact_sync_want, for the file itself (ARTIFACT_PACKED) or either unpacked form. */
-void artifact_sync_want_form(struct artifact_sync *artifacts, const struct artifact_hash *hash,
-                             enum artifact_form form, struct artifact_sync_want *want);
+void artifact_sync_request_form(struct artifact_sync *artifacts, const struct artifact_hash *hash,
+                                enum artifact_form form, struct artifact_sync_request *request);
 /* Writes to `dest` the path of an artifact's file, which may not exist, and returns `dest`. */
-const char *artifact_sync_path(const struct artifact_sync *artifacts,
-                               const struct artifact_hash *hash,
-                               char dest[ARTIFACT_STORE_PATH_MAX]);
+const char *artifact_sync_file_path(const struct artifact_sync *artifacts,
+                                    const struct artifact_hash *hash,
+                                    char dest[ARTIFACT_STORE_PATH_MAX]);
 /* Withdraws a request made with artifact_sync_want; this is also required after a failure. Does
  * nothing if the request is not active. */
-void artifact_sync_unwant(struct artifact_sync_want *want);
+void artifact_sync_withdraw(struct artifact_sync_request *request);
 
 /* ---- on an edge thread that serves clients --------------------------------------------------- */
 
@@ -93,7 +93,7 @@ void artifact_sync_unwant(struct artifact_sync_want *want);
 struct artifact_sync_put {
     /* Called when the next piece may be written, after artifact_sync_put_write has returned
      * false. */
-    void (*room)(struct artifact_sync_put *put);
+    void (*on_writable)(struct artifact_sync_put *put);
     /* Completion callback; never called inside a call to this module. ERR_OK means that the
      * artifact is synced on a quorum of the voters, and on at least two nodes if another node is
      * reachable. Otherwise `text` explains the error: ERR_NOT_FOUND (no data was uploaded and no
@@ -104,7 +104,7 @@ struct artifact_sync_put {
 };
 
 /* The properties of an artifact that a client announces before it uploads any data. */
-struct artifact_sync_offer {
+struct artifact_sync_upload_info {
     struct artifact_hash hash;
     uint64_t bytes; /* size of the packed artifact; 0 if unknown */
     bool is_patch;  /* the data is a patch against `base`; see artifact_frames.h */
@@ -119,7 +119,7 @@ ERR_CHECKED enum err artifact_sync_read_index(const struct artifact_sync *artifa
  * thread), ERR_TOO_LARGE, ERR_NO_SPACE. */
 ERR_CHECKED enum err artifact_sync_put_start(struct artifact_sync *artifacts,
                                              struct node_edge *edge,
-                                             const struct artifact_sync_offer *offer,
+                                             const struct artifact_sync_upload_info *info,
                                              struct artifact_sync_put *put, struct err_note *note);
 /* Copies the next piece of the upload. If it returns false, the caller must wait for the
  * `on_writable` or `done` callback. */

@@ -11,8 +11,8 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 
-size_t artifact_sync_list(const struct fleet_release *release,
-                          struct artifact_hash dest[ARTIFACT_SYNC_LIST_MAX])
+size_t artifact_sync_list_hashes(const struct fleet_release *release,
+                                 struct artifact_hash dest[ARTIFACT_SYNC_LIST_MAX])
 {
     struct arena arena;
     struct manifest manifest;
@@ -32,16 +32,16 @@ size_t artifact_sync_list(const struct fleet_release *release,
     return count;
 }
 
-void artifact_sync_layer_prepare(struct artifact_sync_work *work)
+void artifact_sync_connect_spawner(struct artifact_sync_operation *op)
 {
-    struct spawner *spawner = work->item->artifacts->cfg.spawner;
+    struct spawner *spawner = op->item->artifacts->cfg.spawner;
     if (spawner_need(spawner, NULL) == ERR_OK) {
-        work->spawner = fcntl(spawner->fd, F_DUPFD_CLOEXEC, 0);
+        op->spawner = fcntl(spawner->fd, F_DUPFD_CLOEXEC, 0);
     }
 }
 
 /* Opens the descriptors that the spawner needs. Returns false and sets errno on failure. */
-static bool open_for_spawner(const struct artifact_task *task, struct wire_fds *fds)
+static bool open_layer_fds(const struct artifact_task *task, struct wire_fds *fds)
 {
     char path[ARTIFACT_STORE_PATH_MAX];
     (void)snprintf(path, sizeof(path), "%s/shims", task->store->root);
@@ -54,29 +54,29 @@ static bool open_for_spawner(const struct artifact_task *task, struct wire_fds *
                 open(artifact_store_path(task, ARTIFACT_PACKED, path), O_RDONLY | O_CLOEXEC)) >= 0;
 }
 
-enum err artifact_sync_layer_change(struct artifact_sync_work *work)
+enum err artifact_sync_unpack_or_remove_layer(struct artifact_sync_operation *op)
 {
     const enum layers_action action =
-        work->step == ARTIFACT_SYNC_REMOVE ? LAYERS_REMOVE : LAYERS_UNPACK;
-    struct artifact_task *task = &work->task;
+        op->step == ARTIFACT_SYNC_REMOVE ? LAYERS_REMOVE : LAYERS_UNPACK;
+    struct artifact_task *task = &op->task;
     struct wire_fds fds = {{-1, -1, -1}, action == LAYERS_UNPACK ? LAYERS_FDS : LAYERS_FD_ARCHIVE};
     int pair[2] = {-1, -1};
     enum err err = ERR_OK;
-    if (work->spawner < 0) {
+    if (op->spawner < 0) {
         return err_note_set(&task->note, ERR_FULL, "cannot connect to the spawner");
     }
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) != 0 ||
-        !open_for_spawner(task, &fds)) {
+        !open_layer_fds(task, &fds)) {
         const int cause = errno;
         err = err_note_set(&task->note, err_from_errno(cause), "%s", strerrordesc_np(cause));
     }
     fds.fds[LAYERS_FD_SOCKET] = pair[1];
     if (err == ERR_OK &&
-        wire_send(work->spawner, &(struct wire_message){.kind = WIRE_LAYER}, &fds) == ERR_FULL) {
+        wire_send(op->spawner, &(struct wire_message){.kind = WIRE_LAYER}, &fds) == ERR_FULL) {
         err = err_note_set(&task->note, ERR_FULL, "the spawner is busy");
     }
     wire_fds_close(&fds);
-    wire_close(&work->spawner);
+    wire_close(&op->spawner);
     /* If the spawner is gone, the socket is closed now, which layers_request reports. */
     if (err == ERR_OK) {
         err = layers_request(pair[0], action, task);

@@ -11,231 +11,234 @@
 
 /* how long a verified file is trusted; covers the time from an upload to the start of its
  * instances */
-#define SOUND_FOR CLK_S(60)
+#define VERIFICATION_TTL CLK_S(60)
 /* how long to wait for logs and unused releases to be evicted; free space is checked every 1 to 2
  * seconds */
-#define OTHERS_YIELD CLK_S(5)
-#define PAUSE_MAX    CLK_S(120)
+#define EVICTION_WAIT CLK_S(5)
+#define PAUSE_MAX     CLK_S(120)
 
 enum {
     /* maximum concurrent operations; one that is not urgent starts only if no other is running */
-    WORKS_MAX = 4,
+    OPERATIONS_MAX = 4,
     MIB = 1024 * 1024
 };
 
 /* ---- disk space ------------------------------------------------------------------------------ */
 
-static struct node_room room_now(struct node_edge *edge)
+static struct node_room get_disk_space(struct node_edge *edge)
 {
     struct node_status *status = mem_alloc(sizeof(*status));
     node_status_get(edge, status);
-    const struct node_room room = status->room;
+    const struct node_room space = status->room;
     mem_free(status);
-    return room;
+    return space;
 }
 
-void artifact_sync_allow(struct node_edge *edge, bool may_push, struct artifact_task *task)
+void artifact_sync_set_disk_limits(struct node_edge *edge, bool may_evict,
+                                   struct artifact_task *task)
 {
-    const struct node_room room = room_now(edge);
-    task->min_free_bytes = may_push ? budget_release_floor(room.free_bytes, room.reserve_bytes)
-                                    : budget_resume_floor(BUDGET_LOGS, room.reserve_bytes);
-    task->space_timeout = may_push ? OTHERS_YIELD : 0;
+    const struct node_room space = get_disk_space(edge);
+    task->min_free_bytes = may_evict ? budget_release_floor(space.free_bytes, space.reserve_bytes)
+                                     : budget_resume_floor(BUDGET_LOGS, space.reserve_bytes);
+    task->space_timeout = may_evict ? EVICTION_WAIT : 0;
 }
 
 /* Checks the space in advance, so that logs are not deleted for an artifact that cannot fit
  * anyway. */
-enum err artifact_sync_foresee(struct artifact_sync *artifacts, struct node_edge *edge,
-                               uint64_t bytes, struct artifact_task *task)
+enum err artifact_sync_check_space(struct artifact_sync *artifacts, struct node_edge *edge,
+                                   uint64_t bytes, struct artifact_task *task)
 {
-    const uint64_t free_bytes = room_now(edge).free_bytes;
-    uint64_t room = free_bytes;
+    const uint64_t free_bytes = get_disk_space(edge).free_bytes;
+    uint64_t space = free_bytes;
     if (task->space_timeout > 0) {
-        room += atomic_load_explicit(&artifacts->spare_bytes, memory_order_relaxed);
-        room += artifacts->cfg.logs != NULL ? logs_status(artifacts->cfg.logs).disk_bytes : 0;
+        space += atomic_load_explicit(&artifacts->evictable_bytes, memory_order_relaxed);
+        space += artifacts->cfg.logs != NULL ? logs_status(artifacts->cfg.logs).disk_bytes : 0;
     }
-    room = room > task->min_free_bytes ? room - task->min_free_bytes : 0;
-    if (free_bytes == 0 || bytes <= room) {
+    space = space > task->min_free_bytes ? space - task->min_free_bytes : 0;
+    if (free_bytes == 0 || bytes <= space) {
         return ERR_OK;
     }
     return err_note_set(
         &task->note, ERR_NO_SPACE,
         "not enough disk space: %llu MiB are available above the reserve, and %llu MiB are needed",
-        (unsigned long long)(room / MIB), (unsigned long long)((bytes + MIB - 1) / MIB));
+        (unsigned long long)(space / MIB), (unsigned long long)((bytes + MIB - 1) / MIB));
 }
 
 /* ---- starting and ending operations ---------------------------------------------------------- */
 
-struct artifact_sync_work *artifact_sync_work_new(struct artifact_sync_item *item)
+struct artifact_sync_operation *artifact_sync_op_new(struct artifact_sync_item *item)
 {
     struct artifact_sync *artifacts = item->artifacts;
     const bool is_awaited = artifact_sync_is_awaited(item);
-    const bool is_urgent = is_awaited || item->gives_way;
+    const bool is_urgent = is_awaited || item->is_evictable;
     list_remove(&item->queued);
-    if (artifacts->work_count >= (is_urgent ? WORKS_MAX : 1)) {
+    if (artifacts->operation_count >= (is_urgent ? OPERATIONS_MAX : 1)) {
         (is_urgent ? list_push_front : list_push_back)(&artifacts->queue, &item->queued);
         return NULL;
     }
-    struct artifact_sync_work *work = mem_alloc(sizeof(*work));
-    work->item = item;
-    work->spawner = -1;
-    work->task = (struct artifact_task){
-        .store = &artifacts->shelf, .hash = item->hash, .progress = &work->job.progress};
-    artifact_sync_allow(artifacts->controller.edge, is_awaited || item->need == ARTIFACT_SYNC_LIVE,
-                        &work->task);
-    buf_init(&work->piece, ARTIFACT_SYNC_PIECE);
-    list_push_back(&artifacts->works, &work->link);
-    artifacts->work_count++;
-    item->work = work;
-    return work;
+    struct artifact_sync_operation *op = mem_alloc(sizeof(*op));
+    op->item = item;
+    op->spawner = -1;
+    op->task = (struct artifact_task){
+        .store = &artifacts->store, .hash = item->hash, .progress = &op->job.progress};
+    artifact_sync_set_disk_limits(artifacts->controller.edge,
+                                  is_awaited || item->need == ARTIFACT_SYNC_LIVE, &op->task);
+    buf_init(&op->piece, ARTIFACT_SYNC_PIECE_BYTES);
+    list_push_back(&artifacts->operations, &op->link);
+    artifacts->operation_count++;
+    item->op = op;
+    return op;
 }
 
-void artifact_sync_work_free(struct artifact_sync_work *work)
+void artifact_sync_op_free(struct artifact_sync_operation *op)
 {
-    struct artifact_sync *artifacts = work->item->artifacts;
-    jobs_stop(&work->job);
-    loop_timer_cancel(artifacts->controller.loop, &work->silence);
-    list_remove(&work->link);
-    artifacts->work_count--;
-    work->item->work = NULL;
-    wire_close(&work->spawner);
-    buf_done(&work->piece);
-    mem_free(work);
+    struct artifact_sync *artifacts = op->item->artifacts;
+    jobs_stop(&op->job);
+    loop_timer_cancel(artifacts->controller.loop, &op->source_timeout);
+    list_remove(&op->link);
+    artifacts->operation_count--;
+    op->item->op = NULL;
+    wire_close(&op->spawner);
+    buf_done(&op->piece);
+    mem_free(op);
 }
 
-static void note_failure(struct artifact_sync_item *item, enum err err, const struct err_note *note)
+static void record_failure(struct artifact_sync_item *item, enum err err,
+                           const struct err_note *note)
 {
-    const bool is_layer = item->work->form == ARTIFACT_LAYER;
+    const bool is_layer = item->op->form == ARTIFACT_LAYER;
     const char *text = note->text[0] != '\0' ? note->text : err_text(err);
     const bool passes = err == ERR_NOT_FOUND || err == ERR_CORRUPT || err == ERR_FULL;
     char name[ARTIFACT_NAME_MAX];
     /* Not finding an artifact for a STORE request is not worth logging: every upload starts with a
      * STORE for an artifact that no node has. */
     const bool matters = item->need == ARTIFACT_SYNC_LIVE || !list_empty(&item->waiting) ||
-                         (item->asker_count > 0 && err != ERR_NOT_FOUND);
-    if (item->pause == 0 && matters) {
+                         (item->requester_count > 0 && err != ERR_NOT_FOUND);
+    if (item->retry_delay == 0 && matters) {
         log_event(LOG_ARTIFACT_MISSING, "artifact=%s detail=%s",
                   artifact_format_name(&item->hash, name), text);
     }
-    item->pause = item->pause == 0 || artifact_sync_is_awaited(item) ? ARTIFACT_SYNC_ROUND / 2
-                  : item->pause < PAUSE_MAX                          ? 2 * item->pause
-                                                                     : item->pause;
-    item->retry_at = loop_now(item->artifacts->controller.loop) + item->pause;
-    item->news = err_note_set(&item->note, passes ? ERR_INCOMPLETE : err, "%s%s",
-                              is_layer ? "" : "cannot get the release's files: ", text);
+    item->retry_delay = item->retry_delay == 0 || artifact_sync_is_awaited(item)
+                            ? ARTIFACT_SYNC_INTERVAL / 2
+                        : item->retry_delay < PAUSE_MAX ? 2 * item->retry_delay
+                                                        : item->retry_delay;
+    item->retry_at = loop_now(item->artifacts->controller.loop) + item->retry_delay;
+    item->pending_status = err_note_set(&item->note, passes ? ERR_INCOMPLETE : err, "%s%s",
+                                        is_layer ? "" : "cannot get the release's files: ", text);
     if (err == ERR_NOT_FOUND) {
-        artifact_sync_answer(item, ARTIFACT_SYNC_NOBODY, text);
-    } else if (!passes && !artifact_sync_is_sound(item)) {
-        artifact_sync_answer(
-            item, err == ERR_NO_SPACE ? ARTIFACT_SYNC_NO_ROOM : ARTIFACT_SYNC_FAILED, text);
+        artifact_sync_reply_to_requesters(item, ARTIFACT_MSG_NO_SOURCE, text);
+    } else if (!passes && !artifact_sync_is_verified(item)) {
+        artifact_sync_reply_to_requesters(
+            item, err == ERR_NO_SPACE ? ARTIFACT_MSG_NO_SPACE : ARTIFACT_MSG_FAILED, text);
     }
 }
 
-void artifact_sync_work_end(struct artifact_sync_work *work, enum err err)
+void artifact_sync_op_end(struct artifact_sync_operation *op, enum err err)
 {
-    struct artifact_sync_item *item = work->item;
+    struct artifact_sync_item *item = op->item;
     struct list *next = list_pop_front(&item->artifacts->queue);
     if (err != ERR_OK) {
-        note_failure(item, err, &work->task.note);
-    } else if (work->step != ARTIFACT_SYNC_REMOVE) {
-        item->pause = 0;
+        record_failure(item, err, &op->task.note);
+    } else if (op->step != ARTIFACT_SYNC_REMOVE) {
+        item->retry_delay = 0;
     }
-    artifact_sync_work_free(work);
-    artifact_sync_look(item);
+    artifact_sync_op_free(op);
+    artifact_sync_schedule_step(item);
     if (next != NULL) {
-        artifact_sync_look(CONTAINER_OF(next, struct artifact_sync_item, queued));
+        artifact_sync_schedule_step(CONTAINER_OF(next, struct artifact_sync_item, queued));
     }
 }
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
-static void do_step(struct job *job)
+static void run_step_on_worker(struct job *job)
 {
-    struct artifact_sync_work *work = CONTAINER_OF(job, struct artifact_sync_work, job);
-    struct artifact_task *task = &work->task;
+    struct artifact_sync_operation *op = CONTAINER_OF(job, struct artifact_sync_operation, job);
+    struct artifact_task *task = &op->task;
     task->note.text[0] = '\0';
-    if (work->step == ARTIFACT_SYNC_VERIFY) {
-        work->err = artifact_store_verify(task, &work->offset);
-    } else if (work->step == ARTIFACT_SYNC_WRITE) {
-        work->err = artifact_store_write(task, work->offset, buf_bytes(&work->piece));
-    } else if (work->step == ARTIFACT_SYNC_COMMIT) {
-        work->err = artifact_store_commit(task);
-    } else if (work->step == ARTIFACT_SYNC_UNPACK) {
-        work->err = work->form == ARTIFACT_LAYER ? artifact_sync_layer_change(work)
-                                                 : artifact_store_unpack(task);
-    } else if (work->removes[ARTIFACT_LAYER]) {
-        work->removes[ARTIFACT_LAYER] = artifact_sync_layer_change(work) == ERR_OK;
+    if (op->step == ARTIFACT_SYNC_VERIFY) {
+        op->err = artifact_store_verify(task, &op->offset);
+    } else if (op->step == ARTIFACT_SYNC_WRITE) {
+        op->err = artifact_store_write(task, op->offset, buf_bytes(&op->piece));
+    } else if (op->step == ARTIFACT_SYNC_COMMIT) {
+        op->err = artifact_store_commit(task);
+    } else if (op->step == ARTIFACT_SYNC_UNPACK) {
+        op->err = op->form == ARTIFACT_LAYER ? artifact_sync_unpack_or_remove_layer(op)
+                                             : artifact_store_unpack(task);
+    } else if (op->removes[ARTIFACT_LAYER]) {
+        op->removes[ARTIFACT_LAYER] = artifact_sync_unpack_or_remove_layer(op) == ERR_OK;
     }
     /* If the disk is full, remove the partial file, so that it does not hold space that other data
      * needs. */
-    work->removes[ARTIFACT_PARTIAL] |= work->err == ERR_NO_SPACE;
+    op->removes[ARTIFACT_PARTIAL] |= op->err == ERR_NO_SPACE;
     for (enum artifact_form form = 0; form < ARTIFACT_LAYER; form++) {
-        if (work->removes[form]) {
+        if (op->removes[form]) {
             artifact_store_remove(task, form);
         }
     }
 }
 
-static void on_verified(struct artifact_sync_work *work)
+static void on_verified(struct artifact_sync_operation *op)
 {
-    struct artifact_sync_item *item = work->item;
+    struct artifact_sync_item *item = op->item;
     const clk_ns now = loop_now(item->artifacts->controller.loop);
     char name[ARTIFACT_NAME_MAX];
-    if (work->err == ERR_OK) {
+    if (op->err == ERR_OK) {
         item->has[ARTIFACT_PACKED] = true;
-        item->bytes = work->task.bytes;
+        item->bytes = op->task.bytes;
         item->used[ARTIFACT_PACKED] = now;
-        item->sound_until = now + SOUND_FOR;
-    } else if (work->step == ARTIFACT_SYNC_COMMIT && work->err == ERR_CORRUPT) {
-        artifact_sync_doubt(work);
-        (void)err_note_wrap(&work->task.note, work->err, "the download from node %u is corrupt",
-                            artifact_sync_source(work));
-    } else if (work->step == ARTIFACT_SYNC_VERIFY &&
-               (work->err == ERR_CORRUPT || work->err == ERR_NOT_FOUND)) {
-        if (work->err == ERR_CORRUPT) {
+        item->verified_until = now + VERIFICATION_TTL;
+    } else if (op->step == ARTIFACT_SYNC_COMMIT && op->err == ERR_CORRUPT) {
+        artifact_sync_report_corruption(op);
+        (void)err_note_wrap(&op->task.note, op->err, "the download from node %u is corrupt",
+                            artifact_sync_source_node(op));
+    } else if (op->step == ARTIFACT_SYNC_VERIFY &&
+               (op->err == ERR_CORRUPT || op->err == ERR_NOT_FOUND)) {
+        if (op->err == ERR_CORRUPT) {
             log_event(LOG_ARTIFACT_REMOVED, "artifact=%s why=%s",
                       artifact_format_name(&item->hash, name), "damaged");
         }
         item->has[ARTIFACT_PACKED] = false;
-        controller_heard_get(&item->artifacts->controller, &work->heard);
-        artifact_sync_fetch(work);
+        controller_heard_get(&item->artifacts->controller, &op->sources);
+        artifact_sync_fetch_piece(op);
         return;
     }
-    artifact_sync_work_end(work, work->err);
+    artifact_sync_op_end(op, op->err);
 }
 
 static void on_step_done(struct job *job)
 {
-    struct artifact_sync_work *work = CONTAINER_OF(job, struct artifact_sync_work, job);
-    struct artifact_sync_item *item = work->item;
-    if (work->step == ARTIFACT_SYNC_VERIFY || work->step == ARTIFACT_SYNC_COMMIT) {
-        on_verified(work);
-    } else if (work->step == ARTIFACT_SYNC_WRITE && work->err == ERR_OK) {
-        work->offset += work->piece.len;
-        if (work->offset < work->size) {
-            artifact_sync_fetch(work);
+    struct artifact_sync_operation *op = CONTAINER_OF(job, struct artifact_sync_operation, job);
+    struct artifact_sync_item *item = op->item;
+    if (op->step == ARTIFACT_SYNC_VERIFY || op->step == ARTIFACT_SYNC_COMMIT) {
+        on_verified(op);
+    } else if (op->step == ARTIFACT_SYNC_WRITE && op->err == ERR_OK) {
+        op->offset += op->piece.len;
+        if (op->offset < op->size) {
+            artifact_sync_fetch_piece(op);
         } else {
-            artifact_sync_work_run(work, ARTIFACT_SYNC_COMMIT);
+            artifact_sync_op_run(op, ARTIFACT_SYNC_COMMIT);
         }
     } else {
-        if (work->step == ARTIFACT_SYNC_UNPACK) {
-            item->has[work->form] = work->err == ERR_OK;
-            item->used[work->form] = loop_now(item->artifacts->controller.loop);
-            item->sound_until = work->err == ERR_OK ? item->sound_until : 0;
-        } else if (work->form == ARTIFACT_LAYER && !work->removes[ARTIFACT_LAYER]) {
+        if (op->step == ARTIFACT_SYNC_UNPACK) {
+            item->has[op->form] = op->err == ERR_OK;
+            item->used[op->form] = loop_now(item->artifacts->controller.loop);
+            item->verified_until = op->err == ERR_OK ? item->verified_until : 0;
+        } else if (op->form == ARTIFACT_LAYER && !op->removes[ARTIFACT_LAYER]) {
             /* The removal failed, and is repeated after another grace period. */
             item->has[ARTIFACT_LAYER] = true;
             item->used[ARTIFACT_LAYER] = loop_now(item->artifacts->controller.loop);
         }
-        artifact_sync_work_end(work, work->err);
+        artifact_sync_op_end(op, op->err);
     }
 }
 
-struct dating {
+struct mtime_lookup {
     struct node_reading reading;
     struct artifact_task *task;
 };
 
-static enum err date_by_release(void *context, const struct fleet_row *row)
+static enum err take_earliest_release_time(void *context, const struct fleet_row *row)
 {
     struct artifact_task *task = context;
     if (bytes_eq(row->release.artifact, bytes_of(&task->hash, sizeof(task->hash))) &&
@@ -245,46 +248,45 @@ static enum err date_by_release(void *context, const struct fleet_row *row)
     return ERR_OK;
 }
 
-static void on_rows_for_dating(struct node_reading *reading, enum err err,
-                               const struct node_snapshot *snapshot)
+static void on_mtime_snapshot(struct node_reading *reading, enum err err,
+                              const struct node_snapshot *snapshot)
 {
-    struct artifact_task *task = CONTAINER_OF(reading, struct dating, reading)->task;
+    struct artifact_task *task = CONTAINER_OF(reading, struct mtime_lookup, reading)->task;
     if (err != ERR_OK || fleet_each(snapshot->txn, FLEET_RELEASE, bytes_of(NULL, 0),
-                                    date_by_release, task) != ERR_OK) {
+                                    take_earliest_release_time, task) != ERR_OK) {
         task->modified_ms = 0;
     }
 }
 
 /* Gives the files the time of the oldest release that has them. All nodes agree on that time, and
  * new files get a later one, so that Last-Modified and ETag headers work across instances. */
-static void date_files(struct artifact_sync_work *work)
+static void choose_file_mtime(struct artifact_sync_operation *op)
 {
     static const struct node_call call = {.principal = {(const uint8_t *)"system:artifacts", 16}};
-    struct dating dating = {.reading = {.done = on_rows_for_dating}, .task = &work->task};
-    if (node_read(work->item->artifacts->controller.edge, &call, NODE_STALE, &dating.reading) !=
+    struct mtime_lookup lookup = {.reading = {.done = on_mtime_snapshot}, .task = &op->task};
+    if (node_read(op->item->artifacts->controller.edge, &call, NODE_STALE, &lookup.reading) !=
         ERR_OK) {
-        work->task.modified_ms = 0;
+        op->task.modified_ms = 0;
     }
 }
 
-void artifact_sync_work_run(struct artifact_sync_work *work, enum artifact_sync_step step)
+void artifact_sync_op_run(struct artifact_sync_operation *op, enum artifact_sync_step step)
 {
-    work->step = step;
-    work->job.work = do_step;
-    work->job.done = on_step_done;
-    work->job.rank = JOB_RELEASE;
-    work->job.name = step == ARTIFACT_SYNC_UNPACK ? "unpacking" : NULL;
-    work->item->has[ARTIFACT_PARTIAL] |= step == ARTIFACT_SYNC_WRITE;
-    if (work->form == ARTIFACT_LAYER) {
-        artifact_sync_layer_prepare(work);
+    op->step = step;
+    op->job.work = run_step_on_worker;
+    op->job.done = on_step_done;
+    op->job.rank = JOB_RELEASE;
+    op->job.name = step == ARTIFACT_SYNC_UNPACK ? "unpacking" : NULL;
+    op->item->has[ARTIFACT_PARTIAL] |= step == ARTIFACT_SYNC_WRITE;
+    if (op->form == ARTIFACT_LAYER) {
+        artifact_sync_connect_spawner(op);
     } else if (step == ARTIFACT_SYNC_UNPACK) {
-        date_files(work);
+        choose_file_mtime(op);
     }
-    if (jobs_run(node_jobs(work->item->artifacts->controller.edge), &work->job) != ERR_OK) {
+    if (jobs_run(node_jobs(op->item->artifacts->controller.edge), &op->job) != ERR_OK) {
         for (enum artifact_form form = 0; form < ARTIFACT_FORMS; form++) {
-            work->item->has[form] |= work->removes[form];
+            op->item->has[form] |= op->removes[form];
         }
-        artifact_sync_work_end(work,
-                               err_note_set(&work->task.note, ERR_FULL, "the node is too busy"));
+        artifact_sync_op_end(op, err_note_set(&op->task.note, ERR_FULL, "the node is too busy"));
     }
 }

@@ -13,47 +13,47 @@
 #include "jobs/jobs.h"
 #include "lanes/lanes.h"
 
-#define ARTIFACT_SYNC_ROUND CLK_S(2)
+#define ARTIFACT_SYNC_INTERVAL CLK_S(2)
 /* timeout after which a node that does not respond is skipped */
-#define ARTIFACT_SYNC_SILENCE CLK_S(10)
+#define ARTIFACT_SYNC_PEER_TIMEOUT CLK_S(10)
 
 enum {
-    ARTIFACT_SYNC_PIECE = 512 * 1024,
+    ARTIFACT_SYNC_PIECE_BYTES = 512 * 1024,
     /* maximum size of a message's header, which precedes the data or text */
     ARTIFACT_SYNC_HEAD_MAX = 64,
-    ARTIFACT_SYNC_ASKERS_MAX = 8
+    ARTIFACT_SYNC_REQUESTERS_MAX = 8
 };
 
 /* The kinds of messages between nodes. These values are sent over the network: never change their
  * meaning. */
-enum artifact_sync_word {
-    ARTIFACT_SYNC_ASK,  /* requests the piece at an offset; payload: offset u64 */
-    ARTIFACT_SYNC_GIVE, /* response to FETCH; payload: offset u64 | total size u64 | the piece */
-    ARTIFACT_SYNC_LACK, /* response to FETCH: this node does not have the artifact */
+enum artifact_sync_message_kind {
+    ARTIFACT_MSG_FETCH,   /* requests the piece at an offset; payload: offset u64 */
+    ARTIFACT_MSG_PIECE,   /* response to FETCH; payload: offset u64 | total size u64 | the piece */
+    ARTIFACT_MSG_MISSING, /* response to FETCH: this node does not have the artifact */
     /* the fetched data had the wrong hash, so the receiver should verify its copy */
-    ARTIFACT_SYNC_DOUBT,
+    ARTIFACT_MSG_VERIFY,
     /* requests that the receiver store the artifact; the following kinds are the responses */
-    ARTIFACT_SYNC_KEEP,
-    ARTIFACT_SYNC_BUSY,
-    ARTIFACT_SYNC_KEPT,
-    ARTIFACT_SYNC_NOBODY,  /* no node has the artifact; payload: error text */
-    ARTIFACT_SYNC_NO_ROOM, /* not enough disk space; payload: error text */
-    ARTIFACT_SYNC_FAILED   /* any other failure; payload: error text */
+    ARTIFACT_MSG_STORE,
+    ARTIFACT_MSG_BUSY,
+    ARTIFACT_MSG_STORED,
+    ARTIFACT_MSG_NO_SOURCE, /* no node has the artifact; payload: error text */
+    ARTIFACT_MSG_NO_SPACE,  /* not enough disk space; payload: error text */
+    ARTIFACT_MSG_FAILED     /* any other failure; payload: error text */
 };
 
 struct artifact_sync_message {
-    uint8_t word; /* enum artifact_sync_word, or an unknown kind from a newer version */
+    uint8_t kind; /* enum artifact_sync_message_kind, or an unknown kind from a newer version */
     struct artifact_hash hash;
-    struct bytes rest;
+    struct bytes payload;
 };
 
 /* How much an artifact is needed, according to the releases and instances in the fleet table. */
-enum artifact_sync_need {
-    ARTIFACT_SYNC_UNNAMED,
-    ARTIFACT_SYNC_PAST, /* referenced only by releases that have ended and have no instances */
-    /* like ARTIFACT_SYNC_PAST, but one of the releases was stable and is a possible rollback
+enum artifact_sync_need_level {
+    ARTIFACT_SYNC_UNREFERENCED,
+    ARTIFACT_SYNC_ENDED, /* referenced only by releases that have ended and have no instances */
+    /* like ARTIFACT_SYNC_ENDED, but one of the releases was stable and is a possible rollback
      * target */
-    ARTIFACT_SYNC_PROVEN,
+    ARTIFACT_SYNC_ROLLBACK_TARGET,
     ARTIFACT_SYNC_LIVE
 };
 
@@ -67,28 +67,28 @@ struct artifact_sync_item {
     bool has[ARTIFACT_FORMS];
     uint64_t bytes; /* size of the packed artifact; 0 if unknown */
     /* time until which the packed file is trusted without verifying its hash again */
-    clk_ns sound_until;
+    clk_ns verified_until;
 
-    enum artifact_sync_need need;
-    clk_ns named; /* last time at which a release referred to the artifact */
+    enum artifact_sync_need_level need;
+    clk_ns referenced_at; /* last time at which a release referred to the artifact */
     bool runs_here;
     /* true if the artifact may be evicted in this periodic pass to free disk space */
-    bool gives_way;
+    bool is_evictable;
     /* last time at which each form (such as packed or unpacked) was needed */
     clk_ns used[ARTIFACT_FORMS];
     /* list of struct artifact_sync_want that have not received their result yet */
     struct list waiting;
     struct list holding; /* list of struct artifact_sync_want that have received their result */
     /* senders of STORE requests that are waiting for a final response */
-    struct lanes_at askers[ARTIFACT_SYNC_ASKERS_MAX];
-    uint32_t asker_count;
+    struct lanes_at requesters[ARTIFACT_SYNC_REQUESTERS_MAX];
+    uint32_t requester_count;
 
-    struct artifact_sync_work *work; /* the operation in progress; NULL if the item is idle */
-    struct loop_call look;
+    struct artifact_sync_operation *op; /* the operation in progress; NULL if the item is idle */
+    struct loop_call step_call;
     clk_ns retry_at;
-    clk_ns pause; /* retry delay after the last failure; 0 if there was no failure */
+    clk_ns retry_delay; /* retry delay after the last failure; 0 if there was no failure */
     /* status to pass, with `note`, to the waiting requests; ERR_OK if there is none */
-    enum err news;
+    enum err pending_status;
     struct err_note note;
 };
 
@@ -103,7 +103,7 @@ enum artifact_sync_step {
 };
 
 /* An operation on one artifact: verifying and fetching, unpacking, or removing it. */
-struct artifact_sync_work {
+struct artifact_sync_operation {
     struct job job;
     struct list link; /* entry in the controller's `operations` list */
     struct artifact_sync_item *item;
@@ -114,16 +114,16 @@ struct artifact_sync_work {
     enum artifact_form form; /* the form to unpack, or ARTIFACT_LAYER if a layer is to be removed */
     int spawner; /* copy of the spawner's socket while a layer is changed; otherwise -1 */
     /* State for fetching the artifact from other nodes: */
-    struct controller_heard heard;
+    struct controller_heard sources;
     size_t tried; /* number of nodes in `sources` that were tried without success */
     uint64_t offset;
     uint64_t size; /* total size as reported by the source node; 0 if no source has responded */
     struct buf piece;
-    struct loop_timer silence;
+    struct loop_timer source_timeout;
 };
 
 /* The uploads in progress on one edge thread. Only that thread accesses this structure. */
-struct artifact_sync_desk {
+struct artifact_sync_thread_uploads {
     struct lanes_handler handler;
     struct list uploads;
     uint32_t count;
@@ -133,88 +133,90 @@ struct artifact_sync_desk {
 struct artifact_sync {
     struct controller controller;
     struct artifact_sync_cfg cfg;
-    struct artifact_store shelf;
+    struct artifact_store store;
     struct lanes_handler handler;
     struct map by_hash;
     struct list items;
     struct list queue; /* items that wait for a free slot; items with waiting requests go first */
-    struct list works;
-    uint32_t work_count;
+    struct list operations;
+    uint32_t operation_count;
     struct list readings; /* disk reads in progress for pieces that other nodes requested */
     uint32_t reading_count;
-    struct loop_timer round;
+    struct loop_timer pass_timer;
     struct node_reading rows;
-    bool is_stale; /* true if the items' `need` values may not match the fleet table */
-    uint64_t told; /* Raft index of the last change to a release or instance row */
+    bool is_stale;           /* true if the items' `need` values may not match the fleet table */
+    uint64_t notified_index; /* Raft index of the last change to a release or instance row */
     /* true if this node must keep all artifacts of releases (invariant 1 in artifact_sync.h) */
-    bool is_keeper;
+    bool is_replica;
     /* total size of the artifacts that could be evicted to free disk space */
-    _Atomic uint64_t spare_bytes;
+    _Atomic uint64_t evictable_bytes;
     _Atomic uint64_t uploads;  /* counter that gives each upload's partial file a unique number */
     struct node_status status; /* the node's status as of the last periodic pass */
-    struct artifact_sync_desk desks[NODE_EDGES_MAX];
+    struct artifact_sync_thread_uploads threads[NODE_EDGES_MAX];
 };
 
 /* ---- artifact_sync.c ------------------------------------------------------------------------- */
 
 /* Returns the item for `hash`, or NULL if this node does not know the artifact. */
-struct artifact_sync_item *artifact_sync_find(struct artifact_sync *artifacts,
-                                              const struct artifact_hash *hash);
-struct artifact_sync_item *artifact_sync_item(struct artifact_sync *artifacts,
-                                              const struct artifact_hash *hash);
+struct artifact_sync_item *artifact_sync_find_item(struct artifact_sync *artifacts,
+                                                   const struct artifact_hash *hash);
+struct artifact_sync_item *artifact_sync_ensure_item(struct artifact_sync *artifacts,
+                                                     const struct artifact_hash *hash);
 /* Schedules the item's next step for the end of the current loop iteration. */
-void artifact_sync_look(struct artifact_sync_item *item);
-bool artifact_sync_is_sound(const struct artifact_sync_item *item);
+void artifact_sync_schedule_step(struct artifact_sync_item *item);
+bool artifact_sync_is_verified(const struct artifact_sync_item *item);
 bool artifact_sync_is_awaited(const struct artifact_sync_item *item);
 /* True if `node` must keep every artifact that a release refers to. */
-bool artifact_sync_keeps(const struct raft_config *config, raft_node_id node);
+bool artifact_sync_is_replica(const struct raft_config *config, raft_node_id node);
 
 /* ---- artifact_sync_operation.c --------------------------------------------------------------- */
 
-/* Sets the limits on the task's use of disk space. If `may_push` is true, the task may take space
+/* Sets the limits on the task's use of disk space. If `may_evict` is true, the task may take space
  * from logs and unused releases, which are then evicted. May be called on any edge thread. */
-void artifact_sync_allow(struct node_edge *edge, bool may_push, struct artifact_task *task);
+void artifact_sync_set_disk_limits(struct node_edge *edge, bool may_evict,
+                                   struct artifact_task *task);
 /* Checks that the disk can take `bytes` more bytes. If not, returns ERR_NO_SPACE and sets the
  * task's note. May be called on any edge thread. */
-ERR_CHECKED enum err artifact_sync_foresee(struct artifact_sync *artifacts, struct node_edge *edge,
-                                           uint64_t bytes, struct artifact_task *task);
-/* Allocates the operation for `item`, to be started with artifact_sync_work_run. Returns NULL if
+ERR_CHECKED enum err artifact_sync_check_space(struct artifact_sync *artifacts,
+                                               struct node_edge *edge, uint64_t bytes,
+                                               struct artifact_task *task);
+/* Allocates the operation for `item`, to be started with artifact_sync_op_run. Returns NULL if
  * too many operations are in progress; the item is then queued and evaluated again later. */
-struct artifact_sync_work *artifact_sync_work_new(struct artifact_sync_item *item);
-void artifact_sync_work_run(struct artifact_sync_work *work, enum artifact_sync_step step);
+struct artifact_sync_operation *artifact_sync_op_new(struct artifact_sync_item *item);
+void artifact_sync_op_run(struct artifact_sync_operation *op, enum artifact_sync_step step);
 /* Ends and frees the operation. If `err` is a failure, the task's note must describe it. */
-void artifact_sync_work_end(struct artifact_sync_work *work, enum err err);
+void artifact_sync_op_end(struct artifact_sync_operation *op, enum err err);
 /* Waits for the operation's job to finish and frees the operation, without notifying any
  * requester. */
-void artifact_sync_work_free(struct artifact_sync_work *work);
+void artifact_sync_op_free(struct artifact_sync_operation *op);
 
 /* ---- artifact_sync_image.c ------------------------------------------------------------------- */
 
 /* Connects the operation to the spawner. Call this before a job that calls
- * artifact_sync_layer_change. */
-void artifact_sync_layer_prepare(struct artifact_sync_work *work);
+ * artifact_sync_unpack_or_remove_layer. */
+void artifact_sync_connect_spawner(struct artifact_sync_operation *op);
 /* Unpacks or removes the layer, according to the operation's step. Blocks. */
-ERR_CHECKED enum err artifact_sync_layer_change(struct artifact_sync_work *work);
+ERR_CHECKED enum err artifact_sync_unpack_or_remove_layer(struct artifact_sync_operation *op);
 
 /* ---- artifact_sync_copy.c -------------------------------------------------------------------- */
 
-bool artifact_sync_decode(struct bytes body, struct artifact_sync_message *ret_message);
+bool artifact_sync_decode_message(struct bytes body, struct artifact_sync_message *ret_message);
 /* Sends a message to another node. The payload is truncated to ERR_NOTE_MAX bytes. */
-enum err artifact_sync_send(struct node_edge *edge, struct lanes_at to,
-                            const struct artifact_sync_message *message);
+enum err artifact_sync_send_message(struct node_edge *edge, struct lanes_at to,
+                                    const struct artifact_sync_message *message);
 /* Requests the piece at `op->offset` from the current source node. */
-void artifact_sync_fetch(struct artifact_sync_work *work);
+void artifact_sync_fetch_piece(struct artifact_sync_operation *op);
 /* Sends VERIFY to all nodes that the fetch could have read from, so that they verify their
  * copies. */
-void artifact_sync_doubt(struct artifact_sync_work *work);
+void artifact_sync_report_corruption(struct artifact_sync_operation *op);
 /* Sends the final response `kind` to every sender of a pending STORE request for this item. */
-void artifact_sync_answer(struct artifact_sync_item *item, enum artifact_sync_word word,
-                          const char *text);
+void artifact_sync_reply_to_requesters(struct artifact_sync_item *item,
+                                       enum artifact_sync_message_kind kind, const char *text);
 void artifact_sync_copy_open(struct artifact_sync *artifacts);
 void artifact_sync_copy_close(struct artifact_sync *artifacts);
 
 /* Returns the node that the operation currently fetches from. Each node starts with the node that
  * follows it in the list of reachable nodes. */
-raft_node_id artifact_sync_source(const struct artifact_sync_work *work);
+raft_node_id artifact_sync_source_node(const struct artifact_sync_operation *op);
 
 #endif

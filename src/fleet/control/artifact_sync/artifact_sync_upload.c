@@ -9,21 +9,21 @@
 #include "mem/mem.h"
 #include "node/node_ext.h"
 
-#define KEEP_EVERY CLK_MS(250)
+#define STORE_RESEND_INTERVAL CLK_MS(250)
 
 enum {
     UPLOADS_MAX = 16,
     UPLOAD_WRITE = 1024 * 1024, /* number of bytes that are buffered for one write job */
     UPLOAD_PIECE_MAX = 16 * 1024 * 1024,
-    /* ARTIFACT_SYNC_NOBODY responses at which a node is given up; early ones may belong to a STORE
-     * from before the upload */
+    /* ARTIFACT_MSG_NO_SOURCE responses at which a node is given up; early ones may belong to a
+     * STORE from before the upload */
     MISSES_MAX = 8
 };
 
-struct upload_keeper {
+struct upload_replica {
     raft_node_id id;
     bool votes;
-    bool is_heard;
+    bool is_reachable;
     enum err state; /* ERR_INCOMPLETE until the node has sent its final response */
     uint32_t misses;
     clk_ns answered;
@@ -36,36 +36,36 @@ struct artifact_sync_upload {
     struct list link;
     /* NULL once the upload has finished or was cancelled; its partial file is then removed */
     struct artifact_sync_put *put;
-    struct artifact_sync_desk *desk;
+    struct artifact_sync_thread_uploads *thread;
     struct node_edge *edge;
     const struct node *node;
-    struct artifact_store shelf;
+    struct artifact_store store;
     struct artifact_task task;
     enum err err;
     uint64_t offset; /* number of received bytes that have been written */
     bool is_patch;
     struct artifact_patch_state patch;
-    struct buf gathered;
+    struct buf buffered;
     bool is_ended;
     bool runs;    /* true while `job` is running */
     bool removes; /* true if `job` removes the partial file instead of writing to it */
     struct loop_timer timer;
-    uint32_t keeper_count;
-    struct upload_keeper keepers[RAFT_MEMBERS_MAX];
+    uint32_t replica_count;
+    struct upload_replica replicas[RAFT_MEMBERS_MAX];
 };
 
 /* ---- finishing an upload --------------------------------------------------------------------- */
 
 static void free_upload(struct artifact_sync_upload *upload)
 {
-    buf_done(&upload->gathered);
+    buf_done(&upload->buffered);
     mem_free(upload);
 }
 
-static void clear_upload(struct artifact_sync_upload *upload)
+static void discard_partial_upload(struct artifact_sync_upload *upload)
 {
     upload->removes = true;
-    if (upload->offset == 0 || upload->keeper_count > 0 ||
+    if (upload->offset == 0 || upload->replica_count > 0 ||
         jobs_run(node_jobs(upload->edge), &upload->job) != ERR_OK) {
         /* a leftover partial file is removed at the next server start at the latest */
         free_upload(upload);
@@ -77,7 +77,7 @@ void artifact_sync_put_cancel(struct artifact_sync_put *put)
     struct artifact_sync_upload *upload = put->upload;
     loop_timer_cancel(node_edge_loop(upload->edge), &upload->timer);
     list_remove(&upload->link);
-    if (--upload->desk->count == 0) {
+    if (--upload->thread->count == 0) {
         lanes_handle(node_lanes(upload->edge), LANES_ARTIFACT, NULL);
     }
     upload->put = NULL;
@@ -85,7 +85,7 @@ void artifact_sync_put_cancel(struct artifact_sync_put *put)
     if (upload->runs) {
         progress_cancel(&upload->job.progress);
     } else {
-        clear_upload(upload);
+        discard_partial_upload(upload);
     }
 }
 
@@ -114,99 +114,104 @@ static void fail_upload_soon(struct artifact_sync_upload *upload, enum err err)
 /* True if enough nodes have stored the artifact: a quorum of the voters, and two nodes if more than
  * one is reachable. If `count_pending` is set, nodes that have not sent a final response also
  * count. */
-static bool are_enough(const struct artifact_sync_upload *upload, bool hoping)
+static bool has_enough_replicas(const struct artifact_sync_upload *upload, bool count_pending)
 {
     uint32_t voters = 0;
     uint32_t votes = 0;
-    uint32_t heard = 0;
+    uint32_t reachable = 0;
     uint32_t copies = 0;
-    for (uint32_t i = 0; i < upload->keeper_count; i++) {
-        const struct upload_keeper *keeper = &upload->keepers[i];
-        const bool has = keeper->state == ERR_OK || (hoping && keeper->state == ERR_INCOMPLETE);
-        voters += keeper->votes ? 1 : 0;
-        votes += keeper->votes && has ? 1 : 0;
-        heard += keeper->is_heard ? 1 : 0;
+    for (uint32_t i = 0; i < upload->replica_count; i++) {
+        const struct upload_replica *replica = &upload->replicas[i];
+        const bool has =
+            replica->state == ERR_OK || (count_pending && replica->state == ERR_INCOMPLETE);
+        voters += replica->votes ? 1 : 0;
+        votes += replica->votes && has ? 1 : 0;
+        reachable += replica->is_reachable ? 1 : 0;
         copies += has ? 1 : 0;
     }
-    return 2 * votes > voters && copies >= (heard > 1 ? 2 : 1);
+    return 2 * votes > voters && copies >= (reachable > 1 ? 2 : 1);
 }
 
 /* Finishes the upload if it has succeeded or can no longer succeed. Returns true if it was
  * finished. */
-static bool judge_upload(struct artifact_sync_upload *upload)
+static bool finish_upload_if_decided(struct artifact_sync_upload *upload)
 {
-    const bool is_kept = are_enough(upload, false);
-    if (!is_kept && upload->err != ERR_NOT_FOUND && are_enough(upload, true)) {
+    const bool is_kept = has_enough_replicas(upload, false);
+    if (!is_kept && upload->err != ERR_NOT_FOUND && has_enough_replicas(upload, true)) {
         return false;
     }
     finish_upload(upload, is_kept ? ERR_OK : upload->err);
     return true;
 }
 
-static void give_keeper_up(struct artifact_sync_upload *upload, struct upload_keeper *keeper,
-                           enum err err, struct bytes why)
+static void mark_replica_failed(struct artifact_sync_upload *upload, struct upload_replica *replica,
+                                enum err err, struct bytes why)
 {
-    keeper->state = err;
+    replica->state = err;
     upload->err = err_note_set(&upload->task.note, err,
                                "cannot store the files on a quorum of voters; node %u: %.*s",
-                               keeper->id, BYTES_PRINT(why));
+                               replica->id, BYTES_PRINT(why));
 }
 
-static void ask_keepers(struct loop_timer *timer)
+static void send_store_requests(struct loop_timer *timer)
 {
     struct artifact_sync_upload *upload = CONTAINER_OF(timer, struct artifact_sync_upload, timer);
     struct loop *loop = node_edge_loop(upload->edge);
-    const struct artifact_sync_message keep = {.word = ARTIFACT_SYNC_KEEP,
+    const struct artifact_sync_message keep = {.kind = ARTIFACT_MSG_STORE,
                                                .hash = upload->task.hash};
-    for (uint32_t i = 0; i < upload->keeper_count; i++) {
-        struct upload_keeper *keeper = &upload->keepers[i];
-        if (keeper->state == ERR_INCOMPLETE &&
-            loop_now(loop) >= keeper->answered + ARTIFACT_SYNC_SILENCE) {
-            give_keeper_up(upload, keeper, ERR_NO_LEADER,
-                           BYTES_LITERAL("the node does not respond (see flotilla status)"));
-        } else if (keeper->state == ERR_INCOMPLETE) {
-            (void)artifact_sync_send(upload->edge,
-                                     (struct lanes_at){keeper->id, LANES_CONTROLLER_THREAD}, &keep);
+    for (uint32_t i = 0; i < upload->replica_count; i++) {
+        struct upload_replica *replica = &upload->replicas[i];
+        if (replica->state == ERR_INCOMPLETE &&
+            loop_now(loop) >= replica->answered + ARTIFACT_SYNC_PEER_TIMEOUT) {
+            mark_replica_failed(upload, replica, ERR_NO_LEADER,
+                                BYTES_LITERAL("the node does not respond (see flotilla status)"));
+        } else if (replica->state == ERR_INCOMPLETE) {
+            (void)artifact_sync_send_message(
+                upload->edge, (struct lanes_at){replica->id, LANES_CONTROLLER_THREAD}, &keep);
         }
     }
-    if (!judge_upload(upload)) {
-        loop_timer_after(loop, &upload->timer, KEEP_EVERY, ask_keepers);
+    if (!finish_upload_if_decided(upload)) {
+        loop_timer_after(loop, &upload->timer, STORE_RESEND_INTERVAL, send_store_requests);
     }
 }
 
-static void hear_keeper(struct artifact_sync_upload *upload, struct upload_keeper *keeper,
-                        const struct artifact_sync_message *answer)
+static void apply_replica_response(struct artifact_sync_upload *upload,
+                                   struct upload_replica *replica,
+                                   const struct artifact_sync_message *answer)
 {
-    keeper->answered = loop_now(node_edge_loop(upload->edge));
-    if (answer->word == ARTIFACT_SYNC_KEPT) {
-        keeper->state = ERR_OK;
-    } else if (answer->word == ARTIFACT_SYNC_NOBODY && upload->offset == 0) {
+    replica->answered = loop_now(node_edge_loop(upload->edge));
+    if (answer->kind == ARTIFACT_MSG_STORED) {
+        replica->state = ERR_OK;
+    } else if (answer->kind == ARTIFACT_MSG_NO_SOURCE && upload->offset == 0) {
         upload->err = err_note_set(&upload->task.note, ERR_NOT_FOUND,
                                    "no node has this artifact: upload it with PUT");
-    } else if (answer->word == ARTIFACT_SYNC_NOBODY && ++keeper->misses == MISSES_MAX) {
-        give_keeper_up(upload, keeper, ERR_NO_LEADER,
-                       BYTES_LITERAL("the node cannot download the files from this node"));
-    } else if (answer->word == ARTIFACT_SYNC_NO_ROOM || answer->word == ARTIFACT_SYNC_FAILED) {
-        give_keeper_up(upload, keeper,
-                       answer->word == ARTIFACT_SYNC_NO_ROOM ? ERR_NO_SPACE : ERR_IO, answer->rest);
+    } else if (answer->kind == ARTIFACT_MSG_NO_SOURCE && ++replica->misses == MISSES_MAX) {
+        mark_replica_failed(upload, replica, ERR_NO_LEADER,
+                            BYTES_LITERAL("the node cannot download the files from this node"));
+    } else if (answer->kind == ARTIFACT_MSG_NO_SPACE || answer->kind == ARTIFACT_MSG_FAILED) {
+        mark_replica_failed(upload, replica,
+                            answer->kind == ARTIFACT_MSG_NO_SPACE ? ERR_NO_SPACE : ERR_IO,
+                            answer->payload);
     }
 }
 
-static void on_keeper_message(struct lanes_handler *handler, struct lanes_at from,
-                              struct bytes body)
+static void on_replica_message(struct lanes_handler *handler, struct lanes_at from,
+                               struct bytes body)
 {
     struct artifact_sync_message answer;
-    if (!artifact_sync_decode(body, &answer)) {
+    if (!artifact_sync_decode_message(body, &answer)) {
         return;
     }
-    LIST_FOREACH_SAFE (link, after,
-                       &CONTAINER_OF(handler, struct artifact_sync_desk, handler)->uploads) {
+    LIST_FOREACH_SAFE (
+        link, after,
+        &CONTAINER_OF(handler, struct artifact_sync_thread_uploads, handler)->uploads) {
         struct artifact_sync_upload *upload = CONTAINER_OF(link, struct artifact_sync_upload, link);
         const bool is_about = memcmp(&answer.hash, &upload->task.hash, sizeof(answer.hash)) == 0;
-        for (uint32_t i = 0; is_about && i < upload->keeper_count; i++) {
-            if (upload->keepers[i].id == from.node && upload->keepers[i].state == ERR_INCOMPLETE) {
-                hear_keeper(upload, &upload->keepers[i], &answer);
-                (void)judge_upload(upload);
+        for (uint32_t i = 0; is_about && i < upload->replica_count; i++) {
+            if (upload->replicas[i].id == from.node &&
+                upload->replicas[i].state == ERR_INCOMPLETE) {
+                apply_replica_response(upload, &upload->replicas[i], &answer);
+                (void)finish_upload_if_decided(upload);
                 break;
             }
         }
@@ -215,7 +220,7 @@ static void on_keeper_message(struct lanes_handler *handler, struct lanes_at fro
 
 /* Selects the nodes that must store the artifact and starts sending them STORE. If data was
  * uploaded, this node is always included, so that its controller thread learns of the file. */
-static void begin_keeping(struct artifact_sync_upload *upload)
+static void start_replication(struct artifact_sync_upload *upload)
 {
     struct loop *loop = node_edge_loop(upload->edge);
     struct node_status *status = mem_alloc(sizeof(*status));
@@ -224,11 +229,11 @@ static void begin_keeping(struct artifact_sync_upload *upload)
     for (uint32_t i = 0; i < config->count; i++) {
         const raft_node_id id = config->members[i].node;
         const struct node_peer_status *peer = node_status_peer(status, id);
-        if (artifact_sync_keeps(config, id) || (id == status->self && upload->offset > 0)) {
-            upload->keepers[upload->keeper_count++] = (struct upload_keeper){
+        if (artifact_sync_is_replica(config, id) || (id == status->self && upload->offset > 0)) {
+            upload->replicas[upload->replica_count++] = (struct upload_replica){
                 .id = id,
                 .votes = raft_member_votes(&config->members[i]),
-                .is_heard =
+                .is_reachable =
                     id == status->self || (peer != NULL && peer->last_heard_ms < NODE_SILENT_MS),
                 .state = ERR_INCOMPLETE,
                 .answered = loop_now(loop)};
@@ -237,7 +242,7 @@ static void begin_keeping(struct artifact_sync_upload *upload)
     mem_free(status);
     upload->err =
         err_note_set(&upload->task.note, ERR_NO_LEADER, "this node does not know any voters yet");
-    loop_timer_set(loop, &upload->timer, 0, ask_keepers);
+    loop_timer_set(loop, &upload->timer, 0, send_store_requests);
 }
 
 /* ---- receiving the data ---------------------------------------------------------------------- */
@@ -249,7 +254,7 @@ static void write_upload(struct job *job)
         artifact_store_remove(&upload->task, ARTIFACT_PARTIAL);
         return;
     }
-    const struct bytes piece = buf_bytes(&upload->gathered);
+    const struct bytes piece = buf_bytes(&upload->buffered);
     upload->err = upload->is_patch
                       ? artifact_store_apply_patch(&upload->task, &upload->patch, piece)
                       : artifact_store_write(&upload->task, upload->offset, piece);
@@ -262,20 +267,20 @@ static void on_upload_written(struct job *job)
 {
     struct artifact_sync_upload *upload = CONTAINER_OF(job, struct artifact_sync_upload, job);
     upload->runs = false;
-    upload->offset += upload->gathered.len;
-    buf_clear(&upload->gathered);
+    upload->offset += upload->buffered.len;
+    buf_clear(&upload->buffered);
     if (upload->removes) {
         free_upload(upload);
     } else if (upload->put == NULL) {
-        clear_upload(upload);
+        discard_partial_upload(upload);
     } else if (upload->err != ERR_OK) {
         finish_upload(upload, upload->err == ERR_CORRUPT    ? ERR_BAD_INPUT
                               : upload->err == ERR_NO_SPACE ? ERR_NO_SPACE
                                                             : ERR_IO);
     } else if (upload->is_ended) {
-        begin_keeping(upload);
+        start_replication(upload);
     } else {
-        upload->put->room(upload->put);
+        upload->put->on_writable(upload->put);
     }
 }
 
@@ -304,15 +309,15 @@ bool artifact_sync_put_write(struct artifact_sync_put *put, struct bytes piece)
 {
     struct artifact_sync_upload *upload = put->upload;
     enum err err = check_artifact_size(
-        upload->node, upload->offset + upload->gathered.len + piece.len, &upload->task.note);
+        upload->node, upload->offset + upload->buffered.len + piece.len, &upload->task.note);
     if (err == ERR_OK) {
-        err = buf_append(&upload->gathered, piece);
+        err = buf_append(&upload->buffered, piece);
     }
     if (err != ERR_OK) {
         fail_upload_soon(upload, err);
         return false;
     }
-    if (upload->gathered.len < UPLOAD_WRITE) {
+    if (upload->buffered.len < UPLOAD_WRITE) {
         return true;
     }
     run_upload_job(upload);
@@ -323,52 +328,52 @@ void artifact_sync_put_end(struct artifact_sync_put *put)
 {
     struct artifact_sync_upload *upload = put->upload;
     upload->is_ended = true;
-    if (upload->offset + upload->gathered.len > 0) {
+    if (upload->offset + upload->buffered.len > 0) {
         run_upload_job(upload);
     } else {
-        begin_keeping(upload);
+        start_replication(upload);
     }
 }
 
 enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_edge *edge,
-                                 const struct artifact_sync_offer *offer,
+                                 const struct artifact_sync_upload_info *info,
                                  struct artifact_sync_put *put, struct err_note *note)
 {
     CHECK(node_edge_number(edge) < NODE_EDGES_MAX);
-    struct artifact_sync_desk *desk = &artifacts->desks[node_edge_number(edge)];
-    struct artifact_task task = {.hash = offer->hash};
-    if (desk->count == UPLOADS_MAX) {
+    struct artifact_sync_thread_uploads *thread = &artifacts->threads[node_edge_number(edge)];
+    struct artifact_task task = {.hash = info->hash};
+    if (thread->count == UPLOADS_MAX) {
         return err_note_set(
             note, ERR_FULL,
             "too many uploads are in progress: try again (the limit is %d per I/O thread)",
             UPLOADS_MAX);
     }
-    TRY(check_artifact_size(artifacts->controller.node, offer->bytes, note));
-    artifact_sync_allow(edge, true, &task);
-    if (artifact_sync_foresee(artifacts, edge, offer->bytes, &task) != ERR_OK) {
+    TRY(check_artifact_size(artifacts->controller.node, info->bytes, note));
+    artifact_sync_set_disk_limits(edge, true, &task);
+    if (artifact_sync_check_space(artifacts, edge, info->bytes, &task) != ERR_OK) {
         return err_note_set(note, ERR_NO_SPACE, "%s", task.note.text);
     }
     struct artifact_sync_upload *upload = mem_alloc(sizeof(*upload));
     *upload = (struct artifact_sync_upload){
         .job = {.work = write_upload, .done = on_upload_written, .rank = JOB_RELEASE},
         .put = put,
-        .desk = desk,
+        .thread = thread,
         .edge = edge,
         .node = artifacts->controller.node,
-        .shelf = artifacts->shelf,
+        .store = artifacts->store,
         .task = task,
-        .is_patch = offer->is_patch,
-        .patch = {.base = offer->base}};
-    upload->task.store = &upload->shelf;
+        .is_patch = info->is_patch,
+        .patch = {.base = info->base}};
+    upload->task.store = &upload->store;
     upload->task.progress = &upload->job.progress;
     upload->task.part = 1 + atomic_fetch_add_explicit(&artifacts->uploads, 1, memory_order_relaxed);
-    buf_init(&upload->gathered, UPLOAD_WRITE + UPLOAD_PIECE_MAX);
-    if (desk->count++ == 0) {
-        list_init(&desk->uploads);
-        desk->handler.message = on_keeper_message;
-        lanes_handle(node_lanes(edge), LANES_ARTIFACT, &desk->handler);
+    buf_init(&upload->buffered, UPLOAD_WRITE + UPLOAD_PIECE_MAX);
+    if (thread->count++ == 0) {
+        list_init(&thread->uploads);
+        thread->handler.message = on_replica_message;
+        lanes_handle(node_lanes(edge), LANES_ARTIFACT, &thread->handler);
     }
-    list_push_back(&desk->uploads, &upload->link);
+    list_push_back(&thread->uploads, &upload->link);
     put->upload = upload;
     return ERR_OK;
 }
@@ -376,6 +381,6 @@ enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_ed
 enum err artifact_sync_read_index(const struct artifact_sync *artifacts,
                                   const struct artifact_hash *hash, struct buf *to)
 {
-    struct artifact_task task = {.store = &artifacts->shelf, .hash = *hash};
+    struct artifact_task task = {.store = &artifacts->store, .hash = *hash};
     return artifact_store_read_index(&task, to);
 }

@@ -14,7 +14,7 @@ enum {
 };
 
 struct supervised_blob {
-    struct artifact_sync_want want;
+    struct artifact_sync_request want;
     struct supervised *of;
     bool is_ready;
 };
@@ -58,8 +58,8 @@ static enum err load_image_config(struct supervised *it, struct err_note *note)
     }
     buf_init(&json, IMAGE_CONFIG_BYTES_MAX);
     arena_reset(&image->arena);
-    enum err err =
-        file_read(artifact_sync_path(it->supervisor->beside.artifacts, &hash, path), &json, note);
+    enum err err = file_read(artifact_sync_file_path(it->supervisor->beside.artifacts, &hash, path),
+                             &json, note);
     if (err == ERR_OK) {
         err = image_config_parse(buf_bytes(&json), &image->arena, &image->config, note);
     } else {
@@ -85,7 +85,7 @@ static enum err check_image_platform(const struct image_config *config, struct e
                         BYTES_PRINT(text_truncate(config->architecture, 32)), BYTES_PRINT(own));
 }
 
-static void on_blob_told(struct artifact_sync_want *want, enum err err, const char *text)
+static void on_blob_told(struct artifact_sync_request *want, enum err err, const char *text)
 {
     struct supervised_blob *blob = CONTAINER_OF(want, struct supervised_blob, want);
     struct supervised *it = blob->of;
@@ -123,9 +123,10 @@ bool supervised_image_equip(struct supervised *it)
         struct supervised_blob *blob = &image->blobs[image->wanted];
         const struct artifact_hash hash = blob_hash(it, image->wanted);
         blob->of = it;
-        blob->want.told = on_blob_told;
-        artifact_sync_want_form(it->supervisor->beside.artifacts, &hash,
-                                image->wanted == 0 ? ARTIFACT_PACKED : ARTIFACT_LAYER, &blob->want);
+        blob->want.on_status = on_blob_told;
+        artifact_sync_request_form(it->supervisor->beside.artifacts, &hash,
+                                   image->wanted == 0 ? ARTIFACT_PACKED : ARTIFACT_LAYER,
+                                   &blob->want);
     }
     for (size_t i = 0; i < image->count; i++) {
         if (!image->blobs[i].is_ready) {
@@ -146,7 +147,7 @@ void supervised_image_release(struct supervised *it)
 {
     if (it->image != NULL) {
         for (size_t i = 0; i < it->image->wanted; i++) {
-            artifact_sync_unwant(&it->image->blobs[i].want);
+            artifact_sync_withdraw(&it->image->blobs[i].want);
         }
         arena_done(&it->image->arena);
         mem_free(it->image);

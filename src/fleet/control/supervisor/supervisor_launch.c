@@ -29,7 +29,7 @@ _Static_assert((int)MANIFEST_PORTS_MAX <= (int)SHIM_SOCKETS_MAX &&
 
 /* ---- files and ports ------------------------------------------------------------------------- */
 
-static void on_files_told(struct artifact_sync_want *want, enum err err, const char *text)
+static void on_files_told(struct artifact_sync_request *want, enum err err, const char *text)
 {
     struct supervised *it = CONTAINER_OF(want, struct supervised, want);
     const bool waits = it->life.process == LIFECYCLE_NO_SHIM;
@@ -73,8 +73,8 @@ void supervised_equip(struct supervised *it)
     if (it->artifact.len > 0 && it->dir == NULL) {
         if (!it->is_wanted) {
             it->is_wanted = true;
-            it->want.told = on_files_told;
-            artifact_sync_want(s->beside.artifacts, it->artifact, &it->want);
+            it->want.on_status = on_files_told;
+            artifact_sync_request_dir(s->beside.artifacts, it->artifact, &it->want);
         }
         return;
     }
@@ -105,7 +105,7 @@ void supervised_equip(struct supervised *it)
 
 void supervised_unequip(struct supervised *it)
 {
-    artifact_sync_unwant(&it->want);
+    artifact_sync_withdraw(&it->want);
     supervised_image_release(it);
     supervised_static_release(it);
     mem_free(it->dir);

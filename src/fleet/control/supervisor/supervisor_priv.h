@@ -138,7 +138,7 @@ struct supervised {
     struct bytes artifact;
 
     /* Resources for starting the instance: */
-    struct artifact_sync_want want;
+    struct artifact_sync_request want;
     bool is_wanted;
     /* directory of the unpacked release; NULL if it is not available yet or the release has no
      * files */

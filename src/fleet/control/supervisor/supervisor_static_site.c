@@ -14,7 +14,7 @@
 #define EARLIER_WAIT CLK_S(30)
 
 struct earlier_release {
-    struct artifact_sync_want want;
+    struct artifact_sync_request want;
     struct supervised *it;
     uint8_t artifact[FLEET_HASH_BYTES];
     bool is_settled;
@@ -74,7 +74,7 @@ static enum err find_earlier(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
-static void on_earlier_told(struct artifact_sync_want *want, enum err err, const char *text)
+static void on_earlier_told(struct artifact_sync_request *want, enum err err, const char *text)
 {
     struct earlier_release *earlier = CONTAINER_OF(want, struct earlier_release, want);
     if (err != ERR_INCOMPLETE) {
@@ -94,9 +94,9 @@ static void want_earlier(struct supervised *it)
     for (size_t i = 0; i < it->site->count; i++) {
         struct earlier_release *earlier = &it->site->earlier[i];
         earlier->it = it;
-        earlier->want.told = on_earlier_told;
-        artifact_sync_want(it->supervisor->beside.artifacts,
-                           bytes_of(earlier->artifact, FLEET_HASH_BYTES), &earlier->want);
+        earlier->want.on_status = on_earlier_told;
+        artifact_sync_request_dir(it->supervisor->beside.artifacts,
+                                  bytes_of(earlier->artifact, FLEET_HASH_BYTES), &earlier->want);
     }
 }
 
@@ -125,7 +125,7 @@ bool supervised_static_equip(struct supervised *it)
 void supervised_static_release(struct supervised *it)
 {
     for (size_t i = 0; it->site != NULL && i < it->site->count; i++) {
-        artifact_sync_unwant(&it->site->earlier[i].want);
+        artifact_sync_withdraw(&it->site->earlier[i].want);
         mem_free(it->site->earlier[i].dir);
     }
     mem_free(it->site);

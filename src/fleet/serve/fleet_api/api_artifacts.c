@@ -61,7 +61,7 @@ static void cancel_artifact(struct web_op *op)
 void api_artifact(const struct web_ask *ask)
 {
     const struct fleet_api *api = api_context(ask);
-    struct artifact_sync_offer offer = {.bytes = 0};
+    struct artifact_sync_upload_info offer = {.bytes = 0};
     struct err_note note = {{0}};
     struct bytes base = {NULL, 0};
     struct bytes size = http_request_header(ask->http, BYTES_LITERAL("Content-Length"));
@@ -85,7 +85,7 @@ void api_artifact(const struct web_ask *ask)
         return;
     }
     own->ask = *ask;
-    own->put = (struct artifact_sync_put){.room = take_artifact, .done = on_artifact_kept};
+    own->put = (struct artifact_sync_put){.on_writable = take_artifact, .done = on_artifact_kept};
     enum err err =
         artifact_sync_put_start(api->artifacts, ask->frontend->web->edge, &offer, &own->put, &note);
     if (err != ERR_OK) {

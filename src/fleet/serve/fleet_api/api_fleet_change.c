@@ -379,7 +379,7 @@ static enum err find_rollbacks_files(void *context, struct table_txn *txn)
         return ERR_NOT_FOUND;
     }
     self->release = row.number;
-    self->unchecked = artifact_sync_list(&row.release, self->files);
+    self->unchecked = artifact_sync_list_hashes(&row.release, self->files);
     return ERR_OK;
 }
 
@@ -391,7 +391,7 @@ static bool search_next_file(struct fleet_rollback *self)
     if (self->unchecked == 0) {
         return false;
     }
-    const struct artifact_sync_offer offer = {.hash = self->files[--self->unchecked]};
+    const struct artifact_sync_upload_info offer = {.hash = self->files[--self->unchecked]};
     if (artifact_sync_put_start(api->artifacts, self->ask.frontend->web->edge, &offer, &self->put,
                                 &note) != ERR_OK) {
         return false;

@@ -158,9 +158,9 @@ static void on_sent(struct artifact_sync_put *put, enum err err, const char *tex
 
 static void begin_sending(void *self)
 {
-    const struct artifact_sync_offer offer = {.hash = sample.packed.hash,
-                                              .bytes = sending.left.len};
-    sending.put = (struct artifact_sync_put){.room = send_more, .done = on_sent};
+    const struct artifact_sync_upload_info offer = {.hash = sample.packed.hash,
+                                                    .bytes = sending.left.len};
+    sending.put = (struct artifact_sync_put){.on_writable = send_more, .done = on_sent};
     enum err err = artifact_sync_put_start(self, node_edge_at(cluster.nodes[0], 0), &offer,
                                            &sending.put, NULL);
     CHECK(err == ERR_OK);
@@ -179,12 +179,12 @@ static enum err send_sample(size_t size)
 }
 
 static struct {
-    struct artifact_sync_want want;
+    struct artifact_sync_request want;
     bool was_missed;
     char text[PATH];
 } wanting;
 
-static void on_told(struct artifact_sync_want *want, enum err err, const char *text)
+static void on_told(struct artifact_sync_request *want, enum err err, const char *text)
 {
     const bool is_missed =
         !wanting.was_missed && strstr(text, "deploy the same files again") != NULL;
@@ -198,14 +198,15 @@ static void on_told(struct artifact_sync_want *want, enum err err, const char *t
 
 static void begin_wanting(void *self)
 {
-    wanting.want.told = on_told;
+    wanting.want.on_status = on_told;
     wanting.was_missed = false;
-    artifact_sync_want(self, bytes_of(&sample.packed.hash, ARTIFACT_HASH_BYTES), &wanting.want);
+    artifact_sync_request_dir(self, bytes_of(&sample.packed.hash, ARTIFACT_HASH_BYTES),
+                              &wanting.want);
 }
 
 static void end_wanting(void *self)
 {
-    artifact_sync_unwant(&wanting.want);
+    artifact_sync_withdraw(&wanting.want);
     say_done(self);
 }
 
@@ -236,8 +237,8 @@ static void propose(uint16_t kind, struct buf *body)
 
 static void begin_wanting_layer(void *self)
 {
-    wanting.want.told = on_told;
-    artifact_sync_want_form(self, &sample.packed.hash, ARTIFACT_LAYER, &wanting.want);
+    wanting.want.on_status = on_told;
+    artifact_sync_request_form(self, &sample.packed.hash, ARTIFACT_LAYER, &wanting.want);
 }
 
 static void an_unused_layer_is_removed_unless_it_is_open(void **state)
