@@ -19,12 +19,12 @@ struct backoff_budget {
 struct backoff {
     clk_ns delay; /* the last delay, without jitter */
     clk_ns since; /* start of the time window in which `spent` counts restarts */
-    uint32_t spent;
+    uint32_t restarts;
 };
 
 /* Returns when to restart a process that started at `started` and ended at `now`, or CLK_NEVER if
  * the restart budget is used up. */
-clk_ns backoff_next(struct backoff *backoff, struct backoff_budget budget, clk_ns started,
-                    clk_ns now, struct rnd *rnd);
+clk_ns backoff_next_restart(struct backoff *backoff, struct backoff_budget budget, clk_ns started,
+                            clk_ns now, struct rnd *rnd);
 
 #endif

@@ -445,8 +445,8 @@ static void on_run_over(struct life *life)
         enter_state(life, SHIM_UNLEASED);
         return;
     }
-    life->until =
-        backoff_next(&life->backoff, spec->budget, status->started, shim_clock(), &life->rnd);
+    life->until = backoff_next_restart(&life->backoff, spec->budget, status->started, shim_clock(),
+                                       &life->rnd);
     if (life->until == CLK_NEVER) {
         end_life(life, SHIM_GIVEN_UP);
         return;

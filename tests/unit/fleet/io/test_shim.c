@@ -759,20 +759,20 @@ static void delays_double_and_a_long_run_resets_them(void **state)
     clk_ns now = 0;
     for (clk_ns delay = CLK_MS(250); delay < CLK_S(500); delay *= 2) {
         clk_ns capped = delay < CLK_S(60) ? delay : CLK_S(60);
-        clk_ns next = backoff_next(&backoff, any, now, now, &rnd);
+        clk_ns next = backoff_next_restart(&backoff, any, now, now, &rnd);
         assert_in_range(next - now, capped * 3 / 4, capped * 5 / 4);
         now = next;
     }
     clk_ns end = now + CLK_S(60);
-    assert_true(backoff_next(&backoff, any, now, end, &rnd) - end < CLK_MS(320));
+    assert_true(backoff_next_restart(&backoff, any, now, end, &rnd) - end < CLK_MS(320));
 
     const struct backoff_budget two = {2, CLK_S(10)};
     backoff = (struct backoff){0};
     for (now = CLK_S(100); now <= CLK_S(110); now += CLK_S(5)) {
-        assert_true(backoff_next(&backoff, two, now, now, &rnd) != CLK_NEVER);
+        assert_true(backoff_next_restart(&backoff, two, now, now, &rnd) != CLK_NEVER);
     }
-    assert_true(backoff_next(&backoff, two, now, now, &rnd) != CLK_NEVER);
-    assert_true(backoff_next(&backoff, two, now, now, &rnd) == CLK_NEVER);
+    assert_true(backoff_next_restart(&backoff, two, now, now, &rnd) != CLK_NEVER);
+    assert_true(backoff_next_restart(&backoff, two, now, now, &rnd) == CLK_NEVER);
 }
 
 static void on_line(struct lines *lines, struct bytes text)
