@@ -59,11 +59,11 @@ static void begin_trial(struct advised *advised, const struct rollout_subject *s
     release_analysis_lines_init(advised);
     /* Start from the baseline that a previous leader stored, which was measured before the
      * candidate started. */
-    trial->baseline = canary_tally_decode(subject->deployment->baseline);
+    trial->baseline = canary_counts_decode(subject->deployment->baseline);
     if (advised->lately != NULL) {
-        trial->baseline = (struct canary_tally){0};
-        canary_add(&trial->baseline, &advised->lately[0], &trial->limit);
-        canary_add(&trial->baseline, &advised->lately[1], &trial->limit);
+        trial->baseline = (struct canary_counts){0};
+        canary_add_responses(&trial->baseline, &advised->lately[0], &trial->limit);
+        canary_add_responses(&trial->baseline, &advised->lately[1], &trial->limit);
     }
 }
 
@@ -86,11 +86,11 @@ void release_analysis_trial_end(struct advised *advised)
 static bool has_failed_in(struct release_analysis_trial *trial,
                           const struct release_analysis_answers *answers)
 {
-    const struct canary_tally *beside = &answers->stable;
+    const struct canary_counts *beside = &answers->stable;
     struct buf *why = &trial->reason;
     buf_clear(why);
     bool has_failed = canary_has_failed(&answers->candidate, beside, &trial->limit, why);
-    if (has_failed && beside->answers < CANARY_ENOUGH) {
+    if (has_failed && beside->responses < CANARY_MIN_RESPONSES) {
         buf_clear(why);
         has_failed = canary_has_failed(&answers->candidate, &trial->baseline, &trial->limit, why);
     }
@@ -105,20 +105,20 @@ static bool judge_trial(struct advised *advised)
     if (was == ROLLOUT_FAIL || trial->step_ms == 0) {
         return false;
     }
-    const struct canary_tally *step = &trial->step.candidate;
+    const struct canary_counts *step = &trial->step.candidate;
     if (has_failed_in(trial, &trial->step) ||
-        (step->answers < CANARY_ENOUGH && has_failed_in(trial, &trial->all))) {
+        (step->responses < CANARY_MIN_RESPONSES && has_failed_in(trial, &trial->all))) {
         trial->verdict = ROLLOUT_FAIL;
         return true;
     }
     const bool is_open = release_analysis_lines_are_open(trial) ||
                          (trial->query.text.len > 0 && !trial->query.has_ended);
-    trial->verdict = is_open                          ? ROLLOUT_UNHEARD
-                     : step->answers >= CANARY_ENOUGH ? ROLLOUT_PASS
-                     : advised->advice->is_whole      ? ROLLOUT_TOO_FEW
-                                                      : ROLLOUT_UNHEARD;
-    CHECK_OK(buf_printf(&trial->reason, "%" PRIu64 " responses, %" PRIu64 " errors", step->answers,
-                        step->errors));
+    trial->verdict = is_open                                   ? ROLLOUT_UNHEARD
+                     : step->responses >= CANARY_MIN_RESPONSES ? ROLLOUT_PASS
+                     : advised->advice->is_whole               ? ROLLOUT_TOO_FEW
+                                                               : ROLLOUT_UNHEARD;
+    CHECK_OK(buf_printf(&trial->reason, "%" PRIu64 " responses, %" PRIu64 " errors",
+                        step->responses, step->errors));
     return trial->verdict != was;
 }
 
@@ -149,7 +149,7 @@ void release_analysis_trial_give(struct advised *advised, const struct rollout_s
     }
     ret_advice->verdict = trial->verdict;
     ret_advice->verdict_reason = buf_bytes(&trial->reason);
-    ret_advice->baseline = canary_tally_encode(&trial->baseline, trial->baseline_bytes);
+    ret_advice->baseline = canary_counts_encode(&trial->baseline, trial->baseline_bytes);
 }
 
 void release_analysis_trial_add(struct advised *advised, uint32_t release,
@@ -165,18 +165,18 @@ void release_analysis_trial_add(struct advised *advised, uint32_t release,
         }
         counts_add_answers(&advised->lately[0], answers);
     } else if (trial != NULL && release == trial->candidate) {
-        canary_add(&trial->fresh[0].candidate, answers, &trial->limit);
+        canary_add_responses(&trial->fresh[0].candidate, answers, &trial->limit);
         trial->lines.responses += answers->attempts;
     } else if (trial != NULL && release == trial->stable) {
-        canary_add(&trial->fresh[0].stable, answers, &trial->limit);
+        canary_add_responses(&trial->fresh[0].stable, answers, &trial->limit);
     }
 }
 
 static void add_trial_answers(struct release_analysis_answers *to,
                               const struct release_analysis_answers *more)
 {
-    canary_join(&to->candidate, &more->candidate);
-    canary_join(&to->stable, &more->stable);
+    canary_merge_counts(&to->candidate, &more->candidate);
+    canary_merge_counts(&to->stable, &more->stable);
 }
 
 /* Adds the previous second's responses to the totals, or discards recent responses if a node is

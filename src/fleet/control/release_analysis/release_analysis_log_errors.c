@@ -127,12 +127,12 @@ frequent_suspect(const struct release_analysis_trial *trial)
     const struct release_analysis_lines *lines = &trial->lines;
     const uint64_t responses = (uint64_t)((double)lines->responses * lines->covered);
     const uint64_t seconds = (uint64_t)((double)lines->seconds * lines->covered);
-    const uint64_t stable = trial->baseline.answers + trial->all.stable.answers;
+    const uint64_t stable = trial->baseline.responses + trial->all.stable.responses;
     for (size_t i = 0; i < lines->suspect_count; i++) {
         const struct release_analysis_frequency *all = &lines->suspects[i].all;
-        if (canary_is_frequent(all->lines, responses, stable, &trial->limit) ||
-            (lines->responses < CANARY_ENOUGH &&
-             canary_is_frequent(all->seconds, seconds, 0, &trial->limit))) {
+        if (canary_is_error_significant(all->lines, responses, stable, &trial->limit) ||
+            (lines->responses < CANARY_MIN_RESPONSES &&
+             canary_is_error_significant(all->seconds, seconds, 0, &trial->limit))) {
             return &lines->suspects[i];
         }
     }

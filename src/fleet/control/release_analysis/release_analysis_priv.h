@@ -116,8 +116,8 @@ struct release_analysis_lines {
 
 /* Response counts of the candidate and the stable release over the same period. */
 struct release_analysis_answers {
-    struct canary_tally candidate;
-    struct canary_tally stable;
+    struct canary_counts candidate;
+    struct canary_counts stable;
 };
 
 /* The canary analysis state of a service that has a candidate release. */
@@ -132,8 +132,8 @@ struct release_analysis_trial {
     struct release_analysis_answers fresh[2];
     struct release_analysis_answers step;
     struct release_analysis_answers all;
-    struct canary_tally baseline;
-    uint8_t baseline_bytes[CANARY_TALLY_BYTES];
+    struct canary_counts baseline;
+    uint8_t baseline_bytes[CANARY_COUNTS_BYTES];
     struct release_analysis_lines lines;
     struct release_analysis_query query;
     enum rollout_verdict verdict; /* once ROLLOUT_FAIL, the verdict never changes */

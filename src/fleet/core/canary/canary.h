@@ -15,37 +15,37 @@
 struct counts_answers;
 
 enum {
-    CANARY_BAD_LEAST = 3,
+    CANARY_MIN_FAILURES = 3,
     /* responses needed for a release to pass, or to serve as the basis for comparison */
-    CANARY_ENOUGH = 50,
-    CANARY_TALLY_BYTES = 3 * 8
+    CANARY_MIN_RESPONSES = 50,
+    CANARY_COUNTS_BYTES = 3 * 8
 };
 
-struct canary_tally {
-    uint64_t answers;
+struct canary_counts {
+    uint64_t responses;
     uint64_t errors;
     uint64_t slow; /* responses that were certainly slower than the p99 limit */
 };
 
-void canary_add(struct canary_tally *tally, const struct counts_answers *more,
-                const struct manifest_fail *limit);
-void canary_join(struct canary_tally *tally, const struct canary_tally *more);
+void canary_add_responses(struct canary_counts *counts, const struct counts_answers *more,
+                          const struct manifest_fail *limit);
+void canary_merge_counts(struct canary_counts *counts, const struct canary_counts *more);
 
 /* Returns whether the canary has failed. If so, appends the reason to `why`, as far as it fits. */
-bool canary_has_failed(const struct canary_tally *canary, const struct canary_tally *stable,
+bool canary_has_failed(const struct canary_counts *canary, const struct canary_counts *stable,
                        const struct manifest_fail *limit, struct buf *why);
 
 /* Returns whether an error that the stable release never logged is evidence against the canary.
  * The error was logged `count` times in `chances` requests (or seconds), and never in the stable
  * release's `stable_chances`. Its rate must exceed the error limit, and the difference between the
  * releases must be significant. */
-bool canary_is_frequent(uint64_t count, uint64_t chances, uint64_t stable_chances,
-                        const struct manifest_fail *limit);
+bool canary_is_error_significant(uint64_t count, uint64_t chances, uint64_t stable_chances,
+                                 const struct manifest_fail *limit);
 
-/* Encodes the counts into `dest`, for a deployment's `baseline` field. canary_tally_decode returns
+/* Encodes the counts into `dest`, for a deployment's `baseline` field. canary_counts_decode returns
  * zero counts for input that is not such an encoding. */
-struct bytes canary_tally_encode(const struct canary_tally *tally,
-                                 uint8_t dest[CANARY_TALLY_BYTES]);
-struct canary_tally canary_tally_decode(struct bytes baseline);
+struct bytes canary_counts_encode(const struct canary_counts *counts,
+                                  uint8_t dest[CANARY_COUNTS_BYTES]);
+struct canary_counts canary_counts_decode(struct bytes baseline);
 
 #endif

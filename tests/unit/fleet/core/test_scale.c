@@ -182,7 +182,7 @@ static void workers_without_work_go(void **state)
     }
 }
 
-static bool fails(struct canary_tally canary, struct canary_tally stable)
+static bool fails(struct canary_counts canary, struct canary_counts stable)
 {
     struct buf why;
     buf_init(&why, 1024);
@@ -196,36 +196,36 @@ static bool fails(struct canary_tally canary, struct canary_tally stable)
 static void a_canary_fails_by_counts(void **state)
 {
     (void)state;
-    const struct canary_tally none = {0};
-    assert_false(fails((struct canary_tally){2, 2, 0}, none));
-    assert_true(fails((struct canary_tally){3, 3, 0}, none));
-    assert_false(fails((struct canary_tally){1000, 15, 15}, none));
-    assert_true(fails((struct canary_tally){1000, 16, 0}, none));
-    assert_true(fails((struct canary_tally){1000, 0, 16}, none));
-    assert_false(fails((struct canary_tally){100, 24, 0}, (struct canary_tally){1000, 100, 0}));
-    assert_true(fails((struct canary_tally){100, 27, 0}, (struct canary_tally){1000, 100, 0}));
-    assert_false(fails((struct canary_tally){100, 100, 0}, (struct canary_tally){10, 6, 0}));
+    const struct canary_counts none = {0};
+    assert_false(fails((struct canary_counts){2, 2, 0}, none));
+    assert_true(fails((struct canary_counts){3, 3, 0}, none));
+    assert_false(fails((struct canary_counts){1000, 15, 15}, none));
+    assert_true(fails((struct canary_counts){1000, 16, 0}, none));
+    assert_true(fails((struct canary_counts){1000, 0, 16}, none));
+    assert_false(fails((struct canary_counts){100, 24, 0}, (struct canary_counts){1000, 100, 0}));
+    assert_true(fails((struct canary_counts){100, 27, 0}, (struct canary_counts){1000, 100, 0}));
+    assert_false(fails((struct canary_counts){100, 100, 0}, (struct canary_counts){10, 6, 0}));
 
     struct counts_answers answers = {.attempts = 2};
-    struct canary_tally tally = {0};
-    uint8_t bytes[CANARY_TALLY_BYTES];
+    struct canary_counts tally = {0};
+    uint8_t bytes[CANARY_COUNTS_BYTES];
     answers.latency[counts_bucket_of(CLK_MS(499))]++;
     answers.latency[counts_bucket_of(CLK_MS(570))]++;
-    canary_add(&tally, &answers, &(struct manifest_fail){.p99 = CLK_MS(500)});
-    assert_int_equal(canary_tally_decode(canary_tally_encode(&tally, bytes)).slow, 1);
+    canary_add_responses(&tally, &answers, &(struct manifest_fail){.p99 = CLK_MS(500)});
+    assert_int_equal(canary_counts_decode(canary_counts_encode(&tally, bytes)).slow, 1);
 }
 
 static void a_new_log_error_counts_only_if_it_is_frequent_and_significant(void **state)
 {
     (void)state;
     const struct manifest_fail limit = {.errors = 10};
-    assert_false(canary_is_frequent(2, 2, 100000, &limit));
-    assert_false(canary_is_frequent(30, 1, 100000, &limit));
-    assert_true(canary_is_frequent(3, 3, 0, &limit));
-    assert_false(canary_is_frequent(5, 65, 0, &limit));
-    assert_true(canary_is_frequent(5, 65, 1000, &limit));
-    assert_false(canary_is_frequent(100, 10000, 1000000, &limit));
-    assert_true(canary_is_frequent(1000, 10000, 0, &limit));
+    assert_false(canary_is_error_significant(2, 2, 100000, &limit));
+    assert_false(canary_is_error_significant(30, 1, 100000, &limit));
+    assert_true(canary_is_error_significant(3, 3, 0, &limit));
+    assert_false(canary_is_error_significant(5, 65, 0, &limit));
+    assert_true(canary_is_error_significant(5, 65, 1000, &limit));
+    assert_false(canary_is_error_significant(100, 10000, 1000000, &limit));
+    assert_true(canary_is_error_significant(1000, 10000, 0, &limit));
 }
 
 int main(void)
