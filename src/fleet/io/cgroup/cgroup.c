@@ -26,7 +26,7 @@ enum {
     PIDS_MAX = 4 * 1024 * 1024
 };
 
-void cgroup_file_get(const char *dir, const char *name, struct buf *ret_text)
+void cgroup_read_file(const char *dir, const char *name, struct buf *ret_text)
 {
     char path[PATH_MAX];
     buf_init(ret_text, FILE_BYTES_MAX);
@@ -36,7 +36,7 @@ void cgroup_file_get(const char *dir, const char *name, struct buf *ret_text)
     }
 }
 
-bool cgroup_file_put(const char *dir, const char *name, const char *format, ...)
+bool cgroup_write_file(const char *dir, const char *name, const char *format, ...)
 {
     char path[PATH_MAX + NAME_MAX];
     char text[64];
@@ -56,59 +56,60 @@ bool cgroup_file_put(const char *dir, const char *name, const char *format, ...)
     return written;
 }
 
-struct bytes cgroup_cut(struct bytes *text, uint8_t end)
+struct bytes cgroup_next_token(struct bytes *text, uint8_t end)
 {
     struct bytes part = {text->data, bytes_find(*text, end)};
     *text = bytes_from(*text, part.len < text->len ? part.len + 1 : part.len);
     return part;
 }
 
-bool cgroup_has(const struct cgroup *group, enum cgroup_part part)
+bool cgroup_has_controller(const struct cgroup *group, enum cgroup_controller part)
 {
     return group->paths[part] != NULL;
 }
 
 /* ---- limits ---------------------------------------------------------------------------------- */
 
-static uint64_t kept_within(uint64_t value, uint64_t low, uint64_t high)
+static uint64_t clamp_value(uint64_t value, uint64_t low, uint64_t high)
 {
     return value < low ? low : value > high ? high : value;
 }
 
 static bool limit_memory(const char *dir, bool unified, uint64_t bytes)
 {
-    if (!cgroup_file_put(dir, unified ? "memory.max" : "memory.limit_in_bytes", "%" PRIu64,
-                         bytes)) {
+    if (!cgroup_write_file(dir, unified ? "memory.max" : "memory.limit_in_bytes", "%" PRIu64,
+                           bytes)) {
         return false;
     }
     /* Errors are ignored because this file does not exist if swap accounting is disabled. */
-    (void)cgroup_file_put(dir, unified ? "memory.swap.max" : "memory.memsw.limit_in_bytes",
-                          "%" PRIu64, unified ? 0 : bytes);
+    (void)cgroup_write_file(dir, unified ? "memory.swap.max" : "memory.memsw.limit_in_bytes",
+                            "%" PRIu64, unified ? 0 : bytes);
     return true;
 }
 
 /* Sets the group's CPU weight from `cpu`, in thousandths of a core. One core corresponds to the
  * kernel's default weight. */
-static bool weigh_cpu(const char *dir, bool unified, uint64_t cpu)
+static bool set_cpu_weight(const char *dir, bool unified, uint64_t cpu)
 {
-    return unified ? cgroup_file_put(dir, "cpu.weight", "%" PRIu64, kept_within(cpu / 10, 1, 10000))
-                   : cgroup_file_put(dir, "cpu.shares", "%" PRIu64,
-                                     kept_within(cpu * 1024 / 1000, 2, 262144));
+    return unified
+               ? cgroup_write_file(dir, "cpu.weight", "%" PRIu64, clamp_value(cpu / 10, 1, 10000))
+               : cgroup_write_file(dir, "cpu.shares", "%" PRIu64,
+                                   clamp_value(cpu * 1024 / 1000, 2, 262144));
 }
 
-static bool throttle_cpu(const char *dir, bool unified, uint64_t cpu)
+static bool set_cpu_quota(const char *dir, bool unified, uint64_t cpu)
 {
-    uint64_t quota_us = kept_within(cpu * PERIOD_US / 1000, QUOTA_US_MIN, UINT32_MAX);
+    uint64_t quota_us = clamp_value(cpu * PERIOD_US / 1000, QUOTA_US_MIN, UINT32_MAX);
     if (unified) {
-        return cgroup_file_put(dir, "cpu.max", "%" PRIu64 " %d", quota_us, PERIOD_US);
+        return cgroup_write_file(dir, "cpu.max", "%" PRIu64 " %d", quota_us, PERIOD_US);
     }
     /* EINVAL means that the quota exceeds the quota of an ancestor group, which then acts as the
      * limit. */
-    return cgroup_file_put(dir, "cpu.cfs_period_us", "%d", PERIOD_US) &&
-           (cgroup_file_put(dir, "cpu.cfs_quota_us", "%" PRIu64, quota_us) || errno == EINVAL);
+    return cgroup_write_file(dir, "cpu.cfs_period_us", "%d", PERIOD_US) &&
+           (cgroup_write_file(dir, "cpu.cfs_quota_us", "%" PRIu64, quota_us) || errno == EINVAL);
 }
 
-bool cgroup_limit(const struct cgroup *group, const struct cgroup_limits *limits)
+bool cgroup_apply_limits(const struct cgroup *group, const struct cgroup_limits *limits)
 {
     const char *memory = group->paths[CGROUP_MEMORY];
     const char *cpu = group->paths[CGROUP_CPU];
@@ -116,29 +117,30 @@ bool cgroup_limit(const struct cgroup *group, const struct cgroup_limits *limits
     bool unified = group->unified[CGROUP_CPU];
     return (memory == NULL || limits->memory == 0 ||
             limit_memory(memory, group->unified[CGROUP_MEMORY], limits->memory)) &&
-           (cpu == NULL || limits->cpu == 0 || weigh_cpu(cpu, unified, limits->cpu)) &&
-           (cpu == NULL || limits->cpu_max == 0 || throttle_cpu(cpu, unified, limits->cpu_max)) &&
+           (cpu == NULL || limits->cpu == 0 || set_cpu_weight(cpu, unified, limits->cpu)) &&
+           (cpu == NULL || limits->cpu_max == 0 || set_cpu_quota(cpu, unified, limits->cpu_max)) &&
            (pids == NULL || limits->pids == 0 ||
-            cgroup_file_put(pids, "pids.max", "%" PRIu64, kept_within(limits->pids, 1, PIDS_MAX)));
+            cgroup_write_file(pids, "pids.max", "%" PRIu64,
+                              clamp_value(limits->pids, 1, PIDS_MAX)));
 }
 
-void cgroup_lift(const struct cgroup *group)
+void cgroup_lift_limits(const struct cgroup *group)
 {
     const char *memory = group->paths[CGROUP_MEMORY];
     if (memory != NULL && group->unified[CGROUP_MEMORY]) {
-        (void)cgroup_file_put(memory, "memory.max", "max");
+        (void)cgroup_write_file(memory, "memory.max", "max");
     } else if (memory != NULL) {
-        (void)cgroup_file_put(memory, "memory.memsw.limit_in_bytes", "-1");
-        (void)cgroup_file_put(memory, "memory.limit_in_bytes", "-1");
+        (void)cgroup_write_file(memory, "memory.memsw.limit_in_bytes", "-1");
+        (void)cgroup_write_file(memory, "memory.limit_in_bytes", "-1");
     }
     if (group->paths[CGROUP_PIDS] != NULL) {
-        (void)cgroup_file_put(group->paths[CGROUP_PIDS], "pids.max", "max");
+        (void)cgroup_write_file(group->paths[CGROUP_PIDS], "pids.max", "max");
     }
 }
 
 /* True if controller `part` is available and no earlier controller has the same directory. Several
  * controllers may share a directory. */
-static bool is_first_at_its_path(const struct cgroup *group, int part)
+static bool is_first_with_directory(const struct cgroup *group, int part)
 {
     for (int before = 0; before < part && group->paths[part] != NULL; before++) {
         if (group->paths[before] != NULL && strcmp(group->paths[before], group->paths[part]) == 0) {
@@ -150,11 +152,12 @@ static bool is_first_at_its_path(const struct cgroup *group, int part)
 
 bool cgroup_join(const struct cgroup *group)
 {
-    for (int part = 0; part < CGROUP_PARTS; part++) {
+    for (int part = 0; part < CGROUP_CONTROLLERS; part++) {
         /* Version 1 uses "tasks" because a thread that moves only itself need not wait for a
          * machine-wide lock. */
         const char *file = group->unified[part] ? "cgroup.procs" : "tasks";
-        if (is_first_at_its_path(group, part) && !cgroup_file_put(group->paths[part], file, "0")) {
+        if (is_first_with_directory(group, part) &&
+            !cgroup_write_file(group->paths[part], file, "0")) {
             return false;
         }
     }
@@ -163,10 +166,10 @@ bool cgroup_join(const struct cgroup *group)
 
 /* ---- killing and removing -------------------------------------------------------------------- */
 
-static bool file_has(const char *dir, const char *name, const char *word)
+static bool file_contains(const char *dir, const char *name, const char *word)
 {
     struct buf text;
-    cgroup_file_get(dir, name, &text);
+    cgroup_read_file(dir, name, &text);
     bool found = text.len > 0 && memmem(text.data, text.len, word, strlen(word)) != NULL;
     buf_done(&text);
     return found;
@@ -174,12 +177,12 @@ static bool file_has(const char *dir, const char *name, const char *word)
 
 static void set_frozen(const char *dir, bool unified, bool frozen)
 {
-    const char *const words[2][2] = {{"THAWED", "FROZEN"}, {"0", "1"}};
-    bool done = cgroup_file_put(dir, unified ? "cgroup.freeze" : "freezer.state", "%s",
-                                words[unified][frozen]);
+    const char *const states[2][2] = {{"THAWED", "FROZEN"}, {"0", "1"}};
+    bool done = cgroup_write_file(dir, unified ? "cgroup.freeze" : "freezer.state", "%s",
+                                  states[unified][frozen]);
     for (int ms = 0; done && frozen && ms < FREEZE_MS_MAX; ms++) {
-        if (unified ? file_has(dir, "cgroup.events", "frozen 1")
-                    : file_has(dir, "freezer.state", "FROZEN")) {
+        if (unified ? file_contains(dir, "cgroup.events", "frozen 1")
+                    : file_contains(dir, "freezer.state", "FROZEN")) {
             return;
         }
         (void)poll(NULL, 0, 1);
@@ -190,19 +193,19 @@ bool cgroup_kill(const struct cgroup *group)
 {
     const char *dir = group->paths[CGROUP_FREEZER];
     bool unified = group->unified[CGROUP_FREEZER];
-    if (!file_has(dir, "cgroup.procs", "\n")) {
+    if (!file_contains(dir, "cgroup.procs", "\n")) {
         return false;
     }
     /* cgroup.kill exists since Linux 5.14 */
-    if (unified && cgroup_file_put(dir, "cgroup.kill", "1")) {
+    if (unified && cgroup_write_file(dir, "cgroup.kill", "1")) {
         return true;
     }
     struct buf list;
     set_frozen(dir, unified, true);
-    cgroup_file_get(dir, "cgroup.procs", &list);
+    cgroup_read_file(dir, "cgroup.procs", &list);
     for (struct bytes pids = buf_bytes(&list); pids.len > 0;) {
         uint64_t pid = 0; /* a process outside this PID namespace is listed as 0 */
-        if (text_parse_u64(cgroup_cut(&pids, '\n'), &pid) == ERR_OK && pid > 0) {
+        if (text_parse_u64(cgroup_next_token(&pids, '\n'), &pid) == ERR_OK && pid > 0) {
             (void)kill((pid_t)pid, SIGKILL);
         }
     }
@@ -214,7 +217,7 @@ bool cgroup_kill(const struct cgroup *group)
 void cgroup_remove(struct cgroup *group)
 {
     int tries = 0;
-    for (int part = 0; part < CGROUP_PARTS; part++) {
+    for (int part = 0; part < CGROUP_CONTROLLERS; part++) {
         while (group->paths[part] != NULL && rmdir(group->paths[part]) != 0 && errno == EBUSY &&
                tries++ < REMOVE_TRIES) {
             (void)cgroup_kill(group);
@@ -228,14 +231,14 @@ void cgroup_remove(struct cgroup *group)
 
 /* Returns the number that follows `key` in a file of "key number" lines, or 0 if it is missing. If
  * `key` is NULL, the file holds a single number. */
-static uint64_t number_in(const char *dir, const char *name, const char *key)
+static uint64_t read_counter(const char *dir, const char *name, const char *key)
 {
     struct buf text;
     uint64_t number = 0;
-    cgroup_file_get(dir, name, &text);
+    cgroup_read_file(dir, name, &text);
     for (struct bytes rest = buf_bytes(&text); rest.len > 0;) {
-        struct bytes line = cgroup_cut(&rest, '\n');
-        if ((key == NULL || bytes_eq_str(cgroup_cut(&line, ' '), key)) &&
+        struct bytes line = cgroup_next_token(&rest, '\n');
+        if ((key == NULL || bytes_eq_str(cgroup_next_token(&line, ' '), key)) &&
             text_parse_u64(line, &number) == ERR_OK) {
             break;
         }
@@ -247,23 +250,23 @@ static uint64_t number_in(const char *dir, const char *name, const char *key)
 clk_ns cgroup_cpu_time(const struct cgroup *group)
 {
     const char *dir = group->paths[CGROUP_CPU_TIME];
-    return group->unified[CGROUP_CPU_TIME] ? CLK_US(number_in(dir, "cpu.stat", "usage_usec"))
-                                           : number_in(dir, "cpuacct.usage", NULL);
+    return group->unified[CGROUP_CPU_TIME] ? CLK_US(read_counter(dir, "cpu.stat", "usage_usec"))
+                                           : read_counter(dir, "cpuacct.usage", NULL);
 }
 
-uint64_t cgroup_memory(const struct cgroup *group)
+uint64_t cgroup_memory_usage(const struct cgroup *group)
 {
     const char *dir = group->paths[CGROUP_MEMORY];
     bool unified = group->unified[CGROUP_MEMORY];
-    uint64_t all = number_in(dir, unified ? "memory.current" : "memory.usage_in_bytes", NULL);
+    uint64_t all = read_counter(dir, unified ? "memory.current" : "memory.usage_in_bytes", NULL);
     uint64_t idle =
-        number_in(dir, "memory.stat", unified ? "inactive_file" : "total_inactive_file");
+        read_counter(dir, "memory.stat", unified ? "inactive_file" : "total_inactive_file");
     return all > idle ? all - idle : 0;
 }
 
 uint64_t cgroup_oom_kills(const struct cgroup *group)
 {
-    return number_in(group->paths[CGROUP_MEMORY],
-                     group->unified[CGROUP_MEMORY] ? "memory.events" : "memory.oom_control",
-                     "oom_kill");
+    return read_counter(group->paths[CGROUP_MEMORY],
+                        group->unified[CGROUP_MEMORY] ? "memory.events" : "memory.oom_control",
+                        "oom_kill");
 }

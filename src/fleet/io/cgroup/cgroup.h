@@ -25,20 +25,20 @@ struct cgroup_limits {
     uint32_t pids;
 };
 
-enum cgroup_part {
+enum cgroup_controller {
     CGROUP_FREEZER, /* used to kill all processes of the group */
     CGROUP_MEMORY,
     CGROUP_CPU,
     CGROUP_CPU_TIME,
     CGROUP_PIDS,
-    CGROUP_PARTS
+    CGROUP_CONTROLLERS
 };
 
 struct cgroup {
     /* Private to this module. */
     /* the group's directory for each controller; NULL if that controller is unavailable */
-    char *paths[CGROUP_PARTS];
-    bool unified[CGROUP_PARTS];
+    char *paths[CGROUP_CONTROLLERS];
+    bool unified[CGROUP_CONTROLLERS];
 };
 
 /* Creates the cgroup `name`, or opens it if it exists, with whichever controllers are available
@@ -46,13 +46,13 @@ struct cgroup {
 void cgroup_open(struct cgroup *group, const char *proc, const char *name);
 /* Frees the handle. The cgroup itself continues to exist. */
 void cgroup_close(struct cgroup *group);
-bool cgroup_has(const struct cgroup *group, enum cgroup_part part);
+bool cgroup_has_controller(const struct cgroup *group, enum cgroup_controller part);
 
 /* Applies `limits` to the group. Like cgroup_join, skips unavailable controllers, and returns false
  * with errno set if the kernel rejects a write. */
-bool cgroup_limit(const struct cgroup *group, const struct cgroup_limits *limits);
-/* Removes the limits on memory and processes, until the next cgroup_limit. */
-void cgroup_lift(const struct cgroup *group);
+bool cgroup_apply_limits(const struct cgroup *group, const struct cgroup_limits *limits);
+/* Removes the limits on memory and processes, until the next cgroup_apply_limits. */
+void cgroup_lift_limits(const struct cgroup *group);
 /* Moves the calling process, which must have only one thread, into the group. */
 bool cgroup_join(const struct cgroup *group);
 
@@ -66,7 +66,7 @@ void cgroup_remove(struct cgroup *group);
 /* Returns the CPU time that the group has used, or 0 if CPU accounting is unavailable. */
 clk_ns cgroup_cpu_time(const struct cgroup *group);
 /* Returns the group's memory use in bytes, excluding inactive page cache. */
-uint64_t cgroup_memory(const struct cgroup *group);
+uint64_t cgroup_memory_usage(const struct cgroup *group);
 /* Returns the number of the group's processes that the OOM killer has killed. */
 uint64_t cgroup_oom_kills(const struct cgroup *group);
 

@@ -17,24 +17,25 @@ enum {
     MOVES_MAX = 4
 };
 
-/* The controller name of each enum cgroup_part in cgroup version 1 and in version 2. "" means that
- * every group has the feature. */
-static const char *const CONTROLLERS[CGROUP_PARTS][2] = {[CGROUP_FREEZER] = {"freezer", ""},
-                                                         [CGROUP_MEMORY] = {"memory", "memory"},
-                                                         [CGROUP_CPU] = {"cpu", "cpu"},
-                                                         [CGROUP_CPU_TIME] = {"cpuacct", ""},
-                                                         [CGROUP_PIDS] = {"pids", "pids"}};
+/* The controller name of each enum cgroup_controller in cgroup version 1 and in version 2. "" means
+ * that every group has the feature. */
+static const char *const CONTROLLERS[CGROUP_CONTROLLERS][2] = {
+    [CGROUP_FREEZER] = {"freezer", ""},
+    [CGROUP_MEMORY] = {"memory", "memory"},
+    [CGROUP_CPU] = {"cpu", "cpu"},
+    [CGROUP_CPU_TIME] = {"cpuacct", ""},
+    [CGROUP_PIDS] = {"pids", "pids"}};
 
-struct cgroup_lists {
+struct proc_cgroup_info {
     const char *proc;
     struct buf own;
     struct buf mounts;
 };
 
-static bool lists_word(struct bytes list, uint8_t between, const char *word)
+static bool list_contains(struct bytes list, uint8_t between, const char *word)
 {
     while (list.len > 0) {
-        if (bytes_eq_str(cgroup_cut(&list, between), word)) {
+        if (bytes_eq_str(cgroup_next_token(&list, between), word)) {
             return true;
         }
     }
@@ -44,13 +45,13 @@ static bool lists_word(struct bytes list, uint8_t between, const char *word)
 /* Returns this process's cgroup path for `controller`, or empty if there is none. `own` is the text
  * of /proc/self/cgroup, with lines like "4:cpu,cpuacct:/path". A NULL `controller` selects the
  * version 2 line, "0::/path". */
-static struct bytes own_group_in(struct bytes own, const char *controller)
+static struct bytes find_own_cgroup_path(struct bytes own, const char *controller)
 {
     while (own.len > 0) {
-        struct bytes line = cgroup_cut(&own, '\n');
-        (void)cgroup_cut(&line, ':');
-        struct bytes names = cgroup_cut(&line, ':');
-        if (controller == NULL ? names.len == 0 : lists_word(names, ',', controller)) {
+        struct bytes line = cgroup_next_token(&own, '\n');
+        (void)cgroup_next_token(&line, ':');
+        struct bytes names = cgroup_next_token(&line, ':');
+        if (controller == NULL ? names.len == 0 : list_contains(names, ',', controller)) {
             return line;
         }
     }
@@ -60,20 +61,21 @@ static struct bytes own_group_in(struct bytes own, const char *controller)
 /* True if the mountinfo `line` describes a mount of `controller` that contains `group`; writes the
  * group's directory to `dest`. The line format is "1 2 0:3 ROOT POINT options ... - TYPE source
  * OPTIONS". In a container, ROOT is not "/". */
-static bool mount_shows(struct bytes line, const char *controller, struct bytes group,
-                        char dest[PATH_MAX])
+static bool resolve_in_mount(struct bytes line, const char *controller, struct bytes group,
+                             char dest[PATH_MAX])
 {
     for (int i = 0; i < 3; i++) {
-        (void)cgroup_cut(&line, ' ');
+        (void)cgroup_next_token(&line, ' ');
     }
-    struct bytes root = cgroup_cut(&line, ' ');
-    struct bytes point = cgroup_cut(&line, ' ');
-    while (line.len > 0 && !bytes_eq_str(cgroup_cut(&line, ' '), "-")) {
+    struct bytes root = cgroup_next_token(&line, ' ');
+    struct bytes point = cgroup_next_token(&line, ' ');
+    while (line.len > 0 && !bytes_eq_str(cgroup_next_token(&line, ' '), "-")) {
     }
-    bool fits = bytes_eq_str(cgroup_cut(&line, ' '), controller == NULL ? "cgroup2" : "cgroup");
-    (void)cgroup_cut(&line, ' ');
+    bool fits =
+        bytes_eq_str(cgroup_next_token(&line, ' '), controller == NULL ? "cgroup2" : "cgroup");
+    (void)cgroup_next_token(&line, ' ');
     root.len = root.len == 1 ? 0 : root.len;
-    if (!fits || (controller != NULL && !lists_word(line, ',', controller)) ||
+    if (!fits || (controller != NULL && !list_contains(line, ',', controller)) ||
         !bytes_has_prefix(group, root) || (group.len > root.len && group.data[root.len] != '/')) {
         return false;
     }
@@ -81,12 +83,13 @@ static bool mount_shows(struct bytes line, const char *controller, struct bytes 
     return snprintf(dest, PATH_MAX, "%.*s%.*s", BYTES_PRINT(point), BYTES_PRINT(below)) < PATH_MAX;
 }
 
-static bool find_home(const struct cgroup_lists *lists, const char *controller, char dest[PATH_MAX])
+static bool find_own_cgroup_dir(const struct proc_cgroup_info *lists, const char *controller,
+                                char dest[PATH_MAX])
 {
-    struct bytes group = own_group_in(buf_bytes(&lists->own), controller);
+    struct bytes group = find_own_cgroup_path(buf_bytes(&lists->own), controller);
     struct bytes mounts = buf_bytes(&lists->mounts);
     while (group.len > 0 && mounts.len > 0) {
-        if (mount_shows(cgroup_cut(&mounts, '\n'), controller, group, dest)) {
+        if (resolve_in_mount(cgroup_next_token(&mounts, '\n'), controller, group, dest)) {
             char *last = strrchr(dest, '/');
             if (controller == NULL && last != NULL && strcmp(last + 1, CGROUP_LEAF) == 0) {
                 *last = '\0';
@@ -97,80 +100,80 @@ static bool find_home(const struct cgroup_lists *lists, const char *controller, 
     return false;
 }
 
-static bool are_all_ours(const char *proc, struct bytes pids)
+static bool are_all_flotilla_processes(const char *proc, struct bytes pids)
 {
     bool ours = true;
     while (ours && pids.len > 0) {
         char file[32];
         struct buf name;
-        struct bytes pid = cgroup_cut(&pids, '\n');
+        struct bytes pid = cgroup_next_token(&pids, '\n');
         (void)snprintf(file, sizeof(file), "%.*s/comm", BYTES_PRINT(pid));
-        cgroup_file_get(proc, file, &name);
+        cgroup_read_file(proc, file, &name);
         ours = bytes_has_prefix(buf_bytes(&name), BYTES_LITERAL("flotilla"));
         buf_done(&name);
     }
     return ours;
 }
 
-static void move_to_leaf(const char *proc, const char *home)
+static void move_processes_to_leaf(const char *proc, const char *home)
 {
     char leaf[PATH_MAX + sizeof(CGROUP_LEAF)];
     struct buf list;
     (void)snprintf(leaf, sizeof(leaf), "%s/" CGROUP_LEAF, home);
-    cgroup_file_get(home, "cgroup.procs", &list);
+    cgroup_read_file(home, "cgroup.procs", &list);
     struct bytes pids = buf_bytes(&list);
-    if (are_all_ours(proc, pids) && (mkdir(leaf, 0755) == 0 || errno == EEXIST)) {
+    if (are_all_flotilla_processes(proc, pids) && (mkdir(leaf, 0755) == 0 || errno == EEXIST)) {
         while (pids.len > 0) {
-            struct bytes pid = cgroup_cut(&pids, '\n');
-            (void)cgroup_file_put(leaf, "cgroup.procs", "%.*s", BYTES_PRINT(pid));
+            struct bytes pid = cgroup_next_token(&pids, '\n');
+            (void)cgroup_write_file(leaf, "cgroup.procs", "%.*s", BYTES_PRINT(pid));
         }
     }
     buf_done(&list);
 }
 
-static bool file_lists(const char *dir, const char *name, const char *word)
+static bool file_lists_item(const char *dir, const char *name, const char *word)
 {
     struct buf text;
-    cgroup_file_get(dir, name, &text);
-    bool found = lists_word(text_trim(buf_bytes(&text)), ' ', word);
+    cgroup_read_file(dir, name, &text);
+    bool found = list_contains(text_trim(buf_bytes(&text)), ' ', word);
     buf_done(&text);
     return found;
 }
 
 /* Enables `controller` for the children of the version 2 group `home`, if necessary. Returns
  * whether the children now have that controller. */
-static bool hand_down(const char *proc, const char *home, const char *controller)
+static bool enable_for_children(const char *proc, const char *home, const char *controller)
 {
     if (controller[0] == '\0') {
         return true;
     }
-    if (!file_lists(home, "cgroup.controllers", controller)) {
+    if (!file_lists_item(home, "cgroup.controllers", controller)) {
         return false;
     }
     for (int i = 0; i < MOVES_MAX; i++) {
         /* While another process is enabling the controller, it is listed before the children have
          * its files. The write below waits for that to finish, even if the write is rejected. */
-        bool is_listed = file_lists(home, "cgroup.subtree_control", controller);
+        bool is_listed = file_lists_item(home, "cgroup.subtree_control", controller);
         /* Always enable memory too, because the kernel rejects that while the group contains
          * processes. It would accept cpu and pids alone, but the child groups could then contain
          * only threads. */
-        if (cgroup_file_put(home, "cgroup.subtree_control", "+memory +%s", controller) ||
+        if (cgroup_write_file(home, "cgroup.subtree_control", "+memory +%s", controller) ||
             is_listed) {
             return true;
         }
-        move_to_leaf(proc, home);
+        move_processes_to_leaf(proc, home);
     }
     return false;
 }
 
-static void open_part(struct cgroup *group, const struct cgroup_lists *lists, int part,
-                      const char *name)
+static void open_controller(struct cgroup *group, const struct proc_cgroup_info *lists, int part,
+                            const char *name)
 {
     char home[PATH_MAX];
     char path[PATH_MAX + NAME_MAX];
-    group->unified[part] = !find_home(lists, CONTROLLERS[part][0], home);
-    if (group->unified[part] &&
-        !(find_home(lists, NULL, home) && hand_down(lists->proc, home, CONTROLLERS[part][1]))) {
+    group->unified[part] = !find_own_cgroup_dir(lists, CONTROLLERS[part][0], home);
+    if (group->unified[part] && !(find_own_cgroup_dir(lists, NULL, home) &&
+                                  enable_for_children(lists->proc, home, CONTROLLERS[part][1]))) {
         return;
     }
     (void)snprintf(path, sizeof(path), "%s/%s", home, name);
@@ -181,12 +184,12 @@ static void open_part(struct cgroup *group, const struct cgroup_lists *lists, in
 
 void cgroup_open(struct cgroup *group, const char *proc, const char *name)
 {
-    struct cgroup_lists lists = {.proc = proc};
+    struct proc_cgroup_info lists = {.proc = proc};
     *group = (struct cgroup){0};
-    cgroup_file_get(proc, "self/cgroup", &lists.own);
-    cgroup_file_get(proc, "self/mountinfo", &lists.mounts);
-    for (int part = 0; part < CGROUP_PARTS; part++) {
-        open_part(group, &lists, part, name);
+    cgroup_read_file(proc, "self/cgroup", &lists.own);
+    cgroup_read_file(proc, "self/mountinfo", &lists.mounts);
+    for (int part = 0; part < CGROUP_CONTROLLERS; part++) {
+        open_controller(group, &lists, part, name);
     }
     buf_done(&lists.own);
     buf_done(&lists.mounts);
@@ -194,7 +197,7 @@ void cgroup_open(struct cgroup *group, const char *proc, const char *name)
 
 void cgroup_close(struct cgroup *group)
 {
-    for (int part = 0; part < CGROUP_PARTS; part++) {
+    for (int part = 0; part < CGROUP_CONTROLLERS; part++) {
         mem_free(group->paths[part]);
         group->paths[part] = NULL;
     }

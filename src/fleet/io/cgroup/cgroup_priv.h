@@ -7,11 +7,11 @@
 
 /* Initializes `ret_text` with the contents of the file `name` in `dir`, or as empty if the file
  * cannot be read. The caller frees the buffer. */
-void cgroup_file_get(const char *dir, const char *name, struct buf *ret_text);
+void cgroup_read_file(const char *dir, const char *name, struct buf *ret_text);
 /* Writes formatted text to the file `name` in `dir`. Returns false and sets errno on failure. */
-bool cgroup_file_put(const char *dir, const char *name, const char *format, ...)
+bool cgroup_write_file(const char *dir, const char *name, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* Returns the part of `*text` before the next `end` byte, and advances `*text` past that byte. */
-struct bytes cgroup_cut(struct bytes *text, uint8_t end);
+struct bytes cgroup_next_token(struct bytes *text, uint8_t end);
 
 #endif

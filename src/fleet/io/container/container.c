@@ -157,7 +157,7 @@ enum err container_rlimits(const struct container *container,
     memset(ret_limits, 0, MANIFEST_ULIMITS * sizeof(*ret_limits));
     TRY(set_rlimit(ret_limits, RLIMIT_NOFILE, files, files, note));
     const uint64_t memory = container->limits->memory;
-    if (memory > 0 && !cgroup_has(container->cgroup, CGROUP_MEMORY)) {
+    if (memory > 0 && !cgroup_has_controller(container->cgroup, CGROUP_MEMORY)) {
         TRY(set_rlimit(ret_limits, RLIMIT_DATA, memory, memory, note));
     }
     for (struct bytes list = container->spec->ulimits, word; container_next_word(&list, &word);) {
@@ -369,16 +369,16 @@ enum err container_start(const struct container *container, const struct contain
     struct cgroup_limits early = *container->limits;
     early.pids = 0;
     TRY(container_bundle_make(container, run, note));
-    cgroup_lift(container->cgroup);
+    cgroup_lift_limits(container->cgroup);
     TRY(run_runtime(container, run, "create", note));
     TRY(read_init_pid(&init, note));
     TRY(check_program(container, init, run->argv[0], note));
     TRY(veth_attach(container->home, container->network_slot, init, note));
-    if (!cgroup_limit(container->cgroup, &early)) {
+    if (!cgroup_apply_limits(container->cgroup, &early)) {
         return container_failed(note, "set the cgroup limits");
     }
     TRY(run_runtime(container, run, "start", note));
-    if (!cgroup_limit(container->cgroup, container->limits)) {
+    if (!cgroup_apply_limits(container->cgroup, container->limits)) {
         return container_failed(note, "set the cgroup limits");
     }
     (void)unlink(CONTAINER_BUNDLE "/config.json");

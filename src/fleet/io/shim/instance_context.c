@@ -180,11 +180,12 @@ enum err setting_limit(struct life_setting *setting, struct err_note *note)
     struct cgroup *group = &setting->cgroup;
     cgroup_close(group);
     cgroup_open(group, "/proc", setting->tag);
-    bool has_cpu = cgroup_has(group, CGROUP_CPU) && cgroup_has(group, CGROUP_PIDS);
-    setting->lacks |= (cgroup_has(group, CGROUP_FREEZER) ? 0u : WIRE_LACKS_FREEZER) |
-                      (cgroup_has(group, CGROUP_MEMORY) ? 0u : WIRE_LACKS_MEMORY) |
+    bool has_cpu =
+        cgroup_has_controller(group, CGROUP_CPU) && cgroup_has_controller(group, CGROUP_PIDS);
+    setting->lacks |= (cgroup_has_controller(group, CGROUP_FREEZER) ? 0u : WIRE_LACKS_FREEZER) |
+                      (cgroup_has_controller(group, CGROUP_MEMORY) ? 0u : WIRE_LACKS_MEMORY) |
                       (has_cpu ? 0u : WIRE_LACKS_CPU);
-    return cgroup_limit(group, &setting->spec.limits)
+    return cgroup_apply_limits(group, &setting->spec.limits)
                ? ERR_OK
                : err_note_set(note, ERR_IO, "cannot set the cgroup limits: %s",
                               strerrordesc_np(errno));

@@ -255,12 +255,14 @@ static void measure_life(struct life *life)
     clk_ns cpu = CLK_S(reaped.ru_utime.tv_sec + reaped.ru_stime.tv_sec) +
                  CLK_US(reaped.ru_utime.tv_usec + reaped.ru_stime.tv_usec);
     uint64_t memory = 0;
-    if (!cgroup_has(group, CGROUP_CPU_TIME) || !cgroup_has(group, CGROUP_MEMORY)) {
+    if (!cgroup_has_controller(group, CGROUP_CPU_TIME) ||
+        !cgroup_has_controller(group, CGROUP_MEMORY)) {
         launch_measure(life->main.group, &cpu, &memory);
     }
-    cpu = cgroup_has(group, CGROUP_CPU_TIME) ? cgroup_cpu_time(group) : cpu;
+    cpu = cgroup_has_controller(group, CGROUP_CPU_TIME) ? cgroup_cpu_time(group) : cpu;
     status->cpu = cpu > status->cpu ? cpu : status->cpu;
-    status->memory = cgroup_has(group, CGROUP_MEMORY) ? cgroup_memory(group) : memory;
+    status->memory =
+        cgroup_has_controller(group, CGROUP_MEMORY) ? cgroup_memory_usage(group) : memory;
     status->measured = shim_clock();
     life->is_untold = true;
 }

@@ -110,7 +110,7 @@ static bool set_rlimits(const struct life_setting *setting)
         files = (struct rlimit){setting->spec.files, setting->spec.files};
     }
     return setrlimit(RLIMIT_NOFILE, &files) == 0 &&
-           (memory == 0 || cgroup_has(&setting->cgroup, CGROUP_MEMORY) ||
+           (memory == 0 || cgroup_has_controller(&setting->cgroup, CGROUP_MEMORY) ||
             setrlimit(RLIMIT_DATA, &data) == 0 || errno == EPERM);
 }
 

@@ -1005,13 +1005,13 @@ static void version_2_has_limits_and_usage_beside_the_leaf(void **state)
     cgroup_open(&group, proc, "a");
     /* Though they were listed: only a write waits for another process that is giving them. */
     assert_int_equal(text_at(path_of("sys/unit/cgroup.subtree_control"))[0], '+');
-    assert_true(cgroup_limit(&group, &(struct cgroup_limits){500, 1500, 1000000, 9}));
+    assert_true(cgroup_apply_limits(&group, &(struct cgroup_limits){500, 1500, 1000000, 9}));
     assert_true(cgroup_join(&group));
     for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {
         assert_string_equal(text_at(path_of(files[i][0])), files[i][1]);
     }
     assert_int_equal(cgroup_cpu_time(&group), 12000);
-    assert_int_equal(cgroup_memory(&group), 700);
+    assert_int_equal(cgroup_memory_usage(&group), 700);
     assert_int_equal(cgroup_oom_kills(&group), 3);
     cgroup_close(&group);
     mem_free(proc);
@@ -1025,7 +1025,8 @@ static void version_2_moves_nobody_among_strangers(void **state)
     plant_unified_tree("0::/box/unit\n", "bash\n");
     put_file("sys/unit/" CGROUP_LEAF "/cgroup.procs", "");
     cgroup_open(&group, proc, "a");
-    assert_true(cgroup_has(&group, CGROUP_FREEZER) && !cgroup_has(&group, CGROUP_MEMORY));
+    assert_true(cgroup_has_controller(&group, CGROUP_FREEZER) &&
+                !cgroup_has_controller(&group, CGROUP_MEMORY));
     assert_string_equal(text_at(path_of("sys/unit/" CGROUP_LEAF "/cgroup.procs")), "");
     cgroup_close(&group);
     put_file("proc/8/comm", "flotilla-spawne\n");
