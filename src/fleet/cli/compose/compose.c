@@ -15,22 +15,22 @@ enum {
     LABEL_MAX = MANIFEST_NAME_MAX - 4 /* leaves space for a suffix such as "-12" */
 };
 
-static json_t *keep(struct compose *project, json_t *value)
+static json_t *keep_until_done(struct compose_project *project, json_t *value)
 {
     (void)json_array_append_new(project->kept, value);
     return value;
 }
 
-const char *compose_text(struct compose *project, const char *format, ...)
+const char *compose_format(struct compose_project *project, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
-    const json_t *text = keep(project, json_vsprintf(format, args));
+    const json_t *text = keep_until_done(project, json_vsprintf(format, args));
     va_end(args);
     return text != NULL ? json_string_value(text) : "?"; /* NULL: a path that is not UTF-8 */
 }
 
-const char *compose_label(struct compose *project, const char *text)
+const char *compose_to_dns_label(struct compose_project *project, const char *text)
 {
     char label[LABEL_MAX + 1];
     size_t len = 0;
@@ -46,10 +46,10 @@ const char *compose_label(struct compose *project, const char *text)
         }
     }
     len -= len > 0 && label[len - 1] == '-';
-    return len > 0 ? compose_text(project, "%.*s", (int)len, label) : "unnamed";
+    return len > 0 ? compose_format(project, "%.*s", (int)len, label) : "unnamed";
 }
 
-struct compose_service *compose_find(struct compose *project, const char *original)
+struct compose_service *compose_find_service(struct compose_project *project, const char *original)
 {
     for (size_t i = 0; i < project->count; i++) {
         if (strcmp(project->services[i].original, original) == 0) {
@@ -59,44 +59,45 @@ struct compose_service *compose_find(struct compose *project, const char *origin
     return NULL;
 }
 
-json_t *compose_get(const json_t *object, const char *path)
+json_t *compose_get_key(const json_t *object, const char *path)
 {
     const size_t len = strcspn(path, ".");
     json_t *value = json_object_getn(object, path, len);
-    return path[len] == '\0' ? value : compose_get(value, path + len + 1);
+    return path[len] == '\0' ? value : compose_get_key(value, path + len + 1);
 }
 
-json_t *compose_take(struct compose *project, json_t *object, const char *path, json_type type)
+json_t *compose_take_key(struct compose_project *project, json_t *object, const char *path,
+                         json_type type)
 {
     const size_t len = strcspn(path, ".");
     json_t *value = json_object_getn(object, path, len);
     if (path[len] != '\0') {
-        return compose_take(project, value, path + len + 1, type);
+        return compose_take_key(project, value, path + len + 1, type);
     }
     if (value == NULL || json_typeof(value) != type) {
         return NULL;
     }
-    keep(project, json_incref(value));
+    keep_until_done(project, json_incref(value));
     (void)json_object_del(object, path);
     return value;
 }
 
-const char *compose_take_text(struct compose *project, json_t *object, const char *path)
+const char *compose_take_text(struct compose_project *project, json_t *object, const char *path)
 {
-    const json_t *value = compose_take(project, object, path, JSON_INTEGER);
+    const json_t *value = compose_take_key(project, object, path, JSON_INTEGER);
     if (value != NULL) {
-        return compose_text(project, "%lld", json_integer_value(value));
+        return compose_format(project, "%lld", json_integer_value(value));
     }
-    value = compose_take(project, object, path, JSON_REAL);
+    value = compose_take_key(project, object, path, JSON_REAL);
     if (value != NULL) {
-        return compose_text(project, "%g", json_real_value(value));
+        return compose_format(project, "%g", json_real_value(value));
     }
-    return compose_take(project, object, path, JSON_TRUE) != NULL
+    return compose_take_key(project, object, path, JSON_TRUE) != NULL
                ? "true"
-               : json_string_value(compose_take(project, object, path, JSON_STRING));
+               : json_string_value(compose_take_key(project, object, path, JSON_STRING));
 }
 
-json_t *compose_part(struct compose_service *service, const char *path, json_type type)
+json_t *compose_ensure_output(struct compose_service *service, const char *path, json_type type)
 {
     json_t *parent = service->out;
     for (const char *at = path;; at++) {
@@ -114,7 +115,7 @@ json_t *compose_part(struct compose_service *service, const char *path, json_typ
     }
 }
 
-void compose_set(struct compose_service *service, const char *path, const char *text)
+void compose_set_output(struct compose_service *service, const char *path, const char *text)
 {
     const char *dot = strrchr(path, '.');
     if (text == NULL) {
@@ -122,15 +123,15 @@ void compose_set(struct compose_service *service, const char *path, const char *
     }
     json_t *parent = service->out;
     if (dot != NULL) {
-        const char *above = compose_text(service->project, "%.*s", (int)(dot - path), path);
-        parent = compose_part(service, above, JSON_OBJECT);
+        const char *above = compose_format(service->project, "%.*s", (int)(dot - path), path);
+        parent = compose_ensure_output(service, above, JSON_OBJECT);
     }
     (void)json_object_set_new(parent, dot != NULL ? dot + 1 : path, json_string(text));
 }
 
-void compose_add(struct compose_service *service, const char *path, const char *text)
+void compose_append_output(struct compose_service *service, const char *path, const char *text)
 {
-    json_t *list = compose_part(service, path, JSON_ARRAY);
+    json_t *list = compose_ensure_output(service, path, JSON_ARRAY);
     JSON_IN_FOREACH (item, list) {
         if (bytes_eq_str(json_in_text(item), text)) {
             return;
@@ -142,34 +143,34 @@ void compose_add(struct compose_service *service, const char *path, const char *
 /* ---- the project ----------------------------------------------------------------------------- */
 
 /* Names the services. Valid names are reserved first, so that a converted name never takes one. */
-static void name_services(struct compose *project, json_t *services)
+static void name_services(struct compose_project *project, json_t *services)
 {
     const char *original;
     json_t *in;
     json_object_foreach(services, original, in)
     {
         project->services[project->count++] = (struct compose_service){
-            project, original, original, in, .out = keep(project, json_object())};
+            project, original, original, in, .out = keep_until_done(project, json_object())};
         (void)json_object_set_new(project->hosts, original, json_string(original));
     }
     for (size_t i = 0; i < project->count; i++) {
         struct compose_service *service = &project->services[i];
-        const char *label = compose_label(project, service->original);
+        const char *label = compose_to_dns_label(project, service->original);
         if (label == service->original) {
             continue;
         }
         service->name = label;
         for (unsigned n = 2; json_object_get(project->hosts, service->name) != NULL; n++) {
-            service->name = compose_text(project, "%.*s-%u", LABEL_MAX, label, n);
+            service->name = compose_format(project, "%.*s-%u", LABEL_MAX, label, n);
         }
         (void)json_object_set_new(project->hosts, service->name, json_string(service->original));
-        compose_say(service, COMPOSE_NOTE, "renamed to %s, because a service name is a DNS label",
-                    service->name);
+        compose_report(service, COMPOSE_NOTE,
+                       "renamed to %s, because a service name is a DNS label", service->name);
     }
 }
 
 /* A service becomes a job if another service waits for its successful completion. */
-static void find_jobs(struct compose *project)
+static void find_jobs(struct compose_project *project)
 {
     for (size_t i = 0; i < project->count; i++) {
         const char *name;
@@ -177,7 +178,7 @@ static void find_jobs(struct compose *project)
         json_object_foreach(json_object_get(project->services[i].in, "depends_on"), name,
                             dependency)
         {
-            struct compose_service *other = compose_find(project, name);
+            struct compose_service *other = compose_find_service(project, name);
             const struct bytes condition = json_in_text(json_object_get(dependency, "condition"));
             if (other != NULL && bytes_eq_str(condition, "service_completed_successfully")) {
                 other->is_job = true;
@@ -187,7 +188,7 @@ static void find_jobs(struct compose *project)
 }
 
 /* Returns the key or list item on the line that an error such as "line 3, column 5: ..." names. */
-static struct bytes find_blamed(struct bytes text, const char *error)
+static struct bytes find_key_at_error_line(struct bytes text, const char *error)
 {
     for (unsigned long line = strtoul(error + strlen("line "), NULL, 10); line > 1; line--) {
         text = bytes_from(text, min_u64(bytes_find(text, '\n') + 1, text.len));
@@ -207,7 +208,7 @@ static void check_service(struct compose_service *service)
     struct bytes fields;
     struct arena arena;
     struct buf text;
-    json_t *named = keep(service->project, json_copy(service->out));
+    json_t *named = keep_until_done(service->project, json_copy(service->out));
     (void)json_object_set_new(named, "name", json_string(service->name));
     buf_init(&text, COMPOSE_BYTES_MAX);
     arena_init(&arena, MANIFEST_CHUNK_BYTES, CHECK_TREE_MAX);
@@ -217,10 +218,10 @@ static void check_service(struct compose_service *service)
         /* The position refers to a text that the user never sees. */
         const char *colon = strncmp(note.text, "line ", 5) == 0 ? strstr(note.text, ": ") : NULL;
         const struct bytes key =
-            colon != NULL ? find_blamed(buf_bytes(&text), note.text) : BYTES_LITERAL("");
+            colon != NULL ? find_key_at_error_line(buf_bytes(&text), note.text) : BYTES_LITERAL("");
         text_hide_controls((uint8_t *)note.text, strlen(note.text));
-        compose_say(service, COMPOSE_REJECTED, "the translated service is invalid: %.*s%s",
-                    BYTES_PRINT(key), colon != NULL ? colon : note.text);
+        compose_report(service, COMPOSE_REJECTED, "the translated service is invalid: %.*s%s",
+                       BYTES_PRINT(key), colon != NULL ? colon : note.text);
     }
     arena_done(&arena);
     buf_done(&text);
@@ -228,21 +229,21 @@ static void check_service(struct compose_service *service)
 
 static void translate_service(struct compose_service *service)
 {
-    json_t *overrides = compose_take(service->project, service->in, "x-flotilla", JSON_OBJECT);
+    json_t *overrides = compose_take_key(service->project, service->in, "x-flotilla", JSON_OBJECT);
     compose_check_privileges(service);
-    compose_image(service);
-    compose_ports(service);
-    compose_aliases(service);
-    compose_environment(service);
-    compose_secrets(service);
-    compose_storage(service);
-    compose_process(service);
-    compose_lifecycle(service);
+    compose_translate_image(service);
+    compose_translate_ports(service);
+    compose_translate_aliases(service);
+    compose_translate_environment(service);
+    compose_translate_secrets(service);
+    compose_translate_storage(service);
+    compose_translate_process(service);
+    compose_translate_lifecycle(service);
     if (!service->is_job && json_object_get(overrides, "route") == NULL &&
         json_object_get(overrides, "rollout") == NULL) {
         /* A canary is judged by requests through the gateway, and would wait for them in vain. */
-        compose_set(service, "rollout.steps", "none");
-        compose_set(service, "rollout.watch", "off");
+        compose_set_output(service, "rollout.steps", "none");
+        compose_set_output(service, "rollout.watch", "off");
     }
     (void)json_object_update_recursive(service->out, overrides);
     if (!service->is_rejected) {
@@ -254,47 +255,47 @@ static void translate_dependencies(struct compose_service *service)
 {
     const char *name;
     json_t *dependency;
-    json_t *all = compose_take(service->project, service->in, "depends_on", JSON_OBJECT);
+    json_t *all = compose_take_key(service->project, service->in, "depends_on", JSON_OBJECT);
     json_object_foreach(all, name, dependency)
     {
-        const struct compose_service *other = compose_find(service->project, name);
+        const struct compose_service *other = compose_find_service(service->project, name);
         if (other == NULL || other->is_rejected || other->is_disabled) {
-            compose_say(service, COMPOSE_WARNING, "depends_on: %s is not imported", name);
+            compose_report(service, COMPOSE_WARNING, "depends_on: %s is not imported", name);
         } else {
-            compose_add(service, "after", other->name);
+            compose_append_output(service, "after", other->name);
         }
         (void)json_object_del(dependency, "condition");
         (void)json_object_del(dependency, "required");
-        compose_report_rest(service, "depends_on", dependency);
+        compose_report_untranslated(service, "depends_on", dependency);
     }
 }
 
 /* Reports the keys of the project that no service has translated. */
-static void report_project(struct compose *project)
+static void report_project(struct compose_project *project)
 {
     static const char *const DEFINITIONS[] = {"volumes", "secrets", "configs"};
     struct compose_service top = {project, .original = "project"};
-    json_t *rest = keep(project, json_copy(project->in));
+    json_t *rest = keep_until_done(project, json_copy(project->in));
     for (size_t i = 0; i < COUNT_OF(DEFINITIONS); i++) {
         const char *name;
         json_t *definition;
-        json_t *all = compose_take(project, rest, DEFINITIONS[i], JSON_OBJECT);
+        json_t *all = compose_take_key(project, rest, DEFINITIONS[i], JSON_OBJECT);
         json_object_foreach(all, name, definition)
         {
             (void)json_object_del(definition, "name");
-            compose_report_rest(&top, compose_text(project, "%s.%s", DEFINITIONS[i], name),
-                                definition);
+            compose_report_untranslated(
+                &top, compose_format(project, "%s.%s", DEFINITIONS[i], name), definition);
         }
     }
     if (json_object_size(json_object_get(rest, "networks")) == 1) {
-        compose_take(project, rest, "networks.default.name", JSON_STRING);
+        compose_take_key(project, rest, "networks.default.name", JSON_STRING);
     }
     (void)json_object_del(rest, "services");
     (void)json_object_del(rest, "name");
-    compose_report_rest(&top, "", rest);
+    compose_report_untranslated(&top, "", rest);
 }
 
-static enum err write_result(struct compose *project)
+static enum err write_result(struct compose_project *project)
 {
     struct compose_result *result = project->result;
     struct writer w = writer_of(&result->file);
@@ -307,8 +308,9 @@ static enum err write_result(struct compose *project)
         if (service->is_rejected) {
             write_raw(&w, BYTES_LITERAL("  # Rejected: see the report at the end of this file.\n"));
         }
-        compose_write_yaml(project, &w, is_left_out ? "  # " : "  ",
-                           keep(project, json_pack("{sO}", service->name, service->out)));
+        compose_write_yaml(
+            project, &w, is_left_out ? "  # " : "  ",
+            keep_until_done(project, json_pack("{sO}", service->name, service->out)));
         result->rejected += service->is_rejected;
         result->imported += !is_left_out;
     }
@@ -324,7 +326,7 @@ static enum err write_result(struct compose *project)
     return report.err;
 }
 
-static enum err translate_project(struct compose *project, struct err_note *note)
+static enum err translate_project(struct compose_project *project, struct err_note *note)
 {
     json_t *services = json_object_get(project->in, "services");
     const char *name = json_string_value(json_object_get(project->in, "name"));
@@ -336,12 +338,12 @@ static enum err translate_project(struct compose *project, struct err_note *note
         return err_note_set(note, ERR_TOO_LARGE, "the project has more than %d services",
                             DOC_SERVICES_MAX);
     }
-    project->name = compose_label(project, name);
-    project->whole = keep(project, json_deep_copy(project->in));
-    project->hosts = keep(project, json_object());
-    project->volumes = keep(project, json_object());
+    project->name = compose_to_dns_label(project, name);
+    project->whole = keep_until_done(project, json_deep_copy(project->in));
+    project->hosts = keep_until_done(project, json_object());
+    project->volumes = keep_until_done(project, json_object());
     for (size_t i = 0; i < COMPOSE_LEVELS; i++) {
-        project->report[i] = keep(project, json_object());
+        project->report[i] = keep_until_done(project, json_object());
     }
     project->services = mem_alloc_array(json_object_size(services), sizeof(*project->services));
     name_services(project, services);
@@ -351,7 +353,7 @@ static enum err translate_project(struct compose *project, struct err_note *note
     }
     for (size_t i = 0; i < project->count; i++) {
         translate_dependencies(&project->services[i]);
-        compose_report_rest(&project->services[i], "", project->services[i].in);
+        compose_report_untranslated(&project->services[i], "", project->services[i].in);
     }
     report_project(project);
     if (write_result(project) != ERR_OK) {
@@ -388,7 +390,7 @@ static enum err parse_config(struct bytes config, json_t **ret_root, struct err_
 enum err compose_translate(struct bytes config, const char *dir, const char *home,
                            struct compose_result *result, struct err_note *note)
 {
-    struct compose project = {.dir = dir, .home = home, .result = result};
+    struct compose_project project = {.dir = dir, .home = home, .result = result};
     *result = (struct compose_result){.files = json_object()};
     buf_init(&result->file, COMPOSE_BYTES_MAX);
     buf_init(&result->report, COMPOSE_BYTES_MAX);

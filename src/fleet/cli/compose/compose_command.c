@@ -21,7 +21,7 @@
 #define SERVICE_FILE "flotilla.yaml"
 
 enum {
-    FIXED_WORDS_MAX = 8 /* of Compose's command line: the program, its command, and NULL */
+    FIXED_ARGS_MAX = 8 /* of Compose's command line: the program, its command, and NULL */
 };
 
 struct import_options {
@@ -36,22 +36,22 @@ struct command_line {
     size_t count;
 };
 
-static void add_words(struct command_line *line, const char *flag, const char *const *words,
-                      size_t count)
+static void add_repeated_flag(struct command_line *line, const char *flag, const char *const *args,
+                              size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         line->at[line->count++] = flag;
-        line->at[line->count++] = words[i];
+        line->at[line->count++] = args[i];
     }
 }
 
 /* Runs `line` with the further arguments `tail`, and appends its standard output to `output`.
  * Returns true if the program exited with code 0. */
-static bool capture(struct command_line line, const char *const *tail, bool is_quiet,
-                    struct buf *output)
+static bool run_and_capture_output(struct command_line line, const char *const *tail, bool is_quiet,
+                                   struct buf *output)
 {
     union {
-        const char **ours;
+        const char **given;
         char **spawned;
     } argv = {line.at};
 
@@ -86,7 +86,8 @@ static void warn_of_profiles(struct command_line line, const struct import_optio
 {
     struct buf names;
     buf_init(&names, COMPOSE_BYTES_MAX);
-    const bool ok = capture(line, (const char *[]){"config", "--profiles", NULL}, true, &names);
+    const bool ok =
+        run_and_capture_output(line, (const char *[]){"config", "--profiles", NULL}, true, &names);
     for (struct bytes rest = buf_bytes(&names); ok && rest.len > 0;) {
         const struct bytes name = bytes_of(rest.data, bytes_find(rest, '\n'));
         bool is_active = name.len == 0;
@@ -106,18 +107,18 @@ static void warn_of_profiles(struct command_line line, const struct import_optio
     buf_done(&names);
 }
 
-static int run_compose_in(const struct client *client, const struct flag_words *files,
-                          const struct import_options *options, struct command_line line,
-                          struct buf *config)
+static int run_compose_config(const struct client *client, const struct flag_words *files,
+                              const struct import_options *options, struct command_line line,
+                              struct buf *config)
 {
     static const char *const VERSION[] = {"version", NULL};
     line.at[0] = "docker";
     line.at[1] = "compose";
     line.count = 2;
-    if (!capture(line, VERSION, true, config)) {
+    if (!run_and_capture_output(line, VERSION, true, config)) {
         line.at[0] = "docker-compose";
         line.count = 1;
-        if (!capture(line, VERSION, true, config)) {
+        if (!run_and_capture_output(line, VERSION, true, config)) {
             return client_next(
                 client_fail(client, CLIENT_FAILED,
                             "Docker Compose is not installed: neither \"docker compose\" nor "
@@ -128,10 +129,11 @@ static int run_compose_in(const struct client *client, const struct flag_words *
         }
     }
     buf_clear(config);
-    add_words(&line, "--file", files->at, files->count);
-    add_words(&line, "--profile", options->profiles.at, options->profiles.count);
-    add_words(&line, "--env-file", options->env_files.at, options->env_files.count);
-    if (!capture(line, (const char *[]){"config", "--format", "json", NULL}, false, config)) {
+    add_repeated_flag(&line, "--file", files->at, files->count);
+    add_repeated_flag(&line, "--profile", options->profiles.at, options->profiles.count);
+    add_repeated_flag(&line, "--env-file", options->env_files.at, options->env_files.count);
+    if (!run_and_capture_output(line, (const char *[]){"config", "--format", "json", NULL}, false,
+                                config)) {
         if (config->len == COMPOSE_BYTES_MAX) {
             return client_fail(client, CLIENT_FAILED,
                                "the project exceeds the limit of %d bytes as JSON: use smaller "
@@ -151,10 +153,10 @@ static int run_compose(const struct client *client, const struct flag_words *fil
                        const struct import_options *options, struct buf *config)
 {
     const size_t flags = files->count + options->profiles.count + options->env_files.count;
-    void *words = mem_alloc_array(2 * flags + FIXED_WORDS_MAX, sizeof(char *));
+    void *args = mem_alloc_array(2 * flags + FIXED_ARGS_MAX, sizeof(char *));
     const int code =
-        run_compose_in(client, files, options, (struct command_line){words, 0}, config);
-    mem_free(words);
+        run_compose_config(client, files, options, (struct command_line){args, 0}, config);
+    mem_free(args);
     return code;
 }
 

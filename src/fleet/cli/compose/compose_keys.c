@@ -15,12 +15,12 @@ enum {
 };
 
 /* Returns `value`, or `most` with a warning if the value is higher. */
-static uint64_t lower_to(struct compose_service *service, const char *what, uint64_t value,
-                         uint64_t most)
+static uint64_t clamp_with_warning(struct compose_service *service, const char *what,
+                                   uint64_t value, uint64_t most)
 {
     if (value > most) {
-        compose_say(service, COMPOSE_WARNING, "%s is lowered from %llu to the limit of %llu", what,
-                    (unsigned long long)value, (unsigned long long)most);
+        compose_report(service, COMPOSE_WARNING, "%s is lowered from %llu to the limit of %llu",
+                       what, (unsigned long long)value, (unsigned long long)most);
     }
     return min_u64(value, most);
 }
@@ -54,7 +54,7 @@ static const struct {
 /* clang-format on */
 
 /* Returns the `build` of another service that produces the image of this one, or NULL. */
-static json_t *find_build_of(struct compose *project, const char *image)
+static json_t *find_build_for_image(struct compose_project *project, const char *image)
 {
     const char *name;
     json_t *other;
@@ -68,55 +68,57 @@ static json_t *find_build_of(struct compose *project, const char *image)
     return NULL;
 }
 
-void compose_image(struct compose_service *service)
+void compose_translate_image(struct compose_service *service)
 {
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     json_t *in = service->in;
     const char *image = compose_take_text(project, in, "image");
     if (image != NULL && json_object_get(in, "build") == NULL) {
-        (void)json_object_set_new(in, "build", json_deep_copy(find_build_of(project, image)));
+        (void)json_object_set_new(in, "build",
+                                  json_deep_copy(find_build_for_image(project, image)));
     }
     const char *context = compose_take_text(project, in, "build.context");
     if (context == NULL) {
-        compose_set(service, "image", image);
+        compose_set_output(service, "image", image);
         return;
     }
     if (image != NULL) {
-        compose_say(service, COMPOSE_NOTE,
-                    "image: flotilla deploy builds the image; to pull it instead, replace "
-                    "\"build\" with \"image\"");
+        compose_report(service, COMPOSE_NOTE,
+                       "image: flotilla deploy builds the image; to pull it instead, replace "
+                       "\"build\" with \"image\"");
     }
     const bool is_local = context[0] == '/';
     const char *file = compose_take_text(project, in, "build.dockerfile");
     const char *content = compose_take_text(project, in, "build.dockerfile_inline");
     file = content != NULL ? compose_add_file(service, "Containerfile", content) : file;
-    compose_set(service, "build.context",
-                is_local ? compose_relative(project, project->dir, context) : context);
-    compose_set(service, "build.file",
-                is_local && file != NULL && file[0] == '/'
-                    ? compose_relative(project, context, file)
-                    : file);
-    compose_set(service, "build.target", compose_take_text(project, in, "build.target"));
-    json_t *args = compose_take(project, in, "build.args", JSON_OBJECT);
+    compose_set_output(service, "build.context",
+                       is_local ? compose_relative_path(project, project->dir, context) : context);
+    compose_set_output(service, "build.file",
+                       is_local && file != NULL && file[0] == '/'
+                           ? compose_relative_path(project, context, file)
+                           : file);
+    compose_set_output(service, "build.target", compose_take_text(project, in, "build.target"));
+    json_t *args = compose_take_key(project, in, "build.args", JSON_OBJECT);
     if (json_object_size(args) > 0) {
-        (void)json_object_update(compose_part(service, "build.args", JSON_OBJECT), args);
+        (void)json_object_update(compose_ensure_output(service, "build.args", JSON_OBJECT), args);
     }
     if (!is_local) {
-        compose_say(service, COMPOSE_WARNING,
-                    "build.context is not a local directory: clone it, and correct the path");
+        compose_report(service, COMPOSE_WARNING,
+                       "build.context is not a local directory: clone it, and correct the path");
     }
 }
 
-static void translate_direct(struct compose_service *service)
+static void translate_direct_keys(struct compose_service *service)
 {
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     for (size_t i = 0; i < COUNT_OF(DIRECT); i++) {
         if (DIRECT[i].kind == LIST) {
-            json_t *list = compose_take(project, service->in, DIRECT[i].from, JSON_ARRAY);
+            json_t *list = compose_take_key(project, service->in, DIRECT[i].from, JSON_ARRAY);
             if (json_array_size(list) > 0) {
-                (void)json_array_extend(compose_part(service, DIRECT[i].to, JSON_ARRAY), list);
+                (void)json_array_extend(compose_ensure_output(service, DIRECT[i].to, JSON_ARRAY),
+                                        list);
             } else if (list != NULL && strcmp(DIRECT[i].from, "entrypoint") == 0) {
-                compose_add(service, DIRECT[i].to, "");
+                compose_append_output(service, DIRECT[i].to, "");
             }
             continue;
         }
@@ -126,9 +128,9 @@ static void translate_direct(struct compose_service *service)
             continue;
         }
         if (DIRECT[i].kind == SIZE && text_parse_u64(bytes_of_str(text), &size) == ERR_OK) {
-            text = compose_text(project, "%" PRIu64 "MiB", size / MIB + (size % MIB != 0));
+            text = compose_format(project, "%" PRIu64 "MiB", size / MIB + (size % MIB != 0));
         }
-        compose_set(service, DIRECT[i].to, text);
+        compose_set_output(service, DIRECT[i].to, text);
     }
 }
 
@@ -143,43 +145,44 @@ static void translate_signal(struct compose_service *service)
     const char *name = given + (strncasecmp(given, "SIG", 3) == 0 ? 3 : 0);
     for (size_t i = 0; i < COUNT_OF(SIGNALS); i++) {
         if (strcasecmp(name, SIGNALS[i][0]) == 0 || strcmp(name, SIGNALS[i][1]) == 0) {
-            compose_set(service, "stop.signal",
-                        compose_text(service->project, "SIG%s", SIGNALS[i][0]));
+            compose_set_output(service, "stop.signal",
+                               compose_format(service->project, "SIG%s", SIGNALS[i][0]));
             return;
         }
     }
-    compose_say(service, COMPOSE_WARNING, "stop_signal is not imported: %s is not supported",
-                given);
+    compose_report(service, COMPOSE_WARNING, "stop_signal is not imported: %s is not supported",
+                   given);
 }
 
-void compose_process(struct compose_service *service)
+void compose_translate_process(struct compose_service *service)
 {
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     const char *name;
     json_t *limit;
-    translate_direct(service);
+    translate_direct_keys(service);
     translate_signal(service);
-    json_t *ulimits = compose_take(project, service->in, "ulimits", JSON_OBJECT);
+    json_t *ulimits = compose_take_key(project, service->in, "ulimits", JSON_OBJECT);
     json_object_foreach(ulimits, name, limit)
     {
-        const json_t *soft = json_is_object(limit) ? json_object_get(limit, "soft") : limit;
-        const json_t *hard = json_is_object(limit) ? json_object_get(limit, "hard") : limit;
-        compose_set(
-            service, compose_text(project, "container.ulimits.%s", name),
-            compose_text(project, "%lld:%lld", json_integer_value(soft), json_integer_value(hard)));
+        const json_t *current_limit =
+            json_is_object(limit) ? json_object_get(limit, "soft") : limit;
+        const json_t *max_limit = json_is_object(limit) ? json_object_get(limit, "hard") : limit;
+        compose_set_output(service, compose_format(project, "container.ulimits.%s", name),
+                           compose_format(project, "%lld:%lld", json_integer_value(current_limit),
+                                          json_integer_value(max_limit)));
     }
-    const json_t *hosts = compose_take(project, service->in, "extra_hosts", JSON_ARRAY);
+    const json_t *hosts = compose_take_key(project, service->in, "extra_hosts", JSON_ARRAY);
     JSON_IN_FOREACH (host, hosts) {
         const struct bytes text = json_in_text(host);
         const size_t sign = bytes_find(text, '=');
-        compose_add(service, "container.hosts",
-                    sign == text.len ? compose_text(project, "%.*s", BYTES_PRINT(text))
-                                     : compose_text(project, "%.*s:%s", (int)sign, text.data,
-                                                    text.data + sign + 1));
+        compose_append_output(service, "container.hosts",
+                              sign == text.len ? compose_format(project, "%.*s", BYTES_PRINT(text))
+                                               : compose_format(project, "%.*s:%s", (int)sign,
+                                                                text.data, text.data + sign + 1));
     }
 }
 
-static bool looks_like_password(const char *name, const char *value)
+static bool is_probably_password(const char *name, const char *value)
 {
     static const char *const NAMES[] = {"*PASSWORD", "*PASSWD", "*_PASS", "*_PWD",
                                         "*SECRET",   "*TOKEN",  "*_KEY",  "*APIKEY"};
@@ -191,49 +194,50 @@ static bool looks_like_password(const char *name, const char *value)
     return found && value[0] != '\0' && text_read_flag(bytes_of_str(value), &is_on) != ERR_OK;
 }
 
-void compose_environment(struct compose_service *service)
+void compose_translate_environment(struct compose_service *service)
 {
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     const char *passwords = NULL;
     const char *name;
     json_t *value;
-    json_t *all = compose_take(project, service->in, "environment", JSON_OBJECT);
+    json_t *all = compose_take_key(project, service->in, "environment", JSON_OBJECT);
     json_object_foreach(all, name, value)
     {
         const char *text = json_string_value(value);
         if (json_is_null(value)) {
-            compose_say(service, COMPOSE_WARNING, "environment: %s has no value and is not set",
-                        name);
+            compose_report(service, COMPOSE_WARNING, "environment: %s has no value and is not set",
+                           name);
             continue;
         }
         if (text != NULL && bytes_has_prefix(bytes_of_str(text), MANIFEST_SECRET)) {
             /* A service file cannot have this value literally, but a secret can. */
             const char *path =
-                compose_text(project, "%s/%s/%s", project->name, service->name, name);
-            compose_say(service, COMPOSE_COMMAND, "printf %%s %s | flotilla secret set %s",
-                        compose_quote(project, text), compose_quote(project, path));
-            (void)json_string_set(value, compose_text(project, "secret:%s", path));
-        } else if (text != NULL && looks_like_password(name, text)) {
-            passwords = passwords == NULL ? name : compose_text(project, "%s, %s", passwords, name);
+                compose_format(project, "%s/%s/%s", project->name, service->name, name);
+            compose_report(service, COMPOSE_COMMAND, "printf %%s %s | flotilla secret set %s",
+                           compose_shell_quote(project, text), compose_shell_quote(project, path));
+            (void)json_string_set(value, compose_format(project, "secret:%s", path));
+        } else if (text != NULL && is_probably_password(name, text)) {
+            passwords =
+                passwords == NULL ? name : compose_format(project, "%s, %s", passwords, name);
         }
-        (void)json_object_set(compose_part(service, "env", JSON_OBJECT), name, value);
+        (void)json_object_set(compose_ensure_output(service, "env", JSON_OBJECT), name, value);
     }
     if (passwords != NULL) {
         project->result->has_passwords = true;
-        compose_say(service, COMPOSE_WARNING,
-                    "environment: %s may contain a password in plain text; store the value with "
-                    "flotilla secret set PATH, and replace it with secret:PATH",
-                    passwords);
+        compose_report(service, COMPOSE_WARNING,
+                       "environment: %s may contain a password in plain text; store the value with "
+                       "flotilla secret set PATH, and replace it with secret:PATH",
+                       passwords);
     }
 }
 
 /* Takes a duration of the health check, which is `default_ms` if it is missing or 0. */
-static uint64_t take_check_ms(struct compose_service *service, const char *path,
-                              uint64_t default_ms)
+static uint64_t take_healthcheck_ms(struct compose_service *service, const char *path,
+                                    uint64_t default_ms)
 {
     uint64_t ms = 0;
-    if (text_parse_duration_ms(json_in_text(compose_get(service->in, path)), &ms) == ERR_OK) {
-        compose_take(service->project, service->in, path, JSON_STRING);
+    if (text_parse_duration_ms(json_in_text(compose_get_key(service->in, path)), &ms) == ERR_OK) {
+        compose_take_key(service->project, service->in, path, JSON_STRING);
     }
     return ms > 0 ? ms : default_ms;
 }
@@ -242,60 +246,61 @@ static void set_duration(struct compose_service *service, const char *path, uint
 {
     char text[TEXT_DURATION_MAX];
     text_duration(ms, text);
-    compose_set(service, path, text);
+    compose_set_output(service, path, text);
 }
 
 static void translate_health(struct compose_service *service)
 {
-    struct compose *project = service->project;
-    json_t *test = compose_get(service->in, "healthcheck.test");
+    struct compose_project *project = service->project;
+    json_t *test = compose_get_key(service->in, "healthcheck.test");
     const struct bytes kind = json_in_text(json_array_get(test, 0));
     const bool is_shell = bytes_eq_str(kind, "CMD-SHELL");
     if (json_object_get(service->in, "healthcheck") == NULL) {
         return;
     }
     if (service->is_job || (!is_shell && !bytes_eq_str(kind, "CMD")) ||
-        json_is_true(compose_get(service->in, "healthcheck.disable"))) {
+        json_is_true(compose_get_key(service->in, "healthcheck.disable"))) {
         (void)json_object_del(service->in, "healthcheck");
-        compose_say(service, COMPOSE_WARNING, "healthcheck is not imported: %s",
-                    service->is_job ? "a job has no probes"
-                                    : "it has no test, so the image's HEALTHCHECK or else the "
-                                      "default readiness probe applies");
+        compose_report(service, COMPOSE_WARNING, "healthcheck is not imported: %s",
+                       service->is_job ? "a job has no probes"
+                                       : "it has no test, so the image's HEALTHCHECK or else the "
+                                         "default readiness probe applies");
         return;
     }
-    compose_take(project, service->in, "healthcheck.test", JSON_ARRAY);
+    compose_take_key(project, service->in, "healthcheck.test", JSON_ARRAY);
     (void)json_array_remove(test, 0);
     if (is_shell && json_array_size(test) == 1) {
-        compose_set(service, "health.ready.run", json_string_value(json_array_get(test, 0)));
+        compose_set_output(service, "health.ready.run", json_string_value(json_array_get(test, 0)));
     } else {
         if (is_shell) {
-            compose_add(service, "health.ready.exec", "/bin/sh");
-            compose_add(service, "health.ready.exec", "-c");
+            compose_append_output(service, "health.ready.exec", "/bin/sh");
+            compose_append_output(service, "health.ready.exec", "-c");
         }
-        (void)json_array_extend(compose_part(service, "health.ready.exec", JSON_ARRAY), test);
+        (void)json_array_extend(compose_ensure_output(service, "health.ready.exec", JSON_ARRAY),
+                                test);
     }
     /* The defaults are Docker's. */
-    const uint64_t every_ms = take_check_ms(service, "healthcheck.interval", 30000);
+    const uint64_t every_ms = take_healthcheck_ms(service, "healthcheck.interval", 30000);
     const char *retries = compose_take_text(project, service->in, "healthcheck.retries");
     const uint64_t count = retries != NULL ? strtoull(retries, NULL, 10) : 0;
     const unsigned fails =
-        count > 0 ? (unsigned)lower_to(service, "healthcheck.retries", count, 1000) : 3;
+        count > 0 ? (unsigned)clamp_with_warning(service, "healthcheck.retries", count, 1000) : 3;
     set_duration(service, "health.ready.every", every_ms);
     set_duration(service, "health.ready.timeout",
-                 take_check_ms(service, "healthcheck.timeout", 30000));
-    compose_set(service, "health.ready.fails", compose_text(project, "%u", fails));
+                 take_healthcheck_ms(service, "healthcheck.timeout", 30000));
+    compose_set_output(service, "health.ready.fails", compose_format(project, "%u", fails));
     const uint64_t start_ms =
-        take_check_ms(service, "healthcheck.start_period", 0) + fails * every_ms;
+        take_healthcheck_ms(service, "healthcheck.start_period", 0) + fails * every_ms;
     if (start_ms > START_DEFAULT_MS) {
-        set_duration(
-            service, "health.start",
-            lower_to(service, "healthcheck: the time to start, in ms,", start_ms, START_MAX_MS));
+        set_duration(service, "health.start",
+                     clamp_with_warning(service, "healthcheck: the time to start, in ms,", start_ms,
+                                        START_MAX_MS));
     }
 }
 
 static void translate_restart(struct compose_service *service)
 {
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     const char *policy = compose_take_text(project, service->in, "restart");
     const char *other = compose_take_text(project, service->in, "deploy.restart_policy.condition");
     policy = other != NULL ? other : policy != NULL ? policy : "";
@@ -305,35 +310,37 @@ static void translate_restart(struct compose_service *service)
     const bool is_limited =
         colon != NULL && text_parse_u64(bytes_of_str(colon + 1), &tries) == ERR_OK;
     if (service->is_job) {
-        compose_part(service, "job", JSON_OBJECT);
-        compose_set(service, "job.retries",
-                    on_failure ? compose_text(project, "%u",
-                                              (unsigned)lower_to(service, "restart: on-failure",
-                                                                 tries, MANIFEST_RETRIES_MAX))
-                               : NULL);
-        compose_say(service, COMPOSE_NOTE,
-                    "imported as a job, because another service waits for its completion");
+        compose_ensure_output(service, "job", JSON_OBJECT);
+        compose_set_output(
+            service, "job.retries",
+            on_failure ? compose_format(project, "%u",
+                                        (unsigned)clamp_with_warning(service, "restart: on-failure",
+                                                                     tries, MANIFEST_RETRIES_MAX))
+                       : NULL);
+        compose_report(service, COMPOSE_NOTE,
+                       "imported as a job, because another service waits for its completion");
         return;
     }
     if (on_failure || strcmp(policy, "no") == 0 || strcmp(policy, "none") == 0) {
-        compose_set(service, "restart.when", on_failure ? "on-failure" : "never");
-        compose_set(service, "restart.budget",
-                    is_limited ? compose_text(
-                                     project, "%u",
-                                     (unsigned)lower_to(service, "restart: on-failure", tries, 100))
+        compose_set_output(service, "restart.when", on_failure ? "on-failure" : "never");
+        compose_set_output(service, "restart.budget",
+                           is_limited
+                               ? compose_format(project, "%u",
+                                                (unsigned)clamp_with_warning(
+                                                    service, "restart: on-failure", tries, 100))
                                : NULL);
     } else if (policy[0] != '\0') {
         return;
     }
     if (json_object_get(service->out, "port") == NULL) {
-        compose_say(service, COMPOSE_NOTE,
-                    "expected to keep running; if it runs once and exits, add \"job: {}\"");
+        compose_report(service, COMPOSE_NOTE,
+                       "expected to keep running; if it runs once and exits, add \"job: {}\"");
     }
 }
 
-void compose_lifecycle(struct compose_service *service)
+void compose_translate_lifecycle(struct compose_service *service)
 {
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     translate_health(service);
     translate_restart(service);
     const char *scale = compose_take_text(project, service->in, "scale");
@@ -341,19 +348,19 @@ void compose_lifecycle(struct compose_service *service)
     const char *mode = compose_take_text(project, service->in, "deploy.mode");
     replicas = replicas != NULL ? replicas : scale;
     if (mode != NULL && strcmp(mode, "replicated") != 0) {
-        compose_say(service, COMPOSE_WARNING,
-                    "deploy.mode is not imported: set \"scale\" and \"place.per_node\" instead");
+        compose_report(service, COMPOSE_WARNING,
+                       "deploy.mode is not imported: set \"scale\" and \"place.per_node\" instead");
     }
     if (replicas == NULL || strcmp(replicas, "1") == 0) {
         return;
     }
     if (strcmp(replicas, "0") == 0) {
         service->is_disabled = true;
-        compose_say(service, COMPOSE_WARNING, "has 0 replicas, and is written as a comment");
+        compose_report(service, COMPOSE_WARNING, "has 0 replicas, and is written as a comment");
     } else if (json_object_get(service->out, "volumes") != NULL) {
-        compose_say(service, COMPOSE_WARNING,
-                    "runs 1 instance instead of %s, because it has a volume", replicas);
+        compose_report(service, COMPOSE_WARNING,
+                       "runs 1 instance instead of %s, because it has a volume", replicas);
     } else {
-        compose_set(service, service->is_job ? "job.count" : "scale", replicas);
+        compose_set_output(service, service->is_job ? "job.count" : "scale", replicas);
     }
 }

@@ -22,21 +22,21 @@ static unsigned read_port(const char *text)
  * the service and returns false. */
 static bool add_port(struct compose_service *service, unsigned port, const char *suffix)
 {
-    const char *text = compose_text(service->project, "%u%s", port, suffix);
+    const char *text = compose_format(service->project, "%u%s", port, suffix);
     const json_t *main_port = json_object_get(service->out, "port");
     if (main_port == NULL && suffix[0] == '\0') {
-        compose_set(service, "port", text);
+        compose_set_output(service, "port", text);
     } else if (!bytes_eq_str(json_in_text(main_port), text)) {
-        compose_add(service, "expose", text);
+        compose_append_output(service, "expose", text);
     }
     json_t *exposed = json_object_get(service->out, "expose");
     const size_t count = json_array_size(exposed) + (json_object_get(service->out, "port") != NULL);
     if (count > MANIFEST_CONTAINER_PORTS_MAX) {
         (void)json_array_remove(exposed, json_array_size(exposed) - 1);
-        compose_say(service, COMPOSE_REJECTED,
-                    "ports and expose exceed the limit of %d ports of a container; use smaller "
-                    "ranges",
-                    MANIFEST_CONTAINER_PORTS_MAX);
+        compose_report(service, COMPOSE_REJECTED,
+                       "ports and expose exceed the limit of %d ports of a container; use smaller "
+                       "ranges",
+                       MANIFEST_CONTAINER_PORTS_MAX);
         return false;
     }
     return true;
@@ -44,42 +44,44 @@ static bool add_port(struct compose_service *service, unsigned port, const char 
 
 static void translate_port(struct compose_service *service, json_t *entry)
 {
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     const unsigned target = read_port(compose_take_text(project, entry, "target"));
     const char *protocol = compose_take_text(project, entry, "protocol");
     const char *published = compose_take_text(project, entry, "published");
     const char *address = compose_take_text(project, entry, "host_ip");
     const char *suffix = protocol == NULL || strcmp(protocol, "tcp") == 0
                              ? ""
-                             : compose_text(project, "/%s", protocol);
+                             : compose_format(project, "/%s", protocol);
     (void)json_object_del(entry, "mode");
     if (target == 0) {
-        compose_say(service, COMPOSE_REJECTED, "ports: an entry has no valid \"target\"");
+        compose_report(service, COMPOSE_REJECTED, "ports: an entry has no valid \"target\"");
     } else if (!add_port(service, target, suffix)) {
         return;
     } else if (read_port(published) == 0) {
-        compose_say(service, COMPOSE_NOTE,
-                    "ports: a port without a fixed host port is reachable only in the cluster");
+        compose_report(service, COMPOSE_NOTE,
+                       "ports: a port without a fixed host port is reachable only in the cluster");
     } else if (address != NULL && strcmp(address, "0.0.0.0") != 0 && strcmp(address, "::") != 0) {
-        compose_say(service, COMPOSE_WARNING,
-                    "ports: a port for %s only is not published, because \"publish\" would open it "
-                    "on every node",
-                    address);
+        compose_report(
+            service, COMPOSE_WARNING,
+            "ports: a port for %s only is not published, because \"publish\" would open it "
+            "on every node",
+            address);
     } else {
-        compose_add(service, "publish",
-                    compose_text(project, "%u:%u%s", read_port(published), target, suffix));
-        compose_say(service, COMPOSE_NOTE,
-                    "ports: every node opens the ports in \"publish\", on 127.0.0.1 unless its "
-                    "--publish-address is set");
-        if (strstr(NODE_PORTS, compose_text(project, " %u ", read_port(published))) != NULL) {
-            compose_say(service, COMPOSE_WARNING,
-                        "ports: the nodes use port %s by default; publish another port, or use "
-                        "\"route\" for HTTP",
-                        published);
+        compose_append_output(
+            service, "publish",
+            compose_format(project, "%u:%u%s", read_port(published), target, suffix));
+        compose_report(service, COMPOSE_NOTE,
+                       "ports: every node opens the ports in \"publish\", on 127.0.0.1 unless its "
+                       "--publish-address is set");
+        if (strstr(NODE_PORTS, compose_format(project, " %u ", read_port(published))) != NULL) {
+            compose_report(service, COMPOSE_WARNING,
+                           "ports: the nodes use port %s by default; publish another port, or use "
+                           "\"route\" for HTTP",
+                           published);
         }
         if (strchr(published, '-') != NULL) {
-            compose_say(service, COMPOSE_NOTE, "ports: only the first port of %s is published",
-                        published);
+            compose_report(service, COMPOSE_NOTE, "ports: only the first port of %s is published",
+                           published);
         }
     }
 }
@@ -97,24 +99,24 @@ static void translate_exposed(struct compose_service *service, const char *text)
         port++;
     }
     if (first == 0 || first > last) {
-        compose_say(service, COMPOSE_WARNING,
-                    "expose: \"%s\" is not imported: it is not a port or a range", text);
+        compose_report(service, COMPOSE_WARNING,
+                       "expose: \"%s\" is not imported: it is not a port or a range", text);
     }
 }
 
 /* Adds each port that a text below `value` mentions as "HOST:PORT". */
-static void find_mentions(struct compose_service *service, const char *host, json_t *value)
+static void find_port_mentions(struct compose_service *service, const char *host, json_t *value)
 {
     const char *key;
     size_t index;
     json_t *item;
     json_object_foreach(value, key, item)
     {
-        find_mentions(service, host, item);
+        find_port_mentions(service, host, item);
     }
     json_array_foreach(value, index, item)
     {
-        find_mentions(service, host, item);
+        find_port_mentions(service, host, item);
     }
     const char *text = json_string_value(value);
     for (const char *at = text; at != NULL && (at = strstr(at, host)) != NULL; at++) {
@@ -132,27 +134,27 @@ static void add_mentioned_ports(struct compose_service *service)
 {
     static const char *const HOSTS[] = {"container_name", "hostname"};
     static const char *const SETTINGS[] = {"environment", "command", "entrypoint"};
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     for (size_t i = 0; i <= COUNT_OF(HOSTS); i++) {
         const char *host = i == 0 ? service->original
                                   : json_string_value(json_object_get(service->in, HOSTS[i - 1]));
         if (host == NULL) {
             continue;
         }
-        const char *mention = compose_text(project, "%s:", host);
+        const char *mention = compose_format(project, "%s:", host);
         const char *name;
         json_t *other;
         json_object_foreach(json_object_get(project->whole, "services"), name, other)
         {
             for (size_t k = 0; k < COUNT_OF(SETTINGS); k++) {
-                find_mentions(service, mention, json_object_get(other, SETTINGS[k]));
+                find_port_mentions(service, mention, json_object_get(other, SETTINGS[k]));
             }
         }
     }
 }
 
 /* True if a text below `value` contains `part`. */
-static bool has_text(json_t *value, const char *part)
+static bool json_contains_text(json_t *value, const char *part)
 {
     const char *key;
     size_t index;
@@ -160,11 +162,11 @@ static bool has_text(json_t *value, const char *part)
     bool found = json_is_string(value) && strstr(json_string_value(value), part) != NULL;
     json_object_foreach(value, key, item)
     {
-        found = found || has_text(item, part);
+        found = found || json_contains_text(item, part);
     }
     json_array_foreach(value, index, item)
     {
-        found = found || has_text(item, part);
+        found = found || json_contains_text(item, part);
     }
     return found;
 }
@@ -191,27 +193,27 @@ static bool is_worker(const struct compose_service *service)
         is_called |=
             other != own &&
             (json_object_get(json_object_get(other, "depends_on"), service->original) != NULL ||
-             has_text(json_object_get(other, "environment"), service->original) ||
-             (json_is_string(host) && has_text(other, json_string_value(host))));
+             json_contains_text(json_object_get(other, "environment"), service->original) ||
+             (json_is_string(host) && json_contains_text(other, json_string_value(host))));
     }
     return is_shared && !is_called && json_object_get(service->out, "build") != NULL &&
            (json_array_size(json_object_get(own, "command")) > 0 ||
             json_array_size(json_object_get(own, "entrypoint")) > 0);
 }
 
-void compose_ports(struct compose_service *service)
+void compose_translate_ports(struct compose_service *service)
 {
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     json_t *ports = json_object_get(service->in, "ports");
-    const json_t *exposed = compose_take(project, service->in, "expose", JSON_ARRAY);
+    const json_t *exposed = compose_take_key(project, service->in, "expose", JSON_ARRAY);
     if (service->is_job) {
         if (json_object_del(service->in, "ports") == 0 || exposed != NULL) {
-            compose_say(service, COMPOSE_WARNING, "ports are not imported: a job has no ports");
+            compose_report(service, COMPOSE_WARNING, "ports are not imported: a job has no ports");
         }
         return;
     }
     /* Flotilla sets $PORT to the main port. */
-    const char *variable = json_string_value(compose_get(service->in, "environment.PORT"));
+    const char *variable = json_string_value(compose_get_key(service->in, "environment.PORT"));
     const unsigned own = read_port(variable);
     bool is_main = json_array_size(ports) + json_array_size(exposed) == 0;
     JSON_IN_FOREACH (entry, ports) {
@@ -220,42 +222,44 @@ void compose_ports(struct compose_service *service)
     JSON_IN_FOREACH (entry, exposed) {
         is_main = is_main || read_port(json_string_value(entry)) == own;
     }
-    if (own > 0 && is_main && strcmp(variable, compose_text(project, "%u", own)) == 0) {
+    if (own > 0 && is_main && strcmp(variable, compose_format(project, "%u", own)) == 0) {
         (void)add_port(service, own, "");
     }
     for (size_t i = 0; i < json_array_size(ports); i++) {
         translate_port(service, json_array_get(ports, i));
     }
     JSON_IN_FOREACH (entry, exposed) {
-        translate_exposed(service, json_is_string(entry)
-                                       ? json_string_value(entry)
-                                       : compose_text(project, "%lld", json_integer_value(entry)));
+        translate_exposed(service,
+                          json_is_string(entry)
+                              ? json_string_value(entry)
+                              : compose_format(project, "%lld", json_integer_value(entry)));
     }
     add_mentioned_ports(service);
     if (json_object_get(service->out, "port") != NULL) {
         return;
     }
     if (json_object_get(service->out, "expose") == NULL && is_worker(service)) {
-        compose_set(service, "listen", "none");
-        compose_say(service, COMPOSE_WARNING,
-                    "imported as a worker that accepts no connections; if it is a server, replace "
-                    "\"listen: none\" with \"port\"");
+        compose_set_output(service, "listen", "none");
+        compose_report(
+            service, COMPOSE_WARNING,
+            "imported as a worker that accepts no connections; if it is a server, replace "
+            "\"listen: none\" with \"port\"");
     } else {
-        compose_say(service, COMPOSE_NOTE,
-                    "has no TCP port in the compose file and uses the ports that its image "
-                    "exposes; set \"port\" for another port, or \"listen: none\" for a worker");
+        compose_report(service, COMPOSE_NOTE,
+                       "has no TCP port in the compose file and uses the ports that its image "
+                       "exposes; set \"port\" for another port, or \"listen: none\" for a worker");
     }
 }
 
 static void add_alias(struct compose_service *service, const char *text)
 {
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     if (text == NULL || strcmp(text, service->name) == 0) {
         return;
     }
     if (service->is_job || json_object_get(service->out, "listen") != NULL) {
-        compose_say(service, COMPOSE_NOTE,
-                    "host names are not imported: a job or a worker accepts no connections");
+        compose_report(service, COMPOSE_NOTE,
+                       "host names are not imported: a job or a worker accepts no connections");
         return;
     }
     char *lower = mem_strdup(text);
@@ -264,19 +268,20 @@ static void add_alias(struct compose_service *service, const char *text)
     }
     const char *owner = json_string_value(json_object_get(project->hosts, lower));
     if (owner != NULL && strcmp(owner, service->original) != 0) {
-        compose_say(service, COMPOSE_WARNING,
-                    "the host name %s is not imported: it belongs to the service %s", text, owner);
+        compose_report(service, COMPOSE_WARNING,
+                       "the host name %s is not imported: it belongs to the service %s", text,
+                       owner);
     } else if (strcmp(lower, service->name) != 0) {
         (void)json_object_set_new(project->hosts, lower, json_string(service->original));
-        compose_add(service, "aliases", lower);
+        compose_append_output(service, "aliases", lower);
     }
     mem_free(lower);
 }
 
-void compose_aliases(struct compose_service *service)
+void compose_translate_aliases(struct compose_service *service)
 {
-    struct compose *project = service->project;
-    const char *link_start = compose_text(project, "%s:", service->original);
+    struct compose_project *project = service->project;
+    const char *link_start = compose_format(project, "%s:", service->original);
     const char *name;
     json_t *value;
     add_alias(service, service->original);
@@ -284,23 +289,24 @@ void compose_aliases(struct compose_service *service)
     const char *hostname = compose_take_text(project, service->in, "hostname");
     add_alias(service, hostname);
     if (hostname != NULL) {
-        compose_say(service,
-                    json_array_size(json_object_get(service->in, "volumes")) > 0 ? COMPOSE_WARNING
-                                                                                 : COMPOSE_NOTE,
-                    "hostname is only a DNS name: the container's own host name changes with each "
-                    "instance, which matters if its data is stored under that name (RabbitMQ)");
+        compose_report(
+            service,
+            json_array_size(json_object_get(service->in, "volumes")) > 0 ? COMPOSE_WARNING
+                                                                         : COMPOSE_NOTE,
+            "hostname is only a DNS name: the container's own host name changes with each "
+            "instance, which matters if its data is stored under that name (RabbitMQ)");
     }
-    json_t *networks = compose_take(project, service->in, "networks", JSON_OBJECT);
+    json_t *networks = compose_take_key(project, service->in, "networks", JSON_OBJECT);
     json_object_foreach(networks, name, value)
     {
-        const json_t *aliases = compose_take(project, value, "aliases", JSON_ARRAY);
+        const json_t *aliases = compose_take_key(project, value, "aliases", JSON_ARRAY);
         JSON_IN_FOREACH (alias, aliases) {
             add_alias(service, json_string_value(alias));
         }
-        compose_report_rest(service, compose_text(project, "networks.%s", name), value);
+        compose_report_untranslated(service, compose_format(project, "networks.%s", name), value);
     }
     /* A link "db:database" of any service is an alias of db. Compose adds it to depends_on. */
-    compose_take(project, service->in, "links", JSON_ARRAY);
+    compose_take_key(project, service->in, "links", JSON_ARRAY);
     json_object_foreach(json_object_get(project->whole, "services"), name, value)
     {
         JSON_IN_FOREACH (link, json_object_get(value, "links")) {

@@ -1,7 +1,8 @@
 /* Declares the steps of translating a Compose project.
  *
- * A step removes each key that it translates from the input tree. compose_report_rest then reports
- * whatever is left, so no key can be dropped silently, even one that a later Compose adds. */
+ * A step removes each key that it translates from the input tree. compose_report_untranslated then
+ * reports whatever is left, so no key can be dropped silently, even one that a later Compose
+ * adds. */
 #ifndef COMPOSE_COMPOSE_PRIV_H
 #define COMPOSE_COMPOSE_PRIV_H
 
@@ -9,7 +10,7 @@
 #include "manifest/manifest.h"
 
 /* The sections of the report, in the order in which they are printed. */
-enum compose_level {
+enum compose_report_section {
     COMPOSE_REJECTED, /* the service is written only as a comment */
     COMPOSE_COMMAND,  /* a command to run before the first deployment */
     COMPOSE_WARNING,  /* the service may behave differently */
@@ -18,7 +19,7 @@ enum compose_level {
 };
 
 struct compose_service {
-    struct compose *project;
+    struct compose_project *project;
     const char *original; /* the name in the compose file */
     const char *name;
     json_t *in;  /* the keys that are not translated yet */
@@ -29,7 +30,7 @@ struct compose_service {
 };
 
 /* The state of the translation of one Compose project. */
-struct compose {
+struct compose_project {
     const char *dir;
     const char *home;
     const char *name;
@@ -48,63 +49,66 @@ struct compose {
 /* ---- compose.c ------------------------------------------------------------------------------- */
 
 /* Formats a text that is valid until the translation ends. */
-const char *compose_text(struct compose *project, const char *format, ...)
+const char *compose_format(struct compose_project *project, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Converts `text` to a valid name of a service or volume. */
-const char *compose_label(struct compose *project, const char *text);
+const char *compose_to_dns_label(struct compose_project *project, const char *text);
 /* Returns the service with this name in the compose file, or NULL. */
-struct compose_service *compose_find(struct compose *project, const char *original);
+struct compose_service *compose_find_service(struct compose_project *project, const char *original);
 
 /* In the following functions, `path` is a sequence of keys with dots between them. */
 
-json_t *compose_get(const json_t *object, const char *path);
+json_t *compose_get_key(const json_t *object, const char *path);
 /* Removes and returns the value at `path` if it is of the given type. Otherwise returns NULL.
  * Do not call it in the arguments of a loop macro, which evaluates them repeatedly. */
-json_t *compose_take(struct compose *project, json_t *object, const char *path, json_type type);
-/* Like compose_take for a string, a number or true, which is returned as text. */
-const char *compose_take_text(struct compose *project, json_t *object, const char *path);
+json_t *compose_take_key(struct compose_project *project, json_t *object, const char *path,
+                         json_type type);
+/* Like compose_take_key for a string, a number or true, which is returned as text. */
+const char *compose_take_text(struct compose_project *project, json_t *object, const char *path);
 /* Returns the object or array at `path` in the service's output, and creates it if necessary. */
-json_t *compose_part(struct compose_service *service, const char *path, json_type type);
+json_t *compose_ensure_output(struct compose_service *service, const char *path, json_type type);
 /* Sets a key of the service's output. Does nothing if `text` is NULL. */
-void compose_set(struct compose_service *service, const char *path, const char *text);
+void compose_set_output(struct compose_service *service, const char *path, const char *text);
 /* Appends `text` to a list of the service's output, unless the list already has it. */
-void compose_add(struct compose_service *service, const char *path, const char *text);
+void compose_append_output(struct compose_service *service, const char *path, const char *text);
 
 /* ---- the steps ------------------------------------------------------------------------------- */
 
-void compose_image(struct compose_service *service);
-void compose_process(struct compose_service *service);
-void compose_environment(struct compose_service *service);
-void compose_lifecycle(struct compose_service *service);
-void compose_ports(struct compose_service *service);
-void compose_aliases(struct compose_service *service);
-void compose_storage(struct compose_service *service);
-void compose_secrets(struct compose_service *service);
+void compose_translate_image(struct compose_service *service);
+void compose_translate_process(struct compose_service *service);
+void compose_translate_environment(struct compose_service *service);
+void compose_translate_lifecycle(struct compose_service *service);
+void compose_translate_ports(struct compose_service *service);
+void compose_translate_aliases(struct compose_service *service);
+void compose_translate_storage(struct compose_service *service);
+void compose_translate_secrets(struct compose_service *service);
 
 /* ---- compose_storage.c ----------------------------------------------------------------------- */
 
 /* Returns the path from the directory `from` to `to`. Both are absolute and normalized. */
-const char *compose_relative(struct compose *project, const char *from, const char *to);
+const char *compose_relative_path(struct compose_project *project, const char *from,
+                                  const char *to);
 /* Adds a file to the result, and returns its absolute path. */
 const char *compose_add_file(struct compose_service *service, const char *name,
                              const char *content);
 /* Returns `text` as one word for a POSIX shell. */
-const char *compose_quote(struct compose *project, const char *text);
+const char *compose_shell_quote(struct compose_project *project, const char *text);
 
 /* ---- compose_report.c ------------------------------------------------------------------------ */
 
 /* Adds a message about the service to the report. */
-void compose_say(struct compose_service *service, enum compose_level level, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+void compose_report(struct compose_service *service, enum compose_report_section level,
+                    const char *format, ...) __attribute__((format(printf, 3, 4)));
 /* Rejects the service if it needs privileges, devices or the host's namespaces. */
 void compose_check_privileges(struct compose_service *service);
 /* Reports every key below `value` that has an effect. `path` is the path of `value`, or "". */
-void compose_report_rest(struct compose_service *service, const char *path, json_t *value);
-void compose_write_report(struct compose *project, struct writer *w);
+void compose_report_untranslated(struct compose_service *service, const char *path, json_t *value);
+void compose_write_report(struct compose_project *project, struct writer *w);
 
 /* ---- compose_yaml.c -------------------------------------------------------------------------- */
 
 /* Writes the members of `map` as YAML, with `prefix` before each line. */
-void compose_write_yaml(struct compose *project, struct writer *w, const char *prefix, json_t *map);
+void compose_write_yaml(struct compose_project *project, struct writer *w, const char *prefix,
+                        json_t *map);
 
 #endif

@@ -36,7 +36,7 @@ static const struct {
 /* What it means that a key is not imported. `pattern` is for fnmatch(3); the first match wins. */
 static const struct {
     const char *pattern;
-    enum compose_level level;
+    enum compose_report_section level;
     const char *meaning;
 } LEFT_OUT[] = {
     {"x-*", COMPOSE_NOTE, "an extension field has no effect"},
@@ -79,7 +79,8 @@ static const char CAPABILITIES[] = " AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETI
                                    "NET_BIND_SERVICE NET_RAW SETFCAP SETGID SETPCAP SETUID "
                                    "SYS_CHROOT ";
 
-void compose_say(struct compose_service *service, enum compose_level level, const char *format, ...)
+void compose_report(struct compose_service *service, enum compose_report_section level,
+                    const char *format, ...)
 {
     va_list args;
     va_start(args, format);
@@ -95,7 +96,7 @@ void compose_say(struct compose_service *service, enum compose_level level, cons
     json_decref(text);
 }
 
-static bool has_effect(json_t *value)
+static bool value_has_effect(json_t *value)
 {
     const char *key;
     size_t index;
@@ -103,81 +104,82 @@ static bool has_effect(json_t *value)
     bool found = json_is_true(value) || json_is_number(value) || json_string_length(value) > 0;
     json_object_foreach(value, key, item)
     {
-        found = found || has_effect(item);
+        found = found || value_has_effect(item);
     }
     json_array_foreach(value, index, item)
     {
-        found = found || has_effect(item);
+        found = found || value_has_effect(item);
     }
     return found;
 }
 
-static bool matches(const char *pattern, json_t *value)
+static bool value_matches_pattern(const char *pattern, json_t *value)
 {
     bool found = false;
     for (size_t i = 0; i < json_array_size(value); i++) {
-        found = found || matches(pattern, json_array_get(value, i));
+        found = found || value_matches_pattern(pattern, json_array_get(value, i));
     }
     const char *text = json_is_string(value) ? json_string_value(value) : "";
-    return found || (has_effect(value) && fnmatch(pattern, text, 0) == 0);
+    return found || (value_has_effect(value) && fnmatch(pattern, text, 0) == 0);
 }
 
 void compose_check_privileges(struct compose_service *service)
 {
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     for (size_t i = 0; i < COUNT_OF(REJECTED); i++) {
-        json_t *value = compose_get(service->in, REJECTED[i].path);
-        if (value != NULL && matches(REJECTED[i].pattern, value)) {
-            compose_take(project, service->in, REJECTED[i].path, json_typeof(value));
-            compose_say(service, COMPOSE_REJECTED, "%s: %s", REJECTED[i].path, REJECTED[i].reason);
+        json_t *value = compose_get_key(service->in, REJECTED[i].path);
+        if (value != NULL && value_matches_pattern(REJECTED[i].pattern, value)) {
+            compose_take_key(project, service->in, REJECTED[i].path, json_typeof(value));
+            compose_report(service, COMPOSE_REJECTED, "%s: %s", REJECTED[i].path,
+                           REJECTED[i].reason);
         }
     }
     json_t *added = json_object_get(service->in, "cap_add");
     for (size_t i = json_array_size(added); i-- > 0;) {
         const struct bytes name = json_in_text(json_array_get(added, i));
         const size_t skip = bytes_eq_nocase(text_truncate(name, 4), BYTES_LITERAL("CAP_")) ? 4 : 0;
-        const char *word = compose_text(project, " %.*s ", BYTES_PRINT(bytes_from(name, skip)));
+        const char *word = compose_format(project, " %.*s ", BYTES_PRINT(bytes_from(name, skip)));
         if (strcasestr(CAPABILITIES, word) == NULL) {
-            compose_say(service, COMPOSE_REJECTED,
-                        "cap_add:%sis not one of Docker's default capabilities", word);
+            compose_report(service, COMPOSE_REJECTED,
+                           "cap_add:%sis not one of Docker's default capabilities", word);
             (void)json_array_remove(added, i);
         }
     }
 }
 
-void compose_report_rest(struct compose_service *service, const char *path, json_t *value)
+void compose_report_untranslated(struct compose_service *service, const char *path, json_t *value)
 {
     const char *key;
     size_t index;
     json_t *item;
-    if (!has_effect(value)) {
+    if (!value_has_effect(value)) {
         return;
     }
     for (size_t i = 0; i < COUNT_OF(LEFT_OUT); i++) {
         if (fnmatch(LEFT_OUT[i].pattern, path, 0) == 0) {
-            compose_say(service, LEFT_OUT[i].level, "%s is not imported: %s", path,
-                        LEFT_OUT[i].meaning);
+            compose_report(service, LEFT_OUT[i].level, "%s is not imported: %s", path,
+                           LEFT_OUT[i].meaning);
             return;
         }
     }
     json_object_foreach(value, key, item)
     {
         const char *dot = path[0] != '\0' ? "." : "";
-        compose_report_rest(service, compose_text(service->project, "%s%s%s", path, dot, key),
-                            item);
+        compose_report_untranslated(
+            service, compose_format(service->project, "%s%s%s", path, dot, key), item);
     }
     json_array_foreach(value, index, item)
     {
-        compose_report_rest(service, path, item);
+        compose_report_untranslated(service, path, item);
     }
     if (!json_is_object(value) && !json_is_array(value)) {
-        compose_say(service, COMPOSE_WARNING, "%s is not imported: Flotilla has no equivalent",
-                    path);
+        compose_report(service, COMPOSE_WARNING, "%s is not imported: Flotilla has no equivalent",
+                       path);
     }
 }
 
 /* Writes text from the compose file so that it stays on its line, also in a YAML comment. */
-static void write_shown(struct writer *w, const char *text)
+static void write_printable_text(struct writer *w, const char *text)
 {
     for (struct bytes rest = bytes_of_str(text); rest.len > 0;) {
         const size_t len = text_shown_len(rest);
@@ -189,7 +191,7 @@ static void write_shown(struct writer *w, const char *text)
     }
 }
 
-void compose_write_report(struct compose *project, struct writer *w)
+void compose_write_report(struct compose_project *project, struct writer *w)
 {
     static const char *const HEADINGS[COMPOSE_LEVELS] = {"\nRejected services:\n",
                                                          "\nRun before the first deployment:\n",
@@ -208,10 +210,10 @@ void compose_write_report(struct compose *project, struct writer *w)
             write_raw(w, BYTES_LITERAL("  "));
             json_object_foreach(level != COMPOSE_COMMAND ? names : NULL, name, unused)
             {
-                write_shown(w, name);
+                write_printable_text(w, name);
                 write_raw(w, bytes_of_str(--left > 0 ? ", " : ": "));
             }
-            write_shown(w, message);
+            write_printable_text(w, message);
             write_u8(w, '\n');
         }
     }

@@ -10,7 +10,7 @@
 #define SECRETS_DIR "/run/secrets/"
 
 /* Returns the length of the longest directory that contains both absolute paths; 0 for "/". */
-static size_t common_len(const char *a, const char *b)
+static size_t common_directory_len(const char *a, const char *b)
 {
     size_t len = 0;
     for (size_t i = 0; i == 0 || (a[i - 1] == b[i - 1] && a[i - 1] != '\0'); i++) {
@@ -19,18 +19,18 @@ static size_t common_len(const char *a, const char *b)
     return len;
 }
 
-static bool is_inside(const char *path, const char *dir)
+static bool is_inside_directory(const char *path, const char *dir)
 {
-    return common_len(path, dir) == strlen(dir);
+    return common_directory_len(path, dir) == strlen(dir);
 }
 
-const char *compose_relative(struct compose *project, const char *from, const char *to)
+const char *compose_relative_path(struct compose_project *project, const char *from, const char *to)
 {
-    const size_t len = common_len(from, to);
+    const size_t len = common_directory_len(from, to);
     const char *path = to + len + (to[len] == '/');
     for (const char *at = from + len; *at != '\0'; at++) {
         if (at[0] == '/' && at[1] != '\0') {
-            path = path[0] == '\0' ? ".." : compose_text(project, "../%s", path);
+            path = path[0] == '\0' ? ".." : compose_format(project, "../%s", path);
         }
     }
     return path[0] == '\0' ? "." : path;
@@ -38,16 +38,18 @@ const char *compose_relative(struct compose *project, const char *from, const ch
 
 const char *compose_add_file(struct compose_service *service, const char *name, const char *content)
 {
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     json_t *files = project->result->files;
-    const char *path = compose_text(project, COMPOSE_FILES_DIR "/%s-%zu-%s", service->name,
-                                    json_object_size(files) + 1, compose_label(project, name));
+    const char *path =
+        compose_format(project, COMPOSE_FILES_DIR "/%s-%zu-%s", service->name,
+                       json_object_size(files) + 1, compose_to_dns_label(project, name));
     (void)json_object_set_new(files, path, json_string(content));
-    compose_say(service, COMPOSE_NOTE, "the inline content of %s is now the file %s", name, path);
-    return compose_text(project, "%s/%s", project->dir, path);
+    compose_report(service, COMPOSE_NOTE, "the inline content of %s is now the file %s", name,
+                   path);
+    return compose_format(project, "%s/%s", project->dir, path);
 }
 
-const char *compose_quote(struct compose *project, const char *text)
+const char *compose_shell_quote(struct compose_project *project, const char *text)
 {
     static const char PLAIN[] =
         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789./_-";
@@ -61,7 +63,7 @@ const char *compose_quote(struct compose *project, const char *text)
         write_raw(&w, *at == '\'' ? BYTES_LITERAL("'\\''") : bytes_of(at, 1));
     }
     write_u8(&w, 0);
-    const char *word = compose_text(project, "'%s'", quoted.data);
+    const char *word = compose_format(project, "'%s'", quoted.data);
     buf_done(&quoted);
     return word;
 }
@@ -69,20 +71,20 @@ const char *compose_quote(struct compose *project, const char *text)
 /* Compose has made every path absolute, so "../conf" cannot be told from a path of the host. A path
  * counts as the project's if it is in the project's directory, or if both are in a directory that
  * is at least two levels deep and is neither /var/lib, the home directory nor above it. */
-static bool is_of_project(struct compose *project, const char *path)
+static bool is_project_path(struct compose_project *project, const char *path)
 {
-    const size_t len = common_len(project->dir, path);
-    const char *shared = compose_text(project, "%.*s", (int)len, path);
+    const size_t len = common_directory_len(project->dir, path);
+    const char *shared = compose_format(project, "%.*s", (int)len, path);
     return path[0] == '/' && len > 0 && strstr(path, "/../") == NULL &&
            fnmatch("*/docker.sock", path, 0) != 0 &&
            (project->dir[len] == '\0' ||
             (strchr(shared + 1, '/') != NULL && strcmp(shared, "/var/lib") != 0 &&
-             !is_inside(project->home, shared)));
+             !is_inside_directory(project->home, shared)));
 }
 
 /* True if a bind mount is for data that the service writes, not for the project's files: its source
  * is missing, empty or unreadable, or it is writable and has the files of a well-known database. */
-static bool holds_data(const char *source, bool is_read_only)
+static bool is_data_directory(const char *source, bool is_read_only)
 {
     static const char *const DATA[] = {"PG_VERSION", "pgdata",          "ibdata1", "WiredTiger",
                                        "*.rdb",      "appendonly*",     "mnesia",  ".minio.sys",
@@ -110,20 +112,21 @@ static bool holds_data(const char *source, bool is_read_only)
 static const char *add_volume(struct compose_service *service, const char *origin,
                               const char *target)
 {
-    struct compose *project = service->project;
-    const char *label = compose_label(project, origin);
+    struct compose_project *project = service->project;
+    const char *label = compose_to_dns_label(project, origin);
     const char *name = label;
     const json_t *owner;
     for (unsigned n = 2; (owner = json_object_get(project->volumes, name)) != NULL &&
                          !bytes_eq_str(json_in_text(owner), origin);
          n++) {
-        name = compose_text(project, "%.*s-%u", MANIFEST_NAME_MAX - 5, label, n);
+        name = compose_format(project, "%.*s-%u", MANIFEST_NAME_MAX - 5, label, n);
     }
     (void)json_object_set_new(project->volumes, name, json_string(origin));
-    compose_add(service, "volumes", compose_text(project, "%s:%s", name, target));
-    compose_say(service, COMPOSE_WARNING,
-                "volumes start without Docker's data, are kept on one node and are not replicated; "
-                "see flotilla volume restore and flotilla volume backup");
+    compose_append_output(service, "volumes", compose_format(project, "%s:%s", name, target));
+    compose_report(
+        service, COMPOSE_WARNING,
+        "volumes start without Docker's data, are kept on one node and are not replicated; "
+        "see flotilla volume restore and flotilla volume backup");
     return name;
 }
 
@@ -131,28 +134,29 @@ static const char *add_volume(struct compose_service *service, const char *origi
 static void add_mount(struct compose_service *service, json_t *mounts, const char *source,
                       const char *target)
 {
-    if (is_of_project(service->project, source)) {
+    if (is_project_path(service->project, source)) {
         (void)json_object_set_new(mounts, target, json_string(source));
-        if (!is_inside(source, service->project->dir)) {
-            compose_say(service, COMPOSE_WARNING,
-                        "volumes: %s is outside this directory, and is uploaded to the cluster",
-                        source);
+        if (!is_inside_directory(source, service->project->dir)) {
+            compose_report(service, COMPOSE_WARNING,
+                           "volumes: %s is outside this directory, and is uploaded to the cluster",
+                           source);
         }
     } else if (strcmp(source, "/etc/localtime") == 0 || strcmp(source, "/etc/timezone") == 0) {
-        compose_say(service, COMPOSE_WARNING, "volumes: %s is not mounted; set TZ in \"env\"",
-                    source);
+        compose_report(service, COMPOSE_WARNING, "volumes: %s is not mounted; set TZ in \"env\"",
+                       source);
     } else {
-        compose_say(service, COMPOSE_REJECTED, "volumes: %s: %s", source,
-                    fnmatch("*/docker.sock", source, 0) == 0
-                        ? "there is no Docker daemon on the nodes"
-                        : "containers cannot mount paths of the host; use a named volume, or move "
-                          "the files into the project");
+        compose_report(
+            service, COMPOSE_REJECTED, "volumes: %s: %s", source,
+            fnmatch("*/docker.sock", source, 0) == 0
+                ? "there is no Docker daemon on the nodes"
+                : "containers cannot mount paths of the host; use a named volume, or move "
+                  "the files into the project");
     }
 }
 
 /* True if the service has a bind mount with an anonymous volume inside, and `path` is the target of
  * either. Developers mount their source code this way, and keep the image's node_modules. */
-static bool is_for_development(struct compose_service *service, const char *path)
+static bool is_development_mount(struct compose_service *service, const char *path)
 {
     const json_t *whole =
         json_object_get(json_object_get(service->project->whole, "services"), service->original);
@@ -161,7 +165,7 @@ static bool is_for_development(struct compose_service *service, const char *path
         const char *outer = json_string_value(json_object_get(bind, "target"));
         JSON_IN_FOREACH (volume, all) {
             const char *inner = json_string_value(json_object_get(volume, "target"));
-            if (outer != NULL && inner != NULL && is_inside(inner, outer) &&
+            if (outer != NULL && inner != NULL && is_inside_directory(inner, outer) &&
                 bytes_eq_str(json_in_text(json_object_get(bind, "type")), "bind") &&
                 bytes_eq_str(json_in_text(json_object_get(volume, "type")), "volume") &&
                 json_object_get(volume, "source") == NULL &&
@@ -176,76 +180,80 @@ static bool is_for_development(struct compose_service *service, const char *path
 static void translate_bind(struct compose_service *service, json_t *entry, json_t *mounts,
                            const char *source, const char *target)
 {
-    struct compose *project = service->project;
-    const bool is_read_only = compose_take(project, entry, "read_only", JSON_TRUE) != NULL;
-    compose_take(project, entry, "bind.create_host_path", JSON_TRUE);
-    if (!is_of_project(project, source)) {
+    struct compose_project *project = service->project;
+    const bool is_read_only = compose_take_key(project, entry, "read_only", JSON_TRUE) != NULL;
+    compose_take_key(project, entry, "bind.create_host_path", JSON_TRUE);
+    if (!is_project_path(project, source)) {
         add_mount(service, mounts, source, target);
         return;
     }
-    const char *shown = compose_relative(project, project->dir, source);
+    const char *shown = compose_relative_path(project, project->dir, source);
     /* Source code stays code even if a log or a database file lies in it. */
-    const char *context = json_string_value(compose_get(service->out, "build.context"));
-    const bool is_code =
-        is_inside(project->dir, source) || (context != NULL && strcmp(context, shown) == 0);
-    if (!is_code && holds_data(source, is_read_only)) {
-        const char *origin = compose_text(project, "%s/%s", project->name, shown);
-        compose_say(service, COMPOSE_WARNING,
-                    "volumes: %s is missing, empty or a data directory, and becomes the volume %s",
-                    shown, add_volume(service, origin, target));
+    const char *context = json_string_value(compose_get_key(service->out, "build.context"));
+    const bool is_code = is_inside_directory(project->dir, source) ||
+                         (context != NULL && strcmp(context, shown) == 0);
+    if (!is_code && is_data_directory(source, is_read_only)) {
+        const char *origin = compose_format(project, "%s/%s", project->name, shown);
+        compose_report(
+            service, COMPOSE_WARNING,
+            "volumes: %s is missing, empty or a data directory, and becomes the volume %s", shown,
+            add_volume(service, origin, target));
         return;
     }
     add_mount(service, mounts, source, target);
     if (!is_read_only) {
-        compose_say(service, COMPOSE_WARNING,
-                    "volumes: the files in \"mounts\" are uploaded and mounted read-only; use "
-                    "\"volumes\" for a directory that the service writes to");
+        compose_report(service, COMPOSE_WARNING,
+                       "volumes: the files in \"mounts\" are uploaded and mounted read-only; use "
+                       "\"volumes\" for a directory that the service writes to");
     }
 }
 
 static void translate_volume(struct compose_service *service, json_t *entry, json_t *mounts)
 {
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     const char *type = compose_take_text(project, entry, "type");
     const char *source = compose_take_text(project, entry, "source");
     const char *target = compose_take_text(project, entry, "target");
     if (type == NULL || target == NULL) {
-        compose_say(service, COMPOSE_REJECTED, "volumes: an entry has no \"type\" or \"target\"");
-    } else if (is_for_development(service, target) ||
+        compose_report(service, COMPOSE_REJECTED,
+                       "volumes: an entry has no \"type\" or \"target\"");
+    } else if (is_development_mount(service, target) ||
                (source == NULL && fnmatch("*/node_modules", target, 0) == 0)) {
-        compose_say(service, COMPOSE_WARNING,
-                    "volumes: %s looks like a mount for development and is not imported; the "
-                    "service uses the files of its image",
-                    target);
+        compose_report(service, COMPOSE_WARNING,
+                       "volumes: %s looks like a mount for development and is not imported; the "
+                       "service uses the files of its image",
+                       target);
     } else if (strcmp(type, "bind") == 0 && source != NULL) {
         translate_bind(service, entry, mounts, source, target);
     } else if (strcmp(type, "tmpfs") == 0) {
         const char *size = compose_take_text(project, entry, "tmpfs.size");
-        compose_add(service, "container.tmpfs",
-                    size != NULL ? compose_text(project, "%s:size=%s", target, size) : target);
+        compose_append_output(service, "container.tmpfs",
+                              size != NULL ? compose_format(project, "%s:size=%s", target, size)
+                                           : target);
     } else if (strcmp(type, "volume") != 0) {
-        compose_say(service, COMPOSE_WARNING,
-                    "volumes: %s is not imported: the type %s is not supported", target, type);
+        compose_report(service, COMPOSE_WARNING,
+                       "volumes: %s is not imported: the type %s is not supported", target, type);
     } else if (source != NULL) {
         const json_t *definition = json_object_get(json_object_get(project->in, "volumes"), source);
         const char *name = json_string_value(json_object_get(definition, "name"));
         add_volume(service, name != NULL ? name : source, target);
-    } else if (json_integer_value(compose_get(service->in, "deploy.replicas")) > 1 ||
+    } else if (json_integer_value(compose_get_key(service->in, "deploy.replicas")) > 1 ||
                json_integer_value(json_object_get(service->in, "scale")) > 1) {
-        compose_add(service, "container.tmpfs", target);
-        compose_say(service, COMPOSE_WARNING,
-                    "volumes: the anonymous volume at %s becomes a tmpfs for each instance",
-                    target);
+        compose_append_output(service, "container.tmpfs", target);
+        compose_report(service, COMPOSE_WARNING,
+                       "volumes: the anonymous volume at %s becomes a tmpfs for each instance",
+                       target);
     } else {
-        const char *origin = compose_text(project, "%s/%s%s", project->name, service->name, target);
-        compose_say(service, COMPOSE_NOTE, "volumes: the anonymous volume at %s is named %s",
-                    target, add_volume(service, origin, target));
+        const char *origin =
+            compose_format(project, "%s/%s%s", project->name, service->name, target);
+        compose_report(service, COMPOSE_NOTE, "volumes: the anonymous volume at %s is named %s",
+                       target, add_volume(service, origin, target));
     }
 }
 
 /* Returns a key of the top-level config or secret `name`, and marks the key as translated. */
-static const char *take_definition(struct compose *project, const char *kind, const char *name,
-                                   const char *key)
+static const char *take_top_level_key(struct compose_project *project, const char *kind,
+                                      const char *name, const char *key)
 {
     (void)json_object_del(json_object_get(json_object_get(project->in, kind), name), key);
     return json_string_value(
@@ -254,66 +262,68 @@ static const char *take_definition(struct compose *project, const char *kind, co
 
 static void translate_config(struct compose_service *service, json_t *entry, json_t *mounts)
 {
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     const char *name = compose_take_text(project, entry, "source");
     const char *target = compose_take_text(project, entry, "target");
     if (name == NULL) {
         return;
     }
-    const char *file = take_definition(project, "configs", name, "file");
-    const char *content = take_definition(project, "configs", name, "content");
+    const char *file = take_top_level_key(project, "configs", name, "file");
+    const char *content = take_top_level_key(project, "configs", name, "content");
     target = target != NULL ? target : name;
     if (file == NULL && content == NULL) {
-        compose_say(service, COMPOSE_WARNING,
-                    "configs: %s is not imported: it has neither \"file\" nor \"content\"", name);
+        compose_report(service, COMPOSE_WARNING,
+                       "configs: %s is not imported: it has neither \"file\" nor \"content\"",
+                       name);
         return;
     }
     add_mount(service, mounts, file != NULL ? file : compose_add_file(service, name, content),
-              target[0] == '/' ? target : compose_text(project, "/%s", target));
+              target[0] == '/' ? target : compose_format(project, "/%s", target));
 }
 
 /* Docker creates a mount point that is missing in the source of an outer bind mount. An uploaded
  * directory is read-only, so the user has to create the mount point before the upload. */
-static void ask_for_mount_point(struct compose_service *service, json_t *mounts, const char *target,
-                                bool is_file)
+static void report_missing_mount_point(struct compose_service *service, json_t *mounts,
+                                       const char *target, bool is_file)
 {
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     const char *outer;
     json_t *source;
     json_object_foreach(mounts, outer, source)
     {
-        if (!is_inside(target, outer)) {
+        if (!is_inside_directory(target, outer)) {
             continue;
         }
         const char *path =
-            compose_text(project, "%s%s", json_string_value(source), target + strlen(outer));
+            compose_format(project, "%s%s", json_string_value(source), target + strlen(outer));
         if (strcmp(target, outer) != 0 && access(path, F_OK) != 0) {
-            compose_say(service, COMPOSE_COMMAND, "%s %s  # mount point",
-                        is_file ? "install -D -m 644 /dev/null" : "mkdir -p",
-                        compose_quote(project, path));
+            compose_report(service, COMPOSE_COMMAND, "%s %s  # mount point",
+                           is_file ? "install -D -m 644 /dev/null" : "mkdir -p",
+                           compose_shell_quote(project, path));
         }
     }
 }
 
-static void ask_for_mount_points(struct compose_service *service, json_t *mounts)
+static void report_missing_mount_points(struct compose_service *service, json_t *mounts)
 {
     const char *target;
     json_t *source;
     struct stat status;
     json_object_foreach(mounts, target, source)
     {
-        ask_for_mount_point(service, mounts, target,
-                            stat(json_string_value(source), &status) != 0 ||
-                                !S_ISDIR(status.st_mode));
+        report_missing_mount_point(service, mounts, target,
+                                   stat(json_string_value(source), &status) != 0 ||
+                                       !S_ISDIR(status.st_mode));
     }
     JSON_IN_FOREACH (volume, json_object_get(service->out, "volumes")) {
-        ask_for_mount_point(service, mounts, strchr(json_string_value(volume), ':') + 1, false);
+        report_missing_mount_point(service, mounts, strchr(json_string_value(volume), ':') + 1,
+                                   false);
     }
 }
 
-void compose_storage(struct compose_service *service)
+void compose_translate_storage(struct compose_service *service)
 {
-    struct compose *project = service->project;
+    struct compose_project *project = service->project;
     json_t *mounts = json_object();
     const char *target;
     json_t *entry;
@@ -326,24 +336,26 @@ void compose_storage(struct compose_service *service)
     {
         translate_config(service, entry, mounts);
     }
-    ask_for_mount_points(service, mounts);
+    report_missing_mount_points(service, mounts);
     /* `dir` is the deepest directory that has all sources below it. */
     const char *dir = NULL;
     json_object_foreach(mounts, target, entry)
     {
         const char *source = json_string_value(entry);
         const char *parent =
-            compose_text(project, "%.*s", (int)(strrchr(source, '/') - source), source);
-        parent = is_inside(project->dir, source) ? source : parent;
-        dir =
-            dir == NULL ? parent : compose_text(project, "%.*s", (int)common_len(dir, parent), dir);
+            compose_format(project, "%.*s", (int)(strrchr(source, '/') - source), source);
+        parent = is_inside_directory(project->dir, source) ? source : parent;
+        dir = dir == NULL
+                  ? parent
+                  : compose_format(project, "%.*s", (int)common_directory_len(dir, parent), dir);
     }
     if (dir != NULL) {
-        compose_set(service, "dir", compose_relative(project, project->dir, dir));
+        compose_set_output(service, "dir", compose_relative_path(project, project->dir, dir));
         json_object_foreach(mounts, target, entry)
         {
-            const char *path = compose_relative(project, dir, json_string_value(entry));
-            compose_add(service, "container.mounts", compose_text(project, "%s:%s", path, target));
+            const char *path = compose_relative_path(project, dir, json_string_value(entry));
+            compose_append_output(service, "container.mounts",
+                                  compose_format(project, "%s:%s", path, target));
         }
     }
     json_decref(mounts);
@@ -351,34 +363,34 @@ void compose_storage(struct compose_service *service)
 
 static void translate_secret(struct compose_service *service, const char *name, const char *target)
 {
-    struct compose *project = service->project;
-    const char *path = compose_text(project, "%s/%s", project->name, name);
+    struct compose_project *project = service->project;
+    const char *path = compose_format(project, "%s/%s", project->name, name);
     const char *command =
-        compose_text(project, "flotilla secret set %s", compose_quote(project, path));
-    const char *file = take_definition(project, "secrets", name, "file");
-    const char *variable = take_definition(project, "secrets", name, "environment");
-    take_definition(project, "secrets", name, "external");
+        compose_format(project, "flotilla secret set %s", compose_shell_quote(project, path));
+    const char *file = take_top_level_key(project, "secrets", name, "file");
+    const char *variable = take_top_level_key(project, "secrets", name, "environment");
+    take_top_level_key(project, "secrets", name, "external");
     if (file != NULL) {
-        file = file[0] == '/' ? compose_relative(project, project->dir, file) : file;
-        compose_say(service, COMPOSE_COMMAND, "%s --from-file %s", command,
-                    compose_quote(project, file));
+        file = file[0] == '/' ? compose_relative_path(project, project->dir, file) : file;
+        compose_report(service, COMPOSE_COMMAND, "%s --from-file %s", command,
+                       compose_shell_quote(project, file));
     } else if (variable != NULL) {
-        compose_say(service, COMPOSE_COMMAND, "printenv %s | %s", compose_quote(project, variable),
-                    command);
+        compose_report(service, COMPOSE_COMMAND, "printenv %s | %s",
+                       compose_shell_quote(project, variable), command);
     } else {
-        compose_say(service, COMPOSE_COMMAND, "%s", command);
+        compose_report(service, COMPOSE_COMMAND, "%s", command);
     }
     const char *slash = strrchr(target, '/');
     const char *base = slash != NULL ? slash + 1 : target;
-    if (slash != NULL && strcmp(target, compose_text(project, SECRETS_DIR "%s", base)) != 0) {
-        compose_say(service, COMPOSE_WARNING, "secrets: %s is at " SECRETS_DIR "%s instead of %s",
-                    name, base, target);
+    if (slash != NULL && strcmp(target, compose_format(project, SECRETS_DIR "%s", base)) != 0) {
+        compose_report(service, COMPOSE_WARNING,
+                       "secrets: %s is at " SECRETS_DIR "%s instead of %s", name, base, target);
     }
-    (void)json_object_set_new(compose_part(service, "files", JSON_OBJECT), base,
+    (void)json_object_set_new(compose_ensure_output(service, "files", JSON_OBJECT), base,
                               json_sprintf("secret:%s", path));
 }
 
-void compose_secrets(struct compose_service *service)
+void compose_translate_secrets(struct compose_service *service)
 {
     json_t *entry;
     size_t index;

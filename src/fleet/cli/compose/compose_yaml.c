@@ -10,7 +10,7 @@ enum {
 };
 
 /* True if YAML reads `text` as this string without quotes, also inside of brackets. */
-static bool is_plain(struct bytes text)
+static bool is_plain_yaml_scalar(struct bytes text)
 {
     static const char PLAIN[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
                                 "./_-=+:@ ";
@@ -33,7 +33,7 @@ static unsigned code_point(struct bytes letter)
 /* `text` is valid UTF-8 and ends with a zero byte, like every string of jansson. */
 static void write_scalar(struct writer *w, struct bytes text)
 {
-    if (is_plain(text)) {
+    if (is_plain_yaml_scalar(text)) {
         write_raw(w, text);
         return;
     }
@@ -60,7 +60,7 @@ static void write_scalar(struct writer *w, struct bytes text)
 }
 
 /* Writes a value on one line. */
-static void write_flow(struct compose *project, struct writer *w, json_t *value)
+static void write_flow_style(struct compose_project *project, struct writer *w, json_t *value)
 {
     const char *key;
     json_t *item;
@@ -72,7 +72,7 @@ static void write_flow(struct compose *project, struct writer *w, json_t *value)
             write_raw(w, bytes_of(", ", count++ > 0 ? 2 : 0));
             write_scalar(w, bytes_of_str(key));
             write_raw(w, BYTES_LITERAL(": "));
-            write_flow(project, w, item);
+            write_flow_style(project, w, item);
         }
         write_u8(w, '}');
     } else if (json_is_array(value)) {
@@ -80,13 +80,13 @@ static void write_flow(struct compose *project, struct writer *w, json_t *value)
         json_array_foreach(value, count, item)
         {
             write_raw(w, bytes_of(", ", count > 0 ? 2 : 0));
-            write_flow(project, w, item);
+            write_flow_style(project, w, item);
         }
         write_u8(w, ']');
     } else if (json_is_string(value)) {
         write_scalar(w, json_in_text(value));
     } else if (json_is_number(value)) {
-        write_raw(w, bytes_of_str(compose_text(project, "%.15g", json_number_value(value))));
+        write_raw(w, bytes_of_str(compose_format(project, "%.15g", json_number_value(value))));
     } else {
         write_raw(w, bytes_of_str(json_is_null(value)   ? "null"
                                   : json_is_true(value) ? "true"
@@ -95,7 +95,7 @@ static void write_flow(struct compose *project, struct writer *w, json_t *value)
 }
 
 /* A service, its environment and mappings that contain mappings have a line for each key. */
-static bool wants_lines(const char *key, json_t *value)
+static bool needs_block_style(const char *key, json_t *value)
 {
     const char *name;
     json_t *item;
@@ -108,9 +108,10 @@ static bool wants_lines(const char *key, json_t *value)
     return false;
 }
 
-void compose_write_yaml(struct compose *project, struct writer *w, const char *prefix, json_t *map)
+void compose_write_yaml(struct compose_project *project, struct writer *w, const char *prefix,
+                        json_t *map)
 {
-    const char *deeper = compose_text(project, "%s  ", prefix);
+    const char *deeper = compose_format(project, "%s  ", prefix);
     const char *key;
     json_t *value;
     json_object_foreach(map, key, value)
@@ -121,14 +122,15 @@ void compose_write_yaml(struct compose *project, struct writer *w, const char *p
         write_u8(w, ':');
         const size_t value_start = w->to->len;
         write_u8(w, ' ');
-        write_flow(project, w, value);
+        write_flow_style(project, w, value);
         const bool has_items = json_object_size(value) + json_array_size(value) > 0;
-        if (has_items && (w->to->len - line_start > LINE_COLUMNS || wants_lines(key, value))) {
+        if (has_items &&
+            (w->to->len - line_start > LINE_COLUMNS || needs_block_style(key, value))) {
             w->to->len = value_start;
             write_u8(w, '\n');
             for (size_t i = 0; i < json_array_size(value); i++) {
-                write_raw(w, bytes_of_str(compose_text(project, "%s- ", deeper)));
-                write_flow(project, w, json_array_get(value, i));
+                write_raw(w, bytes_of_str(compose_format(project, "%s- ", deeper)));
+                write_flow_style(project, w, json_array_get(value, i));
                 write_u8(w, '\n');
             }
             compose_write_yaml(project, w, deeper, value);
