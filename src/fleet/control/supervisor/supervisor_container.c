@@ -152,7 +152,7 @@ enum err supervised_container_describe(struct supervised *it, struct arena *aren
     const char *fault =
         lists.writer.err != ERR_OK ? "the image's command is too large: set container.args"
         /* without layers, the shim would run the command as a plain process */
-        : !container_is_given(&spec->container) ? "the image has no layers: use another image"
+        : !container_spec_is_set(&spec->container) ? "the image has no layers: use another image"
         : spec->command.len + spec->container.entrypoint.len + spec->container.args.len == 0
             ? "the image has no command: set \"run\" or \"container.args\""
         : spec->stop_signal == 0 ? "the image's STOPSIGNAL is not supported: set stop.signal"

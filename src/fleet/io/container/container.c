@@ -41,13 +41,13 @@ enum {
     OPEN_TRIES = 100
 };
 
-enum err container_failed(struct err_note *note, const char *what)
+enum err container_errno_error(struct err_note *note, const char *what)
 {
     const int cause = errno;
     return err_note_set(note, err_from_errno(cause), "cannot %s: %s", what, strerrordesc_np(cause));
 }
 
-int container_open_in(int root, const char *path, int flags)
+int container_open_in_root(int root, const char *path, int flags)
 {
     const struct open_how how = {.flags = (unsigned)(flags | O_CLOEXEC),
                                  .resolve = RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS};
@@ -59,7 +59,7 @@ int container_open_in(int root, const char *path, int flags)
     return fd;
 }
 
-const char *container_variable(const struct container *container, const char *name)
+const char *container_get_variable(const struct container *container, const char *name)
 {
     const size_t len = strlen(name);
     for (char *const *each = container->variables; *each != NULL; each++) {
@@ -73,7 +73,7 @@ const char *container_variable(const struct container *container, const char *na
 /* ---- programs -------------------------------------------------------------------------------- */
 
 /* Writes the next place where `name` may be to `dest`, and removes its directory from `*path`. */
-static bool next_candidate(struct bytes *path, const char *name, char dest[PATH_MAX])
+static bool next_search_path(struct bytes *path, const char *name, char dest[PATH_MAX])
 {
     const struct manifest_pair pair = manifest_split(*path, ':');
     const bool has_more = path->len > 0;
@@ -88,7 +88,7 @@ bool container_find_program(const char *name, char dest[PATH_MAX])
         (void)snprintf(dest, PATH_MAX, "%s", name);
         return access(dest, X_OK) == 0;
     }
-    for (struct bytes path = BYTES_LITERAL(SYSTEM_PATH); next_candidate(&path, name, dest);) {
+    for (struct bytes path = BYTES_LITERAL(SYSTEM_PATH); next_search_path(&path, name, dest);) {
         if (access(dest, X_OK) == 0) {
             return true;
         }
@@ -119,7 +119,7 @@ void container_remove_tree(const char *path)
     }
 }
 
-void container_sweep(const char *tag)
+void container_remove_files(const char *tag)
 {
     char path[PATH_MAX];
     (void)snprintf(path, sizeof(path), CONTAINER_FILES "/%s", tag);
@@ -128,21 +128,21 @@ void container_sweep(const char *tag)
 
 /* ---- the description ------------------------------------------------------------------------- */
 
-static enum err set_rlimit(struct container_rlimit *limits, size_t which, uint64_t soft,
-                           uint64_t hard, struct err_note *note)
+static enum err set_rlimit(struct container_rlimit *limits, size_t which, uint64_t cur_limit,
+                           uint64_t max_limit, struct err_note *note)
 {
     struct rlimit node = {0, 0};
     (void)getrlimit((__rlimit_resource_t)which, &node);
-    soft = soft == MANIFEST_UNLIMITED ? node.rlim_max : soft;
-    hard = hard == MANIFEST_UNLIMITED ? node.rlim_max : hard;
-    if (max_u64(soft, hard) > node.rlim_max) {
+    cur_limit = cur_limit == MANIFEST_UNLIMITED ? node.rlim_max : cur_limit;
+    max_limit = max_limit == MANIFEST_UNLIMITED ? node.rlim_max : max_limit;
+    if (max_u64(cur_limit, max_limit) > node.rlim_max) {
         return err_note_set(note, ERR_TOO_LARGE,
                             "the limit %s=%" PRIu64 " is above this node's hard limit of %" PRIu64
                             ": lower it, or raise Limit%s in the server's unit",
-                            MANIFEST_ULIMIT_NAMES[which], max_u64(soft, hard),
+                            MANIFEST_ULIMIT_NAMES[which], max_u64(cur_limit, max_limit),
                             (uint64_t)node.rlim_max, MANIFEST_ULIMIT_NAMES[which]);
     }
-    limits[which] = (struct container_rlimit){true, {soft, hard}};
+    limits[which] = (struct container_rlimit){true, {cur_limit, max_limit}};
     return ERR_OK;
 }
 
@@ -160,22 +160,24 @@ enum err container_rlimits(const struct container *container,
     if (memory > 0 && !cgroup_has_controller(container->cgroup, CGROUP_MEMORY)) {
         TRY(set_rlimit(ret_limits, RLIMIT_DATA, memory, memory, note));
     }
-    for (struct bytes list = container->spec->ulimits, word; container_next_word(&list, &word);) {
+    for (struct bytes list = container->spec->ulimits, word;
+         container_next_list_item(&list, &word);) {
         const struct manifest_pair pair = manifest_split(word, '=');
         const size_t which = manifest_ulimit_of(pair.first);
-        uint64_t soft = 0;
-        uint64_t hard = 0;
-        if (which == MANIFEST_ULIMITS || !manifest_ulimit_read(pair.second, &soft, &hard)) {
+        uint64_t cur_limit = 0;
+        uint64_t max_limit = 0;
+        if (which == MANIFEST_ULIMITS ||
+            !manifest_ulimit_read(pair.second, &cur_limit, &max_limit)) {
             return err_note_set(note, ERR_BAD_INPUT, "invalid ulimit %.*s", BYTES_PRINT(word));
         }
-        TRY(set_rlimit(ret_limits, which, soft, hard, note));
+        TRY(set_rlimit(ret_limits, which, cur_limit, max_limit, note));
     }
     return ERR_OK;
 }
 
-static enum err check_list(struct bytes list, shape_fault_fn *fault, struct err_note *note)
+static enum err validate_list_items(struct bytes list, shape_fault_fn *fault, struct err_note *note)
 {
-    for (struct bytes word; container_next_word(&list, &word);) {
+    for (struct bytes word; container_next_list_item(&list, &word);) {
         if (fault(word) != NULL) {
             return err_note_set(note, ERR_BAD_INPUT, "%.*s: %s", BYTES_PRINT(word), fault(word));
         }
@@ -189,13 +191,13 @@ enum err container_open_layers(const struct container *container, int home,
     struct bytes digests[LAYERS_MAX];
     size_t count = 0;
     for (struct bytes list = container->spec->layers;
-         count < LAYERS_MAX && container_next_word(&list, &digests[count]);) {
+         count < LAYERS_MAX && container_next_list_item(&list, &digests[count]);) {
         count++;
     }
     return layers_open(home, digests, count, ret_layers, note);
 }
 
-static const char *host_entry_fault(struct bytes text)
+static const char *validate_host_entry(struct bytes text)
 {
     return manifest_alias_fault(text) == NULL ? NULL : manifest_hosts_fault(text);
 }
@@ -209,9 +211,9 @@ enum err container_open(struct container *container, struct err_note *note)
                             "container.workdir",
                             PATH_MAX - 1);
     }
-    TRY(check_list(spec->hosts, host_entry_fault, note));
-    TRY(check_list(spec->tmpfs, manifest_tmpfs_fault, note));
-    TRY(check_list(spec->mounts, manifest_mount_fault, note));
+    TRY(validate_list_items(spec->hosts, validate_host_entry, note));
+    TRY(validate_list_items(spec->tmpfs, manifest_tmpfs_fault, note));
+    TRY(validate_list_items(spec->mounts, manifest_mount_fault, note));
     return container_open_layers(container, container->home, &container->layers, note);
 }
 
@@ -245,16 +247,16 @@ static _Noreturn void exec_runtime(const struct container *container, const char
 }
 
 /* Replaces the note by the last message in the runtime's log, if there is one. */
-static void quote_runtime(struct err_note *note)
+static void copy_runtime_error(struct err_note *note)
 {
     struct buf log;
     buf_init(&log, LOG_BYTES_MAX);
     if (file_read(RUNTIME_LOG, &log, NULL) == ERR_OK && log.len > 0) {
         const struct bytes all = text_trim(buf_bytes(&log));
         const uint8_t *feed = memrchr(all.data, '\n', all.len);
-        uint8_t *room = mem_alloc(log.len);
+        uint8_t *scratch = mem_alloc(log.len);
         struct json_scan scan =
-            json_scan_of(bytes_from(all, feed != NULL ? (size_t)(feed - all.data) : 0), room);
+            json_scan_of(bytes_from(all, feed != NULL ? (size_t)(feed - all.data) : 0), scratch);
         json_scan_object(&scan);
         for (struct bytes key; json_scan_key(&scan, &key);) {
             const struct bytes value = json_scan_text(&scan);
@@ -262,7 +264,7 @@ static void quote_runtime(struct err_note *note)
                 (void)err_note_set(note, ERR_IO, "%.*s", BYTES_PRINT(value));
             }
         }
-        mem_free(room);
+        mem_free(scratch);
     }
     buf_done(&log);
 }
@@ -282,7 +284,7 @@ static enum err run_runtime(const struct container *container, const struct cont
     struct pollfd polls[] = {{child > 0 ? pidfd_open(child, 0) : -1, POLLIN, 0},
                              {run->lease_timer, POLLIN, 0}};
     if (polls[0].fd < 0) {
-        return container_failed(note, "create a process");
+        return container_errno_error(note, "create a process");
     }
     (void)poll(polls, COUNT_OF(polls), RUNTIME_WAIT_S * 1000);
     (void)close(polls[0].fd);
@@ -304,7 +306,7 @@ static enum err run_runtime(const struct container *container, const struct cont
     (void)err_note_set(note, ERR_IO, "%s %s failed with %s %d: see the instance's logs",
                        container->runtime, verb, WIFEXITED(status) ? "exit code" : "signal",
                        WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status));
-    quote_runtime(note);
+    copy_runtime_error(note);
     return ERR_IO;
 }
 
@@ -322,9 +324,9 @@ static enum err read_init_pid(pid_t *ret_pid, struct err_note *note)
                              "the runtime wrote no PID file: check --container-runtime");
 }
 
-static bool is_missing_in(int root, const char *path)
+static bool is_missing_in_root(int root, const char *path)
 {
-    const int fd = container_open_in(root, path, O_PATH);
+    const int fd = container_open_in_root(root, path, O_PATH);
     const bool is_missing = fd < 0 && errno == ENOENT;
     if (fd >= 0) {
         (void)close(fd);
@@ -334,19 +336,19 @@ static bool is_missing_in(int root, const char *path)
 
 /* Looks for the program in the created container, because process 1 would report a missing program
  * without its name. A path that is relative to the working directory is left to process 1. */
-static enum err check_program(const struct container *container, pid_t init, const char *name,
-                              struct err_note *note)
+static enum err check_program_exists(const struct container *container, pid_t init,
+                                     const char *name, struct err_note *note)
 {
     char path[PATH_MAX];
     (void)snprintf(path, sizeof(path), "/proc/%d/root", (int)init);
     const int root = open(path, O_PATH | O_CLOEXEC);
-    const char *search = container_variable(container, "PATH");
-    bool is_missing = name[0] == '/' && is_missing_in(root, name);
+    const char *search = container_get_variable(container, "PATH");
+    bool is_missing = name[0] == '/' && is_missing_in_root(root, name);
     if (strchr(name, '/') == NULL && search != NULL) {
         is_missing = true;
         for (struct bytes rest = bytes_of_str(search);
-             is_missing && next_candidate(&rest, name, path);) {
-            is_missing = path[0] == '/' && is_missing_in(root, path);
+             is_missing && next_search_path(&rest, name, path);) {
+            is_missing = path[0] == '/' && is_missing_in_root(root, path);
         }
     }
     if (root >= 0) {
@@ -372,14 +374,14 @@ enum err container_start(const struct container *container, const struct contain
     cgroup_lift_limits(container->cgroup);
     TRY(run_runtime(container, run, "create", note));
     TRY(read_init_pid(&init, note));
-    TRY(check_program(container, init, run->argv[0], note));
+    TRY(check_program_exists(container, init, run->argv[0], note));
     TRY(veth_attach(container->home, container->network_slot, init, note));
     if (!cgroup_apply_limits(container->cgroup, &early)) {
-        return container_failed(note, "set the cgroup limits");
+        return container_errno_error(note, "set the cgroup limits");
     }
     TRY(run_runtime(container, run, "start", note));
     if (!cgroup_apply_limits(container->cgroup, container->limits)) {
-        return container_failed(note, "set the cgroup limits");
+        return container_errno_error(note, "set the cgroup limits");
     }
     (void)unlink(CONTAINER_BUNDLE "/config.json");
     *ret_init = init;

@@ -2,7 +2,8 @@
  *
  * The calls block and need root, except container_check_programs. The runtime only sets a container
  * up: it manages no cgroup, and its state is in a file system that ends with the caller's mount
- * namespace. So killing the caller leaves nothing but the files that container_sweep removes.
+ * namespace. So killing the caller leaves nothing but the files that container_remove_files
+ * removes.
  *
  *   /var/lib/flotilla-services/
  *     containers/TAG/state    $STATE_DIRECTORY, which lasts from the first run to the last
@@ -82,6 +83,6 @@ ERR_CHECKED enum err container_start(const struct container *container,
  * error. */
 _Noreturn void container_exec(const struct container *container, int init, char *const *argv);
 /* Removes the files of a container that has no processes any more, if it has any. */
-void container_sweep(const char *tag);
+void container_remove_files(const char *tag);
 
 #endif

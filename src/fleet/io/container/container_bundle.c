@@ -37,8 +37,8 @@ static void add_mount(struct container_bundle *bundle, struct container_mount mo
 
 /* Adds a bind mount of `path` in `dir`, or of `dir` itself if `path` is empty. `dir` must belong to
  * the current mount namespace. */
-static enum err add_bind(struct container_bundle *bundle, int dir, const char *path,
-                         struct bytes target, bool is_writable, struct err_note *note)
+static enum err add_bind_mount(struct container_bundle *bundle, int dir, const char *path,
+                               struct bytes target, bool is_writable, struct err_note *note)
 {
     struct mount_attr attr = {.attr_set = MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV |
                                           (is_writable ? 0 : MOUNT_ATTR_RDONLY),
@@ -55,8 +55,8 @@ static enum err add_bind(struct container_bundle *bundle, int dir, const char *p
 
 /* Adds an entry of container.mounts. The source must belong to the server's user, because root can
  * reach files that this user cannot. */
-static enum err add_release_file(struct container_bundle *bundle, struct bytes entry,
-                                 struct err_note *note)
+static enum err mount_release_file(struct container_bundle *bundle, struct bytes entry,
+                                   struct err_note *note)
 {
     const struct container *container = bundle->container;
     const struct manifest_pair pair = manifest_split(entry, ':');
@@ -73,10 +73,10 @@ static enum err add_release_file(struct container_bundle *bundle, struct bytes e
                             "\"dir\" and \"ignore\"",
                             BYTES_PRINT(pair.first));
     }
-    return add_bind(bundle, fd, "", pair.second, false, note);
+    return add_bind_mount(bundle, fd, "", pair.second, false, note);
 }
 
-static enum err add_given_mounts(struct container_bundle *bundle, struct err_note *note)
+static enum err add_configured_mounts(struct container_bundle *bundle, struct err_note *note)
 {
     const struct container_spec *spec = bundle->container->spec;
     char init[PATH_MAX];
@@ -84,20 +84,20 @@ static enum err add_given_mounts(struct container_bundle *bundle, struct err_not
         return err_note_set(note, ERR_NOT_FOUND,
                             CONTAINER_INIT " is not installed on this node: install it");
     }
-    TRY(add_bind(bundle, AT_FDCWD, init, BYTES_LITERAL(CONTAINER_INIT_AT), false, note));
-    for (struct bytes list = spec->tmpfs, word; container_next_word(&list, &word);) {
+    TRY(add_bind_mount(bundle, AT_FDCWD, init, BYTES_LITERAL(CONTAINER_INIT_AT), false, note));
+    for (struct bytes list = spec->tmpfs, word; container_next_list_item(&list, &word);) {
         const struct manifest_pair pair = manifest_split(word, ':');
         add_mount(bundle, (struct container_mount){pair.first, pair.second, -1});
     }
-    for (struct bytes list = spec->mounts, word; container_next_word(&list, &word);) {
-        TRY(add_release_file(bundle, word, note));
+    for (struct bytes list = spec->mounts, word; container_next_list_item(&list, &word);) {
+        TRY(mount_release_file(bundle, word, note));
     }
     for (size_t i = 0; i < bundle->container->volume_count; i++) {
         const struct container_volume *volume = &bundle->container->volumes[i];
         if (access(volume->hold->path, F_OK) != 0) {
-            return container_failed(note, "find the directory of a volume");
+            return container_errno_error(note, "find the directory of a volume");
         }
-        TRY(add_bind(bundle, volume->hold->dir, "", volume->target, true, note));
+        TRY(add_bind_mount(bundle, volume->hold->dir, "", volume->target, true, note));
     }
     return ERR_OK;
 }
@@ -106,7 +106,7 @@ static enum err seed_volumes(const struct container *container, int root, struct
 {
     for (size_t i = 0; i < container->volume_count; i++) {
         char *target = mem_dup_bytes(container->volumes[i].target);
-        const int image_dir = container_open_in(root, target, O_RDONLY | O_DIRECTORY);
+        const int image_dir = container_open_in_root(root, target, O_RDONLY | O_DIRECTORY);
         mem_free(target);
         TRY(volume_seed(container->volumes[i].hold->path, image_dir, note));
     }
@@ -145,7 +145,8 @@ static enum err write_hosts(const struct container *container, struct buf *to)
     char address[VETH_ADDRESS_MAX];
     veth_address_text(container->network_slot, address);
     TRY(buf_printf(to, "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n"));
-    for (struct bytes list = container->spec->hosts, word; container_next_word(&list, &word);) {
+    for (struct bytes list = container->spec->hosts, word;
+         container_next_list_item(&list, &word);) {
         struct manifest_pair pair = manifest_split(word, ':');
         if (bytes_eq_str(pair.second, MANIFEST_HOST_GATEWAY)) {
             pair.second = BYTES_LITERAL(VETH_GATEWAY_TEXT);
@@ -162,7 +163,7 @@ static enum err write_hostname(const struct container *container, struct buf *to
     return buf_printf(to, "%.*s\n", BYTES_PRINT(container->spec->hostname));
 }
 
-static enum err write_resolver(const struct container *container, struct buf *to)
+static enum err write_resolv_conf(const struct container *container, struct buf *to)
 {
     (void)container;
     return veth_write_resolv_conf(to);
@@ -176,7 +177,7 @@ static enum err add_etc_files(struct container_bundle *bundle, struct err_note *
         enum err (*write)(const struct container *container, struct buf *to);
     } files[] = {{"/etc/hosts", write_hosts},
                  {"/etc/hostname", write_hostname},
-                 {"/etc/resolv.conf", write_resolver}};
+                 {"/etc/resolv.conf", write_resolv_conf}};
 
     for (size_t i = 0; i < COUNT_OF(files); i++) {
         const char *name = strrchr(files[i].path, '/') + 1;
@@ -188,8 +189,8 @@ static enum err add_etc_files(struct container_bundle *bundle, struct err_note *
         if (!ok) {
             return explain_failed_write(note);
         }
-        TRY(add_bind(bundle, AT_FDCWD, name, bytes_of_str(files[i].path),
-                     !bundle->container->spec->read_only, note));
+        TRY(add_bind_mount(bundle, AT_FDCWD, name, bytes_of_str(files[i].path),
+                           !bundle->container->spec->read_only, note));
     }
     return ERR_OK;
 }
@@ -209,8 +210,9 @@ static enum err add_secrets(struct container_bundle *bundle, struct err_note *no
         errno = EINVAL;
         ok = strchr(secret->name, '/') == NULL && write_new_file(path, 0444, secret->value);
     }
-    return ok ? add_bind(bundle, AT_FDCWD, "secrets", BYTES_LITERAL(CONTAINER_SECRETS), false, note)
-              : container_failed(note, "write the secret files");
+    return ok ? add_bind_mount(bundle, AT_FDCWD, "secrets", BYTES_LITERAL(CONTAINER_SECRETS), false,
+                               note)
+              : container_errno_error(note, "write the secret files");
 }
 
 /* ---- the bundle ------------------------------------------------------------------------------ */
@@ -239,14 +241,14 @@ static enum err make_rootfs(struct container_bundle *bundle, struct err_note *no
     const int root = open(CONTAINER_ROOTFS, O_PATH | O_CLOEXEC);
     TRY(container_user_find(root, container->spec->user, &bundle->user, note));
     if (chown("../state", ROOT_ID + bundle->user.uid, ROOT_ID + bundle->user.gid) != 0) {
-        return container_failed(note, "create $STATE_DIRECTORY");
+        return container_errno_error(note, "create $STATE_DIRECTORY");
     }
-    TRY(add_bind(bundle, AT_FDCWD, "../state", BYTES_LITERAL(CONTAINER_STATE), true, note));
+    TRY(add_bind_mount(bundle, AT_FDCWD, "../state", BYTES_LITERAL(CONTAINER_STATE), true, note));
     TRY(add_etc_files(bundle, note));
     return seed_volumes(container, root, note);
 }
 
-static bool attach_tree(int tree)
+static bool attach_detached_mount(int tree)
 {
     char name[16];
     struct stat status;
@@ -262,7 +264,7 @@ static enum err write_config(const struct container_bundle *bundle, struct err_n
     buf_init(&config, TEXT_BYTES_MAX);
     enum err err = container_config_write(bundle, &config, note);
     if (err == ERR_OK && !write_new_file("config.json", 0600, buf_bytes(&config))) {
-        err = container_failed(note, "write config.json");
+        err = container_errno_error(note, "write config.json");
     }
     buf_done(&config);
     return err;
@@ -270,22 +272,22 @@ static enum err write_config(const struct container_bundle *bundle, struct err_n
 
 static enum err fill_bundle(struct container_bundle *bundle, struct err_note *note)
 {
-    TRY(add_given_mounts(bundle, note));
+    TRY(add_configured_mounts(bundle, note));
     /* The runtime needs a /proc that shows the caller's PID namespace. */
     if (!make_directory(CONTAINER_BUNDLE, 0711) || unshare(CLONE_NEWNS) != 0 ||
         mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) != 0 ||
         mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, NULL) != 0 ||
         mount("tmpfs", CONTAINER_BUNDLE, "tmpfs", MS_NOSUID | MS_NODEV, "mode=711") != 0) {
-        return container_failed(note, "mount " CONTAINER_BUNDLE);
+        return container_errno_error(note, "mount " CONTAINER_BUNDLE);
     }
     TRY(make_rootfs(bundle, note));
     if (chdir(CONTAINER_BUNDLE) != 0) {
-        return container_failed(note, "enter " CONTAINER_BUNDLE);
+        return container_errno_error(note, "enter " CONTAINER_BUNDLE);
     }
     TRY(add_secrets(bundle, note));
     for (size_t i = 0; i < bundle->mount_count; i++) {
-        if (bundle->mounts[i].tree >= 0 && !attach_tree(bundle->mounts[i].tree)) {
-            return container_failed(note, "attach a mount of the container");
+        if (bundle->mounts[i].tree >= 0 && !attach_detached_mount(bundle->mounts[i].tree)) {
+            return container_errno_error(note, "attach a mount of the container");
         }
     }
     return write_config(bundle, note);

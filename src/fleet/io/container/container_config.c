@@ -19,7 +19,7 @@ enum {
 #define CLOSED          "nosuid,nodev,noexec"
 
 /* Writes the items of a comma-separated text as strings. */
-static void write_items(struct json_out *out, struct bytes items)
+static void write_split_strings(struct json_out *out, struct bytes items)
 {
     for (struct manifest_pair pair = {.second = items}; pair.second.len > 0;) {
         pair = manifest_split(pair.second, ',');
@@ -27,10 +27,10 @@ static void write_items(struct json_out *out, struct bytes items)
     }
 }
 
-static void write_list(struct json_out *out, const char *key, struct bytes items)
+static void write_string_array(struct json_out *out, const char *key, struct bytes items)
 {
     json_out_field_array(out, key);
-    write_items(out, items);
+    write_split_strings(out, items);
     json_out_array_end(out);
 }
 
@@ -41,8 +41,8 @@ static void write_command(struct json_out *out, const struct container_bundle *b
     const struct container *container = bundle->container;
     char text[sizeof("HOME=") + PATH_MAX]; /* container_open limits the working directory */
     json_out_field_array(out, "args");
-    write_items(out, bundle->run->signals_group ? BYTES_LITERAL(CONTAINER_INIT_AT ",-g,--")
-                                                : BYTES_LITERAL(CONTAINER_INIT_AT ",--"));
+    write_split_strings(out, bundle->run->signals_group ? BYTES_LITERAL(CONTAINER_INIT_AT ",-g,--")
+                                                        : BYTES_LITERAL(CONTAINER_INIT_AT ",--"));
     for (char *const *each = bundle->run->argv; *each != NULL; each++) {
         json_out_str(out, *each);
     }
@@ -51,7 +51,7 @@ static void write_command(struct json_out *out, const struct container_bundle *b
     for (char *const *each = container->variables; *each != NULL; each++) {
         json_out_str(out, *each);
     }
-    if (container_variable(container, "HOME") == NULL) {
+    if (container_get_variable(container, "HOME") == NULL) {
         (void)snprintf(text, sizeof(text), "HOME=%s", bundle->user.home);
         json_out_str(out, text);
     }
@@ -60,7 +60,7 @@ static void write_command(struct json_out *out, const struct container_bundle *b
     json_out_field_str(out, "cwd", text + (text[1] == '/'));
 }
 
-static void write_rights(struct json_out *out, const struct container_bundle *bundle)
+static void write_privileges(struct json_out *out, const struct container_bundle *bundle)
 {
     static const char *const sets[] = {"bounding", "effective", "permitted"};
     json_out_field_object(out, "user");
@@ -117,8 +117,8 @@ static void write_mount(struct json_out *out, struct bytes target, const char *t
     json_out_field_str(out, "type", type[0] == '/' ? "bind" : type);
     json_out_field_str(out, "source", type);
     json_out_field_array(out, "options");
-    write_items(out, bytes_of_str(options));
-    write_items(out, more_options);
+    write_split_strings(out, bytes_of_str(options));
+    write_split_strings(out, more_options);
     json_out_array_end(out);
     json_out_object_end(out);
 }
@@ -177,8 +177,8 @@ static void write_isolation(struct json_out *out)
     json_out_field_str(out, "net.ipv4.ip_unprivileged_port_start", "0");
     json_out_field_str(out, "net.ipv4.ping_group_range", "0 65535");
     json_out_object_end(out);
-    write_list(out, "maskedPaths", BYTES_LITERAL(MASKED_PATHS));
-    write_list(out, "readonlyPaths", BYTES_LITERAL(READ_ONLY_PATHS));
+    write_string_array(out, "maskedPaths", BYTES_LITERAL(MASKED_PATHS));
+    write_string_array(out, "readonlyPaths", BYTES_LITERAL(READ_ONLY_PATHS));
     container_seccomp_write(out);
 }
 
@@ -199,7 +199,7 @@ enum err container_config_write(const struct container_bundle *bundle, struct bu
     json_out_object_end(&out);
     json_out_field_object(&out, "process");
     write_command(&out, bundle);
-    write_rights(&out, bundle);
+    write_privileges(&out, bundle);
     write_rlimits(&out, limits);
     json_out_object_end(&out);
     write_mounts(&out, bundle);

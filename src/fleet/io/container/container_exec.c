@@ -26,7 +26,7 @@ enum {
     EXIT_SIGNALED = 128
 };
 
-static void exec_must(bool ok, const char *what)
+static void exit_unless(bool ok, const char *what)
 {
     if (!ok) {
         (void)dprintf(STDERR_FILENO, "cannot %s: %s\n", what, strerrordesc_np(errno));
@@ -34,7 +34,7 @@ static void exec_must(bool ok, const char *what)
     }
 }
 
-static void exec_must_succeed(enum err err, const struct err_note *note)
+static void exit_on_error(enum err err, const struct err_note *note)
 {
     if (err != ERR_OK) {
         (void)dprintf(STDERR_FILENO, "%s\n", note->text);
@@ -44,7 +44,7 @@ static void exec_must_succeed(enum err err, const struct err_note *note)
 
 /* Only the bounding set needs to shrink, because exec derives the other sets from it. The raw
  * system calls change this thread alone, which is the only one, whatever the C library believes. */
-static bool drop_rights(const struct container *container, const struct container_user *user)
+static bool drop_privileges(const struct container *container, const struct container_user *user)
 {
     for (unsigned long i = 0; prctl(PR_CAPBSET_READ, i) >= 0; i++) {
         const bool stays = i < MANIFEST_CAPABILITIES && MANIFEST_CAPABILITY_NAMES[i] != NULL &&
@@ -59,7 +59,7 @@ static bool drop_rights(const struct container *container, const struct containe
            prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0 && container_seccomp_apply();
 }
 
-static bool replace_variables(const struct container *container, const char *home)
+static bool replace_environment(const struct container *container, const char *home)
 {
     const char *terminal = getenv("TERM");
     terminal = terminal != NULL ? mem_strdup(terminal) : NULL;
@@ -67,7 +67,8 @@ static bool replace_variables(const struct container *container, const char *hom
     return setenv("HOME", home, 0) == 0 && (terminal == NULL || setenv("TERM", terminal, 1) == 0);
 }
 
-static _Noreturn void run_inside(const struct container *container, int init, char *const *argv)
+static _Noreturn void exec_in_container(const struct container *container, int init,
+                                        char *const *argv)
 {
     const int spaces =
         CLONE_NEWUSER | CLONE_NEWNS | CLONE_NEWIPC | CLONE_NEWUTS | CLONE_NEWCGROUP | CLONE_NEWNET;
@@ -75,32 +76,32 @@ static _Noreturn void run_inside(const struct container *container, int init, ch
     struct container_user user;
     struct err_note note = {{0}};
     sigset_t none;
-    exec_must_succeed(container_rlimits(container, limits, &note), &note);
+    exit_on_error(container_rlimits(container, limits, &note), &note);
     /* A shell cannot give the terminal back to a process group outside its PID namespace. */
-    exec_must(!isatty(STDIN_FILENO) ||
-                  (setpgid(0, 0) == 0 && tcsetpgrp(STDIN_FILENO, getpid()) == 0),
-              "attach the terminal");
+    exit_unless(!isatty(STDIN_FILENO) ||
+                    (setpgid(0, 0) == 0 && tcsetpgrp(STDIN_FILENO, getpid()) == 0),
+                "attach the terminal");
     /* The node's root must not open files that the container controls. */
-    exec_must(setns(init, spaces) == 0 && descriptors_close_from(STDERR_FILENO + 1) &&
-                  syscall(SYS_setgroups, 0, NULL) == 0 && syscall(SYS_setresgid, 0, 0, 0) == 0 &&
-                  syscall(SYS_setresuid, 0, 0, 0) == 0,
-              "enter the container");
+    exit_unless(setns(init, spaces) == 0 && descriptors_close_from(STDERR_FILENO + 1) &&
+                    syscall(SYS_setgroups, 0, NULL) == 0 && syscall(SYS_setresgid, 0, 0, 0) == 0 &&
+                    syscall(SYS_setresuid, 0, 0, 0) == 0,
+                "enter the container");
     const int root = open("/", O_PATH | O_CLOEXEC);
-    exec_must_succeed(container_user_find(root, container->spec->user, &user, &note), &note);
+    exit_on_error(container_user_find(root, container->spec->user, &user, &note), &note);
     for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
         /* Lets the container's user open /dev/stdout. The call fails for a probe's streams, but
          * every user can open those anyway. */
         const int rc = fchown(fd, user.uid, (gid_t)-1);
         (void)rc;
     }
-    exec_must(container->spec->workdir.len == 0 ||
-                  chdir(mem_dup_bytes(container->spec->workdir)) == 0,
-              "enter the working directory");
-    exec_must(replace_variables(container, user.home), "set up the environment");
-    exec_must(drop_rights(container, &user), "switch to the container's user");
+    exit_unless(container->spec->workdir.len == 0 ||
+                    chdir(mem_dup_bytes(container->spec->workdir)) == 0,
+                "enter the working directory");
+    exit_unless(replace_environment(container, user.home), "set up the environment");
+    exit_unless(drop_privileges(container, &user), "switch to the container's user");
     for (int i = 0; i < MANIFEST_ULIMITS; i++) {
-        exec_must(!limits[i].is_set || setrlimit((__rlimit_resource_t)i, &limits[i].value) == 0,
-                  "set resource limits");
+        exit_unless(!limits[i].is_set || setrlimit((__rlimit_resource_t)i, &limits[i].value) == 0,
+                    "set resource limits");
     }
     (void)sigemptyset(&none);
     (void)sigprocmask(SIG_SETMASK, &none, NULL);
@@ -117,15 +118,15 @@ void container_exec(const struct container *container, int init, char *const *ar
     int status = 0;
     (void)sigfillset(&all);
     (void)sigprocmask(SIG_SETMASK, &all, NULL);
-    exec_must(prctl(PR_SET_DUMPABLE, 0) == 0 && setns(init, CLONE_NEWPID) == 0,
-              "enter the container");
+    exit_unless(prctl(PR_SET_DUMPABLE, 0) == 0 && setns(init, CLONE_NEWPID) == 0,
+                "enter the container");
     /* Only a child enters the PID namespace. It must have one thread to enter the user namespace,
      * and ThreadSanitizer would start a second one after fork. */
     const pid_t child = _Fork();
     if (child == 0) {
-        run_inside(container, init, argv);
+        exec_in_container(container, init, argv);
     }
-    exec_must(child > 0, "create a process");
+    exit_unless(child > 0, "create a process");
     (void)descriptors_close_from(0);
     (void)waitpid(child, &status, 0);
     _exit(WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_SIGNALED + WTERMSIG(status));

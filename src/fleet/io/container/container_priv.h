@@ -53,13 +53,13 @@ struct container_rlimit {
 
 /* container.c */
 /* Sets the note to "cannot WHAT: " and the text of errno, and returns the matching error. */
-enum err container_failed(struct err_note *note, const char *what);
+enum err container_errno_error(struct err_note *note, const char *what);
 /* Writes to `dest` the path of the node's program `name`. Returns false if there is none. */
 bool container_find_program(const char *name, char dest[PATH_MAX]);
 /* Opens `path` as if `root` were the root directory. Returns -1 and sets errno on failure. */
-int container_open_in(int root, const char *path, int flags);
+int container_open_in_root(int root, const char *path, int flags);
 /* Returns the value of one of the container's environment variables, or NULL. */
-const char *container_variable(const struct container *container, const char *name);
+const char *container_get_variable(const struct container *container, const char *name);
 /* Removes a directory tree. Only root may be able to change the directories above it. */
 void container_remove_tree(const char *path);
 /* Opens the container's layers. `home` is the shims' directory. */

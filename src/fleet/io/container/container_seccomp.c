@@ -15,7 +15,7 @@
 #include <sys/syscall.h>
 
 /* A call is allowed if its first argument has the bits `value` within `mask`. */
-struct allowed_call {
+struct allowed_syscall {
     const char *name;
     uint32_t number;
     uint32_t mask;
@@ -30,7 +30,7 @@ struct allowed_call {
 #define ALLOW(name)                 {#name, SYS_##name, 0, 0}
 #define ALLOW_IF(name, mask, value) {#name, SYS_##name, mask, value}
 
-static const struct allowed_call CALLS[] = {
+static const struct allowed_syscall CALLS[] = {
     ALLOW_IF(clone, NAMESPACE_FLAGS, 0),
     /* the address families below 32 exclude AF_ALG, AF_VSOCK and AF_XDP */
     ALLOW_IF(socket, ~31U, 0),
@@ -97,7 +97,7 @@ void container_seccomp_write(struct json_out *out)
     json_out_field_u64(out, "defaultErrnoRet", ENOSYS);
     json_out_field_array(out, "syscalls");
     for (size_t i = 0; i < COUNT_OF(CALLS);) {
-        const struct allowed_call *first = &CALLS[i];
+        const struct allowed_syscall *first = &CALLS[i];
         json_out_object(out);
         json_out_field_str(out, "action", "SCMP_ACT_ALLOW");
         json_out_field_array(out, "names");
@@ -135,7 +135,7 @@ bool container_seccomp_apply(void)
     code[len++] = SKIP(NATIVE_ARCH, 1, 0);
     code[len++] = RETURN(SECCOMP_RET_KILL_PROCESS);
     code[len++] = LOAD(nr);
-    for (const struct allowed_call *call = CALLS; call < CALLS + COUNT_OF(CALLS); call++) {
+    for (const struct allowed_syscall *call = CALLS; call < CALLS + COUNT_OF(CALLS); call++) {
         if (call->mask == 0) {
             code[len++] = SKIP(call->number, 0, 1);
             code[len++] = RETURN(SECCOMP_RET_ALLOW);

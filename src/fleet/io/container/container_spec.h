@@ -26,14 +26,14 @@ struct container_spec {
     bool read_only;
 };
 
-static inline bool container_is_given(const struct container_spec *spec)
+static inline bool container_spec_is_set(const struct container_spec *spec)
 {
     return spec->layers.len > 0;
 }
 
 /* Removes the first word from `*list` and stores it in `*ret_word`. The byte after the word is
  * zero. Returns false if the list has no further complete word. */
-static inline bool container_next_word(struct bytes *list, struct bytes *ret_word)
+static inline bool container_next_list_item(struct bytes *list, struct bytes *ret_word)
 {
     const size_t len = bytes_find(*list, 0);
     if (len == list->len) {

@@ -25,10 +25,10 @@ enum {
 };
 
 /* Reads a database. A file that is missing, too large or not a regular file counts as empty. */
-static void read_database(int root, const char *path, struct buf *ret_text)
+static void read_account_file(int root, const char *path, struct buf *ret_text)
 {
     struct stat status;
-    const int fd = container_open_in(root, path, O_RDONLY | O_NONBLOCK | O_NOCTTY);
+    const int fd = container_open_in_root(root, path, O_RDONLY | O_NONBLOCK | O_NOCTTY);
     buf_init(ret_text, DATABASE_BYTES_MAX);
     if (fd < 0) {
         return;
@@ -40,15 +40,15 @@ static void read_database(int root, const char *path, struct buf *ret_text)
     (void)close(fd);
 }
 
-static struct bytes field_of(struct bytes line, int place)
+static struct bytes get_colon_field(struct bytes line, int index)
 {
-    for (int i = 0; i < place; i++) {
+    for (int i = 0; i < index; i++) {
         line = manifest_split(line, ':').second;
     }
     return manifest_split(line, ':').first;
 }
 
-static bool read_id(struct bytes text, uint32_t *ret_id)
+static bool parse_account_id(struct bytes text, uint32_t *ret_id)
 {
     uint64_t id = 0;
     const bool ok = text_parse_u64(text, &id) == ERR_OK && id < CONTAINER_IDS;
@@ -57,15 +57,15 @@ static bool read_id(struct bytes text, uint32_t *ret_id)
 }
 
 /* Looks up a name or a number, which needs no entry. `*ret_line` is empty if there is no entry. */
-static enum err find_entry(struct bytes database, struct bytes wanted, const char *path,
-                           struct bytes *ret_line, uint32_t *ret_id, struct err_note *note)
+static enum err find_account_entry(struct bytes database, struct bytes wanted, const char *path,
+                                   struct bytes *ret_line, uint32_t *ret_id, struct err_note *note)
 {
     uint64_t number = 0;
     const int key = text_parse_u64(wanted, &number) == ERR_OK ? FIELD_ID : FIELD_NAME;
     *ret_line = bytes_of(NULL, 0);
     for (struct manifest_pair at = {.second = database}; at.second.len > 0 && ret_line->len == 0;) {
         at = manifest_split(at.second, '\n');
-        *ret_line = bytes_eq(field_of(at.first, key), wanted) ? at.first : *ret_line;
+        *ret_line = bytes_eq(get_colon_field(at.first, key), wanted) ? at.first : *ret_line;
     }
     if (key == FIELD_NAME && ret_line->len == 0 && !bytes_eq_str(wanted, "root")) {
         return err_note_set(note, ERR_NOT_FOUND,
@@ -73,10 +73,10 @@ static enum err find_entry(struct bytes database, struct bytes wanted, const cha
                             "that file, or to a number",
                             BYTES_PRINT(text_truncate(wanted, 64)), path);
     }
-    const struct bytes id = ret_line->len > 0 ? field_of(*ret_line, FIELD_ID)
+    const struct bytes id = ret_line->len > 0 ? get_colon_field(*ret_line, FIELD_ID)
                             : key == FIELD_ID ? wanted
                                               : BYTES_LITERAL("0");
-    return read_id(id, ret_id)
+    return parse_account_id(id, ret_id)
                ? ERR_OK
                : err_note_set(note, ERR_BAD_INPUT,
                               "the ID of \"%.*s\" is not between 0 and %d: set "
@@ -84,16 +84,16 @@ static enum err find_entry(struct bytes database, struct bytes wanted, const cha
                               BYTES_PRINT(text_truncate(wanted, 64)), CONTAINER_IDS - 1);
 }
 
-static enum err add_memberships(struct container_user *user, struct bytes name, struct bytes groups,
-                                struct err_note *note)
+static enum err add_supplementary_groups(struct container_user *user, struct bytes name,
+                                         struct bytes groups, struct err_note *note)
 {
     for (struct manifest_pair at = {.second = groups}; at.second.len > 0 && name.len > 0;) {
         at = manifest_split(at.second, '\n');
         uint32_t id = 0;
-        struct bytes members = field_of(at.first, FIELD_MEMBERS);
+        struct bytes members = get_colon_field(at.first, FIELD_MEMBERS);
         for (struct bytes member; text_next_item(&members, &member);) {
-            if (!bytes_eq(member, name) || !read_id(field_of(at.first, FIELD_ID), &id) ||
-                id == user->gid) {
+            if (!bytes_eq(member, name) ||
+                !parse_account_id(get_colon_field(at.first, FIELD_ID), &id) || id == user->gid) {
                 continue;
             }
             if (user->group_count == CONTAINER_GROUPS_MAX) {
@@ -112,9 +112,9 @@ static enum err resolve_user(struct bytes users, struct bytes groups, struct man
                              struct container_user *user, struct err_note *note)
 {
     struct bytes line;
-    TRY(find_entry(users, wanted.first.len > 0 ? wanted.first : BYTES_LITERAL("0"), "/etc/passwd",
-                   &line, &user->uid, note));
-    const struct bytes home = field_of(line, FIELD_HOME);
+    TRY(find_account_entry(users, wanted.first.len > 0 ? wanted.first : BYTES_LITERAL("0"),
+                           "/etc/passwd", &line, &user->uid, note));
+    const struct bytes home = get_colon_field(line, FIELD_HOME);
     if (snprintf(user->home, sizeof(user->home), "%.*s",
                  BYTES_PRINT(home.len > 0 ? home : BYTES_LITERAL("/"))) >= PATH_MAX) {
         return err_note_set(note, ERR_TOO_LARGE,
@@ -123,14 +123,15 @@ static enum err resolve_user(struct bytes users, struct bytes groups, struct man
                             PATH_MAX - 1);
     }
     const struct bytes group = wanted.second.len > 0 ? wanted.second
-                               : line.len > 0        ? field_of(line, FIELD_GROUP)
+                               : line.len > 0        ? get_colon_field(line, FIELD_GROUP)
                                                      : BYTES_LITERAL("0");
     struct bytes group_line;
-    TRY(find_entry(groups, group, "/etc/group", &group_line, &user->gid, note));
+    TRY(find_account_entry(groups, group, "/etc/group", &group_line, &user->gid, note));
     user->groups[0] = user->gid;
     user->group_count = 1;
-    return wanted.second.len == 0 ? add_memberships(user, field_of(line, FIELD_NAME), groups, note)
-                                  : ERR_OK;
+    return wanted.second.len == 0
+               ? add_supplementary_groups(user, get_colon_field(line, FIELD_NAME), groups, note)
+               : ERR_OK;
 }
 
 enum err container_user_find(int root, struct bytes wanted, struct container_user *ret_user,
@@ -138,8 +139,8 @@ enum err container_user_find(int root, struct bytes wanted, struct container_use
 {
     struct buf users;
     struct buf groups;
-    read_database(root, "/etc/passwd", &users);
-    read_database(root, "/etc/group", &groups);
+    read_account_file(root, "/etc/passwd", &users);
+    read_account_file(root, "/etc/group", &groups);
     const enum err err = resolve_user(buf_bytes(&users), buf_bytes(&groups),
                                       manifest_split(wanted, ':'), ret_user, note);
     buf_done(&users);

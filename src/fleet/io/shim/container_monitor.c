@@ -106,13 +106,13 @@ static char **join_words(const struct bytes *lists, size_t count)
 {
     size_t most = 1;
     for (size_t i = 0; i < count; i++) {
-        for (struct bytes list = lists[i], word; container_next_word(&list, &word);) {
+        for (struct bytes list = lists[i], word; container_next_list_item(&list, &word);) {
             most++;
         }
     }
     char **argv = mem_alloc_array(most, sizeof(*argv));
     for (size_t i = 0, at = 0; i < count; i++) {
-        for (struct bytes list = lists[i], word; container_next_word(&list, &word);) {
+        for (struct bytes list = lists[i], word; container_next_list_item(&list, &word);) {
             argv[at++] = (char *)(uintptr_t)word.data;
         }
     }

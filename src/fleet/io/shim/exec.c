@@ -147,7 +147,7 @@ static bool open_streams(struct session *s, const struct life_setting *setting,
 {
     const uid_t user = setting->user.uid;
     const gid_t group =
-        container_is_given(&setting->spec.container) ? setting->user.gid : (gid_t)-1;
+        container_spec_is_set(&setting->spec.container) ? setting->user.gid : (gid_t)-1;
     if (s->has_terminal) {
         const int master = open("/dev/ptmx", O_RDWR | O_NOCTTY | O_NONBLOCK | O_CLOEXEC);
         if (master < 0 || ioctl(master, TIOCSPTLCK, &(int){0}) != 0) {

@@ -212,7 +212,7 @@ enum err setting_make(struct life_setting *setting, const struct life_rights *ri
     TRY(read_spec(setting, fds, note));
     setting->volumes = mem_alloc_array(setting->spec.volume_count, sizeof(*setting->volumes));
     TRY(check_files_limit(setting->spec.files, note));
-    if (container_is_given(&setting->spec.container)) {
+    if (container_spec_is_set(&setting->spec.container)) {
         TRY(keeper_prepare(setting, rights, note));
         TRY(volumes_attach(setting, rights->owner, note));
         return setting_limit(setting, note);
@@ -232,5 +232,5 @@ void setting_sweep(const char *tag)
     cgroup_remove(&group);
     remove_secret_files(tag);
     state_remove(tag);
-    container_sweep(tag);
+    container_remove_files(tag);
 }

@@ -37,7 +37,7 @@ static void enter_state(struct life *life, enum shim_state state)
 
 static bool is_container(const struct life *life)
 {
-    return container_is_given(&life->setting.spec.container);
+    return container_spec_is_set(&life->setting.spec.container);
 }
 
 /* ---- output ---------------------------------------------------------------------------------- */

@@ -256,7 +256,7 @@ static void run_shell(const char *script, struct bytes parameters)
     char **argv = mem_alloc_array(COUNT_OF(first) + parameters.len + 1, sizeof(*argv));
     size_t count = COUNT_OF(first);
     memcpy((void *)argv, first, sizeof(first));
-    for (struct bytes word; container_next_word(&parameters, &word);) {
+    for (struct bytes word; container_next_list_item(&parameters, &word);) {
         argv[count++] = (char *)(uintptr_t)word.data;
     }
     (void)execv("/bin/sh", argv);
@@ -290,7 +290,7 @@ static _Noreturn void run_child(struct launch_child *child)
     child_must(child, cgroup_join(&setting->cgroup), "join the cgroup");
     child_must(child, volumes_exist(setting), "find the directory of a volume");
     reset_oom_score();
-    if (container_is_given(&setting->spec.container)) {
+    if (container_spec_is_set(&setting->spec.container)) {
         child_must(child, place_descriptors(child), "set up file descriptors");
         reset_signals();
         child_must(child, set_terminal(launch), "set up the environment");

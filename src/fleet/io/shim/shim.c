@@ -372,7 +372,7 @@ enum err shim_start(struct shims *shims, const struct shim_spec *spec, struct sh
                                 strerrordesc_np(cause));
         }
         real.dir = bytes_of_str(dir);
-        if (!container_is_given(&spec->container)) {
+        if (!container_spec_is_set(&spec->container)) {
             TRY(make_mount_points(spec, dir, note));
         }
     }

@@ -138,7 +138,7 @@ static enum err attach_volume(struct life_setting *setting, uid_t owner, size_t 
 {
     const struct shim_spec *spec = &setting->spec;
     const struct volume_user user = {setting->user.uid, setting->user.gid,
-                                     container_is_given(&spec->container), spec->volume_writer};
+                                     container_spec_is_set(&spec->container), spec->volume_writer};
     char path[PATH_MAX];
     if (spec->volumes[place].directory.len == 0 && !user.is_container) {
         return make_scratch(setting, place, &setting->volumes[place], note);

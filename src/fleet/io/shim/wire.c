@@ -97,7 +97,7 @@ static uint8_t version_of_spec(const struct shim_spec *spec)
         count_terminators(spec->container.tmpfs, 0) > SMALL_MOUNTS) {
         return WIRE_SPEC_LARGE;
     }
-    return container_is_given(&spec->container) || spec->files > 0 || spec->parameters.len > 0 ||
+    return container_spec_is_set(&spec->container) || spec->files > 0 || spec->parameters.len > 0 ||
                    spec->writable.len > 0 || spec->volume_count > 0
                ? WIRE_SPEC_CONTAINERS
                : WIRE_VERSION;
