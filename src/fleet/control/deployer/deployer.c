@@ -22,17 +22,17 @@
 
 #define DEPLOYER_TICK CLK_S(1)
 /* retry delay, because a change notification arrives just before a snapshot shows the change */
-#define SNAPSHOT_SOON  CLK_MS(1)
-#define DEPLOYER_AGAIN CLK_MS(50)
+#define SNAPSHOT_SOON        CLK_MS(1)
+#define DEPLOYER_RETRY_DELAY CLK_MS(50)
 
 enum {
     SILENT_MS = 1000, /* a node that is unreachable for this long may affect a plan */
     DATE_STEP_MS = 500,
-    NEWS_MAX = 256 * 1024
+    UNLOGGED_KEYS_MAX = 256 * 1024
 };
 
 /* The deployer's in-memory state for one service. */
-struct tended {
+struct tracked_service {
     struct map_node node;
     struct deployer *deployer;
     struct list stale; /* link in deployer->stale while the service needs to be evaluated */
@@ -49,25 +49,25 @@ struct deployer {
     struct controller controller;
     struct release_analysis_cfg release_analysis_cfg;
     struct node_reading reading;
-    struct loop_timer look_timer;
+    struct loop_timer evaluate_timer;
     struct loop_timer tick_timer;
-    uint64_t told; /* log index of the last change notification */
+    uint64_t notified_index; /* log index of the last change notification */
     bool may_be_elected;
     bool all_are_stale;
-    bool room_has_changed;
+    bool capacity_changed;
 
     /* The following fields are valid only while this node is the leader; otherwise `analysis` is
      * NULL. */
-    struct release_analysis *advice;
-    clk_ns led;
-    clk_ms led_ms;
+    struct release_analysis *analysis;
+    clk_ns elected_at;
+    clk_ms elected_ms;
     /* wall-clock offset at the last time that a clock step caused all services to be evaluated */
     int64_t date_offset_ms;
     struct map services;
     struct hash_seed seed;
     struct list stale;
     /* keys of changed releases, runs and instances that have yet to be logged, as blobs */
-    struct buf news;
+    struct buf unlogged_keys;
     struct buf plan;
     clk_ms lost_ms;
     /* How long each member had been unreachable at the last tick. Kept apart from `members`, which
@@ -81,108 +81,111 @@ struct deployer {
 
 static const struct node_call DEPLOYER_CALL = {.principal = {(const uint8_t *)"system:fleet", 12}};
 
-static void look_at_fleet(struct loop_timer *timer);
-static void tick_fleet(struct loop_timer *timer);
+static void evaluate_stale_services(struct loop_timer *timer);
+static void on_deployer_tick(struct loop_timer *timer);
 
-static void look_at_fleet_in(struct deployer *deployer, clk_ns time)
+static void schedule_evaluation(struct deployer *deployer, clk_ns time)
 {
-    loop_timer_after(deployer->controller.loop, &deployer->look_timer, time, look_at_fleet);
+    loop_timer_after(deployer->controller.loop, &deployer->evaluate_timer, time,
+                     evaluate_stale_services);
 }
 
-static void look_at_all_services(struct deployer *deployer, clk_ns time)
+static void schedule_all_services(struct deployer *deployer, clk_ns time)
 {
     deployer->all_are_stale = true;
-    look_at_fleet_in(deployer, time);
+    schedule_evaluation(deployer, time);
 }
 
 /* Returns the current time for plans. The time advances with the monotonic clock, so a wall-clock
  * step cannot shorten a wait while this node is the leader. */
-static clk_ms fleet_now_ms(const struct deployer *deployer)
+static clk_ms plan_clock_ms(const struct deployer *deployer)
 {
-    return deployer->led_ms + (loop_now(deployer->controller.loop) - deployer->led) / CLK_MS(1);
+    return deployer->elected_ms +
+           (loop_now(deployer->controller.loop) - deployer->elected_at) / CLK_MS(1);
 }
 
-static int64_t date_offset_ms(const struct deployer *deployer)
+static int64_t wall_clock_offset_ms(const struct deployer *deployer)
 {
-    return (int64_t)(loop_wall_ms(deployer->controller.loop) - fleet_now_ms(deployer));
+    return (int64_t)(loop_wall_ms(deployer->controller.loop) - plan_clock_ms(deployer));
 }
 
 /* ---- services -------------------------------------------------------------------------------- */
 
-static bool tended_has_name(const struct map_node *node, const void *key)
+static bool service_has_name(const struct map_node *node, const void *key)
 {
-    return bytes_eq(CONTAINER_OF_CONST(node, struct tended, node)->name,
+    return bytes_eq(CONTAINER_OF_CONST(node, struct tracked_service, node)->name,
                     *(const struct bytes *)key);
 }
 
-static struct tended *tended_named(struct deployer *deployer, struct bytes name)
+static struct tracked_service *find_or_add_service(struct deployer *deployer, struct bytes name)
 {
     const uint64_t hash = hash_bytes(deployer->seed, name);
-    struct map_node *node = map_find(&deployer->services, hash, tended_has_name, &name);
+    struct map_node *node = map_find(&deployer->services, hash, service_has_name, &name);
     if (node != NULL) {
-        return CONTAINER_OF(node, struct tended, node);
+        return CONTAINER_OF(node, struct tracked_service, node);
     }
     CHECK(name.len <= MANIFEST_NAME_MAX);
-    struct tended *tended = mem_alloc(sizeof(*tended));
-    tended->deployer = deployer;
-    tended->name = bytes_of(memcpy(tended->name_data, name.data, name.len), name.len);
-    list_init(&tended->stale);
-    map_insert(&deployer->services, &tended->node, hash);
-    loop_timer_ensure(deployer->controller.loop, &deployer->tick_timer, DEPLOYER_TICK, tick_fleet);
-    return tended;
+    struct tracked_service *service = mem_alloc(sizeof(*service));
+    service->deployer = deployer;
+    service->name = bytes_of(memcpy(service->name_data, name.data, name.len), name.len);
+    list_init(&service->stale);
+    map_insert(&deployer->services, &service->node, hash);
+    loop_timer_ensure(deployer->controller.loop, &deployer->tick_timer, DEPLOYER_TICK,
+                      on_deployer_tick);
+    return service;
 }
 
-static void forget_tended(struct tended *tended)
+static void forget_service(struct tracked_service *service)
 {
-    struct deployer *deployer = tended->deployer;
-    release_analysis_forget(deployer->advice, tended->name);
-    loop_timer_cancel(deployer->controller.loop, &tended->timer);
-    list_remove(&tended->stale);
-    map_remove(&deployer->services, &tended->node);
-    mem_free(tended);
+    struct deployer *deployer = service->deployer;
+    release_analysis_forget(deployer->analysis, service->name);
+    loop_timer_cancel(deployer->controller.loop, &service->timer);
+    list_remove(&service->stale);
+    map_remove(&deployer->services, &service->node);
+    mem_free(service);
 }
 
-static void mark_stale(struct tended *tended)
+static void mark_service_stale(struct tracked_service *service)
 {
-    list_move_back(&tended->deployer->stale, &tended->stale);
+    list_move_back(&service->deployer->stale, &service->stale);
 }
 
-static void look_at_service(void *self, struct bytes name)
+static void schedule_service(void *self, struct bytes name)
 {
-    mark_stale(tended_named(self, name));
-    look_at_fleet_in(self, 0);
+    mark_service_stale(find_or_add_service(self, name));
+    schedule_evaluation(self, 0);
 }
 
 static void on_service_due(struct loop_timer *timer)
 {
-    struct tended *tended = CONTAINER_OF(timer, struct tended, timer);
-    look_at_service(tended->deployer, tended->name);
+    struct tracked_service *service = CONTAINER_OF(timer, struct tracked_service, timer);
+    schedule_service(service->deployer, service->name);
 }
 
-static void note_service_due(void *self, struct bytes name, clk_ms when_ms)
+static void set_service_timer(void *self, struct bytes name, clk_ms when_ms)
 {
     struct deployer *deployer = self;
-    struct tended *tended = tended_named(deployer, name);
-    const clk_ms now_ms = fleet_now_ms(deployer);
+    struct tracked_service *service = find_or_add_service(deployer, name);
+    const clk_ms now_ms = plan_clock_ms(deployer);
     const clk_ms in_ms = when_ms > now_ms ? when_ms - now_ms : 0;
     const clk_ms longest_ms = 3600 * 1000;
-    loop_timer_cancel(deployer->controller.loop, &tended->timer);
+    loop_timer_cancel(deployer->controller.loop, &service->timer);
     if (when_ms > 0) {
-        loop_timer_after(deployer->controller.loop, &tended->timer,
+        loop_timer_after(deployer->controller.loop, &service->timer,
                          CLK_MS(in_ms < longest_ms ? in_ms : longest_ms), on_service_due);
     }
 }
 
-static void advise_of_service(void *self, const struct rollout_subject *subject,
-                              struct rollout_advice *ret_advice)
+static void get_service_advice(void *self, const struct rollout_subject *subject,
+                               struct rollout_advice *ret_advice)
 {
     const struct deployer *deployer = self;
-    release_analysis_give(deployer->advice, subject, ret_advice);
+    release_analysis_give(deployer->analysis, subject, ret_advice);
 }
 
 /* ---- logging events -------------------------------------------------------------------------- */
 
-static void tell_of_move(const struct fleet_row *row)
+static void log_rebalance_event(const struct fleet_row *row)
 {
     char id[FLEET_ID_MAX];
     char old_id[FLEET_ID_MAX];
@@ -195,10 +198,10 @@ static void tell_of_move(const struct fleet_row *row)
     }
 }
 
-static void tell_of_row(const struct fleet_row *row)
+static void log_row_event(const struct fleet_row *row)
 {
     if (row->kind == FLEET_INSTANCE) {
-        tell_of_move(row);
+        log_rebalance_event(row);
         return;
     }
     if (row->kind == FLEET_RUN) {
@@ -214,92 +217,92 @@ static void tell_of_row(const struct fleet_row *row)
               BYTES_PRINT(release->reason));
 }
 
-static void tell_fleet_news(struct deployer *deployer, struct table_txn *txn)
+static void log_changed_rows(struct deployer *deployer, struct table_txn *txn)
 {
-    struct reader r = reader_of(buf_bytes(&deployer->news));
+    struct reader r = reader_of(buf_bytes(&deployer->unlogged_keys));
     struct fleet_row row;
-    while (reader_left(&r) > 0 && fleet_key_decode(read_blob(&r, NEWS_MAX), &row)) {
+    while (reader_left(&r) > 0 && fleet_key_decode(read_blob(&r, UNLOGGED_KEYS_MAX), &row)) {
         if (fleet_get(txn, row.kind, row.name, row.number, &row) == ERR_OK) {
-            tell_of_row(&row);
+            log_row_event(&row);
         }
     }
-    buf_clear(&deployer->news);
+    buf_clear(&deployer->unlogged_keys);
 }
 
 /* Updates the in-memory state of a service from its rows, and logs scaling events. If the service
  * has been deleted, frees `service` and returns false. */
-static bool follow_service(struct tended *tended, struct table_txn *txn)
+static bool refresh_service_state(struct tracked_service *service, struct table_txn *txn)
 {
     struct fleet_row row;
-    if (fleet_get(txn, FLEET_SERVICE, tended->name, 0, &row) == ERR_NOT_FOUND) {
-        forget_tended(tended);
+    if (fleet_get(txn, FLEET_SERVICE, service->name, 0, &row) == ERR_NOT_FOUND) {
+        forget_service(service);
         return false;
     }
     const bool is_stopped = row.service.stopped;
-    if (fleet_get(txn, FLEET_DEPLOYMENT, tended->name, 0, &row) == ERR_OK) {
+    if (fleet_get(txn, FLEET_DEPLOYMENT, service->name, 0, &row) == ERR_OK) {
         const struct fleet_deployment *deployment = &row.deployment;
         /* Plans request no advice for a service that is stopped or has no release, so its
          * monitoring must be ended explicitly. */
         if (is_stopped || (deployment->stable == 0 && deployment->candidate == 0)) {
-            release_analysis_forget(tended->deployer->advice, tended->name);
+            release_analysis_forget(service->deployer->analysis, service->name);
         }
-        if (deployment->count_ms != tended->count_ms &&
-            deployment->count_ms >= tended->deployer->led_ms) {
-            log_event(LOG_SCALED, "service=%.*s count=%u reason=%.*s", BYTES_PRINT(tended->name),
+        if (deployment->count_ms != service->count_ms &&
+            deployment->count_ms >= service->deployer->elected_ms) {
+            log_event(LOG_SCALED, "service=%.*s count=%u reason=%.*s", BYTES_PRINT(service->name),
                       deployment->count, BYTES_PRINT(deployment->count_reason));
         }
-        tended->count_ms = deployment->count_ms;
-        tended->waits = deployment->waiting.len > 0;
+        service->count_ms = deployment->count_ms;
+        service->waits = deployment->waiting.len > 0;
     }
     return true;
 }
 
 /* ---- plans ----------------------------------------------------------------------------------- */
 
-static clk_ms silence_of(const struct deployer *deployer, raft_node_id node)
+static clk_ms node_unreachable_ms(const struct deployer *deployer, raft_node_id node)
 {
-    const clk_ms led_for = fleet_now_ms(deployer) - deployer->led_ms;
+    const clk_ms led_for = plan_clock_ms(deployer) - deployer->elected_ms;
     const clk_ms silence = node == node_config(deployer->controller.node)->id
                                ? 0
                                : node_peer_silence_ms(deployer->controller.node, node);
     return silence < led_for ? silence : led_for;
 }
 
-static enum err note_fleet_member(void *context, const struct member *member)
+static enum err add_rollout_member(void *context, const struct member *member)
 {
     struct deployer *deployer = context;
     if (!member_is_gone(member) && deployer->member_count < MEMBER_COUNT_MAX) {
-        const clk_ms silent_ms = silence_of(deployer, member->node);
+        const clk_ms silent_ms = node_unreachable_ms(deployer, member->node);
         struct rollout_presence *presence = &deployer->presences[member->node % (NODE_ID_MAX + 1)];
         deployer->members[deployer->member_count++] = (struct rollout_member){
             .id = member->node,
             .name = member->name,
             .silent_ms = silent_ms,
             .leaving = member->state == MEMBER_LEFT,
-            .steady_ms = rollout_presence_note(presence, silent_ms, fleet_now_ms(deployer))};
+            .steady_ms = rollout_presence_note(presence, silent_ms, plan_clock_ms(deployer))};
     }
     return ERR_OK;
 }
 
-static enum err note_stale_service(void *context, const struct fleet_row *row)
+static enum err mark_service_row_stale(void *context, const struct fleet_row *row)
 {
-    mark_stale(tended_named(context, row->name));
+    mark_service_stale(find_or_add_service(context, row->name));
     return ERR_OK;
 }
 
 static enum err find_stale_services(struct deployer *deployer, struct table_txn *txn)
 {
-    if (!deployer->all_are_stale && !deployer->room_has_changed) {
+    if (!deployer->all_are_stale && !deployer->capacity_changed) {
         return ERR_OK;
     }
     MAP_FOREACH (node, &deployer->services) {
-        struct tended *tended = CONTAINER_OF(node, struct tended, node);
-        if (deployer->all_are_stale || tended->waits) {
-            mark_stale(tended);
+        struct tracked_service *service = CONTAINER_OF(node, struct tracked_service, node);
+        if (deployer->all_are_stale || service->waits) {
+            mark_service_stale(service);
         }
     }
     return deployer->all_are_stale
-               ? fleet_each(txn, FLEET_SERVICE, bytes_of(NULL, 0), note_stale_service, deployer)
+               ? fleet_each(txn, FLEET_SERVICE, bytes_of(NULL, 0), mark_service_row_stale, deployer)
                : ERR_OK;
 }
 
@@ -308,7 +311,7 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
     enum err err = find_stale_services(deployer, txn);
     deployer->member_count = 0;
     if (err == ERR_OK) {
-        err = member_each_row(txn, note_fleet_member, deployer);
+        err = member_each_row(txn, add_rollout_member, deployer);
     }
     if (err == ERR_OK) {
         err = setting_u64(txn, SETTING_FLEET_LOST_MS, &deployer->lost_ms);
@@ -319,25 +322,26 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
     }
     struct bytes *names = mem_alloc_array(deployer->services.count + 1, sizeof(*names));
     struct rollout_input input = {.txn = txn,
-                                  .now_ms = fleet_now_ms(deployer),
-                                  .date_offset_ms = date_offset_ms(deployer),
-                                  .led_ms = deployer->led_ms,
+                                  .now_ms = plan_clock_ms(deployer),
+                                  .date_offset_ms = wall_clock_offset_ms(deployer),
+                                  .led_ms = deployer->elected_ms,
                                   .lost_ms = deployer->lost_ms,
                                   .members = deployer->members,
                                   .member_count = deployer->member_count,
                                   .names = deployer->all_are_stale ? NULL : names,
                                   .self = deployer,
-                                  .advise = advise_of_service,
-                                  .due = note_service_due,
+                                  .advise = get_service_advice,
+                                  .due = set_service_timer,
                                   .rebalances = rebalances != 0};
     while (!list_empty(&deployer->stale)) {
-        struct tended *tended = CONTAINER_OF(deployer->stale.next, struct tended, stale);
-        list_remove(&tended->stale);
-        if (follow_service(tended, txn)) {
-            names[input.name_count++] = tended->name;
+        struct tracked_service *service =
+            CONTAINER_OF(deployer->stale.next, struct tracked_service, stale);
+        list_remove(&service->stale);
+        if (refresh_service_state(service, txn)) {
+            names[input.name_count++] = service->name;
         }
     }
-    deployer->all_are_stale = deployer->room_has_changed = false;
+    deployer->all_are_stale = deployer->capacity_changed = false;
     if (err == ERR_OK && input.name_count > 0) {
         err = rollout_plan(&input, &deployer->plan);
     }
@@ -345,21 +349,21 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
     return err;
 }
 
-static void on_fleet_state(struct node_reading *reading, enum err err,
-                           const struct node_snapshot *snapshot)
+static void on_fleet_snapshot(struct node_reading *reading, enum err err,
+                              const struct node_snapshot *snapshot)
 {
     struct deployer *deployer = CONTAINER_OF(reading, struct deployer, reading);
-    if (err == ERR_OK && snapshot->index < deployer->told) {
-        look_at_fleet_in(deployer, SNAPSHOT_SOON);
+    if (err == ERR_OK && snapshot->index < deployer->notified_index) {
+        schedule_evaluation(deployer, SNAPSHOT_SOON);
         return;
     }
     if (err == ERR_OK) {
-        tell_fleet_news(deployer, snapshot->txn);
+        log_changed_rows(deployer, snapshot->txn);
         err = make_fleet_plan(deployer, snapshot->txn);
     }
     if (err != ERR_OK) {
         buf_clear(&deployer->plan);
-        look_at_all_services(deployer, DEPLOYER_TICK);
+        schedule_all_services(deployer, DEPLOYER_TICK);
     }
 }
 
@@ -368,36 +372,37 @@ static void on_plan_applied(struct controller *controller, enum err err,
 {
     struct deployer *deployer = CONTAINER_OF(controller, struct deployer, controller);
     if (err != ERR_OK || result->verdict.err != ERR_OK) {
-        look_at_all_services(deployer, DEPLOYER_AGAIN);
+        schedule_all_services(deployer, DEPLOYER_RETRY_DELAY);
         return;
     }
-    deployer->told = result->index > deployer->told ? result->index : deployer->told;
-    look_at_fleet_in(deployer, 0);
+    deployer->notified_index =
+        result->index > deployer->notified_index ? result->index : deployer->notified_index;
+    schedule_evaluation(deployer, 0);
 }
 
 /* ---- leadership ------------------------------------------------------------------------------ */
 
-static void stop_deploying(struct deployer *deployer)
+static void discard_leader_state(struct deployer *deployer)
 {
     struct map_node *node = map_next(&deployer->services, NULL);
     while (node != NULL) {
         struct map_node *next = map_next(&deployer->services, node);
-        forget_tended(CONTAINER_OF(node, struct tended, node));
+        forget_service(CONTAINER_OF(node, struct tracked_service, node));
         node = next;
     }
     controller_propose_cancel(&deployer->controller);
     loop_timer_cancel(deployer->controller.loop, &deployer->tick_timer);
-    release_analysis_free(deployer->advice);
+    release_analysis_free(deployer->analysis);
     map_done(&deployer->services);
-    buf_done(&deployer->news);
+    buf_done(&deployer->unlogged_keys);
     buf_done(&deployer->plan);
     deployer->services = (struct map){0};
-    deployer->advice = NULL;
+    deployer->analysis = NULL;
 }
 
 /* Polls while this node has been elected but has not yet committed an entry of its term, because no
  * event signals that commit. */
-static void await_office(struct deployer *deployer)
+static void poll_for_leadership(struct deployer *deployer)
 {
     if (deployer->may_be_elected) {
         struct node_status *status = mem_alloc(sizeof(*status));
@@ -406,22 +411,22 @@ static void await_office(struct deployer *deployer)
         mem_free(status);
     }
     if (deployer->may_be_elected) {
-        look_at_fleet_in(deployer, DEPLOYER_AGAIN);
+        schedule_evaluation(deployer, DEPLOYER_RETRY_DELAY);
     }
 }
 
-static void look_at_fleet(struct loop_timer *timer)
+static void evaluate_stale_services(struct loop_timer *timer)
 {
-    struct deployer *deployer = CONTAINER_OF(timer, struct deployer, look_timer);
+    struct deployer *deployer = CONTAINER_OF(timer, struct deployer, evaluate_timer);
     if (!node_is_leader(deployer->controller.node)) {
-        stop_deploying(deployer);
-        await_office(deployer);
+        discard_leader_state(deployer);
+        poll_for_leadership(deployer);
         return;
     }
-    if (deployer->advice == NULL) {
-        deployer->advice = release_analysis_new(&deployer->release_analysis_cfg);
-        deployer->led = loop_now(deployer->controller.loop);
-        deployer->led_ms = clk_meta_ms();
+    if (deployer->analysis == NULL) {
+        deployer->analysis = release_analysis_new(&deployer->release_analysis_cfg);
+        deployer->elected_at = loop_now(deployer->controller.loop);
+        deployer->elected_ms = clk_meta_ms();
         deployer->all_are_stale = true;
         memset(deployer->presences, 0, sizeof(deployer->presences));
     }
@@ -435,88 +440,89 @@ static void look_at_fleet(struct loop_timer *timer)
         err = controller_propose(&deployer->controller, &DEPLOYER_CALL, FLEET_CMD_PLAN,
                                  buf_bytes(&deployer->plan), on_plan_applied);
     }
-    buf_recycle(&deployer->plan, NEWS_MAX);
+    buf_recycle(&deployer->plan, UNLOGGED_KEYS_MAX);
     if (err != ERR_OK) {
-        look_at_all_services(deployer, DEPLOYER_AGAIN);
+        schedule_all_services(deployer, DEPLOYER_RETRY_DELAY);
     }
 }
 
-static void tick_fleet(struct loop_timer *timer)
+static void on_deployer_tick(struct loop_timer *timer)
 {
     struct deployer *deployer = CONTAINER_OF(timer, struct deployer, tick_timer);
-    bool is_whole = true;
+    bool all_nodes_up = true;
     for (size_t i = 0; i < deployer->member_count; i++) {
         const struct rollout_member *member = &deployer->members[i];
-        const clk_ms silence = silence_of(deployer, member->id);
+        const clk_ms silence = node_unreachable_ms(deployer, member->id);
         const clk_ms before = deployer->silences[i];
         deployer->silences[i] = silence;
         bool was_lost = before >= deployer->lost_ms;
         bool is_lost = silence >= deployer->lost_ms;
         if ((silence >= SILENT_MS || before >= SILENT_MS || member->silent_ms >= SILENT_MS) &&
             !(was_lost && is_lost)) {
-            look_at_all_services(deployer, 0);
+            schedule_all_services(deployer, 0);
         }
-        is_whole = is_whole &&
-                   (is_lost ||
-                    (silence < SILENT_MS &&
-                     load_report_is_current(deployer->release_analysis_cfg.gauges, member->id)));
+        all_nodes_up = all_nodes_up &&
+                       (is_lost || (silence < SILENT_MS &&
+                                    load_report_is_current(deployer->release_analysis_cfg.gauges,
+                                                           member->id)));
     }
-    if (llabs(date_offset_ms(deployer) - deployer->date_offset_ms) > DATE_STEP_MS) {
-        deployer->date_offset_ms = date_offset_ms(deployer);
+    if (llabs(wall_clock_offset_ms(deployer) - deployer->date_offset_ms) > DATE_STEP_MS) {
+        deployer->date_offset_ms = wall_clock_offset_ms(deployer);
         /* the wall clock has stepped, so job schedules are due at different times */
-        look_at_all_services(deployer, 0);
+        schedule_all_services(deployer, 0);
     }
     if (deployer->services.count > 0) {
-        loop_timer_after(deployer->controller.loop, timer, DEPLOYER_TICK, tick_fleet);
+        loop_timer_after(deployer->controller.loop, timer, DEPLOYER_TICK, on_deployer_tick);
     }
-    release_analysis_tick(deployer->advice, is_whole);
+    release_analysis_tick(deployer->analysis, all_nodes_up);
 }
 
 static void on_fleet_change(struct controller *controller, const struct apply_change *change)
 {
     struct deployer *deployer = CONTAINER_OF(controller, struct deployer, controller);
     struct fleet_row row;
-    deployer->told = change->index;
-    if (deployer->advice == NULL || !fleet_key_decode(change->key, &row) ||
+    deployer->notified_index = change->index;
+    if (deployer->analysis == NULL || !fleet_key_decode(change->key, &row) ||
         row.kind == FLEET_NODE || row.kind == FLEET_VOLUME) {
-        look_at_all_services(deployer, 0);
+        schedule_all_services(deployer, 0);
         return;
     }
     if ((row.kind == FLEET_RELEASE || row.kind == FLEET_RUN || row.kind == FLEET_INSTANCE) &&
-        !change->deleted && deployer->news.len + 1 + change->key.len <= NEWS_MAX) {
-        struct writer w = writer_of(&deployer->news);
+        !change->deleted &&
+        deployer->unlogged_keys.len + 1 + change->key.len <= UNLOGGED_KEYS_MAX) {
+        struct writer w = writer_of(&deployer->unlogged_keys);
         write_blob(&w, change->key);
     }
-    deployer->room_has_changed |= row.kind == FLEET_INSTANCE || row.kind == FLEET_REPORT;
-    look_at_service(deployer, row.name);
+    deployer->capacity_changed |= row.kind == FLEET_INSTANCE || row.kind == FLEET_REPORT;
+    schedule_service(deployer, row.name);
 }
 
 /* Evaluates all services again after a change to the cluster members or to the fleet settings. */
-static void on_fleet_ground(struct controller *controller, const struct apply_change *change)
+static void on_members_or_settings_change(struct controller *controller,
+                                          const struct apply_change *change)
 {
     struct deployer *deployer = CONTAINER_OF(controller, struct deployer, controller);
-    deployer->told = change->index;
-    look_at_all_services(deployer, 0);
+    deployer->notified_index = change->index;
+    schedule_all_services(deployer, 0);
 }
 
-static void on_deployer_upset(struct controller *controller, enum node_event event)
+static void on_node_event(struct controller *controller, enum node_event event)
 {
     struct deployer *deployer = CONTAINER_OF(controller, struct deployer, controller);
     /* Reset all state: another node may have been leader in between, and waits are measured from
      * the latest election. */
     if (event == NODE_EVENT_LEADER) {
-        stop_deploying(deployer);
+        discard_leader_state(deployer);
         deployer->may_be_elected = true;
     }
-    look_at_all_services(deployer, 0);
+    schedule_all_services(deployer, 0);
 }
 
-static void on_deployer_backlog(void *self, struct bytes service,
-                                const struct backlog_counts *backlog)
+static void on_queue_backlog(void *self, struct bytes service, const struct backlog_counts *backlog)
 {
     const struct deployer *deployer = self;
-    if (deployer->advice != NULL) {
-        release_analysis_take_backlog(deployer->advice, service, backlog);
+    if (deployer->analysis != NULL) {
+        release_analysis_take_backlog(deployer->analysis, service, backlog);
     }
 }
 
@@ -527,34 +533,36 @@ static void open_deployer(struct controller *controller)
     struct deployer *deployer = CONTAINER_OF(controller, struct deployer, controller);
     deployer->release_analysis_cfg.edge = controller->edge;
     deployer->release_analysis_cfg.backlogs =
-        backlog_service_open(controller->edge, on_deployer_backlog, deployer);
+        backlog_service_open(controller->edge, on_queue_backlog, deployer);
     controller_watch(controller, 0, TABLE_FLEET, bytes_of(NULL, 0), on_fleet_change);
-    controller_watch(controller, 0, TABLE_MEMBERS, bytes_of(NULL, 0), on_fleet_ground);
-    controller_watch(controller, 0, TABLE_SETTINGS, BYTES_LITERAL("fleet."), on_fleet_ground);
-    look_at_all_services(deployer, 0);
+    controller_watch(controller, 0, TABLE_MEMBERS, bytes_of(NULL, 0),
+                     on_members_or_settings_change);
+    controller_watch(controller, 0, TABLE_SETTINGS, BYTES_LITERAL("fleet."),
+                     on_members_or_settings_change);
+    schedule_all_services(deployer, 0);
 }
 
 static void close_deployer(struct controller *controller)
 {
     struct deployer *deployer = CONTAINER_OF(controller, struct deployer, controller);
-    stop_deploying(deployer);
-    loop_timer_cancel(controller->loop, &deployer->look_timer);
+    discard_leader_state(deployer);
+    loop_timer_cancel(controller->loop, &deployer->evaluate_timer);
     backlog_service_close(deployer->release_analysis_cfg.backlogs);
     controller_end(controller);
 }
 
-enum err deployer_start(struct node *node, struct load_report *gauges,
+enum err deployer_start(struct node *node, struct load_report *reporter,
                         struct search_service *searches, struct deployer **ret_deployer)
 {
-    static const struct controller_kind kind = {open_deployer, on_deployer_upset, close_deployer};
+    static const struct controller_kind kind = {open_deployer, on_node_event, close_deployer};
     struct deployer *deployer = mem_alloc(sizeof(*deployer));
     deployer->release_analysis_cfg = (struct release_analysis_cfg){
-        .gauges = gauges, .searches = searches, .changed = look_at_service, .self = deployer};
+        .gauges = reporter, .searches = searches, .changed = schedule_service, .self = deployer};
     deployer->may_be_elected = true;
-    deployer->reading.done = on_fleet_state;
+    deployer->reading.done = on_fleet_snapshot;
     process_random(&deployer->seed, sizeof(deployer->seed));
     list_init(&deployer->stale);
-    buf_init(&deployer->news, NEWS_MAX);
+    buf_init(&deployer->unlogged_keys, UNLOGGED_KEYS_MAX);
     buf_init(&deployer->plan, MACHINE_COMMAND_MAX);
     enum err err = controller_start(&deployer->controller, node, &kind);
     *ret_deployer = err == ERR_OK ? deployer : NULL;

@@ -16,7 +16,7 @@ struct search_service;
 
 /* Starts the deployer; may be called from any thread. `reporter` and `searches` are borrowed until
  * the on_stopped callback of deployer_stop. May return ERR_FULL. */
-ERR_CHECKED enum err deployer_start(struct node *node, struct load_report *gauges,
+ERR_CHECKED enum err deployer_start(struct node *node, struct load_report *reporter,
                                     struct search_service *searches,
                                     struct deployer **ret_deployer);
 /* Stops the deployer. `on_stopped` is called on the controller thread; the deployer is then no
