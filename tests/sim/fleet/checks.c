@@ -15,7 +15,7 @@ static bool begins_with(struct bytes text, const char *words)
 
 static bool is_wished(const struct proc *p)
 {
-    return p->has_row && p->row.wish != FLEET_GONE && !fleet_state_is_end(p->reported.state);
+    return p->has_row && p->row.desired != FLEET_GONE && !fleet_state_is_final(p->reported.state);
 }
 
 /* ---- the promise ----------------------------------------------------------------------------- */
@@ -27,8 +27,8 @@ void note_who_is_up(struct world *w)
         const struct host *host = host_of(w, p);
         clk_ms silent_ms = silence_of(w, host);
         bool is_heard = silent_ms == 0 || (silent_ms < LOST_MS / 3 && host->cut_ms > w->led_ms);
-        p->was_up = is_wished(p) && p->row.wish == FLEET_SERVING && host->is_member && is_heard &&
-                    p->reported.state == FLEET_READY &&
+        p->was_up = is_wished(p) && p->row.desired == FLEET_SERVING && host->is_member &&
+                    is_heard && p->reported.state == FLEET_READY &&
                     (p->reported.routed || p->spec->is_portless);
     }
 }
@@ -52,7 +52,7 @@ static void check_promise(struct world *w, const struct app *app)
     uint32_t after = 0;
     PROCS_FOREACH (w, p) {
         if (p->app == app && p->was_up) {
-            bool stays = p->has_row && p->row.wish == FLEET_SERVING;
+            bool stays = p->has_row && p->row.desired == FLEET_SERVING;
             /* With nothing to go back to, or no capacity for that, what was turned down goes
              * first. */
             bool is_unwanted = app->phases[p->row.release] > FLEET_STABLE &&
@@ -90,7 +90,7 @@ void check_room(struct world *w, const struct proc *placed)
     PROCS_FOREACH (w, p) {
         bool is_kin = p->has_row && p->app == placed->app && p->row.role == placed->row.role;
         if (p->has_row && p->row.node == placed->row.node && p->row.role != FLEET_SMOKE &&
-            !fleet_state_is_end(p->reported.state)) {
+            !fleet_state_is_final(p->reported.state)) {
             mib += p->spec->mib;
             same += is_kin && p->row.release == placed->row.release;
         }
@@ -197,7 +197,7 @@ void check_move(struct world *w, const struct proc *placed)
     uint32_t others = 0;
     w->coverage->moves++;
     PROCS_FOREACH (w, p) {
-        others += p != placed && p->app == app && p->has_row && p->row.wish != FLEET_GONE &&
+        others += p != placed && p->app == app && p->has_row && p->row.desired != FLEET_GONE &&
                   !is_command(p);
     }
     if (app->is_job || is_single(placed->spec) || app->deployment.candidate != 0 || others < 2 ||
@@ -205,7 +205,7 @@ void check_move(struct world *w, const struct proc *placed)
         violation(w, "%.*s-%u moves a service that must stay as it is", NAMED(placed));
     }
     const clk_ms failed_ms = app->move_failed_ms[placed->row.node - 1];
-    if (failed_ms != 0 && placed->row.wish_ms < failed_ms + MOVE_RETRY_MS) {
+    if (failed_ms != 0 && placed->row.desired_ms < failed_ms + MOVE_RETRY_MS) {
         violation(w, "%.*s-%u repeats a move that has just failed", NAMED(placed));
     }
 }
@@ -217,8 +217,8 @@ static void note_failed_moves(struct world *w, const struct proc *p,
     clk_ms *failed_ms = &p->app->move_failed_ms[row->node - 1];
     if (!rollout_is_replacement(row)) {
         *failed_ms = 0;
-    } else if (row->wish == FLEET_GONE && p->row.wish != FLEET_GONE) {
-        *failed_ms = row->wish_ms;
+    } else if (row->desired == FLEET_GONE && p->row.desired != FLEET_GONE) {
+        *failed_ms = row->desired_ms;
         w->coverage->moves_failed++;
     }
 }
@@ -226,13 +226,13 @@ static void note_failed_moves(struct world *w, const struct proc *p,
 void check_wish(struct world *w, const struct proc *p, const struct fleet_instance *row)
 {
     if (p->app->specs[row->release] != p->spec || row->node != p->row.node ||
-        (p->row.wish == FLEET_GONE && row->wish != FLEET_GONE)) {
+        (p->row.desired == FLEET_GONE && row->desired != FLEET_GONE)) {
         violation(w, "%.*s-%u has become another one", NAMED(p));
     }
     note_failed_moves(w, p, row);
     bool is_untried = (p->spec->flaw == FLAW_GATE && (row->role != FLEET_GATE || is_command(p))) ||
                       (p->spec->has_command && !p->spec->has_migrated && row->role != FLEET_GATE) ||
-                      (p->spec->flaw == FLAW_SMOKE && row->wish == FLEET_SERVING);
+                      (p->spec->flaw == FLAW_SMOKE && row->desired == FLEET_SERVING);
     if (is_untried) {
         violation(w, "%.*s-%u has not passed its tests", NAMED(p));
     }
@@ -250,7 +250,7 @@ void check_release(struct world *w, struct app *app, const struct fleet_row *row
     app->specs[row->number] = spec;
     app->phases[row->number] = release->phase;
     if (release->phase == FLEET_SUBMITTED) {
-        app->may_migrate[row->number] = release->again == 0;
+        app->may_migrate[row->number] = release->repeats == 0;
     }
     memset(app->move_failed_ms, 0, sizeof(app->move_failed_ms));
     w->coverage->phases[release->phase]++;
@@ -282,7 +282,7 @@ static void check_results(struct world *w, const struct app *app, const struct f
     uint32_t passed = 0;
     PROCS_FOREACH (w, p) {
         if (p->app == app && p->has_row && p->row.role == FLEET_TASK && p->row.run == row->number &&
-            p->row.wish != FLEET_GONE && p->is.cause == FLEET_EXITED && p->is.exit_code == 0) {
+            p->row.desired != FLEET_GONE && p->is.cause == FLEET_EXITED && p->is.exit_code == 0) {
             passed |= 1U << p->row.task;
         }
     }
@@ -299,11 +299,11 @@ void check_run(struct world *w, struct app *app, const struct fleet_row *row)
     w->coverage->run_states[run->state]++;
     if (row->number > app->last_run && run->who.len == 0) {
         w->coverage->scheduled++;
-        const bool is_repeated = run->made_ms / 60000 <= app->scheduled_minute;
+        const bool is_repeated = run->created_ms / 60000 <= app->scheduled_minute;
         if ((is_repeated && app->date_steps-- == 0) || app->open_runs > 0) {
             violation(w, "run %u is one too many of its schedule", row->number);
         }
-        app->scheduled_minute = run->made_ms / 60000;
+        app->scheduled_minute = run->created_ms / 60000;
     }
     app->open_runs += row->number > app->last_run;
     app->open_runs -= run->state >= FLEET_RUN_DONE;
@@ -318,7 +318,7 @@ bool have_all_ended(struct world *w)
     bool have = true;
     for (struct app *app = w->apps; app < w->apps + w->app_count; app++) {
         for (uint32_t i = 1; i <= app->service.last_release; i++) {
-            have = have && fleet_phase_is_end(app->phases[i]);
+            have = have && fleet_phase_is_final(app->phases[i]);
         }
         /* A schedule makes more: the runs of the storm count, and they end in their order. */
         app->stormy_runs = app->stormy_runs == 0 ? app->last_run : app->stormy_runs;
@@ -390,8 +390,8 @@ static void check_app_at_rest(struct world *w, const struct app *app)
                 !(rollout_is_replacement(&p->row) && p->row.release == d->stable);
         if (p->app == app && p->runs && host_of(w, p)->is_member) {
             running++;
-            fresh += p->row.release == d->stable && p->row.wish == FLEET_SERVING &&
-                     p->row.born > app->service.restarted &&
+            fresh += p->row.release == d->stable && p->row.desired == FLEET_SERVING &&
+                     p->row.created_index > app->service.restarted &&
                      (!host_of(w, p)->is_draining || p->spec->volumes != 0);
         }
     }

@@ -164,15 +164,15 @@ static void deploy(struct world *w, struct app *app)
 
 static void give_order(struct world *w, struct app *app)
 {
-    static const enum fleet_verb verbs[] = {
-        FLEET_PIN,      FLEET_UNPIN,    FLEET_STOP,     FLEET_START, FLEET_RESTART, FLEET_RESTART,
-        FLEET_ROLLBACK, FLEET_ROLLBACK, FLEET_ROLLBACK, FLEET_HURRY, FLEET_REMOVE};
-    enum fleet_verb verb = app->is_job && percent(w, 70)
-                               ? FLEET_RUN_JOB
-                               : verbs[pick(w, 0, sizeof(verbs) / sizeof(verbs[0]) - 1)];
+    static const enum fleet_operation verbs[] = {
+        FLEET_PIN,      FLEET_UNPIN,    FLEET_STOP,     FLEET_START,   FLEET_RESTART, FLEET_RESTART,
+        FLEET_ROLLBACK, FLEET_ROLLBACK, FLEET_ROLLBACK, FLEET_PROMOTE, FLEET_REMOVE};
+    enum fleet_operation verb = app->is_job && percent(w, 70)
+                                    ? FLEET_RUN_JOB
+                                    : verbs[pick(w, 0, sizeof(verbs) / sizeof(verbs[0]) - 1)];
     uint32_t number = verb == FLEET_ROLLBACK && percent(w, 70) ? 0 : pick(w, 0, 5);
     trace(w, "%.*s: order %u, %u", BYTES_PRINT(app->name), verb, number);
-    MUST(fleet_order_encode(verb, app->name, number, &propose(w, FLEET_CMD_ORDER)->body));
+    MUST(fleet_operation_encode(verb, app->name, number, &propose(w, FLEET_CMD_ORDER)->body));
 }
 
 /* Takes one step of a restore, a move or a removal, whether or not the services are stopped. */
@@ -180,15 +180,15 @@ static void handle_volume(struct world *w)
 {
     const uint32_t place = pick(w, 0, VOLUMES - 1);
     struct fleet_directory next = w->volumes[place].next;
-    enum fleet_volume_verb verb = percent(w, 80) ? FLEET_VOLUME_COMMIT : FLEET_VOLUME_ABORT;
+    enum fleet_volume_operation verb = percent(w, 80) ? FLEET_VOLUME_COMMIT : FLEET_VOLUME_ABORT;
     if (next.id == 0) {
         next = (struct fleet_directory){pick(w, 1, HOSTS), w->now_ms + 1};
         verb = percent(w, 80) ? FLEET_VOLUME_BEGIN : FLEET_VOLUME_REMOVE;
     }
     for (uint32_t i = 0; i < w->app_count; i++) {
         if (percent(w, 40)) {
-            MUST(fleet_order_encode(FLEET_STOP, w->apps[i].name, 0,
-                                    &propose(w, FLEET_CMD_ORDER)->body));
+            MUST(fleet_operation_encode(FLEET_STOP, w->apps[i].name, 0,
+                                        &propose(w, FLEET_CMD_ORDER)->body));
         }
     }
     trace(w, "volume %u: verb %u, n%u", place, verb, next.node);

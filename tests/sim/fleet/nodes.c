@@ -17,7 +17,7 @@ void host_wake(struct world *w, struct host *host)
     }
 }
 
-static void become(struct world *w, struct proc *p, enum fleet_state state, clk_ms for_ms)
+static void become(struct world *w, struct proc *p, enum fleet_instance_state state, clk_ms for_ms)
 {
     p->is.state = state;
     p->is.routed = false;
@@ -27,7 +27,8 @@ static void become(struct world *w, struct proc *p, enum fleet_state state, clk_
     host_wake(w, host_of(w, p));
 }
 
-static void end_process(struct world *w, struct proc *p, enum fleet_cause cause, uint32_t exit_code)
+static void end_process(struct world *w, struct proc *p, enum fleet_exit_cause cause,
+                        uint32_t exit_code)
 {
     p->is.cause = cause;
     p->is.exit_code = exit_code;
@@ -147,7 +148,7 @@ static struct proc *add_proc(struct world *w, struct app *app, const struct flee
                        app->specs[row->instance.release],
                        .has_row = true,
                        .row = row->instance,
-                       .is.born = row->instance.born,
+                       .is.created_index = row->instance.created_index,
                        .next_ms = NEVER,
                        .lease_ms = NEVER};
     p->is_written_off = !p->spec->is_exclusive && host_of(w, p)->cut_ms != 0;
@@ -173,14 +174,15 @@ void proc_follow(struct world *w, struct app *app, const struct fleet_row *row, 
     p->has_row = is_there;
     if (is_there) {
         w->coverage->adopted += p->row.release != row->instance.release;
-        w->coverage->warmed += p->row.wish == FLEET_SERVING && row->instance.wish == FLEET_HIDDEN;
+        w->coverage->warmed +=
+            p->row.desired == FLEET_SERVING && row->instance.desired == FLEET_HIDDEN;
         check_wish(w, p, &row->instance);
         p->row = row->instance;
     }
     trace(w, "%.*s-%u: %s of release %u on n%u, %s", BYTES_PRINT(app->name), p->number,
           fleet_role_name(p->row.role, p->row.task), p->row.release, p->row.node,
-          is_there ? FLEET_WISH_NAMES[p->row.wish] : "dropped");
-    if (!is_there || p->row.wish == FLEET_GONE) {
+          is_there ? FLEET_DESIRED_STATE_NAMES[p->row.desired] : "dropped");
+    if (!is_there || p->row.desired == FLEET_GONE) {
         stop_renewing(w, p);
     }
     host_wake(w, host_of(w, p));
@@ -188,10 +190,10 @@ void proc_follow(struct world *w, struct app *app, const struct fleet_row *row, 
 
 static void see_row(struct world *w, struct proc *p)
 {
-    if (fleet_state_is_end(p->is.state) || p->is.state == FLEET_STOPPING) {
+    if (fleet_state_is_final(p->is.state) || p->is.state == FLEET_STOPPING) {
         return;
     }
-    if (!p->has_row || p->row.wish == FLEET_GONE) {
+    if (!p->has_row || p->row.desired == FLEET_GONE) {
         become(w, p, FLEET_STOPPING, percent(w, 20) ? pick(w, 1000, 12000) : pick(w, 0, 100));
         return;
     }
@@ -202,7 +204,7 @@ static void see_row(struct world *w, struct proc *p)
     p->has_lease = true;
     p->lease_ms = NEVER;
     p->is.routed =
-        p->is.state == FLEET_READY && p->row.wish == FLEET_SERVING && !p->spec->is_portless;
+        p->is.state == FLEET_READY && p->row.desired == FLEET_SERVING && !p->spec->is_portless;
 }
 
 static void propose_offer(struct world *w, struct host *host)
@@ -211,7 +213,7 @@ static void propose_offer(struct world *w, struct host *host)
     const struct fleet_node offer = {(uint64_t)host->mib * MIB, 1000, 1000,
                                      .labels = bytes_of_str(id % 2 == 0 ? "zone=a" : "zone=b")};
     struct command *command = propose(w, FLEET_CMD_OFFER);
-    MUST(fleet_offer_encode(id, &offer, &command->body));
+    MUST(fleet_node_offer_encode(id, &offer, &command->body));
     command->host = host;
     host->is_proposing = true;
 }
@@ -228,7 +230,7 @@ void host_sync(struct world *w, struct host *host)
             continue;
         }
         see_row(w, p);
-        if (!p->has_row && fleet_state_is_end(p->is.state)) {
+        if (!p->has_row && fleet_state_is_final(p->is.state)) {
             *p = w->procs[--w->proc_count];
         } else if (p->has_row && !host->is_proposing &&
                    (p->is.state != p->reported.state || p->is.routed != p->reported.routed ||
@@ -239,7 +241,7 @@ void host_sync(struct world *w, struct host *host)
                 MUST(fleet_report_begin(&command->body));
             }
             const struct fleet_row row = {FLEET_REPORT, p->app->name, p->number, .report = p->is};
-            MUST(fleet_put(&row, &command->body));
+            MUST(fleet_append_row(&row, &command->body));
         }
     }
     host->is_proposing = host->is_proposing || command != NULL;

@@ -107,7 +107,7 @@ static void follow_deployment(struct world *w, struct app *app, const struct fle
 
 static void follow_row(struct world *w, struct fleet_row row)
 {
-    bool is_there = fleet_get(&w->txn, row.kind, row.name, row.number, &row) == ERR_OK;
+    bool is_there = fleet_get_row(&w->txn, row.kind, row.name, row.number, &row) == ERR_OK;
     if (row.kind == FLEET_NODE) {
         w->hosts[row.number - 1].has_offered = is_there;
         w->hosts[row.number - 1].is_draining = is_there && row.node.draining;
@@ -168,7 +168,7 @@ static void apply_command(struct world *w, struct command *command)
         follow_row(w, row);
     }
     PROCS_FOREACH (w, p) {
-        if (p->row.born == w->index) {
+        if (p->row.created_index == w->index) {
             check_room(w, p);
             check_move(w, p);
         }
@@ -425,7 +425,8 @@ static void calm(struct world *w)
     }
     for (struct app *app = w->apps; app < w->apps + w->app_count; app++) {
         if (app->is_job) {
-            MUST(fleet_order_encode(FLEET_STOP, app->name, 0, &propose(w, FLEET_CMD_ORDER)->body));
+            MUST(fleet_operation_encode(FLEET_STOP, app->name, 0,
+                                        &propose(w, FLEET_CMD_ORDER)->body));
         }
     }
     clk_ms since_ms = w->now_ms;

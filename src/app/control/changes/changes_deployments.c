@@ -48,15 +48,15 @@ static void record_start(struct changes *c, const struct fleet_row *row)
 {
     char number[TEXT_U64_MAX];
     char target[TEXT_U64_MAX];
-    const bool is_rollback = row->release.again > 0;
+    const bool is_rollback = row->release.repeats > 0;
     const struct log_field fields[] = {
         {"service", row->name},
         {"release", text_u64(row->number, number)},
         {"who", row->release.who},
-        {"to", is_rollback ? text_u64(row->release.again, target) : bytes_of(NULL, 0)},
+        {"to", is_rollback ? text_u64(row->release.repeats, target) : bytes_of(NULL, 0)},
     };
-    changes_list(c, clk_meta_date(row->release.made_ms), is_rollback ? LOG_ROLLBACK : LOG_DEPLOYED,
-                 FIELDS_KNOWN(fields));
+    changes_list(c, clk_meta_date(row->release.created_ms),
+                 is_rollback ? LOG_ROLLBACK : LOG_DEPLOYED, FIELDS_KNOWN(fields));
 }
 
 static void record_end(struct changes *c, const struct fleet_row *row)
@@ -85,7 +85,7 @@ static enum err look_at_releases(struct changes *c, struct table_txn *txn, struc
     for (uint32_t number = known->ended + 1; number <= last; number++) {
         struct fleet_row row;
         const enum err err =
-            fleet_get(txn, FLEET_RELEASE, bytes_of(known->name, known->len), number, &row);
+            fleet_get_row(txn, FLEET_RELEASE, bytes_of(known->name, known->len), number, &row);
         if (err != ERR_OK && err != ERR_NOT_FOUND) {
             return err;
         }
@@ -94,7 +94,7 @@ static enum err look_at_releases(struct changes *c, struct table_txn *txn, struc
             record_start(c, &row);
         }
         if (number == known->ended + 1 &&
-            (err != ERR_OK || fleet_phase_is_end(row.release.phase))) {
+            (err != ERR_OK || fleet_phase_is_final(row.release.phase))) {
             known->ended = number;
             if (records && row.release.phase != FLEET_RETIRED) {
                 record_end(c, &row);
@@ -143,7 +143,8 @@ static enum err look_at_service(struct changes *c, struct table_txn *txn, struct
                                 struct bytes who)
 {
     struct fleet_row row;
-    const enum err err = fleet_get(txn, FLEET_SERVICE, bytes_of(known->name, known->len), 0, &row);
+    const enum err err =
+        fleet_get_row(txn, FLEET_SERVICE, bytes_of(known->name, known->len), 0, &row);
     if (err == ERR_NOT_FOUND) {
         if (known->row.last_release > 0) {
             record_action(c, known, &(struct fleet_service){.removed = true}, who);
@@ -186,7 +187,7 @@ static enum err add_service(void *context, const struct fleet_row *row)
 
 enum err changes_look_at_deployments(struct changes *c, struct table_txn *txn)
 {
-    TRY(fleet_each(txn, FLEET_SERVICE, bytes_of(NULL, 0), add_service, c));
+    TRY(fleet_each_row(txn, FLEET_SERVICE, bytes_of(NULL, 0), add_service, c));
     struct map_node *next = map_next(&c->deployments, NULL);
     while (next != NULL) {
         struct deployment *one = CONTAINER_OF(next, struct deployment, by_name);

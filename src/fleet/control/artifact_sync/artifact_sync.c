@@ -293,9 +293,9 @@ static enum err mark_referenced_artifacts(void *context, const struct fleet_row 
     const struct reference_scan *scan = context;
     const bool is_instance = row->kind == FLEET_INSTANCE;
     struct fleet_row of = *row;
-    enum err err = is_instance
-                       ? fleet_get(scan->txn, FLEET_RELEASE, row->name, row->instance.release, &of)
-                       : ERR_OK;
+    enum err err =
+        is_instance ? fleet_get_row(scan->txn, FLEET_RELEASE, row->name, row->instance.release, &of)
+                    : ERR_OK;
     const bool runs_here = is_instance && row->instance.node == scan->artifacts->status.self;
     /* The row of a release that has not ended says as much as another node's instance. */
     if (err != ERR_OK || (is_instance && !runs_here && of.release.phase <= FLEET_STABLE)) {
@@ -329,11 +329,11 @@ static void on_fleet_snapshot(struct node_reading *reading, enum err err,
     }
     /* A change notification can arrive just before a snapshot contains the change, so an older
      * snapshot leaves the state stale. */
-    artifacts->is_stale =
-        fleet_each(snapshot->txn, FLEET_RELEASE, all, mark_referenced_artifacts, &scan) != ERR_OK ||
-        fleet_each(snapshot->txn, FLEET_INSTANCE, all, mark_referenced_artifacts, &scan) !=
-            ERR_OK ||
-        snapshot->index < artifacts->notified_index;
+    artifacts->is_stale = fleet_each_row(snapshot->txn, FLEET_RELEASE, all,
+                                         mark_referenced_artifacts, &scan) != ERR_OK ||
+                          fleet_each_row(snapshot->txn, FLEET_INSTANCE, all,
+                                         mark_referenced_artifacts, &scan) != ERR_OK ||
+                          snapshot->index < artifacts->notified_index;
 }
 
 static void on_node_event(struct controller *controller, enum node_event event)

@@ -242,8 +242,8 @@ static enum err take_earliest_release_time(void *context, const struct fleet_row
 {
     struct artifact_task *task = context;
     if (bytes_eq(row->release.artifact, bytes_of(&task->hash, sizeof(task->hash))) &&
-        (task->modified_ms == 0 || row->release.made_ms < task->modified_ms)) {
-        task->modified_ms = row->release.made_ms;
+        (task->modified_ms == 0 || row->release.created_ms < task->modified_ms)) {
+        task->modified_ms = row->release.created_ms;
     }
     return ERR_OK;
 }
@@ -252,8 +252,8 @@ static void on_mtime_snapshot(struct node_reading *reading, enum err err,
                               const struct node_snapshot *snapshot)
 {
     struct artifact_task *task = CONTAINER_OF(reading, struct mtime_lookup, reading)->task;
-    if (err != ERR_OK || fleet_each(snapshot->txn, FLEET_RELEASE, bytes_of(NULL, 0),
-                                    take_earliest_release_time, task) != ERR_OK) {
+    if (err != ERR_OK || fleet_each_row(snapshot->txn, FLEET_RELEASE, bytes_of(NULL, 0),
+                                        take_earliest_release_time, task) != ERR_OK) {
         task->modified_ms = 0;
     }
 }

@@ -192,7 +192,8 @@ static void log_rebalance_event(const struct fleet_row *row)
     if (rollout_is_replacement(&row->instance)) {
         const struct bytes name = fleet_instance_id(row->name, row->number, id);
         const struct bytes old = fleet_instance_id(row->name, row->instance.task, old_id);
-        log_event(row->instance.wish == FLEET_GONE ? LOG_REBALANCE_FAILED : LOG_REBALANCE_STARTED,
+        log_event(row->instance.desired == FLEET_GONE ? LOG_REBALANCE_FAILED
+                                                      : LOG_REBALANCE_STARTED,
                   "service=%.*s instance=%.*s replacement=%.*s node=%u", BYTES_PRINT(row->name),
                   BYTES_PRINT(old), BYTES_PRINT(name), row->instance.node);
     }
@@ -222,7 +223,7 @@ static void log_changed_rows(struct deployer *deployer, struct table_txn *txn)
     struct reader r = reader_of(buf_bytes(&deployer->unlogged_keys));
     struct fleet_row row;
     while (reader_left(&r) > 0 && fleet_key_decode(read_blob(&r, UNLOGGED_KEYS_MAX), &row)) {
-        if (fleet_get(txn, row.kind, row.name, row.number, &row) == ERR_OK) {
+        if (fleet_get_row(txn, row.kind, row.name, row.number, &row) == ERR_OK) {
             log_row_event(&row);
         }
     }
@@ -234,12 +235,12 @@ static void log_changed_rows(struct deployer *deployer, struct table_txn *txn)
 static bool refresh_service_state(struct tracked_service *service, struct table_txn *txn)
 {
     struct fleet_row row;
-    if (fleet_get(txn, FLEET_SERVICE, service->name, 0, &row) == ERR_NOT_FOUND) {
+    if (fleet_get_row(txn, FLEET_SERVICE, service->name, 0, &row) == ERR_NOT_FOUND) {
         forget_service(service);
         return false;
     }
     const bool is_stopped = row.service.stopped;
-    if (fleet_get(txn, FLEET_DEPLOYMENT, service->name, 0, &row) == ERR_OK) {
+    if (fleet_get_row(txn, FLEET_DEPLOYMENT, service->name, 0, &row) == ERR_OK) {
         const struct fleet_deployment *deployment = &row.deployment;
         /* Plans request no advice for a service that is stopped or has no release, so its
          * monitoring must be ended explicitly. */
@@ -301,9 +302,9 @@ static enum err find_stale_services(struct deployer *deployer, struct table_txn 
             mark_service_stale(service);
         }
     }
-    return deployer->all_are_stale
-               ? fleet_each(txn, FLEET_SERVICE, bytes_of(NULL, 0), mark_service_row_stale, deployer)
-               : ERR_OK;
+    return deployer->all_are_stale ? fleet_each_row(txn, FLEET_SERVICE, bytes_of(NULL, 0),
+                                                    mark_service_row_stale, deployer)
+                                   : ERR_OK;
 }
 
 static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn)

@@ -216,7 +216,8 @@ static enum err stop_at_deployment(void *context, const struct fleet_row *row)
 
 static enum err find_no_deployment(void *context, struct table_txn *txn)
 {
-    return fleet_each(txn, FLEET_DEPLOYMENT, (struct bytes){NULL, 0}, stop_at_deployment, context);
+    return fleet_each_row(txn, FLEET_DEPLOYMENT, (struct bytes){NULL, 0}, stop_at_deployment,
+                          context);
 }
 
 static void on_gauges_tick(struct loop_timer *timer)

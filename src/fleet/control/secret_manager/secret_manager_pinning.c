@@ -159,13 +159,13 @@ enum err secret_manager_follow_encode(struct table_txn *txn, struct bytes servic
                                       struct bytes path, struct buf *to, uint16_t *ret_kind,
                                       struct err_note *note)
 {
-    struct fleet_release release = {.again = 0};
+    struct fleet_release release = {.repeats = 0};
     struct fleet_row row;
     struct secret_store newest;
     struct arena arena;
-    enum err err = fleet_get(txn, FLEET_SERVICE, service, 0, &row);
+    enum err err = fleet_get_row(txn, FLEET_SERVICE, service, 0, &row);
     if (err == ERR_OK) {
-        err = fleet_each(txn, FLEET_RELEASE, service, note_good_release, &release);
+        err = fleet_each_row(txn, FLEET_RELEASE, service, note_good_release, &release);
     }
     const uint32_t pinned = secret_store_pinned(release.secrets, path);
     if (err == ERR_OK && pinned > 0) {
@@ -178,7 +178,7 @@ enum err secret_manager_follow_encode(struct table_txn *txn, struct bytes servic
     if (follows_path(&release, path, &arena)) {
         err = secret_manager_pin(txn, &arena, &release, note);
         if (err == ERR_OK) {
-            err = fleet_follow_encode(&release, row.service.revision, to);
+            err = fleet_auto_deploy_encode(&release, row.service.revision, to);
         }
         *ret_kind = fleet_deploy_kind(release.manifest);
     }

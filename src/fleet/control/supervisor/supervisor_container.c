@@ -225,7 +225,7 @@ static enum err stop_if_waiting(void *context, const struct fleet_row *row)
 
 static enum err find_waiting(void *context, struct table_txn *txn)
 {
-    return fleet_each(txn, FLEET_DEPLOYMENT, bytes_of(NULL, 0), stop_if_waiting, context);
+    return fleet_each_row(txn, FLEET_DEPLOYMENT, bytes_of(NULL, 0), stop_if_waiting, context);
 }
 
 bool supervisor_container_is_awaited(struct supervisor *s)

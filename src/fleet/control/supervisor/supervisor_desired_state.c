@@ -54,14 +54,15 @@ static enum err read_instance_rows(const struct supervisor *s, struct table_txn 
 {
     struct fleet_row row;
     *ret_rows = (struct instance_rows){.is_here = false};
-    enum err err = fleet_get(txn, FLEET_INSTANCE, bytes_of_str(key->name), key->number, &row);
+    enum err err = fleet_get_row(txn, FLEET_INSTANCE, bytes_of_str(key->name), key->number, &row);
     if (err == ERR_OK && row.instance.node == node_config(s->controller.node)->id &&
         !s->removal.is_removed) {
         ret_rows->is_here = true;
         ret_rows->instance = row.instance;
-        err = fleet_get(txn, FLEET_REPORT, bytes_of_str(key->name), key->number, &row);
+        err = fleet_get_row(txn, FLEET_REPORT, bytes_of_str(key->name), key->number, &row);
     }
-    if (err == ERR_OK && ret_rows->is_here && row.report.born == ret_rows->instance.born) {
+    if (err == ERR_OK && ret_rows->is_here &&
+        row.report.created_index == ret_rows->instance.created_index) {
         ret_rows->has_report = true;
         ret_rows->report = row.report;
     }
@@ -70,7 +71,7 @@ static enum err read_instance_rows(const struct supervisor *s, struct table_txn 
 
 static bool rows_have_ended(const struct instance_rows *rows)
 {
-    return !rows->is_here || (rows->has_report && fleet_state_is_end(rows->report.state));
+    return !rows->is_here || (rows->has_report && fleet_state_is_final(rows->report.state));
 }
 
 static void load_instances_manifest(struct supervised *it, struct table_txn *txn)
@@ -80,7 +81,7 @@ static void load_instances_manifest(struct supervised *it, struct table_txn *txn
     struct fleet_row row;
     arena_reset(&it->arena);
     enum err err =
-        fleet_get(txn, FLEET_RELEASE, bytes_of_str(it->key.name), it->memo.release, &row);
+        fleet_get_row(txn, FLEET_RELEASE, bytes_of_str(it->key.name), it->memo.release, &row);
     if (err == ERR_OK) {
         const struct bytes artifact = row.release.artifact;
         const struct bytes fields = row.release.manifest;
@@ -105,7 +106,7 @@ static void load_instances_manifest(struct supervised *it, struct table_txn *txn
     }
 }
 
-static void take_wish(struct supervised *it, enum fleet_wish wish)
+static void take_wish(struct supervised *it, enum fleet_desired_state wish)
 {
     if (it->life.wish != wish && it->life.wish != FLEET_GONE) {
         it->life.wish = wish;
@@ -119,15 +120,15 @@ static void take_instance_rows(struct supervised *it, struct table_txn *txn, uin
 {
     const struct fleet_instance *instance = &rows->instance;
     it->life.trust = it->supervisor->trust;
-    it->is_orphan =
-        it->is_orphan || !rows->is_here || (it->memo.born != 0 && it->memo.born != instance->born);
+    it->is_orphan = it->is_orphan || !rows->is_here ||
+                    (it->memo.born != 0 && it->memo.born != instance->created_index);
     it->life.is_settled = it->is_orphan || rows_have_ended(rows);
-    take_wish(it, it->life.is_settled ? FLEET_GONE : (enum fleet_wish)instance->wish);
+    take_wish(it, it->life.is_settled ? FLEET_GONE : (enum fleet_desired_state)instance->desired);
     supervised_touch(it);
     if (it->is_orphan) {
         return;
     }
-    it->memo.born = instance->born;
+    it->memo.born = instance->created_index;
     it->memo.seen = index;
     it->memo.release = instance->release;
     it->memo.role = instance->role;
@@ -197,7 +198,7 @@ static enum err follow_changed_rows(void *context, struct table_txn *txn)
             const struct supervised *it = CONTAINER_OF(node, struct supervised, by_key);
             TRY(follow_instance_rows(&look, &it->key));
         }
-        return fleet_each(txn, FLEET_INSTANCE, bytes_of(NULL, 0), follow_if_new, &look);
+        return fleet_each_row(txn, FLEET_INSTANCE, bytes_of(NULL, 0), follow_if_new, &look);
     }
     struct supervised_key key;
     for (size_t at = 0; at < s->rows.list.len; at += sizeof(key)) {
@@ -271,7 +272,7 @@ static void renew_instances_lease(struct supervised *it, struct table_txn *txn)
     const bool may_have_successor = s->restored != 0 && it->life.process != LIFECYCLE_RUNS &&
                                     supervised_now(it) < s->restored_at + lease + lease / 10;
     if (read_instance_rows(s, txn, &it->key, &rows) == ERR_OK && !rows_have_ended(&rows) &&
-        rows.instance.born == it->memo.born && rows.instance.wish != FLEET_GONE &&
+        rows.instance.created_index == it->memo.born && rows.instance.desired != FLEET_GONE &&
         !may_have_successor) {
         shim_renew(it->shim, s->read_from);
     }

@@ -32,13 +32,13 @@ static void data_path(const struct supervisor *s, const char *name, char dest[PA
 static enum err list_release(void *context, const struct fleet_row *row)
 {
     struct writer w = writer_of(context);
-    write_u64(&w, row->release.made_ms);
+    write_u64(&w, row->release.created_ms);
     return w.err;
 }
 
 static enum err list_releases(void *context, struct table_txn *txn)
 {
-    return fleet_each(txn, FLEET_RELEASE, bytes_of(NULL, 0), list_release, context);
+    return fleet_each_row(txn, FLEET_RELEASE, bytes_of(NULL, 0), list_release, context);
 }
 
 /* Saves the list of releases that keep the node's user. Blocks for one fdatasync, which is
@@ -97,7 +97,7 @@ static enum err find_same_release(void *context, const struct fleet_row *row)
     search->is_found =
         search->is_found || (bytes_eq(row->release.manifest, search->wanted.manifest) &&
                              bytes_eq(row->release.artifact, search->wanted.artifact) &&
-                             is_listed(search->supervisor, row->release.made_ms));
+                             is_listed(search->supervisor, row->release.created_ms));
     return ERR_OK;
 }
 
@@ -110,14 +110,14 @@ bool supervised_gets_own_user(const struct supervised *it, struct table_txn *txn
     const struct bytes name = bytes_of_str(it->key.name);
     struct same_release_search search = {.supervisor = s};
     struct fleet_row row;
-    enum err err = fleet_get(txn, FLEET_RELEASE, name, it->memo.release, &row);
+    enum err err = fleet_get_row(txn, FLEET_RELEASE, name, it->memo.release, &row);
     if (err == ERR_OK) {
         search.wanted = row.release;
-        err = fleet_each(txn, FLEET_RELEASE, name, find_same_release, &search);
+        err = fleet_each_row(txn, FLEET_RELEASE, name, find_same_release, &search);
     }
     /* Add this release to the list too, because the identical earlier release is not kept
      * forever. */
-    if (err == ERR_OK && search.is_found && !is_listed(s, row.release.made_ms) &&
+    if (err == ERR_OK && search.is_found && !is_listed(s, row.release.created_ms) &&
         list_release(&s->shared_releases, &row) == ERR_OK) {
         s->is_list_saved = false;
     }

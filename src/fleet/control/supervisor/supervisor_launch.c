@@ -284,7 +284,7 @@ static enum err copy_run_arguments(struct launch *launch, struct table_txn *txn)
     const struct supervised *it = launch->it;
     struct fleet_row row;
     const enum err err =
-        fleet_get(txn, FLEET_ARGUMENTS, bytes_of_str(it->key.name), it->memo.run, &row);
+        fleet_get_row(txn, FLEET_ARGUMENTS, bytes_of_str(it->key.name), it->memo.run, &row);
     if (err != ERR_OK) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
@@ -298,7 +298,7 @@ static enum err add_role_variables(struct launch *launch, struct table_txn *txn)
     const struct bytes name = bytes_of_str(it->key.name);
     struct fleet_row row;
     if (it->memo.role == FLEET_SMOKE) {
-        if (fleet_get(txn, FLEET_REPORT, name, it->memo.task, &row) != ERR_OK) {
+        if (fleet_get_row(txn, FLEET_REPORT, name, it->memo.task, &row) != ERR_OK) {
             return err_note_set(launch->note, ERR_NOT_FOUND,
                                 "the instance under test no longer exists");
         }
@@ -309,7 +309,7 @@ static enum err add_role_variables(struct launch *launch, struct table_txn *txn)
             print_variable(launch, "URL=http://%.*s", BYTES_PRINT(seen));
         }
     } else if (it->memo.role == FLEET_TASK) {
-        if (fleet_get(txn, FLEET_RUN, name, it->memo.run, &row) != ERR_OK) {
+        if (fleet_get_row(txn, FLEET_RUN, name, it->memo.run, &row) != ERR_OK) {
             return err_note_set(launch->note, ERR_NOT_FOUND, "the job run no longer exists");
         }
         print_variable(launch, "RUN=%u", it->memo.run);
@@ -387,7 +387,7 @@ static enum err make_environment(void *context, struct table_txn *txn)
         manifest_is_container(&it->manifest) ||
         (it->manifest.user.len == 0 && supervised_gets_own_user(it, txn));
     add_port_variables(launch);
-    TRY(fleet_get(txn, FLEET_RELEASE, bytes_of_str(it->key.name), it->memo.release, &row));
+    TRY(fleet_get_row(txn, FLEET_RELEASE, bytes_of_str(it->key.name), it->memo.release, &row));
     struct reader pins = reader_of(row.release.secrets);
     TRY(add_files_variables(launch, txn, &pins, false));
     TRY(add_files_variables(launch, txn, &pins, true));

@@ -287,7 +287,7 @@ static bool load_release(struct planning *p, struct bytes name, uint32_t number)
     struct fleet_row row;
     const char *why = NULL;
     arena_reset(&p->arena);
-    return number != 0 && fleet_get(p->txn, FLEET_RELEASE, name, number, &row) == ERR_OK &&
+    return number != 0 && fleet_get_row(p->txn, FLEET_RELEASE, name, number, &row) == ERR_OK &&
            manifest_load(row.release.manifest, &p->arena, &p->manifest, &why) == ERR_OK &&
            !p->manifest.job.given;
 }
@@ -366,7 +366,7 @@ static enum err plan_from_tables(void *context, struct table_txn *txn)
     }
     p->own_address = p->has_containers ? address_of_host(s, bytes_of_str(s->reached)) : 0;
     if (!s->removal.is_removed) {
-        TRY(fleet_each(txn, FLEET_DEPLOYMENT, bytes_of(NULL, 0), plan_service, p));
+        TRY(fleet_each_row(txn, FLEET_DEPLOYMENT, bytes_of(NULL, 0), plan_service, p));
     }
     supervisor_links_prune(s);
     for (size_t i = 0; i < s->network->links.len / sizeof(*links); i++) {

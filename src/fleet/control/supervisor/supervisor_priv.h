@@ -125,8 +125,8 @@ struct supervised {
     struct lifecycle life;
     struct supervised_memo memo;
     struct loop_timer timer;
-    enum fleet_state state;
-    enum fleet_cause cause; /* why the instance ended, if no shim reports a cause */
+    enum fleet_instance_state state;
+    enum fleet_exit_cause cause; /* why the instance ended, if no shim reports a cause */
     /* why the instance is waiting, is not ready or cannot start; NULL if there is no message */
     char *text;
 
@@ -183,8 +183,8 @@ struct supervised {
     uint64_t told; /* hash of the report that is stored in the fleet table */
     uint32_t told_pid;
     uint32_t told_restarts;
-    enum fleet_state told_state;
-    enum fleet_state logged;
+    enum fleet_instance_state told_state;
+    enum fleet_instance_state logged;
     struct supervised_pace pace;
 };
 

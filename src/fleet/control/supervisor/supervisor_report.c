@@ -28,7 +28,7 @@ enum {
 
 static void report_shims_status(const struct supervised *it, struct fleet_report *report)
 {
-    static const enum fleet_cause causes[] = {
+    static const enum fleet_exit_cause causes[] = {
         [SHIM_EXITED] = FLEET_EXITED,       [SHIM_SIGNALED] = FLEET_SIGNALED,
         [SHIM_TIMED_OUT] = FLEET_TIMED_OUT, [SHIM_OUT_OF_MEMORY] = FLEET_OUT_OF_MEMORY,
         [SHIM_NOT_ALIVE] = FLEET_NOT_ALIVE, [SHIM_LEASE_OVER] = FLEET_LEASE_OVER};
@@ -55,7 +55,7 @@ static struct fleet_row report_of_instance(const struct supervised *it,
     struct fleet_row row = {.kind = FLEET_REPORT,
                             .name = bytes_of_str(it->key.name),
                             .number = it->key.number,
-                            .report = {.born = it->memo.born,
+                            .report = {.created_index = it->memo.born,
                                        .state = it->state,
                                        .routed = supervised_is_routed(it),
                                        .restarts = it->memo.restarts,
@@ -83,7 +83,7 @@ static uint64_t hash_of_report(const struct supervised *it, const struct fleet_r
     struct buf encoded;
     row.report.state_ms = 0;
     buf_init(&encoded, ROW_BYTES_MAX);
-    CHECK_OK(fleet_put(&row, &encoded));
+    CHECK_OK(fleet_append_row(&row, &encoded));
     const uint64_t hash = hash_bytes(it->supervisor->seed, buf_bytes(&encoded));
     buf_done(&encoded);
     return hash;
@@ -94,7 +94,7 @@ void supervised_told(struct supervised *it, const struct fleet_report *report)
     it->told = report != NULL ? hash_of_report(it, report) : 0;
     it->told_pid = report != NULL ? report->pid : 0;
     it->told_restarts = report != NULL ? report->restarts : 0;
-    it->told_state = report != NULL ? (enum fleet_state)report->state : FLEET_FETCHING;
+    it->told_state = report != NULL ? (enum fleet_instance_state)report->state : FLEET_FETCHING;
 }
 
 /* True if `report` should be proposed. False if the fleet table already has it, or if it is too
@@ -161,7 +161,7 @@ static void add_instances_report(struct supervised *it, struct buf *body)
     char address[REPORT_ADDRESS_MAX];
     const struct fleet_row row = report_of_instance(it, address);
     if (has_news(it, &row.report)) {
-        CHECK_OK(fleet_put(&row, body));
+        CHECK_OK(fleet_append_row(&row, body));
         list_push_back(&it->supervisor->reporting, &it->unreported);
     }
 }
@@ -199,7 +199,7 @@ void supervised_report(struct supervised *it)
     if (list_linked(&it->unreported) || !has_news(it, &row.report)) {
         return;
     }
-    if (supervised_now(it) < paced && !fleet_state_is_end(it->state)) {
+    if (supervised_now(it) < paced && !fleet_state_is_final(it->state)) {
         supervised_wake(it, paced);
         return;
     }
@@ -239,7 +239,7 @@ static void encode_own_offer(const struct supervisor *s, struct buf *to)
         .refusal =
             bytes_of_str(s->cfg.is_off ? "deployments are disabled (--fleet off)" : s->broken.text),
         .warning = bytes_of_str(warning)};
-    CHECK_OK(fleet_offer_encode(cfg->id, &offer, to));
+    CHECK_OK(fleet_node_offer_encode(cfg->id, &offer, to));
 }
 
 struct offering {
@@ -257,10 +257,10 @@ static enum err compare_offers(void *context, struct table_txn *txn)
     if (table_applied(txn, &index) != ERR_OK || index < s->rows.index) {
         return ERR_INCOMPLETE;
     }
-    enum err err = fleet_get(txn, FLEET_NODE, bytes_of(NULL, 0), node, &row);
+    enum err err = fleet_get_row(txn, FLEET_NODE, bytes_of(NULL, 0), node, &row);
     if (err == ERR_NOT_FOUND) {
         uint32_t services = 0;
-        err = fleet_services(txn, &services);
+        err = fleet_count_services(txn, &services);
         if (err == ERR_OK && services > 0) {
             encode_own_offer(s, &offering->body);
         }
@@ -271,7 +271,7 @@ static enum err compare_offers(void *context, struct table_txn *txn)
     buf_init(&known, ROW_BYTES_MAX);
     row.node.draining = false;
     encode_own_offer(s, &offering->body);
-    err = fleet_offer_encode(node, &row.node, &known);
+    err = fleet_node_offer_encode(node, &row.node, &known);
     if (bytes_eq(buf_bytes(&known), buf_bytes(&offering->body))) {
         buf_clear(&offering->body);
     }

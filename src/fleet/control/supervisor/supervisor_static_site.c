@@ -65,8 +65,8 @@ static enum err find_earlier(void *context, struct table_txn *txn)
                             site->count < STATIC_SERVER_EARLIER_MAX;
          back++) {
         struct fleet_row row;
-        if (fleet_get(txn, FLEET_RELEASE, bytes_of_str(it->key.name), it->memo.release - back,
-                      &row) == ERR_OK &&
+        if (fleet_get_row(txn, FLEET_RELEASE, bytes_of_str(it->key.name), it->memo.release - back,
+                          &row) == ERR_OK &&
             is_worth_serving(it, &row.release)) {
             bytes_copy(site->earlier[site->count++].artifact, row.release.artifact);
         }

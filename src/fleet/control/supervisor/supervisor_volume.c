@@ -29,7 +29,7 @@ struct volume_job {
 /* Creates or deletes one directory at a time, and then records that in the rows. */
 struct volume_chore {
     struct supervisor *supervisor;
-    enum fleet_volume_verb verb; /* FLEET_VOLUME_MADE or FLEET_VOLUME_SWEPT */
+    enum fleet_volume_operation verb; /* FLEET_VOLUME_CREATED or FLEET_VOLUME_DELETED */
 
     enum {
         CHORE_IDLE,
@@ -223,8 +223,9 @@ static enum err find_chore(void *context, struct table_txn *txn)
     chore->seen = 0;
     return index < max_u64(chore->index, chore->supervisor->rows.index)
                ? ERR_INCOMPLETE
-               : fleet_each(txn, chore->verb == FLEET_VOLUME_MADE ? FLEET_VOLUME : FLEET_DISCARD,
-                            BYTES_LITERAL(""), consider_row, chore);
+               : fleet_each_row(txn,
+                                chore->verb == FLEET_VOLUME_CREATED ? FLEET_VOLUME : FLEET_DISCARD,
+                                BYTES_LITERAL(""), consider_row, chore);
 }
 
 static void begin_chore(struct volume_chore *chore)
@@ -232,7 +233,7 @@ static void begin_chore(struct volume_chore *chore)
     char name[VOLUME_DIRECTORY_MAX];
     struct err_note note = {{0}};
     struct volume_job *job = NULL;
-    const bool makes = chore->verb == FLEET_VOLUME_MADE;
+    const bool makes = chore->verb == FLEET_VOLUME_CREATED;
     chore->failures %= chore->seen;
     while (chore->id == 0) {
         process_random(&chore->id, sizeof(chore->id));
@@ -330,8 +331,8 @@ void supervisor_volumes_open(struct supervisor *s)
     s->volumes = mem_alloc(sizeof(*s->volumes));
     *s->volumes =
         (struct supervisor_volumes){.supervisor = s,
-                                    .making = {.supervisor = s, .verb = FLEET_VOLUME_MADE},
-                                    .sweeping = {.supervisor = s, .verb = FLEET_VOLUME_SWEPT},
+                                    .making = {.supervisor = s, .verb = FLEET_VOLUME_CREATED},
+                                    .sweeping = {.supervisor = s, .verb = FLEET_VOLUME_DELETED},
                                     .handler = {.kind = "volume", .open = open_volume_tunnel}};
     list_init(&s->volumes->jobs);
     tunnel_handler_add(s->beside.tunnels, &s->volumes->handler);
@@ -360,7 +361,7 @@ void supervisor_volumes_close(struct supervisor *s)
 static enum err read_volume(void *context, struct table_txn *txn)
 {
     struct fleet_row *row = context;
-    return fleet_get(txn, FLEET_VOLUME, row->name, 0, row);
+    return fleet_get_row(txn, FLEET_VOLUME, row->name, 0, row);
 }
 
 /* Returns ERR_INCOMPLETE while the directory is being created. */

@@ -21,8 +21,8 @@ static enum err decode_fleet_value(struct bytes value, struct fleet_row *row)
     return known && apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
 }
 
-enum err fleet_get(struct table_txn *txn, enum fleet_kind kind, struct bytes name, uint32_t number,
-                   struct fleet_row *ret_row)
+enum err fleet_get_row(struct table_txn *txn, enum fleet_row_kind kind, struct bytes name,
+                       uint32_t number, struct fleet_row *ret_row)
 {
     uint8_t key[FLEET_KEY_MAX];
     struct bytes value = {NULL, 0};
@@ -33,18 +33,18 @@ enum err fleet_get(struct table_txn *txn, enum fleet_kind kind, struct bytes nam
     if (name.len > MANIFEST_NAME_MAX) {
         return ERR_NOT_FOUND;
     }
-    TRY(table_get(txn, TABLE_FLEET, fleet_key(kind, name, number, key), &value));
+    TRY(table_get(txn, TABLE_FLEET, fleet_key_encode(kind, name, number, key), &value));
     return decode_fleet_value(value, ret_row);
 }
 
-struct fleet_walk {
+struct row_visitor {
     fleet_visit_fn *visit;
     void *context;
 };
 
 static enum err visit_fleet_row(void *context, struct bytes key, struct bytes value)
 {
-    const struct fleet_walk *walk = context;
+    const struct row_visitor *walk = context;
     struct fleet_row row;
     if (!fleet_key_decode(key, &row)) {
         return ERR_CORRUPT;
@@ -53,15 +53,15 @@ static enum err visit_fleet_row(void *context, struct bytes key, struct bytes va
     return walk->visit(walk->context, &row);
 }
 
-enum err fleet_each(struct table_txn *txn, enum fleet_kind kind, struct bytes name,
-                    fleet_visit_fn *visit, void *context)
+enum err fleet_each_row(struct table_txn *txn, enum fleet_row_kind kind, struct bytes name,
+                        fleet_visit_fn *visit, void *context)
 {
     uint8_t key[FLEET_KEY_MAX];
-    struct fleet_walk walk = {visit, context};
+    struct row_visitor walk = {visit, context};
     if (name.len > MANIFEST_NAME_MAX) {
         return ERR_OK;
     }
-    struct bytes prefix = fleet_key(kind, name, 0, key);
+    struct bytes prefix = fleet_key_encode(kind, name, 0, key);
     prefix.len = name.len == 0 ? 1 : prefix.len - sizeof(uint32_t);
     return table_each(txn, TABLE_FLEET, prefix, visit_fleet_row, &walk);
 }
@@ -76,7 +76,7 @@ enum err fleet_totals_get(struct table_txn *txn, struct fleet_totals *ret_totals
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-enum err fleet_plans(struct table_txn *txn, uint64_t *ret_plans)
+enum err fleet_count_plans(struct table_txn *txn, uint64_t *ret_plans)
 {
     struct fleet_totals totals;
     enum err err = fleet_totals_get(txn, &totals);
@@ -84,7 +84,7 @@ enum err fleet_plans(struct table_txn *txn, uint64_t *ret_plans)
     return err;
 }
 
-enum err fleet_services(struct table_txn *txn, uint32_t *ret_services)
+enum err fleet_count_services(struct table_txn *txn, uint32_t *ret_services)
 {
     struct fleet_totals totals;
     enum err err = fleet_totals_get(txn, &totals);
@@ -92,7 +92,7 @@ enum err fleet_services(struct table_txn *txn, uint32_t *ret_services)
     return err;
 }
 
-enum err fleet_index(struct table_txn *txn, uint64_t *ret_index)
+enum err fleet_last_change_index(struct table_txn *txn, uint64_t *ret_index)
 {
     return apply_area_index(txn, APPLY_AREA_FLEET, ret_index);
 }
@@ -109,22 +109,23 @@ enum err fleet_totals_add(struct apply *a, uint64_t plans, int services)
     return table_put(a->txn, TABLE_FLEET, FLEET_TOTALS_KEY, bytes_of(value, sizeof(value)));
 }
 
-enum err fleet_store(struct apply *a, const struct fleet_row *row)
+enum err fleet_store_row(struct apply *a, const struct fleet_row *row)
 {
     uint8_t key[FLEET_KEY_MAX];
     struct writer w = writer_from_start(a->record);
     write_u8(&w, FLEET_ROW_VERSION);
     fleet_fields_write(&w, row);
     TRY(w.err);
-    TRY(apply_put(a, TABLE_FLEET, fleet_key(row->kind, row->name, row->number, key),
+    TRY(apply_put(a, TABLE_FLEET, fleet_key_encode(row->kind, row->name, row->number, key),
                   buf_bytes(a->record)));
     return apply_area_bump(a, APPLY_AREA_FLEET);
 }
 
-enum err fleet_delete(struct apply *a, enum fleet_kind kind, struct bytes name, uint32_t number)
+enum err fleet_delete_row(struct apply *a, enum fleet_row_kind kind, struct bytes name,
+                          uint32_t number)
 {
-    uint8_t room[FLEET_KEY_MAX];
-    struct bytes key = fleet_key(kind, name, number, room);
+    uint8_t key_buffer[FLEET_KEY_MAX];
+    struct bytes key = fleet_key_encode(kind, name, number, key_buffer);
     struct bytes value;
     enum err err = table_get(a->txn, TABLE_FLEET, key, &value);
     if (err != ERR_OK) {
@@ -134,7 +135,7 @@ enum err fleet_delete(struct apply *a, enum fleet_kind kind, struct bytes name, 
     return apply_area_bump(a, APPLY_AREA_FLEET);
 }
 
-enum err fleet_put(const struct fleet_row *row, struct buf *to)
+enum err fleet_append_row(const struct fleet_row *row, struct buf *to)
 {
     struct writer w = writer_of(to);
     fleet_row_write(&w, row);
@@ -159,23 +160,23 @@ static enum err apply_drain(struct apply *a, struct reader *r)
     if (!apply_body_whole(r) || draining > 1) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
-    enum err err = fleet_get(a->txn, FLEET_NODE, bytes_of(NULL, 0), node, &row);
+    enum err err = fleet_get_row(a->txn, FLEET_NODE, bytes_of(NULL, 0), node, &row);
     if (err == ERR_NOT_FOUND) {
         return apply_refuse(a, err, "no service has been deployed since this node is there");
     }
     TRY(err);
     row.node.draining = draining == 1;
-    return fleet_store(a, &row);
+    return fleet_store_row(a, &row);
 }
 
-enum err fleet_offer_encode(uint32_t node, const struct fleet_node *offer, struct buf *to)
+enum err fleet_node_offer_encode(uint32_t node, const struct fleet_node *offer, struct buf *to)
 {
     struct writer w = apply_body_begin(to);
     fleet_row_write(&w, &(struct fleet_row){.kind = FLEET_NODE, .number = node, .node = *offer});
     return w.err;
 }
 
-static enum err apply_offer(struct apply *a, struct reader *r)
+static enum err apply_node_offer(struct apply *a, struct reader *r)
 {
     struct fleet_row row;
     struct fleet_row old;
@@ -183,10 +184,10 @@ static enum err apply_offer(struct apply *a, struct reader *r)
     if (!apply_body_whole(r) || row.kind != FLEET_NODE || row.number > UINT8_MAX) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
-    enum err err = fleet_get(a->txn, FLEET_NODE, row.name, row.number, &old);
+    enum err err = fleet_get_row(a->txn, FLEET_NODE, row.name, row.number, &old);
     row.node.draining = err == ERR_OK && old.node.draining;
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    return fleet_store(a, &row);
+    return fleet_store_row(a, &row);
 }
 
 enum err fleet_report_begin(struct buf *to)
@@ -194,21 +195,21 @@ enum err fleet_report_begin(struct buf *to)
     return apply_body_begin(to).err;
 }
 
-static enum err take_report(struct apply *a, struct fleet_row *row)
+static enum err store_instance_report(struct apply *a, struct fleet_row *row)
 {
     struct fleet_row old;
-    enum err err = fleet_get(a->txn, FLEET_INSTANCE, row->name, row->number, &old);
-    if (err != ERR_OK || old.instance.born != row->report.born) {
+    enum err err = fleet_get_row(a->txn, FLEET_INSTANCE, row->name, row->number, &old);
+    if (err != ERR_OK || old.instance.created_index != row->report.created_index) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    err = fleet_get(a->txn, FLEET_REPORT, row->name, row->number, &old);
-    if (err != ERR_NOT_FOUND && (err != ERR_OK || fleet_state_is_end(old.report.state))) {
+    err = fleet_get_row(a->txn, FLEET_REPORT, row->name, row->number, &old);
+    if (err != ERR_NOT_FOUND && (err != ERR_OK || fleet_state_is_final(old.report.state))) {
         return err;
     }
-    bool goes_on = err == ERR_OK && old.report.state == row->report.state &&
-                   old.report.restarts == row->report.restarts;
-    row->report.state_ms = goes_on ? old.report.state_ms : a->time_ms;
-    return fleet_store(a, row);
+    bool is_unchanged = err == ERR_OK && old.report.state == row->report.state &&
+                        old.report.restarts == row->report.restarts;
+    row->report.state_ms = is_unchanged ? old.report.state_ms : a->time_ms;
+    return fleet_store_row(a, row);
 }
 
 static enum err apply_reports(struct apply *a, struct reader *r)
@@ -223,14 +224,14 @@ static enum err apply_reports(struct apply *a, struct reader *r)
     }
     while (reader_left(r) > 0) {
         fleet_row_read(r, &row);
-        TRY(take_report(a, &row));
+        TRY(store_instance_report(a, &row));
     }
     return ERR_OK;
 }
 
 /* ---- restores -------------------------------------------------------------------------------- */
 
-enum err fleet_again_encode(struct bytes key, struct bytes value, struct buf *to)
+enum err fleet_restore_encode(struct bytes key, struct bytes value, struct buf *to)
 {
     struct fleet_row row;
     struct writer w = apply_body_begin(to);
@@ -244,7 +245,7 @@ enum err fleet_again_encode(struct bytes key, struct bytes value, struct buf *to
     return w.err;
 }
 
-uint32_t fleet_again_level(struct bytes key, struct bytes value)
+uint32_t fleet_restore_level(struct bytes key, struct bytes value)
 {
     struct fleet_row row;
     if (!fleet_key_decode(key, &row) || decode_fleet_value(value, &row) != ERR_OK) {
@@ -264,7 +265,7 @@ uint32_t fleet_again_level(struct bytes key, struct bytes value)
 
 /* Restores one row from a backup. Log indices in the row are adjusted, because a backup from
  * another cluster can contain indices that this log has not reached. */
-static enum err apply_fleet_again(struct apply *a, struct reader *r)
+static enum err apply_restored_row(struct apply *a, struct reader *r)
 {
     struct fleet_row row;
     struct fleet_row other;
@@ -279,10 +280,10 @@ static enum err apply_fleet_again(struct apply *a, struct reader *r)
     if (row.kind == FLEET_SERVICE) {
         row.service.revision = a->index;
         row.service.restarted = row.service.restarted > a->index ? 0 : row.service.restarted;
-        err = fleet_get(a->txn, FLEET_SERVICE, row.name, 0, &other);
+        err = fleet_get_row(a->txn, FLEET_SERVICE, row.name, 0, &other);
         err = err == ERR_NOT_FOUND ? fleet_totals_add(a, 0, 1) : err;
-    } else if (row.kind == FLEET_INSTANCE && row.instance.born > a->index) {
-        row.instance.born = a->index;
+    } else if (row.kind == FLEET_INSTANCE && row.instance.created_index > a->index) {
+        row.instance.created_index = a->index;
     } else if (row.kind == FLEET_DISCARD) {
         return ERR_OK; /* the directory may be in use by now */
     } else if (row.kind == FLEET_VOLUME) {
@@ -291,18 +292,18 @@ static enum err apply_fleet_again(struct apply *a, struct reader *r)
         row.volume.home = is_import ? row.volume.next : row.volume.home;
         row.volume.next = (struct fleet_directory){0};
     } else if (row.kind == FLEET_REPORT) {
-        err = fleet_get(a->txn, FLEET_INSTANCE, row.name, row.number, &other);
+        err = fleet_get_row(a->txn, FLEET_INSTANCE, row.name, row.number, &other);
         /* Keep the report of a test or task: without the report, the finished instance would run
          * again. */
         if (err == ERR_OK && other.instance.role != FLEET_SERVER) {
-            row.report.born = other.instance.born;
+            row.report.created_index = other.instance.created_index;
         }
-        if (err != ERR_OK || other.instance.born != row.report.born) {
+        if (err != ERR_OK || other.instance.created_index != row.report.created_index) {
             return err == ERR_NOT_FOUND ? ERR_OK : err;
         }
     }
     TRY(err);
-    return fleet_store(a, &row);
+    return fleet_store_row(a, &row);
 }
 
 enum err fleet_apply(struct apply *a, uint16_t kind, struct bytes body)
@@ -317,17 +318,17 @@ enum err fleet_apply(struct apply *a, uint16_t kind, struct bytes body)
     case FLEET_CMD_ORDER:
     case FLEET_CMD_RUN:
     case FLEET_CMD_RUN_LARGE:
-        return fleet_apply_order(a, kind, &r);
+        return fleet_apply_operation(a, kind, &r);
     case FLEET_CMD_DRAIN:
         return apply_drain(a, &r);
     case FLEET_CMD_PLAN:
         return fleet_apply_plan(a, &r);
     case FLEET_CMD_OFFER:
-        return apply_offer(a, &r);
+        return apply_node_offer(a, &r);
     case FLEET_CMD_REPORT:
         return apply_reports(a, &r);
     case FLEET_CMD_AGAIN:
-        return apply_fleet_again(a, &r);
+        return apply_restored_row(a, &r);
     case FLEET_CMD_VOLUME:
         return fleet_apply_volume(a, &r);
     default:

@@ -56,7 +56,7 @@ enum {
 };
 
 /* The kinds of row. Each value is the letter that starts the row's key. */
-enum fleet_kind {
+enum fleet_row_kind {
     FLEET_SERVICE = 's',
     FLEET_RELEASE = 'r',
     FLEET_RUN = 'j',
@@ -86,10 +86,10 @@ struct fleet_service {
     uint64_t restarted;
     /* number of the release for which a user has skipped the canary steps and the monitoring
      * period */
-    uint32_t hurried;
+    uint32_t promoted_release;
 };
 
-enum fleet_phase {
+enum fleet_release_phase {
     FLEET_SUBMITTED,
     FLEET_TESTING,
     FLEET_PLACING,
@@ -105,7 +105,7 @@ enum fleet_phase {
     FLEET_PHASES
 };
 
-static inline bool fleet_phase_is_end(uint32_t phase)
+static inline bool fleet_phase_is_final(uint32_t phase)
 {
     return phase >= FLEET_STABLE;
 }
@@ -120,11 +120,11 @@ struct fleet_release {
     /* For a rollback, the number of the earlier release that this release repeats; otherwise 0. A
      * rollback adopts the earlier release's instances immediately, and skips the gate test, the
      * canary steps and the monitoring period. */
-    uint32_t again;
+    uint32_t repeats;
     struct bytes who;
-    clk_ms made_ms;
+    clk_ms created_ms;
     /* The following fields are updated by the leader's plans: */
-    uint32_t phase; /* enum fleet_phase */
+    uint32_t phase; /* enum fleet_release_phase */
     clk_ms phase_ms;
     struct bytes reason; /* human-readable reason why the release is in this phase */
 };
@@ -142,7 +142,7 @@ enum fleet_run_state {
 struct fleet_run {
     /* the principal that started the run; empty if the job's schedule started it */
     struct bytes who;
-    clk_ms made_ms;
+    clk_ms created_ms;
     /* The following fields are updated by the leader's plans: */
     uint32_t release;
     uint32_t state; /* enum fleet_run_state */
@@ -175,15 +175,16 @@ struct fleet_deployment {
     /* how the stable release performed before the candidate started; encoded by canary.h */
     struct bytes baseline;
     uint32_t last_instance;
-    uint32_t moves; /* consecutive reschedulings of instances that used up their restart budget */
-    clk_ms moved_ms;
+    /* consecutive reschedulings of instances that used up their restart budget */
+    uint32_t reschedules;
+    clk_ms rescheduled_ms;
     clk_ms scheduled_ms; /* for a job: the time up to which its schedule has been processed */
     /* What blocks the service, one line per node, e.g. "n2: needs 512MiB, has 300MiB". Empty if
      * nothing does. */
     struct bytes waiting;
 };
 
-enum fleet_role {
+enum fleet_instance_role {
     FLEET_SERVER, /* runs the manifest's `run` command and is restarted; the other roles run once */
     FLEET_GATE,
     FLEET_SMOKE,
@@ -200,36 +201,36 @@ static inline bool fleet_is_release_command(uint32_t role, uint32_t task)
     return role == FLEET_GATE && task == FLEET_GATE_RELEASE;
 }
 
-enum fleet_wish {
+enum fleet_desired_state {
     /* Running, but not in the registry: a canary before its smoke test, or a warm standby kept for
      * rollback. */
     FLEET_HIDDEN,
     FLEET_SERVING,
     FLEET_GONE, /* to be stopped permanently */
-    FLEET_WISHES
+    FLEET_DESIRED_STATES
 };
 
 /* One instance of a service, as planned by the leader. An instance never changes its node or the
  * program that it runs. An instance whose row is deleted is stopped, as with FLEET_GONE. */
 struct fleet_instance {
     /* log index of the plan that created the instance; set when the plan is applied */
-    uint64_t born;
+    uint64_t created_index;
     uint32_t node;
     uint32_t release; /* release number; changes only to a release with the same hash */
-    uint32_t role;    /* enum fleet_role */
+    uint32_t role;    /* enum fleet_instance_role */
     uint32_t run;     /* for FLEET_TASK: number of the job run */
     /* For FLEET_TASK: the value of $TASK, counted from 0. For FLEET_SMOKE: the number of the
      * instance that $URL points to. For FLEET_SERVER: see rollout_is_replacement. For FLEET_GATE: 0
      * or FLEET_GATE_RELEASE. */
     uint32_t task;
-    uint32_t wish; /* enum fleet_wish */
-    clk_ms wish_ms;
+    uint32_t desired; /* enum fleet_desired_state */
+    clk_ms desired_ms;
     /* For an exclusive service: when a leader saw that FLEET_GONE was committed; 0 if no leader has
      * seen that yet. */
     clk_ms revoked_ms;
 };
 
-enum fleet_state {
+enum fleet_instance_state {
     FLEET_FETCHING, /* fetching files and secrets, or waiting for the lease */
     FLEET_STARTING,
     FLEET_READY,
@@ -243,12 +244,12 @@ enum fleet_state {
     FLEET_STATES
 };
 
-static inline bool fleet_state_is_end(uint32_t state)
+static inline bool fleet_state_is_final(uint32_t state)
 {
     return state >= FLEET_ENDED;
 }
 
-enum fleet_cause {
+enum fleet_exit_cause {
     FLEET_NOT_ENDED,
     FLEET_EXITED,   /* the process exited; exit_code is its exit status */
     FLEET_SIGNALED, /* killed by a signal; exit_code is the signal number */
@@ -264,8 +265,8 @@ enum fleet_cause {
 /* The status of an instance as reported by its node. The row has the same number as the
  * instance. */
 struct fleet_report {
-    uint64_t born;   /* copy of the instance's `created_index` */
-    uint32_t state;  /* enum fleet_state */
+    uint64_t created_index; /* copy of the instance's `created_index` */
+    uint32_t state;         /* enum fleet_instance_state */
     clk_ms state_ms; /* when `state` or `restarts` last changed; set when the report is applied */
     /* true if the registry shows the instance as passing on all nodes that its node can reach */
     bool routed;
@@ -274,7 +275,7 @@ struct fleet_report {
     /* Restarts that were the instance's fault; those after FLEET_LOST or FLEET_LEASE_OVER do not
      * count. */
     uint32_t restarts;
-    uint32_t cause; /* enum fleet_cause: why the process last ended */
+    uint32_t cause; /* enum fleet_exit_cause: why the process last ended */
     uint32_t exit_code;
     /* Status message: what the instance is waiting for, its probe's output, or why it cannot start.
      * For a finished test or task, the tail of its output. Secrets are masked. */
@@ -306,12 +307,12 @@ struct fleet_directory {
 struct fleet_volume {
     struct fleet_directory home; /* its `id` is 0 until the node has created the directory */
     struct fleet_directory next; /* the target of a restore or a move in progress */
-    clk_ms made_ms;
+    clk_ms created_ms;
 };
 
 /* A row of any kind. `kind` selects the member of the union. */
 struct fleet_row {
-    enum fleet_kind kind;
+    enum fleet_row_kind kind;
     struct bytes name; /* service name */
     uint32_t number;
 
@@ -334,7 +335,7 @@ struct fleet_row {
 extern const char *const FLEET_PHASE_NAMES[];
 extern const char *const FLEET_RUN_STATE_NAMES[];
 extern const char *const FLEET_ROLE_NAMES[];
-extern const char *const FLEET_WISH_NAMES[];
+extern const char *const FLEET_DESIRED_STATE_NAMES[];
 extern const char *const FLEET_STATE_NAMES[];
 extern const char *const FLEET_CAUSE_NAMES[];
 
@@ -352,22 +353,22 @@ struct bytes fleet_instance_id(struct bytes name, uint32_t number, char dest[FLE
 bool fleet_key_decode(struct bytes key, struct fleet_row *ret_row);
 /* Reads one row. The returned row's name points to the `name` argument. Errors: ERR_NOT_FOUND,
  * ERR_CORRUPT, ERR_IO. */
-ERR_CHECKED enum err fleet_get(struct table_txn *txn, enum fleet_kind kind, struct bytes name,
-                               uint32_t number, struct fleet_row *ret_row);
-/* Callback for fleet_each. Any result other than ERR_OK stops the iteration and is returned to the
- * caller. */
+ERR_CHECKED enum err fleet_get_row(struct table_txn *txn, enum fleet_row_kind kind,
+                                   struct bytes name, uint32_t number, struct fleet_row *ret_row);
+/* Callback for fleet_each_row. Any result other than ERR_OK stops the iteration and is returned to
+ * the caller. */
 typedef enum err fleet_visit_fn(void *context, const struct fleet_row *row);
 /* Calls `visit` for each row of one kind, ordered by name and number. Visits only the service
  * `name`, or all services if `name` is empty. */
-ERR_CHECKED enum err fleet_each(struct table_txn *txn, enum fleet_kind kind, struct bytes name,
-                                fleet_visit_fn *visit, void *context);
+ERR_CHECKED enum err fleet_each_row(struct table_txn *txn, enum fleet_row_kind kind,
+                                    struct bytes name, fleet_visit_fn *visit, void *context);
 /* Reads the number of plans that have been applied. */
-ERR_CHECKED enum err fleet_plans(struct table_txn *txn, uint64_t *ret_plans);
+ERR_CHECKED enum err fleet_count_plans(struct table_txn *txn, uint64_t *ret_plans);
 /* Reads the total number of services and jobs. */
-ERR_CHECKED enum err fleet_services(struct table_txn *txn, uint32_t *ret_services);
+ERR_CHECKED enum err fleet_count_services(struct table_txn *txn, uint32_t *ret_services);
 /* Reads the index of the last log entry that changed a fleet row (at least 1), for blocking
  * queries. */
-ERR_CHECKED enum err fleet_index(struct table_txn *txn, uint64_t *ret_index);
+ERR_CHECKED enum err fleet_last_change_index(struct table_txn *txn, uint64_t *ret_index);
 
 /* ---- commands; encoders return ERR_FULL if the buffer is full -------------------------------- */
 
@@ -388,10 +389,10 @@ uint16_t fleet_deploy_kind(struct bytes manifest);
 /* Encodes an automatic DEPLOY command, which no user issued directly. Unlike a user's DEPLOY, the
  * new release does not undo an earlier STOP. The command is rejected with ERR_MISMATCH unless the
  * service still has this `revision`. */
-ERR_CHECKED enum err fleet_follow_encode(const struct fleet_release *release, uint64_t revision,
-                                         struct buf *to);
+ERR_CHECKED enum err fleet_auto_deploy_encode(const struct fleet_release *release,
+                                              uint64_t revision, struct buf *to);
 
-enum fleet_verb {
+enum fleet_operation {
     FLEET_PIN,     /* fixes the instance count at `number` */
     FLEET_UNPIN,   /* resumes autoscaling */
     FLEET_STOP,    /* stops all instances of the service */
@@ -400,7 +401,7 @@ enum fleet_verb {
     /* Rolls back to release `number`; if that is 0, to the last release that was stable before the
      * running release. */
     FLEET_ROLLBACK,
-    FLEET_HURRY, /* promotes the candidate release immediately */
+    FLEET_PROMOTE, /* promotes the candidate release immediately */
     FLEET_RUN_JOB,
     FLEET_REMOVE
 };
@@ -408,8 +409,8 @@ enum fleet_verb {
 /* Encodes an ORDER command, which performs `operation` on the service `name`. The result value is
  * the new release's number for FLEET_ROLLBACK, and the new run's number for FLEET_RUN_JOB. The
  * command may be rejected with ERR_NOT_FOUND, ERR_BAD_INPUT, ERR_CONFLICT or ERR_FULL. */
-ERR_CHECKED enum err fleet_order_encode(enum fleet_verb verb, struct bytes name, uint32_t number,
-                                        struct buf *to);
+ERR_CHECKED enum err fleet_operation_encode(enum fleet_operation operation, struct bytes name,
+                                            uint32_t number, struct buf *to);
 /* Encodes a RUN command, which is FLEET_RUN_JOB with `arguments` as in struct fleet_row. */
 ERR_CHECKED enum err fleet_run_encode(struct bytes name, struct bytes arguments, struct buf *to);
 /* Returns the command kind for a RUN with these arguments. */
@@ -417,18 +418,18 @@ uint16_t fleet_run_kind(struct bytes arguments);
 /* Encodes a DRAIN command, which starts or stops draining a node. The command is rejected with
  * ERR_NOT_FOUND if the node has not sent an OFFER. */
 ERR_CHECKED enum err fleet_drain_encode(uint32_t node, bool draining, struct buf *to);
-ERR_CHECKED enum err fleet_offer_encode(uint32_t node, const struct fleet_node *offer,
-                                        struct buf *to);
+ERR_CHECKED enum err fleet_node_offer_encode(uint32_t node, const struct fleet_node *offer,
+                                             struct buf *to);
 
-/* Starts a REPORT command; append FLEET_REPORT rows to it with fleet_put. When the command is
- * applied, a row is skipped if its instance does not exist, has a different `created_index`, or has
- * already ended. */
+/* Starts a REPORT command; append FLEET_REPORT rows to it with fleet_append_row. When the command
+ * is applied, a row is skipped if its instance does not exist, has a different `created_index`, or
+ * has already ended. */
 ERR_CHECKED enum err fleet_report_begin(struct buf *to);
 /* Starts a PLAN command. Follow it with one section per service (fleet_plan_section), each with
- * rows to write (fleet_put) and to delete (fleet_drop).
+ * rows to write (fleet_append_row) and to delete (fleet_plan_delete_row).
  *
  * Rules for applying a plan:
- *   - The plan is rejected with ERR_CONFLICT unless fleet_plans() still equals `plans`.
+ *   - The plan is rejected with ERR_CONFLICT unless fleet_count_plans() still equals `plans`.
  *   - A section is skipped unless its service still has the section's `revision`.
  *   - For a release, only phase, phase_ms and reason are written; other fields may be empty.
  *   - Writing a run with a number above last_run updates last_run.
@@ -437,15 +438,16 @@ ERR_CHECKED enum err fleet_report_begin(struct buf *to);
 ERR_CHECKED enum err fleet_plan_begin(uint64_t plans, struct buf *to);
 ERR_CHECKED enum err fleet_plan_section(struct bytes name, uint64_t revision, struct buf *to);
 /* Appends a row to a PLAN or REPORT command. Strings are truncated to FLEET_TEXT_MAX bytes. */
-ERR_CHECKED enum err fleet_put(const struct fleet_row *row, struct buf *to);
-ERR_CHECKED enum err fleet_drop(enum fleet_kind kind, uint32_t number, struct buf *to);
+ERR_CHECKED enum err fleet_append_row(const struct fleet_row *row, struct buf *to);
+ERR_CHECKED enum err fleet_plan_delete_row(enum fleet_row_kind kind, uint32_t number,
+                                           struct buf *to);
 
 /* Encodes the command that recreates a row when a backup is restored. Returns ERR_CORRUPT if no
  * command could have written this key and value. */
-ERR_CHECKED enum err fleet_again_encode(struct bytes key, struct bytes value, struct buf *to);
+ERR_CHECKED enum err fleet_restore_encode(struct bytes key, struct bytes value, struct buf *to);
 
 /* Returns the feature level that a cluster needs in order to restore this row. */
-uint32_t fleet_again_level(struct bytes key, struct bytes value);
+uint32_t fleet_restore_level(struct bytes key, struct bytes value);
 
 /* Applies a fleet command. Each row that it writes or deletes is published on the change feed. */
 ERR_CHECKED enum err fleet_apply(struct apply *a, uint16_t kind, struct bytes body);

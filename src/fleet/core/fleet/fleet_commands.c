@@ -2,7 +2,7 @@
  * and so on).
  *
  * Command bodies, after version u8 = 1:
- *   deploy:  force u8 | the fields of a release | revision u64 (only from fleet_follow_encode)
+ *   deploy:  force u8 | the fields of a release | revision u64 (only from fleet_auto_deploy_encode)
  *   order:   verb u8 | name blob | number u32
  *   run:     an order with the verb FLEET_RUN_JOB | arguments blob */
 #include "fleet/fleet_priv.h"
@@ -11,12 +11,13 @@
 
 /* The state of a service, loaded before a command changes it. The slices in its releases are valid
  * until the first write to the transaction. */
-struct wished {
+struct loaded_service {
     struct fleet_row row;
     struct fleet_row newest;
     struct fleet_row stable; /* the stable release; its number is 0 if there is none */
     uint32_t releases;
-    uint64_t follows; /* service revision that an automatic DEPLOY requires; 0 for other commands */
+    /* service revision that an automatic DEPLOY requires; 0 for other commands */
+    uint64_t required_revision;
     struct bytes arguments;   /* of a RUN command */
     struct manifest manifest; /* manifest of the newest release */
     struct arena arena;
@@ -31,23 +32,23 @@ static enum err count_fleet_row(void *context, const struct fleet_row *row)
 
 /* Loads the state of the service `name` into `*w`. Returns ERR_NOT_FOUND if the service does not
  * exist yet. */
-static enum err find_wished(struct table_txn *txn, struct bytes name, struct wished *w)
+static enum err load_service(struct table_txn *txn, struct bytes name, struct loaded_service *w)
 {
     struct fleet_row deployment;
     const char *reason = NULL;
-    TRY(fleet_get(txn, FLEET_SERVICE, name, 0, &w->row));
-    enum err err = fleet_each(txn, FLEET_RELEASE, name, count_fleet_row, &w->releases);
+    TRY(fleet_get_row(txn, FLEET_SERVICE, name, 0, &w->row));
+    enum err err = fleet_each_row(txn, FLEET_RELEASE, name, count_fleet_row, &w->releases);
     /* The deployment row does not exist before the first plan; the fields derived from it then stay
      * zero. */
     if (err == ERR_OK) {
-        err = fleet_get(txn, FLEET_DEPLOYMENT, name, 0, &deployment);
+        err = fleet_get_row(txn, FLEET_DEPLOYMENT, name, 0, &deployment);
     }
     if (err == ERR_OK) {
-        err = fleet_get(txn, FLEET_RELEASE, name, deployment.deployment.stable, &w->stable);
+        err = fleet_get_row(txn, FLEET_RELEASE, name, deployment.deployment.stable, &w->stable);
         w->stable.number = err == ERR_OK ? w->stable.number : 0;
     }
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
-        err = fleet_get(txn, FLEET_RELEASE, name, w->row.service.last_release, &w->newest);
+        err = fleet_get_row(txn, FLEET_RELEASE, name, w->row.service.last_release, &w->newest);
     }
     if (err == ERR_OK &&
         manifest_load(w->newest.release.manifest, &w->arena, &w->manifest, &reason) != ERR_OK) {
@@ -56,33 +57,33 @@ static enum err find_wished(struct table_txn *txn, struct bytes name, struct wis
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err store_wished(struct apply *a, struct wished *w)
+static enum err store_service(struct apply *a, struct loaded_service *w)
 {
     w->row.service.revision = a->index;
-    TRY(fleet_store(a, &w->row));
-    return fleet_route_follow(a, w->row.name);
+    TRY(fleet_store_row(a, &w->row));
+    return fleet_update_route(a, w->row.name);
 }
 
 /* Stores `release` as the service's newest release. Only its `hash`, `manifest`, `artifact`,
  * `secrets` and `repeats` are used; the other fields are set here. */
-static enum err add_release(struct apply *a, struct wished *w, struct fleet_release release)
+static enum err add_release(struct apply *a, struct loaded_service *w, struct fleet_release release)
 {
     struct fleet_service *service = &w->row.service;
     if (w->releases >= FLEET_BACKLOG_MAX || service->last_release == UINT32_MAX) {
         return apply_refuse(a, ERR_FULL, "too many releases wait for the leader: try again");
     }
     release.who = a->principal;
-    release.made_ms = release.phase_ms = a->time_ms;
+    release.created_ms = release.phase_ms = a->time_ms;
     release.phase = FLEET_SUBMITTED;
     release.reason = bytes_of(NULL, 0);
-    service->stopped = service->stopped && w->follows > 0;
+    service->stopped = service->stopped && w->required_revision > 0;
     service->removed = false;
     a->result->value = ++service->last_release;
-    TRY(fleet_store(a, &(struct fleet_row){.kind = FLEET_RELEASE,
-                                           .name = w->row.name,
-                                           .number = service->last_release,
-                                           .release = release}));
-    return store_wished(a, w);
+    TRY(fleet_store_row(a, &(struct fleet_row){.kind = FLEET_RELEASE,
+                                               .name = w->row.name,
+                                               .number = service->last_release,
+                                               .release = release}));
+    return store_service(a, w);
 }
 
 /* ---- deploy ---------------------------------------------------------------------------------- */
@@ -102,21 +103,22 @@ uint16_t fleet_deploy_kind(struct bytes manifest)
                                                                          : FLEET_CMD_DEPLOY_FOURTH;
 }
 
-enum err fleet_follow_encode(const struct fleet_release *release, uint64_t revision, struct buf *to)
+enum err fleet_auto_deploy_encode(const struct fleet_release *release, uint64_t revision,
+                                  struct buf *to)
 {
     struct writer w = {to, fleet_deploy_encode(release, false, to)};
     write_u64(&w, revision);
     return w.err;
 }
 
-struct hash_verdict {
+struct rollback_history {
     struct bytes hash;
     bool rolled_back; /* true if the latest outcome of a release with this hash was a rollback */
 };
 
-static enum err note_hash_verdict(void *context, const struct fleet_row *row)
+static enum err record_release_outcome(void *context, const struct fleet_row *row)
 {
-    struct hash_verdict *verdict = context;
+    struct rollback_history *verdict = context;
     uint32_t phase = row->release.phase;
     if (bytes_eq(row->release.hash, verdict->hash) &&
         (phase == FLEET_ROLLED_BACK || phase == FLEET_STABLE || phase == FLEET_RETIRED)) {
@@ -128,18 +130,19 @@ static enum err note_hash_verdict(void *context, const struct fleet_row *row)
 static enum err was_rolled_back(struct table_txn *txn, struct bytes name, struct bytes hash,
                                 bool *ret_was)
 {
-    struct hash_verdict verdict = {hash, false};
-    enum err err = fleet_each(txn, FLEET_RELEASE, name, note_hash_verdict, &verdict);
+    struct rollback_history verdict = {hash, false};
+    enum err err = fleet_each_row(txn, FLEET_RELEASE, name, record_release_outcome, &verdict);
     *ret_was = verdict.rolled_back;
     return err;
 }
 
-static bool is_given_up(const struct fleet_release *release)
+static bool is_release_obsolete(const struct fleet_release *release)
 {
-    return fleet_phase_is_end(release->phase) && release->phase != FLEET_STABLE;
+    return fleet_phase_is_final(release->phase) && release->phase != FLEET_STABLE;
 }
 
-static enum err deploy_first(struct apply *a, struct wished *w, struct fleet_release release)
+static enum err deploy_new_service(struct apply *a, struct loaded_service *w,
+                                   struct fleet_release release)
 {
     struct fleet_totals totals;
     TRY(fleet_totals_get(a->txn, &totals));
@@ -150,19 +153,20 @@ static enum err deploy_first(struct apply *a, struct wished *w, struct fleet_rel
     return add_release(a, w, release);
 }
 
-static enum err deploy_next(struct apply *a, struct wished *w, struct fleet_release release,
-                            bool force)
+static enum err deploy_existing_service(struct apply *a, struct loaded_service *w,
+                                        struct fleet_release release, bool force)
 {
-    if (bytes_eq(w->newest.release.hash, release.hash) && !is_given_up(&w->newest.release)) {
+    if (bytes_eq(w->newest.release.hash, release.hash) &&
+        !is_release_obsolete(&w->newest.release)) {
         bool is_off = w->row.service.stopped || w->row.service.removed;
         w->row.service.stopped = w->row.service.removed = false;
         a->result->value = w->newest.number;
-        return is_off ? store_wished(a, w) : ERR_OK;
+        return is_off ? store_service(a, w) : ERR_OK;
     }
     bool bad = false;
     TRY(was_rolled_back(a->txn, w->row.name, release.hash, &bad));
     if (w->stable.number > 0 && bytes_eq(w->stable.release.hash, release.hash)) {
-        release.again = w->stable.number;
+        release.repeats = w->stable.number;
     } else if (bad && !force) {
         return apply_refuse(a, ERR_CONFLICT,
                             "this very release has been rolled back: change it, or say --force");
@@ -170,28 +174,29 @@ static enum err deploy_next(struct apply *a, struct wished *w, struct fleet_rele
     return add_release(a, w, release);
 }
 
-static enum err deploy_release(struct apply *a, struct wished *w, struct fleet_release release,
-                               bool force)
+static enum err deploy_release(struct apply *a, struct loaded_service *w,
+                               struct fleet_release release, bool force)
 {
     struct manifest manifest;
     const char *reason = NULL;
     if (manifest_load(release.manifest, &w->arena, &manifest, &reason) != ERR_OK) {
         return apply_refuse(a, ERR_BAD_INPUT, reason);
     }
-    release.again = 0;
-    enum err err = find_wished(a->txn, manifest.name, w);
-    if (w->follows > 0 &&
-        (err == ERR_NOT_FOUND || (err == ERR_OK && w->follows != w->row.service.revision))) {
+    release.repeats = 0;
+    enum err err = load_service(a->txn, manifest.name, w);
+    if (w->required_revision > 0 &&
+        (err == ERR_NOT_FOUND ||
+         (err == ERR_OK && w->required_revision != w->row.service.revision))) {
         return apply_refuse(a, ERR_MISMATCH, "the service has been changed meanwhile");
     }
     if (err != ERR_OK) {
-        return err == ERR_NOT_FOUND ? deploy_first(a, w, release) : err;
+        return err == ERR_NOT_FOUND ? deploy_new_service(a, w, release) : err;
     }
     if (w->manifest.job.given != manifest.job.given) {
         return apply_refuse(a, ERR_CONFLICT,
                             "a service cannot become a job, nor a job a service: remove it first");
     }
-    return deploy_next(a, w, release, force);
+    return deploy_existing_service(a, w, release, force);
 }
 
 enum err fleet_apply_deploy(struct apply *a, uint16_t kind, struct reader *r)
@@ -199,17 +204,17 @@ enum err fleet_apply_deploy(struct apply *a, uint16_t kind, struct reader *r)
     struct fleet_row given = {.kind = FLEET_RELEASE};
     uint8_t force = read_u8(r);
     fleet_fields_read(r, &given);
-    const uint64_t follows = reader_left(r) > 0 ? read_u64(r) : 0;
+    const uint64_t required_revision = reader_left(r) > 0 ? read_u64(r) : 0;
     if (!apply_body_whole(r) || force > 1 || given.release.hash.len != FLEET_HASH_BYTES ||
         given.release.artifact.len % FLEET_HASH_BYTES != 0 ||
-        (kind != FLEET_CMD_DEPLOY_FOURTH && !fleet_release_is_small(&given.release))) {
+        (kind != FLEET_CMD_DEPLOY_FOURTH && !fleet_release_fits_old_limits(&given.release))) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
     /* Older nodes reject an unknown key, or a value past their limits, with this very result. */
     if (kind < fleet_deploy_kind(given.release.manifest)) {
         return apply_refuse(a, ERR_BAD_INPUT, MANIFEST_UNSOUND);
     }
-    struct wished w = {.follows = follows};
+    struct loaded_service w = {.required_revision = required_revision};
     manifest_arena_init(&w.arena);
     enum err err = deploy_release(a, &w, given.release, force == 1);
     arena_done(&w.arena);
@@ -218,11 +223,11 @@ enum err fleet_apply_deploy(struct apply *a, uint16_t kind, struct reader *r)
 
 /* ---- orders ---------------------------------------------------------------------------------- */
 
-enum err fleet_order_encode(enum fleet_verb verb, struct bytes name, uint32_t number,
-                            struct buf *to)
+enum err fleet_operation_encode(enum fleet_operation operation, struct bytes name, uint32_t number,
+                                struct buf *to)
 {
     struct writer w = apply_body_begin(to);
-    write_u8(&w, (uint8_t)verb);
+    write_u8(&w, (uint8_t)operation);
     write_blob(&w, name);
     write_u32(&w, number);
     return w.err;
@@ -230,7 +235,7 @@ enum err fleet_order_encode(enum fleet_verb verb, struct bytes name, uint32_t nu
 
 enum err fleet_run_encode(struct bytes name, struct bytes arguments, struct buf *to)
 {
-    struct writer w = {to, fleet_order_encode(FLEET_RUN_JOB, name, 0, to)};
+    struct writer w = {to, fleet_operation_encode(FLEET_RUN_JOB, name, 0, to)};
     write_blob(&w, arguments);
     return w.err;
 }
@@ -240,54 +245,55 @@ uint16_t fleet_run_kind(struct bytes arguments)
     return arguments.len > FLEET_TEXT_MAX ? FLEET_CMD_RUN_LARGE : FLEET_CMD_RUN;
 }
 
-struct way_back {
+struct rollback_search {
     struct table_txn *txn;
-    const struct wished *wished;
+    const struct loaded_service *service;
     uint32_t release;
 };
 
-static enum err note_way_back(void *context, const struct fleet_row *row)
+static enum err consider_rollback_target(void *context, const struct fleet_row *row)
 {
-    struct way_back *way = context;
+    struct rollback_search *search = context;
     bool bad = false;
     if (row->release.phase != FLEET_RETIRED ||
-        bytes_eq(row->release.hash, way->wished->stable.release.hash)) {
+        bytes_eq(row->release.hash, search->service->stable.release.hash)) {
         return ERR_OK;
     }
-    enum err err = was_rolled_back(way->txn, row->name, row->release.hash, &bad);
-    way->release = bad ? way->release : row->number;
+    enum err err = was_rolled_back(search->txn, row->name, row->release.hash, &bad);
+    search->release = bad ? search->release : row->number;
     return err;
 }
 
-static enum err find_way_back(struct table_txn *txn, const struct wished *w, uint32_t number,
-                              struct fleet_row *ret_release)
+static enum err find_rollback_target(struct table_txn *txn, const struct loaded_service *w,
+                                     uint32_t number, struct fleet_row *ret_release)
 {
-    bool on_its_way = !fleet_phase_is_end(w->newest.release.phase);
-    struct way_back way = {txn, w, number > 0 || !on_its_way ? number : w->stable.number};
-    if (number == 0 && !on_its_way) {
-        TRY(fleet_each(txn, FLEET_RELEASE, w->row.name, note_way_back, &way));
+    bool is_rolling_out = !fleet_phase_is_final(w->newest.release.phase);
+    struct rollback_search search = {txn, w,
+                                     number > 0 || !is_rolling_out ? number : w->stable.number};
+    if (number == 0 && !is_rolling_out) {
+        TRY(fleet_each_row(txn, FLEET_RELEASE, w->row.name, consider_rollback_target, &search));
     }
-    return fleet_get(txn, FLEET_RELEASE, w->row.name, way.release, ret_release);
+    return fleet_get_row(txn, FLEET_RELEASE, w->row.name, search.release, ret_release);
 }
 
-enum err fleet_way_back(struct table_txn *txn, struct bytes name, uint32_t number,
-                        struct fleet_row *ret_release)
+enum err fleet_find_rollback_target(struct table_txn *txn, struct bytes name, uint32_t number,
+                                    struct fleet_row *ret_release)
 {
-    struct wished w = {.releases = 0};
+    struct loaded_service w = {.releases = 0};
     manifest_arena_init(&w.arena);
-    enum err err = find_wished(txn, name, &w);
+    enum err err = load_service(txn, name, &w);
     if (err == ERR_OK) {
-        err = find_way_back(txn, &w, number, ret_release);
+        err = find_rollback_target(txn, &w, number, ret_release);
     }
     arena_done(&w.arena);
     return err;
 }
 
-static enum err order_rollback(struct apply *a, struct wished *w, uint32_t number)
+static enum err apply_rollback(struct apply *a, struct loaded_service *w, uint32_t number)
 {
-    bool on_its_way = !fleet_phase_is_end(w->newest.release.phase);
+    bool is_rolling_out = !fleet_phase_is_final(w->newest.release.phase);
     struct fleet_row target;
-    enum err err = find_way_back(a->txn, w, number, &target);
+    enum err err = find_rollback_target(a->txn, w, number, &target);
     if (err != ERR_OK) {
         const char *reason =
             number > 0 ? "no such release is kept" : "there is no earlier release that was stable";
@@ -296,17 +302,17 @@ static enum err order_rollback(struct apply *a, struct wished *w, uint32_t numbe
     if (target.release.phase != FLEET_STABLE && target.release.phase != FLEET_RETIRED) {
         return apply_refuse(a, ERR_CONFLICT, "that release has not proved itself: deploy it again");
     }
-    if (!on_its_way && bytes_eq(target.release.hash, w->stable.release.hash)) {
+    if (!is_rolling_out && bytes_eq(target.release.hash, w->stable.release.hash)) {
         return apply_refuse(a, ERR_CONFLICT, "that release is the one that runs");
     }
-    target.release.again = target.number;
+    target.release.repeats = target.number;
     return add_release(a, w, target.release);
 }
 
-static enum err order_run(struct apply *a, struct wished *w)
+static enum err enqueue_job_run(struct apply *a, struct loaded_service *w)
 {
     uint32_t runs = 0;
-    enum err err = fleet_each(a->txn, FLEET_RUN, w->row.name, count_fleet_row, &runs);
+    enum err err = fleet_each_row(a->txn, FLEET_RUN, w->row.name, count_fleet_row, &runs);
     if (err == ERR_OK && w->row.service.stopped) {
         return apply_refuse(a, ERR_CONFLICT, "this job is stopped: start it first");
     }
@@ -317,19 +323,19 @@ static enum err order_run(struct apply *a, struct wished *w)
         .kind = FLEET_RUN,
         .name = w->row.name,
         .number = ++w->row.service.last_run,
-        .run = {.who = a->principal, .made_ms = a->time_ms, .state_ms = a->time_ms}};
+        .run = {.who = a->principal, .created_ms = a->time_ms, .state_ms = a->time_ms}};
     a->result->value = run.number;
     TRY(err);
-    TRY(fleet_store(a, &run));
+    TRY(fleet_store_row(a, &run));
     if (w->arguments.len > 0) {
-        TRY(fleet_store(a, &(struct fleet_row){FLEET_ARGUMENTS, run.name, run.number,
-                                               .arguments = w->arguments}));
+        TRY(fleet_store_row(a, &(struct fleet_row){FLEET_ARGUMENTS, run.name, run.number,
+                                                   .arguments = w->arguments}));
     }
-    return store_wished(a, w);
+    return store_service(a, w);
 }
 
 /* True if a shell command refers to its positional parameters, as in $1, ${2} or "$@". */
-static bool uses_parameters(struct bytes command)
+static bool uses_shell_parameters(struct bytes command)
 {
     for (size_t i = 0; i + 1 < command.len; i++) {
         const bool is_braced = command.data[i + 1] == '{' && i + 2 < command.len;
@@ -344,81 +350,85 @@ static bool uses_parameters(struct bytes command)
 
 /* Returns a message that says why `operation` cannot be applied to this service, or NULL if
  * it can. */
-static const char *order_fault(const struct wished *w, enum fleet_verb verb, uint32_t number)
+static const char *validate_operation(const struct loaded_service *w,
+                                      enum fleet_operation operation, uint32_t number)
 {
-    bool counts = verb == FLEET_PIN || verb == FLEET_UNPIN || verb == FLEET_RESTART;
-    if (w->row.service.removed && verb != FLEET_REMOVE) {
+    bool counts = operation == FLEET_PIN || operation == FLEET_UNPIN || operation == FLEET_RESTART;
+    if (w->row.service.removed && operation != FLEET_REMOVE) {
         return "it is being removed: deploy it again";
     }
-    if (w->manifest.job.given ? counts : verb == FLEET_RUN_JOB) {
+    if (w->manifest.job.given ? counts : operation == FLEET_RUN_JOB) {
         return w->manifest.job.given ? "this is a job, which is run" : "this is a service, no job";
     }
-    if (w->arguments.len > 0 && w->manifest.run.len > 0 && !uses_parameters(w->manifest.run)) {
+    if (w->arguments.len > 0 && w->manifest.run.len > 0 &&
+        !uses_shell_parameters(w->manifest.run)) {
         return "the job's \"run\" command would ignore the arguments: add \"$@\" to it";
     }
-    if (verb == FLEET_PIN && number > 1 && w->manifest.volumes.count > 0) {
+    if (operation == FLEET_PIN && number > 1 && w->manifest.volumes.count > 0) {
         return "a service with volumes has one instance at most";
     }
-    if (verb == FLEET_PIN && number > (w->manifest.exclusive ? 1 : MANIFEST_COUNT_MAX)) {
+    if (operation == FLEET_PIN && number > (w->manifest.exclusive ? 1 : MANIFEST_COUNT_MAX)) {
         return "a service has at most 2000 instances, and an exclusive one has one";
     }
-    return verb == FLEET_HURRY && fleet_phase_is_end(w->newest.release.phase)
+    return operation == FLEET_PROMOTE && fleet_phase_is_final(w->newest.release.phase)
                ? "no release is on its way"
                : NULL;
 }
 
-static enum err give_order(struct apply *a, struct wished *w, enum fleet_verb verb, uint32_t number)
+static enum err perform_operation(struct apply *a, struct loaded_service *w,
+                                  enum fleet_operation operation, uint32_t number)
 {
     struct fleet_service *service = &w->row.service;
-    const char *fault = order_fault(w, verb, number);
+    const char *fault = validate_operation(w, operation, number);
     if (fault != NULL) {
         return apply_refuse(a, ERR_CONFLICT, fault);
     }
-    switch (verb) {
+    switch (operation) {
     case FLEET_ROLLBACK:
-        return order_rollback(a, w, number);
+        return apply_rollback(a, w, number);
     case FLEET_RUN_JOB:
-        return order_run(a, w);
+        return enqueue_job_run(a, w);
     case FLEET_PIN:
     case FLEET_UNPIN:
-        service->pinned = verb == FLEET_PIN;
+        service->pinned = operation == FLEET_PIN;
         service->count = service->pinned ? number : 0;
         break;
-    case FLEET_HURRY:
-        service->hurried = service->last_release;
+    case FLEET_PROMOTE:
+        service->promoted_release = service->last_release;
         break;
     case FLEET_STOP:
     case FLEET_START:
     case FLEET_RESTART:
     case FLEET_REMOVE:
-        service->removed = verb == FLEET_REMOVE;
-        service->stopped = verb == FLEET_STOP || verb == FLEET_REMOVE;
-        service->restarted = verb == FLEET_RESTART ? a->index : service->restarted;
+        service->removed = operation == FLEET_REMOVE;
+        service->stopped = operation == FLEET_STOP || operation == FLEET_REMOVE;
+        service->restarted = operation == FLEET_RESTART ? a->index : service->restarted;
         break;
     }
-    return store_wished(a, w);
+    return store_service(a, w);
 }
 
-enum err fleet_apply_order(struct apply *a, uint16_t kind, struct reader *r)
+enum err fleet_apply_operation(struct apply *a, uint16_t kind, struct reader *r)
 {
-    uint8_t verb = read_u8(r);
+    uint8_t operation = read_u8(r);
     struct bytes name = read_blob(r, reader_left(r));
     uint32_t number = read_u32(r);
     const struct bytes arguments =
         kind == FLEET_CMD_ORDER
             ? bytes_of(NULL, 0)
             : read_blob(r, kind == FLEET_CMD_RUN ? FLEET_TEXT_MAX : FLEET_ARGUMENTS_MAX);
-    if (!apply_body_whole(r) || verb > FLEET_REMOVE ||
-        (arguments.len > 0 && (verb != FLEET_RUN_JOB || arguments.data[arguments.len - 1] != 0))) {
+    if (!apply_body_whole(r) || operation > FLEET_REMOVE ||
+        (arguments.len > 0 &&
+         (operation != FLEET_RUN_JOB || arguments.data[arguments.len - 1] != 0))) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
-    struct wished w = {.arguments = arguments};
+    struct loaded_service w = {.arguments = arguments};
     manifest_arena_init(&w.arena);
-    enum err err = find_wished(a->txn, name, &w);
+    enum err err = load_service(a->txn, name, &w);
     if (err == ERR_NOT_FOUND) {
         err = apply_refuse_about(a, err, "nothing is deployed under this name", name);
     } else if (err == ERR_OK) {
-        err = give_order(a, &w, verb, number);
+        err = perform_operation(a, &w, operation, number);
     }
     arena_done(&w.arena);
     return err;

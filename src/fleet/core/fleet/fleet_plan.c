@@ -15,7 +15,7 @@ enum {
 };
 
 struct plan_step {
-    uint8_t what;         /* one of the STEP_ values, or the kind of the row to write */
+    uint8_t type;         /* one of the STEP_ values, or the kind of the row to write */
     struct fleet_row row; /* row.name is the service name of the current section */
     uint64_t revision;
     struct bytes volume;
@@ -38,7 +38,7 @@ enum err fleet_plan_section(struct bytes name, uint64_t revision, struct buf *to
     return w.err;
 }
 
-enum err fleet_drop(enum fleet_kind kind, uint32_t number, struct buf *to)
+enum err fleet_plan_delete_row(enum fleet_row_kind kind, uint32_t number, struct buf *to)
 {
     struct writer w = writer_of(to);
     write_u8(&w, STEP_DROP);
@@ -61,74 +61,74 @@ enum err fleet_plan_volume(struct bytes name, uint32_t node, struct buf *to)
 static bool read_plan_step(struct reader *r, struct plan_step *step)
 {
     const struct bytes section = step->row.name;
-    step->what = *r->at;
-    if (step->what == STEP_SECTION) {
+    step->type = *r->at;
+    if (step->type == STEP_SECTION) {
         (void)read_u8(r);
         step->row.name = read_blob(r, MANIFEST_NAME_MAX);
         step->revision = read_u64(r);
         return reader_ok(r);
     }
-    if (step->what == STEP_VOLUME) {
+    if (step->type == STEP_VOLUME) {
         (void)read_u8(r);
         step->volume = read_blob(r, MANIFEST_NAME_MAX);
         step->node = read_u32(r);
         return section.len > 0 && step->node != 0 && manifest_name_fault(step->volume) == NULL;
     }
-    if (step->what == STEP_DROP) {
+    if (step->type == STEP_DROP) {
         (void)read_u8(r);
         step->row.kind = read_u8(r);
         step->row.number = read_u32(r);
     } else {
         fleet_row_read(r, &step->row);
     }
-    enum fleet_kind kind = step->row.kind;
-    bool drops = step->what == STEP_DROP;
+    enum fleet_row_kind kind = step->row.kind;
+    bool drops = step->type == STEP_DROP;
     bool allowed = kind == FLEET_RELEASE || kind == FLEET_RUN || kind == FLEET_INSTANCE ||
                    kind == (drops ? FLEET_SERVICE : FLEET_DEPLOYMENT);
-    allowed =
-        allowed && (drops || kind != FLEET_RELEASE || fleet_release_is_small(&step->row.release));
+    allowed = allowed &&
+              (drops || kind != FLEET_RELEASE || fleet_release_fits_old_limits(&step->row.release));
     return reader_ok(r) && bytes_eq(step->row.name, section) &&
            (section.len > 0 ? allowed : drops && kind == FLEET_NODE);
 }
 
-struct service_sweep {
+struct service_deletion {
     struct apply *apply;
     /* service name; unlike a visited row's name, not borrowed from the transaction */
     struct bytes name;
 };
 
-static enum err sweep_service_row(void *context, const struct fleet_row *row)
+static enum err delete_service_row(void *context, const struct fleet_row *row)
 {
-    const struct service_sweep *sweep = context;
-    return fleet_delete(sweep->apply, row->kind, sweep->name, row->number);
+    const struct service_deletion *deletion = context;
+    return fleet_delete_row(deletion->apply, row->kind, deletion->name, row->number);
 }
 
-static enum err drop_planned(struct apply *a, const struct fleet_row *row)
+static enum err apply_planned_delete(struct apply *a, const struct fleet_row *row)
 {
-    static const enum fleet_kind all[] = {FLEET_REPORT, FLEET_INSTANCE, FLEET_ARGUMENTS,
-                                          FLEET_RUN,    FLEET_RELEASE,  FLEET_DEPLOYMENT,
-                                          FLEET_SERVICE};
+    static const enum fleet_row_kind all[] = {FLEET_REPORT, FLEET_INSTANCE, FLEET_ARGUMENTS,
+                                              FLEET_RUN,    FLEET_RELEASE,  FLEET_DEPLOYMENT,
+                                              FLEET_SERVICE};
 
     if (row->kind == FLEET_SERVICE) {
-        struct service_sweep sweep = {a, row->name};
+        struct service_deletion deletion = {a, row->name};
         for (size_t i = 0; i < COUNT_OF(all); i++) {
-            TRY(fleet_each(a->txn, all[i], row->name, sweep_service_row, &sweep));
+            TRY(fleet_each_row(a->txn, all[i], row->name, delete_service_row, &deletion));
         }
         return fleet_totals_add(a, 0, -1);
     }
     if (row->kind == FLEET_INSTANCE) {
-        TRY(fleet_delete(a, FLEET_REPORT, row->name, row->number));
+        TRY(fleet_delete_row(a, FLEET_REPORT, row->name, row->number));
     }
     if (row->kind == FLEET_RUN) {
-        TRY(fleet_delete(a, FLEET_ARGUMENTS, row->name, row->number));
+        TRY(fleet_delete_row(a, FLEET_ARGUMENTS, row->name, row->number));
     }
-    return fleet_delete(a, row->kind, row->name, row->number);
+    return fleet_delete_row(a, row->kind, row->name, row->number);
 }
 
-static enum err put_planned(struct apply *a, struct fleet_row row)
+static enum err apply_planned_write(struct apply *a, struct fleet_row row)
 {
     struct fleet_row old;
-    enum err err = fleet_get(a->txn, row.kind, row.name, row.number, &old);
+    enum err err = fleet_get_row(a->txn, row.kind, row.name, row.number, &old);
     bool is_new = err == ERR_NOT_FOUND;
     if (err != ERR_OK && !is_new) {
         return err;
@@ -138,32 +138,33 @@ static enum err put_planned(struct apply *a, struct fleet_row row)
         old.release.phase_ms = row.release.phase_ms;
         old.release.reason = row.release.reason;
         if (!is_new) {
-            TRY(fleet_store(a, &old));
+            TRY(fleet_store_row(a, &old));
         }
-        return fleet_route_follow(a, row.name);
+        return fleet_update_route(a, row.name);
     }
     if (row.kind == FLEET_INSTANCE) {
-        row.instance.born = is_new ? a->index : old.instance.born;
+        row.instance.created_index = is_new ? a->index : old.instance.created_index;
     }
-    err = fleet_store(a, &row);
+    err = fleet_store_row(a, &row);
     if (err != ERR_OK || row.kind != FLEET_RUN) {
         return err;
     }
-    err = fleet_get(a->txn, FLEET_SERVICE, row.name, 0, &old);
+    err = fleet_get_row(a->txn, FLEET_SERVICE, row.name, 0, &old);
     if (err != ERR_OK || old.service.last_run >= row.number) {
         return err;
     }
     old.service.last_run = row.number;
-    return fleet_store(a, &old);
+    return fleet_store_row(a, &old);
 }
 
-/* Sets `*ret_holds` to true if no user command has changed the section's service since the plan was
- * made. */
-static enum err section_holds(struct apply *a, const struct plan_step *step, bool *ret_holds)
+/* Sets `*ret_is_current` to true if no user command has changed the section's service since the
+ * plan was made. */
+static enum err check_section_revision(struct apply *a, const struct plan_step *step,
+                                       bool *ret_is_current)
 {
     struct fleet_row row;
-    enum err err = fleet_get(a->txn, FLEET_SERVICE, step->row.name, 0, &row);
-    *ret_holds =
+    enum err err = fleet_get_row(a->txn, FLEET_SERVICE, step->row.name, 0, &row);
+    *ret_is_current =
         step->row.name.len == 0 || (err == ERR_OK && row.service.revision == step->revision);
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
@@ -174,30 +175,30 @@ enum err fleet_apply_plan(struct apply *a, struct reader *r)
     uint64_t plans = 0;
     struct plan_step step = {0};
     struct reader ahead = *r;
-    bool sound = reader_ok(r);
-    while (sound && reader_left(&ahead) > 0) {
-        sound = read_plan_step(&ahead, &step);
+    bool is_valid = reader_ok(r);
+    while (is_valid && reader_left(&ahead) > 0) {
+        is_valid = read_plan_step(&ahead, &step);
     }
-    if (!sound) {
+    if (!is_valid) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
-    TRY(fleet_plans(a->txn, &plans));
+    TRY(fleet_count_plans(a->txn, &plans));
     if (plans != seen) {
         return apply_refuse(a, ERR_CONFLICT, "another plan has come first");
     }
     enum err err = fleet_totals_add(a, 1, 0);
-    bool holds = true;
+    bool is_current = true;
     step = (struct plan_step){0};
     while (err == ERR_OK && reader_left(r) > 0 && read_plan_step(r, &step)) {
-        if (step.what == STEP_SECTION) {
-            err = section_holds(a, &step, &holds);
-        } else if (holds && step.what == STEP_DROP) {
-            err = drop_planned(a, &step.row);
-            holds = step.row.kind != FLEET_SERVICE;
-        } else if (holds && step.what == STEP_VOLUME) {
-            err = fleet_volume_use(a, step.volume, step.node);
-        } else if (holds) {
-            err = put_planned(a, step.row);
+        if (step.type == STEP_SECTION) {
+            err = check_section_revision(a, &step, &is_current);
+        } else if (is_current && step.type == STEP_DROP) {
+            err = apply_planned_delete(a, &step.row);
+            is_current = step.row.kind != FLEET_SERVICE;
+        } else if (is_current && step.type == STEP_VOLUME) {
+            err = fleet_assign_volume(a, step.volume, step.node);
+        } else if (is_current) {
+            err = apply_planned_write(a, step.row);
         }
     }
     return err;

@@ -9,7 +9,7 @@ enum {
     FLEET_ROW_VERSION = 1
 };
 
-/* Key of the totals row, the only row without a fleet_kind. Its value is: plans u64 | services
+/* Key of the totals row, the only row without a fleet_row_kind. Its value is: plans u64 | services
  * u32. */
 #define FLEET_TOTALS_KEY BYTES_LITERAL("v")
 #define FLEET_MALFORMED  "malformed command"
@@ -20,8 +20,8 @@ struct fleet_totals {
 };
 
 /* Builds a row's key in `dest` and returns it. `name` must be a valid service name or empty. */
-struct bytes fleet_key(enum fleet_kind kind, struct bytes name, uint32_t number,
-                       uint8_t dest[FLEET_KEY_MAX]);
+struct bytes fleet_key_encode(enum fleet_row_kind kind, struct bytes name, uint32_t number,
+                              uint8_t dest[FLEET_KEY_MAX]);
 
 /* Encodes or decodes the fields that belong to the row's kind. */
 void fleet_fields_write(struct writer *w, const struct fleet_row *row);
@@ -32,29 +32,29 @@ void fleet_row_write(struct writer *w, const struct fleet_row *row);
 void fleet_row_read(struct reader *r, struct fleet_row *ret_row);
 
 /* True if nodes below feature level 4 can decode a release row with these fields. */
-bool fleet_release_is_small(const struct fleet_release *release);
+bool fleet_release_fits_old_limits(const struct fleet_release *release);
 
 ERR_CHECKED enum err fleet_totals_get(struct table_txn *txn, struct fleet_totals *ret_totals);
 ERR_CHECKED enum err fleet_totals_add(struct apply *a, uint64_t plans, int services);
 /* Writes a row to the table. The row's slices may be borrowed from the transaction, except for its
  * name. */
-ERR_CHECKED enum err fleet_store(struct apply *a, const struct fleet_row *row);
+ERR_CHECKED enum err fleet_store_row(struct apply *a, const struct fleet_row *row);
 /* Deletes a row. Does nothing if the row does not exist. */
-ERR_CHECKED enum err fleet_delete(struct apply *a, enum fleet_kind kind, struct bytes name,
-                                  uint32_t number);
+ERR_CHECKED enum err fleet_delete_row(struct apply *a, enum fleet_row_kind kind, struct bytes name,
+                                      uint32_t number);
 
 /* Updates the service's gateway route. Call after the service's desired state or the phase of a
  * release has changed. `name` must not be borrowed from the transaction. */
-ERR_CHECKED enum err fleet_route_follow(struct apply *a, struct bytes name);
+ERR_CHECKED enum err fleet_update_route(struct apply *a, struct bytes name);
 
 /* Applies fleet_plan_volume: pins a new volume to `node`, and cancels a restore or a move in
  * progress. `name` must not be borrowed from the transaction. */
-ERR_CHECKED enum err fleet_volume_use(struct apply *a, struct bytes name, uint32_t node);
+ERR_CHECKED enum err fleet_assign_volume(struct apply *a, struct bytes name, uint32_t node);
 
 /* Each function applies one kind of command. `r` is positioned in the command body, just after the
  * version byte. */
 ERR_CHECKED enum err fleet_apply_deploy(struct apply *a, uint16_t kind, struct reader *r);
-ERR_CHECKED enum err fleet_apply_order(struct apply *a, uint16_t kind, struct reader *r);
+ERR_CHECKED enum err fleet_apply_operation(struct apply *a, uint16_t kind, struct reader *r);
 ERR_CHECKED enum err fleet_apply_plan(struct apply *a, struct reader *r);
 ERR_CHECKED enum err fleet_apply_volume(struct apply *a, struct reader *r);
 

@@ -7,7 +7,7 @@
 
 /* Finds the release that FLEET_ROLLBACK with this `number` would restore now. The rollback itself
  * may still be rejected. Errors: ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO. */
-ERR_CHECKED enum err fleet_way_back(struct table_txn *txn, struct bytes name, uint32_t number,
-                                    struct fleet_row *ret_release);
+ERR_CHECKED enum err fleet_find_rollback_target(struct table_txn *txn, struct bytes name,
+                                                uint32_t number, struct fleet_row *ret_release);
 
 #endif

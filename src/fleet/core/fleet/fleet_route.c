@@ -14,23 +14,23 @@ struct route_source {
     struct bytes newest; /* the manifest of the newest release that has not ended */
 };
 
-static enum err note_route_source(void *context, const struct fleet_row *row)
+static enum err select_route_source(void *context, const struct fleet_row *row)
 {
     struct route_source *source = context;
     const uint32_t phase = row->release.phase;
     const bool promoted = phase >= FLEET_PROMOTING && phase <= FLEET_STABLE;
-    if (promoted || (!source->promoted && !fleet_phase_is_end(phase))) {
+    if (promoted || (!source->promoted && !fleet_phase_is_final(phase))) {
         source->manifest = row->release.manifest;
         source->promoted = promoted;
     }
-    if (!fleet_phase_is_end(phase)) {
+    if (!fleet_phase_is_final(phase)) {
         source->newest = row->release.manifest;
     }
     return ERR_OK;
 }
 
 /* Returns the `auth` of a manifest, borrowed from its row. */
-static struct bytes auth_of(struct bytes row)
+static struct bytes find_manifest_auth(struct bytes row)
 {
     const struct shape_field *field = NULL;
     struct bytes value;
@@ -43,13 +43,13 @@ static struct bytes auth_of(struct bytes row)
     return (struct bytes){NULL, 0};
 }
 
-enum err fleet_route_follow(struct apply *a, struct bytes name)
+enum err fleet_update_route(struct apply *a, struct bytes name)
 {
     struct route_source source = {.promoted = false};
     struct fleet_row row;
-    enum err err = fleet_get(a->txn, FLEET_SERVICE, name, 0, &row);
+    enum err err = fleet_get_row(a->txn, FLEET_SERVICE, name, 0, &row);
     if (err == ERR_OK && !row.service.removed) {
-        err = fleet_each(a->txn, FLEET_RELEASE, name, note_route_source, &source);
+        err = fleet_each_row(a->txn, FLEET_RELEASE, name, select_route_source, &source);
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
     struct arena arena;
@@ -61,7 +61,8 @@ enum err fleet_route_follow(struct apply *a, struct bytes name)
         manifest.auth.len = 0;
     }
     err = traffic_set_fleets(a, name, &manifest.route,
-                             manifest.auth.len > 0 ? manifest.auth : auth_of(source.newest));
+                             manifest.auth.len > 0 ? manifest.auth
+                                                   : find_manifest_auth(source.newest));
     arena_done(&arena);
     return err;
 }

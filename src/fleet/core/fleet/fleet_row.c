@@ -9,7 +9,7 @@ const char *const FLEET_PHASE_NAMES[] = {"submitted",   "testing",    "placing",
                                          "rolled_back", "superseded", "retired", NULL};
 const char *const FLEET_RUN_STATE_NAMES[] = {"waiting", "running", "done", "failed", NULL};
 const char *const FLEET_ROLE_NAMES[] = {"server", "gate", "smoke", "task", NULL};
-const char *const FLEET_WISH_NAMES[] = {"hidden", "serving", "gone", NULL};
+const char *const FLEET_DESIRED_STATE_NAMES[] = {"hidden", "serving", "gone", NULL};
 const char *const FLEET_STATE_NAMES[] = {"fetching", "starting",    "ready",
                                          "unready",  "backing_off", "stopping",
                                          "ended",    "given_up",    NULL};
@@ -30,32 +30,32 @@ enum column_type {
 };
 
 struct fleet_column {
-    uint8_t type;  /* enum column_type */
-    uint16_t at;   /* byte offset of the field in struct fleet_row */
-    uint32_t most; /* COLUMN_U32: maximum value, or 0 for no limit; COLUMN_BYTES: maximum length */
+    uint8_t type;    /* enum column_type */
+    uint16_t offset; /* byte offset of the field in struct fleet_row */
+    uint32_t max; /* COLUMN_U32: maximum value, or 0 for no limit; COLUMN_BYTES: maximum length */
 };
 
 /* clang-format off */
-#define COLUMN(member, its_most)                                                                   \
+#define COLUMN(member, its_max)                                                                   \
     {_Generic(((struct fleet_row *)NULL)->member, bool: COLUMN_FLAG, uint32_t: COLUMN_U32,         \
               uint64_t: COLUMN_U64, struct bytes: COLUMN_BYTES),                                   \
-     offsetof(struct fleet_row, member), (its_most)}
+     offsetof(struct fleet_row, member), (its_max)}
 #define NUMBER(member) COLUMN(member, 0)
 #define TEXT(member) COLUMN(member, FLEET_TEXT_MAX)
 
 static const struct fleet_column SERVICE[] = {
     NUMBER(service.revision), NUMBER(service.last_release), NUMBER(service.last_run),
     NUMBER(service.pinned), COLUMN(service.count, MANIFEST_COUNT_MAX), NUMBER(service.stopped),
-    NUMBER(service.removed), NUMBER(service.restarted), NUMBER(service.hurried),
+    NUMBER(service.removed), NUMBER(service.restarted), NUMBER(service.promoted_release),
 };
 static const struct fleet_column RELEASE[] = {
     COLUMN(release.hash, FLEET_HASH_BYTES), COLUMN(release.manifest, SHAPE_BYTES_MAX),
     COLUMN(release.artifact, FLEET_HASH_BYTES), COLUMN(release.secrets, SHAPE_BYTES_MAX),
-    NUMBER(release.again), TEXT(release.who), NUMBER(release.made_ms),
+    NUMBER(release.repeats), TEXT(release.who), NUMBER(release.created_ms),
     COLUMN(release.phase, FLEET_PHASES - 1), NUMBER(release.phase_ms), TEXT(release.reason),
 };
 static const struct fleet_column RUN[] = {
-    TEXT(run.who), NUMBER(run.made_ms), NUMBER(run.release),
+    TEXT(run.who), NUMBER(run.created_ms), NUMBER(run.release),
     COLUMN(run.state, FLEET_RUN_STATES - 1), NUMBER(run.state_ms),
     COLUMN(run.tasks, MANIFEST_COUNT_MAX), TEXT(run.reason),
 };
@@ -65,16 +65,16 @@ static const struct fleet_column DEPLOYMENT[] = {
     COLUMN(deployment.share, 1000), NUMBER(deployment.held), NUMBER(deployment.hold_ms),
     COLUMN(deployment.count, MANIFEST_COUNT_MAX), NUMBER(deployment.count_ms),
     TEXT(deployment.count_reason), TEXT(deployment.baseline), NUMBER(deployment.last_instance),
-    NUMBER(deployment.moves), NUMBER(deployment.moved_ms), NUMBER(deployment.scheduled_ms),
+    NUMBER(deployment.reschedules), NUMBER(deployment.rescheduled_ms), NUMBER(deployment.scheduled_ms),
     TEXT(deployment.waiting),
 };
 static const struct fleet_column INSTANCE[] = {
-    NUMBER(instance.born), NUMBER(instance.node), NUMBER(instance.release),
+    NUMBER(instance.created_index), NUMBER(instance.node), NUMBER(instance.release),
     COLUMN(instance.role, FLEET_ROLES - 1), NUMBER(instance.run), NUMBER(instance.task),
-    COLUMN(instance.wish, FLEET_WISHES - 1), NUMBER(instance.wish_ms), NUMBER(instance.revoked_ms),
+    COLUMN(instance.desired, FLEET_DESIRED_STATES - 1), NUMBER(instance.desired_ms), NUMBER(instance.revoked_ms),
 };
 static const struct fleet_column REPORT[] = {
-    NUMBER(report.born), COLUMN(report.state, FLEET_STATES - 1), NUMBER(report.state_ms),
+    NUMBER(report.created_index), COLUMN(report.state, FLEET_STATES - 1), NUMBER(report.state_ms),
     NUMBER(report.routed), NUMBER(report.pid), TEXT(report.address), NUMBER(report.restarts),
     COLUMN(report.cause, FLEET_CAUSES - 1), NUMBER(report.exit_code), TEXT(report.text),
 };
@@ -85,14 +85,14 @@ static const struct fleet_column NODE[] = {
 static const struct fleet_column ARGUMENTS[] = {COLUMN(arguments, FLEET_ARGUMENTS_MAX)};
 static const struct fleet_column VOLUME[] = {
     NUMBER(volume.home.node), NUMBER(volume.home.id), NUMBER(volume.next.node),
-    NUMBER(volume.next.id), NUMBER(volume.made_ms),
+    NUMBER(volume.next.id), NUMBER(volume.created_ms),
 };
 static const struct fleet_column DISCARD[] = {NUMBER(discard.node), NUMBER(discard.id)};
 
 #define COLUMNS(list) (list), COUNT_OF(list)
 
-static const struct fleet_layout {
-    enum fleet_kind kind;
+static const struct row_layout {
+    enum fleet_row_kind kind;
     bool numbered;
     const struct fleet_column *columns;
     size_t count;
@@ -111,7 +111,7 @@ static const struct fleet_layout {
 
 /* clang-format on */
 
-static const struct fleet_layout *layout_of(enum fleet_kind kind)
+static const struct row_layout *find_row_layout(enum fleet_row_kind kind)
 {
     for (size_t i = 0; i < COUNT_OF(LAYOUTS); i++) {
         if (LAYOUTS[i].kind == kind) {
@@ -123,15 +123,15 @@ static const struct fleet_layout *layout_of(enum fleet_kind kind)
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
-static bool names_a_row(const struct fleet_row *row)
+static bool has_valid_row_key(const struct fleet_row *row)
 {
-    const struct fleet_layout *layout = layout_of(row->kind);
+    const struct row_layout *layout = find_row_layout(row->kind);
     return layout != NULL && layout->numbered == (row->number > 0) &&
            (row->kind == FLEET_NODE ? row->name.len == 0 : manifest_name_fault(row->name) == NULL);
 }
 
-struct bytes fleet_key(enum fleet_kind kind, struct bytes name, uint32_t number,
-                       uint8_t dest[FLEET_KEY_MAX])
+struct bytes fleet_key_encode(enum fleet_row_kind kind, struct bytes name, uint32_t number,
+                              uint8_t dest[FLEET_KEY_MAX])
 {
     CHECK(name.len <= MANIFEST_NAME_MAX);
     dest[0] = (uint8_t)kind;
@@ -150,7 +150,7 @@ bool fleet_key_decode(struct bytes key, struct fleet_row *ret_row)
     ret_row->kind = key.data[0];
     ret_row->name = bytes_of(key.data + 1, key.len - 1 - tail);
     ret_row->number = get_u32_be(key.data + key.len - sizeof(ret_row->number));
-    return names_a_row(ret_row);
+    return has_valid_row_key(ret_row);
 }
 
 struct bytes fleet_instance_id(struct bytes name, uint32_t number, char dest[FLEET_ID_MAX])
@@ -167,7 +167,7 @@ struct bytes fleet_instance_id(struct bytes name, uint32_t number, char dest[FLE
 
 /* ---- values ---------------------------------------------------------------------------------- */
 
-bool fleet_release_is_small(const struct fleet_release *release)
+bool fleet_release_fits_old_limits(const struct fleet_release *release)
 {
     return release->manifest.len <= SHAPE_WAS_BYTES_MAX &&
            release->secrets.len <= SHAPE_WAS_BYTES_MAX;
@@ -175,14 +175,14 @@ bool fleet_release_is_small(const struct fleet_release *release)
 
 void fleet_fields_write(struct writer *w, const struct fleet_row *row)
 {
-    const struct fleet_layout *layout = layout_of(row->kind);
+    const struct row_layout *layout = find_row_layout(row->kind);
     CHECK(layout != NULL);
     for (size_t i = 0; i < layout->count; i++) {
         const struct fleet_column *column = &layout->columns[i];
-        const void *at = (const uint8_t *)row + column->at;
+        const void *at = (const uint8_t *)row + column->offset;
         if (column->type == COLUMN_BYTES) {
             struct bytes text = *(const struct bytes *)at;
-            write_blob(w, text.len > column->most ? bytes_of(text.data, column->most) : text);
+            write_blob(w, text.len > column->max ? bytes_of(text.data, column->max) : text);
         } else {
             write_varint(w, column->type == COLUMN_U64   ? *(const uint64_t *)at
                             : column->type == COLUMN_U32 ? *(const uint32_t *)at
@@ -194,31 +194,31 @@ void fleet_fields_write(struct writer *w, const struct fleet_row *row)
 static void read_column(struct reader *r, const struct fleet_column *column, void *at)
 {
     if (column->type == COLUMN_BYTES) {
-        *(struct bytes *)at = read_blob(r, column->most);
+        *(struct bytes *)at = read_blob(r, column->max);
         return;
     }
     uint64_t number = read_varint(r);
-    uint64_t most = UINT64_MAX;
+    uint64_t max = UINT64_MAX;
     if (column->type == COLUMN_FLAG) {
-        most = 1;
+        max = 1;
         *(bool *)at = number != 0;
     } else if (column->type == COLUMN_U32) {
-        most = column->most > 0 ? column->most : UINT32_MAX;
+        max = column->max > 0 ? column->max : UINT32_MAX;
         *(uint32_t *)at = (uint32_t)number;
     } else {
         *(uint64_t *)at = number;
     }
-    if (number > most) {
+    if (number > max) {
         (void)reader_take(r, SIZE_MAX);
     }
 }
 
 void fleet_fields_read(struct reader *r, struct fleet_row *row)
 {
-    const struct fleet_layout *layout = layout_of(row->kind);
+    const struct row_layout *layout = find_row_layout(row->kind);
     CHECK(layout != NULL);
     for (size_t i = 0; i < layout->count; i++) {
-        read_column(r, &layout->columns[i], (uint8_t *)row + layout->columns[i].at);
+        read_column(r, &layout->columns[i], (uint8_t *)row + layout->columns[i].offset);
     }
 }
 
@@ -236,7 +236,7 @@ void fleet_row_read(struct reader *r, struct fleet_row *ret_row)
     ret_row->name = read_blob(r, MANIFEST_NAME_MAX);
     uint64_t number = read_varint(r);
     ret_row->number = (uint32_t)number;
-    if (number > UINT32_MAX || !names_a_row(ret_row)) {
+    if (number > UINT32_MAX || !has_valid_row_key(ret_row)) {
         (void)reader_take(r, SIZE_MAX);
         return;
     }

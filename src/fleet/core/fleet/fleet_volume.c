@@ -7,7 +7,7 @@
 
 /* ---- the services that use a volume ---------------------------------------------------------- */
 
-struct user_walk {
+struct volume_user_scan {
     struct table_txn *txn;
     fleet_volume_user_fn *visit;
     void *context;
@@ -18,9 +18,9 @@ struct user_walk {
     bool is_running;
 };
 
-static enum err note_running(void *context, const struct fleet_row *row)
+static enum err check_instance_running(void *context, const struct fleet_row *row)
 {
-    struct user_walk *walk = context;
+    struct volume_user_scan *walk = context;
     struct fleet_row node;
     struct fleet_row report;
     if (row->instance.release != walk->release ||
@@ -28,18 +28,19 @@ static enum err note_running(void *context, const struct fleet_row *row)
         return ERR_OK;
     }
     /* A removed node never reports the end of a task, and a task's row stays with its run. */
-    enum err err = fleet_get(walk->txn, FLEET_NODE, BYTES_LITERAL(""), row->instance.node, &node);
-    if (err != ERR_OK && row->instance.wish == FLEET_GONE) {
+    enum err err =
+        fleet_get_row(walk->txn, FLEET_NODE, BYTES_LITERAL(""), row->instance.node, &node);
+    if (err != ERR_OK && row->instance.desired == FLEET_GONE) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
-    err = fleet_get(walk->txn, FLEET_REPORT, row->name, row->number, &report);
-    walk->is_running = walk->is_running || !fleet_state_is_end(report.report.state);
+    err = fleet_get_row(walk->txn, FLEET_REPORT, row->name, row->number, &report);
+    walk->is_running = walk->is_running || !fleet_state_is_final(report.report.state);
     return err_ignore(err, ERR_NOT_FOUND);
 }
 
-static enum err walk_release(void *context, const struct fleet_row *row)
+static enum err visit_release_volumes(void *context, const struct fleet_row *row)
 {
-    struct user_walk *walk = context;
+    struct volume_user_scan *walk = context;
     const char *reason = NULL;
     arena_reset(&walk->arena);
     if (manifest_load(row->release.manifest, &walk->arena, &walk->manifest, &reason) != ERR_OK ||
@@ -48,7 +49,7 @@ static enum err walk_release(void *context, const struct fleet_row *row)
     }
     walk->release = row->number;
     walk->is_running = false;
-    TRY(fleet_each(walk->txn, FLEET_INSTANCE, row->name, note_running, walk));
+    TRY(fleet_each_row(walk->txn, FLEET_INSTANCE, row->name, check_instance_running, walk));
     const bool is_current = row->release.phase <= FLEET_STABLE;
     for (uint32_t i = 0; i < walk->manifest.volumes.count && (is_current || walk->is_running);
          i++) {
@@ -60,30 +61,31 @@ static enum err walk_release(void *context, const struct fleet_row *row)
     return ERR_OK;
 }
 
-static enum err walk_service(void *context, const struct fleet_row *row)
+static enum err visit_service_volumes(void *context, const struct fleet_row *row)
 {
-    struct user_walk *walk = context;
+    struct volume_user_scan *walk = context;
     walk->is_stopped = row->service.stopped;
-    return fleet_each(walk->txn, FLEET_RELEASE, row->name, walk_release, walk);
+    return fleet_each_row(walk->txn, FLEET_RELEASE, row->name, visit_release_volumes, walk);
 }
 
 enum err fleet_each_volume_user(struct table_txn *txn, fleet_volume_user_fn *visit, void *context)
 {
-    struct user_walk walk = {.txn = txn, .visit = visit, .context = context};
+    struct volume_user_scan walk = {.txn = txn, .visit = visit, .context = context};
     manifest_arena_init(&walk.arena);
-    enum err err = fleet_each(txn, FLEET_SERVICE, BYTES_LITERAL(""), walk_service, &walk);
+    enum err err =
+        fleet_each_row(txn, FLEET_SERVICE, BYTES_LITERAL(""), visit_service_volumes, &walk);
     arena_done(&walk.arena);
     return err;
 }
 
-struct user_search {
+struct volume_user_search {
     struct bytes volume;
     struct bytes found;
 };
 
 static enum err find_active_user(void *context, const struct fleet_volume_user *user)
 {
-    struct user_search *search = context;
+    struct volume_user_search *search = context;
     if (bytes_eq(user->volume, search->volume) && (user->is_wanted || user->is_running)) {
         search->found = user->service;
         return ERR_IN_USE;
@@ -92,9 +94,9 @@ static enum err find_active_user(void *context, const struct fleet_volume_user *
 }
 
 /* Rejects the command, and sets `*ret_is_idle` to false, if a service uses the volume. */
-static enum err require_idle(struct apply *a, struct bytes name, bool *ret_is_idle)
+static enum err require_volume_unused(struct apply *a, struct bytes name, bool *ret_is_idle)
 {
-    struct user_search search = {.volume = name};
+    struct volume_user_search search = {.volume = name};
     enum err err = fleet_each_volume_user(a->txn, find_active_user, &search);
     *ret_is_idle = err == ERR_OK;
     return err != ERR_IN_USE
@@ -106,18 +108,18 @@ static enum err require_idle(struct apply *a, struct bytes name, bool *ret_is_id
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-enum err fleet_volume_encode(enum fleet_volume_verb verb, struct bytes name,
+enum err fleet_volume_encode(enum fleet_volume_operation operation, struct bytes name,
                              struct fleet_directory directory, struct buf *to)
 {
     struct writer w = apply_body_begin(to);
-    write_u8(&w, (uint8_t)verb);
+    write_u8(&w, (uint8_t)operation);
     write_blob(&w, name);
     write_u32(&w, directory.node);
     write_u64(&w, directory.id);
     return w.err;
 }
 
-static uint32_t discard_number(uint64_t id)
+static uint32_t discard_row_number(uint64_t id)
 {
     return (uint32_t)id | 1;
 }
@@ -128,60 +130,62 @@ static enum err discard_directory(struct apply *a, struct bytes name, struct fle
                                   struct fleet_directory kept)
 {
     struct fleet_row row;
-    enum err err = fleet_get(a->txn, FLEET_NODE, BYTES_LITERAL(""), old.node, &row);
+    enum err err = fleet_get_row(a->txn, FLEET_NODE, BYTES_LITERAL(""), old.node, &row);
     if (err != ERR_OK || old.id == 0 || old.id == kept.id) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
-    row = (struct fleet_row){FLEET_DISCARD, name, discard_number(old.id), .discard = old};
-    return fleet_store(a, &row);
+    row = (struct fleet_row){FLEET_DISCARD, name, discard_row_number(old.id), .discard = old};
+    return fleet_store_row(a, &row);
 }
 
 /* Discards the directory of an unfinished restore or move. The caller stores the row. */
-static enum err cancel_copy(struct apply *a, struct fleet_row *row)
+static enum err cancel_volume_copy(struct apply *a, struct fleet_row *row)
 {
     const struct fleet_directory next = row->volume.next;
     row->volume.next = (struct fleet_directory){0};
     return discard_directory(a, row->name, next, row->volume.home);
 }
 
-enum err fleet_volume_use(struct apply *a, struct bytes name, uint32_t node)
+enum err fleet_assign_volume(struct apply *a, struct bytes name, uint32_t node)
 {
     struct fleet_row row;
-    enum err err = fleet_get(a->txn, FLEET_VOLUME, name, 0, &row);
+    enum err err = fleet_get_row(a->txn, FLEET_VOLUME, name, 0, &row);
     if (err == ERR_NOT_FOUND) {
-        row.volume = (struct fleet_volume){.home = {.node = node}, .made_ms = a->time_ms};
+        row.volume = (struct fleet_volume){.home = {.node = node}, .created_ms = a->time_ms};
     } else if (err != ERR_OK || row.volume.next.id == 0) {
         return err;
     }
-    TRY(cancel_copy(a, &row));
-    return fleet_store(a, &row);
+    TRY(cancel_volume_copy(a, &row));
+    return fleet_store_row(a, &row);
 }
 
-static enum err begin_copy(struct apply *a, struct fleet_row *row, struct fleet_directory next)
+static enum err begin_volume_copy(struct apply *a, struct fleet_row *row,
+                                  struct fleet_directory next)
 {
     struct fleet_row node;
     bool is_idle = false;
-    enum err err = fleet_get(a->txn, FLEET_NODE, BYTES_LITERAL(""), next.node, &node);
+    enum err err = fleet_get_row(a->txn, FLEET_NODE, BYTES_LITERAL(""), next.node, &node);
     if (err == ERR_NOT_FOUND) {
         return apply_refuse(a, err, "the node does not run services yet: deploy a service first");
     }
     TRY(err);
-    err = require_idle(a, row->name, &is_idle);
+    err = require_volume_unused(a, row->name, &is_idle);
     if (!is_idle) {
         return err;
     }
     if (row->volume.home.node == 0) {
-        row->volume = (struct fleet_volume){.home = {.node = next.node}, .made_ms = a->time_ms};
+        row->volume = (struct fleet_volume){.home = {.node = next.node}, .created_ms = a->time_ms};
     }
     if (row->volume.next.id != next.id) {
-        TRY(cancel_copy(a, row));
+        TRY(cancel_volume_copy(a, row));
     }
     row->volume.next = next;
-    return fleet_store(a, row);
+    return fleet_store_row(a, row);
 }
 
 /* Replaces the volume's directory with `next`, or deletes the volume if next.id is 0. */
-static enum err replace_home(struct apply *a, struct fleet_row *row, struct fleet_directory next)
+static enum err replace_volume_directory(struct apply *a, struct fleet_row *row,
+                                         struct fleet_directory next)
 {
     TRY(discard_directory(a, row->name, row->volume.home, next));
     /* A plan that is in progress may place an instance by the old row. Counting a plan here makes
@@ -189,31 +193,32 @@ static enum err replace_home(struct apply *a, struct fleet_row *row, struct flee
     TRY(fleet_totals_add(a, 1, 0));
     row->volume.home = next;
     row->volume.next = (struct fleet_directory){0};
-    return next.id == 0 ? fleet_delete(a, FLEET_VOLUME, row->name, 0) : fleet_store(a, row);
+    return next.id == 0 ? fleet_delete_row(a, FLEET_VOLUME, row->name, 0) : fleet_store_row(a, row);
 }
 
-static enum err commit_copy(struct apply *a, struct fleet_row *row)
+static enum err commit_volume_copy(struct apply *a, struct fleet_row *row)
 {
     struct fleet_row node;
-    enum err err = fleet_get(a->txn, FLEET_NODE, BYTES_LITERAL(""), row->volume.next.node, &node);
+    enum err err =
+        fleet_get_row(a->txn, FLEET_NODE, BYTES_LITERAL(""), row->volume.next.node, &node);
     if (err == ERR_NOT_FOUND) {
         return apply_refuse(a, ERR_CONFLICT,
                             "the target node was removed during the copy, so the volume keeps its "
                             "contents: choose another node");
     }
     TRY(err);
-    return replace_home(a, row, row->volume.next);
+    return replace_volume_directory(a, row, row->volume.next);
 }
 
 static enum err remove_volume(struct apply *a, struct fleet_row *row)
 {
     bool is_idle = false;
-    enum err err = require_idle(a, row->name, &is_idle);
+    enum err err = require_volume_unused(a, row->name, &is_idle);
     if (!is_idle) {
         return err;
     }
-    TRY(cancel_copy(a, row));
-    return replace_home(a, row, (struct fleet_directory){0});
+    TRY(cancel_volume_copy(a, row));
+    return replace_volume_directory(a, row, (struct fleet_directory){0});
 }
 
 static bool is_same_directory(struct fleet_directory a, struct fleet_directory b)
@@ -221,27 +226,27 @@ static bool is_same_directory(struct fleet_directory a, struct fleet_directory b
     return a.node == b.node && a.id == b.id;
 }
 
-static enum err change_volume(struct apply *a, enum fleet_volume_verb verb, struct fleet_row *row,
-                              struct fleet_directory given)
+static enum err change_volume(struct apply *a, enum fleet_volume_operation operation,
+                              struct fleet_row *row, struct fleet_directory given)
 {
     struct fleet_volume *volume = &row->volume;
     const bool is_next = is_same_directory(given, volume->next);
-    switch (verb) {
-    case FLEET_VOLUME_MADE:
+    switch (operation) {
+    case FLEET_VOLUME_CREATED:
         if (volume->home.id != 0 || volume->home.node != given.node) {
             return discard_directory(a, row->name, given, volume->home);
         }
         volume->home = given;
-        return fleet_store(a, row);
+        return fleet_store_row(a, row);
     case FLEET_VOLUME_BEGIN:
-        return begin_copy(a, row, given);
+        return begin_volume_copy(a, row, given);
     case FLEET_VOLUME_COMMIT:
         if (!is_next && !is_same_directory(given, volume->home)) {
             return apply_refuse(a, ERR_CONFLICT,
                                 "the volume was used or changed during the copy, so it keeps its "
                                 "contents: try again");
         }
-        return is_next ? commit_copy(a, row) : ERR_OK;
+        return is_next ? commit_volume_copy(a, row) : ERR_OK;
     case FLEET_VOLUME_ABORT:
         /* The copy was canceled earlier, and may have created its directory after the sweep. */
         if (!is_next) {
@@ -249,38 +254,40 @@ static enum err change_volume(struct apply *a, enum fleet_volume_verb verb, stru
                        ? ERR_OK
                        : discard_directory(a, row->name, given, volume->home);
         }
-        TRY(cancel_copy(a, row));
-        return volume->home.id == 0 ? replace_home(a, row, volume->next) : fleet_store(a, row);
+        TRY(cancel_volume_copy(a, row));
+        return volume->home.id == 0 ? replace_volume_directory(a, row, volume->next)
+                                    : fleet_store_row(a, row);
     case FLEET_VOLUME_REMOVE:
         return volume->home.node == 0
                    ? apply_refuse_about(a, ERR_NOT_FOUND, "no such volume", row->name)
                    : remove_volume(a, row);
-    case FLEET_VOLUME_SWEPT:
+    case FLEET_VOLUME_DELETED:
         break;
     }
-    return fleet_delete(a, FLEET_DISCARD, row->name, discard_number(given.id));
+    return fleet_delete_row(a, FLEET_DISCARD, row->name, discard_row_number(given.id));
 }
 
 enum err fleet_apply_volume(struct apply *a, struct reader *r)
 {
     struct fleet_row row;
     struct fleet_directory given;
-    const uint8_t verb = read_u8(r);
+    const uint8_t operation = read_u8(r);
     const struct bytes name = read_blob(r, MANIFEST_NAME_MAX);
     given.node = read_u32(r);
     given.id = read_u64(r);
-    if (!apply_body_whole(r) || verb > FLEET_VOLUME_SWEPT || manifest_name_fault(name) != NULL ||
-        (verb != FLEET_VOLUME_REMOVE && (given.node == 0 || given.id == 0))) {
+    if (!apply_body_whole(r) || operation > FLEET_VOLUME_DELETED ||
+        manifest_name_fault(name) != NULL ||
+        (operation != FLEET_VOLUME_REMOVE && (given.node == 0 || given.id == 0))) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
     /* The row of a volume that does not exist is all zeros. */
-    TRY(err_ignore(fleet_get(a->txn, FLEET_VOLUME, name, 0, &row), ERR_NOT_FOUND));
-    return change_volume(a, verb, &row, given);
+    TRY(err_ignore(fleet_get_row(a->txn, FLEET_VOLUME, name, 0, &row), ERR_NOT_FOUND));
+    return change_volume(a, operation, &row, given);
 }
 
 /* ---- restoring a snapshot -------------------------------------------------------------------- */
 
-static enum err keep_volume(void *context, const struct fleet_row *live)
+static enum err keep_volume_on_restore(void *context, const struct fleet_row *live)
 {
     struct apply *staging = context;
     struct fleet_row saved;
@@ -292,21 +299,22 @@ static enum err keep_volume(void *context, const struct fleet_row *live)
     kept.volume.next = (struct fleet_directory){0};
     table_turn(staging->txn, true);
     enum err err =
-        err_ignore(fleet_get(staging->txn, FLEET_VOLUME, live->name, 0, &saved), ERR_NOT_FOUND);
+        err_ignore(fleet_get_row(staging->txn, FLEET_VOLUME, live->name, 0, &saved), ERR_NOT_FOUND);
     /* If the snapshot has a different volume of this name, keep the snapshot's row, because its
      * services used that volume. */
     if (err == ERR_OK &&
-        (saved.volume.home.id == 0 || saved.volume.made_ms == live->volume.made_ms)) {
-        err = fleet_store(staging, &kept);
+        (saved.volume.home.id == 0 || saved.volume.created_ms == live->volume.created_ms)) {
+        err = fleet_store_row(staging, &kept);
     }
     table_turn(staging->txn, false);
     return err;
 }
 
-enum err fleet_keep_volumes(struct apply *a, bool spares_members)
+enum err fleet_keep_volumes_on_restore(struct apply *a, bool spares_members)
 {
     struct apply staging = *a;
     (void)spares_members;
     staging.changes = NULL;
-    return fleet_each(a->txn, FLEET_VOLUME, BYTES_LITERAL(""), keep_volume, &staging);
+    return fleet_each_row(a->txn, FLEET_VOLUME, BYTES_LITERAL(""), keep_volume_on_restore,
+                          &staging);
 }

@@ -19,13 +19,13 @@ enum {
     FLEET_VOLUME_COMMAND_MAX = MANIFEST_NAME_MAX + 32
 };
 
-enum fleet_volume_verb {
-    FLEET_VOLUME_MADE,
+enum fleet_volume_operation {
+    FLEET_VOLUME_CREATED,
     FLEET_VOLUME_BEGIN, /* creates the volume if it does not exist; cancels an earlier BEGIN */
     FLEET_VOLUME_COMMIT,
     FLEET_VOLUME_ABORT,
     FLEET_VOLUME_REMOVE, /* ignores `directory` */
-    FLEET_VOLUME_SWEPT
+    FLEET_VOLUME_DELETED
 };
 
 /* True if an instance with this role and `task` gets the real volumes of its manifest. Tests do
@@ -37,14 +37,14 @@ static inline bool fleet_uses_volumes(const struct manifest *manifest, uint32_t 
 
 /* Encodes a VOLUME command. The command may be rejected with ERR_BAD_INPUT, ERR_NOT_FOUND,
  * ERR_IN_USE or ERR_CONFLICT. */
-ERR_CHECKED enum err fleet_volume_encode(enum fleet_volume_verb verb, struct bytes name,
+ERR_CHECKED enum err fleet_volume_encode(enum fleet_volume_operation operation, struct bytes name,
                                          struct fleet_directory directory, struct buf *to);
 /* Appends to a section of a plan that an instance on `node` is given the volume `name`. */
 ERR_CHECKED enum err fleet_plan_volume(struct bytes name, uint32_t node, struct buf *to);
 
 /* The `keep` hook (machine_hooks.h). A snapshot does not contain the data of volumes, so restoring
  * it must not undo their creation or their moves. */
-ERR_CHECKED enum err fleet_keep_volumes(struct apply *a, bool spares_members);
+ERR_CHECKED enum err fleet_keep_volumes_on_restore(struct apply *a, bool spares_members);
 
 /* A service's claim on a volume, through one release. */
 struct fleet_volume_user {

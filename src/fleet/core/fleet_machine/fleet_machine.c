@@ -44,10 +44,10 @@ static enum err encode_fleet_row(struct restore_rows *rows, enum table_id table,
 {
     if (table == TABLE_FLEET) {
         *ret_kind = FLEET_CMD_AGAIN;
-        const uint32_t level = fleet_again_level(key, value);
+        const uint32_t level = fleet_restore_level(key, value);
         rows->has_fleet = true;
         rows->level = level > rows->level ? level : rows->level;
-        return fleet_again_encode(key, value, &rows->body);
+        return fleet_restore_encode(key, value, &rows->body);
     }
     if (table == TABLE_SEALED) {
         *ret_kind = secret_store_again_kind(key, value);
@@ -60,15 +60,15 @@ static enum err has_deployed(struct table_txn *txn, bool *ret_has)
 {
     uint64_t plans = 0;
     uint32_t services = 0;
-    TRY(fleet_plans(txn, &plans));
-    TRY(fleet_services(txn, &services));
+    TRY(fleet_count_plans(txn, &plans));
+    TRY(fleet_count_services(txn, &services));
     *ret_has = plans > 0 || services > 0;
     return ERR_OK;
 }
 
 static const struct machine_hooks HOOKS = {
     .encode_row = encode_fleet_row,
-    .keep = fleet_keep_volumes,
+    .keep = fleet_keep_volumes_on_restore,
     .has_deployed = has_deployed,
 };
 

@@ -16,7 +16,8 @@ enum {
 
 /* ---- the next step --------------------------------------------------------------------------- */
 
-static struct lifecycle_step lifecycle_step_of(enum lifecycle_action action, enum fleet_state state)
+static struct lifecycle_step lifecycle_step_of(enum lifecycle_action action,
+                                               enum fleet_instance_state state)
 {
     return (struct lifecycle_step){.action = action, .state = state, .due = CLK_NEVER};
 }

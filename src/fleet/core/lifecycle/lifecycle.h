@@ -51,8 +51,8 @@ struct lifecycle {
     /* NULL if the instance has no rows, or the local rows are older than its shim */
     const struct manifest *manifest;
     enum lifecycle_trust trust;
-    enum fleet_wish wish; /* desired state; FLEET_SERVING until the rows are known */
-    clk_ns gone_at;       /* when the desired state became FLEET_GONE */
+    enum fleet_desired_state wish; /* desired state; FLEET_SERVING until the rows are known */
+    clk_ns gone_at;                /* when the desired state became FLEET_GONE */
     bool runs_once;
     bool was_begun; /* true if the instance's stored report is past FLEET_FETCHING */
     /* true if the stored report says that the instance has ended, or the instance has no row */
@@ -96,12 +96,12 @@ enum lifecycle_action {
 
 struct lifecycle_step {
     enum lifecycle_action action;
-    enum fleet_cause cause;
+    enum fleet_exit_cause cause;
     /* when to call lifecycle_next again even if nothing has changed; CLK_NEVER if not needed */
     clk_ns due;
     /* The state to report, and whether the instance should be in the registry, until the next
      * step: */
-    enum fleet_state state;
+    enum fleet_instance_state state;
     bool is_listed;
 };
 

@@ -53,9 +53,9 @@ static enum err copy_run(void *context, const struct fleet_row *row)
 static enum err copy_instance(void *context, const struct fleet_row *row)
 {
     struct rollout_work *work = context;
-    struct fleet_row report = {.report = {.born = 0}};
+    struct fleet_row report = {.report = {.created_index = 0}};
     enum err err =
-        fleet_get(work->round->input->txn, FLEET_REPORT, work->name, row->number, &report);
+        fleet_get_row(work->round->input->txn, FLEET_REPORT, work->name, row->number, &report);
     TRY(err_ignore(err, ERR_NOT_FOUND));
     struct rollout_item *item = rollout_alloc(&work->round->passing, sizeof(*item));
     *item = (struct rollout_item){
@@ -65,7 +65,7 @@ static enum err copy_instance(void *context, const struct fleet_row *row)
         .report = report.report,
         .release = rollout_release_of(work, row->instance.release),
         .machine = rollout_machine_of(work->round, row->instance.node),
-        .was = row->instance.wish,
+        .was = row->instance.desired,
         .rooms = rollout_rooms_of(&row->instance, report.report.state, work->deployment.stable),
     };
     work->items = item;
@@ -77,12 +77,13 @@ static bool load_work(struct rollout_work *work)
     struct rollout_round *round = work->round;
     struct table_txn *txn = round->input->txn;
     struct fleet_row row = {.deployment = {.stable = 0}};
-    enum err err = fleet_get(txn, FLEET_DEPLOYMENT, work->name, 0, &row);
+    enum err err = fleet_get_row(txn, FLEET_DEPLOYMENT, work->name, 0, &row);
     work->deployment = row.deployment;
     if (!rollout_note(round, err == ERR_NOT_FOUND ? ERR_OK : err) ||
-        !rollout_note(round, fleet_each(txn, FLEET_RELEASE, work->name, copy_release, work)) ||
-        !rollout_note(round, fleet_each(txn, FLEET_RUN, work->name, copy_run, work)) ||
-        !rollout_note(round, fleet_each(txn, FLEET_INSTANCE, work->name, copy_instance, work))) {
+        !rollout_note(round, fleet_each_row(txn, FLEET_RELEASE, work->name, copy_release, work)) ||
+        !rollout_note(round, fleet_each_row(txn, FLEET_RUN, work->name, copy_run, work)) ||
+        !rollout_note(round,
+                      fleet_each_row(txn, FLEET_INSTANCE, work->name, copy_instance, work))) {
         return false;
     }
     work->stable = rollout_release_of(work, work->deployment.stable);
@@ -100,10 +101,10 @@ static enum err put_deployment(const struct rollout_work *work, const struct fle
     size_t begin = to->len;
     struct fleet_row row = {
         .kind = FLEET_DEPLOYMENT, .name = work->name, .deployment = work->deployment};
-    TRY(fleet_put(&row, to));
+    TRY(fleet_append_row(&row, to));
     size_t len = to->len - begin;
     row.deployment = *was;
-    TRY(fleet_put(&row, to));
+    TRY(fleet_append_row(&row, to));
     struct bytes both = bytes_from(buf_bytes(to), begin);
     to->len = begin + (bytes_eq(bytes_of(both.data, len), bytes_from(both, len)) ? 0 : len);
     return ERR_OK;
@@ -115,17 +116,17 @@ static enum err put_changes(const struct rollout_work *work, struct buf *to)
         struct fleet_row row = {FLEET_INSTANCE, work->name, at->number, .instance = at->row};
         TRY(rollout_put_volumes(at, to));
         if (at->is_dropped) {
-            TRY(fleet_drop(row.kind, row.number, to));
+            TRY(fleet_plan_delete_row(row.kind, row.number, to));
         } else if (at->is_changed) {
-            TRY(fleet_put(&row, to));
+            TRY(fleet_append_row(&row, to));
         }
     }
     for (const struct rollout_run *at = work->runs; at != NULL; at = at->next) {
         struct fleet_row row = {FLEET_RUN, work->name, at->number, .run = at->row};
         if (at->is_dropped) {
-            TRY(fleet_drop(row.kind, row.number, to));
+            TRY(fleet_plan_delete_row(row.kind, row.number, to));
         } else if (at->is_changed) {
-            TRY(fleet_put(&row, to));
+            TRY(fleet_append_row(&row, to));
         }
     }
     for (const struct rollout_release *at = work->releases; at != NULL; at = at->next) {
@@ -138,9 +139,9 @@ static enum err put_changes(const struct rollout_work *work, struct buf *to)
                         .reason = at->row.reason},
         };
         if (at->is_dropped) {
-            TRY(fleet_drop(row.kind, row.number, to));
+            TRY(fleet_plan_delete_row(row.kind, row.number, to));
         } else if (at->is_changed) {
-            TRY(fleet_put(&row, to));
+            TRY(fleet_append_row(&row, to));
         }
     }
     return ERR_OK;
@@ -176,7 +177,7 @@ static void write_work(struct planning *p, struct rollout_work *work,
     enum err err = fleet_plan_section(work->name, work->service.revision, p->to);
     size_t rows = p->to->len;
     if (err == ERR_OK && is_gone_for_good(work)) {
-        err = fleet_drop(FLEET_SERVICE, 0, p->to);
+        err = fleet_plan_delete_row(FLEET_SERVICE, 0, p->to);
     } else if (err == ERR_OK) {
         err = put_deployment(work, was, p->to);
         if (err == ERR_OK) {
@@ -230,7 +231,7 @@ static void look_at_names(struct planning *p)
     const struct rollout_input *input = p->round.input;
     for (size_t i = 0; i < input->name_count && p->round.err == ERR_OK; i++) {
         struct fleet_row row;
-        enum err err = fleet_get(input->txn, FLEET_SERVICE, input->names[i], 0, &row);
+        enum err err = fleet_get_row(input->txn, FLEET_SERVICE, input->names[i], 0, &row);
         if (err == ERR_NOT_FOUND) {
             input->due(input->self, input->names[i], 0);
         } else if (err == ERR_OK) {
@@ -253,14 +254,14 @@ static void write_giving_way(struct planning *p, struct rollout_warm *warm)
     }
     size_t begin = p->to->len;
     struct fleet_row row;
-    enum err err = fleet_get(p->round.input->txn, FLEET_SERVICE, warm->row.name, 0, &row);
-    warm->row.instance.wish = FLEET_GONE;
-    warm->row.instance.wish_ms = p->round.input->now_ms;
+    enum err err = fleet_get_row(p->round.input->txn, FLEET_SERVICE, warm->row.name, 0, &row);
+    warm->row.instance.desired = FLEET_GONE;
+    warm->row.instance.desired_ms = p->round.input->now_ms;
     if (err == ERR_OK) {
         err = fleet_plan_section(row.name, row.service.revision, p->to);
     }
     if (err == ERR_OK) {
-        err = fleet_put(&warm->row, p->to);
+        err = fleet_append_row(&warm->row, p->to);
     }
     end_section(p, begin, err);
 }
@@ -272,7 +273,7 @@ static enum err drop_if_left(void *context, const struct fleet_row *row)
         size_t begin = p->to->len;
         enum err err = fleet_plan_section(BYTES_LITERAL(""), 0, p->to);
         if (err == ERR_OK) {
-            err = fleet_drop(FLEET_NODE, row->number, p->to);
+            err = fleet_plan_delete_row(FLEET_NODE, row->number, p->to);
         }
         end_section(p, begin, err);
     }
@@ -284,15 +285,16 @@ static void make_plan(struct planning *p)
     struct rollout_round *round = &p->round;
     struct table_txn *txn = round->input->txn;
     uint64_t plans = 0;
-    if (!rollout_note(round, fleet_plans(txn, &plans)) ||
+    if (!rollout_note(round, fleet_count_plans(txn, &plans)) ||
         !rollout_note(round, fleet_plan_begin(plans, p->to))) {
         return;
     }
     p->body = p->to->len;
     rollout_load_machines(round);
-    rollout_note(round, fleet_each(txn, FLEET_NODE, BYTES_LITERAL(""), drop_if_left, p));
+    rollout_note(round, fleet_each_row(txn, FLEET_NODE, BYTES_LITERAL(""), drop_if_left, p));
     if (round->input->names == NULL) {
-        rollout_note(round, fleet_each(txn, FLEET_SERVICE, BYTES_LITERAL(""), look_at_service, p));
+        rollout_note(round,
+                     fleet_each_row(txn, FLEET_SERVICE, BYTES_LITERAL(""), look_at_service, p));
     } else {
         look_at_names(p);
     }

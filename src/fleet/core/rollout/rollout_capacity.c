@@ -35,7 +35,7 @@ void rollout_load_machines(struct rollout_round *round)
     for (size_t i = 0; i < count; i++) {
         const struct rollout_member *member = &input->members[i];
         struct fleet_row row = {.node = {.memory = 0}};
-        enum err err = fleet_get(input->txn, FLEET_NODE, BYTES_LITERAL(""), member->id, &row);
+        enum err err = fleet_get_row(input->txn, FLEET_NODE, BYTES_LITERAL(""), member->id, &row);
         rollout_note(round, err == ERR_NOT_FOUND ? ERR_OK : err);
         /* The node has not been reachable since this leader's election, as with a previous leader
          * that has died. */
@@ -59,7 +59,7 @@ bool rollout_awaits_offers(struct rollout_work *work, const struct rollout_relea
     for (size_t i = 0; i < work->round->machine_count; i++) {
         const struct rollout_machine *machine = &work->round->machines[i];
         if (!machine->has_offer && !machine->is_quiet) {
-            clk_ms since_ms = min_u64(release->row.made_ms, release->row.phase_ms);
+            clk_ms since_ms = min_u64(release->row.created_ms, release->row.phase_ms);
             return !rollout_is_past(work, since_ms + OFFERS_AWAITED_MS);
         }
     }
@@ -70,13 +70,13 @@ bool rollout_awaits_offers(struct rollout_work *work, const struct rollout_relea
 
 uint32_t rollout_rooms_of(const struct fleet_instance *instance, uint32_t state, uint32_t stable)
 {
-    if (fleet_state_is_end(state) || instance->role == FLEET_SMOKE) {
+    if (fleet_state_is_final(state) || instance->role == FLEET_SMOKE) {
         return 0;
     }
-    if (instance->wish == FLEET_GONE) {
+    if (instance->desired == FLEET_GONE) {
         return PLACE_SOON;
     }
-    bool is_warm = instance->role == FLEET_SERVER && instance->wish == FLEET_HIDDEN &&
+    bool is_warm = instance->role == FLEET_SERVER && instance->desired == FLEET_HIDDEN &&
                    instance->release == stable;
     return is_warm ? PLACE_SQUEEZED : PLACE_ROOMS;
 }
@@ -105,7 +105,7 @@ static enum err use_of_release(struct counting *c, uint32_t number, struct place
         struct fleet_row row;
         struct manifest manifest;
         const char *reason = NULL;
-        enum err err = fleet_get(c->round->input->txn, FLEET_RELEASE, c->name, number, &row);
+        enum err err = fleet_get_row(c->round->input->txn, FLEET_RELEASE, c->name, number, &row);
         if (err == ERR_OK) {
             err = manifest_load(row.release.manifest, &c->arena, &manifest, &reason);
         }
@@ -125,8 +125,8 @@ static enum err count_instance(void *context, const struct fleet_row *row)
     struct counting *c = context;
     struct rollout_round *round = c->round;
     struct rollout_machine *machine = rollout_machine_of(round, row->instance.node);
-    struct fleet_row report = {.report = {.born = 0}};
-    enum err err = fleet_get(round->input->txn, FLEET_REPORT, c->name, row->number, &report);
+    struct fleet_row report = {.report = {.created_index = 0}};
+    enum err err = fleet_get_row(round->input->txn, FLEET_REPORT, c->name, row->number, &report);
     uint32_t rooms = rollout_rooms_of(&row->instance, report.report.state, c->stable);
     struct place_use use = {0};
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
@@ -155,15 +155,15 @@ static enum err count_service(void *context, const struct fleet_row *row)
     c->name = row->name;
     c->stable = row->deployment.stable;
     c->releases = NULL;
-    return fleet_each(c->round->input->txn, FLEET_INSTANCE, row->name, count_instance, c);
+    return fleet_each_row(c->round->input->txn, FLEET_INSTANCE, row->name, count_instance, c);
 }
 
 static void count_round(struct rollout_round *round)
 {
     struct counting c = {.round = round};
     arena_init(&c.arena, round->passing.chunk_size, round->passing.max);
-    rollout_note(round, fleet_each(round->input->txn, FLEET_DEPLOYMENT, BYTES_LITERAL(""),
-                                   count_service, &c));
+    rollout_note(round, fleet_each_row(round->input->txn, FLEET_DEPLOYMENT, BYTES_LITERAL(""),
+                                       count_service, &c));
     arena_done(&c.arena);
     round->is_counted = true;
 }
@@ -208,8 +208,8 @@ static void survey_item(struct rollout_work *work, const struct rollout_item *it
     for (uint32_t room = 0; room < item->rooms; room++) {
         node->used[room].same++;
     }
-    bool is_restarted = item->was != FLEET_WISHES && item->row.role == FLEET_SERVER &&
-                        item->row.born < work->service.restarted;
+    bool is_restarted = item->was != FLEET_DESIRED_STATES && item->row.role == FLEET_SERVER &&
+                        item->row.created_index < work->service.restarted;
     node->peers += item->rooms == PLACE_ROOMS && !is_restarted && !item->machine->is_draining;
     if (rollout_has_ended(item) && item->report.state_ms + AVOIDED_MS > work->now_ms &&
         (item->report.state == FLEET_GIVEN_UP ||
@@ -219,7 +219,7 @@ static void survey_item(struct rollout_work *work, const struct rollout_item *it
 }
 
 void rollout_survey(struct rollout_work *work, const struct rollout_release *release,
-                    enum fleet_role role)
+                    enum fleet_instance_role role)
 {
     struct rollout_round *round = work->round;
     if (!round->is_counted) {

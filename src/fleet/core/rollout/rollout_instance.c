@@ -21,7 +21,7 @@ enum {
 
 bool rollout_has_ended(const struct rollout_item *item)
 {
-    return fleet_state_is_end(item->report.state);
+    return fleet_state_is_final(item->report.state);
 }
 
 bool rollout_is_lost(const struct rollout_item *item)
@@ -31,7 +31,7 @@ bool rollout_is_lost(const struct rollout_item *item)
 
 bool rollout_is_alive(const struct rollout_item *item)
 {
-    return item->row.wish != FLEET_GONE && !rollout_has_ended(item) && !rollout_is_lost(item);
+    return item->row.desired != FLEET_GONE && !rollout_has_ended(item) && !rollout_is_lost(item);
 }
 
 bool rollout_is_ready(const struct rollout_item *item)
@@ -41,7 +41,7 @@ bool rollout_is_ready(const struct rollout_item *item)
 
 bool rollout_is_up(const struct rollout_item *item)
 {
-    return rollout_is_ready(item) && item->row.wish == FLEET_SERVING &&
+    return rollout_is_ready(item) && item->row.desired == FLEET_SERVING &&
            item->was == FLEET_SERVING &&
            (item->report.routed || item->release->manifest->listen == MANIFEST_LISTEN_NONE);
 }
@@ -49,7 +49,7 @@ bool rollout_is_up(const struct rollout_item *item)
 bool rollout_has_passed(const struct rollout_item *item)
 {
     /* An instance that was told to stop may also exit with code 0, which is not a pass. */
-    return item->row.wish != FLEET_GONE && item->report.state == FLEET_ENDED &&
+    return item->row.desired != FLEET_GONE && item->report.state == FLEET_ENDED &&
            item->report.cause == FLEET_EXITED && item->report.exit_code == 0;
 }
 
@@ -71,7 +71,7 @@ static bool holds_lease(const struct rollout_item *item)
 
 bool rollout_may_run(struct rollout_work *work, const struct rollout_item *item)
 {
-    if (rollout_has_ended(item) || item->row.wish != FLEET_GONE) {
+    if (rollout_has_ended(item) || item->row.desired != FLEET_GONE) {
         return !rollout_has_ended(item);
     }
     /* No lease stops an instance with volumes, so only its node can tell that it has ended. */
@@ -169,12 +169,13 @@ struct bytes rollout_describe(struct rollout_work *work, const struct rollout_it
                        text.len > 0 ? ": " : "", BYTES_PRINT(text));
 }
 
-void rollout_wish(struct rollout_work *work, struct rollout_item *item, enum fleet_wish wish)
+void rollout_wish(struct rollout_work *work, struct rollout_item *item,
+                  enum fleet_desired_state wish)
 {
-    if (item->row.wish != wish) {
-        CHECK(item->row.wish != FLEET_GONE);
-        item->row.wish = wish;
-        item->row.wish_ms = work->now_ms;
+    if (item->row.desired != wish) {
+        CHECK(item->row.desired != FLEET_GONE);
+        item->row.desired = wish;
+        item->row.desired_ms = work->now_ms;
         item->is_changed = true;
     }
 }
@@ -189,13 +190,13 @@ void rollout_start(struct rollout_work *work, struct rollout_release *release,
         .row = *like,
         .release = release,
         .machine = machine,
-        .was = FLEET_WISHES,
+        .was = FLEET_DESIRED_STATES,
         .rooms = like->role == FLEET_SMOKE ? 0 : PLACE_ROOMS,
         .is_changed = true,
     };
     item->row.node = machine->id;
     item->row.release = release->number;
-    item->row.wish_ms = work->now_ms;
+    item->row.desired_ms = work->now_ms;
     work->items = item;
 }
 
@@ -227,7 +228,7 @@ static void tidy_item(struct rollout_work *work, struct rollout_item *item, uint
     if (is_test && !is_awaited && !rollout_command_may_finish(work, item)) {
         rollout_wish(work, item, FLEET_GONE);
     }
-    if (item->row.wish != FLEET_GONE || item->row.role == FLEET_TASK ||
+    if (item->row.desired != FLEET_GONE || item->row.role == FLEET_TASK ||
         rollout_is_failed_move(work, item)) {
         return;
     }
@@ -239,7 +240,7 @@ static void tidy_item(struct rollout_work *work, struct rollout_item *item, uint
         item->is_dropped = !is_shown || (++*failures > FAILURES_KEPT && !is_awaited);
     } else if (rollout_is_lost(item) && !rollout_may_run(work, item)) {
         item->is_dropped =
-            item->machine == NULL || rollout_is_past(work, item->row.wish_ms + LOST_KEPT_MS);
+            item->machine == NULL || rollout_is_past(work, item->row.desired_ms + LOST_KEPT_MS);
     }
 }
 

@@ -77,7 +77,7 @@ void rollout_follow_schedule(struct rollout_work *work)
         /* Start no earlier than the last run: the clock of the leader that created that run may
          * have been ahead. */
         deployment->scheduled_ms =
-            max_u64(work->now_ms, work->runs == NULL ? 0 : work->runs->row.made_ms) + offset_ms;
+            max_u64(work->now_ms, work->runs == NULL ? 0 : work->runs->row.created_ms) + offset_ms;
     }
     if (deployment->scheduled_ms > date_ms + SET_BACK_MS) {
         deployment->scheduled_ms = date_ms;
@@ -94,7 +94,7 @@ void rollout_follow_schedule(struct rollout_work *work)
         struct rollout_run *run = rollout_alloc(&work->round->passing, sizeof(*run));
         run->next = work->runs;
         run->number = work->service.last_run + 1;
-        run->row.made_ms = work->now_ms;
+        run->row.created_ms = work->now_ms;
         set_run_state(work, run, FLEET_RUN_WAITING, BYTES_LITERAL(""));
         work->runs = run;
     }
@@ -129,7 +129,8 @@ static void gather_tasks(struct job_running *r)
         struct job_task *task = &r->tasks[item->row.task];
         task->last = task->tries++ == 0 ? item : task->last;
         r->alive += rollout_is_alive(item);
-        r->progress_ms = max_u64(r->progress_ms, max_u64(item->row.wish_ms, item->report.state_ms));
+        r->progress_ms =
+            max_u64(r->progress_ms, max_u64(item->row.desired_ms, item->report.state_ms));
         if (item->machine != NULL) {
             r->has_task[item->machine - round->machines] = true;
         }
@@ -162,8 +163,8 @@ static bool is_try_due(struct rollout_work *work, const struct job_task *task)
     }
     const uint64_t doublings = min_u64(task->tries - 1, RETRY_DOUBLINGS_MAX);
     clk_ms wait_ms = min_u64((clk_ms)RETRY_FIRST_MS << doublings, RETRY_LONGEST_MS);
-    return rollout_is_past(work,
-                           max_u64(task->last->row.wish_ms, task->last->report.state_ms) + wait_ms);
+    return rollout_is_past(work, max_u64(task->last->row.desired_ms, task->last->report.state_ms) +
+                                     wait_ms);
 }
 
 /* Starts the task's next attempt if that is due. Returns false if the task has no attempts left, or
@@ -186,7 +187,7 @@ static bool try_task(struct job_running *r, uint32_t number)
     if (!r->is_full && (job->parallel == 0 || r->alive < job->parallel) &&
         is_try_due(r->work, task)) {
         const struct fleet_instance like = {
-            .role = FLEET_TASK, .run = r->run->number, .task = number, .wish = FLEET_HIDDEN};
+            .role = FLEET_TASK, .run = r->run->number, .task = number, .desired = FLEET_HIDDEN};
         enum rollout_placed placed = rollout_place(r->work, r->release, &like, only);
         r->alive += placed != ROLLOUT_FULL;
         r->is_full = placed == ROLLOUT_FULL && only == NULL;

@@ -94,7 +94,8 @@ struct rollout_item {
     struct fleet_report report; /* all zero if the instance has no report yet */
     struct rollout_release *release;
     struct rollout_machine *machine; /* NULL if the instance's node is no longer a cluster member */
-    uint32_t was;   /* row.desired before this evaluation; FLEET_WISHES for a new instance */
+    /* row.desired before this evaluation; FLEET_DESIRED_STATES for a new instance */
+    uint32_t was;
     uint32_t rooms; /* how many leading elements of machine->used include this instance */
     uint8_t kind;   /* enum server_kind; used only by rollout_servers.c */
     bool is_changed;
@@ -125,7 +126,7 @@ struct rollout_work {
 struct rollout_side {
     struct rollout_release *release; /* the release to run; if NULL, `count` is 0 */
     uint32_t count;
-    enum fleet_wish wish;
+    enum fleet_desired_state wish;
     bool is_canary;
     /* the release whose instances belong to the other group; NULL if there is no other group */
     const struct rollout_release *beside;
@@ -206,7 +207,8 @@ bool rollout_is_excluded(struct rollout_work *work, const struct rollout_release
 /* Describes an instance's condition, e.g. "shop-3 on n2 ended with exit code 1: ", followed by the
  * tail of its report's text. */
 struct bytes rollout_describe(struct rollout_work *work, const struct rollout_item *item);
-void rollout_wish(struct rollout_work *work, struct rollout_item *item, enum fleet_wish wish);
+void rollout_wish(struct rollout_work *work, struct rollout_item *item,
+                  enum fleet_desired_state wish);
 /* Adds a new instance of `release` on `machine` to the plan. Its `role`, `run`, `task` and
  * `desired` are copied from `prototype`. */
 void rollout_start(struct rollout_work *work, struct rollout_release *release,
@@ -232,7 +234,7 @@ bool rollout_awaits_offers(struct rollout_work *work, const struct rollout_relea
 /* Fills round->nodes with each node's usage and eligibility, in order to place instances of this
  * release and role. */
 void rollout_survey(struct rollout_work *work, const struct rollout_release *release,
-                    enum fleet_role role);
+                    enum fleet_instance_role role);
 /* Updates round->nodes as if `instance` were stopping, so that its resources count as soon to be
  * free. */
 void rollout_survey_without(struct rollout_work *work, const struct rollout_release *release,

@@ -52,13 +52,13 @@ clk_ms rollout_presence_note(struct rollout_presence *presence, clk_ms silent_ms
 
 bool rollout_is_arriving(const struct fleet_instance *instance, uint32_t state, clk_ms now_ms)
 {
-    return rollout_is_replacement(instance) && instance->wish != FLEET_GONE &&
-           state < FLEET_READY && now_ms < instance->wish_ms + ARRIVAL_MS;
+    return rollout_is_replacement(instance) && instance->desired != FLEET_GONE &&
+           state < FLEET_READY && now_ms < instance->desired_ms + ARRIVAL_MS;
 }
 
 bool rollout_is_failed_move(const struct rollout_work *work, const struct rollout_item *item)
 {
-    if (!rollout_is_replacement(&item->row) || item->row.wish != FLEET_GONE ||
+    if (!rollout_is_replacement(&item->row) || item->row.desired != FLEET_GONE ||
         item->release != work->stable || item->machine == NULL) {
         return false;
     }
@@ -81,12 +81,12 @@ static bool may_rebalance(const struct rollout_work *work, const struct rollout_
 static bool is_in_place(const struct rollout_work *work, const struct rollout_item *item)
 {
     return item->release == work->stable && rollout_is_alive(item) && !item->machine->is_draining &&
-           item->row.born >= work->service.restarted;
+           item->row.created_index >= work->service.restarted;
 }
 
 static bool is_wanted_server(const struct rollout_item *item)
 {
-    return item->row.role == FLEET_SERVER && item->row.wish != FLEET_GONE;
+    return item->row.role == FLEET_SERVER && item->row.desired != FLEET_GONE;
 }
 
 static bool has_settled(struct rollout_work *work, const struct rollout_item *item)
@@ -100,7 +100,7 @@ static bool has_settled(struct rollout_work *work, const struct rollout_item *it
 static bool has_move_failed(struct rollout_work *work, const struct rollout_item *item)
 {
     const struct manifest *manifest = item->release->manifest;
-    const clk_ms since_ms = max_u64(item->row.wish_ms, work->round->input->led_ms);
+    const clk_ms since_ms = max_u64(item->row.desired_ms, work->round->input->led_ms);
     return !rollout_is_up(item) &&
            (!rollout_is_alive(item) || rollout_is_to_blame(item) || item->report.restarts > 0 ||
             rollout_is_past(work, since_ms + rollout_ms(manifest->rollout.deadline)));
@@ -148,7 +148,7 @@ static void follow_replacement(struct rollout_work *work, const struct rollout_s
 void rollout_follow_move(struct rollout_work *work, const struct rollout_side *side)
 {
     for (struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (rollout_is_replacement(&item->row) && item->row.wish != FLEET_GONE) {
+        if (rollout_is_replacement(&item->row) && item->row.desired != FLEET_GONE) {
             follow_replacement(work, side, item);
         }
     }
@@ -176,7 +176,7 @@ static clk_ms open_from_ms(const struct rollout_work *work, const struct rollout
         return machine->steady_ms;
     }
     const clk_ms wait_ms = (clk_ms)RETRY_FIRST_MS << min_u64(failed->row.run - 1, RETRY_DOUBLINGS);
-    return max_u64(machine->steady_ms, failed->row.wish_ms + wait_ms);
+    return max_u64(machine->steady_ms, failed->row.desired_ms + wait_ms);
 }
 
 /* Returns whether a move would improve the spread if all nodes had capacity. This cheap check comes
@@ -220,7 +220,7 @@ static void start_replacement(struct rollout_work *work, const struct place_move
     const struct rollout_item *failed = failed_move_to(work, to);
     struct fleet_instance like = {.role = FLEET_SERVER,
                                   .run = failed == NULL ? 1 : failed->row.run + 1,
-                                  .wish = FLEET_SERVING};
+                                  .desired = FLEET_SERVING};
     for (const struct rollout_item *item = work->items; like.task == 0; item = item->next) {
         CHECK(item != NULL);
         like.task = is_wanted_server(item) && item->machine == from ? item->number : 0;

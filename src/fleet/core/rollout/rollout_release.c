@@ -24,7 +24,7 @@ enum {
 };
 
 static void enter_phase(struct rollout_work *work, struct rollout_release *release,
-                        enum fleet_phase phase, struct bytes reason)
+                        enum fleet_release_phase phase, struct bytes reason)
 {
     release->row.phase = phase;
     release->row.phase_ms = work->now_ms;
@@ -36,13 +36,14 @@ static void enter_phase(struct rollout_work *work, struct rollout_release *relea
 /* True if `newer` is a user's rollback from `old` to a different, earlier release. */
 static bool is_turned_down(const struct rollout_release *old, const struct rollout_release *newer)
 {
-    return newer->row.again != 0 && !bytes_eq(old->row.hash, newer->row.hash);
+    return newer->row.repeats != 0 && !bytes_eq(old->row.hash, newer->row.hash);
 }
 
 static struct bytes who_went_back(struct rollout_work *work, const struct rollout_release *newer)
 {
     struct bytes who = newer->row.who.len > 0 ? newer->row.who : BYTES_LITERAL("a user");
-    return ROLLOUT_SAY(work, "%.*s rolled back to release %u", BYTES_PRINT(who), newer->row.again);
+    return ROLLOUT_SAY(work, "%.*s rolled back to release %u", BYTES_PRINT(who),
+                       newer->row.repeats);
 }
 
 static void retire_stable(struct rollout_work *work)
@@ -61,7 +62,8 @@ static void retire_stable(struct rollout_work *work)
     }
 }
 
-static void end_candidate(struct rollout_work *work, enum fleet_phase phase, struct bytes reason)
+static void end_candidate(struct rollout_work *work, enum fleet_release_phase phase,
+                          struct bytes reason)
 {
     if (phase == FLEET_STABLE) {
         if (work->stable != NULL) {
@@ -73,7 +75,7 @@ static void end_candidate(struct rollout_work *work, enum fleet_phase phase, str
     work->candidate = NULL;
     work->deployment.step = 0;
     work->deployment.step_ms = 0;
-    work->deployment.moves = 0;
+    work->deployment.reschedules = 0;
     work->deployment.baseline = BYTES_LITERAL("");
 }
 
@@ -81,14 +83,14 @@ static void end_candidate(struct rollout_work *work, enum fleet_phase phase, str
  * before and needs no testing. */
 static bool is_proven(const struct rollout_work *work, const struct rollout_release *release)
 {
-    return release->row.again != 0 ||
+    return release->row.repeats != 0 ||
            (work->stable != NULL && bytes_eq(work->stable->row.hash, release->row.hash));
 }
 
 static bool is_watched(const struct rollout_work *work)
 {
     return work->stable != NULL && !is_proven(work, work->candidate) &&
-           work->service.hurried != work->candidate->number &&
+           work->service.promoted_release != work->candidate->number &&
            work->candidate->manifest->rollout.watch > 0;
 }
 
@@ -145,13 +147,13 @@ static void take_up(struct rollout_work *work, struct rollout_release *release)
         give_way_to(work, release);
     }
     work->candidate = release;
-    work->deployment.moves = 0;
+    work->deployment.reschedules = 0;
     if (work->stable == NULL && !release->manifest->job.given) {
         work->deployment.count = (uint32_t)max_u64(release->manifest->scale.min, 1);
         work->deployment.count_ms = work->now_ms;
     }
     if (is_proven(work, release)) {
-        uint32_t again = release->row.again != 0 ? release->row.again : work->deployment.stable;
+        uint32_t again = release->row.repeats != 0 ? release->row.repeats : work->deployment.stable;
         leave_gate(work, ROLLOUT_SAY(work, "same as release %u", again));
     } else if (release->manifest->test.gate.len > 0) {
         enter_phase(work, release, FLEET_TESTING, BYTES_LITERAL("running test.gate"));
@@ -183,7 +185,7 @@ static bool has_canaries(const struct rollout_work *work)
         return false;
     }
     for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (item->row.wish == FLEET_SERVING && !rollout_has_ended(item) &&
+        if (item->row.desired == FLEET_SERVING && !rollout_has_ended(item) &&
             bytes_eq(item->release->row.hash, work->stable->row.hash)) {
             return true;
         }
@@ -236,7 +238,7 @@ static void ask_advice(struct rollout_work *work)
         uint32_t state = item->report.state;
         subject.ready += rollout_is_up(item);
         subject.failing +=
-            item->row.wish == FLEET_SERVING && !rollout_is_lost(item) &&
+            item->row.desired == FLEET_SERVING && !rollout_is_lost(item) &&
             (state == FLEET_UNREADY || state == FLEET_BACKING_OFF || state == FLEET_GIVEN_UP);
     }
     input->advise(input->self, &subject, &work->advice);
@@ -294,8 +296,8 @@ static struct bytes fault_of_tests(struct rollout_work *work)
         }
         unstarted += rollout_cannot_start(item);
         if (unstarted == UNSTARTED_TRIES || rollout_command_is_lost(item) ||
-            (item->row.wish != FLEET_GONE && rollout_has_ended(item) && rollout_is_to_blame(item) &&
-             !rollout_has_passed(item))) {
+            (item->row.desired != FLEET_GONE && rollout_has_ended(item) &&
+             rollout_is_to_blame(item) && !rollout_has_passed(item))) {
             struct bytes what = rollout_describe(work, item);
             const char *which = item->row.role == FLEET_GATE ? "test.gate" : "test.smoke";
             return ROLLOUT_SAY(work, "%s failed: %.*s",
@@ -314,7 +316,7 @@ static struct bytes fault_of_servers(struct rollout_work *work)
     bool is_any_ready = false;
     for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
         if (item->release != work->candidate || item->row.role != FLEET_SERVER ||
-            item->row.wish == FLEET_GONE) {
+            item->row.desired == FLEET_GONE) {
             continue;
         }
         if (rollout_has_ended(item) && rollout_is_to_blame(item)) {
@@ -332,7 +334,7 @@ static struct bytes fault_of_servers(struct rollout_work *work)
         !is_proven(work, work->candidate)) {
         return rollout_describe(work, crashed);
     }
-    if (unstarted != NULL && !is_any_ready && work->deployment.moves + 1 >= UNSTARTED_TRIES &&
+    if (unstarted != NULL && !is_any_ready && work->deployment.reschedules + 1 >= UNSTARTED_TRIES &&
         work->candidate->row.phase == FLEET_PLACING) {
         return rollout_describe(work, unstarted);
     }
@@ -417,7 +419,7 @@ static bool is_overdue(struct rollout_work *work)
 static struct bytes what_holds_up(struct rollout_work *work)
 {
     for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (item->release == work->candidate && item->row.wish != FLEET_GONE &&
+        if (item->release == work->candidate && item->row.desired != FLEET_GONE &&
             !rollout_is_ready(item) && !rollout_has_passed(item)) {
             return rollout_describe(work, item);
         }
@@ -482,11 +484,12 @@ static void void_lost_tests(struct rollout_work *work)
 }
 
 /* Returns the candidate's test instance with this role, or NULL if the test has yet to start. */
-static const struct rollout_item *test_of(const struct rollout_work *work, enum fleet_role role)
+static const struct rollout_item *test_of(const struct rollout_work *work,
+                                          enum fleet_instance_role role)
 {
     const struct rollout_item *item = work->items;
     while (item != NULL && (item->release != work->candidate || item->row.role != role ||
-                            item->row.wish == FLEET_GONE || rollout_is_command(item))) {
+                            item->row.desired == FLEET_GONE || rollout_is_command(item))) {
         item = item->next;
     }
     return item;
@@ -506,7 +509,7 @@ static void follow_gate(struct rollout_work *work)
             leave_gate(work, BYTES_LITERAL("the release command succeeded"));
         }
     } else if (gate == NULL && !rollout_awaits_offers(work, work->candidate)) {
-        const struct fleet_instance like = {.role = FLEET_GATE, .wish = FLEET_HIDDEN};
+        const struct fleet_instance like = {.role = FLEET_GATE, .desired = FLEET_HIDDEN};
         rollout_survey(work, work->candidate, FLEET_GATE);
         rollout_place(work, work->candidate, &like, NULL);
     }
@@ -529,7 +532,7 @@ static bool follow_smoke(struct rollout_work *work)
     const struct rollout_item *smoke = test_of(work, FLEET_SMOKE);
     if (smoke == NULL) {
         const struct fleet_instance like = {
-            .role = FLEET_SMOKE, .task = ready->number, .wish = FLEET_HIDDEN};
+            .role = FLEET_SMOKE, .task = ready->number, .desired = FLEET_HIDDEN};
         rollout_start(work, work->candidate, ready->machine, &like);
     }
     return smoke != NULL && rollout_has_passed(smoke);
@@ -584,7 +587,7 @@ static void follow_step(struct rollout_work *work, const struct rollout_side *si
     struct fleet_deployment *deployment = &work->deployment;
     const struct manifest *manifest = work->candidate->manifest;
     struct manifest_step step;
-    if (work->service.hurried == work->candidate->number ||
+    if (work->service.promoted_release == work->candidate->number ||
         !manifest_step_at(manifest, deployment->step, &step)) {
         begin_promotion(work, BYTES_LITERAL("promoted manually"));
     } else if (deployment->step_ms == 0) {

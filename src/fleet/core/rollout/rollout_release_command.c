@@ -21,7 +21,7 @@ bool rollout_command_may_finish(const struct rollout_work *work, const struct ro
 
 bool rollout_command_is_lost(const struct rollout_item *item)
 {
-    if (!rollout_is_command(item) || item->row.wish == FLEET_GONE) {
+    if (!rollout_is_command(item) || item->row.desired == FLEET_GONE) {
         return false;
     }
     return rollout_has_ended(item) ? !rollout_is_to_blame(item) && !rollout_cannot_start(item)
@@ -31,12 +31,12 @@ bool rollout_command_is_lost(const struct rollout_item *item)
 bool rollout_follow_command(struct rollout_work *work)
 {
     const struct fleet_instance like = {
-        .role = FLEET_GATE, .task = FLEET_GATE_RELEASE, .wish = FLEET_HIDDEN};
+        .role = FLEET_GATE, .task = FLEET_GATE_RELEASE, .desired = FLEET_HIDDEN};
     for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
         if (!rollout_is_command(item)) {
             continue;
         }
-        if (item->release == work->candidate && item->row.wish != FLEET_GONE) {
+        if (item->release == work->candidate && item->row.desired != FLEET_GONE) {
             return rollout_has_passed(item);
         }
         if (rollout_may_run(work, item)) {

@@ -62,7 +62,7 @@ static void stop_server(struct keeping *k, struct rollout_item *item)
 
 static bool predates_restart(const struct rollout_work *work, const struct rollout_item *item)
 {
-    return item->was != FLEET_WISHES && item->row.born < work->service.restarted;
+    return item->was != FLEET_DESIRED_STATES && item->row.created_index < work->service.restarted;
 }
 
 static bool may_be_warm(const struct keeping *k, const struct rollout_item *item)
@@ -76,7 +76,7 @@ static bool may_be_warm(const struct keeping *k, const struct rollout_item *item
 
 static bool is_of_side(const struct rollout_side *side, const struct rollout_item *item)
 {
-    return item->row.role == FLEET_SERVER && item->row.wish != FLEET_GONE &&
+    return item->row.role == FLEET_SERVER && item->row.desired != FLEET_GONE &&
            !rollout_is_replacement(&item->row) &&
            (side->is_canary ? item->release == side->release : item->release != side->beside);
 }
@@ -101,7 +101,7 @@ static enum server_kind kind_of_server(const struct keeping *k, const struct rol
         (rollout_has_volumes(item) || (!rollout_is_lost(item) && !item->machine->is_draining))) {
         return SERVER_FRESH;
     }
-    if (item->row.wish == FLEET_HIDDEN) {
+    if (item->row.desired == FLEET_HIDDEN) {
         return may_be_warm(k, item) ? SERVER_WARM : SERVER_OTHER;
     }
     return rollout_is_lost(item) && !k->is_exclusive ? SERVER_LOST : SERVER_STALE;
@@ -184,13 +184,14 @@ static bool move_when_due(struct keeping *k, struct rollout_item *item, bool is_
 {
     struct fleet_deployment *deployment = &k->work->deployment;
     clk_ms calm_ms = rollout_ms(item->release->manifest->restart.within) + MOVE_LONGEST_MS;
-    uint32_t moves = item->report.state_ms > deployment->moved_ms + calm_ms ? 0 : deployment->moves;
+    uint32_t moves =
+        item->report.state_ms > deployment->rescheduled_ms + calm_ms ? 0 : deployment->reschedules;
     /* Instances that already existed at the last rescheduling are part of the same failure, and do
      * not increase the backoff. */
-    bool is_next = is_trial || moves == 0 || item->row.wish_ms >= deployment->moved_ms;
+    bool is_next = is_trial || moves == 0 || item->row.desired_ms >= deployment->rescheduled_ms;
     clk_ms first_ms = rollout_cannot_start(item) ? MOVE_UNSTARTED_MS : MOVE_SPENT_MS;
     clk_ms wait_ms = first_ms << min_u64(is_next ? moves : moves - 1, 10);
-    clk_ms when_ms = max_u64(item->report.state_ms, is_trial ? deployment->moved_ms : 0) +
+    clk_ms when_ms = max_u64(item->report.state_ms, is_trial ? deployment->rescheduled_ms : 0) +
                      min_u64(wait_ms, MOVE_LONGEST_MS);
     if (!rollout_is_past(k->work, when_ms)) {
         if (k->work->waiting.len == 0) {
@@ -203,8 +204,8 @@ static bool move_when_due(struct keeping *k, struct rollout_item *item, bool is_
         return false;
     }
     if (is_next) {
-        deployment->moves = moves + 1;
-        deployment->moved_ms = k->work->now_ms;
+        deployment->reschedules = moves + 1;
+        deployment->rescheduled_ms = k->work->now_ms;
     }
     stop_server(k, item);
     return true;
@@ -335,7 +336,7 @@ static void make_way(struct keeping *k)
     uint32_t up = 0;
     for (struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
         up += rollout_is_up(item);
-        bool serves = item->row.wish == FLEET_SERVING && rollout_is_alive(item);
+        bool serves = item->row.desired == FLEET_SERVING && rollout_is_alive(item);
         if (serves && (item->kind == SERVER_STALE || is_first_canary) &&
             (chosen == NULL || rollout_is_up(chosen)) && makes_room(k, item)) {
             chosen = item;
@@ -353,7 +354,7 @@ static void add_servers(struct keeping *k, uint32_t missing)
 {
     struct rollout_work *work = k->work;
     struct rollout_side *side = k->side;
-    const struct fleet_instance like = {.role = FLEET_SERVER, .wish = side->wish};
+    const struct fleet_instance like = {.role = FLEET_SERVER, .desired = side->wish};
     if (rollout_is_excluded(work, side->release) || rollout_awaits_offers(work, side->release)) {
         return;
     }

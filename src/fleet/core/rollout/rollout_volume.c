@@ -23,7 +23,7 @@ static uint32_t node_of_volume(struct rollout_round *round, struct bytes name)
             return pin->node;
         }
     }
-    enum err err = fleet_get(round->input->txn, FLEET_VOLUME, name, 0, &row);
+    enum err err = fleet_get_row(round->input->txn, FLEET_VOLUME, name, 0, &row);
     rollout_note(round, err_ignore(err, ERR_NOT_FOUND));
     return row.volume.home.node;
 }
@@ -104,7 +104,7 @@ void rollout_explain_volumes(struct rollout_work *work, const struct rollout_ite
 enum err rollout_put_volumes(const struct rollout_item *item, struct buf *to)
 {
     const struct manifest *manifest = item->release->manifest;
-    const bool is_new = item->was == FLEET_WISHES && rollout_has_volumes(item);
+    const bool is_new = item->was == FLEET_DESIRED_STATES && rollout_has_volumes(item);
     for (uint32_t i = 0; is_new && i < manifest->volumes.count; i++) {
         TRY(fleet_plan_volume(manifest_volume_at(manifest, i).name, item->row.node, to));
     }

@@ -277,7 +277,8 @@ static enum err apply_sealed_put(struct apply *a, struct reader *r, size_t boxes
         TRY(secret_store_each(a->txn, (struct secret_store_name){.version = 0}, count_sealed_path,
                               &count));
     } else if (old > 0) {
-        TRY(fleet_each(a->txn, FLEET_RELEASE, bytes_of(NULL, 0), note_named_versions, &versions));
+        TRY(fleet_each_row(a->txn, FLEET_RELEASE, bytes_of(NULL, 0), note_named_versions,
+                           &versions));
     }
     if (sealed.name.version - 1 != secret_store_newest(&versions)) {
         return apply_refuse(a, ERR_CONFLICT, "somebody else has set this secret meanwhile");
@@ -310,7 +311,7 @@ static enum err apply_sealed_remove(struct apply *a, struct reader *r)
         return apply_refuse(a, ERR_BAD_INPUT, SECRET_STORE_MALFORMED);
     }
     TRY(secret_store_versions_get(a->txn, path, &versions));
-    TRY(fleet_each(a->txn, FLEET_RELEASE, bytes_of(NULL, 0), note_named_versions, &versions));
+    TRY(fleet_each_row(a->txn, FLEET_RELEASE, bytes_of(NULL, 0), note_named_versions, &versions));
     if (versions.count == 0) {
         return apply_refuse_about(a, ERR_NOT_FOUND, "there is no such secret", path);
     }

@@ -113,10 +113,10 @@ static enum err find_base(struct api_look *look, struct table_txn *txn)
 {
     struct frames_ask *self = CONTAINER_OF(look, struct frames_ask, look);
     struct fleet_row row;
-    TRY(fleet_get(txn, FLEET_SERVICE, look->ask.rest, 0, &row));
+    TRY(fleet_get_row(txn, FLEET_SERVICE, look->ask.rest, 0, &row));
     const uint32_t newest = row.service.last_release;
     for (uint32_t back = 0; back < newest && back < FLEET_RELEASES_KEPT; back++) {
-        if (fleet_get(txn, FLEET_RELEASE, look->ask.rest, newest - back, &row) != ERR_OK ||
+        if (fleet_get_row(txn, FLEET_RELEASE, look->ask.rest, newest - back, &row) != ERR_OK ||
             row.release.artifact.len != ARTIFACT_HASH_BYTES) {
             continue;
         }

@@ -33,7 +33,7 @@ static enum err write_fleet_page(struct api_look *look, struct table_txn *txn)
     struct fleet_look *self = CONTAINER_OF(look, struct fleet_look, look);
     self->page.txn = txn;
     self->page.out = &self->out;
-    enum err err = fleet_index(txn, &self->index);
+    enum err err = fleet_last_change_index(txn, &self->index);
     json_out_object(&self->out);
     json_out_field_u64(&self->out, "index", self->index);
     TRY(err);
@@ -122,7 +122,7 @@ static void look_at_fleet(struct web_read *read, const struct node_snapshot *sna
 static enum err index_of_fleet(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
 {
     (void)read;
-    return fleet_index(txn, ret_index);
+    return fleet_last_change_index(txn, ret_index);
 }
 
 static bool concerns_fleet_page(struct web_read *read, const struct apply_change *change)

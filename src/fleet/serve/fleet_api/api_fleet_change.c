@@ -106,7 +106,7 @@ static bool is_newest_listed(const struct fleet_deploy *self, struct table_txn *
     struct arena arena;
     manifest_arena_init(&arena);
     const bool listed =
-        fleet_get(txn, FLEET_RELEASE, self->manifest.name, self->newest, &row) == ERR_OK &&
+        fleet_get_row(txn, FLEET_RELEASE, self->manifest.name, self->newest, &row) == ERR_OK &&
         manifest_load(row.release.manifest, &arena, &before, &reason) == ERR_OK &&
         is_listed(&before);
     arena_done(&arena);
@@ -179,7 +179,7 @@ static enum err read_service_file(struct api_look *look, struct table_txn *txn)
                             "image's configuration and layers as artifacts, and list their hashes "
                             "in \"image_blobs\"");
     }
-    enum err err = fleet_get(txn, FLEET_SERVICE, self->manifest.name, 0, &row);
+    enum err err = fleet_get_row(txn, FLEET_SERVICE, self->manifest.name, 0, &row);
     self->newest = row.service.last_release;
     self->was_listed = err == ERR_OK && is_newest_listed(self, txn);
     TRY(err_ignore(err, ERR_NOT_FOUND));
@@ -307,18 +307,18 @@ void api_fleet_deploy(const struct web_ask *ask)
 
 static const struct fleet_word {
     const char *word;
-    enum fleet_verb verb;
+    enum fleet_operation verb;
     const char *field; /* the request body's field that holds the argument */
     const char *made;
 } FLEET_WORDS[] = {
-    {"", FLEET_REMOVE, NULL, NULL},       {"scale", FLEET_PIN, "count", NULL},
-    {"stop", FLEET_STOP, NULL, NULL},     {"rollback", FLEET_ROLLBACK, "release", "release"},
-    {"start", FLEET_START, NULL, NULL},   {"restart", FLEET_RESTART, NULL, NULL},
-    {"promote", FLEET_HURRY, NULL, NULL}, {"run", FLEET_RUN_JOB, "args", "run"},
+    {"", FLEET_REMOVE, NULL, NULL},         {"scale", FLEET_PIN, "count", NULL},
+    {"stop", FLEET_STOP, NULL, NULL},       {"rollback", FLEET_ROLLBACK, "release", "release"},
+    {"start", FLEET_START, NULL, NULL},     {"restart", FLEET_RESTART, NULL, NULL},
+    {"promote", FLEET_PROMOTE, NULL, NULL}, {"run", FLEET_RUN_JOB, "args", "run"},
 };
 
 struct fleet_order {
-    enum fleet_verb verb;
+    enum fleet_operation verb;
     struct bytes name;
     uint32_t number;
     struct bytes arguments; /* of a job run, as in struct fleet_row */
@@ -348,7 +348,7 @@ static void propose_fleet_order(const struct web_ask *ask, const struct fleet_or
         write->made = order->made;
         enum err err = has_arguments
                            ? fleet_run_encode(order->name, order->arguments, &body)
-                           : fleet_order_encode(order->verb, order->name, order->number, &body);
+                           : fleet_operation_encode(order->verb, order->name, order->number, &body);
         web_write_start(&write->write, err, kind, buf_bytes(&body));
         buf_done(&body);
     }
@@ -374,7 +374,7 @@ static enum err find_rollbacks_files(void *context, struct table_txn *txn)
 {
     struct fleet_rollback *self = context;
     struct fleet_row row;
-    TRY(fleet_way_back(txn, self->order.name, self->order.number, &row));
+    TRY(fleet_find_rollback_target(txn, self->order.name, self->order.number, &row));
     if (row.release.phase != FLEET_RETIRED) {
         return ERR_NOT_FOUND;
     }

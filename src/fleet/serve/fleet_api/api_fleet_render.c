@@ -23,10 +23,10 @@ struct fleet_showing {
     uint32_t outdated;
 };
 
-static enum err get_or_zero(struct table_txn *txn, enum fleet_kind kind, struct bytes name,
+static enum err get_or_zero(struct table_txn *txn, enum fleet_row_kind kind, struct bytes name,
                             uint32_t number, struct fleet_row *ret_row)
 {
-    enum err err = fleet_get(txn, kind, name, number, ret_row);
+    enum err err = fleet_get_row(txn, kind, name, number, ret_row);
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
@@ -65,11 +65,11 @@ static void show_fleet_hash(struct json_out *out, const char *key, struct bytes 
 
 /* Writes the rows of one `kind` that belong to the page's service, as a JSON array in the field
  * `key`. */
-static enum err show_fleet_rows(struct fleet_showing *s, const char *key, enum fleet_kind kind,
+static enum err show_fleet_rows(struct fleet_showing *s, const char *key, enum fleet_row_kind kind,
                                 fleet_visit_fn *visit)
 {
     json_out_field_array(s->page.out, key);
-    TRY(fleet_each(s->page.txn, kind, s->page.name, visit, s));
+    TRY(fleet_each_row(s->page.txn, kind, s->page.name, visit, s));
     json_out_array_end(s->page.out);
     return ERR_OK;
 }
@@ -93,8 +93,8 @@ static enum err see_instance(struct table_txn *txn, const struct fleet_row *row,
         err = get_or_zero(txn, FLEET_REPORT, row->name, row->number, &ret_sight->report);
     }
     ret_sight->alive =
-        err == ERR_OK && !fleet_state_is_end(ret_sight->report.report.state) &&
-        (row->instance.wish != FLEET_GONE || ret_sight->member.state == MEMBER_ALIVE);
+        err == ERR_OK && !fleet_state_is_final(ret_sight->report.report.state) &&
+        (row->instance.desired != FLEET_GONE || ret_sight->member.state == MEMBER_ALIVE);
     return err;
 }
 
@@ -102,8 +102,9 @@ static void show_report(struct json_out *out, const struct fleet_instance *insta
                         const struct fleet_report *report)
 {
     json_out_field_str(out, "state",
-                       report->born > 0 ? FLEET_STATE_NAMES[report->state] : "placed");
-    show_fleet_time(out, "since", report->born > 0 ? report->state_ms : instance->wish_ms);
+                       report->created_index > 0 ? FLEET_STATE_NAMES[report->state] : "placed");
+    show_fleet_time(out, "since",
+                    report->created_index > 0 ? report->state_ms : instance->desired_ms);
     json_out_field_bool(out, "routed", report->routed);
     json_out_field_u64(out, "pid", report->pid);
     json_out_field_bytes(out, "address", report->address);
@@ -151,7 +152,7 @@ static enum err show_fleet_instance(void *context, const struct fleet_row *row)
     json_out_field_bytes(out, "node", sight.member.name);
     json_out_field_u64(out, "node_id", instance->node);
     json_out_field_str(out, "node_state", member_state_name(sight.member.state));
-    json_out_field_str(out, "wish", FLEET_WISH_NAMES[instance->wish]);
+    json_out_field_str(out, "wish", FLEET_DESIRED_STATE_NAMES[instance->desired]);
     json_out_field_bool(out, "alive", sight.alive);
     show_report(out, instance, &sight.report.report);
     if (sight.alive) {
@@ -169,12 +170,12 @@ static enum err count_fleet_instance(void *context, const struct fleet_row *row)
     TRY(see_instance(s->page.txn, row, &sight));
     s->alive += sight.alive;
     if (row->instance.role == FLEET_SERVER) {
-        const bool serves = row->instance.wish == FLEET_SERVING;
+        const bool serves = row->instance.desired == FLEET_SERVING;
         s->ready += serves && report->state == FLEET_READY && sight.member.state == MEMBER_ALIVE &&
                     (report->routed || report->address.len == 0);
-        s->outdated += sight.alive && row->instance.wish != FLEET_HIDDEN &&
-                       row->instance.born < s->service.service.restarted;
-        s->failing += row->instance.wish != FLEET_GONE &&
+        s->outdated += sight.alive && row->instance.desired != FLEET_HIDDEN &&
+                       row->instance.created_index < s->service.service.restarted;
+        s->failing += row->instance.desired != FLEET_GONE &&
                       (report->state == FLEET_UNREADY || report->state == FLEET_BACKING_OFF ||
                        report->state == FLEET_GIVEN_UP ||
                        (report->state == FLEET_STARTING && report->restarts > 0));
@@ -204,12 +205,12 @@ static void show_release_fields(struct json_out *out, const struct fleet_row *ro
     const struct fleet_release *release = &row->release;
     json_out_field_u64(out, "number", row->number);
     json_out_field_str(out, "phase", FLEET_PHASE_NAMES[release->phase]);
-    json_out_field_bool(out, "ended", fleet_phase_is_end(release->phase));
+    json_out_field_bool(out, "ended", fleet_phase_is_final(release->phase));
     show_fleet_time(out, "since", release->phase_ms);
     json_out_field_bytes(out, "reason", release->reason);
-    json_out_field_u64(out, "again", release->again);
+    json_out_field_u64(out, "again", release->repeats);
     json_out_field_bytes(out, "who", release->who);
-    show_fleet_time(out, "made", release->made_ms);
+    show_fleet_time(out, "made", release->created_ms);
     show_fleet_hash(out, "hash", release->hash);
     show_fleet_hash(out, "artifact", release->artifact);
     show_release_image(out, release->manifest);
@@ -225,7 +226,7 @@ static void show_run_fields(struct json_out *out, const struct fleet_row *row)
     json_out_field_u64(out, "release", row->run.release);
     json_out_field_u64(out, "tasks", row->run.tasks);
     json_out_field_bytes(out, "who", row->run.who);
-    show_fleet_time(out, "made", row->run.made_ms);
+    show_fleet_time(out, "made", row->run.created_ms);
 }
 
 static enum err show_release_or_run(void *context, const struct fleet_row *row)
@@ -345,7 +346,7 @@ static enum err show_summary(struct fleet_showing *s, const struct fleet_row *se
     TRY(get_or_zero(txn, FLEET_DEPLOYMENT, name, 0, &s->deployment));
     TRY(get_or_zero(txn, FLEET_RELEASE, name, service->service.last_release, &newest));
     TRY(get_or_zero(txn, FLEET_RUN, name, service->service.last_run, &run));
-    TRY(fleet_each(txn, FLEET_INSTANCE, name, count_fleet_instance, s));
+    TRY(fleet_each_row(txn, FLEET_INSTANCE, name, count_fleet_instance, s));
     load_shown_manifest(s, &newest.release);
     json_out_field_bytes(out, "name", name);
     json_out_field_str(out, "kind", s->manifest.job.given ? "job" : "service");
@@ -357,7 +358,7 @@ static enum err show_summary(struct fleet_showing *s, const struct fleet_row *se
     json_out_field_bytes(out, "timezone", s->manifest.job.timezone);
     json_out_key(out, "release");
     enum err err = show_release_or_run(s, &newest);
-    if (err == ERR_OK && run.run.made_ms > 0) {
+    if (err == ERR_OK && run.run.created_ms > 0) {
         json_out_key(out, "run");
         err = show_release_or_run(s, &run);
     }
@@ -395,7 +396,7 @@ enum err api_fleet_show_services(const struct api_fleet_page *page)
 static enum err render_service_details(struct fleet_showing *s)
 {
     struct fleet_row row;
-    TRY(fleet_get(s->page.txn, FLEET_SERVICE, s->page.name, 0, &row));
+    TRY(fleet_get_row(s->page.txn, FLEET_SERVICE, s->page.name, 0, &row));
     TRY(show_summary(s, &row));
     TRY(show_fleet_rows(s, "releases", FLEET_RELEASE, show_release_or_run));
     TRY(show_fleet_rows(s, "instances", FLEET_INSTANCE, show_fleet_instance));
@@ -455,9 +456,9 @@ enum err api_fleet_show_release(const struct api_fleet_page *page)
     struct fleet_row row;
     struct fleet_showing other;
     struct fleet_row other_row;
-    TRY(fleet_get(page->txn, FLEET_RELEASE, page->name, page->number, &row));
-    TRY(fleet_get(page->txn, FLEET_RELEASE, page->name,
-                  page->against > 0 ? page->against : page->number, &other_row));
+    TRY(fleet_get_row(page->txn, FLEET_RELEASE, page->name, page->number, &row));
+    TRY(fleet_get_row(page->txn, FLEET_RELEASE, page->name,
+                      page->against > 0 ? page->against : page->number, &other_row));
     begin_showing(&other, page);
     load_shown_manifest(&other, &other_row.release);
     begin_showing(&s, page);
@@ -491,7 +492,7 @@ enum err api_fleet_show_run(const struct api_fleet_page *page)
 {
     struct fleet_showing s = {.page = *page};
     struct fleet_row row;
-    TRY(fleet_get(page->txn, FLEET_RUN, page->name, page->number, &row));
+    TRY(fleet_get_row(page->txn, FLEET_RUN, page->name, page->number, &row));
     show_run_fields(page->out, &row);
     TRY(show_run_arguments(page));
     enum err err = get_or_zero(page->txn, FLEET_DEPLOYMENT, page->name, 0, &row);
@@ -566,7 +567,8 @@ static enum err show_fleet_node(void *context, const struct member *member)
     const struct nodes_showing *all = context;
     struct json_out *out = all->s.page.out;
     struct fleet_row row;
-    enum err err = fleet_get(all->s.page.txn, FLEET_NODE, bytes_of(NULL, 0), member->node, &row);
+    enum err err =
+        fleet_get_row(all->s.page.txn, FLEET_NODE, bytes_of(NULL, 0), member->node, &row);
     if ((err != ERR_OK && err != ERR_NOT_FOUND) || member_is_gone(member) ||
         member->node > MEMBER_COUNT_MAX) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -596,7 +598,7 @@ enum err api_fleet_show_nodes(const struct api_fleet_page *page)
     (void)uname(&system);
     json_out_field_str(page->out, "arch", system.machine);
     json_out_field_array(page->out, "nodes");
-    enum err err = fleet_each(page->txn, FLEET_INSTANCE, bytes_of(NULL, 0), add_taken, all);
+    enum err err = fleet_each_row(page->txn, FLEET_INSTANCE, bytes_of(NULL, 0), add_taken, all);
     if (err == ERR_OK) {
         err = member_each(page->txn, show_fleet_node, all);
     }

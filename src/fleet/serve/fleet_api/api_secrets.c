@@ -252,7 +252,7 @@ static void on_secret_read(struct node_reading *reading, enum err err,
         err = seal_secret(set);
     }
     if (err == ERR_OK) {
-        err = fleet_each(set->txn, FLEET_SERVICE, bytes_of(NULL, 0), deploy_follower, set);
+        err = fleet_each_row(set->txn, FLEET_SERVICE, bytes_of(NULL, 0), deploy_follower, set);
     }
     if (err == ERR_OK) {
         web_op_end(&set->op);

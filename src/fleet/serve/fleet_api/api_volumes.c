@@ -78,7 +78,7 @@ static enum err show_volume(void *context, const struct fleet_row *row)
     json_out_field_bytes(out, "directory",
                          volume->home.id != 0 ? volume_directory(row->name, volume->home.id, text)
                                               : BYTES_LITERAL(""));
-    text_utc(clk_meta_date(volume->made_ms), text);
+    text_utc(clk_meta_date(volume->created_ms), text);
     json_out_field_str(out, "made", text);
     show_users(all, row->name);
     json_out_object_end(out);
@@ -92,7 +92,7 @@ enum err api_fleet_show_volumes(const struct api_fleet_page *page)
     json_out_field_array(page->out, "volumes");
     enum err err = fleet_each_volume_user(page->txn, note_user, &all);
     if (err == ERR_OK) {
-        err = fleet_each(page->txn, FLEET_VOLUME, BYTES_LITERAL(""), show_volume, &all);
+        err = fleet_each_row(page->txn, FLEET_VOLUME, BYTES_LITERAL(""), show_volume, &all);
     }
     json_out_array_end(page->out);
     buf_done(&all.users);
@@ -113,7 +113,7 @@ static bool read_directory(const struct web_ask *ask, struct bytes name,
     return ret_directory->id != 0;
 }
 
-static void propose_for_volume(const struct web_ask *ask, enum fleet_volume_verb verb,
+static void propose_for_volume(const struct web_ask *ask, enum fleet_volume_operation verb,
                                struct bytes name, struct fleet_directory directory)
 {
     struct web_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
@@ -132,10 +132,10 @@ void api_volume(const struct web_ask *ask)
 {
     struct bytes word = ask->rest;
     const struct bytes name = api_fleet_element(&word);
-    const enum fleet_volume_verb verb = bytes_eq_str(word, "begin")    ? FLEET_VOLUME_BEGIN
-                                        : bytes_eq_str(word, "commit") ? FLEET_VOLUME_COMMIT
-                                        : bytes_eq_str(word, "abort")  ? FLEET_VOLUME_ABORT
-                                                                       : FLEET_VOLUME_REMOVE;
+    const enum fleet_volume_operation verb = bytes_eq_str(word, "begin")    ? FLEET_VOLUME_BEGIN
+                                             : bytes_eq_str(word, "commit") ? FLEET_VOLUME_COMMIT
+                                             : bytes_eq_str(word, "abort")  ? FLEET_VOLUME_ABORT
+                                                                            : FLEET_VOLUME_REMOVE;
     const bool removes = verb == FLEET_VOLUME_REMOVE;
     struct fleet_directory directory = {0};
     if (manifest_name_fault(name) != NULL || (removes && word.len > 0)) {

@@ -45,7 +45,7 @@ static bool read_release_settings(struct table_txn *txn, struct bytes name, uint
     struct arena arena;
     struct manifest m;
     const char *reason = NULL;
-    if (fleet_get(txn, FLEET_RELEASE, name, number, &row) != ERR_OK) {
+    if (fleet_get_row(txn, FLEET_RELEASE, name, number, &row) != ERR_OK) {
         return false;
     }
     manifest_arena_init(&arena);
@@ -88,7 +88,7 @@ static bool is_deployed(void *context, struct bytes name)
 {
     const struct fleet_reader *reader = context;
     struct fleet_row row;
-    if (fleet_get(reader->txn, FLEET_DEPLOYMENT, name, 0, &row) != ERR_NOT_FOUND) {
+    if (fleet_get_row(reader->txn, FLEET_DEPLOYMENT, name, 0, &row) != ERR_NOT_FOUND) {
         return true;
     }
     reader->fleet->follower->reread(reader->fleet->follower);
@@ -104,14 +104,14 @@ static enum err read_deployments(void *context, struct table_txn *txn)
     while (!all && reader_left(&due) > 0) {
         struct fleet_row row;
         struct bytes name = read_blob(&due, MANIFEST_NAME_MAX);
-        all = fleet_get(txn, FLEET_DEPLOYMENT, name, 0, &row) != ERR_OK ||
+        all = fleet_get_row(txn, FLEET_DEPLOYMENT, name, 0, &row) != ERR_OK ||
               take_deployment(&reader, &row) != ERR_OK;
     }
     if (!all) {
         return ERR_OK;
     }
     gateway_edge_sweep_deployments(fleet->follower->proxy, is_deployed, &reader);
-    return fleet_each(txn, FLEET_DEPLOYMENT, (struct bytes){NULL, 0}, take_deployment, &reader);
+    return fleet_each_row(txn, FLEET_DEPLOYMENT, (struct bytes){NULL, 0}, take_deployment, &reader);
 }
 
 static void read_due(struct fleet_gateway *fleet);

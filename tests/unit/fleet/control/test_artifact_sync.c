@@ -349,13 +349,13 @@ static enum err encode_retirement(void *body, struct table_txn *txn)
 {
     const struct bytes shop = BYTES_LITERAL("shop");
     struct fleet_row row;
-    TRY(fleet_get(txn, FLEET_SERVICE, shop, 0, &row));
+    TRY(fleet_get_row(txn, FLEET_SERVICE, shop, 0, &row));
     TRY(fleet_plan_begin(0, body));
     TRY(fleet_plan_section(shop, row.service.revision, body));
     row = (struct fleet_row){FLEET_RELEASE, shop, 1, .release.phase = FLEET_RETIRED};
-    TRY(fleet_put(&row, body));
+    TRY(fleet_append_row(&row, body));
     row = (struct fleet_row){FLEET_RELEASE, shop, 2, .release.phase = FLEET_FAILED};
-    return fleet_put(&row, body);
+    return fleet_append_row(&row, body);
 }
 
 static void peek_retirement(void *body)

@@ -22,23 +22,23 @@ static enum err deploy_as(struct world *w, struct bytes manifest, uint8_t versio
     return world_run(w, FLEET_CMD_DEPLOY);
 }
 
-static enum err order(struct world *w, enum fleet_verb verb, uint32_t number)
+static enum err order(struct world *w, enum fleet_operation verb, uint32_t number)
 {
-    OK(fleet_order_encode(verb, SHOP, number, &w->body));
+    OK(fleet_operation_encode(verb, SHOP, number, &w->body));
     return world_run(w, FLEET_CMD_ORDER);
 }
 
-static struct fleet_row row_of(struct world *w, enum fleet_kind kind, uint32_t number)
+static struct fleet_row row_of(struct world *w, enum fleet_row_kind kind, uint32_t number)
 {
     struct fleet_row row;
-    OK(fleet_get(&w->txn, kind, SHOP, number, &row));
+    OK(fleet_get_row(&w->txn, kind, SHOP, number, &row));
     return row;
 }
 
 static void begin_plan(struct world *w)
 {
     uint64_t plans = 0;
-    OK(fleet_plans(&w->txn, &plans));
+    OK(fleet_count_plans(&w->txn, &plans));
     OK(fleet_plan_begin(plans, &w->body));
     OK(fleet_plan_section(SHOP, row_of(w, FLEET_SERVICE, 0).service.revision, &w->body));
 }
@@ -47,11 +47,11 @@ static void plan_row(struct world *w, struct fleet_row row)
 {
     row.name = SHOP;
     begin_plan(w);
-    OK(fleet_put(&row, &w->body));
+    OK(fleet_append_row(&row, &w->body));
     OK(world_run(w, FLEET_CMD_PLAN));
 }
 
-static void end_release(struct world *w, uint32_t number, enum fleet_phase phase)
+static void end_release(struct world *w, uint32_t number, enum fleet_release_phase phase)
 {
     plan_row(w, (struct fleet_row){FLEET_RELEASE, .number = number, .release.phase = phase});
     if (phase == FLEET_STABLE) {
@@ -59,11 +59,12 @@ static void end_release(struct world *w, uint32_t number, enum fleet_phase phase
     }
 }
 
-static void report(struct world *w, uint64_t born, enum fleet_state state)
+static void report(struct world *w, uint64_t born, enum fleet_instance_state state)
 {
     OK(fleet_report_begin(&w->body));
-    const struct fleet_row row = {FLEET_REPORT, SHOP, 1, .report = {.born = born, .state = state}};
-    OK(fleet_put(&row, &w->body));
+    const struct fleet_row row = {FLEET_REPORT, SHOP, 1,
+                                  .report = {.created_index = born, .state = state}};
+    OK(fleet_append_row(&row, &w->body));
     OK(world_run(w, FLEET_CMD_REPORT));
 }
 
@@ -80,7 +81,7 @@ static void one_hash_is_one_release_until_it_is_rolled_back(void **state)
     assert_int_equal(deploy_as(w, PLAIN, 2, false), ERR_CONFLICT);
     OK(deploy_as(w, PLAIN, 2, true));
     OK(deploy_as(w, PLAIN, 1, false));
-    assert_int_equal(row_of(w, FLEET_RELEASE, 4).release.again, 1);
+    assert_int_equal(row_of(w, FLEET_RELEASE, 4).release.repeats, 1);
     assert_int_equal(deploy_as(w, BYTES_LITERAL(NAMED "\x17\0\0"), 5, false), ERR_CONFLICT);
 }
 
@@ -94,14 +95,14 @@ static void rollbacks_go_back_and_never_to_what_was_left(void **state)
     assert_int_equal(order(w, FLEET_ROLLBACK, 3), ERR_CONFLICT);
     for (uint32_t made = 4; made <= 5; made++) {
         OK(order(w, FLEET_ROLLBACK, 0));
-        assert_int_equal(row_of(w, FLEET_RELEASE, made).release.again, 6 - made);
+        assert_int_equal(row_of(w, FLEET_RELEASE, made).release.repeats, 6 - made);
         end_release(w, made - 1, FLEET_ROLLED_BACK);
         end_release(w, made, FLEET_STABLE);
     }
     assert_int_equal(order(w, FLEET_ROLLBACK, 0), ERR_NOT_FOUND);
     OK(deploy_as(w, PLAIN, 9, false));
     OK(order(w, FLEET_ROLLBACK, 0));
-    assert_int_equal(row_of(w, FLEET_RELEASE, 7).release.again, 5);
+    assert_int_equal(row_of(w, FLEET_RELEASE, 7).release.repeats, 5);
 }
 
 static void a_plan_that_has_not_seen_everything_does_nothing(void **state)
@@ -114,7 +115,7 @@ static void a_plan_that_has_not_seen_everything_does_nothing(void **state)
     for (int again = 0; again < 2; again++) {
         OK(fleet_plan_begin(0, &w->body));
         OK(fleet_plan_section(SHOP, revision + (again ? 1 : 0), &w->body));
-        OK(fleet_put(&row, &w->body));
+        OK(fleet_append_row(&row, &w->body));
         assert_int_equal(world_run(w, FLEET_CMD_PLAN), again ? ERR_CONFLICT : ERR_OK);
         assert_int_equal(w->change_count, 0);
     }
@@ -125,7 +126,7 @@ static void reports_are_of_one_instance_and_end_once(void **state)
     struct world *w = *state;
     struct fleet_row row;
     OK(deploy_as(w, PLAIN, 1, false));
-    plan_row(w, (struct fleet_row){FLEET_INSTANCE, .number = 1, .instance.born = 99});
+    plan_row(w, (struct fleet_row){FLEET_INSTANCE, .number = 1, .instance.created_index = 99});
     uint64_t born = w->index;
     report(w, 99, FLEET_READY);
     assert_int_equal(w->change_count, 0);
@@ -138,16 +139,16 @@ static void reports_are_of_one_instance_and_end_once(void **state)
     report(w, born, FLEET_READY);
     assert_int_equal(row_of(w, FLEET_REPORT, 1).report.state, FLEET_ENDED);
     begin_plan(w);
-    OK(fleet_drop(FLEET_SERVICE, 0, &w->body));
+    OK(fleet_plan_delete_row(FLEET_SERVICE, 0, &w->body));
     OK(world_run(w, FLEET_CMD_PLAN));
     assert_int_equal(w->change_count, 4);
-    assert_int_equal(fleet_get(&w->txn, FLEET_REPORT, SHOP, 1, &row), ERR_NOT_FOUND);
+    assert_int_equal(fleet_get_row(&w->txn, FLEET_REPORT, SHOP, 1, &row), ERR_NOT_FOUND);
 }
 
 static enum err restore_row(void *context, struct bytes key, struct bytes value)
 {
     struct world *to = context;
-    OK(fleet_again_encode(key, value, &to->body));
+    OK(fleet_restore_encode(key, value, &to->body));
     return world_run(to, FLEET_CMD_AGAIN);
 }
 
@@ -160,7 +161,7 @@ static void a_younger_cluster_takes_the_rows_but_no_index_of_the_future(void **s
     OK(order(w, FLEET_RESTART, 0));
     plan_row(w, (struct fleet_row){FLEET_INSTANCE, .number = 1, .instance.node = 2});
     OK(table_each(&w->txn, TABLE_FLEET, bytes_of(NULL, 0), restore_row, to));
-    assert_true(row_of(to, FLEET_INSTANCE, 1).instance.born <= to->index);
+    assert_true(row_of(to, FLEET_INSTANCE, 1).instance.created_index <= to->index);
     assert_int_equal(row_of(to, FLEET_SERVICE, 0).service.restarted, 0);
     assert_true(bytes_eq(row_of(to, FLEET_RELEASE, 1).release.manifest, PLAIN));
     world_free(to);
@@ -177,7 +178,7 @@ static void a_task_that_has_run_has_run_in_a_younger_cluster_too(void **state)
     OK(table_each(&w->txn, TABLE_FLEET, bytes_of(NULL, 0), restore_row, to));
     const struct fleet_report kept = row_of(to, FLEET_REPORT, 1).report;
     assert_int_equal(kept.state, FLEET_ENDED);
-    assert_int_equal(kept.born, row_of(to, FLEET_INSTANCE, 1).instance.born);
+    assert_int_equal(kept.created_index, row_of(to, FLEET_INSTANCE, 1).instance.created_index);
     world_free(to);
 }
 
@@ -185,7 +186,7 @@ static void restore_volume_row(struct world *w, struct fleet_row row)
 {
     row.name = SHOP;
     (void)apply_body_begin(&w->body);
-    OK(fleet_put(&row, &w->body));
+    OK(fleet_append_row(&row, &w->body));
     OK(world_run(w, FLEET_CMD_AGAIN));
 }
 
@@ -194,7 +195,7 @@ static void a_snapshot_never_has_a_volumes_directory_deleted(void **state)
     struct world *w = *state;
     struct fleet_row row;
     restore_volume_row(w, (struct fleet_row){FLEET_DISCARD, .number = 31, .discard = {1, 31}});
-    assert_int_equal(fleet_get(&w->txn, FLEET_DISCARD, SHOP, 31, &row), ERR_NOT_FOUND);
+    assert_int_equal(fleet_get_row(&w->txn, FLEET_DISCARD, SHOP, 31, &row), ERR_NOT_FOUND);
     /* The move may have finished after the snapshot. Canceling it would delete the only copy. */
     restore_volume_row(w, (struct fleet_row){FLEET_VOLUME, .volume = {{1, 11}, {2, 21}}});
     assert_int_equal(row_of(w, FLEET_VOLUME, 0).volume.home.id, 11);
@@ -333,7 +334,7 @@ static void released_commands_keep_their_limits(void **state)
     const struct bytes key = BYTES_LITERAL("rshop\0\0\0\0\1");
     struct bytes value;
     OK(table_get(&w->txn, TABLE_FLEET, key, &value));
-    assert_int_equal(fleet_again_level(key, value), LEVEL_FOURTH);
+    assert_int_equal(fleet_restore_level(key, value), LEVEL_FOURTH);
     memset(row, 0, FLEET_TEXT_MAX + 1);
     OK(fleet_run_encode(SHOP, bytes_of(row, FLEET_TEXT_MAX + 1), &w->body));
     assert_int_equal(world_run(w, FLEET_CMD_RUN), ERR_BAD_INPUT);

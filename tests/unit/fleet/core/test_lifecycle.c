@@ -6,7 +6,7 @@
 
 static struct manifest manifest;
 
-static struct lifecycle placed(enum fleet_wish wish)
+static struct lifecycle placed(enum fleet_desired_state wish)
 {
     const struct manifest_probe probe = {.every = CLK_S(10), .timeout = CLK_S(2), .fails = 3};
     manifest = (struct manifest){.health = {.ready = probe, .live = probe, .start = CLK_S(300)},

@@ -46,7 +46,7 @@ static struct stage {
 static void offer(uint32_t node, uint64_t mib, const char *labels)
 {
     const struct fleet_node row = {mib * MIB, 4000, 4096, .labels = bytes_of_str(labels)};
-    OK(fleet_offer_encode(node, &row, &s.w->body));
+    OK(fleet_node_offer_encode(node, &row, &s.w->body));
     OK(world_run(s.w, FLEET_CMD_OFFER));
 }
 
@@ -76,10 +76,10 @@ static int tear_down(void **state)
 }
 
 /* Zero where there is none. */
-static struct fleet_row row_in(struct bytes name, enum fleet_kind kind, uint32_t number)
+static struct fleet_row row_in(struct bytes name, enum fleet_row_kind kind, uint32_t number)
 {
     struct fleet_row row;
-    if (fleet_get(&s.w->txn, kind, name, number, &row) != ERR_OK) {
+    if (fleet_get_row(&s.w->txn, kind, name, number, &row) != ERR_OK) {
         memset(&row, 0, sizeof(row));
     }
     return row;
@@ -101,7 +101,7 @@ static const char *text_of(struct bytes text)
     return s.text;
 }
 
-static void assert_ended(uint32_t release, enum fleet_phase phase, const char *reason)
+static void assert_ended(uint32_t release, enum fleet_release_phase phase, const char *reason)
 {
     assert_string_equal(text_of(row_in(SHOP, FLEET_RELEASE, release).release.reason), reason);
     assert_int_equal(phase_of(release), phase);
@@ -120,7 +120,7 @@ static enum err count_in(void *context, const struct fleet_row *row)
     struct service_summary *c = context;
     struct fleet_report report = row_in(row->name, FLEET_REPORT, row->number).report;
     c->rows++;
-    if (row->instance.wish == c->wish && !fleet_state_is_end(report.state) &&
+    if (row->instance.desired == c->wish && !fleet_state_is_final(report.state) &&
         (c->release == 0 || row->instance.release == c->release)) {
         c->on[0]++;
         c->on[row->instance.node]++;
@@ -129,10 +129,10 @@ static enum err count_in(void *context, const struct fleet_row *row)
     return ERR_OK;
 }
 
-static struct service_summary service_summary(uint32_t release, enum fleet_wish wish)
+static struct service_summary service_summary(uint32_t release, enum fleet_desired_state wish)
 {
     struct service_summary c = {.release = release, .wish = wish};
-    OK(fleet_each(&s.w->txn, FLEET_INSTANCE, SHOP, count_in, &c));
+    OK(fleet_each_row(&s.w->txn, FLEET_INSTANCE, SHOP, count_in, &c));
     return c;
 }
 
@@ -145,7 +145,7 @@ static void assert_serving(uint32_t release, uint32_t n1, uint32_t n2, uint32_t 
 static struct fleet_report report_for(const struct fleet_instance *instance, struct bytes command)
 {
     bool is_server = instance->role == FLEET_SERVER;
-    if (instance->wish == FLEET_GONE) {
+    if (instance->desired == FLEET_GONE) {
         return (struct fleet_report){.state = FLEET_ENDED};
     }
     if (bytes_eq_str(command, "deny")) {
@@ -161,7 +161,7 @@ static struct fleet_report report_for(const struct fleet_instance *instance, str
                                      .text = BYTES_LITERAL("oh no\n")};
     }
     return is_server ? (struct fleet_report){.state = FLEET_READY,
-                                             .routed = instance->wish == FLEET_SERVING}
+                                             .routed = instance->desired == FLEET_SERVING}
                      : (struct fleet_report){.state = FLEET_ENDED, .cause = FLEET_EXITED};
 }
 
@@ -182,21 +182,21 @@ static enum err answer_for(void *context, const struct fleet_row *row)
     if (s.is_broken[instance->node - 1]) {
         now.report = report_for(instance, BYTES_LITERAL("hang"));
     }
-    now.report.born = instance->born;
-    if (instance->wish == FLEET_GONE) {
+    now.report.created_index = instance->created_index;
+    if (instance->desired == FLEET_GONE) {
         now.report.cause = was.cause == FLEET_NOT_ENDED ? FLEET_SIGNALED : was.cause;
         now.report.exit_code = was.cause == FLEET_NOT_ENDED ? SIGTERM : was.exit_code;
     }
     bool is_news = was.state != now.report.state || was.routed != now.report.routed;
-    return is_news && !fleet_state_is_end(was.state) && s.cut_ms[instance->node - 1] == 0
-               ? fleet_put(&now, &s.reports)
+    return is_news && !fleet_state_is_final(was.state) && s.cut_ms[instance->node - 1] == 0
+               ? fleet_append_row(&now, &s.reports)
                : ERR_OK;
 }
 
 static bool nodes_answer(void)
 {
     buf_clear(&s.reports);
-    OK(fleet_each(&s.w->txn, FLEET_INSTANCE, BYTES_LITERAL(""), answer_for, NULL));
+    OK(fleet_each_row(&s.w->txn, FLEET_INSTANCE, BYTES_LITERAL(""), answer_for, NULL));
     if (s.reports.len > 0) {
         OK(fleet_report_begin(&s.w->body));
         OK(buf_append(&s.w->body, buf_bytes(&s.reports)));
@@ -294,19 +294,20 @@ static void deploy(const char *fields, clk_ms span_ms)
     pass(span_ms);
 }
 
-static void order(enum fleet_verb verb, uint32_t number)
+static void order(enum fleet_operation verb, uint32_t number)
 {
-    OK(fleet_order_encode(verb, SHOP, number, &s.w->body));
+    OK(fleet_operation_encode(verb, SHOP, number, &s.w->body));
     run_now(FLEET_CMD_ORDER);
 }
 
 static void give_up(uint32_t number)
 {
-    const struct fleet_report report = {row_in(SHOP, FLEET_INSTANCE, number).instance.born,
+    const struct fleet_report report = {row_in(SHOP, FLEET_INSTANCE, number).instance.created_index,
                                         FLEET_GIVEN_UP, .restarts = 10,
                                         .cause = FLEET_OUT_OF_MEMORY};
     OK(fleet_report_begin(&s.w->body));
-    OK(fleet_put(&(struct fleet_row){FLEET_REPORT, SHOP, number, .report = report}, &s.w->body));
+    OK(fleet_append_row(&(struct fleet_row){FLEET_REPORT, SHOP, number, .report = report},
+                        &s.w->body));
     run_now(FLEET_CMD_REPORT);
 }
 
@@ -404,7 +405,7 @@ static void a_person_goes_back_from_a_stable_release_and_it_is_marked(void **sta
     (void)state;
     deploy("scale.min=3", 1000);
     deploy("scale.min=3", 1000);
-    order(FLEET_HURRY, 0);
+    order(FLEET_PROMOTE, 0);
     pass(MINUTES);
     assert_int_equal(phase_of(2), FLEET_STABLE);
     order(FLEET_ROLLBACK, 0);
@@ -654,7 +655,7 @@ static void services_and_jobs_that_share_a_volume_share_its_node(void **state)
     assert_serving(1, 1, 0, 0);
     assert_int_equal(node_of_volume("own") * 10 + node_of_volume("elsewhere"), 12);
     deploy("name=tool;volumes=scratch;job.count=3", 1000);
-    OK(fleet_order_encode(FLEET_RUN_JOB, BYTES_LITERAL("tool"), 0, &s.w->body));
+    OK(fleet_operation_encode(FLEET_RUN_JOB, BYTES_LITERAL("tool"), 0, &s.w->body));
     run_now(FLEET_CMD_ORDER);
     pass(1000);
     for (uint32_t number = 1; number <= 3; number++) {
@@ -665,7 +666,7 @@ static void services_and_jobs_that_share_a_volume_share_its_node(void **state)
     assert_non_null(strstr(text_of(deployment().waiting), "are on different nodes"));
 }
 
-static enum err tell_volume(enum fleet_volume_verb verb, uint32_t node, uint64_t id)
+static enum err tell_volume(enum fleet_volume_operation verb, uint32_t node, uint64_t id)
 {
     OK(fleet_volume_encode(verb, BYTES_LITERAL("data"), (struct fleet_directory){node, id},
                            &s.w->body));
@@ -681,7 +682,7 @@ static void a_volume_moves_only_if_nothing_has_used_it_during_the_copy(void **st
 {
     (void)state;
     deploy("volumes=data", 1000);
-    OK(tell_volume(FLEET_VOLUME_MADE, 1, 11));
+    OK(tell_volume(FLEET_VOLUME_CREATED, 1, 11));
     assert_int_equal(tell_volume(FLEET_VOLUME_BEGIN, 2, 21), ERR_IN_USE);
     order(FLEET_STOP, 0);
     assert_int_equal(tell_volume(FLEET_VOLUME_REMOVE, 0, 0), ERR_IN_USE);
@@ -694,7 +695,7 @@ static void a_volume_moves_only_if_nothing_has_used_it_during_the_copy(void **st
     assert_int_equal(tell_volume(FLEET_VOLUME_COMMIT, 2, 21), ERR_CONFLICT);
     assert_true(is_discarded(21) && !is_discarded(11));
     /* The node may sweep before the canceled copy has created its directory. */
-    OK(tell_volume(FLEET_VOLUME_SWEPT, 2, 21));
+    OK(tell_volume(FLEET_VOLUME_DELETED, 2, 21));
     OK(tell_volume(FLEET_VOLUME_ABORT, 2, 21));
     OK(tell_volume(FLEET_VOLUME_ABORT, 2, 11));
     assert_true(is_discarded(21) && !is_discarded(11));
@@ -719,7 +720,7 @@ static void a_task_on_a_removed_node_does_not_block_a_restore(void **state)
     deploy("volumes=data;run=hang;job.count=1;place.require=disk=big", 1000);
     order(FLEET_RUN_JOB, 0);
     pass(1000);
-    OK(tell_volume(FLEET_VOLUME_MADE, 3, 31));
+    OK(tell_volume(FLEET_VOLUME_CREATED, 3, 31));
     s.cut_ms[2] = s.w->time_ms;
     order(FLEET_STOP, 0);
     pass(MINUTES);
@@ -733,7 +734,7 @@ static void a_volume_is_not_switched_to_a_removed_node(void **state)
 {
     (void)state;
     deploy("volumes=data", 1000);
-    OK(tell_volume(FLEET_VOLUME_MADE, 1, 11));
+    OK(tell_volume(FLEET_VOLUME_CREATED, 1, 11));
     order(FLEET_STOP, 0);
     pass(1000);
     OK(tell_volume(FLEET_VOLUME_BEGIN, 3, 31));
@@ -926,7 +927,7 @@ static void a_node_starts_four_replacements_at_a_time(void **state)
     s.is_broken[1] = s.is_broken[2] = true;
     add_two_nodes();
     pass(20000);
-    OK(fleet_each(&s.w->txn, FLEET_INSTANCE, BYTES_LITERAL(""), count_replacement, &count));
+    OK(fleet_each_row(&s.w->txn, FLEET_INSTANCE, BYTES_LITERAL(""), count_replacement, &count));
     assert_int_equal(count, 2 * 4);
 }
 

@@ -43,7 +43,7 @@ static enum err deploy_pinned(struct world *w, uint8_t version, uint64_t follows
     const struct fleet_release release = {.hash = {hash, sizeof(hash)},
                                           .manifest = {row.data, size},
                                           .secrets = bytes_from(buf_bytes(&row), size)};
-    OK(follows > 0 ? fleet_follow_encode(&release, follows, &w->body)
+    OK(follows > 0 ? fleet_auto_deploy_encode(&release, follows, &w->body)
                    : fleet_deploy_encode(&release, false, &w->body));
     buf_done(&row);
     return world_run(w, FLEET_CMD_DEPLOY);
@@ -105,12 +105,12 @@ static void a_release_that_follows_overtakes_nobody_and_starts_nothing(void **st
     assert_int_equal(deploy_pinned(w, 1, 1), ERR_MISMATCH);
     OK(deploy_pinned(w, 1, 0));
     const uint64_t seen = w->index;
-    OK(fleet_order_encode(FLEET_STOP, SHOP, 0, &w->body));
+    OK(fleet_operation_encode(FLEET_STOP, SHOP, 0, &w->body));
     OK(world_run(w, FLEET_CMD_ORDER));
     const uint64_t stopped = w->index;
     assert_int_equal(deploy_pinned(w, 2, seen), ERR_MISMATCH);
     OK(deploy_pinned(w, 2, stopped));
-    OK(fleet_get(&w->txn, FLEET_SERVICE, SHOP, 0, &row));
+    OK(fleet_get_row(&w->txn, FLEET_SERVICE, SHOP, 0, &row));
     assert_true(row.service.stopped && row.service.last_release == 2);
 }
 
