@@ -20,17 +20,17 @@
 #include <stdlib.h>
 
 /* State of one fleet read that is rendered on a worker thread. Allocated by web_op_new. */
-struct fleet_look {
-    struct api_look look; /* must be the first member, because it begins with struct web_op */
-    api_fleet_show_fn *show;
+struct fleet_read_request {
+    struct api_look job; /* must be the first member, because it begins with struct web_op */
+    api_fleet_render_fn *show;
     struct api_fleet_page page;
     struct json_out out;
     uint64_t index;
 };
 
-static enum err write_fleet_page(struct api_look *look, struct table_txn *txn)
+static enum err write_fleet_page(struct api_look *read_job, struct table_txn *txn)
 {
-    struct fleet_look *self = CONTAINER_OF(look, struct fleet_look, look);
+    struct fleet_read_request *self = CONTAINER_OF(read_job, struct fleet_read_request, job);
     self->page.txn = txn;
     self->page.out = &self->out;
     enum err err = fleet_last_change_index(txn, &self->index);
@@ -42,22 +42,22 @@ static enum err write_fleet_page(struct api_look *look, struct table_txn *txn)
     return ERR_OK;
 }
 
-static void answer_fleet_page(struct api_look *look)
+static void respond_with_fleet_page(struct api_look *read_job)
 {
-    const struct fleet_look *self = CONTAINER_OF(look, struct fleet_look, look);
-    const struct web_ask *ask = &look->ask;
-    if (look->err == ERR_OK) {
-        api_answer_at(ask, &self->out, self->index);
-    } else if (look->err != ERR_NOT_FOUND) {
-        web_refuse(ask->frontend, ask->http, look->err, NULL);
+    const struct fleet_read_request *self = CONTAINER_OF(read_job, struct fleet_read_request, job);
+    const struct web_ask *request = &read_job->ask;
+    if (read_job->err == ERR_OK) {
+        api_answer_at(request, &self->out, self->index);
+    } else if (read_job->err != ERR_NOT_FOUND) {
+        web_refuse(request->frontend, request->http, read_job->err, NULL);
     } else {
-        web_refuse(ask->frontend, ask->http, look->err, "%s: \"%.*s\"",
+        web_refuse(request->frontend, request->http, read_job->err, "%s: \"%.*s\"",
                    self->page.number > 0 ? "no such release or run" : API_FLEET_NO_SUCH_SERVICE,
-                   BYTES_PRINT(ask->rest));
+                   BYTES_PRINT(request->rest));
     }
 }
 
-struct bytes api_fleet_element(struct bytes *path)
+struct bytes api_fleet_pop_segment(struct bytes *path)
 {
     const struct bytes first = bytes_of(path->data, bytes_find(*path, '/'));
     *path = bytes_from(*path, first.len + (first.len < path->len ? 1 : 0));
@@ -66,134 +66,135 @@ struct bytes api_fleet_element(struct bytes *path)
 
 /* Parses the request path into `page` and returns the function that renders that page. Returns NULL
  * for an unknown path. */
-static api_fleet_show_fn *find_fleet_page(const struct web_ask *ask, struct api_fleet_page *page)
+static api_fleet_render_fn *find_page_renderer(const struct web_ask *request,
+                                               struct api_fleet_page *page)
 {
-    struct bytes rest = ask->rest;
+    struct bytes rest = request->rest;
     uint64_t number = 0;
-    if (ask->route->handle == api_volumes) {
-        return api_fleet_show_volumes;
+    if (request->route->handle == api_volumes_list) {
+        return api_fleet_render_volumes;
     }
-    if (ask->route->handle != api_fleet_service) {
-        return ask->route->handle == api_fleet_nodes ? api_fleet_show_nodes
-                                                     : api_fleet_show_services;
+    if (request->route->handle != api_fleet_handle_service) {
+        return request->route->handle == api_fleet_list_nodes ? api_fleet_render_nodes
+                                                              : api_fleet_render_services;
     }
-    page->name = api_fleet_element(&rest);
-    const struct bytes kind = api_fleet_element(&rest);
-    if (page->name.len == ask->rest.len) {
-        return api_fleet_show_service;
+    page->name = api_fleet_pop_segment(&rest);
+    const struct bytes kind = api_fleet_pop_segment(&rest);
+    if (page->name.len == request->rest.len) {
+        return api_fleet_render_service;
     }
     if (text_parse_u64(rest, &number) != ERR_OK || number == 0 || number > UINT32_MAX) {
         return NULL;
     }
     page->number = (uint32_t)number;
-    if (web_param(ask, "against", &rest)) {
+    if (web_param(request, "against", &rest)) {
         if (text_parse_u64(rest, &number) != ERR_OK || number > UINT32_MAX) {
             return NULL;
         }
         page->against = (uint32_t)number;
     }
-    return bytes_eq_str(kind, "releases") ? api_fleet_show_release
-           : bytes_eq_str(kind, "runs")   ? api_fleet_show_run
+    return bytes_eq_str(kind, "releases") ? api_fleet_render_release
+           : bytes_eq_str(kind, "runs")   ? api_fleet_render_run
                                           : NULL;
 }
 
-static void look_at_fleet(struct web_read *read, const struct node_snapshot *snapshot,
-                          uint64_t index)
+static void start_rendering_page(struct web_read *read, const struct node_snapshot *snapshot,
+                                 uint64_t index)
 {
-    const struct web_ask *ask = read->ask;
-    struct fleet_look *self = web_op_new(ask->frontend, ask->http, sizeof(*self));
+    const struct web_ask *request = read->ask;
+    struct fleet_read_request *self = web_op_new(request->frontend, request->http, sizeof(*self));
     (void)snapshot;
     (void)index;
     if (self != NULL) {
-        self->show = find_fleet_page(ask, &self->page);
-        self->page.usage = ((const struct fleet_api *)api_context(ask))->usage;
-        self->page.instances = web_flag(ask, "instances");
-        self->page.may_deploy = web_may_deploy(ask);
-        web_json_begin(ask, &self->out);
-        self->look.ask = *ask;
+        self->show = find_page_renderer(request, &self->page);
+        self->page.usage = ((const struct fleet_api *)api_context(request))->usage;
+        self->page.instances = web_flag(request, "instances");
+        self->page.may_deploy = web_may_deploy(request);
+        web_json_begin(request, &self->out);
+        self->job.ask = *request;
         /* the edge thread has already waited for the requested consistency */
-        self->look.consistency = NODE_STALE;
-        self->look.work = write_fleet_page;
-        self->look.answer = answer_fleet_page;
-        api_look_start(&self->look);
+        self->job.consistency = NODE_STALE;
+        self->job.work = write_fleet_page;
+        self->job.answer = respond_with_fleet_page;
+        api_look_start(&self->job);
     }
 }
 
-static enum err index_of_fleet(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
+static enum err get_fleet_index(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
 {
     (void)read;
     return fleet_last_change_index(txn, ret_index);
 }
 
-static bool concerns_fleet_page(struct web_read *read, const struct apply_change *change)
+static bool does_change_affect_page(struct web_read *read, const struct apply_change *change)
 {
     struct bytes rest = read->ask->rest;
     struct fleet_row row;
     return rest.len == 0 || !fleet_key_decode(change->key, &row) ||
-           bytes_eq(row.name, api_fleet_element(&rest));
+           bytes_eq(row.name, api_fleet_pop_segment(&rest));
 }
 
-static void read_fleet(const struct web_ask *ask)
+static void start_fleet_read(const struct web_ask *request)
 {
-    struct api_read *read = api_read_new(ask);
+    struct api_read *read = api_read_new(request);
     if (read != NULL) {
-        read->read.answer = look_at_fleet;
-        read->read.index = index_of_fleet;
+        read->read.answer = start_rendering_page;
+        read->read.index = get_fleet_index;
         read->read.topics[0] = (struct web_topic){
-            .table = TABLE_FLEET, .prefix = true, .concerns = concerns_fleet_page};
+            .table = TABLE_FLEET, .prefix = true, .concerns = does_change_affect_page};
         read->read.topic_count = 1;
         web_read_start(&read->read);
     }
 }
 
-void api_fleet_services(const struct web_ask *ask)
+void api_fleet_list_services(const struct web_ask *request)
 {
-    read_fleet(ask);
+    start_fleet_read(request);
 }
 
-void api_fleet_nodes(const struct web_ask *ask)
+void api_fleet_list_nodes(const struct web_ask *request)
 {
-    read_fleet(ask);
+    start_fleet_read(request);
 }
 
-void api_volumes(const struct web_ask *ask)
+void api_volumes_list(const struct web_ask *request)
 {
-    read_fleet(ask);
+    start_fleet_read(request);
 }
 
-void api_fleet_service(const struct web_ask *ask)
+void api_fleet_handle_service(const struct web_ask *request)
 {
     struct api_fleet_page page = {.number = 0};
-    struct bytes rest = ask->rest;
-    const struct bytes name = api_fleet_element(&rest);
+    struct bytes rest = request->rest;
+    const struct bytes name = api_fleet_pop_segment(&rest);
     const bool reads =
-        ask->http->method == HTTP1_METHOD_GET || ask->http->method == HTTP1_METHOD_HEAD;
-    if (name.len == 0 || (reads && find_fleet_page(ask, &page) == NULL)) {
-        web_refuse_path(ask->frontend, ask->http);
+        request->http->method == HTTP1_METHOD_GET || request->http->method == HTTP1_METHOD_HEAD;
+    if (name.len == 0 || (reads && find_page_renderer(request, &page) == NULL)) {
+        web_refuse_path(request->frontend, request->http);
     } else if (reads) {
-        read_fleet(ask);
+        start_fleet_read(request);
     } else {
-        api_fleet_order(ask, name, rest);
+        api_fleet_service_action(request, name, rest);
     }
 }
 
-void api_fleet_key(const struct web_ask *ask)
+void api_fleet_locate_key(const struct web_ask *request)
 {
-    const struct node *node = ask->frontend->web->node;
+    const struct node *node = request->frontend->web->node;
     char directory[PATH_MAX] = "";
     struct err_note note = {"the data directory cannot be found"};
     enum err err = ERR_OK;
-    if (!http_request_is_from_afar(ask->http)) {
+    if (!http_request_is_from_afar(request->http)) {
         err = realpath(node_config(node)->data_dir, directory) == NULL
                   ? ERR_IO
                   : token_cache_key_make(node, &note);
     }
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, "%s", note.text);
+        web_refuse(request->frontend, request->http, err, "%s", note.text);
         return;
     }
     struct json_out out;
-    web_object_begin(ask, &out);
+    web_object_begin(request, &out);
     json_out_field_str(&out, "directory", directory);
-    web_answer_object(ask, &out);
+    web_answer_object(request, &out);
 }

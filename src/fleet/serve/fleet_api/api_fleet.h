@@ -20,34 +20,35 @@ struct api_fleet_page {
 };
 
 /* A function that writes its fields into the JSON object that is open in `page->out`. */
-typedef enum err api_fleet_show_fn(const struct api_fleet_page *page);
-api_fleet_show_fn api_fleet_show_services;
-api_fleet_show_fn api_fleet_show_service;
-api_fleet_show_fn api_fleet_show_release;
-api_fleet_show_fn api_fleet_show_run;
-api_fleet_show_fn api_fleet_show_nodes;
-api_fleet_show_fn api_fleet_show_volumes; /* in api_volumes.c */
+typedef enum err api_fleet_render_fn(const struct api_fleet_page *page);
+api_fleet_render_fn api_fleet_render_services;
+api_fleet_render_fn api_fleet_render_service;
+api_fleet_render_fn api_fleet_render_release;
+api_fleet_render_fn api_fleet_render_run;
+api_fleet_render_fn api_fleet_render_nodes;
+api_fleet_render_fn api_fleet_render_volumes; /* in api_volumes.c */
 
 /* ---- routes ---------------------------------------------------------------------------------- */
 
-void api_fleet_deploy(const struct web_ask *ask);
-void api_fleet_services(const struct web_ask *ask);
-void api_fleet_service(const struct web_ask *ask);
-void api_fleet_nodes(const struct web_ask *ask);
-void api_fleet_node(const struct web_ask *ask);
-void api_fleet_key(const struct web_ask *ask);
-void api_artifact(const struct web_ask *ask);
-void api_artifact_frames(const struct web_ask *ask);
-void api_tunnel(const struct web_ask *ask);
-void api_volumes(const struct web_ask *ask);
-void api_volume(const struct web_ask *ask);
-void api_secrets(const struct web_ask *ask);
-void api_secret(const struct web_ask *ask);
+void api_fleet_deploy(const struct web_ask *request);
+void api_fleet_list_services(const struct web_ask *request);
+void api_fleet_handle_service(const struct web_ask *request);
+void api_fleet_list_nodes(const struct web_ask *request);
+void api_fleet_drain_node(const struct web_ask *request);
+void api_fleet_locate_key(const struct web_ask *request);
+void api_artifact_upload(const struct web_ask *request);
+void api_artifact_frames(const struct web_ask *request);
+void api_tunnel_forward(const struct web_ask *request);
+void api_volumes_list(const struct web_ask *request);
+void api_volume_change(const struct web_ask *request);
+void api_secrets_list(const struct web_ask *request);
+void api_secret_set_or_remove(const struct web_ask *request);
 /* Handles POST and DELETE for the service `name`. `action` is the action that follows the name in
  * the path, such as "scale". */
-void api_fleet_order(const struct web_ask *ask, struct bytes name, struct bytes word);
+void api_fleet_service_action(const struct web_ask *request, struct bytes name,
+                              struct bytes action);
 /* Removes the first segment from `*path` and returns it. */
-struct bytes api_fleet_element(struct bytes *path);
+struct bytes api_fleet_pop_segment(struct bytes *path);
 
 /* ---- api_fleet_rejection.c ------------------------------------------------------------------- */
 
@@ -61,7 +62,7 @@ enum {
 
 /* Returns the message for users that corresponds to `reason`, the reason of a rejected command. The
  * result is `dest`, or `reason` itself if it needs no rewording. */
-const char *api_fleet_rejection(const char *reason, char dest[API_FLEET_REJECTION_MAX]);
+const char *api_fleet_rejection_message(const char *reason, char dest[API_FLEET_REJECTION_MAX]);
 /* The `refused` callback of the API's writes: responds with that message. */
 void api_fleet_reject(struct web_write *write, const struct node_result *result);
 

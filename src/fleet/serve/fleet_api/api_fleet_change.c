@@ -26,7 +26,7 @@
 
 /* How long a rollback waits to confirm that its release's files exist. A rollback is urgent, so
  * after this time it proceeds without confirmation. */
-#define FILES_PATIENCE CLK_S(10)
+#define FILE_SEARCH_TIMEOUT CLK_S(10)
 
 enum {
     /* the parsed form of a service file, in which each string takes a hundred bytes more */
@@ -35,34 +35,34 @@ enum {
 };
 
 /* State of one write to the fleet. Allocated by web_op_new. */
-struct fleet_write {
+struct fleet_write_request {
     struct web_write write; /* must be the first member */
     struct bytes name;
     /* JSON field for the number in the result, such as "release"; NULL to omit it */
-    const char *made;
+    const char *result_field;
     uint32_t before; /* for a deploy: the newest release before the write */
 };
 
-static void answer_fleet_write(struct web_write *write, const struct node_result *result)
+static void respond_to_fleet_write(struct web_write *write, const struct node_result *result)
 {
-    const struct fleet_write *self = CONTAINER_OF(write, struct fleet_write, write);
-    const struct web_ask ask = {.frontend = write->op.frontend, .http = write->op.request};
+    const struct fleet_write_request *self = CONTAINER_OF(write, struct fleet_write_request, write);
+    const struct web_ask request = {.frontend = write->op.frontend, .http = write->op.request};
     struct json_out out;
-    web_object_begin(&ask, &out);
+    web_object_begin(&request, &out);
     json_out_field_u64(&out, "index", result->index);
     json_out_field_bytes(&out, "service", self->name);
-    if (self->made != NULL) {
-        json_out_field_u64(&out, self->made, result->verdict.value);
+    if (self->result_field != NULL) {
+        json_out_field_u64(&out, self->result_field, result->verdict.value);
         json_out_field_bool(&out, "new", result->verdict.value != self->before);
     }
-    web_answer_object(&ask, &out);
+    web_answer_object(&request, &out);
 }
 
 /* ---- deploy ---------------------------------------------------------------------------------- */
 
 /* State of one deploy request. Allocated by web_op_new. */
-struct fleet_deploy {
-    struct api_look look; /* must be the first member, because it begins with struct web_op */
+struct deploy_request {
+    struct api_look job; /* must be the first member, because it begins with struct web_op */
     bool dry;
     enum admit_who admitted;
     struct artifact_hash artifact;
@@ -93,12 +93,12 @@ static enum err check_service_query(const char *key, struct bytes query, struct 
     return ERR_OK;
 }
 
-static bool is_listed(const struct manifest *manifest)
+static bool registers_instances(const struct manifest *manifest)
 {
     return !manifest->job.given && manifest->listen != MANIFEST_LISTEN_NONE;
 }
 
-static bool is_newest_listed(const struct fleet_deploy *self, struct table_txn *txn)
+static bool newest_release_registers(const struct deploy_request *self, struct table_txn *txn)
 {
     struct fleet_row row;
     struct manifest before;
@@ -108,16 +108,16 @@ static bool is_newest_listed(const struct fleet_deploy *self, struct table_txn *
     const bool listed =
         fleet_get_row(txn, FLEET_RELEASE, self->manifest.name, self->newest, &row) == ERR_OK &&
         manifest_load(row.release.manifest, &arena, &before, &reason) == ERR_OK &&
-        is_listed(&before);
+        registers_instances(&before);
     arena_done(&arena);
     return listed;
 }
 
 /* Sets the manifest, as a row and as a struct. Only those stay in the request's arena, which is too
  * small for the tree of a large file. */
-static enum err parse_service_file(struct fleet_deploy *self, struct err_note *note)
+static enum err parse_service_file(struct deploy_request *self, struct err_note *note)
 {
-    struct http_request *http = self->look.ask.http;
+    struct http_request *http = self->job.ask.http;
     struct bytes row = {NULL, 0};
     struct arena tree;
     const char *reason = NULL;
@@ -158,48 +158,49 @@ static enum err check_port_count(const struct manifest *m, struct err_note *note
                               count, MANIFEST_CONTAINER_PORTS_MAX);
 }
 
-static enum err read_service_file(struct api_look *look, struct table_txn *txn)
+static enum err read_service_file(struct api_look *read_job, struct table_txn *txn)
 {
-    struct fleet_deploy *self = CONTAINER_OF(look, struct fleet_deploy, look);
-    struct http_request *http = look->ask.http;
+    struct deploy_request *self = CONTAINER_OF(read_job, struct deploy_request, job);
+    struct http_request *http = read_job->ask.http;
     struct fleet_row row;
-    TRY(parse_service_file(self, &look->note));
+    TRY(parse_service_file(self, &read_job->note));
     const struct manifest *m = &self->manifest;
-    TRY(check_port_count(m, &look->note));
-    TRY(check_service_query("scale.on.query", m->scale.on.query, http->arena, &look->note));
-    TRY(check_service_query("rollout.fail.query", m->rollout.fail.query, http->arena, &look->note));
+    TRY(check_port_count(m, &read_job->note));
+    TRY(check_service_query("scale.on.query", m->scale.on.query, http->arena, &read_job->note));
+    TRY(check_service_query("rollout.fail.query", m->rollout.fail.query, http->arena,
+                            &read_job->note));
     if (!self->dry && self->manifest.dir.len > 0 && self->release.artifact.len == 0) {
-        return err_note_set(&look->note, ERR_BAD_INPUT,
+        return err_note_set(&read_job->note, ERR_BAD_INPUT,
                             "the service file sets \"dir\": upload the directory first, and pass "
                             "its hash as ?artifact=HASH");
     }
     if (!self->dry && manifest_is_container(m) && m->image_blobs.count < 2) {
-        return err_note_set(&look->note, ERR_BAD_INPUT,
+        return err_note_set(&read_job->note, ERR_BAD_INPUT,
                             "nodes do not pull or build images: use flotilla deploy, or upload the "
                             "image's configuration and layers as artifacts, and list their hashes "
                             "in \"image_blobs\"");
     }
     enum err err = fleet_get_row(txn, FLEET_SERVICE, self->manifest.name, 0, &row);
     self->newest = row.service.last_release;
-    self->was_listed = err == ERR_OK && is_newest_listed(self, txn);
+    self->was_listed = err == ERR_OK && newest_release_registers(self, txn);
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    return secret_manager_pin(txn, http->arena, &self->release, &look->note);
+    return secret_manager_pin(txn, http->arena, &self->release, &read_job->note);
 }
 
-static void answer_dry_run(const struct fleet_deploy *self)
+static void respond_to_dry_run(const struct deploy_request *self)
 {
-    const struct web_ask *ask = &self->look.ask;
+    const struct web_ask *request = &self->job.ask;
     struct json_out out;
-    web_object_begin(ask, &out);
+    web_object_begin(request, &out);
     json_out_field_bytes(&out, "service", self->manifest.name);
     json_out_key(&out, "file");
     out.err = manifest_show(&self->manifest, &out);
-    web_answer_object(ask, &out);
+    web_answer_object(request, &out);
 }
 
-static enum err find_registered(void *context, struct table_txn *txn)
+static enum err find_registered_service(void *context, struct table_txn *txn)
 {
-    const struct fleet_deploy *self = context;
+    const struct deploy_request *self = context;
     struct registry_service service;
     return registry_service_get(txn, self->manifest.name, &service);
 }
@@ -208,69 +209,71 @@ static enum err find_registered(void *context, struct table_txn *txn)
  * error response. The ACL rule fleet = "write" includes write access to the services that the fleet
  * runs. It does not override a rule that denies the service, and does not cover a service that
  * others have registered. */
-static bool refuse_service_name(struct fleet_deploy *self)
+static bool reject_forbidden_service_name(struct deploy_request *self)
 {
-    const struct web_ask *ask = &self->look.ask;
+    const struct web_ask *request = &self->job.ask;
     const struct manifest *m = &self->manifest;
-    if (!web_asks(ask) || !is_listed(m)) {
+    if (!web_asks(request) || !registers_instances(m)) {
         return false;
     }
-    const struct access_holder *who = web_caller(ask->http);
+    const struct access_holder *who = web_caller(request->http);
     const bool needs_rule =
         who == NULL || access_denies(who, ACCESS_SERVICE, m->name) ||
-        (!self->was_listed && node_peek(ask->frontend->web->edge, CATALOG_GROUP, find_registered,
-                                        self) != ERR_NOT_FOUND);
-    return needs_rule && web_refuse_access(ask, ACCESS_SERVICE, ACCESS_WRITE, m->name);
+        (!self->was_listed && node_peek(request->frontend->web->edge, CATALOG_GROUP,
+                                        find_registered_service, self) != ERR_NOT_FOUND);
+    return needs_rule && web_refuse_access(request, ACCESS_SERVICE, ACCESS_WRITE, m->name);
 }
 
-static void propose_release(struct api_look *look)
+static void propose_release(struct api_look *read_job)
 {
-    struct fleet_deploy *self = CONTAINER_OF(look, struct fleet_deploy, look);
-    const struct web_ask *ask = &look->ask;
-    if (look->err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, look->err, "%s",
-                   look->note.text[0] != '\0' ? look->note.text : err_text(look->err));
+    struct deploy_request *self = CONTAINER_OF(read_job, struct deploy_request, job);
+    const struct web_ask *request = &read_job->ask;
+    if (read_job->err != ERR_OK) {
+        web_refuse(request->frontend, request->http, read_job->err, "%s",
+                   read_job->note.text[0] != '\0' ? read_job->note.text : err_text(read_job->err));
         return;
     }
-    if (node_level(ask->frontend->web->node) < LEVEL_SECOND) {
-        web_refuse(ask->frontend, ask->http, ERR_UNSUPPORTED, WEB_NOT_YET);
+    if (node_level(request->frontend->web->node) < LEVEL_SECOND) {
+        web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, WEB_NOT_YET);
         return;
     }
-    const uint32_t level = node_level(ask->frontend->web->node);
+    const uint32_t level = node_level(request->frontend->web->node);
     char key[MANIFEST_KEY_MAX];
     if (fleet_deploy_kind(self->release.manifest) == FLEET_CMD_DEPLOY_FOURTH &&
-        shape_check_level(&MANIFEST_SHAPE, self->release.manifest, level, &look->note) != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, ERR_UNSUPPORTED, "%s", look->note.text);
+        shape_check_level(&MANIFEST_SHAPE, self->release.manifest, level, &read_job->note) !=
+            ERR_OK) {
+        web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, "%s", read_job->note.text);
         return;
     }
     if (manifest_newer_key(self->release.manifest, level, key)) {
-        web_refuse(ask->frontend, ask->http, ERR_UNSUPPORTED, "\"%s\": " WEB_NOT_YET, key);
+        web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, "\"%s\": " WEB_NOT_YET, key);
         return;
     }
-    if (!web_may_bring_services(ask)) {
-        web_refuse_status(ask->frontend, ask->http, 403, "may_not_deploy",
+    if (!web_may_bring_services(request)) {
+        web_refuse_status(request->frontend, request->http, 403, "may_not_deploy",
                           "a token is not enough for a cluster's first deployment: " WEB_AS_OWNER);
         return;
     }
-    if (refuse_service_name(self)) {
+    if (reject_forbidden_service_name(self)) {
         return;
     }
     if (self->dry) {
-        answer_dry_run(self);
+        respond_to_dry_run(self);
         return;
     }
-    struct fleet_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
+    struct fleet_write_request *write =
+        web_op_new(request->frontend, request->http, sizeof(*write));
     if (write != NULL) {
         struct buf body;
         buf_init(&body, API_FLEET_DEPLOY_BYTES_MAX);
-        write->write.done = answer_fleet_write;
+        write->write.done = respond_to_fleet_write;
         write->write.refused = api_fleet_reject;
         write->name = self->manifest.name;
-        write->made = "release";
+        write->result_field = "release";
         write->before = self->newest;
         enum err err = admit_encode(self->admitted, &body);
         if (err == ERR_OK) {
-            err = fleet_deploy_encode(&self->release, web_flag(ask, "force"), &body);
+            err = fleet_deploy_encode(&self->release, web_flag(request, "force"), &body);
         }
         web_write_start(&write->write, err, fleet_deploy_kind(self->release.manifest),
                         buf_bytes(&body));
@@ -278,74 +281,76 @@ static void propose_release(struct api_look *look)
     }
 }
 
-void api_fleet_deploy(const struct web_ask *ask)
+void api_fleet_deploy(const struct web_ask *request)
 {
-    struct fleet_deploy *self = web_op_new(ask->frontend, ask->http, sizeof(*self));
+    struct deploy_request *self = web_op_new(request->frontend, request->http, sizeof(*self));
     struct bytes name;
     if (self == NULL) {
         return;
     }
-    if (web_param(ask, "artifact", &name)) {
+    if (web_param(request, "artifact", &name)) {
         self->release.artifact = bytes_of(self->artifact.bytes, sizeof(self->artifact.bytes));
         if (!artifact_name_parse(name, &self->artifact)) {
-            web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+            web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                        "artifact must be a SHA-256, as 64 lower-case hexadecimal digits");
             return;
         }
     }
-    self->dry = web_flag(ask, "dry-run");
-    self->admitted = web_admitted_as(ask);
-    self->look.ask = *ask;
-    self->look.consistency = NODE_CONSISTENT;
-    self->look.work = read_service_file;
-    self->look.answer = propose_release;
-    self->look.lasts = true;
-    api_look_start(&self->look);
+    self->dry = web_flag(request, "dry-run");
+    self->admitted = web_admitted_as(request);
+    self->job.ask = *request;
+    self->job.consistency = NODE_CONSISTENT;
+    self->job.work = read_service_file;
+    self->job.answer = propose_release;
+    self->job.lasts = true;
+    api_look_start(&self->job);
 }
 
 /* ---- service actions (scale, stop, rollback and others) -------------------------------------- */
 
-static const struct fleet_word {
-    const char *word;
+static const struct service_action_spec {
+    const char *name;
     enum fleet_operation verb;
     const char *field; /* the request body's field that holds the argument */
-    const char *made;
-} FLEET_WORDS[] = {
+    const char *result_field;
+} SERVICE_ACTIONS[] = {
     {"", FLEET_REMOVE, NULL, NULL},         {"scale", FLEET_PIN, "count", NULL},
     {"stop", FLEET_STOP, NULL, NULL},       {"rollback", FLEET_ROLLBACK, "release", "release"},
     {"start", FLEET_START, NULL, NULL},     {"restart", FLEET_RESTART, NULL, NULL},
     {"promote", FLEET_PROMOTE, NULL, NULL}, {"run", FLEET_RUN_JOB, "args", "run"},
 };
 
-struct fleet_order {
+struct service_action {
     enum fleet_operation verb;
     struct bytes name;
     uint32_t number;
     struct bytes arguments; /* of a job run, as in struct fleet_row */
-    const char *made;
+    const char *result_field;
 };
 
-static void propose_fleet_order(const struct web_ask *ask, const struct fleet_order *order)
+static void propose_service_action(const struct web_ask *request,
+                                   const struct service_action *order)
 {
     const bool has_arguments = order->arguments.len > 0;
-    if (has_arguments && node_level(ask->frontend->web->node) < LEVEL_THIRD) {
-        web_refuse(ask->frontend, ask->http, ERR_UNSUPPORTED, WEB_NOT_YET);
+    if (has_arguments && node_level(request->frontend->web->node) < LEVEL_THIRD) {
+        web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, WEB_NOT_YET);
         return;
     }
     const uint16_t kind = has_arguments ? fleet_run_kind(order->arguments) : FLEET_CMD_ORDER;
-    if (kind == FLEET_CMD_RUN_LARGE && node_level(ask->frontend->web->node) < LEVEL_FOURTH) {
-        web_refuse(ask->frontend, ask->http, ERR_UNSUPPORTED,
+    if (kind == FLEET_CMD_RUN_LARGE && node_level(request->frontend->web->node) < LEVEL_FOURTH) {
+        web_refuse(request->frontend, request->http, ERR_UNSUPPORTED,
                    "arguments of more than %d bytes: " WEB_NOT_YET, FLEET_TEXT_MAX);
         return;
     }
-    struct fleet_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
+    struct fleet_write_request *write =
+        web_op_new(request->frontend, request->http, sizeof(*write));
     if (write != NULL) {
         struct buf body;
         buf_init(&body, ORDER_BYTES_MAX);
-        write->write.done = answer_fleet_write;
+        write->write.done = respond_to_fleet_write;
         write->write.refused = api_fleet_reject;
         write->name = order->name;
-        write->made = order->made;
+        write->result_field = order->result_field;
         enum err err = has_arguments
                            ? fleet_run_encode(order->name, order->arguments, &body)
                            : fleet_operation_encode(order->verb, order->name, order->number, &body);
@@ -356,23 +361,23 @@ static void propose_fleet_order(const struct web_ask *ask, const struct fleet_or
 
 /* State of a rollback request while the cluster is searched for its release's files. Allocated by
  * web_op_new. */
-struct fleet_rollback {
+struct rollback_request {
     struct web_op op; /* must be the first member */
-    struct web_ask ask;
-    struct fleet_order order;
+    struct web_ask request;
+    struct service_action order;
     uint32_t release;
     struct artifact_hash files[ARTIFACT_SYNC_LIST_MAX];
     size_t unchecked; /* number of `files` that have not been searched for yet */
     struct artifact_sync_put put;
-    struct loop_timer patience;
+    struct loop_timer timeout;
 };
 
 /* Finds the target release of a rollback and the hashes of its files. Returns ERR_NOT_FOUND if
  * there is nothing to check: the rollback needs only files that are already in use, or it will be
  * rejected anyway. */
-static enum err find_rollbacks_files(void *context, struct table_txn *txn)
+static enum err find_rollback_files(void *context, struct table_txn *txn)
 {
-    struct fleet_rollback *self = context;
+    struct rollback_request *self = context;
     struct fleet_row row;
     TRY(fleet_find_rollback_target(txn, self->order.name, self->order.number, &row));
     if (row.release.phase != FLEET_RETIRED) {
@@ -384,16 +389,16 @@ static enum err find_rollbacks_files(void *context, struct table_txn *txn)
 }
 
 /* Starts searching the cluster for the next artifact. Returns false if no search has started. */
-static bool search_next_file(struct fleet_rollback *self)
+static bool search_next_artifact(struct rollback_request *self)
 {
-    const struct fleet_api *api = api_context(&self->ask);
+    const struct fleet_api *api = api_context(&self->request);
     struct err_note note = {{0}};
     if (self->unchecked == 0) {
         return false;
     }
     const struct artifact_sync_upload_info offer = {.hash = self->files[--self->unchecked]};
-    if (artifact_sync_put_start(api->artifacts, self->ask.frontend->web->edge, &offer, &self->put,
-                                &note) != ERR_OK) {
+    if (artifact_sync_put_start(api->artifacts, self->request.frontend->web->edge, &offer,
+                                &self->put, &note) != ERR_OK) {
         return false;
     }
     artifact_sync_put_end(&self->put);
@@ -402,14 +407,14 @@ static bool search_next_file(struct fleet_rollback *self)
 
 /* Proposes the rollback unless it is certain that no node has the release's files. One copy is
  * enough, even if a disk is full or a voter is unreachable. */
-static void on_rollbacks_files(struct artifact_sync_put *put, enum err err, const char *text)
+static void on_rollback_file_searched(struct artifact_sync_put *put, enum err err, const char *text)
 {
     (void)text;
-    struct fleet_rollback *self = CONTAINER_OF(put, struct fleet_rollback, put);
-    if (err != ERR_NOT_FOUND && search_next_file(self)) {
+    struct rollback_request *self = CONTAINER_OF(put, struct rollback_request, put);
+    if (err != ERR_NOT_FOUND && search_next_artifact(self)) {
         return;
     }
-    loop_timer_cancel(self->op.frontend->web->loop, &self->patience);
+    loop_timer_cancel(self->op.frontend->web->loop, &self->timeout);
     web_op_end(&self->op);
     if (err == ERR_NOT_FOUND) {
         web_refuse(self->op.frontend, self->op.request, ERR_CONFLICT,
@@ -417,42 +422,43 @@ static void on_rollbacks_files(struct artifact_sync_put *put, enum err err, cons
                    "directory or image again",
                    self->release);
     } else {
-        propose_fleet_order(&self->ask, &self->order);
+        propose_service_action(&self->request, &self->order);
     }
 }
 
-static void on_rollbacks_patience(struct loop_timer *timer)
+static void on_file_search_timeout(struct loop_timer *timer)
 {
-    struct fleet_rollback *self = CONTAINER_OF(timer, struct fleet_rollback, patience);
+    struct rollback_request *self = CONTAINER_OF(timer, struct rollback_request, timeout);
     artifact_sync_put_cancel(&self->put);
     self->unchecked = 0;
-    on_rollbacks_files(&self->put, ERR_TIMEOUT, "");
+    on_rollback_file_searched(&self->put, ERR_TIMEOUT, "");
 }
 
 static void cancel_fleet_rollback(struct web_op *op)
 {
-    struct fleet_rollback *self = CONTAINER_OF(op, struct fleet_rollback, op);
-    loop_timer_cancel(op->frontend->web->loop, &self->patience);
+    struct rollback_request *self = CONTAINER_OF(op, struct rollback_request, op);
+    loop_timer_cancel(op->frontend->web->loop, &self->timeout);
     artifact_sync_put_cancel(&self->put);
 }
 
-static void begin_fleet_rollback(const struct web_ask *ask, const struct fleet_order *order)
+static void begin_fleet_rollback(const struct web_ask *request, const struct service_action *order)
 {
-    struct web *web = ask->frontend->web;
-    struct fleet_rollback *self = web_op_new(ask->frontend, ask->http, sizeof(*self));
+    struct web *web = request->frontend->web;
+    struct rollback_request *self = web_op_new(request->frontend, request->http, sizeof(*self));
     if (self == NULL) {
         return;
     }
-    self->ask = *ask;
+    self->request = *request;
     self->order = *order;
-    self->put.done = on_rollbacks_files;
-    if (node_peek(web->edge, 0, find_rollbacks_files, self) != ERR_OK || !search_next_file(self)) {
-        propose_fleet_order(ask, order);
+    self->put.done = on_rollback_file_searched;
+    if (node_peek(web->edge, 0, find_rollback_files, self) != ERR_OK ||
+        !search_next_artifact(self)) {
+        propose_service_action(request, order);
         return;
     }
     self->op.cancel = cancel_fleet_rollback;
     web_op_begin(&self->op);
-    loop_timer_after(web->loop, &self->patience, FILES_PATIENCE, on_rollbacks_patience);
+    loop_timer_after(web->loop, &self->timeout, FILE_SEARCH_TIMEOUT, on_file_search_timeout);
 }
 
 /* Converts the JSON list `args`, which may be NULL, to the arguments of a job run. */
@@ -480,85 +486,86 @@ static enum err parse_run_arguments(const json_t *args, struct buf *to, struct e
 }
 
 /* The order's arguments are stored in `arguments`. */
-static enum err parse_fleet_order(const struct fleet_word *word, struct bytes body,
-                                  struct buf *arguments, struct fleet_order *order,
-                                  struct err_note *note)
+static enum err parse_service_action(const struct service_action_spec *action, struct bytes body,
+                                     struct buf *arguments, struct service_action *order,
+                                     struct err_note *note)
 {
     json_t *root = NULL;
     const json_t *value = NULL;
-    const struct web_field field = {word->field, WEB_ANY, &value};
+    const struct web_field field = {action->field, WEB_ANY, &value};
     enum err err =
         web_json_parse(text_trim(body).len > 0 ? body : BYTES_LITERAL("{}"), &root, note);
     if (err == ERR_OK) {
-        err = web_json_fields_only(root, &field, word->field != NULL ? 1 : 0, note);
+        err = web_json_fields_only(root, &field, action->field != NULL ? 1 : 0, note);
     }
-    if (err == ERR_OK && word->verb == FLEET_RUN_JOB) {
+    if (err == ERR_OK && action->verb == FLEET_RUN_JOB) {
         err = parse_run_arguments(value, arguments, note);
         order->arguments = buf_bytes(arguments);
     }
-    const bool pins = word->verb == FLEET_PIN;
+    const bool pins = action->verb == FLEET_PIN;
     const bool unpins = pins && json_is_string(value) && bytes_eq_str(web_json_text(value), "auto");
     const json_int_t number = json_integer_value(value);
     const bool fits = json_is_integer(value) ? number >= 0 && number <= UINT32_MAX
                                              : unpins || (value == NULL && !pins);
-    if (err == ERR_OK && !fits && word->verb != FLEET_RUN_JOB) {
-        err = err_note_set(note, ERR_BAD_INPUT, "\"%s\" must be a whole number%s", word->field,
+    if (err == ERR_OK && !fits && action->verb != FLEET_RUN_JOB) {
+        err = err_note_set(note, ERR_BAD_INPUT, "\"%s\" must be a whole number%s", action->field,
                            pins ? ", or \"auto\"" : "");
     }
     json_decref(root);
-    order->verb = unpins ? FLEET_UNPIN : word->verb;
+    order->verb = unpins ? FLEET_UNPIN : action->verb;
     order->number = (uint32_t)number;
     return err;
 }
 
-void api_fleet_order(const struct web_ask *ask, struct bytes name, struct bytes word)
+void api_fleet_service_action(const struct web_ask *request, struct bytes name, struct bytes action)
 {
-    const struct fleet_word *found = NULL;
-    for (size_t i = 0; i < COUNT_OF(FLEET_WORDS); i++) {
-        found = bytes_eq_str(word, FLEET_WORDS[i].word) ? &FLEET_WORDS[i] : found;
+    const struct service_action_spec *found = NULL;
+    for (size_t i = 0; i < COUNT_OF(SERVICE_ACTIONS); i++) {
+        found = bytes_eq_str(action, SERVICE_ACTIONS[i].name) ? &SERVICE_ACTIONS[i] : found;
     }
     if (found == NULL || manifest_name_fault(name) != NULL) {
-        web_refuse_path(ask->frontend, ask->http);
+        web_refuse_path(request->frontend, request->http);
         return;
     }
-    if ((found->verb == FLEET_REMOVE) != (ask->http->method == HTTP1_METHOD_DELETE)) {
-        web_refuse_method(ask->frontend, ask->http, word.len > 0 ? "POST" : "GET,HEAD,DELETE");
+    if ((found->verb == FLEET_REMOVE) != (request->http->method == HTTP1_METHOD_DELETE)) {
+        web_refuse_method(request->frontend, request->http,
+                          action.len > 0 ? "POST" : "GET,HEAD,DELETE");
         return;
     }
     struct err_note note = {{0}};
-    struct fleet_order order = {.name = name, .made = found->made};
+    struct service_action order = {.name = name, .result_field = found->result_field};
     struct buf arguments;
     buf_init(&arguments, FLEET_ARGUMENTS_MAX);
-    enum err err = parse_fleet_order(found, ask->http->body, &arguments, &order, &note);
+    enum err err = parse_service_action(found, request->http->body, &arguments, &order, &note);
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, "%s", note.text);
+        web_refuse(request->frontend, request->http, err, "%s", note.text);
     } else if (order.verb != FLEET_ROLLBACK) {
-        propose_fleet_order(ask, &order);
-    } else if (!ask->caught_up) {
-        web_catch_up(ask); /* the rollback's target depends on the newest releases */
+        propose_service_action(request, &order);
+    } else if (!request->caught_up) {
+        web_catch_up(request); /* the rollback's target depends on the newest releases */
     } else {
-        begin_fleet_rollback(ask, &order);
+        begin_fleet_rollback(request, &order);
     }
     buf_done(&arguments);
 }
 
-void api_fleet_node(const struct web_ask *ask)
+void api_fleet_drain_node(const struct web_ask *request)
 {
-    struct bytes rest = ask->rest;
+    struct bytes rest = request->rest;
     uint64_t node = 0;
-    if (text_parse_u64(api_fleet_element(&rest), &node) != ERR_OK || node > UINT32_MAX ||
+    if (text_parse_u64(api_fleet_pop_segment(&rest), &node) != ERR_OK || node > UINT32_MAX ||
         !bytes_eq_str(rest, "drain")) {
-        web_refuse_path(ask->frontend, ask->http);
+        web_refuse_path(request->frontend, request->http);
         return;
     }
-    struct web_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
+    struct web_write *write = web_op_new(request->frontend, request->http, sizeof(*write));
     if (write != NULL) {
         struct buf body;
         buf_init(&body, ORDER_BYTES_MAX);
         write->done = web_answer_index;
         write->refused = api_fleet_reject;
         enum err err =
-            fleet_drain_encode((uint32_t)node, ask->http->method == HTTP1_METHOD_PUT, &body);
+            fleet_drain_encode((uint32_t)node, request->http->method == HTTP1_METHOD_PUT, &body);
         web_write_start(write, err, FLEET_CMD_DRAIN, buf_bytes(&body));
         buf_done(&body);
     }

@@ -35,7 +35,7 @@ static const char *const MESSAGES[][2] = {
 
 /* clang-format on */
 
-const char *api_fleet_rejection(const char *reason, char dest[API_FLEET_REJECTION_MAX])
+const char *api_fleet_rejection_message(const char *reason, char dest[API_FLEET_REJECTION_MAX])
 {
     for (size_t i = 0; i < COUNT_OF(MESSAGES); i++) {
         const size_t len = strlen(MESSAGES[i][0]);
@@ -51,5 +51,5 @@ void api_fleet_reject(struct web_write *write, const struct node_result *result)
 {
     char text[API_FLEET_REJECTION_MAX];
     web_refuse_by_rule(write->op.frontend, write->op.request, result->verdict.err,
-                       api_fleet_rejection(result->verdict.reason, text));
+                       api_fleet_rejection_message(result->verdict.reason, text));
 }

@@ -11,7 +11,7 @@
 
 /* State for iterating over the fleet's rows while rendering them. A row that the planner or a node
  * has not written yet is all zeroes. */
-struct fleet_showing {
+struct render_context {
     struct api_fleet_page page;
     struct arena arena;
     struct manifest manifest; /* the most recently loaded manifest */
@@ -23,14 +23,14 @@ struct fleet_showing {
     uint32_t outdated;
 };
 
-static enum err get_or_zero(struct table_txn *txn, enum fleet_row_kind kind, struct bytes name,
-                            uint32_t number, struct fleet_row *ret_row)
+static enum err get_row_or_zero(struct table_txn *txn, enum fleet_row_kind kind, struct bytes name,
+                                uint32_t number, struct fleet_row *ret_row)
 {
     enum err err = fleet_get_row(txn, kind, name, number, ret_row);
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static void load_shown_manifest(struct fleet_showing *s, const struct fleet_release *release)
+static void load_manifest_to_render(struct render_context *s, const struct fleet_release *release)
 {
     const char *reason = NULL;
     arena_reset(&s->arena);
@@ -40,7 +40,7 @@ static void load_shown_manifest(struct fleet_showing *s, const struct fleet_rele
 }
 
 /* Writes a timestamp as the field `key` in UTC, or null if `time_ms` is 0. */
-static void show_fleet_time(struct json_out *out, const char *key, clk_ms time_ms)
+static void render_fleet_time(struct json_out *out, const char *key, clk_ms time_ms)
 {
     char text[25];
     text_utc(clk_meta_date(time_ms), text);
@@ -52,7 +52,7 @@ static void show_fleet_time(struct json_out *out, const char *key, clk_ms time_m
     }
 }
 
-static void show_fleet_hash(struct json_out *out, const char *key, struct bytes hash)
+static void render_fleet_hash(struct json_out *out, const char *key, struct bytes hash)
 {
     struct artifact_hash copy;
     char text[ARTIFACT_NAME_MAX] = "";
@@ -65,8 +65,8 @@ static void show_fleet_hash(struct json_out *out, const char *key, struct bytes 
 
 /* Writes the rows of one `kind` that belong to the page's service, as a JSON array in the field
  * `key`. */
-static enum err show_fleet_rows(struct fleet_showing *s, const char *key, enum fleet_row_kind kind,
-                                fleet_visit_fn *visit)
+static enum err render_fleet_rows(struct render_context *s, const char *key,
+                                  enum fleet_row_kind kind, fleet_visit_fn *visit)
 {
     json_out_field_array(s->page.out, key);
     TRY(fleet_each_row(s->page.txn, kind, s->page.name, visit, s));
@@ -76,7 +76,7 @@ static enum err show_fleet_rows(struct fleet_showing *s, const char *key, enum f
 
 /* ---- instances ------------------------------------------------------------------------------- */
 
-struct instance_sight {
+struct instance_status {
     struct fleet_row report; /* `born` is 0 if the instance's node has not reported yet */
     struct member member;
     /* The instance has or will have a process. False if it has ended or was abandoned with its
@@ -84,27 +84,27 @@ struct instance_sight {
     bool alive;
 };
 
-static enum err see_instance(struct table_txn *txn, const struct fleet_row *row,
-                             struct instance_sight *ret_sight)
+static enum err read_instance_status(struct table_txn *txn, const struct fleet_row *row,
+                                     struct instance_status *ret_status)
 {
-    ret_sight->member = (struct member){.state = MEMBER_LEFT};
-    enum err err = member_get(txn, row->instance.node, &ret_sight->member);
+    ret_status->member = (struct member){.state = MEMBER_LEFT};
+    enum err err = member_get(txn, row->instance.node, &ret_status->member);
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
-        err = get_or_zero(txn, FLEET_REPORT, row->name, row->number, &ret_sight->report);
+        err = get_row_or_zero(txn, FLEET_REPORT, row->name, row->number, &ret_status->report);
     }
-    ret_sight->alive =
-        err == ERR_OK && !fleet_state_is_final(ret_sight->report.report.state) &&
-        (row->instance.desired != FLEET_GONE || ret_sight->member.state == MEMBER_ALIVE);
+    ret_status->alive =
+        err == ERR_OK && !fleet_state_is_final(ret_status->report.report.state) &&
+        (row->instance.desired != FLEET_GONE || ret_status->member.state == MEMBER_ALIVE);
     return err;
 }
 
-static void show_report(struct json_out *out, const struct fleet_instance *instance,
-                        const struct fleet_report *report)
+static void render_instance_report(struct json_out *out, const struct fleet_instance *instance,
+                                   const struct fleet_report *report)
 {
     json_out_field_str(out, "state",
                        report->created_index > 0 ? FLEET_STATE_NAMES[report->state] : "placed");
-    show_fleet_time(out, "since",
-                    report->created_index > 0 ? report->state_ms : instance->desired_ms);
+    render_fleet_time(out, "since",
+                      report->created_index > 0 ? report->state_ms : instance->desired_ms);
     json_out_field_bool(out, "routed", report->routed);
     json_out_field_u64(out, "pid", report->pid);
     json_out_field_bytes(out, "address", report->address);
@@ -115,7 +115,7 @@ static void show_report(struct json_out *out, const struct fleet_instance *insta
     json_out_field_bytes(out, "text", report->text);
 }
 
-static void show_instance_usage(const struct api_fleet_page *page, const struct fleet_row *row)
+static void render_instance_usage(const struct api_fleet_page *page, const struct fleet_row *row)
 {
     struct instance_usage usage;
     if (load_report_usage_of_instance(page->usage, row->instance.node, row->name, row->number,
@@ -129,16 +129,16 @@ static void show_instance_usage(const struct api_fleet_page *page, const struct 
 
 /* Writes one instance as JSON if it belongs on the page. The page of a job run shows that run's
  * instances. Other pages show all instances except job tasks that are no longer alive. */
-static enum err show_fleet_instance(void *context, const struct fleet_row *row)
+static enum err render_fleet_instance(void *context, const struct fleet_row *row)
 {
-    struct fleet_showing *s = context;
+    struct render_context *s = context;
     struct json_out *out = s->page.out;
     const struct fleet_instance *instance = &row->instance;
     const bool is_task = instance->role == FLEET_TASK;
-    struct instance_sight sight;
+    struct instance_status status;
     char id[FLEET_ID_MAX];
-    TRY(see_instance(s->page.txn, row, &sight));
-    if (s->page.number > 0 ? instance->run != s->page.number : is_task && !sight.alive) {
+    TRY(read_instance_status(s->page.txn, row, &status));
+    if (s->page.number > 0 ? instance->run != s->page.number : is_task && !status.alive) {
         return ERR_OK;
     }
     json_out_object(out);
@@ -149,14 +149,14 @@ static enum err show_fleet_instance(void *context, const struct fleet_row *row)
         json_out_field_u64(out, "run", instance->run);
         json_out_field_u64(out, "task", instance->task);
     }
-    json_out_field_bytes(out, "node", sight.member.name);
+    json_out_field_bytes(out, "node", status.member.name);
     json_out_field_u64(out, "node_id", instance->node);
-    json_out_field_str(out, "node_state", member_state_name(sight.member.state));
+    json_out_field_str(out, "node_state", member_state_name(status.member.state));
     json_out_field_str(out, "wish", FLEET_DESIRED_STATE_NAMES[instance->desired]);
-    json_out_field_bool(out, "alive", sight.alive);
-    show_report(out, instance, &sight.report.report);
-    if (sight.alive) {
-        show_instance_usage(&s->page, row);
+    json_out_field_bool(out, "alive", status.alive);
+    render_instance_report(out, instance, &status.report.report);
+    if (status.alive) {
+        render_instance_usage(&s->page, row);
     }
     json_out_object_end(out);
     return ERR_OK;
@@ -164,16 +164,16 @@ static enum err show_fleet_instance(void *context, const struct fleet_row *row)
 
 static enum err count_fleet_instance(void *context, const struct fleet_row *row)
 {
-    struct fleet_showing *s = context;
-    struct instance_sight sight;
-    const struct fleet_report *report = &sight.report.report;
-    TRY(see_instance(s->page.txn, row, &sight));
-    s->alive += sight.alive;
+    struct render_context *s = context;
+    struct instance_status status;
+    const struct fleet_report *report = &status.report.report;
+    TRY(read_instance_status(s->page.txn, row, &status));
+    s->alive += status.alive;
     if (row->instance.role == FLEET_SERVER) {
         const bool serves = row->instance.desired == FLEET_SERVING;
-        s->ready += serves && report->state == FLEET_READY && sight.member.state == MEMBER_ALIVE &&
+        s->ready += serves && report->state == FLEET_READY && status.member.state == MEMBER_ALIVE &&
                     (report->routed || report->address.len == 0);
-        s->outdated += sight.alive && row->instance.desired != FLEET_HIDDEN &&
+        s->outdated += status.alive && row->instance.desired != FLEET_HIDDEN &&
                        row->instance.created_index < s->service.service.restarted;
         s->failing += row->instance.desired != FLEET_GONE &&
                       (report->state == FLEET_UNREADY || report->state == FLEET_BACKING_OFF ||
@@ -186,7 +186,7 @@ static enum err count_fleet_instance(void *context, const struct fleet_row *row)
 /* ---- releases and runs ----------------------------------------------------------------------- */
 
 /* Writes the fields `image` and `image_id` if the release runs a container. */
-static void show_release_image(struct json_out *out, struct bytes manifest)
+static void render_release_image(struct json_out *out, struct bytes manifest)
 {
     const struct shape_field *field = NULL;
     struct bytes value;
@@ -200,43 +200,43 @@ static void show_release_image(struct json_out *out, struct bytes manifest)
     }
 }
 
-static void show_release_fields(struct json_out *out, const struct fleet_row *row)
+static void render_release_fields(struct json_out *out, const struct fleet_row *row)
 {
     const struct fleet_release *release = &row->release;
     json_out_field_u64(out, "number", row->number);
     json_out_field_str(out, "phase", FLEET_PHASE_NAMES[release->phase]);
     json_out_field_bool(out, "ended", fleet_phase_is_final(release->phase));
-    show_fleet_time(out, "since", release->phase_ms);
+    render_fleet_time(out, "since", release->phase_ms);
     json_out_field_bytes(out, "reason", release->reason);
     json_out_field_u64(out, "again", release->repeats);
     json_out_field_bytes(out, "who", release->who);
-    show_fleet_time(out, "made", release->created_ms);
-    show_fleet_hash(out, "hash", release->hash);
-    show_fleet_hash(out, "artifact", release->artifact);
-    show_release_image(out, release->manifest);
+    render_fleet_time(out, "made", release->created_ms);
+    render_fleet_hash(out, "hash", release->hash);
+    render_fleet_hash(out, "artifact", release->artifact);
+    render_release_image(out, release->manifest);
 }
 
-static void show_run_fields(struct json_out *out, const struct fleet_row *row)
+static void render_run_fields(struct json_out *out, const struct fleet_row *row)
 {
     json_out_field_u64(out, "number", row->number);
     json_out_field_str(out, "state", FLEET_RUN_STATE_NAMES[row->run.state]);
     json_out_field_bool(out, "ended", row->run.state >= FLEET_RUN_DONE);
-    show_fleet_time(out, "since", row->run.state_ms);
+    render_fleet_time(out, "since", row->run.state_ms);
     json_out_field_bytes(out, "reason", row->run.reason);
     json_out_field_u64(out, "release", row->run.release);
     json_out_field_u64(out, "tasks", row->run.tasks);
     json_out_field_bytes(out, "who", row->run.who);
-    show_fleet_time(out, "made", row->run.created_ms);
+    render_fleet_time(out, "made", row->run.created_ms);
 }
 
-static enum err show_release_or_run(void *context, const struct fleet_row *row)
+static enum err render_release_or_run(void *context, const struct fleet_row *row)
 {
-    struct json_out *out = ((const struct fleet_showing *)context)->page.out;
+    struct json_out *out = ((const struct render_context *)context)->page.out;
     json_out_object(out);
     if (row->kind == FLEET_RELEASE) {
-        show_release_fields(out, row);
+        render_release_fields(out, row);
     } else {
-        show_run_fields(out, row);
+        render_run_fields(out, row);
     }
     json_out_object_end(out);
     return ERR_OK;
@@ -245,7 +245,7 @@ static enum err show_release_or_run(void *context, const struct fleet_row *row)
 /* ---- services -------------------------------------------------------------------------------- */
 
 /* Returns the service's desired number of instances, even before the planner has set a count. */
-static uint32_t wanted_of(const struct fleet_showing *s)
+static uint32_t desired_instance_count(const struct render_context *s)
 {
     const struct fleet_service *service = &s->service.service;
     const uint32_t count = s->deployment.deployment.count;
@@ -256,7 +256,7 @@ static uint32_t wanted_of(const struct fleet_showing *s)
     return service->pinned ? service->count : is_planned ? count : s->manifest.scale.min;
 }
 
-static const char *state_of_service(const struct fleet_showing *s, uint32_t phase)
+static const char *state_of_service(const struct render_context *s, uint32_t phase)
 {
     const struct fleet_service *service = &s->service.service;
     if (service->stopped) {
@@ -268,16 +268,16 @@ static const char *state_of_service(const struct fleet_showing *s, uint32_t phas
     if (phase > FLEET_STABLE && s->deployment.deployment.stable == 0) {
         return "failed";
     }
-    if (s->ready < wanted_of(s)) {
+    if (s->ready < desired_instance_count(s)) {
         return s->ready > 0 ? "degraded" : "down";
     }
     if (s->manifest.job.given) {
         return s->alive > 0 ? "running" : "idle";
     }
-    return wanted_of(s) > 0 ? "running" : service->pinned ? "idle" : "sleeping";
+    return desired_instance_count(s) > 0 ? "running" : service->pinned ? "idle" : "sleeping";
 }
 
-static const char *problem_of_service(const struct fleet_showing *s, uint32_t phase,
+static const char *problem_of_service(const struct render_context *s, uint32_t phase,
                                       const struct fleet_run *run)
 {
     if (s->service.service.stopped) {
@@ -295,11 +295,11 @@ static const char *problem_of_service(const struct fleet_showing *s, uint32_t ph
     return run->state == FLEET_RUN_FAILED ? "run_failed" : "";
 }
 
-static void show_deployment(const struct fleet_showing *s)
+static void render_deployment(const struct render_context *s)
 {
     const struct fleet_deployment *deployment = &s->deployment.deployment;
     struct json_out *out = s->page.out;
-    json_out_field_u64(out, "count", wanted_of(s));
+    json_out_field_u64(out, "count", desired_instance_count(s));
     json_out_field_u64(out, "ready", s->ready);
     json_out_field_u64(out, "alive", s->alive);
     json_out_field_u64(out, "outdated", s->outdated);
@@ -307,7 +307,7 @@ static void show_deployment(const struct fleet_showing *s)
     json_out_field_u64(out, "min", s->manifest.scale.min);
     json_out_field_u64(out, "max", s->manifest.scale.max);
     json_out_field_bytes(out, "count_reason", deployment->count_reason);
-    show_fleet_time(out, "count_since", deployment->count_ms);
+    render_fleet_time(out, "count_since", deployment->count_ms);
     json_out_field_u64(out, "stable", deployment->stable);
     json_out_field_u64(out, "candidate", deployment->candidate);
     json_out_field_u64(out, "weighted", deployment->weighted);
@@ -317,7 +317,8 @@ static void show_deployment(const struct fleet_showing *s)
 
 /* Writes the rollout progress of the newest release: its canary step, and the earliest time at
  * which that step or the monitoring period ends. */
-static void show_progress(const struct fleet_showing *s, const struct fleet_release *newest)
+static void render_rollout_progress(const struct render_context *s,
+                                    const struct fleet_release *newest)
 {
     const struct fleet_deployment *deployment = &s->deployment.deployment;
     struct manifest_step step = {0, 0};
@@ -331,10 +332,10 @@ static void show_progress(const struct fleet_showing *s, const struct fleet_rele
     const bool is_timed = (in_step || newest->phase == FLEET_WATCHING) && deployment->step_ms > 0;
     json_out_field_u64(s->page.out, "step", in_step ? deployment->step + 1 : 0);
     json_out_field_u64(s->page.out, "steps", steps);
-    show_fleet_time(s->page.out, "until", is_timed ? deployment->step_ms + hold / CLK_MS(1) : 0);
+    render_fleet_time(s->page.out, "until", is_timed ? deployment->step_ms + hold / CLK_MS(1) : 0);
 }
 
-static enum err show_summary(struct fleet_showing *s, const struct fleet_row *service)
+static enum err render_service_summary(struct render_context *s, const struct fleet_row *service)
 {
     struct table_txn *txn = s->page.txn;
     struct json_out *out = s->page.out;
@@ -343,70 +344,70 @@ static enum err show_summary(struct fleet_showing *s, const struct fleet_row *se
     struct fleet_row run;
     s->service = *service;
     s->alive = s->ready = s->failing = s->outdated = 0;
-    TRY(get_or_zero(txn, FLEET_DEPLOYMENT, name, 0, &s->deployment));
-    TRY(get_or_zero(txn, FLEET_RELEASE, name, service->service.last_release, &newest));
-    TRY(get_or_zero(txn, FLEET_RUN, name, service->service.last_run, &run));
+    TRY(get_row_or_zero(txn, FLEET_DEPLOYMENT, name, 0, &s->deployment));
+    TRY(get_row_or_zero(txn, FLEET_RELEASE, name, service->service.last_release, &newest));
+    TRY(get_row_or_zero(txn, FLEET_RUN, name, service->service.last_run, &run));
     TRY(fleet_each_row(txn, FLEET_INSTANCE, name, count_fleet_instance, s));
-    load_shown_manifest(s, &newest.release);
+    load_manifest_to_render(s, &newest.release);
     json_out_field_bytes(out, "name", name);
     json_out_field_str(out, "kind", s->manifest.job.given ? "job" : "service");
     json_out_field_str(out, "state", state_of_service(s, newest.release.phase));
     json_out_field_str(out, "problem", problem_of_service(s, newest.release.phase, &run.run));
-    show_deployment(s);
-    show_progress(s, &newest.release);
+    render_deployment(s);
+    render_rollout_progress(s, &newest.release);
     json_out_field_bytes(out, "schedule", s->manifest.job.schedule);
     json_out_field_bytes(out, "timezone", s->manifest.job.timezone);
     json_out_key(out, "release");
-    enum err err = show_release_or_run(s, &newest);
+    enum err err = render_release_or_run(s, &newest);
     if (err == ERR_OK && run.run.created_ms > 0) {
         json_out_key(out, "run");
-        err = show_release_or_run(s, &run);
+        err = render_release_or_run(s, &run);
     }
     return err;
 }
 
-static enum err show_listed_service(void *context, const struct fleet_row *row)
+static enum err render_listed_service(void *context, const struct fleet_row *row)
 {
-    struct fleet_showing *s = context;
+    struct render_context *s = context;
     json_out_object(s->page.out);
     s->page.name = row->name;
-    TRY(show_summary(s, row));
+    TRY(render_service_summary(s, row));
     if (s->page.instances) {
-        TRY(show_fleet_rows(s, "instances", FLEET_INSTANCE, show_fleet_instance));
+        TRY(render_fleet_rows(s, "instances", FLEET_INSTANCE, render_fleet_instance));
     }
     json_out_object_end(s->page.out);
     return ERR_OK;
 }
 
-static void begin_showing(struct fleet_showing *s, const struct api_fleet_page *page)
+static void init_render_context(struct render_context *s, const struct api_fleet_page *page)
 {
-    *s = (struct fleet_showing){.page = *page};
+    *s = (struct render_context){.page = *page};
     manifest_arena_init(&s->arena);
 }
 
-enum err api_fleet_show_services(const struct api_fleet_page *page)
+enum err api_fleet_render_services(const struct api_fleet_page *page)
 {
-    struct fleet_showing s;
-    begin_showing(&s, page);
-    enum err err = show_fleet_rows(&s, "services", FLEET_SERVICE, show_listed_service);
+    struct render_context s;
+    init_render_context(&s, page);
+    enum err err = render_fleet_rows(&s, "services", FLEET_SERVICE, render_listed_service);
     arena_done(&s.arena);
     return err;
 }
 
-static enum err render_service_details(struct fleet_showing *s)
+static enum err render_service_details(struct render_context *s)
 {
     struct fleet_row row;
     TRY(fleet_get_row(s->page.txn, FLEET_SERVICE, s->page.name, 0, &row));
-    TRY(show_summary(s, &row));
-    TRY(show_fleet_rows(s, "releases", FLEET_RELEASE, show_release_or_run));
-    TRY(show_fleet_rows(s, "instances", FLEET_INSTANCE, show_fleet_instance));
-    return show_fleet_rows(s, "runs", FLEET_RUN, show_release_or_run);
+    TRY(render_service_summary(s, &row));
+    TRY(render_fleet_rows(s, "releases", FLEET_RELEASE, render_release_or_run));
+    TRY(render_fleet_rows(s, "instances", FLEET_INSTANCE, render_fleet_instance));
+    return render_fleet_rows(s, "runs", FLEET_RUN, render_release_or_run);
 }
 
-enum err api_fleet_show_service(const struct api_fleet_page *page)
+enum err api_fleet_render_service(const struct api_fleet_page *page)
 {
-    struct fleet_showing s;
-    begin_showing(&s, page);
+    struct render_context s;
+    init_render_context(&s, page);
     json_out_field_bool(page->out, "may_deploy", page->may_deploy);
     const enum err err = render_service_details(&s);
     arena_done(&s.arena);
@@ -425,8 +426,8 @@ static bool has_other_value(const struct shape_list *env, const struct shape_ite
 
 /* Replaces the values of variables with "***", and marks those that have another value in `other`.
  * References to secrets stay visible. */
-static enum err hide_values(struct fleet_showing *s, struct shape_list *env,
-                            const struct shape_list *other)
+static enum err redact_variable_values(struct render_context *s, struct shape_list *env,
+                                       const struct shape_list *other)
 {
     struct shape_item *items = arena_alloc(&s->arena, (env->count + 1) * sizeof(*items));
     for (uint32_t i = 0; i < env->count && items != NULL; i++) {
@@ -441,29 +442,29 @@ static enum err hide_values(struct fleet_showing *s, struct shape_list *env,
 }
 
 /* Writes the loaded manifest. Hidden values are compared with those in `other`. */
-static enum err render_service_file(struct fleet_showing *s, const struct manifest *other)
+static enum err render_service_file(struct render_context *s, const struct manifest *other)
 {
     if (!s->page.may_deploy) {
-        TRY(hide_values(s, &s->manifest.env, &other->env));
-        TRY(hide_values(s, &s->manifest.build.args, &other->build.args));
+        TRY(redact_variable_values(s, &s->manifest.env, &other->env));
+        TRY(redact_variable_values(s, &s->manifest.build.args, &other->build.args));
     }
     return manifest_show(&s->manifest, s->page.out);
 }
 
-enum err api_fleet_show_release(const struct api_fleet_page *page)
+enum err api_fleet_render_release(const struct api_fleet_page *page)
 {
-    struct fleet_showing s;
+    struct render_context s;
     struct fleet_row row;
-    struct fleet_showing other;
+    struct render_context other;
     struct fleet_row other_row;
     TRY(fleet_get_row(page->txn, FLEET_RELEASE, page->name, page->number, &row));
     TRY(fleet_get_row(page->txn, FLEET_RELEASE, page->name,
                       page->against > 0 ? page->against : page->number, &other_row));
-    begin_showing(&other, page);
-    load_shown_manifest(&other, &other_row.release);
-    begin_showing(&s, page);
-    load_shown_manifest(&s, &row.release);
-    show_release_fields(page->out, &row);
+    init_render_context(&other, page);
+    load_manifest_to_render(&other, &other_row.release);
+    init_render_context(&s, page);
+    load_manifest_to_render(&s, &row.release);
+    render_release_fields(page->out, &row);
     json_out_key(page->out, "file");
     const enum err err = render_service_file(&s, &other.manifest);
     arena_done(&other.arena);
@@ -473,10 +474,10 @@ enum err api_fleet_show_release(const struct api_fleet_page *page)
 
 /* Writes the arguments of the page's run. Like environment values, they are hidden from callers
  * that may not deploy. */
-static enum err show_run_arguments(const struct api_fleet_page *page)
+static enum err render_run_arguments(const struct api_fleet_page *page)
 {
     struct fleet_row row;
-    TRY(get_or_zero(page->txn, FLEET_ARGUMENTS, page->name, page->number, &row));
+    TRY(get_row_or_zero(page->txn, FLEET_ARGUMENTS, page->name, page->number, &row));
     json_out_field_array(page->out, "args");
     for (struct bytes rest = row.arguments; rest.len > 0;) {
         const size_t len = bytes_find(rest, 0);
@@ -488,39 +489,39 @@ static enum err show_run_arguments(const struct api_fleet_page *page)
     return ERR_OK;
 }
 
-enum err api_fleet_show_run(const struct api_fleet_page *page)
+enum err api_fleet_render_run(const struct api_fleet_page *page)
 {
-    struct fleet_showing s = {.page = *page};
+    struct render_context s = {.page = *page};
     struct fleet_row row;
     TRY(fleet_get_row(page->txn, FLEET_RUN, page->name, page->number, &row));
-    show_run_fields(page->out, &row);
-    TRY(show_run_arguments(page));
-    enum err err = get_or_zero(page->txn, FLEET_DEPLOYMENT, page->name, 0, &row);
+    render_run_fields(page->out, &row);
+    TRY(render_run_arguments(page));
+    enum err err = get_row_or_zero(page->txn, FLEET_DEPLOYMENT, page->name, 0, &row);
     json_out_field_bytes(page->out, "waiting", row.deployment.waiting);
     TRY(err);
-    return show_fleet_rows(&s, "instances", FLEET_INSTANCE, show_fleet_instance);
+    return render_fleet_rows(&s, "instances", FLEET_INSTANCE, render_fleet_instance);
 }
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
 
-struct nodes_showing {
-    struct fleet_showing s;
+struct nodes_render_context {
+    struct render_context s;
     struct fleet_row release; /* the release whose manifest is currently loaded */
     struct fleet_node taken[MEMBER_COUNT_MAX + 1];
 };
 
-static enum err add_taken(void *context, const struct fleet_row *row)
+static enum err add_reserved_resources(void *context, const struct fleet_row *row)
 {
-    struct nodes_showing *all = context;
+    struct nodes_render_context *all = context;
     struct table_txn *txn = all->s.page.txn;
-    struct instance_sight sight;
-    enum err err = see_instance(txn, row, &sight);
-    if (!sight.alive || row->instance.node > MEMBER_COUNT_MAX) {
+    struct instance_status status;
+    enum err err = read_instance_status(txn, row, &status);
+    if (!status.alive || row->instance.node > MEMBER_COUNT_MAX) {
         return err;
     }
     if (all->release.number != row->instance.release || !bytes_eq(all->release.name, row->name)) {
-        err = get_or_zero(txn, FLEET_RELEASE, row->name, row->instance.release, &all->release);
-        load_shown_manifest(&all->s, &all->release.release);
+        err = get_row_or_zero(txn, FLEET_RELEASE, row->name, row->instance.release, &all->release);
+        load_manifest_to_render(&all->s, &all->release.release);
     }
     struct fleet_node *taken = &all->taken[row->instance.node];
     taken->instances++;
@@ -529,16 +530,17 @@ static enum err add_taken(void *context, const struct fleet_row *row)
     return err;
 }
 
-static void show_room(struct json_out *out, const char *key, const struct fleet_node *room)
+static void render_resources(struct json_out *out, const char *key,
+                             const struct fleet_node *resources)
 {
     json_out_field_object(out, key);
-    json_out_field_u64(out, "instances", room->instances);
-    json_out_field_u64(out, "memory", room->memory);
-    json_out_field_double(out, "cpu", room->cpu / 1000.0);
+    json_out_field_u64(out, "instances", resources->instances);
+    json_out_field_u64(out, "memory", resources->memory);
+    json_out_field_double(out, "cpu", resources->cpu / 1000.0);
     json_out_object_end(out);
 }
 
-static void show_node_usage(const struct api_fleet_page *page, raft_node_id node)
+static void render_node_usage(const struct api_fleet_page *page, raft_node_id node)
 {
     struct machine_usage usage;
     if (load_report_usage_of_node(page->usage, node, &usage)) {
@@ -551,7 +553,7 @@ static void show_node_usage(const struct api_fleet_page *page, raft_node_id node
     }
 }
 
-static void show_warning(struct json_out *out, struct bytes warning)
+static void render_warning(struct json_out *out, struct bytes warning)
 {
     const struct bytes sign = BYTES_LITERAL(FLEET_NOT_ISOLATED);
     const uint8_t *found =
@@ -562,9 +564,9 @@ static void show_warning(struct json_out *out, struct bytes warning)
                          found != NULL ? bytes_from(warning, at + sign.len) : BYTES_LITERAL(""));
 }
 
-static enum err show_fleet_node(void *context, const struct member *member)
+static enum err render_fleet_node(void *context, const struct member *member)
 {
-    const struct nodes_showing *all = context;
+    const struct nodes_render_context *all = context;
     struct json_out *out = all->s.page.out;
     struct fleet_row row;
     enum err err =
@@ -580,27 +582,28 @@ static enum err show_fleet_node(void *context, const struct member *member)
     json_out_field_bool(out, "draining", row.node.draining);
     json_out_field_bytes(out, "labels", row.node.labels);
     json_out_field_bytes(out, "refusal", row.node.refusal);
-    show_warning(out, row.node.warning);
+    render_warning(out, row.node.warning);
     if (err == ERR_OK) {
-        show_room(out, "offers", &row.node);
+        render_resources(out, "offers", &row.node);
     }
-    show_room(out, "taken", &all->taken[member->node]);
-    show_node_usage(&all->s.page, member->node);
+    render_resources(out, "taken", &all->taken[member->node]);
+    render_node_usage(&all->s.page, member->node);
     json_out_object_end(out);
     return ERR_OK;
 }
 
-enum err api_fleet_show_nodes(const struct api_fleet_page *page)
+enum err api_fleet_render_nodes(const struct api_fleet_page *page)
 {
-    struct nodes_showing *all = mem_alloc(sizeof(*all));
-    begin_showing(&all->s, page);
+    struct nodes_render_context *all = mem_alloc(sizeof(*all));
+    init_render_context(&all->s, page);
     struct utsname system = {.machine = ""};
     (void)uname(&system);
     json_out_field_str(page->out, "arch", system.machine);
     json_out_field_array(page->out, "nodes");
-    enum err err = fleet_each_row(page->txn, FLEET_INSTANCE, bytes_of(NULL, 0), add_taken, all);
+    enum err err =
+        fleet_each_row(page->txn, FLEET_INSTANCE, bytes_of(NULL, 0), add_reserved_resources, all);
     if (err == ERR_OK) {
-        err = member_each(page->txn, show_fleet_node, all);
+        err = member_each(page->txn, render_fleet_node, all);
     }
     json_out_array_end(page->out);
     arena_done(&all->s.arena);

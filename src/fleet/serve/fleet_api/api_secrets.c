@@ -15,9 +15,9 @@ enum {
     SECRET_TRIES = 8 /* attempts per write, if concurrent writes conflict with it */
 };
 
-static struct secret_manager *secrets_of(const struct web_ask *ask)
+static struct secret_manager *secret_manager_of(const struct web_ask *request)
 {
-    return ((const struct fleet_api *)api_context(ask))->secrets;
+    return ((const struct fleet_api *)api_context(request))->secrets;
 }
 
 /* ---- listing --------------------------------------------------------------------------------- */
@@ -64,7 +64,7 @@ static enum err list_secret_version(void *context, const struct secret_store *se
 static enum err render_secrets(struct api_read *read, struct json_out *out,
                                const struct node_snapshot *snapshot, uint64_t index)
 {
-    struct secret_listing listing = {.secrets = secrets_of(&read->ask), .out = out};
+    struct secret_listing listing = {.secrets = secret_manager_of(&read->ask), .out = out};
     (void)index;
     json_out_object(out);
     json_out_field_array(out, "secrets");
@@ -76,9 +76,9 @@ static enum err render_secrets(struct api_read *read, struct json_out *out,
     return err;
 }
 
-void api_secrets(const struct web_ask *ask)
+void api_secrets_list(const struct web_ask *request)
 {
-    api_read_render(ask, render_secrets);
+    api_read_render(request, render_secrets);
 }
 
 /* ---- setting a secret ------------------------------------------------------------------------ */
@@ -86,9 +86,9 @@ void api_secrets(const struct web_ask *ask)
 /* State of a request that sets a secret. Allocated by web_op_new. Each step is a read followed by a
  * write: first the new version of the secret, then a new release of each service that follows it.
  * The steps continue even if the client disconnects. */
-struct secret_setting {
+struct secret_set_request {
     struct web_op op; /* must be the first member */
-    struct web_ask ask;
+    struct web_ask request;
     struct node_call call;
     struct node_reading reading;
     struct node_proposal proposal;
@@ -105,11 +105,11 @@ struct secret_setting {
     struct json_out out;
 };
 
-static void read_for_secret(struct secret_setting *set);
+static void start_next_secret_read(struct secret_set_request *set);
 
-static void cancel_secret_setting(struct web_op *op)
+static void cancel_secret_request(struct web_op *op)
 {
-    struct secret_setting *set = CONTAINER_OF(op, struct secret_setting, op);
+    struct secret_set_request *set = CONTAINER_OF(op, struct secret_set_request, op);
     if (set->reads) {
         node_read_cancel(op->frontend->web->edge, &set->reading);
     }
@@ -118,7 +118,7 @@ static void cancel_secret_setting(struct web_op *op)
     }
 }
 
-static void refuse_secret(struct secret_setting *set, enum err err, const char *text)
+static void reject_secret_request(struct secret_set_request *set, enum err err, const char *text)
 {
     text = text[0] != '\0' ? text : err_text(err);
     web_op_end(&set->op);
@@ -130,16 +130,16 @@ static void refuse_secret(struct secret_setting *set, enum err err, const char *
         text);
 }
 
-static void begin_secret_answer(struct secret_setting *set)
+static void begin_secret_response(struct secret_set_request *set)
 {
     if (set->is_new) {
         log_event(LOG_SEALED_CHANGED, "change=set path=%.*s version=%u who=%.*s",
-                  BYTES_PRINT(set->ask.rest), set->version, BYTES_PRINT(set->call.principal));
+                  BYTES_PRINT(set->request.rest), set->version, BYTES_PRINT(set->call.principal));
     }
     set->is_set = true;
     set->tries = 0;
-    web_object_begin(&set->ask, &set->out);
-    json_out_field_bytes(&set->out, "path", set->ask.rest);
+    web_object_begin(&set->request, &set->out);
+    json_out_field_bytes(&set->out, "path", set->request.rest);
     json_out_field_u64(&set->out, "version", set->version);
     json_out_field_bool(&set->out, "changed", set->is_new);
     json_out_field_array(&set->out, "services");
@@ -147,7 +147,8 @@ static void begin_secret_answer(struct secret_setting *set)
 
 /* Adds the current service's result to the response: its new `release`, or the error `why_not` if
  * `release` is 0. Then marks the service as done. */
-static void tell_follower(struct secret_setting *set, uint64_t release, const char *why_not)
+static void add_redeploy_result(struct secret_set_request *set, uint64_t release,
+                                const char *why_not)
 {
     json_out_object(&set->out);
     json_out_field_str(&set->out, "service", set->service);
@@ -164,34 +165,35 @@ static void tell_follower(struct secret_setting *set, uint64_t release, const ch
 static void on_secret_written(struct node_proposal *proposal, enum err err,
                               const struct node_result *result)
 {
-    struct secret_setting *set = CONTAINER_OF(proposal, struct secret_setting, proposal);
+    struct secret_set_request *set = CONTAINER_OF(proposal, struct secret_set_request, proposal);
     set->proposes = false;
     if (err != ERR_OK) {
-        refuse_secret(set, err, "");
+        reject_secret_request(set, err, "");
         return;
     }
     const struct apply_result *verdict = &result->verdict;
     char text[API_FLEET_REJECTION_MAX];
-    const char *reason = api_fleet_rejection(verdict->reason, text);
+    const char *reason = api_fleet_rejection_message(verdict->reason, text);
     const bool was_late = verdict->err == (set->is_set ? ERR_MISMATCH : ERR_CONFLICT);
     if (result->duplicate || (was_late && ++set->tries < SECRET_TRIES)) {
         set->is_new |=
             result->duplicate && !set->is_set; /* the next read shows what is left to do */
     } else if (set->is_set) {
-        tell_follower(set, verdict->err == ERR_OK ? verdict->value : 0, reason);
+        add_redeploy_result(set, verdict->err == ERR_OK ? verdict->value : 0, reason);
     } else if (verdict->err == ERR_OK) {
         set->is_new = true;
-        begin_secret_answer(set);
+        begin_secret_response(set);
     } else {
-        refuse_secret(set, verdict->err, reason);
+        reject_secret_request(set, verdict->err, reason);
         return;
     }
-    read_for_secret(set);
+    start_next_secret_read(set);
 }
 
 /* Proposes `command` unless it is empty, and frees it. Returns ERR_INCOMPLETE if the proposal is in
  * progress. */
-static enum err propose_for_secret(struct secret_setting *set, uint16_t kind, struct buf *command)
+static enum err propose_secret_command(struct secret_set_request *set, uint16_t kind,
+                                       struct buf *command)
 {
     enum err err = ERR_OK;
     if (command->len > 0) {
@@ -203,25 +205,26 @@ static enum err propose_for_secret(struct secret_setting *set, uint16_t kind, st
     return set->proposes ? ERR_INCOMPLETE : err;
 }
 
-static enum err seal_secret(struct secret_setting *set)
+static enum err encrypt_and_propose_secret(struct secret_set_request *set)
 {
     struct buf command;
     buf_init(&command, SECRET_STORE_COMMAND_MAX);
-    enum err err = secret_manager_put_encode(secrets_of(&set->ask), set->txn, set->ask.rest,
-                                             set->ask.http->body, &command, &set->version);
+    enum err err =
+        secret_manager_put_encode(secret_manager_of(&set->request), set->txn, set->request.rest,
+                                  set->request.http->body, &command, &set->version);
     command.len = err == ERR_OK ? command.len : 0;
-    const bool is_large = set->ask.http->body.len > SECRET_STORE_SMALL_MAX;
-    const enum err proposed = propose_for_secret(
+    const bool is_large = set->request.http->body.len > SECRET_STORE_SMALL_MAX;
+    const enum err proposed = propose_secret_command(
         set, is_large ? SECRET_STORE_CMD_PUT_LARGE : SECRET_STORE_CMD_PUT, &command);
     TRY(err);
     TRY(proposed);
-    begin_secret_answer(set);
+    begin_secret_response(set);
     return ERR_OK;
 }
 
-static enum err deploy_follower(void *context, const struct fleet_row *row)
+static enum err redeploy_dependent_service(void *context, const struct fleet_row *row)
 {
-    struct secret_setting *set = context;
+    struct secret_set_request *set = context;
     struct err_note note = {{0}};
     struct buf command;
     uint16_t kind = FLEET_CMD_DEPLOY;
@@ -232,82 +235,83 @@ static enum err deploy_follower(void *context, const struct fleet_row *row)
     buf_init(&command, API_FLEET_DEPLOY_BYTES_MAX);
     enum err err = bytes_to_cstr(row->name, set->service, sizeof(set->service));
     if (err == ERR_OK) {
-        err = secret_manager_follow_encode(set->txn, row->name, set->ask.rest, &command, &kind,
+        err = secret_manager_follow_encode(set->txn, row->name, set->request.rest, &command, &kind,
                                            &note);
     }
     if (err != ERR_OK) {
-        tell_follower(set, 0, note.text[0] != '\0' ? note.text : err_text(err));
+        add_redeploy_result(set, 0, note.text[0] != '\0' ? note.text : err_text(err));
         buf_clear(&command);
     }
-    return propose_for_secret(set, kind, &command);
+    return propose_secret_command(set, kind, &command);
 }
 
 static void on_secret_read(struct node_reading *reading, enum err err,
                            const struct node_snapshot *snapshot)
 {
-    struct secret_setting *set = CONTAINER_OF(reading, struct secret_setting, reading);
+    struct secret_set_request *set = CONTAINER_OF(reading, struct secret_set_request, reading);
     set->reads = false;
     set->txn = err == ERR_OK ? snapshot->txn : NULL;
     if (err == ERR_OK && !set->is_set) {
-        err = seal_secret(set);
+        err = encrypt_and_propose_secret(set);
     }
     if (err == ERR_OK) {
-        err = fleet_each_row(set->txn, FLEET_SERVICE, bytes_of(NULL, 0), deploy_follower, set);
+        err = fleet_each_row(set->txn, FLEET_SERVICE, bytes_of(NULL, 0), redeploy_dependent_service,
+                             set);
     }
     if (err == ERR_OK) {
         web_op_end(&set->op);
         json_out_array_end(&set->out);
-        web_answer_object(&set->ask, &set->out);
+        web_answer_object(&set->request, &set->out);
     } else if (err == ERR_DENIED) {
-        refuse_secret(set, ERR_CONFLICT, SECRET_MANAGER_KEYLESS);
+        reject_secret_request(set, ERR_CONFLICT, SECRET_MANAGER_KEYLESS);
     } else if (err != ERR_INCOMPLETE) {
-        refuse_secret(set, err, err == ERR_UNSUPPORTED ? WEB_NOT_YET : "");
+        reject_secret_request(set, err, err == ERR_UNSUPPORTED ? WEB_NOT_YET : "");
     }
 }
 
-static void read_for_secret(struct secret_setting *set)
+static void start_next_secret_read(struct secret_set_request *set)
 {
     set->reads = true;
     enum err err =
         node_read(set->op.frontend->web->edge, &set->call, NODE_CONSISTENT, &set->reading);
     if (err != ERR_OK) {
         set->reads = false;
-        refuse_secret(set, err, "");
+        reject_secret_request(set, err, "");
     }
 }
 
-static void set_secret(const struct web_ask *ask)
+static void set_secret(const struct web_ask *request)
 {
-    const size_t size = ask->http->body.len;
+    const size_t size = request->http->body.len;
     if (size == 0 || size > SECRET_STORE_VALUE_MAX) {
-        web_refuse(ask->frontend, ask->http, size == 0 ? ERR_BAD_INPUT : ERR_TOO_LARGE,
+        web_refuse(request->frontend, request->http, size == 0 ? ERR_BAD_INPUT : ERR_TOO_LARGE,
                    "a secret must have 1 to %d bytes, but this value has %zu",
                    SECRET_STORE_VALUE_MAX, size);
         return;
     }
-    if (size > SECRET_STORE_SMALL_MAX && node_level(ask->frontend->web->node) < LEVEL_FOURTH) {
-        web_refuse(ask->frontend, ask->http, ERR_UNSUPPORTED,
+    if (size > SECRET_STORE_SMALL_MAX && node_level(request->frontend->web->node) < LEVEL_FOURTH) {
+        web_refuse(request->frontend, request->http, ERR_UNSUPPORTED,
                    "a secret of more than %d bytes: " WEB_NOT_YET, SECRET_STORE_SMALL_MAX);
         return;
     }
     /* The write is accepted even if disks are nearly full, because the release that frees space may
      * need the secret. */
-    struct secret_setting *set = web_op_new(ask->frontend, ask->http, sizeof(*set));
+    struct secret_set_request *set = web_op_new(request->frontend, request->http, sizeof(*set));
     if (set != NULL) {
-        set->ask = *ask;
-        set->call = web_call(ask->http);
+        set->request = *request;
+        set->call = web_call(request->http);
         set->reading.done = on_secret_read;
         set->proposal.done = on_secret_written;
-        set->op.cancel = cancel_secret_setting;
+        set->op.cancel = cancel_secret_request;
         web_op_begin(&set->op);
-        read_for_secret(set);
+        start_next_secret_read(set);
     }
 }
 
 /* ---- removing -------------------------------------------------------------------------------- */
 
 /* State of the write that removes a secret. Allocated by web_op_new. */
-struct secret_removal {
+struct secret_remove_request {
     struct web_write write; /* must be the first member */
     struct bytes path;
 };
@@ -316,33 +320,34 @@ static void on_secret_removed(struct web_write *write, const struct node_result 
 {
     const struct node_call call = web_call(write->op.request);
     log_event(LOG_SEALED_CHANGED, "change=removed path=%.*s who=%.*s",
-              BYTES_PRINT(CONTAINER_OF(write, struct secret_removal, write)->path),
+              BYTES_PRINT(CONTAINER_OF(write, struct secret_remove_request, write)->path),
               BYTES_PRINT(call.principal));
     web_answer_index(write, result);
 }
 
-static void remove_secret(const struct web_ask *ask)
+static void remove_secret(const struct web_ask *request)
 {
-    struct secret_removal *removal = web_op_new(ask->frontend, ask->http, sizeof(*removal));
+    struct secret_remove_request *removal =
+        web_op_new(request->frontend, request->http, sizeof(*removal));
     struct buf command;
     if (removal != NULL) {
-        removal->path = ask->rest;
+        removal->path = request->rest;
         removal->write.done = on_secret_removed;
         removal->write.refused = api_fleet_reject;
         buf_init(&command, SECRET_STORE_COMMAND_MAX);
-        enum err err = secret_store_remove_encode(ask->rest, &command);
+        enum err err = secret_store_remove_encode(request->rest, &command);
         web_write_start(&removal->write, err, SECRET_STORE_CMD_REMOVE, buf_bytes(&command));
         buf_done(&command);
     }
 }
 
-void api_secret(const struct web_ask *ask)
+void api_secret_set_or_remove(const struct web_ask *request)
 {
-    if (!secret_store_path_is_valid(ask->rest)) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, SECRET_STORE_PATH_RULE);
-    } else if (ask->http->method == HTTP1_METHOD_DELETE) {
-        remove_secret(ask);
+    if (!secret_store_path_is_valid(request->rest)) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT, SECRET_STORE_PATH_RULE);
+    } else if (request->http->method == HTTP1_METHOD_DELETE) {
+        remove_secret(request);
     } else {
-        set_secret(ask);
+        set_secret(request);
     }
 }

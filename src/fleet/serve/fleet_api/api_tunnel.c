@@ -18,29 +18,29 @@
 #define TUNNEL_ID_MASK ((UINT64_C(1) << 53) - 1) /* IDs are exact as JSON numbers */
 
 /* State of one request that waits for the target node. Allocated by web_op_new. */
-struct tunnel_ask {
+struct forwarded_tunnel_request {
     struct web_op op; /* must be the first member */
-    struct web_ask ask;
-    struct pending_request request;
+    struct web_ask request;
+    struct pending_request pending;
     enum tunnel_verb verb;
     raft_node_id node;
     uint64_t id;
     uint64_t offset;
 };
 
-static enum err send_to_target(const struct tunnel_ask *own, enum tunnel_verb verb,
+static enum err send_to_target(const struct forwarded_tunnel_request *own, enum tunnel_verb verb,
                                struct bytes kind, struct bytes body)
 {
     struct buf message;
     buf_init(&message, TUNNEL_MESSAGE_MAX);
     struct writer w = writer_of(&message);
     write_u8(&w, (uint8_t)verb);
-    write_u64(&w, own->request.id);
+    write_u64(&w, own->pending.id);
     write_u64(&w, own->id);
     write_u64(&w, own->offset);
     if (verb == TUNNEL_OPEN) {
         write_blob(&w, kind);
-        write_blob(&w, web_call(own->ask.http).principal);
+        write_blob(&w, web_call(own->request.http).principal);
     }
     write_raw(&w, body);
     const enum err err = w.err != ERR_OK
@@ -52,35 +52,36 @@ static enum err send_to_target(const struct tunnel_ask *own, enum tunnel_verb ve
     return err;
 }
 
-static void unlist_ask(struct tunnel_ask *own)
+static void remove_pending_request(struct forwarded_tunnel_request *own)
 {
-    struct fleet_api *api = api_context(&own->ask);
-    request_table_remove(&api->tunnel_asks.table, &own->request);
-    if (request_table_count(&api->tunnel_asks.table) == 0) {
-        request_table_clear(&api->tunnel_asks.table);
+    struct fleet_api *api = api_context(&own->request);
+    request_table_remove(&api->tunnel_requests.table, &own->pending);
+    if (request_table_count(&api->tunnel_requests.table) == 0) {
+        request_table_clear(&api->tunnel_requests.table);
         lanes_handle(node_lanes(own->op.frontend->web->edge), LANES_TUNNEL, NULL);
     }
 }
 
-static void cancel_tunnel_ask(struct web_op *op)
+static void cancel_tunnel_request(struct web_op *op)
 {
-    struct tunnel_ask *own = CONTAINER_OF(op, struct tunnel_ask, op);
+    struct forwarded_tunnel_request *own = CONTAINER_OF(op, struct forwarded_tunnel_request, op);
     /* If this message is lost, the target node closes the tunnel after TUNNEL_SILENCE. */
     (void)send_to_target(own, TUNNEL_CLOSE, bytes_of(NULL, 0), bytes_of(NULL, 0));
-    unlist_ask(own);
+    remove_pending_request(own);
 }
 
-static void finish_tunnel_ask(struct tunnel_ask *own, enum err err, struct bytes body)
+static void finish_tunnel_request(struct forwarded_tunnel_request *own, enum err err,
+                                  struct bytes body)
 {
     struct json_out out;
-    unlist_ask(own);
+    remove_pending_request(own);
     web_op_end(&own->op);
     if (err != ERR_OK) {
         web_refuse(own->op.frontend, own->op.request, err, "%.*s", BYTES_PRINT(body));
     } else if (own->verb == TUNNEL_OPEN) {
-        web_object_begin(&own->ask, &out);
+        web_object_begin(&own->request, &out);
         json_out_field_u64(&out, "tunnel", own->id);
-        web_answer_object(&own->ask, &out);
+        web_answer_object(&own->request, &out);
     } else {
         const struct http_answer answer = {
             .status = 200, .content_type = BYTES_LITERAL("application/octet-stream"), .body = body};
@@ -93,53 +94,55 @@ static void on_target_response(struct lanes_handler *lane, struct lanes_at from,
     struct reader r = reader_of(body);
     const uint8_t err = read_u8(&r);
     const uint64_t tag = read_u64(&r);
-    struct fleet_api *api = CONTAINER_OF(lane, struct fleet_api, tunnel_asks.lane);
-    struct pending_request *request = request_table_find(&api->tunnel_asks.table, from.node, tag);
+    struct fleet_api *api = CONTAINER_OF(lane, struct fleet_api, tunnel_requests.lane);
+    struct pending_request *request =
+        request_table_find(&api->tunnel_requests.table, from.node, tag);
     if (request != NULL && reader_ok(&r)) {
-        finish_tunnel_ask(CONTAINER_OF(request, struct tunnel_ask, request),
-                          err < ERR_COUNT ? (enum err)err : ERR_IO, read_raw(&r, reader_left(&r)));
+        finish_tunnel_request(CONTAINER_OF(request, struct forwarded_tunnel_request, pending),
+                              err < ERR_COUNT ? (enum err)err : ERR_IO,
+                              read_raw(&r, reader_left(&r)));
     }
 }
 
 static void on_request_lost(struct pending_request *request)
 {
-    finish_tunnel_ask(CONTAINER_OF(request, struct tunnel_ask, request), ERR_CLOSED,
-                      BYTES_LITERAL("the connection to the target node was lost"));
+    finish_tunnel_request(CONTAINER_OF(request, struct forwarded_tunnel_request, pending),
+                          ERR_CLOSED, BYTES_LITERAL("the connection to the target node was lost"));
 }
 
 static void on_target_lost(struct lanes_handler *lane, raft_node_id node)
 {
-    struct fleet_api *api = CONTAINER_OF(lane, struct fleet_api, tunnel_asks.lane);
-    request_table_fail_peer(&api->tunnel_asks.table, node, on_request_lost);
+    struct fleet_api *api = CONTAINER_OF(lane, struct fleet_api, tunnel_requests.lane);
+    request_table_fail_peer(&api->tunnel_requests.table, node, on_request_lost);
 }
 
-static void list_ask(struct tunnel_ask *own)
+static void add_pending_request(struct forwarded_tunnel_request *own)
 {
-    struct fleet_api *api = api_context(&own->ask);
-    api->tunnel_asks.lane =
+    struct fleet_api *api = api_context(&own->request);
+    api->tunnel_requests.lane =
         (struct lanes_handler){.message = on_target_response, .lost = on_target_lost};
-    lanes_handle(node_lanes(own->op.frontend->web->edge), LANES_TUNNEL, &api->tunnel_asks.lane);
-    (void)request_table_add(&api->tunnel_asks.table, &own->request, own->node);
+    lanes_handle(node_lanes(own->op.frontend->web->edge), LANES_TUNNEL, &api->tunnel_requests.lane);
+    (void)request_table_add(&api->tunnel_requests.table, &own->pending, own->node);
 }
 
-static void await_response(struct tunnel_ask *own)
+static void await_target_response(struct forwarded_tunnel_request *own)
 {
-    own->op.cancel = cancel_tunnel_ask;
+    own->op.cancel = cancel_tunnel_request;
     own->op.for_client_only = true;
     own->op.is_endless = true;
     web_op_begin(&own->op);
 }
 
 /* Fills in the request's verb, node, ID and offset. `ret_kind` is the last part of the path. */
-static bool parse_tunnel_ask(struct tunnel_ask *own, struct bytes *ret_kind)
+static bool parse_tunnel_request(struct forwarded_tunnel_request *own, struct bytes *ret_kind)
 {
-    const struct web_ask *ask = &own->ask;
-    const enum http1_method method = ask->http->method;
+    const struct web_ask *request = &own->request;
+    const enum http1_method method = request->http->method;
     struct bytes offset = BYTES_LITERAL("0");
     uint64_t node = 0;
-    *ret_kind = ask->rest;
-    (void)web_param(ask, "offset", &offset);
-    if (text_parse_u64(api_fleet_element(ret_kind), &node) != ERR_OK || node == 0 ||
+    *ret_kind = request->rest;
+    (void)web_param(request, "offset", &offset);
+    if (text_parse_u64(api_fleet_pop_segment(ret_kind), &node) != ERR_OK || node == 0 ||
         node > NODE_ID_MAX || text_parse_u64(offset, &own->offset) != ERR_OK) {
         return false;
     }
@@ -147,14 +150,14 @@ static bool parse_tunnel_ask(struct tunnel_ask *own, struct bytes *ret_kind)
     own->verb = method == HTTP1_METHOD_POST     ? TUNNEL_OPEN
                 : method == HTTP1_METHOD_PUT    ? TUNNEL_WRITE
                 : method == HTTP1_METHOD_DELETE ? TUNNEL_CLOSE
-                : web_flag(ask, "watch")        ? TUNNEL_WATCH
+                : web_flag(request, "watch")    ? TUNNEL_WATCH
                                                 : TUNNEL_READ;
     process_random(&own->id, sizeof(own->id));
     own->id &= TUNNEL_ID_MASK;
     return own->verb == TUNNEL_OPEN || text_parse_u64(*ret_kind, &own->id) == ERR_OK;
 }
 
-static void reject_unsent(const struct tunnel_ask *own, enum err err)
+static void reject_unsent_request(const struct forwarded_tunnel_request *own, enum err err)
 {
     const char *why = err == ERR_CLOSED        ? "it is unreachable (see flotilla status)"
                       : err == ERR_UNSUPPORTED ? "it runs an older version of Flotilla: upgrade it"
@@ -163,32 +166,33 @@ static void reject_unsent(const struct tunnel_ask *own, enum err err)
                own->node, why);
 }
 
-void api_tunnel(const struct web_ask *ask)
+void api_tunnel_forward(const struct web_ask *request)
 {
-    struct tunnel_ask *own = web_op_new(ask->frontend, ask->http, sizeof(*own));
+    struct forwarded_tunnel_request *own =
+        web_op_new(request->frontend, request->http, sizeof(*own));
     struct bytes kind;
     if (own == NULL) {
         return;
     }
-    own->ask = *ask;
-    if (!parse_tunnel_ask(own, &kind)) {
-        web_refuse_path(ask->frontend, ask->http);
+    own->request = *request;
+    if (!parse_tunnel_request(own, &kind)) {
+        web_refuse_path(request->frontend, request->http);
         return;
     }
-    if (own->verb == TUNNEL_OPEN && !web_may_bring_services(ask)) {
-        web_refuse_status(ask->frontend, ask->http, 403, "may_not_deploy",
+    if (own->verb == TUNNEL_OPEN && !web_may_bring_services(request)) {
+        web_refuse_status(request->frontend, request->http, 403, "may_not_deploy",
                           "nothing has been deployed yet: " WEB_AS_OWNER);
         return;
     }
     const size_t max = own->verb == TUNNEL_WRITE ? TUNNEL_PIECE_MAX : TUNNEL_REQUEST_MAX;
-    list_ask(own);
-    const enum err err = ask->http->body.len > max
+    add_pending_request(own);
+    const enum err err = request->http->body.len > max
                              ? ERR_TOO_LARGE
-                             : send_to_target(own, own->verb, kind, ask->http->body);
+                             : send_to_target(own, own->verb, kind, request->http->body);
     if (err == ERR_OK) {
-        await_response(own);
+        await_target_response(own);
     } else {
-        unlist_ask(own);
-        reject_unsent(own, err);
+        remove_pending_request(own);
+        reject_unsent_request(own, err);
     }
 }

@@ -11,22 +11,23 @@
 #include "text/text.h"
 #include "volume/volume.h"
 
-struct volumes_showing {
+struct volumes_render_context {
     const struct api_fleet_page *page;
     struct buf
         users; /* array of struct fleet_volume_user, with one element per service and volume */
 };
 
-static struct fleet_volume_user *user_at(const struct volumes_showing *all, size_t offset)
+static struct fleet_volume_user *volume_user_at(const struct volumes_render_context *all,
+                                                size_t offset)
 {
     return (struct fleet_volume_user *)(void *)(all->users.data + offset);
 }
 
-static enum err note_user(void *context, const struct fleet_volume_user *user)
+static enum err add_volume_user(void *context, const struct fleet_volume_user *user)
 {
-    struct volumes_showing *all = context;
+    struct volumes_render_context *all = context;
     for (size_t at = all->users.len; at > 0; at -= sizeof(*user)) {
-        struct fleet_volume_user *known = user_at(all, at - sizeof(*user));
+        struct fleet_volume_user *known = volume_user_at(all, at - sizeof(*user));
         if (!bytes_eq(known->service, user->service)) {
             break;
         }
@@ -39,12 +40,12 @@ static enum err note_user(void *context, const struct fleet_volume_user *user)
     return buf_append(&all->users, bytes_of(user, sizeof(*user)));
 }
 
-static void show_users(const struct volumes_showing *all, struct bytes volume)
+static void render_volume_services(const struct volumes_render_context *all, struct bytes volume)
 {
     struct json_out *out = all->page->out;
     json_out_field_array(out, "services");
     for (size_t at = 0; at < all->users.len; at += sizeof(struct fleet_volume_user)) {
-        const struct fleet_volume_user *user = user_at(all, at);
+        const struct fleet_volume_user *user = volume_user_at(all, at);
         if (bytes_eq(user->volume, volume)) {
             json_out_object(out);
             json_out_field_bytes(out, "name", user->service);
@@ -56,9 +57,9 @@ static void show_users(const struct volumes_showing *all, struct bytes volume)
     json_out_array_end(out);
 }
 
-static enum err show_volume(void *context, const struct fleet_row *row)
+static enum err render_volume(void *context, const struct fleet_row *row)
 {
-    const struct volumes_showing *all = context;
+    const struct volumes_render_context *all = context;
     const struct fleet_volume *volume = &row->volume;
     struct json_out *out = all->page->out;
     struct member member;
@@ -80,43 +81,43 @@ static enum err show_volume(void *context, const struct fleet_row *row)
                                               : BYTES_LITERAL(""));
     text_utc(clk_meta_date(volume->created_ms), text);
     json_out_field_str(out, "made", text);
-    show_users(all, row->name);
+    render_volume_services(all, row->name);
     json_out_object_end(out);
     return ERR_OK;
 }
 
-enum err api_fleet_show_volumes(const struct api_fleet_page *page)
+enum err api_fleet_render_volumes(const struct api_fleet_page *page)
 {
-    struct volumes_showing all = {.page = page};
+    struct volumes_render_context all = {.page = page};
     buf_init(&all.users, SIZE_MAX);
     json_out_field_array(page->out, "volumes");
-    enum err err = fleet_each_volume_user(page->txn, note_user, &all);
+    enum err err = fleet_each_volume_user(page->txn, add_volume_user, &all);
     if (err == ERR_OK) {
-        err = fleet_each_row(page->txn, FLEET_VOLUME, BYTES_LITERAL(""), show_volume, &all);
+        err = fleet_each_row(page->txn, FLEET_VOLUME, BYTES_LITERAL(""), render_volume, &all);
     }
     json_out_array_end(page->out);
     buf_done(&all.users);
     return err;
 }
 
-static bool read_directory(const struct web_ask *ask, struct bytes name,
-                           struct fleet_directory *ret_directory)
+static bool parse_directory_params(const struct web_ask *request, struct bytes name,
+                                   struct fleet_directory *ret_directory)
 {
     struct bytes node_text;
     struct bytes directory;
     uint64_t node = 0;
-    if (!web_param(ask, "node", &node_text) || text_parse_u64(node_text, &node) != ERR_OK ||
-        node == 0 || node > MEMBER_COUNT_MAX || !web_param(ask, "directory", &directory)) {
+    if (!web_param(request, "node", &node_text) || text_parse_u64(node_text, &node) != ERR_OK ||
+        node == 0 || node > MEMBER_COUNT_MAX || !web_param(request, "directory", &directory)) {
         return false;
     }
     *ret_directory = (struct fleet_directory){(uint32_t)node, volume_directory_id(name, directory)};
     return ret_directory->id != 0;
 }
 
-static void propose_for_volume(const struct web_ask *ask, enum fleet_volume_operation verb,
-                               struct bytes name, struct fleet_directory directory)
+static void propose_volume_command(const struct web_ask *request, enum fleet_volume_operation verb,
+                                   struct bytes name, struct fleet_directory directory)
 {
-    struct web_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
+    struct web_write *write = web_op_new(request->frontend, request->http, sizeof(*write));
     if (write != NULL) {
         struct buf body;
         buf_init(&body, FLEET_VOLUME_COMMAND_MAX);
@@ -128,28 +129,28 @@ static void propose_for_volume(const struct web_ask *ask, enum fleet_volume_oper
     }
 }
 
-void api_volume(const struct web_ask *ask)
+void api_volume_change(const struct web_ask *request)
 {
-    struct bytes word = ask->rest;
-    const struct bytes name = api_fleet_element(&word);
-    const enum fleet_volume_operation verb = bytes_eq_str(word, "begin")    ? FLEET_VOLUME_BEGIN
-                                             : bytes_eq_str(word, "commit") ? FLEET_VOLUME_COMMIT
-                                             : bytes_eq_str(word, "abort")  ? FLEET_VOLUME_ABORT
-                                                                            : FLEET_VOLUME_REMOVE;
+    struct bytes action = request->rest;
+    const struct bytes name = api_fleet_pop_segment(&action);
+    const enum fleet_volume_operation verb = bytes_eq_str(action, "begin")    ? FLEET_VOLUME_BEGIN
+                                             : bytes_eq_str(action, "commit") ? FLEET_VOLUME_COMMIT
+                                             : bytes_eq_str(action, "abort")  ? FLEET_VOLUME_ABORT
+                                                                              : FLEET_VOLUME_REMOVE;
     const bool removes = verb == FLEET_VOLUME_REMOVE;
     struct fleet_directory directory = {0};
-    if (manifest_name_fault(name) != NULL || (removes && word.len > 0)) {
-        web_refuse_path(ask->frontend, ask->http);
-    } else if (removes != (ask->http->method == HTTP1_METHOD_DELETE)) {
-        web_refuse_method(ask->frontend, ask->http, removes ? "DELETE" : "POST");
-    } else if (node_level(ask->frontend->web->node) < LEVEL_THIRD) {
-        web_refuse(ask->frontend, ask->http, ERR_UNSUPPORTED, WEB_NOT_YET);
-    } else if (!removes && !read_directory(ask, name, &directory)) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+    if (manifest_name_fault(name) != NULL || (removes && action.len > 0)) {
+        web_refuse_path(request->frontend, request->http);
+    } else if (removes != (request->http->method == HTTP1_METHOD_DELETE)) {
+        web_refuse_method(request->frontend, request->http, removes ? "DELETE" : "POST");
+    } else if (node_level(request->frontend->web->node) < LEVEL_THIRD) {
+        web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, WEB_NOT_YET);
+    } else if (!removes && !parse_directory_params(request, name, &directory)) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "expected ?node=ID&directory=%.*s-ID, with 16 hexadecimal digits as the "
                    "directory's ID",
                    BYTES_PRINT(name));
     } else {
-        propose_for_volume(ask, verb, name, directory);
+        propose_volume_command(request, verb, name, directory);
     }
 }

@@ -5,25 +5,26 @@
 
 static const struct web_route ROUTES[] = {
     {"/v1/fleet/deploy", WEB_POST, ACCESS_FLEET, WEB_WRITES, api_fleet_deploy},
-    {"/v1/fleet/services", WEB_GET, ACCESS_FLEET, WEB_READS, api_fleet_services},
+    {"/v1/fleet/services", WEB_GET, ACCESS_FLEET, WEB_READS, api_fleet_list_services},
     {"/v1/fleet/services/*", WEB_GET | WEB_POST | WEB_DELETE, ACCESS_FLEET, WEB_BY_METHOD,
-     api_fleet_service},
-    {"/v1/fleet/nodes", WEB_GET, ACCESS_FLEET, WEB_READS, api_fleet_nodes},
-    {"/v1/fleet/nodes/*", WEB_PUT | WEB_DELETE, ACCESS_FLEET, WEB_WRITES, api_fleet_node},
-    {"/v1/fleet/key", WEB_GET, ACCESS_FLEET, WEB_OPEN, api_fleet_key},
+     api_fleet_handle_service},
+    {"/v1/fleet/nodes", WEB_GET, ACCESS_FLEET, WEB_READS, api_fleet_list_nodes},
+    {"/v1/fleet/nodes/*", WEB_PUT | WEB_DELETE, ACCESS_FLEET, WEB_WRITES, api_fleet_drain_node},
+    {"/v1/fleet/key", WEB_GET, ACCESS_FLEET, WEB_OPEN, api_fleet_locate_key},
     {"/v1/fleet/artifacts/*", WEB_PUT | WEB_STREAMED | WEB_POST, ACCESS_FLEET, WEB_WRITES,
-     api_artifact},
+     api_artifact_upload},
     {"/v1/fleet/frames/*", WEB_GET, ACCESS_FLEET, WEB_WRITES, api_artifact_frames},
     {"/v1/fleet/tunnels/*", WEB_GET | WEB_PUT | WEB_POST | WEB_DELETE, ACCESS_FLEET, WEB_WRITES,
-     api_tunnel},
-    {"/v1/fleet/volumes", WEB_GET, ACCESS_FLEET, WEB_READS, api_volumes},
-    {"/v1/fleet/volumes/*", WEB_POST | WEB_DELETE, ACCESS_FLEET, WEB_WRITES, api_volume},
-    {"/v1/fleet/secrets", WEB_GET, ACCESS_FLEET, WEB_READS, api_secrets},
-    {"/v1/fleet/secrets/*", WEB_PUT | WEB_DELETE, ACCESS_FLEET, WEB_WRITES, api_secret},
+     api_tunnel_forward},
+    {"/v1/fleet/volumes", WEB_GET, ACCESS_FLEET, WEB_READS, api_volumes_list},
+    {"/v1/fleet/volumes/*", WEB_POST | WEB_DELETE, ACCESS_FLEET, WEB_WRITES, api_volume_change},
+    {"/v1/fleet/secrets", WEB_GET, ACCESS_FLEET, WEB_READS, api_secrets_list},
+    {"/v1/fleet/secrets/*", WEB_PUT | WEB_DELETE, ACCESS_FLEET, WEB_WRITES,
+     api_secret_set_or_remove},
 };
 
 void fleet_api_mount(struct web *web, struct fleet_api *fleet)
 {
-    request_table_init(&fleet->tunnel_asks.table, loop_rnd(web->loop));
+    request_table_init(&fleet->tunnel_requests.table, loop_rnd(web->loop));
     api_add(web, ROUTES, COUNT_OF(ROUTES), fleet);
 }

@@ -17,7 +17,7 @@ struct fleet_api {
     struct {
         struct lanes_handler lane;
         struct request_table table;
-    } tunnel_asks;
+    } tunnel_requests;
 };
 
 /* Adds the routes to the API on `web`. `fleet` is borrowed until `web` is closed. */
