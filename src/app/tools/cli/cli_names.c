@@ -43,7 +43,7 @@ json_t *cli_names_ask(const struct cli_names *names, const struct cli_work *work
     if (names->fetch != NULL) {
         names->fetch(work, server, found);
     }
-    json_t *answer = names->target != NULL ? cli_fleet_try(&work->client, names->target) : NULL;
+    json_t *answer = names->target != NULL ? cli_fleet_try_get(&work->client, names->target) : NULL;
     const json_t *rows = names->rows != NULL ? json_object_get(answer, names->rows) : answer;
     for (size_t i = 0; names->field != NULL && i < json_array_size(rows); i++) {
         (void)json_array_append(found, json_object_get(json_array_get(rows, i), names->field));

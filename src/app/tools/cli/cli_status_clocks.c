@@ -9,7 +9,7 @@
 /* Formats the absolute value of the clock offset `ms`, for example "40d" or "2h05m". */
 static const char *distance_text(json_int_t ms, char dest[TEXT_DURATION_MAX])
 {
-    return cli_fleet_span(clk_wall_ms() + (uint64_t)llabs(ms), dest);
+    return cli_fleet_format_age(clk_wall_ms() + (uint64_t)llabs(ms), dest);
 }
 
 enum err cli_add_clocks(const json_t *status, struct buf *to)

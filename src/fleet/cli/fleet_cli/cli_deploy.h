@@ -14,7 +14,7 @@ enum {
 };
 
 struct deploy_service {
-    char name[CLI_FLEET_WORDS_MAX];
+    char name[CLI_FLEET_TEXT_MAX];
     /* The service as it is posted: the keys that the file sets, with `env_file` merged into
      * `env`. */
     json_t *json;
@@ -28,11 +28,11 @@ struct deploy_service {
     /* The command's state for this service. With several services, messages begin with its name. */
     struct cli_work work;
     struct fleet_cli_options options;
-    char command[2 * CLI_FLEET_WORDS_MAX];
+    char command[2 * CLI_FLEET_TEXT_MAX];
 };
 
 /* The state of one `flotilla deploy` command: the service file and its services. */
-struct deploying {
+struct deploy_command {
     const struct cli_work *work;
     char path[PATH_MAX];
     struct buf text;
@@ -46,26 +46,28 @@ struct deploying {
 
 /* Reads and validates the service file `given`, or the flotilla.yaml in that directory, and the
  * files that its `env_file` keys name. Call cli_deploy_unload even after a failure. */
-int cli_deploy_load(struct deploying *d, const struct cli_work *work, const char *given);
-void cli_deploy_unload(struct deploying *d);
+int cli_deploy_load(struct deploy_command *d, const struct cli_work *work, const char *given);
+void cli_deploy_unload(struct deploy_command *d);
 /* Resolves `path` relative to the directory of the service file. Returns false if the result is too
  * long. */
-bool cli_deploy_path(const struct deploying *d, struct bytes path, char dest[PATH_MAX]);
+bool cli_deploy_resolve_path(const struct deploy_command *d, struct bytes path,
+                             char dest[PATH_MAX]);
 /* Appends the request body that describes the service to a node. */
-int cli_deploy_body(const struct deploying *d, const struct deploy_service *s, struct buf *to);
+int cli_deploy_request_body(const struct deploy_command *d, const struct deploy_service *s,
+                            struct buf *to);
 /* Prints the chosen services with all defaults, as a service file. */
-int cli_deploy_print(const struct deploying *d);
+int cli_deploy_print(const struct deploy_command *d);
 
 /* ---- cli_deploy_image.c ---------------------------------------------------------------------- */
 
 /* Fetches or builds the service's image and uploads it. Adds `image_blobs` and the image's
  * architecture to `s->json`. */
-int cli_deploy_image(const struct deploying *d, struct deploy_service *s);
+int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_service *s);
 
 /* ---- cli_deploy_warn.c ----------------------------------------------------------------------- */
 
 /* Warns about settings that are valid but probably do not do what the user expects. */
-void cli_deploy_warn_of_file(const struct deploying *d, const struct deploy_service *s);
+void cli_deploy_warn_of_settings(const struct deploy_command *d, const struct deploy_service *s);
 /* Warns if another route already matches the same host and path as the service, or if a host can
  * get no certificate. */
 void cli_deploy_warn_of_routes(const struct deploy_service *s);
@@ -75,10 +77,10 @@ void cli_deploy_warn_of_isolation(const struct client *client);
 /* ---- cli_deploy_release.c -------------------------------------------------------------------- */
 
 /* Posts the service with the query parameters `query`. The caller owns `*ret_answer`. */
-int cli_deploy_post(const struct deploying *d, const struct deploy_service *s, const char *query,
-                    json_t **ret_answer);
+int cli_deploy_post(const struct deploy_command *d, const struct deploy_service *s,
+                    const char *query, json_t **ret_answer);
 /* Creates a release of each chosen service, in the order that `after` gives, and shows the progress
  * of the rollouts. */
-int cli_deploy_release(struct deploying *d);
+int cli_deploy_release(struct deploy_command *d);
 
 #endif

@@ -10,33 +10,34 @@
 
 /* The kinds of machines that may run the service, as in the label `arch`. The commonest is
  * first. */
-struct machines {
+struct node_architectures {
     char names[8][IMAGE_PLATFORM_MAX];
     size_t nodes[8];
     size_t count;
     bool is_required; /* the service file names the only kind */
 };
 
-static void count_machine(struct machines *machines, struct bytes name)
+static void count_architecture(struct node_architectures *architectures, struct bytes name)
 {
     size_t at = 0;
-    while (at < machines->count && !bytes_eq_str(name, machines->names[at])) {
+    while (at < architectures->count && !bytes_eq_str(name, architectures->names[at])) {
         at++;
     }
-    if (at == COUNT_OF(machines->names) ||
-        bytes_to_cstr(name, machines->names[at], IMAGE_PLATFORM_MAX) != ERR_OK) {
+    if (at == COUNT_OF(architectures->names) ||
+        bytes_to_cstr(name, architectures->names[at], IMAGE_PLATFORM_MAX) != ERR_OK) {
         return;
     }
-    machines->count = max_u64(machines->count, at + 1);
-    if (++machines->nodes[at] > machines->nodes[0]) {
-        memcpy(machines->names[at], machines->names[0], IMAGE_PLATFORM_MAX);
-        machines->nodes[at] = machines->nodes[0]++;
-        CHECK_OK(bytes_to_cstr(name, machines->names[0], IMAGE_PLATFORM_MAX));
+    architectures->count = max_u64(architectures->count, at + 1);
+    if (++architectures->nodes[at] > architectures->nodes[0]) {
+        memcpy(architectures->names[at], architectures->names[0], IMAGE_PLATFORM_MAX);
+        architectures->nodes[at] = architectures->nodes[0]++;
+        CHECK_OK(bytes_to_cstr(name, architectures->names[0], IMAGE_PLATFORM_MAX));
     }
 }
 
 /* Counts the node's kind of machine if the node has all labels that the service requires. */
-static void count_node(struct machines *machines, const struct manifest *m, const json_t *node)
+static void count_node_if_eligible(struct node_architectures *architectures,
+                                   const struct manifest *m, const json_t *node)
 {
     struct bytes labels = bytes_of_str(client_text(node, "labels"));
     struct bytes machine = {NULL, 0};
@@ -51,72 +52,77 @@ static void count_node(struct machines *machines, const struct manifest *m, cons
     }
     if (machine.len > 0 && matches >= m->place.require.count &&
         client_text(node, "refusal")[0] == '\0') {
-        count_machine(machines, machine);
+        count_architecture(architectures, machine);
     }
 }
 
-static int find_machines(const struct deploy_service *s, struct machines *machines)
+static int find_node_architectures(const struct deploy_service *s,
+                                   struct node_architectures *architectures)
 {
     const struct shape_list *require = &s->manifest.place.require;
     json_t *answer = NULL;
     for (size_t i = 0; i < require->count; i++) {
         if (bytes_has_prefix(require->at[i].name, BYTES_LITERAL(ARCH_LABEL))) {
-            count_machine(machines, bytes_from(require->at[i].name, strlen(ARCH_LABEL)));
-            machines->is_required = true;
+            count_architecture(architectures, bytes_from(require->at[i].name, strlen(ARCH_LABEL)));
+            architectures->is_required = true;
             return CLIENT_OK;
         }
     }
     CLIENT_TRY(client_json(&s->work.client, BYTES_LITERAL(CLI_FLEET_NODES), &answer));
     JSON_IN_FOREACH (node, json_object_get(answer, "nodes")) {
-        count_node(machines, &s->manifest, node);
+        count_node_if_eligible(architectures, &s->manifest, node);
     }
     /* Nodes publish their labels only once the cluster has a service. */
-    if (machines->count == 0) {
-        count_machine(machines, bytes_of_str(client_text(answer, "arch")));
+    if (architectures->count == 0) {
+        count_architecture(architectures, bytes_of_str(client_text(answer, "arch")));
     }
     json_decref(answer);
     return CLIENT_OK;
 }
 
 /* Adds to place.require the kind of machine that the image runs on. */
-static int require_machine(struct deploy_service *s, const struct machines *machines,
-                           const struct image *image)
+static int require_image_architecture(struct deploy_service *s,
+                                      const struct node_architectures *architectures,
+                                      const struct image *image)
 {
     const struct image_config *config = &image->config;
     size_t at = 0;
-    while (at < machines->count &&
-           !bytes_eq(image_architecture(bytes_of_str(machines->names[at])), config->architecture)) {
+    while (at < architectures->count &&
+           !bytes_eq(image_architecture(bytes_of_str(architectures->names[at])),
+                     config->architecture)) {
         at++;
     }
-    if (at == machines->count || !bytes_eq_str(config->os, "linux")) {
+    if (at == architectures->count || !bytes_eq_str(config->os, "linux")) {
         char platform[IMAGE_PLATFORM_MAX];
         (void)snprintf(platform, sizeof(platform), "%.*s/%.*s", BYTES_PRINT(config->os),
                        BYTES_PRINT(config->architecture));
         text_hide_controls((uint8_t *)platform, strlen(platform));
         (void)client_fail(&s->work.client, CLIENT_FAILED, "the image is for %s, but %s linux/%s",
                           platform,
-                          machines->is_required ? "place.require selects" : "the nodes are",
+                          architectures->is_required ? "place.require selects" : "the nodes are",
                           image->request.architecture);
         return client_next(CLIENT_FAILED, "build the image with --platform linux/%s",
                            image->request.architecture);
     }
-    if (!machines->is_required) {
+    if (!architectures->is_required) {
         if (json_object_get(s->json, "place") == NULL) {
             (void)json_object_set_new(s->json, "place", json_object());
         }
         json_t *require = json_array();
         json_t *place = json_object_get(s->json, "place");
         (void)json_array_extend(require, json_object_get(place, "require"));
-        (void)json_array_append_new(require, json_sprintf(ARCH_LABEL "%s", machines->names[at]));
+        (void)json_array_append_new(require,
+                                    json_sprintf(ARCH_LABEL "%s", architectures->names[at]));
         check_allocated(json_object_set_new(place, "require", require) == 0);
     }
     return CLIENT_OK;
 }
 
-static int pin_image(struct deploy_service *s, const struct machines *machines, struct image *image)
+static int upload_and_pin_image(struct deploy_service *s,
+                                const struct node_architectures *architectures, struct image *image)
 {
     CLIENT_TRY(image_fetch(image));
-    CLIENT_TRY(require_machine(s, machines, image));
+    CLIENT_TRY(require_image_architecture(s, architectures, image));
     CLIENT_TRY(image_upload(image));
     json_t *blobs = json_array();
     for (size_t i = 0; i < image->blobs.count; i++) {
@@ -128,23 +134,24 @@ static int pin_image(struct deploy_service *s, const struct machines *machines, 
         (void)snprintf(sent, sizeof(sent), "uploaded %llu KiB",
                        (unsigned long long)(image->sent_bytes + 1023) / 1024);
     }
-    cli_fleet_say(&s->work, "image %.12s, %zu layer%s; %s", image->blobs.digests[0],
-                  image->blobs.count - 1, image->blobs.count == 2 ? "" : "s", sent);
+    cli_fleet_print(&s->work, "image %.12s, %zu layer%s; %s", image->blobs.digests[0],
+                    image->blobs.count - 1, image->blobs.count == 2 ? "" : "s", sent);
     return CLIENT_OK;
 }
 
-int cli_deploy_image(const struct deploying *d, struct deploy_service *s)
+int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_service *s)
 {
-    struct machines machines = {.count = 0};
+    struct node_architectures architectures = {.count = 0};
     char base[PATH_MAX];
     if (s->manifest.image_blobs.count > 0) {
-        cli_fleet_say(&s->work, "the file sets image_blobs, so the image is not fetched or built");
+        cli_fleet_print(&s->work,
+                        "the file sets image_blobs, so the image is not fetched or built");
         return CLIENT_OK;
     }
-    if (!cli_deploy_path(d, BYTES_LITERAL("."), base)) {
+    if (!cli_deploy_resolve_path(d, BYTES_LITERAL("."), base)) {
         return client_fail(&s->work.client, CLIENT_FAILED, "the service file's path is too long");
     }
-    CLIENT_TRY(find_machines(s, &machines));
+    CLIENT_TRY(find_node_architectures(s, &architectures));
     struct image *image = mem_alloc(sizeof(*image));
     image->request = (struct image_request){.client = &s->work.client,
                                             .manifest = &s->manifest,
@@ -152,9 +159,9 @@ int cli_deploy_image(const struct deploying *d, struct deploy_service *s)
                                             .insecure = s->options.insecure_registries,
                                             .certs = s->options.registry_certs,
                                             .builder = s->options.builder};
-    CHECK_OK(bytes_to_cstr(image_architecture(bytes_of_str(machines.names[0])),
+    CHECK_OK(bytes_to_cstr(image_architecture(bytes_of_str(architectures.names[0])),
                            image->request.architecture, IMAGE_PLATFORM_MAX));
-    const int code = pin_image(s, &machines, image);
+    const int code = upload_and_pin_image(s, &architectures, image);
     image_close(image);
     mem_free(image);
     return code;

@@ -16,7 +16,7 @@ enum {
     DEPLOY_PRINTED_MAX = 1024 * 1024 * 1024
 };
 
-bool cli_deploy_path(const struct deploying *d, struct bytes path, char dest[PATH_MAX])
+bool cli_deploy_resolve_path(const struct deploy_command *d, struct bytes path, char dest[PATH_MAX])
 {
     const char *slash = !bytes_has_prefix(path, BYTES_LITERAL("/")) ? strrchr(d->path, '/') : NULL;
     return snprintf(dest, PATH_MAX, "%.*s%.*s", slash != NULL ? (int)(slash - d->path) + 1 : 0,
@@ -44,7 +44,8 @@ static enum err write_json_for_yaml(const json_t *json, struct buf *to)
     return err;
 }
 
-int cli_deploy_body(const struct deploying *d, const struct deploy_service *s, struct buf *to)
+int cli_deploy_request_body(const struct deploy_command *d, const struct deploy_service *s,
+                            struct buf *to)
 {
     enum err err = ERR_OK;
     /* A request has a lower limit than a file, whose comments a node does not need. */
@@ -79,14 +80,14 @@ static json_t *json_of_fields(struct bytes fields)
 
 /* ---- env_file -------------------------------------------------------------------------------- */
 
-static int read_env_file(const struct deploying *d, const struct deploy_service *s,
+static int read_env_file(const struct deploy_command *d, const struct deploy_service *s,
                          const struct doc *given, json_t *variables)
 {
     char path[PATH_MAX];
     struct buf text;
     struct err_note note = {{0}};
     buf_init(&text, DEPLOY_FILE_MAX);
-    enum err err = cli_deploy_path(d, given->text, path)
+    enum err err = cli_deploy_resolve_path(d, given->text, path)
                        ? file_read(path, &text, &note)
                        : err_note_set(&note, ERR_TOO_LARGE, "the path is too long");
     const bool is_read = err == ERR_OK;
@@ -104,7 +105,8 @@ static int read_env_file(const struct deploying *d, const struct deploy_service 
 }
 
 /* Merges the variables of the files into `env`, and validates the service again. */
-static int merge_env_files(struct deploying *d, struct deploy_service *s, const struct doc *files)
+static int merge_env_files(struct deploy_command *d, struct deploy_service *s,
+                           const struct doc *files)
 {
     json_t *variables = json_object();
     struct err_note note = {{0}};
@@ -138,7 +140,7 @@ static int merge_env_files(struct deploying *d, struct deploy_service *s, const 
                            MANIFEST_ENV_MAX);
     }
     buf_init(&body, DEPLOY_FILE_MAX);
-    code = cli_deploy_body(d, s, &body);
+    code = cli_deploy_request_body(d, s, &body);
     if (code == CLIENT_OK &&
         doc_manifest(buf_bytes(&body), &d->arena, &s->fields, &s->manifest, &note) != ERR_OK) {
         text_hide_controls((uint8_t *)note.text, strlen(note.text));
@@ -151,7 +153,7 @@ static int merge_env_files(struct deploying *d, struct deploy_service *s, const 
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-static void set_up_service(const struct deploying *d, const struct doc_service *read,
+static void set_up_service(const struct deploy_command *d, const struct doc_service *read,
                            struct deploy_service *s)
 {
     (void)snprintf(s->name, sizeof(s->name), "%.*s", BYTES_PRINT(read->manifest.name));
@@ -171,7 +173,7 @@ static void set_up_service(const struct deploying *d, const struct doc_service *
     }
 }
 
-static int choose_services(struct deploying *d, const char *only)
+static int choose_services(struct deploy_command *d, const char *only)
 {
     struct bytes rest = bytes_of_str(only);
     for (struct bytes name; text_next_item(&rest, &name);) {
@@ -190,7 +192,7 @@ static int choose_services(struct deploying *d, const char *only)
 
 /* Rejects an unknown job.timezone for --check, which also works without a node. In a deployment the
  * node looks the zone up, because this machine may lack the time zone database. */
-static int check_time_zone(struct deploying *d, const struct deploy_service *s)
+static int check_time_zone(struct deploy_command *d, const struct deploy_service *s)
 {
     struct manifest manifest = s->manifest;
     struct bytes fields = s->fields;
@@ -203,7 +205,8 @@ static int check_time_zone(struct deploying *d, const struct deploy_service *s)
     return CLIENT_OK;
 }
 
-static int read_service_file(struct deploying *d, const char *given, struct doc_services *ret_file)
+static int read_service_file(struct deploy_command *d, const char *given,
+                             struct doc_services *ret_file)
 {
     struct err_note note = {{0}};
     int len = snprintf(d->path, sizeof(d->path), "%s/" CLI_FLEET_FILE, given);
@@ -228,7 +231,7 @@ static int read_service_file(struct deploying *d, const char *given, struct doc_
                        "see flotilla help service-file for all keys");
 }
 
-int cli_deploy_load(struct deploying *d, const struct cli_work *work, const char *given)
+int cli_deploy_load(struct deploy_command *d, const struct cli_work *work, const char *given)
 {
     struct doc_services file = {.count = 0};
     d->work = work;
@@ -260,7 +263,7 @@ int cli_deploy_load(struct deploying *d, const struct cli_work *work, const char
     return CLIENT_OK;
 }
 
-void cli_deploy_unload(struct deploying *d)
+void cli_deploy_unload(struct deploy_command *d)
 {
     for (size_t i = 0; i < d->count; i++) {
         json_decref(d->services[i].json);
@@ -273,8 +276,8 @@ void cli_deploy_unload(struct deploying *d)
 /* ---- --check --------------------------------------------------------------------------------- */
 
 /* Writes the list of the chosen services that `s` waits for. */
-static void show_after(const struct deploying *d, const struct deploy_service *s,
-                       struct json_out *out)
+static void write_after_list(const struct deploy_command *d, const struct deploy_service *s,
+                             struct json_out *out)
 {
     json_out_array(out);
     for (size_t i = 0; i < d->count; i++) {
@@ -286,7 +289,7 @@ static void show_after(const struct deploying *d, const struct deploy_service *s
 }
 
 /* Appends one entry of `services`, as YAML or as a member of a JSON object. */
-static enum err show_listed_service(const struct deploying *d, const struct deploy_service *s,
+static enum err write_service_entry(const struct deploy_command *d, const struct deploy_service *s,
                                     struct json_out *out)
 {
     struct buf own;
@@ -297,7 +300,7 @@ static enum err show_listed_service(const struct deploying *d, const struct depl
         json_out_field_object(out, s->name);
         shape_show(&MANIFEST_SHAPE, err == ERR_OK ? buf_bytes(&own) : bytes_of(NULL, 0), out);
         json_out_key(out, "after");
-        show_after(d, s, out);
+        write_after_list(d, s, out);
         json_out_object_end(out);
     } else {
         struct json_out list;
@@ -307,7 +310,7 @@ static enum err show_listed_service(const struct deploying *d, const struct depl
         if (err == ERR_OK) {
             err = buf_printf(&own, "after: ");
         }
-        show_after(d, s, &list);
+        write_after_list(d, s, &list);
         if (err == ERR_OK) {
             err = buf_printf(out->to, "  %s:\n", s->name);
         }
@@ -321,7 +324,7 @@ static enum err show_listed_service(const struct deploying *d, const struct depl
     return err;
 }
 
-static enum err show_several(const struct deploying *d, struct json_out *out)
+static enum err write_all_services(const struct deploy_command *d, struct json_out *out)
 {
     if (d->work->options.json) {
         json_out_object(out);
@@ -331,7 +334,7 @@ static enum err show_several(const struct deploying *d, struct json_out *out)
     }
     for (size_t i = 0; i < d->count; i++) {
         if (d->services[i].is_chosen) {
-            TRY(show_listed_service(d, &d->services[i], out));
+            TRY(write_service_entry(d, &d->services[i], out));
         }
     }
     if (d->work->options.json) {
@@ -341,7 +344,7 @@ static enum err show_several(const struct deploying *d, struct json_out *out)
     return out->err;
 }
 
-int cli_deploy_print(const struct deploying *d)
+int cli_deploy_print(const struct deploy_command *d)
 {
     const struct client *client = &d->work->client;
     const struct deploy_service *s = d->services;
@@ -349,7 +352,7 @@ int cli_deploy_print(const struct deploying *d)
     struct buf text;
     buf_init(&text, DEPLOY_PRINTED_MAX);
     json_out_init(&out, &text, true);
-    enum err err = d->is_several           ? show_several(d, &out)
+    enum err err = d->is_several           ? write_all_services(d, &out)
                    : d->work->options.json ? manifest_show(&s->manifest, &out)
                                            : manifest_show_yaml(&s->manifest, s->fields, &text);
     int code = err == ERR_OK

@@ -22,39 +22,39 @@ enum {
     FOLLOWERS_MAX = 128 /* further services wait, because each child keeps a request open */
 };
 
-enum turn_state {
-    TURN_WAITING,
-    TURN_ROLLING,
-    TURN_SERVING, /* the release is being monitored, and later services may start */
-    TURN_SUCCEEDED,
-    TURN_FAILED,
-    TURN_SKIPPED
+enum rollout_progress_state {
+    SERVICE_ROLLOUT_WAITING,
+    SERVICE_ROLLOUT_ROLLING,
+    SERVICE_ROLLOUT_SERVING, /* the release is being monitored, and later services may start */
+    SERVICE_ROLLOUT_SUCCEEDED,
+    SERVICE_ROLLOUT_FAILED,
+    SERVICE_ROLLOUT_SKIPPED
 };
 
-struct turn {
-    enum turn_state state;
+struct service_rollout {
+    enum rollout_progress_state state;
     pid_t child;
     int output_fd;  /* with --json: a memory file that is the child's standard output */
     json_t *result; /* the node's response, extended to the service's entry in the JSON output */
 };
 
-struct releasing {
-    struct deploying *d;
+struct multi_service_release {
+    struct deploy_command *d;
     struct cli_watch watch;
     int code;
     size_t followers; /* number of children */
-    struct turn turns[DOC_SERVICES_MAX];
+    struct service_rollout rollouts[DOC_SERVICES_MAX];
     struct pollfd pipes[DOC_SERVICES_MAX]; /* from the children; fd is -1 without a child */
 };
 
-int cli_deploy_post(const struct deploying *d, const struct deploy_service *s, const char *query,
-                    json_t **ret_answer)
+int cli_deploy_post(const struct deploy_command *d, const struct deploy_service *s,
+                    const char *query, json_t **ret_answer)
 {
     char target[2 * CLI_FLEET_PATH_MAX];
     struct buf body;
     (void)snprintf(target, sizeof(target), "/v1/fleet/deploy?force=%d%s", s->options.force, query);
     buf_init(&body, DEPLOY_FILE_MAX);
-    int code = cli_deploy_body(d, s, &body);
+    int code = cli_deploy_request_body(d, s, &body);
     if (code == CLIENT_OK) {
         code = client_ask_json(&s->work.client, HTTP1_METHOD_POST, bytes_of_str(target),
                                buf_bytes(&body), ret_answer);
@@ -63,25 +63,25 @@ int cli_deploy_post(const struct deploying *d, const struct deploy_service *s, c
     return code;
 }
 
-static int create_release(const struct deploying *d, const struct deploy_service *s,
+static int create_release(const struct deploy_command *d, const struct deploy_service *s,
                           json_t **ret_answer)
 {
     CLIENT_TRY(cli_deploy_post(d, s, s->query, ret_answer));
-    cli_fleet_say(&s->work, "%s: %srelease %u", s->name,
-                  cli_fleet_has(*ret_answer, "new") ? "" : "no changes since ",
-                  cli_fleet_count(*ret_answer, "release"));
+    cli_fleet_print(&s->work, "%s: %srelease %u", s->name,
+                    cli_fleet_has_field(*ret_answer, "new") ? "" : "no changes since ",
+                    cli_fleet_uint_field(*ret_answer, "release"));
     cli_deploy_warn_of_routes(s);
     return CLIENT_OK;
 }
 
-static int release_only_service(const struct deploying *d, const struct deploy_service *s)
+static int release_single_service(const struct deploy_command *d, const struct deploy_service *s)
 {
     struct cli_watch watch;
     json_t *answer = NULL;
     cli_watch_open(&watch, &s->work);
     int code = create_release(d, s, &answer);
     if (code == CLIENT_OK && !s->options.detach) {
-        code = cli_fleet_follow(&watch, s->name, cli_fleet_count(answer, "release"));
+        code = cli_fleet_follow_rollout(&watch, s->name, cli_fleet_uint_field(answer, "release"));
     } else if (code == CLIENT_OK && s->work.options.json) {
         code = client_print_json(&s->work.client, answer);
     }
@@ -92,7 +92,7 @@ static int release_only_service(const struct deploying *d, const struct deploy_s
 
 /* ---- several services ------------------------------------------------------------------------ */
 
-static bool is_awaited(const struct deploying *d, size_t index)
+static bool has_dependent_services(const struct deploy_command *d, size_t index)
 {
     for (size_t i = 0; i < d->count; i++) {
         if (d->services[i].is_chosen && d->services[i].after[index]) {
@@ -104,14 +104,14 @@ static bool is_awaited(const struct deploying *d, size_t index)
 
 /* Waits for a ready instance. An unchanged release is stable at once, even if the service is
  * failing, or was stopped until this deployment. */
-static int await_instance(struct cli_watch *watch, const struct deploy_service *s)
+static int wait_for_ready_instance(struct cli_watch *watch, const struct deploy_service *s)
 {
     char path[CLI_FLEET_PATH_MAX];
     const clk_ns start = loop_clock();
-    CLIENT_TRY(cli_fleet_path(&s->work, s->name, "", path));
+    CLIENT_TRY(cli_fleet_service_path(&s->work, s->name, "", path));
     for (bool is_first = true; !cli_fleet_is_available(watch->now); is_first = false) {
-        const bool is_blocked =
-            cli_fleet_has(watch->now, "problem") || !cli_fleet_is(watch->now, "state", "down");
+        const bool is_blocked = cli_fleet_has_field(watch->now, "problem") ||
+                                !cli_fleet_field_is(watch->now, "state", "down");
         if (loop_clock() - start >
             CLK_S(s->work.options.timeout_s) + (is_blocked ? 0 : s->manifest.health.start)) {
             return client_fail(&s->work.client, CLIENT_FAILED,
@@ -120,7 +120,7 @@ static int await_instance(struct cli_watch *watch, const struct deploy_service *
                                s->name);
         }
         if (is_first) {
-            cli_fleet_say(&s->work, "waiting for a ready instance");
+            cli_fleet_print(&s->work, "waiting for a ready instance");
         }
         CLIENT_TRY(cli_watch_next(watch, path, AVAILABLE_WAIT_MS));
     }
@@ -129,14 +129,15 @@ static int await_instance(struct cli_watch *watch, const struct deploy_service *
 
 /* The child process: follows the rollout. If others wait for the service, it then runs the job or
  * waits for a ready instance. */
-__attribute__((noreturn)) static void follow_turn(struct releasing *r, size_t index, int pipe_fd)
+__attribute__((noreturn)) static void follow_rollout_in_child(struct multi_service_release *r,
+                                                              size_t index, int pipe_fd)
 {
     struct deploy_service *s = &r->d->services[index];
-    const struct turn *turn = &r->turns[index];
-    const bool runs = s->manifest.job.given && is_awaited(r->d, index);
+    const struct service_rollout *rollout = &r->rollouts[index];
+    const bool runs = s->manifest.job.given && has_dependent_services(r->d, index);
     (void)prctl(PR_SET_PDEATHSIG, SIGTERM);
     (void)setvbuf(stderr, NULL, _IOLBF, BUFSIZ); /* keeps the lines of the children apart */
-    if (turn->output_fd >= 0 && dup2(turn->output_fd, STDOUT_FILENO) < 0) {
+    if (rollout->output_fd >= 0 && dup2(rollout->output_fd, STDOUT_FILENO) < 0) {
         _exit(CLIENT_FAILED);
     }
     s->options.no_watch = s->options.no_watch || s->options.detach;
@@ -144,35 +145,38 @@ __attribute__((noreturn)) static void follow_turn(struct releasing *r, size_t in
     r->watch.work = &s->work;
     r->watch.client = s->work.client;
     r->watch.serving_fd = runs ? -1 : pipe_fd;
-    int code = cli_fleet_follow(&r->watch, s->name, cli_fleet_count(turn->result, "release"));
+    int code = cli_fleet_follow_rollout(&r->watch, s->name,
+                                        cli_fleet_uint_field(rollout->result, "release"));
     if (code == CLIENT_OK && runs) {
-        const char *words[1 + FLAGS_PADDING] = {s->name};
+        const char *args[1 + FLAGS_PADDING] = {s->name};
         struct cli_work running = s->work;
-        running.words = (struct flag_words){.at = words, .count = 1};
+        running.words = (struct flag_words){.at = args, .count = 1};
         code = cli_fleet_job_run(&running);
-    } else if (code == CLIENT_OK && r->watch.serving_fd >= 0 && is_awaited(r->d, index)) {
-        code = await_instance(&r->watch, s);
+    } else if (code == CLIENT_OK && r->watch.serving_fd >= 0 &&
+               has_dependent_services(r->d, index)) {
+        code = wait_for_ready_instance(&r->watch, s);
     }
     (void)fflush(NULL);
     _exit(code);
 }
 
-static int start_follower(struct releasing *r, size_t index)
+static int fork_rollout_follower(struct multi_service_release *r, size_t index)
 {
-    struct turn *turn = &r->turns[index];
+    struct service_rollout *rollout = &r->rollouts[index];
     const bool is_json = r->d->work->options.json;
     int ends[2] = {-1, -1};
     (void)fflush(NULL);
-    turn->output_fd = is_json ? memfd_create("output", MFD_CLOEXEC) : -1;
-    turn->child = (!is_json || turn->output_fd >= 0) && pipe2(ends, O_CLOEXEC) == 0 ? fork() : -1;
-    if (turn->child == 0) {
-        follow_turn(r, index, ends[1]);
+    rollout->output_fd = is_json ? memfd_create("output", MFD_CLOEXEC) : -1;
+    rollout->child =
+        (!is_json || rollout->output_fd >= 0) && pipe2(ends, O_CLOEXEC) == 0 ? fork() : -1;
+    if (rollout->child == 0) {
+        follow_rollout_in_child(r, index, ends[1]);
     }
     const int cause = errno;
     if (ends[1] >= 0) {
         (void)close(ends[1]);
     }
-    if (turn->child > 0) {
+    if (rollout->child > 0) {
         r->pipes[index].fd = ends[0];
         r->followers++;
         return CLIENT_OK;
@@ -185,130 +189,135 @@ static int start_follower(struct releasing *r, size_t index)
                        strerrordesc_np(cause));
 }
 
-static void end_turn(struct releasing *r, size_t index, int code)
+static void finish_service_rollout(struct multi_service_release *r, size_t index, int code)
 {
-    r->turns[index].state = code == CLIENT_OK ? TURN_SUCCEEDED : TURN_FAILED;
+    r->rollouts[index].state =
+        code == CLIENT_OK ? SERVICE_ROLLOUT_SUCCEEDED : SERVICE_ROLLOUT_FAILED;
     if (r->code == CLIENT_OK) {
         r->code = code;
     }
 }
 
 /* Starts or skips a waiting service if the services before it allow that. Returns true if so. */
-static bool try_turn(struct releasing *r, size_t index)
+static bool try_start_rollout(struct multi_service_release *r, size_t index)
 {
     const struct deploy_service *s = &r->d->services[index];
-    struct turn *turn = &r->turns[index];
+    struct service_rollout *rollout = &r->rollouts[index];
     bool waits = false;
     for (size_t i = 0; i < r->d->count; i++) {
         const bool is_before = s->after[i] && r->d->services[i].is_chosen;
-        if (is_before && r->turns[i].state >= TURN_FAILED) {
-            cli_fleet_say(&s->work, "not deployed, because %s %s", r->d->services[i].name,
-                          r->turns[i].state == TURN_FAILED ? "failed" : "was not deployed");
-            turn->state = TURN_SKIPPED;
+        if (is_before && r->rollouts[i].state >= SERVICE_ROLLOUT_FAILED) {
+            cli_fleet_print(&s->work, "not deployed, because %s %s", r->d->services[i].name,
+                            r->rollouts[i].state == SERVICE_ROLLOUT_FAILED ? "failed"
+                                                                           : "was not deployed");
+            rollout->state = SERVICE_ROLLOUT_SKIPPED;
             return true;
         }
-        waits = waits || (is_before && r->turns[i].state < TURN_SERVING);
+        waits = waits || (is_before && r->rollouts[i].state < SERVICE_ROLLOUT_SERVING);
     }
     if (waits) {
         return false;
     }
-    turn->state = TURN_ROLLING;
-    int code = create_release(r->d, s, &turn->result);
-    const bool follows = code == CLIENT_OK && (!s->options.detach || is_awaited(r->d, index));
+    rollout->state = SERVICE_ROLLOUT_ROLLING;
+    int code = create_release(r->d, s, &rollout->result);
+    const bool follows =
+        code == CLIENT_OK && (!s->options.detach || has_dependent_services(r->d, index));
     if (follows) {
-        code = start_follower(r, index);
+        code = fork_rollout_follower(r, index);
     }
     if (code != CLIENT_OK || !follows) {
-        end_turn(r, index, code);
+        finish_service_rollout(r, index, code);
     }
     return true;
 }
 
-static void hear_follower(struct releasing *r, size_t index)
+static void read_follower_pipe(struct multi_service_release *r, size_t index)
 {
     char byte = 0;
     int status = 0;
     if (read(r->pipes[index].fd, &byte, 1) == 1) {
-        r->turns[index].state = TURN_SERVING;
+        r->rollouts[index].state = SERVICE_ROLLOUT_SERVING;
         return;
     }
     (void)close(r->pipes[index].fd);
     r->pipes[index].fd = -1;
     r->followers--;
-    const bool has_exited = waitpid(r->turns[index].child, &status, 0) > 0 && WIFEXITED(status);
-    end_turn(r, index, has_exited ? WEXITSTATUS(status) : CLIENT_FAILED);
+    const bool has_exited = waitpid(r->rollouts[index].child, &status, 0) > 0 && WIFEXITED(status);
+    finish_service_rollout(r, index, has_exited ? WEXITSTATUS(status) : CLIENT_FAILED);
 }
 
 /* Starts the services whose dependencies are ready, or else waits for a child. Returns false at the
  * end. */
-static bool advance_turns(struct releasing *r)
+static bool advance_rollouts(struct multi_service_release *r)
 {
     for (size_t i = 0; i < r->d->count && r->followers < FOLLOWERS_MAX; i++) {
-        if (r->d->services[i].is_chosen && r->turns[i].state == TURN_WAITING && try_turn(r, i)) {
+        if (r->d->services[i].is_chosen && r->rollouts[i].state == SERVICE_ROLLOUT_WAITING &&
+            try_start_rollout(r, i)) {
             return true;
         }
     }
     const bool has_children = r->followers > 0;
-    const bool has_news = has_children && poll(r->pipes, r->d->count, -1) > 0;
-    for (size_t i = 0; has_news && i < r->d->count; i++) {
+    const bool is_readable = has_children && poll(r->pipes, r->d->count, -1) > 0;
+    for (size_t i = 0; is_readable && i < r->d->count; i++) {
         if (r->pipes[i].revents != 0) {
-            hear_follower(r, i);
+            read_follower_pipe(r, i);
         }
     }
     return has_children;
 }
 
 /* Completes and returns the service's entry in the JSON output. */
-static json_t *take_turn_result(struct turn *turn, const char *name)
+static json_t *take_rollout_result(struct service_rollout *rollout, const char *name)
 {
     static const char *const PRINTED[] = {"rollout", "run"}; /* by the child, in this order */
-    json_t *result = turn->result != NULL ? turn->result : json_pack("{ss}", "service", name);
+    json_t *result = rollout->result != NULL ? rollout->result : json_pack("{ss}", "service", name);
     (void)json_object_set_new(result, "result",
-                              json_string(turn->state == TURN_SUCCEEDED ? "succeeded"
-                                          : turn->state == TURN_FAILED  ? "failed"
-                                                                        : "skipped"));
-    if (turn->output_fd >= 0) {
-        (void)lseek(turn->output_fd, 0, SEEK_SET);
+                              json_string(rollout->state == SERVICE_ROLLOUT_SUCCEEDED ? "succeeded"
+                                          : rollout->state == SERVICE_ROLLOUT_FAILED  ? "failed"
+                                                                                      : "skipped"));
+    if (rollout->output_fd >= 0) {
+        (void)lseek(rollout->output_fd, 0, SEEK_SET);
         for (size_t i = 0; i < COUNT_OF(PRINTED); i++) {
             (void)json_object_set_new(
                 result, PRINTED[i],
-                json_loadfd(turn->output_fd, JSON_DISABLE_EOF_CHECK | JSON_ALLOW_NUL, NULL));
+                json_loadfd(rollout->output_fd, JSON_DISABLE_EOF_CHECK | JSON_ALLOW_NUL, NULL));
         }
-        (void)close(turn->output_fd);
+        (void)close(rollout->output_fd);
     }
     return result;
 }
 
-static int report_turns(struct releasing *r)
+static int print_deploy_summary(struct multi_service_release *r)
 {
     const struct cli_work *work = r->d->work;
     json_t *results = json_object();
     json_t *report = json_pack("{so}", "services", results);
     struct buf failed;
-    unsigned counts[TURN_SKIPPED + 1] = {0};
+    unsigned counts[SERVICE_ROLLOUT_SKIPPED + 1] = {0};
     buf_init(&failed, DEPLOY_FILE_MAX);
     struct writer names = writer_of(&failed);
     for (size_t i = 0; i < r->d->count; i++) {
         const char *name = r->d->services[i].name;
         if (r->d->services[i].is_chosen) {
-            (void)json_object_set_new(results, name, take_turn_result(&r->turns[i], name));
-            counts[r->turns[i].state]++;
+            (void)json_object_set_new(results, name, take_rollout_result(&r->rollouts[i], name));
+            counts[r->rollouts[i].state]++;
         }
-        if (r->turns[i].state == TURN_FAILED) {
+        if (r->rollouts[i].state == SERVICE_ROLLOUT_FAILED) {
             write_raw(&names, bytes_of_str(failed.len > 0 ? ", " : "; FAILED: "));
             write_raw(&names, bytes_of_str(name));
         }
     }
     write_u8(&names, 0);
-    cli_fleet_say(work, "%u of %zu services deployed%s", counts[TURN_SUCCEEDED],
-                  json_object_size(results), (const char *)failed.data);
+    cli_fleet_print(work, "%u of %zu services deployed%s", counts[SERVICE_ROLLOUT_SUCCEEDED],
+                    json_object_size(results), (const char *)failed.data);
     const int code = work->options.json ? client_print_json(&work->client, report) : CLIENT_OK;
     json_decref(report);
     buf_done(&failed);
     return r->code != CLIENT_OK ? r->code : code;
 }
 
-static const struct releasing *interruptible; /* for the signal handler; NULL after the end */
+/* for the signal handler; NULL after the end */
+static const struct multi_service_release *interruptible;
 
 static void write_error(const char *text)
 {
@@ -318,10 +327,10 @@ static void write_error(const char *text)
 
 static void on_interrupt(int signal)
 {
-    const struct releasing *r = interruptible;
+    const struct multi_service_release *r = interruptible;
     bool has_names = false;
     for (size_t i = 0; r != NULL && i < r->d->count; i++) {
-        if (r->d->services[i].is_chosen && r->turns[i].state == TURN_WAITING) {
+        if (r->d->services[i].is_chosen && r->rollouts[i].state == SERVICE_ROLLOUT_WAITING) {
             write_error(has_names ? ", " : "flotilla deploy: interrupted; not deployed: ");
             write_error(r->d->services[i].name);
             has_names = true;
@@ -331,16 +340,16 @@ static void on_interrupt(int signal)
     (void)raise(signal);
 }
 
-int cli_deploy_release(struct deploying *d)
+int cli_deploy_release(struct deploy_command *d)
 {
     if (!d->is_several) {
-        return release_only_service(d, d->services);
+        return release_single_service(d, d->services);
     }
     const struct sigaction action = {.sa_handler = on_interrupt, .sa_flags = (int)SA_RESETHAND};
-    struct releasing *r = mem_alloc(sizeof(*r));
+    struct multi_service_release *r = mem_alloc(sizeof(*r));
     r->d = d;
     for (size_t i = 0; i < d->count; i++) {
-        r->turns[i].output_fd = -1;
+        r->rollouts[i].output_fd = -1;
         r->pipes[i] = (struct pollfd){.fd = -1, .events = POLLIN};
     }
     process_lift_files(); /* with --json, each service takes a descriptor */
@@ -349,11 +358,11 @@ int cli_deploy_release(struct deploying *d)
     (void)sigaction(SIGINT, &action, NULL);
     (void)sigaction(SIGTERM, &action, NULL);
     cli_watch_open(&r->watch, d->work);
-    while (advance_turns(r)) {
+    while (advance_rollouts(r)) {
         /* each call starts a service or handles updates from the children */
     }
     interruptible = NULL;
-    const int code = report_turns(r);
+    const int code = print_deploy_summary(r);
     cli_watch_close(&r->watch);
     mem_free(r);
     return code;

@@ -19,21 +19,21 @@ static void warn_not_isolated(const struct client *client, const char *nodes, co
 /* Returns the reason why `node` does not isolate instances, or "". For the contacted node the
  * reason is taken from `status`, which is newer than the node's row and is available even before
  * any service is deployed. */
-static const char *isolation_gap_of(const json_t *node, const json_t *status)
+static const char *isolation_problem_of(const json_t *node, const json_t *status)
 {
-    const bool is_asked =
+    const bool is_contacted =
         client_number(node, "id") == client_number(json_object_get(status, "node"), "id");
-    return client_text(is_asked ? status : node, "not_isolated");
+    return client_text(is_contacted ? status : node, "not_isolated");
 }
 
 void cli_deploy_warn_of_isolation(const struct client *client)
 {
-    json_t *status = cli_fleet_try(client, "/v1/flotilla/status");
-    json_t *answer = cli_fleet_try(client, "/v1/fleet/nodes?stale");
+    json_t *status = cli_fleet_try_get(client, "/v1/flotilla/status");
+    json_t *answer = cli_fleet_try_get(client, "/v1/fleet/nodes?stale");
     json_t *reasons = json_object();
     const json_t *nodes = json_object_get(answer, "nodes");
     JSON_IN_FOREACH (node, nodes) {
-        const char *why = isolation_gap_of(node, status);
+        const char *why = isolation_problem_of(node, status);
         const char *before = client_text(reasons, why);
         if (why[0] != '\0') {
             (void)json_object_set_new(reasons, why,
@@ -55,8 +55,8 @@ void cli_deploy_warn_of_isolation(const struct client *client)
     json_decref(status);
 }
 
-static void warn_of_route(const struct client *client, const char *id, const char *place,
-                          const char *name)
+static void warn_of_route_conflict(const struct client *client, const char *id, const char *place,
+                                   const char *name)
 {
     static const char OF_SERVICE[] = "fleet:"; /* prefix of the routes that service files create */
     const size_t prefix = sizeof(OF_SERVICE) - 1;
@@ -75,7 +75,8 @@ void cli_deploy_warn_of_routes(const struct deploy_service *s)
     const struct client *client = &s->work.client;
     const char *name = s->name;
     const struct shape_list *places = &s->manifest.route;
-    json_t *answer = places->count > 0 ? cli_fleet_try(client, "/v1/flotilla/routes?stale") : NULL;
+    json_t *answer =
+        places->count > 0 ? cli_fleet_try_get(client, "/v1/flotilla/routes?stale") : NULL;
     const json_t *routes = json_object_get(answer, "routes");
     JSON_IN_FOREACH (route, routes) {
         const json_t *match = json_object_get(route, "match");
@@ -86,7 +87,7 @@ void cli_deploy_warn_of_routes(const struct deploy_service *s)
         for (size_t k = 0; k < json_array_size(match) * places->count; k++) {
             const char *place = json_string_value(json_array_get(match, k / places->count));
             if (place != NULL && bytes_eq_str(places->at[k % places->count].name, place)) {
-                warn_of_route(client, client_text(route, "id"), place, name);
+                warn_of_route_conflict(client, client_text(route, "id"), place, name);
             }
         }
     }
@@ -101,14 +102,14 @@ void cli_deploy_warn_of_routes(const struct deploy_service *s)
 
 /* Warns if the `run` command refers to a local file. Without the `dir` key, that file is not
  * uploaded and the nodes will not find it. */
-static void warn_of_unsent(const struct deploying *d, const struct deploy_service *s)
+static void warn_of_unuploaded_file(const struct deploy_command *d, const struct deploy_service *s)
 {
     char path[PATH_MAX];
     struct stat found;
     for (struct bytes rest = s->manifest.run; rest.len > 0;) {
         const struct bytes word = bytes_of(rest.data, bytes_find(rest, ' '));
         rest = bytes_from(rest, word.len + (word.len < rest.len ? 1 : 0));
-        if (word.len > 0 && word.data[0] != '/' && cli_deploy_path(d, word, path) &&
+        if (word.len > 0 && word.data[0] != '/' && cli_deploy_resolve_path(d, word, path) &&
             stat(path, &found) == 0 && S_ISREG(found.st_mode)) {
             text_hide_controls((uint8_t *)path, strlen(path));
             (void)client_fail(
@@ -139,7 +140,8 @@ static bool is_instance_variable(const struct deploy_service *s, struct bytes na
 
 /* Warns of a value in `env` that refers to another variable. Released versions pass values
  * unchanged, so expanding them would change what existing files mean. */
-static void warn_of_reference(const struct deploy_service *s, const char *key, const char *value)
+static void warn_of_variable_reference(const struct deploy_service *s, const char *key,
+                                       const char *value)
 {
     for (const char *at = strchr(value, '$'); at != NULL; at = strchr(at, '$')) {
         at += at[1] == '{' ? 2 : 1;
@@ -158,13 +160,13 @@ static void warn_of_reference(const struct deploy_service *s, const char *key, c
 
 /* Returns an object whose keys are the services of the file, the deployed and the registered
  * services, and the gateway's services. Returns NULL if the node does not list them. */
-static json_t *known_services(const struct deploying *d)
+static json_t *list_known_services(const struct deploy_command *d)
 {
     static const char *const LISTS[] = {CLI_FLEET_SERVICES "?stale", "/v1/flotilla/services?stale",
                                         "/v1/flotilla/gateway?stale"};
     json_t *known = json_object();
     for (size_t i = 0; i < COUNT_OF(LISTS); i++) {
-        json_t *answer = cli_fleet_try(&d->work->client, LISTS[i]);
+        json_t *answer = cli_fleet_try_get(&d->work->client, LISTS[i]);
         json_t *services = json_object_get(answer, "services");
         if (answer == NULL && i == 0) {
             json_decref(known);
@@ -183,10 +185,10 @@ static json_t *known_services(const struct deploying *d)
 }
 
 /* An unknown service is not an error, because two services may need each other. */
-static void warn_of_unknown_needs(const struct deploying *d, const struct deploy_service *s)
+static void warn_of_unknown_needs(const struct deploy_command *d, const struct deploy_service *s)
 {
     const json_t *needs = json_object_get(s->json, "needs");
-    json_t *known = json_array_size(needs) > 0 ? known_services(d) : NULL;
+    json_t *known = json_array_size(needs) > 0 ? list_known_services(d) : NULL;
     JSON_IN_FOREACH (need, needs) {
         const char *name = json_string_value(need);
         if (known != NULL && strchr(name, ':') == NULL && json_object_get(known, name) == NULL) {
@@ -202,15 +204,15 @@ static void warn_of_unknown_needs(const struct deploying *d, const struct deploy
     json_decref(known);
 }
 
-void cli_deploy_warn_of_file(const struct deploying *d, const struct deploy_service *s)
+void cli_deploy_warn_of_settings(const struct deploy_command *d, const struct deploy_service *s)
 {
     json_t *env = json_object_get(s->json, "env");
     if (s->manifest.dir.len == 0 && !manifest_is_container(&s->manifest)) {
-        warn_of_unsent(d, s);
+        warn_of_unuploaded_file(d, s);
     }
     for (void *at = json_object_iter(env); at != NULL; at = json_object_iter_next(env, at)) {
         const char *key = json_object_iter_key(at);
-        warn_of_reference(s, key, client_text(env, key));
+        warn_of_variable_reference(s, key, client_text(env, key));
     }
     warn_of_unknown_needs(d, s);
     if (s->drops_scheme) {

@@ -13,20 +13,20 @@ static int check_node_version(const struct deploy_service *s)
 {
     char key[MANIFEST_KEY_MAX];
     return manifest_newer_key(s->fields, LEVEL_SECOND, key)
-               ? cli_fleet_require_third(&s->work.client, key)
+               ? cli_fleet_require_version_3(&s->work.client, key)
                : CLIENT_OK;
 }
 
 /* Has a node validate the service for --check. An unreachable node is only a warning, so that files
  * can be checked where no node runs; `*is_reachable` is then cleared. */
-static int check_on_node(const struct deploying *d, const struct deploy_service *s,
+static int check_on_node(const struct deploy_command *d, const struct deploy_service *s,
                          bool *is_reachable)
 {
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
     struct buf body;
     buf_init(&body, DEPLOY_FILE_MAX);
-    int code = cli_deploy_body(d, s, &body);
+    int code = cli_deploy_request_body(d, s, &body);
     if (code == CLIENT_OK &&
         client_try(&s->work.client, HTTP1_METHOD_POST, BYTES_LITERAL("/v1/fleet/deploy?dry-run"),
                    buf_bytes(&body), &reply, &note) != ERR_OK) {
@@ -45,7 +45,7 @@ static int check_on_node(const struct deploying *d, const struct deploy_service 
     return code;
 }
 
-static int check_services(const struct deploying *d)
+static int check_services(const struct deploy_command *d)
 {
     bool is_reachable = true;
     CLIENT_TRY(cli_deploy_print(d));
@@ -57,7 +57,7 @@ static int check_services(const struct deploying *d)
     return CLIENT_OK;
 }
 
-static int try_dry_run(const struct deploying *d, const struct deploy_service *s)
+static int try_dry_run(const struct deploy_command *d, const struct deploy_service *s)
 {
     json_t *answer = NULL;
     CLIENT_TRY(check_node_version(s));
@@ -88,26 +88,26 @@ static size_t list_mounted_paths(const struct manifest *m, struct bytes *paths)
     return count;
 }
 
-static void say_uploaded(const struct deploy_service *s, const struct upload *upload)
+static void print_upload_summary(const struct deploy_service *s, const struct upload *upload)
 {
-    char sent[CLI_FLEET_WORDS_MAX] = "";
+    char sent[CLI_FLEET_TEXT_MAX] = "";
     if (upload->sent_bytes < upload->packed.bytes) {
         (void)snprintf(sent, sizeof(sent), "; uploaded only the changes, %llu KiB",
                        (unsigned long long)(upload->sent_bytes + 1023) / 1024);
     }
-    cli_fleet_say(&s->work, "packed %u file%s, %llu KiB%s", upload->packed.files,
-                  upload->packed.files == 1 ? "" : "s",
-                  (unsigned long long)(upload->packed.bytes + 1023) / 1024,
-                  upload->sent_bytes == 0 ? "; already uploaded" : sent);
+    cli_fleet_print(&s->work, "packed %u file%s, %llu KiB%s", upload->packed.files,
+                    upload->packed.files == 1 ? "" : "s",
+                    (unsigned long long)(upload->packed.bytes + 1023) / 1024,
+                    upload->sent_bytes == 0 ? "; already uploaded" : sent);
 }
 
-static int upload_service(const struct deploying *d, struct deploy_service *s)
+static int upload_service(const struct deploy_command *d, struct deploy_service *s)
 {
     const struct manifest *m = &s->manifest;
     struct upload upload;
     char dir[PATH_MAX];
     char name[ARTIFACT_NAME_MAX];
-    if (!cli_deploy_path(d, m->dir, dir)) {
+    if (!cli_deploy_resolve_path(d, m->dir, dir)) {
         return cli_usage(d->work->call,
                          "the path in \"dir\" is too long: the limit is %d bytes, including the "
                          "service file's directory",
@@ -126,20 +126,20 @@ static int upload_service(const struct deploying *d, struct deploy_service *s)
     CLIENT_TRY(code);
     (void)snprintf(s->query, sizeof(s->query), "&artifact=%s",
                    artifact_format_name(&upload.packed.hash, name));
-    say_uploaded(s, &upload);
+    print_upload_summary(s, &upload);
     return CLIENT_OK;
 }
 
 /* Uploads everything that the release refers to, and completes `s->json`. */
-static int prepare_service(const struct deploying *d, struct deploy_service *s)
+static int prepare_service(const struct deploy_command *d, struct deploy_service *s)
 {
     if (manifest_is_container(&s->manifest)) {
-        CLIENT_TRY(cli_deploy_image(d, s));
+        CLIENT_TRY(cli_deploy_resolve_image(d, s));
     }
     return s->manifest.dir.len > 0 ? upload_service(d, s) : CLIENT_OK;
 }
 
-static int deploy_services(struct deploying *d)
+static int deploy_services(struct deploy_command *d)
 {
     for (size_t i = 0; i < d->count; i++) {
         if (d->services[i].is_chosen) {
@@ -154,12 +154,12 @@ static int deploy_services(struct deploying *d)
     return cli_deploy_release(d);
 }
 
-static int deploy_loaded_file(struct deploying *d)
+static int deploy_loaded_file(struct deploy_command *d)
 {
     bool expects_isolation = false;
     for (size_t i = 0; i < d->count; i++) {
         if (d->services[i].is_chosen) {
-            cli_deploy_warn_of_file(d, &d->services[i]);
+            cli_deploy_warn_of_settings(d, &d->services[i]);
             const struct manifest *m = &d->services[i].manifest;
             expects_isolation =
                 expects_isolation || (m->user.len == 0 && !manifest_is_container(m));
@@ -177,9 +177,9 @@ static int deploy_loaded_file(struct deploying *d)
 }
 
 int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool only_jobs,
-                          char ret_name[CLI_FLEET_WORDS_MAX])
+                          char ret_name[CLI_FLEET_TEXT_MAX])
 {
-    struct deploying *d = mem_alloc(sizeof(*d));
+    struct deploy_command *d = mem_alloc(sizeof(*d));
     int code = cli_deploy_load(d, work, path);
     if (code == CLIENT_OK && only_jobs && d->is_several) {
         code = cli_usage(work->call,
@@ -191,7 +191,7 @@ int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool on
                          "%s defines a service, not a job; add \"job: {}\" to make it a job", path);
     }
     if (code == CLIENT_OK) {
-        memcpy(ret_name, d->services->name, CLI_FLEET_WORDS_MAX);
+        memcpy(ret_name, d->services->name, CLI_FLEET_TEXT_MAX);
         code = deploy_loaded_file(d);
     }
     cli_deploy_unload(d);
@@ -201,7 +201,7 @@ int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool on
 
 int cli_fleet_deploy(const struct cli_work *work)
 {
-    char name[CLI_FLEET_WORDS_MAX];
+    char name[CLI_FLEET_TEXT_MAX];
     return cli_fleet_deploy_file(work, work->words.count > 0 ? work->words.at[0] : CLI_FLEET_FILE,
                                  false, name);
 }

@@ -35,11 +35,11 @@ struct exec_relay {
 static int rank_instance(const json_t *instance)
 {
     if (!json_is_true(json_object_get(instance, "alive")) || client_number(instance, "pid") == 0 ||
-        !cli_fleet_is(instance, "node_state", "alive")) {
+        !cli_fleet_field_is(instance, "node_state", "alive")) {
         return 0;
     }
-    return 1 + (cli_fleet_is(instance, "wish", "serving") ? 2 : 0) +
-           (cli_fleet_is(instance, "state", "ready") ? 1 : 0);
+    return 1 + (cli_fleet_field_is(instance, "wish", "serving") ? 2 : 0) +
+           (cli_fleet_field_is(instance, "state", "ready") ? 1 : 0);
 }
 
 /* Fetches the service that `name` refers to. Sets `*ret_is_instance` if `name` is an instance ID:
@@ -52,17 +52,17 @@ static int fetch_service(const struct cli_work *work, const char *name, json_t *
     const char *dash = strrchr(name, '-');
     uint64_t number = 0;
     if (dash != NULL && text_parse_u64(bytes_of_str(dash + 1), &number) == ERR_OK) {
-        json_t *all = cli_fleet_try(&work->client, CLI_FLEET_SERVICES "?stale");
+        json_t *all = cli_fleet_try_get(&work->client, CLI_FLEET_SERVICES "?stale");
         const json_t *rows = json_object_get(all, "services");
         *ret_is_instance = true;
         for (size_t i = 0; i < json_array_size(rows); i++) {
-            *ret_is_instance &= !cli_fleet_is(json_array_get(rows, i), "name", name);
+            *ret_is_instance &= !cli_fleet_field_is(json_array_get(rows, i), "name", name);
         }
         json_decref(all);
     }
     (void)snprintf(service, sizeof(service), "%.*s",
                    *ret_is_instance ? (int)(dash - name) : (int)strlen(name), name);
-    CLIENT_TRY(cli_fleet_path(work, service, "?stale", path));
+    CLIENT_TRY(cli_fleet_service_path(work, service, "?stale", path));
     return cli_fleet_get(&work->client, path, ret_service);
 }
 
@@ -77,7 +77,7 @@ static int choose_instance(const struct cli_work *work, struct writer *w, uint32
     const json_t *instances = json_object_get(service, "instances");
     for (size_t i = 0; i < json_array_size(instances); i++) {
         const json_t *instance = json_array_get(instances, i);
-        if (is_instance ? cli_fleet_is(instance, "id", name)
+        if (is_instance ? cli_fleet_field_is(instance, "id", name)
                         : rank_instance(instance) > rank_instance(best)) {
             best = instance;
         }
@@ -96,7 +96,7 @@ static int choose_instance(const struct cli_work *work, struct writer *w, uint32
 
 /* ---- relaying -------------------------------------------------------------------------------- */
 
-static void write_window(struct writer *w)
+static void write_window_size(struct writer *w)
 {
     struct winsize size = {0};
     (void)ioctl(STDOUT_FILENO, TIOCGWINSZ, &size);
@@ -113,12 +113,12 @@ static void on_signal(struct exec_relay *relay)
     if (read(relay->signals, &info, sizeof(info)) > 0 && info.ssi_signo != SIGWINCH) {
         relay->exit_code = EXIT_SIGNAL_BASE + (int)info.ssi_signo;
     } else if (relay->out.len < 2 * (size_t)EXEC_FRAME_MAX) {
-        write_window(&w);
+        write_window_size(&w);
         exec_frame_add(&relay->out, EXEC_RESIZE, buf_bytes(&body));
     }
 }
 
-static void on_input(struct exec_relay *relay)
+static void on_stdin_readable(struct exec_relay *relay)
 {
     const long got = exec_frame_read(&relay->out, EXEC_INPUT, relay->input);
     if (got == 0) {
@@ -160,7 +160,7 @@ static void run_relay(struct exec_relay *relay)
                                  {relay->signals, POLLIN, 0}};
         (void)poll(polls, COUNT_OF(polls), -1);
         if (polls[1].revents != 0) {
-            on_input(relay);
+            on_stdin_readable(relay);
         }
         if (polls[2].revents != 0) {
             on_signal(relay);
@@ -232,7 +232,7 @@ static int exec_command(const struct cli_work *work, char *const *argv, int argc
     buf_init(&argument, EXEC_BODY_MAX);
     struct writer w = writer_of(&argument);
     int code = choose_instance(work, &w, &node);
-    write_window(&w);
+    write_window_size(&w);
     write_blob(&w, bytes_of_str(!has_terminal ? "" : term != NULL && *term != 0 ? term : "xterm"));
     for (int i = 0; i < argc; i++) {
         write_raw(&w, bytes_of(argv[i], strlen(argv[i]) + 1));
@@ -252,13 +252,13 @@ static int exec_command(const struct cli_work *work, char *const *argv, int argc
 
 /* Returns the number of arguments that are meant for Flotilla: all before "--" or before the second
  * positional argument. */
-static int count_own_arguments(const struct cli_call *call)
+static int count_flotilla_arguments(const struct cli_call *call)
 {
     int at = 0;
-    for (int words = 0; at < call->argc && strcmp(call->argv[at], "--") != 0; at++) {
+    for (int positional = 0; at < call->argc && strcmp(call->argv[at], "--") != 0; at++) {
         const char *word = call->argv[at];
         struct err_note note = {{0}};
-        if (word[0] != '-' && ++words == 2) {
+        if (word[0] != '-' && ++positional == 2) {
             break;
         }
         const struct flag *flag =
@@ -273,7 +273,7 @@ int cli_fleet_exec(const struct cli_call *call)
 {
     struct cli_call own = *call;
     struct cli_work work;
-    own.argc = count_own_arguments(call);
+    own.argc = count_flotilla_arguments(call);
     const int first = own.argc + (own.argc < call->argc && strcmp(call->argv[own.argc], "--") == 0);
     const int code = cli_begin(&own, 1, 1, &work);
     if (work.ended) {

@@ -152,19 +152,19 @@ static void print_next_steps(const struct cli_project *project, const char *show
 
 int cli_fleet_init(const struct cli_call *call)
 {
-    struct flag_words words;
+    struct flag_words args;
     int code = CLIENT_OK;
-    if (!cli_read(call, call->options, 0, 1, &words, &code)) {
+    if (!cli_read(call, call->options, 0, 1, &args, &code)) {
         return code;
     }
-    const char *dir = words.count > 0 ? words.at[0] : ".";
+    const char *dir = args.count > 0 ? args.at[0] : ".";
     char path[PATH_MAX];
     char shown[CLI_FLEET_PATH_MAX];
     if (dir[0] == '\0' || snprintf(path, sizeof(path), "%s/" CLI_FLEET_FILE, dir) >= PATH_MAX) {
         return cli_usage(call, "the directory name is empty or too long: the limit is %zu bytes",
                          sizeof(path) - sizeof("/" CLI_FLEET_FILE));
     }
-    (void)snprintf(shown, sizeof(shown), "%.250s", words.count > 0 ? path : CLI_FLEET_FILE);
+    (void)snprintf(shown, sizeof(shown), "%.250s", args.count > 0 ? path : CLI_FLEET_FILE);
     text_hide_controls((uint8_t *)shown, strlen(shown));
     const struct client client = {.command = call->title};
     struct cli_project project = {.client = &client, .dir = dir};

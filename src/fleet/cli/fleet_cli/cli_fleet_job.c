@@ -14,30 +14,32 @@ enum {
 
 /* Prints the result of each task attempt that has ended and is not yet in the set `printed`, and
  * adds it to that set. */
-static void say_ended_tasks(const struct cli_work *work, const json_t *run, json_t *told)
+static void print_ended_tasks(const struct cli_work *work, const json_t *run, json_t *printed)
 {
     const json_t *tasks = json_object_get(run, "instances");
     JSON_IN_FOREACH (task, tasks) {
-        char end[CLI_FLEET_WORDS_MAX];
-        if (cli_fleet_has(task, "alive") ||
-            json_object_get(told, client_text(task, "id")) != NULL) {
+        char end[CLI_FLEET_TEXT_MAX];
+        if (cli_fleet_has_field(task, "alive") ||
+            json_object_get(printed, client_text(task, "id")) != NULL) {
             continue;
         }
-        (void)json_object_set(told, client_text(task, "id"), json_true());
-        cli_fleet_say(work, "task %u on %s: %s", cli_fleet_count(task, "task"),
-                      client_text(task, "node"),
-                      cli_fleet_has(task, "cause") ? cli_fleet_end(task, end) : "did not finish");
-        cli_fleet_quote(work, "    | ", json_in_text(json_object_get(task, "text")));
+        (void)json_object_set(printed, client_text(task, "id"), json_true());
+        cli_fleet_print(work, "task %u on %s: %s", cli_fleet_uint_field(task, "task"),
+                        client_text(task, "node"),
+                        cli_fleet_has_field(task, "cause") ? cli_fleet_describe_exit(task, end)
+                                                           : "did not finish");
+        cli_fleet_print_quoted(work, "    | ", json_in_text(json_object_get(task, "text")));
     }
 }
 
-static int say_end_of_run(const struct cli_work *work, const char *name, const json_t *run)
+static int print_run_outcome(const struct cli_work *work, const char *name, const json_t *run)
 {
-    const bool is_done = cli_fleet_is(run, "state", "done");
-    const uint64_t took_ms = cli_fleet_time(run, "since") - cli_fleet_time(run, "made");
-    cli_fleet_say(work, "%s: run %u %s after %.1fs%s%s", name, cli_fleet_count(run, "number"),
-                  is_done ? "succeeded" : "FAILED", (double)(int64_t)took_ms / 1000,
-                  cli_fleet_has(run, "reason") ? ": " : "", client_text(run, "reason"));
+    const bool is_done = cli_fleet_field_is(run, "state", "done");
+    const uint64_t took_ms = cli_fleet_time_field(run, "since") - cli_fleet_time_field(run, "made");
+    cli_fleet_print(work, "%s: run %u %s after %.1fs%s%s", name,
+                    cli_fleet_uint_field(run, "number"), is_done ? "succeeded" : "FAILED",
+                    (double)(int64_t)took_ms / 1000, cli_fleet_has_field(run, "reason") ? ": " : "",
+                    client_text(run, "reason"));
     int code = work->options.json ? client_print_json(&work->client, run) : CLIENT_OK;
     return is_done ? code : CLIENT_FAILED;
 }
@@ -46,28 +48,28 @@ static int follow_run(struct cli_watch *watch, const char *name, unsigned number
 {
     const struct cli_work *work = watch->work;
     char path[CLI_FLEET_PATH_MAX];
-    json_t *told = json_object();
+    json_t *printed = json_object();
     int code = CLIENT_OK;
     (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s/runs/%u", name, number);
-    cli_watch_may_leave(watch, "the run", name);
-    while (code == CLIENT_OK && !cli_fleet_has(watch->now, "ended")) {
+    cli_watch_exit_on_interrupt(watch, "the run", name);
+    while (code == CLIENT_OK && !cli_fleet_has_field(watch->now, "ended")) {
         code = cli_watch_next(watch, path, RUN_WAIT_MS);
         if (code == CLIENT_OK && watch->now == NULL) {
             code = client_fail(&work->client, CLIENT_FAILED, "run %u of %s no longer exists",
                                number, name);
         } else if (code == CLIENT_OK) {
-            cli_watch_say_waiting(watch);
-            say_ended_tasks(work, watch->now, told);
+            cli_watch_print_wait_reason(watch);
+            print_ended_tasks(work, watch->now, printed);
         }
     }
-    json_decref(told);
+    json_decref(printed);
     CLIENT_TRY(code);
-    return say_end_of_run(work, name, watch->now);
+    return print_run_outcome(work, name, watch->now);
 }
 
 /* Deploys a job file before the job is run. --detach and --json apply only to the run, so this
  * always waits for the release and leaves it out of the JSON output. */
-static int deploy_job_file(const struct cli_work *work, char ret_name[CLI_FLEET_WORDS_MAX])
+static int deploy_job_file(const struct cli_work *work, char ret_name[CLI_FLEET_TEXT_MAX])
 {
     struct cli_work deploying = *work;
     struct fleet_cli_options options = *fleet_options(work);
@@ -80,7 +82,7 @@ static int deploy_job_file(const struct cli_work *work, char ret_name[CLI_FLEET_
 static int run_job(const struct cli_work *work, const char *body)
 {
     struct cli_watch watch;
-    char name[CLI_FLEET_WORDS_MAX];
+    char name[CLI_FLEET_TEXT_MAX];
     json_t *answer = NULL;
     int code = CLIENT_OK;
     (void)snprintf(name, sizeof(name), "%s", work->words.at[0]);
@@ -89,13 +91,13 @@ static int run_job(const struct cli_work *work, const char *body)
     }
     cli_watch_open(&watch, work);
     if (code == CLIENT_OK) {
-        code = cli_fleet_order(work, name, "run", body, &answer);
+        code = cli_fleet_send_action(work, name, "run", body, &answer);
     }
     if (code == CLIENT_OK) {
-        cli_fleet_say(work, "%s: run %u", name, cli_fleet_count(answer, "run"));
+        cli_fleet_print(work, "%s: run %u", name, cli_fleet_uint_field(answer, "run"));
     }
     if (code == CLIENT_OK && !fleet_options(work)->detach) {
-        code = follow_run(&watch, name, cli_fleet_count(answer, "run"));
+        code = follow_run(&watch, name, cli_fleet_uint_field(answer, "run"));
     }
     json_decref(answer);
     cli_watch_close(&watch);
@@ -108,11 +110,11 @@ int cli_fleet_job_run(const struct cli_work *work)
     return run_job(work, "");
 }
 
-static int run_job_with(const struct cli_work *work, char *const *args, int count)
+static int run_job_with_args(const struct cli_work *work, char *const *args, int count)
 {
     struct buf body;
     struct json_out out;
-    CLIENT_TRY(cli_fleet_require_third(&work->client, "job run -- ARG..."));
+    CLIENT_TRY(cli_fleet_require_version_3(&work->client, "job run -- ARG..."));
     buf_init(&body, RUN_BODY_MAX);
     json_out_init(&out, &body, false);
     json_out_object(&out);
@@ -157,7 +159,7 @@ int cli_fleet_job_command(const struct cli_call *call)
     }
     const int first = head.argc - (work.words.count > 1);
     return first == call->argc ? cli_fleet_job_run(&work)
-                               : run_job_with(&work, call->argv + first, call->argc - first);
+                               : run_job_with_args(&work, call->argv + first, call->argc - first);
 }
 
 /* ---- list ------------------------------------------------------------------------------------ */
@@ -167,13 +169,15 @@ static void add_run_row(struct grid *grid, const json_t *job, const json_t *run)
     char span[TEXT_DURATION_MAX];
     const char *reason = client_text(run, "reason");
     cli_field_cell(grid, job, "name");
-    grid_cell(grid, "%s%s%s%s", cli_fleet_has(job, "schedule") ? client_text(job, "schedule") : "-",
-              cli_fleet_has(job, "timezone") ? " " : "", client_text(job, "timezone"),
-              cli_fleet_is(job, "state", "stopped") ? " (stopped)" : "");
+    grid_cell(grid, "%s%s%s%s",
+              cli_fleet_has_field(job, "schedule") ? client_text(job, "schedule") : "-",
+              cli_fleet_has_field(job, "timezone") ? " " : "", client_text(job, "timezone"),
+              cli_fleet_field_is(job, "state", "stopped") ? " (stopped)" : "");
     cli_field_cell(grid, run, "number");
     cli_field_cell(grid, run, "state");
     cli_field_cell(grid, run, "tasks");
-    grid_cell(grid, "%s", run != NULL ? cli_fleet_span(cli_fleet_time(run, "made"), span) : "-");
+    grid_cell(grid, "%s",
+              run != NULL ? cli_fleet_format_age(cli_fleet_time_field(run, "made"), span) : "-");
     grid_cell(grid, "%.*s", (int)strcspn(reason, "\n"), reason);
 }
 
@@ -199,7 +203,7 @@ static int print_jobs(const struct cli_work *work, const json_t *services)
 {
     json_t *jobs = json_array();
     for (size_t i = 0; i < json_array_size(services); i++) {
-        if (cli_fleet_is(json_array_get(services, i), "kind", "job")) {
+        if (cli_fleet_field_is(json_array_get(services, i), "kind", "job")) {
             (void)json_array_append(jobs, json_array_get(services, i));
         }
     }
@@ -210,36 +214,37 @@ static int print_jobs(const struct cli_work *work, const json_t *services)
 
 static int print_one_run(const struct cli_work *work, const json_t *run)
 {
-    json_t *told = json_object();
-    say_ended_tasks(work, run, told);
-    json_decref(told);
-    cli_fleet_say(work, "%s: run %u is %s%s%s", work->words.at[0], cli_fleet_count(run, "number"),
-                  client_text(run, "state"), cli_fleet_has(run, "reason") ? ": " : "",
-                  client_text(run, "reason"));
+    json_t *printed = json_object();
+    print_ended_tasks(work, run, printed);
+    json_decref(printed);
+    cli_fleet_print(work, "%s: run %u is %s%s%s", work->words.at[0],
+                    cli_fleet_uint_field(run, "number"), client_text(run, "state"),
+                    cli_fleet_has_field(run, "reason") ? ": " : "", client_text(run, "reason"));
     return work->options.json ? client_print_json(&work->client, run) : CLIENT_OK;
 }
 
 int cli_fleet_job_list(const struct cli_work *work)
 {
-    char suffix[CLI_FLEET_WORDS_MAX] = "";
+    char suffix[CLI_FLEET_TEXT_MAX] = "";
     char path[CLI_FLEET_PATH_MAX] = CLI_FLEET_SERVICES;
     json_t *answer = NULL;
     uint64_t number = 0;
-    const size_t words = work->words.count;
-    if (words > 1) {
+    const size_t arg_count = work->words.count;
+    if (arg_count > 1) {
         if (text_parse_u64(bytes_of_str(work->words.at[1]), &number) != ERR_OK) {
             return cli_usage(work->call, "invalid run number \"%s\"", work->words.at[1]);
         }
         (void)snprintf(suffix, sizeof(suffix), "/runs/%llu", (unsigned long long)number);
     }
-    int code = words > 0 ? cli_fleet_path(work, work->words.at[0], suffix, path) : CLIENT_OK;
+    int code =
+        arg_count > 0 ? cli_fleet_service_path(work, work->words.at[0], suffix, path) : CLIENT_OK;
     if (code == CLIENT_OK) {
         code = cli_fleet_get(&work->client, path, &answer);
     }
     if (code == CLIENT_OK) {
-        code = words == 0   ? print_jobs(work, json_object_get(answer, "services"))
-               : words == 1 ? print_runs(work, answer, json_object_get(answer, "runs"))
-                            : print_one_run(work, answer);
+        code = arg_count == 0   ? print_jobs(work, json_object_get(answer, "services"))
+               : arg_count == 1 ? print_runs(work, answer, json_object_get(answer, "runs"))
+                                : print_one_run(work, answer);
     }
     json_decref(answer);
     return code;

@@ -9,28 +9,28 @@
 #define COLUMNS_OF(headings) COUNT_OF(headings), headings
 
 enum {
-    UNWELL_NAMED = 5,
+    UNHEALTHY_NAMED = 5,
     HASH_SHOWN = 12
 };
 
-static void span_cell(struct grid *grid, const json_t *object, const char *key)
+static void add_age_cell(struct grid *grid, const json_t *object, const char *key)
 {
     char span[TEXT_DURATION_MAX];
-    const uint64_t time_ms = cli_fleet_time(object, key);
-    grid_cell(grid, "%s", time_ms > 0 ? cli_fleet_span(time_ms, span) : "-");
+    const uint64_t time_ms = cli_fleet_time_field(object, key);
+    grid_cell(grid, "%s", time_ms > 0 ? cli_fleet_format_age(time_ms, span) : "-");
 }
 
 /* Describes the service's problem, for example "has failing instances". Returns "" if it has no
  * problem. */
-static const char *problem_in_words(const json_t *service)
+static const char *describe_service_problem(const json_t *service)
 {
-    static const char *const WORDS[][2] = {{"waiting", "is waiting for placement"},
-                                           {"failing", "has failing instances"},
-                                           {"release_failed", "has a failed release"},
-                                           {"run_failed", "has a failed run"}};
-    for (size_t i = 0; i < COUNT_OF(WORDS); i++) {
-        if (cli_fleet_is(service, "problem", WORDS[i][0])) {
-            return WORDS[i][1];
+    static const char *const DESCRIPTIONS[][2] = {{"waiting", "is waiting for placement"},
+                                                  {"failing", "has failing instances"},
+                                                  {"release_failed", "has a failed release"},
+                                                  {"run_failed", "has a failed run"}};
+    for (size_t i = 0; i < COUNT_OF(DESCRIPTIONS); i++) {
+        if (cli_fleet_field_is(service, "problem", DESCRIPTIONS[i][0])) {
+            return DESCRIPTIONS[i][1];
         }
     }
     return client_text(service, "problem");
@@ -41,18 +41,18 @@ static const char *problem_in_words(const json_t *service)
 static void add_service_row(struct grid *grid, const json_t *service)
 {
     const json_t *release = json_object_get(service, "release");
-    const unsigned stable = cli_fleet_count(service, "stable");
-    const unsigned min = cli_fleet_count(service, "min");
-    const unsigned max = cli_fleet_count(service, "max");
+    const unsigned stable = cli_fleet_uint_field(service, "stable");
+    const unsigned min = cli_fleet_uint_field(service, "min");
+    const unsigned max = cli_fleet_uint_field(service, "max");
     cli_field_cell(grid, service, "name");
     cli_field_cell(grid, service, "state");
-    if (cli_fleet_is(service, "kind", "job")) {
+    if (cli_fleet_field_is(service, "kind", "job")) {
         grid_cell(grid, "-");
         grid_cell(grid, "job");
     } else {
-        grid_cell(grid, "%u/%u", cli_fleet_count(service, "ready"),
-                  cli_fleet_count(service, "count"));
-        if (cli_fleet_has(service, "pinned")) {
+        grid_cell(grid, "%u/%u", cli_fleet_uint_field(service, "ready"),
+                  cli_fleet_uint_field(service, "count"));
+        if (cli_fleet_has_field(service, "pinned")) {
             grid_cell(grid, "manual");
         } else if (min < max) {
             grid_cell(grid, "%u-%u", min, max);
@@ -60,11 +60,12 @@ static void add_service_row(struct grid *grid, const json_t *service)
             grid_cell(grid, "%u", min);
         }
     }
-    if (stable > 0 && stable != cli_fleet_count(release, "number")) {
-        grid_cell(grid, "%u stable, %u %s", stable, cli_fleet_count(release, "number"),
+    if (stable > 0 && stable != cli_fleet_uint_field(release, "number")) {
+        grid_cell(grid, "%u stable, %u %s", stable, cli_fleet_uint_field(release, "number"),
                   client_text(release, "phase"));
     } else {
-        grid_cell(grid, "%u %s", cli_fleet_count(release, "number"), client_text(release, "phase"));
+        grid_cell(grid, "%u %s", cli_fleet_uint_field(release, "number"),
+                  client_text(release, "phase"));
     }
 }
 
@@ -83,24 +84,24 @@ static void add_usage_cells(struct grid *grid, const json_t *object)
 
 static void add_instance_row(struct grid *grid, const json_t *instance)
 {
-    char end[CLI_FLEET_WORDS_MAX];
-    const bool serves = cli_fleet_is(instance, "role", "server");
-    const bool is_hidden = serves && cli_fleet_is(instance, "wish", "hidden");
+    char end[CLI_FLEET_TEXT_MAX];
+    const bool serves = cli_fleet_field_is(instance, "role", "server");
+    const bool is_hidden = serves && cli_fleet_field_is(instance, "wish", "hidden");
     cli_field_cell(grid, instance, "id");
     cli_field_cell(grid, instance, "node");
     cli_field_cell(grid, instance, "release");
     grid_cell(grid, "%s%s%s%s", client_text(instance, "state"),
-              cli_fleet_is(instance, "node_state", "alive") ? "" : "?",
+              cli_fleet_field_is(instance, "node_state", "alive") ? "" : "?",
               is_hidden ? ", hidden"
               : serves  ? ""
                         : ", ",
               serves ? "" : client_text(instance, "role"));
-    span_cell(grid, instance, "since");
-    cli_field_cell(grid, instance, cli_fleet_count(instance, "pid") > 0 ? "pid" : "");
+    add_age_cell(grid, instance, "since");
+    cli_field_cell(grid, instance, cli_fleet_uint_field(instance, "pid") > 0 ? "pid" : "");
     cli_field_cell(grid, instance, "address");
     add_usage_cells(grid, instance);
     cli_field_cell(grid, instance, "restarts");
-    grid_cell(grid, "%s", cli_fleet_end(instance, end));
+    grid_cell(grid, "%s", cli_fleet_describe_exit(instance, end));
 }
 
 static int print_instances(const struct cli_work *work, const json_t *services)
@@ -114,7 +115,7 @@ static int print_instances(const struct cli_work *work, const json_t *services)
     for (size_t i = 0; i < json_array_size(services); i++) {
         const json_t *instances = json_object_get(json_array_get(services, i), "instances");
         JSON_IN_FOREACH (one, instances) {
-            if (cli_fleet_has(one, "alive") || cli_fleet_is_unwell(one)) {
+            if (cli_fleet_has_field(one, "alive") || cli_fleet_is_unhealthy(one)) {
                 add_instance_row(&grid, one);
                 rows++;
             }
@@ -139,9 +140,9 @@ static int print_fleet_nodes(const struct cli_work *work, const json_t *nodes)
         const json_t *taken = json_object_get(node, "taken");
         cli_field_cell(&grid, node, "name");
         grid_cell(&grid, "%s%s",
-                  cli_fleet_is(node, "state", "unseen") ? "unreachable"
-                                                        : client_text(node, "state"),
-                  cli_fleet_has(node, "draining") ? ", drained" : "");
+                  cli_fleet_field_is(node, "state", "unseen") ? "unreachable"
+                                                              : client_text(node, "state"),
+                  cli_fleet_has_field(node, "draining") ? ", drained" : "");
         cli_field_cell(&grid, taken, "instances");
         add_usage_cells(&grid, node);
         grid_cell(&grid, "%llu of %llu", (unsigned long long)client_number(taken, "memory") >> 20,
@@ -154,15 +155,16 @@ static int print_fleet_nodes(const struct cli_work *work, const json_t *nodes)
     return cli_print_grid(work, &grid);
 }
 
-void cli_fleet_say_nodes(const struct cli_work *work, const json_t *nodes)
+void cli_fleet_print_node_warnings(const struct cli_work *work, const json_t *nodes)
 {
     JSON_IN_FOREACH (node, nodes) {
         const char *name = client_text(node, "name");
-        if (cli_fleet_has(node, "refusal")) {
-            cli_fleet_say(work, "%s cannot run instances: %s", name, client_text(node, "refusal"));
+        if (cli_fleet_has_field(node, "refusal")) {
+            cli_fleet_print(work, "%s cannot run instances: %s", name,
+                            client_text(node, "refusal"));
         }
-        if (cli_fleet_has(node, "warning")) {
-            cli_fleet_say(work, "warning from %s: %s", name, client_text(node, "warning"));
+        if (cli_fleet_has_field(node, "warning")) {
+            cli_fleet_print(work, "warning from %s: %s", name, client_text(node, "warning"));
         }
     }
 }
@@ -171,10 +173,10 @@ static int print_ps(const struct cli_work *work, const json_t *services, const j
 {
     static const char *const HEADINGS[] = {"SERVICE", "STATE", "READY", "SCALE", "RELEASE"};
     if (json_array_size(services) == 0) {
-        cli_fleet_say(
+        cli_fleet_print(
             work,
             "No services are deployed. To deploy one, run flotilla init and then flotilla deploy.");
-        cli_fleet_say_nodes(work, nodes);
+        cli_fleet_print_node_warnings(work, nodes);
         return CLIENT_OK;
     }
     struct grid grid;
@@ -189,11 +191,12 @@ static int print_ps(const struct cli_work *work, const json_t *services, const j
     if (code == CLIENT_OK && work->words.count == 0) {
         code = print_fleet_nodes(work, nodes);
     }
-    cli_fleet_say_nodes(work, nodes);
+    cli_fleet_print_node_warnings(work, nodes);
     JSON_IN_FOREACH (service, services) {
         const char *name = client_text(service, "name");
-        if (cli_fleet_has(service, "problem")) {
-            cli_fleet_say(work, "%s %s: flotilla why %s", name, problem_in_words(service), name);
+        if (cli_fleet_has_field(service, "problem")) {
+            cli_fleet_print(work, "%s %s: flotilla why %s", name, describe_service_problem(service),
+                            name);
         }
     }
     return code;
@@ -207,7 +210,7 @@ int cli_fleet_ps(const struct cli_work *work)
     const char *query = work->options.stale ? "?instances&stale" : "?instances";
     const bool of_one = work->words.count > 0;
     (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "%s", query);
-    int code = of_one ? cli_fleet_path(work, work->words.at[0], query, path) : CLIENT_OK;
+    int code = of_one ? cli_fleet_service_path(work, work->words.at[0], query, path) : CLIENT_OK;
     if (code == CLIENT_OK) {
         code = cli_fleet_get(&work->client, path, &answer);
     }
@@ -235,14 +238,14 @@ static int print_releases(const struct cli_work *work, const json_t *releases)
     grid_init(&grid, COLUMNS_OF(HEADINGS));
     JSON_IN_FOREACH (release, releases) {
         const char *reason = client_text(release, "reason");
-        if (cli_fleet_count(release, "again") > 0) {
-            grid_cell(&grid, "%u (as %u)", cli_fleet_count(release, "number"),
-                      cli_fleet_count(release, "again"));
+        if (cli_fleet_uint_field(release, "again") > 0) {
+            grid_cell(&grid, "%u (as %u)", cli_fleet_uint_field(release, "number"),
+                      cli_fleet_uint_field(release, "again"));
         } else {
             cli_field_cell(&grid, release, "number");
         }
         cli_field_cell(&grid, release, "phase");
-        span_cell(&grid, release, "made");
+        add_age_cell(&grid, release, "made");
         grid_cell(&grid, "%.*s", HASH_SHOWN, client_text(release, "hash"));
         cli_field_cell(&grid, release, "who");
         grid_cell(&grid, "%.*s", (int)strcspn(reason, "\n"), reason);
@@ -252,7 +255,7 @@ static int print_releases(const struct cli_work *work, const json_t *releases)
 
 int cli_fleet_releases(const struct cli_work *work)
 {
-    char suffix[CLI_FLEET_WORDS_MAX];
+    char suffix[CLI_FLEET_TEXT_MAX];
     char path[CLI_FLEET_PATH_MAX];
     json_t *answer = NULL;
     uint64_t number = 0;
@@ -261,7 +264,7 @@ int cli_fleet_releases(const struct cli_work *work)
         return cli_usage(work->call, "invalid release number \"%s\"", work->words.at[1]);
     }
     (void)snprintf(suffix, sizeof(suffix), "/releases/%llu", (unsigned long long)number);
-    int code = cli_fleet_path(work, work->words.at[0], of_one ? suffix : "", path);
+    int code = cli_fleet_service_path(work, work->words.at[0], of_one ? suffix : "", path);
     if (code == CLIENT_OK) {
         code = cli_fleet_get(&work->client, path, &answer);
     }
@@ -279,16 +282,16 @@ int cli_fleet_releases(const struct cli_work *work)
 
 enum err cli_fleet_add_unwell(const struct client *client, struct buf *to)
 {
-    json_t *answer = cli_fleet_try(client, CLI_FLEET_SERVICES "?stale");
+    json_t *answer = cli_fleet_try_get(client, CLI_FLEET_SERVICES "?stale");
     const json_t *services = json_object_get(answer, "services");
     const size_t begin = to->len;
     size_t count = 0;
     enum err err = ERR_OK;
     for (size_t i = 0; i < json_array_size(services) && err == ERR_OK; i++) {
         const json_t *service = json_array_get(services, i);
-        if (cli_fleet_has(service, "problem") && count++ < UNWELL_NAMED) {
+        if (cli_fleet_has_field(service, "problem") && count++ < UNHEALTHY_NAMED) {
             err = buf_printf(to, "%s%s %s", count == 1 ? "deployments: " : ", ",
-                             client_text(service, "name"), problem_in_words(service));
+                             client_text(service, "name"), describe_service_problem(service));
         }
     }
     json_decref(answer);
@@ -296,5 +299,5 @@ enum err cli_fleet_add_unwell(const struct client *client, struct buf *to)
         return err;
     }
     text_hide_controls(to->data + begin, to->len - begin);
-    return buf_printf(to, "%s (flotilla why NAME)\n", count > UNWELL_NAMED ? ", ..." : "");
+    return buf_printf(to, "%s (flotilla why NAME)\n", count > UNHEALTHY_NAMED ? ", ..." : "");
 }

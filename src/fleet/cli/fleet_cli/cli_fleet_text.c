@@ -7,33 +7,33 @@
 #include <stdio.h>
 
 enum {
-    SAID_BYTES_MAX = 16 * 1024,
+    MESSAGE_BYTES_MAX = 16 * 1024,
     QUOTED_BYTES_MAX = 2 * 1024 * 1024
 };
 
-unsigned cli_fleet_count(const json_t *object, const char *key)
+unsigned cli_fleet_uint_field(const json_t *object, const char *key)
 {
     return (unsigned)client_number(object, key);
 }
 
-bool cli_fleet_is(const json_t *object, const char *key, const char *text)
+bool cli_fleet_field_is(const json_t *object, const char *key, const char *text)
 {
     return strcmp(client_text(object, key), text) == 0;
 }
 
-bool cli_fleet_has(const json_t *object, const char *key)
+bool cli_fleet_has_field(const json_t *object, const char *key)
 {
     const json_t *value = json_object_get(object, key);
     return json_is_true(value) || json_string_length(value) > 0;
 }
 
-uint64_t cli_fleet_time(const json_t *object, const char *key)
+uint64_t cli_fleet_time_field(const json_t *object, const char *key)
 {
     uint64_t time_ms = 0;
     return text_parse_utc(bytes_of_str(client_text(object, key)), &time_ms) == ERR_OK ? time_ms : 0;
 }
 
-const char *cli_fleet_span(uint64_t time_ms, char dest[TEXT_DURATION_MAX])
+const char *cli_fleet_format_age(uint64_t time_ms, char dest[TEXT_DURATION_MAX])
 {
     const uint64_t now_ms = loop_wall_clock();
     const unsigned long long s =
@@ -51,7 +51,7 @@ const char *cli_fleet_span(uint64_t time_ms, char dest[TEXT_DURATION_MAX])
 }
 
 /* Replaces the underscores in an API identifier with spaces, in place. Returns `name`. */
-static const char *part_words(char *name)
+static const char *underscores_to_spaces(char *name)
 {
     for (char *at = strchr(name, '_'); at != NULL; at = strchr(at, '_')) {
         *at = ' ';
@@ -59,18 +59,18 @@ static const char *part_words(char *name)
     return name;
 }
 
-const char *cli_fleet_end(const json_t *instance, char dest[CLI_FLEET_WORDS_MAX])
+const char *cli_fleet_describe_exit(const json_t *instance, char dest[CLI_FLEET_TEXT_MAX])
 {
-    const unsigned code = cli_fleet_count(instance, "exit_code");
+    const unsigned code = cli_fleet_uint_field(instance, "exit_code");
     const char *signal = code < NSIG ? sigabbrev_np((int)code) : NULL;
-    if (cli_fleet_is(instance, "cause", "exited")) {
-        (void)snprintf(dest, CLI_FLEET_WORDS_MAX, "exit %u", code);
-    } else if (cli_fleet_is(instance, "cause", "signaled") && signal != NULL) {
-        (void)snprintf(dest, CLI_FLEET_WORDS_MAX, "SIG%s", signal);
+    if (cli_fleet_field_is(instance, "cause", "exited")) {
+        (void)snprintf(dest, CLI_FLEET_TEXT_MAX, "exit %u", code);
+    } else if (cli_fleet_field_is(instance, "cause", "signaled") && signal != NULL) {
+        (void)snprintf(dest, CLI_FLEET_TEXT_MAX, "SIG%s", signal);
     } else {
-        (void)snprintf(dest, CLI_FLEET_WORDS_MAX, "%s", client_text(instance, "cause"));
+        (void)snprintf(dest, CLI_FLEET_TEXT_MAX, "%s", client_text(instance, "cause"));
     }
-    return part_words(dest);
+    return underscores_to_spaces(dest);
 }
 
 static void print_fleet_line(const struct cli_work *work, const char *before, struct bytes text)
@@ -95,24 +95,24 @@ static void print_fleet_line(const struct cli_work *work, const char *before, st
     buf_done(&line);
 }
 
-void cli_fleet_say(const struct cli_work *work, const char *format, ...)
+void cli_fleet_print(const struct cli_work *work, const char *format, ...)
 {
-    char *text = mem_alloc(SAID_BYTES_MAX);
+    char *text = mem_alloc(MESSAGE_BYTES_MAX);
     va_list args;
     va_start(args, format);
-    (void)vsnprintf(text, SAID_BYTES_MAX, format, args);
+    (void)vsnprintf(text, MESSAGE_BYTES_MAX, format, args);
     va_end(args);
     struct bytes rest = bytes_of_str(text);
     const struct bytes first = bytes_of(rest.data, bytes_find(rest, '\n'));
     print_fleet_line(work, "", first);
     /* prefix the further lines, so that quoted output cannot be mistaken for CLI messages */
     if (first.len < rest.len) {
-        cli_fleet_quote(work, "    | ", bytes_from(rest, first.len + 1));
+        cli_fleet_print_quoted(work, "    | ", bytes_from(rest, first.len + 1));
     }
     mem_free(text);
 }
 
-void cli_fleet_quote(const struct cli_work *work, const char *before, struct bytes text)
+void cli_fleet_print_quoted(const struct cli_work *work, const char *before, struct bytes text)
 {
     while (text.len > 0) {
         struct bytes line = bytes_of(text.data, bytes_find(text, '\n'));
@@ -125,42 +125,42 @@ void cli_fleet_quote(const struct cli_work *work, const char *before, struct byt
 bool cli_fleet_failed_a_test(const json_t *release)
 {
     const struct bytes reason = bytes_of_str(client_text(release, "reason"));
-    return cli_fleet_is(release, "phase", "failed") &&
+    return cli_fleet_field_is(release, "phase", "failed") &&
            (bytes_has_prefix(reason, BYTES_LITERAL("test.")) ||
             bytes_has_prefix(reason, BYTES_LITERAL("the release command failed")));
 }
 
-bool cli_fleet_is_unwell(const json_t *instance)
+bool cli_fleet_is_unhealthy(const json_t *instance)
 {
-    return !cli_fleet_is(instance, "wish", "gone") &&
-           (cli_fleet_is(instance, "state", "unready") ||
-            cli_fleet_is(instance, "state", "backing_off") ||
-            cli_fleet_is(instance, "state", "given_up"));
+    return !cli_fleet_field_is(instance, "wish", "gone") &&
+           (cli_fleet_field_is(instance, "state", "unready") ||
+            cli_fleet_field_is(instance, "state", "backing_off") ||
+            cli_fleet_field_is(instance, "state", "given_up"));
 }
 
 /* Returns the verb to print between an instance's name and its state: "has", "was" or "is". */
 static const char *verb_of_state(const json_t *instance)
 {
-    return cli_fleet_is(instance, "state", "ended")      ? "has"
-           : cli_fleet_is(instance, "state", "given_up") ? "was"
-                                                         : "is";
+    return cli_fleet_field_is(instance, "state", "ended")      ? "has"
+           : cli_fleet_field_is(instance, "state", "given_up") ? "was"
+                                                               : "is";
 }
 
-void cli_fleet_say_instance(const struct cli_work *work, const json_t *instance)
+void cli_fleet_print_instance(const struct cli_work *work, const json_t *instance)
 {
-    char end[CLI_FLEET_WORDS_MAX];
-    char state[CLI_FLEET_WORDS_MAX];
-    char restarts[CLI_FLEET_WORDS_MAX] = "";
-    const unsigned count = cli_fleet_count(instance, "restarts");
+    char end[CLI_FLEET_TEXT_MAX];
+    char state[CLI_FLEET_TEXT_MAX];
+    char restarts[CLI_FLEET_TEXT_MAX] = "";
+    const unsigned count = cli_fleet_uint_field(instance, "restarts");
     if (count > 0) {
         (void)snprintf(restarts, sizeof(restarts), "; %u restart%s", count, count > 1 ? "s" : "");
     }
     (void)snprintf(state, sizeof(state), "%s", client_text(instance, "state"));
-    cli_fleet_say(work, "  %s on %s%s %s %s%s%s%s", client_text(instance, "id"),
-                  client_text(instance, "node"),
-                  cli_fleet_is(instance, "node_state", "alive") ? "" : " (unreachable)",
-                  verb_of_state(instance), part_words(state),
-                  cli_fleet_has(instance, "cause") ? "; last exit: " : "",
-                  cli_fleet_end(instance, end), restarts);
-    cli_fleet_quote(work, "    | ", json_in_text(json_object_get(instance, "text")));
+    cli_fleet_print(work, "  %s on %s%s %s %s%s%s%s", client_text(instance, "id"),
+                    client_text(instance, "node"),
+                    cli_fleet_field_is(instance, "node_state", "alive") ? "" : " (unreachable)",
+                    verb_of_state(instance), underscores_to_spaces(state),
+                    cli_fleet_has_field(instance, "cause") ? "; last exit: " : "",
+                    cli_fleet_describe_exit(instance, end), restarts);
+    cli_fleet_print_quoted(work, "    | ", json_in_text(json_object_get(instance, "text")));
 }

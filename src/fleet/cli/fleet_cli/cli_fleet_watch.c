@@ -16,12 +16,12 @@ enum {
     WATCH_RETRY_MS = 200,
     /* timeout on top of the blocking wait; a node without a leader reports that sooner */
     WATCH_ANSWER_S = 6,
-    WATCH_PATIENCE = 4,  /* multiple of --timeout to keep trying all nodes */
-    EXIT_BY_SIGNAL = 128 /* shell convention: exit code is 128 + signal number */
+    WATCH_RETRY_FACTOR = 4, /* multiple of --timeout to keep trying all nodes */
+    EXIT_BY_SIGNAL = 128    /* shell convention: exit code is 128 + signal number */
 };
 
-int cli_fleet_path(const struct cli_work *work, const char *name, const char *suffix,
-                   char dest[CLI_FLEET_PATH_MAX])
+int cli_fleet_service_path(const struct cli_work *work, const char *name, const char *suffix,
+                           char dest[CLI_FLEET_PATH_MAX])
 {
     const char *fault = manifest_name_fault(bytes_of_str(name));
     if (fault != NULL) {
@@ -45,16 +45,16 @@ static int read_fleet_reply(const struct client *client, const struct http_reply
 
 /* If `target` names a service that does not exist but resembles one that does, prints an error with
  * that suggestion and returns true. */
-static bool suggest_service(const struct client *client, const char *target)
+static bool suggest_similar_service(const struct client *client, const char *target)
 {
     static const char PREFIX[] = CLI_FLEET_SERVICES "/";
     if (strncmp(target, PREFIX, strlen(PREFIX)) != 0) {
         return false;
     }
-    char name[CLI_FLEET_WORDS_MAX];
+    char name[CLI_FLEET_TEXT_MAX];
     target += strlen(PREFIX);
     (void)snprintf(name, sizeof(name), "%.*s", (int)strcspn(target, "/?"), target);
-    json_t *answer = cli_fleet_try(client, CLI_FLEET_SERVICES "?stale");
+    json_t *answer = cli_fleet_try_get(client, CLI_FLEET_SERVICES "?stale");
     const char *nearest = cli_nearest_name(name, json_object_get(answer, "services"), "name");
     const bool is_found = nearest != NULL;
     if (is_found) {
@@ -65,13 +65,13 @@ static bool suggest_service(const struct client *client, const char *target)
     return is_found;
 }
 
-int cli_fleet_ask(const struct client *client, enum http1_method method, const char *target,
-                  const char *body, json_t **ret_answer)
+int cli_fleet_request(const struct client *client, enum http1_method method, const char *target,
+                      const char *body, json_t **ret_answer)
 {
     struct http_reply reply = {.status = 0};
     int code = client_ask(client, method, bytes_of_str(target), bytes_of_str(body), &reply);
     if (code == CLIENT_OK) {
-        code = reply.status == 404 && suggest_service(client, target)
+        code = reply.status == 404 && suggest_similar_service(client, target)
                    ? client_next_list(client)
                    : read_fleet_reply(client, &reply, ret_answer);
     }
@@ -81,10 +81,10 @@ int cli_fleet_ask(const struct client *client, enum http1_method method, const c
 
 int cli_fleet_get(const struct client *client, const char *target, json_t **ret_answer)
 {
-    return cli_fleet_ask(client, HTTP1_METHOD_GET, target, "", ret_answer);
+    return cli_fleet_request(client, HTTP1_METHOD_GET, target, "", ret_answer);
 }
 
-json_t *cli_fleet_try(const struct client *client, const char *target)
+json_t *cli_fleet_try_get(const struct client *client, const char *target)
 {
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
@@ -96,9 +96,9 @@ json_t *cli_fleet_try(const struct client *client, const char *target)
     return answer;
 }
 
-int cli_fleet_require_third(const struct client *client, const char *feature)
+int cli_fleet_require_version_3(const struct client *client, const char *feature)
 {
-    json_t *status = cli_fleet_try(client, "/v1/flotilla/status");
+    json_t *status = cli_fleet_try_get(client, "/v1/flotilla/status");
     const uint64_t newest = client_number(json_object_get(status, "level"), "newest");
     json_decref(status);
     if (newest == 0 || newest >= LEVEL_THIRD) {
@@ -112,19 +112,19 @@ int cli_fleet_require_third(const struct client *client, const char *feature)
 
 /* ---- Ctrl-C ---------------------------------------------------------------------------------- */
 
-static char parting_words[2 * CLI_FLEET_PATH_MAX];
+static char interrupt_message[2 * CLI_FLEET_PATH_MAX];
 
-static void on_leaving(int signal)
+static void exit_on_signal(int signal)
 {
-    ssize_t written = write(STDERR_FILENO, parting_words, strlen(parting_words));
+    ssize_t written = write(STDERR_FILENO, interrupt_message, strlen(interrupt_message));
     (void)written;
     _exit(EXIT_BY_SIGNAL + signal);
 }
 
-void cli_watch_may_leave(const struct cli_watch *watch, const char *what, const char *name)
+void cli_watch_exit_on_interrupt(const struct cli_watch *watch, const char *what, const char *name)
 {
-    const struct sigaction action = {.sa_handler = on_leaving};
-    (void)snprintf(parting_words, sizeof(parting_words),
+    const struct sigaction action = {.sa_handler = exit_on_signal};
+    (void)snprintf(interrupt_message, sizeof(interrupt_message),
                    "%s%s: %s continues in the cluster; see flotilla ps%s%s\n",
                    isatty(STDERR_FILENO) == 1 ? "\n" : "", watch->client.command, what,
                    name[0] != '\0' ? " " : "", name);
@@ -140,7 +140,7 @@ void cli_watch_open(struct cli_watch *watch, const struct cli_work *work)
     /* Fetch the member list for failover. Members advertise only their plaintext port, so a TLS
      * client does not fail over. */
     if (!work->client.secure && !fleet_options(work)->detach) {
-        watch->status = cli_fleet_try(&work->client, "/v1/flotilla/status");
+        watch->status = cli_fleet_try_get(&work->client, "/v1/flotilla/status");
     }
 }
 
@@ -151,7 +151,7 @@ void cli_watch_close(struct cli_watch *watch)
     json_decref(watch->status);
 }
 
-static void turn_to_next_node(struct cli_watch *watch)
+static void fail_over_to_next_node(struct cli_watch *watch)
 {
     const json_t *members = json_object_get(watch->status, "members");
     const struct client *first = &watch->work->client;
@@ -166,8 +166,8 @@ static void turn_to_next_node(struct cli_watch *watch)
 
 /* Sends one request for the watched resource. Returns CLIENT_UNREACHABLE, without printing an
  * error, if the request should be retried on another node. */
-static int ask_watched(struct cli_watch *watch, const char *target, unsigned wait_ms,
-                       json_t **ret_answer)
+static int request_watched_resource(struct cli_watch *watch, const char *target, unsigned wait_ms,
+                                    json_t **ret_answer)
 {
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
@@ -186,22 +186,22 @@ static int ask_watched(struct cli_watch *watch, const char *target, unsigned wai
 
 int cli_watch_next(struct cli_watch *watch, const char *target, unsigned wait_ms)
 {
-    char asked[2 * CLI_FLEET_PATH_MAX];
+    char blocking_target[2 * CLI_FLEET_PATH_MAX];
     json_t *answer = NULL;
-    (void)snprintf(asked, sizeof(asked), "%s%cindex=%llu&wait=%ums", target,
+    (void)snprintf(blocking_target, sizeof(blocking_target), "%s%cindex=%llu&wait=%ums", target,
                    strchr(target, '?') != NULL ? '&' : '?',
                    (unsigned long long)client_number(watch->now, "index"), wait_ms);
     cli_pause_ms(watch->now != NULL ? WATCH_PAUSE_MS : 0);
-    int code = ask_watched(watch, asked, wait_ms, &answer);
-    const clk_ns until = loop_clock() + CLK_S(WATCH_PATIENCE * watch->client.timeout_s);
+    int code = request_watched_resource(watch, blocking_target, wait_ms, &answer);
+    const clk_ns until = loop_clock() + CLK_S(WATCH_RETRY_FACTOR * watch->client.timeout_s);
     if (code == CLIENT_UNREACHABLE) {
         (void)client_fail(&watch->client, code, "%s is unavailable; trying the other nodes",
                           watch->client.addr_text);
     }
     while (code == CLIENT_UNREACHABLE && loop_clock() < until) {
         cli_pause_ms(WATCH_RETRY_MS);
-        turn_to_next_node(watch);
-        code = ask_watched(watch, target, 0, &answer);
+        fail_over_to_next_node(watch);
+        code = request_watched_resource(watch, target, 0, &answer);
     }
     if (code == CLIENT_UNREACHABLE) {
         return client_fail(
@@ -216,13 +216,13 @@ int cli_watch_next(struct cli_watch *watch, const char *target, unsigned wait_ms
 
 bool cli_watch_changed(const struct cli_watch *watch, const char *key)
 {
-    return !cli_fleet_is(watch->before, key, client_text(watch->now, key));
+    return !cli_fleet_field_is(watch->before, key, client_text(watch->now, key));
 }
 
-void cli_watch_say_waiting(const struct cli_watch *watch)
+void cli_watch_print_wait_reason(const struct cli_watch *watch)
 {
     if (cli_watch_changed(watch, "waiting")) {
-        cli_fleet_quote(watch->work,
-                        "  waiting: ", bytes_of_str(client_text(watch->now, "waiting")));
+        cli_fleet_print_quoted(watch->work,
+                               "  waiting: ", bytes_of_str(client_text(watch->now, "waiting")));
     }
 }

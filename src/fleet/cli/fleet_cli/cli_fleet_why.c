@@ -13,110 +13,116 @@ enum {
 
 /* Returns the number of the failed release, whose logs are the most relevant. Returns 0, meaning
  * all releases, if the service's problem is not a failed release. */
-static unsigned failed_release(const json_t *service)
+static unsigned failed_release_number(const json_t *service)
 {
-    return cli_fleet_is(service, "problem", "release_failed")
-               ? cli_fleet_count(json_object_get(service, "release"), "number")
+    return cli_fleet_field_is(service, "problem", "release_failed")
+               ? cli_fleet_uint_field(json_object_get(service, "release"), "number")
                : 0;
 }
 
 /* Prints the state of a release or job run, with its duration and reason. `what` is "release" or
  * "run", and `key` names the field of `row` that holds the state. */
-static void say_stand(const struct cli_work *work, const char *what, const json_t *row,
-                      const char *key)
+static void print_release_or_run_state(const struct cli_work *work, const char *what,
+                                       const json_t *row, const char *key)
 {
     char span[TEXT_DURATION_MAX];
     const char *reason = client_text(row, "reason");
     const size_t len = strcspn(reason, cli_fleet_failed_a_test(row) ? "\n" : "");
-    const bool is_back = cli_fleet_is(row, key, "rolled_back");
-    const bool has_ended = is_back || cli_fleet_is(row, key, "failed") ||
-                           cli_fleet_is(row, key, "done") || cli_fleet_is(row, key, "superseded") ||
-                           cli_fleet_is(row, key, "retired");
+    const bool is_back = cli_fleet_field_is(row, key, "rolled_back");
+    const bool has_ended =
+        is_back || cli_fleet_field_is(row, key, "failed") || cli_fleet_field_is(row, key, "done") ||
+        cli_fleet_field_is(row, key, "superseded") || cli_fleet_field_is(row, key, "retired");
     if (row != NULL) {
-        cli_fleet_say(work, "%s %u: %s %s%s%s%s%.*s", what, cli_fleet_count(row, "number"),
-                      is_back ? "rolled back" : client_text(row, key), has_ended ? "" : "for ",
-                      cli_fleet_span(cli_fleet_time(row, "since"), span), has_ended ? " ago" : "",
-                      len > 0 ? ": " : "", (int)len, reason);
+        cli_fleet_print(work, "%s %u: %s %s%s%s%s%.*s", what, cli_fleet_uint_field(row, "number"),
+                        is_back ? "rolled back" : client_text(row, key), has_ended ? "" : "for ",
+                        cli_fleet_format_age(cli_fleet_time_field(row, "since"), span),
+                        has_ended ? " ago" : "", len > 0 ? ": " : "", (int)len, reason);
     }
-    if (cli_fleet_has(row, "image_id")) {
-        cli_fleet_say(work, "  image: %s (ID %.12s)",
-                      cli_fleet_has(row, "image") ? client_text(row, "image") : "built from source",
-                      client_text(row, "image_id"));
+    if (cli_fleet_has_field(row, "image_id")) {
+        cli_fleet_print(work, "  image: %s (ID %.12s)",
+                        cli_fleet_has_field(row, "image") ? client_text(row, "image")
+                                                          : "built from source",
+                        client_text(row, "image_id"));
     }
 }
 
-static void say_service(const struct cli_work *work, const json_t *service)
+static void print_service_summary(const struct cli_work *work, const json_t *service)
 {
     const json_t *newest = json_object_get(service, "release");
-    const unsigned stable = cli_fleet_count(service, "stable");
+    const unsigned stable = cli_fleet_uint_field(service, "stable");
     const char *name = client_text(service, "name");
     char span[TEXT_DURATION_MAX];
-    if (cli_fleet_is(service, "kind", "job")) {
-        cli_fleet_say(work, "%s is %s", name, client_text(service, "state"));
+    if (cli_fleet_field_is(service, "kind", "job")) {
+        cli_fleet_print(work, "%s is %s", name, client_text(service, "state"));
     } else {
-        cli_fleet_say(work, "%s is %s, %u of %u ready", name, client_text(service, "state"),
-                      cli_fleet_count(service, "ready"), cli_fleet_count(service, "count"));
+        cli_fleet_print(work, "%s is %s, %u of %u ready", name, client_text(service, "state"),
+                        cli_fleet_uint_field(service, "ready"),
+                        cli_fleet_uint_field(service, "count"));
     }
-    say_stand(work, "release", newest, "phase");
-    if (stable != cli_fleet_count(newest, "number")) {
-        say_stand(work, "release", cli_row(json_object_get(service, "releases"), "number", stable),
-                  "phase");
+    print_release_or_run_state(work, "release", newest, "phase");
+    if (stable != cli_fleet_uint_field(newest, "number")) {
+        print_release_or_run_state(work, "release",
+                                   cli_row(json_object_get(service, "releases"), "number", stable),
+                                   "phase");
     }
-    say_stand(work, "run", json_object_get(service, "run"), "state");
-    if (cli_fleet_has(service, "count_reason")) {
-        cli_fleet_say(work, "%s ago: %s",
-                      cli_fleet_span(cli_fleet_time(service, "count_since"), span),
-                      client_text(service, "count_reason"));
+    print_release_or_run_state(work, "run", json_object_get(service, "run"), "state");
+    if (cli_fleet_has_field(service, "count_reason")) {
+        cli_fleet_print(work, "%s ago: %s",
+                        cli_fleet_format_age(cli_fleet_time_field(service, "count_since"), span),
+                        client_text(service, "count_reason"));
     }
-    if (cli_fleet_has(service, "pinned")) {
-        cli_fleet_say(
+    if (cli_fleet_has_field(service, "pinned")) {
+        cli_fleet_print(
             work,
             "the instance count is set manually; to resume autoscaling, run flotilla scale %s auto",
             name);
     }
-    cli_fleet_quote(work, "waiting: ", bytes_of_str(client_text(service, "waiting")));
+    cli_fleet_print_quoted(work, "waiting: ", bytes_of_str(client_text(service, "waiting")));
 }
 
 /* True if the instance should be listed. Healthy instances, and instances that completed or were
  * stopped normally, are omitted. */
-static bool is_worth_telling(const json_t *instance)
+static bool should_list_instance(const json_t *instance)
 {
-    const bool serves = cli_fleet_is(instance, "role", "server");
-    if (cli_fleet_has(instance, "alive")) {
-        return !cli_fleet_is(instance, "state", "ready") || cli_fleet_has(instance, "cause") ||
-               !cli_fleet_is(instance, "node_state", "alive");
+    const bool serves = cli_fleet_field_is(instance, "role", "server");
+    if (cli_fleet_has_field(instance, "alive")) {
+        return !cli_fleet_field_is(instance, "state", "ready") ||
+               cli_fleet_has_field(instance, "cause") ||
+               !cli_fleet_field_is(instance, "node_state", "alive");
     }
-    if (serves && cli_fleet_is(instance, "wish", "gone")) {
-        return cli_fleet_count(instance, "restarts") > 0 ||
-               cli_fleet_is(instance, "state", "given_up");
+    if (serves && cli_fleet_field_is(instance, "wish", "gone")) {
+        return cli_fleet_uint_field(instance, "restarts") > 0 ||
+               cli_fleet_field_is(instance, "state", "given_up");
     }
-    return serves || !cli_fleet_is(instance, "cause", "exited") ||
-           cli_fleet_count(instance, "exit_code") > 0;
+    return serves || !cli_fleet_field_is(instance, "cause", "exited") ||
+           cli_fleet_uint_field(instance, "exit_code") > 0;
 }
 
 /* True if the instance has exited, is not a job task, and belongs to neither the newest nor the
  * stable release. Such instances are not listed. */
-static bool is_bygone(const json_t *service, const json_t *instance)
+static bool is_from_old_release(const json_t *service, const json_t *instance)
 {
-    const unsigned release = cli_fleet_count(instance, "release");
-    return !cli_fleet_has(instance, "alive") && !cli_fleet_is(instance, "role", "task") &&
-           release != cli_fleet_count(service, "stable") &&
-           release != cli_fleet_count(json_object_get(service, "release"), "number");
+    const unsigned release = cli_fleet_uint_field(instance, "release");
+    return !cli_fleet_has_field(instance, "alive") &&
+           !cli_fleet_field_is(instance, "role", "task") &&
+           release != cli_fleet_uint_field(service, "stable") &&
+           release != cli_fleet_uint_field(json_object_get(service, "release"), "number");
 }
 
-static void say_troubled(const struct cli_work *work, const json_t *service,
-                         const json_t *instances)
+static void print_problem_instances(const struct cli_work *work, const json_t *service,
+                                    const json_t *instances)
 {
     size_t count = 0;
     /* iterate from the newest instance to the oldest */
     for (size_t i = json_array_size(instances); i > 0; i--) {
         const json_t *one = json_array_get(instances, i - 1);
-        if (is_worth_telling(one) && !is_bygone(service, one) && count++ < WHY_INSTANCES_SHOWN) {
-            cli_fleet_say_instance(work, one);
+        if (should_list_instance(one) && !is_from_old_release(service, one) &&
+            count++ < WHY_INSTANCES_SHOWN) {
+            cli_fleet_print_instance(work, one);
         }
     }
     if (count > WHY_INSTANCES_SHOWN) {
-        cli_fleet_say(work, "  and %zu more", count - WHY_INSTANCES_SHOWN);
+        cli_fleet_print(work, "  and %zu more", count - WHY_INSTANCES_SHOWN);
     }
 }
 
@@ -124,7 +130,7 @@ static void say_troubled(const struct cli_work *work, const json_t *service,
  * state. */
 static json_t *breakers_of_service(const struct client *client, const char *name)
 {
-    json_t *answer = cli_fleet_try(client, "/v1/flotilla/breakers");
+    json_t *answer = cli_fleet_try_get(client, "/v1/flotilla/breakers");
     const json_t *rows = json_object_get(answer, "breakers");
     json_t *seen = json_object();
     json_t *found = json_array();
@@ -133,7 +139,7 @@ static json_t *breakers_of_service(const struct client *client, const char *name
         char key[CLI_FLEET_PATH_MAX];
         (void)snprintf(key, sizeof(key), "%s %s", client_text(row, "instance"),
                        client_text(row, "state"));
-        if (cli_fleet_is(row, "service", name) && json_object_get(seen, key) == NULL) {
+        if (cli_fleet_field_is(row, "service", name) && json_object_get(seen, key) == NULL) {
             (void)json_object_set(seen, key, json_true());
             (void)json_array_append(found, row);
         }
@@ -143,51 +149,52 @@ static json_t *breakers_of_service(const struct client *client, const char *name
     return found;
 }
 
-static void say_breakers(const struct cli_work *work, const json_t *rows)
+static void print_breakers(const struct cli_work *work, const json_t *rows)
 {
     JSON_IN_FOREACH (row, rows) {
-        cli_fleet_say(
+        cli_fleet_print(
             work, "the circuit breaker of %s is %s%s (flotilla breakers)",
-            client_text(row, cli_fleet_has(row, "instance") ? "instance" : "service"),
-            cli_breaker_text(client_text(row, cli_fleet_has(row, "state") ? "state" : "order")),
-            cli_fleet_is(row, "order", "auto") ? "" : ", set manually");
+            client_text(row, cli_fleet_has_field(row, "instance") ? "instance" : "service"),
+            cli_breaker_text(
+                client_text(row, cli_fleet_has_field(row, "state") ? "state" : "order")),
+            cli_fleet_field_is(row, "order", "auto") ? "" : ", set manually");
     }
 }
 
-static void say_last_lines(const struct cli_work *work, const json_t *lines, unsigned release)
+static void print_recent_logs(const struct cli_work *work, const json_t *lines, unsigned release)
 {
     if (json_array_size(lines) == 0) {
-        cli_fleet_say(work, "%s",
-                      lines != NULL ? "no logs in the last 24 hours"
-                                    : "cannot read the logs; run flotilla logs to see the error");
+        cli_fleet_print(work, "%s",
+                        lines != NULL ? "no logs in the last 24 hours"
+                                      : "cannot read the logs; run flotilla logs to see the error");
     } else if (release > 0) {
-        cli_fleet_say(work, "recent logs of release %u:", release);
+        cli_fleet_print(work, "recent logs of release %u:", release);
     } else {
-        cli_fleet_say(work, "recent logs:");
+        cli_fleet_print(work, "recent logs:");
     }
     JSON_IN_FOREACH (line, lines) {
         char before[CLI_FLEET_PATH_MAX];
         (void)snprintf(before, sizeof(before), "  %.8s %s | ",
                        client_text(line, "time") + TIME_OF_DAY_AT, client_text(line, "instance"));
-        cli_fleet_quote(work, before, json_in_text(json_object_get(line, "line")));
+        cli_fleet_print_quoted(work, before, json_in_text(json_object_get(line, "line")));
     }
 }
 
 /* Collects the service, the nodes, its latest run, its breakers and its last log lines in one JSON
  * object, which the caller owns. Data that cannot be fetched is omitted. */
-static json_t *gather_why(const struct cli_work *work, json_t *service)
+static json_t *gather_diagnostics(const struct cli_work *work, json_t *service)
 {
     const struct client *client = &work->client;
     const char *name = work->words.at[0];
-    const unsigned number = cli_fleet_count(json_object_get(service, "run"), "number");
+    const unsigned number = cli_fleet_uint_field(json_object_get(service, "run"), "number");
     char path[CLI_FLEET_PATH_MAX];
     (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s/runs/%u?stale", name, number);
-    json_t *nodes = cli_fleet_try(client, CLI_FLEET_NODES "?stale");
+    json_t *nodes = cli_fleet_try_get(client, CLI_FLEET_NODES "?stale");
     json_t *all =
         json_pack("{sOsO*so*soso*}", "service", service, "nodes", json_object_get(nodes, "nodes"),
-                  "run", number > 0 ? cli_fleet_try(client, path) : NULL, "breakers",
+                  "run", number > 0 ? cli_fleet_try_get(client, path) : NULL, "breakers",
                   breakers_of_service(client, name), "lines",
-                  cli_fleet_last_lines(client, name, failed_release(service)));
+                  cli_fleet_fetch_recent_logs(client, name, failed_release_number(service)));
     json_decref(nodes);
     return all;
 }
@@ -196,16 +203,17 @@ int cli_fleet_why(const struct cli_work *work)
 {
     char path[CLI_FLEET_PATH_MAX];
     json_t *service = NULL;
-    CLIENT_TRY(cli_fleet_path(work, work->words.at[0], work->options.stale ? "?stale" : "", path));
+    CLIENT_TRY(
+        cli_fleet_service_path(work, work->words.at[0], work->options.stale ? "?stale" : "", path));
     CLIENT_TRY(cli_fleet_get(&work->client, path, &service));
-    json_t *all = gather_why(work, service);
+    json_t *all = gather_diagnostics(work, service);
     const json_t *run = json_object_get(all, "run");
-    const bool tells_run = run != NULL && failed_release(service) == 0;
-    say_service(work, service);
-    say_troubled(work, service, json_object_get(tells_run ? run : service, "instances"));
-    cli_fleet_say_nodes(work, json_object_get(all, "nodes"));
-    say_breakers(work, json_object_get(all, "breakers"));
-    say_last_lines(work, json_object_get(all, "lines"), failed_release(service));
+    const bool shows_run = run != NULL && failed_release_number(service) == 0;
+    print_service_summary(work, service);
+    print_problem_instances(work, service, json_object_get(shows_run ? run : service, "instances"));
+    cli_fleet_print_node_warnings(work, json_object_get(all, "nodes"));
+    print_breakers(work, json_object_get(all, "breakers"));
+    print_recent_logs(work, json_object_get(all, "lines"), failed_release_number(service));
     const int code = work->options.json ? client_print_json(&work->client, all) : CLIENT_OK;
     json_decref(all);
     json_decref(service);

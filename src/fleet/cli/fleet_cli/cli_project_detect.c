@@ -41,7 +41,7 @@ static const char *first_project_file(const struct cli_project *p, const char *c
     return *names;
 }
 
-static void warn_of_unusable(const struct cli_project *p, const char *name, const char *cause)
+static void warn_of_unusable_file(const struct cli_project *p, const char *name, const char *cause)
 {
     (void)client_fail(p->client, CLIENT_OK, "warning: cannot use %s: %s", name, cause);
 }
@@ -55,7 +55,7 @@ static struct bytes read_project_file(const struct cli_project *p, const char *n
     struct err_note note = {{0}};
     buf_clear(scratch);
     if (find_project_file(p, name, path) && file_read_text(path, scratch, &note) != ERR_OK) {
-        warn_of_unusable(p, name, note.text);
+        warn_of_unusable_file(p, name, note.text);
         buf_clear(scratch);
     }
     return buf_bytes(scratch);
@@ -84,7 +84,7 @@ static bool split_project_line(struct bytes line, uint8_t sign, struct bytes *re
 }
 
 /* True if `name` can be a word of a shell command without quotes, and is not an option. */
-static bool is_plain_word(struct bytes name)
+static bool is_shell_safe_word(struct bytes name)
 {
     for (size_t i = 0; i < name.len; i++) {
         const uint8_t c = name.data[i];
@@ -107,7 +107,7 @@ static bool detect_procfile(struct cli_project *p, struct buf *scratch)
         struct bytes type;
         struct bytes value;
         if (split_project_line(take_project_line(&rest), ':', &type, &value) &&
-            is_plain_word(type) && value.len > 0 && !bytes_eq_str(type, "release")) {
+            is_shell_safe_word(type) && value.len > 0 && !bytes_eq_str(type, "release")) {
             is_web = bytes_eq_str(type, "web");
             command = is_web || command.len == 0 ? value : command;
         }
@@ -116,7 +116,7 @@ static bool detect_procfile(struct cli_project *p, struct buf *scratch)
         struct err_note note = {{0}};
         (void)err_note_set(&note, ERR_TOO_LARGE, "the command is too long: the limit is %zu bytes",
                            sizeof(p->run) - 1);
-        warn_of_unusable(p, "Procfile", note.text);
+        warn_of_unusable_file(p, "Procfile", note.text);
         return false;
     }
     if (command.len == 0) {
@@ -138,11 +138,11 @@ static bool detect_node(struct cli_project *p, struct buf *scratch)
     json_t *package = NULL;
     const struct bytes text = text_trim(read_project_file(p, "package.json", scratch));
     if (text.len > 0 && client_parse(text, &package) != ERR_OK) {
-        warn_of_unusable(p, "package.json", "it is not valid JSON");
+        warn_of_unusable_file(p, "package.json", "it is not valid JSON");
     }
     const json_t *scripts = json_object_get(package, "scripts");
     const char *entry = client_text(package, "main");
-    if (!is_plain_word(bytes_of_str(entry)) || !project_has(p, entry)) {
+    if (!is_shell_safe_word(bytes_of_str(entry)) || !project_has(p, entry)) {
         entry = first_project_file(p, ENTRIES);
     }
     if (client_text(scripts, "start")[0] != '\0') {
@@ -159,7 +159,7 @@ static bool detect_node(struct cli_project *p, struct buf *scratch)
     return p->kind != NULL;
 }
 
-static bool mentions(struct bytes text, const char *word)
+static bool contains_text(struct bytes text, const char *word)
 {
     return text.len > 0 && memmem(text.data, text.len, word, strlen(word)) != NULL;
 }
@@ -177,10 +177,10 @@ static bool detect_python(struct cli_project *p, struct buf *scratch)
     const int module_len = (int)strcspn(entry, ".");
     if (strcmp(entry, "manage.py") == 0) {
         SET_TEXT(p->run, "python3 manage.py runserver --noreload $HOST:$PORT");
-    } else if (mentions(source, "FastAPI(")) {
+    } else if (contains_text(source, "FastAPI(")) {
         SET_TEXT(p->run, "python3 -m uvicorn %.*s:app --host $HOST --port $PORT", module_len,
                  entry);
-    } else if (mentions(source, "Flask(")) {
+    } else if (contains_text(source, "Flask(")) {
         SET_TEXT(p->run, "python3 -m flask --app %s run --host $HOST --port $PORT", entry);
     } else {
         SET_TEXT(p->run, "python3 %s", entry);
@@ -221,7 +221,7 @@ static bool detect_go(struct cli_project *p)
 
 /* Returns the name of the first [[bin]] target in a Cargo.toml, or else the package's name. The
  * result is empty if there is neither. */
-static struct bytes cargo_binary(struct bytes toml)
+static struct bytes find_cargo_binary_name(struct bytes toml)
 {
     struct bytes section = {NULL, 0};
     struct bytes name = {NULL, 0};
@@ -249,8 +249,8 @@ static bool detect_cargo(struct cli_project *p, struct buf *scratch)
     if (!project_has(p, "Cargo.toml")) {
         return false;
     }
-    struct bytes binary = cargo_binary(read_project_file(p, "Cargo.toml", scratch));
-    binary = is_plain_word(binary) ? binary : bytes_of_str(p->name);
+    struct bytes binary = find_cargo_binary_name(read_project_file(p, "Cargo.toml", scratch));
+    binary = is_shell_safe_word(binary) ? binary : bytes_of_str(p->name);
     p->kind = "a Rust project";
     p->ignore = "[target/debug, target/release/build, target/release/deps]";
     SET_TEXT(p->run, "target/release/%.*s", BYTES_PRINT(binary));
@@ -270,7 +270,7 @@ static bool detect_static_site(struct cli_project *p)
 }
 
 /* Derives a valid service name from the name of the directory: "My_Shop" becomes "my-shop". */
-static void name_project(struct cli_project *p)
+static void derive_service_name(struct cli_project *p)
 {
     char path[PATH_MAX];
     size_t len = 0;
@@ -294,7 +294,7 @@ void cli_project_detect(struct cli_project *project)
 {
     struct buf scratch;
     buf_init(&scratch, PROJECT_FILE_MAX);
-    name_project(project);
+    derive_service_name(project);
     project->dockerfile =
         first_project_file(project, (const char *const[]){"Containerfile", "Dockerfile", NULL});
     /* Compiled languages come first: such projects often use Node.js or Python for tooling. */

@@ -131,7 +131,7 @@ static const char *const FORMS[] = {
 
 /* clang-format on */
 
-static const char *sentence_of_key(const char *key)
+static const char *description_of_key(const char *key)
 {
     for (size_t i = 0; i < COUNT_OF(KEYS); i++) {
         if (strcmp(KEYS[i][0], key) == 0) {
@@ -194,12 +194,12 @@ static void write_key(struct writer *w, const char *key, const struct shape_fiel
         (void)json_dumpb(preset, value, sizeof(value) - 1, JSON_ENCODE_ANY);
     }
     (void)snprintf(text, sizeof(text), value[0] == '\0' ? "%s%s" : "%s (default %s)",
-                   sentence_of_key(key), value);
+                   description_of_key(key), value);
     cli_write_row(w, left, KEY_COLUMN, text);
 }
 
-static void write_keys_of(struct writer *w, const char *above, const struct shape *shape,
-                          const json_t *defaults)
+static void write_nested_keys(struct writer *w, const char *above, const struct shape *shape,
+                              const json_t *defaults)
 {
     for (size_t i = 0; i < shape->count; i++) {
         const struct shape_field *field = &shape->fields[i];
@@ -207,11 +207,11 @@ static void write_keys_of(struct writer *w, const char *above, const struct shap
         char key[CLI_NAME_MAX];
         (void)snprintf(key, sizeof(key), "%s%s%s", above, above[0] != '\0' ? "." : "",
                        manifest_key_of(field));
-        if (sentence_of_key(key) != NULL) {
+        if (description_of_key(key) != NULL) {
             write_key(w, key, field, preset);
         } else {
             CHECK(field->kind == SHAPE_PART);
-            write_keys_of(w, key, field->part, preset);
+            write_nested_keys(w, key, field->part, preset);
         }
     }
 }
@@ -221,7 +221,7 @@ static void write_keys(struct writer *w)
     json_t *of_service = defaults_of_file(false);
     json_t *of_job = defaults_of_file(true);
     (void)json_object_set(of_service, "job", json_object_get(of_job, "job"));
-    write_keys_of(w, "", &MANIFEST_SHAPE, of_service);
+    write_nested_keys(w, "", &MANIFEST_SHAPE, of_service);
     /* keys that the CLI resolves, and that the schema therefore does not have */
     cli_write_row(w, "env_file: [FILE, ...]", KEY_COLUMN,
                   "Files with NAME=VALUE lines to add to env; env takes precedence");

@@ -40,19 +40,20 @@ static int read_secret_value(const struct cli_work *work, struct buf *value)
     return CLIENT_OK;
 }
 
-static int tell_secret_set(const struct cli_work *work, const json_t *answer)
+static int print_secret_set_result(const struct cli_work *work, const json_t *answer)
 {
     const json_t *services = json_object_get(answer, "services");
     int code = work->options.json ? client_print_json(&work->client, answer) : CLIENT_OK;
-    cli_fleet_say(
-        work, "%s: version %u%s", client_text(answer, "path"), cli_fleet_count(answer, "version"),
-        json_is_true(json_object_get(answer, "changed")) ? "" : " already has this value");
+    cli_fleet_print(work, "%s: version %u%s", client_text(answer, "path"),
+                    cli_fleet_uint_field(answer, "version"),
+                    json_is_true(json_object_get(answer, "changed")) ? ""
+                                                                     : " already has this value");
     JSON_IN_FOREACH (row, services) {
         const char *name = client_text(row, "service");
-        if (cli_fleet_count(row, "release") > 0) {
-            cli_fleet_say(work,
-                          "%s: rolling out release %u with the new value; see flotilla releases %s",
-                          name, cli_fleet_count(row, "release"), name);
+        if (cli_fleet_uint_field(row, "release") > 0) {
+            cli_fleet_print(
+                work, "%s: rolling out release %u with the new value; see flotilla releases %s",
+                name, cli_fleet_uint_field(row, "release"), name);
         } else {
             code = client_fail(&work->client, CLIENT_FAILED,
                                "cannot redeploy %s with the new value: %s", name,
@@ -83,7 +84,7 @@ int cli_secret_set(const struct cli_work *work)
                                buf_bytes(&value), &answer);
     }
     if (code == CLIENT_OK) {
-        code = tell_secret_set(work, answer);
+        code = print_secret_set_result(work, answer);
     }
     json_decref(answer);
     buf_done(&value);
@@ -108,7 +109,7 @@ static void add_secret_rows(struct grid *grid, const json_t *secret)
     for (size_t i = json_array_size(versions); i > 0; i--) {
         const json_t *version = json_array_get(versions, i - 1);
         grid_cell(grid, "%s", client_text(secret, "path"));
-        grid_cell(grid, "%u", cli_fleet_count(version, "version"));
+        grid_cell(grid, "%u", cli_fleet_uint_field(version, "version"));
         grid_cell(grid, "%s", client_text(version, "made"));
         grid_cell(grid, "%s", client_text(version, "who"));
         grid_cell(grid, "%s", client_text(version, "fault"));

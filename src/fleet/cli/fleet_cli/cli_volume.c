@@ -10,15 +10,15 @@ const json_t *cli_volume_find(const json_t *answer, const char *name)
 {
     const json_t *volumes = json_object_get(answer, "volumes");
     JSON_IN_FOREACH (volume, volumes) {
-        if (cli_fleet_is(volume, "name", name)) {
+        if (cli_fleet_field_is(volume, "name", name)) {
             return volume;
         }
     }
     return NULL;
 }
 
-int cli_volume_need(const struct cli_work *work, const json_t *answer, const char *name,
-                    const json_t **ret_volume)
+int cli_volume_require(const struct cli_work *work, const json_t *answer, const char *name,
+                       const json_t **ret_volume)
 {
     *ret_volume = cli_volume_find(answer, name);
     if (*ret_volume != NULL) {
@@ -28,9 +28,9 @@ int cli_volume_need(const struct cli_work *work, const json_t *answer, const cha
     return client_next(CLIENT_FAILED, "flotilla volume ls lists the volumes");
 }
 
-json_t *cli_volume_ties(const struct cli_work *work, uint64_t node)
+json_t *cli_volume_pinned_services(const struct cli_work *work, uint64_t node)
 {
-    json_t *answer = cli_fleet_try(&work->client, CLI_VOLUMES);
+    json_t *answer = cli_fleet_try_get(&work->client, CLI_VOLUMES);
     json_t *tied = json_object();
     const json_t *volumes = json_object_get(answer, "volumes");
     JSON_IN_FOREACH (volume, volumes) {
@@ -80,7 +80,7 @@ static int list_volumes(const struct cli_work *work)
                     print_volumes);
 }
 
-static int remove_found(const struct cli_work *work, const json_t *volume)
+static int confirm_and_remove_volume(const struct cli_work *work, const json_t *volume)
 {
     char target[CLIENT_TARGET_MAX];
     const char *name = client_text(volume, "name");
@@ -89,7 +89,7 @@ static int remove_found(const struct cli_work *work, const json_t *volume)
     CLIENT_TRY(cli_confirm(work, "Delete volume %s and all its data on %s?", name, node));
     CLIENT_TRY(
         client_do(&work->client, HTTP1_METHOD_DELETE, bytes_of_str(target), bytes_of(NULL, 0)));
-    if (cli_fleet_is(volume, "state", "node_removed")) {
+    if (cli_fleet_field_is(volume, "state", "node_removed")) {
         cli_report_removal(work, "Removed volume %s; its directory %s stays on the removed node",
                            name, client_text(volume, "directory"));
     } else {
@@ -103,9 +103,9 @@ static int remove_volume(const struct cli_work *work)
     json_t *answer = NULL;
     const json_t *volume = NULL;
     CLIENT_TRY(cli_fleet_get(&work->client, CLI_VOLUMES, &answer));
-    int code = cli_volume_need(work, answer, work->words.at[0], &volume);
+    int code = cli_volume_require(work, answer, work->words.at[0], &volume);
     if (code == CLIENT_OK) {
-        code = remove_found(work, volume);
+        code = confirm_and_remove_volume(work, volume);
     }
     json_decref(answer);
     return code;

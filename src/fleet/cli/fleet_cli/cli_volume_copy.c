@@ -30,7 +30,7 @@ enum {
 };
 
 /* The state of one command. Its volumes are the first `count` arguments. */
-struct copying {
+struct volume_copy {
     const struct cli_work *work;
     size_t count;
     json_t *answer;  /* the latest list of volumes */
@@ -61,18 +61,18 @@ static void catch_interrupts(void)
     }
 }
 
-static int check_interrupt(const struct copying *c)
+static int check_interrupt(const struct volume_copy *c)
 {
     return is_interrupted ? client_fail(&c->work->client, CLIENT_FAILED, "interrupted") : CLIENT_OK;
 }
 
-static int fail_on_file(const struct copying *c, const char *action, const char *path)
+static int print_file_error(const struct volume_copy *c, const char *action, const char *path)
 {
     return client_fail(&c->work->client, CLIENT_FAILED, "cannot %s %s: %s", action, path,
                        strerrordesc_np(errno));
 }
 
-static int refresh(struct copying *c)
+static int refresh_volume_list(struct volume_copy *c)
 {
     json_t *answer = NULL;
     CLIENT_TRY(cli_fleet_get(&c->work->client, CLI_VOLUMES, &answer));
@@ -81,7 +81,7 @@ static int refresh(struct copying *c)
     return CLIENT_OK;
 }
 
-static const json_t *volume_at(const struct copying *c, size_t place)
+static const json_t *volume_at(const struct volume_copy *c, size_t place)
 {
     return cli_volume_find(c->answer, c->work->words.at[place]);
 }
@@ -89,7 +89,7 @@ static const json_t *volume_at(const struct copying *c, size_t place)
 /* ---- stopping and starting services ---------------------------------------------------------- */
 
 /* Returns the name of a service of the volumes for which the flag `key` is set, or NULL. */
-static const char *service_that_is(const struct copying *c, const char *key)
+static const char *find_service_with_flag(const struct volume_copy *c, const char *key)
 {
     for (size_t i = 0; i < c->count; i++) {
         const json_t *services = json_object_get(volume_at(c, i), "services");
@@ -102,30 +102,30 @@ static const char *service_that_is(const struct copying *c, const char *key)
     return NULL;
 }
 
-static int order_service(const struct copying *c, const char *name, const char *word)
+static int send_service_action(const struct volume_copy *c, const char *name, const char *action)
 {
     json_t *answer = NULL;
-    int code = cli_fleet_order(c->work, name, word, "", &answer);
+    int code = cli_fleet_send_action(c->work, name, action, "", &answer);
     json_decref(answer);
     return code;
 }
 
-static int stop_services(struct copying *c)
+static int stop_services(struct volume_copy *c)
 {
     catch_interrupts();
-    for (const char *name = NULL; (name = service_that_is(c, "enabled")) != NULL;) {
-        if (cli_fleet_is(volume_at(c, 0), "state", "node_unreachable") &&
-            service_that_is(c, "running") != NULL) {
+    for (const char *name = NULL; (name = find_service_with_flag(c, "enabled")) != NULL;) {
+        if (cli_fleet_field_is(volume_at(c, 0), "state", "node_unreachable") &&
+            find_service_with_flag(c, "running") != NULL) {
             break; /* the next loop fails, so nothing should be stopped */
         }
         cli_report_removal(c->work, "Stopping %s", name);
         (void)json_object_set(c->stopped, name, json_true());
-        CLIENT_TRY(order_service(c, name, "stop"));
-        CLIENT_TRY(refresh(c));
+        CLIENT_TRY(send_service_action(c, name, "stop"));
+        CLIENT_TRY(refresh_volume_list(c));
     }
-    for (const char *name = NULL; (name = service_that_is(c, "running")) != NULL;) {
+    for (const char *name = NULL; (name = find_service_with_flag(c, "running")) != NULL;) {
         for (size_t i = 0; i < c->count; i++) {
-            if (cli_fleet_is(volume_at(c, i), "state", "node_unreachable")) {
+            if (cli_fleet_field_is(volume_at(c, i), "state", "node_unreachable")) {
                 const char *node = client_text(volume_at(c, i), "node");
                 (void)client_fail(&c->work->client, CLIENT_FAILED,
                                   "%s may still be running on %s, which is unreachable", name,
@@ -135,19 +135,19 @@ static int stop_services(struct copying *c)
                                    node);
             }
         }
-        if (service_that_is(c, "enabled") != NULL) {
+        if (find_service_with_flag(c, "enabled") != NULL) {
             return client_fail(&c->work->client, CLIENT_FAILED, "a service was started meanwhile");
         }
         cli_pause_ms(STOP_POLL_MS);
         CLIENT_TRY(check_interrupt(c));
-        CLIENT_TRY(refresh(c));
+        CLIENT_TRY(refresh_volume_list(c));
     }
     return CLIENT_OK;
 }
 
 /* ---- transfers ------------------------------------------------------------------------------- */
 
-static int open_tunnel(const struct copying *c, uint64_t node, const char *action,
+static int open_tunnel(const struct volume_copy *c, uint64_t node, const char *action,
                        const char *directory, struct tunnel_client **ret_tunnel)
 {
     char argument[VOLUME_DIRECTORY_MAX + 16];
@@ -156,7 +156,8 @@ static int open_tunnel(const struct copying *c, uint64_t node, const char *actio
                               ret_tunnel);
 }
 
-static int open_source(const struct copying *c, size_t place, struct tunnel_client **ret_tunnel)
+static int open_backup_tunnel(const struct volume_copy *c, size_t place,
+                              struct tunnel_client **ret_tunnel)
 {
     const json_t *volume = volume_at(c, place);
     return open_tunnel(c, client_number(volume, "node_id"), "backup",
@@ -164,14 +165,15 @@ static int open_source(const struct copying *c, size_t place, struct tunnel_clie
 }
 
 /* Fails unless `node` is reachable and has the volume's directory. */
-static int check_directory(const struct copying *c, const json_t *volume, uint64_t node)
+static int check_directory(const struct volume_copy *c, const json_t *volume, uint64_t node)
 {
     struct tunnel_client *tunnel = NULL;
     if (client_text(volume, "directory")[0] == '\0') {
         return client_fail(&c->work->client, CLIENT_FAILED, "volume %s has no data yet",
                            client_text(volume, "name"));
     }
-    if (node == client_number(volume, "node_id") && cli_fleet_is(volume, "state", "node_removed")) {
+    if (node == client_number(volume, "node_id") &&
+        cli_fleet_field_is(volume, "state", "node_removed")) {
         (void)client_fail(&c->work->client, CLIENT_FAILED, "the node of volume %s was removed",
                           client_text(volume, "name"));
         return client_next(CLIENT_FAILED, "if its machine has joined again, use flotilla volume "
@@ -182,13 +184,13 @@ static int check_directory(const struct copying *c, const json_t *volume, uint64
     return CLIENT_OK;
 }
 
-enum pumped {
-    PUMPED_ALL,
-    PUMPED_UNREAD, /* reading failed or was interrupted */
-    PUMPED_UNWRITTEN
+enum copy_result {
+    COPY_COMPLETE,
+    COPY_READ_FAILED, /* reading failed or was interrupted */
+    COPY_WRITE_FAILED
 };
 
-static enum pumped pump(struct copying *c, int from, int to)
+static enum copy_result copy_stream(struct volume_copy *c, int from, int to)
 {
     uint8_t *chunk = mem_alloc(COPY_BYTES);
     ssize_t got = 0;
@@ -199,45 +201,45 @@ static enum pumped pump(struct copying *c, int from, int to)
     const int cause = is_interrupted ? EINTR : errno;
     mem_free(chunk);
     errno = cause;
-    return got == 0 ? PUMPED_ALL : got < 0 ? PUMPED_UNREAD : PUMPED_UNWRITTEN;
+    return got == 0 ? COPY_COMPLETE : got < 0 ? COPY_READ_FAILED : COPY_WRITE_FAILED;
 }
 
-static int tell_cluster(const struct copying *c, size_t place, const char *word)
+static int post_volume_action(const struct volume_copy *c, size_t place, const char *action)
 {
     char target[2 * CLI_FLEET_PATH_MAX];
     (void)snprintf(target, sizeof(target), CLI_VOLUMES "/%s/%s?node=%u&directory=%s",
-                   c->work->words.at[place], word, (unsigned)c->node, c->targets[place]);
+                   c->work->words.at[place], action, (unsigned)c->node, c->targets[place]);
     return client_do(&c->work->client, HTTP1_METHOD_POST, bytes_of_str(target), bytes_of(NULL, 0));
 }
 
 /* Reserves a new directory on the target node. Any later use of the volume cancels the copy. */
-static int begin_target(struct copying *c, size_t place)
+static int reserve_target_directory(struct volume_copy *c, size_t place)
 {
     uint64_t id = 0;
     process_random(&id, sizeof(id));
     (void)volume_directory(bytes_of_str(c->work->words.at[place]), id | 1, c->targets[place]);
-    return tell_cluster(c, place, "begin");
+    return post_volume_action(c, place, "begin");
 }
 
 /* Unpacks the archive `from`, which `source` describes, into that directory. */
-static int fill_target(struct copying *c, size_t place, int from, const char *source)
+static int unpack_into_target(struct volume_copy *c, size_t place, int from, const char *source)
 {
     struct tunnel_client *tunnel = NULL;
     CLIENT_TRY(open_tunnel(c, c->node, "restore", c->targets[place], &tunnel));
-    if (pump(c, from, tunnel_client_fd(tunnel)) != PUMPED_UNREAD) {
+    if (copy_stream(c, from, tunnel_client_fd(tunnel)) != COPY_READ_FAILED) {
         return tunnel_client_finish(tunnel);
     }
-    int code = fail_on_file(c, "read", source);
+    int code = print_file_error(c, "read", source);
     tunnel_client_abort(tunnel);
     return code;
 }
 
 /* Runs `body`, switches the volumes to their new directories if it has succeeded, and starts the
  * services that it has stopped. */
-static int run_copy(const struct cli_work *work, size_t count, int (*body)(struct copying *c))
+static int run_copy(const struct cli_work *work, size_t count, int (*body)(struct volume_copy *c))
 {
-    struct copying c = {.work = work, .count = count, .stopped = json_object()};
-    int code = refresh(&c);
+    struct volume_copy c = {.work = work, .count = count, .stopped = json_object()};
+    int code = refresh_volume_list(&c);
     if (code == CLIENT_OK) {
         code = body(&c);
     }
@@ -246,12 +248,12 @@ static int run_copy(const struct cli_work *work, size_t count, int (*body)(struc
             continue;
         }
         if (code == CLIENT_OK) {
-            code = tell_cluster(&c, i, "commit");
+            code = post_volume_action(&c, i, "commit");
         }
         if (code == CLIENT_OK) {
             cli_report_removal(work, "Volume %s is now in %s", work->words.at[i], c.targets[i]);
         } else {
-            (void)tell_cluster(&c, i, "abort");
+            (void)post_volume_action(&c, i, "abort");
         }
     }
     const char *name = NULL;
@@ -259,7 +261,7 @@ static int run_copy(const struct cli_work *work, size_t count, int (*body)(struc
     json_object_foreach(c.stopped, name, unused)
     {
         cli_report_removal(work, "Starting %s", name);
-        if (order_service(&c, name, "start") != CLIENT_OK) {
+        if (send_service_action(&c, name, "start") != CLIENT_OK) {
             code = client_next(CLIENT_FAILED, "%s is still stopped: flotilla start %s", name, name);
         }
     }
@@ -276,13 +278,14 @@ static int run_copy(const struct cli_work *work, size_t count, int (*body)(struc
 
 /* ---- backup ---------------------------------------------------------------------------------- */
 
-static bool is_idle(const struct copying *c)
+static bool are_services_stopped(const struct volume_copy *c)
 {
-    return service_that_is(c, "enabled") == NULL && service_that_is(c, "running") == NULL;
+    return find_service_with_flag(c, "enabled") == NULL &&
+           find_service_with_flag(c, "running") == NULL;
 }
 
 /* Fails if a service may write to the volume, unless the user has accepted that. */
-static int check_consistent(const struct copying *c)
+static int check_consistent(const struct volume_copy *c)
 {
     if (c->is_consistent || fleet_options(c->work)->force) {
         return CLIENT_OK;
@@ -294,25 +297,25 @@ static int check_consistent(const struct copying *c)
                                       "the files as they are, which is not safe for a database");
 }
 
-static int download(struct copying *c, int to)
+static int download_volume(struct volume_copy *c, int to)
 {
     struct tunnel_client *tunnel = NULL;
     if (fleet_options(c->work)->stop) {
         CLIENT_TRY(stop_services(c));
     }
-    c->is_consistent = is_idle(c);
+    c->is_consistent = are_services_stopped(c);
     CLIENT_TRY(check_consistent(c));
-    CLIENT_TRY(open_source(c, 0, &tunnel));
-    if (pump(c, tunnel_client_fd(tunnel), to) != PUMPED_ALL) {
-        int code = fail_on_file(c, "write", c->work->words.at[1]);
+    CLIENT_TRY(open_backup_tunnel(c, 0, &tunnel));
+    if (copy_stream(c, tunnel_client_fd(tunnel), to) != COPY_COMPLETE) {
+        int code = print_file_error(c, "write", c->work->words.at[1]);
         tunnel_client_abort(tunnel);
         return code;
     }
     CLIENT_TRY(tunnel_client_finish(tunnel));
     if (c->is_consistent) {
-        CLIENT_TRY(refresh(c));
+        CLIENT_TRY(refresh_volume_list(c));
     }
-    c->is_consistent = c->is_consistent && is_idle(c);
+    c->is_consistent = c->is_consistent && are_services_stopped(c);
     CLIENT_TRY(check_consistent(c));
     if (!c->is_consistent) {
         (void)client_fail(&c->work->client, CLIENT_OK,
@@ -323,18 +326,18 @@ static int download(struct copying *c, int to)
 }
 
 /* Downloads into a temporary file, which replaces `path` only when it is complete and synced. */
-static int download_file(struct copying *c, const char *path)
+static int download_file(struct volume_copy *c, const char *path)
 {
     char partial[PATH_MAX];
     (void)snprintf(partial, sizeof(partial), "%s.partial-XXXXXX", path);
     catch_interrupts();
     int fd = mkostemp(partial, O_CLOEXEC);
     if (fd < 0) {
-        return fail_on_file(c, "create", path);
+        return print_file_error(c, "create", path);
     }
-    int code = download(c, fd);
+    int code = download_volume(c, fd);
     if (code == CLIENT_OK && (fsync(fd) != 0 || rename(partial, path) != 0)) {
-        code = fail_on_file(c, "write", path);
+        code = print_file_error(c, "write", path);
     }
     (void)close(fd);
     if (code != CLIENT_OK) {
@@ -351,13 +354,13 @@ static int download_file(struct copying *c, const char *path)
     return CLIENT_OK;
 }
 
-static int back_up(struct copying *c)
+static int back_up_volume(struct volume_copy *c)
 {
     const char *path = c->work->words.at[1];
     const json_t *volume = NULL;
-    CLIENT_TRY(cli_volume_need(c->work, c->answer, c->work->words.at[0], &volume));
+    CLIENT_TRY(cli_volume_require(c->work, c->answer, c->work->words.at[0], &volume));
     CLIENT_TRY(check_directory(c, volume, client_number(volume, "node_id")));
-    return strcmp(path, "-") == 0 ? download(c, STDOUT_FILENO) : download_file(c, path);
+    return strcmp(path, "-") == 0 ? download_volume(c, STDOUT_FILENO) : download_file(c, path);
 }
 
 int cli_volume_backup(const struct cli_work *work)
@@ -370,12 +373,12 @@ int cli_volume_backup(const struct cli_work *work)
     if (strcmp(path, "-") != 0 && lstat(path, &status) == 0 && !S_ISREG(status.st_mode)) {
         return cli_usage(work->call, "%s is not a regular file; - writes to standard output", path);
     }
-    return run_copy(work, 1, back_up);
+    return run_copy(work, 1, back_up_volume);
 }
 
 /* ---- restore and move ------------------------------------------------------------------------ */
 
-static int restore_from(struct copying *c, int from)
+static int restore_from_fd(struct volume_copy *c, int from)
 {
     const struct cli_work *work = c->work;
     const char *node = fleet_options(work)->node;
@@ -383,7 +386,7 @@ static int restore_from(struct copying *c, int from)
     c->node = client_number(volume, "node_id");
     if (node != NULL) {
         CLIENT_TRY(cli_member_id(work, node, &c->node));
-    } else if (volume == NULL || cli_fleet_is(volume, "state", "node_removed")) {
+    } else if (volume == NULL || cli_fleet_field_is(volume, "state", "node_removed")) {
         return client_fail(&work->client, CLIENT_FAILED,
                            "no node has volume %s: choose one with --node", work->words.at[0]);
     }
@@ -392,22 +395,22 @@ static int restore_from(struct copying *c, int from)
                                work->words.at[0]));
     }
     CLIENT_TRY(stop_services(c));
-    CLIENT_TRY(begin_target(c, 0));
+    CLIENT_TRY(reserve_target_directory(c, 0));
     c->is_consistent = true;
-    return fill_target(c, 0, from, work->words.at[1]);
+    return unpack_into_target(c, 0, from, work->words.at[1]);
 }
 
-static int restore(struct copying *c)
+static int restore_volume(struct volume_copy *c)
 {
     const char *path = c->work->words.at[1];
     if (strcmp(path, "-") == 0) {
-        return restore_from(c, STDIN_FILENO);
+        return restore_from_fd(c, STDIN_FILENO);
     }
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
         return cli_file_failed(c->work->call, path, strerrordesc_np(errno), NULL);
     }
-    int code = restore_from(c, fd);
+    int code = restore_from_fd(c, fd);
     (void)close(fd);
     return code;
 }
@@ -418,16 +421,16 @@ int cli_volume_restore(const struct cli_work *work)
         return cli_usage(work->call, "invalid volume name \"%s\": use a-z, 0-9 and hyphens",
                          work->words.at[0]);
     }
-    return run_copy(work, 1, restore);
+    return run_copy(work, 1, restore_volume);
 }
 
-static bool share_service(const json_t *one, const json_t *other)
+static bool volumes_share_service(const json_t *one, const json_t *other)
 {
     const json_t *own = json_object_get(one, "services");
     const json_t *others = json_object_get(other, "services");
     JSON_IN_FOREACH (service, own) {
-        JSON_IN_FOREACH (theirs, others) {
-            if (cli_fleet_is(theirs, "name", client_text(service, "name"))) {
+        JSON_IN_FOREACH (other_service, others) {
+            if (cli_fleet_field_is(other_service, "name", client_text(service, "name"))) {
                 return true;
             }
         }
@@ -436,7 +439,7 @@ static bool share_service(const json_t *one, const json_t *other)
 }
 
 /* Fails if a service of `volume` has another volume that would be left on a different node. */
-static int check_companions(const struct copying *c, const json_t *volume)
+static int check_no_volume_left_behind(const struct volume_copy *c, const json_t *volume)
 {
     const json_t *volumes = json_object_get(c->answer, "volumes");
     JSON_IN_FOREACH (other, volumes) {
@@ -444,7 +447,7 @@ static int check_companions(const struct copying *c, const json_t *volume)
         for (size_t i = 0; i < c->count; i++) {
             follows = follows || other == volume_at(c, i);
         }
-        if (!follows && share_service(volume, other)) {
+        if (!follows && volumes_share_service(volume, other)) {
             return client_fail(&c->work->client, CLIENT_FAILED,
                                "a service uses both %s and %s: name both volumes",
                                client_text(volume, "name"), client_text(other, "name"));
@@ -453,18 +456,18 @@ static int check_companions(const struct copying *c, const json_t *volume)
     return CLIENT_OK;
 }
 
-static int move_one(struct copying *c, size_t place)
+static int move_volume(struct volume_copy *c, size_t place)
 {
     struct tunnel_client *source = NULL;
     if (fleet_options(c->work)->no_copy) {
         (void)snprintf(c->targets[place], VOLUME_DIRECTORY_MAX, "%s",
                        client_text(volume_at(c, place), "directory"));
-        return tell_cluster(c, place, "begin");
+        return post_volume_action(c, place, "begin");
     }
-    CLIENT_TRY(begin_target(c, place));
-    CLIENT_TRY(refresh(c));
-    CLIENT_TRY(open_source(c, place, &source));
-    int code = fill_target(c, place, tunnel_client_fd(source), "the volume");
+    CLIENT_TRY(reserve_target_directory(c, place));
+    CLIENT_TRY(refresh_volume_list(c));
+    CLIENT_TRY(open_backup_tunnel(c, place, &source));
+    int code = unpack_into_target(c, place, tunnel_client_fd(source), "the volume");
     uint8_t next = 0;
     /* If the source has ended, its result may explain why the target failed. */
     if (code != CLIENT_OK && recv(tunnel_client_fd(source), &next, 1, MSG_DONTWAIT) != 0) {
@@ -475,7 +478,7 @@ static int move_one(struct copying *c, size_t place)
     return code != CLIENT_OK ? code : sent;
 }
 
-static int move(struct copying *c)
+static int move_volumes(struct volume_copy *c)
 {
     const struct cli_work *work = c->work;
     const char *node = work->words.at[c->count];
@@ -483,9 +486,9 @@ static int move(struct copying *c)
     CLIENT_TRY(cli_member_id(work, node, &c->node));
     for (size_t i = 0; i < c->count; i++) {
         const json_t *volume = NULL;
-        CLIENT_TRY(cli_volume_need(work, c->answer, work->words.at[i], &volume));
+        CLIENT_TRY(cli_volume_require(work, c->answer, work->words.at[i], &volume));
         const uint64_t home = client_number(volume, "node_id");
-        CLIENT_TRY(check_companions(c, volume));
+        CLIENT_TRY(check_no_volume_left_behind(c, volume));
         CLIENT_TRY(check_directory(c, volume, fleet_options(work)->no_copy ? c->node : home));
         moved += home != c->node;
     }
@@ -499,7 +502,7 @@ static int move(struct copying *c)
     for (size_t i = 0; i < c->count; i++) {
         const bool is_there = client_number(volume_at(c, i), "node_id") == c->node;
         if (!is_there) {
-            CLIENT_TRY(move_one(c, i));
+            CLIENT_TRY(move_volume(c, i));
         }
     }
     return CLIENT_OK;
@@ -507,5 +510,5 @@ static int move(struct copying *c)
 
 int cli_volume_move(const struct cli_work *work)
 {
-    return run_copy(work, work->words.count - 1, move);
+    return run_copy(work, work->words.count - 1, move_volumes);
 }

@@ -36,7 +36,7 @@ static const struct flag FLAGS_DEPLOY[] = {
     {"no-watch", FLAG_SWITCH, NULL, "Return when the release receives all traffic; the cluster keeps monitoring it",
      AT(no_watch)},
     CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
-static const struct flag FLAGS_ORDER[] = {CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
+static const struct flag FLAGS_ACTION[] = {CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_ROLLBACK[] = {CLI_FLAG_DETACH, CLI_FLAG_YES, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_REMOVE[] = {CLI_FLAG_YES, CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_JOB_RUN[] = {FLAG_FORCE, FLAGS_IMAGE, CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
@@ -48,7 +48,7 @@ static const struct flag FLAGS_EXEC[] = {
     {"no-tty", FLAG_SWITCH, NULL, "Do not give the command a terminal (short: -T)", AT(no_tty)},
     FLAG_ALIAS("T", "no-tty"), CLI_FLAGS_FLEET};
 static const struct flag FLAGS_RELEASES[] = {CLI_FLAGS_FLEET};
-static const struct flag FLAGS_LOOK[] = {CLI_FLAG_STALE, CLI_FLAGS_COMMON};
+static const struct flag FLAGS_INSPECT[] = {CLI_FLAG_STALE, CLI_FLAGS_COMMON};
 static const struct flag FLAGS_JOB_LIST[] = {CLI_FLAGS_COMMON};
 #define WAITS                                                                                      \
     "Waits until the operation is complete. Exits with code 1 if it is blocked for longer than\n"\
@@ -80,12 +80,12 @@ static const struct cli_command COMMANDS[] = {
     {"ps", "[SERVICE]", "List deployed services, their instances and node capacity", "",
      "  flotilla ps\n"
      "  flotilla ps shop --json\n",
-     FLAGS_OF(FLAGS_LOOK), CLI_ACTION(cli_fleet_ps, 0, 1)},
+     FLAGS_OF(FLAGS_INSPECT), CLI_ACTION(cli_fleet_ps, 0, 1)},
     {"why", "SERVICE", "Explain why a service is failing, waiting, restarting or scaling",
      "Shows the state of the releases, the last scaling decision, what blocks placement on each node,\n"
      "instance exits, circuit breakers and recent logs.\n",
      "  flotilla why shop\n",
-     FLAGS_OF(FLAGS_LOOK), CLI_ACTION(cli_fleet_why, 1, 1)},
+     FLAGS_OF(FLAGS_INSPECT), CLI_ACTION(cli_fleet_why, 1, 1)},
     {"exec", "SERVICE|INSTANCE [--] COMMAND...", "Run a command in a running instance",
      "The command has the instance's user, files, variables and limits, and runs without a shell. It\n"
      "gets a terminal if standard input and output are terminals. It is killed when you disconnect or\n"
@@ -113,21 +113,21 @@ static const struct cli_command COMMANDS[] = {
      FLAGS_OF(FLAGS_ROLLBACK), CLI_ACTION(cli_rollback, 0, 2)},
     {"promote", "SERVICE", "Promote a release, skipping its canary steps and monitoring", "",
      "  flotilla promote shop\n",
-     FLAGS_OF(FLAGS_ORDER), CLI_PRIVILEGED_ACTION(cli_fleet_promote, 1, 1)},
+     FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_promote, 1, 1)},
     {"scale", "SERVICE N|auto", "Set the number of instances, or resume autoscaling",
      "A fixed count overrides autoscaling until you change it, even after later deployments.\n" WAITS,
      "  flotilla scale shop 5\n"
      "  flotilla scale shop auto\n",
-     FLAGS_OF(FLAGS_ORDER), CLI_PRIVILEGED_ACTION(cli_fleet_scale, 2, 2)},
+     FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_scale, 2, 2)},
     {"stop", "SERVICE", "Stop all instances of a service, or the runs of a job", WAITS,
      "  flotilla stop shop\n",
-     FLAGS_OF(FLAGS_ORDER), CLI_PRIVILEGED_ACTION(cli_fleet_switch, 1, 1)},
+     FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 1, 1)},
     {"start", "SERVICE", "Start a stopped service", WAITS,
      "  flotilla start shop\n",
-     FLAGS_OF(FLAGS_ORDER), CLI_PRIVILEGED_ACTION(cli_fleet_switch, 1, 1)},
+     FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 1, 1)},
     {"restart", "SERVICE", "Restart all instances of a service, in batches", WAITS,
      "  flotilla restart shop\n",
-     FLAGS_OF(FLAGS_ORDER), CLI_PRIVILEGED_ACTION(cli_fleet_switch, 1, 1)},
+     FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 1, 1)},
     {"remove", "SERVICE", "Remove a service or job, with its releases and route",
      "Keeps its volumes. Asks for confirmation on a terminal.\n" WAITS,
      "  flotilla remove shop\n",

@@ -46,61 +46,61 @@ static inline struct fleet_cli_options *fleet_options(const struct cli_work *wor
 #define CLI_FLEET_NODES    "/v1/fleet/nodes"
 
 enum {
-    CLI_FLEET_WORDS_MAX = 64,
+    CLI_FLEET_TEXT_MAX = 64,
     CLI_FLEET_PATH_MAX = 256
 };
 
 /* ---- cli_fleet_text.c ------------------------------------------------------------------------ */
 
 /* Accessors for the fields of a JSON object. They return 0 or false if the field is missing. */
-unsigned cli_fleet_count(const json_t *object, const char *key);
-bool cli_fleet_is(const json_t *object, const char *key, const char *text);
-bool cli_fleet_has(const json_t *object, const char *key);
+unsigned cli_fleet_uint_field(const json_t *object, const char *key);
+bool cli_fleet_field_is(const json_t *object, const char *key, const char *text);
+bool cli_fleet_has_field(const json_t *object, const char *key);
 /* Parses the UTC timestamp in field `key` and returns it in ms since the epoch. Returns 0 if the
  * field is missing or invalid. */
-uint64_t cli_fleet_time(const json_t *object, const char *key);
+uint64_t cli_fleet_time_field(const json_t *object, const char *key);
 /* Formats the interval between now and `time_ms` (past or future), for example "3m12s". Returns
  * `dest`. */
-const char *cli_fleet_span(uint64_t time_ms, char dest[TEXT_DURATION_MAX]);
+const char *cli_fleet_format_age(uint64_t time_ms, char dest[TEXT_DURATION_MAX]);
 /* Describes the instance's last exit, for example "exit 1" or "out of memory". The text is empty if
  * the instance has never exited. Returns `dest`. */
-const char *cli_fleet_end(const json_t *instance, char dest[CLI_FLEET_WORDS_MAX]);
+const char *cli_fleet_describe_exit(const json_t *instance, char dest[CLI_FLEET_TEXT_MAX]);
 /* Prints a formatted line on standard output, with control characters escaped. Prints nothing with
  * --json. */
-void cli_fleet_say(const struct cli_work *work, const char *format, ...)
+void cli_fleet_print(const struct cli_work *work, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Prints each line of `text` with the prefix `before` and with control characters escaped. Prints
  * nothing with --json. */
-void cli_fleet_quote(const struct cli_work *work, const char *before, struct bytes text);
+void cli_fleet_print_quoted(const struct cli_work *work, const char *before, struct bytes text);
 /* Prints one line with the instance's state as reported by its node, followed by the text of that
  * report. */
-void cli_fleet_say_instance(const struct cli_work *work, const json_t *instance);
+void cli_fleet_print_instance(const struct cli_work *work, const json_t *instance);
 /* True if the release failed because of a test. The failure reason then quotes the test's output,
  * which is also shown separately. */
 bool cli_fleet_failed_a_test(const json_t *release);
 /* True if the instance should be running but is unready, is waiting to be restarted, or has been
  * given up. */
-bool cli_fleet_is_unwell(const json_t *instance);
+bool cli_fleet_is_unhealthy(const json_t *instance);
 
 /* ---- cli_fleet_watch.c ----------------------------------------------------------------------- */
 
 /* Writes the API path CLI_FLEET_SERVICES/NAME followed by `suffix` to `dest`. Prints an error and
  * returns CLIENT_USAGE if `name` is not a valid service name. */
-int cli_fleet_path(const struct cli_work *work, const char *name, const char *suffix,
-                   char dest[CLI_FLEET_PATH_MAX]);
+int cli_fleet_service_path(const struct cli_work *work, const char *name, const char *suffix,
+                           char dest[CLI_FLEET_PATH_MAX]);
 /* Sends a request and parses the JSON response. Unlike client_ask_json, it accepts strings that
  * contain NUL bytes, and suggests a similar name if the service in `target` does not exist. */
-int cli_fleet_ask(const struct client *client, enum http1_method method, const char *target,
-                  const char *body, json_t **ret_answer);
-/* Calls cli_fleet_ask with the method GET. */
+int cli_fleet_request(const struct client *client, enum http1_method method, const char *target,
+                      const char *body, json_t **ret_answer);
+/* Calls cli_fleet_request with the method GET. */
 int cli_fleet_get(const struct client *client, const char *target, json_t **ret_answer);
 /* Sends a GET request and returns the parsed JSON response. Returns NULL on any failure, without
  * printing an error. */
-json_t *cli_fleet_try(const struct client *client, const char *target);
+json_t *cli_fleet_try_get(const struct client *client, const char *target);
 
 /* Fails with an explanation if the contacted node's version predates `feature`, which needs feature
  * level 3. Such a node would only report an unknown name. */
-int cli_fleet_require_third(const struct client *client, const char *feature);
+int cli_fleet_require_version_3(const struct client *client, const char *feature);
 
 /* Watches an API resource for changes, and fails over to another node if the current node fails. */
 struct cli_watch {
@@ -108,7 +108,8 @@ struct cli_watch {
     struct client client; /* client for the node that is currently queried */
     json_t *now;          /* latest response; NULL if the resource does not exist */
     json_t *before;       /* previous response; NULL at first */
-    /* if not -1, cli_fleet_follow writes a byte here when the release's monitoring begins */
+    /* if not -1, cli_fleet_follow_rollout writes a byte here when the release's monitoring
+     * begins */
     int serving_fd;
     /* The remaining fields are private to cli_fleet_watch.c. */
     json_t *status;
@@ -121,25 +122,26 @@ void cli_watch_open(struct cli_watch *watch, const struct cli_work *work);
 void cli_watch_close(struct cli_watch *watch);
 /* Installs a handler for Ctrl-C and SIGTERM that exits the program. The handler first prints that
  * the operation `what` continues in the cluster, and how to check its progress. */
-void cli_watch_may_leave(const struct cli_watch *watch, const char *what, const char *name);
+void cli_watch_exit_on_interrupt(const struct cli_watch *watch, const char *what, const char *name);
 /* Fetches `target` into `watch->now`. The first call returns immediately. Later calls block until
  * the resource may have changed, or for at most `wait_ms`. */
 int cli_watch_next(struct cli_watch *watch, const char *target, unsigned wait_ms);
 /* True if the string field `key` differs between the latest response and the previous response. */
 bool cli_watch_changed(const struct cli_watch *watch, const char *key);
 /* Prints what the placement of instances is waiting for, if that changed in the latest response. */
-void cli_watch_say_waiting(const struct cli_watch *watch);
+void cli_watch_print_wait_reason(const struct cli_watch *watch);
 
 /* ---- cli_fleet_logs.c ------------------------------------------------------------------------ */
 
 /* Returns a service's newest log lines from the log store, as an array of objects with the fields
  * "time", "instance" and "line". `release` 0 means all releases. Returns NULL if the query
  * fails. */
-json_t *cli_fleet_last_lines(const struct client *client, const char *name, unsigned release);
+json_t *cli_fleet_fetch_recent_logs(const struct client *client, const char *name,
+                                    unsigned release);
 
 /* Tracks how much has been printed of the output of a run-once instance, such as a test. Initialize
  * to zero. */
-struct cli_output {
+struct cli_output_cursor {
     int64_t time;   /* timestamp of the last printed line; 0 if none yet */
     size_t at_time; /* number of printed lines with exactly that timestamp */
     bool is_whole;  /* the final line in the instance's exit report has been printed */
@@ -147,7 +149,7 @@ struct cli_output {
 
 /* Prints the instance's new output lines. If the instance has exited, prints all of its remaining
  * output. `since_ms` must be a time before the instance started. */
-void cli_output_print(struct cli_output *output, const struct cli_watch *watch,
+void cli_output_print(struct cli_output_cursor *output, const struct cli_watch *watch,
                       const json_t *instance, uint64_t since_ms);
 
 /* ---- cli_fleet_deploy.c ---------------------------------------------------------------------- */
@@ -155,13 +157,13 @@ void cli_output_print(struct cli_output *output, const struct cli_watch *watch,
 /* Deploys the service file at `path` and shows the progress of the release. With `only_jobs`, a
  * file that does not define a job is a usage error. */
 int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool only_jobs,
-                          char ret_name[CLI_FLEET_WORDS_MAX]);
+                          char ret_name[CLI_FLEET_TEXT_MAX]);
 
 /* ---- cli_fleet_rollout.c --------------------------------------------------------------------- */
 
 /* Prints the progress of a release until it succeeds or fails. Returns the exit code for that
  * outcome. */
-int cli_fleet_follow(struct cli_watch *watch, const char *name, unsigned release);
+int cli_fleet_follow_rollout(struct cli_watch *watch, const char *name, unsigned release);
 /* True if the service has a ready instance, or will start one for the next request. */
 bool cli_fleet_is_available(const json_t *service);
 
@@ -170,13 +172,13 @@ bool cli_fleet_is_available(const json_t *service);
 /* Sends a POST request for the operation `action` (such as "scale") on the service `name`. If
  * `action` is empty, sends a DELETE request for the service instead. The caller owns
  * `*ret_answer`. */
-int cli_fleet_order(const struct cli_work *work, const char *name, const char *word,
-                    const char *body, json_t **ret_answer);
+int cli_fleet_send_action(const struct cli_work *work, const char *name, const char *action,
+                          const char *body, json_t **ret_answer);
 
 /* ---- cli_fleet_ps.c -------------------------------------------------------------------------- */
 
 /* Prints each node's warning and, for a node that refuses to run instances, the reason. */
-void cli_fleet_say_nodes(const struct cli_work *work, const json_t *nodes);
+void cli_fleet_print_node_warnings(const struct cli_work *work, const json_t *nodes);
 /* Appends a line for `flotilla status` that names the services that are failing or waiting for
  * placement. Appends nothing if there are none. */
 ERR_CHECKED enum err cli_fleet_add_unwell(const struct client *client, struct buf *to);
@@ -187,7 +189,7 @@ int cli_fleet_deploy(const struct cli_work *work);
 int cli_fleet_promote(const struct cli_work *work);
 int cli_fleet_scale(const struct cli_work *work);
 /* runs `flotilla stop`, `start` and `restart` */
-int cli_fleet_switch(const struct cli_work *work);
+int cli_fleet_stop_start_restart(const struct cli_work *work);
 int cli_fleet_remove(const struct cli_work *work);
 int cli_fleet_drain(const struct cli_work *work);
 int cli_fleet_ps(const struct cli_work *work);
