@@ -31,7 +31,7 @@ struct fleet_gateway {
 
 /* ---- reading deployment rows ----------------------------------------------------------------- */
 
-struct fleet_reader {
+struct deployment_read_context {
     struct fleet_gateway *fleet;
     struct table_txn *txn;
 };
@@ -60,10 +60,10 @@ static bool read_release_settings(struct table_txn *txn, struct bytes name, uint
     return is_loaded && m.rollout.sticky;
 }
 
-static enum err take_deployment(void *context, const struct fleet_row *row)
+static enum err apply_deployment_to_proxy(void *context, const struct fleet_row *row)
 {
     static const struct gateway_timeouts unset[2];
-    const struct fleet_reader *reader = context;
+    const struct deployment_read_context *reader = context;
     const struct fleet_deployment *of = &row->deployment;
     struct gateway_deployment deployment = {.weighted = of->weighted,
                                             .share = of->share,
@@ -86,7 +86,7 @@ static enum err take_deployment(void *context, const struct fleet_row *row)
  * registry, which decides whether the service stays in the proxy's tables. */
 static bool is_deployed(void *context, struct bytes name)
 {
-    const struct fleet_reader *reader = context;
+    const struct deployment_read_context *reader = context;
     struct fleet_row row;
     if (fleet_get_row(reader->txn, FLEET_DEPLOYMENT, name, 0, &row) != ERR_NOT_FOUND) {
         return true;
@@ -99,46 +99,47 @@ static enum err read_deployments(void *context, struct table_txn *txn)
 {
     struct fleet_gateway *fleet = context;
     struct reader due = reader_of(buf_bytes(&fleet->due));
-    struct fleet_reader reader = {fleet, txn};
+    struct deployment_read_context reader = {fleet, txn};
     bool all = fleet->all_due;
     while (!all && reader_left(&due) > 0) {
         struct fleet_row row;
         struct bytes name = read_blob(&due, MANIFEST_NAME_MAX);
         all = fleet_get_row(txn, FLEET_DEPLOYMENT, name, 0, &row) != ERR_OK ||
-              take_deployment(&reader, &row) != ERR_OK;
+              apply_deployment_to_proxy(&reader, &row) != ERR_OK;
     }
     if (!all) {
         return ERR_OK;
     }
     gateway_edge_sweep_deployments(fleet->follower->proxy, is_deployed, &reader);
-    return fleet_each_row(txn, FLEET_DEPLOYMENT, (struct bytes){NULL, 0}, take_deployment, &reader);
+    return fleet_each_row(txn, FLEET_DEPLOYMENT, (struct bytes){NULL, 0}, apply_deployment_to_proxy,
+                          &reader);
 }
 
-static void read_due(struct fleet_gateway *fleet);
+static void reread_changed_deployments(struct fleet_gateway *fleet);
 
-static void on_read_again(struct loop_timer *timer)
+static void on_read_retry(struct loop_timer *timer)
 {
-    read_due(CONTAINER_OF(timer, struct fleet_gateway, again));
+    reread_changed_deployments(CONTAINER_OF(timer, struct fleet_gateway, again));
 }
 
-static void read_due(struct fleet_gateway *fleet)
+static void reread_changed_deployments(struct fleet_gateway *fleet)
 {
     struct loop *loop = node_edge_loop(fleet->follower->edge);
     fleet->all_due = node_peek(fleet->follower->edge, 0, read_deployments, fleet) != ERR_OK;
     buf_clear(&fleet->due);
     if (fleet->all_due) {
-        loop_timer_after(loop, &fleet->again, READ_AGAIN, on_read_again);
+        loop_timer_after(loop, &fleet->again, READ_AGAIN, on_read_retry);
     }
 }
 
 static void on_read_due(struct loop_call *call)
 {
-    read_due(CONTAINER_OF(call, struct fleet_gateway, read));
+    reread_changed_deployments(CONTAINER_OF(call, struct fleet_gateway, read));
 }
 
 /* Schedules a re-read of the named service's deployment, or of all deployments if `name` is
  * empty. */
-static void note_due(struct fleet_gateway *fleet, struct bytes name)
+static void schedule_deployment_read(struct fleet_gateway *fleet, struct bytes name)
 {
     struct writer w = writer_of(&fleet->due);
     write_blob(&w, name);
@@ -146,61 +147,65 @@ static void note_due(struct fleet_gateway *fleet, struct bytes name)
     loop_defer(node_edge_loop(fleet->follower->edge), &fleet->read, on_read_due);
 }
 
-static void on_deployment(struct node_watch *watch, const struct apply_change *change)
+static void on_deployment_changed(struct node_watch *watch, const struct apply_change *change)
 {
     struct fleet_row row;
-    note_due(CONTAINER_OF(watch, struct fleet_gateway, watch),
-             fleet_key_decode(change->key, &row) ? row.name : (struct bytes){NULL, 0});
+    schedule_deployment_read(CONTAINER_OF(watch, struct fleet_gateway, watch),
+                             fleet_key_decode(change->key, &row) ? row.name
+                                                                 : (struct bytes){NULL, 0});
 }
 
 static void on_fleet_event(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
-        note_due(CONTAINER_OF(listener, struct fleet_gateway, listener), (struct bytes){NULL, 0});
+        schedule_deployment_read(CONTAINER_OF(listener, struct fleet_gateway, listener),
+                                 (struct bytes){NULL, 0});
     }
 }
 
 /* ---- reporting load -------------------------------------------------------------------------- */
 
-static void source_collect(struct load_report_source *source, counts_visit_fn *visit, void *context)
+static void collect_gateway_counts(struct load_report_source *source, counts_visit_fn *visit,
+                                   void *context)
 {
     gateway_edge_collect(CONTAINER_OF(source, struct fleet_gateway, source)->follower->proxy, visit,
                          context);
 }
 
-static bool source_uses(struct load_report_source *source, struct bytes id)
+static bool is_instance_in_use(struct load_report_source *source, struct bytes id)
 {
     return gateway_edge_uses(CONTAINER_OF(source, struct fleet_gateway, source)->follower->proxy,
                              id);
 }
 
-static void on_held(void *self)
+static void on_request_queued(void *self)
 {
     load_report_hurry(self);
 }
 
 /* ---- starting and stopping ------------------------------------------------------------------- */
 
-static enum err follow_fleet(void *report, struct deployment_follower *follower)
+static enum err start_watching_deployments(void *report, struct deployment_follower *follower)
 {
     static const uint8_t prefix = FLEET_DEPLOYMENT;
     struct fleet_gateway *fleet = mem_alloc(sizeof(*fleet));
     follower->state = fleet;
     fleet->follower = follower;
     fleet->report = report;
-    fleet->source = (struct load_report_source){.collect = source_collect, .uses = source_uses};
-    fleet->watch.changed = on_deployment;
+    fleet->source =
+        (struct load_report_source){.collect = collect_gateway_counts, .uses = is_instance_in_use};
+    fleet->watch.changed = on_deployment_changed;
     fleet->listener.event = on_fleet_event;
     list_init(&fleet->read.link);
     buf_init(&fleet->due, DUE_MAX);
     load_report_attach(report, follower->edge, &fleet->source);
-    gateway_edge_set_waker(follower->proxy, on_held, report);
+    gateway_edge_set_waker(follower->proxy, on_request_queued, report);
     node_listen(follower->edge, &fleet->listener);
-    note_due(fleet, (struct bytes){NULL, 0});
+    schedule_deployment_read(fleet, (struct bytes){NULL, 0});
     return node_watch_add(follower->edge, &fleet->watch, TABLE_FLEET, bytes_of(&prefix, 1), true);
 }
 
-static void leave_fleet(struct deployment_follower *follower)
+static void stop_watching_deployments(struct deployment_follower *follower)
 {
     struct fleet_gateway *fleet = follower->state;
     gateway_edge_set_waker(follower->proxy, NULL, NULL);
@@ -211,7 +216,7 @@ static void leave_fleet(struct deployment_follower *follower)
     buf_done(&fleet->due);
 }
 
-static void detach_fleet(struct deployment_follower *follower)
+static void free_fleet_gateway(struct deployment_follower *follower)
 {
     struct fleet_gateway *fleet = follower->state;
     if (fleet != NULL) {
@@ -223,5 +228,6 @@ static void detach_fleet(struct deployment_follower *follower)
 
 struct deployment_source fleet_gateway_source(struct load_report *report)
 {
-    return (struct deployment_source){report, follow_fleet, leave_fleet, detach_fleet};
+    return (struct deployment_source){report, start_watching_deployments, stop_watching_deployments,
+                                      free_fleet_gateway};
 }
