@@ -39,8 +39,8 @@ static const struct machine_kind SECRETS[] = {
     {SECRET_STORE_CMD_AGAIN_LARGE, 4, "sealed_again_large", secret_store_apply, secret_store_apply},
 };
 
-static enum err encode_fleet_row(struct restore_rows *rows, enum table_id table, struct bytes key,
-                                 struct bytes value, uint16_t *ret_kind)
+static enum err encode_row_for_restore(struct restore_rows *rows, enum table_id table,
+                                       struct bytes key, struct bytes value, uint16_t *ret_kind)
 {
     if (table == TABLE_FLEET) {
         *ret_kind = FLEET_CMD_AGAIN;
@@ -56,7 +56,7 @@ static enum err encode_fleet_row(struct restore_rows *rows, enum table_id table,
     return ERR_OK;
 }
 
-static enum err has_deployed(struct table_txn *txn, bool *ret_has)
+static enum err has_ever_deployed(struct table_txn *txn, bool *ret_has)
 {
     uint64_t plans = 0;
     uint32_t services = 0;
@@ -67,9 +67,9 @@ static enum err has_deployed(struct table_txn *txn, bool *ret_has)
 }
 
 static const struct machine_hooks HOOKS = {
-    .encode_row = encode_fleet_row,
+    .encode_row = encode_row_for_restore,
     .keep = fleet_keep_volumes_on_restore,
-    .has_deployed = has_deployed,
+    .has_deployed = has_ever_deployed,
 };
 
 const struct machine_subsystem FLEET_MACHINE = {
