@@ -31,7 +31,7 @@ static void set_defaults(void *settings)
                                                                  .runtime = CONTAINER_RUNTIME};
 }
 
-static bool is_label_word(struct bytes word)
+static bool is_valid_label_part(struct bytes word)
 {
     for (size_t i = 0; i < word.len; i++) {
         if (word.data[i] == 0 || strchr(LABEL_CHARS, word.data[i]) == NULL) {
@@ -43,7 +43,7 @@ static bool is_label_word(struct bytes word)
 
 /* Validates the NAME=VALUE labels and copies them to `dest`, each preceded by a comma and without
  * the spaces around list items. */
-static enum err plan_fleet_labels(const char *labels, char dest[SUPERVISOR_LABELS_MAX],
+static enum err parse_node_labels(const char *labels, char dest[SUPERVISOR_LABELS_MAX],
                                   struct planner *p)
 {
     struct bytes rest = bytes_of_str(labels);
@@ -53,8 +53,8 @@ static enum err plan_fleet_labels(const char *labels, char dest[SUPERVISOR_LABEL
     struct writer w = writer_of(&all);
     for (struct bytes one; text_next_item(&rest, &one);) {
         const struct bytes name = bytes_of(one.data, bytes_find(one, '='));
-        if (name.len == one.len || !is_label_word(name) ||
-            !is_label_word(bytes_from(one, name.len + 1))) {
+        if (name.len == one.len || !is_valid_label_part(name) ||
+            !is_valid_label_part(bytes_from(one, name.len + 1))) {
             return PLANNER_REJECT(p,
                                   "--labels: invalid label \"%.*s\": expected NAME=VALUE with "
                                   "letters, digits and - _ . /",
@@ -76,7 +76,7 @@ static enum err plan_fleet_labels(const char *labels, char dest[SUPERVISOR_LABEL
     return ERR_OK;
 }
 
-static enum err plan_fleet_ports(const char *ports, struct supervisor_cfg *cfg, struct planner *p)
+static enum err parse_port_range(const char *ports, struct supervisor_cfg *cfg, struct planner *p)
 {
     const struct bytes text = bytes_of_str(ports);
     const size_t dash = bytes_find(text, '-');
@@ -95,7 +95,7 @@ static enum err plan_fleet_ports(const char *ports, struct supervisor_cfg *cfg, 
     return ERR_OK;
 }
 
-static enum err check_fleet(const void *settings, void *dest, struct planner *p)
+static enum err check_fleet_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct fleet_settings *given = settings;
     struct fleet_plan *plan = dest;
@@ -130,15 +130,15 @@ static enum err check_fleet(const void *settings, void *dest, struct planner *p)
                               given->publish_address);
     }
     cfg->publish_address = ntohl(published.sa.v4.sin_addr.s_addr);
-    TRY(plan_fleet_ports(given->ports, cfg, p));
-    return given->labels != NULL ? plan_fleet_labels(given->labels, cfg->labels, p) : ERR_OK;
+    TRY(parse_port_range(given->ports, cfg, p));
+    return given->labels != NULL ? parse_node_labels(given->labels, cfg->labels, p) : ERR_OK;
 }
 
 /* ---- components ------------------------------------------------------------------------------ */
 
 COMPONENT_START_STOP(fleet_server, artifact_sync,
                      &(struct artifact_sync_cfg){.logs = self->logs->logstore_controller,
-                                                 .spawner = self->beside.spawner},
+                                                 .spawner = self->deps.spawner},
                      &self->artifact_sync, note)
 COMPONENT_START_STOP(fleet_server, deployer, self->load_report, self->logs->searches,
                      &self->deployer)
@@ -157,13 +157,14 @@ static enum err start_load_report(void *state, struct err_note *note)
     return ERR_OK;
 }
 
-static void on_secret(void *self, const struct secret_ring *ring)
+static void on_cluster_secret_changed(void *self, const struct secret_ring *ring)
 {
     secret_manager_set_ring(((struct fleet_server *)self)->secret_manager, ring);
 }
 
-static enum err open_for_gateway(void *self, struct table_txn *txn, struct bytes reference,
-                                 struct buf *to, struct err_note *note)
+static enum err decrypt_secret_for_gateway(void *self, struct table_txn *txn,
+                                           struct bytes reference, struct buf *to,
+                                           struct err_note *note)
 {
     return secret_manager_open(self, txn, NULL, reference, to, note);
 }
@@ -174,26 +175,28 @@ static enum err start_secret_manager(void *state, struct err_note *note)
     struct cluster_server *cluster = self->cluster;
     (void)note;
     enum err err = secret_manager_start(cluster->node, &cluster->ring, &self->secret_manager);
-    self->gateway->cfg.secrets = (struct secret_source){self->secret_manager, open_for_gateway};
-    cluster->on_secret[cluster->on_secret_count++] = (struct cluster_secret_user){on_secret, self};
+    self->gateway->cfg.secrets =
+        (struct secret_source){self->secret_manager, decrypt_secret_for_gateway};
+    cluster->on_secret[cluster->on_secret_count++] =
+        (struct cluster_secret_user){on_cluster_secret_changed, self};
     return err;
 }
 
 static enum err start_supervisor(void *state, struct err_note *note)
 {
     struct fleet_server *self = state;
-    struct supervisor_beside *beside = &self->beside;
+    struct supervisor_beside *deps = &self->deps;
     (void)note;
-    beside->artifacts = self->artifact_sync;
-    beside->secrets = self->secret_manager;
-    beside->gauges = self->load_report;
-    beside->tunnels = self->tunnels;
-    beside->ingest = self->logs->ingest;
-    beside->otlp = self->logs->plan->receivers[LOKI_OTLP_HTTP];
-    beside->container_gap = &self->container_gap;
-    beside->isolation_gap = &self->isolation_gap;
-    beside->naming_path = self->gateway->naming_path;
-    return supervisor_start(self->cluster->node, &self->plan->cfg, beside, &self->supervisor);
+    deps->artifacts = self->artifact_sync;
+    deps->secrets = self->secret_manager;
+    deps->gauges = self->load_report;
+    deps->tunnels = self->tunnels;
+    deps->ingest = self->logs->ingest;
+    deps->otlp = self->logs->plan->receivers[LOKI_OTLP_HTTP];
+    deps->container_gap = &self->container_gap;
+    deps->isolation_gap = &self->isolation_gap;
+    deps->naming_path = self->gateway->naming_path;
+    return supervisor_start(self->cluster->node, &self->plan->cfg, deps, &self->supervisor);
 }
 
 static void mount_api(const struct frontend_edge *at)
@@ -224,7 +227,7 @@ static const struct flag USER_FLAGS[] = {
 };
 
 static const struct settings_section SECTIONS[] = {
-    {800, check_fleet, FLAG_TABLE(FLAGS)},
+    {800, check_fleet_settings, FLAG_TABLE(FLAGS)},
     {930, .flags = FLAG_TABLE(USER_FLAGS)},
 };
 
