@@ -15,7 +15,7 @@
 #include <unistd.h>
 
 enum {
-    SKOPEO_WORDS_MAX = 24,
+    SKOPEO_ARGS_MAX = 24,
     SKOPEO_ERROR_MAX = 700
 };
 
@@ -24,7 +24,7 @@ enum {
 
 /* ---- skopeo ---------------------------------------------------------------------------------- */
 
-static bool is_insecure(const struct image *image, const struct image_source *source)
+static bool is_insecure_registry(const struct image *image, const struct image_source *source)
 {
     struct bytes list =
         bytes_of_str(image->request.insecure != NULL ? image->request.insecure : "");
@@ -37,16 +37,16 @@ static bool is_insecure(const struct image *image, const struct image_source *so
 }
 
 /* Runs the skopeo command in `args`, which ends with NULL. Its errors are kept for
- * explain_skopeo. */
+ * print_skopeo_error. */
 static bool run_skopeo(const struct image *image, const struct image_source *source,
-                       const char *const *words, const char *output)
+                       const char *const *args, const char *output)
 {
     const struct image_request *request = &image->request;
-    const bool copies = strcmp(words[0], "copy") == 0;
-    const char *argv[SKOPEO_WORDS_MAX] = {"skopeo", "--override-os=linux", "--override-arch",
-                                          request->architecture, words[0]};
+    const bool copies = strcmp(args[0], "copy") == 0;
+    const char *argv[SKOPEO_ARGS_MAX] = {"skopeo", "--override-os=linux", "--override-arch",
+                                         request->architecture, args[0]};
     size_t count = 5;
-    if (is_insecure(image, source)) {
+    if (is_insecure_registry(image, source)) {
         argv[count++] = copies ? "--src-tls-verify=false" : "--tls-verify=false";
     }
     if (request->certs != NULL) {
@@ -57,11 +57,11 @@ static bool run_skopeo(const struct image *image, const struct image_source *sou
         /* The layers of `docker save` are not compressed. */
         argv[count++] = "--dest-compress";
     }
-    while (*++words != NULL) {
-        argv[count++] = *words;
+    while (*++args != NULL) {
+        argv[count++] = *args;
     }
     const char *cwd = source->registry.len > 0 ? NULL : request->base;
-    return image_tool_run(image, &(struct image_tool){argv, cwd, output, "errors"});
+    return image_tool_run(image, &(struct image_tool_command){argv, cwd, output, "errors"});
 }
 
 static const char *skopeo_hint(const char *message)
@@ -88,13 +88,13 @@ static const char *skopeo_hint(const char *message)
 }
 
 /* Prints the message of skopeo's last log line, which has the form: time=... msg="MESSAGE" */
-static int explain_skopeo(const struct image *image, const struct image_source *source)
+static int print_skopeo_error(const struct image *image, const struct image_source *source)
 {
     static const char KEY[] = "level=fatal msg=\"";
     char message[SKOPEO_ERROR_MAX];
     size_t len = 0;
     struct buf log;
-    image_read(image, "errors", &log);
+    image_read_temp_file(image, "errors", &log);
     const uint8_t *key = log.len > 0 ? memmem(log.data, log.len, KEY, strlen(KEY)) : NULL;
     for (size_t i = key != NULL ? (size_t)(key - log.data) + strlen(KEY) : 0;
          i < log.len && len + 1 < sizeof(message) && (key == NULL || log.data[i] != '"'); i++) {
@@ -124,13 +124,13 @@ static int copy_image(struct image *image, const struct image_source *source)
     char to[IMAGE_PATH_MAX];
     struct err_note note = {{0}};
     struct buf manifest;
-    const char *const words[] = {"copy", "--remove-signatures", source->text,
-                                 image_path(image, "dir:", BLOBS, to), NULL};
+    const char *const args[] = {"copy", "--remove-signatures", source->text,
+                                image_temp_path(image, "dir:", BLOBS, to), NULL};
     const bool shows_progress = source->registry.len > 0 && isatty(STDERR_FILENO);
-    if (!run_skopeo(image, source, words, shows_progress ? NULL : "output")) {
-        return explain_skopeo(image, source);
+    if (!run_skopeo(image, source, args, shows_progress ? NULL : "output")) {
+        return print_skopeo_error(image, source);
     }
-    image_read(image, BLOBS "/manifest.json", &manifest);
+    image_read_temp_file(image, BLOBS "/manifest.json", &manifest);
     const enum err err = image_blobs_parse(buf_bytes(&manifest), &image->blobs, &note);
     buf_done(&manifest);
     if (err != ERR_OK) {
@@ -142,7 +142,7 @@ static int copy_image(struct image *image, const struct image_source *source)
 /* ---- skipping the download ------------------------------------------------------------------- */
 
 /* Adds a layer to the image's blobs, and clears `*has_all` unless the cluster has the layer. */
-static int find_layer(struct image *image, const json_t *digest, bool *has_all)
+static int check_cluster_has_layer(struct image *image, const json_t *digest, bool *has_all)
 {
     struct image_blobs *blobs = &image->blobs;
     struct artifact_hash hash;
@@ -162,37 +162,37 @@ static bool fetch_config(struct image *image, const struct image_source *source,
     struct buf config;
     (void)snprintf(from, sizeof(from), "docker://%s@%s", client_text(found, "Name"),
                    client_text(found, "Digest"));
-    const char *const words[] = {"inspect", "--config", "--raw", from, NULL};
-    if (!run_skopeo(image, source, words, "config")) {
+    const char *const args[] = {"inspect", "--config", "--raw", from, NULL};
+    if (!run_skopeo(image, source, args, "config")) {
         return false;
     }
-    image_read(image, "config", &config);
+    image_read_temp_file(image, "config", &config);
     check_allocated(EVP_Digest(config.data, config.len, hash.bytes, NULL, EVP_sha256(), NULL) == 1);
     buf_done(&config);
-    (void)mkdir(image_path(image, "", BLOBS, to), 0700);
+    (void)mkdir(image_temp_path(image, "", BLOBS, to), 0700);
     (void)snprintf(to + strlen(to), sizeof(to) - strlen(to), "/%s",
                    artifact_format_name(&hash, image->blobs.digests[0]));
-    return rename(image_path(image, "", "config", from), to) == 0;
+    return rename(image_temp_path(image, "", "config", from), to) == 0;
 }
 
 /* Asks the registry for the image's layers, and downloads them unless the cluster has them all. */
 static __attribute__((noinline)) int pull_image(struct image *image,
                                                 const struct image_source *source)
 {
-    const char *const words[] = {"inspect", "--no-tags", source->text, NULL};
+    const char *const args[] = {"inspect", "--no-tags", source->text, NULL};
     json_t *found = NULL;
     struct buf text;
-    if (!run_skopeo(image, source, words, "output")) {
-        return explain_skopeo(image, source);
+    if (!run_skopeo(image, source, args, "output")) {
+        return print_skopeo_error(image, source);
     }
-    image_read(image, "output", &text);
+    image_read_temp_file(image, "output", &text);
     bool has_all = client_parse(buf_bytes(&text), &found) == ERR_OK;
     buf_done(&text);
     image->blobs.count = 1;
     int code = CLIENT_OK;
     JSON_IN_FOREACH (layer, json_object_get(found, "Layers")) {
         if (code == CLIENT_OK) {
-            code = find_layer(image, layer, &has_all);
+            code = check_cluster_has_layer(image, layer, &has_all);
         }
     }
     image->has_layers = code == CLIENT_OK && has_all && image->blobs.count > 1 &&
@@ -252,7 +252,7 @@ int image_fetch(struct image *image)
             "deploying an image requires skopeo on this machine, and it is not installed");
         return client_next(CLIENT_FAILED, "apt install skopeo");
     }
-    CLIENT_TRY(image_make_dir(image));
+    CLIENT_TRY(image_make_temp_dir(image));
     if (m->build.given) {
         CLIENT_TRY(image_build(image, &source));
     }
@@ -264,7 +264,7 @@ int image_fetch(struct image *image)
     (void)snprintf(name, sizeof(name), BLOBS "/%s", image->blobs.digests[0]);
     char path[IMAGE_PATH_MAX];
     buf_init(&config, IMAGE_CONFIG_BYTES_MAX);
-    enum err err = file_read(image_path(image, "", name, path), &config, &note);
+    enum err err = file_read(image_temp_path(image, "", name, path), &config, &note);
     if (err == ERR_OK) {
         err = image_config_parse(buf_bytes(&config), &image->arena, &image->config, &note);
     } else {

@@ -35,8 +35,8 @@ struct image {
     struct arena arena;
     bool has_layers; /* the cluster has all layers, so they were not downloaded */
     char dir[PATH_MAX];
-    pid_t janitor; /* process that removes `dir` when `cleaner_fd` is closed */
-    int janitor_fd;
+    pid_t cleaner; /* process that removes `dir` when `cleaner_fd` is closed */
+    int cleaner_fd;
 };
 
 /* Gets the image and sets `blobs` and `config`. `image` must be zeroed except for its `request`.

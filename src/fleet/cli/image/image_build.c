@@ -7,20 +7,20 @@
 #include <unistd.h>
 
 enum {
-    BUILD_WORDS_MAX = 16 + MANIFEST_ENV_MAX
+    BUILD_ARGS_MAX = 16 + MANIFEST_ENV_MAX
 };
 
 struct build_command {
-    const char *argv[BUILD_WORDS_MAX];
+    const char *argv[BUILD_ARGS_MAX];
     size_t count;
-    struct buf texts[BUILD_WORDS_MAX];
+    struct buf texts[BUILD_ARGS_MAX];
     char context[PATH_MAX];
     char path[IMAGE_PATH_MAX];
 };
 
 /* Adds one argument that consists of the given parts. Adds nothing if `value` is NULL. */
-static void add_word(struct build_command *command, const char *flag, struct bytes name,
-                     const struct bytes *value)
+static void add_argument(struct build_command *command, const char *flag, struct bytes name,
+                         const struct bytes *value)
 {
     struct buf *text = &command->texts[command->count];
     if (value != NULL) {
@@ -38,7 +38,7 @@ static void add_word(struct build_command *command, const char *flag, struct byt
 
 static void add_option(struct build_command *command, const char *flag, struct bytes value)
 {
-    add_word(command, flag, bytes_of(NULL, 0), value.len > 0 ? &value : NULL);
+    add_argument(command, flag, bytes_of(NULL, 0), value.len > 0 ? &value : NULL);
 }
 
 static int find_builder(const struct image_request *request, const char **ret_builder)
@@ -69,30 +69,31 @@ static bool run_build(const struct image *image, const char *builder, struct bui
         command->argv[command->count++] = "--layers";
     }
     add_option(command, "--platform=linux/", bytes_of_str(image->request.architecture));
-    add_option(command, "--iidfile=", bytes_of_str(image_path(image, "", "id", command->path)));
+    add_option(command,
+               "--iidfile=", bytes_of_str(image_temp_path(image, "", "id", command->path)));
     add_option(command, "--file=", m->build.file);
     add_option(command, "--target=", m->build.target);
     add_option(command, "--tag=", m->image);
     for (size_t i = 0; i < m->build.args.count; i++) {
-        add_word(command, "--build-arg=", m->build.args.at[i].name, &m->build.args.at[i].text);
+        add_argument(command, "--build-arg=", m->build.args.at[i].name, &m->build.args.at[i].text);
     }
     command->argv[command->count++] = ".";
-    return image_tool_run(image,
-                          &(struct image_tool){.argv = command->argv, .cwd = command->context});
+    return image_tool_run(
+        image, &(struct image_tool_command){.argv = command->argv, .cwd = command->context});
 }
 
-static bool save_build(const struct image *image, const char *builder, const char *archive)
+static bool save_built_image(const struct image *image, const char *builder, const char *archive)
 {
     char id[IMAGE_DIGEST_MAX + sizeof("sha256:")];
     struct buf text;
-    image_read(image, "id", &text);
+    image_read_temp_file(image, "id", &text);
     const bool has_id = bytes_to_cstr(text_trim(buf_bytes(&text)), id, sizeof(id)) == ERR_OK;
     buf_done(&text);
     const char *const push[] = {builder, "push", "--quiet", id, archive, NULL};
     const char *const save[] = {builder, "save", "--output", strchr(archive, ':') + 1, id, NULL};
     return has_id &&
-           image_tool_run(
-               image, &(struct image_tool){.argv = strcmp(builder, "buildah") == 0 ? push : save});
+           image_tool_run(image, &(struct image_tool_command){
+                                     .argv = strcmp(builder, "buildah") == 0 ? push : save});
 }
 
 int image_build(const struct image *image, struct image_source *ret_source)
@@ -113,9 +114,9 @@ int image_build(const struct image *image, struct image_source *ret_source)
     const bool is_built =
         run_build(image, builder, command) &&
         image_source_parse(
-            bytes_of_str(image_path(image, "docker-archive:", "built.tar", command->path)),
+            bytes_of_str(image_temp_path(image, "docker-archive:", "built.tar", command->path)),
             ret_source) &&
-        save_build(image, builder, ret_source->text);
+        save_built_image(image, builder, ret_source->text);
     for (size_t i = 0; i < command->count; i++) {
         buf_done(&command->texts[i]);
     }

@@ -9,7 +9,7 @@ enum {
 };
 
 /* A run of another program. Its output goes to standard error unless it is redirected. */
-struct image_tool {
+struct image_tool_command {
     const char *const *argv;
     const char *cwd;    /* NULL for this process's */
     const char *output; /* name of a temporary file for its standard output, or NULL */
@@ -17,15 +17,15 @@ struct image_tool {
 };
 
 /* Creates the temporary directory. It is removed by image_close, or when this process is killed. */
-int image_make_dir(struct image *image);
+int image_make_temp_dir(struct image *image);
 /* Writes to `dest` the path of a temporary file after `prefix`, and returns `dest`. */
-const char *image_path(const struct image *image, const char *prefix, const char *name,
-                       char dest[IMAGE_PATH_MAX]);
+const char *image_temp_path(const struct image *image, const char *prefix, const char *name,
+                            char dest[IMAGE_PATH_MAX]);
 /* Reads a temporary file into `ret_text`, which the caller frees. It is empty after a failure. */
-void image_read(const struct image *image, const char *name, struct buf *ret_text);
+void image_read_temp_file(const struct image *image, const char *name, struct buf *ret_text);
 bool image_tool_exists(const char *program);
 /* Runs a program to its end. Returns true if it has exited with 0. */
-bool image_tool_run(const struct image *image, const struct image_tool *tool);
+bool image_tool_run(const struct image *image, const struct image_tool_command *tool);
 
 /* Builds the image, and saves it as the archive of `ret_source`. */
 int image_build(const struct image *image, struct image_source *ret_source);

@@ -34,9 +34,9 @@ static pid_t start_tool(const char *const *argv, posix_spawn_file_actions_t *fil
     return rc == 0 ? child : 0;
 }
 
-int image_make_dir(struct image *image)
+int image_make_temp_dir(struct image *image)
 {
-    const char *const janitor[] = {"/bin/sh", "-c", "read end; exec /bin/rm -rf -- \"$0\"",
+    const char *const cleaner[] = {"/bin/sh", "-c", "read end; exec /bin/rm -rf -- \"$0\"",
                                    image->dir, NULL};
     /* Images are large, and /tmp is often kept in memory. */
     const char *parent = getenv("TMPDIR");
@@ -49,10 +49,10 @@ int image_make_dir(struct image *image)
         pipe2(ends, O_CLOEXEC) == 0) {
         check_allocated((posix_spawn_file_actions_init(&files) |
                          posix_spawn_file_actions_adddup2(&files, ends[0], STDIN_FILENO)) == 0);
-        image->janitor = start_tool(janitor, &files, POSIX_SPAWN_SETSID);
-        image->janitor_fd = ends[1];
+        image->cleaner = start_tool(cleaner, &files, POSIX_SPAWN_SETSID);
+        image->cleaner_fd = ends[1];
     }
-    const int code = image->janitor > 0
+    const int code = image->cleaner > 0
                          ? CLIENT_OK
                          : client_fail(image->request.client, CLIENT_FAILED,
                                        "cannot create a temporary directory in %s (TMPDIR): %s",
@@ -65,25 +65,25 @@ int image_make_dir(struct image *image)
 
 void image_close(struct image *image)
 {
-    if (image->janitor > 0) {
-        (void)close(image->janitor_fd);
-        (void)waitpid(image->janitor, NULL, 0);
+    if (image->cleaner > 0) {
+        (void)close(image->cleaner_fd);
+        (void)waitpid(image->cleaner, NULL, 0);
     }
     arena_done(&image->arena);
 }
 
-const char *image_path(const struct image *image, const char *prefix, const char *name,
-                       char dest[IMAGE_PATH_MAX])
+const char *image_temp_path(const struct image *image, const char *prefix, const char *name,
+                            char dest[IMAGE_PATH_MAX])
 {
     (void)snprintf(dest, IMAGE_PATH_MAX, "%s%s/%s", prefix, image->dir, name);
     return dest;
 }
 
-void image_read(const struct image *image, const char *name, struct buf *ret_text)
+void image_read_temp_file(const struct image *image, const char *name, struct buf *ret_text)
 {
     char path[IMAGE_PATH_MAX];
     buf_init(ret_text, IMAGE_CONFIG_BYTES_MAX);
-    if (file_read(image_path(image, "", name, path), ret_text, NULL) != ERR_OK) {
+    if (file_read(image_temp_path(image, "", name, path), ret_text, NULL) != ERR_OK) {
         buf_clear(ret_text);
     }
 }
@@ -103,24 +103,24 @@ bool image_tool_exists(const char *program)
     return false;
 }
 
-static int redirect(const struct image *image, posix_spawn_file_actions_t *files, int fd,
-                    const char *name)
+static int redirect_tool_output(const struct image *image, posix_spawn_file_actions_t *files,
+                                int fd, const char *name)
 {
     char path[IMAGE_PATH_MAX];
     return name == NULL
                ? posix_spawn_file_actions_adddup2(files, STDERR_FILENO, fd)
-               : posix_spawn_file_actions_addopen(files, fd, image_path(image, "", name, path),
+               : posix_spawn_file_actions_addopen(files, fd, image_temp_path(image, "", name, path),
                                                   O_WRONLY | O_CREAT | O_TRUNC, 0600);
 }
 
-bool image_tool_run(const struct image *image, const struct image_tool *tool)
+bool image_tool_run(const struct image *image, const struct image_tool_command *tool)
 {
     posix_spawn_file_actions_t files;
     int status = 0;
     check_allocated(
         posix_spawn_file_actions_init(&files) == 0 &&
-        redirect(image, &files, STDOUT_FILENO, tool->output) == 0 &&
-        redirect(image, &files, STDERR_FILENO, tool->errors) == 0 &&
+        redirect_tool_output(image, &files, STDOUT_FILENO, tool->output) == 0 &&
+        redirect_tool_output(image, &files, STDERR_FILENO, tool->errors) == 0 &&
         (tool->cwd == NULL || posix_spawn_file_actions_addchdir_np(&files, tool->cwd) == 0));
     const pid_t child = start_tool(tool->argv, &files, 0);
     if (child == 0) {
