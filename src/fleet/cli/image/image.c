@@ -209,7 +209,7 @@ static __attribute__((noinline)) int pull_image(struct image *image,
 /* Nodes do not forward a range, because each of its ports would take a port of the node. */
 static void warn_of_unsupported_ports(const struct image *image)
 {
-    const struct image_list *ports = &image->config.ports;
+    const struct image_string_list *ports = &image->config.ports;
     for (size_t i = 0; i < ports->count; i++) {
         struct manifest_port port;
         if (!manifest_port_read(ports->items[i], &port)) {

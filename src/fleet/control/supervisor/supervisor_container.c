@@ -55,7 +55,7 @@ static struct bytes list_of_file(struct word_lists *lists, struct shape_list ite
     return end_list(lists);
 }
 
-static struct bytes list_of_image(struct word_lists *lists, struct image_list items)
+static struct bytes list_of_image(struct word_lists *lists, struct image_string_list items)
 {
     for (size_t i = 0; i < items.count; i++) {
         add_word(lists, items.items[i]);
@@ -175,7 +175,7 @@ enum err supervised_container_set_probes(struct supervised *it)
     if (image == NULL) {
         return ERR_OK;
     }
-    const struct image_health *health = &image->health;
+    const struct image_healthcheck *health = &image->health;
     struct word_lists lists;
     begin_lists(&lists, &it->arena);
     if (asks_nothing(live) && live->exec.count > 0) {

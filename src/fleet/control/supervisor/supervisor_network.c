@@ -182,7 +182,7 @@ static uint16_t lower_tcp_port(uint16_t lowest, struct bytes text)
 }
 
 /* Returns the container's $PORT as its service file or its image names it; 0 if neither does. */
-static uint16_t find_main_port(const struct manifest *m, const struct image_list *exposed)
+static uint16_t find_main_port(const struct manifest *m, const struct image_string_list *exposed)
 {
     uint16_t named = 0;
     uint16_t lowest = 0;
@@ -200,7 +200,7 @@ static uint16_t find_main_port(const struct manifest *m, const struct image_list
 static bool list_container_ports(struct supervised *it, size_t listed)
 {
     const struct manifest *m = &it->manifest;
-    const struct image_list *exposed = &supervised_image(it)->ports;
+    const struct image_string_list *exposed = &supervised_image(it)->ports;
     struct supervised_memo *memo = &it->memo;
     const uint16_t main = find_main_port(m, exposed);
     memo->mapped_count = (uint32_t)max_u64(listed, 1);

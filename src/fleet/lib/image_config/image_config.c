@@ -74,12 +74,12 @@ static size_t read_config_items(struct config_reader *r, const json_t *object, c
     return count;
 }
 
-static struct image_list read_config_list(struct config_reader *r, const json_t *object,
-                                          const char *key)
+static struct image_string_list read_config_list(struct config_reader *r, const json_t *object,
+                                                 const char *key)
 {
     struct bytes *items = NULL;
     const size_t count = read_config_items(r, object, key, &items);
-    return (struct image_list){items, count};
+    return (struct image_string_list){items, count};
 }
 
 static uint64_t read_config_number(struct config_reader *r, const json_t *object, const char *key)
@@ -91,9 +91,9 @@ static uint64_t read_config_number(struct config_reader *r, const json_t *object
     return (uint64_t)json_integer_value(value);
 }
 
-static struct image_health read_config_health(struct config_reader *r, const json_t *object)
+static struct image_healthcheck read_config_health(struct config_reader *r, const json_t *object)
 {
-    struct image_health health = {
+    struct image_healthcheck health = {
         .interval = read_config_number(r, object, "Interval"),
         .timeout = read_config_number(r, object, "Timeout"),
         .start_period = read_config_number(r, object, "StartPeriod"),
@@ -101,11 +101,11 @@ static struct image_health read_config_health(struct config_reader *r, const jso
     struct bytes *test = NULL;
     const size_t count = read_config_items(r, object, "Test", &test);
     if (count > 1 && bytes_eq_str(test[0], "CMD")) {
-        health.command = (struct image_list){test + 1, count - 1};
+        health.command = (struct image_string_list){test + 1, count - 1};
     } else if (count > 1 && bytes_eq_str(test[0], "CMD-SHELL")) {
         test[-1] = BYTES_LITERAL("/bin/sh");
         test[0] = BYTES_LITERAL("-c");
-        health.command = (struct image_list){test - 1, count + 1};
+        health.command = (struct image_string_list){test - 1, count + 1};
     } else if (count > 0 && !bytes_eq_str(test[0], "NONE")) {
         reject_config(r, ERR_BAD_INPUT, "Test",
                       "must be NONE, or CMD or CMD-SHELL followed by a command");

@@ -15,15 +15,15 @@ enum {
     IMAGE_CONFIG_ARENA_BYTES = 8 * IMAGE_CONFIG_BYTES_MAX
 };
 
-struct image_list {
+struct image_string_list {
     const struct bytes *items;
     size_t count;
 };
 
 /* The image's HEALTHCHECK. A number that the image does not set is 0. */
-struct image_health {
+struct image_healthcheck {
     /* the arguments of the command, with /bin/sh -c in front for the shell form; empty for none */
-    struct image_list command;
+    struct image_string_list command;
     clk_ns interval;
     clk_ns timeout;
     clk_ns start_period;
@@ -34,15 +34,15 @@ struct image_health {
 struct image_config {
     struct bytes os;           /* such as "linux" */
     struct bytes architecture; /* such as "amd64" */
-    struct image_list entrypoint;
-    struct image_list cmd;
-    struct image_list env; /* each item is NAME=VALUE */
-    struct bytes user;     /* USER or USER:GROUP, as names or numbers */
+    struct image_string_list entrypoint;
+    struct image_string_list cmd;
+    struct image_string_list env; /* each item is NAME=VALUE */
+    struct bytes user;            /* USER or USER:GROUP, as names or numbers */
     struct bytes workdir;
-    struct bytes stop_signal; /* such as "SIGQUIT" or "3" */
-    struct image_list ports;  /* ExposedPorts, such as "80/tcp" or "80" */
-    struct image_list volumes;
-    struct image_health health;
+    struct bytes stop_signal;       /* such as "SIGQUIT" or "3" */
+    struct image_string_list ports; /* ExposedPorts, such as "80/tcp" or "80" */
+    struct image_string_list volumes;
+    struct image_healthcheck health;
 };
 
 /* Parses a configuration, and copies its values into `arena`. Errors, explained in `note`:

@@ -7,7 +7,7 @@ enum {
     IMAGE_MANIFEST_DEPTH_MAX = 32
 };
 
-static bool has_only(struct bytes text, const char *allowed)
+static bool has_only_chars(struct bytes text, const char *allowed)
 {
     for (size_t i = 0; i < text.len; i++) {
         if (bytes_find(bytes_of_str(allowed), text.data[i]) == strlen(allowed)) {
@@ -18,7 +18,7 @@ static bool has_only(struct bytes text, const char *allowed)
 }
 
 /* As in Docker, the first part of a name is a registry only if it looks like a host. */
-static struct bytes registry_of(struct bytes name)
+static struct bytes parse_registry_host(struct bytes name)
 {
     const struct bytes first = bytes_of(name.data, bytes_find(name, '/'));
     const bool is_host = bytes_find(first, '.') < first.len || bytes_find(first, ':') < first.len ||
@@ -40,9 +40,9 @@ bool image_source_parse(struct bytes image, struct image_source *ret_source)
     for (size_t i = name.len; digest.len > 0 && i-- > 0 && name.data[i] != '/';) {
         name.len = name.data[i] == ':' ? i : name.len;
     }
-    *ret_source = (struct image_source){.registry = registry_of(name)};
-    return has_only(image,
-                    "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/:@") &&
+    *ret_source = (struct image_source){.registry = parse_registry_host(name)};
+    return has_only_chars(image,
+                          "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/:@") &&
            name.len > 0 && memmem(name.data, name.len, "//", 2) == NULL &&
            snprintf(ret_source->text, sizeof(ret_source->text), "docker://%.*s%.*s",
                     BYTES_PRINT(name), BYTES_PRINT(digest)) < (int)sizeof(ret_source->text);
@@ -53,7 +53,7 @@ enum err image_blobs_add(struct image_blobs *blobs, const json_t *digest, struct
     const struct bytes prefix = BYTES_LITERAL("sha256:");
     const struct bytes text = json_in_text(digest);
     if (!bytes_has_prefix(text, prefix) || text.len != prefix.len + IMAGE_DIGEST_MAX - 1 ||
-        !has_only(bytes_from(text, prefix.len), "0123456789abcdef")) {
+        !has_only_chars(bytes_from(text, prefix.len), "0123456789abcdef")) {
         return err_note_set(note, ERR_BAD_INPUT, "the image has a digest that is not a SHA-256");
     }
     if (blobs->count == MANIFEST_BLOBS_MAX) {

@@ -22,7 +22,7 @@ static enum err parse_settings(const char *settings)
     return image_config_parse(bytes_of_str(json), &arena, &config, &note);
 }
 
-static void assert_list(struct image_list list, const char *joined)
+static void assert_list(struct image_string_list list, const char *joined)
 {
     char text[256] = "";
     for (size_t i = 0, len = 0; i < list.count; i++) {
