@@ -77,9 +77,9 @@ enum err artifact_sync_unpack_or_remove_layer(struct artifact_sync_operation *op
     }
     wire_fds_close(&fds);
     wire_close(&op->spawner);
-    /* If the spawner is gone, the socket is closed now, which layers_request reports. */
+    /* If the spawner is gone, the socket is closed now, which layers_send_request reports. */
     if (err == ERR_OK) {
-        err = layers_request(pair[0], action, task);
+        err = layers_send_request(pair[0], action, task);
     }
     wire_close(&pair[0]);
     return err;

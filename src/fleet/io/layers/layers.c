@@ -17,7 +17,7 @@ enum {
     OPTIONS_MAX = 4096 /* mount(2) reads one page of options */
 };
 
-enum err layers_fail(const char *what, struct err_note *note)
+enum err layers_errno_error(const char *what, struct err_note *note)
 {
     const int cause = errno;
     return err_note_set(note, err_from_errno(cause), "%s: %s", what, strerrordesc_np(cause));
@@ -37,7 +37,7 @@ enum err layers_open_store(int home, int *ret_store, struct err_note *note)
     struct stat status;
     const int store = openat(home, LAYERS_DIR, LAYERS_DIR_FLAGS);
     if (store < 0) {
-        return layers_fail("cannot open shims/" LAYERS_DIR " in the data directory", note);
+        return layers_errno_error("cannot open shims/" LAYERS_DIR " in the data directory", note);
     }
     if (fstat(store, &status) != 0 || status.st_uid != 0 ||
         (status.st_mode & (S_IWGRP | S_IWOTH)) != 0) {
@@ -50,7 +50,7 @@ enum err layers_open_store(int home, int *ret_store, struct err_note *note)
     return ERR_OK;
 }
 
-static enum err open_layer(int store, struct bytes digest, struct layers *layers,
+static enum err open_layer(int store, struct bytes digest, struct image_layers *layers,
                            struct err_note *note)
 {
     struct artifact_hash hash;
@@ -62,7 +62,8 @@ static enum err open_layer(int store, struct bytes digest, struct layers *layers
     /* The layer may have been removed between openat and flock. */
     if (fd < 0 || flock(fd, LOCK_SH) != 0 || faccessat(fd, LAYERS_FILES, F_OK, 0) != 0) {
         layers_close_fd(fd);
-        return err_note_wrap(note, layers_fail(name, note), "cannot open a layer of the image");
+        return err_note_wrap(note, layers_errno_error(name, note),
+                             "cannot open a layer of the image");
     }
     layers->fds[layers->count++] = fd;
     return ERR_OK;
@@ -70,7 +71,7 @@ static enum err open_layer(int store, struct bytes digest, struct layers *layers
 
 /* True if the lowest open layer hides all that is below it. overlayfs ignores the mark on a layer's
  * top directory. */
-static bool hides_the_rest(const struct layers *layers)
+static bool is_lowest_layer_opaque(const struct image_layers *layers)
 {
     const int fd = layers->count > 0
                        ? openat(layers->fds[layers->count - 1], LAYERS_FILES, LAYERS_DIR_FLAGS)
@@ -80,16 +81,16 @@ static bool hides_the_rest(const struct layers *layers)
     return is_opaque;
 }
 
-enum err layers_open(int home, const struct bytes *digests, size_t count, struct layers *ret_layers,
-                     struct err_note *note)
+enum err layers_open(int home, const struct bytes *digests, size_t count,
+                     struct image_layers *ret_layers, struct err_note *note)
 {
-    struct layers layers = {.count = 0};
+    struct image_layers layers = {.count = 0};
     int store = -1;
     if (count == 0 || count > LAYERS_MAX) {
         return err_note_set(note, ERR_BAD_INPUT, "an image must have 1 to %d layers", LAYERS_MAX);
     }
     enum err err = layers_open_store(home, &store, note);
-    for (size_t i = count; i-- > 0 && err == ERR_OK && !hides_the_rest(&layers);) {
+    for (size_t i = count; i-- > 0 && err == ERR_OK && !is_lowest_layer_opaque(&layers);) {
         /* overlayfs rejects duplicates. The upper copy of a layer hides all of the lower copy. */
         size_t above = i + 1;
         while (above < count && !bytes_eq(digests[above], digests[i])) {
@@ -106,7 +107,7 @@ enum err layers_open(int home, const struct bytes *digests, size_t count, struct
     return ERR_OK;
 }
 
-void layers_close(struct layers *layers)
+void layers_close(struct image_layers *layers)
 {
     while (layers->count > 0) {
         layers_close_fd(layers->fds[--layers->count]);
@@ -115,7 +116,7 @@ void layers_close(struct layers *layers)
 
 /* Opens the directory `path` below `top` without following any symbolic link. Returns -1 if there
  * is no such directory. `path` was built from directory listings, so it has no "..". */
-static int open_below(int top, const char *first, struct bytes path)
+static int open_directory_below(int top, const char *first, struct bytes path)
 {
     int fd = openat(top, first, LAYERS_DIR_FLAGS);
     while (fd >= 0 && path.len > 0) {
@@ -134,18 +135,19 @@ static int open_below(int top, const char *first, struct bytes path)
 /* Gives a mounted directory the owner and mode of the highest layer that has an entry for it.
  * overlayfs shows those of the highest layer that contains it, also if that layer only implies it:
  * a layer with just tmp/file would take the mode 1777 from /tmp. */
-static bool restore_directory(const struct layers *layers, const char *target, struct bytes path)
+static bool restore_directory_attributes(const struct image_layers *layers, const char *target,
+                                         struct bytes path)
 {
     struct stat wanted;
     struct stat shown;
     bool is_found = false;
     for (size_t i = 0; i < layers->count && !is_found; i++) {
-        const int fd = open_below(layers->fds[i], LAYERS_FILES, path);
+        const int fd = open_directory_below(layers->fds[i], LAYERS_FILES, path);
         is_found =
             fd >= 0 && fgetxattr(fd, LAYERS_IMPLIED_MARK, NULL, 0) < 0 && fstat(fd, &wanted) == 0;
         layers_close_fd(fd);
     }
-    const int fd = is_found ? open_below(AT_FDCWD, target, path) : -1;
+    const int fd = is_found ? open_directory_below(AT_FDCWD, target, path) : -1;
     const bool is_right =
         fd < 0 || (fstat(fd, &shown) == 0 && shown.st_mode == wanted.st_mode &&
                    shown.st_uid == wanted.st_uid && shown.st_gid == wanted.st_gid);
@@ -155,18 +157,19 @@ static bool restore_directory(const struct layers *layers, const char *target, s
     return ok;
 }
 
-static enum err restore_implied(const struct layers *layers, size_t index, const char *target,
-                                struct err_note *note)
+static enum err restore_implied_directories(const struct image_layers *layers, size_t index,
+                                            const char *target, struct err_note *note)
 {
     struct buf list;
     buf_init(&list, LAYERS_IMPLIED_BYTES_MAX + 1);
     const int fd = openat(layers->fds[index], LAYERS_IMPLIED, O_RDONLY | O_CLOEXEC);
-    enum err err = fd < 0 ? layers_fail(LAYERS_IMPLIED, note) : file_read_fd(fd, &list, note);
+    enum err err =
+        fd < 0 ? layers_errno_error(LAYERS_IMPLIED, note) : file_read_fd(fd, &list, note);
     layers_close_fd(fd);
     struct bytes rest = buf_bytes(&list);
     for (size_t len = 0; err == ERR_OK && (len = bytes_find(rest, 0)) < rest.len;) {
-        if (!restore_directory(layers, target, bytes_of(rest.data, len))) {
-            err = layers_fail("cannot set a directory's permissions", note);
+        if (!restore_directory_attributes(layers, target, bytes_of(rest.data, len))) {
+            err = layers_errno_error("cannot set a directory's permissions", note);
         }
         rest = bytes_from(rest, len + 1);
     }
@@ -176,7 +179,8 @@ static enum err restore_implied(const struct layers *layers, size_t index, const
 
 /* Names the directories by their descriptors, relative to /proc/self/fd, so that the options fit
  * into one page and need no escaping. Returns false and sets errno on failure. */
-static bool mount_overlay(const struct layers *layers, int upper, int work, const char *target)
+static bool mount_overlay(const struct image_layers *layers, int upper, int work,
+                          const char *target)
 {
     static const char VOLATILE[] = "volatile,";
     char options[OPTIONS_MAX];
@@ -194,7 +198,7 @@ static bool mount_overlay(const struct layers *layers, int upper, int work, cons
              mount("overlay", target, "overlay", MS_NODEV, options + strlen(VOLATILE)) == 0));
 }
 
-enum err layers_mount(const struct layers *layers, const char *upper, const char *work,
+enum err layers_mount(const struct image_layers *layers, const char *upper, const char *work,
                       const char *target, struct err_note *note)
 {
     const int before = open(".", O_PATH | O_CLOEXEC);
@@ -205,13 +209,13 @@ enum err layers_mount(const struct layers *layers, const char *upper, const char
               fchown(upper_fd, MANIFEST_CONTAINER_ID_BASE, MANIFEST_CONTAINER_ID_BASE) == 0 &&
               fchmod(upper_fd, 0755) == 0 && mount_overlay(layers, upper_fd, work_fd, target);
     ok = before >= 0 && fchdir(before) == 0 && ok;
-    enum err err = ok ? ERR_OK : layers_fail("overlayfs", note);
+    enum err err = ok ? ERR_OK : layers_errno_error("overlayfs", note);
     layers_close_fd(work_fd);
     layers_close_fd(upper_fd);
     layers_close_fd(before);
     /* The bottom layer hides no directory. */
     for (size_t i = 0; i + 1 < layers->count && err == ERR_OK; i++) {
-        err = restore_implied(layers, i, target, note);
+        err = restore_implied_directories(layers, i, target, note);
     }
     if (err != ERR_OK) {
         return err_note_wrap(note, err, "cannot mount the image");

@@ -12,7 +12,7 @@
 #define WHITEOUT        ".wh."
 #define WHITEOUT_OPAQUE ".wh..wh..opq"
 
-static bool make_opaque(const char *dir)
+static bool mark_directory_opaque(const char *dir)
 {
     return lsetxattr(dir, LAYERS_OPAQUE_MARK, "y", 1, 0) == 0;
 }
@@ -31,10 +31,10 @@ static bool convert_whiteout(const char *name)
         return false;
     }
     if (strcmp(name, WHITEOUT_OPAQUE) == 0) {
-        return make_opaque(".");
+        return mark_directory_opaque(".");
     }
     if (lstat(hidden, &status) == 0) {
-        return !S_ISDIR(status.st_mode) || make_opaque(hidden);
+        return !S_ISDIR(status.st_mode) || mark_directory_opaque(hidden);
     }
     return mknod(hidden, S_IFCHR, 0) == 0;
 }
@@ -75,14 +75,14 @@ static enum err convert_tree(struct writer *implied, struct err_note *note)
     FTS *walk = fts_open((char *[]){top, NULL}, FTS_PHYSICAL, NULL);
     const FTSENT *entry = NULL;
     if (walk == NULL) {
-        return layers_fail("cannot read the layer", note);
+        return layers_errno_error("cannot read the layer", note);
     }
     while ((entry = fts_read(walk)) != NULL && convert_entry(entry, implied)) {
     }
     /* fts_read sets errno to 0 at the end of the walk */
     const enum err err = entry == NULL && errno == 0
                              ? ERR_OK
-                             : layers_fail(entry != NULL ? entry->fts_name : "a path", note);
+                             : layers_errno_error(entry != NULL ? entry->fts_name : "a path", note);
     (void)fts_close(walk);
     if (err != ERR_OK) {
         return err_note_wrap(note, err, "cannot prepare the layer for overlayfs");
@@ -90,12 +90,12 @@ static enum err convert_tree(struct writer *implied, struct err_note *note)
     return ERR_OK;
 }
 
-enum err layers_convert(int dir, struct err_note *note)
+enum err layers_convert_for_overlayfs(int dir, struct err_note *note)
 {
     struct buf implied;
     buf_init(&implied, LAYERS_IMPLIED_BYTES_MAX);
     struct writer w = writer_of(&implied);
-    enum err err = fchdir(dir) == 0 ? convert_tree(&w, note) : layers_fail(LAYERS_DIR, note);
+    enum err err = fchdir(dir) == 0 ? convert_tree(&w, note) : layers_errno_error(LAYERS_DIR, note);
     if (err == ERR_OK && w.err != ERR_OK) {
         err =
             err_note_set(note, ERR_BAD_INPUT,
@@ -103,7 +103,7 @@ enum err layers_convert(int dir, struct err_note *note)
     }
     const int fd = openat(dir, LAYERS_IMPLIED, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (err == ERR_OK && (fd < 0 || file_write_fd(fd, buf_bytes(&implied)) != ERR_OK)) {
-        err = layers_fail(LAYERS_IMPLIED, note);
+        err = layers_errno_error(LAYERS_IMPLIED, note);
     }
     layers_close_fd(fd);
     buf_done(&implied);

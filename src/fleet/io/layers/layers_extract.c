@@ -35,7 +35,7 @@ enum {
     MESSAGE_MAX = 8192
 };
 
-struct extraction {
+struct layer_extraction {
     struct artifact_task *task;
     pid_t child;
     int output; /* socket to bsdtar's standard output and standard error */
@@ -73,7 +73,7 @@ static _Noreturn void exec_bsdtar(int files, int archive, int output)
 }
 
 /* The extra group ID is bsdtar's own, so the directories that it creates unasked get that group. */
-static bool map_ids(pid_t child, const char *file, bool has_extra)
+static bool write_id_map(pid_t child, const char *file, bool has_extra)
 {
     char path[64];
     char map[64];
@@ -89,11 +89,11 @@ static bool map_ids(pid_t child, const char *file, bool has_extra)
     return ok;
 }
 
-static enum err start_bsdtar(struct extraction *self, int files, int archive)
+static enum err start_bsdtar(struct layer_extraction *self, int files, int archive)
 {
     int pair[2];
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) {
-        return layers_fail("cannot start bsdtar", &self->task->note);
+        return layers_errno_error("cannot start bsdtar", &self->task->note);
     }
     self->output = pair[0];
     self->child = (pid_t)syscall(SYS_clone, CLONE_NEWUSER | SIGCHLD, NULL, NULL, NULL, NULL);
@@ -102,8 +102,9 @@ static enum err start_bsdtar(struct extraction *self, int files, int archive)
         exec_bsdtar(files, archive, pair[1]);
     }
     layers_close_fd(pair[1]);
-    if (self->child < 0 || !map_ids(self->child, "uid_map", false) ||
-        !map_ids(self->child, "gid_map", true) || send(self->output, "", 1, MSG_NOSIGNAL) != 1) {
+    if (self->child < 0 || !write_id_map(self->child, "uid_map", false) ||
+        !write_id_map(self->child, "gid_map", true) ||
+        send(self->output, "", 1, MSG_NOSIGNAL) != 1) {
         return err_note_set(&self->task->note, ERR_IO,
                             "cannot create a user namespace: %s. Check the sysctl "
                             "user.max_user_namespaces and the unit's RestrictNamespaces",
@@ -115,7 +116,7 @@ static enum err start_bsdtar(struct extraction *self, int files, int archive)
 /* ---- the parent ------------------------------------------------------------------------------ */
 
 /* bsdtar exits with 1 after any problem, so its messages decide. An unknown message is an error. */
-static void judge_message(struct extraction *self)
+static void classify_bsdtar_message(struct layer_extraction *self)
 {
     static const char *const HARMLESS[][2] = {
         {"bsdtar: Removing leading ", ""},
@@ -141,13 +142,13 @@ static void judge_message(struct extraction *self)
 }
 
 /* Returns false at the end of the output. */
-static bool read_messages(struct extraction *self)
+static bool read_bsdtar_output(struct layer_extraction *self)
 {
     char piece[1024];
     const ssize_t len = read(self->output, piece, sizeof(piece));
     for (ssize_t i = 0; i < len; i++) {
         if (piece[i] == '\n') {
-            judge_message(self);
+            classify_bsdtar_message(self);
         } else if (self->line_len + 1 < sizeof(self->line)) {
             self->line[self->line_len++] = piece[i];
         }
@@ -156,7 +157,7 @@ static bool read_messages(struct extraction *self)
 }
 
 /* Returns how many bytes a process has written, or 0 if the kernel does not count them. */
-static uint64_t count_written(pid_t child)
+static uint64_t count_bytes_written(pid_t child)
 {
     static const char KEY[] = "wchar: ";
     char path[32];
@@ -176,7 +177,7 @@ static uint64_t count_written(pid_t child)
     return written;
 }
 
-static enum err check_limits(const struct extraction *self)
+static enum err check_disk_limits(const struct layer_extraction *self)
 {
     struct artifact_task *task = self->task;
     struct artifact_task at_once = *task;
@@ -191,14 +192,14 @@ static enum err check_limits(const struct extraction *self)
     if (statvfs(".", &fs) == 0 && fs.f_files > 0 && fs.f_favail < SPARE_INODES) {
         return err_note_set(&task->note, ERR_NO_SPACE, "the disk has no free inodes (df -i)");
     }
-    if (count_written(self->child) >> 30 >= LAYER_GIB_MAX) {
+    if (count_bytes_written(self->child) >> 30 >= LAYER_GIB_MAX) {
         return err_note_set(&task->note, ERR_BAD_INPUT,
                             "the layer exceeds %d GiB when unpacked. Split it", LAYER_GIB_MAX);
     }
     return ERR_OK;
 }
 
-static enum err watch_bsdtar(struct extraction *self, int server)
+static enum err watch_bsdtar(struct layer_extraction *self, int server)
 {
     for (bool is_running = true; is_running;) {
         struct pollfd polls[] = {{self->output, POLLIN, 0}, {server, POLLIN, 0}};
@@ -206,13 +207,13 @@ static enum err watch_bsdtar(struct extraction *self, int server)
         if (polls[1].revents != 0) {
             return ERR_CANCELED;
         }
-        is_running = polls[0].revents == 0 || read_messages(self);
-        TRY(check_limits(self));
+        is_running = polls[0].revents == 0 || read_bsdtar_output(self);
+        TRY(check_disk_limits(self));
     }
     return ERR_OK;
 }
 
-static enum err judge_exit(const struct extraction *self, int status)
+static enum err check_bsdtar_exit(const struct layer_extraction *self, int status)
 {
     struct err_note *note = &self->task->note;
     if (WIFSIGNALED(status)) {
@@ -240,7 +241,7 @@ static enum err judge_exit(const struct extraction *self, int status)
 
 enum err layers_extract(int dir, int archive, int server, struct artifact_task *task)
 {
-    struct extraction self = {.task = task, .child = -1, .output = -1};
+    struct layer_extraction self = {.task = task, .child = -1, .output = -1};
     int status = 0;
     TRY(artifact_store_wait_for_space(task, task->bytes, &task->note));
     const int files =
@@ -248,7 +249,8 @@ enum err layers_extract(int dir, int archive, int server, struct artifact_task *
     enum err err =
         files >= 0 && fchown(files, MANIFEST_CONTAINER_ID_BASE, MANIFEST_CONTAINER_ID_BASE) == 0
             ? start_bsdtar(&self, files, archive)
-            : layers_fail("cannot create a directory for the containers' root user", &task->note);
+            : layers_errno_error("cannot create a directory for the containers' root user",
+                                 &task->note);
     if (err == ERR_OK) {
         err = watch_bsdtar(&self, server);
     }
@@ -261,5 +263,5 @@ enum err layers_extract(int dir, int archive, int server, struct artifact_task *
     layers_close_fd(self.output);
     layers_close_fd(files);
     TRY(err);
-    return judge_exit(&self, status);
+    return check_bsdtar_exit(&self, status);
 }

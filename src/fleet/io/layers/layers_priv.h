@@ -22,7 +22,7 @@ enum {
 };
 
 /* Returns the error code for errno, and sets `note` to "WHAT: description of errno". */
-ERR_CHECKED enum err layers_fail(const char *what, struct err_note *note);
+ERR_CHECKED enum err layers_errno_error(const char *what, struct err_note *note);
 /* Closes `fd` unless it is negative, and preserves errno. */
 void layers_close_fd(int fd);
 /* Opens the directory of all layers, and checks that only root can change it. */
@@ -33,6 +33,6 @@ ERR_CHECKED enum err layers_open_store(int home, int *ret_store, struct err_note
 ERR_CHECKED enum err layers_extract(int dir, int archive, int server, struct artifact_task *task);
 /* Converts the whiteouts of an extracted layer, and lists its implied directories. Changes the
  * working directory. */
-ERR_CHECKED enum err layers_convert(int dir, struct err_note *note);
+ERR_CHECKED enum err layers_convert_for_overlayfs(int dir, struct err_note *note);
 
 #endif

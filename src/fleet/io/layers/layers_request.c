@@ -28,7 +28,7 @@ enum {
 /* Other errors are sent as the first entry. */
 static const enum err RESULTS[] = {ERR_IO, ERR_OK, ERR_CORRUPT, ERR_BAD_INPUT, ERR_NO_SPACE};
 
-enum err layers_request(int socket, enum layers_action action, struct artifact_task *task)
+enum err layers_send_request(int socket, enum layers_action action, struct artifact_task *task)
 {
     uint8_t packet[ERR_NOTE_MAX] = {(uint8_t)action};
     memcpy(packet + 1, task->hash.bytes, ARTIFACT_HASH_BYTES);
@@ -71,11 +71,11 @@ static enum err remove_layer(int store, const char *name, char *scratch, struct 
 {
     const int fd = open(name, LAYERS_DIR_FLAGS);
     if (fd < 0) {
-        return errno == ENOENT ? ERR_OK : layers_fail(name, note);
+        return errno == ENOENT ? ERR_OK : layers_errno_error(name, note);
     }
     const bool is_gone =
         flock(fd, LOCK_EX | LOCK_NB) == 0 && rename(name, scratch) == 0 && fsync(store) == 0;
-    const enum err err = is_gone ? ERR_OK : layers_fail(name, note);
+    const enum err err = is_gone ? ERR_OK : layers_errno_error(name, note);
     remove_layer_tree(scratch);
     layers_close_fd(fd);
     return err;
@@ -90,17 +90,17 @@ static enum err add_layer(int store, const char *name, char *scratch, const int 
     TRY(artifact_store_check_hash(task, fds[LAYERS_FD_ARCHIVE]));
     const int dir = mkdir(scratch, 0700) == 0 ? open(scratch, LAYERS_DIR_FLAGS) : -1;
     enum err err = dir < 0
-                       ? layers_fail(scratch, &task->note)
+                       ? layers_errno_error(scratch, &task->note)
                        : layers_extract(dir, fds[LAYERS_FD_ARCHIVE], fds[LAYERS_FD_SOCKET], task);
     if (err == ERR_OK) {
-        err = layers_convert(dir, &task->note);
+        err = layers_convert_for_overlayfs(dir, &task->note);
     }
     if (fchdir(store) != 0) {
         layers_close_fd(dir);
-        return layers_fail(LAYERS_DIR, &task->note);
+        return layers_errno_error(LAYERS_DIR, &task->note);
     }
     if (err == ERR_OK && (syncfs(dir) != 0 || rename(scratch, name) != 0 || fsync(store) != 0)) {
-        err = layers_fail(name, &task->note);
+        err = layers_errno_error(name, &task->note);
     }
     layers_close_fd(dir);
     remove_layer_tree(scratch);
@@ -120,7 +120,8 @@ static void prepare_cgroups(void)
 
 /* Holds a lock for the digest meanwhile, because the request of a server that has just been killed
  * may still be in progress. */
-static enum err change_layer(int store, uint8_t action, const int *fds, struct artifact_task *task)
+static enum err add_or_remove_layer(int store, uint8_t action, const int *fds,
+                                    struct artifact_task *task)
 {
     char name[ARTIFACT_NAME_MAX];
     char scratch[ARTIFACT_NAME_MAX + sizeof(".tmp")];
@@ -129,7 +130,7 @@ static enum err change_layer(int store, uint8_t action, const int *fds, struct a
     const int lock = openat(store, ".lock", O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (lock < 0 || fcntl(lock, F_SETLKW, &range) != 0 || fchdir(store) != 0) {
         layers_close_fd(lock);
-        return layers_fail("cannot lock shims/" LAYERS_DIR, &task->note);
+        return layers_errno_error("cannot lock shims/" LAYERS_DIR, &task->note);
     }
     prepare_cgroups();
     remove_layer_tree(scratch);
@@ -139,22 +140,22 @@ static enum err change_layer(int store, uint8_t action, const int *fds, struct a
     return err;
 }
 
-static bool is_owned(int fd, uid_t owner, mode_t type)
+static bool has_owner_and_type(int fd, uid_t owner, mode_t type)
 {
     struct stat status;
     return fstat(fd, &status) == 0 && status.st_uid == owner && (status.st_mode & S_IFMT) == type;
 }
 
-static enum err serve_layer(uid_t owner, const int *fds, size_t fd_count,
-                            struct artifact_task *task)
+static enum err handle_layer_request(uid_t owner, const int *fds, size_t fd_count,
+                                     struct artifact_task *task)
 {
     uint8_t request[REQUEST_BYTES];
     int store = -1;
     if (recv(fds[LAYERS_FD_SOCKET], request, sizeof(request), 0) != REQUEST_BYTES ||
         request[0] > LAYERS_REMOVE || fd_count <= LAYERS_FD_HOME ||
-        !is_owned(fds[LAYERS_FD_HOME], owner, S_IFDIR) ||
+        !has_owner_and_type(fds[LAYERS_FD_HOME], owner, S_IFDIR) ||
         (request[0] == LAYERS_UNPACK &&
-         (fd_count < LAYERS_FDS || !is_owned(fds[LAYERS_FD_ARCHIVE], owner, S_IFREG)))) {
+         (fd_count < LAYERS_FDS || !has_owner_and_type(fds[LAYERS_FD_ARCHIVE], owner, S_IFREG)))) {
         return err_note_set(&task->note, ERR_IO,
                             "the spawner rejected the request. Check that the server's user owns "
                             "shims/ and artifacts/ in the data directory, and restart the server");
@@ -167,21 +168,22 @@ static enum err serve_layer(uid_t owner, const int *fds, size_t fd_count,
     task->min_free_bytes = get_u64(request + 1 + ARTIFACT_HASH_BYTES);
     task->space_timeout = get_u64(request + 1 + ARTIFACT_HASH_BYTES + sizeof(uint64_t));
     if (mkdirat(fds[LAYERS_FD_HOME], LAYERS_DIR, 0755) != 0 && errno != EEXIST) {
-        return layers_fail("cannot create shims/" LAYERS_DIR " in the data directory", &task->note);
+        return layers_errno_error("cannot create shims/" LAYERS_DIR " in the data directory",
+                                  &task->note);
     }
     TRY(layers_open_store(fds[LAYERS_FD_HOME], &store, &task->note));
-    const enum err err = change_layer(store, request[0], fds, task);
+    const enum err err = add_or_remove_layer(store, request[0], fds, task);
     layers_close_fd(store);
     return err;
 }
 
-void layers_serve(uid_t owner, const int *fds, size_t fd_count)
+void layers_serve_request(uid_t owner, const int *fds, size_t fd_count)
 {
     static const struct artifact_store here = {"."};
     struct progress progress = {0};
     struct artifact_task task = {.store = &here, .progress = &progress};
     uint8_t response[ERR_NOTE_MAX] = {0};
-    const enum err err = serve_layer(owner, fds, fd_count, &task);
+    const enum err err = handle_layer_request(owner, fds, fd_count, &task);
     const size_t len = err == ERR_OK ? 0 : strlen(task.note.text);
     for (size_t i = 0; i < COUNT_OF(RESULTS); i++) {
         response[0] = RESULTS[i] == err ? (uint8_t)i : response[0];

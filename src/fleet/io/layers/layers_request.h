@@ -16,7 +16,7 @@ enum layers_action {
     LAYERS_REMOVE
 };
 
-enum layers_fd {
+enum layers_request_fd {
     LAYERS_FD_SOCKET,
     LAYERS_FD_HOME,
     LAYERS_FD_ARCHIVE, /* only for LAYERS_UNPACK */
@@ -26,10 +26,10 @@ enum layers_fd {
 /* Sends a request for the task's layer, with the task's limits on disk space, and waits for the
  * response. Errors, explained in the task's note: ERR_CORRUPT (wrong digest), ERR_BAD_INPUT (not a
  * valid layer), ERR_NO_SPACE, ERR_CANCELED, ERR_IO. */
-ERR_CHECKED enum err layers_request(int socket, enum layers_action action,
-                                    struct artifact_task *task);
+ERR_CHECKED enum err layers_send_request(int socket, enum layers_action action,
+                                         struct artifact_task *task);
 
 /* Serves one request in a child of the spawner. `owner` is the server's user. */
-void layers_serve(uid_t owner, const int *fds, size_t fd_count);
+void layers_serve_request(uid_t owner, const int *fds, size_t fd_count);
 
 #endif

@@ -61,7 +61,7 @@ static _Noreturn void serve_request(const struct wire_message *message, struct w
     }
     if (message->kind == WIRE_LAYER) {
         set_title("flotilla-layer", BYTES_LITERAL(""));
-        layers_serve(spawning.rights.owner, fds->fds, fds->count);
+        layers_serve_request(spawning.rights.owner, fds->fds, fds->count);
         _exit(0);
     }
     if (fstat(fds->fds[WIRE_FD_SPOOL], &spool) != 0 || !S_ISREG(spool.st_mode) ||
