@@ -108,8 +108,8 @@ static void load_instances_manifest(struct supervised *it, struct table_txn *txn
 
 static void take_wish(struct supervised *it, enum fleet_desired_state wish)
 {
-    if (it->life.wish != wish && it->life.wish != FLEET_GONE) {
-        it->life.wish = wish;
+    if (it->life.desired != wish && it->life.desired != FLEET_GONE) {
+        it->life.desired = wish;
         it->life.gone_at = supervised_now(it);
         it->pace = (struct supervised_pace){0};
     }
@@ -119,11 +119,12 @@ static void take_instance_rows(struct supervised *it, struct table_txn *txn, uin
                                const struct instance_rows *rows)
 {
     const struct fleet_instance *instance = &rows->instance;
-    it->life.trust = it->supervisor->trust;
+    it->life.freshness = it->supervisor->trust;
     it->is_orphan = it->is_orphan || !rows->is_here ||
                     (it->memo.born != 0 && it->memo.born != instance->created_index);
-    it->life.is_settled = it->is_orphan || rows_have_ended(rows);
-    take_wish(it, it->life.is_settled ? FLEET_GONE : (enum fleet_desired_state)instance->desired);
+    it->life.is_end_recorded = it->is_orphan || rows_have_ended(rows);
+    take_wish(it,
+              it->life.is_end_recorded ? FLEET_GONE : (enum fleet_desired_state)instance->desired);
     supervised_touch(it);
     if (it->is_orphan) {
         return;
@@ -135,7 +136,7 @@ static void take_instance_rows(struct supervised *it, struct table_txn *txn, uin
     it->memo.run = instance->run;
     it->memo.task = instance->task;
     it->life.runs_once = instance->role != FLEET_SERVER;
-    it->life.was_begun = rows->has_report && rows->report.state != FLEET_FETCHING;
+    it->life.was_started = rows->has_report && rows->report.state != FLEET_FETCHING;
     supervised_told(it, rows->has_report ? &rows->report : NULL);
     if (it->life.manifest == NULL) {
         load_instances_manifest(it, txn);
@@ -159,7 +160,7 @@ static enum err follow_instance_rows(const struct rows_look *look, const struct 
     }
     it = it != NULL ? it : supervised_add(s, key);
     if (s->trust == LIFECYCLE_CONFIRMED || s->removal.is_removed ||
-        (s->trust == LIFECYCLE_ALONE && look->index >= it->memo.seen)) {
+        (s->trust == LIFECYCLE_NO_QUORUM && look->index >= it->memo.seen)) {
         take_instance_rows(it, look->txn, look->index, &rows);
     }
     return ERR_OK;
@@ -259,7 +260,8 @@ void supervisor_rows_changed(struct controller *controller, const struct apply_c
 static bool needs_lease(const struct supervised *it)
 {
     return it->shim != NULL && it->life.manifest != NULL && it->manifest.exclusive &&
-           !it->life.runs_once && it->life.wish != FLEET_GONE && it->life.process < LIFECYCLE_OVER;
+           !it->life.runs_once && it->life.desired != FLEET_GONE &&
+           it->life.process < LIFECYCLE_ENDED;
 }
 
 static void renew_instances_lease(struct supervised *it, struct table_txn *txn)
@@ -269,7 +271,7 @@ static void renew_instances_lease(struct supervised *it, struct table_txn *txn)
     struct instance_rows rows;
     /* Rows restored from a backup do not show a replacement instance that started after the backup,
      * so wait until its lease must have expired. */
-    const bool may_have_successor = s->restored != 0 && it->life.process != LIFECYCLE_RUNS &&
+    const bool may_have_successor = s->restored != 0 && it->life.process != LIFECYCLE_RUNNING &&
                                     supervised_now(it) < s->restored_at + lease + lease / 10;
     if (read_instance_rows(s, txn, &it->key, &rows) == ERR_OK && !rows_have_ended(&rows) &&
         rows.instance.created_index == it->memo.born && rows.instance.desired != FLEET_GONE &&
@@ -310,7 +312,7 @@ static void on_rows_confirmed(struct node_reading *reading, enum err err,
 {
     struct supervisor *s = CONTAINER_OF(reading, struct supervisor, reading);
     const clk_ns now = loop_now(s->controller.loop);
-    const enum lifecycle_trust before = s->trust;
+    const enum lifecycle_row_freshness before = s->trust;
     uint64_t index = 0;
     s->is_reading = false;
     if (err == ERR_OK) {
@@ -321,8 +323,8 @@ static void on_rows_confirmed(struct node_reading *reading, enum err err,
         s->restored_at = restored != s->restored ? now : s->restored_at;
         s->restored = restored;
         s->trust = LIFECYCLE_CONFIRMED;
-    } else if (before == LIFECYCLE_UNASKED && is_left_alone(s)) {
-        s->trust = LIFECYCLE_ALONE;
+    } else if (before == LIFECYCLE_UNCONFIRMED && is_left_alone(s)) {
+        s->trust = LIFECYCLE_NO_QUORUM;
     }
     if (s->trust != before) {
         supervisor_rows_look(s, NULL);

@@ -56,7 +56,7 @@ struct supervised *supervised_add(struct supervisor *s, const struct supervised_
     it->supervisor = s;
     it->key = *key;
     it->id = fleet_instance_id(bytes_of_str(key->name), key->number, it->id_text);
-    it->life.wish = FLEET_SERVING;
+    it->life.desired = FLEET_SERVING;
     it->probes[LIFECYCLE_READY].of = it->probes[LIFECYCLE_LIVE].of = it;
     arena_init(&it->arena, INSTANCE_CHUNK_BYTES, SIZE_MAX);
     list_init(&it->due);
@@ -100,7 +100,7 @@ void supervised_refuse(struct supervised *it, const char *why)
 {
     it->cause = FLEET_NOT_ENDED;
     it->memo.was_lost = false;
-    lifecycle_see(&it->life, LIFECYCLE_SPENT, false, supervised_now(it));
+    lifecycle_set_process_state(&it->life, LIFECYCLE_GIVEN_UP, false, supervised_now(it));
     supervised_say(it, bytes_of_str(why));
 }
 
@@ -109,7 +109,7 @@ void supervised_refuse(struct supervised *it, const char *why)
 static void on_instance_drained(struct load_report_drain *drain)
 {
     struct supervised *it = CONTAINER_OF(drain, struct supervised, drain);
-    it->life.is_used = false;
+    it->life.has_requests = false;
     supervised_touch(it);
 }
 
@@ -126,10 +126,10 @@ static void do_life_step(struct supervised *it, const struct lifecycle_step *ste
 {
     const clk_ns now = supervised_now(it);
     switch (step->action) {
-    case LIFECYCLE_EQUIP:
+    case LIFECYCLE_PREPARE:
     case LIFECYCLE_START:
         if (now >= it->again_at) {
-            (step->action == LIFECYCLE_EQUIP ? supervised_equip : supervised_launch)(it);
+            (step->action == LIFECYCLE_PREPARE ? supervised_equip : supervised_launch)(it);
         }
         supervised_wake(it, it->again_at > now ? it->again_at : CLK_NEVER);
         break;
@@ -150,13 +150,13 @@ static void do_life_step(struct supervised *it, const struct lifecycle_step *ste
         load_report_drain_cancel(it->supervisor->beside.gauges, &it->drain);
         shim_stop(it->shim);
         break;
-    case LIFECYCLE_RENEW:
+    case LIFECYCLE_REPLACE_SHIM:
         supervised_renew(it);
         supervised_touch(it);
         break;
     case LIFECYCLE_END:
         it->cause = step->cause;
-        lifecycle_see(&it->life, LIFECYCLE_OVER, false, now);
+        lifecycle_set_process_state(&it->life, LIFECYCLE_ENDED, false, now);
         supervised_say(
             it,
             bytes_of_str(step->cause == FLEET_LOST
@@ -182,9 +182,9 @@ static void tend_supervised(struct supervised *it)
     /* A removed node can neither deregister an instance nor learn when the gateways have drained
      * its requests. */
     const bool is_member = !s->removal.is_removed;
-    it->life.is_listed = is_member && (list_linked(&it->listed) || it->is_writing);
-    it->life.is_used = is_member && (it->life.is_used || it->life.is_listed);
-    const struct lifecycle_step step = lifecycle_next(&it->life, supervised_now(it));
+    it->life.is_registered = is_member && (list_linked(&it->listed) || it->is_writing);
+    it->life.has_requests = is_member && (it->life.has_requests || it->life.is_registered);
+    const struct lifecycle_step step = lifecycle_next_step(&it->life, supervised_now(it));
     if (step.action == LIFECYCLE_FORGET) {
         supervisor_rows_look(s, &it->key);
         supervised_retire(it);
@@ -193,7 +193,7 @@ static void tend_supervised(struct supervised *it)
     }
     it->state = step.state;
     supervised_wake(it, step.action == LIFECYCLE_RESTART ? CLK_NEVER : step.due);
-    supervised_list(it, step.is_listed);
+    supervised_list(it, step.is_registered);
     do_life_step(it, &step);
     supervised_probes_tend(it);
     if (!list_linked(&it->due)) {

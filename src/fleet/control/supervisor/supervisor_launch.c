@@ -99,7 +99,7 @@ void supervised_equip(struct supervised *it)
             return;
         }
     }
-    it->life.is_equipped = true;
+    it->life.is_prepared = true;
     supervised_say(it, bytes_of(NULL, 0));
 }
 

@@ -386,7 +386,7 @@ enum err supervisor_plan_make(struct supervisor *s, struct buf *to)
 {
     /* Until the rows have been read, the running router has a better plan. */
     if (s->instances.count > 0 &&
-        (s->rows.all || (s->trust == LIFECYCLE_UNASKED && !s->removal.is_removed))) {
+        (s->rows.all || (s->trust == LIFECYCLE_UNCONFIRMED && !s->removal.is_removed))) {
         return ERR_INCOMPLETE;
     }
     struct planning *p = mem_alloc_sparse(sizeof(*p));

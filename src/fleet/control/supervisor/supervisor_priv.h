@@ -236,7 +236,7 @@ struct supervisor {
     uint64_t meter_rounds;
 
     struct supervisor_keys rows;
-    enum lifecycle_trust trust;
+    enum lifecycle_row_freshness trust;
     clk_ns opened_at;
     struct node_reading reading;
     bool is_reading;
@@ -384,7 +384,7 @@ void supervised_probes_look(struct supervised *it);
 /* Schedules or cancels the instance's probes, as the state machine in lifecycle.h requires. */
 void supervised_probes_tend(struct supervised *it);
 void supervised_probes_cancel(struct supervised *it);
-void supervised_probed(struct supervised *it, enum lifecycle_probe probe, bool passes,
+void supervised_probed(struct supervised *it, enum lifecycle_probe_kind probe, bool passes,
                        struct bytes text);
 
 /* supervisor_registration.c */

@@ -27,7 +27,7 @@ enum {
 struct supervised_asking {
     struct supervisor *supervisor;
     struct supervised_probe *probe; /* NULL if the probe was cancelled */
-    enum lifecycle_asking kind;
+    enum lifecycle_probe_method kind;
     struct net_addr addr;
     enum err result;
     struct loop_timer timer;
@@ -38,20 +38,20 @@ struct supervised_asking {
     char path[];        /* followed by a zero byte and the Host header's value */
 };
 
-static enum lifecycle_probe which_probe(const struct supervised_probe *probe)
+static enum lifecycle_probe_kind which_probe(const struct supervised_probe *probe)
 {
     return probe == &probe->of->probes[LIFECYCLE_READY] ? LIFECYCLE_READY : LIFECYCLE_LIVE;
 }
 
-void supervised_probed(struct supervised *it, enum lifecycle_probe probe, bool passes,
+void supervised_probed(struct supervised *it, enum lifecycle_probe_kind probe, bool passes,
                        struct bytes text)
 {
     struct lifecycle *life = &it->life;
     const bool was_ready = life->is_ready;
     it->probes[probe].is_asked = false;
     passes = passes || (probe == LIFECYCLE_READY && supervised_is_worker(it) &&
-                        lifecycle_asking(life, probe) == LIFECYCLE_ASK_CONNECT);
-    lifecycle_probed(life, probe, passes);
+                        lifecycle_probe_method(life, probe) == LIFECYCLE_METHOD_CONNECT);
+    lifecycle_record_probe(life, probe, passes);
     if (passes && life->is_ready && (!was_ready || it->text != NULL)) {
         supervised_say(it, bytes_of(NULL, 0));
     }
@@ -80,11 +80,11 @@ static void word_asking(const struct supervised_asking *asking, char dest[PROBE_
 {
     char addr[NET_ADDR_TEXT_MAX];
     (void)net_addr_format(&asking->addr, addr);
-    if (asking->kind == LIFECYCLE_ASK_GRPC) {
+    if (asking->kind == LIFECYCLE_METHOD_GRPC) {
         (void)snprintf(dest, PROBE_SAYS_MAX, "%.*s", BYTES_PRINT(asking->said));
     } else if (asking->result == ERR_REFUSED) {
         (void)snprintf(dest, PROBE_SAYS_MAX, "nothing is listening on %s ($HOST:$PORT)", addr);
-    } else if (asking->kind == LIFECYCLE_ASK_GET && asking->result == ERR_OK &&
+    } else if (asking->kind == LIFECYCLE_METHOD_GET && asking->result == ERR_OK &&
                is_host_suspect(asking->fetch.status)) {
         const struct bytes host =
             asking->fetch.host.len > 0 ? asking->fetch.host : bytes_of_str(addr);
@@ -92,10 +92,10 @@ static void word_asking(const struct supervised_asking *asking, char dest[PROBE_
                        "GET %.200s returned status %u (Host: %.*s; to change it, set the probe's "
                        "\"host\")",
                        asking->path, asking->fetch.status, BYTES_PRINT(text_truncate(host, 128)));
-    } else if (asking->kind == LIFECYCLE_ASK_GET && asking->result == ERR_OK) {
+    } else if (asking->kind == LIFECYCLE_METHOD_GET && asking->result == ERR_OK) {
         (void)snprintf(dest, PROBE_SAYS_MAX, "GET %.200s returned status %u", asking->path,
                        asking->fetch.status);
-    } else if (asking->kind == LIFECYCLE_ASK_GET) {
+    } else if (asking->kind == LIFECYCLE_METHOD_GET) {
         (void)snprintf(dest, PROBE_SAYS_MAX, "GET %.200s at %s: %s", asking->path, addr,
                        err_text(asking->result));
     } else {
@@ -158,7 +158,7 @@ static void on_probe_accepted(struct tcp_conn *conn, enum err err, struct bytes 
 static void on_probe_connected(struct tcp_conn *conn, enum err err)
 {
     struct supervised_asking *asking = CONTAINER_OF(conn, struct supervised_asking, conn);
-    if (err != ERR_OK || asking->kind == LIFECYCLE_ASK_CONNECT) {
+    if (err != ERR_OK || asking->kind == LIFECYCLE_METHOD_CONNECT) {
         close_asking(asking, err);
     } else if (!tcp_is_closing(conn)) {
         tcp_shutdown(conn);
@@ -208,7 +208,7 @@ static struct bytes host_of_probe(const struct manifest *m, const struct manifes
 }
 
 static void ask_over_network(struct supervised_probe *probe, const struct manifest_probe *given,
-                             enum lifecycle_asking kind)
+                             enum lifecycle_probe_method kind)
 {
     static const struct http_field agent = {{(const uint8_t *)"User-Agent", 10},
                                             {(const uint8_t *)"flotilla-probe", 14}};
@@ -221,11 +221,11 @@ static void ask_over_network(struct supervised_probe *probe, const struct manife
     asking->addr = net_addr_with_port(&s->probed, probe->of->ports[0].number);
     probe->asking = asking;
     s->askings++;
-    if (kind == LIFECYCLE_ASK_GRPC) {
+    if (kind == LIFECYCLE_METHOD_GRPC) {
         call_health_service(asking, given);
         return;
     }
-    if (kind != LIFECYCLE_ASK_GET) {
+    if (kind != LIFECYCLE_METHOD_GET) {
         loop_timer_after(s->controller.loop, &asking->timer, given->timeout, on_probe_late);
         tcp_connect(&asking->conn, s->controller.loop, &asking->addr, CLK_NEVER,
                     on_probe_connected);
@@ -254,12 +254,12 @@ static void on_probe_due(struct loop_timer *timer)
 {
     struct supervised_probe *probe = CONTAINER_OF(timer, struct supervised_probe, timer);
     struct supervised *it = probe->of;
-    const enum lifecycle_probe which = which_probe(probe);
-    const enum lifecycle_asking kind = lifecycle_asking(&it->life, which);
+    const enum lifecycle_probe_kind which = which_probe(probe);
+    const enum lifecycle_probe_method kind = lifecycle_probe_method(&it->life, which);
     const struct manifest_probe *given =
         which == LIFECYCLE_READY ? &it->manifest.health.ready : &it->manifest.health.live;
     probe->is_asked = true;
-    if (kind == LIFECYCLE_ASK_RUN) {
+    if (kind == LIFECYCLE_METHOD_RUN) {
         shim_probe(it->shim, which, given->run, given->timeout);
     } else {
         ask_over_network(probe, given, kind);
@@ -276,9 +276,9 @@ static void cancel_instances_probe(struct supervised_probe *probe)
         return;
     }
     asking->probe = NULL;
-    if (asking->kind == LIFECYCLE_ASK_GET) {
+    if (asking->kind == LIFECYCLE_METHOD_GET) {
         http_fetch_cancel(&asking->fetch);
-    } else if (asking->kind == LIFECYCLE_ASK_GRPC) {
+    } else if (asking->kind == LIFECYCLE_METHOD_GRPC) {
         probe_stop(asking->call);
         end_asking(asking, false);
     } else {
@@ -301,24 +301,24 @@ void supervised_probes_cancel(struct supervised *it)
 
 void supervised_probes_look(struct supervised *it)
 {
-    if (it->life.manifest == NULL || it->life.process != LIFECYCLE_RUNS || it->life.was_ready) {
+    if (it->life.manifest == NULL || it->life.process != LIFECYCLE_RUNNING || it->life.was_ready) {
         return;
     }
-    const enum lifecycle_asking kind = lifecycle_asking(&it->life, LIFECYCLE_READY);
-    if (kind == LIFECYCLE_ASK_NOTHING ||
-        (kind == LIFECYCLE_ASK_NOTICE && shim_status(it->shim)->ready)) {
-        lifecycle_probed(&it->life, LIFECYCLE_READY, true);
+    const enum lifecycle_probe_method kind = lifecycle_probe_method(&it->life, LIFECYCLE_READY);
+    if (kind == LIFECYCLE_METHOD_NONE ||
+        (kind == LIFECYCLE_METHOD_NOTIFY && shim_status(it->shim)->ready)) {
+        lifecycle_record_probe(&it->life, LIFECYCLE_READY, true);
     }
 }
 
 void supervised_probes_tend(struct supervised *it)
 {
     const clk_ns now = supervised_now(it);
-    count_as_starting(it, it->life.process == LIFECYCLE_RUNS && !it->life.was_ready);
+    count_as_starting(it, it->life.process == LIFECYCLE_RUNNING && !it->life.was_ready);
     const clk_ns least = it->is_starting ? it->supervisor->starting * PAUSE_PER_START : 0;
-    for (enum lifecycle_probe which = 0; which < LIFECYCLE_PROBES; which++) {
+    for (enum lifecycle_probe_kind which = 0; which < LIFECYCLE_PROBES; which++) {
         struct supervised_probe *probe = &it->probes[which];
-        const clk_ns pause = lifecycle_pause(&it->life, which, now);
+        const clk_ns pause = lifecycle_probe_interval(&it->life, which, now);
         if (pause == CLK_NEVER) {
             cancel_instances_probe(probe);
         } else if (!probe->is_asked && !loop_timer_is_set(&probe->timer)) {

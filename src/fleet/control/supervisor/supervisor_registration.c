@@ -307,5 +307,5 @@ void supervised_list(struct supervised *it, bool is_listed)
 
 bool supervised_is_routed(const struct supervised *it)
 {
-    return it->state == FLEET_READY && it->life.wish == FLEET_SERVING && is_listed_as_it_is(it);
+    return it->state == FLEET_READY && it->life.desired == FLEET_SERVING && is_listed_as_it_is(it);
 }

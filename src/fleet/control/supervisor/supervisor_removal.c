@@ -135,7 +135,7 @@ static void set_removed(struct supervisor *s, bool is_removed)
         log_event(LOG_REMOVED_NODE_STOPS_INSTANCES, "instances=%zu", s->instances.count);
     } else {
         /* the local rows count as stale until a quorum confirms them */
-        s->trust = LIFECYCLE_UNASKED;
+        s->trust = LIFECYCLE_UNCONFIRMED;
         supervisor_rows_confirm(s);
     }
     supervisor_rows_look(s, NULL);

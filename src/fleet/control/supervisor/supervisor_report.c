@@ -102,8 +102,8 @@ void supervised_told(struct supervised *it, const struct fleet_report *report)
  * could erase the record that a one-shot instance has started. */
 static bool has_news(const struct supervised *it, const struct fleet_report *report)
 {
-    return it->life.trust == LIFECYCLE_CONFIRMED && !it->life.is_settled && !it->is_writing &&
-           it->life.process != LIFECYCLE_FOUND && !list_linked(&it->due) &&
+    return it->life.freshness == LIFECYCLE_CONFIRMED && !it->life.is_end_recorded &&
+           !it->is_writing && it->life.process != LIFECYCLE_FOUND && !list_linked(&it->due) &&
            hash_of_report(it, report) != it->told;
 }
 

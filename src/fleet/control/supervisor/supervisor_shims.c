@@ -103,14 +103,15 @@ static void review_isolation(const struct supervised *it)
     }
 }
 
-static void attach_shim(struct supervised *it, struct shim *shim, enum lifecycle_process process)
+static void attach_shim(struct supervised *it, struct shim *shim,
+                        enum lifecycle_process_state process)
 {
     it->shim = shim;
     it->starts = 0;
     it->measured = 0;
     it->output = shim_owner(shim);
     supervised_output_give(it->output, it);
-    lifecycle_see(&it->life, process, true, supervised_now(it));
+    lifecycle_set_process_state(&it->life, process, true, supervised_now(it));
     supervised_touch(it);
 }
 
@@ -158,22 +159,22 @@ void supervised_renew(struct supervised *it)
 {
     it->memo.restarts += shim_status(it->shim)->restarts;
     it->is_found = false;
-    it->life.is_astray = false;
+    it->life.has_stale_address = false;
     it->life.is_claimed = false;
-    it->life.is_equipped = false;
+    it->life.is_prepared = false;
     it->life.is_stopped = false;
     supervised_retire(it);
-    lifecycle_see(&it->life, LIFECYCLE_NO_SHIM, true, supervised_now(it));
+    lifecycle_set_process_state(&it->life, LIFECYCLE_NO_SHIM, true, supervised_now(it));
 }
 
 static void follow_shim(struct supervised *it)
 {
-    static const enum lifecycle_process processes[] = {
-        [SHIM_UNLEASED] = LIFECYCLE_UNLEASED, [SHIM_RUNNING] = LIFECYCLE_RUNS,
-        [SHIM_STOPPING] = LIFECYCLE_DIES,     [SHIM_BACKING_OFF] = LIFECYCLE_RESTS,
-        [SHIM_ENDED] = LIFECYCLE_OVER,        [SHIM_GIVEN_UP] = LIFECYCLE_SPENT};
+    static const enum lifecycle_process_state processes[] = {
+        [SHIM_UNLEASED] = LIFECYCLE_UNLEASED,    [SHIM_RUNNING] = LIFECYCLE_RUNNING,
+        [SHIM_STOPPING] = LIFECYCLE_TERMINATING, [SHIM_BACKING_OFF] = LIFECYCLE_BACKING_OFF,
+        [SHIM_ENDED] = LIFECYCLE_ENDED,          [SHIM_GIVEN_UP] = LIFECYCLE_GIVEN_UP};
     const struct shim_status *status = shim_status(it->shim);
-    const enum lifecycle_process before = it->life.process;
+    const enum lifecycle_process_state before = it->life.process;
     review_isolation(it);
     const bool is_new = status->starts != it->starts;
     if (status->state == SHIM_OPENING) {
@@ -185,7 +186,8 @@ static void follow_shim(struct supervised *it)
     } else if (is_new || processes[status->state] != before) {
         it->starts = status->starts;
         it->is_found = before == LIFECYCLE_FOUND;
-        lifecycle_see(&it->life, processes[status->state], is_new, supervised_now(it));
+        lifecycle_set_process_state(&it->life, processes[status->state], is_new,
+                                    supervised_now(it));
     } else {
         if (status->ready && !it->life.was_ready) {
             supervised_touch(it);
@@ -193,7 +195,7 @@ static void follow_shim(struct supervised *it)
         return;
     }
     supervised_probes_cancel(it);
-    if (it->life.process == LIFECYCLE_RUNS) {
+    if (it->life.process == LIFECYCLE_RUNNING) {
         supervised_say(it, bytes_of(NULL, 0));
     }
     supervised_touch(it);
@@ -201,15 +203,15 @@ static void follow_shim(struct supervised *it)
 
 void supervised_resume(struct supervised *it)
 {
-    if (!it->is_found || it->life.process != LIFECYCLE_RUNS) {
+    if (!it->is_found || it->life.process != LIFECYCLE_RUNNING) {
         return;
     }
     const uint32_t pid = shim_status(it->shim)->pid;
     if (list_linked(&it->listed) && it->entry.pid == pid) {
-        lifecycle_resume(&it->life, true);
+        lifecycle_restore_readiness(&it->life, true);
     } else if (it->told_pid == pid &&
                (it->told_state == FLEET_READY || it->told_state == FLEET_UNREADY)) {
-        lifecycle_resume(&it->life, it->told_state == FLEET_READY);
+        lifecycle_restore_readiness(&it->life, it->told_state == FLEET_READY);
     }
 }
 
@@ -268,7 +270,7 @@ void supervisor_measure(void *supervisor)
     struct supervisor *s = supervisor;
     measure_usage(s);
     LIST_FOREACH_ENTRY (struct supervised, it, &s->metered, metered) {
-        if (!it->life.is_ready || it->life.wish != FLEET_SERVING) {
+        if (!it->life.is_ready || it->life.desired != FLEET_SERVING) {
             it->measured = 0;
             continue;
         }
@@ -305,7 +307,7 @@ static void on_shim_probed(void *self, struct shim *shim, const struct shim_prob
     struct supervised *it = supervised_output_of(shim_owner(shim));
     if (it != NULL && probed->probe < LIFECYCLE_PROBES && it->probes[probed->probe].is_asked) {
         const struct bytes silent = BYTES_LITERAL("the probe command failed without output");
-        supervised_probed(it, (enum lifecycle_probe)probed->probe, probed->passed,
+        supervised_probed(it, (enum lifecycle_probe_kind)probed->probe, probed->passed,
                           probed->text.len > 0 ? probed->text : silent);
     }
 }
@@ -336,9 +338,9 @@ static void adopt_shim(struct supervisor *s, struct shim *shim)
     s->generation = memo.generation > s->generation ? memo.generation : s->generation;
     it->memo = memo;
     it->life.runs_once = memo.role != FLEET_SERVER;
-    it->life.is_used = !it->life.runs_once;
+    it->life.has_requests = !it->life.runs_once;
     char host[NET_IP_TEXT_MAX];
-    it->life.is_astray =
+    it->life.has_stale_address =
         memo.host[0] != '\0' && strcmp(memo.host, net_ip_format(&s->host, host)) != 0;
     attach_shim(it, shim, LIFECYCLE_FOUND);
 }

@@ -1,8 +1,8 @@
 /* The lifecycle state machine of an instance: decides what a node does next with an instance that
  * is assigned to it.
  *
- * The supervisor keeps the inputs (struct lifecycle) up to date, calls lifecycle_next after each
- * change, and performs the returned action.
+ * The supervisor keeps the inputs (struct lifecycle) up to date, calls lifecycle_next_step after
+ * each change, and performs the returned action.
  *
  *   FETCHING --> STARTING --> READY <--> UNREADY        any --> STOPPING --> ENDED
  *                   ^           |           |           any --> GIVEN_UP
@@ -21,28 +21,28 @@
 #include "fleet/fleet.h"
 
 /* how long a stop waits for deregistration, even if `drain` is shorter */
-#define LIFECYCLE_UNLISTING CLK_S(1)
+#define LIFECYCLE_DEREGISTER_WAIT CLK_S(1)
 
 /* How far the node's copy of the fleet rows can be trusted since the server started. */
-enum lifecycle_trust {
-    LIFECYCLE_UNASKED,
-    LIFECYCLE_ALONE, /* no quorum is reachable, so the local rows are the best data available */
+enum lifecycle_row_freshness {
+    LIFECYCLE_UNCONFIRMED,
+    LIFECYCLE_NO_QUORUM, /* no quorum is reachable, so the local rows are the best data available */
     LIFECYCLE_CONFIRMED
 };
 
 /* The state of the instance's process, as reported by its shim. */
-enum lifecycle_process {
+enum lifecycle_process_state {
     LIFECYCLE_NO_SHIM,
     /* the server has found an existing shim, which has not reported its status yet */
     LIFECYCLE_FOUND,
     LIFECYCLE_SPAWNING,
     LIFECYCLE_UNLEASED,
-    LIFECYCLE_RUNS,
-    LIFECYCLE_DIES,  /* the process has been sent a signal to stop */
-    LIFECYCLE_RESTS, /* waiting for the next restart */
-    LIFECYCLE_OVER,
+    LIFECYCLE_RUNNING,
+    LIFECYCLE_TERMINATING, /* the process has been sent a signal to stop */
+    LIFECYCLE_BACKING_OFF, /* waiting for the next restart */
+    LIFECYCLE_ENDED,
     /* the restart budget is used up, or the instance cannot be started on this node */
-    LIFECYCLE_SPENT
+    LIFECYCLE_GIVEN_UP
 };
 
 /* The inputs of the state machine for one instance. The supervisor owns it. */
@@ -50,23 +50,23 @@ struct lifecycle {
     /* Inputs from the replicated fleet rows: */
     /* NULL if the instance has no rows, or the local rows are older than its shim */
     const struct manifest *manifest;
-    enum lifecycle_trust trust;
-    enum fleet_desired_state wish; /* desired state; FLEET_SERVING until the rows are known */
-    clk_ns gone_at;                /* when the desired state became FLEET_GONE */
+    enum lifecycle_row_freshness freshness;
+    enum fleet_desired_state desired; /* desired state; FLEET_SERVING until the rows are known */
+    clk_ns gone_at;                   /* when the desired state became FLEET_GONE */
     bool runs_once;
-    bool was_begun; /* true if the instance's stored report is past FLEET_FETCHING */
+    bool was_started; /* true if the instance's stored report is past FLEET_FETCHING */
     /* true if the stored report says that the instance has ended, or the instance has no row */
-    bool is_settled;
+    bool is_end_recorded;
 
     /* Inputs from this node's local state: */
-    bool is_equipped; /* true if the instance's files and ports are prepared */
+    bool is_prepared; /* true if the instance's files and ports are prepared */
     /* true once LIFECYCLE_CLAIM was performed; cleared when the shim is replaced */
     bool is_claimed;
-    enum lifecycle_process process;
+    enum lifecycle_process_state process;
     clk_ns process_at; /* when `process` last changed, or when the shim was found */
     bool is_stopped;   /* true if LIFECYCLE_STOP was performed */
     /* true if the shim has the process listen on an address that the node no longer has */
-    bool is_astray;
+    bool has_stale_address;
 
     /* State since the process last started: */
     bool was_ready;
@@ -74,22 +74,23 @@ struct lifecycle {
     uint32_t ready_fails; /* consecutive failures of the readiness probe */
     uint32_t live_fails;
 
-    bool is_listed; /* true if the instance may still be in a registry */
-    bool is_used;   /* true if a gateway may have a request in progress on the instance */
+    bool is_registered; /* true if the instance may still be in a registry */
+    bool has_requests;  /* true if a gateway may have a request in progress on the instance */
 };
 
 enum lifecycle_action {
     LIFECYCLE_WAIT,
-    LIFECYCLE_EQUIP, /* prepare files and ports; returned repeatedly until is_equipped is set */
+    LIFECYCLE_PREPARE, /* prepare files and ports; returned repeatedly until is_prepared is set */
     LIFECYCLE_CLAIM,
     LIFECYCLE_START,
     LIFECYCLE_RESTART, /* restart the process, for the reason in the step's `cause` */
-    LIFECYCLE_DRAIN, /* wait for requests to finish; returned repeatedly until is_used is cleared */
+    /* wait for requests to finish; returned repeatedly until has_requests is cleared */
+    LIFECYCLE_DRAIN,
     LIFECYCLE_STOP,
     /* replace the shim, which has ended; the process state becomes LIFECYCLE_NO_SHIM */
-    LIFECYCLE_RENEW,
+    LIFECYCLE_REPLACE_SHIM,
     /* End an instance that has no shim, for the reason in the step's `cause`. The process state
-     * becomes LIFECYCLE_OVER. */
+     * becomes LIFECYCLE_ENDED. */
     LIFECYCLE_END,
     LIFECYCLE_FORGET
 };
@@ -97,49 +98,54 @@ enum lifecycle_action {
 struct lifecycle_step {
     enum lifecycle_action action;
     enum fleet_exit_cause cause;
-    /* when to call lifecycle_next again even if nothing has changed; CLK_NEVER if not needed */
+    /* when to call lifecycle_next_step again even if nothing has changed; CLK_NEVER if not
+     * needed */
     clk_ns due;
     /* The state to report, and whether the instance should be in the registry, until the next
      * step: */
     enum fleet_instance_state state;
-    bool is_listed;
+    bool is_registered;
 };
 
-struct lifecycle_step lifecycle_next(const struct lifecycle *life, clk_ns now);
+struct lifecycle_step lifecycle_next_step(const struct lifecycle *lifecycle, clk_ns now);
 
 /* ---- the process and its probes -------------------------------------------------------------- */
 
-enum lifecycle_probe {
+enum lifecycle_probe_kind {
     LIFECYCLE_READY,
     LIFECYCLE_LIVE,
     LIFECYCLE_PROBES
 };
 
 /* The method by which a probe checks an instance. */
-enum lifecycle_asking {
-    LIFECYCLE_ASK_NOTHING,
-    LIFECYCLE_ASK_NOTICE,  /* passes when the shim has received READY=1 */
-    LIFECYCLE_ASK_CONNECT, /* passes when the instance's port accepts a connection */
+enum lifecycle_probe_method {
+    LIFECYCLE_METHOD_NONE,
+    LIFECYCLE_METHOD_NOTIFY,  /* passes when the shim has received READY=1 */
+    LIFECYCLE_METHOD_CONNECT, /* passes when the instance's port accepts a connection */
     /* Passes when the port accepts a connection, and the process then sends data or closes the
      * connection after the probe has closed its side. */
-    LIFECYCLE_ASK_ACCEPT,
-    LIFECYCLE_ASK_GET,
-    LIFECYCLE_ASK_GRPC, /* passes when the gRPC health service reports SERVING */
-    LIFECYCLE_ASK_RUN
+    LIFECYCLE_METHOD_ACCEPT,
+    LIFECYCLE_METHOD_GET,
+    LIFECYCLE_METHOD_GRPC, /* passes when the gRPC health service reports SERVING */
+    LIFECYCLE_METHOD_RUN
 };
 
 /* Records the process state, and resets the probe results if the state has changed. `is_new` is
  * true if the process was started again since the last call. */
-void lifecycle_see(struct lifecycle *life, enum lifecycle_process process, bool is_new, clk_ns now);
+void lifecycle_set_process_state(struct lifecycle *lifecycle, enum lifecycle_process_state process,
+                                 bool is_new, clk_ns now);
 /* Restores the readiness of a process that was found running after a server restart and had been
  * ready before. */
-void lifecycle_resume(struct lifecycle *life, bool is_ready);
-/* Returns the method to use for a probe. LIFECYCLE_ASK_NOTHING means that the probe passes as soon
+void lifecycle_restore_readiness(struct lifecycle *lifecycle, bool is_ready);
+/* Returns the method to use for a probe. LIFECYCLE_METHOD_NONE means that the probe passes as soon
  * as the process runs. lifecycle->manifest must not be NULL. */
-enum lifecycle_asking lifecycle_asking(const struct lifecycle *life, enum lifecycle_probe probe);
+enum lifecycle_probe_method lifecycle_probe_method(const struct lifecycle *lifecycle,
+                                                   enum lifecycle_probe_kind probe);
 /* Returns the delay between one probe result and the next probe, or CLK_NEVER if the probe should
  * not run now. */
-clk_ns lifecycle_pause(const struct lifecycle *life, enum lifecycle_probe probe, clk_ns now);
-void lifecycle_probed(struct lifecycle *life, enum lifecycle_probe probe, bool passes);
+clk_ns lifecycle_probe_interval(const struct lifecycle *lifecycle, enum lifecycle_probe_kind probe,
+                                clk_ns now);
+void lifecycle_record_probe(struct lifecycle *lifecycle, enum lifecycle_probe_kind probe,
+                            bool passes);
 
 #endif
