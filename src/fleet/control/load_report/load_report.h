@@ -21,8 +21,8 @@ struct load_report;
 
 /* Starts load reporting; may be called from any thread. Start it before, and stop it after, all
  * modules that use it. May return ERR_FULL. */
-ERR_CHECKED enum err load_report_start(struct node *node, struct load_report **ret_gauges);
-void load_report_stop(struct load_report *gauges, void (*on_stopped)(void *self), void *self);
+ERR_CHECKED enum err load_report_start(struct node *node, struct load_report **ret_reporter);
+void load_report_stop(struct load_report *reporter, void (*on_stopped)(void *self), void *self);
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
@@ -44,19 +44,20 @@ struct load_report_listener {
 };
 
 /* Sets the single listener for load reports; NULL removes the listener. */
-void load_report_listen(struct load_report *gauges, struct load_report_listener *listener);
+void load_report_listen(struct load_report *reporter, struct load_report_listener *listener);
 /* True if a report from `node` has arrived in the last 2.5 s while this node was the leader.
  * Otherwise that node's traffic is unknown. */
-bool load_report_is_current(const struct load_report *gauges, raft_node_id node);
+bool load_report_is_current(const struct load_report *reporter, raft_node_id node);
 
 /* ---- the supervisor -------------------------------------------------------------------------- */
 
 /* Sets the callback that measures CPU usage; NULL disables measuring. `measure` is called once per
  * LOAD_REPORT_EVERY and should call load_report_add_cpu. */
-void load_report_set_meter(struct load_report *gauges, void (*measure)(void *self), void *self);
+void load_report_set_cpu_meter(struct load_report *reporter, void (*measure)(void *self),
+                               void *self);
 /* Records that one instance has used `used` CPU time in the `span` since it was last measured. Do
  * not call this for instances that are not ready, or for services that do not scale by CPU. */
-void load_report_add_cpu(struct load_report *gauges, struct bytes service, uint32_t release,
+void load_report_add_cpu(struct load_report *reporter, struct bytes service, uint32_t release,
                          clk_ns used, clk_ns span);
 
 /* Waits until no gateway on a reachable node still routes to an instance or has a request or tunnel
@@ -65,17 +66,17 @@ struct load_report_drain {
     /* completion callback; never called from inside load_report_drain_start */
     void (*done)(struct load_report_drain *drain);
     /* private: */
-    struct load_report_wait *wait;
+    struct load_report_drain_wait *wait;
 };
 
 /* Starts waiting until no gateway uses the instance. `id` is copied; it is the instance's registry
  * ID (fleet_instance_id), and the registry entry must have DEPLOYMENT_META_RELEASE. The
  * deregistration may still be in progress. `drain` must be zeroed except for `done`, or must have
  * finished an earlier wait. */
-void load_report_drain_start(struct load_report *gauges, struct bytes id,
+void load_report_drain_start(struct load_report *reporter, struct bytes id,
                              struct load_report_drain *drain);
 /* Cancels the wait; done() will not be called. Does nothing if no wait is in progress. */
-void load_report_drain_cancel(struct load_report *gauges, struct load_report_drain *drain);
+void load_report_drain_cancel(struct load_report *reporter, struct load_report_drain *drain);
 
 /* ---- the gateway: called on an edge thread that serves clients ------------------------------- */
 
@@ -88,10 +89,10 @@ struct load_report_source {
 };
 
 /* Sets the source of load data for an edge thread; NULL removes the source. */
-void load_report_attach(struct load_report *gauges, const struct node_edge *edge,
-                        struct load_report_source *source);
+void load_report_set_source(struct load_report *reporter, const struct node_edge *edge,
+                            struct load_report_source *source);
 /* Sends the next report immediately, because a request is waiting for an instance. Call only while
  * the edge thread has a source attached. */
-void load_report_hurry(struct load_report *gauges);
+void load_report_send_now(struct load_report *reporter);
 
 #endif

@@ -9,8 +9,8 @@
 #include "mem/mem.h"
 #include "node/node_ext.h"
 
-#define REMIND_EVERY CLK_MS(100)
-#define HEARD_FOR    (LOAD_REPORT_EVERY * 5 / 2)
+#define REPEAT_EVERY     CLK_MS(100)
+#define REPORT_VALID_FOR (LOAD_REPORT_EVERY * 5 / 2)
 
 struct load_report_sample {
     struct map_node by_key;
@@ -36,11 +36,11 @@ static bool sample_has_key(const struct map_node *node, const void *key)
            bytes_eq(bytes_of(sample->service, sample->len), wanted->service);
 }
 
-static struct counts *counts_in(const struct load_report *gauges, struct map *samples,
-                                struct bytes service, uint32_t release)
+static struct counts *find_or_add_counts(const struct load_report *reporter, struct map *samples,
+                                         struct bytes service, uint32_t release)
 {
     const struct sample_key key = {service, release};
-    uint64_t hash = hash_bytes(gauges->seed, service) ^ hash_u64(release);
+    uint64_t hash = hash_bytes(reporter->seed, service) ^ hash_u64(release);
     struct map_node *node = map_find(samples, hash, sample_has_key, &key);
     if (node != NULL) {
         return &CONTAINER_OF(node, struct load_report_sample, by_key)->counts;
@@ -113,33 +113,34 @@ static bool counts_read(struct reader *r, struct counts *counts)
 
 /* ---- collecting a report --------------------------------------------------------------------- */
 
-static void round_start(struct load_report *gauges);
+static void start_report_round(struct load_report *reporter);
 
-static void gather_counts(void *context, struct bytes service, uint32_t release,
-                          const struct counts *counts)
+static void add_thread_counts(void *context, struct bytes service, uint32_t release,
+                              const struct counts *counts)
 {
-    struct load_report *gauges = context;
-    struct counts *sum = counts_in(gauges, &gauges->gathered, service, release);
+    struct load_report *reporter = context;
+    struct counts *sum = find_or_add_counts(reporter, &reporter->gathered, service, release);
     counts_add_load(&sum->load, &counts->load);
     counts_add_answers(&sum->answers, &counts->answers);
 }
 
-static void round_visit(struct load_report_tour *tour, struct load_report_source *source)
+static void collect_from_thread(struct load_report_thread_scan *scan,
+                                struct load_report_source *source)
 {
-    source->collect(source, gather_counts, tour->gauges);
+    source->collect(source, add_thread_counts, scan->reporter);
 }
 
 /* Sends the collected counts to the leader. Returns whether any requests are queued, waiting for an
  * instance. */
-static bool send_gathered(struct load_report *gauges)
+static bool send_report_to_leader(struct load_report *reporter)
 {
     struct buf body;
     bool held = false;
     buf_init(&body, lanes_row(LANES_GAUGES)->max);
     struct writer w = writer_of(&body);
     write_u8(&w, LOAD_REPORT_REPORT);
-    write_varint(&w, gauges->round_span / CLK_US(1));
-    MAP_FOREACH (node, &gauges->gathered) {
+    write_varint(&w, reporter->round_span / CLK_US(1));
+    MAP_FOREACH (node, &reporter->gathered) {
         const struct load_report_sample *sample =
             CONTAINER_OF(node, struct load_report_sample, by_key);
         write_blob(&w, bytes_of(sample->service, sample->len));
@@ -147,62 +148,63 @@ static bool send_gathered(struct load_report *gauges)
         counts_write(&w, &sample->counts);
         held = held || sample->counts.load.held > 0;
     }
-    node_status_get(gauges->controller.edge, &gauges->status);
-    if (gauges->status.meta.leader != 0) {
-        load_report_send(gauges, gauges->status.meta.leader, &w);
+    node_status_get(reporter->controller.edge, &reporter->status);
+    if (reporter->status.meta.leader != 0) {
+        load_report_send_message(reporter, reporter->status.meta.leader, &w);
     }
     buf_done(&body);
     return held;
 }
 
-static void on_remind(struct loop_timer *timer)
+static void on_repeat_due(struct loop_timer *timer)
 {
-    round_start(CONTAINER_OF(timer, struct load_report, remind));
+    start_report_round(CONTAINER_OF(timer, struct load_report, repeat_timer));
 }
 
-static void round_back(struct load_report_tour *tour)
+static void finish_report_round(struct load_report_thread_scan *scan)
 {
-    struct load_report *gauges = tour->gauges;
-    struct loop *loop = gauges->controller.loop;
-    bool held = send_gathered(gauges);
-    samples_free(&gauges->gathered);
-    gauges->in_round = false;
-    if (gauges->closing) {
+    struct load_report *reporter = scan->reporter;
+    struct loop *loop = reporter->controller.loop;
+    bool held = send_report_to_leader(reporter);
+    samples_free(&reporter->gathered);
+    reporter->in_round = false;
+    if (reporter->closing) {
         return;
     }
-    if (gauges->round_due) {
-        round_start(gauges);
+    if (reporter->round_due) {
+        start_report_round(reporter);
     } else if (held) {
-        loop_timer_after(loop, &gauges->remind, REMIND_EVERY, on_remind);
+        loop_timer_after(loop, &reporter->repeat_timer, REPEAT_EVERY, on_repeat_due);
     }
 }
 
-static void round_start(struct load_report *gauges)
+static void start_report_round(struct load_report *reporter)
 {
-    clk_ns now = loop_now(gauges->controller.loop);
-    gauges->round_due = gauges->in_round;
-    if (gauges->in_round) {
+    clk_ns now = loop_now(reporter->controller.loop);
+    reporter->round_due = reporter->in_round;
+    if (reporter->in_round) {
         return;
     }
-    loop_timer_cancel(gauges->controller.loop, &gauges->remind);
-    gauges->in_round = true;
-    gauges->round_span = now - gauges->round_began;
-    gauges->round_began = now;
-    gauges->gathered = gauges->measured;
-    gauges->measured = (struct map){0};
-    gauges->round = (struct load_report_tour){.visit = round_visit, .back = round_back};
-    load_report_tour_start(gauges, &gauges->round);
+    loop_timer_cancel(reporter->controller.loop, &reporter->repeat_timer);
+    reporter->in_round = true;
+    reporter->round_span = now - reporter->round_began;
+    reporter->round_began = now;
+    reporter->gathered = reporter->measured;
+    reporter->measured = (struct map){0};
+    reporter->round = (struct load_report_thread_scan){.visit = collect_from_thread,
+                                                       .on_finished = finish_report_round};
+    load_report_scan_threads(reporter, &reporter->round);
 }
 
-static void on_hurry(void *self)
+static void on_report_requested(void *self)
 {
-    round_start(self);
+    start_report_round(self);
 }
 
-void load_report_hurry(struct load_report *gauges)
+void load_report_send_now(struct load_report *reporter)
 {
     /* the queue of posted calls has no limit, and edge threads call this rarely */
-    NODE_EDGE_MUST_POST(gauges->controller.edge, on_hurry, gauges);
+    NODE_EDGE_MUST_POST(reporter->controller.edge, on_report_requested, reporter);
 }
 
 /* ---- the one-second timer -------------------------------------------------------------------- */
@@ -214,52 +216,54 @@ static enum err stop_at_deployment(void *context, const struct fleet_row *row)
     return ERR_EXISTS;
 }
 
-static enum err find_no_deployment(void *context, struct table_txn *txn)
+static enum err check_no_deployments(void *context, struct table_txn *txn)
 {
     return fleet_each_row(txn, FLEET_DEPLOYMENT, (struct bytes){NULL, 0}, stop_at_deployment,
                           context);
 }
 
-static void on_gauges_tick(struct loop_timer *timer)
+static void on_report_tick(struct loop_timer *timer)
 {
-    struct load_report *gauges = CONTAINER_OF(timer, struct load_report, tick);
-    struct loop *loop = gauges->controller.loop;
-    if (node_peek(gauges->controller.edge, 0, find_no_deployment, NULL) == ERR_OK) {
+    struct load_report *reporter = CONTAINER_OF(timer, struct load_report, tick);
+    struct loop *loop = reporter->controller.loop;
+    if (node_peek(reporter->controller.edge, 0, check_no_deployments, NULL) == ERR_OK) {
         return;
     }
-    loop_timer_after(loop, timer, LOAD_REPORT_EVERY, on_gauges_tick);
-    if (gauges->measure != NULL) {
-        gauges->measure(gauges->measure_self);
+    loop_timer_after(loop, timer, LOAD_REPORT_EVERY, on_report_tick);
+    if (reporter->measure != NULL) {
+        reporter->measure(reporter->measure_self);
     }
-    round_start(gauges);
+    start_report_round(reporter);
 }
 
-void load_report_report_rouse(struct load_report *gauges)
+void load_report_start_timer(struct load_report *reporter)
 {
-    struct loop *loop = gauges->controller.loop;
-    if (!loop_timer_is_set(&gauges->tick)) {
-        gauges->round_began = loop_now(loop);
-        loop_timer_set(loop, &gauges->tick, loop_now(loop), on_gauges_tick);
+    struct loop *loop = reporter->controller.loop;
+    if (!loop_timer_is_set(&reporter->tick)) {
+        reporter->round_began = loop_now(loop);
+        loop_timer_set(loop, &reporter->tick, loop_now(loop), on_report_tick);
     }
 }
 
-void load_report_report_close(struct load_report *gauges)
+void load_report_collect_close(struct load_report *reporter)
 {
-    loop_timer_cancel(gauges->controller.loop, &gauges->tick);
-    loop_timer_cancel(gauges->controller.loop, &gauges->remind);
-    samples_free(&gauges->measured);
+    loop_timer_cancel(reporter->controller.loop, &reporter->tick);
+    loop_timer_cancel(reporter->controller.loop, &reporter->repeat_timer);
+    samples_free(&reporter->measured);
 }
 
-void load_report_set_meter(struct load_report *gauges, void (*measure)(void *self), void *self)
+void load_report_set_cpu_meter(struct load_report *reporter, void (*measure)(void *self),
+                               void *self)
 {
-    gauges->measure = measure;
-    gauges->measure_self = self;
+    reporter->measure = measure;
+    reporter->measure_self = self;
 }
 
-void load_report_add_cpu(struct load_report *gauges, struct bytes service, uint32_t release,
+void load_report_add_cpu(struct load_report *reporter, struct bytes service, uint32_t release,
                          clk_ns used, clk_ns span)
 {
-    struct counts_load *load = &counts_in(gauges, &gauges->measured, service, release)->load;
+    struct counts_load *load =
+        &find_or_add_counts(reporter, &reporter->measured, service, release)->load;
     load->cpu_us += used / CLK_US(1);
     load->measured_us += span / CLK_US(1);
     load->instances++;
@@ -267,11 +271,11 @@ void load_report_add_cpu(struct load_report *gauges, struct bytes service, uint3
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
-void load_report_report_hear(struct load_report *gauges, raft_node_id from, struct reader *r)
+void load_report_receive_counts(struct load_report *reporter, raft_node_id from, struct reader *r)
 {
-    struct load_report_listener *listener = gauges->listener;
+    struct load_report_listener *listener = reporter->listener;
     clk_ns span = CLK_US(read_varint(r));
-    if (listener == NULL || !reader_ok(r) || !node_is_leader(gauges->controller.node)) {
+    if (listener == NULL || !reader_ok(r) || !node_is_leader(reporter->controller.node)) {
         return;
     }
     while (reader_left(r) > 0) {
@@ -286,16 +290,17 @@ void load_report_report_hear(struct load_report *gauges, raft_node_id from, stru
             listener->wanted(listener, service);
         }
     }
-    gauges->heard_until[from] = loop_now(gauges->controller.loop) + HEARD_FOR;
+    reporter->current_until[from] = loop_now(reporter->controller.loop) + REPORT_VALID_FOR;
     listener->reported(listener, from, span);
 }
 
-void load_report_listen(struct load_report *gauges, struct load_report_listener *listener)
+void load_report_listen(struct load_report *reporter, struct load_report_listener *listener)
 {
-    gauges->listener = listener;
+    reporter->listener = listener;
 }
 
-bool load_report_is_current(const struct load_report *gauges, raft_node_id node)
+bool load_report_is_current(const struct load_report *reporter, raft_node_id node)
 {
-    return node <= NODE_ID_MAX && loop_now(gauges->controller.loop) < gauges->heard_until[node];
+    return node <= NODE_ID_MAX &&
+           loop_now(reporter->controller.loop) < reporter->current_until[node];
 }

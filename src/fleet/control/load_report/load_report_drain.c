@@ -6,15 +6,15 @@
 #include "load_report/load_report_priv.h"
 #include "mem/mem.h"
 
-#define ASK_PAUSE_FIRST CLK_MS(1)
-#define ASK_PAUSE_MAX   CLK_MS(50)
+#define POLL_DELAY_FIRST CLK_MS(1)
+#define POLL_DELAY_MAX   CLK_MS(50)
 
 enum {
     /* more scans than this mean that an edge thread is stuck; further requests are dropped */
-    TOURS_MAX = 64
+    SCANS_MAX = 64
 };
 
-struct load_report_wait {
+struct load_report_drain_wait {
     struct pending_request request;
     struct list link; /* link in reporter->completed; unlinked while the wait is incomplete */
     struct load_report_drain *drain;
@@ -26,71 +26,73 @@ struct load_report_wait {
 
 /* ---- responding to polls --------------------------------------------------------------------- */
 
-struct load_report_question {
-    struct load_report_tour tour;
+struct drain_poll {
+    struct load_report_thread_scan scan;
     raft_node_id from;
-    /* the instances that no edge thread visited so far uses, encoded as in LOAD_REPORT_ASK */
-    struct buf left;
+    /* the instances that no edge thread visited so far uses, encoded as in LOAD_REPORT_POLL */
+    struct buf unused_ids;
 };
 
-static void question_visit(struct load_report_tour *tour, struct load_report_source *source)
+static void drop_ids_in_use(struct load_report_thread_scan *scan, struct load_report_source *source)
 {
-    struct load_report_question *question = CONTAINER_OF(tour, struct load_report_question, tour);
-    struct buf asked = question->left;
-    struct reader r = reader_of(buf_bytes(&asked));
-    buf_init(&question->left, asked.max);
-    struct writer w = writer_of(&question->left);
+    struct drain_poll *query = CONTAINER_OF(scan, struct drain_poll, scan);
+    struct buf ids = query->unused_ids;
+    struct reader r = reader_of(buf_bytes(&ids));
+    buf_init(&query->unused_ids, ids.max);
+    struct writer w = writer_of(&query->unused_ids);
     while (reader_left(&r) > 0 && reader_ok(&r)) {
         uint64_t tag = read_varint(&r);
-        struct bytes id = read_blob(&r, asked.len);
+        struct bytes id = read_blob(&r, ids.len);
         if (reader_ok(&r) && !source->uses(source, id)) {
             write_varint(&w, tag);
             write_blob(&w, id);
         }
     }
-    buf_done(&asked);
+    buf_done(&ids);
 }
 
-static void question_back(struct load_report_tour *tour)
+static void reply_to_drain_poll(struct load_report_thread_scan *scan)
 {
-    struct load_report_question *question = CONTAINER_OF(tour, struct load_report_question, tour);
-    struct reader r = reader_of(buf_bytes(&question->left));
+    struct drain_poll *query = CONTAINER_OF(scan, struct drain_poll, scan);
+    struct reader r = reader_of(buf_bytes(&query->unused_ids));
     struct buf body;
     buf_init(&body, lanes_row(LANES_GAUGES)->max);
     struct writer w = writer_of(&body);
     write_u8(&w, LOAD_REPORT_UNUSED);
     while (reader_left(&r) > 0 && reader_ok(&r)) {
         write_varint(&w, read_varint(&r));
-        (void)read_blob(&r, question->left.len);
+        (void)read_blob(&r, query->unused_ids.len);
     }
-    if (question->left.len > 0 && reader_ok(&r)) {
-        load_report_send(tour->gauges, question->from, &w);
+    if (query->unused_ids.len > 0 && reader_ok(&r)) {
+        load_report_send_message(scan->reporter, query->from, &w);
     }
     buf_done(&body);
-    buf_done(&question->left);
-    mem_free(question);
+    buf_done(&query->unused_ids);
+    mem_free(query);
 }
 
-void load_report_drain_hear_ask(struct load_report *gauges, raft_node_id from, struct reader *r)
+void load_report_drain_on_poll(struct load_report *reporter, raft_node_id from, struct reader *r)
 {
-    if (gauges->tours >= TOURS_MAX) {
+    if (reporter->scan_count >= SCANS_MAX) {
         return;
     }
-    struct load_report_question *question = mem_alloc(sizeof(*question));
-    question->tour = (struct load_report_tour){.visit = question_visit, .back = question_back};
-    question->from = from;
-    buf_init(&question->left, lanes_row(LANES_GAUGES)->max);
+    struct drain_poll *query = mem_alloc(sizeof(*query));
+    query->scan = (struct load_report_thread_scan){.visit = drop_ids_in_use,
+                                                   .on_finished = reply_to_drain_poll};
+    query->from = from;
+    buf_init(&query->unused_ids, lanes_row(LANES_GAUGES)->max);
     /* the data came from a message, and the buffer holds the largest message */
-    CHECK_OK(buf_append(&question->left, read_raw(r, reader_left(r))));
-    load_report_tour_start(gauges, &question->tour);
+    CHECK_OK(buf_append(&query->unused_ids, read_raw(r, reader_left(r))));
+    load_report_scan_threads(reporter, &query->scan);
 }
 
 /* ---- polling the nodes ----------------------------------------------------------------------- */
 
-static bool is_unused(const struct load_report_wait *wait, const struct controller_heard *heard)
+static bool is_unused_on_all_nodes(const struct load_report_drain_wait *wait,
+                                   const struct controller_heard *live_nodes)
 {
-    for (size_t i = 0; i < heard->count; i++) {
-        if (!wait->unused[heard->ids[i]]) {
+    for (size_t i = 0; i < live_nodes->count; i++) {
+        if (!wait->unused[live_nodes->ids[i]]) {
             return false;
         }
     }
@@ -99,99 +101,105 @@ static bool is_unused(const struct load_report_wait *wait, const struct controll
 
 /* Completes the waits whose instance is unused on every reachable node. The waits are collected
  * first, because each done() callback may start or cancel other waits. */
-static void end_waits(struct load_report *gauges, const struct controller_heard *heard)
+static void complete_drain_waits(struct load_report *reporter,
+                                 const struct controller_heard *live_nodes)
 {
-    LIST_FOREACH_ENTRY (struct load_report_wait, wait, &gauges->waits.entries, request.link) {
-        if (is_unused(wait, heard)) {
-            list_push_back(&gauges->over, &wait->link);
+    LIST_FOREACH_ENTRY (struct load_report_drain_wait, wait, &reporter->waits.entries,
+                        request.link) {
+        if (is_unused_on_all_nodes(wait, live_nodes)) {
+            list_push_back(&reporter->completed, &wait->link);
         }
     }
-    for (struct list *link; (link = list_pop_front(&gauges->over)) != NULL;) {
-        struct load_report_drain *drain = CONTAINER_OF(link, struct load_report_wait, link)->drain;
-        load_report_drain_cancel(gauges, drain);
+    for (struct list *link; (link = list_pop_front(&reporter->completed)) != NULL;) {
+        struct load_report_drain *drain =
+            CONTAINER_OF(link, struct load_report_drain_wait, link)->drain;
+        load_report_drain_cancel(reporter, drain);
         drain->done(drain);
     }
 }
 
-void load_report_drain_hear_unused(struct load_report *gauges, raft_node_id from, struct reader *r)
+void load_report_drain_on_unused(struct load_report *reporter, raft_node_id from, struct reader *r)
 {
-    struct controller_heard heard;
+    struct controller_heard live_nodes;
     while (reader_left(r) > 0 && reader_ok(r)) {
-        struct pending_request *request = request_table_find(&gauges->waits, from, read_varint(r));
+        struct pending_request *request =
+            request_table_find(&reporter->waits, from, read_varint(r));
         if (request != NULL) {
-            CONTAINER_OF(request, struct load_report_wait, request)->unused[from] = true;
+            CONTAINER_OF(request, struct load_report_drain_wait, request)->unused[from] = true;
         }
     }
-    controller_heard_get(&gauges->controller, &heard);
-    end_waits(gauges, &heard);
+    controller_heard_get(&reporter->controller, &live_nodes);
+    complete_drain_waits(reporter, &live_nodes);
 }
 
-static void ask_about_waits(struct load_report *gauges, raft_node_id to)
+static void send_drain_poll(struct load_report *reporter, raft_node_id to)
 {
     struct buf body;
     buf_init(&body, lanes_row(LANES_GAUGES)->max);
     struct writer w = writer_of(&body);
-    write_u8(&w, LOAD_REPORT_ASK);
-    LIST_FOREACH_ENTRY (struct load_report_wait, wait, &gauges->waits.entries, request.link) {
+    write_u8(&w, LOAD_REPORT_POLL);
+    LIST_FOREACH_ENTRY (struct load_report_drain_wait, wait, &reporter->waits.entries,
+                        request.link) {
         if (!wait->unused[to]) {
             write_varint(&w, wait->request.id);
             write_blob(&w, bytes_of(wait->id, wait->len));
         }
     }
     if (body.len > 1) {
-        load_report_send(gauges, to, &w);
+        load_report_send_message(reporter, to, &w);
     }
     buf_done(&body);
 }
 
-static void on_ask_due(struct loop_timer *timer)
+static void on_drain_poll_due(struct loop_timer *timer)
 {
-    struct load_report *gauges = CONTAINER_OF(timer, struct load_report, ask);
-    struct loop *loop = gauges->controller.loop;
-    struct controller_heard heard;
-    controller_heard_get(&gauges->controller, &heard);
-    for (size_t i = 0; i < heard.count; i++) {
-        ask_about_waits(gauges, heard.ids[i]);
+    struct load_report *reporter = CONTAINER_OF(timer, struct load_report, poll_timer);
+    struct loop *loop = reporter->controller.loop;
+    struct controller_heard live_nodes;
+    controller_heard_get(&reporter->controller, &live_nodes);
+    for (size_t i = 0; i < live_nodes.count; i++) {
+        send_drain_poll(reporter, live_nodes.ids[i]);
     }
-    loop_timer_after(loop, timer, gauges->ask_pause, on_ask_due);
-    gauges->ask_pause =
-        gauges->ask_pause < ASK_PAUSE_MAX / 2 ? 2 * gauges->ask_pause : ASK_PAUSE_MAX;
-    end_waits(gauges, &heard); /* a node that had not responded may have become unreachable */
+    loop_timer_after(loop, timer, reporter->poll_delay, on_drain_poll_due);
+    reporter->poll_delay =
+        reporter->poll_delay < POLL_DELAY_MAX / 2 ? 2 * reporter->poll_delay : POLL_DELAY_MAX;
+    /* a node that had not responded may have become unreachable */
+    complete_drain_waits(reporter, &live_nodes);
 }
 
-void load_report_drain_start(struct load_report *gauges, struct bytes id,
+void load_report_drain_start(struct load_report *reporter, struct bytes id,
                              struct load_report_drain *drain)
 {
     CHECK(drain->wait == NULL && id.len > 0);
-    struct load_report_wait *wait = mem_alloc(sizeof(*wait) + id.len);
+    struct load_report_drain_wait *wait = mem_alloc(sizeof(*wait) + id.len);
     wait->drain = drain;
     wait->len = id.len;
     memcpy(wait->id, id.data, id.len);
     list_init(&wait->link);
-    (void)request_table_add(&gauges->waits, &wait->request, REQUEST_PEER_ANY);
+    (void)request_table_add(&reporter->waits, &wait->request, REQUEST_PEER_ANY);
     drain->wait = wait;
-    gauges->ask_pause = ASK_PAUSE_FIRST;
-    loop_timer_set(gauges->controller.loop, &gauges->ask, loop_now(gauges->controller.loop),
-                   on_ask_due);
+    reporter->poll_delay = POLL_DELAY_FIRST;
+    loop_timer_set(reporter->controller.loop, &reporter->poll_timer,
+                   loop_now(reporter->controller.loop), on_drain_poll_due);
 }
 
-void load_report_drain_cancel(struct load_report *gauges, struct load_report_drain *drain)
+void load_report_drain_cancel(struct load_report *reporter, struct load_report_drain *drain)
 {
-    struct load_report_wait *wait = drain->wait;
+    struct load_report_drain_wait *wait = drain->wait;
     if (wait == NULL) {
         return;
     }
     drain->wait = NULL;
     list_remove(&wait->link);
-    request_table_remove(&gauges->waits, &wait->request);
+    request_table_remove(&reporter->waits, &wait->request);
     mem_free(wait);
-    if (request_table_count(&gauges->waits) == 0) {
-        loop_timer_cancel(gauges->controller.loop, &gauges->ask);
+    if (request_table_count(&reporter->waits) == 0) {
+        loop_timer_cancel(reporter->controller.loop, &reporter->poll_timer);
     }
 }
 
-void load_report_drain_close(struct load_report *gauges)
+void load_report_drain_close(struct load_report *reporter)
 {
-    CHECK(request_table_count(&gauges->waits) == 0);
-    request_table_clear(&gauges->waits);
+    CHECK(request_table_count(&reporter->waits) == 0);
+    request_table_clear(&reporter->waits);
 }

@@ -24,9 +24,9 @@
 #include <pthread.h>
 
 /* The first byte of a message. */
-enum load_report_message {
+enum load_report_message_kind {
     LOAD_REPORT_REPORT = 1,
-    LOAD_REPORT_ASK = 2,
+    LOAD_REPORT_POLL = 2,
     LOAD_REPORT_UNUSED = 3,
     LOAD_REPORT_USAGE = 4
 };
@@ -40,11 +40,11 @@ struct node_usage {
 
 /* A thread scan: a task that visits each edge thread in turn and then returns to the controller
  * thread. The thread that it is currently on owns the task. */
-struct load_report_tour {
-    void (*visit)(struct load_report_tour *tour, struct load_report_source *source);
+struct load_report_thread_scan {
+    void (*visit)(struct load_report_thread_scan *scan, struct load_report_source *source);
     /* called on the controller thread after the last visit, even during shutdown */
-    void (*back)(struct load_report_tour *tour);
-    struct load_report *gauges;
+    void (*on_finished)(struct load_report_thread_scan *scan);
+    struct load_report *reporter;
     uint32_t at;
 };
 
@@ -55,10 +55,10 @@ struct load_report {
     struct hash_seed seed;
     /* each element is accessed only by its own edge thread */
     struct load_report_source *sources[NODE_EDGES_MAX];
-    uint32_t tours;
+    uint32_t scan_count;
     bool closing;
     /* State for load reports. */
-    struct load_report_tour round;
+    struct load_report_thread_scan round;
     struct map gathered; /* struct load_report_sample entries collected in the current round */
     struct map measured; /* CPU samples for the next round */
     clk_ns round_began;
@@ -66,18 +66,18 @@ struct load_report {
     bool in_round;
     bool round_due; /* true if another round must start when the current round ends */
     struct loop_timer tick;
-    struct loop_timer remind;
+    struct loop_timer repeat_timer;
     void (*measure)(void *self);
     void *measure_self;
     struct load_report_listener *listener;
-    clk_ns heard_until[NODE_ID_MAX + 1];
+    clk_ns current_until[NODE_ID_MAX + 1];
     struct node_status status;
     /* State for draining instances. */
-    struct request_table waits; /* of struct load_report_wait */
+    struct request_table waits; /* of struct load_report_drain_wait */
     /* entries of `waits` that are complete and whose done() is still to be called */
-    struct list over;
-    struct loop_timer ask;
-    clk_ns ask_pause;
+    struct list completed;
+    struct loop_timer poll_timer;
+    clk_ns poll_delay;
     /* State for usage. */
     pthread_mutex_t usage_lock; /* guards `usage` */
     struct node_usage usage[NODE_ID_MAX + 1];
@@ -86,21 +86,22 @@ struct load_report {
     uint64_t machine_measured_ms;
 };
 
-void load_report_tour_start(struct load_report *gauges, struct load_report_tour *tour);
+void load_report_scan_threads(struct load_report *reporter, struct load_report_thread_scan *scan);
 /* Sends a message to another node's controller thread. A message that cannot be sent is dropped,
  * because all messages are repeated periodically. */
-void load_report_send(struct load_report *gauges, raft_node_id to, const struct writer *message);
+void load_report_send_message(struct load_report *reporter, raft_node_id to,
+                              const struct writer *message);
 
 /* Starts the report timer if it is not running. Call when services may have been deployed. */
-void load_report_report_rouse(struct load_report *gauges);
-void load_report_report_hear(struct load_report *gauges, raft_node_id from, struct reader *r);
-void load_report_report_close(struct load_report *gauges);
+void load_report_start_timer(struct load_report *reporter);
+void load_report_receive_counts(struct load_report *reporter, raft_node_id from, struct reader *r);
+void load_report_collect_close(struct load_report *reporter);
 
-void load_report_drain_hear_ask(struct load_report *gauges, raft_node_id from, struct reader *r);
-void load_report_drain_hear_unused(struct load_report *gauges, raft_node_id from, struct reader *r);
-void load_report_drain_close(struct load_report *gauges);
+void load_report_drain_on_poll(struct load_report *reporter, raft_node_id from, struct reader *r);
+void load_report_drain_on_unused(struct load_report *reporter, raft_node_id from, struct reader *r);
+void load_report_drain_close(struct load_report *reporter);
 
-void load_report_usage_hear(struct load_report *gauges, raft_node_id from, struct reader *r);
-void load_report_usage_close(struct load_report *gauges);
+void load_report_usage_receive(struct load_report *reporter, raft_node_id from, struct reader *r);
+void load_report_usage_close(struct load_report *reporter);
 
 #endif

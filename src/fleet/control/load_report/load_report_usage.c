@@ -15,7 +15,7 @@ enum {
     USAGE_INSTANCES_MAX = 16384 /* of one node; further instances have no known usage */
 };
 
-static int by_instance(const void *a, const void *b)
+static int compare_instance_usage(const void *a, const void *b)
 {
     const struct instance_usage *one = a;
     const struct instance_usage *other = b;
@@ -25,7 +25,7 @@ static int by_instance(const void *a, const void *b)
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-static enum err read_instances(struct reader *r, struct buf *to)
+static enum err read_instance_usages(struct reader *r, struct buf *to)
 {
     while (reader_left(r) > 0) {
         struct instance_usage usage = {.number = 0};
@@ -45,7 +45,7 @@ static enum err read_instances(struct reader *r, struct buf *to)
     return ERR_OK;
 }
 
-void load_report_usage_hear(struct load_report *gauges, raft_node_id from, struct reader *r)
+void load_report_usage_receive(struct load_report *reporter, raft_node_id from, struct reader *r)
 {
     struct node_usage usage = {.until_us = clk_uptime_us() + USAGE_KEPT_US};
     usage.machine.cpu = read_varint(r);
@@ -53,45 +53,45 @@ void load_report_usage_hear(struct load_report *gauges, raft_node_id from, struc
     usage.machine.memory = read_varint(r);
     usage.machine.memory_total = read_varint(r);
     buf_init(&usage.instances, USAGE_INSTANCES_MAX * sizeof(struct instance_usage));
-    if (!reader_ok(r) || read_instances(r, &usage.instances) != ERR_OK) {
+    if (!reader_ok(r) || read_instance_usages(r, &usage.instances) != ERR_OK) {
         buf_done(&usage.instances);
         return;
     }
     if (usage.instances.len > 0) {
         qsort(usage.instances.data, usage.instances.len / sizeof(struct instance_usage),
-              sizeof(struct instance_usage), by_instance);
+              sizeof(struct instance_usage), compare_instance_usage);
     }
-    mutex_lock(&gauges->usage_lock);
-    buf_done(&gauges->usage[from].instances);
-    gauges->usage[from] = usage;
-    mutex_unlock(&gauges->usage_lock);
+    mutex_lock(&reporter->usage_lock);
+    buf_done(&reporter->usage[from].instances);
+    reporter->usage[from] = usage;
+    mutex_unlock(&reporter->usage_lock);
 }
 
 /* The CPU use is the average since the previous call, or since boot for the first call. */
-static void write_machine(struct load_report *gauges, struct writer *w)
+static void write_machine_usage(struct load_report *reporter, struct writer *w)
 {
     struct process_machine machine;
     process_machine_get("/", &machine);
     const uint64_t now_ms = (uint64_t)clk_uptime_us() / 1000;
-    const uint64_t busy_ms = machine.cpu_ms - min_u64(gauges->machine_cpu_ms, machine.cpu_ms);
-    const uint64_t cpu = busy_ms * 1000 / max_u64(now_ms - gauges->machine_measured_ms, 1);
-    gauges->machine_cpu_ms = machine.cpu_ms;
-    gauges->machine_measured_ms = now_ms;
+    const uint64_t busy_ms = machine.cpu_ms - min_u64(reporter->machine_cpu_ms, machine.cpu_ms);
+    const uint64_t cpu = busy_ms * 1000 / max_u64(now_ms - reporter->machine_measured_ms, 1);
+    reporter->machine_cpu_ms = machine.cpu_ms;
+    reporter->machine_measured_ms = now_ms;
     write_varint(w, min_u64(cpu, machine.processors * 1000));
     write_varint(w, machine.processors);
     write_varint(w, machine.memory_used_bytes);
     write_varint(w, machine.memory_bytes);
 }
 
-void load_report_usage_publish(struct load_report *gauges, const struct instance_usage *instances,
+void load_report_usage_publish(struct load_report *reporter, const struct instance_usage *instances,
                                size_t count)
 {
-    struct controller_heard heard;
+    struct controller_heard live_nodes;
     struct buf body;
     buf_init(&body, lanes_row(LANES_GAUGES)->max);
     struct writer w = writer_of(&body);
     write_u8(&w, LOAD_REPORT_USAGE);
-    write_machine(gauges, &w);
+    write_machine_usage(reporter, &w);
     for (size_t i = 0; i < min_u64(count, USAGE_INSTANCES_MAX); i++) {
         write_blob(&w, bytes_of_str(instances[i].service));
         write_varint(&w, instances[i].number);
@@ -101,69 +101,71 @@ void load_report_usage_publish(struct load_report *gauges, const struct instance
         write_varint(&w, instances[i].cpu);
         write_varint(&w, instances[i].memory);
     }
-    controller_heard_get(&gauges->controller, &heard);
-    for (size_t i = 0; i < heard.count; i++) {
-        if (heard.ids[i] == heard.self || node_level(gauges->controller.node) >= LEVEL_THIRD) {
-            load_report_send(gauges, heard.ids[i], &w);
+    controller_heard_get(&reporter->controller, &live_nodes);
+    for (size_t i = 0; i < live_nodes.count; i++) {
+        if (live_nodes.ids[i] == live_nodes.self ||
+            node_level(reporter->controller.node) >= LEVEL_THIRD) {
+            load_report_send_message(reporter, live_nodes.ids[i], &w);
         }
     }
     buf_done(&body);
 }
 
-void load_report_usage_close(struct load_report *gauges)
+void load_report_usage_close(struct load_report *reporter)
 {
-    mutex_lock(&gauges->usage_lock);
-    for (size_t i = 0; i < COUNT_OF(gauges->usage); i++) {
-        buf_done(&gauges->usage[i].instances);
-        gauges->usage[i].until_us = 0;
+    mutex_lock(&reporter->usage_lock);
+    for (size_t i = 0; i < COUNT_OF(reporter->usage); i++) {
+        buf_done(&reporter->usage[i].instances);
+        reporter->usage[i].until_us = 0;
     }
-    mutex_unlock(&gauges->usage_lock);
+    mutex_unlock(&reporter->usage_lock);
 }
 
 /* ---- lookup ---------------------------------------------------------------------------------- */
 
 /* Returns NULL if the node's usage is unknown. The caller holds the lock. */
-static const struct node_usage *usage_of(const struct load_report *gauges, raft_node_id node)
+static const struct node_usage *find_node_usage(const struct load_report *reporter,
+                                                raft_node_id node)
 {
-    const bool is_known = node <= NODE_ID_MAX && clk_uptime_us() < gauges->usage[node].until_us;
-    return is_known ? &gauges->usage[node] : NULL;
+    const bool is_known = node <= NODE_ID_MAX && clk_uptime_us() < reporter->usage[node].until_us;
+    return is_known ? &reporter->usage[node] : NULL;
 }
 
-bool load_report_usage_of_node(struct load_report *gauges, raft_node_id node,
+bool load_report_usage_of_node(struct load_report *reporter, raft_node_id node,
                                struct machine_usage *ret_usage)
 {
-    if (gauges == NULL) {
+    if (reporter == NULL) {
         return false;
     }
-    mutex_lock(&gauges->usage_lock);
-    const struct node_usage *usage = usage_of(gauges, node);
+    mutex_lock(&reporter->usage_lock);
+    const struct node_usage *usage = find_node_usage(reporter, node);
     if (usage != NULL) {
         *ret_usage = usage->machine;
     }
-    mutex_unlock(&gauges->usage_lock);
+    mutex_unlock(&reporter->usage_lock);
     return usage != NULL;
 }
 
-bool load_report_usage_of_instance(struct load_report *gauges, raft_node_id node,
+bool load_report_usage_of_instance(struct load_report *reporter, raft_node_id node,
                                    struct bytes service, uint32_t number,
                                    struct instance_usage *ret_usage)
 {
     struct instance_usage key = {.number = number};
     const struct instance_usage *found = NULL;
-    if (gauges == NULL || service.len > MANIFEST_NAME_MAX) {
+    if (reporter == NULL || service.len > MANIFEST_NAME_MAX) {
         return false;
     }
     memcpy(key.service, service.data, service.len);
-    mutex_lock(&gauges->usage_lock);
-    const struct node_usage *usage = usage_of(gauges, node);
+    mutex_lock(&reporter->usage_lock);
+    const struct node_usage *usage = find_node_usage(reporter, node);
     if (usage != NULL && usage->instances.len > 0) {
         found = bsearch(&key, usage->instances.data, usage->instances.len / sizeof(key),
-                        sizeof(key), by_instance);
+                        sizeof(key), compare_instance_usage);
     }
     if (found != NULL) {
         *ret_usage = *found;
     }
-    mutex_unlock(&gauges->usage_lock);
+    mutex_unlock(&reporter->usage_lock);
     return found != NULL;
 }
 
@@ -191,24 +193,25 @@ static enum err print_metric(const struct buf *instances, enum metric_id id, str
     return ERR_OK;
 }
 
-static enum err print_usage(struct metrics_source *source, struct buf *to)
+static enum err print_usage_metrics(struct metrics_source *source, struct buf *to)
 {
     static const enum metric_id IDS[] = {METRIC_INSTANCE_CPU, METRIC_INSTANCE_MEMORY,
                                          METRIC_INSTANCE_RESTARTS};
-    struct load_report *gauges = CONTAINER_OF(source, struct load_report, usage_metrics);
+    struct load_report *reporter = CONTAINER_OF(source, struct load_report, usage_metrics);
     enum err err = ERR_OK;
-    mutex_lock(&gauges->usage_lock);
-    const struct node_usage *usage = usage_of(gauges, node_config(gauges->controller.node)->id);
+    mutex_lock(&reporter->usage_lock);
+    const struct node_usage *usage =
+        find_node_usage(reporter, node_config(reporter->controller.node)->id);
     const bool has_instances = usage != NULL && usage->instances.len > 0;
     for (size_t i = 0; has_instances && err == ERR_OK && i < COUNT_OF(IDS); i++) {
         err = print_metric(&usage->instances, IDS[i], to);
     }
-    mutex_unlock(&gauges->usage_lock);
+    mutex_unlock(&reporter->usage_lock);
     return err;
 }
 
-void load_report_usage_metrics(struct load_report *gauges, struct metrics_set *set)
+void load_report_usage_metrics(struct load_report *reporter, struct metrics_set *set)
 {
-    gauges->usage_metrics.print = print_usage;
-    metrics_add_source(set, &gauges->usage_metrics);
+    reporter->usage_metrics.print = print_usage_metrics;
+    metrics_add_source(set, &reporter->usage_metrics);
 }

@@ -34,18 +34,18 @@ struct machine_usage {
 
 /* Measures this machine, and publishes the result together with the usage of this node's instances.
  * Call it on the controller thread. `instances` is borrowed. */
-void load_report_usage_publish(struct load_report *gauges, const struct instance_usage *instances,
+void load_report_usage_publish(struct load_report *reporter, const struct instance_usage *instances,
                                size_t count);
 
 /* These two return false if the usage is unknown, or if `reporter` is NULL. Any thread may call
  * them. */
-bool load_report_usage_of_node(struct load_report *gauges, raft_node_id node,
+bool load_report_usage_of_node(struct load_report *reporter, raft_node_id node,
                                struct machine_usage *ret_usage);
-bool load_report_usage_of_instance(struct load_report *gauges, raft_node_id node,
+bool load_report_usage_of_instance(struct load_report *reporter, raft_node_id node,
                                    struct bytes service, uint32_t number,
                                    struct instance_usage *ret_usage);
 
 /* Adds the usage of this node's instances to `set`. */
-void load_report_usage_metrics(struct load_report *gauges, struct metrics_set *set);
+void load_report_usage_metrics(struct load_report *reporter, struct metrics_set *set);
 
 #endif

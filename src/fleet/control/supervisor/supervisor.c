@@ -64,7 +64,7 @@ static void open_supervisor(struct controller *controller)
     controller_watch(controller, 0, TABLE_FLEET, bytes_of(NULL, 0), supervisor_rows_changed);
     controller_watch(controller, CATALOG_GROUP, TABLE_CHECKS, bytes_of(NULL, 0),
                      supervisor_listing_changed);
-    load_report_set_meter(s->beside.gauges, supervisor_measure, s);
+    load_report_set_cpu_meter(s->beside.gauges, supervisor_measure, s);
     supervisor_volumes_open(s);
     s->exec = (struct tunnel_handler){.kind = EXEC_TUNNEL_KIND, .open = supervisor_exec_open};
     tunnel_handler_add(s->beside.tunnels, &s->exec);
@@ -104,7 +104,7 @@ static void close_when_unasked(struct loop_timer *timer)
 static void close_supervisor(struct controller *controller)
 {
     struct supervisor *s = CONTAINER_OF(controller, struct supervisor, controller);
-    load_report_set_meter(s->beside.gauges, NULL, NULL);
+    load_report_set_cpu_meter(s->beside.gauges, NULL, NULL);
     tunnel_handler_remove(s->beside.tunnels, &s->exec);
     supervisor_reports_close(s);
     supervisor_outputs_close(s);

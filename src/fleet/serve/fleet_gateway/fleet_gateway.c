@@ -180,7 +180,7 @@ static bool is_instance_in_use(struct load_report_source *source, struct bytes i
 
 static void on_request_queued(void *self)
 {
-    load_report_hurry(self);
+    load_report_send_now(self);
 }
 
 /* ---- starting and stopping ------------------------------------------------------------------- */
@@ -198,7 +198,7 @@ static enum err start_watching_deployments(void *report, struct deployment_follo
     fleet->listener.event = on_fleet_event;
     list_init(&fleet->read.link);
     buf_init(&fleet->due, DUE_MAX);
-    load_report_attach(report, follower->edge, &fleet->source);
+    load_report_set_source(report, follower->edge, &fleet->source);
     gateway_edge_set_waker(follower->proxy, on_request_queued, report);
     node_listen(follower->edge, &fleet->listener);
     schedule_deployment_read(fleet, (struct bytes){NULL, 0});
@@ -220,7 +220,7 @@ static void free_fleet_gateway(struct deployment_follower *follower)
 {
     struct fleet_gateway *fleet = follower->state;
     if (fleet != NULL) {
-        load_report_attach(fleet->report, follower->edge, NULL);
+        load_report_set_source(fleet->report, follower->edge, NULL);
         mem_free(fleet);
         follower->state = NULL;
     }

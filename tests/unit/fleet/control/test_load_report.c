@@ -126,7 +126,7 @@ static void do_listen(void *self)
     struct played_node *node = self;
     node->listener = (struct load_report_listener){on_counted, on_wanted, on_reported};
     load_report_listen(node->gauges, &node->listener);
-    load_report_set_meter(node->gauges, measure, node->gauges);
+    load_report_set_cpu_meter(node->gauges, measure, node->gauges);
     has_run(NULL);
 }
 
@@ -136,9 +136,9 @@ static void do_attach(void *self)
     for (size_t i = 0; i < (size_t)NODES * EDGES; i++) {
         if (edge == &nodes[i / EDGES].edges[i % EDGES]) {
             edge->source = (struct load_report_source){edge_collect, edge_uses};
-            load_report_attach(nodes[i / EDGES].gauges,
-                               node_edge_at(cluster.nodes[i / EDGES], (uint32_t)(i % EDGES)),
-                               &edge->source);
+            load_report_set_source(nodes[i / EDGES].gauges,
+                                   node_edge_at(cluster.nodes[i / EDGES], (uint32_t)(i % EDGES)),
+                                   &edge->source);
         }
     }
     has_run(NULL);
@@ -146,7 +146,7 @@ static void do_attach(void *self)
 
 static void do_hurry(void *self)
 {
-    load_report_hurry(self);
+    load_report_send_now(self);
     has_run(NULL);
 }
 
