@@ -34,7 +34,7 @@ const char *compose_to_dns_label(struct compose_project *project, const char *te
 {
     char label[LABEL_MAX + 1];
     size_t len = 0;
-    if (manifest_name_fault(bytes_of_str(text)) == NULL) {
+    if (manifest_validate_name(bytes_of_str(text)) == NULL) {
         return text;
     }
     for (const char *at = text; *at != '\0' && len < LABEL_MAX; at++) {

@@ -86,7 +86,7 @@ static int run_job(const struct cli_work *work, const char *body)
     json_t *answer = NULL;
     int code = CLIENT_OK;
     (void)snprintf(name, sizeof(name), "%s", work->words.at[0]);
-    if (manifest_name_fault(bytes_of_str(work->words.at[0])) != NULL) {
+    if (manifest_validate_name(bytes_of_str(work->words.at[0])) != NULL) {
         code = deploy_job_file(work, name);
     }
     cli_watch_open(&watch, work);

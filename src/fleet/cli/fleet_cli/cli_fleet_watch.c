@@ -23,7 +23,7 @@ enum {
 int cli_fleet_service_path(const struct cli_work *work, const char *name, const char *suffix,
                            char dest[CLI_FLEET_PATH_MAX])
 {
-    const char *fault = manifest_name_fault(bytes_of_str(name));
+    const char *fault = manifest_validate_name(bytes_of_str(name));
     if (fault != NULL) {
         return cli_usage(work->call, "invalid service name \"%.70s\": %s", name, fault);
     }

@@ -206,7 +206,7 @@ static void write_nested_keys(struct writer *w, const char *above, const struct 
         const json_t *preset = json_object_get(defaults, field->name);
         char key[CLI_NAME_MAX];
         (void)snprintf(key, sizeof(key), "%s%s%s", above, above[0] != '\0' ? "." : "",
-                       manifest_key_of(field));
+                       manifest_field_key(field));
         if (description_of_key(key) != NULL) {
             write_key(w, key, field, preset);
         } else {

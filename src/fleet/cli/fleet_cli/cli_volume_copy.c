@@ -417,7 +417,7 @@ static int restore_volume(struct volume_copy *c)
 
 int cli_volume_restore(const struct cli_work *work)
 {
-    if (manifest_name_fault(bytes_of_str(work->words.at[0])) != NULL) {
+    if (manifest_validate_name(bytes_of_str(work->words.at[0])) != NULL) {
         return cli_usage(work->call, "invalid volume name \"%s\": use a-z, 0-9 and hyphens",
                          work->words.at[0]);
     }

@@ -212,7 +212,7 @@ static void warn_of_unsupported_ports(const struct image *image)
     const struct image_string_list *ports = &image->config.ports;
     for (size_t i = 0; i < ports->count; i++) {
         struct manifest_port port;
-        if (!manifest_port_read(ports->items[i], &port)) {
+        if (!manifest_parse_port(ports->items[i], &port)) {
             char text[32];
             (void)snprintf(text, sizeof(text), "%.*s", BYTES_PRINT(ports->items[i]));
             text_hide_controls((uint8_t *)text, strlen(text));

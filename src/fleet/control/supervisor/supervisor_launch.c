@@ -360,7 +360,7 @@ static void add_image_variables(struct launch *launch)
     const struct image_config *image = supervised_image(launch->it);
     /* backwards, because the image's last value of a name counts */
     for (size_t i = image != NULL ? image->env.count : 0; i > 0; i--) {
-        const struct manifest_pair pair = manifest_split(image->env.items[i - 1], '=');
+        const struct manifest_text_pair pair = manifest_split(image->env.items[i - 1], '=');
         add_variable(launch, pair.first, pair.second, SHIM_PLAIN);
     }
 }
@@ -463,7 +463,7 @@ static struct shim_spec spec_of_launch(struct launch *launch)
         .limits = {m->limit.cpu, m->limit.cpu_max, m->limit.memory, m->limit.pids},
         .files = m->limit.files,
         .writable = list_writable(launch),
-        .network_slot = it->memo.mapped_count > 0 ? it->memo.mapped[0].outer : 0,
+        .network_slot = it->memo.mapped_count > 0 ? it->memo.mapped[0].node_port : 0,
         .when = SHIM_NEVER,
         .stop_signal = signals[m->stop.signal],
         .grace = m->stop.grace};

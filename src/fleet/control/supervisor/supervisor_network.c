@@ -127,7 +127,7 @@ static enum err take_links(struct supervised *it, bool *ret_has_any, struct err_
     for (uint32_t i = 0; i < it->manifest.needs.count && err == ERR_OK; i++) {
         const struct bytes name = it->manifest.needs.at[i].name;
         struct port port;
-        if (manifest_name_fault(name) != NULL) {
+        if (manifest_validate_name(name) != NULL) {
             continue; /* a queue or a registry */
         }
         *ret_has_any = true;
@@ -158,7 +158,7 @@ static enum err take_links(struct supervised *it, bool *ret_has_any, struct err_
 static bool map_port(struct supervised_memo *memo, struct bytes text)
 {
     struct manifest_port port;
-    if (!manifest_port_read(text, &port)) {
+    if (!manifest_parse_port(text, &port)) {
         return true; /* an image's range or other protocol, of which `flotilla deploy` warns */
     }
     for (uint32_t i = 0; i < memo->mapped_count; i++) {
@@ -177,7 +177,7 @@ static uint16_t lower_tcp_port(uint16_t lowest, struct bytes text)
 {
     struct manifest_port port;
     const bool is_lower =
-        manifest_port_read(text, &port) && !port.is_udp && (lowest == 0 || port.number < lowest);
+        manifest_parse_port(text, &port) && !port.is_udp && (lowest == 0 || port.number < lowest);
     return is_lower ? port.number : lowest;
 }
 
@@ -262,11 +262,11 @@ static enum err take_container_ports(struct supervised *it, size_t listed, struc
     for (size_t i = 0; i < it->memo.mapped_count; i++) {
         struct manifest_port *port = &it->memo.mapped[i];
         TRY(ports_take(&s->ports, &s->host, &it->held[i], note));
-        port->outer = it->held[i].number;
+        port->node_port = it->held[i].number;
         if (i < listed) {
-            port->number = port->number != 0 ? port->number : port->outer;
+            port->number = port->number != 0 ? port->number : port->node_port;
             ports_give_back(&s->ports, &it->ports[i]);
-            it->ports[i] = (struct port){.number = port->outer, .claim = -1};
+            it->ports[i] = (struct port){.number = port->node_port, .claim = -1};
         }
     }
     return ERR_OK;
@@ -312,7 +312,7 @@ struct bytes supervised_ports_text(const struct supervised *it, char dest[NETWOR
     for (uint32_t i = 0; i < it->memo.mapped_count; i++) {
         const struct manifest_port *port = &it->memo.mapped[i];
         len += (size_t)snprintf(dest + len, NETWORK_PORTS_TEXT_MAX - len, "%s%u:%u%s",
-                                i > 0 ? "," : "", port->outer, port->number,
+                                i > 0 ? "," : "", port->node_port, port->number,
                                 port->is_udp ? "/udp" : "");
     }
     return bytes_of(dest, len);

@@ -80,13 +80,13 @@ static void plan_listener(struct planning *p, uint16_t slot, const struct net_ad
 
 static void plan_instance(struct planning *p, const struct supervised *it)
 {
-    const uint16_t slot = it->memo.mapped_count > 0 ? it->memo.mapped[0].outer : 0;
+    const uint16_t slot = it->memo.mapped_count > 0 ? it->memo.mapped[0].node_port : 0;
     for (uint32_t i = 0; i < it->memo.mapped_count; i++) {
         const struct manifest_port *port = &it->memo.mapped[i];
         const struct netplan_entry entry = {.kind = NETPLAN_HOST_PORT,
                                             .is_udp = port->is_udp,
                                             .address = supervisor_ipv4_of(&p->supervisor->host),
-                                            .port = port->outer,
+                                            .port = port->node_port,
                                             .slot = slot,
                                             .name = it->id};
         plan_one_target(p, entry,
@@ -186,7 +186,7 @@ static enum err add_backend(void *context, const struct registry_instance *insta
     }
     for (struct bytes text; text_next_item(&ports, &text);) {
         struct manifest_port port;
-        if (manifest_port_read(text, &port)) {
+        if (manifest_parse_port(text, &port)) {
             add_backend_port(p, &backend, port);
         }
     }
@@ -214,7 +214,7 @@ static void plan_backends(struct planning *p, struct netplan_entry entry, uint16
                 netplan_write_target(
                     &w, is_near ? (struct netplan_endpoint){NETPLAN_CONTAINERS | b->at.port,
                                                             port.number}
-                                : (struct netplan_endpoint){b->at.address, port.outer});
+                                : (struct netplan_endpoint){b->at.address, port.node_port});
                 break;
             }
         }
@@ -270,11 +270,12 @@ static void plan_published_ports(struct planning *p, struct bytes name)
 {
     for (uint32_t i = 0; i < p->manifest.publish.count; i++) {
         struct manifest_port port;
-        if (manifest_port_read(p->manifest.publish.at[i].name, &port)) {
+        if (manifest_parse_port(p->manifest.publish.at[i].name, &port)) {
             const struct netplan_entry entry = {.kind = NETPLAN_RELAY,
                                                 .is_udp = port.is_udp,
                                                 .address = p->supervisor->cfg.publish_address,
-                                                .port = port.outer != 0 ? port.outer : port.number,
+                                                .port = port.node_port != 0 ? port.node_port
+                                                                            : port.number,
                                                 .name = name};
             plan_backends(p, entry, port.number);
         }

@@ -219,7 +219,7 @@ void supervisor_network_open(struct supervisor *s)
         const uint32_t count = it->memo.mapped_count;
         it->held = count > 0 ? mem_alloc_array(count, sizeof(*it->held)) : NULL;
         for (uint32_t i = 0; i < count; i++) {
-            it->held[i] = ports_take_again(it->memo.mapped[i].outer);
+            it->held[i] = ports_take_again(it->memo.mapped[i].node_port);
         }
     }
     controller_watch(&s->controller, 0, TABLE_FLEET, bytes_of(NULL, 0), on_routing_changed);

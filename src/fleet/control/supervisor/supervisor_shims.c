@@ -43,7 +43,7 @@ static void write_shims_memo(const struct supervised_memo *memo, struct buf *to)
     write_varint(&w, memo->mapped_count);
     for (uint32_t i = 0; i < memo->mapped_count; i++) {
         write_u16(&w, memo->mapped[i].number);
-        write_u16(&w, memo->mapped[i].outer);
+        write_u16(&w, memo->mapped[i].node_port);
         write_u8(&w, memo->mapped[i].is_udp);
     }
     write_varint(&w, MANIFEST_PORTS_MAX - MEMO_FIRST_PORTS);
@@ -82,7 +82,7 @@ static struct supervised_memo read_shims_memo(struct bytes kept)
     }
     for (uint32_t i = 0; i < memo.mapped_count; i++) {
         memo.mapped[i].number = read_u16(&r);
-        memo.mapped[i].outer = read_u16(&r);
+        memo.mapped[i].node_port = read_u16(&r);
         memo.mapped[i].is_udp = read_u8(&r) != 0;
     }
     const uint64_t further = reader_left(&r) > 0 ? read_varint(&r) : 0;

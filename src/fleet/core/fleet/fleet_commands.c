@@ -212,7 +212,7 @@ enum err fleet_apply_deploy(struct apply *a, uint16_t kind, struct reader *r)
     }
     /* Older nodes reject an unknown key, or a value past their limits, with this very result. */
     if (kind < fleet_deploy_kind(given.release.manifest)) {
-        return apply_refuse(a, ERR_BAD_INPUT, MANIFEST_UNSOUND);
+        return apply_refuse(a, ERR_BAD_INPUT, MANIFEST_INVALID);
     }
     struct loaded_service w = {.required_revision = required_revision};
     manifest_arena_init(&w.arena);

@@ -72,7 +72,7 @@ static bool read_plan_step(struct reader *r, struct plan_step *step)
         (void)read_u8(r);
         step->volume = read_blob(r, MANIFEST_NAME_MAX);
         step->node = read_u32(r);
-        return section.len > 0 && step->node != 0 && manifest_name_fault(step->volume) == NULL;
+        return section.len > 0 && step->node != 0 && manifest_validate_name(step->volume) == NULL;
     }
     if (step->type == STEP_DROP) {
         (void)read_u8(r);

@@ -127,7 +127,8 @@ static bool has_valid_row_key(const struct fleet_row *row)
 {
     const struct row_layout *layout = find_row_layout(row->kind);
     return layout != NULL && layout->numbered == (row->number > 0) &&
-           (row->kind == FLEET_NODE ? row->name.len == 0 : manifest_name_fault(row->name) == NULL);
+           (row->kind == FLEET_NODE ? row->name.len == 0
+                                    : manifest_validate_name(row->name) == NULL);
 }
 
 struct bytes fleet_key_encode(enum fleet_row_kind kind, struct bytes name, uint32_t number,

@@ -276,7 +276,7 @@ enum err fleet_apply_volume(struct apply *a, struct reader *r)
     given.node = read_u32(r);
     given.id = read_u64(r);
     if (!apply_body_whole(r) || operation > FLEET_VOLUME_DELETED ||
-        manifest_name_fault(name) != NULL ||
+        manifest_validate_name(name) != NULL ||
         (operation != FLEET_VOLUME_REMOVE && (given.node == 0 || given.id == 0))) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }

@@ -51,7 +51,7 @@ static struct manifest default_manifest(void)
     };
 }
 
-bool manifest_step_read(struct bytes text, struct manifest_step *ret_step)
+bool manifest_parse_step(struct bytes text, struct manifest_canary_step *ret_step)
 {
     size_t sign = bytes_find(text, '%');
     uint64_t share = 0;
@@ -63,24 +63,24 @@ bool manifest_step_read(struct bytes text, struct manifest_step *ret_step)
     bool holds = bytes_has_prefix(rest, BYTES_LITERAL("for ")) &&
                  text_read_time_ms(text_trim(bytes_from(rest, 4)), &hold_ms) == ERR_OK &&
                  hold_ms <= HOLD_LONGEST_MS;
-    *ret_step = (struct manifest_step){(uint32_t)share, holds ? CLK_MS(hold_ms) : 0};
+    *ret_step = (struct manifest_canary_step){(uint32_t)share, holds ? CLK_MS(hold_ms) : 0};
     return share > 0 && (holds || (rest.len == 0 && share == ALL));
 }
 
-bool manifest_step_at(const struct manifest *manifest, uint32_t place,
-                      struct manifest_step *ret_step)
+bool manifest_step_at(const struct manifest *manifest, uint32_t index,
+                      struct manifest_canary_step *ret_step)
 {
     const struct shape_list *steps = &manifest->rollout.steps;
-    return place < steps->count && manifest_step_read(steps->at[place].name, ret_step) &&
+    return index < steps->count && manifest_parse_step(steps->at[index].name, ret_step) &&
            (ret_step->share < ALL || ret_step->hold > 0);
 }
 
-static const char *steps_fault(const struct shape_list *steps)
+static const char *validate_canary_steps(const struct shape_list *steps)
 {
     uint32_t before = 0;
     for (uint32_t i = 0; i < steps->count; i++) {
-        struct manifest_step step;
-        if (!manifest_step_read(steps->at[i].name, &step) || step.share <= before) {
+        struct manifest_canary_step step;
+        if (!manifest_parse_step(steps->at[i].name, &step) || step.share <= before) {
             return "each of rollout.steps has a larger share than the one before";
         }
         before = step.share;
@@ -88,7 +88,7 @@ static const char *steps_fault(const struct shape_list *steps)
     return NULL;
 }
 
-static const char *probe_fault(const struct manifest *m, const struct manifest_probe *probe)
+static const char *validate_probe(const struct manifest *m, const struct manifest_probe *probe)
 {
     if ((probe->get.len > 0) + (probe->run.len > 0) + (probe->exec.count > 0) + probe->notify > 1) {
         return probe->exec.count > 0 ? "a probe has only one of get, run, exec and notify"
@@ -109,7 +109,7 @@ static const char *probe_fault(const struct manifest *m, const struct manifest_p
                                           : NULL;
 }
 
-static const char *scale_fault(const struct manifest *m)
+static const char *validate_scale(const struct manifest *m)
 {
     const struct manifest_targets *on = &m->scale.on;
     bool by_requests = on->inflight > 0 || on->rps > 0;
@@ -149,12 +149,12 @@ static bool has_container_variable(const struct shape_list *variables)
     return found;
 }
 
-static const char *manifest_fault(const struct manifest *m)
+static const char *validate_manifest(const struct manifest *m)
 {
     /* Nodes of feature level 2 reject such a name as part of the schema, before any other rule. */
     if (!manifest_is_container(m) &&
         (has_container_variable(&m->env) || has_container_variable(&m->files))) {
-        return MANIFEST_UNSOUND;
+        return MANIFEST_INVALID;
     }
     bool portless = m->listen == MANIFEST_LISTEN_NONE || m->job.given;
     const bool needs_run = !manifest_is_container(m) && !m->site.given;
@@ -189,25 +189,25 @@ static const char *manifest_fault(const struct manifest *m)
     if (m->lease < 2 * m->stop.grace) {
         return "the lease is at least twice stop.grace, which begins before the lease ends";
     }
-    const char *fault = manifest_static_fault(m);
-    fault = fault != NULL ? fault : probe_fault(m, &m->health.ready);
-    fault = fault != NULL ? fault : probe_fault(m, &m->health.live);
-    fault = fault != NULL ? fault : scale_fault(m);
-    fault = fault != NULL ? fault : manifest_container_fault(m);
-    fault = fault != NULL ? fault : manifest_volumes_fault(m);
-    fault = fault != NULL ? fault : manifest_network_fault(m);
-    return fault != NULL ? fault : steps_fault(&m->rollout.steps);
+    const char *fault = manifest_validate_static(m);
+    fault = fault != NULL ? fault : validate_probe(m, &m->health.ready);
+    fault = fault != NULL ? fault : validate_probe(m, &m->health.live);
+    fault = fault != NULL ? fault : validate_scale(m);
+    fault = fault != NULL ? fault : manifest_validate_container(m);
+    fault = fault != NULL ? fault : manifest_validate_volumes(m);
+    fault = fault != NULL ? fault : manifest_validate_network(m);
+    return fault != NULL ? fault : validate_canary_steps(&m->rollout.steps);
 }
 
 /* Fills in the defaults that depend on other fields. */
-static void complete_manifest(struct manifest *m)
+static void fill_dependent_defaults(struct manifest *m)
 {
     struct manifest_targets *on = &m->scale.on;
     if (m->scale.max == 0) {
         m->scale.max = m->scale.min > 0 ? m->scale.min : 1;
     }
-    bool aimless = on->inflight + on->rps + on->cpu + on->queue.len + on->query.len == 0;
-    if (aimless && m->scale.max > m->scale.min && m->listen != MANIFEST_LISTEN_NONE) {
+    bool has_no_target = on->inflight + on->rps + on->cpu + on->queue.len + on->query.len == 0;
+    if (has_no_target && m->scale.max > m->scale.min && m->listen != MANIFEST_LISTEN_NONE) {
         on->inflight = INFLIGHT_DEFAULT;
     }
     /* Otherwise the default of 15 s per attempt would end the request before a longer timeout. */
@@ -228,9 +228,9 @@ enum err manifest_load(struct bytes fields, struct arena *arena, struct manifest
                        const char **ret_reason)
 {
     *ret_manifest = default_manifest();
-    *ret_reason = MANIFEST_UNSOUND;
+    *ret_reason = MANIFEST_INVALID;
     TRY(shape_load(&MANIFEST_SHAPE, fields, arena, ret_manifest));
-    complete_manifest(ret_manifest);
-    *ret_reason = manifest_fault(ret_manifest);
+    fill_dependent_defaults(ret_manifest);
+    *ret_reason = validate_manifest(ret_manifest);
     return *ret_reason == NULL ? ERR_OK : ERR_BAD_INPUT;
 }

@@ -55,12 +55,12 @@ enum {
  * the prefix. */
 #define MANIFEST_REGISTRY BYTES_LITERAL("registry:")
 /* The reason that manifest_load gives for a row that does not fit the schema. */
-#define MANIFEST_UNSOUND "this is no sound service file"
+#define MANIFEST_INVALID "this is no sound service file"
 #define MANIFEST_VARIABLE_RULE                                                                     \
     "a variable name must consist of letters, digits and _ (in a container also . - : [ ]), and "  \
     "must not begin with a digit"
 
-enum manifest_listen {
+enum manifest_listen_mode {
     MANIFEST_LISTEN_PORT,    /* the process binds $PORT itself */
     MANIFEST_LISTEN_INHERIT, /* the process inherits bound sockets, as in sd_listen_fds(3) */
     MANIFEST_LISTEN_NONE     /* a background worker: has no port and is not in the registry */
@@ -72,13 +72,13 @@ enum manifest_protocol {
     MANIFEST_H2
 };
 
-enum manifest_when {
+enum manifest_restart_policy {
     MANIFEST_ALWAYS,
     MANIFEST_ON_FAILURE,
     MANIFEST_NEVER
 };
 
-enum manifest_signal {
+enum manifest_stop_signal {
     MANIFEST_TERM,
     MANIFEST_INT,
     MANIFEST_QUIT,
@@ -132,7 +132,7 @@ struct manifest_health {
 };
 
 struct manifest_restart {
-    uint8_t when; /* enum manifest_when */
+    uint8_t when; /* enum manifest_restart_policy */
     /* restarts allowed on one node per `within`; after that the instance is rescheduled */
     uint32_t budget;
     clk_ns within;
@@ -140,7 +140,7 @@ struct manifest_restart {
 
 struct manifest_stop {
     clk_ns drain;    /* time allowed for requests in progress to finish */
-    uint8_t signal;  /* enum manifest_signal */
+    uint8_t signal;  /* enum manifest_stop_signal */
     bool has_signal; /* true if the file sets `signal`, which then overrides the image's */
     clk_ns grace;    /* time between the stop signal and SIGKILL */
 };
@@ -175,7 +175,7 @@ struct manifest_scale {
     uint32_t held;   /* maximum requests per node that may wait for the first instance */
 };
 
-enum manifest_low_traffic {
+enum manifest_low_traffic_policy {
     MANIFEST_PROMOTE,
     MANIFEST_WAIT, /* wait for more requests until `deadline`, then roll back */
     MANIFEST_ROLLBACK
@@ -195,7 +195,7 @@ struct manifest_fail {
 struct manifest_rollout {
     struct shape_list steps; /* canary steps; read them with manifest_step_at */
     struct manifest_fail fail;
-    uint8_t low_traffic; /* enum manifest_low_traffic */
+    uint8_t low_traffic; /* enum manifest_low_traffic_policy */
     clk_ns hold_max;     /* how long a step may be extended when it has too few requests */
     /* how long a new instance must stay ready before the next instance is replaced */
     clk_ns healthy;
@@ -279,7 +279,7 @@ struct manifest {
     /* User to run as. If empty, the service's own user where the node can isolate services,
      * otherwise the server's user. */
     struct bytes user;
-    uint8_t listen;          /* enum manifest_listen */
+    uint8_t listen;          /* enum manifest_listen_mode */
     struct shape_list ports; /* names of additional ports: "admin" becomes $PORT_ADMIN */
     struct shape_list tags;
     struct shape_list route; /* gateway route patterns, with the syntax of a route's `match` */
@@ -335,7 +335,7 @@ ERR_CHECKED enum err manifest_load(struct bytes fields, struct arena *arena,
                                    struct manifest *ret_manifest, const char **ret_reason);
 /* Returns a message that says why the text is not a valid service name, or NULL if the name is
  * valid. */
-shape_fault_fn manifest_name_fault;
+shape_fault_fn manifest_validate_name;
 /* True if a variable's name has one of . - : [ ]. A shell would drop it, so only a container can
  * have it. */
 bool manifest_variable_needs_container(struct bytes name);
@@ -345,19 +345,19 @@ bool manifest_variable_needs_container(struct bytes name);
 #define MANIFEST_WINDOW_KEY   "stabilization_window"
 #define MANIFEST_WINDOW_FIELD "patience"
 /* Returns the standard key for a field of MANIFEST_SHAPE or of one of its parts. */
-const char *manifest_key_of(const struct shape_field *field);
+const char *manifest_field_key(const struct shape_field *field);
 
 /* One canary step, written as "25% for 2m". Shares increase from step to step. Promotion follows
  * the last step, so "100%" without a duration does not count as a step. */
-struct manifest_step {
+struct manifest_canary_step {
     uint32_t share; /* thousandths of the requests */
     clk_ns hold;
 };
 
 /* Parses a canary step such as "25% for 2m". Returns false if the text is not a valid step. */
-bool manifest_step_read(struct bytes text, struct manifest_step *ret_step);
+bool manifest_parse_step(struct bytes text, struct manifest_canary_step *ret_step);
 /* Reads the canary step at `index`. Returns false if there are no more steps. */
-bool manifest_step_at(const struct manifest *manifest, uint32_t place,
-                      struct manifest_step *ret_step);
+bool manifest_step_at(const struct manifest *manifest, uint32_t index,
+                      struct manifest_canary_step *ret_step);
 
 #endif

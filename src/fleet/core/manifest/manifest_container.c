@@ -7,7 +7,7 @@
 #define LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
 enum {
-    MEMORY_LEAST = 8 * 1024 * 1024 /* the runtime's own process must fit until it is replaced */
+    MEMORY_MIN = 8 * 1024 * 1024 /* the runtime's own process must fit until it is replaced */
 };
 
 /* clang-format off */
@@ -22,10 +22,11 @@ const char *const MANIFEST_ULIMIT_NAMES[MANIFEST_ULIMITS] = {
 
 /* clang-format on */
 
-struct manifest_pair manifest_split(struct bytes text, uint8_t separator)
+struct manifest_text_pair manifest_split(struct bytes text, uint8_t separator)
 {
     const size_t at = bytes_find(text, separator);
-    return (struct manifest_pair){{text.data, at}, bytes_from(text, at < text.len ? at + 1 : at)};
+    return (struct manifest_text_pair){{text.data, at},
+                                       bytes_from(text, at < text.len ? at + 1 : at)};
 }
 
 static bool consists_of(struct bytes text, const char *allowed)
@@ -48,7 +49,7 @@ static size_t index_of_name(struct bytes name, const char *const *names, size_t 
 }
 
 /* Returns the bits of the allowed capabilities that `name` stands for. */
-static uint64_t capabilities_named(struct bytes name)
+static uint64_t capability_bit(struct bytes name)
 {
     if (name.len > 4 && bytes_eq_nocase(bytes_of(name.data, 4), BYTES_LITERAL("CAP_"))) {
         name = bytes_from(name, 4);
@@ -65,65 +66,65 @@ uint64_t manifest_capabilities(const struct manifest_container *container)
     }
     for (uint32_t i = 0; i < container->cap_drop.count; i++) {
         const struct bytes name = container->cap_drop.at[i].name;
-        set &= bytes_eq_nocase(name, BYTES_LITERAL("ALL")) ? 0 : ~capabilities_named(name);
+        set &= bytes_eq_nocase(name, BYTES_LITERAL("ALL")) ? 0 : ~capability_bit(name);
     }
     for (uint32_t i = 0; i < container->cap_add.count; i++) {
-        set |= capabilities_named(container->cap_add.at[i].name);
+        set |= capability_bit(container->cap_add.at[i].name);
     }
     return set;
 }
 
-const char *manifest_cap_add_fault(struct bytes text)
+const char *manifest_validate_cap_add(struct bytes text)
 {
-    return capabilities_named(text) != 0
+    return capability_bit(text) != 0
                ? NULL
                : "a container can have only Docker's default capabilities, such as CHOWN or SETUID";
 }
 
-const char *manifest_cap_drop_fault(struct bytes text)
+const char *manifest_validate_cap_drop(struct bytes text)
 {
     return consists_of(text, LETTERS "_") ? NULL : "expected ALL or a capability such as NET_RAW";
 }
 
-size_t manifest_ulimit_of(struct bytes name)
+size_t manifest_find_ulimit(struct bytes name)
 {
     return index_of_name(name, MANIFEST_ULIMIT_NAMES, MANIFEST_ULIMITS);
 }
 
-static bool read_limit(struct bytes text, uint64_t *ret_limit)
+static bool parse_ulimit_value(struct bytes text, uint64_t *ret_limit)
 {
     *ret_limit = MANIFEST_UNLIMITED;
     return bytes_eq_str(text, "-1") || text_parse_u64(text, ret_limit) == ERR_OK;
 }
 
-bool manifest_ulimit_read(struct bytes text, uint64_t *ret_soft, uint64_t *ret_hard)
+bool manifest_parse_ulimit(struct bytes text, uint64_t *ret_cur_limit, uint64_t *ret_max_limit)
 {
-    const struct manifest_pair pair = manifest_split(text, ':');
-    return read_limit(pair.first, ret_soft) &&
-           read_limit(pair.first.len < text.len ? pair.second : text, ret_hard) &&
-           *ret_soft <= *ret_hard;
+    const struct manifest_text_pair pair = manifest_split(text, ':');
+    return parse_ulimit_value(pair.first, ret_cur_limit) &&
+           parse_ulimit_value(pair.first.len < text.len ? pair.second : text, ret_max_limit) &&
+           *ret_cur_limit <= *ret_max_limit;
 }
 
-const char *manifest_ulimit_name_fault(struct bytes text)
+const char *manifest_validate_ulimit_name(struct bytes text)
 {
-    return manifest_ulimit_of(text) < MANIFEST_ULIMITS
+    return manifest_find_ulimit(text) < MANIFEST_ULIMITS
                ? NULL
                : "expected a resource limit such as nofile, nproc, memlock or core";
 }
 
-const char *manifest_ulimit_fault(struct bytes text)
+const char *manifest_validate_ulimit(struct bytes text)
 {
-    uint64_t soft = 0;
-    uint64_t hard = 0;
-    return manifest_ulimit_read(text, &soft, &hard)
+    uint64_t cur_limit = 0;
+    uint64_t max_limit = 0;
+    return manifest_parse_ulimit(text, &cur_limit, &max_limit)
                ? NULL
                : "expected LIMIT or SOFT:HARD, with SOFT at most HARD; -1 is the node's maximum";
 }
 
 /* True if `path` has no zero byte and no component "..". */
-static bool stays_below(struct bytes path)
+static bool is_contained_path(struct bytes path)
 {
-    for (struct manifest_pair step = {.second = path}; step.second.len > 0;) {
+    for (struct manifest_text_pair step = {.second = path}; step.second.len > 0;) {
         step = manifest_split(step.second, '/');
         if (bytes_eq_str(step.first, "..")) {
             return false;
@@ -134,19 +135,19 @@ static bool stays_below(struct bytes path)
 
 static bool is_mount_point(struct bytes path)
 {
-    return stays_below(path) && path.data[0] == '/' && !consists_of(path, "/.");
+    return is_contained_path(path) && path.data[0] == '/' && !consists_of(path, "/.");
 }
 
-const char *manifest_workdir_fault(struct bytes text)
+const char *manifest_validate_workdir(struct bytes text)
 {
-    return stays_below(text) && text.data[0] == '/' ? NULL : "expected an absolute path";
+    return is_contained_path(text) && text.data[0] == '/' ? NULL : "expected an absolute path";
 }
 
 static bool is_tmpfs_option(struct bytes option)
 {
     static const char *const flags[] = {"rw", "exec", "noexec", "nosuid", "nodev"};
     static const char *const numbers[] = {"mode", "uid", "gid"};
-    const struct manifest_pair pair = manifest_split(option, '=');
+    const struct manifest_text_pair pair = manifest_split(option, '=');
     return consists_of(pair.first, "abcdefghijklmnopqrstuvwxyz") &&
            (index_of_name(option, flags, COUNT_OF(flags)) < COUNT_OF(flags) ||
             (bytes_eq_str(pair.first, "size") && consists_of(pair.second, DIGITS "kKmMgG")) ||
@@ -154,9 +155,9 @@ static bool is_tmpfs_option(struct bytes option)
              consists_of(pair.second, DIGITS)));
 }
 
-const char *manifest_tmpfs_fault(struct bytes text)
+const char *manifest_validate_tmpfs(struct bytes text)
 {
-    struct manifest_pair pair = manifest_split(text, ':');
+    struct manifest_text_pair pair = manifest_split(text, ':');
     bool ok = is_mount_point(pair.first);
     while (ok && pair.second.len > 0) {
         pair = manifest_split(pair.second, ',');
@@ -167,9 +168,9 @@ const char *manifest_tmpfs_fault(struct bytes text)
                 "size=64m,mode=1777,uid=1000,gid=1000,exec";
 }
 
-const char *manifest_hosts_fault(struct bytes text)
+const char *manifest_validate_hosts(struct bytes text)
 {
-    const struct manifest_pair pair = manifest_split(text, ':');
+    const struct manifest_text_pair pair = manifest_split(text, ':');
     return consists_of(pair.first, LETTERS DIGITS "-_.") &&
                    (bytes_eq_str(pair.second, MANIFEST_HOST_GATEWAY) ||
                     consists_of(pair.second, DIGITS "abcdefABCDEF.:"))
@@ -177,25 +178,25 @@ const char *manifest_hosts_fault(struct bytes text)
                : "expected NAME:ADDRESS or NAME:" MANIFEST_HOST_GATEWAY;
 }
 
-const char *manifest_mount_fault(struct bytes text)
+const char *manifest_validate_mount(struct bytes text)
 {
-    const struct manifest_pair pair = manifest_split(text, ':');
-    return stays_below(pair.first) && pair.first.data[0] != '/' && is_mount_point(pair.second) &&
-                   bytes_find(pair.second, ':') == pair.second.len
+    const struct manifest_text_pair pair = manifest_split(text, ':');
+    return is_contained_path(pair.first) && pair.first.data[0] != '/' &&
+                   is_mount_point(pair.second) && bytes_find(pair.second, ':') == pair.second.len
                ? NULL
                : "expected PATH:/TARGET, with a PATH below \"dir\"; mounts are always read-only";
 }
 
-static bool fits_a_probe(const struct shape_list *words)
+static bool fits_probe_limit(const struct shape_list *args)
 {
     size_t size = 0;
-    for (uint32_t i = 0; i < words->count; i++) {
-        size += words->at[i].name.len + 1;
+    for (uint32_t i = 0; i < args->count; i++) {
+        size += args->at[i].name.len + 1;
     }
     return size <= MANIFEST_PROBE_MAX;
 }
 
-const char *manifest_container_fault(const struct manifest *m)
+const char *manifest_validate_container(const struct manifest *m)
 {
     const struct manifest_health *health = &m->health;
     if (!manifest_is_container(m)) {
@@ -217,10 +218,10 @@ const char *manifest_container_fault(const struct manifest *m)
         (health->watchdog != 0 && health->watchdog != CLK_NEVER)) {
         return "a container cannot use \"listen: inherit\", \"notify\" or \"health.watchdog\"";
     }
-    if (m->limit.memory != 0 && m->limit.memory < MEMORY_LEAST) {
+    if (m->limit.memory != 0 && m->limit.memory < MEMORY_MIN) {
         return "\"limit.memory\" of a container must be at least 8MiB";
     }
-    return fits_a_probe(&health->ready.exec) && fits_a_probe(&health->live.exec)
+    return fits_probe_limit(&health->ready.exec) && fits_probe_limit(&health->live.exec)
                ? NULL
                : "a probe's \"exec\" exceeds the limit of 8192 bytes";
 }

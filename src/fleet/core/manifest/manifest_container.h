@@ -21,31 +21,31 @@ extern const char *const MANIFEST_CAPABILITY_NAMES[MANIFEST_CAPABILITIES];
 /* The resource limits by their number in setrlimit(2), such as "NOFILE". */
 extern const char *const MANIFEST_ULIMIT_NAMES[MANIFEST_ULIMITS];
 
-struct manifest_pair {
+struct manifest_text_pair {
     struct bytes first;
     struct bytes second; /* empty if the text has no separator */
 };
 
 /* Splits `text` at the first `separator`. */
-struct manifest_pair manifest_split(struct bytes text, uint8_t separator);
+struct manifest_text_pair manifest_split(struct bytes text, uint8_t separator);
 /* Returns the container's capabilities: bit N is set for capability N. */
 uint64_t manifest_capabilities(const struct manifest_container *container);
 /* Returns the number of a resource limit, or MANIFEST_ULIMITS if the name is unknown. */
-size_t manifest_ulimit_of(struct bytes name);
+size_t manifest_find_ulimit(struct bytes name);
 /* Parses "LIMIT" or "SOFT:HARD", where -1 is MANIFEST_UNLIMITED. Returns false if it is invalid. */
-bool manifest_ulimit_read(struct bytes text, uint64_t *ret_soft, uint64_t *ret_hard);
+bool manifest_parse_ulimit(struct bytes text, uint64_t *ret_cur_limit, uint64_t *ret_max_limit);
 
 /* Validators of single values. */
-shape_fault_fn manifest_workdir_fault;
-shape_fault_fn manifest_tmpfs_fault;
-shape_fault_fn manifest_cap_add_fault;
-shape_fault_fn manifest_cap_drop_fault;
-shape_fault_fn manifest_ulimit_name_fault;
-shape_fault_fn manifest_ulimit_fault;
-shape_fault_fn manifest_hosts_fault;
-shape_fault_fn manifest_mount_fault;
+shape_fault_fn manifest_validate_workdir;
+shape_fault_fn manifest_validate_tmpfs;
+shape_fault_fn manifest_validate_cap_add;
+shape_fault_fn manifest_validate_cap_drop;
+shape_fault_fn manifest_validate_ulimit_name;
+shape_fault_fn manifest_validate_ulimit;
+shape_fault_fn manifest_validate_hosts;
+shape_fault_fn manifest_validate_mount;
 
 /* Returns why the manifest's keys do not suit a container, or a plain process. NULL if they do. */
-const char *manifest_container_fault(const struct manifest *manifest);
+const char *manifest_validate_container(const struct manifest *manifest);
 
 #endif

@@ -9,19 +9,19 @@ enum {
 };
 
 struct manifest_port {
-    uint16_t number; /* the service's port */
-    uint16_t outer;  /* the port on a node that leads to it; 0 if the text names none */
+    uint16_t number;    /* the service's port */
+    uint16_t node_port; /* the port on a node that leads to it; 0 if the text names none */
     bool is_udp;
 };
 
 /* Parses "[OUTER:]PORT[/tcp|/udp]". Returns false if the text has another form. */
-bool manifest_port_read(struct bytes text, struct manifest_port *ret_port);
+bool manifest_parse_port(struct bytes text, struct manifest_port *ret_port);
 
 /* Return a message that says why one entry, or the combination of keys, is invalid; otherwise
  * NULL. */
-shape_fault_fn manifest_expose_fault;
-shape_fault_fn manifest_publish_fault;
-shape_fault_fn manifest_alias_fault;
-const char *manifest_network_fault(const struct manifest *manifest);
+shape_fault_fn manifest_validate_expose;
+shape_fault_fn manifest_validate_publish;
+shape_fault_fn manifest_validate_alias;
+const char *manifest_validate_network(const struct manifest *manifest);
 
 #endif

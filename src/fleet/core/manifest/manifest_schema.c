@@ -21,21 +21,21 @@ enum {
     CORES_MAX = 1024 * 1000, /* in thousandths of a core */
     /* maximum duration; also rejects the value "none", so that sums of durations cannot overflow */
     LONGEST_MS = 7 * 24 * 3600 * 1000,
-    MEMORY_LEAST = 1024 * 1024
+    MEMORY_MIN = 1024 * 1024
 };
 
 /* Limits below feature level 4. */
 enum {
-    WAS_COMMAND = 8192,
-    WAS_ENV = 256,
-    WAS_VALUE = 32 * 1024,
-    WAS_ITEMS = 32,
-    WAS_ARGS = 128
+    OLD_COMMAND_MAX = 8192,
+    OLD_ENV_MAX = 256,
+    OLD_VALUE_MAX = 32 * 1024,
+    OLD_ITEMS_MAX = 32,
+    OLD_ARGS_MAX = 128
 };
 
 /* True if `text` has 1 to `most` bytes, all of them from a-z, 0-9 or the string `more`. If
  * `capitals` is set, A-Z is allowed too. */
-static bool is_made_of(struct bytes text, size_t most, bool capitals, const char *more)
+static bool has_only_name_chars(struct bytes text, size_t max, bool capitals, const char *more)
 {
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
@@ -44,38 +44,38 @@ static bool is_made_of(struct bytes text, size_t most, bool capitals, const char
             return false;
         }
     }
-    return text.len > 0 && text.len <= most;
+    return text.len > 0 && text.len <= max;
 }
 
-const char *manifest_name_fault(struct bytes text)
+const char *manifest_validate_name(struct bytes text)
 {
-    bool ok = is_made_of(text, MANIFEST_NAME_MAX, false, "-") && text.data[0] != '-' &&
+    bool ok = has_only_name_chars(text, MANIFEST_NAME_MAX, false, "-") && text.data[0] != '-' &&
               text.data[text.len - 1] != '-';
     return ok ? NULL
               : "a name must have 1 to 63 characters from a-z, 0-9 and -, and must not begin or "
                 "end with -";
 }
 
-static const char *zero_fault(struct bytes text)
+static const char *validate_no_nul(struct bytes text)
 {
     return bytes_find(text, 0) == text.len ? NULL : "the value must not contain a NUL byte";
 }
 
 /* Only containers may use . - : [ ], which manifest_load checks. */
-static const char *variable_fault(struct bytes text)
+static const char *validate_variable_name(struct bytes text)
 {
-    bool ok = is_made_of(text, WORD_MAX, true, "_.-:[]") && text.data[0] > ':';
+    bool ok = has_only_name_chars(text, WORD_MAX, true, "_.-:[]") && text.data[0] > ':';
     return ok ? NULL : MANIFEST_VARIABLE_RULE;
 }
 
-static const char *only_secret_fault(struct bytes text)
+static const char *validate_secret_reference(struct bytes text)
 {
     return bytes_has_prefix(text, MANIFEST_SECRET)
-               ? zero_fault(text)
+               ? validate_no_nul(text)
                : "a value in files must be a secret, such as secret:shop/key";
 }
 
-static const char *need_fault(struct bytes text)
+static const char *validate_dependency(struct bytes text)
 {
     if (bytes_has_prefix(text, MANIFEST_REGISTRY)) {
         const struct bytes protocol = bytes_from(text, MANIFEST_REGISTRY.len);
@@ -86,48 +86,49 @@ static const char *need_fault(struct bytes text)
     }
     bool queue = bytes_has_prefix(text, MANIFEST_QUEUE);
     struct bytes name = bytes_from(text, queue ? MANIFEST_QUEUE.len : 0);
-    return is_made_of(name, NEED_MAX, true, "-_.")
+    return has_only_name_chars(name, NEED_MAX, true, "-_.")
                ? NULL
                : "expected a service such as users, or a stream such as queue:orders";
 }
 
-static const char *user_fault(struct bytes text)
+static const char *validate_user_name(struct bytes text)
 {
-    return is_made_of(text, 32, true, "-_.")
+    return has_only_name_chars(text, 32, true, "-_.")
                ? NULL
                : "a user name must have 1 to 32 characters from letters, digits and - _ .";
 }
 
-static const char *port_name_fault(struct bytes text)
+static const char *validate_port_name(struct bytes text)
 {
-    return is_made_of(text, 32, false, "_") && text.data[0] > '9'
+    return has_only_name_chars(text, 32, false, "_") && text.data[0] > '9'
                ? NULL
                : "port numbers are assigned automatically: listen on $PORT and use \"route\" to "
                  "expose it, or name an extra port, such as admin for $PORT_ADMIN";
 }
 
-static const char *label_word_fault(struct bytes text)
+static const char *validate_label_text(struct bytes text)
 {
-    return is_made_of(text, MANIFEST_NAME_MAX, true, "-_./")
+    return has_only_name_chars(text, MANIFEST_NAME_MAX, true, "-_./")
                ? NULL
                : "a label must have 1 to 63 characters from letters, digits and - _ . /";
 }
 
-static const char *requirement_fault(struct bytes text)
+static const char *validate_required_label(struct bytes text)
 {
     size_t sign = bytes_find(text, '=');
-    bool ok = sign < text.len && label_word_fault(bytes_of(text.data, sign)) == NULL &&
-              label_word_fault(bytes_from(text, sign + 1)) == NULL;
+    bool ok = sign < text.len && validate_label_text(bytes_of(text.data, sign)) == NULL &&
+              validate_label_text(bytes_from(text, sign + 1)) == NULL;
     return ok ? NULL : "expected a label and its value, such as disk=ssd";
 }
 
-static const char *probe_path_fault(struct bytes text)
+static const char *validate_probe_path(struct bytes text)
 {
-    bool ok = is_made_of(text, PATH_BYTES_MAX, true, "-._~!$&'()*+,;=:@/?%") && text.data[0] == '/';
+    bool ok = has_only_name_chars(text, PATH_BYTES_MAX, true, "-._~!$&'()*+,;=:@/?%") &&
+              text.data[0] == '/';
     return ok ? NULL : "expected a URL path such as /ready";
 }
 
-static const char *digest_fault(struct bytes text)
+static const char *validate_digest(struct bytes text)
 {
     bool ok = text.len == 64;
     for (size_t i = 0; i < text.len && ok; i++) {
@@ -136,24 +137,24 @@ static const char *digest_fault(struct bytes text)
     return ok ? NULL : "expected a SHA-256, as 64 lower-case hexadecimal digits";
 }
 
-static const char *probe_host_fault(struct bytes text)
+static const char *validate_probe_host(struct bytes text)
 {
-    return is_made_of(text, WORD_MAX, true, "-._:[]")
+    return has_only_name_chars(text, WORD_MAX, true, "-._:[]")
                ? NULL
                : "expected a host name such as shop.example.com, with or without a port";
 }
 
-static const char *zone_name_fault(struct bytes text)
+static const char *validate_time_zone(struct bytes text)
 {
-    return is_made_of(text, MANIFEST_NAME_MAX, true, "/-+_")
+    return has_only_name_chars(text, MANIFEST_NAME_MAX, true, "/-+_")
                ? NULL
                : "expected an IANA time zone such as Europe/Berlin";
 }
 
-static const char *step_fault(struct bytes text)
+static const char *validate_canary_step(struct bytes text)
 {
-    struct manifest_step step;
-    return manifest_step_read(text, &step) ? NULL : "expected a step such as \"25% for 2m\"";
+    struct manifest_canary_step step;
+    return manifest_parse_step(text, &step) ? NULL : "expected a step such as \"25% for 2m\"";
 }
 
 static const char *const LISTEN_NAMES[] = {"port", "inherit", "none", NULL};
@@ -170,22 +171,22 @@ static const char *const LOW_TRAFFIC_NAMES[] = {"promote", "wait", "rollback", N
     .at = offsetof(struct manifest##part, member)
 #define TIME(part, member, its_number, least_ms)                                                   \
     FIELD(part, member, its_number, TIME), .least = (least_ms), .most = LONGEST_MS
-#define TEXT(part, member, its_number, its_most)                                                   \
-    FIELD(part, member, its_number, TEXT), .most = (its_most), .fault = zero_fault
+#define TEXT(part, member, its_number, its_max)                                                    \
+    FIELD(part, member, its_number, TEXT), .most = (its_max), .fault = validate_no_nul
 #define COMMAND(part, member, its_number)                                                          \
-    TEXT(part, member, its_number, MANIFEST_COMMAND_MAX), .was_most = WAS_COMMAND
-#define ITEMS .items = MANIFEST_ITEMS_MAX, .was_items = WAS_ITEMS
+    TEXT(part, member, its_number, MANIFEST_COMMAND_MAX), .was_most = OLD_COMMAND_MAX
+#define ITEMS .items = MANIFEST_ITEMS_MAX, .was_items = OLD_ITEMS_MAX
 #define VARIABLES(part, member, its_number)                                                        \
-    FIELD(part, member, its_number, MAP), .of = SHAPE_TEXT, .items = MANIFEST_ENV_MAX,             \
-                                          .was_items = WAS_ENV, .most = MANIFEST_VALUE_MAX,        \
-                                          .was_most = WAS_VALUE, .form = SHAPE_CASED,              \
-                                          .fault = variable_fault, .text_fault = zero_fault
+    FIELD(part, member, its_number, MAP),                                                          \
+        .of = SHAPE_TEXT, .items = MANIFEST_ENV_MAX, .was_items = OLD_ENV_MAX,                     \
+        .most = MANIFEST_VALUE_MAX, .was_most = OLD_VALUE_MAX, .form = SHAPE_CASED,                \
+        .fault = validate_variable_name, .text_fault = validate_no_nul
 #define THIRD(part, member, its_number, its_kind)                                                  \
     FIELD(part, member, its_number, its_kind), .level = LEVEL_THIRD
-#define WORDS(part, member, its_number)                                                            \
-    THIRD(part, member, its_number, TEXTS), .items = MANIFEST_ARGS_MAX, .was_items = WAS_ARGS,     \
-                                            .most = MANIFEST_VALUE_MAX, .was_most = WAS_COMMAND,   \
-                                            .fault = zero_fault
+#define ARG_LIST(part, member, its_number)                                                         \
+    THIRD(part, member, its_number, TEXTS), .items = MANIFEST_ARGS_MAX, .was_items = OLD_ARGS_MAX, \
+                                            .most = MANIFEST_VALUE_MAX,                            \
+                                            .was_most = OLD_COMMAND_MAX, .fault = validate_no_nul
 #define LIST(part, member, its_number, its_fault)                                                  \
     THIRD(part, member, its_number, TEXTS), ITEMS, .most = PATH_BYTES_MAX, .fault = (its_fault)
 
@@ -193,30 +194,30 @@ static const char *const LOW_TRAFFIC_NAMES[] = {"promote", "wait", "rollback", N
 static const struct shape_field LIMIT_FIELDS[] = {
     {FIELD(_limit, cpu, 1, AMOUNT), .most = CORES_MAX},
     {FIELD(_limit, cpu_max, 2, AMOUNT), .least = 10, .most = CORES_MAX},
-    {FIELD(_limit, memory, 3, SIZE), .least = MEMORY_LEAST, .most = UINT64_C(1) << 46},
+    {FIELD(_limit, memory, 3, SIZE), .least = MEMORY_MIN, .most = UINT64_C(1) << 46},
     {FIELD(_limit, pids, 4, COUNT), .least = 1, .most = 4 * 1024 * 1024},
     {THIRD(_limit, files, 5, COUNT), .least = 16, .most = 1024 * 1024 * 1024},
 };
 static const struct shape LIMIT = SHAPE_OF(LIMIT_FIELDS);
 
 static const struct shape_field PLACE_FIELDS[] = {
-    {FIELD(_place, spread, 1, TEXT), .fault = label_word_fault},
-    {FIELD(_place, require, 2, TEXTS), ITEMS, .fault = requirement_fault},
+    {FIELD(_place, spread, 1, TEXT), .fault = validate_label_text},
+    {FIELD(_place, require, 2, TEXTS), ITEMS, .fault = validate_required_label},
     {FIELD(_place, per_node, 3, COUNT), .least = 1, .most = MANIFEST_COUNT_MAX},
 };
 static const struct shape PLACE = SHAPE_OF(PLACE_FIELDS);
 
 static const struct shape_field PROBE_FIELDS[] = {
-    {FIELD(_probe, get, 1, TEXT), .fault = probe_path_fault},
+    {FIELD(_probe, get, 1, TEXT), .fault = validate_probe_path},
     {TEXT(_probe, run, 2, MANIFEST_PROBE_MAX)},
     {FIELD(_probe, notify, 3, FLAG)},
     {TIME(_probe, every, 4, 50)},
     {TIME(_probe, timeout, 5, 10)},
     {FIELD(_probe, fails, 6, COUNT), .least = 1, .most = 1000},
-    {THIRD(_probe, host, 7, TEXT), .fault = probe_host_fault},
-    {WORDS(_probe, exec, 8)},
+    {THIRD(_probe, host, 7, TEXT), .fault = validate_probe_host},
+    {ARG_LIST(_probe, exec, 8)},
     {THIRD(_probe, grpc, 9, FLAG)},
-    {THIRD(_probe, service, 10, TEXT), .most = WORD_MAX, .fault = zero_fault},
+    {THIRD(_probe, service, 10, TEXT), .most = WORD_MAX, .fault = validate_no_nul},
 };
 static const struct shape PROBE = SHAPE_OF(PROBE_FIELDS);
 
@@ -255,7 +256,7 @@ static const struct shape_field TARGET_FIELDS[] = {
     {FIELD(_targets, inflight, 1, COUNT), .least = 1, .most = 1000000},
     {FIELD(_targets, rps, 2, COUNT), .least = 1, .most = 10000000},
     {FIELD(_targets, cpu, 3, SHARE), .least = 10, .most = 1000},
-    {FIELD(_targets, queue, 4, TEXT), .most = 2 * WORD_MAX + 1, .fault = zero_fault},
+    {FIELD(_targets, queue, 4, TEXT), .most = 2 * WORD_MAX + 1, .fault = validate_no_nul},
     {TIME(_targets, behind, 5, 100)},
     {TEXT(_targets, query, 6, MANIFEST_QUERY_MAX)},
     {FIELD(_targets, each, 7, AMOUNT), .least = 1},
@@ -285,7 +286,7 @@ static const struct shape FAIL = SHAPE_OF(FAIL_FIELDS);
 
 static const struct shape_field ROLLOUT_FIELDS[] = {
     {FIELD(_rollout, steps, 1, TEXTS), .items = MANIFEST_STEPS_MAX, .was_items = 16,
-     .fault = step_fault},
+     .fault = validate_canary_step},
     {FIELD(_rollout, fail, 2, PART), .part = &FAIL},
     {FIELD(_rollout, low_traffic, 3, CHOICE), .names = LOW_TRAFFIC_NAMES},
     {TIME(_rollout, hold_max, 4, 0)},
@@ -305,32 +306,32 @@ static const struct shape_field JOB_FIELDS[] = {
     {FIELD(_job, parallel, 4, COUNT), .least = 1, .most = MANIFEST_COUNT_MAX},
     {FIELD(_job, retries, 5, COUNT), .most = MANIFEST_RETRIES_MAX, .was_most = 10},
     {TIME(_job, timeout, 6, 100)},
-    {THIRD(_job, timezone, 7, TEXT), .fault = zone_name_fault},
+    {THIRD(_job, timezone, 7, TEXT), .fault = validate_time_zone},
 };
 static const struct shape JOB = SHAPE_OF(JOB_FIELDS);
 
 static const struct shape_field BUILD_FIELDS[] = {
     {TEXT(_build, context, 1, LONG_PATH_MAX)},
     {TEXT(_build, file, 2, LONG_PATH_MAX)},
-    {FIELD(_build, target, 3, TEXT), .most = WORD_MAX, .fault = zero_fault},
+    {FIELD(_build, target, 3, TEXT), .most = WORD_MAX, .fault = validate_no_nul},
     {VARIABLES(_build, args, 4)},
 };
 static const struct shape BUILD = SHAPE_OF(BUILD_FIELDS);
 
 static const struct shape_field CONTAINER_FIELDS[] = {
-    {WORDS(_container, entrypoint, 1)},
-    {WORDS(_container, args, 2)},
-    {FIELD(_container, user, 3, TEXT), .most = WORD_MAX, .fault = zero_fault},
-    {FIELD(_container, workdir, 4, TEXT), .most = PATH_BYTES_MAX, .fault = manifest_workdir_fault},
+    {ARG_LIST(_container, entrypoint, 1)},
+    {ARG_LIST(_container, args, 2)},
+    {FIELD(_container, user, 3, TEXT), .most = WORD_MAX, .fault = validate_no_nul},
+    {FIELD(_container, workdir, 4, TEXT), .most = PATH_BYTES_MAX, .fault = manifest_validate_workdir},
     {FIELD(_container, read_only, 5, FLAG)},
-    {LIST(_container, tmpfs, 6, manifest_tmpfs_fault)},
-    {FIELD(_container, shm_size, 7, SIZE), .least = MEMORY_LEAST, .most = UINT64_C(1) << 46},
-    {LIST(_container, cap_add, 8, manifest_cap_add_fault)},
-    {LIST(_container, cap_drop, 9, manifest_cap_drop_fault)},
-    {FIELD(_container, ulimits, 10, MAP), .of = SHAPE_TEXT, .items = WAS_ITEMS,
-     .most = WORD_MAX, .fault = manifest_ulimit_name_fault, .text_fault = manifest_ulimit_fault},
-    {LIST(_container, hosts, 11, manifest_hosts_fault)},
-    {LIST(_container, mounts, 12, manifest_mount_fault)},
+    {LIST(_container, tmpfs, 6, manifest_validate_tmpfs)},
+    {FIELD(_container, shm_size, 7, SIZE), .least = MEMORY_MIN, .most = UINT64_C(1) << 46},
+    {LIST(_container, cap_add, 8, manifest_validate_cap_add)},
+    {LIST(_container, cap_drop, 9, manifest_validate_cap_drop)},
+    {FIELD(_container, ulimits, 10, MAP), .of = SHAPE_TEXT, .items = OLD_ITEMS_MAX,
+     .most = WORD_MAX, .fault = manifest_validate_ulimit_name, .text_fault = manifest_validate_ulimit},
+    {LIST(_container, hosts, 11, manifest_validate_hosts)},
+    {LIST(_container, mounts, 12, manifest_validate_mount)},
 };
 static const struct shape CONTAINER = SHAPE_OF(CONTAINER_FIELDS);
 
@@ -346,26 +347,26 @@ static const struct shape GATEWAY = SHAPE_OF(GATEWAY_FIELDS);
 static const struct shape_field STATIC_FIELDS[] = {
     {FIELD(_static, spa, 1, FLAG)},
     {FIELD(_static, base, 2, TEXT), .most = MANIFEST_STATIC_PATH_MAX,
-     .fault = manifest_static_path_fault},
+     .fault = manifest_validate_static_path},
     {FIELD(_static, immutable, 3, TEXTS), .items = MANIFEST_IMMUTABLE_MAX, .was_items = 16,
-     .most = MANIFEST_STATIC_PATH_MAX, .fault = manifest_static_path_fault},
+     .most = MANIFEST_STATIC_PATH_MAX, .fault = manifest_validate_static_path},
 };
 static const struct shape STATIC = SHAPE_OF(STATIC_FIELDS);
 
 static const struct shape_field FIELDS[] = {
-    {FIELD(, name, 1, TEXT), .fault = manifest_name_fault},
+    {FIELD(, name, 1, TEXT), .fault = manifest_validate_name},
     {COMMAND(, run, 2)},
     {TEXT(, dir, 3, LONG_PATH_MAX)},
-    {FIELD(, ignore, 4, TEXTS), ITEMS, .most = WORD_MAX, .fault = zero_fault},
+    {FIELD(, ignore, 4, TEXTS), ITEMS, .most = WORD_MAX, .fault = validate_no_nul},
     {VARIABLES(, env, 5)},
-    {FIELD(, files, 6, MAP), .of = SHAPE_TEXT, ITEMS, .most = WAS_VALUE,
-     .fault = variable_fault, .text_fault = only_secret_fault},
-    {FIELD(, needs, 7, TEXTS), ITEMS, .fault = need_fault},
-    {FIELD(, user, 8, TEXT), .fault = user_fault},
+    {FIELD(, files, 6, MAP), .of = SHAPE_TEXT, ITEMS, .most = OLD_VALUE_MAX,
+     .fault = validate_variable_name, .text_fault = validate_secret_reference},
+    {FIELD(, needs, 7, TEXTS), ITEMS, .fault = validate_dependency},
+    {FIELD(, user, 8, TEXT), .fault = validate_user_name},
     {FIELD(, listen, 9, CHOICE), .names = LISTEN_NAMES},
     {FIELD(, ports, 10, TEXTS), .items = MANIFEST_PORTS_MAX - 1, .was_items = 7,
-     .form = SHAPE_LOWER, .fault = port_name_fault},
-    {FIELD(, tags, 11, TEXTS), ITEMS, .most = WORD_MAX, .fault = zero_fault},
+     .form = SHAPE_LOWER, .fault = validate_port_name},
+    {FIELD(, tags, 11, TEXTS), ITEMS, .most = WORD_MAX, .fault = validate_no_nul},
     {THIRD(, route, 12, TEXTS), .items = ROUTE_MATCH_MAX, .was_items = ROUTE_WAS_ITEMS_MAX,
      .form = SHAPE_LOWER_HOST,
      .fault = route_match_fault, .was_fault = route_match_was_fault},
@@ -380,20 +381,20 @@ static const struct shape_field FIELDS[] = {
     {FIELD(, scale, 21, PART), .part = &SCALE},
     {FIELD(, rollout, 22, PART), .part = &ROLLOUT},
     {FIELD(, job, 23, PART), .part = &JOB, .given = offsetof(struct manifest, job.given)},
-    {THIRD(, image, 24, TEXT), .most = PATH_BYTES_MAX, .fault = zero_fault},
-    {THIRD(, image_blobs, 25, TEXTS), .items = MANIFEST_BLOBS_MAX, .fault = digest_fault},
+    {THIRD(, image, 24, TEXT), .most = PATH_BYTES_MAX, .fault = validate_no_nul},
+    {THIRD(, image_blobs, 25, TEXTS), .items = MANIFEST_BLOBS_MAX, .fault = validate_digest},
     {THIRD(, build, 26, PART), .part = &BUILD, .given = offsetof(struct manifest, build.given)},
     {THIRD(, container, 27, PART), .part = &CONTAINER,
      .given = offsetof(struct manifest, container.given)},
     {THIRD(, volumes, 28, TEXTS), .items = MANIFEST_VOLUMES_MAX, .was_items = 8,
-     .most = PATH_BYTES_MAX, .fault = manifest_volume_fault},
+     .most = PATH_BYTES_MAX, .fault = manifest_validate_volume},
     {THIRD(, writable, 29, TEXTS), .items = MANIFEST_WRITABLE_MAX, .was_items = 16,
-     .most = PATH_BYTES_MAX, .fault = manifest_writable_fault},
+     .most = PATH_BYTES_MAX, .fault = manifest_validate_writable},
     {THIRD(, port, 30, COUNT), .least = 1, .most = UINT16_MAX},
-    {THIRD(, expose, 31, TEXTS), .items = MANIFEST_CONTAINER_PORTS_MAX, .was_items = WAS_ITEMS,
-     .most = PATH_BYTES_MAX, .fault = manifest_expose_fault},
-    {LIST(, publish, 32, manifest_publish_fault)},
-    {LIST(, aliases, 33, manifest_alias_fault)},
+    {THIRD(, expose, 31, TEXTS), .items = MANIFEST_CONTAINER_PORTS_MAX, .was_items = OLD_ITEMS_MAX,
+     .most = PATH_BYTES_MAX, .fault = manifest_validate_expose},
+    {LIST(, publish, 32, manifest_validate_publish)},
+    {LIST(, aliases, 33, manifest_validate_alias)},
     {COMMAND(, release, 34), .level = LEVEL_THIRD},
     {.name = "static", .number = 50, .kind = SHAPE_PART, .at = offsetof(struct manifest, site),
      .level = LEVEL_THIRD, .part = &STATIC, .given = offsetof(struct manifest, site.given)},
@@ -407,7 +408,7 @@ static const struct shape_field FIELDS[] = {
 
 const struct shape MANIFEST_SHAPE = SHAPE_OF(FIELDS);
 
-const char *manifest_key_of(const struct shape_field *field)
+const char *manifest_field_key(const struct shape_field *field)
 {
     return bytes_eq_str(bytes_of_str(field->name), MANIFEST_WINDOW_FIELD) ? MANIFEST_WINDOW_KEY
                                                                           : field->name;

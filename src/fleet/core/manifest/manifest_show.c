@@ -28,15 +28,15 @@ static void write_yaml_lines(const struct shape *shape, struct bytes whole, stru
     struct bytes value;
     struct reader r = reader_of(whole);
     while (w->err == ERR_OK && shape_next(shape, &r, &field, &value)) {
-        struct bytes said = {NULL, 0};
-        const bool is_said = shape_find(shape, given, field, &said);
+        struct bytes given_value = {NULL, 0};
+        const bool is_given = shape_find(shape, given, field, &given_value);
         for (size_t i = 0; i < depth; i++) {
             write_raw(w, BYTES_LITERAL("  "));
         }
-        write_raw(w, bytes_of_str(manifest_key_of(field)));
+        write_raw(w, bytes_of_str(manifest_field_key(field)));
         if (field->kind == SHAPE_PART) {
             write_raw(w, BYTES_LITERAL(":\n"));
-            write_yaml_lines(field->part, value, said, depth + 1, w);
+            write_yaml_lines(field->part, value, given_value, depth + 1, w);
             continue;
         }
         struct json_out out;
@@ -47,7 +47,7 @@ static void write_yaml_lines(const struct shape *shape, struct bytes whole, stru
         if (w->err == ERR_OK) {
             w->err = out.err;
         }
-        write_raw(w, bytes_of_str(is_said ? "\n" : "  # default\n"));
+        write_raw(w, bytes_of_str(is_given ? "\n" : "  # default\n"));
     }
 }
 
@@ -62,7 +62,7 @@ enum err manifest_show_yaml(const struct manifest *manifest, struct bytes fields
     return w.err;
 }
 
-bool manifest_newer_key(struct bytes fields, uint32_t level, char dest[MANIFEST_KEY_MAX])
+bool manifest_find_newer_key(struct bytes fields, uint32_t level, char dest[MANIFEST_KEY_MAX])
 {
     const struct shape_field *newer = shape_newer(&MANIFEST_SHAPE, fields, level);
     const struct shape_field *field = NULL;

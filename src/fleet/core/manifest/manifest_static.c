@@ -3,7 +3,7 @@
 
 #include "text/text.h"
 
-const char *manifest_static_path_fault(struct bytes text)
+const char *manifest_validate_static_path(struct bytes text)
 {
     bool ok = bytes_has_prefix(text, BYTES_LITERAL("/"));
     for (size_t i = 1; i < text.len && ok; i++) {
@@ -15,7 +15,7 @@ const char *manifest_static_path_fault(struct bytes text)
     return ok ? NULL : "expected a directory such as /assets, made of letters, digits and - _ . @";
 }
 
-const char *manifest_static_fault(const struct manifest *m)
+const char *manifest_validate_static(const struct manifest *m)
 {
     if (!m->site.given) {
         return NULL;

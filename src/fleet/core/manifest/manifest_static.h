@@ -12,7 +12,7 @@ enum {
 
 /* Return a message that says why one path, or the combination of keys, is invalid; otherwise NULL.
  * A valid path needs no quotes in a shell command. */
-shape_fault_fn manifest_static_path_fault;
-const char *manifest_static_fault(const struct manifest *manifest);
+shape_fault_fn manifest_validate_static_path;
+const char *manifest_validate_static(const struct manifest *manifest);
 
 #endif

@@ -9,9 +9,9 @@ static struct manifest_volume parse_volume(struct bytes text)
                                     bytes_from(text, min_u64(colon + 1, text.len))};
 }
 
-struct manifest_volume manifest_volume_at(const struct manifest *manifest, uint32_t place)
+struct manifest_volume manifest_volume_at(const struct manifest *manifest, uint32_t index)
 {
-    return parse_volume(manifest->volumes.at[place].name);
+    return parse_volume(manifest->volumes.at[index].name);
 }
 
 static bool is_plain_path(struct bytes path)
@@ -34,10 +34,10 @@ static bool is_plain_path(struct bytes path)
     }
 }
 
-const char *manifest_volume_fault(struct bytes text)
+const char *manifest_validate_volume(struct bytes text)
 {
     const struct manifest_volume volume = parse_volume(text);
-    if (manifest_name_fault(volume.name) != NULL) {
+    if (manifest_validate_name(volume.name) != NULL) {
         return "expected NAME or NAME:PATH, with a name of a-z, 0-9 and hyphens (directories of "
                "the host cannot be mounted)";
     }
@@ -47,7 +47,7 @@ const char *manifest_volume_fault(struct bytes text)
                  "or options such as :ro";
 }
 
-const char *manifest_writable_fault(struct bytes text)
+const char *manifest_validate_writable(struct bytes text)
 {
     return is_plain_path(text) && text.data[0] != '/'
                ? NULL
@@ -55,7 +55,7 @@ const char *manifest_writable_fault(struct bytes text)
                  "trailing slash";
 }
 
-static const char *writable_fault(const struct manifest *m)
+static const char *validate_writable_dirs(const struct manifest *m)
 {
     if (m->writable.count > 0 && manifest_is_container(m)) {
         return "\"writable\" is for plain processes: with an image, use \"container.tmpfs\"";
@@ -75,7 +75,7 @@ static const char *writable_fault(const struct manifest *m)
                : NULL;
 }
 
-static const char *volume_path_fault(const struct manifest *m, struct bytes path)
+static const char *validate_volume_path(const struct manifest *m, struct bytes path)
 {
     const bool is_absolute = path.len > 0 && path.data[0] == '/';
     if (manifest_is_container(m)) {
@@ -92,7 +92,7 @@ static const char *volume_path_fault(const struct manifest *m, struct bytes path
                : NULL;
 }
 
-const char *manifest_volumes_fault(const struct manifest *m)
+const char *manifest_validate_volumes(const struct manifest *m)
 {
     if (m->volumes.count > 0 && m->scale.max > 1) {
         return "a service with volumes has one instance: scale.min and scale.max must be at most 1";
@@ -102,7 +102,7 @@ const char *manifest_volumes_fault(const struct manifest *m)
     }
     for (uint32_t i = 0; i < m->volumes.count; i++) {
         const struct manifest_volume volume = manifest_volume_at(m, i);
-        const char *fault = volume_path_fault(m, volume.path);
+        const char *fault = validate_volume_path(m, volume.path);
         for (uint32_t k = 0; k < i && fault == NULL; k++) {
             const struct manifest_volume other = manifest_volume_at(m, k);
             if (bytes_eq(other.name, volume.name) ||
@@ -114,5 +114,5 @@ const char *manifest_volumes_fault(const struct manifest *m)
             return fault;
         }
     }
-    return writable_fault(m);
+    return validate_writable_dirs(m);
 }

@@ -19,17 +19,17 @@ struct manifest_volume {
 };
 
 /* `index` must be below manifest->volumes.count. */
-struct manifest_volume manifest_volume_at(const struct manifest *manifest, uint32_t place);
+struct manifest_volume manifest_volume_at(const struct manifest *manifest, uint32_t index);
 
 /* True if the service has one instance at most, which stops before its successor starts. */
-static inline bool manifest_is_single(const struct manifest *manifest)
+static inline bool manifest_is_single_instance(const struct manifest *manifest)
 {
     return manifest->exclusive || manifest->volumes.count > 0;
 }
 
 /* Return a message that says why one entry, or the list as a whole, is invalid; otherwise NULL. */
-shape_fault_fn manifest_volume_fault;
-shape_fault_fn manifest_writable_fault;
-const char *manifest_volumes_fault(const struct manifest *manifest);
+shape_fault_fn manifest_validate_volume;
+shape_fault_fn manifest_validate_writable;
+const char *manifest_validate_volumes(const struct manifest *manifest);
 
 #endif

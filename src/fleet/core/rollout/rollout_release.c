@@ -180,8 +180,8 @@ static bool has_canaries(const struct rollout_work *work)
     if (candidate == NULL || candidate->row.phase != FLEET_PLACING) {
         return candidate != NULL && candidate->row.phase == FLEET_CANARY;
     }
-    if (work->stable == NULL || manifest_is_single(work->stable->manifest) ||
-        manifest_is_single(candidate->manifest)) {
+    if (work->stable == NULL || manifest_is_single_instance(work->stable->manifest) ||
+        manifest_is_single_instance(candidate->manifest)) {
         return false;
     }
     for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
@@ -266,7 +266,7 @@ static void follow_count(struct rollout_work *work, const struct manifest *manif
         count = (uint32_t)min_u64(max_u64(count, manifest->scale.min), manifest->scale.max);
         reason.len = count == wanted ? reason.len : 0;
     }
-    if (manifest_is_single(manifest) && count > 1) {
+    if (manifest_is_single_instance(manifest) && count > 1) {
         count = 1;
         reason.len = 0;
         why = manifest->exclusive ? "the service is exclusive" : "the service has volumes";
@@ -345,7 +345,7 @@ static struct bytes fault_of_servers(struct rollout_work *work)
 static clk_ns hold_of(const struct rollout_work *work)
 {
     const struct manifest *manifest = work->candidate->manifest;
-    struct manifest_step step = {0};
+    struct manifest_canary_step step = {0};
     if (work->candidate->row.phase == FLEET_WATCHING) {
         return manifest->rollout.watch;
     }
@@ -558,7 +558,7 @@ static void begin_promotion(struct rollout_work *work, struct bytes reason)
  * starts later, when its instances are ready. */
 static void begin_step(struct rollout_work *work, uint32_t place, const char *before)
 {
-    struct manifest_step step;
+    struct manifest_canary_step step;
     if (!manifest_step_at(work->candidate->manifest, place, &step)) {
         begin_promotion(work, bytes_of_str(before));
         return;
@@ -586,7 +586,7 @@ static void follow_step(struct rollout_work *work, const struct rollout_side *si
 {
     struct fleet_deployment *deployment = &work->deployment;
     const struct manifest *manifest = work->candidate->manifest;
-    struct manifest_step step;
+    struct manifest_canary_step step;
     if (work->service.promoted_release == work->candidate->number ||
         !manifest_step_at(manifest, deployment->step, &step)) {
         begin_promotion(work, BYTES_LITERAL("promoted manually"));
@@ -671,7 +671,7 @@ static void advance_candidate(struct rollout_work *work, const struct rollout_si
 static struct rollout_side canary_side(const struct rollout_work *work, uint32_t count)
 {
     const struct manifest *manifest = work->candidate->manifest;
-    struct manifest_step step;
+    struct manifest_canary_step step;
     bool has_step = manifest_step_at(manifest, work->deployment.step, &step);
     return (struct rollout_side){
         .release = work->candidate,

@@ -129,7 +129,8 @@ static void sort_servers(struct keeping *k)
         k->of[SERVER_OTHER]++;
         if (is_of_side(side, item) && !rollout_has_ended(item)) {
             adopt_server(k, item);
-            k->is_exclusive = k->is_exclusive || manifest_is_single(item->release->manifest);
+            k->is_exclusive =
+                k->is_exclusive || manifest_is_single_instance(item->release->manifest);
         }
     }
     for (struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
@@ -384,8 +385,8 @@ static uint32_t warm_wanted(const struct rollout_work *work, const struct rollou
      * from the registry. */
     const struct manifest *old = work->stable->manifest;
     const struct manifest *new = side->release->manifest;
-    bool can =
-        old->listen != MANIFEST_LISTEN_NONE && !manifest_is_single(old) && !manifest_is_single(new);
+    bool can = old->listen != MANIFEST_LISTEN_NONE && !manifest_is_single_instance(old) &&
+               !manifest_is_single_instance(new);
     return can ? rollout_part(side->count, new->rollout.warm) : 0;
 }
 
@@ -407,7 +408,8 @@ void rollout_keep(struct rollout_work *work, struct rollout_side *side)
         .side = side,
         .warm_max = warm_wanted(work, side),
         .is_urgent = side->is_urgent,
-        .is_exclusive = side->release != NULL && manifest_is_single(side->release->manifest),
+        .is_exclusive =
+            side->release != NULL && manifest_is_single_instance(side->release->manifest),
     };
     rollout_follow_move(work, side);
     sort_servers(&k);

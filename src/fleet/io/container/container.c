@@ -75,7 +75,7 @@ const char *container_get_variable(const struct container *container, const char
 /* Writes the next place where `name` may be to `dest`, and removes its directory from `*path`. */
 static bool next_search_path(struct bytes *path, const char *name, char dest[PATH_MAX])
 {
-    const struct manifest_pair pair = manifest_split(*path, ':');
+    const struct manifest_text_pair pair = manifest_split(*path, ':');
     const bool has_more = path->len > 0;
     *path = pair.second;
     (void)snprintf(dest, PATH_MAX, "%.*s/%s", BYTES_PRINT(pair.first), name);
@@ -162,12 +162,12 @@ enum err container_rlimits(const struct container *container,
     }
     for (struct bytes list = container->spec->ulimits, word;
          container_next_list_item(&list, &word);) {
-        const struct manifest_pair pair = manifest_split(word, '=');
-        const size_t which = manifest_ulimit_of(pair.first);
+        const struct manifest_text_pair pair = manifest_split(word, '=');
+        const size_t which = manifest_find_ulimit(pair.first);
         uint64_t cur_limit = 0;
         uint64_t max_limit = 0;
         if (which == MANIFEST_ULIMITS ||
-            !manifest_ulimit_read(pair.second, &cur_limit, &max_limit)) {
+            !manifest_parse_ulimit(pair.second, &cur_limit, &max_limit)) {
             return err_note_set(note, ERR_BAD_INPUT, "invalid ulimit %.*s", BYTES_PRINT(word));
         }
         TRY(set_rlimit(ret_limits, which, cur_limit, max_limit, note));
@@ -199,7 +199,7 @@ enum err container_open_layers(const struct container *container, int home,
 
 static const char *validate_host_entry(struct bytes text)
 {
-    return manifest_alias_fault(text) == NULL ? NULL : manifest_hosts_fault(text);
+    return manifest_validate_alias(text) == NULL ? NULL : manifest_validate_hosts(text);
 }
 
 enum err container_open(struct container *container, struct err_note *note)
@@ -212,8 +212,8 @@ enum err container_open(struct container *container, struct err_note *note)
                             PATH_MAX - 1);
     }
     TRY(validate_list_items(spec->hosts, validate_host_entry, note));
-    TRY(validate_list_items(spec->tmpfs, manifest_tmpfs_fault, note));
-    TRY(validate_list_items(spec->mounts, manifest_mount_fault, note));
+    TRY(validate_list_items(spec->tmpfs, manifest_validate_tmpfs, note));
+    TRY(validate_list_items(spec->mounts, manifest_validate_mount, note));
     return container_open_layers(container, container->home, &container->layers, note);
 }
 

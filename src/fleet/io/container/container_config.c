@@ -21,7 +21,7 @@ enum {
 /* Writes the items of a comma-separated text as strings. */
 static void write_split_strings(struct json_out *out, struct bytes items)
 {
-    for (struct manifest_pair pair = {.second = items}; pair.second.len > 0;) {
+    for (struct manifest_text_pair pair = {.second = items}; pair.second.len > 0;) {
         pair = manifest_split(pair.second, ',');
         json_out_bytes(out, pair.first);
     }

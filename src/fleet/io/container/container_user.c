@@ -63,7 +63,8 @@ static enum err find_account_entry(struct bytes database, struct bytes wanted, c
     uint64_t number = 0;
     const int key = text_parse_u64(wanted, &number) == ERR_OK ? FIELD_ID : FIELD_NAME;
     *ret_line = bytes_of(NULL, 0);
-    for (struct manifest_pair at = {.second = database}; at.second.len > 0 && ret_line->len == 0;) {
+    for (struct manifest_text_pair at = {.second = database};
+         at.second.len > 0 && ret_line->len == 0;) {
         at = manifest_split(at.second, '\n');
         *ret_line = bytes_eq(get_colon_field(at.first, key), wanted) ? at.first : *ret_line;
     }
@@ -87,7 +88,7 @@ static enum err find_account_entry(struct bytes database, struct bytes wanted, c
 static enum err add_supplementary_groups(struct container_user *user, struct bytes name,
                                          struct bytes groups, struct err_note *note)
 {
-    for (struct manifest_pair at = {.second = groups}; at.second.len > 0 && name.len > 0;) {
+    for (struct manifest_text_pair at = {.second = groups}; at.second.len > 0 && name.len > 0;) {
         at = manifest_split(at.second, '\n');
         uint32_t id = 0;
         struct bytes members = get_colon_field(at.first, FIELD_MEMBERS);
@@ -108,8 +109,9 @@ static enum err add_supplementary_groups(struct container_user *user, struct byt
     return ERR_OK;
 }
 
-static enum err resolve_user(struct bytes users, struct bytes groups, struct manifest_pair wanted,
-                             struct container_user *user, struct err_note *note)
+static enum err resolve_user(struct bytes users, struct bytes groups,
+                             struct manifest_text_pair wanted, struct container_user *user,
+                             struct err_note *note)
 {
     struct bytes line;
     TRY(find_account_entry(users, wanted.first.len > 0 ? wanted.first : BYTES_LITERAL("0"),

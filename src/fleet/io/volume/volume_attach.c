@@ -27,7 +27,7 @@ static enum err lock_writer(struct volume_hold *hold, struct bytes writer, struc
     if (writer.len == 0) {
         return ERR_OK;
     }
-    if (manifest_name_fault(writer) != NULL) {
+    if (manifest_validate_name(writer) != NULL) {
         return err_note_set(note, ERR_BAD_INPUT, "invalid service name");
     }
     (void)snprintf(name, sizeof(name), "writer.%.*s", BYTES_PRINT(writer));

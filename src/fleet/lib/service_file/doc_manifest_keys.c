@@ -92,7 +92,7 @@ static enum err check_scale_keys(const struct doc *scale, struct err_note *note)
     }
     CHECK(field->part->count <= KEYS_MAX);
     for (size_t i = 0; i < field->part->count; i++) {
-        names[i] = manifest_key_of(&field->part->fields[i]);
+        names[i] = manifest_field_key(&field->part->fields[i]);
     }
     return doc_check_names(scale, names, field->part->count, note);
 }

@@ -139,7 +139,7 @@ static enum err check_service_list(const struct doc *services, struct err_note *
         return doc_refuse(services, note);
     }
     for (const struct doc *at = services->first; at != NULL; at = at->next) {
-        const char *fault = manifest_name_fault(at->name->text);
+        const char *fault = manifest_validate_name(at->name->text);
         if (fault == NULL && at->kind != DOC_MAP) {
             fault = "expected the keys of a service, indented below its name";
         }

@@ -161,7 +161,7 @@ static void respond_with_frame_index(struct api_look *read_job)
 void api_artifact_frames(const struct web_ask *request)
 {
     const struct fleet_api *api = api_context(request);
-    const char *fault = manifest_name_fault(request->rest);
+    const char *fault = manifest_validate_name(request->rest);
     if (fault != NULL) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "%s", fault);
         return;

@@ -144,7 +144,7 @@ static enum err check_port_count(const struct manifest *m, struct err_note *note
         const struct shape_item *item =
             i < m->expose.count ? &m->expose.at[i] : &m->publish.at[i - m->expose.count];
         struct manifest_port port;
-        if (manifest_port_read(item->name, &port) && !is_named[port.is_udp][port.number]) {
+        if (manifest_parse_port(item->name, &port) && !is_named[port.is_udp][port.number]) {
             is_named[port.is_udp][port.number] = true;
             count++;
         }
@@ -245,7 +245,7 @@ static void propose_release(struct api_look *read_job)
         web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, "%s", read_job->note.text);
         return;
     }
-    if (manifest_newer_key(self->release.manifest, level, key)) {
+    if (manifest_find_newer_key(self->release.manifest, level, key)) {
         web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, "\"%s\": " WEB_NOT_YET, key);
         return;
     }
@@ -523,7 +523,7 @@ void api_fleet_service_action(const struct web_ask *request, struct bytes name, 
     for (size_t i = 0; i < COUNT_OF(SERVICE_ACTIONS); i++) {
         found = bytes_eq_str(action, SERVICE_ACTIONS[i].name) ? &SERVICE_ACTIONS[i] : found;
     }
-    if (found == NULL || manifest_name_fault(name) != NULL) {
+    if (found == NULL || manifest_validate_name(name) != NULL) {
         web_refuse_path(request->frontend, request->http);
         return;
     }

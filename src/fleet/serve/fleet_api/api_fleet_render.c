@@ -321,7 +321,7 @@ static void render_rollout_progress(const struct render_context *s,
                                     const struct fleet_release *newest)
 {
     const struct fleet_deployment *deployment = &s->deployment.deployment;
-    struct manifest_step step = {0, 0};
+    struct manifest_canary_step step = {0, 0};
     uint32_t steps = 0;
     while (manifest_step_at(&s->manifest, steps, &step)) {
         steps++;

@@ -139,7 +139,7 @@ void api_volume_change(const struct web_ask *request)
                                                                               : FLEET_VOLUME_REMOVE;
     const bool removes = verb == FLEET_VOLUME_REMOVE;
     struct fleet_directory directory = {0};
-    if (manifest_name_fault(name) != NULL || (removes && action.len > 0)) {
+    if (manifest_validate_name(name) != NULL || (removes && action.len > 0)) {
         web_refuse_path(request->frontend, request->http);
     } else if (removes != (request->http->method == HTTP1_METHOD_DELETE)) {
         web_refuse_method(request->frontend, request->http, removes ? "DELETE" : "POST");

@@ -219,10 +219,10 @@ static void fields_that_contradict_each_other_are_refused(void **state)
         assert_int_equal(deploy_as(w, bad[i], 1, false), ERR_BAD_INPUT);
         assert_null(strstr(w->result.result.reason, "no sound"));
     }
-    struct manifest_step step;
-    assert_true(manifest_step_read(BYTES_LITERAL("2.5 % for 1m30s"), &step));
+    struct manifest_canary_step step;
+    assert_true(manifest_parse_step(BYTES_LITERAL("2.5 % for 1m30s"), &step));
     assert_true(step.share == 25 && step.hold == CLK_S(90));
-    assert_false(manifest_step_read(BYTES_LITERAL("25%"), &step));
+    assert_false(manifest_parse_step(BYTES_LITERAL("25%"), &step));
 }
 
 /* The place of the route that a gateway has for the shop; "": it has none. */
@@ -316,7 +316,7 @@ static void released_commands_keep_their_limits(void **state)
     static const struct {
         size_t size;
         const char *reason;
-    } runs[] = {{8193, MANIFEST_UNSOUND}, {SHAPE_WAS_BYTES_MAX, "malformed"}};
+    } runs[] = {{8193, MANIFEST_INVALID}, {SHAPE_WAS_BYTES_MAX, "malformed"}};
     struct world *w = *state;
     const uint8_t hash[FLEET_HASH_BYTES] = {1};
     uint8_t *row = memset(mem_alloc(UINT16_MAX), 'x', UINT16_MAX);
