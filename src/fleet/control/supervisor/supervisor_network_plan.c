@@ -51,7 +51,7 @@ static void plan_one_target(struct planning *p, struct netplan_entry entry,
         netplan_write_target(&w, target);
     }
     entry.targets = buf_bytes(&p->targets);
-    netplan_write(&p->plan, &entry);
+    netplan_write_entry(&p->plan, &entry);
 }
 
 static struct netplan_endpoint target_of_listener(const struct net_addr *listener)
@@ -220,7 +220,7 @@ static void plan_backends(struct planning *p, struct netplan_entry entry, uint16
         }
     }
     entry.targets = buf_bytes(&p->targets);
-    netplan_write(&p->plan, &entry);
+    netplan_write_entry(&p->plan, &entry);
 }
 
 static enum err find_backends(struct planning *p, struct bytes name)
@@ -296,9 +296,10 @@ static bool load_release(struct planning *p, struct bytes name, uint32_t number)
 static void plan_aliases(struct planning *p, uint32_t address)
 {
     for (uint32_t i = 0; i < p->manifest.aliases.count; i++) {
-        netplan_write(&p->plan, &(struct netplan_entry){.kind = NETPLAN_ALIAS,
-                                                        .address = address,
-                                                        .name = p->manifest.aliases.at[i].name});
+        netplan_write_entry(&p->plan,
+                            &(struct netplan_entry){.kind = NETPLAN_ALIAS,
+                                                    .address = address,
+                                                    .name = p->manifest.aliases.at[i].name});
     }
 }
 
@@ -320,8 +321,9 @@ static enum err plan_service(void *context, const struct fleet_row *row)
     plan_published_ports(p, row->name);
     if (p->has_containers) {
         const uint32_t address = take_service_address(p, row->name);
-        netplan_write(&p->plan, &(struct netplan_entry){
-                                    .kind = NETPLAN_NAME, .address = address, .name = row->name});
+        netplan_write_entry(
+            &p->plan,
+            &(struct netplan_entry){.kind = NETPLAN_NAME, .address = address, .name = row->name});
         plan_virtual_ports(p, address);
         plan_aliases(p, address);
         if (d->stable != 0 && load_release(p, row->name, d->candidate)) {

@@ -133,7 +133,7 @@ void router_firewall_tend(struct router *router)
     }
     struct buf script;
     buf_init(&script, SCRIPT_BYTES_MAX);
-    const enum err err = netplan_rules(plan, &router->node, &script);
+    const enum err err = netplan_write_nft_rules(plan, &router->node, &script);
     const bool is_new = !bytes_eq(buf_bytes(&script), buf_bytes(&firewall->loaded));
     buf_done(&firewall->loaded);
     buf_clear(&firewall->errors);

@@ -327,7 +327,7 @@ static void on_datagram(struct router *router, struct router_watch *watch)
     }
     const struct bytes datagram = bytes_of(router->buffer, (size_t)got);
     const struct bytes plan = buf_bytes(&router->plan);
-    size_t len = port->use == PORT_DNS ? netplan_resolve(plan, datagram, false, response) : 0;
+    size_t len = port->use == PORT_DNS ? netplan_resolve_dns(plan, datagram, false, response) : 0;
     struct flow *flow = len == 0 ? flow_of_client(router, port, &client) : NULL;
     if (flow != NULL) {
         flow->used_at = router->now;
@@ -335,7 +335,8 @@ static void on_datagram(struct router *router, struct router_watch *watch)
         (void)send(flow->watch.fd, datagram.data, datagram.len, 0);
         return;
     }
-    len = len == 0 && port->use == PORT_DNS ? netplan_resolve(plan, datagram, true, response) : len;
+    len = len == 0 && port->use == PORT_DNS ? netplan_resolve_dns(plan, datagram, true, response)
+                                            : len;
     if (len > 0) {
         (void)sendto(watch->fd, response, len, 0, &client.sa.any, client.len);
     }
@@ -463,7 +464,7 @@ void router_relay_adopt(struct router *router, struct bytes plan)
     LIST_FOREACH_ENTRY (struct router_port, port, &router->ports, link) {
         port->is_planned = false;
     }
-    for (struct netplan_entry entry; netplan_next(&r, &entry);) {
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         const bool is_relay = entry.kind == NETPLAN_RELAY;
         if (is_relay || entry.kind == NETPLAN_HOST_PORT) {
             struct router_port *port = take_port(router, is_relay ? PORT_RELAY : PORT_HELD, &entry);
@@ -475,7 +476,7 @@ void router_relay_adopt(struct router *router, struct bytes plan)
                 entry.targets.len = 0; /* the port belongs to another program */
             }
         }
-        netplan_write(&kept, &entry);
+        netplan_write_entry(&kept, &entry);
     }
     if (netplan_has_containers(plan) || router->firewall.may_linger) {
         router->node.dns_udp = take_dns_port(router, true);

@@ -173,7 +173,7 @@ enum err veth_attach(int home, uint32_t slot, pid_t pid, struct err_note *note)
     const uint32_t tag = veth_node_tag(home);
     char name[IF_NAMESIZE];
     char path[64];
-    if (slot < NETPLAN_SLOT_LEAST || slot > UINT16_MAX) {
+    if (slot < NETPLAN_SLOT_MIN || slot > UINT16_MAX) {
         return err_note_set(note, ERR_BAD_INPUT, "invalid network slot %u", slot);
     }
     if (!veth_has_table(tag)) {
@@ -208,7 +208,7 @@ enum err veth_attach(int home, uint32_t slot, pid_t pid, struct err_note *note)
 static bool plan_has_slot(struct bytes plan, unsigned long slot)
 {
     struct reader r = reader_of(plan);
-    for (struct netplan_entry entry; netplan_next(&r, &entry);) {
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         if (entry.kind == NETPLAN_HOST_PORT && entry.slot == slot) {
             return true;
         }

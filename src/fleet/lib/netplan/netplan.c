@@ -21,7 +21,7 @@ void netplan_write_target(struct writer *w, struct netplan_endpoint target)
     write_u16(w, target.port);
 }
 
-void netplan_write(struct writer *w, const struct netplan_entry *entry)
+void netplan_write_entry(struct writer *w, const struct netplan_entry *entry)
 {
     write_u8(w, (uint8_t)entry->kind);
     write_u8(w, entry->is_udp);
@@ -37,7 +37,7 @@ void netplan_write(struct writer *w, const struct netplan_entry *entry)
 static bool is_valid_entry(const struct netplan_entry *entry)
 {
     const size_t count = netplan_target_count(entry->targets);
-    const bool has_slot = entry->slot >= NETPLAN_SLOT_LEAST;
+    const bool has_slot = entry->slot >= NETPLAN_SLOT_MIN;
     switch (entry->kind) {
     case NETPLAN_NAME:
     case NETPLAN_ALIAS:
@@ -46,7 +46,7 @@ static bool is_valid_entry(const struct netplan_entry *entry)
         return entry->address == NETPLAN_GATEWAY ||
                (entry->address & NETPLAN_SERVICES_MASK) == NETPLAN_SERVICES;
     case NETPLAN_HOST_PORT:
-        return has_slot && entry->port >= NETPLAN_SLOT_LEAST &&
+        return has_slot && entry->port >= NETPLAN_SLOT_MIN &&
                (count == 0 || (count == 1 && netplan_target_at(entry->targets, 0).address ==
                                                  (NETPLAN_CONTAINERS | entry->slot)));
     case NETPLAN_FRONTEND:
@@ -58,7 +58,7 @@ static bool is_valid_entry(const struct netplan_entry *entry)
     }
 }
 
-bool netplan_next(struct reader *r, struct netplan_entry *ret_entry)
+bool netplan_read_entry(struct reader *r, struct netplan_entry *ret_entry)
 {
     if (reader_left(r) == 0 || !reader_ok(r)) {
         return false;
@@ -78,7 +78,7 @@ bool netplan_next(struct reader *r, struct netplan_entry *ret_entry)
 bool netplan_is_valid(struct bytes plan)
 {
     struct reader r = reader_of(plan);
-    for (struct netplan_entry entry; netplan_next(&r, &entry);) {
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
     }
     return reader_ok(&r);
 }
@@ -86,7 +86,7 @@ bool netplan_is_valid(struct bytes plan)
 bool netplan_has_containers(struct bytes plan)
 {
     struct reader r = reader_of(plan);
-    for (struct netplan_entry entry; netplan_next(&r, &entry);) {
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         if (entry.kind == NETPLAN_HOST_PORT) {
             return true;
         }
@@ -101,14 +101,14 @@ uint32_t netplan_service_address(struct bytes name, uint32_t attempt)
 }
 
 /* Returns the address of the name, or 0 if the plan does not have the name. */
-static uint32_t find_planned_name(struct bytes plan, const struct dnsmsg_name *asked)
+static uint32_t resolve_name_in_plan(struct bytes plan, const struct dnsmsg_name *wanted)
 {
     struct reader r = reader_of(plan);
     uint32_t aliased = 0;
-    for (struct netplan_entry entry; netplan_next(&r, &entry);) {
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         struct dnsmsg_name name;
         if (entry.kind > NETPLAN_ALIAS || !dnsmsg_name_of_text(entry.name, &name) ||
-            !bytes_eq_nocase(dnsmsg_wire(&name), dnsmsg_wire(asked))) {
+            !bytes_eq_nocase(dnsmsg_wire(&name), dnsmsg_wire(wanted))) {
             continue;
         }
         if (entry.kind == NETPLAN_NAME) {
@@ -119,28 +119,29 @@ static uint32_t find_planned_name(struct bytes plan, const struct dnsmsg_name *a
     return aliased;
 }
 
-size_t netplan_resolve(struct bytes plan, struct bytes query, bool must_respond, uint8_t *dest)
+size_t netplan_resolve_dns(struct bytes plan, struct bytes query, bool must_respond, uint8_t *dest)
 {
-    struct dnsmsg_query asked;
+    struct dnsmsg_query parsed_query;
     struct dnsmsg_writer w;
     enum dnsmsg_code code = DNSMSG_NOERROR;
     uint8_t data[sizeof(uint32_t)];
-    if (!dnsmsg_read_query(query, &asked, &code) || code != DNSMSG_NOERROR) {
+    if (!dnsmsg_read_query(query, &parsed_query, &code) || code != DNSMSG_NOERROR) {
         return 0;
     }
-    const uint32_t address = find_planned_name(plan, &asked.question.name);
+    const uint32_t address = resolve_name_in_plan(plan, &parsed_query.question.name);
     if (address == 0 && !must_respond) {
         return 0;
     }
-    dnsmsg_write_begin(&w, dest, DNSMSG_PLAIN_MAX, &asked);
-    if (address != 0 && (asked.question.type == DNSMSG_A || asked.question.type == DNSMSG_ANY)) {
+    dnsmsg_write_begin(&w, dest, DNSMSG_PLAIN_MAX, &parsed_query);
+    if (address != 0 &&
+        (parsed_query.question.type == DNSMSG_A || parsed_query.question.type == DNSMSG_ANY)) {
         put_u32_be(data, address);
-        (void)dnsmsg_write_record(&w,
-                                  &(struct dnsmsg_out){.type = DNSMSG_A,
-                                                       .ttl_s = NAME_TTL_S,
-                                                       .owner_at = DNSMSG_HEADER,
-                                                       .owner = dnsmsg_wire(&asked.question.name),
-                                                       .before = bytes_of(data, sizeof(data))});
+        (void)dnsmsg_write_record(
+            &w, &(struct dnsmsg_out){.type = DNSMSG_A,
+                                     .ttl_s = NAME_TTL_S,
+                                     .owner_at = DNSMSG_HEADER,
+                                     .owner = dnsmsg_wire(&parsed_query.question.name),
+                                     .before = bytes_of(data, sizeof(data))});
     }
     const struct dnsmsg_end end = {.flags = DNSMSG_QR | DNSMSG_RA,
                                    .code = address != 0 ? DNSMSG_NOERROR : DNSMSG_SERVFAIL};

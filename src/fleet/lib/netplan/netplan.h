@@ -33,7 +33,7 @@
 
 enum {
     NETPLAN_BYTES_MAX = 8 * 1024 * 1024,
-    NETPLAN_SLOT_LEAST = 1024,
+    NETPLAN_SLOT_MIN = 1024,
     NETPLAN_NAME_MAX = 253,
     NETPLAN_TARGET_BYTES = 6
 };
@@ -77,10 +77,10 @@ static inline size_t netplan_target_count(struct bytes targets)
 /* Returns the target at `index`, which must be below netplan_target_count. */
 struct netplan_endpoint netplan_target_at(struct bytes targets, size_t index);
 void netplan_write_target(struct writer *w, struct netplan_endpoint target);
-void netplan_write(struct writer *w, const struct netplan_entry *entry);
+void netplan_write_entry(struct writer *w, const struct netplan_entry *entry);
 /* Reads the next entry. Returns false at the end of the plan. An invalid entry also ends the plan,
  * and marks the reader as failed. */
-bool netplan_next(struct reader *r, struct netplan_entry *ret_entry);
+bool netplan_read_entry(struct reader *r, struct netplan_entry *ret_entry);
 bool netplan_is_valid(struct bytes plan);
 
 /* Returns the virtual address of the service `name`. It depends only on the name and on `attempt`,
@@ -89,7 +89,7 @@ uint32_t netplan_service_address(struct bytes name, uint32_t attempt);
 /* Writes the response to a DNS query into `dest`, which has 512 bytes, and returns its length.
  * Returns 0 if the query is not for a name in the plan, unless `must_respond` asks for a SERVFAIL
  * response then. */
-size_t netplan_resolve(struct bytes plan, struct bytes query, bool must_respond, uint8_t *dest);
+size_t netplan_resolve_dns(struct bytes plan, struct bytes query, bool must_respond, uint8_t *dest);
 
 struct netplan_node {
     uint32_t tag;     /* distinguishes the nodes of one machine */
@@ -99,8 +99,8 @@ struct netplan_node {
 
 /* Appends an nft(8) script that replaces the node's table in one transaction. If the plan has no
  * container, the script only deletes the table. Errors: ERR_FULL. */
-ERR_CHECKED enum err netplan_rules(struct bytes plan, const struct netplan_node *node,
-                                   struct buf *to);
+ERR_CHECKED enum err netplan_write_nft_rules(struct bytes plan, const struct netplan_node *node,
+                                             struct buf *to);
 bool netplan_has_containers(struct bytes plan);
 /* Returns whether the plan's table translates a port of the node. */
 bool netplan_has_host_ports(struct bytes plan);

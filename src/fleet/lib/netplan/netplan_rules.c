@@ -44,7 +44,7 @@ static const char FIXED_RULES[] =
 
 /* clang-format on */
 
-static enum err write_translation(const struct netplan_entry *entry, struct buf *to)
+static enum err write_dnat_rule(const struct netplan_entry *entry, struct buf *to)
 {
     const size_t count = netplan_target_count(entry->targets);
     if (entry->kind == NETPLAN_FRONTEND) {
@@ -70,12 +70,12 @@ static enum err write_translation(const struct netplan_entry *entry, struct buf 
     return buf_printf(to, " }\n");
 }
 
-static enum err write_translations(struct bytes plan, enum netplan_kind kind, struct buf *to)
+static enum err write_dnat_rules(struct bytes plan, enum netplan_kind kind, struct buf *to)
 {
     struct reader r = reader_of(plan);
-    for (struct netplan_entry entry; netplan_next(&r, &entry);) {
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         if (entry.kind == kind && entry.targets.len > 0) {
-            TRY(write_translation(&entry, to));
+            TRY(write_dnat_rule(&entry, to));
         }
     }
     return ERR_OK;
@@ -84,7 +84,7 @@ static enum err write_translations(struct bytes plan, enum netplan_kind kind, st
 bool netplan_has_host_ports(struct bytes plan)
 {
     struct reader r = reader_of(plan);
-    for (struct netplan_entry entry; netplan_next(&r, &entry);) {
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         if (entry.kind == NETPLAN_HOST_PORT && entry.targets.len > 0) {
             return true;
         }
@@ -92,7 +92,7 @@ bool netplan_has_host_ports(struct bytes plan)
     return false;
 }
 
-enum err netplan_rules(struct bytes plan, const struct netplan_node *node, struct buf *to)
+enum err netplan_write_nft_rules(struct bytes plan, const struct netplan_node *node, struct buf *to)
 {
     /* Adding the table first lets the deletion succeed if there is no table yet. */
     TRY(buf_printf(to, "add table inet " NETPLAN_TABLE_FORMAT "\n", node->tag));
@@ -107,9 +107,9 @@ enum err netplan_rules(struct bytes plan, const struct netplan_node *node, struc
                        NETPLAN_IP_PRINT(NETPLAN_GATEWAY), is_udp ? "udp" : "tcp",
                        (unsigned)(is_udp ? node->dns_udp : node->dns_tcp)));
     }
-    TRY(write_translations(plan, NETPLAN_FRONTEND, to));
-    TRY(write_translations(plan, NETPLAN_SERVICE, to));
+    TRY(write_dnat_rules(plan, NETPLAN_FRONTEND, to));
+    TRY(write_dnat_rules(plan, NETPLAN_SERVICE, to));
     TRY(buf_printf(to, "}\nchain host_ports {\n"));
-    TRY(write_translations(plan, NETPLAN_HOST_PORT, to));
+    TRY(write_dnat_rules(plan, NETPLAN_HOST_PORT, to));
     return buf_printf(to, "}\n%s}\n", FIXED_RULES);
 }

@@ -36,7 +36,7 @@ static void add(struct netplan_entry entry, struct netplan_endpoint target, size
     }
     entry.targets = buf_bytes(&targets);
     w = writer_of(&plan);
-    netplan_write(&w, &entry);
+    netplan_write_entry(&w, &entry);
     buf_done(&targets);
 }
 
@@ -61,7 +61,8 @@ static struct bytes query_for(const char *text, uint16_t type)
 static void check_response(struct bytes query, enum dnsmsg_code code, uint32_t address)
 {
     uint8_t response[DNSMSG_PLAIN_MAX];
-    const size_t len = netplan_resolve(buf_bytes(&plan), query, code != DNSMSG_NOERROR, response);
+    const size_t len =
+        netplan_resolve_dns(buf_bytes(&plan), query, code != DNSMSG_NOERROR, response);
     assert_true(len >= query.len);
     assert_int_equal(dnsmsg_get_u16(response), 0x1234);
     assert_int_equal(dnsmsg_get_u16(response + 2), DNSMSG_QR | DNSMSG_RD | DNSMSG_RA | (int)code);
@@ -97,10 +98,10 @@ static void other_names_and_truncated_queries_are_left_to_the_resolver(void **st
     uint8_t response[DNSMSG_PLAIN_MAX];
     add_name(NETPLAN_NAME, "db", DB);
     struct bytes query = query_for("db.example.com", DNSMSG_A);
-    assert_int_equal(netplan_resolve(buf_bytes(&plan), query, false, response), 0);
+    assert_int_equal(netplan_resolve_dns(buf_bytes(&plan), query, false, response), 0);
     check_response(query, DNSMSG_SERVFAIL, 0);
     for (query = query_for("db", DNSMSG_A); query.len-- > 0;) {
-        assert_int_equal(netplan_resolve(buf_bytes(&plan), query, true, response), 0);
+        assert_int_equal(netplan_resolve_dns(buf_bytes(&plan), query, true, response), 0);
     }
 }
 
@@ -129,7 +130,7 @@ static bool rules_have(const char *text)
     struct buf rules;
     buf_init(&rules, NETPLAN_BYTES_MAX);
     assert_true(netplan_is_valid(buf_bytes(&plan)));
-    assert_int_equal(netplan_rules(buf_bytes(&plan), &node, &rules), ERR_OK);
+    assert_int_equal(netplan_write_nft_rules(buf_bytes(&plan), &node, &rules), ERR_OK);
     const bool has_text = memmem(rules.data, rules.len, text, strlen(text)) != NULL;
     buf_done(&rules);
     return has_text;
