@@ -22,7 +22,7 @@ void netlink_begin(struct netlink_request *request, uint16_t type, uint16_t flag
     append_aligned(request, head);
 }
 
-size_t netlink_put(struct netlink_request *request, uint16_t type, struct bytes value)
+size_t netlink_put_attribute(struct netlink_request *request, uint16_t type, struct bytes value)
 {
     const size_t offset = request->len;
     const struct nlattr header = {(uint16_t)(sizeof(header) + value.len), type};
@@ -33,10 +33,10 @@ size_t netlink_put(struct netlink_request *request, uint16_t type, struct bytes 
 
 void netlink_put_u32(struct netlink_request *request, uint16_t type, uint32_t value)
 {
-    (void)netlink_put(request, type, bytes_of(&value, sizeof(value)));
+    (void)netlink_put_attribute(request, type, bytes_of(&value, sizeof(value)));
 }
 
-void netlink_close(struct netlink_request *request, size_t offset)
+void netlink_end_nested(struct netlink_request *request, size_t offset)
 {
     put_u16(request->data + offset, (uint16_t)(request->len - offset));
 }

@@ -25,11 +25,11 @@ struct netlink_request {
 
 void netlink_begin(struct netlink_request *request, uint16_t type, uint16_t flags,
                    struct bytes head);
-/* Appends an attribute, and returns its offset for netlink_close. */
-size_t netlink_put(struct netlink_request *request, uint16_t type, struct bytes value);
+/* Appends an attribute, and returns its offset for netlink_end_nested. */
+size_t netlink_put_attribute(struct netlink_request *request, uint16_t type, struct bytes value);
 void netlink_put_u32(struct netlink_request *request, uint16_t type, uint32_t value);
 /* Extends the attribute at `offset` over all attributes that were appended after it. */
-void netlink_close(struct netlink_request *request, size_t offset);
+void netlink_end_nested(struct netlink_request *request, size_t offset);
 /* Sends the request in the current network namespace and waits for the result. Returns false and
  * sets errno on failure. */
 bool netlink_call(int protocol, struct netlink_request *request);
@@ -38,9 +38,9 @@ bool netlink_call(int protocol, struct netlink_request *request);
 
 /* Returns the tag of the node whose shims' directory is `home`. */
 uint32_t veth_node_tag(int home);
-bool veth_has_table(uint32_t tag);
+bool veth_has_nft_table(uint32_t tag);
 /* Deletes the node's links, except those of the containers in `plan`. */
-void veth_sweep(uint32_t tag, struct bytes plan);
+void veth_delete_stale_links(uint32_t tag, struct bytes plan);
 /* Calls `visit` with the rest of each line of the node's /etc/resolv.conf that starts with
  * `keyword`. */
 void veth_read_resolv_conf(const char *keyword, void (*visit)(void *context, struct bytes value),
@@ -117,14 +117,14 @@ void router_warn(struct router *router, const char *text);
 void router_firewall_init(struct router *router);
 /* Starts a child that makes the node's table and links match the plan, if that is due and no child
  * is running. */
-void router_firewall_tend(struct router *router);
+void router_firewall_update(struct router *router);
 /* Schedules loading the table again if it is missing, as after `nft flush ruleset`. */
-void router_firewall_check(struct router *router);
+void router_firewall_reload_if_missing(struct router *router);
 /* Returns whether the table is only kept for the next container. */
-bool router_firewall_lingers(const struct router *router);
+bool router_firewall_is_lingering(const struct router *router);
 
 /* Opens and closes sockets as `plan` requires, and stores the result in `router->plan`. */
-void router_relay_adopt(struct router *router, struct bytes plan);
+void router_relay_apply_plan(struct router *router, struct bytes plan);
 /* Handles the timeouts of connection attempts and of UDP flows. */
 void router_relay_tick(struct router *router);
 

@@ -41,12 +41,12 @@ void router_watch_close(struct router *router, struct router_watch *watch)
 
 /* ---- the server ------------------------------------------------------------------------------ */
 
-static void adopt_plan(struct router *router, struct bytes plan)
+static void apply_network_plan(struct router *router, struct bytes plan)
 {
     router->failure.text[0] = '\0';
     router->is_rejected = !netplan_is_valid(plan);
     if (!router->is_rejected) {
-        router_relay_adopt(router, plan);
+        router_relay_apply_plan(router, plan);
         router->firewall.is_due = true;
     }
 }
@@ -61,7 +61,7 @@ static void on_server_ready(struct router *router, struct router_watch *watch)
         buf_append(&router->arriving, bytes_of(router->buffer + 1, (size_t)got - 1)) != ERR_OK) {
         router_watch_close(router, watch);
     } else if (router->buffer[0] != 0) {
-        adopt_plan(router, buf_bytes(&router->arriving));
+        apply_network_plan(router, buf_bytes(&router->arriving));
         buf_done(&router->arriving);
         router->owes_reply = true;
     }
@@ -117,7 +117,7 @@ static void reply_to_server(struct router *router)
 
 /* Takes an fcntl lock, because a flock on this directory would make flotilla-monitor conclude that
  * it has been replaced. The descriptor stays open until the shim exits. */
-void router_hold(void)
+void router_hold_keepalive_lock(void)
 {
     const int fd = open(".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     (void)fcntl(fd, F_OFD_SETLK, &(struct flock){.l_type = F_RDLCK});
@@ -135,15 +135,15 @@ static bool has_shims(void)
     return is_held;
 }
 
-static bool is_needed(const struct router *router)
+static bool is_router_needed(const struct router *router)
 {
-    return router->server.fd >= 0 || router_firewall_lingers(router) ||
+    return router->server.fd >= 0 || router_firewall_is_lingering(router) ||
            (router->plan.len > 0 && (router->connection_count > 0 || has_shims()));
 }
 
 /* Switches from root to the server's user, and keeps the two network capabilities if the process
  * has them. CAP_NET_ADMIN is also passed on to nft. */
-static bool give_up_root(uid_t owner, gid_t group)
+static bool drop_root_privileges(uid_t owner, gid_t group)
 {
     struct __user_cap_header_struct header = {.version = _LINUX_CAPABILITY_VERSION_3};
     struct __user_cap_data_struct had[_LINUX_CAPABILITY_U32S_3] = {{0}};
@@ -165,7 +165,7 @@ static bool give_up_root(uid_t owner, gid_t group)
 }
 
 /* Waits until a previous router has exited, since that router may still be deleting the table. */
-static bool enter_home(int home, uid_t owner)
+static bool enter_and_lock_shims_dir(int home, uid_t owner)
 {
     struct stat status;
     if (fstat(home, &status) != 0 || status.st_uid != owner || fchdir(home) != 0) {
@@ -176,7 +176,7 @@ static bool enter_home(int home, uid_t owner)
 }
 
 /* Handles at most one event, so that a handler may free any watch. */
-static void take_turn(struct router *router)
+static void handle_next_event(struct router *router)
 {
     struct epoll_event event;
     const int count = epoll_wait(router->epoll, &event, 1, TICK_MS);
@@ -185,7 +185,7 @@ static void take_turn(struct router *router)
         struct router_watch *watch = event.data.ptr;
         watch->on_ready(router, watch);
     }
-    router_firewall_tend(router);
+    router_firewall_update(router);
     if (router->owes_reply && router->firewall.child == 0) {
         reply_to_server(router);
     }
@@ -203,33 +203,33 @@ void router_main(int listener, int home, uid_t owner, gid_t group)
     list_init(&router->ports);
     list_init(&router->connections);
     list_init(&router->flows);
-    if (setsid() < 0 || !give_up_root(owner, group) || !enter_home(home, owner) ||
-        fcntl(listener, F_SETFL, O_NONBLOCK) != 0 ||
+    if (setsid() < 0 || !drop_root_privileges(owner, group) ||
+        !enter_and_lock_shims_dir(home, owner) || fcntl(listener, F_SETFL, O_NONBLOCK) != 0 ||
         !router_watch_start(router, &router->listener, EPOLLIN)) {
         _exit(1);
     }
     router_firewall_init(router);
     for (clk_ns tick_at = loop_clock() + CLK_MS(TICK_MS);;) {
         const bool had_server = router->server.fd >= 0;
-        take_turn(router);
+        handle_next_event(router);
         if (router->now < tick_at && (!had_server || router->server.fd >= 0)) {
             continue;
         }
-        if (!is_needed(router)) {
+        if (!is_router_needed(router)) {
             break;
         }
         router_relay_tick(router);
-        router_firewall_check(router);
+        router_firewall_reload_if_missing(router);
         tick_at = router->now + CLK_MS(TICK_MS);
     }
     router_watch_close(router, &router->listener);
     /* A router that never got a plan leaves the table of its predecessor to running containers. */
     if (!has_shims()) {
         router->firewall.may_linger = false;
-        adopt_plan(router, bytes_of(NULL, 0));
+        apply_network_plan(router, bytes_of(NULL, 0));
     }
     while (router->firewall.is_due || router->firewall.child != 0) {
-        take_turn(router);
+        handle_next_event(router);
     }
     _exit(0);
 }

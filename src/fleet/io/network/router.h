@@ -40,6 +40,6 @@ enum router_result {
 _Noreturn void router_main(int listener, int home, uid_t owner, gid_t group);
 /* Keeps the router running for as long as the calling shim lives. The working directory must be the
  * shims' directory. */
-void router_hold(void);
+void router_hold_keepalive_lock(void);
 
 #endif

@@ -29,11 +29,11 @@ void router_firewall_init(struct router *router)
 }
 
 /* Runs in the child. Links go first, because a link must not exist without the table. */
-static _Noreturn void load_script(const struct router *router, struct bytes script, int errors)
+static _Noreturn void exec_nft_script(const struct router *router, struct bytes script, int errors)
 {
     static const char *const programs[] = {"/usr/sbin/nft", "/sbin/nft", "/usr/bin/nft"};
     char *const no_variables[] = {NULL};
-    veth_sweep(router->node.tag, buf_bytes(&router->plan));
+    veth_delete_stale_links(router->node.tag, buf_bytes(&router->plan));
     if (script.len == 0) {
         _exit(0);
     }
@@ -48,7 +48,7 @@ static _Noreturn void load_script(const struct router *router, struct bytes scri
     _exit(1);
 }
 
-static void fail_to_load(struct router_firewall *firewall, struct bytes cause)
+static void record_load_failure(struct router_firewall *firewall, struct bytes cause)
 {
     buf_done(&firewall->loaded);
     (void)err_note_set(&firewall->failure, ERR_IO,
@@ -57,7 +57,7 @@ static void fail_to_load(struct router_firewall *firewall, struct bytes cause)
                        BYTES_PRINT(bytes_of(cause.data, bytes_find(cause, '\n'))));
 }
 
-static void on_child_output(struct router *router, struct router_watch *watch)
+static void on_nft_output(struct router *router, struct router_watch *watch)
 {
     struct router_firewall *firewall = &router->firewall;
     int status = -1;
@@ -72,28 +72,28 @@ static void on_child_output(struct router *router, struct router_watch *watch)
     (void)waitpid(firewall->child, &status, 0);
     firewall->child = 0;
     if (status != 0) {
-        fail_to_load(firewall, firewall->errors.len > 0 ? buf_bytes(&firewall->errors)
-                                                        : BYTES_LITERAL("nft failed"));
+        record_load_failure(firewall, firewall->errors.len > 0 ? buf_bytes(&firewall->errors)
+                                                               : BYTES_LITERAL("nft failed"));
     }
     if (!firewall->is_due && !netplan_has_containers(buf_bytes(&router->plan)) &&
-        !veth_has_table(router->node.tag)) {
+        !veth_has_nft_table(router->node.tag)) {
         firewall->may_have_table = false;
         firewall->failure.text[0] = '\0';
         (void)unlink(ROUTER_TABLE_FILE);
     }
 }
 
-static bool start_child(struct router *router, struct bytes script)
+static bool start_nft_child(struct router *router, struct bytes script)
 {
     struct router_firewall *firewall = &router->firewall;
     int ends[2];
     if (pipe2(ends, O_CLOEXEC) != 0) {
         return false;
     }
-    firewall->output = (struct router_watch){ends[0], on_child_output};
+    firewall->output = (struct router_watch){ends[0], on_nft_output};
     const pid_t child = router_watch_start(router, &firewall->output, EPOLLIN) ? fork() : -1;
     if (child == 0) {
-        load_script(router, script, ends[1]);
+        exec_nft_script(router, script, ends[1]);
     }
     (void)close(ends[1]);
     if (child < 0) {
@@ -104,14 +104,14 @@ static bool start_child(struct router *router, struct bytes script)
     return true;
 }
 
-bool router_firewall_lingers(const struct router *router)
+bool router_firewall_is_lingering(const struct router *router)
 {
     const struct router_firewall *firewall = &router->firewall;
     return firewall->may_linger && firewall->may_have_table && firewall->loaded.len > 0 &&
            !netplan_has_containers(buf_bytes(&router->plan));
 }
 
-void router_firewall_tend(struct router *router)
+void router_firewall_update(struct router *router)
 {
     struct router_firewall *firewall = &router->firewall;
     const struct bytes plan = buf_bytes(&router->plan);
@@ -128,7 +128,7 @@ void router_firewall_tend(struct router *router)
     }
     if (netplan_has_containers(plan)) {
         firewall->may_linger = !netplan_has_host_ports(plan);
-    } else if (router_firewall_lingers(router) && start_child(router, bytes_of(NULL, 0))) {
+    } else if (router_firewall_is_lingering(router) && start_nft_child(router, bytes_of(NULL, 0))) {
         return;
     }
     struct buf script;
@@ -139,12 +139,13 @@ void router_firewall_tend(struct router *router)
     buf_clear(&firewall->errors);
     firewall->loaded = script;
     firewall->failure.text[0] = '\0';
-    if (err != ERR_OK || !start_child(router, is_new ? buf_bytes(&script) : bytes_of(NULL, 0))) {
-        fail_to_load(firewall, BYTES_LITERAL("out of memory, processes or descriptors"));
+    if (err != ERR_OK ||
+        !start_nft_child(router, is_new ? buf_bytes(&script) : bytes_of(NULL, 0))) {
+        record_load_failure(firewall, BYTES_LITERAL("out of memory, processes or descriptors"));
     }
 }
 
-void router_firewall_check(struct router *router)
+void router_firewall_reload_if_missing(struct router *router)
 {
     struct router_firewall *firewall = &router->firewall;
     if (firewall->loaded.len == 0 || !firewall->may_have_table || firewall->child != 0 ||
@@ -152,10 +153,10 @@ void router_firewall_check(struct router *router)
         return;
     }
     firewall->check_at = router->now + CHECK_EVERY;
-    if (!veth_has_table(router->node.tag)) {
+    if (!veth_has_nft_table(router->node.tag)) {
         buf_done(&firewall->loaded);
         firewall->is_due = true;
-    } else if (router_firewall_lingers(router)) {
+    } else if (router_firewall_is_lingering(router)) {
         firewall->may_linger = false;
         firewall->is_due = true;
     }

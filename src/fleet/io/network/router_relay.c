@@ -29,7 +29,7 @@ enum {
     DNS_PORT = 53
 };
 
-enum port_use {
+enum port_purpose {
     PORT_HELD,
     PORT_RELAY,
     PORT_DNS
@@ -38,7 +38,7 @@ enum port_use {
 struct router_port {
     struct router_watch watch;
     struct list link;
-    enum port_use use;
+    enum port_purpose use;
     bool is_udp;
     struct netplan_endpoint at; /* as planned; the port is 0 for DNS */
     uint16_t bound;
@@ -48,23 +48,23 @@ struct router_port {
     size_t turn; /* selects the next target */
 };
 
-struct connection_end {
+struct relay_connection_end {
     struct router_watch watch;
-    struct connection *of;
+    struct relay_connection *connection;
     bool has_ended; /* true if the end of its input has been passed on */
 };
 
-struct connection {
+struct relay_connection {
     struct list link;
-    struct connection_end client;
-    struct connection_end target;
+    struct relay_connection_end client;
+    struct relay_connection_end target;
     struct router_port *port; /* NULL once the target has accepted the connection */
     uint32_t tries;
     clk_ns until;
 };
 
 /* The datagrams of one client of a UDP port. */
-struct flow {
+struct udp_flow {
     struct router_watch watch;
     struct list link;
     struct router_port *port;
@@ -119,8 +119,8 @@ static void warn_of_refusal(struct router *router, const struct router_port *por
 
 /* Returns a socket that connects to the port's next target, or -1. Instances take turns, whereas a
  * resolver is used until it fails. */
-static int connect_to_next(struct router *router, struct router_port *port,
-                           struct net_addr *ret_target)
+static int connect_to_next_target(struct router *router, struct router_port *port,
+                                  struct net_addr *ret_target)
 {
     const size_t count = count_targets(router, port);
     if (count == 0) {
@@ -152,7 +152,8 @@ static void reset_on_close(int fd)
     (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
 }
 
-static void close_connection(struct router *router, struct connection *connection, bool has_failed)
+static void close_connection(struct router *router, struct relay_connection *connection,
+                             bool has_failed)
 {
     if (has_failed) {
         reset_on_close(connection->client.watch.fd);
@@ -165,14 +166,14 @@ static void close_connection(struct router *router, struct connection *connectio
     mem_free(connection);
 }
 
-static void try_next_target(struct router *router, struct connection *connection)
+static void try_next_target(struct router *router, struct relay_connection *connection)
 {
     struct router_watch *watch = &connection->target.watch;
     struct net_addr target;
     connection->port->turn += connection->port->use == PORT_DNS && connection->tries > 0;
     router_watch_close(router, watch);
     while (watch->fd < 0 && connection->tries++ < TRIES_MAX) {
-        watch->fd = connect_to_next(router, connection->port, &target);
+        watch->fd = connect_to_next_target(router, connection->port, &target);
     }
     connection->until = router->now + CONNECT_TIME;
     if (watch->fd < 0 || !router_watch_start(router, watch, STREAM_EVENTS)) {
@@ -182,7 +183,8 @@ static void try_next_target(struct router *router, struct connection *connection
 
 /* Copies data in one direction, and returns false on an error. The data stays in the kernel until
  * the other socket has taken it, so a connection needs no buffer. */
-static bool pump(struct router *router, struct connection_end *from, struct connection_end *to)
+static bool relay_stream_data(struct router *router, struct relay_connection_end *from,
+                              struct relay_connection_end *to)
 {
     for (int i = 0; i < CHUNKS_AT_ONCE; i++) {
         const ssize_t got =
@@ -206,7 +208,7 @@ static bool pump(struct router *router, struct connection_end *from, struct conn
     return epoll_ctl(router->epoll, EPOLL_CTL_MOD, from->watch.fd, &again) == 0;
 }
 
-static void tune_stream(int fd)
+static void set_tcp_options(int fd)
 {
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &(int){KEEPALIVE_S}, sizeof(int));
@@ -215,9 +217,10 @@ static void tune_stream(int fd)
 
 static void on_stream_ready(struct router *router, struct router_watch *watch)
 {
-    struct connection *connection = CONTAINER_OF(watch, struct connection_end, watch)->of;
-    struct connection_end *client = &connection->client;
-    struct connection_end *target = &connection->target;
+    struct relay_connection *connection =
+        CONTAINER_OF(watch, struct relay_connection_end, watch)->connection;
+    struct relay_connection_end *client = &connection->client;
+    struct relay_connection_end *target = &connection->target;
     bool ok = true;
     if (connection->port != NULL) {
         int cause = 0;
@@ -227,11 +230,12 @@ static void on_stream_ready(struct router *router, struct router_watch *watch)
             return;
         }
         connection->port = NULL;
-        tune_stream(client->watch.fd);
-        tune_stream(target->watch.fd);
+        set_tcp_options(client->watch.fd);
+        set_tcp_options(target->watch.fd);
         ok = router_watch_start(router, &client->watch, STREAM_EVENTS);
     }
-    ok = ok && pump(router, target, client) && pump(router, client, target);
+    ok = ok && relay_stream_data(router, target, client) &&
+         relay_stream_data(router, client, target);
     if (!ok || (client->has_ended && target->has_ended)) {
         close_connection(router, connection, !ok);
     }
@@ -243,9 +247,11 @@ static void on_client_connects(struct router *router, struct router_watch *watch
     if (fd < 0) {
         return;
     }
-    struct connection *connection = mem_alloc(sizeof(*connection));
-    connection->client = (struct connection_end){.watch = {fd, on_stream_ready}, .of = connection};
-    connection->target = (struct connection_end){.watch = {-1, on_stream_ready}, .of = connection};
+    struct relay_connection *connection = mem_alloc(sizeof(*connection));
+    connection->client =
+        (struct relay_connection_end){.watch = {fd, on_stream_ready}, .connection = connection};
+    connection->target =
+        (struct relay_connection_end){.watch = {-1, on_stream_ready}, .connection = connection};
     connection->port = CONTAINER_OF(watch, struct router_port, watch);
     list_init(&connection->link);
     list_push_back(&router->connections, &connection->link);
@@ -266,7 +272,7 @@ static void on_client_connects(struct router *router, struct router_watch *watch
 
 /* ---- UDP ------------------------------------------------------------------------------------- */
 
-static void close_flow(struct router *router, struct flow *flow)
+static void close_flow(struct router *router, struct udp_flow *flow)
 {
     struct router_port *port = flow->port;
     port->turn += port->use == PORT_DNS && !flow->has_response && flow->turn == port->turn;
@@ -278,7 +284,7 @@ static void close_flow(struct router *router, struct flow *flow)
 
 static void on_flow_ready(struct router *router, struct router_watch *watch)
 {
-    struct flow *flow = CONTAINER_OF(watch, struct flow, watch);
+    struct udp_flow *flow = CONTAINER_OF(watch, struct udp_flow, watch);
     const ssize_t got = recv(watch->fd, router->buffer, sizeof(router->buffer), 0);
     if (got >= 0) {
         flow->has_response = true;
@@ -290,21 +296,21 @@ static void on_flow_ready(struct router *router, struct router_watch *watch)
 }
 
 /* Returns the client's flow, which is created if necessary, or NULL if there is no target. */
-static struct flow *flow_of_client(struct router *router, struct router_port *port,
-                                   const struct net_addr *client)
+static struct udp_flow *find_or_create_flow(struct router *router, struct router_port *port,
+                                            const struct net_addr *client)
 {
-    LIST_FOREACH_ENTRY (struct flow, flow, &router->flows, link) {
+    LIST_FOREACH_ENTRY (struct udp_flow, flow, &router->flows, link) {
         if (flow->port == port && net_addr_eq(&flow->client, client)) {
             return flow;
         }
     }
     if (router->flow_count >= min_u64(FLOWS_MAX, router->spare_descriptors / 3)) {
-        close_flow(router, CONTAINER_OF(router->flows.next, struct flow, link));
+        close_flow(router, CONTAINER_OF(router->flows.next, struct udp_flow, link));
     }
-    struct flow *flow = mem_alloc(sizeof(*flow));
-    *flow = (struct flow){.port = port, .client = *client, .turn = port->turn};
+    struct udp_flow *flow = mem_alloc(sizeof(*flow));
+    *flow = (struct udp_flow){.port = port, .client = *client, .turn = port->turn};
     flow->watch =
-        (struct router_watch){connect_to_next(router, port, &flow->target), on_flow_ready};
+        (struct router_watch){connect_to_next_target(router, port, &flow->target), on_flow_ready};
     list_init(&flow->link);
     list_push_back(&router->flows, &flow->link);
     router->flow_count++;
@@ -328,7 +334,7 @@ static void on_datagram(struct router *router, struct router_watch *watch)
     const struct bytes datagram = bytes_of(router->buffer, (size_t)got);
     const struct bytes plan = buf_bytes(&router->plan);
     size_t len = port->use == PORT_DNS ? netplan_resolve_dns(plan, datagram, false, response) : 0;
-    struct flow *flow = len == 0 ? flow_of_client(router, port, &client) : NULL;
+    struct udp_flow *flow = len == 0 ? find_or_create_flow(router, port, &client) : NULL;
     if (flow != NULL) {
         flow->used_at = router->now;
         list_move_back(&router->flows, &flow->link);
@@ -343,7 +349,7 @@ static void on_datagram(struct router *router, struct router_watch *watch)
 }
 
 /* True if the flow's target is still one of its port's targets. */
-static bool is_flow_current(const struct flow *flow)
+static bool has_current_target(const struct udp_flow *flow)
 {
     const struct bytes targets = buf_bytes(&flow->port->targets);
     for (size_t i = 0; i < netplan_target_count(targets); i++) {
@@ -357,15 +363,15 @@ static bool is_flow_current(const struct flow *flow)
 
 void router_relay_tick(struct router *router)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct connection, connection, &router->connections, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct relay_connection, connection, &router->connections, link) {
         if (connection->port != NULL && router->now >= connection->until) {
             try_next_target(router, connection);
         }
     }
-    LIST_FOREACH_ENTRY_SAFE (struct flow, flow, &router->flows, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct udp_flow, flow, &router->flows, link) {
         const clk_ns idle = router->now - flow->used_at;
         if (flow->port->use == PORT_DNS ? idle >= DNS_TIME
-                                        : idle >= FLOW_IDLE_TIME || !is_flow_current(flow)) {
+                                        : idle >= FLOW_IDLE_TIME || !has_current_target(flow)) {
             close_flow(router, flow);
         }
     }
@@ -375,12 +381,12 @@ void router_relay_tick(struct router *router)
 
 static void close_port(struct router *router, struct router_port *port)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct connection, connection, &router->connections, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct relay_connection, connection, &router->connections, link) {
         if (connection->port == port) {
             close_connection(router, connection, true);
         }
     }
-    LIST_FOREACH_ENTRY_SAFE (struct flow, flow, &router->flows, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct udp_flow, flow, &router->flows, link) {
         if (flow->port == port) {
             close_flow(router, flow);
         }
@@ -408,20 +414,20 @@ static bool bind_port(struct router *router, struct router_port *port)
            (port->use == PORT_HELD || router_watch_start(router, &port->watch, EPOLLIN));
 }
 
-static void name_port(struct router_port *port, struct bytes name)
+static void set_port_service_name(struct router_port *port, struct bytes name)
 {
     struct writer w = writer_from_start(&port->name);
     write_raw(&w, name);
 }
 
 /* Finds or opens the port for one entry of the plan. Returns NULL if it cannot be bound. */
-static struct router_port *take_port(struct router *router, enum port_use use,
-                                     const struct netplan_entry *entry)
+static struct router_port *find_or_open_port(struct router *router, enum port_purpose use,
+                                             const struct netplan_entry *entry)
 {
     LIST_FOREACH_ENTRY (struct router_port, port, &router->ports, link) {
         if (!port->is_planned && port->use == use && port->is_udp == entry->is_udp &&
             port->at.address == entry->address && port->at.port == entry->port) {
-            name_port(port, entry->name);
+            set_port_service_name(port, entry->name);
             port->is_planned = true;
             return port;
         }
@@ -433,7 +439,7 @@ static struct router_port *take_port(struct router *router, enum port_use use,
                                  .is_planned = true};
     buf_init(&port->name, NETPLAN_BYTES_MAX);
     buf_init(&port->targets, NETPLAN_BYTES_MAX);
-    name_port(port, entry->name);
+    set_port_service_name(port, entry->name);
     list_init(&port->link);
     list_push_back(&router->ports, &port->link);
     if (bind_port(router, port)) {
@@ -448,15 +454,15 @@ static struct router_port *take_port(struct router *router, enum port_use use,
     return NULL;
 }
 
-static uint16_t take_dns_port(struct router *router, bool is_udp)
+static uint16_t open_dns_port(struct router *router, bool is_udp)
 {
     const struct netplan_entry entry = {
         .is_udp = is_udp, .address = NETPLAN_LOOPBACK, .name = BYTES_LITERAL("DNS")};
-    const struct router_port *port = take_port(router, PORT_DNS, &entry);
+    const struct router_port *port = find_or_open_port(router, PORT_DNS, &entry);
     return port != NULL ? port->bound : 0;
 }
 
-void router_relay_adopt(struct router *router, struct bytes plan)
+void router_relay_apply_plan(struct router *router, struct bytes plan)
 {
     struct reader r = reader_of(plan);
     struct writer kept = writer_from_start(&router->plan);
@@ -467,7 +473,8 @@ void router_relay_adopt(struct router *router, struct bytes plan)
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         const bool is_relay = entry.kind == NETPLAN_RELAY;
         if (is_relay || entry.kind == NETPLAN_HOST_PORT) {
-            struct router_port *port = take_port(router, is_relay ? PORT_RELAY : PORT_HELD, &entry);
+            struct router_port *port =
+                find_or_open_port(router, is_relay ? PORT_RELAY : PORT_HELD, &entry);
             if (port != NULL) {
                 struct writer targets = writer_from_start(&port->targets);
                 write_raw(&targets, entry.targets);
@@ -479,8 +486,8 @@ void router_relay_adopt(struct router *router, struct bytes plan)
         netplan_write_entry(&kept, &entry);
     }
     if (netplan_has_containers(plan) || router->firewall.may_linger) {
-        router->node.dns_udp = take_dns_port(router, true);
-        router->node.dns_tcp = take_dns_port(router, false);
+        router->node.dns_udp = open_dns_port(router, true);
+        router->node.dns_tcp = open_dns_port(router, false);
     }
     LIST_FOREACH_ENTRY_SAFE (struct router_port, port, &router->ports, link) {
         if (!port->is_planned) {

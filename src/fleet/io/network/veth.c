@@ -36,12 +36,12 @@ uint32_t veth_node_tag(int home)
     return (uint32_t)hash_u64(hash_u64(status.st_dev) ^ status.st_ino);
 }
 
-static void put_name(struct netlink_request *request, uint16_t type, const char *name)
+static void put_string_attribute(struct netlink_request *request, uint16_t type, const char *name)
 {
-    (void)netlink_put(request, type, bytes_of(name, strlen(name) + 1));
+    (void)netlink_put_attribute(request, type, bytes_of(name, strlen(name) + 1));
 }
 
-bool veth_has_table(uint32_t tag)
+bool veth_has_nft_table(uint32_t tag)
 {
     const struct nfgenmsg head = {.nfgen_family = NFPROTO_INET};
     struct netlink_request request;
@@ -49,7 +49,7 @@ bool veth_has_table(uint32_t tag)
     (void)snprintf(name, sizeof(name), NETPLAN_TABLE_FORMAT, tag);
     netlink_begin(&request, NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETTABLE, 0,
                   bytes_of(&head, sizeof(head)));
-    put_name(&request, NFTA_TABLE_NAME, name);
+    put_string_attribute(&request, NFTA_TABLE_NAME, name);
     return netlink_call(NETLINK_NETFILTER, &request);
 }
 
@@ -60,7 +60,7 @@ static void begin_link_request(struct netlink_request *request, uint16_t type, u
 {
     const struct ifinfomsg head = {.ifi_flags = IFF_UP, .ifi_change = IFF_UP};
     netlink_begin(request, type, flags, bytes_of(&head, sizeof(head)));
-    put_name(request, IFLA_IFNAME, name);
+    put_string_attribute(request, IFLA_IFNAME, name);
 }
 
 static void delete_link(const char *name)
@@ -70,45 +70,45 @@ static void delete_link(const char *name)
     (void)netlink_call(NETLINK_ROUTE, &request);
 }
 
-static bool create_pair(const char *name, int space)
+static bool create_veth_pair(const char *name, int space)
 {
     /* With a random address, udev would replace it after the container has learned it. */
     static const uint8_t hardware[] = {0x02, 0x00, 0x0a, 0xd5, 0x00, 0x01};
     const struct ifinfomsg peer_head = {0};
     struct netlink_request request;
     begin_link_request(&request, RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, name);
-    (void)netlink_put(&request, IFLA_ADDRESS, bytes_of(hardware, sizeof(hardware)));
-    const size_t info = netlink_put(&request, IFLA_LINKINFO, NO_VALUE);
-    put_name(&request, IFLA_INFO_KIND, "veth");
-    const size_t data = netlink_put(&request, IFLA_INFO_DATA, NO_VALUE);
+    (void)netlink_put_attribute(&request, IFLA_ADDRESS, bytes_of(hardware, sizeof(hardware)));
+    const size_t info = netlink_put_attribute(&request, IFLA_LINKINFO, NO_VALUE);
+    put_string_attribute(&request, IFLA_INFO_KIND, "veth");
+    const size_t data = netlink_put_attribute(&request, IFLA_INFO_DATA, NO_VALUE);
     const size_t peer =
-        netlink_put(&request, VETH_INFO_PEER, bytes_of(&peer_head, sizeof(peer_head)));
-    put_name(&request, IFLA_IFNAME, INNER_LINK);
+        netlink_put_attribute(&request, VETH_INFO_PEER, bytes_of(&peer_head, sizeof(peer_head)));
+    put_string_attribute(&request, IFLA_IFNAME, INNER_LINK);
     netlink_put_u32(&request, IFLA_NET_NS_FD, (uint32_t)space);
-    netlink_close(&request, peer);
-    netlink_close(&request, data);
-    netlink_close(&request, info);
+    netlink_end_nested(&request, peer);
+    netlink_end_nested(&request, data);
+    netlink_end_nested(&request, info);
     return netlink_call(NETLINK_ROUTE, &request);
 }
 
 /* Brings the link up. On the node's end, also lets packets from and to 127.0.0.1 pass. */
-static bool start_link(const char *name, bool is_outer)
+static bool bring_link_up(const char *name, bool is_outer)
 {
     struct netlink_request request;
     begin_link_request(&request, RTM_SETLINK, 0, name);
-    const size_t families = netlink_put(&request, IFLA_AF_SPEC, NO_VALUE);
-    const size_t family = netlink_put(&request, AF_INET, NO_VALUE);
-    const size_t settings = netlink_put(&request, IFLA_INET_CONF, NO_VALUE);
+    const size_t families = netlink_put_attribute(&request, IFLA_AF_SPEC, NO_VALUE);
+    const size_t family = netlink_put_attribute(&request, AF_INET, NO_VALUE);
+    const size_t settings = netlink_put_attribute(&request, IFLA_INET_CONF, NO_VALUE);
     netlink_put_u32(&request, IPV4_DEVCONF_ROUTE_LOCALNET, is_outer);
-    netlink_close(&request, settings);
-    netlink_close(&request, family);
-    netlink_close(&request, families);
+    netlink_end_nested(&request, settings);
+    netlink_end_nested(&request, family);
+    netlink_end_nested(&request, families);
     return netlink_call(NETLINK_ROUTE, &request);
 }
 
 /* Configures one end of a pair. The node's end gets a route to `other`, and the container's end a
  * default route through `other`. */
-static bool configure_end(const char *name, uint32_t own, uint32_t other)
+static bool configure_veth_end(const char *name, uint32_t own, uint32_t other)
 {
     const bool is_outer = own == NETPLAN_GATEWAY;
     const struct ifaddrmsg address = {
@@ -123,7 +123,7 @@ static bool configure_end(const char *name, uint32_t own, uint32_t other)
     struct netlink_request request;
     netlink_begin(&request, RTM_NEWADDR, NLM_F_CREATE, bytes_of(&address, sizeof(address)));
     netlink_put_u32(&request, IFA_LOCAL, htonl(own));
-    if (!start_link(name, is_outer) || !netlink_call(NETLINK_ROUTE, &request)) {
+    if (!bring_link_up(name, is_outer) || !netlink_call(NETLINK_ROUTE, &request)) {
         return false;
     }
     netlink_begin(&request, RTM_NEWROUTE, NLM_F_CREATE | NLM_F_EXCL,
@@ -133,14 +133,14 @@ static bool configure_end(const char *name, uint32_t own, uint32_t other)
     return netlink_call(NETLINK_ROUTE, &request);
 }
 
-static bool configure_inner_end(int space, uint32_t address)
+static bool configure_container_end(int space, uint32_t address)
 {
     const int own = open("/proc/thread-self/ns/net", O_RDONLY | O_CLOEXEC);
     if (own < 0) {
         return false;
     }
     bool ok =
-        setns(space, CLONE_NEWNET) == 0 && configure_end(INNER_LINK, address, NETPLAN_GATEWAY);
+        setns(space, CLONE_NEWNET) == 0 && configure_veth_end(INNER_LINK, address, NETPLAN_GATEWAY);
     const int cause = errno;
     ok = setns(own, CLONE_NEWNET) == 0 && ok;
     (void)close(own);
@@ -176,7 +176,7 @@ enum err veth_attach(int home, uint32_t slot, pid_t pid, struct err_note *note)
     if (slot < NETPLAN_SLOT_MIN || slot > UINT16_MAX) {
         return err_note_set(note, ERR_BAD_INPUT, "invalid network slot %u", slot);
     }
-    if (!veth_has_table(tag)) {
+    if (!veth_has_nft_table(tag)) {
         return err_note_set(note, ERR_NOT_FOUND,
                             "cannot connect the container: the nftables table " NETPLAN_TABLE_FORMAT
                             " is not loaded. See the node's warning in flotilla ps",
@@ -191,9 +191,9 @@ enum err veth_attach(int home, uint32_t slot, pid_t pid, struct err_note *note)
     (void)snprintf(path, sizeof(path), "/proc/%d/ns/net", (int)pid);
     delete_link(name); /* the namespace of the previous run may still exist */
     const int space = open(path, O_RDONLY | O_CLOEXEC);
-    const bool ok = space >= 0 && create_pair(name, space) &&
-                    configure_end(name, NETPLAN_GATEWAY, NETPLAN_CONTAINERS | slot) &&
-                    configure_inner_end(space, NETPLAN_CONTAINERS | slot);
+    const bool ok = space >= 0 && create_veth_pair(name, space) &&
+                    configure_veth_end(name, NETPLAN_GATEWAY, NETPLAN_CONTAINERS | slot) &&
+                    configure_container_end(space, NETPLAN_CONTAINERS | slot);
     const int cause = errno;
     if (space >= 0) {
         (void)close(space);
@@ -216,7 +216,7 @@ static bool plan_has_slot(struct bytes plan, unsigned long slot)
     return false;
 }
 
-void veth_sweep(uint32_t tag, struct bytes plan)
+void veth_delete_stale_links(uint32_t tag, struct bytes plan)
 {
     char prefix[IF_NAMESIZE];
     const size_t len = (size_t)snprintf(prefix, sizeof(prefix), NETPLAN_LINK_FORMAT, tag);

@@ -299,7 +299,7 @@ void shim_main(const struct life_rights *rights, const char *tag, struct wire_fd
         prctl(PR_SET_CHILD_SUBREAPER, 1) != 0 || fchdir(fds->fds[WIRE_FD_HOME]) != 0) {
         _exit(1);
     }
-    router_hold();
+    router_hold_keepalive_lock();
     life_init(&self.life, rights, tag, fds);
     wire_close(&fds->fds[WIRE_FD_SPEC]);
     wire_close(&fds->fds[WIRE_FD_HOME]);
