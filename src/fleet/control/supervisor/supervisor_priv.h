@@ -225,7 +225,7 @@ struct supervisor {
     /* releases that keep running as the node's user; see supervisor_isolation.c */
     struct buf shared_releases;
     bool is_list_saved;
-    enum place_containers containers;
+    enum place_container_support containers;
     uint64_t generation;
     uint32_t closing; /* number of components that have not finished closing */
 

@@ -10,18 +10,18 @@ enum {
     MIB = 1024 * 1024
 };
 
-enum obstacle {
-    OBSTACLE_NONE,
-    OBSTACLE_CLOSED,
-    OBSTACLE_LABEL,
-    OBSTACLE_PER_NODE,
-    OBSTACLE_MEMORY,
-    OBSTACLE_CPU,
-    OBSTACLE_INSTANCES
+enum rejection_reason {
+    REJECT_NONE,
+    REJECT_CLOSED,
+    REJECT_LABEL,
+    REJECT_PER_NODE,
+    REJECT_MEMORY,
+    REJECT_CPU,
+    REJECT_INSTANCES
 };
 
 /* clang-format off */
-const struct place_containers_state PLACE_CONTAINERS[PLACE_CONTAINERS_STATES] = {
+const struct place_container_advice PLACE_CONTAINERS[PLACE_CONTAINERS_STATES] = {
     [PLACE_CONTAINERS_READY] = {PLACE_CONTAINERS_LABEL "=ready", ""},
     [PLACE_CONTAINERS_NO_ROOT] = {PLACE_CONTAINERS_LABEL "=no-root", "containers need root: start the server as root"},
     [PLACE_CONTAINERS_OLD_SPAWNER] = {PLACE_CONTAINERS_LABEL "=old-spawner", "the spawner predates containers: restart the server once"},
@@ -33,17 +33,17 @@ const struct place_containers_state PLACE_CONTAINERS[PLACE_CONTAINERS_STATES] = 
 
 /* clang-format on */
 
-static uint64_t left_of(uint64_t all, uint64_t used)
+static uint64_t remaining_capacity(uint64_t all, uint64_t used)
 {
     return all > used ? all - used : 0;
 }
 
-struct place_use place_use_of(const struct manifest *manifest)
+struct place_usage place_instance_usage(const struct manifest *manifest)
 {
-    return (struct place_use){manifest->limit.memory, manifest->limit.cpu, 1, 0};
+    return (struct place_usage){manifest->limit.memory, manifest->limit.cpu, 1, 0};
 }
 
-void place_add(struct place_use *to, struct place_use use)
+void place_add_usage(struct place_usage *to, struct place_usage use)
 {
     to->memory += use.memory;
     to->cpu += use.cpu;
@@ -51,17 +51,17 @@ void place_add(struct place_use *to, struct place_use use)
     to->same += use.same;
 }
 
-void place_subtract(struct place_use *from, struct place_use use)
+void place_subtract_usage(struct place_usage *from, struct place_usage use)
 {
-    from->memory = left_of(from->memory, use.memory);
-    from->cpu = left_of(from->cpu, use.cpu);
-    from->instances = left_of(from->instances, use.instances);
-    from->same = left_of(from->same, use.same);
+    from->memory = remaining_capacity(from->memory, use.memory);
+    from->cpu = remaining_capacity(from->cpu, use.cpu);
+    from->instances = remaining_capacity(from->instances, use.instances);
+    from->same = remaining_capacity(from->same, use.same);
 }
 
 /* Returns the node's whole label with this name ("zone=a" for "zone"), or an empty string if the
  * node has no such label. */
-static struct bytes label_named(const struct place_node *node, struct bytes name)
+static struct bytes find_node_label(const struct place_node *node, struct bytes name)
 {
     struct bytes list = node->offer == NULL ? BYTES_LITERAL("") : node->offer->labels;
     struct bytes label;
@@ -73,64 +73,67 @@ static struct bytes label_named(const struct place_node *node, struct bytes name
     return BYTES_LITERAL("");
 }
 
-static struct bytes label_lacking(const struct place_node *node, const struct manifest *manifest)
+static struct bytes find_missing_label(const struct place_node *node,
+                                       const struct manifest *manifest)
 {
     const struct bytes ready = bytes_of_str(PLACE_CONTAINERS[PLACE_CONTAINERS_READY].label);
     if (manifest_is_container(manifest) &&
-        !bytes_eq(label_named(node, BYTES_LITERAL(PLACE_CONTAINERS_LABEL)), ready)) {
+        !bytes_eq(find_node_label(node, BYTES_LITERAL(PLACE_CONTAINERS_LABEL)), ready)) {
         return ready;
     }
     for (uint32_t i = 0; i < manifest->place.require.count; i++) {
         struct bytes wanted = manifest->place.require.at[i].name;
-        if (!bytes_eq(label_named(node, bytes_of(wanted.data, bytes_find(wanted, '='))), wanted)) {
+        if (!bytes_eq(find_node_label(node, bytes_of(wanted.data, bytes_find(wanted, '='))),
+                      wanted)) {
             return wanted;
         }
     }
     return BYTES_LITERAL("");
 }
 
-void place_prepare(struct place_node *nodes, size_t count, const struct manifest *manifest)
+void place_evaluate_labels(struct place_node *nodes, size_t count, const struct manifest *manifest)
 {
     for (size_t i = 0; i < count; i++) {
-        struct bytes zone = label_named(&nodes[i], manifest->place.spread);
+        struct bytes zone = find_node_label(&nodes[i], manifest->place.spread);
         size_t first = 0;
-        while (!bytes_eq(label_named(&nodes[first], manifest->place.spread), zone)) {
+        while (!bytes_eq(find_node_label(&nodes[first], manifest->place.spread), zone)) {
             first++;
         }
         nodes[i].zone = first;
-        nodes[i].lacks = label_lacking(&nodes[i], manifest);
+        nodes[i].missing_label = find_missing_label(&nodes[i], manifest);
     }
 }
 
-static enum obstacle obstacle_of(const struct place_node *node, const struct manifest *manifest,
-                                 enum place_room room)
+static enum rejection_reason find_rejection_reason(const struct place_node *node,
+                                                   const struct manifest *manifest,
+                                                   enum place_usage_scope scope)
 {
-    const struct place_use *used = &node->used[room];
+    const struct place_usage *used = &node->used[scope];
     if (node->closed.len > 0) {
-        return OBSTACLE_CLOSED;
+        return REJECT_CLOSED;
     }
-    if (node->lacks.len > 0) {
-        return OBSTACLE_LABEL;
+    if (node->missing_label.len > 0) {
+        return REJECT_LABEL;
     }
     if (manifest->place.per_node > 0 && used->same >= manifest->place.per_node) {
-        return OBSTACLE_PER_NODE;
+        return REJECT_PER_NODE;
     }
-    if (manifest->limit.memory > left_of(node->offer->memory, used->memory)) {
-        return OBSTACLE_MEMORY;
+    if (manifest->limit.memory > remaining_capacity(node->offer->memory, used->memory)) {
+        return REJECT_MEMORY;
     }
-    if (manifest->limit.cpu > left_of(node->offer->cpu, used->cpu)) {
-        return OBSTACLE_CPU;
+    if (manifest->limit.cpu > remaining_capacity(node->offer->cpu, used->cpu)) {
+        return REJECT_CPU;
     }
-    return used->instances >= node->offer->instances ? OBSTACLE_INSTANCES : OBSTACLE_NONE;
+    return used->instances >= node->offer->instances ? REJECT_INSTANCES : REJECT_NONE;
 }
 
-bool place_fits(const struct place_node *node, const struct manifest *manifest,
-                enum place_room room)
+bool place_fits_on_node(const struct place_node *node, const struct manifest *manifest,
+                        enum place_usage_scope scope)
 {
-    return obstacle_of(node, manifest, room) == OBSTACLE_NONE;
+    return find_rejection_reason(node, manifest, scope) == REJECT_NONE;
 }
 
-static void count_zones(struct place_node *nodes, size_t count)
+static void count_peers_per_zone(struct place_node *nodes, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         nodes[i].zone_peers = 0;
@@ -142,9 +145,9 @@ static void count_zones(struct place_node *nodes, size_t count)
 }
 
 /* Returns the used fraction of the node's memory plus the used fraction of its CPU. */
-static double fullness_of(const struct place_node *node)
+static double node_utilization(const struct place_node *node)
 {
-    const struct place_use *used = &node->used[PLACE_SOON];
+    const struct place_usage *used = &node->used[PLACE_SOON];
     return (double)used->memory / ((double)node->offer->memory + 1) +
            (double)used->cpu / ((double)node->offer->cpu + 1);
 }
@@ -160,22 +163,22 @@ static bool is_better_node(const struct place_node *a, const struct place_node *
     if (a->peers != b->peers) {
         return a->peers < b->peers;
     }
-    if (packs && fullness_of(a) > fullness_of(b)) {
+    if (packs && node_utilization(a) > node_utilization(b)) {
         return true;
     }
-    if (packs && fullness_of(a) < fullness_of(b)) {
+    if (packs && node_utilization(a) < node_utilization(b)) {
         return false;
     }
     return a->used[PLACE_SOON].instances < b->used[PLACE_SOON].instances;
 }
 
-struct place_node *place_choose(struct place_node *nodes, size_t count,
-                                const struct manifest *manifest, enum place_room room)
+struct place_node *place_choose_node(struct place_node *nodes, size_t count,
+                                     const struct manifest *manifest, enum place_usage_scope scope)
 {
     struct place_node *best = NULL;
-    count_zones(nodes, count);
+    count_peers_per_zone(nodes, count);
     for (struct place_node *node = nodes; node < nodes + count; node++) {
-        if (place_fits(node, manifest, room) &&
+        if (place_fits_on_node(node, manifest, scope) &&
             (best == NULL || is_better_node(node, best, manifest->limit.memory > 0))) {
             best = node;
         }
@@ -183,25 +186,25 @@ struct place_node *place_choose(struct place_node *nodes, size_t count,
     return best;
 }
 
-static bool is_as_crowded(const struct place_node *node, const struct place_node *than)
+static bool is_at_least_as_crowded(const struct place_node *node, const struct place_node *than)
 {
     return than == NULL || node->zone_peers > than->zone_peers ||
            (node->zone_peers == than->zone_peers && node->peers >= than->peers);
 }
 
-struct place_node *place_most_crowded(struct place_node *nodes, size_t count)
+struct place_node *place_most_crowded_node(struct place_node *nodes, size_t count)
 {
-    struct place_node *most = NULL;
-    count_zones(nodes, count);
+    struct place_node *max = NULL;
+    count_peers_per_zone(nodes, count);
     for (struct place_node *node = nodes; node < nodes + count; node++) {
-        if (node->peers > 0 && is_as_crowded(node, most)) {
-            most = node;
+        if (node->peers > 0 && is_at_least_as_crowded(node, max)) {
+            max = node;
         }
     }
-    return most;
+    return max;
 }
 
-static bool evens_out(const struct place_node *from, const struct place_node *to)
+static bool move_improves_spread(const struct place_node *from, const struct place_node *to)
 {
     if (from->zone != to->zone && from->zone_peers != to->zone_peers + 1) {
         return from->peers > 0 && from->zone_peers > to->zone_peers;
@@ -213,17 +216,17 @@ bool place_choose_move(struct place_node *nodes, size_t count, const struct mani
                        struct place_move *ret_move)
 {
     struct place_move best = {NULL, NULL};
-    count_zones(nodes, count);
+    count_peers_per_zone(nodes, count);
     for (struct place_node *to = nodes; to < nodes + count; to++) {
-        if (!place_fits(to, manifest, PLACE_NOW) ||
+        if (!place_fits_on_node(to, manifest, PLACE_NOW) ||
             (best.to != NULL && !is_better_node(to, best.to, manifest->limit.memory > 0))) {
             continue;
         }
-        struct place_node *most = NULL;
+        struct place_node *max = NULL;
         for (struct place_node *from = nodes; from < nodes + count; from++) {
-            most = evens_out(from, to) && is_as_crowded(from, most) ? from : most;
+            max = move_improves_spread(from, to) && is_at_least_as_crowded(from, max) ? from : max;
         }
-        best = most != NULL ? (struct place_move){most, to} : best;
+        best = max != NULL ? (struct place_move){max, to} : best;
     }
     if (best.to != NULL) {
         *ret_move = best;
@@ -231,46 +234,46 @@ bool place_choose_move(struct place_node *nodes, size_t count, const struct mani
     return best.to != NULL;
 }
 
-static enum err explain_label(const struct place_node *node, struct buf *to)
+static enum err explain_missing_label(const struct place_node *node, struct buf *to)
 {
-    const struct bytes own = label_named(node, BYTES_LITERAL(PLACE_CONTAINERS_LABEL));
+    const struct bytes own = find_node_label(node, BYTES_LITERAL(PLACE_CONTAINERS_LABEL));
     const bool is_unable =
-        bytes_eq_str(node->lacks, PLACE_CONTAINERS[PLACE_CONTAINERS_READY].label);
+        bytes_eq_str(node->missing_label, PLACE_CONTAINERS[PLACE_CONTAINERS_READY].label);
     for (size_t i = 0; is_unable && i < PLACE_CONTAINERS_STATES; i++) {
         if (bytes_eq_str(own, PLACE_CONTAINERS[i].label)) {
             return buf_append(to, bytes_of_str(PLACE_CONTAINERS[i].advice));
         }
     }
-    return buf_printf(to, "missing label %.*s", BYTES_PRINT(node->lacks));
+    return buf_printf(to, "missing label %.*s", BYTES_PRINT(node->missing_label));
 }
 
-enum err place_explain(const struct place_node *node, const struct manifest *manifest,
-                       struct buf *to)
+enum err place_explain_rejection(const struct place_node *node, const struct manifest *manifest,
+                                 struct buf *to)
 {
-    const struct place_use *used = &node->used[PLACE_NOW];
-    enum obstacle obstacle = obstacle_of(node, manifest, PLACE_NOW);
-    CHECK(obstacle != OBSTACLE_NONE);
+    const struct place_usage *used = &node->used[PLACE_NOW];
+    enum rejection_reason reason = find_rejection_reason(node, manifest, PLACE_NOW);
+    CHECK(reason != REJECT_NONE);
     TRY(buf_printf(to, "%.*s: ", BYTES_PRINT(node->name)));
-    switch (obstacle) {
-    case OBSTACLE_CLOSED:
+    switch (reason) {
+    case REJECT_CLOSED:
         return buf_append(to, node->closed);
-    case OBSTACLE_LABEL:
-        return explain_label(node, to);
-    case OBSTACLE_PER_NODE:
+    case REJECT_LABEL:
+        return explain_missing_label(node, to);
+    case REJECT_PER_NODE:
         return buf_printf(to, "already runs %" PRIu64 " of this release (place.per_node is %u)",
                           used->same, manifest->place.per_node);
-    case OBSTACLE_MEMORY:
+    case REJECT_MEMORY:
         return buf_printf(to, "not enough memory (needs %" PRIu64 "MiB, has %" PRIu64 "MiB)",
                           (manifest->limit.memory - 1) / MIB + 1,
-                          left_of(node->offer->memory, used->memory) / MIB);
-    case OBSTACLE_CPU:
+                          remaining_capacity(node->offer->memory, used->memory) / MIB);
+    case REJECT_CPU:
         return buf_printf(to, "not enough CPU (needs %g cores, has %g)",
                           manifest->limit.cpu / 1000.0,
-                          (double)left_of(node->offer->cpu, used->cpu) / 1000.0);
-    case OBSTACLE_INSTANCES:
+                          (double)remaining_capacity(node->offer->cpu, used->cpu) / 1000.0);
+    case REJECT_INSTANCES:
         return buf_printf(to, "instance limit reached (%" PRIu64 " of %u)", used->instances,
                           node->offer->instances);
-    case OBSTACLE_NONE:
+    case REJECT_NONE:
         break;
     }
     return ERR_OK;

@@ -14,15 +14,15 @@
 #include "fleet/fleet.h"
 
 /* Selects which of a node's instances count toward its resource usage. */
-enum place_room {
-    PLACE_NOW,      /* all instances */
-    PLACE_SOON,     /* all instances except those that are stopping */
-    PLACE_SQUEEZED, /* all instances except those that are stopping or are warm standbys */
-    PLACE_ROOMS
+enum place_usage_scope {
+    PLACE_NOW,              /* all instances */
+    PLACE_SOON,             /* all instances except those that are stopping */
+    PLACE_WITHOUT_STANDBYS, /* all instances except those that are stopping or are warm standbys */
+    PLACE_SCOPES
 };
 
 /* Whether a node can run containers, or the first thing that it lacks for them. */
-enum place_containers {
+enum place_container_support {
     PLACE_CONTAINERS_READY,
     PLACE_CONTAINERS_NO_ROOT,
     PLACE_CONTAINERS_OLD_SPAWNER,
@@ -35,14 +35,14 @@ enum place_containers {
 
 #define PLACE_CONTAINERS_LABEL "flotilla.containers"
 
-struct place_containers_state {
+struct place_container_advice {
     const char *label;  /* the label of a node in this state */
     const char *advice; /* what the node lacks, and the fix; "" if it is ready */
 };
 
-extern const struct place_containers_state PLACE_CONTAINERS[PLACE_CONTAINERS_STATES];
+extern const struct place_container_advice PLACE_CONTAINERS[PLACE_CONTAINERS_STATES];
 
-struct place_use {
+struct place_usage {
     uint64_t memory;
     uint64_t cpu;
     uint64_t instances;
@@ -55,32 +55,32 @@ struct place_node {
     const struct fleet_node *offer;
     /* human-readable reason why the node accepts no instances; empty if it accepts them */
     struct bytes closed;
-    struct place_use used[PLACE_ROOMS];
+    struct place_usage used[PLACE_SCOPES];
     uint32_t peers; /* number of instances on this node from the group that is being spread */
     bool has_failed;
-    /* The following fields are set by place_prepare: */
-    struct bytes lacks; /* a required label that the node lacks; empty if it has all */
-    size_t zone;        /* index of the first node in the same zone */
+    /* The following fields are set by place_evaluate_labels: */
+    struct bytes missing_label; /* a required label that the node lacks; empty if it has all */
+    size_t zone;                /* index of the first node in the same zone */
     uint32_t zone_peers;
 };
 
 /* Returns the resources that one instance of the manifest uses. `same` is 0 in the result. */
-struct place_use place_use_of(const struct manifest *manifest);
-void place_add(struct place_use *to, struct place_use use);
+struct place_usage place_instance_usage(const struct manifest *manifest);
+void place_add_usage(struct place_usage *to, struct place_usage use);
 /* Subtracts `use` from `*from`. No field goes below 0. */
-void place_subtract(struct place_use *from, struct place_use use);
+void place_subtract_usage(struct place_usage *from, struct place_usage use);
 
 /* Evaluates the nodes' labels for the manifest. Call this before any function below, and pass those
  * functions the same nodes and manifest. */
-void place_prepare(struct place_node *nodes, size_t count, const struct manifest *manifest);
-bool place_fits(const struct place_node *node, const struct manifest *manifest,
-                enum place_room room);
+void place_evaluate_labels(struct place_node *nodes, size_t count, const struct manifest *manifest);
+bool place_fits_on_node(const struct place_node *node, const struct manifest *manifest,
+                        enum place_usage_scope scope);
 /* Returns the best node for one more instance, or NULL if the instance fits on no node. */
-struct place_node *place_choose(struct place_node *nodes, size_t count,
-                                const struct manifest *manifest, enum place_room room);
+struct place_node *place_choose_node(struct place_node *nodes, size_t count,
+                                     const struct manifest *manifest, enum place_usage_scope scope);
 /* Returns the node from which to remove an instance to keep the spread even, or NULL if `peers` is
  * 0 on every node. */
-struct place_node *place_most_crowded(struct place_node *nodes, size_t count);
+struct place_node *place_most_crowded_node(struct place_node *nodes, size_t count);
 
 struct place_move {
     struct place_node *from;
@@ -94,7 +94,7 @@ bool place_choose_move(struct place_node *nodes, size_t count, const struct mani
                        struct place_move *ret_move);
 /* Appends the reason why an instance does not fit on the node now, e.g. "n2: needs 512MiB, has
  * 300MiB". Returns ERR_FULL if the buffer is full. */
-ERR_CHECKED enum err place_explain(const struct place_node *node, const struct manifest *manifest,
-                                   struct buf *to);
+ERR_CHECKED enum err place_explain_rejection(const struct place_node *node,
+                                             const struct manifest *manifest, struct buf *to);
 
 #endif

@@ -78,7 +78,7 @@ uint32_t rollout_rooms_of(const struct fleet_instance *instance, uint32_t state,
     }
     bool is_warm = instance->role == FLEET_SERVER && instance->desired == FLEET_HIDDEN &&
                    instance->release == stable;
-    return is_warm ? PLACE_SQUEEZED : PLACE_ROOMS;
+    return is_warm ? PLACE_WITHOUT_STANDBYS : PLACE_SCOPES;
 }
 
 /* State for summing the resource usage of one service's instances. */
@@ -91,11 +91,11 @@ struct counting {
     struct counted_release {
         struct counted_release *next;
         uint32_t number;
-        struct place_use use;
+        struct place_usage use;
     } * releases;
 };
 
-static enum err use_of_release(struct counting *c, uint32_t number, struct place_use *ret_use)
+static enum err use_of_release(struct counting *c, uint32_t number, struct place_usage *ret_use)
 {
     struct counted_release *known = c->releases;
     while (known != NULL && known->number != number) {
@@ -113,7 +113,7 @@ static enum err use_of_release(struct counting *c, uint32_t number, struct place
             return err == ERR_IO ? err : ERR_CORRUPT;
         }
         known = rollout_alloc(&c->arena, sizeof(*known));
-        *known = (struct counted_release){c->releases, number, place_use_of(&manifest)};
+        *known = (struct counted_release){c->releases, number, place_instance_usage(&manifest)};
         c->releases = known;
     }
     *ret_use = known->use;
@@ -128,7 +128,7 @@ static enum err count_instance(void *context, const struct fleet_row *row)
     struct fleet_row report = {.report = {.created_index = 0}};
     enum err err = fleet_get_row(round->input->txn, FLEET_REPORT, c->name, row->number, &report);
     uint32_t rooms = rollout_rooms_of(&row->instance, report.report.state, c->stable);
-    struct place_use use = {0};
+    struct place_usage use = {0};
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
         err = use_of_release(c, row->instance.release, &use);
     }
@@ -136,11 +136,11 @@ static enum err count_instance(void *context, const struct fleet_row *row)
         return err;
     }
     for (uint32_t room = 0; room < rooms; room++) {
-        place_add(&machine->used[room], use);
+        place_add_usage(&machine->used[room], use);
     }
     machine->arrivals +=
         rollout_is_arriving(&row->instance, report.report.state, round->input->now_ms);
-    if (rooms == PLACE_SQUEEZED) {
+    if (rooms == PLACE_WITHOUT_STANDBYS) {
         struct rollout_warm *warm = rollout_alloc(&round->lasting, sizeof(*warm));
         *warm = (struct rollout_warm){round->warm, *row, machine, use, false};
         round->warm = warm;
@@ -173,12 +173,12 @@ static void count_round(struct rollout_round *round)
 static void count_anew(const struct rollout_work *work, struct rollout_item *item)
 {
     uint32_t rooms = rollout_rooms_of(&item->row, item->report.state, work->deployment.stable);
-    struct place_use use = place_use_of(item->release->manifest);
+    struct place_usage use = place_instance_usage(item->release->manifest);
     for (; item->rooms < rooms; item->rooms++) {
-        place_add(&item->machine->used[item->rooms], use);
+        place_add_usage(&item->machine->used[item->rooms], use);
     }
     for (; item->rooms > rooms; item->rooms--) {
-        place_subtract(&item->machine->used[item->rooms - 1], use);
+        place_subtract_usage(&item->machine->used[item->rooms - 1], use);
     }
 }
 
@@ -210,7 +210,7 @@ static void survey_item(struct rollout_work *work, const struct rollout_item *it
     }
     bool is_restarted = item->was != FLEET_DESIRED_STATES && item->row.role == FLEET_SERVER &&
                         item->row.created_index < work->service.restarted;
-    node->peers += item->rooms == PLACE_ROOMS && !is_restarted && !item->machine->is_draining;
+    node->peers += item->rooms == PLACE_SCOPES && !is_restarted && !item->machine->is_draining;
     if (rollout_has_ended(item) && item->report.state_ms + AVOIDED_MS > work->now_ms &&
         (item->report.state == FLEET_GIVEN_UP ||
          (item->row.role == FLEET_TASK && !rollout_has_passed(item)))) {
@@ -247,16 +247,16 @@ void rollout_survey(struct rollout_work *work, const struct rollout_release *rel
     if (fleet_uses_volumes(release->manifest, role, 0)) {
         rollout_survey_volumes(work, release->manifest);
     }
-    place_prepare(round->nodes, round->machine_count, release->manifest);
+    place_evaluate_labels(round->nodes, round->machine_count, release->manifest);
 }
 
 void rollout_survey_without(struct rollout_work *work, const struct rollout_release *release,
                             const struct rollout_item *item)
 {
-    struct place_use use = place_use_of(item->release->manifest);
+    struct place_usage use = place_instance_usage(item->release->manifest);
     use.same = item->release == release;
     for (uint32_t room = PLACE_SOON; item->machine != NULL && room < item->rooms; room++) {
-        place_subtract(&node_of_item(work, item)->used[room], use);
+        place_subtract_usage(&node_of_item(work, item)->used[room], use);
     }
 }
 
@@ -269,10 +269,10 @@ void rollout_explain(struct rollout_work *work, const struct rollout_release *re
     }
     enum err err = ERR_OK;
     for (size_t i = 0; i < round->machine_count && err == ERR_OK; i++) {
-        if (!place_fits(&round->nodes[i], release->manifest, PLACE_NOW)) {
+        if (!place_fits_on_node(&round->nodes[i], release->manifest, PLACE_NOW)) {
             err = round->text.len > 0 ? buf_append(&round->text, BYTES_LITERAL("\n")) : ERR_OK;
             if (err == ERR_OK) {
-                err = place_explain(&round->nodes[i], release->manifest, &round->text);
+                err = place_explain_rejection(&round->nodes[i], release->manifest, &round->text);
             }
         }
     }
@@ -283,23 +283,24 @@ static void squeeze_node(struct rollout_round *round, struct place_node *node,
                          const struct manifest *manifest)
 {
     for (struct rollout_warm *warm = round->warm;
-         warm != NULL && !place_fits(node, manifest, PLACE_SOON); warm = warm->next) {
+         warm != NULL && !place_fits_on_node(node, manifest, PLACE_SOON); warm = warm->next) {
         if (!warm->gives_way && warm->machine == &round->machines[node - round->nodes]) {
             warm->gives_way = true;
-            place_subtract(&node->used[PLACE_SOON], warm->use);
+            place_subtract_usage(&node->used[PLACE_SOON], warm->use);
         }
     }
 }
 
 static struct place_node *node_with_room(struct rollout_round *round,
-                                         const struct manifest *manifest, enum place_room room,
+                                         const struct manifest *manifest,
+                                         enum place_usage_scope room,
                                          const struct rollout_machine *only)
 {
     if (only == NULL) {
-        return place_choose(round->nodes, round->machine_count, manifest, room);
+        return place_choose_node(round->nodes, round->machine_count, manifest, room);
     }
     struct place_node *node = &round->nodes[only - round->machines];
-    return place_fits(node, manifest, room) ? node : NULL;
+    return place_fits_on_node(node, manifest, room) ? node : NULL;
 }
 
 enum rollout_placed rollout_place(struct rollout_work *work, struct rollout_release *release,
@@ -308,7 +309,7 @@ enum rollout_placed rollout_place(struct rollout_work *work, struct rollout_rele
 {
     struct rollout_round *round = work->round;
     const struct manifest *manifest = release->manifest;
-    struct place_use use = place_use_of(manifest);
+    struct place_usage use = place_instance_usage(manifest);
     struct place_node *node = node_with_room(round, manifest, PLACE_NOW, only);
     bool fits_now = node != NULL;
     if (fits_now) {
@@ -317,13 +318,13 @@ enum rollout_placed rollout_place(struct rollout_work *work, struct rollout_rele
         if (rollout_has_volumes(work->items)) {
             rollout_pin_volumes(work, work->items);
         }
-        for (uint32_t room = 0; room < PLACE_ROOMS; room++) {
-            place_add(&machine->used[room], use);
+        for (uint32_t room = 0; room < PLACE_SCOPES; room++) {
+            place_add_usage(&machine->used[room], use);
         }
     } else {
         rollout_explain(work, release);
         node = node_with_room(round, manifest, PLACE_SOON, only);
-        node = node != NULL ? node : node_with_room(round, manifest, PLACE_SQUEEZED, only);
+        node = node != NULL ? node : node_with_room(round, manifest, PLACE_WITHOUT_STANDBYS, only);
         if (node == NULL) {
             return ROLLOUT_FULL;
         }
@@ -331,8 +332,8 @@ enum rollout_placed rollout_place(struct rollout_work *work, struct rollout_rele
     }
     use.same = 1;
     node->peers++;
-    for (uint32_t room = 0; room < PLACE_ROOMS; room++) {
-        place_add(&node->used[room], use);
+    for (uint32_t room = 0; room < PLACE_SCOPES; room++) {
+        place_add_usage(&node->used[room], use);
     }
     return fits_now ? ROLLOUT_PLACED : ROLLOUT_COMING;
 }

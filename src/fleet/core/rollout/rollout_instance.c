@@ -191,7 +191,7 @@ void rollout_start(struct rollout_work *work, struct rollout_release *release,
         .release = release,
         .machine = machine,
         .was = FLEET_DESIRED_STATES,
-        .rooms = like->role == FLEET_SMOKE ? 0 : PLACE_ROOMS,
+        .rooms = like->role == FLEET_SMOKE ? 0 : PLACE_SCOPES,
         .is_changed = true,
     };
     item->row.node = machine->id;

@@ -108,7 +108,7 @@ static bool is_for_tasks(const struct rollout_round *round, const struct rollout
 {
     return machine != NULL && machine->has_offer && !machine->is_lost && !machine->is_draining &&
            machine->offer.refusal.len == 0 &&
-           round->nodes[machine - round->machines].lacks.len == 0;
+           round->nodes[machine - round->machines].missing_label.len == 0;
 }
 
 static void gather_tasks(struct job_running *r)

@@ -36,7 +36,7 @@ struct rollout_machine {
      * is_counted is set */
     uint32_t arrivals;
     /* resources in use; valid once the round's is_counted is set */
-    struct place_use used[PLACE_ROOMS];
+    struct place_usage used[PLACE_SCOPES];
     /* temporary list position, used while choosing instances to stop */
     struct rollout_item *cursor;
 };
@@ -47,7 +47,7 @@ struct rollout_warm {
     struct rollout_warm *next;
     struct fleet_row row;
     const struct rollout_machine *machine;
-    struct place_use use;
+    struct place_usage use;
     bool gives_way;
 };
 
@@ -225,8 +225,8 @@ struct rollout_machine *rollout_machine_of(const struct rollout_round *round, ui
 /* Returns a human-readable reason why the machine accepts no instances, or an empty string if it
  * accepts them. */
 struct bytes rollout_why_closed(const struct rollout_machine *machine);
-/* Returns how many of the usage totals in enum place_room include this instance, counting from
- * PLACE_NOW. */
+/* Returns how many of the usage totals in enum place_usage_scope include this instance, counting
+ * from PLACE_NOW. */
 uint32_t rollout_rooms_of(const struct fleet_instance *instance, uint32_t state, uint32_t stable);
 /* True if placement should wait briefly for reachable nodes that have not announced their capacity
  * yet. */

@@ -199,7 +199,7 @@ static bool is_uneven(struct rollout_work *work, const struct manifest *manifest
             round->nodes[item->machine - round->machines].peers++;
         }
     }
-    place_prepare(round->nodes, round->machine_count, manifest);
+    place_evaluate_labels(round->nodes, round->machine_count, manifest);
     if (!place_choose_move(round->nodes, round->machine_count, manifest, &move)) {
         return false;
     }

@@ -267,9 +267,9 @@ static void shed_by_crowd(struct keeping *k, enum server_kind kind, uint32_t lef
             round->nodes[item->machine - round->machines].peers++;
         }
     }
-    place_prepare(round->nodes, round->machine_count, k->side->release->manifest);
+    place_evaluate_labels(round->nodes, round->machine_count, k->side->release->manifest);
     while (k->of[kind] > left) {
-        struct place_node *node = place_most_crowded(round->nodes, round->machine_count);
+        struct place_node *node = place_most_crowded_node(round->nodes, round->machine_count);
         struct rollout_machine *machine = &round->machines[node - round->nodes];
         while (machine->cursor->kind != kind || machine->cursor->machine != machine) {
             machine->cursor = machine->cursor->next;
@@ -308,7 +308,8 @@ static void clear_for_exclusive(struct keeping *k)
             rollout_survey_without(k->work, release, item);
         }
     }
-    if (place_choose(round->nodes, round->machine_count, release->manifest, PLACE_SQUEEZED)) {
+    if (place_choose_node(round->nodes, round->machine_count, release->manifest,
+                          PLACE_WITHOUT_STANDBYS)) {
         shed_servers(k, SERVER_STALE, 0);
     } else {
         rollout_explain(k->work, release);
@@ -322,7 +323,7 @@ static bool makes_room(struct keeping *k, const struct rollout_item *item)
     struct place_node *node = &k->work->round->nodes[item->machine - k->work->round->machines];
     struct place_node before = *node;
     rollout_survey_without(k->work, k->side->release, item);
-    bool fits = place_fits(node, k->side->release->manifest, PLACE_SQUEEZED);
+    bool fits = place_fits_on_node(node, k->side->release->manifest, PLACE_WITHOUT_STANDBYS);
     *node = before;
     return fits;
 }

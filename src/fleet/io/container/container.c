@@ -96,7 +96,7 @@ bool container_find_program(const char *name, char dest[PATH_MAX])
     return false;
 }
 
-enum place_containers container_check_programs(const char *runtime)
+enum place_container_support container_check_programs(const char *runtime)
 {
     char path[PATH_MAX];
     return !container_find_program(runtime, path)          ? PLACE_CONTAINERS_NO_RUNTIME

@@ -65,7 +65,7 @@ struct container_run {
 
 /* Tests whether the programs that containers need are installed. `runtime` is an absolute path, or
  * a name that is searched in the system's directories. */
-enum place_containers container_check_programs(const char *runtime);
+enum place_container_support container_check_programs(const char *runtime);
 
 /* Validates the container's description and opens its layers. */
 ERR_CHECKED enum err container_open(struct container *container, struct err_note *note);

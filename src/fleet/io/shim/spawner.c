@@ -186,7 +186,7 @@ const char *spawner_isolation_gap(const struct spawner *spawner)
     }
 }
 
-enum place_containers spawner_containers(const struct spawner *spawner)
+enum place_container_support spawner_containers(const struct spawner *spawner)
 {
     return !spawner_has_root(spawner) ? PLACE_CONTAINERS_NO_ROOT
            : spawner->is_old          ? PLACE_CONTAINERS_OLD_SPAWNER

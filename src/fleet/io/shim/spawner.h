@@ -50,7 +50,7 @@ void spawner_done(struct spawner *spawner);
 const char *spawner_isolation_gap(const struct spawner *spawner);
 
 /* Returns whether the spawner can run containers, provided that their programs are installed. */
-enum place_containers spawner_containers(const struct spawner *spawner);
+enum place_container_support spawner_containers(const struct spawner *spawner);
 bool spawner_has_root(const struct spawner *spawner);
 /* True if the server was started as root, but its spawner with root privileges is gone. */
 bool spawner_has_lost_root(const struct spawner *spawner);
