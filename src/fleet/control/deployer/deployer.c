@@ -138,7 +138,7 @@ static struct tracked_service *find_or_add_service(struct deployer *deployer, st
 static void forget_service(struct tracked_service *service)
 {
     struct deployer *deployer = service->deployer;
-    release_analysis_forget(deployer->analysis, service->name);
+    release_analysis_drop_service(deployer->analysis, service->name);
     loop_timer_cancel(deployer->controller.loop, &service->timer);
     list_remove(&service->stale);
     map_remove(&deployer->services, &service->node);
@@ -180,7 +180,7 @@ static void get_service_advice(void *self, const struct rollout_subject *subject
                                struct rollout_advice *ret_advice)
 {
     const struct deployer *deployer = self;
-    release_analysis_give(deployer->analysis, subject, ret_advice);
+    release_analysis_get_advice(deployer->analysis, subject, ret_advice);
 }
 
 /* ---- logging events -------------------------------------------------------------------------- */
@@ -245,7 +245,7 @@ static bool refresh_service_state(struct tracked_service *service, struct table_
         /* Plans request no advice for a service that is stopped or has no release, so its
          * monitoring must be ended explicitly. */
         if (is_stopped || (deployment->stable == 0 && deployment->candidate == 0)) {
-            release_analysis_forget(service->deployer->analysis, service->name);
+            release_analysis_drop_service(service->deployer->analysis, service->name);
         }
         if (deployment->count_ms != service->count_ms &&
             deployment->count_ms >= service->deployer->elected_ms) {
@@ -464,7 +464,7 @@ static void on_deployer_tick(struct loop_timer *timer)
         }
         all_nodes_up = all_nodes_up &&
                        (is_lost || (silence < SILENT_MS &&
-                                    load_report_is_current(deployer->release_analysis_cfg.gauges,
+                                    load_report_is_current(deployer->release_analysis_cfg.reporter,
                                                            member->id)));
     }
     if (llabs(wall_clock_offset_ms(deployer) - deployer->date_offset_ms) > DATE_STEP_MS) {
@@ -523,7 +523,7 @@ static void on_queue_backlog(void *self, struct bytes service, const struct back
 {
     const struct deployer *deployer = self;
     if (deployer->analysis != NULL) {
-        release_analysis_take_backlog(deployer->analysis, service, backlog);
+        release_analysis_set_backlog(deployer->analysis, service, backlog);
     }
 }
 
@@ -558,7 +558,7 @@ enum err deployer_start(struct node *node, struct load_report *reporter,
     static const struct controller_kind kind = {open_deployer, on_node_event, close_deployer};
     struct deployer *deployer = mem_alloc(sizeof(*deployer));
     deployer->release_analysis_cfg = (struct release_analysis_cfg){
-        .gauges = reporter, .searches = searches, .changed = schedule_service, .self = deployer};
+        .reporter = reporter, .searches = searches, .changed = schedule_service, .self = deployer};
     deployer->may_be_elected = true;
     deployer->reading.done = on_fleet_snapshot;
     process_random(&deployer->seed, sizeof(deployer->seed));

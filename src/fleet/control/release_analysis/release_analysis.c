@@ -5,109 +5,112 @@
 #include "process/process.h"
 #include "release_analysis/release_analysis_priv.h"
 
-static bool advised_has_name(const struct map_node *node, const void *key)
+static bool service_has_name(const struct map_node *node, const void *key)
 {
-    return bytes_eq(CONTAINER_OF_CONST(node, struct advised, node)->name,
+    return bytes_eq(CONTAINER_OF_CONST(node, struct analyzed_service, node)->name,
                     *(const struct bytes *)key);
 }
 
-static struct advised *find_advised(const struct release_analysis *advice, struct bytes name)
+static struct analyzed_service *find_analyzed_service(const struct release_analysis *analysis,
+                                                      struct bytes name)
 {
     struct map_node *node =
-        map_find(&advice->services, hash_bytes(advice->seed, name), advised_has_name, &name);
-    return node != NULL ? CONTAINER_OF(node, struct advised, node) : NULL;
+        map_find(&analysis->services, hash_bytes(analysis->seed, name), service_has_name, &name);
+    return node != NULL ? CONTAINER_OF(node, struct analyzed_service, node) : NULL;
 }
 
-static void free_advised(struct advised *advised)
+static void free_analyzed_service(struct analyzed_service *service)
 {
-    release_analysis_count_end(advised);
-    release_analysis_trial_end(advised);
-    mem_free(advised->lately);
-    mem_free(advised);
+    autoscale_end(service);
+    canary_analysis_end(service);
+    mem_free(service->recent);
+    mem_free(service);
 }
 
-void advised_has_changed(struct advised *advised)
+void notify_advice_changed(struct analyzed_service *service)
 {
-    const struct release_analysis_cfg *cfg = &advised->advice->cfg;
-    cfg->changed(cfg->self, advised->name);
+    const struct release_analysis_cfg *cfg = &service->analysis->cfg;
+    cfg->changed(cfg->self, service->name);
 }
 
-void release_analysis_give(struct release_analysis *advice, const struct rollout_subject *subject,
-                           struct rollout_advice *ret_advice)
+void release_analysis_get_advice(struct release_analysis *analysis,
+                                 const struct rollout_subject *subject,
+                                 struct rollout_advice *ret_advice)
 {
-    struct advised *advised = find_advised(advice, subject->name);
-    if (advised == NULL) {
+    struct analyzed_service *service = find_analyzed_service(analysis, subject->name);
+    if (service == NULL) {
         CHECK(subject->name.len <= MANIFEST_NAME_MAX);
-        advised = mem_alloc(sizeof(*advised));
-        advised->advice = advice;
-        advised->name = bytes_of(memcpy(advised->name_data, subject->name.data, subject->name.len),
+        service = mem_alloc(sizeof(*service));
+        service->analysis = analysis;
+        service->name = bytes_of(memcpy(service->name_data, subject->name.data, subject->name.len),
                                  subject->name.len);
-        map_insert(&advice->services, &advised->node, hash_bytes(advice->seed, advised->name));
+        map_insert(&analysis->services, &service->node, hash_bytes(analysis->seed, service->name));
     }
     *ret_advice = (struct rollout_advice){0};
-    release_analysis_count_give(advised, subject, ret_advice);
-    release_analysis_trial_give(advised, subject, ret_advice);
+    autoscale_get_advice(service, subject, ret_advice);
+    canary_analysis_get_verdict(service, subject, ret_advice);
 }
 
-void release_analysis_forget(struct release_analysis *advice, struct bytes name)
+void release_analysis_drop_service(struct release_analysis *analysis, struct bytes name)
 {
-    struct advised *advised = find_advised(advice, name);
-    if (advised != NULL) {
-        map_remove(&advice->services, &advised->node);
-        free_advised(advised);
+    struct analyzed_service *service = find_analyzed_service(analysis, name);
+    if (service != NULL) {
+        map_remove(&analysis->services, &service->node);
+        free_analyzed_service(service);
     }
 }
 
-void release_analysis_tick(struct release_analysis *advice, bool is_whole)
+void release_analysis_tick(struct release_analysis *analysis, bool all_nodes_up)
 {
-    advice->is_whole = is_whole;
-    MAP_FOREACH (node, &advice->services) {
-        release_analysis_count_tick(CONTAINER_OF(node, struct advised, node));
-        release_analysis_trial_tick(CONTAINER_OF(node, struct advised, node));
+    analysis->all_nodes_up = all_nodes_up;
+    MAP_FOREACH (node, &analysis->services) {
+        autoscale_tick(CONTAINER_OF(node, struct analyzed_service, node));
+        canary_analysis_tick(CONTAINER_OF(node, struct analyzed_service, node));
     }
     for (size_t node = 0; node <= NODE_ID_MAX; node++) {
-        advice->spans[node] =
-            release_analysis_span_tells(advice->spans[node]) ? 0 : advice->spans[node];
+        analysis->spans[node] =
+            is_span_long_enough(analysis->spans[node]) ? 0 : analysis->spans[node];
     }
-    release_analysis_queries_take_turns(advice);
+    release_analysis_start_queued(analysis);
 }
 
-void release_analysis_take_backlog(struct release_analysis *advice, struct bytes name,
-                                   const struct backlog_counts *backlog)
+void release_analysis_set_backlog(struct release_analysis *analysis, struct bytes name,
+                                  const struct backlog_counts *backlog)
 {
-    struct advised *advised = find_advised(advice, name);
-    if (advised != NULL) {
-        release_analysis_count_backlog(advised, backlog);
+    struct analyzed_service *service = find_analyzed_service(analysis, name);
+    if (service != NULL) {
+        autoscale_set_backlog(service, backlog);
     }
 }
 
 /* ---- load reports ---------------------------------------------------------------------------- */
 
-static void on_advice_counts(struct load_report_listener *listener, raft_node_id node,
-                             struct bytes service, uint32_t release, const struct counts *counts)
+static void on_release_counts(struct load_report_listener *listener, raft_node_id node,
+                              struct bytes service, uint32_t release, const struct counts *counts)
 {
-    struct advised *advised =
-        find_advised(CONTAINER_OF(listener, struct release_analysis, listener), service);
-    if (advised != NULL && node <= NODE_ID_MAX) {
-        release_analysis_count_add(advised, node, &counts->load);
-        release_analysis_trial_add(advised, release, &counts->answers);
+    struct analyzed_service *analyzed =
+        find_analyzed_service(CONTAINER_OF(listener, struct release_analysis, listener), service);
+    if (analyzed != NULL && node <= NODE_ID_MAX) {
+        autoscale_add_load(analyzed, node, &counts->load);
+        canary_analysis_add_responses(analyzed, release, &counts->answers);
     }
 }
 
-static void on_advice_wanted(struct load_report_listener *listener, struct bytes service)
+static void on_request_waiting(struct load_report_listener *listener, struct bytes service)
 {
-    struct advised *advised =
-        find_advised(CONTAINER_OF(listener, struct release_analysis, listener), service);
-    if (advised != NULL) {
-        release_analysis_count_wake(advised);
+    struct analyzed_service *analyzed =
+        find_analyzed_service(CONTAINER_OF(listener, struct release_analysis, listener), service);
+    if (analyzed != NULL) {
+        autoscale_scale_from_zero(analyzed);
     }
 }
 
-static void on_advice_report(struct load_report_listener *listener, raft_node_id node, clk_ns span)
+static void on_report_complete(struct load_report_listener *listener, raft_node_id node,
+                               clk_ns span)
 {
-    struct release_analysis *advice = CONTAINER_OF(listener, struct release_analysis, listener);
+    struct release_analysis *analysis = CONTAINER_OF(listener, struct release_analysis, listener);
     if (node <= NODE_ID_MAX) {
-        advice->spans[node] += span;
+        analysis->spans[node] += span;
     }
 }
 
@@ -115,28 +118,28 @@ static void on_advice_report(struct load_report_listener *listener, raft_node_id
 
 struct release_analysis *release_analysis_new(const struct release_analysis_cfg *cfg)
 {
-    struct release_analysis *advice = mem_alloc(sizeof(*advice));
-    advice->cfg = *cfg;
-    advice->listener = (struct load_report_listener){
-        .counted = on_advice_counts, .wanted = on_advice_wanted, .reported = on_advice_report};
-    list_init(&advice->queries);
-    process_random(&advice->seed, sizeof(advice->seed));
-    load_report_listen(cfg->gauges, &advice->listener);
-    return advice;
+    struct release_analysis *analysis = mem_alloc(sizeof(*analysis));
+    analysis->cfg = *cfg;
+    analysis->listener = (struct load_report_listener){
+        .counted = on_release_counts, .wanted = on_request_waiting, .reported = on_report_complete};
+    list_init(&analysis->queries);
+    process_random(&analysis->seed, sizeof(analysis->seed));
+    load_report_listen(cfg->reporter, &analysis->listener);
+    return analysis;
 }
 
-void release_analysis_free(struct release_analysis *advice)
+void release_analysis_free(struct release_analysis *analysis)
 {
-    if (advice == NULL) {
+    if (analysis == NULL) {
         return;
     }
-    load_report_listen(advice->cfg.gauges, NULL);
-    struct map_node *node = map_next(&advice->services, NULL);
+    load_report_listen(analysis->cfg.reporter, NULL);
+    struct map_node *node = map_next(&analysis->services, NULL);
     while (node != NULL) {
-        struct map_node *next = map_next(&advice->services, node);
-        free_advised(CONTAINER_OF(node, struct advised, node));
+        struct map_node *next = map_next(&analysis->services, node);
+        free_analyzed_service(CONTAINER_OF(node, struct analyzed_service, node));
         node = next;
     }
-    map_done(&advice->services);
-    mem_free(advice);
+    map_done(&analysis->services);
+    mem_free(analysis);
 }

@@ -21,10 +21,10 @@ struct search_service;
 /* The dependencies of this module. All pointers are borrowed until release_analysis_free. */
 struct release_analysis_cfg {
     struct node_edge *edge;
-    struct load_report *gauges;
+    struct load_report *reporter;
     struct search_service *searches;
     struct backlog_service *backlogs;
-    /* Called when release_analysis_give would now return a different result for the service
+    /* Called when release_analysis_get_advice would now return a different result for the service
      * `name`. */
     void (*changed)(void *self, struct bytes name);
     void *self;
@@ -33,20 +33,21 @@ struct release_analysis_cfg {
 /* Creates the analysis state. The caller frees it with release_analysis_free. */
 struct release_analysis *release_analysis_new(const struct release_analysis_cfg *cfg);
 /* Frees the analysis state. Accepts NULL. */
-void release_analysis_free(struct release_analysis *advice);
+void release_analysis_free(struct release_analysis *analysis);
 
 /* Returns the recommended count and the canary verdict for a service; implements the `advise`
  * callback of rollout_input. This call is also how the module learns about new and changed
  * services. */
-void release_analysis_give(struct release_analysis *advice, const struct rollout_subject *subject,
-                           struct rollout_advice *ret_advice);
-void release_analysis_forget(struct release_analysis *advice, struct bytes name);
+void release_analysis_get_advice(struct release_analysis *analysis,
+                                 const struct rollout_subject *subject,
+                                 struct rollout_advice *ret_advice);
+void release_analysis_drop_service(struct release_analysis *analysis, struct bytes name);
 /* Updates the analysis of all services; call once per second. `all_nodes_up` is true if every node
  * that is not lost was reachable in the last second and is sending load reports. */
-void release_analysis_tick(struct release_analysis *advice, bool is_whole);
+void release_analysis_tick(struct release_analysis *analysis, bool all_nodes_up);
 /* Records the backlog of the queue by which the service `name` is scaled. The arguments are those
  * of backlog_response_fn. */
-void release_analysis_take_backlog(struct release_analysis *advice, struct bytes name,
-                                   const struct backlog_counts *backlog);
+void release_analysis_set_backlog(struct release_analysis *analysis, struct bytes name,
+                                  const struct backlog_counts *backlog);
 
 #endif

@@ -5,175 +5,178 @@
 
 #include <inttypes.h>
 
-#define RELEASE_WORD BYTES_LITERAL("$release")
+#define RELEASE_VARIABLE BYTES_LITERAL("$release")
 
 enum {
-    LATELY_PERIOD_S = 300 /* the baseline covers the last one or two periods of this length */
+    BASELINE_PERIOD_S = 300 /* the baseline covers the last one or two periods of this length */
 };
 
-void release_analysis_trial_fail(struct advised *advised, const char *why, struct bytes what)
+void canary_analysis_fail(struct analyzed_service *service, const char *why, struct bytes what)
 {
-    struct release_analysis_trial *trial = advised->trial;
-    if (trial->verdict != ROLLOUT_FAIL) {
+    struct canary_analysis *canary = service->canary;
+    if (canary->verdict != ROLLOUT_FAIL) {
         what.len =
             what.len < RELEASE_ANALYSIS_REASON_MAX / 2 ? what.len : RELEASE_ANALYSIS_REASON_MAX / 2;
-        buf_clear(&trial->reason);
-        CHECK_OK(buf_printf(&trial->reason, "%s: %.*s", why, BYTES_PRINT(what)));
-        trial->verdict = ROLLOUT_FAIL;
-        advised_has_changed(advised);
+        buf_clear(&canary->reason);
+        CHECK_OK(buf_printf(&canary->reason, "%s: %.*s", why, BYTES_PRINT(what)));
+        canary->verdict = ROLLOUT_FAIL;
+        notify_advice_changed(service);
     }
 }
 
-static void on_trial_query(struct advised *advised, const struct search_result *result)
+static void on_fail_query_result(struct analyzed_service *service,
+                                 const struct search_result *result)
 {
     if (result != NULL && !result->series.is_scalar && result->series.count > 0) {
-        release_analysis_trial_fail(advised, "rollout.fail.query returned a result",
-                                    buf_bytes(&advised->trial->query.text));
+        canary_analysis_fail(service, "rollout.fail.query returned a result",
+                             buf_bytes(&service->canary->query.text));
     }
 }
 
-static void write_trial_query(struct bytes text, uint32_t release, struct buf *to)
+static void expand_release_variable(struct bytes text, uint32_t release, struct buf *to)
 {
     char digits[TEXT_U64_MAX];
     struct writer w = writer_of(to);
     while (text.len > 0) {
-        bool is_word = bytes_has_prefix(text, RELEASE_WORD);
+        bool is_word = bytes_has_prefix(text, RELEASE_VARIABLE);
         write_raw(&w, is_word ? text_u64(release, digits) : bytes_of(text.data, 1));
-        text = bytes_from(text, is_word ? RELEASE_WORD.len : 1);
+        text = bytes_from(text, is_word ? RELEASE_VARIABLE.len : 1);
     }
     CHECK(w.err == ERR_OK);
 }
 
-static void begin_trial(struct advised *advised, const struct rollout_subject *subject)
+static void start_canary_analysis(struct analyzed_service *service,
+                                  const struct rollout_subject *subject)
 {
-    struct release_analysis_trial *trial = mem_alloc(sizeof(*trial));
-    advised->trial = trial;
-    trial->candidate = subject->deployment->candidate;
-    trial->stable = subject->deployment->stable;
-    trial->stable_alike = mem_dup_bytes(subject->stable_alike);
-    trial->limit = subject->candidate->rollout.fail;
-    buf_init(&trial->reason, RELEASE_ANALYSIS_REASON_MAX);
-    release_analysis_query_init(&trial->query, advised, on_trial_query);
-    write_trial_query(trial->limit.query, trial->candidate, &trial->query.text);
-    trial->limit.query = bytes_of(NULL, 0);
-    release_analysis_lines_init(advised);
+    struct canary_analysis *canary = mem_alloc(sizeof(*canary));
+    service->canary = canary;
+    canary->candidate = subject->deployment->candidate;
+    canary->stable = subject->deployment->stable;
+    canary->stable_alike = mem_dup_bytes(subject->stable_alike);
+    canary->limit = subject->candidate->rollout.fail;
+    buf_init(&canary->reason, RELEASE_ANALYSIS_REASON_MAX);
+    release_analysis_query_init(&canary->query, service, on_fail_query_result);
+    expand_release_variable(canary->limit.query, canary->candidate, &canary->query.text);
+    canary->limit.query = bytes_of(NULL, 0);
+    log_error_analysis_init(service);
     /* Start from the baseline that a previous leader stored, which was measured before the
      * candidate started. */
-    trial->baseline = canary_counts_decode(subject->deployment->baseline);
-    if (advised->lately != NULL) {
-        trial->baseline = (struct canary_counts){0};
-        canary_add_responses(&trial->baseline, &advised->lately[0], &trial->limit);
-        canary_add_responses(&trial->baseline, &advised->lately[1], &trial->limit);
+    canary->baseline = canary_counts_decode(subject->deployment->baseline);
+    if (service->recent != NULL) {
+        canary->baseline = (struct canary_counts){0};
+        canary_add_responses(&canary->baseline, &service->recent[0], &canary->limit);
+        canary_add_responses(&canary->baseline, &service->recent[1], &canary->limit);
     }
 }
 
-void release_analysis_trial_end(struct advised *advised)
+void canary_analysis_end(struct analyzed_service *service)
 {
-    struct release_analysis_trial *trial = advised->trial;
-    if (trial != NULL) {
-        release_analysis_query_end(&trial->query);
-        release_analysis_query_end(&trial->lines.query);
-        buf_done(&trial->reason);
-        mem_free(trial->stable_alike);
-        mem_free(trial);
-        advised->trial = NULL;
+    struct canary_analysis *canary = service->canary;
+    if (canary != NULL) {
+        release_analysis_query_end(&canary->query);
+        release_analysis_query_end(&canary->log_errors.query);
+        buf_done(&canary->reason);
+        mem_free(canary->stable_alike);
+        mem_free(canary);
+        service->canary = NULL;
     }
 }
 
 /* True if the candidate has failed, judged by `answers`. A problem that affects both releases at
  * once, such as a database outage, is not the candidate's fault. If the stable release has few
  * responses, the candidate must be worse than both those responses and the baseline. */
-static bool has_failed_in(struct release_analysis_trial *trial,
-                          const struct release_analysis_answers *answers)
+static bool has_candidate_failed(struct canary_analysis *canary,
+                                 const struct canary_response_counts *answers)
 {
-    const struct canary_counts *beside = &answers->stable;
-    struct buf *why = &trial->reason;
+    const struct canary_counts *stable = &answers->stable;
+    struct buf *why = &canary->reason;
     buf_clear(why);
-    bool has_failed = canary_has_failed(&answers->candidate, beside, &trial->limit, why);
-    if (has_failed && beside->responses < CANARY_MIN_RESPONSES) {
+    bool has_failed = canary_has_failed(&answers->candidate, stable, &canary->limit, why);
+    if (has_failed && stable->responses < CANARY_MIN_RESPONSES) {
         buf_clear(why);
-        has_failed = canary_has_failed(&answers->candidate, &trial->baseline, &trial->limit, why);
+        has_failed = canary_has_failed(&answers->candidate, &canary->baseline, &canary->limit, why);
     }
     return has_failed;
 }
 
 /* Recomputes the verdict on the candidate. Returns whether the verdict has changed. */
-static bool judge_trial(struct advised *advised)
+static bool update_canary_verdict(struct analyzed_service *service)
 {
-    struct release_analysis_trial *trial = advised->trial;
-    const enum rollout_verdict was = trial->verdict;
-    if (was == ROLLOUT_FAIL || trial->step_ms == 0) {
+    struct canary_analysis *canary = service->canary;
+    const enum rollout_verdict was = canary->verdict;
+    if (was == ROLLOUT_FAIL || canary->step_ms == 0) {
         return false;
     }
-    const struct canary_counts *step = &trial->step.candidate;
-    if (has_failed_in(trial, &trial->step) ||
-        (step->responses < CANARY_MIN_RESPONSES && has_failed_in(trial, &trial->all))) {
-        trial->verdict = ROLLOUT_FAIL;
+    const struct canary_counts *step = &canary->step.candidate;
+    if (has_candidate_failed(canary, &canary->step) ||
+        (step->responses < CANARY_MIN_RESPONSES && has_candidate_failed(canary, &canary->all))) {
+        canary->verdict = ROLLOUT_FAIL;
         return true;
     }
-    const bool is_open = release_analysis_lines_are_open(trial) ||
-                         (trial->query.text.len > 0 && !trial->query.has_ended);
-    trial->verdict = is_open                                   ? ROLLOUT_UNHEARD
-                     : step->responses >= CANARY_MIN_RESPONSES ? ROLLOUT_PASS
-                     : advised->advice->is_whole               ? ROLLOUT_TOO_FEW
-                                                               : ROLLOUT_UNHEARD;
-    CHECK_OK(buf_printf(&trial->reason, "%" PRIu64 " responses, %" PRIu64 " errors",
+    const bool is_open = log_error_analysis_is_pending(canary) ||
+                         (canary->query.text.len > 0 && !canary->query.has_ended);
+    canary->verdict = is_open                                   ? ROLLOUT_UNHEARD
+                      : step->responses >= CANARY_MIN_RESPONSES ? ROLLOUT_PASS
+                      : service->analysis->all_nodes_up         ? ROLLOUT_TOO_FEW
+                                                                : ROLLOUT_UNHEARD;
+    CHECK_OK(buf_printf(&canary->reason, "%" PRIu64 " responses, %" PRIu64 " errors",
                         step->responses, step->errors));
-    return trial->verdict != was;
+    return canary->verdict != was;
 }
 
-void release_analysis_trial_give(struct advised *advised, const struct rollout_subject *subject,
+void canary_analysis_get_verdict(struct analyzed_service *service,
+                                 const struct rollout_subject *subject,
                                  struct rollout_advice *ret_advice)
 {
     const struct fleet_deployment *deployment = subject->deployment;
-    if (advised->stable != deployment->stable) {
-        mem_free(advised->lately);
-        advised->lately = NULL;
-        advised->stable = deployment->stable;
+    if (service->stable != deployment->stable) {
+        mem_free(service->recent);
+        service->recent = NULL;
+        service->stable = deployment->stable;
     }
-    if (advised->trial != NULL && advised->trial->candidate != deployment->candidate) {
-        release_analysis_trial_end(advised);
+    if (service->canary != NULL && service->canary->candidate != deployment->candidate) {
+        canary_analysis_end(service);
     }
     if (subject->candidate == NULL || deployment->candidate == 0) {
         return;
     }
-    if (advised->trial == NULL) {
-        begin_trial(advised, subject);
+    if (service->canary == NULL) {
+        start_canary_analysis(service, subject);
     }
-    struct release_analysis_trial *trial = advised->trial;
-    if (trial->step_ms != deployment->step_ms) {
-        trial->step_ms = deployment->step_ms;
-        trial->step = (struct release_analysis_answers){0};
-        trial->verdict = trial->verdict == ROLLOUT_FAIL ? ROLLOUT_FAIL : ROLLOUT_UNHEARD;
-        (void)judge_trial(advised);
+    struct canary_analysis *canary = service->canary;
+    if (canary->step_ms != deployment->step_ms) {
+        canary->step_ms = deployment->step_ms;
+        canary->step = (struct canary_response_counts){0};
+        canary->verdict = canary->verdict == ROLLOUT_FAIL ? ROLLOUT_FAIL : ROLLOUT_UNHEARD;
+        (void)update_canary_verdict(service);
     }
-    ret_advice->verdict = trial->verdict;
-    ret_advice->verdict_reason = buf_bytes(&trial->reason);
-    ret_advice->baseline = canary_counts_encode(&trial->baseline, trial->baseline_bytes);
+    ret_advice->verdict = canary->verdict;
+    ret_advice->verdict_reason = buf_bytes(&canary->reason);
+    ret_advice->baseline = canary_counts_encode(&canary->baseline, canary->baseline_bytes);
 }
 
-void release_analysis_trial_add(struct advised *advised, uint32_t release,
-                                const struct counts_answers *answers)
+void canary_analysis_add_responses(struct analyzed_service *service, uint32_t release,
+                                   const struct counts_answers *answers)
 {
-    struct release_analysis_trial *trial = advised->trial;
+    struct canary_analysis *canary = service->canary;
     if (release == 0 || answers->attempts == 0) {
         return;
     }
-    if (trial == NULL && release == advised->stable) {
-        if (advised->lately == NULL) {
-            advised->lately = mem_alloc_array(2, sizeof(*advised->lately));
+    if (canary == NULL && release == service->stable) {
+        if (service->recent == NULL) {
+            service->recent = mem_alloc_array(2, sizeof(*service->recent));
         }
-        counts_add_answers(&advised->lately[0], answers);
-    } else if (trial != NULL && release == trial->candidate) {
-        canary_add_responses(&trial->fresh[0].candidate, answers, &trial->limit);
-        trial->lines.responses += answers->attempts;
-    } else if (trial != NULL && release == trial->stable) {
-        canary_add_responses(&trial->fresh[0].stable, answers, &trial->limit);
+        counts_add_answers(&service->recent[0], answers);
+    } else if (canary != NULL && release == canary->candidate) {
+        canary_add_responses(&canary->fresh[0].candidate, answers, &canary->limit);
+        canary->log_errors.responses += answers->attempts;
+    } else if (canary != NULL && release == canary->stable) {
+        canary_add_responses(&canary->fresh[0].stable, answers, &canary->limit);
     }
 }
 
-static void add_trial_answers(struct release_analysis_answers *to,
-                              const struct release_analysis_answers *more)
+static void add_response_counts(struct canary_response_counts *to,
+                                const struct canary_response_counts *more)
 {
     canary_merge_counts(&to->candidate, &more->candidate);
     canary_merge_counts(&to->stable, &more->stable);
@@ -182,33 +185,33 @@ static void add_trial_answers(struct release_analysis_answers *to,
 /* Adds the previous second's responses to the totals, or discards recent responses if a node is
  * unreachable. Requests to a dead node's instances start to fail a second before the outage is
  * detected, and keep failing until the node is declared lost. */
-static void settle_trial_answers(struct release_analysis_trial *trial, bool is_whole)
+static void commit_recent_responses(struct canary_analysis *canary, bool all_nodes_up)
 {
-    if (is_whole) {
-        add_trial_answers(&trial->step, &trial->fresh[1]);
-        add_trial_answers(&trial->all, &trial->fresh[1]);
+    if (all_nodes_up) {
+        add_response_counts(&canary->step, &canary->fresh[1]);
+        add_response_counts(&canary->all, &canary->fresh[1]);
     }
-    trial->fresh[1] = is_whole ? trial->fresh[0] : (struct release_analysis_answers){0};
-    trial->fresh[0] = (struct release_analysis_answers){0};
+    canary->fresh[1] = all_nodes_up ? canary->fresh[0] : (struct canary_response_counts){0};
+    canary->fresh[0] = (struct canary_response_counts){0};
 }
 
-void release_analysis_trial_tick(struct advised *advised)
+void canary_analysis_tick(struct analyzed_service *service)
 {
-    struct release_analysis_trial *trial = advised->trial;
-    if (trial == NULL && advised->lately != NULL && ++advised->lately_s >= LATELY_PERIOD_S) {
-        advised->lately[1] = advised->lately[0];
-        memset(&advised->lately[0], 0, sizeof(advised->lately[0]));
-        advised->lately_s = 0;
+    struct canary_analysis *canary = service->canary;
+    if (canary == NULL && service->recent != NULL && ++service->recent_s >= BASELINE_PERIOD_S) {
+        service->recent[1] = service->recent[0];
+        memset(&service->recent[0], 0, sizeof(service->recent[0]));
+        service->recent_s = 0;
     }
-    if (trial != NULL) {
-        settle_trial_answers(trial, advised->advice->is_whole);
+    if (canary != NULL) {
+        commit_recent_responses(canary, service->analysis->all_nodes_up);
     }
-    if (trial == NULL || trial->step_ms == 0 || trial->verdict == ROLLOUT_FAIL) {
+    if (canary == NULL || canary->step_ms == 0 || canary->verdict == ROLLOUT_FAIL) {
         return;
     }
-    if (judge_trial(advised)) {
-        advised_has_changed(advised);
+    if (update_canary_verdict(service)) {
+        notify_advice_changed(service);
     }
-    release_analysis_query_numbers(&trial->query);
-    release_analysis_lines_tick(advised);
+    release_analysis_query_metric(&canary->query);
+    log_error_analysis_tick(service);
 }

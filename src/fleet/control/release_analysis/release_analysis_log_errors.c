@@ -31,12 +31,12 @@ enum {
     STABLE_LINES_MAX = 10000
 };
 
-static int64_t lines_now(const struct advised *advised)
+static int64_t wall_clock_ns(const struct analyzed_service *service)
 {
-    return (int64_t)CLK_MS(loop_wall_ms(advised_loop(advised)));
+    return (int64_t)CLK_MS(loop_wall_ms(analyzed_service_loop(service)));
 }
 
-static bool is_known_error(const struct release_analysis_lines *lines, uint64_t hash)
+static bool is_known_error(const struct log_error_analysis *lines, uint64_t hash)
 {
     bool is_known = false;
     for (size_t i = 0; i < lines->known_count && i < RELEASE_ANALYSIS_KNOWN_MAX; i++) {
@@ -69,12 +69,12 @@ static bool differ_in_one_word(struct bytes a, struct bytes b)
 
 /* Removes the suspected new errors that `template`, a log template of the stable release, shows to
  * be known. */
-static void acquit(struct advised *advised, struct bytes template)
+static void drop_known_suspects(struct analyzed_service *service, struct bytes template)
 {
-    struct release_analysis_lines *lines = &advised->trial->lines;
-    const uint64_t hash = hash_bytes(advised->advice->seed, template);
+    struct log_error_analysis *lines = &service->canary->log_errors;
+    const uint64_t hash = hash_bytes(service->analysis->seed, template);
     for (size_t i = lines->suspect_count; i-- > 0;) {
-        struct release_analysis_suspect *suspect = &lines->suspects[i];
+        struct suspect_error *suspect = &lines->suspects[i];
         if (!differ_in_one_word(template, bytes_of(suspect->template, suspect->len))) {
             continue;
         }
@@ -90,28 +90,29 @@ static void acquit(struct advised *advised, struct bytes template)
 /* Returns the suspect that an error line belongs to, or NULL if the stable release logs that error
  * too. Templates that differ in one word count together. If there is no space for a new suspect, it
  * replaces the rarest suspect that was seen longest ago. */
-static struct release_analysis_suspect *suspect_of_line(struct advised *advised, struct bytes text)
+static struct suspect_error *find_or_add_suspect(struct analyzed_service *service,
+                                                 struct bytes text)
 {
-    struct release_analysis_lines *lines = &advised->trial->lines;
-    struct release_analysis_suspect *rarest = lines->suspects;
-    uint8_t room[PART_TEMPLATE_BYTES_MAX];
-    const struct bytes template = part_derive_template(text, room);
-    const uint64_t hash = hash_bytes(advised->advice->seed, template);
+    struct log_error_analysis *lines = &service->canary->log_errors;
+    struct suspect_error *rarest = lines->suspects;
+    uint8_t scratch[PART_TEMPLATE_BYTES_MAX];
+    const struct bytes template = part_derive_template(text, scratch);
+    const uint64_t hash = hash_bytes(service->analysis->seed, template);
     if (is_known_error(lines, hash)) {
         return NULL;
     }
     for (size_t i = 0; i < lines->suspect_count; i++) {
-        struct release_analysis_suspect *it = &lines->suspects[i];
+        struct suspect_error *it = &lines->suspects[i];
         if (differ_in_one_word(template, bytes_of(it->template, it->len))) {
             return it;
         }
         const bool is_older = it->all.lines == rarest->all.lines && it->all.last < rarest->all.last;
         rarest = it->all.lines < rarest->all.lines || is_older ? it : rarest;
     }
-    struct release_analysis_suspect *suspect = lines->suspect_count < COUNT_OF(lines->suspects)
-                                                   ? &lines->suspects[lines->suspect_count++]
-                                                   : rarest;
-    *suspect = (struct release_analysis_suspect){.hash = hash, .len = template.len};
+    struct suspect_error *suspect = lines->suspect_count < COUNT_OF(lines->suspects)
+                                        ? &lines->suspects[lines->suspect_count++]
+                                        : rarest;
+    *suspect = (struct suspect_error){.hash = hash, .len = template.len};
     bytes_copy(suspect->template, template);
     text.len = bytes_find(text, '\n');
     bytes_copy(suspect->line, text_truncate(text, sizeof(suspect->line) - 1));
@@ -121,18 +122,17 @@ static struct release_analysis_suspect *suspect_of_line(struct advised *advised,
 /* Returns a suspect that is frequent enough to fail the candidate, or NULL. Lines are compared with
  * responses. A candidate with few responses, such as a queue consumer, is also judged by the
  * seconds in which it logs the error. */
-static const struct release_analysis_suspect *
-frequent_suspect(const struct release_analysis_trial *trial)
+static const struct suspect_error *find_frequent_suspect(const struct canary_analysis *canary)
 {
-    const struct release_analysis_lines *lines = &trial->lines;
+    const struct log_error_analysis *lines = &canary->log_errors;
     const uint64_t responses = (uint64_t)((double)lines->responses * lines->covered);
     const uint64_t seconds = (uint64_t)((double)lines->seconds * lines->covered);
-    const uint64_t stable = trial->baseline.responses + trial->all.stable.responses;
+    const uint64_t stable = canary->baseline.responses + canary->all.stable.responses;
     for (size_t i = 0; i < lines->suspect_count; i++) {
-        const struct release_analysis_frequency *all = &lines->suspects[i].all;
-        if (canary_is_error_significant(all->lines, responses, stable, &trial->limit) ||
+        const struct error_frequency *all = &lines->suspects[i].all;
+        if (canary_is_error_significant(all->lines, responses, stable, &canary->limit) ||
             (lines->responses < CANARY_MIN_RESPONSES &&
-             canary_is_error_significant(all->seconds, seconds, 0, &trial->limit))) {
+             canary_is_error_significant(all->seconds, seconds, 0, &canary->limit))) {
             return &lines->suspects[i];
         }
     }
@@ -141,10 +141,11 @@ frequent_suspect(const struct release_analysis_trial *trial)
 
 /* Counts the errors from `since` on. The lines of the last LINES_LATE are searched and counted
  * again next time, because more of them may arrive. */
-static void take_candidate_errors(struct advised *advised, const struct search_result *result)
+static void count_candidate_errors(struct analyzed_service *service,
+                                   const struct search_result *result)
 {
-    struct release_analysis_lines *lines = &advised->trial->lines;
-    const int64_t now = lines_now(advised);
+    struct log_error_analysis *lines = &service->canary->log_errors;
+    const int64_t now = wall_clock_ns(service);
     const bool is_cut = result->line_count == CANDIDATE_LINES_MAX;
     if (is_cut) {
         lines->since = result->lines[result->line_count - 1].time + 1;
@@ -159,7 +160,7 @@ static void take_candidate_errors(struct advised *advised, const struct search_r
     }
     for (size_t i = 0; i < result->line_count; i++) {
         const struct search_line *line = &result->lines[i];
-        struct release_analysis_suspect *suspect = suspect_of_line(advised, line->text);
+        struct suspect_error *suspect = find_or_add_suspect(service, line->text);
         if (suspect == NULL) {
             continue;
         }
@@ -169,88 +170,90 @@ static void take_candidate_errors(struct advised *advised, const struct search_r
         }
         suspect->settled = line->time < lines->since ? suspect->all : suspect->settled;
     }
-    lines->is_comparing = frequent_suspect(advised->trial) != NULL;
+    lines->is_comparing = find_frequent_suspect(service->canary) != NULL;
 }
 
-static void take_stable_lines(struct advised *advised, const struct search_result *result)
+static void compare_with_stable_logs(struct analyzed_service *service,
+                                     const struct search_result *result)
 {
-    struct release_analysis_lines *lines = &advised->trial->lines;
-    uint8_t room[PART_TEMPLATE_BYTES_MAX];
-    bool is_vague = false;
+    struct log_error_analysis *lines = &service->canary->log_errors;
+    uint8_t scratch[PART_TEMPLATE_BYTES_MAX];
+    bool has_more_templates = false;
     for (size_t i = 0; i < result->tally_count; i++) {
-        acquit(advised, result->tallies[i].key);
-        is_vague = is_vague || bytes_eq(result->tallies[i].key, OTHER_LINES);
+        drop_known_suspects(service, result->tallies[i].key);
+        has_more_templates = has_more_templates || bytes_eq(result->tallies[i].key, OTHER_LINES);
     }
     for (size_t i = 0; i < result->line_count; i++) {
-        acquit(advised, part_derive_template(result->lines[i].text, room));
+        drop_known_suspects(service, part_derive_template(result->lines[i].text, scratch));
     }
-    const struct release_analysis_suspect *suspect = frequent_suspect(advised->trial);
-    lines->is_vague = is_vague && suspect != NULL;
-    if (!is_vague && suspect != NULL && !result->is_partial) {
+    const struct suspect_error *suspect = find_frequent_suspect(service->canary);
+    lines->has_more_templates = has_more_templates && suspect != NULL;
+    if (!has_more_templates && suspect != NULL && !result->is_partial) {
         char why[RELEASE_ANALYSIS_REASON_MAX / 4];
         (void)snprintf(why, sizeof(why),
                        "%" PRIu64 " times in %" PRIu64 " responses and %" PRIu64
                        "s, the release logged an error that the stable release never logged",
                        suspect->all.lines, lines->responses, lines->seconds);
-        release_analysis_trial_fail(advised, why, bytes_of_str(suspect->line));
+        canary_analysis_fail(service, why, bytes_of_str(suspect->line));
     }
 }
 
-static void on_trial_lines(struct advised *advised, const struct search_result *result)
+static void on_log_search_done(struct analyzed_service *service, const struct search_result *result)
 {
-    struct release_analysis_lines *lines = &advised->trial->lines;
+    struct log_error_analysis *lines = &service->canary->log_errors;
     if (!lines->is_comparing) {
         if (result != NULL) {
-            take_candidate_errors(advised, result);
+            count_candidate_errors(service, result);
         }
         return;
     }
-    lines->is_vague = false;
+    lines->has_more_templates = false;
     if (result != NULL) {
-        take_stable_lines(advised, result);
+        compare_with_stable_logs(service, result);
     }
     /* End the comparison unless a second search is needed. With a node missing or too much to read,
      * it would block every canary step; a later search repeats it. */
-    lines->is_comparing = lines->is_vague;
+    lines->is_comparing = lines->has_more_templates;
 }
 
-static bool are_lines_judged(const struct release_analysis_trial *trial)
+static bool is_log_analysis_enabled(const struct canary_analysis *canary)
 {
-    return trial->limit.new_logs && trial->stable > 0;
+    return canary->limit.new_logs && canary->stable > 0;
 }
 
-bool release_analysis_lines_are_open(const struct release_analysis_trial *trial)
+bool log_error_analysis_is_pending(const struct canary_analysis *canary)
 {
-    return are_lines_judged(trial) && (!trial->lines.query.has_ended || trial->lines.is_comparing);
+    return is_log_analysis_enabled(canary) &&
+           (!canary->log_errors.query.has_ended || canary->log_errors.is_comparing);
 }
 
-void release_analysis_lines_init(struct advised *advised)
+void log_error_analysis_init(struct analyzed_service *service)
 {
-    release_analysis_query_init(&advised->trial->lines.query, advised, on_trial_lines);
+    release_analysis_query_init(&service->canary->log_errors.query, service, on_log_search_done);
 }
 
-void release_analysis_lines_tick(struct advised *advised)
+void log_error_analysis_tick(struct analyzed_service *service)
 {
-    struct release_analysis_trial *trial = advised->trial;
-    struct release_analysis_lines *lines = &trial->lines;
-    const int64_t now = lines_now(advised);
+    struct canary_analysis *canary = service->canary;
+    struct log_error_analysis *lines = &canary->log_errors;
+    const int64_t now = wall_clock_ns(service);
     /* Count from the first tick with traffic, and again if the wall clock has stepped back. */
     if (lines->began == 0 || lines->since > now + (int64_t)LINES_LATE) {
         lines->began = lines->since = now - (int64_t)CLK_S(1);
     }
     lines->seconds++;
-    if (!are_lines_judged(trial) || !release_analysis_query_is_due(&lines->query)) {
+    if (!is_log_analysis_enabled(canary) || !release_analysis_query_is_due(&lines->query)) {
         return;
     }
     const bool of_stable = lines->is_comparing;
-    const bool of_templates = of_stable && !lines->is_vague;
+    const bool of_templates = of_stable && !lines->has_more_templates;
     buf_clear(&lines->query.text);
     char digits[TEXT_U64_MAX];
     const struct bytes releases =
-        of_stable ? bytes_of_str(trial->stable_alike) : text_u64(trial->candidate, digits);
+        of_stable ? bytes_of_str(canary->stable_alike) : text_u64(canary->candidate, digits);
     /* Exclude the output of tests, which may log errors on purpose. */
     CHECK_OK(buf_printf(&lines->query.text, "{%.*s=\"%.*s\", release=~\"%.*s\", test=\"\"}%s",
-                        BYTES_PRINT(LABEL_SERVICE), BYTES_PRINT(advised->name),
+                        BYTES_PRINT(LABEL_SERVICE), BYTES_PRINT(service->name),
                         BYTES_PRINT(releases), of_templates ? "" : ONLY_ERRORS));
     const int64_t start = of_stable ? now - (int64_t)LINES_BACK : lines->since;
     release_analysis_query_start(

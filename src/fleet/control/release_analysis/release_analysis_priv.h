@@ -15,7 +15,7 @@ enum {
     RELEASE_ANALYSIS_KNOWN_MAX = 256
 };
 
-struct advised;
+struct analyzed_service;
 
 /* The leader's analysis of all services. It belongs to the controller thread. */
 struct release_analysis {
@@ -23,7 +23,7 @@ struct release_analysis {
     struct load_report_listener listener;
     struct map services;
     struct hash_seed seed;
-    bool is_whole;
+    bool all_nodes_up;
     /* per node: time covered by its reports since rates were last computed from them */
     clk_ns spans[NODE_ID_MAX + 1];
     struct list queries; /* queries that are waiting to start */
@@ -34,32 +34,32 @@ struct release_analysis {
  * fifth of the time. */
 struct release_analysis_query {
     struct search search;
-    struct advised *advised;
-    struct list turn;
+    struct analyzed_service *service;
+    struct list queue_link;
     struct buf text;
-    struct bytes asked; /* the query string passed to the search; points into `text` */
+    struct bytes search_text; /* the query string passed to the search; points into `text` */
     bool runs;
     bool has_ended; /* true once the query has finished at least once */
-    bool has_complained;
+    bool has_logged_error;
     clk_ns began;
     clk_ns due;
     /* Called each time the query finishes. `result` is NULL if the query failed. */
-    void (*done)(struct advised *advised, const struct search_result *result);
+    void (*done)(struct analyzed_service *service, const struct search_result *result);
 };
 
 /* The autoscaling state of a service that is scaled by its load. */
-struct release_analysis_count {
+struct autoscale_state {
     struct scaler *scaler;
     struct scale_sample sample; /* the next sample, filled in as data arrives */
     struct buf queue;
     struct backlog_counts backlog;
     clk_ns backlog_at; /* when `backlog` was received; 0 if it never was */
-    bool lacks_queue;
+    bool is_queue_missing;
     struct release_analysis_query query;
     clk_ns value_until;
 
     /* The load on one node. There is an entry for each node that has reported on this service. */
-    struct release_analysis_load {
+    struct node_load {
         raft_node_id node;
         struct counts_load sum; /* load summed over the node's current reporting period */
         /* Rates computed from the previous reporting period: */
@@ -70,19 +70,19 @@ struct release_analysis_count {
     } * loads;
 
     uint32_t load_count;
-    uint32_t wants; /* recommended instance count; valid only while `reason` is not empty */
+    uint32_t recommended; /* recommended instance count; valid only while `reason` is not empty */
     struct buf reason;
 };
 
 /* How often an error was logged. */
-struct release_analysis_frequency {
+struct error_frequency {
     uint64_t lines;
     uint64_t seconds; /* seconds with at least one of these lines */
     int64_t last;     /* timestamp, in ns, of the first line in the last of these seconds */
 };
 
 /* The state of the search for new errors in a candidate release's logs. */
-struct release_analysis_lines {
+struct log_error_analysis {
     struct release_analysis_query query;
     /* Timestamps, in ns, from which the candidate's logs count, and from which they are still to be
      * searched. Both are 0 until the analysis begins. */
@@ -93,16 +93,17 @@ struct release_analysis_lines {
     /* fraction of that time that has been searched; below 1 if the searches cannot keep up */
     double covered;
     bool is_comparing; /* true if the next search is in the stable release's logs */
-    bool is_vague;     /* true if the stable release has more log templates than a search returns */
+    /* true if the stable release has more log templates than a search returns */
+    bool has_more_templates;
 
     /* An error template from the candidate's logs that has not been found in the stable release's
      * logs so far. */
-    struct release_analysis_suspect {
+    struct suspect_error {
         uint64_t hash;
         /* hash of a stable release's template that differs in one word; 0 if none was found */
         uint64_t alike;
-        struct release_analysis_frequency settled; /* before `since` */
-        struct release_analysis_frequency all;     /* including the lines that are searched again */
+        struct error_frequency settled; /* before `since` */
+        struct error_frequency all;     /* including the lines that are searched again */
         size_t len;
         uint8_t template[PART_TEMPLATE_BYTES_MAX];
         char line[256];
@@ -115,13 +116,13 @@ struct release_analysis_lines {
 };
 
 /* Response counts of the candidate and the stable release over the same period. */
-struct release_analysis_answers {
+struct canary_response_counts {
     struct canary_counts candidate;
     struct canary_counts stable;
 };
 
 /* The canary analysis state of a service that has a candidate release. */
-struct release_analysis_trial {
+struct canary_analysis {
     uint32_t candidate;
     uint32_t stable;
     char *stable_alike; /* copy of rollout_subject.stable_alike */
@@ -129,50 +130,51 @@ struct release_analysis_trial {
     struct manifest_fail limit; /* the manifest's failure conditions, with `query` cleared */
     /* Responses of this second and of the previous second. They are counted only once it is clear
      * that no node was down. */
-    struct release_analysis_answers fresh[2];
-    struct release_analysis_answers step;
-    struct release_analysis_answers all;
+    struct canary_response_counts fresh[2];
+    struct canary_response_counts step;
+    struct canary_response_counts all;
     struct canary_counts baseline;
     uint8_t baseline_bytes[CANARY_COUNTS_BYTES];
-    struct release_analysis_lines lines;
+    struct log_error_analysis log_errors;
     struct release_analysis_query query;
     enum rollout_verdict verdict; /* once ROLLOUT_FAIL, the verdict never changes */
     struct buf reason;
 };
 
 /* The analysis state of one service. */
-struct advised {
+struct analyzed_service {
     struct map_node node;
-    struct release_analysis *advice;
+    struct release_analysis *analysis;
     struct bytes name;
     uint8_t name_data[MANIFEST_NAME_MAX];
-    struct release_analysis_count *count; /* NULL if the service is not autoscaled */
-    struct release_analysis_trial *trial; /* NULL if the service has no candidate release */
+    struct autoscale_state *autoscale; /* NULL if the service is not autoscaled */
+    struct canary_analysis *canary;    /* NULL if the service has no candidate release */
     /* The stable release's response counts in the current and the previous period (two elements);
      * NULL if it has had no responses. */
-    struct counts_answers *lately;
+    struct counts_answers *recent;
     uint32_t stable;
-    uint32_t lately_s; /* seconds elapsed in the current period of `recent` */
+    uint32_t recent_s; /* seconds elapsed in the current period of `recent` */
 };
 
-static inline struct loop *advised_loop(const struct advised *advised)
+static inline struct loop *analyzed_service_loop(const struct analyzed_service *service)
 {
-    return node_edge_loop(advised->advice->cfg.edge);
+    return node_edge_loop(service->analysis->cfg.edge);
 }
 
-void advised_has_changed(struct advised *advised);
+void notify_advice_changed(struct analyzed_service *service);
 
 /* True if `span` is long enough to compute a rate from. Reports that are sent early because of
  * queued requests cover too short a time. */
-static inline bool release_analysis_span_tells(clk_ns span)
+static inline bool is_span_long_enough(clk_ns span)
 {
     return span >= LOAD_REPORT_EVERY / 2;
 }
 
 /* ---- release_analysis_query.c ---------------------------------------------------------------- */
 
-void release_analysis_query_init(struct release_analysis_query *query, struct advised *advised,
-                                 void (*done)(struct advised *advised,
+void release_analysis_query_init(struct release_analysis_query *query,
+                                 struct analyzed_service *service,
+                                 void (*done)(struct analyzed_service *service,
                                               const struct search_result *result));
 void release_analysis_query_end(struct release_analysis_query *query);
 bool release_analysis_query_is_due(const struct release_analysis_query *query);
@@ -181,35 +183,36 @@ bool release_analysis_query_is_due(const struct release_analysis_query *query);
 void release_analysis_query_start(struct release_analysis_query *query, struct search search);
 /* Queues query->text as a query with a numeric result, if the text is not empty and the query is
  * due. */
-void release_analysis_query_numbers(struct release_analysis_query *query);
-void release_analysis_queries_take_turns(struct release_analysis *advice);
+void release_analysis_query_metric(struct release_analysis_query *query);
+void release_analysis_start_queued(struct release_analysis *analysis);
 
 /* ---- instance counts and verdicts: no-ops without autoscaling or a candidate ----------------- */
 
-void release_analysis_count_give(struct advised *advised, const struct rollout_subject *subject,
-                                 struct rollout_advice *ret_advice);
-void release_analysis_count_end(struct advised *advised);
-void release_analysis_count_add(struct advised *advised, raft_node_id node,
-                                const struct counts_load *load);
-void release_analysis_count_wake(struct advised *advised);
-void release_analysis_count_backlog(struct advised *advised, const struct backlog_counts *backlog);
-void release_analysis_count_tick(struct advised *advised);
+void autoscale_get_advice(struct analyzed_service *service, const struct rollout_subject *subject,
+                          struct rollout_advice *ret_advice);
+void autoscale_end(struct analyzed_service *service);
+void autoscale_add_load(struct analyzed_service *service, raft_node_id node,
+                        const struct counts_load *load);
+void autoscale_scale_from_zero(struct analyzed_service *service);
+void autoscale_set_backlog(struct analyzed_service *service, const struct backlog_counts *backlog);
+void autoscale_tick(struct analyzed_service *service);
 
-void release_analysis_trial_give(struct advised *advised, const struct rollout_subject *subject,
+void canary_analysis_get_verdict(struct analyzed_service *service,
+                                 const struct rollout_subject *subject,
                                  struct rollout_advice *ret_advice);
-void release_analysis_trial_end(struct advised *advised);
-void release_analysis_trial_add(struct advised *advised, uint32_t release,
-                                const struct counts_answers *answers);
-void release_analysis_trial_tick(struct advised *advised);
+void canary_analysis_end(struct analyzed_service *service);
+void canary_analysis_add_responses(struct analyzed_service *service, uint32_t release,
+                                   const struct counts_answers *answers);
+void canary_analysis_tick(struct analyzed_service *service);
 /* Marks the candidate as failed, with the reason "why: what". Does nothing if the candidate has
  * already failed. */
-void release_analysis_trial_fail(struct advised *advised, const char *why, struct bytes what);
+void canary_analysis_fail(struct analyzed_service *service, const char *why, struct bytes what);
 
 /* ---- release_analysis_log_errors.c: only for a service with a candidate ---------------------- */
 
-void release_analysis_lines_init(struct advised *advised);
-void release_analysis_lines_tick(struct advised *advised);
+void log_error_analysis_init(struct analyzed_service *service);
+void log_error_analysis_tick(struct analyzed_service *service);
 /* True if the search for new errors in the candidate's logs has no conclusive result yet. */
-bool release_analysis_lines_are_open(const struct release_analysis_trial *trial);
+bool log_error_analysis_is_pending(const struct canary_analysis *canary);
 
 #endif

@@ -15,95 +15,96 @@ enum {
     QUERY_TEXT_MAX = 2 * MANIFEST_QUERY_MAX
 };
 
-void release_analysis_query_init(struct release_analysis_query *query, struct advised *advised,
-                                 void (*done)(struct advised *advised,
+void release_analysis_query_init(struct release_analysis_query *query,
+                                 struct analyzed_service *service,
+                                 void (*done)(struct analyzed_service *service,
                                               const struct search_result *result))
 {
-    *query = (struct release_analysis_query){.advised = advised, .done = done};
-    list_init(&query->turn);
+    *query = (struct release_analysis_query){.service = service, .done = done};
+    list_init(&query->queue_link);
     buf_init(&query->text, QUERY_TEXT_MAX);
 }
 
 void release_analysis_query_end(struct release_analysis_query *query)
 {
-    query->advised->advice->searches -= query->runs;
-    list_remove(&query->turn);
+    query->service->analysis->searches -= query->runs;
+    list_remove(&query->queue_link);
     search_cancel(&query->search);
     buf_done(&query->text);
 }
 
 bool release_analysis_query_is_due(const struct release_analysis_query *query)
 {
-    return !query->runs && list_empty(&query->turn) &&
-           loop_now(advised_loop(query->advised)) >= query->due;
+    return !query->runs && list_empty(&query->queue_link) &&
+           loop_now(analyzed_service_loop(query->service)) >= query->due;
 }
 
-static void finish_advice_query(struct release_analysis_query *query, enum err err,
-                                const struct search_result *result, const char *why)
+static void finish_query(struct release_analysis_query *query, enum err err,
+                         const struct search_result *result, const char *why)
 {
-    const clk_ns now = loop_now(advised_loop(query->advised));
+    const clk_ns now = loop_now(analyzed_service_loop(query->service));
     const clk_ns pause = PAUSE_PER_WORK * (now - query->began);
     const bool is_wrong = err == ERR_BAD_INPUT || err == ERR_TOO_LARGE;
-    if (is_wrong && !query->has_complained) {
+    if (is_wrong && !query->has_logged_error) {
         log_event(LOG_SIGNAL_UNREADABLE, "service=%.*s query=%.*s reason=%s",
-                  BYTES_PRINT(query->advised->name), BYTES_PRINT(buf_bytes(&query->text)), why);
+                  BYTES_PRINT(query->service->name), BYTES_PRINT(buf_bytes(&query->text)), why);
     }
-    query->has_complained = is_wrong;
+    query->has_logged_error = is_wrong;
     query->has_ended = true;
     query->due = now + (pause > QUERY_PAUSE ? pause : QUERY_PAUSE);
-    query->done(query->advised, err == ERR_OK ? result : NULL);
+    query->done(query->service, err == ERR_OK ? result : NULL);
 }
 
-static void on_advice_found(struct search *search, enum err err, const struct search_result *result,
-                            const char *why)
+static void on_search_done(struct search *search, enum err err, const struct search_result *result,
+                           const char *why)
 {
     struct release_analysis_query *query =
         CONTAINER_OF(search, struct release_analysis_query, search);
-    struct release_analysis *advice = query->advised->advice;
+    struct release_analysis *analysis = query->service->analysis;
     query->runs = false;
-    advice->searches--;
-    finish_advice_query(query, err, result, why);
-    release_analysis_queries_take_turns(advice);
+    analysis->searches--;
+    finish_query(query, err, result, why);
+    release_analysis_start_queued(analysis);
 }
 
-void release_analysis_queries_take_turns(struct release_analysis *advice)
+void release_analysis_start_queued(struct release_analysis *analysis)
 {
-    while (advice->searches < SEARCHES_AT_ONCE && !list_empty(&advice->queries)) {
+    while (analysis->searches < SEARCHES_AT_ONCE && !list_empty(&analysis->queries)) {
         struct release_analysis_query *query =
-            CONTAINER_OF(advice->queries.next, struct release_analysis_query, turn);
-        if (search_start(advice->cfg.searches, advice->cfg.edge, &query->search) != ERR_OK) {
+            CONTAINER_OF(analysis->queries.next, struct release_analysis_query, queue_link);
+        if (search_start(analysis->cfg.searches, analysis->cfg.edge, &query->search) != ERR_OK) {
             return;
         }
-        list_remove(&query->turn);
-        query->began = loop_now(advised_loop(query->advised));
+        list_remove(&query->queue_link);
+        query->began = loop_now(analyzed_service_loop(query->service));
         query->runs = true;
-        advice->searches++;
+        analysis->searches++;
     }
 }
 
 void release_analysis_query_start(struct release_analysis_query *query, struct search search)
 {
-    query->asked = buf_bytes(&query->text);
+    query->search_text = buf_bytes(&query->text);
     query->search = search;
-    query->search.texts = &query->asked;
+    query->search.texts = &query->search_text;
     query->search.text_count = 1;
     query->search.time = QUERY_TIME;
-    query->search.done = on_advice_found;
-    list_push_back(&query->advised->advice->queries, &query->turn);
+    query->search.done = on_search_done;
+    list_push_back(&query->service->analysis->queries, &query->queue_link);
 }
 
-void release_analysis_query_numbers(struct release_analysis_query *query)
+void release_analysis_query_metric(struct release_analysis_query *query)
 {
     if (query->text.len == 0 || !release_analysis_query_is_due(query)) {
         return;
     }
-    const int64_t now = (int64_t)CLK_MS(loop_wall_ms(advised_loop(query->advised)));
+    const int64_t now = (int64_t)CLK_MS(loop_wall_ms(analyzed_service_loop(query->service)));
     struct search search = {.kind = SEARCH_QUERY, .grid = {now, now, 0}, .limit = 1};
     struct err_note note = {{0}};
     if (rule_detect_dialect(buf_bytes(&query->text), &search.dialect, &note) == ERR_OK) {
         release_analysis_query_start(query, search);
     } else {
-        query->began = loop_now(advised_loop(query->advised));
-        finish_advice_query(query, ERR_BAD_INPUT, NULL, note.text);
+        query->began = loop_now(analyzed_service_loop(query->service));
+        finish_query(query, ERR_BAD_INPUT, NULL, note.text);
     }
 }

@@ -129,7 +129,7 @@ static struct rollout_advice advice_of(struct bytes name)
                                             .stable_alike = BYTES_LITERAL("3|1"),
                                             .candidate = &the.manifest,
                                             .ready = the.deployment.count};
-    release_analysis_give(the.advice, &subject, &advice);
+    release_analysis_get_advice(the.advice, &subject, &advice);
     return advice;
 }
 
@@ -180,7 +180,7 @@ static void messages_that_have_just_come_show_no_slow_workers(void **state)
     the.manifest.scale.on = (struct manifest_targets){.queue = SHOP, .behind = CLK_S(10)};
     (void)advice_of(SHOP);
     for (uint32_t second = 0; second < 30; second++) {
-        release_analysis_take_backlog(the.advice, SHOP, &backlog);
+        release_analysis_set_backlog(the.advice, SHOP, &backlog);
         (void)pass_seconds(1);
         backlog.delivered += second < 5 ? 400 : 40;
         backlog.waiting -= second < 5 ? 400 : 0;
