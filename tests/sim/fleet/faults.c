@@ -264,7 +264,7 @@ void do_something(struct world *w)
         give_order(w, app);
     } else if (fault == FAULT_LOAD) {
         app->load = pick(w, 0, 6);
-        app->verdict = percent(w, 60) ? ROLLOUT_PASS : (enum rollout_verdict)pick(w, 0, 1);
+        app->verdict = percent(w, 60) ? ROLLOUT_PASS : (enum rollout_canary_verdict)pick(w, 0, 1);
         mark_dirty(w, app);
     } else if (fault == FAULT_LEADER) {
         change_leader(w);

@@ -226,7 +226,7 @@ void change_leader(struct world *w)
         step_date(w);
     }
     for (struct host *host = w->hosts; host < w->hosts + HOSTS; host++) {
-        host->presence = (struct rollout_presence){0};
+        host->presence = (struct rollout_outage_history){0};
     }
     w->is_planning = false;
     trace(w, "another leader, %" PRIu64 " ms ahead", w->ahead_ms);
@@ -239,13 +239,13 @@ clk_ms silence_of(const struct world *w, const struct host *host)
                              : w->now_ms - (host->cut_ms > w->led_ms ? host->cut_ms : w->led_ms);
 }
 
-static void advise(void *self, const struct rollout_subject *subject,
-                   struct rollout_advice *ret_advice)
+static void advise(void *self, const struct rollout_analysis_input *subject,
+                   struct rollout_analysis_result *ret_advice)
 {
     const struct world *w = self;
     const struct app *app = &w->apps[subject->name.data[0] - 'a'];
     const struct spec *spec = app->specs[subject->deployment->candidate];
-    *ret_advice = (struct rollout_advice){
+    *ret_advice = (struct rollout_analysis_result){
         .has_count = true,
         .count = app->load,
         .count_reason = BYTES_LITERAL("the load"),
@@ -267,7 +267,7 @@ static size_t list_members(struct world *w, struct rollout_member *members)
         if (w->hosts[i].is_member) {
             members[count++] = (struct rollout_member){
                 i + 1, bytes_of_str(names[i]), silent_ms,
-                .steady_ms = rollout_presence_note(&w->hosts[i].presence, silent_ms,
+                .steady_ms = rollout_track_outages(&w->hosts[i].presence, silent_ms,
                                                    w->now_ms + w->ahead_ms)};
         }
         if (silent_ms >= LOST_MS && silent_ms - LOST_MS < w->now_ms - w->looked_ms) {
@@ -296,7 +296,7 @@ static bool look(struct world *w)
                                   list_members(w, members),
                                   names,
                                   .self = w,
-                                  .advise = advise,
+                                  .analyze = advise,
                                   .due = note_due,
                                   .rebalances = true,
                                   .date_offset_ms = w->date_offset_ms};
@@ -312,7 +312,7 @@ static bool look(struct world *w)
     w->looked_ms = w->now_ms;
     w->coverage->looks++;
     struct command *command = propose(w, FLEET_CMD_PLAN);
-    MUST(rollout_plan(&input, &command->body));
+    MUST(rollout_build_plan(&input, &command->body));
     command->leader = w->leader;
     w->is_planning = command->body.len > 0;
     w->idle_looks += !w->is_planning;

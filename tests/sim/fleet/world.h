@@ -89,7 +89,7 @@ struct app {
     bool is_job;
     bool is_exclusive; /* mostly */
     uint32_t load;
-    enum rollout_verdict verdict;
+    enum rollout_canary_verdict verdict;
     bool is_dirty;
     clk_ms due_ms; /* of the leader's clock; 0: never */
     /* As the rows are: */
@@ -131,8 +131,8 @@ struct host {
     bool is_draining;
     bool has_offered;
     bool is_proposing;
-    bool is_broken;                   /* no replacement becomes ready on it */
-    struct rollout_presence presence; /* the leader's */
+    bool is_broken;                         /* no replacement becomes ready on it */
+    struct rollout_outage_history presence; /* the leader's */
     uint32_t mib;
     clk_ms cut_ms;  /* since when; 0: it is not */
     clk_ms sync_ms; /* when it next reads the rows */

@@ -73,7 +73,8 @@ struct deployer {
     /* How long each member had been unreachable at the last tick. Kept apart from `members`, which
      * is also updated when only one service is evaluated. */
     clk_ms silences[MEMBER_COUNT_MAX];
-    struct rollout_presence presences[NODE_ID_MAX + 1]; /* outage records, indexed by node ID */
+    /* outage records, indexed by node ID */
+    struct rollout_outage_history presences[NODE_ID_MAX + 1];
     size_t member_count;
     /* the members' names are valid only while a plan is being built */
     struct rollout_member members[MEMBER_COUNT_MAX];
@@ -176,8 +177,8 @@ static void set_service_timer(void *self, struct bytes name, clk_ms when_ms)
     }
 }
 
-static void get_service_advice(void *self, const struct rollout_subject *subject,
-                               struct rollout_advice *ret_advice)
+static void get_service_advice(void *self, const struct rollout_analysis_input *subject,
+                               struct rollout_analysis_result *ret_advice)
 {
     const struct deployer *deployer = self;
     release_analysis_get_advice(deployer->analysis, subject, ret_advice);
@@ -274,13 +275,14 @@ static enum err add_rollout_member(void *context, const struct member *member)
     struct deployer *deployer = context;
     if (!member_is_gone(member) && deployer->member_count < MEMBER_COUNT_MAX) {
         const clk_ms silent_ms = node_unreachable_ms(deployer, member->node);
-        struct rollout_presence *presence = &deployer->presences[member->node % (NODE_ID_MAX + 1)];
+        struct rollout_outage_history *presence =
+            &deployer->presences[member->node % (NODE_ID_MAX + 1)];
         deployer->members[deployer->member_count++] = (struct rollout_member){
             .id = member->node,
             .name = member->name,
             .silent_ms = silent_ms,
             .leaving = member->state == MEMBER_LEFT,
-            .steady_ms = rollout_presence_note(presence, silent_ms, plan_clock_ms(deployer))};
+            .steady_ms = rollout_track_outages(presence, silent_ms, plan_clock_ms(deployer))};
     }
     return ERR_OK;
 }
@@ -331,7 +333,7 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
                                   .member_count = deployer->member_count,
                                   .names = deployer->all_are_stale ? NULL : names,
                                   .self = deployer,
-                                  .advise = get_service_advice,
+                                  .analyze = get_service_advice,
                                   .due = set_service_timer,
                                   .rebalances = rebalances != 0};
     while (!list_empty(&deployer->stale)) {
@@ -344,7 +346,7 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
     }
     deployer->all_are_stale = deployer->capacity_changed = false;
     if (err == ERR_OK && input.name_count > 0) {
-        err = rollout_plan(&input, &deployer->plan);
+        err = rollout_build_plan(&input, &deployer->plan);
     }
     mem_free(names);
     return err;

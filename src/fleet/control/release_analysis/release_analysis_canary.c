@@ -46,7 +46,7 @@ static void expand_release_variable(struct bytes text, uint32_t release, struct 
 }
 
 static void start_canary_analysis(struct analyzed_service *service,
-                                  const struct rollout_subject *subject)
+                                  const struct rollout_analysis_input *subject)
 {
     struct canary_analysis *canary = mem_alloc(sizeof(*canary));
     service->canary = canary;
@@ -103,7 +103,7 @@ static bool has_candidate_failed(struct canary_analysis *canary,
 static bool update_canary_verdict(struct analyzed_service *service)
 {
     struct canary_analysis *canary = service->canary;
-    const enum rollout_verdict was = canary->verdict;
+    const enum rollout_canary_verdict was = canary->verdict;
     if (was == ROLLOUT_FAIL || canary->step_ms == 0) {
         return false;
     }
@@ -115,18 +115,18 @@ static bool update_canary_verdict(struct analyzed_service *service)
     }
     const bool is_open = log_error_analysis_is_pending(canary) ||
                          (canary->query.text.len > 0 && !canary->query.has_ended);
-    canary->verdict = is_open                                   ? ROLLOUT_UNHEARD
+    canary->verdict = is_open                                   ? ROLLOUT_NO_DATA
                       : step->responses >= CANARY_MIN_RESPONSES ? ROLLOUT_PASS
                       : service->analysis->all_nodes_up         ? ROLLOUT_TOO_FEW
-                                                                : ROLLOUT_UNHEARD;
+                                                                : ROLLOUT_NO_DATA;
     CHECK_OK(buf_printf(&canary->reason, "%" PRIu64 " responses, %" PRIu64 " errors",
                         step->responses, step->errors));
     return canary->verdict != was;
 }
 
 void canary_analysis_get_verdict(struct analyzed_service *service,
-                                 const struct rollout_subject *subject,
-                                 struct rollout_advice *ret_advice)
+                                 const struct rollout_analysis_input *subject,
+                                 struct rollout_analysis_result *ret_advice)
 {
     const struct fleet_deployment *deployment = subject->deployment;
     if (service->stable != deployment->stable) {
@@ -147,7 +147,7 @@ void canary_analysis_get_verdict(struct analyzed_service *service,
     if (canary->step_ms != deployment->step_ms) {
         canary->step_ms = deployment->step_ms;
         canary->step = (struct canary_response_counts){0};
-        canary->verdict = canary->verdict == ROLLOUT_FAIL ? ROLLOUT_FAIL : ROLLOUT_UNHEARD;
+        canary->verdict = canary->verdict == ROLLOUT_FAIL ? ROLLOUT_FAIL : ROLLOUT_NO_DATA;
         (void)update_canary_verdict(service);
     }
     ret_advice->verdict = canary->verdict;

@@ -125,7 +125,7 @@ struct canary_response_counts {
 struct canary_analysis {
     uint32_t candidate;
     uint32_t stable;
-    char *stable_alike; /* copy of rollout_subject.stable_alike */
+    char *stable_alike; /* copy of rollout_analysis_input.stable_alike */
     clk_ms step_ms;
     struct manifest_fail limit; /* the manifest's failure conditions, with `query` cleared */
     /* Responses of this second and of the previous second. They are counted only once it is clear
@@ -137,7 +137,7 @@ struct canary_analysis {
     uint8_t baseline_bytes[CANARY_COUNTS_BYTES];
     struct log_error_analysis log_errors;
     struct release_analysis_query query;
-    enum rollout_verdict verdict; /* once ROLLOUT_FAIL, the verdict never changes */
+    enum rollout_canary_verdict verdict; /* once ROLLOUT_FAIL, the verdict never changes */
     struct buf reason;
 };
 
@@ -188,8 +188,9 @@ void release_analysis_start_queued(struct release_analysis *analysis);
 
 /* ---- instance counts and verdicts: no-ops without autoscaling or a candidate ----------------- */
 
-void autoscale_get_advice(struct analyzed_service *service, const struct rollout_subject *subject,
-                          struct rollout_advice *ret_advice);
+void autoscale_get_advice(struct analyzed_service *service,
+                          const struct rollout_analysis_input *subject,
+                          struct rollout_analysis_result *ret_advice);
 void autoscale_end(struct analyzed_service *service);
 void autoscale_add_load(struct analyzed_service *service, raft_node_id node,
                         const struct counts_load *load);
@@ -198,8 +199,8 @@ void autoscale_set_backlog(struct analyzed_service *service, const struct backlo
 void autoscale_tick(struct analyzed_service *service);
 
 void canary_analysis_get_verdict(struct analyzed_service *service,
-                                 const struct rollout_subject *subject,
-                                 struct rollout_advice *ret_advice);
+                                 const struct rollout_analysis_input *subject,
+                                 struct rollout_analysis_result *ret_advice);
 void canary_analysis_end(struct analyzed_service *service);
 void canary_analysis_add_responses(struct analyzed_service *service, uint32_t release,
                                    const struct counts_answers *answers);

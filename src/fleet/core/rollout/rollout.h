@@ -9,8 +9,8 @@
 
 #include "fleet/fleet.h"
 
-enum rollout_verdict {
-    ROLLOUT_UNHEARD, /* no data yet; the canary step does not end, except at the rollout deadline */
+enum rollout_canary_verdict {
+    ROLLOUT_NO_DATA, /* no data yet; the canary step does not end, except at the rollout deadline */
     ROLLOUT_TOO_FEW, /* too few requests for a verdict, and no other sign of failure */
     ROLLOUT_PASS,
     ROLLOUT_FAIL
@@ -18,20 +18,20 @@ enum rollout_verdict {
 
 /* The autoscaling recommendation and the canary verdict for a service. Slices are borrowed until
  * the next call of the `analyze` callback. */
-struct rollout_advice {
+struct rollout_analysis_result {
     bool has_count;
     uint32_t count;
     struct bytes count_reason;
     /* Verdict on the candidate release since the deployment's step_ms, based on its requests, its
      * logs and the rollout.fail.query result. Restarts are checked separately, from the instance
      * reports. */
-    enum rollout_verdict verdict;
+    enum rollout_canary_verdict verdict;
     struct bytes verdict_reason;
     /* canary baseline to store in the deployment row; empty to keep the stored baseline */
     struct bytes baseline;
 };
 
-struct rollout_subject {
+struct rollout_analysis_input {
     struct bytes name;
     const struct fleet_service *service;
     const struct fleet_deployment *deployment;
@@ -51,13 +51,13 @@ struct rollout_member {
     /* time since the leader last had contact with this node; at most the time since its election */
     clk_ms silent_ms;
     bool leaving; /* true if the node is leaving the cluster; it is then treated as draining */
-    /* earliest time at which instances may be moved to this node; see rollout_presence_note */
+    /* earliest time at which instances may be moved to this node; see rollout_track_outages */
     clk_ms steady_ms;
 };
 
 /* The leader's record of one member's outages. Zeroed when a node becomes leader. */
-struct rollout_presence {
-    bool is_heard;
+struct rollout_outage_history {
+    bool is_reachable;
     uint32_t outages;
     clk_ms steady_ms;
 };
@@ -65,7 +65,8 @@ struct rollout_presence {
 /* Updates a member's outage record; call before each plan. Returns the member's steady_ms, the
  * earliest time at which instances may be moved to it. Each further outage makes the wait
  * longer. */
-clk_ms rollout_presence_note(struct rollout_presence *presence, clk_ms silent_ms, clk_ms now_ms);
+clk_ms rollout_track_outages(struct rollout_outage_history *history, clk_ms silent_ms,
+                             clk_ms now_ms);
 
 /* True if the instance was started to rebalance its service and has not taken over yet: the move is
  * in progress or, if the instance is FLEET_GONE, has failed. `task` is the number of the instance
@@ -88,8 +89,8 @@ struct rollout_input {
     const struct bytes *names;
     size_t name_count;
     void *self;
-    void (*advise)(void *self, const struct rollout_subject *subject,
-                   struct rollout_advice *ret_advice);
+    void (*analyze)(void *self, const struct rollout_analysis_input *subject,
+                    struct rollout_analysis_result *ret_analysis);
     /* Called once for each evaluated service, with the time at which to evaluate it again; 0 if no
      * timer is needed. The caller must evaluate the service earlier if its rows, its analysis, the
      * set of nodes or their reachability change. */
@@ -101,6 +102,6 @@ struct rollout_input {
 /* Appends the body of a FLEET_CMD_PLAN command, or nothing if there is nothing to do. Services
  * whose changes do not fit into this plan are reported as due immediately. Errors: ERR_CORRUPT,
  * ERR_IO. */
-ERR_CHECKED enum err rollout_plan(const struct rollout_input *input, struct buf *to);
+ERR_CHECKED enum err rollout_build_plan(const struct rollout_input *input, struct buf *to);
 
 #endif

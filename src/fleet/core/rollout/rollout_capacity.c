@@ -7,14 +7,15 @@
 #include "rollout/rollout_priv.h"
 
 enum {
-    QUIET_LEAST_MS = 2000,
+    UNREACHABLE_MIN_MS = 2000,
     OFFERS_AWAITED_MS = 1000,
     /* retry interval while no node has capacity; other services may free some */
-    ROOM_AGAIN_MS = 1000,
+    CAPACITY_RETRY_MS = 1000,
     AVOIDED_MS = 30 * 60000, /* how long a node is avoided after an instance has failed on it */
 };
 
-struct rollout_machine *rollout_machine_of(const struct rollout_round *round, uint32_t id)
+struct rollout_machine *rollout_find_machine(const struct rollout_planning_round *round,
+                                             uint32_t id)
 {
     for (size_t i = 0; i < round->machine_count; i++) {
         if (round->machines[i].id == id) {
@@ -24,22 +25,22 @@ struct rollout_machine *rollout_machine_of(const struct rollout_round *round, ui
     return NULL;
 }
 
-void rollout_load_machines(struct rollout_round *round)
+void rollout_load_machines(struct rollout_planning_round *round)
 {
     const struct rollout_input *input = round->input;
     size_t count = input->member_count;
-    clk_ms quiet_ms = min_u64(input->lost_ms, max_u64(input->lost_ms / 3, QUIET_LEAST_MS));
+    clk_ms quiet_ms = min_u64(input->lost_ms, max_u64(input->lost_ms / 3, UNREACHABLE_MIN_MS));
     round->machine_count = count;
-    round->machines = rollout_alloc(&round->lasting, (count + 1) * sizeof(*round->machines));
-    round->nodes = rollout_alloc(&round->lasting, (count + 1) * sizeof(*round->nodes));
+    round->machines = rollout_alloc(&round->round_arena, (count + 1) * sizeof(*round->machines));
+    round->nodes = rollout_alloc(&round->round_arena, (count + 1) * sizeof(*round->nodes));
     for (size_t i = 0; i < count; i++) {
         const struct rollout_member *member = &input->members[i];
         struct fleet_row row = {.node = {.memory = 0}};
         enum err err = fleet_get_row(input->txn, FLEET_NODE, BYTES_LITERAL(""), member->id, &row);
-        rollout_note(round, err == ERR_NOT_FOUND ? ERR_OK : err);
+        rollout_record_error(round, err == ERR_NOT_FOUND ? ERR_OK : err);
         /* The node has not been reachable since this leader's election, as with a previous leader
          * that has died. */
-        bool is_unheard =
+        bool was_never_reached =
             member->silent_ms > 0 && input->led_ms + member->silent_ms >= input->now_ms;
         round->machines[i] = (struct rollout_machine){
             .id = member->id,
@@ -47,20 +48,21 @@ void rollout_load_machines(struct rollout_round *round)
             .has_offer = err == ERR_OK,
             .offer = row.node,
             .is_lost = member->silent_ms >= input->lost_ms,
-            .is_quiet = member->silent_ms >= quiet_ms || is_unheard,
+            .is_unreachable = member->silent_ms >= quiet_ms || was_never_reached,
             .is_draining = member->leaving || row.node.draining,
             .steady_ms = member->steady_ms,
         };
     }
 }
 
-bool rollout_awaits_offers(struct rollout_work *work, const struct rollout_release *release)
+bool rollout_awaits_node_offers(struct rollout_evaluation *eval,
+                                const struct rollout_release *release)
 {
-    for (size_t i = 0; i < work->round->machine_count; i++) {
-        const struct rollout_machine *machine = &work->round->machines[i];
-        if (!machine->has_offer && !machine->is_quiet) {
+    for (size_t i = 0; i < eval->round->machine_count; i++) {
+        const struct rollout_machine *machine = &eval->round->machines[i];
+        if (!machine->has_offer && !machine->is_unreachable) {
             clk_ms since_ms = min_u64(release->row.created_ms, release->row.phase_ms);
-            return !rollout_is_past(work, since_ms + OFFERS_AWAITED_MS);
+            return !rollout_is_due(eval, since_ms + OFFERS_AWAITED_MS);
         }
     }
     return false;
@@ -68,7 +70,8 @@ bool rollout_awaits_offers(struct rollout_work *work, const struct rollout_relea
 
 /* ---- capacity in use ------------------------------------------------------------------------- */
 
-uint32_t rollout_rooms_of(const struct fleet_instance *instance, uint32_t state, uint32_t stable)
+uint32_t rollout_usage_scope_count(const struct fleet_instance *instance, uint32_t state,
+                                   uint32_t stable)
 {
     if (fleet_state_is_final(state) || instance->role == FLEET_SMOKE) {
         return 0;
@@ -82,22 +85,23 @@ uint32_t rollout_rooms_of(const struct fleet_instance *instance, uint32_t state,
 }
 
 /* State for summing the resource usage of one service's instances. */
-struct counting {
-    struct rollout_round *round;
+struct usage_counter {
+    struct rollout_planning_round *round;
     struct arena arena;
     struct bytes name;
     uint32_t stable;
 
-    struct counted_release {
-        struct counted_release *next;
+    struct release_usage {
+        struct release_usage *next;
         uint32_t number;
         struct place_usage use;
     } * releases;
 };
 
-static enum err use_of_release(struct counting *c, uint32_t number, struct place_usage *ret_use)
+static enum err get_release_usage(struct usage_counter *c, uint32_t number,
+                                  struct place_usage *ret_use)
 {
-    struct counted_release *known = c->releases;
+    struct release_usage *known = c->releases;
     while (known != NULL && known->number != number) {
         known = known->next;
     }
@@ -113,80 +117,82 @@ static enum err use_of_release(struct counting *c, uint32_t number, struct place
             return err == ERR_IO ? err : ERR_CORRUPT;
         }
         known = rollout_alloc(&c->arena, sizeof(*known));
-        *known = (struct counted_release){c->releases, number, place_instance_usage(&manifest)};
+        *known = (struct release_usage){c->releases, number, place_instance_usage(&manifest)};
         c->releases = known;
     }
     *ret_use = known->use;
     return ERR_OK;
 }
 
-static enum err count_instance(void *context, const struct fleet_row *row)
+static enum err add_instance_usage(void *context, const struct fleet_row *row)
 {
-    struct counting *c = context;
-    struct rollout_round *round = c->round;
-    struct rollout_machine *machine = rollout_machine_of(round, row->instance.node);
+    struct usage_counter *c = context;
+    struct rollout_planning_round *round = c->round;
+    struct rollout_machine *machine = rollout_find_machine(round, row->instance.node);
     struct fleet_row report = {.report = {.created_index = 0}};
     enum err err = fleet_get_row(round->input->txn, FLEET_REPORT, c->name, row->number, &report);
-    uint32_t rooms = rollout_rooms_of(&row->instance, report.report.state, c->stable);
+    uint32_t scopes = rollout_usage_scope_count(&row->instance, report.report.state, c->stable);
     struct place_usage use = {0};
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
-        err = use_of_release(c, row->instance.release, &use);
+        err = get_release_usage(c, row->instance.release, &use);
     }
     if (err != ERR_OK || machine == NULL) {
         return err;
     }
-    for (uint32_t room = 0; room < rooms; room++) {
-        place_add_usage(&machine->used[room], use);
+    for (uint32_t scope = 0; scope < scopes; scope++) {
+        place_add_usage(&machine->used[scope], use);
     }
     machine->arrivals +=
-        rollout_is_arriving(&row->instance, report.report.state, round->input->now_ms);
-    if (rooms == PLACE_WITHOUT_STANDBYS) {
-        struct rollout_warm *warm = rollout_alloc(&round->lasting, sizeof(*warm));
-        *warm = (struct rollout_warm){round->warm, *row, machine, use, false};
+        rollout_is_starting_replacement(&row->instance, report.report.state, round->input->now_ms);
+    if (scopes == PLACE_WITHOUT_STANDBYS) {
+        struct rollout_warm_standby *warm = rollout_alloc(&round->round_arena, sizeof(*warm));
+        *warm = (struct rollout_warm_standby){round->warm, *row, machine, use, false};
         round->warm = warm;
     }
     return ERR_OK;
 }
 
-static enum err count_service(void *context, const struct fleet_row *row)
+static enum err add_service_usage(void *context, const struct fleet_row *row)
 {
-    struct counting *c = context;
+    struct usage_counter *c = context;
     arena_reset(&c->arena);
     c->name = row->name;
     c->stable = row->deployment.stable;
     c->releases = NULL;
-    return fleet_each_row(c->round->input->txn, FLEET_INSTANCE, row->name, count_instance, c);
+    return fleet_each_row(c->round->input->txn, FLEET_INSTANCE, row->name, add_instance_usage, c);
 }
 
-static void count_round(struct rollout_round *round)
+static void count_cluster_usage(struct rollout_planning_round *round)
 {
-    struct counting c = {.round = round};
-    arena_init(&c.arena, round->passing.chunk_size, round->passing.max);
-    rollout_note(round, fleet_each_row(round->input->txn, FLEET_DEPLOYMENT, BYTES_LITERAL(""),
-                                       count_service, &c));
+    struct usage_counter c = {.round = round};
+    arena_init(&c.arena, round->service_arena.chunk_size, round->service_arena.max);
+    rollout_record_error(round, fleet_each_row(round->input->txn, FLEET_DEPLOYMENT,
+                                               BYTES_LITERAL(""), add_service_usage, &c));
     arena_done(&c.arena);
     round->is_counted = true;
 }
 
 /* Updates the machine's usage totals with the changes that this evaluation has made to the
  * instance. */
-static void count_anew(const struct rollout_work *work, struct rollout_item *item)
+static void update_instance_usage(const struct rollout_evaluation *eval,
+                                  struct rollout_instance *instance)
 {
-    uint32_t rooms = rollout_rooms_of(&item->row, item->report.state, work->deployment.stable);
-    struct place_usage use = place_instance_usage(item->release->manifest);
-    for (; item->rooms < rooms; item->rooms++) {
-        place_add_usage(&item->machine->used[item->rooms], use);
+    uint32_t scopes =
+        rollout_usage_scope_count(&instance->row, instance->report.state, eval->deployment.stable);
+    struct place_usage use = place_instance_usage(instance->release->manifest);
+    for (; instance->scopes < scopes; instance->scopes++) {
+        place_add_usage(&instance->machine->used[instance->scopes], use);
     }
-    for (; item->rooms > rooms; item->rooms--) {
-        place_subtract_usage(&item->machine->used[item->rooms - 1], use);
+    for (; instance->scopes > scopes; instance->scopes--) {
+        place_subtract_usage(&instance->machine->used[instance->scopes - 1], use);
     }
 }
 
 /* ---- placing instances ----------------------------------------------------------------------- */
 
-struct bytes rollout_why_closed(const struct rollout_machine *machine)
+struct bytes rollout_ineligibility_reason(const struct rollout_machine *machine)
 {
-    if (machine->is_quiet) {
+    if (machine->is_unreachable) {
         return BYTES_LITERAL("unreachable");
     }
     if (machine->is_draining) {
@@ -196,38 +202,42 @@ struct bytes rollout_why_closed(const struct rollout_machine *machine)
                               : BYTES_LITERAL("has not reported its capacity yet");
 }
 
-static struct place_node *node_of_item(const struct rollout_work *work,
-                                       const struct rollout_item *item)
+static struct place_node *placement_node_of(const struct rollout_evaluation *eval,
+                                            const struct rollout_instance *instance)
 {
-    return &work->round->nodes[item->machine - work->round->machines];
+    return &eval->round->nodes[instance->machine - eval->round->machines];
 }
 
-static void survey_item(struct rollout_work *work, const struct rollout_item *item)
+static void count_placement_peer(struct rollout_evaluation *eval,
+                                 const struct rollout_instance *instance)
 {
-    struct place_node *node = node_of_item(work, item);
-    for (uint32_t room = 0; room < item->rooms; room++) {
-        node->used[room].same++;
+    struct place_node *node = placement_node_of(eval, instance);
+    for (uint32_t scope = 0; scope < instance->scopes; scope++) {
+        node->used[scope].same++;
     }
-    bool is_restarted = item->was != FLEET_DESIRED_STATES && item->row.role == FLEET_SERVER &&
-                        item->row.created_index < work->service.restarted;
-    node->peers += item->rooms == PLACE_SCOPES && !is_restarted && !item->machine->is_draining;
-    if (rollout_has_ended(item) && item->report.state_ms + AVOIDED_MS > work->now_ms &&
-        (item->report.state == FLEET_GIVEN_UP ||
-         (item->row.role == FLEET_TASK && !rollout_has_passed(item)))) {
+    bool is_restarted = instance->old_desired != FLEET_DESIRED_STATES &&
+                        instance->row.role == FLEET_SERVER &&
+                        instance->row.created_index < eval->service.restarted;
+    node->peers +=
+        instance->scopes == PLACE_SCOPES && !is_restarted && !instance->machine->is_draining;
+    if (rollout_has_ended(instance) && instance->report.state_ms + AVOIDED_MS > eval->now_ms &&
+        (instance->report.state == FLEET_GIVEN_UP ||
+         (instance->row.role == FLEET_TASK && !rollout_has_passed(instance)))) {
         node->has_failed = true;
     }
 }
 
-void rollout_survey(struct rollout_work *work, const struct rollout_release *release,
-                    enum fleet_instance_role role)
+void rollout_prepare_placement(struct rollout_evaluation *eval,
+                               const struct rollout_release *release, enum fleet_instance_role role)
 {
-    struct rollout_round *round = work->round;
+    struct rollout_planning_round *round = eval->round;
     if (!round->is_counted) {
-        count_round(round);
+        count_cluster_usage(round);
     }
-    for (struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (item->machine != NULL) {
-            count_anew(work, item);
+    for (struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (instance->machine != NULL) {
+            update_instance_usage(eval, instance);
         }
     }
     for (size_t i = 0; i < round->machine_count; i++) {
@@ -235,36 +245,41 @@ void rollout_survey(struct rollout_work *work, const struct rollout_release *rel
         round->nodes[i] = (struct place_node){
             .name = machine->name,
             .offer = &machine->offer,
-            .closed = rollout_why_closed(machine),
+            .closed = rollout_ineligibility_reason(machine),
         };
         memcpy(round->nodes[i].used, machine->used, sizeof(machine->used));
     }
-    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (item->machine != NULL && item->release == release && item->row.role == role) {
-            survey_item(work, item);
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (instance->machine != NULL && instance->release == release &&
+            instance->row.role == role) {
+            count_placement_peer(eval, instance);
         }
     }
     if (fleet_uses_volumes(release->manifest, role, 0)) {
-        rollout_survey_volumes(work, release->manifest);
+        rollout_restrict_to_volume_node(eval, release->manifest);
     }
     place_evaluate_labels(round->nodes, round->machine_count, release->manifest);
 }
 
-void rollout_survey_without(struct rollout_work *work, const struct rollout_release *release,
-                            const struct rollout_item *item)
+void rollout_discount_instance(struct rollout_evaluation *eval,
+                               const struct rollout_release *release,
+                               const struct rollout_instance *instance)
 {
-    struct place_usage use = place_instance_usage(item->release->manifest);
-    use.same = item->release == release;
-    for (uint32_t room = PLACE_SOON; item->machine != NULL && room < item->rooms; room++) {
-        place_subtract_usage(&node_of_item(work, item)->used[room], use);
+    struct place_usage use = place_instance_usage(instance->release->manifest);
+    use.same = instance->release == release;
+    for (uint32_t scope = PLACE_SOON; instance->machine != NULL && scope < instance->scopes;
+         scope++) {
+        place_subtract_usage(&placement_node_of(eval, instance)->used[scope], use);
     }
 }
 
-void rollout_explain(struct rollout_work *work, const struct rollout_release *release)
+void rollout_explain_rejections(struct rollout_evaluation *eval,
+                                const struct rollout_release *release)
 {
-    struct rollout_round *round = work->round;
-    rollout_is_past(work, work->now_ms + ROOM_AGAIN_MS);
-    if (work->waiting.len > 0) {
+    struct rollout_planning_round *round = eval->round;
+    rollout_is_due(eval, eval->now_ms + CAPACITY_RETRY_MS);
+    if (eval->waiting.len > 0) {
         return;
     }
     enum err err = ERR_OK;
@@ -276,64 +291,67 @@ void rollout_explain(struct rollout_work *work, const struct rollout_release *re
             }
         }
     }
-    work->waiting = rollout_said(work, err);
+    eval->waiting = rollout_finish_text(eval, err);
 }
 
-static void squeeze_node(struct rollout_round *round, struct place_node *node,
-                         const struct manifest *manifest)
+static void evict_warm_standbys(struct rollout_planning_round *round, struct place_node *node,
+                                const struct manifest *manifest)
 {
-    for (struct rollout_warm *warm = round->warm;
+    for (struct rollout_warm_standby *warm = round->warm;
          warm != NULL && !place_fits_on_node(node, manifest, PLACE_SOON); warm = warm->next) {
-        if (!warm->gives_way && warm->machine == &round->machines[node - round->nodes]) {
-            warm->gives_way = true;
+        if (!warm->is_evicted && warm->machine == &round->machines[node - round->nodes]) {
+            warm->is_evicted = true;
             place_subtract_usage(&node->used[PLACE_SOON], warm->use);
         }
     }
 }
 
-static struct place_node *node_with_room(struct rollout_round *round,
-                                         const struct manifest *manifest,
-                                         enum place_usage_scope room,
-                                         const struct rollout_machine *only)
+static struct place_node *find_node_with_capacity(struct rollout_planning_round *round,
+                                                  const struct manifest *manifest,
+                                                  enum place_usage_scope scope,
+                                                  const struct rollout_machine *only)
 {
     if (only == NULL) {
-        return place_choose_node(round->nodes, round->machine_count, manifest, room);
+        return place_choose_node(round->nodes, round->machine_count, manifest, scope);
     }
     struct place_node *node = &round->nodes[only - round->machines];
-    return place_fits_on_node(node, manifest, room) ? node : NULL;
+    return place_fits_on_node(node, manifest, scope) ? node : NULL;
 }
 
-enum rollout_placed rollout_place(struct rollout_work *work, struct rollout_release *release,
-                                  const struct fleet_instance *like,
-                                  const struct rollout_machine *only)
+enum rollout_placement_result rollout_place_instance(struct rollout_evaluation *eval,
+                                                     struct rollout_release *release,
+                                                     const struct fleet_instance *prototype,
+                                                     const struct rollout_machine *only)
 {
-    struct rollout_round *round = work->round;
+    struct rollout_planning_round *round = eval->round;
     const struct manifest *manifest = release->manifest;
     struct place_usage use = place_instance_usage(manifest);
-    struct place_node *node = node_with_room(round, manifest, PLACE_NOW, only);
+    struct place_node *node = find_node_with_capacity(round, manifest, PLACE_NOW, only);
     bool fits_now = node != NULL;
     if (fits_now) {
         struct rollout_machine *machine = &round->machines[node - round->nodes];
-        rollout_start(work, release, machine, like);
-        if (rollout_has_volumes(work->items)) {
-            rollout_pin_volumes(work, work->items);
+        rollout_add_instance(eval, release, machine, prototype);
+        if (rollout_has_volumes(eval->instances)) {
+            rollout_pin_volumes(eval, eval->instances);
         }
-        for (uint32_t room = 0; room < PLACE_SCOPES; room++) {
-            place_add_usage(&machine->used[room], use);
+        for (uint32_t scope = 0; scope < PLACE_SCOPES; scope++) {
+            place_add_usage(&machine->used[scope], use);
         }
     } else {
-        rollout_explain(work, release);
-        node = node_with_room(round, manifest, PLACE_SOON, only);
-        node = node != NULL ? node : node_with_room(round, manifest, PLACE_WITHOUT_STANDBYS, only);
+        rollout_explain_rejections(eval, release);
+        node = find_node_with_capacity(round, manifest, PLACE_SOON, only);
+        node = node != NULL
+                   ? node
+                   : find_node_with_capacity(round, manifest, PLACE_WITHOUT_STANDBYS, only);
         if (node == NULL) {
             return ROLLOUT_FULL;
         }
-        squeeze_node(round, node, manifest);
+        evict_warm_standbys(round, node, manifest);
     }
     use.same = 1;
     node->peers++;
-    for (uint32_t room = 0; room < PLACE_SCOPES; room++) {
-        place_add_usage(&node->used[room], use);
+    for (uint32_t scope = 0; scope < PLACE_SCOPES; scope++) {
+        place_add_usage(&node->used[scope], use);
     }
-    return fits_now ? ROLLOUT_PLACED : ROLLOUT_COMING;
+    return fits_now ? ROLLOUT_PLACED : ROLLOUT_PENDING;
 }

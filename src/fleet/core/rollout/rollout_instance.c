@@ -10,7 +10,7 @@ enum {
      * returns */
     LOST_KEPT_MS = 60 * 60000,
     /* evaluation interval while a node is unreachable but not yet considered lost */
-    QUIET_AGAIN_MS = 500,
+    UNREACHABLE_POLL_MS = 500,
     /* tail of a report's text that is quoted in a reason; short enough that the informative end is
      * not truncated */
     DESCRIBED_TEXT_BYTES = 3072,
@@ -19,118 +19,126 @@ enum {
     STOP_SIGNALS = 1 << 1 | 1 << 2 | 1 << 3 | 1 << 9 | 1 << 10 | 1 << 12 | 1 << 15
 };
 
-bool rollout_has_ended(const struct rollout_item *item)
+bool rollout_has_ended(const struct rollout_instance *instance)
 {
-    return fleet_state_is_final(item->report.state);
+    return fleet_state_is_final(instance->report.state);
 }
 
-bool rollout_is_lost(const struct rollout_item *item)
+bool rollout_is_lost(const struct rollout_instance *instance)
 {
-    return item->machine == NULL || item->machine->is_lost;
+    return instance->machine == NULL || instance->machine->is_lost;
 }
 
-bool rollout_is_alive(const struct rollout_item *item)
+bool rollout_is_alive(const struct rollout_instance *instance)
 {
-    return item->row.desired != FLEET_GONE && !rollout_has_ended(item) && !rollout_is_lost(item);
+    return instance->row.desired != FLEET_GONE && !rollout_has_ended(instance) &&
+           !rollout_is_lost(instance);
 }
 
-bool rollout_is_ready(const struct rollout_item *item)
+bool rollout_is_ready(const struct rollout_instance *instance)
 {
-    return rollout_is_alive(item) && !item->machine->is_quiet && item->report.state == FLEET_READY;
+    return rollout_is_alive(instance) && !instance->machine->is_unreachable &&
+           instance->report.state == FLEET_READY;
 }
 
-bool rollout_is_up(const struct rollout_item *item)
+bool rollout_is_serving(const struct rollout_instance *instance)
 {
-    return rollout_is_ready(item) && item->row.desired == FLEET_SERVING &&
-           item->was == FLEET_SERVING &&
-           (item->report.routed || item->release->manifest->listen == MANIFEST_LISTEN_NONE);
+    return rollout_is_ready(instance) && instance->row.desired == FLEET_SERVING &&
+           instance->old_desired == FLEET_SERVING &&
+           (instance->report.routed || instance->release->manifest->listen == MANIFEST_LISTEN_NONE);
 }
 
-bool rollout_has_passed(const struct rollout_item *item)
+bool rollout_has_passed(const struct rollout_instance *instance)
 {
     /* An instance that was told to stop may also exit with code 0, which is not a pass. */
-    return item->row.desired != FLEET_GONE && item->report.state == FLEET_ENDED &&
-           item->report.cause == FLEET_EXITED && item->report.exit_code == 0;
+    return instance->row.desired != FLEET_GONE && instance->report.state == FLEET_ENDED &&
+           instance->report.cause == FLEET_EXITED && instance->report.exit_code == 0;
 }
 
-bool rollout_is_to_blame(const struct rollout_item *item)
+bool rollout_is_at_fault(const struct rollout_instance *instance)
 {
-    uint32_t cause = item->report.cause;
+    uint32_t cause = instance->report.cause;
     return cause != FLEET_NOT_ENDED && cause != FLEET_LEASE_OVER && cause != FLEET_LOST;
 }
 
-bool rollout_cannot_start(const struct rollout_item *item)
+bool rollout_cannot_start(const struct rollout_instance *instance)
 {
-    return item->report.state == FLEET_GIVEN_UP && !rollout_is_to_blame(item);
+    return instance->report.state == FLEET_GIVEN_UP && !rollout_is_at_fault(instance);
 }
 
-static bool holds_lease(const struct rollout_item *item)
+static bool holds_lease(const struct rollout_instance *instance)
 {
-    return item->release->manifest->exclusive && item->row.role == FLEET_SERVER;
+    return instance->release->manifest->exclusive && instance->row.role == FLEET_SERVER;
 }
 
-bool rollout_may_run(struct rollout_work *work, const struct rollout_item *item)
+bool rollout_may_be_running(struct rollout_evaluation *eval,
+                            const struct rollout_instance *instance)
 {
-    if (rollout_has_ended(item) || item->row.desired != FLEET_GONE) {
-        return !rollout_has_ended(item);
+    if (rollout_has_ended(instance) || instance->row.desired != FLEET_GONE) {
+        return !rollout_has_ended(instance);
     }
     /* No lease stops an instance with volumes, so only its node can tell that it has ended. */
-    if (rollout_has_volumes(item) && item->machine != NULL) {
+    if (rollout_has_volumes(instance) && instance->machine != NULL) {
         return true;
     }
-    if (!holds_lease(item)) {
-        return !rollout_is_lost(item);
+    if (!holds_lease(instance)) {
+        return !rollout_is_lost(instance);
     }
     /* The instance's last lease began before revoked_ms. If revoked_ms came from an earlier
      * leader's clock, the lease also began before led_ms, which is from this leader's clock. An
      * extra tenth of the lease allows for clock drift. */
-    clk_ms lease_ms = rollout_ms(item->release->manifest->lease);
-    clk_ms since_ms = max_u64(item->row.revoked_ms, work->round->input->led_ms);
-    return item->row.revoked_ms == 0 || !rollout_is_past(work, since_ms + lease_ms + lease_ms / 10);
+    clk_ms lease_ms = rollout_to_ms(instance->release->manifest->lease);
+    clk_ms since_ms = max_u64(instance->row.revoked_ms, eval->round->input->led_ms);
+    return instance->row.revoked_ms == 0 ||
+           !rollout_is_due(eval, since_ms + lease_ms + lease_ms / 10);
 }
 
 /* Returns the instance's ID and node name, e.g. "shop-3 on n2". */
-static struct bytes name_and_node(struct rollout_work *work, const struct rollout_item *item)
+static struct bytes format_instance_and_node(struct rollout_evaluation *eval,
+                                             const struct rollout_instance *instance)
 {
     char id[FLEET_ID_MAX];
-    struct bytes name = fleet_instance_id(work->name, item->number, id);
+    struct bytes name = fleet_instance_id(eval->name, instance->number, id);
     struct bytes node =
-        item->machine == NULL ? BYTES_LITERAL("a removed node") : item->machine->name;
-    return ROLLOUT_SAY(work, "%.*s on %.*s", BYTES_PRINT(name), BYTES_PRINT(node));
+        instance->machine == NULL ? BYTES_LITERAL("a removed node") : instance->machine->name;
+    return ROLLOUT_FORMAT(eval, "%.*s on %.*s", BYTES_PRINT(name), BYTES_PRINT(node));
 }
 
-bool rollout_is_excluded(struct rollout_work *work, const struct rollout_release *release)
+bool rollout_awaits_predecessor(struct rollout_evaluation *eval,
+                                const struct rollout_release *release)
 {
-    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        const bool is_exclusive = release->manifest->exclusive || holds_lease(item);
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        const bool is_exclusive = release->manifest->exclusive || holds_lease(instance);
         const bool is_writer = release->manifest->volumes.count > 0 ||
-                               (rollout_has_volumes(item) && !rollout_is_lost(item));
-        if (item->row.role == FLEET_SERVER && (is_exclusive || is_writer) &&
-            rollout_may_run(work, item)) {
-            struct bytes who = name_and_node(work, item);
-            const bool expires = holds_lease(item) && !rollout_has_volumes(item);
-            rollout_explain_volumes(work, item);
-            rollout_wait_for(work,
-                             ROLLOUT_SAY(work, "%s: waiting for %.*s to exit%s",
-                                         is_exclusive ? "exclusive" : "volumes", BYTES_PRINT(who),
-                                         expires ? ", or for its lease to expire" : ""));
+                               (rollout_has_volumes(instance) && !rollout_is_lost(instance));
+        if (instance->row.role == FLEET_SERVER && (is_exclusive || is_writer) &&
+            rollout_may_be_running(eval, instance)) {
+            struct bytes who = format_instance_and_node(eval, instance);
+            const bool expires = holds_lease(instance) && !rollout_has_volumes(instance);
+            rollout_explain_lost_volumes(eval, instance);
+            rollout_set_wait_reason(
+                eval, ROLLOUT_FORMAT(eval, "%s: waiting for %.*s to exit%s",
+                                     is_exclusive ? "exclusive" : "volumes", BYTES_PRINT(who),
+                                     expires ? ", or for its lease to expire" : ""));
             return true;
         }
     }
     return false;
 }
 
-static struct bytes last_end_of(struct rollout_work *work, const struct rollout_item *item)
+static struct bytes describe_last_exit(struct rollout_evaluation *eval,
+                                       const struct rollout_instance *instance)
 {
-    switch (item->report.cause) {
+    switch (instance->report.cause) {
     case FLEET_EXITED:
-        return ROLLOUT_SAY(work, "exited with code %u", item->report.exit_code);
+        return ROLLOUT_FORMAT(eval, "exited with code %u", instance->report.exit_code);
     case FLEET_SIGNALED:
-        return ROLLOUT_SAY(work, "was killed by signal %u", item->report.exit_code);
+        return ROLLOUT_FORMAT(eval, "was killed by signal %u", instance->report.exit_code);
     case FLEET_OUT_OF_MEMORY:
         return BYTES_LITERAL("ran out of memory (limit.memory)");
     case FLEET_TIMED_OUT:
-        return item->row.role == FLEET_SERVER
+        return instance->row.role == FLEET_SERVER
                    ? BYTES_LITERAL("timed out (health.start or health.watchdog)")
                    : BYTES_LITERAL("timed out");
     default:
@@ -138,26 +146,28 @@ static struct bytes last_end_of(struct rollout_work *work, const struct rollout_
     }
 }
 
-static struct bytes condition_of(struct rollout_work *work, const struct rollout_item *item)
+static struct bytes describe_condition(struct rollout_evaluation *eval,
+                                       const struct rollout_instance *instance)
 {
-    if (!rollout_has_ended(item) && rollout_is_lost(item)) {
+    if (!rollout_has_ended(instance) && rollout_is_lost(instance)) {
         return BYTES_LITERAL("was lost with its node");
     }
-    if (rollout_is_to_blame(item)) {
-        return last_end_of(work, item);
+    if (rollout_is_at_fault(instance)) {
+        return describe_last_exit(eval, instance);
     }
-    if (rollout_has_ended(item)) {
-        return rollout_cannot_start(item) ? BYTES_LITERAL("could not start")
-                                          : BYTES_LITERAL("was lost");
+    if (rollout_has_ended(instance)) {
+        return rollout_cannot_start(instance) ? BYTES_LITERAL("could not start")
+                                              : BYTES_LITERAL("was lost");
     }
-    return ROLLOUT_SAY(work, "is %s", FLEET_STATE_NAMES[item->report.state]);
+    return ROLLOUT_FORMAT(eval, "is %s", FLEET_STATE_NAMES[instance->report.state]);
 }
 
-struct bytes rollout_describe(struct rollout_work *work, const struct rollout_item *item)
+struct bytes rollout_describe(struct rollout_evaluation *eval,
+                              const struct rollout_instance *instance)
 {
-    struct bytes who = name_and_node(work, item);
-    struct bytes condition = condition_of(work, item);
-    struct bytes text = item->report.text.len == 0 ? BYTES_LITERAL("") : item->report.text;
+    struct bytes who = format_instance_and_node(eval, instance);
+    struct bytes condition = describe_condition(eval, instance);
+    struct bytes text = instance->report.text.len == 0 ? BYTES_LITERAL("") : instance->report.text;
     while (text.len > DESCRIBED_TEXT_BYTES ||
            (text.len > 0 && text_is_continuation(text.data[0]))) {
         text = bytes_from(text, 1);
@@ -165,46 +175,47 @@ struct bytes rollout_describe(struct rollout_work *work, const struct rollout_it
     while (text.len > 0 && text.data[text.len - 1] == '\n') {
         text.len--;
     }
-    return ROLLOUT_SAY(work, "%.*s %.*s%s%.*s", BYTES_PRINT(who), BYTES_PRINT(condition),
-                       text.len > 0 ? ": " : "", BYTES_PRINT(text));
+    return ROLLOUT_FORMAT(eval, "%.*s %.*s%s%.*s", BYTES_PRINT(who), BYTES_PRINT(condition),
+                          text.len > 0 ? ": " : "", BYTES_PRINT(text));
 }
 
-void rollout_wish(struct rollout_work *work, struct rollout_item *item,
-                  enum fleet_desired_state wish)
+void rollout_set_desired(struct rollout_evaluation *eval, struct rollout_instance *instance,
+                         enum fleet_desired_state desired)
 {
-    if (item->row.desired != wish) {
-        CHECK(item->row.desired != FLEET_GONE);
-        item->row.desired = wish;
-        item->row.desired_ms = work->now_ms;
-        item->is_changed = true;
+    if (instance->row.desired != desired) {
+        CHECK(instance->row.desired != FLEET_GONE);
+        instance->row.desired = desired;
+        instance->row.desired_ms = eval->now_ms;
+        instance->is_changed = true;
     }
 }
 
-void rollout_start(struct rollout_work *work, struct rollout_release *release,
-                   struct rollout_machine *machine, const struct fleet_instance *like)
+void rollout_add_instance(struct rollout_evaluation *eval, struct rollout_release *release,
+                          struct rollout_machine *machine, const struct fleet_instance *prototype)
 {
-    struct rollout_item *item = rollout_alloc(&work->round->passing, sizeof(*item));
-    *item = (struct rollout_item){
-        .next = work->items,
-        .number = ++work->deployment.last_instance,
-        .row = *like,
+    struct rollout_instance *instance =
+        rollout_alloc(&eval->round->service_arena, sizeof(*instance));
+    *instance = (struct rollout_instance){
+        .next = eval->instances,
+        .number = ++eval->deployment.last_instance,
+        .row = *prototype,
         .release = release,
         .machine = machine,
-        .was = FLEET_DESIRED_STATES,
-        .rooms = like->role == FLEET_SMOKE ? 0 : PLACE_SCOPES,
+        .old_desired = FLEET_DESIRED_STATES,
+        .scopes = prototype->role == FLEET_SMOKE ? 0 : PLACE_SCOPES,
         .is_changed = true,
     };
-    item->row.node = machine->id;
-    item->row.release = release->number;
-    item->row.desired_ms = work->now_ms;
-    work->items = item;
+    instance->row.node = machine->id;
+    instance->row.release = release->number;
+    instance->row.desired_ms = eval->now_ms;
+    eval->instances = instance;
 }
 
 /* ---- cleanup --------------------------------------------------------------------------------- */
 
 /* True if the process ended as a stopped process does: with exit code 0, by a stop signal, or with
  * the shell's exit code for such a signal (128 + signal). */
-static bool ends_as_if_stopped(const struct fleet_report *report)
+static bool is_graceful_exit(const struct fleet_report *report)
 {
     bool has_exited = report->cause == FLEET_EXITED;
     uint32_t signal = report->exit_code - (has_exited ? SHELL_SIGNALED : 0);
@@ -213,68 +224,71 @@ static bool ends_as_if_stopped(const struct fleet_report *report)
             (STOP_SIGNALS >> signal & 1) != 0);
 }
 
-static bool is_worth_showing(const struct rollout_item *item)
+static bool has_notable_failure(const struct rollout_instance *instance)
 {
-    return item->report.state == FLEET_GIVEN_UP || item->report.restarts > 0 ||
-           (rollout_is_to_blame(item) && !ends_as_if_stopped(&item->report));
+    return instance->report.state == FLEET_GIVEN_UP || instance->report.restarts > 0 ||
+           (rollout_is_at_fault(instance) && !is_graceful_exit(&instance->report));
 }
 
 /* Stops a test that is no longer needed, and deletes a stopped instance's row once it is obsolete.
  * Job tasks are skipped: they are deleted with their run. */
-static void tidy_item(struct rollout_work *work, struct rollout_item *item, uint32_t *failures)
+static void clean_up_instance(struct rollout_evaluation *eval, struct rollout_instance *instance,
+                              uint32_t *failures)
 {
-    bool is_test = item->row.role == FLEET_GATE || item->row.role == FLEET_SMOKE;
-    bool is_awaited = is_test && item->release == work->candidate;
-    if (is_test && !is_awaited && !rollout_command_may_finish(work, item)) {
-        rollout_wish(work, item, FLEET_GONE);
+    bool is_test = instance->row.role == FLEET_GATE || instance->row.role == FLEET_SMOKE;
+    bool is_awaited = is_test && instance->release == eval->candidate;
+    if (is_test && !is_awaited && !rollout_command_may_finish(eval, instance)) {
+        rollout_set_desired(eval, instance, FLEET_GONE);
     }
-    if (item->row.desired != FLEET_GONE || item->row.role == FLEET_TASK ||
-        rollout_is_failed_move(work, item)) {
+    if (instance->row.desired != FLEET_GONE || instance->row.role == FLEET_TASK ||
+        rollout_is_failed_move(eval, instance)) {
         return;
     }
-    if (rollout_has_ended(item)) {
+    if (rollout_has_ended(instance)) {
         /* The newest release keeps its command, so that a user sees the output of a fast
          * rollout. */
         const bool is_shown =
-            is_worth_showing(item) || (rollout_is_command(item) && item->release == work->releases);
-        item->is_dropped = !is_shown || (++*failures > FAILURES_KEPT && !is_awaited);
-    } else if (rollout_is_lost(item) && !rollout_may_run(work, item)) {
-        item->is_dropped =
-            item->machine == NULL || rollout_is_past(work, item->row.desired_ms + LOST_KEPT_MS);
+            has_notable_failure(instance) ||
+            (rollout_is_release_command(instance) && instance->release == eval->releases);
+        instance->is_dropped = !is_shown || (++*failures > FAILURES_KEPT && !is_awaited);
+    } else if (rollout_is_lost(instance) && !rollout_may_be_running(eval, instance)) {
+        instance->is_dropped = instance->machine == NULL ||
+                               rollout_is_due(eval, instance->row.desired_ms + LOST_KEPT_MS);
     }
 }
 
 /* Deletes unused, finished releases beyond the newest FLEET_RELEASES_KEPT. Always keeps the
  * previous stable release, which is the default target of a rollback. */
-static void tidy_releases(struct rollout_work *work)
+static void delete_old_releases(struct rollout_evaluation *eval)
 {
     uint32_t count = 0;
     bool has_retired = false;
-    for (struct rollout_release *at = work->releases; at != NULL; at = at->next) {
-        bool is_way_back = at->row.phase == FLEET_RETIRED && !has_retired;
-        has_retired = has_retired || is_way_back;
-        at->is_dropped = ++count > FLEET_RELEASES_KEPT && !at->is_used && !is_way_back &&
+    for (struct rollout_release *at = eval->releases; at != NULL; at = at->next) {
+        bool is_rollback_target = at->row.phase == FLEET_RETIRED && !has_retired;
+        has_retired = has_retired || is_rollback_target;
+        at->is_dropped = ++count > FLEET_RELEASES_KEPT && !at->is_used && !is_rollback_target &&
                          at->row.phase > FLEET_STABLE;
     }
 }
 
-void rollout_tidy(struct rollout_work *work)
+void rollout_clean_up_rows(struct rollout_evaluation *eval)
 {
     uint32_t failures = 0;
-    for (struct rollout_item *item = work->items; item != NULL; item = item->next) {
+    for (struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
         /* FLEET_GONE is known to be committed only when an evaluation finds it in the stored
          * row. */
-        if (item->was == FLEET_GONE && holds_lease(item) && item->row.revoked_ms == 0 &&
-            !rollout_has_ended(item)) {
-            item->row.revoked_ms = work->now_ms;
-            item->is_changed = true;
+        if (instance->old_desired == FLEET_GONE && holds_lease(instance) &&
+            instance->row.revoked_ms == 0 && !rollout_has_ended(instance)) {
+            instance->row.revoked_ms = eval->now_ms;
+            instance->is_changed = true;
         }
-        if (rollout_is_alive(item) && item->machine->is_quiet) {
-            rollout_is_past(work, work->now_ms + QUIET_AGAIN_MS);
+        if (rollout_is_alive(instance) && instance->machine->is_unreachable) {
+            rollout_is_due(eval, eval->now_ms + UNREACHABLE_POLL_MS);
         }
-        rollout_explain_volumes(work, item);
-        tidy_item(work, item, &failures);
-        item->release->is_used = item->release->is_used || !item->is_dropped;
+        rollout_explain_lost_volumes(eval, instance);
+        clean_up_instance(eval, instance, &failures);
+        instance->release->is_used = instance->release->is_used || !instance->is_dropped;
     }
-    tidy_releases(work);
+    delete_old_releases(eval);
 }

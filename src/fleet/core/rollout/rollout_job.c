@@ -19,20 +19,20 @@ enum {
 };
 
 struct job_task {
-    struct rollout_item *last; /* the latest attempt; NULL if there has been none */
+    struct rollout_instance *last; /* the latest attempt; NULL if there has been none */
     uint32_t tries;
 };
 
 /* The tasks of the job's current run, as one evaluation finds them. */
-struct job_running {
-    struct rollout_work *work;
+struct job_run_progress {
+    struct rollout_evaluation *eval;
     struct rollout_run *run;
     struct rollout_release *release;
     struct job_task *tasks;
     bool *has_task; /* per machine: true if it has a task of this run */
     uint32_t alive;
     clk_ms progress_ms;
-    bool is_surveyed;
+    bool is_prepared;
     bool is_full;
 };
 
@@ -41,98 +41,100 @@ static bool has_run_ended(const struct rollout_run *run)
     return run->row.state == FLEET_RUN_DONE || run->row.state == FLEET_RUN_FAILED;
 }
 
-static void set_run_state(struct rollout_work *work, struct rollout_run *run,
+static void set_run_state(struct rollout_evaluation *eval, struct rollout_run *run,
                           enum fleet_run_state state, struct bytes reason)
 {
     run->row.state = state;
-    run->row.state_ms = work->now_ms;
+    run->row.state_ms = eval->now_ms;
     run->row.reason = reason;
     run->is_changed = true;
 }
 
 /* Returns the oldest run that has not finished, or NULL if all runs have finished. */
-static struct rollout_run *current_run(const struct rollout_work *work)
+static struct rollout_run *oldest_unfinished_run(const struct rollout_evaluation *eval)
 {
     struct rollout_run *oldest = NULL;
-    for (struct rollout_run *run = work->runs; run != NULL; run = run->next) {
+    for (struct rollout_run *run = eval->runs; run != NULL; run = run->next) {
         oldest = has_run_ended(run) ? oldest : run;
     }
     return oldest;
 }
 
-void rollout_follow_schedule(struct rollout_work *work)
+void rollout_schedule_job_run(struct rollout_evaluation *eval)
 {
-    struct fleet_deployment *deployment = &work->deployment;
-    if (work->stable == NULL || work->stable->manifest->job.schedule.len == 0 ||
-        work->service.stopped) {
+    struct fleet_deployment *deployment = &eval->deployment;
+    if (eval->stable == NULL || eval->stable->manifest->job.schedule.len == 0 ||
+        eval->service.stopped) {
         deployment->scheduled_ms = 0;
         return;
     }
-    struct bytes schedule = work->stable->manifest->job.schedule;
+    struct bytes schedule = eval->stable->manifest->job.schedule;
     /* scheduled_ms is wall-clock time. A negative offset also works, because unsigned addition
      * wraps. */
-    const clk_ms offset_ms = (clk_ms)work->round->input->date_offset_ms;
-    const clk_ms date_ms = work->now_ms + offset_ms;
+    const clk_ms offset_ms = (clk_ms)eval->round->input->date_offset_ms;
+    const clk_ms date_ms = eval->now_ms + offset_ms;
     if (deployment->scheduled_ms == 0) {
         /* Start no earlier than the last run: the clock of the leader that created that run may
          * have been ahead. */
         deployment->scheduled_ms =
-            max_u64(work->now_ms, work->runs == NULL ? 0 : work->runs->row.created_ms) + offset_ms;
+            max_u64(eval->now_ms, eval->runs == NULL ? 0 : eval->runs->row.created_ms) + offset_ms;
     }
     if (deployment->scheduled_ms > date_ms + SET_BACK_MS) {
         deployment->scheduled_ms = date_ms;
     }
     const clk_ms next_ms =
-        cron_next_local(schedule, work->stable->manifest->timezone_rules, deployment->scheduled_ms);
-    if (!rollout_is_past(work, work->now_ms + (next_ms > date_ms ? next_ms - date_ms : 0))) {
+        cron_next_local(schedule, eval->stable->manifest->timezone_rules, deployment->scheduled_ms);
+    if (!rollout_is_due(eval, eval->now_ms + (next_ms > date_ms ? next_ms - date_ms : 0))) {
         return;
     }
     /* All missed scheduled times result in a single run, or in no run if another run is in
      * progress. */
     deployment->scheduled_ms = date_ms;
-    if (current_run(work) == NULL && work->service.last_run < UINT32_MAX) {
-        struct rollout_run *run = rollout_alloc(&work->round->passing, sizeof(*run));
-        run->next = work->runs;
-        run->number = work->service.last_run + 1;
-        run->row.created_ms = work->now_ms;
-        set_run_state(work, run, FLEET_RUN_WAITING, BYTES_LITERAL(""));
-        work->runs = run;
+    if (oldest_unfinished_run(eval) == NULL && eval->service.last_run < UINT32_MAX) {
+        struct rollout_run *run = rollout_alloc(&eval->round->service_arena, sizeof(*run));
+        run->next = eval->runs;
+        run->number = eval->service.last_run + 1;
+        run->row.created_ms = eval->now_ms;
+        set_run_state(eval, run, FLEET_RUN_WAITING, BYTES_LITERAL(""));
+        eval->runs = run;
     }
 }
 
 /* ---- tasks ----------------------------------------------------------------------------------- */
 
 /* For a job with `each_node`: true if the machine should get a task, now or once it has capacity.
- * Call rollout_survey first. */
-static bool is_for_tasks(const struct rollout_round *round, const struct rollout_machine *machine)
+ * Call rollout_prepare_placement first. */
+static bool is_eligible_for_tasks(const struct rollout_planning_round *round,
+                                  const struct rollout_machine *machine)
 {
     return machine != NULL && machine->has_offer && !machine->is_lost && !machine->is_draining &&
            machine->offer.refusal.len == 0 &&
            round->nodes[machine - round->machines].missing_label.len == 0;
 }
 
-static void gather_tasks(struct job_running *r)
+static void collect_task_attempts(struct job_run_progress *r)
 {
-    struct rollout_work *work = r->work;
-    struct rollout_round *round = work->round;
-    r->tasks = rollout_alloc(&round->passing, (r->run->row.tasks + 1) * sizeof(*r->tasks));
-    r->has_task = rollout_alloc(&round->passing, round->machine_count + 1);
+    struct rollout_evaluation *eval = r->eval;
+    struct rollout_planning_round *round = eval->round;
+    r->tasks = rollout_alloc(&round->service_arena, (r->run->row.tasks + 1) * sizeof(*r->tasks));
+    r->has_task = rollout_alloc(&round->service_arena, round->machine_count + 1);
     r->progress_ms = max_u64(r->run->row.state_ms, round->input->led_ms);
-    for (struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (item->row.role != FLEET_TASK || item->row.run != r->run->number ||
-            item->row.task >= r->run->row.tasks) {
+    for (struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (instance->row.role != FLEET_TASK || instance->row.run != r->run->number ||
+            instance->row.task >= r->run->row.tasks) {
             continue;
         }
-        if (!rollout_has_ended(item) && rollout_is_lost(item)) {
-            rollout_wish(work, item, FLEET_GONE);
+        if (!rollout_has_ended(instance) && rollout_is_lost(instance)) {
+            rollout_set_desired(eval, instance, FLEET_GONE);
         }
-        struct job_task *task = &r->tasks[item->row.task];
-        task->last = task->tries++ == 0 ? item : task->last;
-        r->alive += rollout_is_alive(item);
+        struct job_task *task = &r->tasks[instance->row.task];
+        task->last = task->tries++ == 0 ? instance : task->last;
+        r->alive += rollout_is_alive(instance);
         r->progress_ms =
-            max_u64(r->progress_ms, max_u64(item->row.desired_ms, item->report.state_ms));
-        if (item->machine != NULL) {
-            r->has_task[item->machine - round->machines] = true;
+            max_u64(r->progress_ms, max_u64(instance->row.desired_ms, instance->report.state_ms));
+        if (instance->machine != NULL) {
+            r->has_task[instance->machine - round->machines] = true;
         }
     }
 }
@@ -140,15 +142,15 @@ static void gather_tasks(struct job_running *r)
 /* For a job with `each_node`: returns the machine of the task's last attempt or, for a first
  * attempt, a machine that has no task yet. Returns NULL if no eligible machine is left for the
  * task. */
-static const struct rollout_machine *machine_for_task(struct job_running *r,
+static const struct rollout_machine *machine_for_task(struct job_run_progress *r,
                                                       const struct job_task *task)
 {
-    const struct rollout_round *round = r->work->round;
+    const struct rollout_planning_round *round = r->eval->round;
     if (task->last != NULL) {
-        return is_for_tasks(round, task->last->machine) ? task->last->machine : NULL;
+        return is_eligible_for_tasks(round, task->last->machine) ? task->last->machine : NULL;
     }
     for (size_t i = 0; i < round->machine_count; i++) {
-        if (!r->has_task[i] && is_for_tasks(round, &round->machines[i])) {
+        if (!r->has_task[i] && is_eligible_for_tasks(round, &round->machines[i])) {
             r->has_task[i] = true;
             return &round->machines[i];
         }
@@ -156,102 +158,104 @@ static const struct rollout_machine *machine_for_task(struct job_running *r,
     return NULL;
 }
 
-static bool is_try_due(struct rollout_work *work, const struct job_task *task)
+static bool is_attempt_due(struct rollout_evaluation *eval, const struct job_task *task)
 {
     if (task->last == NULL) {
         return true;
     }
     const uint64_t doublings = min_u64(task->tries - 1, RETRY_DOUBLINGS_MAX);
     clk_ms wait_ms = min_u64((clk_ms)RETRY_FIRST_MS << doublings, RETRY_LONGEST_MS);
-    return rollout_is_past(work, max_u64(task->last->row.desired_ms, task->last->report.state_ms) +
-                                     wait_ms);
+    return rollout_is_due(eval, max_u64(task->last->row.desired_ms, task->last->report.state_ms) +
+                                    wait_ms);
 }
 
 /* Starts the task's next attempt if that is due. Returns false if the task has no attempts left, or
  * no node to run on. */
-static bool try_task(struct job_running *r, uint32_t number)
+static bool start_task_attempt(struct job_run_progress *r, uint32_t number)
 {
     const struct manifest_job *job = &r->release->manifest->job;
     const struct job_task *task = &r->tasks[number];
     if (task->tries > job->retries) {
         return false;
     }
-    if (!r->is_surveyed) {
-        rollout_survey(r->work, r->release, FLEET_TASK);
-        r->is_surveyed = true;
+    if (!r->is_prepared) {
+        rollout_prepare_placement(r->eval, r->release, FLEET_TASK);
+        r->is_prepared = true;
     }
     const struct rollout_machine *only = job->each_node ? machine_for_task(r, task) : NULL;
     if (job->each_node && only == NULL) {
         return false;
     }
     if (!r->is_full && (job->parallel == 0 || r->alive < job->parallel) &&
-        is_try_due(r->work, task)) {
-        const struct fleet_instance like = {
+        is_attempt_due(r->eval, task)) {
+        const struct fleet_instance prototype = {
             .role = FLEET_TASK, .run = r->run->number, .task = number, .desired = FLEET_HIDDEN};
-        enum rollout_placed placed = rollout_place(r->work, r->release, &like, only);
+        enum rollout_placement_result placed =
+            rollout_place_instance(r->eval, r->release, &prototype, only);
         r->alive += placed != ROLLOUT_FULL;
         r->is_full = placed == ROLLOUT_FULL && only == NULL;
-        r->progress_ms = placed == ROLLOUT_PLACED ? r->work->now_ms : r->progress_ms;
+        r->progress_ms = placed == ROLLOUT_PLACED ? r->eval->now_ms : r->progress_ms;
     }
     return true;
 }
 
-static void fail_run(struct job_running *r, const struct job_task *task, uint32_t failed)
+static void fail_run(struct job_run_progress *r, const struct job_task *task, uint32_t failed)
 {
-    struct rollout_work *work = r->work;
+    struct rollout_evaluation *eval = r->eval;
     struct bytes what = task->last == NULL ? BYTES_LITERAL("the task's node was removed")
-                                           : rollout_describe(work, task->last);
-    set_run_state(work, r->run, FLEET_RUN_FAILED,
-                  ROLLOUT_SAY(work, "%u of %u tasks failed; task %u, attempt %u: %.*s", failed,
-                              r->run->row.tasks, (uint32_t)(task - r->tasks), task->tries,
-                              BYTES_PRINT(what)));
+                                           : rollout_describe(eval, task->last);
+    set_run_state(eval, r->run, FLEET_RUN_FAILED,
+                  ROLLOUT_FORMAT(eval, "%u of %u tasks failed; task %u, attempt %u: %.*s", failed,
+                                 r->run->row.tasks, (uint32_t)(task - r->tasks), task->tries,
+                                 BYTES_PRINT(what)));
 }
 
 /* Fails the run if it has made no progress within rollout.deadline. This catches attempts that
  * never start; an attempt that runs too long is ended by its node. */
-static void fail_if_overdue(struct job_running *r, const struct job_task *open)
+static void fail_run_if_overdue(struct job_run_progress *r, const struct job_task *open)
 {
-    struct rollout_work *work = r->work;
+    struct rollout_evaluation *eval = r->eval;
     const struct manifest *manifest = r->release->manifest;
     bool is_alive = open->last != NULL && rollout_is_alive(open->last);
-    clk_ms waits_ms = is_alive ? rollout_ms(manifest->job.timeout)
+    clk_ms waits_ms = is_alive ? rollout_to_ms(manifest->job.timeout)
                                : (clk_ms)(open->last != NULL) * RETRY_LONGEST_MS;
-    if (rollout_is_past(work, r->progress_ms + waits_ms + rollout_ms(manifest->rollout.deadline))) {
-        struct bytes what = is_alive ? rollout_describe(work, open->last) : work->waiting;
-        set_run_state(work, r->run, FLEET_RUN_FAILED,
-                      ROLLOUT_SAY(work, "no progress for %s (rollout.deadline): %.*s",
-                                  rollout_span(work, manifest->rollout.deadline),
-                                  BYTES_PRINT(what)));
+    if (rollout_is_due(eval,
+                       r->progress_ms + waits_ms + rollout_to_ms(manifest->rollout.deadline))) {
+        struct bytes what = is_alive ? rollout_describe(eval, open->last) : eval->waiting;
+        set_run_state(eval, r->run, FLEET_RUN_FAILED,
+                      ROLLOUT_FORMAT(eval, "no progress for %s (rollout.deadline): %.*s",
+                                     rollout_duration_text(eval, manifest->rollout.deadline),
+                                     BYTES_PRINT(what)));
     }
 }
 
-static void follow_tasks(struct job_running *r)
+static void advance_tasks(struct job_run_progress *r)
 {
     /* an unfinished task; preferably a task whose attempt is alive */
     const struct job_task *open = NULL;
     const struct job_task *first_failed = NULL;
     uint32_t failed = 0;
-    gather_tasks(r);
+    collect_task_attempts(r);
     for (uint32_t i = 0; i < r->run->row.tasks; i++) {
         const struct job_task *task = &r->tasks[i];
         if (task->last != NULL && rollout_is_alive(task->last)) {
             open = task;
         } else if (task->last != NULL && rollout_has_passed(task->last)) {
             continue;
-        } else if (try_task(r, i)) {
+        } else if (start_task_attempt(r, i)) {
             open = open == NULL ? task : open;
         } else {
             first_failed = failed++ == 0 ? task : first_failed;
         }
     }
     if (open != NULL) {
-        fail_if_overdue(r, open);
+        fail_run_if_overdue(r, open);
     } else if (first_failed != NULL) {
         fail_run(r, first_failed, failed);
     } else {
-        set_run_state(
-            r->work, r->run, FLEET_RUN_DONE,
-            ROLLOUT_SAY(r->work, "%u of %u tasks succeeded", r->run->row.tasks, r->run->row.tasks));
+        set_run_state(r->eval, r->run, FLEET_RUN_DONE,
+                      ROLLOUT_FORMAT(r->eval, "%u of %u tasks succeeded", r->run->row.tasks,
+                                     r->run->row.tasks));
     }
 }
 
@@ -259,104 +263,109 @@ static void follow_tasks(struct job_running *r)
 
 /* Starts a waiting run. If a new release is still in its gate test, the run keeps waiting: a user
  * that deploys a job and then runs it expects the new release. */
-static void begin_run(struct rollout_work *work, struct rollout_run *run)
+static void begin_run(struct rollout_evaluation *eval, struct rollout_run *run)
 {
-    const struct rollout_round *round = work->round;
-    if (work->candidate != NULL ||
-        (work->stable != NULL && rollout_awaits_offers(work, work->stable))) {
+    const struct rollout_planning_round *round = eval->round;
+    if (eval->candidate != NULL ||
+        (eval->stable != NULL && rollout_awaits_node_offers(eval, eval->stable))) {
         return;
     }
-    if (work->stable == NULL) {
+    if (eval->stable == NULL) {
         set_run_state(
-            work, run, FLEET_RUN_FAILED,
+            eval, run, FLEET_RUN_FAILED,
             BYTES_LITERAL("no release of this job has passed its test.gate and release command"));
         return;
     }
-    run->row.release = work->stable->number;
-    run->row.tasks = work->stable->manifest->job.count;
-    if (work->stable->manifest->job.each_node) {
-        rollout_survey(work, work->stable, FLEET_TASK);
+    run->row.release = eval->stable->number;
+    run->row.tasks = eval->stable->manifest->job.count;
+    if (eval->stable->manifest->job.each_node) {
+        rollout_prepare_placement(eval, eval->stable, FLEET_TASK);
         run->row.tasks = 0;
         for (size_t i = 0; i < round->machine_count; i++) {
-            run->row.tasks += is_for_tasks(round, &round->machines[i]);
+            run->row.tasks += is_eligible_for_tasks(round, &round->machines[i]);
         }
     }
     if (run->row.tasks > 0) {
-        set_run_state(work, run, FLEET_RUN_RUNNING, BYTES_LITERAL(""));
+        set_run_state(eval, run, FLEET_RUN_RUNNING, BYTES_LITERAL(""));
     } else {
-        rollout_explain(work, work->stable);
-        set_run_state(work, run, FLEET_RUN_FAILED,
-                      ROLLOUT_SAY(work, "no node is eligible: %.*s", BYTES_PRINT(work->waiting)));
+        rollout_explain_rejections(eval, eval->stable);
+        set_run_state(
+            eval, run, FLEET_RUN_FAILED,
+            ROLLOUT_FORMAT(eval, "no node is eligible: %.*s", BYTES_PRINT(eval->waiting)));
     }
 }
 
 /* Cleans up the tasks of a finished run. Only the last attempt of each task is kept. */
-static void tidy_tasks(struct rollout_work *work, struct rollout_run *run,
-                       struct rollout_item *item)
+static void clean_up_tasks(struct rollout_evaluation *eval, struct rollout_run *run,
+                           struct rollout_instance *instance)
 {
-    bool *is_seen = rollout_alloc(&work->round->passing, run->row.tasks + 1);
-    for (; item != NULL && (item->row.role != FLEET_TASK || item->row.run == run->number);
-         item = item->next) {
-        if (item->row.role != FLEET_TASK) {
+    bool *is_seen = rollout_alloc(&eval->round->service_arena, run->row.tasks + 1);
+    for (;
+         instance != NULL && (instance->row.role != FLEET_TASK || instance->row.run == run->number);
+         instance = instance->next) {
+        if (instance->row.role != FLEET_TASK) {
             continue;
         }
-        if (!rollout_has_ended(item)) {
-            rollout_wish(work, item, FLEET_GONE);
+        if (!rollout_has_ended(instance)) {
+            rollout_set_desired(eval, instance, FLEET_GONE);
         }
-        bool *seen = &is_seen[min_u64(item->row.task, run->row.tasks)];
-        item->is_dropped = (run->is_dropped || *seen) && !rollout_may_run(work, item);
+        bool *seen = &is_seen[min_u64(instance->row.task, run->row.tasks)];
+        instance->is_dropped =
+            (run->is_dropped || *seen) && !rollout_may_be_running(eval, instance);
         *seen = true;
     }
 }
 
 /* Deletes old finished runs and their tasks. Runs execute one at a time, so each run's tasks are
  * adjacent in the instance list, in the same order as the runs. */
-static void tidy_runs(struct rollout_work *work)
+static void delete_old_runs(struct rollout_evaluation *eval)
 {
-    struct rollout_item *item = work->items;
+    struct rollout_instance *instance = eval->instances;
     uint64_t ended = 0;
     uint64_t tasks = 0;
-    for (struct rollout_run *run = work->runs; run != NULL; run = run->next) {
+    for (struct rollout_run *run = eval->runs; run != NULL; run = run->next) {
         if (!has_run_ended(run)) {
-            struct rollout_release *release = rollout_release_of(work, run->row.release);
+            struct rollout_release *release = rollout_find_release(eval, run->row.release);
             if (release != NULL) {
                 release->is_used = true;
             }
             continue;
         }
-        while (item != NULL && (item->row.role != FLEET_TASK || item->row.run > run->number)) {
-            item = item->next;
+        while (instance != NULL &&
+               (instance->row.role != FLEET_TASK || instance->row.run > run->number)) {
+            instance = instance->next;
         }
         tasks += run->row.tasks;
         run->is_dropped = ++ended > FLEET_RUNS_KEPT || tasks > TASKS_KEPT;
-        tidy_tasks(work, run, item);
+        clean_up_tasks(eval, run, instance);
     }
     /* Delete the tasks that were still stopping when their run was deleted. */
-    const struct rollout_run *oldest = work->runs;
+    const struct rollout_run *oldest = eval->runs;
     while (oldest != NULL && oldest->next != NULL) {
         oldest = oldest->next;
     }
-    for (; item != NULL && oldest != NULL; item = item->next) {
-        if (item->row.role == FLEET_TASK && item->row.run < oldest->number) {
-            item->is_dropped = !rollout_may_run(work, item);
+    for (; instance != NULL && oldest != NULL; instance = instance->next) {
+        if (instance->row.role == FLEET_TASK && instance->row.run < oldest->number) {
+            instance->is_dropped = !rollout_may_be_running(eval, instance);
         }
     }
 }
 
-void rollout_follow_runs(struct rollout_work *work)
+void rollout_advance_job_runs(struct rollout_evaluation *eval)
 {
-    struct rollout_run *run = current_run(work);
-    for (; run != NULL && work->service.stopped; run = current_run(work)) {
-        set_run_state(work, run, FLEET_RUN_FAILED, BYTES_LITERAL("the job was stopped"));
+    struct rollout_run *run = oldest_unfinished_run(eval);
+    for (; run != NULL && eval->service.stopped; run = oldest_unfinished_run(eval)) {
+        set_run_state(eval, run, FLEET_RUN_FAILED, BYTES_LITERAL("the job was stopped"));
     }
     if (run != NULL && run->row.state == FLEET_RUN_WAITING) {
-        begin_run(work, run);
+        begin_run(eval, run);
     }
     if (run != NULL && run->row.state == FLEET_RUN_RUNNING) {
-        struct job_running r = {work, run, .release = rollout_release_of(work, run->row.release)};
-        if (rollout_note(work->round, r.release == NULL ? ERR_CORRUPT : ERR_OK)) {
-            follow_tasks(&r);
+        struct job_run_progress r = {eval, run,
+                                     .release = rollout_find_release(eval, run->row.release)};
+        if (rollout_record_error(eval->round, r.release == NULL ? ERR_CORRUPT : ERR_OK)) {
+            advance_tasks(&r);
         }
     }
-    tidy_runs(work);
+    delete_old_runs(eval);
 }

@@ -29,40 +29,41 @@ struct rollout_machine {
     bool is_lost;
     /* the node is lost or may soon be; it gets no new instances, and its instances do not count as
      * ready */
-    bool is_quiet;
+    bool is_unreachable;
     bool is_draining;
     clk_ms steady_ms;
-    /* instances on this node for which rollout_is_arriving is true; valid once the round's
-     * is_counted is set */
+    /* instances on this node for which rollout_is_starting_replacement is true; valid once the
+     * round's is_counted is set */
     uint32_t arrivals;
     /* resources in use; valid once the round's is_counted is set */
     struct place_usage used[PLACE_SCOPES];
     /* temporary list position, used while choosing instances to stop */
-    struct rollout_item *cursor;
+    struct rollout_instance *cursor;
 };
 
 /* A warm standby: an old instance, of any service, that keeps running only to make a rollback
  * fast. */
-struct rollout_warm {
-    struct rollout_warm *next;
+struct rollout_warm_standby {
+    struct rollout_warm_standby *next;
     struct fleet_row row;
     const struct rollout_machine *machine;
     struct place_usage use;
-    bool gives_way;
+    bool is_evicted;
 };
 
-/* The state of one call of rollout_plan. */
-struct rollout_round {
+/* The state of one call of rollout_build_plan. */
+struct rollout_planning_round {
     const struct rollout_input *input;
     enum err err; /* the first error; if set, no plan is written */
     struct rollout_machine *machines;
-    struct place_node *nodes; /* result of the last rollout_survey; one element per machine */
+    /* result of the last rollout_prepare_placement; one element per machine */
+    struct place_node *nodes;
     size_t machine_count;
     bool is_counted;
-    struct rollout_warm *warm;
-    struct rollout_pin *pins;
-    struct arena lasting;
-    struct arena passing; /* reset before each service is evaluated */
+    struct rollout_warm_standby *warm;
+    struct rollout_volume_pin *pins;
+    struct arena round_arena;
+    struct arena service_arena; /* reset before each service is evaluated */
     struct buf text;
 };
 
@@ -87,24 +88,24 @@ struct rollout_run {
 };
 
 /* A working copy of an instance's row and report. */
-struct rollout_item {
-    struct rollout_item *next;
+struct rollout_instance {
+    struct rollout_instance *next;
     uint32_t number;
     struct fleet_instance row;
     struct fleet_report report; /* all zero if the instance has no report yet */
     struct rollout_release *release;
     struct rollout_machine *machine; /* NULL if the instance's node is no longer a cluster member */
     /* row.desired before this evaluation; FLEET_DESIRED_STATES for a new instance */
-    uint32_t was;
-    uint32_t rooms; /* how many leading elements of machine->used include this instance */
-    uint8_t kind;   /* enum server_kind; used only by rollout_servers.c */
+    uint32_t old_desired;
+    uint32_t scopes; /* how many leading elements of machine->used include this instance */
+    uint8_t kind;    /* enum instance_class; used only by rollout_servers.c */
     bool is_changed;
     bool is_dropped;
 };
 
 /* The state of one evaluation of one service. */
-struct rollout_work {
-    struct rollout_round *round;
+struct rollout_evaluation {
+    struct rollout_planning_round *round;
     clk_ms now_ms;
     clk_ms due_ms;
     struct bytes name;
@@ -112,28 +113,28 @@ struct rollout_work {
     struct fleet_deployment deployment;
     struct rollout_release *releases;
     struct rollout_run *runs;
-    struct rollout_item *items;
+    struct rollout_instance *instances;
     /* NULL if there is no stable release. deployment.stable and deployment.candidate are set from
      * this pointer and the next. */
     struct rollout_release *stable;
     struct rollout_release *candidate;
-    struct rollout_advice advice;
+    struct rollout_analysis_result analysis;
     struct bytes waiting; /* what blocks the service, as found by this evaluation */
 };
 
 /* A group of instances that is kept at a desired count: either the instances of the service's main
  * release, or the canaries that run alongside them. */
-struct rollout_side {
+struct rollout_instance_group {
     struct rollout_release *release; /* the release to run; if NULL, `count` is 0 */
     uint32_t count;
-    enum fleet_desired_state wish;
+    enum fleet_desired_state desired;
     bool is_canary;
     /* the release whose instances belong to the other group; NULL if there is no other group */
-    const struct rollout_release *beside;
-    uint32_t promised; /* number of instances that the whole service should have up */
-    bool keeps_warm;   /* true to keep replaced instances of the stable release as warm standbys */
+    const struct rollout_release *other_release;
+    uint32_t service_count; /* number of instances that the whole service should have up */
+    bool keeps_warm; /* true to keep replaced instances of the stable release as warm standbys */
     bool is_urgent; /* true to replace all instances at once, without waiting for rollout.healthy */
-    /* The following fields are results, set by rollout_keep: */
+    /* The following fields are results, set by rollout_reconcile_group: */
     uint32_t fresh; /* number of up-to-date instances, whether running or not */
     /* number of up-to-date instances that are in the desired state and have been ready long
      * enough */
@@ -144,19 +145,19 @@ struct rollout_side {
     bool is_full;
 };
 
-enum rollout_placed {
+enum rollout_placement_result {
     ROLLOUT_PLACED,
-    ROLLOUT_COMING, /* not placed yet, but capacity is being freed */
+    ROLLOUT_PENDING, /* not placed yet, but capacity is being freed */
     ROLLOUT_FULL
 };
 
-static inline clk_ms rollout_ms(clk_ns span)
+static inline clk_ms rollout_to_ms(clk_ns span)
 {
     return span / CLK_MS(1);
 }
 
 /* Returns count * thousandths / 1000, rounded up. */
-static inline uint32_t rollout_part(uint32_t count, uint32_t thousandths)
+static inline uint32_t rollout_share_of_count(uint32_t count, uint32_t thousandths)
 {
     return (uint32_t)(((uint64_t)count * thousandths + 999) / 1000);
 }
@@ -166,133 +167,152 @@ static inline uint32_t rollout_part(uint32_t count, uint32_t thousandths)
 /* Allocates zeroed memory from the arena. */
 void *rollout_alloc(struct arena *arena, size_t size);
 /* Records `err` if it is the round's first error. Returns true if no error has occurred so far. */
-bool rollout_note(struct rollout_round *round, enum err err);
+bool rollout_record_error(struct rollout_planning_round *round, enum err err);
 /* Returns whether `when_ms` has been reached. If not, schedules another evaluation of the service
  * for that time. */
-bool rollout_is_past(struct rollout_work *work, clk_ms when_ms);
+bool rollout_is_due(struct rollout_evaluation *eval, clk_ms when_ms);
 /* Formats text like printf. The result is valid until the evaluation of this service ends. */
-#define ROLLOUT_SAY(work, ...) rollout_said(work, buf_printf(&(work)->round->text, __VA_ARGS__))
-struct bytes rollout_said(struct rollout_work *work, enum err err);
+#define ROLLOUT_FORMAT(eval, ...)                                                                  \
+    rollout_finish_text(eval, buf_printf(&(eval)->round->text, __VA_ARGS__))
+struct bytes rollout_finish_text(struct rollout_evaluation *eval, enum err err);
 /* Formats a duration, such as "1m30s". The result is valid until the evaluation of this service
  * ends. */
-const char *rollout_span(struct rollout_work *work, clk_ns span);
+const char *rollout_duration_text(struct rollout_evaluation *eval, clk_ns span);
 /* Records what blocks the service. Only the first reason in an evaluation is kept. */
-void rollout_wait_for(struct rollout_work *work, struct bytes what);
+void rollout_set_wait_reason(struct rollout_evaluation *eval, struct bytes what);
 /* Returns the release with this number, with its manifest loaded, or NULL if there is no such
  * release. */
-struct rollout_release *rollout_release_of(struct rollout_work *work, uint32_t number);
+struct rollout_release *rollout_find_release(struct rollout_evaluation *eval, uint32_t number);
 
 /* ---- rollout_instance.c ---------------------------------------------------------------------- */
 
-bool rollout_has_ended(const struct rollout_item *item);
-bool rollout_is_lost(const struct rollout_item *item);
+bool rollout_has_ended(const struct rollout_instance *instance);
+bool rollout_is_lost(const struct rollout_instance *instance);
 /* True if the instance is wanted and has neither ended nor been lost. */
-bool rollout_is_alive(const struct rollout_item *item);
-bool rollout_is_ready(const struct rollout_item *item);
+bool rollout_is_alive(const struct rollout_instance *instance);
+bool rollout_is_ready(const struct rollout_instance *instance);
 /* True if the instance is ready and receives requests. */
-bool rollout_is_up(const struct rollout_item *item);
+bool rollout_is_serving(const struct rollout_instance *instance);
 /* True if a test or task has exited with code 0 and was not told to stop. */
-bool rollout_has_passed(const struct rollout_item *item);
+bool rollout_has_passed(const struct rollout_instance *instance);
 /* True if the instance's last termination was the release's fault, rather than a lost node or an
  * expired lease. */
-bool rollout_is_to_blame(const struct rollout_item *item);
+bool rollout_is_at_fault(const struct rollout_instance *instance);
 /* True if the node has given up on the instance for a reason that is not the release's fault. */
-bool rollout_cannot_start(const struct rollout_item *item);
+bool rollout_cannot_start(const struct rollout_instance *instance);
 /* Returns whether the instance may still be running. If false, a successor may start, even if
  * either instance is exclusive. */
-bool rollout_may_run(struct rollout_work *work, const struct rollout_item *item);
+bool rollout_may_be_running(struct rollout_evaluation *eval,
+                            const struct rollout_instance *instance);
 /* True if `exclusive` or a volume requires a new instance of this release to wait until another
  * instance has ended. Records that as the reason for waiting. */
-bool rollout_is_excluded(struct rollout_work *work, const struct rollout_release *release);
+bool rollout_awaits_predecessor(struct rollout_evaluation *eval,
+                                const struct rollout_release *release);
 /* Describes an instance's condition, e.g. "shop-3 on n2 ended with exit code 1: ", followed by the
  * tail of its report's text. */
-struct bytes rollout_describe(struct rollout_work *work, const struct rollout_item *item);
-void rollout_wish(struct rollout_work *work, struct rollout_item *item,
-                  enum fleet_desired_state wish);
+struct bytes rollout_describe(struct rollout_evaluation *eval,
+                              const struct rollout_instance *instance);
+void rollout_set_desired(struct rollout_evaluation *eval, struct rollout_instance *instance,
+                         enum fleet_desired_state desired);
 /* Adds a new instance of `release` on `machine` to the plan. Its `role`, `run`, `task` and
  * `desired` are copied from `prototype`. */
-void rollout_start(struct rollout_work *work, struct rollout_release *release,
-                   struct rollout_machine *machine, const struct fleet_instance *like);
+void rollout_add_instance(struct rollout_evaluation *eval, struct rollout_release *release,
+                          struct rollout_machine *machine, const struct fleet_instance *prototype);
 /* Stops tests whose results are no longer needed, records when leases were revoked, and deletes
  * obsolete rows. */
-void rollout_tidy(struct rollout_work *work);
+void rollout_clean_up_rows(struct rollout_evaluation *eval);
 
 /* ---- rollout_capacity.c ---------------------------------------------------------------------- */
 
-void rollout_load_machines(struct rollout_round *round);
+void rollout_load_machines(struct rollout_planning_round *round);
 /* Returns the machine with this node ID, or NULL if that node is not a cluster member. */
-struct rollout_machine *rollout_machine_of(const struct rollout_round *round, uint32_t id);
+struct rollout_machine *rollout_find_machine(const struct rollout_planning_round *round,
+                                             uint32_t id);
 /* Returns a human-readable reason why the machine accepts no instances, or an empty string if it
  * accepts them. */
-struct bytes rollout_why_closed(const struct rollout_machine *machine);
+struct bytes rollout_ineligibility_reason(const struct rollout_machine *machine);
 /* Returns how many of the usage totals in enum place_usage_scope include this instance, counting
  * from PLACE_NOW. */
-uint32_t rollout_rooms_of(const struct fleet_instance *instance, uint32_t state, uint32_t stable);
+uint32_t rollout_usage_scope_count(const struct fleet_instance *instance, uint32_t state,
+                                   uint32_t stable);
 /* True if placement should wait briefly for reachable nodes that have not announced their capacity
  * yet. */
-bool rollout_awaits_offers(struct rollout_work *work, const struct rollout_release *release);
+bool rollout_awaits_node_offers(struct rollout_evaluation *eval,
+                                const struct rollout_release *release);
 /* Fills round->nodes with each node's usage and eligibility, in order to place instances of this
  * release and role. */
-void rollout_survey(struct rollout_work *work, const struct rollout_release *release,
-                    enum fleet_instance_role role);
+void rollout_prepare_placement(struct rollout_evaluation *eval,
+                               const struct rollout_release *release,
+                               enum fleet_instance_role role);
 /* Updates round->nodes as if `instance` were stopping, so that its resources count as soon to be
  * free. */
-void rollout_survey_without(struct rollout_work *work, const struct rollout_release *release,
-                            const struct rollout_item *item);
-/* Starts one instance on the best machine according to the last rollout_survey, or on `only` if
- * that is not NULL. If the instance does not fit now, records the reason for waiting. */
-enum rollout_placed rollout_place(struct rollout_work *work, struct rollout_release *release,
-                                  const struct fleet_instance *like,
-                                  const struct rollout_machine *only);
-/* Records, as the reason for waiting, why each node in the last rollout_survey that cannot take an
- * instance rejects it. */
-void rollout_explain(struct rollout_work *work, const struct rollout_release *release);
+void rollout_discount_instance(struct rollout_evaluation *eval,
+                               const struct rollout_release *release,
+                               const struct rollout_instance *instance);
+/* Starts one instance on the best machine according to the last rollout_prepare_placement, or on
+ * `only` if that is not NULL. If the instance does not fit now, records the reason for waiting. */
+enum rollout_placement_result rollout_place_instance(struct rollout_evaluation *eval,
+                                                     struct rollout_release *release,
+                                                     const struct fleet_instance *prototype,
+                                                     const struct rollout_machine *only);
+/* Records, as the reason for waiting, why each node in the last rollout_prepare_placement that
+ * cannot take an instance rejects it. */
+void rollout_explain_rejections(struct rollout_evaluation *eval,
+                                const struct rollout_release *release);
 
 /* ---- rollout_volume.c ------------------------------------------------------------------------ */
 
-bool rollout_has_volumes(const struct rollout_item *item);
+bool rollout_has_volumes(const struct rollout_instance *instance);
 /* Closes the nodes in round->nodes that do not have the manifest's volumes. If their node cannot be
  * used, records that as the reason for waiting. */
-void rollout_survey_volumes(struct rollout_work *work, const struct manifest *manifest);
+void rollout_restrict_to_volume_node(struct rollout_evaluation *eval,
+                                     const struct manifest *manifest);
 /* Ties the volumes of a new instance to its node for the rest of this plan. */
-void rollout_pin_volumes(struct rollout_work *work, const struct rollout_item *item);
+void rollout_pin_volumes(struct rollout_evaluation *eval, const struct rollout_instance *instance);
 /* Records, as the reason for waiting, that the instance's volumes are on a lost node. */
-void rollout_explain_volumes(struct rollout_work *work, const struct rollout_item *item);
+void rollout_explain_lost_volumes(struct rollout_evaluation *eval,
+                                  const struct rollout_instance *instance);
 /* Appends the volumes of a new instance to the plan. */
-ERR_CHECKED enum err rollout_put_volumes(const struct rollout_item *item, struct buf *to);
+ERR_CHECKED enum err rollout_append_volumes(const struct rollout_instance *instance,
+                                            struct buf *to);
 
 /* ---- rollout_release_command.c --------------------------------------------------------------- */
 
 /* True if the instance runs the `release` command. */
-bool rollout_is_command(const struct rollout_item *item);
+bool rollout_is_release_command(const struct rollout_instance *instance);
 /* True for a running release command, which is left to finish even if its release has ended. */
-bool rollout_command_may_finish(const struct rollout_work *work, const struct rollout_item *item);
+bool rollout_command_may_finish(const struct rollout_evaluation *eval,
+                                const struct rollout_instance *instance);
 /* True for a release command that may have started, but whose result is unknown. */
-bool rollout_command_is_lost(const struct rollout_item *item);
+bool rollout_command_is_lost(const struct rollout_instance *instance);
 /* Starts the candidate's release command when needed. Returns true once it has succeeded. */
-bool rollout_follow_command(struct rollout_work *work);
+bool rollout_run_release_command(struct rollout_evaluation *eval);
 
 /* ---- rollout_rebalance.c --------------------------------------------------------------------- */
 
 /* True if the instance is a rebalancing replacement that is still starting, and so counts against
  * its node's limit on concurrent moves. */
-bool rollout_is_arriving(const struct fleet_instance *instance, uint32_t state, clk_ms now_ms);
+bool rollout_is_starting_replacement(const struct fleet_instance *instance, uint32_t state,
+                                     clk_ms now_ms);
 /* True if the instance is a failed rebalancing replacement, whose row is kept to delay the next
  * move to its node. */
-bool rollout_is_failed_move(const struct rollout_work *work, const struct rollout_item *item);
+bool rollout_is_failed_move(const struct rollout_evaluation *eval,
+                            const struct rollout_instance *instance);
 /* Completes or cancels the move in progress when that is due. */
-void rollout_follow_move(struct rollout_work *work, const struct rollout_side *side);
+void rollout_advance_move(struct rollout_evaluation *eval,
+                          const struct rollout_instance_group *group);
 /* Starts moving an instance if the service has no other change in progress and is unevenly
  * spread. */
-void rollout_start_move(struct rollout_work *work, const struct rollout_side *side);
+void rollout_start_move(struct rollout_evaluation *eval,
+                        const struct rollout_instance_group *group);
 
 /* ---- rollout_servers.c, rollout_release.c, rollout_job.c ------------------------------------- */
 
 /* Starts and stops instances to bring `group` toward its desired count, as far as is safe now. */
-void rollout_keep(struct rollout_work *work, struct rollout_side *side);
+void rollout_reconcile_group(struct rollout_evaluation *eval, struct rollout_instance_group *group);
 /* Advances the service's releases by one step, and adjusts its server instances to match. */
-void rollout_follow_releases(struct rollout_work *work);
-void rollout_follow_schedule(struct rollout_work *work);
-void rollout_follow_runs(struct rollout_work *work);
+void rollout_advance_releases(struct rollout_evaluation *eval);
+void rollout_schedule_job_run(struct rollout_evaluation *eval);
+void rollout_advance_job_runs(struct rollout_evaluation *eval);
 
 #endif

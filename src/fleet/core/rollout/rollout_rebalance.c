@@ -28,128 +28,143 @@ enum {
     ARRIVALS_MAX = 4,
     /* a replacement that takes longer than this to start no longer counts against ARRIVALS_MAX */
     ARRIVAL_MS = 30000,
-    BUSY_AGAIN_MS = 1000,
-    FULL_AGAIN_MS = 30000
+    BUSY_RETRY_MS = 1000,
+    FULL_RETRY_MS = 30000
 };
 
-clk_ms rollout_presence_note(struct rollout_presence *presence, clk_ms silent_ms, clk_ms now_ms)
+clk_ms rollout_track_outages(struct rollout_outage_history *history, clk_ms silent_ms,
+                             clk_ms now_ms)
 {
-    const bool is_heard = silent_ms < OUTAGE_MS;
-    if (presence->is_heard && !is_heard) {
-        const bool is_forgotten = now_ms >= presence->steady_ms + OUTAGES_FORGOTTEN_MS;
-        presence->outages = is_forgotten ? 1 : presence->outages + 1;
+    const bool is_reachable = silent_ms < OUTAGE_MS;
+    if (history->is_reachable && !is_reachable) {
+        const bool is_forgotten = now_ms >= history->steady_ms + OUTAGES_FORGOTTEN_MS;
+        history->outages = is_forgotten ? 1 : history->outages + 1;
     }
-    if (!presence->is_heard || !is_heard) {
-        const clk_ms hold_ms = presence->outages == 0
+    if (!history->is_reachable || !is_reachable) {
+        const clk_ms hold_ms = history->outages == 0
                                    ? HOLD_NEW_MS
                                    : (clk_ms)HOLD_RETURNED_MS
-                                         << (2 * min_u64(presence->outages - 1, 8));
-        presence->steady_ms = now_ms + min_u64(hold_ms, HOLD_LONGEST_MS);
+                                         << (2 * min_u64(history->outages - 1, 8));
+        history->steady_ms = now_ms + min_u64(hold_ms, HOLD_LONGEST_MS);
     }
-    presence->is_heard = is_heard;
-    return presence->steady_ms;
+    history->is_reachable = is_reachable;
+    return history->steady_ms;
 }
 
-bool rollout_is_arriving(const struct fleet_instance *instance, uint32_t state, clk_ms now_ms)
+bool rollout_is_starting_replacement(const struct fleet_instance *instance, uint32_t state,
+                                     clk_ms now_ms)
 {
     return rollout_is_replacement(instance) && instance->desired != FLEET_GONE &&
            state < FLEET_READY && now_ms < instance->desired_ms + ARRIVAL_MS;
 }
 
-bool rollout_is_failed_move(const struct rollout_work *work, const struct rollout_item *item)
+bool rollout_is_failed_move(const struct rollout_evaluation *eval,
+                            const struct rollout_instance *instance)
 {
-    if (!rollout_is_replacement(&item->row) || item->row.desired != FLEET_GONE ||
-        item->release != work->stable || item->machine == NULL) {
+    if (!rollout_is_replacement(&instance->row) || instance->row.desired != FLEET_GONE ||
+        instance->release != eval->stable || instance->machine == NULL) {
         return false;
     }
-    for (const struct rollout_item *newer = work->items; newer != item; newer = newer->next) {
-        if (newer->machine == item->machine && newer->row.role == FLEET_SERVER) {
+    for (const struct rollout_instance *newer = eval->instances; newer != instance;
+         newer = newer->next) {
+        if (newer->machine == instance->machine && newer->row.role == FLEET_SERVER) {
             return false;
         }
     }
     return true;
 }
 
-static bool may_rebalance(const struct rollout_work *work, const struct rollout_side *side)
+static bool may_rebalance(const struct rollout_evaluation *eval,
+                          const struct rollout_instance_group *group)
 {
-    return work->round->input->rebalances && work->candidate == NULL && side->count > 1 &&
-           !side->release->manifest->exclusive;
+    return eval->round->input->rebalances && eval->candidate == NULL && group->count > 1 &&
+           !group->release->manifest->exclusive;
 }
 
 /* True if the instance is a live instance of the stable release, and no drain or restart is about
  * to replace it. */
-static bool is_in_place(const struct rollout_work *work, const struct rollout_item *item)
+static bool is_staying_in_place(const struct rollout_evaluation *eval,
+                                const struct rollout_instance *instance)
 {
-    return item->release == work->stable && rollout_is_alive(item) && !item->machine->is_draining &&
-           item->row.created_index >= work->service.restarted;
+    return instance->release == eval->stable && rollout_is_alive(instance) &&
+           !instance->machine->is_draining &&
+           instance->row.created_index >= eval->service.restarted;
 }
 
-static bool is_wanted_server(const struct rollout_item *item)
+static bool is_wanted_server(const struct rollout_instance *instance)
 {
-    return item->row.role == FLEET_SERVER && item->row.desired != FLEET_GONE;
+    return instance->row.role == FLEET_SERVER && instance->row.desired != FLEET_GONE;
 }
 
-static bool has_settled(struct rollout_work *work, const struct rollout_item *item)
+static bool has_stayed_healthy(struct rollout_evaluation *eval,
+                               const struct rollout_instance *instance)
 {
-    const clk_ms healthy_ms = rollout_ms(item->release->manifest->rollout.healthy);
-    return rollout_is_up(item) && rollout_is_past(work, item->report.state_ms + healthy_ms);
+    const clk_ms healthy_ms = rollout_to_ms(instance->release->manifest->rollout.healthy);
+    return rollout_is_serving(instance) &&
+           rollout_is_due(eval, instance->report.state_ms + healthy_ms);
 }
 
 /* ---- a move in progress ---------------------------------------------------------------------- */
 
-static bool has_move_failed(struct rollout_work *work, const struct rollout_item *item)
+static bool has_move_failed(struct rollout_evaluation *eval,
+                            const struct rollout_instance *instance)
 {
-    const struct manifest *manifest = item->release->manifest;
-    const clk_ms since_ms = max_u64(item->row.desired_ms, work->round->input->led_ms);
-    return !rollout_is_up(item) &&
-           (!rollout_is_alive(item) || rollout_is_to_blame(item) || item->report.restarts > 0 ||
-            rollout_is_past(work, since_ms + rollout_ms(manifest->rollout.deadline)));
+    const struct manifest *manifest = instance->release->manifest;
+    const clk_ms since_ms = max_u64(instance->row.desired_ms, eval->round->input->led_ms);
+    return !rollout_is_serving(instance) &&
+           (!rollout_is_alive(instance) || rollout_is_at_fault(instance) ||
+            instance->report.restarts > 0 ||
+            rollout_is_due(eval, since_ms + rollout_to_ms(manifest->rollout.deadline)));
 }
 
 /* Ends a move by turning the replacement into an ordinary instance. */
-static void end_move(struct rollout_item *replacement)
+static void end_move(struct rollout_instance *replacement)
 {
     replacement->row.task = 0;
     replacement->row.run = 0;
     replacement->is_changed = true;
 }
 
-static void follow_replacement(struct rollout_work *work, const struct rollout_side *side,
-                               struct rollout_item *replacement)
+static void advance_replacement(struct rollout_evaluation *eval,
+                                const struct rollout_instance_group *group,
+                                struct rollout_instance *replacement)
 {
-    if (has_move_failed(work, replacement)) {
-        rollout_wish(work, replacement, FLEET_GONE);
+    if (has_move_failed(eval, replacement)) {
+        rollout_set_desired(eval, replacement, FLEET_GONE);
         return;
     }
-    struct rollout_item *old = NULL;
+    struct rollout_instance *old = NULL;
     uint32_t others = 0;
     bool are_in_place = true;
     bool are_up = true;
-    for (struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (is_wanted_server(item)) {
-            old = item->number == replacement->row.task ? item : old;
-            others += item != replacement;
-            are_in_place = are_in_place && is_in_place(work, item);
-            are_up = are_up && rollout_is_up(item);
+    for (struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (is_wanted_server(instance)) {
+            old = instance->number == replacement->row.task ? instance : old;
+            others += instance != replacement;
+            are_in_place = are_in_place && is_staying_in_place(eval, instance);
+            are_up = are_up && rollout_is_serving(instance);
         }
     }
-    if (!may_rebalance(work, side) || old == NULL || others != side->count || !are_in_place) {
+    if (!may_rebalance(eval, group) || old == NULL || others != group->count || !are_in_place) {
         end_move(replacement);
-    } else if (has_settled(work, replacement)) {
+    } else if (has_stayed_healthy(eval, replacement)) {
         end_move(replacement);
-        /* If some instance is not up, keep the old instance: rollout_keep then stops an instance
-         * that is not up instead. */
+        /* If some instance is not up, keep the old instance: rollout_reconcile_group then stops an
+         * instance that is not up instead. */
         if (are_up) {
-            rollout_wish(work, old, FLEET_GONE);
+            rollout_set_desired(eval, old, FLEET_GONE);
         }
     }
 }
 
-void rollout_follow_move(struct rollout_work *work, const struct rollout_side *side)
+void rollout_advance_move(struct rollout_evaluation *eval,
+                          const struct rollout_instance_group *group)
 {
-    for (struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (rollout_is_replacement(&item->row) && item->row.desired != FLEET_GONE) {
-            follow_replacement(work, side, item);
+    for (struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (rollout_is_replacement(&instance->row) && instance->row.desired != FLEET_GONE) {
+            advance_replacement(eval, group, instance);
         }
     }
 }
@@ -158,20 +173,22 @@ void rollout_follow_move(struct rollout_work *work, const struct rollout_side *s
 
 /* Returns the failed replacement from the last move to this machine, or NULL if that move did not
  * fail. */
-static const struct rollout_item *failed_move_to(const struct rollout_work *work,
-                                                 const struct rollout_machine *machine)
+static const struct rollout_instance *find_failed_move(const struct rollout_evaluation *eval,
+                                                       const struct rollout_machine *machine)
 {
-    const struct rollout_item *item = work->items;
-    while (item != NULL && !(item->machine == machine && rollout_is_failed_move(work, item))) {
-        item = item->next;
+    const struct rollout_instance *instance = eval->instances;
+    while (instance != NULL &&
+           !(instance->machine == machine && rollout_is_failed_move(eval, instance))) {
+        instance = instance->next;
     }
-    return item;
+    return instance;
 }
 
 /* Returns the earliest time at which an instance of this service may be moved to the machine. */
-static clk_ms open_from_ms(const struct rollout_work *work, const struct rollout_machine *machine)
+static clk_ms earliest_move_ms(const struct rollout_evaluation *eval,
+                               const struct rollout_machine *machine)
 {
-    const struct rollout_item *failed = failed_move_to(work, machine);
+    const struct rollout_instance *failed = find_failed_move(eval, machine);
     if (failed == NULL) {
         return machine->steady_ms;
     }
@@ -180,23 +197,24 @@ static clk_ms open_from_ms(const struct rollout_work *work, const struct rollout
 }
 
 /* Returns whether a move would improve the spread if all nodes had capacity. This cheap check comes
- * before rollout_survey, which reads the instances of all services. */
-static bool is_uneven(struct rollout_work *work, const struct manifest *manifest)
+ * before rollout_prepare_placement, which reads the instances of all services. */
+static bool is_spread_uneven(struct rollout_evaluation *eval, const struct manifest *manifest)
 {
-    struct rollout_round *round = work->round;
+    struct rollout_planning_round *round = eval->round;
     struct place_move move;
     for (size_t i = 0; i < round->machine_count; i++) {
         const struct rollout_machine *machine = &round->machines[i];
-        round->nodes[i] =
-            (struct place_node){.offer = &machine->offer, .closed = rollout_why_closed(machine)};
+        round->nodes[i] = (struct place_node){.offer = &machine->offer,
+                                              .closed = rollout_ineligibility_reason(machine)};
         /* poll, because no event signals that the node is reachable again */
-        if (machine->is_quiet && !machine->is_lost) {
-            rollout_is_past(work, work->now_ms + BUSY_AGAIN_MS);
+        if (machine->is_unreachable && !machine->is_lost) {
+            rollout_is_due(eval, eval->now_ms + BUSY_RETRY_MS);
         }
     }
-    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (is_wanted_server(item)) {
-            round->nodes[item->machine - round->machines].peers++;
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (is_wanted_server(instance)) {
+            round->nodes[instance->machine - round->machines].peers++;
         }
     }
     place_evaluate_labels(round->nodes, round->machine_count, manifest);
@@ -205,69 +223,75 @@ static bool is_uneven(struct rollout_work *work, const struct manifest *manifest
     }
     for (size_t i = 0; i < round->machine_count; i++) {
         if (round->nodes[i].closed.len == 0 &&
-            !rollout_is_past(work, open_from_ms(work, &round->machines[i]))) {
+            !rollout_is_due(eval, earliest_move_ms(eval, &round->machines[i]))) {
             round->nodes[i].closed = BYTES_LITERAL("temporarily excluded from rebalancing");
         }
     }
     return place_choose_move(round->nodes, round->machine_count, manifest, &move);
 }
 
-static void start_replacement(struct rollout_work *work, const struct place_move *move)
+static void start_replacement(struct rollout_evaluation *eval, const struct place_move *move)
 {
-    struct rollout_round *round = work->round;
+    struct rollout_planning_round *round = eval->round;
     const struct rollout_machine *from = &round->machines[move->from - round->nodes];
     struct rollout_machine *to = &round->machines[move->to - round->nodes];
-    const struct rollout_item *failed = failed_move_to(work, to);
-    struct fleet_instance like = {.role = FLEET_SERVER,
-                                  .run = failed == NULL ? 1 : failed->row.run + 1,
-                                  .desired = FLEET_SERVING};
-    for (const struct rollout_item *item = work->items; like.task == 0; item = item->next) {
-        CHECK(item != NULL);
-        like.task = is_wanted_server(item) && item->machine == from ? item->number : 0;
+    const struct rollout_instance *failed = find_failed_move(eval, to);
+    struct fleet_instance prototype = {.role = FLEET_SERVER,
+                                       .run = failed == NULL ? 1 : failed->row.run + 1,
+                                       .desired = FLEET_SERVING};
+    for (const struct rollout_instance *instance = eval->instances; prototype.task == 0;
+         instance = instance->next) {
+        CHECK(instance != NULL);
+        prototype.task =
+            is_wanted_server(instance) && instance->machine == from ? instance->number : 0;
     }
     to->arrivals++;
-    rollout_place(work, work->stable, &like, to);
+    rollout_place_instance(eval, eval->stable, &prototype, to);
 }
 
 /* True if the instance is up. An instance that has crashed before must also have stayed up for a
  * while. */
-static bool is_healthy(struct rollout_work *work, const struct rollout_item *item)
+static bool is_healthy(struct rollout_evaluation *eval, const struct rollout_instance *instance)
 {
-    return item->report.restarts == 0 ? rollout_is_up(item) : has_settled(work, item);
+    return instance->report.restarts == 0 ? rollout_is_serving(instance)
+                                          : has_stayed_healthy(eval, instance);
 }
 
-static bool is_at_rest(struct rollout_work *work, const struct rollout_side *side)
+static bool is_service_steady(struct rollout_evaluation *eval,
+                              const struct rollout_instance_group *group)
 {
     uint32_t count = 0;
-    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (is_wanted_server(item) && !(is_in_place(work, item) && is_healthy(work, item))) {
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (is_wanted_server(instance) &&
+            !(is_staying_in_place(eval, instance) && is_healthy(eval, instance))) {
             return false;
         }
-        count += is_wanted_server(item);
+        count += is_wanted_server(instance);
     }
-    return count == side->count;
+    return count == group->count;
 }
 
-void rollout_start_move(struct rollout_work *work, const struct rollout_side *side)
+void rollout_start_move(struct rollout_evaluation *eval, const struct rollout_instance_group *group)
 {
-    struct rollout_round *round = work->round;
-    if (!may_rebalance(work, side) || !is_at_rest(work, side) ||
-        !is_uneven(work, side->release->manifest)) {
+    struct rollout_planning_round *round = eval->round;
+    if (!may_rebalance(eval, group) || !is_service_steady(eval, group) ||
+        !is_spread_uneven(eval, group->release->manifest)) {
         return;
     }
     bool is_any_busy = false;
-    rollout_survey(work, side->release, FLEET_SERVER);
+    rollout_prepare_placement(eval, group->release, FLEET_SERVER);
     for (size_t i = 0; i < round->machine_count; i++) {
         const bool is_busy = round->machines[i].arrivals >= ARRIVALS_MAX;
-        if (is_busy || open_from_ms(work, &round->machines[i]) > work->now_ms) {
+        if (is_busy || earliest_move_ms(eval, &round->machines[i]) > eval->now_ms) {
             round->nodes[i].closed = BYTES_LITERAL("temporarily excluded from rebalancing");
         }
         is_any_busy = is_any_busy || is_busy;
     }
     struct place_move move;
-    if (place_choose_move(round->nodes, round->machine_count, side->release->manifest, &move)) {
-        start_replacement(work, &move);
+    if (place_choose_move(round->nodes, round->machine_count, group->release->manifest, &move)) {
+        start_replacement(eval, &move);
     } else {
-        rollout_is_past(work, work->now_ms + (is_any_busy ? BUSY_AGAIN_MS : FULL_AGAIN_MS));
+        rollout_is_due(eval, eval->now_ms + (is_any_busy ? BUSY_RETRY_MS : FULL_RETRY_MS));
     }
 }

@@ -23,170 +23,176 @@ enum {
     UNSTARTED_TRIES = 3
 };
 
-static void enter_phase(struct rollout_work *work, struct rollout_release *release,
+static void enter_phase(struct rollout_evaluation *eval, struct rollout_release *release,
                         enum fleet_release_phase phase, struct bytes reason)
 {
     release->row.phase = phase;
-    release->row.phase_ms = work->now_ms;
+    release->row.phase_ms = eval->now_ms;
     release->row.reason = reason;
     release->is_changed = true;
-    work->deployment.progress_ms = work->now_ms;
+    eval->deployment.progress_ms = eval->now_ms;
 }
 
 /* True if `newer` is a user's rollback from `old` to a different, earlier release. */
-static bool is_turned_down(const struct rollout_release *old, const struct rollout_release *newer)
+static bool is_rolled_back_by(const struct rollout_release *old,
+                              const struct rollout_release *newer)
 {
     return newer->row.repeats != 0 && !bytes_eq(old->row.hash, newer->row.hash);
 }
 
-static struct bytes who_went_back(struct rollout_work *work, const struct rollout_release *newer)
+static struct bytes describe_rollback(struct rollout_evaluation *eval,
+                                      const struct rollout_release *newer)
 {
     struct bytes who = newer->row.who.len > 0 ? newer->row.who : BYTES_LITERAL("a user");
-    return ROLLOUT_SAY(work, "%.*s rolled back to release %u", BYTES_PRINT(who),
-                       newer->row.repeats);
+    return ROLLOUT_FORMAT(eval, "%.*s rolled back to release %u", BYTES_PRINT(who),
+                          newer->row.repeats);
 }
 
-static void retire_stable(struct rollout_work *work)
+static void retire_stable(struct rollout_evaluation *eval)
 {
-    const struct rollout_release *newer = work->candidate;
-    if (is_turned_down(work->stable, newer)) {
-        enter_phase(work, work->stable, FLEET_ROLLED_BACK, who_went_back(work, newer));
+    const struct rollout_release *newer = eval->candidate;
+    if (is_rolled_back_by(eval->stable, newer)) {
+        enter_phase(eval, eval->stable, FLEET_ROLLED_BACK, describe_rollback(eval, newer));
     } else {
-        enter_phase(work, work->stable, FLEET_RETIRED,
-                    ROLLOUT_SAY(work, "replaced by release %u", newer->number));
+        enter_phase(eval, eval->stable, FLEET_RETIRED,
+                    ROLLOUT_FORMAT(eval, "replaced by release %u", newer->number));
     }
     /* A changed job schedule counts from now, not from when the old schedule was last due. */
-    if (!bytes_eq(work->stable->manifest->job.schedule, newer->manifest->job.schedule) ||
-        !bytes_eq(work->stable->manifest->timezone_rules, newer->manifest->timezone_rules)) {
-        work->deployment.scheduled_ms = 0;
+    if (!bytes_eq(eval->stable->manifest->job.schedule, newer->manifest->job.schedule) ||
+        !bytes_eq(eval->stable->manifest->timezone_rules, newer->manifest->timezone_rules)) {
+        eval->deployment.scheduled_ms = 0;
     }
 }
 
-static void end_candidate(struct rollout_work *work, enum fleet_release_phase phase,
+static void end_candidate(struct rollout_evaluation *eval, enum fleet_release_phase phase,
                           struct bytes reason)
 {
     if (phase == FLEET_STABLE) {
-        if (work->stable != NULL) {
-            retire_stable(work);
+        if (eval->stable != NULL) {
+            retire_stable(eval);
         }
-        work->stable = work->candidate;
+        eval->stable = eval->candidate;
     }
-    enter_phase(work, work->candidate, phase, reason);
-    work->candidate = NULL;
-    work->deployment.step = 0;
-    work->deployment.step_ms = 0;
-    work->deployment.reschedules = 0;
-    work->deployment.baseline = BYTES_LITERAL("");
+    enter_phase(eval, eval->candidate, phase, reason);
+    eval->candidate = NULL;
+    eval->deployment.step = 0;
+    eval->deployment.step_ms = 0;
+    eval->deployment.reschedules = 0;
+    eval->deployment.baseline = BYTES_LITERAL("");
 }
 
 /* True if the release is a rollback or is identical to the stable release. Such a release has run
  * before and needs no testing. */
-static bool is_proven(const struct rollout_work *work, const struct rollout_release *release)
+static bool has_run_before(const struct rollout_evaluation *eval,
+                           const struct rollout_release *release)
 {
     return release->row.repeats != 0 ||
-           (work->stable != NULL && bytes_eq(work->stable->row.hash, release->row.hash));
+           (eval->stable != NULL && bytes_eq(eval->stable->row.hash, release->row.hash));
 }
 
-static bool is_watched(const struct rollout_work *work)
+static bool needs_monitoring(const struct rollout_evaluation *eval)
 {
-    return work->stable != NULL && !is_proven(work, work->candidate) &&
-           work->service.promoted_release != work->candidate->number &&
-           work->candidate->manifest->rollout.watch > 0;
+    return eval->stable != NULL && !has_run_before(eval, eval->candidate) &&
+           eval->service.promoted_release != eval->candidate->number &&
+           eval->candidate->manifest->rollout.watch > 0;
 }
 
-static void fail_candidate(struct rollout_work *work, struct bytes reason)
+static void fail_candidate(struct rollout_evaluation *eval, struct bytes reason)
 {
-    bool has_served = work->candidate->row.phase >= FLEET_CANARY && work->stable != NULL &&
-                      !is_proven(work, work->candidate);
-    end_candidate(work, has_served ? FLEET_ROLLED_BACK : FLEET_FAILED, reason);
+    bool has_served = eval->candidate->row.phase >= FLEET_CANARY && eval->stable != NULL &&
+                      !has_run_before(eval, eval->candidate);
+    end_candidate(eval, has_served ? FLEET_ROLLED_BACK : FLEET_FAILED, reason);
 }
 
 /* ---- a new release --------------------------------------------------------------------------- */
 
-static void leave_gate(struct rollout_work *work, struct bytes reason)
+static void finish_testing(struct rollout_evaluation *eval, struct bytes reason)
 {
-    if (work->candidate->manifest->job.given) {
-        end_candidate(work, FLEET_STABLE, reason);
+    if (eval->candidate->manifest->job.given) {
+        end_candidate(eval, FLEET_STABLE, reason);
     } else {
-        bool is_known = is_proven(work, work->candidate);
-        enter_phase(work, work->candidate, is_known ? FLEET_PROMOTING : FLEET_PLACING, reason);
+        bool is_known = has_run_before(eval, eval->candidate);
+        enter_phase(eval, eval->candidate, is_known ? FLEET_PROMOTING : FLEET_PLACING, reason);
     }
 }
 
 /* Ends the current candidate's rollout because `newer` has been submitted. A candidate in the
  * watching phase already serves all requests, so it becomes the stable release that `newer` can
  * fall back to. */
-static void give_way_to(struct rollout_work *work, const struct rollout_release *newer)
+static void supersede_candidate(struct rollout_evaluation *eval,
+                                const struct rollout_release *newer)
 {
-    const struct rollout_release *old = work->candidate;
-    if (is_turned_down(old, newer) && !is_proven(work, old)) {
-        end_candidate(work, FLEET_ROLLED_BACK, who_went_back(work, newer));
+    const struct rollout_release *old = eval->candidate;
+    if (is_rolled_back_by(old, newer) && !has_run_before(eval, old)) {
+        end_candidate(eval, FLEET_ROLLED_BACK, describe_rollback(eval, newer));
     } else if (old->row.phase == FLEET_WATCHING) {
-        end_candidate(work, FLEET_STABLE,
-                      ROLLOUT_SAY(work, "monitored until release %u was deployed", newer->number));
+        end_candidate(
+            eval, FLEET_STABLE,
+            ROLLOUT_FORMAT(eval, "monitored until release %u was deployed", newer->number));
     } else {
-        end_candidate(work, FLEET_SUPERSEDED,
-                      ROLLOUT_SAY(work, "release %u was deployed before this rollout finished",
-                                  newer->number));
+        end_candidate(eval, FLEET_SUPERSEDED,
+                      ROLLOUT_FORMAT(eval, "release %u was deployed before this rollout finished",
+                                     newer->number));
     }
 }
 
 /* Returns the oldest release in phase FLEET_SUBMITTED, or NULL if there is none. */
-static struct rollout_release *next_submitted(struct rollout_work *work)
+static struct rollout_release *next_submitted_release(struct rollout_evaluation *eval)
 {
     uint32_t number = 0;
-    for (const struct rollout_release *at = work->releases; at != NULL; at = at->next) {
+    for (const struct rollout_release *at = eval->releases; at != NULL; at = at->next) {
         number = at->row.phase == FLEET_SUBMITTED ? at->number : number;
     }
-    return rollout_release_of(work, number);
+    return rollout_find_release(eval, number);
 }
 
-static void take_up(struct rollout_work *work, struct rollout_release *release)
+static void begin_rollout(struct rollout_evaluation *eval, struct rollout_release *release)
 {
-    if (work->candidate != NULL) {
-        give_way_to(work, release);
+    if (eval->candidate != NULL) {
+        supersede_candidate(eval, release);
     }
-    work->candidate = release;
-    work->deployment.reschedules = 0;
-    if (work->stable == NULL && !release->manifest->job.given) {
-        work->deployment.count = (uint32_t)max_u64(release->manifest->scale.min, 1);
-        work->deployment.count_ms = work->now_ms;
+    eval->candidate = release;
+    eval->deployment.reschedules = 0;
+    if (eval->stable == NULL && !release->manifest->job.given) {
+        eval->deployment.count = (uint32_t)max_u64(release->manifest->scale.min, 1);
+        eval->deployment.count_ms = eval->now_ms;
     }
-    if (is_proven(work, release)) {
-        uint32_t again = release->row.repeats != 0 ? release->row.repeats : work->deployment.stable;
-        leave_gate(work, ROLLOUT_SAY(work, "same as release %u", again));
+    if (has_run_before(eval, release)) {
+        uint32_t again = release->row.repeats != 0 ? release->row.repeats : eval->deployment.stable;
+        finish_testing(eval, ROLLOUT_FORMAT(eval, "same as release %u", again));
     } else if (release->manifest->test.gate.len > 0) {
-        enter_phase(work, release, FLEET_TESTING, BYTES_LITERAL("running test.gate"));
+        enter_phase(eval, release, FLEET_TESTING, BYTES_LITERAL("running test.gate"));
     } else if (release->manifest->release.len > 0) {
-        enter_phase(work, release, FLEET_TESTING, RUNNING_COMMAND);
+        enter_phase(eval, release, FLEET_TESTING, RUNNING_COMMAND);
     } else if (release->manifest->job.given) {
-        leave_gate(work, BYTES_LITERAL("ready to run"));
+        finish_testing(eval, BYTES_LITERAL("ready to run"));
     } else {
-        leave_gate(work, BYTES_LITERAL("starting the new release"));
+        finish_testing(eval, BYTES_LITERAL("starting the new release"));
     }
 }
 
 /* ---- the instance count ---------------------------------------------------------------------- */
 
-static bool is_being_tried(const struct rollout_work *work)
+static bool is_candidate_on_trial(const struct rollout_evaluation *eval)
 {
-    return work->candidate != NULL && work->candidate->row.phase >= FLEET_PLACING &&
-           work->candidate->row.phase <= FLEET_PROMOTING && !is_proven(work, work->candidate);
+    return eval->candidate != NULL && eval->candidate->row.phase >= FLEET_PLACING &&
+           eval->candidate->row.phase <= FLEET_PROMOTING && !has_run_before(eval, eval->candidate);
 }
 
-static bool has_canaries(const struct rollout_work *work)
+static bool has_canaries(const struct rollout_evaluation *eval)
 {
-    const struct rollout_release *candidate = work->candidate;
+    const struct rollout_release *candidate = eval->candidate;
     if (candidate == NULL || candidate->row.phase != FLEET_PLACING) {
         return candidate != NULL && candidate->row.phase == FLEET_CANARY;
     }
-    if (work->stable == NULL || manifest_is_single_instance(work->stable->manifest) ||
+    if (eval->stable == NULL || manifest_is_single_instance(eval->stable->manifest) ||
         manifest_is_single_instance(candidate->manifest)) {
         return false;
     }
-    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (item->row.desired == FLEET_SERVING && !rollout_has_ended(item) &&
-            bytes_eq(item->release->row.hash, work->stable->row.hash)) {
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (instance->row.desired == FLEET_SERVING && !rollout_has_ended(instance) &&
+            bytes_eq(instance->release->row.hash, eval->stable->row.hash)) {
             return true;
         }
     }
@@ -195,72 +201,73 @@ static bool has_canaries(const struct rollout_work *work)
 
 /* Returns the release whose instances are kept at the service's desired count. Returns NULL if
  * there is no such release, as for a job. */
-static struct rollout_release *leading_release(const struct rollout_work *work)
+static struct rollout_release *main_release(const struct rollout_evaluation *eval)
 {
-    bool leads = work->candidate != NULL && work->candidate->row.phase >= FLEET_PLACING &&
-                 !has_canaries(work);
-    struct rollout_release *release = leads ? work->candidate : work->stable;
+    bool leads = eval->candidate != NULL && eval->candidate->row.phase >= FLEET_PLACING &&
+                 !has_canaries(eval);
+    struct rollout_release *release = leads ? eval->candidate : eval->stable;
     return release == NULL || release->manifest->job.given ? NULL : release;
 }
 
 /* Returns the numbers of all releases with the stable release's hash, e.g. "5|3|1". All are needed
  * because a process keeps the release number that it was started with, even after a later identical
  * release adopts the process. */
-static struct bytes releases_like_stable(struct rollout_work *work)
+static struct bytes list_releases_like_stable(struct rollout_evaluation *eval)
 {
     struct bytes numbers = {NULL, 0};
-    for (const struct rollout_release *it = work->releases; it != NULL && work->stable != NULL;
+    for (const struct rollout_release *it = eval->releases; it != NULL && eval->stable != NULL;
          it = it->next) {
-        if (bytes_eq(it->row.hash, work->stable->row.hash)) {
+        if (bytes_eq(it->row.hash, eval->stable->row.hash)) {
             numbers = numbers.len == 0
-                          ? ROLLOUT_SAY(work, "%u", it->number)
-                          : ROLLOUT_SAY(work, "%.*s|%u", BYTES_PRINT(numbers), it->number);
+                          ? ROLLOUT_FORMAT(eval, "%u", it->number)
+                          : ROLLOUT_FORMAT(eval, "%.*s|%u", BYTES_PRINT(numbers), it->number);
         }
     }
     return numbers;
 }
 
-static void ask_advice(struct rollout_work *work)
+static void request_analysis(struct rollout_evaluation *eval)
 {
-    const struct rollout_input *input = work->round->input;
-    struct fleet_deployment *deployment = &work->deployment;
-    struct rollout_subject subject = {
-        .name = work->name,
-        .service = &work->service,
+    const struct rollout_input *input = eval->round->input;
+    struct fleet_deployment *deployment = &eval->deployment;
+    struct rollout_analysis_input subject = {
+        .name = eval->name,
+        .service = &eval->service,
         .deployment = deployment,
-        .leading = leading_release(work)->manifest,
-        .stable_alike = releases_like_stable(work),
-        .candidate = work->candidate == NULL ? NULL : work->candidate->manifest,
+        .leading = main_release(eval)->manifest,
+        .stable_alike = list_releases_like_stable(eval),
+        .candidate = eval->candidate == NULL ? NULL : eval->candidate->manifest,
     };
-    deployment->stable = work->stable == NULL ? 0 : work->stable->number;
-    deployment->candidate = work->candidate == NULL ? 0 : work->candidate->number;
-    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        uint32_t state = item->report.state;
-        subject.ready += rollout_is_up(item);
+    deployment->stable = eval->stable == NULL ? 0 : eval->stable->number;
+    deployment->candidate = eval->candidate == NULL ? 0 : eval->candidate->number;
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        uint32_t state = instance->report.state;
+        subject.ready += rollout_is_serving(instance);
         subject.failing +=
-            item->row.desired == FLEET_SERVING && !rollout_is_lost(item) &&
+            instance->row.desired == FLEET_SERVING && !rollout_is_lost(instance) &&
             (state == FLEET_UNREADY || state == FLEET_BACKING_OFF || state == FLEET_GIVEN_UP);
     }
-    input->advise(input->self, &subject, &work->advice);
-    if (work->advice.baseline.len > 0 && work->candidate != NULL) {
-        deployment->baseline = work->advice.baseline;
+    input->analyze(input->self, &subject, &eval->analysis);
+    if (eval->analysis.baseline.len > 0 && eval->candidate != NULL) {
+        deployment->baseline = eval->analysis.baseline;
     }
 }
 
-static void follow_count(struct rollout_work *work, const struct manifest *manifest)
+static void update_instance_count(struct rollout_evaluation *eval, const struct manifest *manifest)
 {
-    struct fleet_deployment *deployment = &work->deployment;
-    const struct rollout_advice *advice = &work->advice;
+    struct fleet_deployment *deployment = &eval->deployment;
+    const struct rollout_analysis_result *analysis = &eval->analysis;
     uint32_t count = deployment->count;
     struct bytes reason = BYTES_LITERAL("");
     const char *why = "limited by scale.min and scale.max";
-    if (work->service.pinned) {
-        count = work->service.count;
+    if (eval->service.pinned) {
+        count = eval->service.count;
         why = "set manually";
     } else {
-        if (advice->has_count && (advice->count > count || !is_being_tried(work))) {
-            count = advice->count;
-            reason = advice->count_reason;
+        if (analysis->has_count && (analysis->count > count || !is_candidate_on_trial(eval))) {
+            count = analysis->count;
+            reason = analysis->count_reason;
         }
         uint32_t wanted = count;
         count = (uint32_t)min_u64(max_u64(count, manifest->scale.min), manifest->scale.max);
@@ -275,10 +282,10 @@ static void follow_count(struct rollout_work *work, const struct manifest *manif
         const char *direction = count > deployment->count ? "up" : "down";
         deployment->count_reason = reason.len > 0
                                        ? reason
-                                       : ROLLOUT_SAY(work, "scaled %s %u -> %u (%s)", direction,
-                                                     deployment->count, count, why);
+                                       : ROLLOUT_FORMAT(eval, "scaled %s %u -> %u (%s)", direction,
+                                                        deployment->count, count, why);
         deployment->count = count;
-        deployment->count_ms = work->now_ms;
+        deployment->count_ms = eval->now_ms;
     }
 }
 
@@ -287,102 +294,105 @@ static void follow_count(struct rollout_work *work, const struct manifest *manif
 /* Each fault_of_ function returns the reason why the candidate has failed, or an empty string if it
  * has not failed. */
 
-static struct bytes fault_of_tests(struct rollout_work *work)
+static struct bytes find_test_failure(struct rollout_evaluation *eval)
 {
     uint32_t unstarted = 0;
-    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (item->release != work->candidate || item->row.role == FLEET_SERVER) {
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (instance->release != eval->candidate || instance->row.role == FLEET_SERVER) {
             continue;
         }
-        unstarted += rollout_cannot_start(item);
-        if (unstarted == UNSTARTED_TRIES || rollout_command_is_lost(item) ||
-            (item->row.desired != FLEET_GONE && rollout_has_ended(item) &&
-             rollout_is_to_blame(item) && !rollout_has_passed(item))) {
-            struct bytes what = rollout_describe(work, item);
-            const char *which = item->row.role == FLEET_GATE ? "test.gate" : "test.smoke";
-            return ROLLOUT_SAY(work, "%s failed: %.*s",
-                               rollout_is_command(item) ? "the release command" : which,
-                               BYTES_PRINT(what));
+        unstarted += rollout_cannot_start(instance);
+        if (unstarted == UNSTARTED_TRIES || rollout_command_is_lost(instance) ||
+            (instance->row.desired != FLEET_GONE && rollout_has_ended(instance) &&
+             rollout_is_at_fault(instance) && !rollout_has_passed(instance))) {
+            struct bytes what = rollout_describe(eval, instance);
+            const char *which = instance->row.role == FLEET_GATE ? "test.gate" : "test.smoke";
+            return ROLLOUT_FORMAT(eval, "%s failed: %.*s",
+                                  rollout_is_release_command(instance) ? "the release command"
+                                                                       : which,
+                                  BYTES_PRINT(what));
         }
     }
     return BYTES_LITERAL("");
 }
 
-static struct bytes fault_of_servers(struct rollout_work *work)
+static struct bytes find_instance_failure(struct rollout_evaluation *eval)
 {
-    const struct rollout_item *crashed = NULL;
-    const struct rollout_item *unstarted = NULL;
+    const struct rollout_instance *crashed = NULL;
+    const struct rollout_instance *unstarted = NULL;
     uint64_t crashes = 0;
     bool is_any_ready = false;
-    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (item->release != work->candidate || item->row.role != FLEET_SERVER ||
-            item->row.desired == FLEET_GONE) {
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (instance->release != eval->candidate || instance->row.role != FLEET_SERVER ||
+            instance->row.desired == FLEET_GONE) {
             continue;
         }
-        if (rollout_has_ended(item) && rollout_is_to_blame(item)) {
-            return rollout_describe(work, item);
+        if (rollout_has_ended(instance) && rollout_is_at_fault(instance)) {
+            return rollout_describe(eval, instance);
         }
-        uint64_t own = max_u64(item->report.restarts, rollout_is_to_blame(item));
+        uint64_t own = max_u64(instance->report.restarts, rollout_is_at_fault(instance));
         crashes += own;
-        crashed = own > 0 ? item : crashed;
-        unstarted = rollout_cannot_start(item) ? item : unstarted;
-        is_any_ready = is_any_ready || rollout_is_ready(item);
+        crashed = own > 0 ? instance : crashed;
+        unstarted = rollout_cannot_start(instance) ? instance : unstarted;
+        is_any_ready = is_any_ready || rollout_is_ready(instance);
     }
     /* Ignore restarts for a release that has run before: its adopted instances carry their earlier
      * restart counts. */
-    if (crashed != NULL && crashes > work->candidate->manifest->rollout.fail.restarts &&
-        !is_proven(work, work->candidate)) {
-        return rollout_describe(work, crashed);
+    if (crashed != NULL && crashes > eval->candidate->manifest->rollout.fail.restarts &&
+        !has_run_before(eval, eval->candidate)) {
+        return rollout_describe(eval, crashed);
     }
-    if (unstarted != NULL && !is_any_ready && work->deployment.reschedules + 1 >= UNSTARTED_TRIES &&
-        work->candidate->row.phase == FLEET_PLACING) {
-        return rollout_describe(work, unstarted);
+    if (unstarted != NULL && !is_any_ready && eval->deployment.reschedules + 1 >= UNSTARTED_TRIES &&
+        eval->candidate->row.phase == FLEET_PLACING) {
+        return rollout_describe(eval, unstarted);
     }
     return BYTES_LITERAL("");
 }
 
 /* Returns the duration of the current canary step or monitoring period, measured from step_ms. */
-static clk_ns hold_of(const struct rollout_work *work)
+static clk_ns step_duration(const struct rollout_evaluation *eval)
 {
-    const struct manifest *manifest = work->candidate->manifest;
+    const struct manifest *manifest = eval->candidate->manifest;
     struct manifest_canary_step step = {0};
-    if (work->candidate->row.phase == FLEET_WATCHING) {
+    if (eval->candidate->row.phase == FLEET_WATCHING) {
         return manifest->rollout.watch;
     }
-    return manifest_step_at(manifest, work->deployment.step, &step) ? step.hold : 0;
+    return manifest_step_at(manifest, eval->deployment.step, &step) ? step.hold : 0;
 }
 
-static bool is_in_step(const struct rollout_work *work)
+static bool is_step_running(const struct rollout_evaluation *eval)
 {
-    return work->candidate->row.phase == FLEET_CANARY && work->deployment.step_ms != 0;
+    return eval->candidate->row.phase == FLEET_CANARY && eval->deployment.step_ms != 0;
 }
 
 /* True if the candidate has had too few requests for a verdict. Always false for a service without
  * a port, which receives no requests. */
-static bool has_too_few(const struct rollout_work *work)
+static bool has_low_traffic(const struct rollout_evaluation *eval)
 {
-    return work->advice.verdict == ROLLOUT_TOO_FEW &&
-           work->candidate->manifest->listen != MANIFEST_LISTEN_NONE;
+    return eval->analysis.verdict == ROLLOUT_TOO_FEW &&
+           eval->candidate->manifest->listen != MANIFEST_LISTEN_NONE;
 }
 
-static bool is_held_longest(struct rollout_work *work)
+static bool has_reached_hold_max(struct rollout_evaluation *eval)
 {
-    clk_ns longest = max_u64(hold_of(work), work->candidate->manifest->rollout.hold_max);
-    return rollout_is_past(work, work->deployment.step_ms + rollout_ms(longest));
+    clk_ns longest = max_u64(step_duration(eval), eval->candidate->manifest->rollout.hold_max);
+    return rollout_is_due(eval, eval->deployment.step_ms + rollout_to_ms(longest));
 }
 
-static struct bytes fault_of_requests(struct rollout_work *work)
+static struct bytes find_traffic_failure(struct rollout_evaluation *eval)
 {
-    const struct manifest_rollout *rollout = &work->candidate->manifest->rollout;
-    if (work->deployment.step_ms != 0 && work->advice.verdict == ROLLOUT_FAIL) {
-        return work->advice.verdict_reason.len > 0
-                   ? work->advice.verdict_reason
+    const struct manifest_rollout *rollout = &eval->candidate->manifest->rollout;
+    if (eval->deployment.step_ms != 0 && eval->analysis.verdict == ROLLOUT_FAIL) {
+        return eval->analysis.verdict_reason.len > 0
+                   ? eval->analysis.verdict_reason
                    : BYTES_LITERAL("requests to the release are failing");
     }
     /* A new leader counts requests from zero, so also wait for hold_max after the election. */
-    if (is_in_step(work) && has_too_few(work) && rollout->low_traffic == MANIFEST_ROLLBACK &&
-        is_held_longest(work) &&
-        rollout_is_past(work, work->round->input->led_ms + rollout_ms(rollout->hold_max))) {
+    if (is_step_running(eval) && has_low_traffic(eval) &&
+        rollout->low_traffic == MANIFEST_ROLLBACK && has_reached_hold_max(eval) &&
+        rollout_is_due(eval, eval->round->input->led_ms + rollout_to_ms(rollout->hold_max))) {
         return BYTES_LITERAL("too few requests to evaluate the canary within rollout.hold_max, and "
                              "rollout.low_traffic is rollback");
     }
@@ -391,149 +401,157 @@ static struct bytes fault_of_requests(struct rollout_work *work)
 
 /* True if the candidate has made no progress for rollout.deadline. Waits that the manifest requires
  * do not count, nor does the time before this leader's election. */
-static bool is_overdue(struct rollout_work *work)
+static bool is_rollout_overdue(struct rollout_evaluation *eval)
 {
-    const struct manifest *manifest = work->candidate->manifest;
-    const struct fleet_deployment *deployment = &work->deployment;
-    clk_ms since_ms = max_u64(deployment->progress_ms, work->round->input->led_ms);
+    const struct manifest *manifest = eval->candidate->manifest;
+    const struct fleet_deployment *deployment = &eval->deployment;
+    clk_ms since_ms = max_u64(deployment->progress_ms, eval->round->input->led_ms);
     clk_ms waits_ms = 0;
-    if (is_in_step(work) || work->candidate->row.phase == FLEET_WATCHING) {
-        clk_ns hold = hold_of(work);
-        if (is_in_step(work) && has_too_few(work) &&
+    if (is_step_running(eval) || eval->candidate->row.phase == FLEET_WATCHING) {
+        clk_ns hold = step_duration(eval);
+        if (is_step_running(eval) && has_low_traffic(eval) &&
             manifest->rollout.low_traffic != MANIFEST_WAIT) {
             hold = max_u64(hold, manifest->rollout.hold_max);
         }
-        since_ms = max_u64(since_ms, deployment->step_ms + rollout_ms(hold));
+        since_ms = max_u64(since_ms, deployment->step_ms + rollout_to_ms(hold));
     }
-    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if ((item->release == work->candidate || rollout_is_command(item)) &&
-            rollout_is_alive(item)) {
-            clk_ns own = item->row.role != FLEET_SERVER ? item->release->manifest->test.timeout
-                                                        : manifest->rollout.healthy;
-            waits_ms = max_u64(waits_ms, rollout_ms(own));
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if ((instance->release == eval->candidate || rollout_is_release_command(instance)) &&
+            rollout_is_alive(instance)) {
+            clk_ns own = instance->row.role != FLEET_SERVER
+                             ? instance->release->manifest->test.timeout
+                             : manifest->rollout.healthy;
+            waits_ms = max_u64(waits_ms, rollout_to_ms(own));
         }
     }
-    return rollout_is_past(work, since_ms + waits_ms + rollout_ms(manifest->rollout.deadline));
+    return rollout_is_due(eval, since_ms + waits_ms + rollout_to_ms(manifest->rollout.deadline));
 }
 
-static struct bytes what_holds_up(struct rollout_work *work)
+static struct bytes describe_stall(struct rollout_evaluation *eval)
 {
-    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (item->release == work->candidate && item->row.desired != FLEET_GONE &&
-            !rollout_is_ready(item) && !rollout_has_passed(item)) {
-            return rollout_describe(work, item);
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (instance->release == eval->candidate && instance->row.desired != FLEET_GONE &&
+            !rollout_is_ready(instance) && !rollout_has_passed(instance)) {
+            return rollout_describe(eval, instance);
         }
     }
-    if (is_in_step(work) && work->advice.verdict != ROLLOUT_PASS) {
-        return has_too_few(work) ? BYTES_LITERAL("too few requests to evaluate the canary")
-                                 : BYTES_LITERAL("no request metrics are available for the canary");
+    if (is_step_running(eval) && eval->analysis.verdict != ROLLOUT_PASS) {
+        return has_low_traffic(eval)
+                   ? BYTES_LITERAL("too few requests to evaluate the canary")
+                   : BYTES_LITERAL("no request metrics are available for the canary");
     }
-    return work->deployment.waiting.len > 0
-               ? work->deployment.waiting
+    return eval->deployment.waiting.len > 0
+               ? eval->deployment.waiting
                : BYTES_LITERAL("instances do not stay ready for rollout.healthy");
 }
 
-static struct bytes fault_of_time(struct rollout_work *work)
+static struct bytes find_deadline_failure(struct rollout_evaluation *eval)
 {
-    if (work->candidate->row.phase == FLEET_WATCHING || !is_overdue(work)) {
+    if (eval->candidate->row.phase == FLEET_WATCHING || !is_rollout_overdue(eval)) {
         return BYTES_LITERAL("");
     }
-    struct bytes what = what_holds_up(work);
-    return ROLLOUT_SAY(work, "no progress for %s (rollout.deadline): %.*s",
-                       rollout_span(work, work->candidate->manifest->rollout.deadline),
-                       BYTES_PRINT(what));
+    struct bytes what = describe_stall(eval);
+    return ROLLOUT_FORMAT(eval, "no progress for %s (rollout.deadline): %.*s",
+                          rollout_duration_text(eval, eval->candidate->manifest->rollout.deadline),
+                          BYTES_PRINT(what));
 }
 
-static void judge_candidate(struct rollout_work *work)
+static void check_candidate_failure(struct rollout_evaluation *eval)
 {
-    struct bytes fault = fault_of_servers(work);
-    fault = fault.len > 0 ? fault : fault_of_tests(work);
-    fault = fault.len > 0 ? fault : fault_of_requests(work);
-    fault = fault.len > 0 ? fault : fault_of_time(work);
-    if (fault.len > 0) {
-        fail_candidate(work, fault);
+    struct bytes failure = find_instance_failure(eval);
+    failure = failure.len > 0 ? failure : find_test_failure(eval);
+    failure = failure.len > 0 ? failure : find_traffic_failure(eval);
+    failure = failure.len > 0 ? failure : find_deadline_failure(eval);
+    if (failure.len > 0) {
+        fail_candidate(eval, failure);
     }
 }
 
 /* ---- tests ----------------------------------------------------------------------------------- */
 
-static bool is_ready_by_number(const struct rollout_work *work, uint32_t number)
+static bool is_ready_by_number(const struct rollout_evaluation *eval, uint32_t number)
 {
-    const struct rollout_item *item = work->items;
-    while (item != NULL && item->number != number) {
-        item = item->next;
+    const struct rollout_instance *instance = eval->instances;
+    while (instance != NULL && instance->number != number) {
+        instance = instance->next;
     }
-    return item != NULL && rollout_is_ready(item);
+    return instance != NULL && rollout_is_ready(instance);
 }
 
 /* Discards test attempts that prove nothing: the test's node was lost, or the instance that a smoke
  * test called is no longer ready. */
-static void void_lost_tests(struct rollout_work *work)
+static void discard_lost_tests(struct rollout_evaluation *eval)
 {
-    for (struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (item->release != work->candidate || item->row.role == FLEET_SERVER ||
-            rollout_has_passed(item) || rollout_command_is_lost(item)) {
+    for (struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (instance->release != eval->candidate || instance->row.role == FLEET_SERVER ||
+            rollout_has_passed(instance) || rollout_command_is_lost(instance)) {
             continue;
         }
-        bool is_void = rollout_has_ended(item) ? !rollout_is_to_blame(item) : rollout_is_lost(item);
-        if (is_void || (item->row.role == FLEET_SMOKE && rollout_has_ended(item) &&
-                        !is_ready_by_number(work, item->row.task))) {
-            rollout_wish(work, item, FLEET_GONE);
+        bool is_void = rollout_has_ended(instance) ? !rollout_is_at_fault(instance)
+                                                   : rollout_is_lost(instance);
+        if (is_void || (instance->row.role == FLEET_SMOKE && rollout_has_ended(instance) &&
+                        !is_ready_by_number(eval, instance->row.task))) {
+            rollout_set_desired(eval, instance, FLEET_GONE);
         }
     }
 }
 
 /* Returns the candidate's test instance with this role, or NULL if the test has yet to start. */
-static const struct rollout_item *test_of(const struct rollout_work *work,
-                                          enum fleet_instance_role role)
+static const struct rollout_instance *find_test_instance(const struct rollout_evaluation *eval,
+                                                         enum fleet_instance_role role)
 {
-    const struct rollout_item *item = work->items;
-    while (item != NULL && (item->release != work->candidate || item->row.role != role ||
-                            item->row.desired == FLEET_GONE || rollout_is_command(item))) {
-        item = item->next;
+    const struct rollout_instance *instance = eval->instances;
+    while (instance != NULL &&
+           (instance->release != eval->candidate || instance->row.role != role ||
+            instance->row.desired == FLEET_GONE || rollout_is_release_command(instance))) {
+        instance = instance->next;
     }
-    return item;
+    return instance;
 }
 
-static void follow_gate(struct rollout_work *work)
+static void advance_gate_test(struct rollout_evaluation *eval)
 {
-    const struct rollout_item *gate = test_of(work, FLEET_GATE);
-    const struct manifest *manifest = work->candidate->manifest;
+    const struct rollout_instance *gate = find_test_instance(eval, FLEET_GATE);
+    const struct manifest *manifest = eval->candidate->manifest;
     const bool has_passed = gate != NULL ? rollout_has_passed(gate) : manifest->test.gate.len == 0;
     if (has_passed && manifest->release.len == 0) {
-        leave_gate(work, BYTES_LITERAL("test.gate passed"));
-    } else if (has_passed && !bytes_eq(work->candidate->row.reason, RUNNING_COMMAND)) {
-        enter_phase(work, work->candidate, FLEET_TESTING, RUNNING_COMMAND);
+        finish_testing(eval, BYTES_LITERAL("test.gate passed"));
+    } else if (has_passed && !bytes_eq(eval->candidate->row.reason, RUNNING_COMMAND)) {
+        enter_phase(eval, eval->candidate, FLEET_TESTING, RUNNING_COMMAND);
     } else if (has_passed) {
-        if (rollout_follow_command(work)) {
-            leave_gate(work, BYTES_LITERAL("the release command succeeded"));
+        if (rollout_run_release_command(eval)) {
+            finish_testing(eval, BYTES_LITERAL("the release command succeeded"));
         }
-    } else if (gate == NULL && !rollout_awaits_offers(work, work->candidate)) {
-        const struct fleet_instance like = {.role = FLEET_GATE, .desired = FLEET_HIDDEN};
-        rollout_survey(work, work->candidate, FLEET_GATE);
-        rollout_place(work, work->candidate, &like, NULL);
+    } else if (gate == NULL && !rollout_awaits_node_offers(eval, eval->candidate)) {
+        const struct fleet_instance prototype = {.role = FLEET_GATE, .desired = FLEET_HIDDEN};
+        rollout_prepare_placement(eval, eval->candidate, FLEET_GATE);
+        rollout_place_instance(eval, eval->candidate, &prototype, NULL);
     }
 }
 
 /* Returns whether an instance of the candidate is ready and the smoke test, if there is one, has
  * passed. Starts the smoke test when needed. */
-static bool follow_smoke(struct rollout_work *work)
+static bool advance_smoke_test(struct rollout_evaluation *eval)
 {
-    const struct rollout_item *ready = NULL;
-    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (item->release == work->candidate && item->row.role == FLEET_SERVER &&
-            rollout_is_ready(item)) {
-            ready = item;
+    const struct rollout_instance *ready = NULL;
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (instance->release == eval->candidate && instance->row.role == FLEET_SERVER &&
+            rollout_is_ready(instance)) {
+            ready = instance;
         }
     }
-    if (ready == NULL || work->candidate->manifest->test.smoke.len == 0) {
+    if (ready == NULL || eval->candidate->manifest->test.smoke.len == 0) {
         return ready != NULL;
     }
-    const struct rollout_item *smoke = test_of(work, FLEET_SMOKE);
+    const struct rollout_instance *smoke = find_test_instance(eval, FLEET_SMOKE);
     if (smoke == NULL) {
-        const struct fleet_instance like = {
+        const struct fleet_instance prototype = {
             .role = FLEET_SMOKE, .task = ready->number, .desired = FLEET_HIDDEN};
-        rollout_start(work, work->candidate, ready->machine, &like);
+        rollout_add_instance(eval, eval->candidate, ready->machine, &prototype);
     }
     return smoke != NULL && rollout_has_passed(smoke);
 }
@@ -542,125 +560,131 @@ static bool follow_smoke(struct rollout_work *work)
 
 /* True if all desired instances, or as many as the nodes have capacity for, have been ready long
  * enough. */
-static bool is_complete(const struct rollout_side *side)
+static bool is_group_ready(const struct rollout_instance_group *group)
 {
-    return side->settled >= side->count ||
-           (side->is_full && side->settled > 0 && side->settled == side->fresh);
+    return group->settled >= group->count ||
+           (group->is_full && group->settled > 0 && group->settled == group->fresh);
 }
 
-static void begin_promotion(struct rollout_work *work, struct bytes reason)
+static void begin_promotion(struct rollout_evaluation *eval, struct bytes reason)
 {
-    enter_phase(work, work->candidate, FLEET_PROMOTING, reason);
-    work->deployment.step_ms = work->stable == NULL ? 0 : work->now_ms;
+    enter_phase(eval, eval->candidate, FLEET_PROMOTING, reason);
+    eval->deployment.step_ms = eval->stable == NULL ? 0 : eval->now_ms;
 }
 
 /* Starts the canary step at `index`, or the promotion if no steps are left. The step's timer
  * starts later, when its instances are ready. */
-static void begin_step(struct rollout_work *work, uint32_t place, const char *before)
+static void begin_canary_step(struct rollout_evaluation *eval, uint32_t index, const char *before)
 {
     struct manifest_canary_step step;
-    if (!manifest_step_at(work->candidate->manifest, place, &step)) {
-        begin_promotion(work, bytes_of_str(before));
+    if (!manifest_step_at(eval->candidate->manifest, index, &step)) {
+        begin_promotion(eval, bytes_of_str(before));
         return;
     }
-    enter_phase(work, work->candidate, FLEET_CANARY,
-                ROLLOUT_SAY(work, "%g%% for %s; %s", step.share / 10.0,
-                            rollout_span(work, step.hold), before));
-    work->deployment.step = place;
-    work->deployment.step_ms = 0;
+    enter_phase(eval, eval->candidate, FLEET_CANARY,
+                ROLLOUT_FORMAT(eval, "%g%% for %s; %s", step.share / 10.0,
+                               rollout_duration_text(eval, step.hold), before));
+    eval->deployment.step = index;
+    eval->deployment.step_ms = 0;
 }
 
-static void follow_placing(struct rollout_work *work, const struct rollout_side *side)
+static void advance_placing_phase(struct rollout_evaluation *eval,
+                                  const struct rollout_instance_group *group)
 {
-    if (!follow_smoke(work)) {
+    if (!advance_smoke_test(eval)) {
         return;
     }
-    if (!side->is_canary) {
-        begin_promotion(work, BYTES_LITERAL("the first instance is ready"));
-    } else if (is_complete(side)) {
-        begin_step(work, 0, "the new release is ready for traffic");
+    if (!group->is_canary) {
+        begin_promotion(eval, BYTES_LITERAL("the first instance is ready"));
+    } else if (is_group_ready(group)) {
+        begin_canary_step(eval, 0, "the new release is ready for traffic");
     }
 }
 
-static void follow_step(struct rollout_work *work, const struct rollout_side *side)
+static void advance_canary_step(struct rollout_evaluation *eval,
+                                const struct rollout_instance_group *group)
 {
-    struct fleet_deployment *deployment = &work->deployment;
-    const struct manifest *manifest = work->candidate->manifest;
+    struct fleet_deployment *deployment = &eval->deployment;
+    const struct manifest *manifest = eval->candidate->manifest;
     struct manifest_canary_step step;
-    if (work->service.promoted_release == work->candidate->number ||
+    if (eval->service.promoted_release == eval->candidate->number ||
         !manifest_step_at(manifest, deployment->step, &step)) {
-        begin_promotion(work, BYTES_LITERAL("promoted manually"));
+        begin_promotion(eval, BYTES_LITERAL("promoted manually"));
     } else if (deployment->step_ms == 0) {
-        if (is_complete(side)) {
+        if (is_group_ready(group)) {
             deployment->share = step.share;
-            deployment->step_ms = work->now_ms;
-            deployment->progress_ms = work->now_ms;
+            deployment->step_ms = eval->now_ms;
+            deployment->progress_ms = eval->now_ms;
         }
-    } else if (!rollout_is_past(work, deployment->step_ms + rollout_ms(step.hold)) ||
-               side->settled == 0 || work->advice.verdict == ROLLOUT_UNHEARD) {
+    } else if (!rollout_is_due(eval, deployment->step_ms + rollout_to_ms(step.hold)) ||
+               group->settled == 0 || eval->analysis.verdict == ROLLOUT_NO_DATA) {
         return;
-    } else if (!has_too_few(work)) {
-        begin_step(work, deployment->step + 1, "the previous step passed");
-    } else if (manifest->rollout.low_traffic == MANIFEST_PROMOTE && is_held_longest(work)) {
-        begin_step(work, deployment->step + 1,
-                   "the previous step had too few requests, but no failures");
+    } else if (!has_low_traffic(eval)) {
+        begin_canary_step(eval, deployment->step + 1, "the previous step passed");
+    } else if (manifest->rollout.low_traffic == MANIFEST_PROMOTE && has_reached_hold_max(eval)) {
+        begin_canary_step(eval, deployment->step + 1,
+                          "the previous step had too few requests, but no failures");
     }
 }
 
-static void follow_promotion(struct rollout_work *work, const struct rollout_side *side)
+static void advance_promotion(struct rollout_evaluation *eval,
+                              const struct rollout_instance_group *group)
 {
-    if (side->replaced > 0) {
-        work->deployment.progress_ms = work->now_ms;
+    if (group->replaced > 0) {
+        eval->deployment.progress_ms = eval->now_ms;
     }
-    if (side->stale > 0 || !is_complete(side)) {
+    if (group->stale > 0 || !is_group_ready(group)) {
         return;
     }
-    if (is_watched(work)) {
-        enter_phase(work, work->candidate, FLEET_WATCHING,
-                    ROLLOUT_SAY(work, "receiving all traffic; monitoring for %s",
-                                rollout_span(work, work->candidate->manifest->rollout.watch)));
-        work->deployment.step_ms = work->now_ms;
+    if (needs_monitoring(eval)) {
+        enter_phase(
+            eval, eval->candidate, FLEET_WATCHING,
+            ROLLOUT_FORMAT(eval, "receiving all traffic; monitoring for %s",
+                           rollout_duration_text(eval, eval->candidate->manifest->rollout.watch)));
+        eval->deployment.step_ms = eval->now_ms;
     } else {
         end_candidate(
-            work, FLEET_STABLE,
-            ROLLOUT_SAY(work, "%u of %u instances became ready", side->settled, side->count));
+            eval, FLEET_STABLE,
+            ROLLOUT_FORMAT(eval, "%u of %u instances became ready", group->settled, group->count));
     }
 }
 
-static void follow_watch(struct rollout_work *work)
+static void advance_monitoring(struct rollout_evaluation *eval)
 {
-    if (!is_watched(work)) {
-        end_candidate(work, FLEET_STABLE, BYTES_LITERAL("monitoring was ended manually"));
-    } else if (!rollout_is_past(work, work->deployment.step_ms + rollout_ms(hold_of(work)))) {
+    if (!needs_monitoring(eval)) {
+        end_candidate(eval, FLEET_STABLE, BYTES_LITERAL("monitoring was ended manually"));
+    } else if (!rollout_is_due(eval,
+                               eval->deployment.step_ms + rollout_to_ms(step_duration(eval)))) {
         return;
-    } else if (work->advice.verdict != ROLLOUT_UNHEARD) {
-        end_candidate(work, FLEET_STABLE,
+    } else if (eval->analysis.verdict != ROLLOUT_NO_DATA) {
+        end_candidate(eval, FLEET_STABLE,
                       BYTES_LITERAL("no failures during the monitoring period"));
-    } else if (is_overdue(work)) {
+    } else if (is_rollout_overdue(eval)) {
         end_candidate(
-            work, FLEET_STABLE,
+            eval, FLEET_STABLE,
             BYTES_LITERAL(
                 "no crashes during the monitoring period; request metrics were unavailable"));
     }
 }
 
-static void advance_candidate(struct rollout_work *work, const struct rollout_side *side)
+static void advance_candidate(struct rollout_evaluation *eval,
+                              const struct rollout_instance_group *group)
 {
-    switch (work->candidate->row.phase) {
+    switch (eval->candidate->row.phase) {
     case FLEET_TESTING:
-        follow_gate(work);
+        advance_gate_test(eval);
         break;
     case FLEET_PLACING:
-        follow_placing(work, side);
+        advance_placing_phase(eval, group);
         break;
     case FLEET_CANARY:
-        follow_step(work, side);
+        advance_canary_step(eval, group);
         break;
     case FLEET_PROMOTING:
-        follow_promotion(work, side);
+        advance_promotion(eval, group);
         break;
     default:
-        follow_watch(work);
+        advance_monitoring(eval);
     }
 }
 
@@ -668,106 +692,108 @@ static void advance_candidate(struct rollout_work *work, const struct rollout_si
 
 /* Returns the desired canary instances for the current step. If the manifest has no steps, the
  * first batch acts as the canary. */
-static struct rollout_side canary_side(const struct rollout_work *work, uint32_t count)
+static struct rollout_instance_group desired_canary_group(const struct rollout_evaluation *eval,
+                                                          uint32_t count)
 {
-    const struct manifest *manifest = work->candidate->manifest;
+    const struct manifest *manifest = eval->candidate->manifest;
     struct manifest_canary_step step;
-    bool has_step = manifest_step_at(manifest, work->deployment.step, &step);
-    return (struct rollout_side){
-        .release = work->candidate,
+    bool has_step = manifest_step_at(manifest, eval->deployment.step, &step);
+    return (struct rollout_instance_group){
+        .release = eval->candidate,
         .count = (uint32_t)max_u64(
-            rollout_part(count, has_step ? step.share : manifest->rollout.batch), 1),
-        .wish = work->candidate->row.phase == FLEET_CANARY ? FLEET_SERVING : FLEET_HIDDEN,
+            rollout_share_of_count(count, has_step ? step.share : manifest->rollout.batch), 1),
+        .desired = eval->candidate->row.phase == FLEET_CANARY ? FLEET_SERVING : FLEET_HIDDEN,
         .is_canary = true,
-        .promised = count,
+        .service_count = count,
     };
 }
 
-static struct rollout_side leading_side(const struct rollout_work *work)
+static struct rollout_instance_group desired_main_group(const struct rollout_evaluation *eval)
 {
-    struct rollout_side side = {.release = leading_release(work), .wish = FLEET_SERVING};
-    if (side.release == NULL || work->service.stopped) {
-        return side;
+    struct rollout_instance_group group = {.release = main_release(eval), .desired = FLEET_SERVING};
+    if (group.release == NULL || eval->service.stopped) {
+        return group;
     }
-    side.count = work->deployment.count;
-    if (side.release == work->candidate) {
-        bool is_unsmoked =
-            side.release->row.phase == FLEET_PLACING && side.release->manifest->test.smoke.len > 0;
+    group.count = eval->deployment.count;
+    if (group.release == eval->candidate) {
+        bool awaits_smoke_test = group.release->row.phase == FLEET_PLACING &&
+                                 group.release->manifest->test.smoke.len > 0;
         /* A service that is scaled to zero gets one instance, so that the new release can be
          * tested. */
-        side.count = (uint32_t)max_u64(side.count, is_being_tried(work));
-        side.wish = is_unsmoked ? FLEET_HIDDEN : FLEET_SERVING;
-        side.keeps_warm = is_watched(work);
-        side.is_urgent = is_proven(work, side.release);
-    } else if (has_canaries(work)) {
-        side.beside = work->candidate;
+        group.count = (uint32_t)max_u64(group.count, is_candidate_on_trial(eval));
+        group.desired = awaits_smoke_test ? FLEET_HIDDEN : FLEET_SERVING;
+        group.keeps_warm = needs_monitoring(eval);
+        group.is_urgent = has_run_before(eval, group.release);
+    } else if (has_canaries(eval)) {
+        group.other_release = eval->candidate;
     }
-    side.promised = side.count;
-    return side;
+    group.service_count = group.count;
+    return group;
 }
 
 /* Sets the traffic split and the request queueing limits that the gateways use. Instances of a
  * failed or rolled-back release receive requests only while no other instance is up. */
-static void follow_gateways(struct rollout_work *work)
+static void update_traffic_split(struct rollout_evaluation *eval)
 {
-    struct fleet_deployment *deployment = &work->deployment;
-    const struct rollout_release *leading = leading_release(work);
+    struct fleet_deployment *deployment = &eval->deployment;
+    const struct rollout_release *leading = main_release(eval);
     bool may_come = leading != NULL && leading->manifest->listen != MANIFEST_LISTEN_NONE &&
-                    !work->service.stopped && !(work->service.pinned && work->service.count == 0);
+                    !eval->service.stopped && !(eval->service.pinned && eval->service.count == 0);
     deployment->held = may_come ? leading->manifest->scale.held : 0;
     deployment->hold_ms =
-        may_come ? (uint32_t)min_u64(rollout_ms(leading->manifest->scale.hold), UINT32_MAX) : 0;
-    if (work->candidate != NULL && work->candidate->row.phase == FLEET_CANARY) {
-        deployment->weighted = work->candidate->number;
+        may_come ? (uint32_t)min_u64(rollout_to_ms(leading->manifest->scale.hold), UINT32_MAX) : 0;
+    if (eval->candidate != NULL && eval->candidate->row.phase == FLEET_CANARY) {
+        deployment->weighted = eval->candidate->number;
         return;
     }
     deployment->share = 0;
     deployment->weighted = 0;
-    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        uint32_t phase = item->release->row.phase;
-        if (item->row.role == FLEET_SERVER && !rollout_has_ended(item) && !rollout_is_lost(item) &&
-            (phase == FLEET_FAILED || phase == FLEET_ROLLED_BACK)) {
-            deployment->weighted = (uint32_t)max_u64(deployment->weighted, item->row.release);
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        uint32_t phase = instance->release->row.phase;
+        if (instance->row.role == FLEET_SERVER && !rollout_has_ended(instance) &&
+            !rollout_is_lost(instance) && (phase == FLEET_FAILED || phase == FLEET_ROLLED_BACK)) {
+            deployment->weighted = (uint32_t)max_u64(deployment->weighted, instance->row.release);
         }
     }
     /* Set the canary's share to 0 in advance, so that a gateway knows about the canary before it
      * appears in the registry. */
-    if (deployment->weighted == 0 && has_canaries(work)) {
-        deployment->weighted = work->candidate->number;
+    if (deployment->weighted == 0 && has_canaries(eval)) {
+        deployment->weighted = eval->candidate->number;
     }
 }
 
-void rollout_follow_releases(struct rollout_work *work)
+void rollout_advance_releases(struct rollout_evaluation *eval)
 {
-    for (struct rollout_release *next = next_submitted(work); next != NULL;
-         next = next_submitted(work)) {
-        take_up(work, next);
+    for (struct rollout_release *next = next_submitted_release(eval); next != NULL;
+         next = next_submitted_release(eval)) {
+        begin_rollout(eval, next);
     }
-    if (work->candidate != NULL && work->service.stopped) {
+    if (eval->candidate != NULL && eval->service.stopped) {
         bool is_done =
-            work->candidate->row.phase == FLEET_WATCHING || is_proven(work, work->candidate);
-        end_candidate(work, is_done ? FLEET_STABLE : FLEET_FAILED,
+            eval->candidate->row.phase == FLEET_WATCHING || has_run_before(eval, eval->candidate);
+        end_candidate(eval, is_done ? FLEET_STABLE : FLEET_FAILED,
                       BYTES_LITERAL("the service was stopped before the rollout finished"));
     }
-    if (leading_release(work) != NULL && !work->service.stopped) {
-        ask_advice(work);
+    if (main_release(eval) != NULL && !eval->service.stopped) {
+        request_analysis(eval);
     }
-    if (work->candidate != NULL) {
-        void_lost_tests(work);
-        judge_candidate(work);
+    if (eval->candidate != NULL) {
+        discard_lost_tests(eval);
+        check_candidate_failure(eval);
     }
-    if (leading_release(work) != NULL) {
-        follow_count(work, leading_release(work)->manifest);
+    if (main_release(eval) != NULL) {
+        update_instance_count(eval, main_release(eval)->manifest);
     }
-    struct rollout_side leading = leading_side(work);
-    struct rollout_side canary = {0};
-    if (leading.beside != NULL) {
-        canary = canary_side(work, leading.count);
-        rollout_keep(work, &canary);
+    struct rollout_instance_group leading = desired_main_group(eval);
+    struct rollout_instance_group canary = {0};
+    if (leading.other_release != NULL) {
+        canary = desired_canary_group(eval, leading.count);
+        rollout_reconcile_group(eval, &canary);
     }
-    rollout_keep(work, &leading);
-    if (work->candidate != NULL) {
-        advance_candidate(work, canary.is_canary ? &canary : &leading);
+    rollout_reconcile_group(eval, &leading);
+    if (eval->candidate != NULL) {
+        advance_candidate(eval, canary.is_canary ? &canary : &leading);
     }
-    follow_gateways(work);
+    update_traffic_split(eval);
 }

@@ -8,48 +8,51 @@
  *   3. It waits for the command of an earlier release to end. */
 #include "rollout/rollout_priv.h"
 
-bool rollout_is_command(const struct rollout_item *item)
+bool rollout_is_release_command(const struct rollout_instance *instance)
 {
-    return fleet_is_release_command(item->row.role, item->row.task);
+    return fleet_is_release_command(instance->row.role, instance->row.task);
 }
 
-bool rollout_command_may_finish(const struct rollout_work *work, const struct rollout_item *item)
+bool rollout_command_may_finish(const struct rollout_evaluation *eval,
+                                const struct rollout_instance *instance)
 {
-    return rollout_is_command(item) && rollout_is_alive(item) && !work->service.stopped &&
-           item->report.state != FLEET_FETCHING;
+    return rollout_is_release_command(instance) && rollout_is_alive(instance) &&
+           !eval->service.stopped && instance->report.state != FLEET_FETCHING;
 }
 
-bool rollout_command_is_lost(const struct rollout_item *item)
+bool rollout_command_is_lost(const struct rollout_instance *instance)
 {
-    if (!rollout_is_command(item) || item->row.desired == FLEET_GONE) {
+    if (!rollout_is_release_command(instance) || instance->row.desired == FLEET_GONE) {
         return false;
     }
-    return rollout_has_ended(item) ? !rollout_is_to_blame(item) && !rollout_cannot_start(item)
-                                   : rollout_is_lost(item);
+    return rollout_has_ended(instance)
+               ? !rollout_is_at_fault(instance) && !rollout_cannot_start(instance)
+               : rollout_is_lost(instance);
 }
 
-bool rollout_follow_command(struct rollout_work *work)
+bool rollout_run_release_command(struct rollout_evaluation *eval)
 {
-    const struct fleet_instance like = {
+    const struct fleet_instance prototype = {
         .role = FLEET_GATE, .task = FLEET_GATE_RELEASE, .desired = FLEET_HIDDEN};
-    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (!rollout_is_command(item)) {
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (!rollout_is_release_command(instance)) {
             continue;
         }
-        if (item->release == work->candidate && item->row.desired != FLEET_GONE) {
-            return rollout_has_passed(item);
+        if (instance->release == eval->candidate && instance->row.desired != FLEET_GONE) {
+            return rollout_has_passed(instance);
         }
-        if (rollout_may_run(work, item)) {
-            rollout_wait_for(
-                work, ROLLOUT_SAY(work, "waiting for the release command of release %u to end",
-                                  item->row.release));
+        if (rollout_may_be_running(eval, instance)) {
+            rollout_set_wait_reason(
+                eval, ROLLOUT_FORMAT(eval, "waiting for the release command of release %u to end",
+                                     instance->row.release));
             return false;
         }
     }
-    if (!rollout_awaits_offers(work, work->candidate)) {
+    if (!rollout_awaits_node_offers(eval, eval->candidate)) {
         /* As for a task, placement admits only the node that has the service's volumes. */
-        rollout_survey(work, work->candidate, FLEET_TASK);
-        rollout_place(work, work->candidate, &like, NULL);
+        rollout_prepare_placement(eval, eval->candidate, FLEET_TASK);
+        rollout_place_instance(eval, eval->candidate, &prototype, NULL);
     }
     return false;
 }

@@ -1,7 +1,7 @@
-/* Keeps a group of instances (struct rollout_side) at its desired count. Promotion, rollback,
- * restart, drain and scaling all follow one rule: up-to-date ("fresh") instances start, up to one
- * batch above the count, and one outdated ("stale") instance stops for each fresh instance that has
- * been ready long enough.
+/* Keeps a group of instances (struct rollout_instance_group) at its desired count. Promotion,
+ * rollback, restart, drain and scaling all follow one rule: up-to-date ("fresh") instances start,
+ * up to one batch above the count, and one outdated ("stale") instance stops for each fresh
+ * instance that has been ready long enough.
  *
  * An instance that is up is therefore never stopped if fewer than the desired count would remain,
  * with two exceptions:
@@ -17,12 +17,12 @@ enum {
     SETTLE_ALONE_MS = 1000,
     /* delay before rescheduling an instance that used up its restart budget; doubles with each
      * consecutive rescheduling */
-    MOVE_SPENT_MS = 30000,
-    MOVE_UNSTARTED_MS = 1000,
-    MOVE_LONGEST_MS = 10 * 60000
+    RESCHEDULE_CRASHED_MS = 30000,
+    RESCHEDULE_UNSTARTED_MS = 1000,
+    RESCHEDULE_MAX_MS = 10 * 60000
 };
 
-enum server_kind {
+enum instance_class {
     SERVER_OTHER, /* stopped, or not part of this group of instances */
     SERVER_FRESH,
     SERVER_STALE,
@@ -32,209 +32,232 @@ enum server_kind {
 };
 
 /* The state of one call of rollout_reconcile_group. */
-struct keeping {
-    struct rollout_work *work;
-    struct rollout_side *side;
-    uint32_t of[SERVER_KINDS];
+struct reconciliation {
+    struct rollout_evaluation *eval;
+    struct rollout_instance_group *group;
+    uint32_t counts[SERVER_KINDS];
     uint32_t warm_max;
     uint32_t batch;
     bool is_urgent;
     bool is_exclusive; /* true if the release, or a release that it replaces, is single */
 };
 
-static uint32_t short_of(uint32_t count, uint32_t there)
+static uint32_t shortfall(uint32_t count, uint32_t there)
 {
     return count > there ? count - there : 0;
 }
 
-static void set_kind(struct keeping *k, struct rollout_item *item, enum server_kind kind)
+static void set_instance_class(struct reconciliation *k, struct rollout_instance *instance,
+                               enum instance_class kind)
 {
-    k->of[item->kind]--;
-    k->of[kind]++;
-    item->kind = (uint8_t)kind;
+    k->counts[instance->kind]--;
+    k->counts[kind]++;
+    instance->kind = (uint8_t)kind;
 }
 
-static void stop_server(struct keeping *k, struct rollout_item *item)
+static void stop_instance(struct reconciliation *k, struct rollout_instance *instance)
 {
-    rollout_wish(k->work, item, FLEET_GONE);
-    set_kind(k, item, SERVER_OTHER);
+    rollout_set_desired(k->eval, instance, FLEET_GONE);
+    set_instance_class(k, instance, SERVER_OTHER);
 }
 
-static bool predates_restart(const struct rollout_work *work, const struct rollout_item *item)
+static bool predates_restart(const struct rollout_evaluation *eval,
+                             const struct rollout_instance *instance)
 {
-    return item->was != FLEET_DESIRED_STATES && item->row.created_index < work->service.restarted;
+    return instance->old_desired != FLEET_DESIRED_STATES &&
+           instance->row.created_index < eval->service.restarted;
 }
 
-static bool may_be_warm(const struct keeping *k, const struct rollout_item *item)
+static bool can_be_warm_standby(const struct reconciliation *k,
+                                const struct rollout_instance *instance)
 {
-    return item->release == k->work->stable && k->of[SERVER_WARM] < k->warm_max &&
-           rollout_is_alive(item) && !item->machine->is_draining &&
-           !predates_restart(k->work, item);
+    return instance->release == k->eval->stable && k->counts[SERVER_WARM] < k->warm_max &&
+           rollout_is_alive(instance) && !instance->machine->is_draining &&
+           !predates_restart(k->eval, instance);
 }
 
 /* ---- classifying instances ------------------------------------------------------------------- */
 
-static bool is_of_side(const struct rollout_side *side, const struct rollout_item *item)
+static bool belongs_to_group(const struct rollout_instance_group *group,
+                             const struct rollout_instance *instance)
 {
-    return item->row.role == FLEET_SERVER && item->row.desired != FLEET_GONE &&
-           !rollout_is_replacement(&item->row) &&
-           (side->is_canary ? item->release == side->release : item->release != side->beside);
+    return instance->row.role == FLEET_SERVER && instance->row.desired != FLEET_GONE &&
+           !rollout_is_replacement(&instance->row) &&
+           (group->is_canary ? instance->release == group->release
+                             : instance->release != group->other_release);
 }
 
 /* Classifies an instance of the group. Returns SERVER_OTHER if the instance is of no further
  * use. */
-static enum server_kind kind_of_server(const struct keeping *k, const struct rollout_item *item)
+static enum instance_class classify_instance(const struct reconciliation *k,
+                                             const struct rollout_instance *instance)
 {
-    bool is_current = item->release == k->side->release && !predates_restart(k->work, item);
-    if (rollout_has_ended(item)) {
+    bool is_current =
+        instance->release == k->group->release && !predates_restart(k->eval, instance);
+    if (rollout_has_ended(instance)) {
         /* A failed instance still counts as fresh: until it is rescheduled, or permanently if it
          * must not be restarted. */
-        return is_current && (item->report.state == FLEET_GIVEN_UP || rollout_is_to_blame(item))
+        return is_current &&
+                       (instance->report.state == FLEET_GIVEN_UP || rollout_is_at_fault(instance))
                    ? SERVER_FRESH
                    : SERVER_OTHER;
     }
-    if (item->machine == NULL) {
+    if (instance->machine == NULL) {
         return SERVER_OTHER;
     }
     /* An instance with volumes can run on no other node, so it stays whatever its node does. */
-    if (is_current &&
-        (rollout_has_volumes(item) || (!rollout_is_lost(item) && !item->machine->is_draining))) {
+    if (is_current && (rollout_has_volumes(instance) ||
+                       (!rollout_is_lost(instance) && !instance->machine->is_draining))) {
         return SERVER_FRESH;
     }
-    if (item->row.desired == FLEET_HIDDEN) {
-        return may_be_warm(k, item) ? SERVER_WARM : SERVER_OTHER;
+    if (instance->row.desired == FLEET_HIDDEN) {
+        return can_be_warm_standby(k, instance) ? SERVER_WARM : SERVER_OTHER;
     }
-    return rollout_is_lost(item) && !k->is_exclusive ? SERVER_LOST : SERVER_STALE;
+    return rollout_is_lost(instance) && !k->is_exclusive ? SERVER_LOST : SERVER_STALE;
 }
 
 /* Reassigns an instance to the group's release if both have the same hash, since the process would
  * be identical. A canary adopts no instances, so that it is evaluated only on its own instances. */
-static void adopt_server(const struct keeping *k, struct rollout_item *item)
+static void adopt_identical_instance(const struct reconciliation *k,
+                                     struct rollout_instance *instance)
 {
-    struct rollout_release *release = k->side->release;
-    if (release != NULL && item->release != release && !rollout_has_ended(item) &&
-        (release == k->work->stable || k->side->is_urgent) &&
-        bytes_eq(item->release->row.hash, release->row.hash)) {
-        item->release = release;
-        item->row.release = release->number;
-        item->is_changed = true;
+    struct rollout_release *release = k->group->release;
+    if (release != NULL && instance->release != release && !rollout_has_ended(instance) &&
+        (release == k->eval->stable || k->group->is_urgent) &&
+        bytes_eq(instance->release->row.hash, release->row.hash)) {
+        instance->release = release;
+        instance->row.release = release->number;
+        instance->is_changed = true;
     }
 }
 
-static void sort_servers(struct keeping *k)
+static void classify_instances(struct reconciliation *k)
 {
-    struct rollout_side *side = k->side;
-    for (struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
-        item->kind = SERVER_OTHER;
-        k->of[SERVER_OTHER]++;
-        if (is_of_side(side, item) && !rollout_has_ended(item)) {
-            adopt_server(k, item);
+    struct rollout_instance_group *group = k->group;
+    for (struct rollout_instance *instance = k->eval->instances; instance != NULL;
+         instance = instance->next) {
+        instance->kind = SERVER_OTHER;
+        k->counts[SERVER_OTHER]++;
+        if (belongs_to_group(group, instance) && !rollout_has_ended(instance)) {
+            adopt_identical_instance(k, instance);
             k->is_exclusive =
-                k->is_exclusive || manifest_is_single_instance(item->release->manifest);
+                k->is_exclusive || manifest_is_single_instance(instance->release->manifest);
         }
     }
-    for (struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
-        if (!is_of_side(side, item)) {
+    for (struct rollout_instance *instance = k->eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (!belongs_to_group(group, instance)) {
             continue;
         }
-        set_kind(k, item, kind_of_server(k, item));
-        if (item->kind == SERVER_OTHER) {
-            stop_server(k, item);
-        } else if (item->kind == SERVER_FRESH && side->wish == FLEET_SERVING &&
-                   !rollout_has_ended(item)) {
-            rollout_wish(k->work, item, FLEET_SERVING);
-        } else if (item->kind == SERVER_STALE && side->release != NULL) {
-            k->is_urgent = k->is_urgent || item->release->row.phase > FLEET_STABLE;
-            if (item->release != side->release || predates_restart(k->work, item)) {
-                k->batch = rollout_part(side->count, side->release->manifest->rollout.batch);
+        set_instance_class(k, instance, classify_instance(k, instance));
+        if (instance->kind == SERVER_OTHER) {
+            stop_instance(k, instance);
+        } else if (instance->kind == SERVER_FRESH && group->desired == FLEET_SERVING &&
+                   !rollout_has_ended(instance)) {
+            rollout_set_desired(k->eval, instance, FLEET_SERVING);
+        } else if (instance->kind == SERVER_STALE && group->release != NULL) {
+            k->is_urgent = k->is_urgent || instance->release->row.phase > FLEET_STABLE;
+            if (instance->release != group->release || predates_restart(k->eval, instance)) {
+                k->batch =
+                    rollout_share_of_count(group->count, group->release->manifest->rollout.batch);
             }
         }
     }
-    k->batch = (uint32_t)max_u64(k->is_urgent ? side->count : k->batch, 1);
+    k->batch = (uint32_t)max_u64(k->is_urgent ? group->count : k->batch, 1);
 }
 
-static uint32_t count_settled(const struct keeping *k)
+static uint32_t count_settled_instances(const struct reconciliation *k)
 {
-    const struct rollout_side *side = k->side;
-    clk_ms settle_ms = k->is_urgent ? 0 : rollout_ms(side->release->manifest->rollout.healthy);
-    if (k->of[SERVER_STALE] == 0 && !side->is_canary) {
+    const struct rollout_instance_group *group = k->group;
+    clk_ms settle_ms = k->is_urgent ? 0 : rollout_to_ms(group->release->manifest->rollout.healthy);
+    if (k->counts[SERVER_STALE] == 0 && !group->is_canary) {
         settle_ms = min_u64(settle_ms, SETTLE_ALONE_MS);
     }
     uint32_t settled = 0;
-    for (const struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
-        settled += item->kind == SERVER_FRESH &&
-                   (side->wish == FLEET_SERVING ? rollout_is_up(item) : rollout_is_ready(item)) &&
-                   (settle_ms == 0 || rollout_is_past(k->work, item->report.state_ms + settle_ms));
+    for (const struct rollout_instance *instance = k->eval->instances; instance != NULL;
+         instance = instance->next) {
+        settled +=
+            instance->kind == SERVER_FRESH &&
+            (group->desired == FLEET_SERVING ? rollout_is_serving(instance)
+                                             : rollout_is_ready(instance)) &&
+            (settle_ms == 0 || rollout_is_due(k->eval, instance->report.state_ms + settle_ms));
     }
     return settled;
 }
 
 /* ---- rescheduling failed instances ----------------------------------------------------------- */
 
-static bool is_to_move(const struct rollout_item *item)
+static bool needs_rescheduling(const struct rollout_instance *instance)
 {
-    return item->kind == SERVER_FRESH && rollout_has_ended(item) &&
-           (item->report.state == FLEET_GIVEN_UP ||
-            item->release->manifest->restart.when == MANIFEST_ALWAYS);
+    return instance->kind == SERVER_FRESH && rollout_has_ended(instance) &&
+           (instance->report.state == FLEET_GIVEN_UP ||
+            instance->release->manifest->restart.when == MANIFEST_ALWAYS);
 }
 
 /* Stops a failed instance once its backoff has elapsed, so that it is rescheduled; returns true if
  * it did. `is_trial` means that this instance is retried alone, ahead of the other failed
  * instances. */
-static bool move_when_due(struct keeping *k, struct rollout_item *item, bool is_trial)
+static bool reschedule_when_due(struct reconciliation *k, struct rollout_instance *instance,
+                                bool is_trial)
 {
-    struct fleet_deployment *deployment = &k->work->deployment;
-    clk_ms calm_ms = rollout_ms(item->release->manifest->restart.within) + MOVE_LONGEST_MS;
-    uint32_t moves =
-        item->report.state_ms > deployment->rescheduled_ms + calm_ms ? 0 : deployment->reschedules;
+    struct fleet_deployment *deployment = &k->eval->deployment;
+    clk_ms reset_ms =
+        rollout_to_ms(instance->release->manifest->restart.within) + RESCHEDULE_MAX_MS;
+    uint32_t moves = instance->report.state_ms > deployment->rescheduled_ms + reset_ms
+                         ? 0
+                         : deployment->reschedules;
     /* Instances that already existed at the last rescheduling are part of the same failure, and do
      * not increase the backoff. */
-    bool is_next = is_trial || moves == 0 || item->row.desired_ms >= deployment->rescheduled_ms;
-    clk_ms first_ms = rollout_cannot_start(item) ? MOVE_UNSTARTED_MS : MOVE_SPENT_MS;
+    bool is_next = is_trial || moves == 0 || instance->row.desired_ms >= deployment->rescheduled_ms;
+    clk_ms first_ms =
+        rollout_cannot_start(instance) ? RESCHEDULE_UNSTARTED_MS : RESCHEDULE_CRASHED_MS;
     clk_ms wait_ms = first_ms << min_u64(is_next ? moves : moves - 1, 10);
-    clk_ms when_ms = max_u64(item->report.state_ms, is_trial ? deployment->rescheduled_ms : 0) +
-                     min_u64(wait_ms, MOVE_LONGEST_MS);
-    if (!rollout_is_past(k->work, when_ms)) {
-        if (k->work->waiting.len == 0) {
+    clk_ms when_ms = max_u64(instance->report.state_ms, is_trial ? deployment->rescheduled_ms : 0) +
+                     min_u64(wait_ms, RESCHEDULE_MAX_MS);
+    if (!rollout_is_due(k->eval, when_ms)) {
+        if (k->eval->waiting.len == 0) {
             char when[25];
-            text_utc(when_ms + (clk_ms)k->work->round->input->date_offset_ms, when);
-            struct bytes what = rollout_describe(k->work, item);
-            k->work->waiting =
-                ROLLOUT_SAY(k->work, "rescheduling at %s: %.*s", when, BYTES_PRINT(what));
+            text_utc(when_ms + (clk_ms)k->eval->round->input->date_offset_ms, when);
+            struct bytes what = rollout_describe(k->eval, instance);
+            k->eval->waiting =
+                ROLLOUT_FORMAT(k->eval, "rescheduling at %s: %.*s", when, BYTES_PRINT(what));
         }
         return false;
     }
     if (is_next) {
         deployment->reschedules = moves + 1;
-        deployment->rescheduled_ms = k->work->now_ms;
+        deployment->rescheduled_ms = k->eval->now_ms;
     }
-    stop_server(k, item);
+    stop_instance(k, instance);
     return true;
 }
 
 /* Reschedules failed instances. If most instances have given up, a shared dependency is probably
  * down. In that case one instance is retried at a time, and the others follow once an instance has
  * become ready. */
-static void move_failed(struct keeping *k)
+static void reschedule_failed_instances(struct reconciliation *k)
 {
     uint32_t spent = 0;
     clk_ms ready_ms = 0;
-    for (const struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
-        spent += is_to_move(item) && !rollout_cannot_start(item);
+    for (const struct rollout_instance *instance = k->eval->instances; instance != NULL;
+         instance = instance->next) {
+        spent += needs_rescheduling(instance) && !rollout_cannot_start(instance);
     }
-    bool is_storm = spent > 1 && spent * 2 > k->of[SERVER_FRESH];
-    for (const struct rollout_item *item = k->work->items; is_storm && item != NULL;
-         item = item->next) {
-        clk_ms healthy_ms = rollout_ms(item->release->manifest->rollout.healthy);
-        if (item->kind == SERVER_FRESH && rollout_is_ready(item) &&
-            rollout_is_past(k->work, item->report.state_ms + healthy_ms)) {
-            ready_ms = max_u64(ready_ms, item->report.state_ms);
+    bool is_storm = spent > 1 && spent * 2 > k->counts[SERVER_FRESH];
+    for (const struct rollout_instance *instance = k->eval->instances; is_storm && instance != NULL;
+         instance = instance->next) {
+        clk_ms healthy_ms = rollout_to_ms(instance->release->manifest->rollout.healthy);
+        if (instance->kind == SERVER_FRESH && rollout_is_ready(instance) &&
+            rollout_is_due(k->eval, instance->report.state_ms + healthy_ms)) {
+            ready_ms = max_u64(ready_ms, instance->report.state_ms);
         }
     }
     bool has_trial = false;
-    for (struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
-        bool is_trial = is_storm && item->report.state_ms >= ready_ms;
-        if (is_to_move(item) && !(is_trial && has_trial) && move_when_due(k, item, is_trial)) {
+    for (struct rollout_instance *instance = k->eval->instances; instance != NULL;
+         instance = instance->next) {
+        bool is_trial = is_storm && instance->report.state_ms >= ready_ms;
+        if (needs_rescheduling(instance) && !(is_trial && has_trial) &&
+            reschedule_when_due(k, instance, is_trial)) {
             has_trial = has_trial || is_trial;
         }
     }
@@ -242,88 +265,94 @@ static void move_failed(struct keeping *k)
 
 /* ---- removing instances ---------------------------------------------------------------------- */
 
-static void retire_server(struct keeping *k, struct rollout_item *item)
+static void retire_instance(struct reconciliation *k, struct rollout_instance *instance)
 {
-    k->side->replaced += item->kind == SERVER_STALE;
-    if (item->kind == SERVER_STALE && rollout_is_ready(item) && may_be_warm(k, item)) {
-        rollout_wish(k->work, item, FLEET_HIDDEN);
-        set_kind(k, item, SERVER_WARM);
+    k->group->replaced += instance->kind == SERVER_STALE;
+    if (instance->kind == SERVER_STALE && rollout_is_ready(instance) &&
+        can_be_warm_standby(k, instance)) {
+        rollout_set_desired(k->eval, instance, FLEET_HIDDEN);
+        set_instance_class(k, instance, SERVER_WARM);
     } else {
-        stop_server(k, item);
+        stop_instance(k, instance);
     }
 }
 
 /* Removes instances of `kind` from the most crowded nodes until `left` remain, so that the
  * remaining instances are spread as evenly as possible. */
-static void shed_by_crowd(struct keeping *k, enum server_kind kind, uint32_t left)
+static void remove_from_crowded_nodes(struct reconciliation *k, enum instance_class kind,
+                                      uint32_t left)
 {
-    struct rollout_round *round = k->work->round;
+    struct rollout_planning_round *round = k->eval->round;
     for (size_t i = 0; i < round->machine_count; i++) {
         round->nodes[i] = (struct place_node){.offer = &round->machines[i].offer};
-        round->machines[i].cursor = k->work->items;
+        round->machines[i].cursor = k->eval->instances;
     }
-    for (const struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
-        if (item->kind == kind) {
-            round->nodes[item->machine - round->machines].peers++;
+    for (const struct rollout_instance *instance = k->eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (instance->kind == kind) {
+            round->nodes[instance->machine - round->machines].peers++;
         }
     }
-    place_evaluate_labels(round->nodes, round->machine_count, k->side->release->manifest);
-    while (k->of[kind] > left) {
+    place_evaluate_labels(round->nodes, round->machine_count, k->group->release->manifest);
+    while (k->counts[kind] > left) {
         struct place_node *node = place_most_crowded_node(round->nodes, round->machine_count);
         struct rollout_machine *machine = &round->machines[node - round->nodes];
         while (machine->cursor->kind != kind || machine->cursor->machine != machine) {
             machine->cursor = machine->cursor->next;
         }
-        retire_server(k, machine->cursor);
+        retire_instance(k, machine->cursor);
         node->peers--;
     }
 }
 
 /* Removes instances of `kind` until `left` remain. Instances that are up are removed last. */
-static void shed_servers(struct keeping *k, enum server_kind kind, uint32_t left)
+static void remove_excess_instances(struct reconciliation *k, enum instance_class kind,
+                                    uint32_t left)
 {
     for (int pass = 0; pass < 2; pass++) {
-        for (struct rollout_item *item = k->work->items; item != NULL && k->of[kind] > left;
-             item = item->next) {
-            if (item->kind == kind &&
-                (left == 0 || !(pass == 0 ? rollout_is_ready(item) : rollout_is_up(item)))) {
-                retire_server(k, item);
+        for (struct rollout_instance *instance = k->eval->instances;
+             instance != NULL && k->counts[kind] > left; instance = instance->next) {
+            if (instance->kind == kind &&
+                (left == 0 ||
+                 !(pass == 0 ? rollout_is_ready(instance) : rollout_is_serving(instance)))) {
+                retire_instance(k, instance);
             }
         }
     }
-    if (k->of[kind] > left) {
-        shed_by_crowd(k, kind, left);
+    if (k->counts[kind] > left) {
+        remove_from_crowded_nodes(k, kind, left);
     }
 }
 
 /* Stops the outdated instances of an exclusive service before the successor starts, but only if
  * some node will then have capacity for the successor. */
-static void clear_for_exclusive(struct keeping *k)
+static void stop_exclusive_predecessors(struct reconciliation *k)
 {
-    struct rollout_round *round = k->work->round;
-    const struct rollout_release *release = k->side->release;
-    rollout_survey(k->work, release, FLEET_SERVER);
-    for (const struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
-        if (item->kind == SERVER_STALE) {
-            rollout_survey_without(k->work, release, item);
+    struct rollout_planning_round *round = k->eval->round;
+    const struct rollout_release *release = k->group->release;
+    rollout_prepare_placement(k->eval, release, FLEET_SERVER);
+    for (const struct rollout_instance *instance = k->eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (instance->kind == SERVER_STALE) {
+            rollout_discount_instance(k->eval, release, instance);
         }
     }
     if (place_choose_node(round->nodes, round->machine_count, release->manifest,
                           PLACE_WITHOUT_STANDBYS)) {
-        shed_servers(k, SERVER_STALE, 0);
+        remove_excess_instances(k, SERVER_STALE, 0);
     } else {
-        rollout_explain(k->work, release);
+        rollout_explain_rejections(k->eval, release);
     }
 }
 
 /* ---- adding instances ------------------------------------------------------------------------ */
 
-static bool makes_room(struct keeping *k, const struct rollout_item *item)
+static bool would_free_capacity(struct reconciliation *k, const struct rollout_instance *instance)
 {
-    struct place_node *node = &k->work->round->nodes[item->machine - k->work->round->machines];
+    struct place_node *node = &k->eval->round->nodes[instance->machine - k->eval->round->machines];
     struct place_node before = *node;
-    rollout_survey_without(k->work, k->side->release, item);
-    bool fits = place_fits_on_node(node, k->side->release->manifest, PLACE_WITHOUT_STANDBYS);
+    rollout_discount_instance(k->eval, k->group->release, instance);
+    bool fits = place_fits_on_node(node, k->group->release->manifest, PLACE_WITHOUT_STANDBYS);
     *node = before;
     return fits;
 }
@@ -331,106 +360,112 @@ static bool makes_room(struct keeping *k, const struct rollout_item *item)
 /* Stops one serving instance to free capacity when no node can take an extra instance. Another
  * service may take the freed capacity. So a service that is already below its count stops no
  * further instance that is up, unless that instance's release has been abandoned. */
-static void make_way(struct keeping *k)
+static void stop_one_to_free_capacity(struct reconciliation *k)
 {
-    bool is_first_canary = k->side->is_canary && k->of[SERVER_FRESH] == 0;
-    struct rollout_item *chosen = NULL;
+    bool is_first_canary = k->group->is_canary && k->counts[SERVER_FRESH] == 0;
+    struct rollout_instance *chosen = NULL;
     uint32_t up = 0;
-    for (struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
-        up += rollout_is_up(item);
-        bool serves = item->row.desired == FLEET_SERVING && rollout_is_alive(item);
-        if (serves && (item->kind == SERVER_STALE || is_first_canary) &&
-            (chosen == NULL || rollout_is_up(chosen)) && makes_room(k, item)) {
-            chosen = item;
+    for (struct rollout_instance *instance = k->eval->instances; instance != NULL;
+         instance = instance->next) {
+        up += rollout_is_serving(instance);
+        bool serves = instance->row.desired == FLEET_SERVING && rollout_is_alive(instance);
+        if (serves && (instance->kind == SERVER_STALE || is_first_canary) &&
+            (chosen == NULL || rollout_is_serving(chosen)) && would_free_capacity(k, instance)) {
+            chosen = instance;
         }
     }
-    if (chosen != NULL && (up >= k->side->promised || !rollout_is_up(chosen) ||
+    if (chosen != NULL && (up >= k->group->service_count || !rollout_is_serving(chosen) ||
                            chosen->release->row.phase > FLEET_STABLE)) {
-        k->side->replaced += chosen->kind == SERVER_STALE;
-        k->side->is_full = false;
-        stop_server(k, chosen);
+        k->group->replaced += chosen->kind == SERVER_STALE;
+        k->group->is_full = false;
+        stop_instance(k, chosen);
     }
 }
 
-static void add_servers(struct keeping *k, uint32_t missing)
+static void add_instances(struct reconciliation *k, uint32_t missing)
 {
-    struct rollout_work *work = k->work;
-    struct rollout_side *side = k->side;
-    const struct fleet_instance like = {.role = FLEET_SERVER, .desired = side->wish};
-    if (rollout_is_excluded(work, side->release) || rollout_awaits_offers(work, side->release)) {
+    struct rollout_evaluation *eval = k->eval;
+    struct rollout_instance_group *group = k->group;
+    const struct fleet_instance prototype = {.role = FLEET_SERVER, .desired = group->desired};
+    if (rollout_awaits_predecessor(eval, group->release) ||
+        rollout_awaits_node_offers(eval, group->release)) {
         return;
     }
     bool is_coming = false;
-    enum rollout_placed placed = ROLLOUT_PLACED;
-    rollout_survey(work, side->release, FLEET_SERVER);
+    enum rollout_placement_result placed = ROLLOUT_PLACED;
+    rollout_prepare_placement(eval, group->release, FLEET_SERVER);
     for (; missing > 0 && placed != ROLLOUT_FULL; missing--) {
-        placed = rollout_place(work, side->release, &like, NULL);
-        is_coming = is_coming || placed == ROLLOUT_COMING;
+        placed = rollout_place_instance(eval, group->release, &prototype, NULL);
+        is_coming = is_coming || placed == ROLLOUT_PENDING;
         if (placed == ROLLOUT_PLACED) {
-            k->of[SERVER_OTHER]++;
-            set_kind(k, work->items, SERVER_FRESH);
+            k->counts[SERVER_OTHER]++;
+            set_instance_class(k, eval->instances, SERVER_FRESH);
         }
     }
-    side->is_full = placed == ROLLOUT_FULL && !is_coming;
-    if (side->is_full && side->settled == k->of[SERVER_FRESH]) {
-        make_way(k);
+    group->is_full = placed == ROLLOUT_FULL && !is_coming;
+    if (group->is_full && group->settled == k->counts[SERVER_FRESH]) {
+        stop_one_to_free_capacity(k);
     }
 }
 
-static uint32_t warm_wanted(const struct rollout_work *work, const struct rollout_side *side)
+static uint32_t desired_standby_count(const struct rollout_evaluation *eval,
+                                      const struct rollout_instance_group *group)
 {
-    if (!side->keeps_warm) {
+    if (!group->keeps_warm) {
         return 0;
     }
     /* A service without a port cannot have warm standbys: it would keep working even when hidden
      * from the registry. */
-    const struct manifest *old = work->stable->manifest;
-    const struct manifest *new = side->release->manifest;
+    const struct manifest *old = eval->stable->manifest;
+    const struct manifest *new = group->release->manifest;
     bool can = old->listen != MANIFEST_LISTEN_NONE && !manifest_is_single_instance(old) &&
                !manifest_is_single_instance(new);
-    return can ? rollout_part(side->count, new->rollout.warm) : 0;
+    return can ? rollout_share_of_count(group->count, new->rollout.warm) : 0;
 }
 
 /* Returns how many canaries to keep. Surplus canaries are kept while the service's other instances
  * are too few. */
-static uint32_t least_kept(const struct rollout_work *work, const struct rollout_side *side)
+static uint32_t min_canary_count(const struct rollout_evaluation *eval,
+                                 const struct rollout_instance_group *group)
 {
     uint32_t others = 0;
-    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        others += item->release != side->release && rollout_is_up(item);
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        others += instance->release != group->release && rollout_is_serving(instance);
     }
-    return (uint32_t)max_u64(side->count, short_of(side->promised, others));
+    return (uint32_t)max_u64(group->count, shortfall(group->service_count, others));
 }
 
-void rollout_keep(struct rollout_work *work, struct rollout_side *side)
+void rollout_reconcile_group(struct rollout_evaluation *eval, struct rollout_instance_group *group)
 {
-    struct keeping k = {
-        .work = work,
-        .side = side,
-        .warm_max = warm_wanted(work, side),
-        .is_urgent = side->is_urgent,
+    struct reconciliation k = {
+        .eval = eval,
+        .group = group,
+        .warm_max = desired_standby_count(eval, group),
+        .is_urgent = group->is_urgent,
         .is_exclusive =
-            side->release != NULL && manifest_is_single_instance(side->release->manifest),
+            group->release != NULL && manifest_is_single_instance(group->release->manifest),
     };
-    rollout_follow_move(work, side);
-    sort_servers(&k);
-    uint32_t least = side->is_canary ? least_kept(work, side) : side->count;
-    shed_servers(&k, SERVER_FRESH, least);
-    if (side->count > 0) {
-        move_failed(&k);
-        side->settled = count_settled(&k);
+    rollout_advance_move(eval, group);
+    classify_instances(&k);
+    uint32_t min = group->is_canary ? min_canary_count(eval, group) : group->count;
+    remove_excess_instances(&k, SERVER_FRESH, min);
+    if (group->count > 0) {
+        reschedule_failed_instances(&k);
+        group->settled = count_settled_instances(&k);
     }
-    bool replaces = side->wish == FLEET_SERVING;
-    shed_servers(&k, SERVER_STALE, short_of(least, replaces ? side->settled : 0));
-    if (k.is_exclusive && k.of[SERVER_STALE] > 0) {
-        clear_for_exclusive(&k);
+    bool replaces = group->desired == FLEET_SERVING;
+    remove_excess_instances(&k, SERVER_STALE, shortfall(min, replaces ? group->settled : 0));
+    if (k.is_exclusive && k.counts[SERVER_STALE] > 0) {
+        stop_exclusive_predecessors(&k);
     }
-    uint32_t wanted = short_of(side->count, short_of(k.of[SERVER_STALE], k.batch));
-    if (wanted > k.of[SERVER_FRESH]) {
-        add_servers(&k, wanted - k.of[SERVER_FRESH]);
+    uint32_t wanted = shortfall(group->count, shortfall(k.counts[SERVER_STALE], k.batch));
+    if (wanted > k.counts[SERVER_FRESH]) {
+        add_instances(&k, wanted - k.counts[SERVER_FRESH]);
     }
-    shed_servers(&k, SERVER_LOST, short_of(side->count, k.of[SERVER_FRESH] + k.of[SERVER_STALE]));
-    side->fresh = k.of[SERVER_FRESH];
-    side->stale = k.of[SERVER_STALE];
-    rollout_start_move(work, side);
+    remove_excess_instances(
+        &k, SERVER_LOST, shortfall(group->count, k.counts[SERVER_FRESH] + k.counts[SERVER_STALE]));
+    group->fresh = k.counts[SERVER_FRESH];
+    group->stale = k.counts[SERVER_STALE];
+    rollout_start_move(eval, group);
 }

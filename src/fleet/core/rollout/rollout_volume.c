@@ -3,52 +3,54 @@
 #include "rollout/rollout_priv.h"
 
 /* A volume of an instance that this plan starts. Its row may not exist yet. */
-struct rollout_pin {
-    struct rollout_pin *next;
+struct rollout_volume_pin {
+    struct rollout_volume_pin *next;
     struct bytes name;
     uint32_t node;
 };
 
-bool rollout_has_volumes(const struct rollout_item *item)
+bool rollout_has_volumes(const struct rollout_instance *instance)
 {
-    return fleet_uses_volumes(item->release->manifest, item->row.role, item->row.task);
+    return fleet_uses_volumes(instance->release->manifest, instance->row.role, instance->row.task);
 }
 
 /* Returns the ID of the volume's node, or 0 for a new volume. */
-static uint32_t node_of_volume(struct rollout_round *round, struct bytes name)
+static uint32_t node_of_volume(struct rollout_planning_round *round, struct bytes name)
 {
     struct fleet_row row;
-    for (const struct rollout_pin *pin = round->pins; pin != NULL; pin = pin->next) {
+    for (const struct rollout_volume_pin *pin = round->pins; pin != NULL; pin = pin->next) {
         if (bytes_eq(pin->name, name)) {
             return pin->node;
         }
     }
     enum err err = fleet_get_row(round->input->txn, FLEET_VOLUME, name, 0, &row);
-    rollout_note(round, err_ignore(err, ERR_NOT_FOUND));
+    rollout_record_error(round, err_ignore(err, ERR_NOT_FOUND));
     return row.volume.home.node;
 }
 
-static void wait_for_node(struct rollout_work *work, struct bytes volume,
-                          const struct rollout_machine *machine)
+static void explain_volume_node_wait(struct rollout_evaluation *eval, struct bytes volume,
+                                     const struct rollout_machine *machine)
 {
     if (machine == NULL) {
-        rollout_wait_for(
-            work, ROLLOUT_SAY(work,
-                              "volume %.*s is on a node that was removed: use `flotilla volume "
-                              "move` if its machine has joined again, or `flotilla volume restore`",
-                              BYTES_PRINT(volume)));
-    } else if (machine->is_quiet) {
-        rollout_wait_for(work,
-                         ROLLOUT_SAY(work,
-                                     "volume %.*s is on %.*s, which is unreachable: waiting for "
-                                     "that node to return",
-                                     BYTES_PRINT(volume), BYTES_PRINT(machine->name)));
+        rollout_set_wait_reason(
+            eval,
+            ROLLOUT_FORMAT(eval,
+                           "volume %.*s is on a node that was removed: use `flotilla volume "
+                           "move` if its machine has joined again, or `flotilla volume restore`",
+                           BYTES_PRINT(volume)));
+    } else if (machine->is_unreachable) {
+        rollout_set_wait_reason(
+            eval, ROLLOUT_FORMAT(eval,
+                                 "volume %.*s is on %.*s, which is unreachable: waiting for "
+                                 "that node to return",
+                                 BYTES_PRINT(volume), BYTES_PRINT(machine->name)));
     }
 }
 
-void rollout_survey_volumes(struct rollout_work *work, const struct manifest *manifest)
+void rollout_restrict_to_volume_node(struct rollout_evaluation *eval,
+                                     const struct manifest *manifest)
 {
-    struct rollout_round *round = work->round;
+    struct rollout_planning_round *round = eval->round;
     struct bytes first = {NULL, 0};
     uint32_t home = 0;
     bool is_split = false;
@@ -60,53 +62,57 @@ void rollout_survey_volumes(struct rollout_work *work, const struct manifest *ma
             first = name;
         } else if (node != 0 && node != home) {
             is_split = true;
-            rollout_wait_for(work, ROLLOUT_SAY(work,
-                                               "volumes %.*s and %.*s are on different nodes: use "
-                                               "`flotilla volume move`",
-                                               BYTES_PRINT(first), BYTES_PRINT(name)));
+            rollout_set_wait_reason(
+                eval, ROLLOUT_FORMAT(eval,
+                                     "volumes %.*s and %.*s are on different nodes: use "
+                                     "`flotilla volume move`",
+                                     BYTES_PRINT(first), BYTES_PRINT(name)));
         }
     }
     if (home == 0) {
         return;
     }
-    wait_for_node(work, first, rollout_machine_of(round, home));
+    explain_volume_node_wait(eval, first, rollout_find_machine(round, home));
     for (size_t i = 0; i < round->machine_count; i++) {
         struct rollout_machine machine = round->machines[i];
         /* A draining node stays open, because the service can run nowhere else. */
         machine.is_draining = false;
         round->nodes[i].closed = machine.id == home && !is_split
-                                     ? rollout_why_closed(&machine)
+                                     ? rollout_ineligibility_reason(&machine)
                                      : BYTES_LITERAL("does not have the service's volumes");
     }
 }
 
-void rollout_pin_volumes(struct rollout_work *work, const struct rollout_item *item)
+void rollout_pin_volumes(struct rollout_evaluation *eval, const struct rollout_instance *instance)
 {
-    struct rollout_round *round = work->round;
-    const struct manifest *manifest = item->release->manifest;
+    struct rollout_planning_round *round = eval->round;
+    const struct manifest *manifest = instance->release->manifest;
     for (uint32_t i = 0; i < manifest->volumes.count; i++) {
-        struct rollout_pin *pin = rollout_alloc(&round->lasting, sizeof(*pin));
-        *pin =
-            (struct rollout_pin){round->pins, manifest_volume_at(manifest, i).name, item->row.node};
+        struct rollout_volume_pin *pin = rollout_alloc(&round->round_arena, sizeof(*pin));
+        *pin = (struct rollout_volume_pin){round->pins, manifest_volume_at(manifest, i).name,
+                                           instance->row.node};
         round->pins = pin;
     }
-    rollout_survey_volumes(work, manifest);
+    rollout_restrict_to_volume_node(eval, manifest);
 }
 
-void rollout_explain_volumes(struct rollout_work *work, const struct rollout_item *item)
+void rollout_explain_lost_volumes(struct rollout_evaluation *eval,
+                                  const struct rollout_instance *instance)
 {
-    if (rollout_has_volumes(item) && !rollout_has_ended(item) && item->machine != NULL &&
-        item->machine->is_lost) {
-        wait_for_node(work, manifest_volume_at(item->release->manifest, 0).name, item->machine);
+    if (rollout_has_volumes(instance) && !rollout_has_ended(instance) &&
+        instance->machine != NULL && instance->machine->is_lost) {
+        explain_volume_node_wait(eval, manifest_volume_at(instance->release->manifest, 0).name,
+                                 instance->machine);
     }
 }
 
-enum err rollout_put_volumes(const struct rollout_item *item, struct buf *to)
+enum err rollout_append_volumes(const struct rollout_instance *instance, struct buf *to)
 {
-    const struct manifest *manifest = item->release->manifest;
-    const bool is_new = item->was == FLEET_DESIRED_STATES && rollout_has_volumes(item);
+    const struct manifest *manifest = instance->release->manifest;
+    const bool is_new =
+        instance->old_desired == FLEET_DESIRED_STATES && rollout_has_volumes(instance);
     for (uint32_t i = 0; is_new && i < manifest->volumes.count; i++) {
-        TRY(fleet_plan_volume(manifest_volume_at(manifest, i).name, item->row.node, to));
+        TRY(fleet_plan_volume(manifest_volume_at(manifest, i).name, instance->row.node, to));
     }
     return ERR_OK;
 }

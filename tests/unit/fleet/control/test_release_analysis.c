@@ -119,27 +119,27 @@ static int end(void **state)
     return 0;
 }
 
-static struct rollout_advice advice_of(struct bytes name)
+static struct rollout_analysis_result advice_of(struct bytes name)
 {
-    struct rollout_advice advice;
-    const struct rollout_subject subject = {.name = name,
-                                            .service = &(struct fleet_service){0},
-                                            .deployment = &the.deployment,
-                                            .leading = &the.manifest,
-                                            .stable_alike = BYTES_LITERAL("3|1"),
-                                            .candidate = &the.manifest,
-                                            .ready = the.deployment.count};
+    struct rollout_analysis_result advice;
+    const struct rollout_analysis_input subject = {.name = name,
+                                                   .service = &(struct fleet_service){0},
+                                                   .deployment = &the.deployment,
+                                                   .leading = &the.manifest,
+                                                   .stable_alike = BYTES_LITERAL("3|1"),
+                                                   .candidate = &the.manifest,
+                                                   .ready = the.deployment.count};
     release_analysis_get_advice(the.advice, &subject, &advice);
     return advice;
 }
 
 /* The count is followed. */
-static enum rollout_verdict pass_seconds(uint32_t seconds)
+static enum rollout_canary_verdict pass_seconds(uint32_t seconds)
 {
     for (; seconds > 0; seconds--) {
         the.now += CLK_S(1);
         release_analysis_tick(the.advice, the.is_whole);
-        const struct rollout_advice advice = advice_of(SHOP);
+        const struct rollout_analysis_result advice = advice_of(SHOP);
         the.deployment.count = advice.has_count ? advice.count : the.deployment.count;
     }
     return advice_of(SHOP).verdict;
@@ -206,7 +206,7 @@ static void the_queries_of_many_services_take_turns(void **state)
 
 /* ---- answers --------------------------------------------------------------------------------- */
 
-static enum rollout_verdict begin_step(void)
+static enum rollout_canary_verdict begin_step(void)
 {
     the.deployment.candidate = CANDIDATE;
     the.deployment.step_ms++;
@@ -292,7 +292,8 @@ static void find_lines(const char *text, size_t count, clk_ns apart)
 }
 
 /* Each of three more requests logs the line. */
-static enum rollout_verdict judge_line(const char *text, const struct search_result *of_stable)
+static enum rollout_canary_verdict judge_line(const char *text,
+                                              const struct search_result *of_stable)
 {
     answer(CANDIDATE, 3, 0);
     find_lines(text, 3, 0);
@@ -364,7 +365,7 @@ static void a_word_that_varies_makes_no_new_error(void **state)
                                            {.key = BYTES_LITERAL("ERROR cache is down")}};
     const struct search_result stable = {.tallies = tallies, .tally_count = 3};
     the.manifest.rollout.fail.new_logs = true;
-    assert_int_equal(begin_step(), ROLLOUT_UNHEARD);
+    assert_int_equal(begin_step(), ROLLOUT_NO_DATA);
     assert_int_equal(judge_line("ERROR cache is down", &stable), ROLLOUT_TOO_FEW);
     assert_int_equal(judge_line("ERROR no user carol in 3ms", &stable), ROLLOUT_TOO_FEW);
     assert_int_equal(judge_line("ERROR database is down", &stable), ROLLOUT_FAIL);
@@ -387,7 +388,7 @@ static void no_step_ends_before_its_query_has_been_answered(void **state)
     the.manifest.rollout.fail.query = BYTES_LITERAL("bad{release=\"$release\"}");
     (void)begin_step();
     answer(CANDIDATE, 100, 0);
-    assert_int_equal(pass_seconds(3), ROLLOUT_UNHEARD);
+    assert_int_equal(pass_seconds(3), ROLLOUT_NO_DATA);
     find("\"4\"", &(struct search_result){0});
     assert_int_equal(pass_seconds(1), ROLLOUT_PASS);
 }

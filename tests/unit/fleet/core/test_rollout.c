@@ -28,12 +28,12 @@ static struct stage {
     struct rollout_member members[NODES];
     size_t member_count;
     clk_ms cut_ms[NODES]; /* since when it is silent; 0: it is not */
-    struct rollout_presence presences[NODES];
+    struct rollout_outage_history presences[NODES];
     bool is_broken[NODES]; /* instances never become ready on it */
     bool rebalances;
     clk_ms led_ms;
     clk_ms due_ms;
-    struct rollout_advice advice;
+    struct rollout_analysis_result advice;
     char alike[256]; /* of the last subject */
     struct buf reports;
     struct arena arena;
@@ -205,8 +205,8 @@ static bool nodes_answer(void)
     return s.reports.len > 0;
 }
 
-static void advise(void *self, const struct rollout_subject *subject,
-                   struct rollout_advice *ret_advice)
+static void advise(void *self, const struct rollout_analysis_input *subject,
+                   struct rollout_analysis_result *ret_advice)
 {
     (void)self;
     assert_int_equal(bytes_to_cstr(subject->stable_alike, s.alike, sizeof(s.alike)), ERR_OK);
@@ -228,14 +228,14 @@ static bool plan(void)
     }
     for (size_t i = 0; i < s.member_count; i++) {
         s.members[i].steady_ms =
-            rollout_presence_note(&s.presences[i], s.members[i].silent_ms, now_ms);
+            rollout_track_outages(&s.presences[i], s.members[i].silent_ms, now_ms);
     }
     const struct rollout_input input = {
-        &s.w->txn,        now_ms,          s.led_ms,
-        LOST_MS,          s.members,       s.member_count,
-        .advise = advise, .due = note_due, .rebalances = s.rebalances};
+        &s.w->txn,         now_ms,          s.led_ms,
+        LOST_MS,           s.members,       s.member_count,
+        .analyze = advise, .due = note_due, .rebalances = s.rebalances};
     s.due_ms = UINT64_MAX;
-    OK(rollout_plan(&input, &s.w->body));
+    OK(rollout_build_plan(&input, &s.w->body));
     if (s.w->body.len == 0) {
         return false;
     }
@@ -377,8 +377,8 @@ static void going_back_to_a_warm_release_is_one_plan(void **state)
         deploy("scale.min=3;rollout.steps=100%", MINUTES);
         assert_int_equal(phase_of(release), FLEET_WATCHING);
         if (release == 2) {
-            s.advice = (struct rollout_advice){.verdict = ROLLOUT_FAIL,
-                                               .verdict_reason = BYTES_LITERAL("errors")};
+            s.advice = (struct rollout_analysis_result){.verdict = ROLLOUT_FAIL,
+                                                        .verdict_reason = BYTES_LITERAL("errors")};
         } else {
             order(FLEET_ROLLBACK, 0);
         }
@@ -451,7 +451,8 @@ static void the_count_is_kept_and_does_not_fall_under_analysis(void **state)
     (void)state;
     deploy("scale.min=0;scale.max=9", 1000);
     assert_int_equal(deployment().held, 1000);
-    s.advice = (struct rollout_advice){true, 0, BYTES_LITERAL("idle"), .verdict = ROLLOUT_PASS};
+    s.advice =
+        (struct rollout_analysis_result){true, 0, BYTES_LITERAL("idle"), .verdict = ROLLOUT_PASS};
     pass(0);
     assert_serving(0, 0, 0, 0);
     deploy("scale.min=0;scale.max=9;rollout.watch=0", 1000);
