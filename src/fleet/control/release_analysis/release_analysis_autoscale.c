@@ -27,7 +27,7 @@ static void start_autoscaling(struct analyzed_service *service, const struct man
                               const struct scale_cfg *cfg)
 {
     struct autoscale_state *state = mem_alloc(sizeof(*state));
-    state->scaler = scaler_new(cfg);
+    state->scaler = autoscaler_new(cfg);
     buf_init(&state->queue, MANIFEST_QUERY_MAX);
     buf_init(&state->reason, RELEASE_ANALYSIS_REASON_MAX);
     release_analysis_query_init(&state->query, service, on_scaling_query_result);
@@ -40,7 +40,7 @@ void autoscale_end(struct analyzed_service *service)
 {
     struct autoscale_state *state = service->autoscale;
     if (state != NULL) {
-        scaler_free(state->scaler);
+        autoscaler_free(state->scaler);
         release_analysis_query_end(&state->query);
         buf_done(&state->queue);
         buf_done(&state->reason);
@@ -59,11 +59,11 @@ void autoscale_get_advice(struct analyzed_service *service,
         autoscale_end(service);
         return;
     }
-    const struct scale_cfg cfg = scale_cfg_of(manifest);
+    const struct scale_cfg cfg = scale_cfg_from_manifest(manifest);
     struct autoscale_state *state = service->autoscale;
     if (state == NULL || !bytes_eq(buf_bytes(&state->queue), manifest->scale.on.queue) ||
         !bytes_eq(buf_bytes(&state->query.text), manifest->scale.on.query) ||
-        !scaler_adjust(state->scaler, &cfg)) {
+        !autoscaler_reconfigure(state->scaler, &cfg)) {
         autoscale_end(service);
         start_autoscaling(service, manifest, &cfg);
         state = service->autoscale;
@@ -203,7 +203,7 @@ void autoscale_tick(struct analyzed_service *service)
         sample->waits = false;
     }
     buf_clear(&state->reason);
-    state->recommended = scaler_step(state->scaler, sample, &state->reason);
+    state->recommended = autoscaler_step(state->scaler, sample, &state->reason);
     sample->has_work = false;
     sample->arrived = sample->done = 0;
     if (state->reason.len > 0) {

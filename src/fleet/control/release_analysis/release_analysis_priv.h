@@ -49,7 +49,7 @@ struct release_analysis_query {
 
 /* The autoscaling state of a service that is scaled by its load. */
 struct autoscale_state {
-    struct scaler *scaler;
+    struct autoscaler *scaler;
     struct scale_sample sample; /* the next sample, filled in as data arrives */
     struct buf queue;
     struct backlog_counts backlog;

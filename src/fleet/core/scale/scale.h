@@ -21,7 +21,7 @@
 
 #include "manifest/manifest.h"
 
-struct scaler;
+struct autoscaler;
 
 enum scale_signal {
     SCALE_IN_FLIGHT, /* requests in progress, averaged over this second */
@@ -36,7 +36,7 @@ struct scale_cfg {
     uint32_t min;
     uint32_t max;
     uint32_t window_s;
-    uint32_t patience_s;
+    uint32_t stabilization_s;
     uint32_t idle_s;
     /* Target value per instance for each signal; 0 if the signal is not used. For SCALE_QUEUE, the
      * number of seconds within which the backlog should be processed. */
@@ -62,19 +62,20 @@ struct scale_sample {
     bool waits;
 };
 
-struct scale_cfg scale_cfg_of(const struct manifest *manifest);
+struct scale_cfg scale_cfg_from_manifest(const struct manifest *manifest);
 
-/* Creates an autoscaler. The caller frees it with scaler_free. */
-struct scaler *scaler_new(const struct scale_cfg *cfg);
+/* Creates an autoscaler. The caller frees it with autoscaler_free. */
+struct autoscaler *autoscaler_new(const struct scale_cfg *cfg);
 /* Frees the autoscaler. Accepts NULL. */
-void scaler_free(struct scaler *scaler);
+void autoscaler_free(struct autoscaler *scaler);
 /* Applies a new configuration and keeps the load history. Returns false and changes nothing if
- * `window_s` or `patience_s` differs. */
-bool scaler_adjust(struct scaler *scaler, const struct scale_cfg *cfg);
+ * `window_s` or `stabilization_s` differs. */
+bool autoscaler_reconfigure(struct autoscaler *scaler, const struct scale_cfg *cfg);
 
 /* Adds one sample and returns the desired instance count. If the count changes, appends the reason
  * with all inputs to `why`, as far as it fits: `4->5: 212 requests under way need 5 instances at 50
  * each; 4 ready before`. */
-uint32_t scaler_step(struct scaler *scaler, const struct scale_sample *sample, struct buf *why);
+uint32_t autoscaler_step(struct autoscaler *scaler, const struct scale_sample *sample,
+                         struct buf *why);
 
 #endif

@@ -8,7 +8,7 @@
 
 /* A service whose instances are ready at once. */
 struct trace {
-    struct scaler *scaler;
+    struct autoscaler *scaler;
     enum scale_signal signal;
     struct scale_sample sample;
     uint32_t second;
@@ -18,9 +18,9 @@ struct trace {
 
 static struct trace begin(enum scale_signal signal, double target, uint32_t min, uint32_t count)
 {
-    struct scale_cfg cfg = {min, 100, .window_s = 60, .patience_s = 300, .idle_s = 600};
+    struct scale_cfg cfg = {min, 100, .window_s = 60, .stabilization_s = 300, .idle_s = 600};
     cfg.targets[signal] = target;
-    struct trace t = {scaler_new(&cfg), signal, .sample = {count, count, .measured = count}};
+    struct trace t = {autoscaler_new(&cfg), signal, .sample = {count, count, .measured = count}};
     buf_init(&t.counts, 4096);
     buf_init(&t.why, 4096);
     return t;
@@ -33,7 +33,7 @@ static void hold(struct trace *t, double value, uint32_t seconds)
         t->sample.values[t->signal] = value;
         t->sample.has_work = value > 0;
         t->second++;
-        uint32_t count = scaler_step(t->scaler, &t->sample, &t->why);
+        uint32_t count = autoscaler_step(t->scaler, &t->sample, &t->why);
         assert_int_equal(count != t->sample.count, t->why.len > old);
         if (count != t->sample.count) {
             assert_int_equal(buf_printf(&t->counts, "%u:%u ", t->second, count), ERR_OK);
@@ -53,7 +53,7 @@ static void assert_text(struct buf *text, const char *wanted)
 static void end(struct trace *t, const char *counts)
 {
     assert_text(&t->counts, counts);
-    scaler_free(t->scaler);
+    autoscaler_free(t->scaler);
     buf_done(&t->counts);
     buf_done(&t->why);
 }
