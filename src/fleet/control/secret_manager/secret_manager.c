@@ -21,13 +21,13 @@
 #define SECRET_MANAGER_OUTDATED                                                                    \
     "it will be re-encrypted when the leader reaches this step of the rotation: wait before you "  \
     "start the next step"
-#define SECRET_MANAGER_DAMAGED "the stored value is corrupt: set it again"
-#define SECRET_MANAGER_SOON    CLK_MS(50)
-#define SECRET_MANAGER_AGAIN   CLK_MS(500)
+#define SECRET_MANAGER_CORRUPT "the stored value is corrupt: set it again"
+#define PASS_DELAY             CLK_MS(50)
+#define PASS_RETRY_DELAY       CLK_MS(500)
 
 enum {
     /* a re-encryption command takes no more versions once it has this many bytes */
-    ANEW_BYTES = 128 * 1024
+    REENCRYPT_BYTES = 128 * 1024
 };
 
 static_assert((int)SECRET_STORE_VALUE_MAX == (int)SECRET_BOX_VALUE_MAX &&
@@ -42,15 +42,15 @@ struct secret_manager {
     struct loop_timer timer;
     struct node_reading reading;
     bool reads;
-    bool is_wanted; /* true if another re-encryption pass over all rows is needed */
+    bool needs_pass; /* true if another re-encryption pass over all rows is needed */
     /* State of the re-encryption pass in progress: */
     struct buf command;
     char from[SECRET_STORE_PATH_MAX + 1];
     /* version of the secret `from` at which the pass resumes; 0 if there is no pass to resume */
     uint32_t from_version;
-    uint32_t sealed;
-    uint32_t unopened;
-    uint32_t unopened_told;
+    uint32_t reencrypted;
+    uint32_t undecryptable;
+    uint32_t undecryptable_logged;
 };
 
 static const struct node_call SECRET_MANAGER_CALL = {
@@ -63,17 +63,17 @@ static struct secret_box_name box_name_of(struct secret_store_name name)
     return (struct secret_box_name){name.path, name.version};
 }
 
-static enum err open_sealed(struct secret_manager *secrets, const struct secret_store *sealed,
-                            struct buf *to)
+static enum err decrypt_secret(struct secret_manager *secrets, const struct secret_store *stored,
+                               struct buf *to)
 {
     mutex_lock(&secrets->lock);
-    enum err err = secret_box_open(&secrets->keys, box_name_of(sealed->name), sealed->boxes, to);
+    enum err err = secret_box_open(&secrets->keys, box_name_of(stored->name), stored->boxes, to);
     mutex_unlock(&secrets->lock);
     return err;
 }
 
-static enum err close_value(struct secret_manager *secrets, struct secret_store_name name,
-                            struct bytes value, struct buf *to)
+static enum err encrypt_secret(struct secret_manager *secrets, struct secret_store_name name,
+                               struct bytes value, struct buf *to)
 {
     mutex_lock(&secrets->lock);
     enum err err = secret_box_close(&secrets->keys, box_name_of(name), value, to);
@@ -81,15 +81,16 @@ static enum err close_value(struct secret_manager *secrets, struct secret_store_
     return err;
 }
 
-static enum secret_box_fit fit_of(struct secret_manager *secrets, const struct secret_store *sealed)
+static enum secret_box_fit check_encryption_keys(struct secret_manager *secrets,
+                                                 const struct secret_store *stored)
 {
     mutex_lock(&secrets->lock);
-    const enum secret_box_fit fit = secret_box_fit(&secrets->keys, sealed->boxes);
+    const enum secret_box_fit fit = secret_box_fit(&secrets->keys, stored->boxes);
     mutex_unlock(&secrets->lock);
     return fit;
 }
 
-static const char *why_foreign(struct secret_manager *secrets)
+static const char *missing_key_message(struct secret_manager *secrets)
 {
     mutex_lock(&secrets->lock);
     const bool has_key = secrets->keys.count > 0;
@@ -97,29 +98,30 @@ static const char *why_foreign(struct secret_manager *secrets)
     return has_key ? SECRET_MANAGER_FOREIGN : SECRET_MANAGER_KEYLESS;
 }
 
-const char *secret_manager_fault(struct secret_manager *secrets, const struct secret_store *sealed)
+const char *secret_manager_key_problem(struct secret_manager *secrets,
+                                       const struct secret_store *stored)
 {
-    const enum secret_box_fit fit = fit_of(secrets, sealed);
-    return fit == SECRET_BOX_FOREIGN    ? why_foreign(secrets)
+    const enum secret_box_fit fit = check_encryption_keys(secrets, stored);
+    return fit == SECRET_BOX_FOREIGN    ? missing_key_message(secrets)
            : fit == SECRET_BOX_OUTDATED ? SECRET_MANAGER_OUTDATED
                                         : NULL;
 }
 
-enum err secret_manager_open(struct secret_manager *secrets, struct table_txn *txn,
-                             const struct fleet_release *release, struct bytes text, struct buf *to,
-                             struct err_note *note)
+enum err secret_manager_decrypt(struct secret_manager *secrets, struct table_txn *txn,
+                                const struct fleet_release *release, struct bytes text,
+                                struct buf *to, struct err_note *note)
 {
     struct secret_store_name name = {.version = 0};
-    struct secret_store sealed;
+    struct secret_store stored;
     const bool is_name = secret_store_name_parse(text, &name);
     if (is_name && name.version == 0 && release != NULL) {
         name.version = secret_store_pinned(release->secrets, name.path);
     }
     enum err err = !is_name || (name.version == 0 && release != NULL)
                        ? ERR_NOT_FOUND
-                       : secret_store_get(txn, name, &sealed);
+                       : secret_store_get(txn, name, &stored);
     if (err == ERR_OK) {
-        err = open_sealed(secrets, &sealed, to);
+        err = decrypt_secret(secrets, &stored, to);
     }
     if (err == ERR_OK) {
         return ERR_OK;
@@ -131,8 +133,8 @@ enum err secret_manager_open(struct secret_manager *secrets, struct table_txn *t
     return err_note_set(note, err, "secret %.*s#%u: %s", BYTES_PRINT(name.path), name.version,
                         err == ERR_NOT_FOUND
                             ? "it does not exist: run flotilla secret set, and deploy again"
-                        : err == ERR_DENIED  ? why_foreign(secrets)
-                        : err == ERR_CORRUPT ? SECRET_MANAGER_DAMAGED
+                        : err == ERR_DENIED  ? missing_key_message(secrets)
+                        : err == ERR_CORRUPT ? SECRET_MANAGER_CORRUPT
                                              : err_text(err));
 }
 
@@ -140,128 +142,128 @@ enum err secret_manager_put_encode(struct secret_manager *secrets, struct table_
                                    struct bytes path, struct bytes value, struct buf *to,
                                    uint32_t *ret_version)
 {
-    struct secret_store sealed;
+    struct secret_store stored;
     struct buf scratch;
-    enum err err = secret_store_get(txn, (struct secret_store_name){path, 0}, &sealed);
+    enum err err = secret_store_get(txn, (struct secret_store_name){path, 0}, &stored);
     TRY(err_ignore(err, ERR_NOT_FOUND));
     buf_init(&scratch, SECRET_STORE_BOXES_MAX);
-    const bool is_same = err == ERR_OK && open_sealed(secrets, &sealed, &scratch) == ERR_OK &&
+    const bool is_same = err == ERR_OK && decrypt_secret(secrets, &stored, &scratch) == ERR_OK &&
                          bytes_eq(buf_bytes(&scratch), value);
     secret_box_wipe(&scratch);
     if (!is_same) {
-        sealed.name.version++;
-        err = close_value(secrets, sealed.name, value, &scratch);
-        sealed.boxes = buf_bytes(&scratch);
+        stored.name.version++;
+        err = encrypt_secret(secrets, stored.name, value, &scratch);
+        stored.boxes = buf_bytes(&scratch);
         if (err == ERR_OK) {
-            err = secret_store_put_encode(&sealed, to);
+            err = secret_store_put_encode(&stored, to);
         }
         buf_done(&scratch);
     }
     TRY(err);
-    *ret_version = sealed.name.version;
+    *ret_version = stored.name.version;
     return ERR_OK;
 }
 
 /* ---- re-encryption --------------------------------------------------------------------------- */
 
-static void read_sealed_rows(struct loop_timer *timer);
+static void start_reencryption_read(struct loop_timer *timer);
 
-static void pass_in(struct secret_manager *secrets, clk_ns delay)
+static void schedule_reencryption(struct secret_manager *secrets, clk_ns delay)
 {
     struct loop *loop = secrets->controller.loop;
     if (!secrets->reads && !secrets->controller.is_proposing &&
         !loop_timer_is_set(&secrets->timer)) {
-        loop_timer_after(loop, &secrets->timer, delay, read_sealed_rows);
+        loop_timer_after(loop, &secrets->timer, delay, start_reencryption_read);
     }
 }
 
-static void want_pass(void *self)
+static void request_reencryption(void *self)
 {
     struct secret_manager *secrets = self;
-    secrets->is_wanted = true;
-    pass_in(secrets, SECRET_MANAGER_SOON);
+    secrets->needs_pass = true;
+    schedule_reencryption(secrets, PASS_DELAY);
 }
 
-static void give_pass_up(struct secret_manager *secrets)
+static void retry_reencryption_later(struct secret_manager *secrets)
 {
     secrets->from_version = 0;
-    secrets->is_wanted = true;
-    pass_in(secrets, SECRET_MANAGER_AGAIN);
+    secrets->needs_pass = true;
+    schedule_reencryption(secrets, PASS_RETRY_DELAY);
 }
 
-static enum err seal_anew(void *context, const struct secret_store *sealed)
+static enum err reencrypt_secret(void *context, const struct secret_store *stored)
 {
     struct secret_manager *secrets = context;
     struct buf value;
     struct buf boxes;
-    if (secrets->command.len >= ANEW_BYTES) {
-        secrets->from_version = sealed->name.version;
-        if (bytes_to_cstr(sealed->name.path, secrets->from, sizeof(secrets->from)) != ERR_OK) {
+    if (secrets->command.len >= REENCRYPT_BYTES) {
+        secrets->from_version = stored->name.version;
+        if (bytes_to_cstr(stored->name.path, secrets->from, sizeof(secrets->from)) != ERR_OK) {
             return ERR_CORRUPT;
         }
         return ERR_INCOMPLETE;
     }
-    if (fit_of(secrets, sealed) == SECRET_BOX_CURRENT) {
+    if (check_encryption_keys(secrets, stored) == SECRET_BOX_CURRENT) {
         return ERR_OK;
     }
     buf_init(&value, SECRET_STORE_VALUE_MAX);
     buf_init(&boxes, SECRET_STORE_BOXES_MAX);
     enum err err = ERR_OK;
-    if (open_sealed(secrets, sealed, &value) == ERR_OK) {
-        err = close_value(secrets, sealed->name, buf_bytes(&value), &boxes);
+    if (decrypt_secret(secrets, stored, &value) == ERR_OK) {
+        err = encrypt_secret(secrets, stored->name, buf_bytes(&value), &boxes);
         if (err == ERR_OK) {
-            err = secret_store_anew_encode(sealed, buf_bytes(&boxes), &secrets->command);
+            err = secret_store_anew_encode(stored, buf_bytes(&boxes), &secrets->command);
         }
-        secrets->sealed++;
+        secrets->reencrypted++;
     } else {
-        secrets->unopened++;
+        secrets->undecryptable++;
     }
     secret_box_wipe(&value);
     buf_done(&boxes);
     return err;
 }
 
-static void go_on_passing(struct secret_manager *secrets)
+static void continue_reencryption(struct secret_manager *secrets)
 {
-    if (secrets->from_version == 0 && secrets->sealed > 0) {
-        log_event(LOG_SEALED_ANEW, "versions=%u", secrets->sealed);
+    if (secrets->from_version == 0 && secrets->reencrypted > 0) {
+        log_event(LOG_SEALED_ANEW, "versions=%u", secrets->reencrypted);
     }
-    if (secrets->from_version == 0 && secrets->unopened > secrets->unopened_told) {
-        log_event(LOG_SEALED_UNOPENED, "versions=%u detail=%s", secrets->unopened,
-                  why_foreign(secrets));
+    if (secrets->from_version == 0 && secrets->undecryptable > secrets->undecryptable_logged) {
+        log_event(LOG_SEALED_UNOPENED, "versions=%u detail=%s", secrets->undecryptable,
+                  missing_key_message(secrets));
     }
-    secrets->unopened_told =
-        secrets->from_version == 0 ? secrets->unopened : secrets->unopened_told;
-    if (secrets->from_version > 0 || secrets->is_wanted) {
-        pass_in(secrets, 0);
+    secrets->undecryptable_logged =
+        secrets->from_version == 0 ? secrets->undecryptable : secrets->undecryptable_logged;
+    if (secrets->from_version > 0 || secrets->needs_pass) {
+        schedule_reencryption(secrets, 0);
     }
 }
 
-static void on_sealed_anew(struct controller *controller, enum err err,
-                           const struct node_result *result)
+static void on_reencryption_applied(struct controller *controller, enum err err,
+                                    const struct node_result *result)
 {
     struct secret_manager *secrets = CONTAINER_OF(controller, struct secret_manager, controller);
     (void)result;
     if (err == ERR_OK) {
-        go_on_passing(secrets);
+        continue_reencryption(secrets);
     } else {
-        give_pass_up(secrets);
+        retry_reencryption_later(secrets);
     }
 }
 
-static void on_sealed_rows(struct node_reading *reading, enum err err,
-                           const struct node_snapshot *snapshot)
+static void on_secrets_snapshot(struct node_reading *reading, enum err err,
+                                const struct node_snapshot *snapshot)
 {
     struct secret_manager *secrets = CONTAINER_OF(reading, struct secret_manager, reading);
     struct secret_store_name from = {bytes_of_str(secrets->from), secrets->from_version};
     secrets->reads = false;
     if (from.version == 0) {
         from.path.len = 0;
-        secrets->sealed = secrets->unopened = 0;
+        secrets->reencrypted = secrets->undecryptable = 0;
     }
     secrets->from_version = 0;
     if (err == ERR_OK) {
-        err = secret_store_each(snapshot->txn, from, seal_anew, secrets);
+        err = secret_store_each(snapshot->txn, from, reencrypt_secret, secrets);
     }
     err = err_ignore(err, ERR_INCOMPLETE);
     if (err == ERR_OK && secrets->command.len > 0) {
@@ -269,14 +271,14 @@ static void on_sealed_rows(struct node_reading *reading, enum err err,
                                   ? SECRET_STORE_CMD_ANEW
                                   : SECRET_STORE_CMD_ANEW_LARGE;
         err = controller_propose(&secrets->controller, &SECRET_MANAGER_CALL, kind,
-                                 buf_bytes(&secrets->command), on_sealed_anew);
+                                 buf_bytes(&secrets->command), on_reencryption_applied);
     }
     buf_done(&secrets->command);
     if (!secrets->controller.is_proposing) {
         if (err == ERR_OK) {
-            go_on_passing(secrets);
+            continue_reencryption(secrets);
         } else {
-            give_pass_up(secrets);
+            retry_reencryption_later(secrets);
         }
     }
 }
@@ -284,7 +286,7 @@ static void on_sealed_rows(struct node_reading *reading, enum err err,
 /* On the leader, starts reading the stored secrets in order to re-encrypt them. The read must be
  * consistent: a new leader may not have applied all entries yet, and a change notification arrives
  * before a snapshot shows the change. */
-static void read_sealed_rows(struct loop_timer *timer)
+static void start_reencryption_read(struct loop_timer *timer)
 {
     struct secret_manager *secrets = CONTAINER_OF(timer, struct secret_manager, timer);
     struct node_status *status = mem_alloc(sizeof(*status));
@@ -295,12 +297,12 @@ static void read_sealed_rows(struct loop_timer *timer)
         secrets->from_version = 0;
         return;
     }
-    secrets->is_wanted = secrets->is_wanted && secrets->from_version > 0;
+    secrets->needs_pass = secrets->needs_pass && secrets->from_version > 0;
     secrets->reads = true;
     if (node_read(secrets->controller.edge, &SECRET_MANAGER_CALL, NODE_CONSISTENT,
                   &secrets->reading) != ERR_OK) {
         secrets->reads = false;
-        give_pass_up(secrets);
+        retry_reencryption_later(secrets);
     }
 }
 
@@ -309,30 +311,30 @@ void secret_manager_set_ring(struct secret_manager *secrets, const struct secret
     mutex_lock(&secrets->lock);
     secret_box_keys_take(&secrets->keys, ring);
     mutex_unlock(&secrets->lock);
-    NODE_EDGE_MUST_POST(secrets->controller.edge, want_pass, secrets);
+    NODE_EDGE_MUST_POST(secrets->controller.edge, request_reencryption, secrets);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
-static void on_sealed_change(struct controller *controller, const struct apply_change *change)
+static void on_secret_changed(struct controller *controller, const struct apply_change *change)
 {
     (void)change;
-    want_pass(CONTAINER_OF(controller, struct secret_manager, controller));
+    request_reencryption(CONTAINER_OF(controller, struct secret_manager, controller));
 }
 
-static void on_secrets_upset(struct controller *controller, enum node_event event)
+static void on_node_event(struct controller *controller, enum node_event event)
 {
     (void)event;
-    want_pass(CONTAINER_OF(controller, struct secret_manager, controller));
+    request_reencryption(CONTAINER_OF(controller, struct secret_manager, controller));
 }
 
-static void open_secrets(struct controller *controller)
+static void open_secret_manager(struct controller *controller)
 {
-    controller_watch(controller, 0, TABLE_SEALED, bytes_of(NULL, 0), on_sealed_change);
-    want_pass(CONTAINER_OF(controller, struct secret_manager, controller));
+    controller_watch(controller, 0, TABLE_SEALED, bytes_of(NULL, 0), on_secret_changed);
+    request_reencryption(CONTAINER_OF(controller, struct secret_manager, controller));
 }
 
-static void close_secrets(struct controller *controller)
+static void close_secret_manager(struct controller *controller)
 {
     struct secret_manager *secrets = CONTAINER_OF(controller, struct secret_manager, controller);
     loop_timer_cancel(controller->loop, &secrets->timer);
@@ -346,12 +348,13 @@ static void close_secrets(struct controller *controller)
 enum err secret_manager_start(struct node *node, const struct secret_ring *ring,
                               struct secret_manager **ret_secrets)
 {
-    static const struct controller_kind kind = {open_secrets, on_secrets_upset, close_secrets};
+    static const struct controller_kind kind = {open_secret_manager, on_node_event,
+                                                close_secret_manager};
     struct secret_manager *secrets = mem_alloc(sizeof(*secrets));
-    *secrets =
-        (struct secret_manager){.lock = PTHREAD_MUTEX_INITIALIZER, .reading.done = on_sealed_rows};
+    *secrets = (struct secret_manager){.lock = PTHREAD_MUTEX_INITIALIZER,
+                                       .reading.done = on_secrets_snapshot};
     secret_box_keys_take(&secrets->keys, ring);
-    buf_init(&secrets->command, ANEW_BYTES + SECRET_STORE_COMMAND_MAX);
+    buf_init(&secrets->command, REENCRYPT_BYTES + SECRET_STORE_COMMAND_MAX);
     enum err err = controller_start(&secrets->controller, node, &kind);
     *ret_secrets = err == ERR_OK ? secrets : NULL;
     return err;

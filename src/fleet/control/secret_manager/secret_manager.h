@@ -39,9 +39,9 @@ void secret_manager_set_ring(struct secret_manager *secrets, const struct secret
  *
  * On failure, `note` gives the cause and the remedy. Errors: ERR_NOT_FOUND, ERR_DENIED (this node
  * has no matching key), ERR_CORRUPT, ERR_FULL. */
-ERR_CHECKED enum err secret_manager_open(struct secret_manager *secrets, struct table_txn *txn,
-                                         const struct fleet_release *release, struct bytes text,
-                                         struct buf *to, struct err_note *note);
+ERR_CHECKED enum err secret_manager_decrypt(struct secret_manager *secrets, struct table_txn *txn,
+                                            const struct fleet_release *release, struct bytes text,
+                                            struct buf *to, struct err_note *note);
 
 enum {
     /* Limit (bytes): All variables and secret files of an instance together. Linux also limits the
@@ -56,12 +56,14 @@ enum {
  * Errors, explained in `note`: ERR_NOT_FOUND (a secret is not set), ERR_BAD_INPUT (the manifest is
  * invalid), ERR_TOO_LARGE (no instance could start with these values), ERR_FULL (the arena is
  * full). */
-ERR_CHECKED enum err secret_manager_pin(struct table_txn *txn, struct arena *arena,
-                                        struct fleet_release *release, struct err_note *note);
+ERR_CHECKED enum err secret_manager_pin_versions(struct table_txn *txn, struct arena *arena,
+                                                 struct fleet_release *release,
+                                                 struct err_note *note);
 
 /* Returns a static message if this node cannot decrypt this version of a secret, or if the version
  * is not yet encrypted with exactly the node's current cluster secrets. Otherwise returns NULL. */
-const char *secret_manager_fault(struct secret_manager *secrets, const struct secret_store *sealed);
+const char *secret_manager_key_problem(struct secret_manager *secrets,
+                                       const struct secret_store *stored);
 
 /* Encrypts `value` (at most SECRET_STORE_VALUE_MAX bytes), and appends a SECRET_STORE_CMD_PUT
  * command that stores it as the next version of `path`. Appends nothing if the newest version
@@ -78,9 +80,9 @@ ERR_CHECKED enum err secret_manager_put_encode(struct secret_manager *secrets,
  *
  * Appends nothing if that release does not reference the path, requires a fixed version or already
  * has the newest version, or if the service is being removed. Returns the same errors as
- * secret_manager_pin. */
-ERR_CHECKED enum err secret_manager_follow_encode(struct table_txn *txn, struct bytes service,
-                                                  struct bytes path, struct buf *to,
-                                                  uint16_t *ret_kind, struct err_note *note);
+ * secret_manager_pin_versions. */
+ERR_CHECKED enum err secret_manager_redeploy_encode(struct table_txn *txn, struct bytes service,
+                                                    struct bytes path, struct buf *to,
+                                                    uint16_t *ret_kind, struct err_note *note);
 
 #endif

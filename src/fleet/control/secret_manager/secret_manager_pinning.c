@@ -7,7 +7,8 @@
 
 /* Gets the value at index `place`, counting through the manifest's `env` and then its `files`.
  * Returns false if there are no more values. */
-static bool text_at(const struct manifest *manifest, uint32_t place, struct bytes *ret_text)
+static bool get_env_or_file_value(const struct manifest *manifest, uint32_t place,
+                                  struct bytes *ret_text)
 {
     const struct shape_list *list = place < manifest->env.count ? &manifest->env : &manifest->files;
     place -= list == &manifest->env ? 0 : manifest->env.count;
@@ -17,17 +18,17 @@ static bool text_at(const struct manifest *manifest, uint32_t place, struct byte
     return place < list->count;
 }
 
-static enum err pin_text(struct table_txn *txn, struct bytes text, bool is_variable,
-                         struct writer *pins, size_t *ret_size, struct err_note *note)
+static enum err pin_secret_reference(struct table_txn *txn, struct bytes text, bool is_variable,
+                                     struct writer *pins, size_t *ret_size, struct err_note *note)
 {
     struct secret_store_name name;
-    struct secret_store sealed;
+    struct secret_store stored;
     if (!secret_store_name_parse(text, &name)) {
         return err_note_set(note, ERR_BAD_INPUT,
                             SECRET_STORE_PATH_RULE ", optionally followed by #VERSION: %.*s",
                             BYTES_PRINT(text));
     }
-    enum err err = secret_store_get(txn, name, &sealed);
+    enum err err = secret_store_get(txn, name, &stored);
     if (err == ERR_NOT_FOUND) {
         return name.version == 0
                    ? err_note_set(note, err, "a secret is not set: run flotilla secret set %.*s",
@@ -38,7 +39,7 @@ static enum err pin_text(struct table_txn *txn, struct bytes text, bool is_varia
                          BYTES_PRINT(text));
     }
     TRY(err);
-    const size_t size = secret_store_value_size(sealed.boxes);
+    const size_t size = secret_store_value_size(stored.boxes);
     if (is_variable && size > MANIFEST_VALUE_MAX) {
         return err_note_set(note, ERR_TOO_LARGE,
                             "a secret in \"env\" has %zu bytes, and the limit of a variable is %d; "
@@ -46,23 +47,23 @@ static enum err pin_text(struct table_txn *txn, struct bytes text, bool is_varia
                             size, MANIFEST_VALUE_MAX, BYTES_PRINT(text));
     }
     *ret_size = size;
-    secret_store_pin_write(pins, sealed.name);
+    secret_store_pin_write(pins, stored.name);
     return pins->err;
 }
 
 /* Pins the secrets, and rejects values that are too large together. The node that starts an
  * instance checks again, with the variables that it adds and with its own ARG_MAX. */
-static enum err pin_manifest(struct table_txn *txn, const struct manifest *manifest,
-                             struct writer *pins, struct err_note *note)
+static enum err pin_manifest_secrets(struct table_txn *txn, const struct manifest *manifest,
+                                     struct writer *pins, struct err_note *note)
 {
     size_t values = 0;
     size_t environment = 0; /* as execve(2) counts it */
     struct bytes text;
-    for (uint32_t i = 0; text_at(manifest, i, &text); i++) {
+    for (uint32_t i = 0; get_env_or_file_value(manifest, i, &text); i++) {
         const bool is_variable = i < manifest->env.count;
         size_t size = text.len;
         if (bytes_has_prefix(text, MANIFEST_SECRET)) {
-            TRY(pin_text(txn, text, is_variable, pins, &size, note));
+            TRY(pin_secret_reference(txn, text, is_variable, pins, &size, note));
         }
         values += size;
         if (is_variable) {
@@ -94,8 +95,8 @@ static void hash_release(const struct fleet_release *release, uint8_t hash[FLEET
     (void)SHA256((const uint8_t *)sums, sizeof(sums), hash);
 }
 
-enum err secret_manager_pin(struct table_txn *txn, struct arena *arena,
-                            struct fleet_release *release, struct err_note *note)
+enum err secret_manager_pin_versions(struct table_txn *txn, struct arena *arena,
+                                     struct fleet_release *release, struct err_note *note)
 {
     struct manifest manifest;
     struct buf pins;
@@ -111,7 +112,7 @@ enum err secret_manager_pin(struct table_txn *txn, struct arena *arena,
     }
     buf_init(&pins, SHAPE_BYTES_MAX); /* a pin is shorter than its reference in the manifest */
     struct writer w = writer_of(&pins);
-    err = pin_manifest(txn, &manifest, &w, note);
+    err = pin_manifest_secrets(txn, &manifest, &w, note);
     const uint8_t *kept = arena_dup(arena, buf_bytes(&pins));
     if (err == ERR_OK && kept == NULL) {
         err = err_note_set(note, ERR_FULL, "%s", reason);
@@ -128,7 +129,7 @@ enum err secret_manager_pin(struct table_txn *txn, struct arena *arena,
 
 /* ---- redeploying when a secret changes ------------------------------------------------------- */
 
-static enum err note_good_release(void *context, const struct fleet_row *row)
+static enum err keep_newest_good_release(void *context, const struct fleet_row *row)
 {
     if (row->release.phase <= FLEET_STABLE) {
         *(struct fleet_release *)context = row->release;
@@ -136,8 +137,8 @@ static enum err note_good_release(void *context, const struct fleet_row *row)
     return ERR_OK;
 }
 
-static bool follows_path(const struct fleet_release *release, struct bytes path,
-                         struct arena *arena)
+static bool uses_latest_secret_version(const struct fleet_release *release, struct bytes path,
+                                       struct arena *arena)
 {
     struct manifest manifest;
     struct secret_store_name name;
@@ -146,7 +147,7 @@ static bool follows_path(const struct fleet_release *release, struct bytes path,
     if (manifest_load(release->manifest, arena, &manifest, &reason) != ERR_OK) {
         return false;
     }
-    for (uint32_t i = 0; text_at(&manifest, i, &text); i++) {
+    for (uint32_t i = 0; get_env_or_file_value(&manifest, i, &text); i++) {
         if (secret_store_name_parse(text, &name) && name.version == 0 &&
             bytes_eq(name.path, path)) {
             return true;
@@ -155,9 +156,9 @@ static bool follows_path(const struct fleet_release *release, struct bytes path,
     return false;
 }
 
-enum err secret_manager_follow_encode(struct table_txn *txn, struct bytes service,
-                                      struct bytes path, struct buf *to, uint16_t *ret_kind,
-                                      struct err_note *note)
+enum err secret_manager_redeploy_encode(struct table_txn *txn, struct bytes service,
+                                        struct bytes path, struct buf *to, uint16_t *ret_kind,
+                                        struct err_note *note)
 {
     struct fleet_release release = {.repeats = 0};
     struct fleet_row row;
@@ -165,7 +166,7 @@ enum err secret_manager_follow_encode(struct table_txn *txn, struct bytes servic
     struct arena arena;
     enum err err = fleet_get_row(txn, FLEET_SERVICE, service, 0, &row);
     if (err == ERR_OK) {
-        err = fleet_each_row(txn, FLEET_RELEASE, service, note_good_release, &release);
+        err = fleet_each_row(txn, FLEET_RELEASE, service, keep_newest_good_release, &release);
     }
     const uint32_t pinned = secret_store_pinned(release.secrets, path);
     if (err == ERR_OK && pinned > 0) {
@@ -175,8 +176,8 @@ enum err secret_manager_follow_encode(struct table_txn *txn, struct bytes servic
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     manifest_arena_init(&arena);
-    if (follows_path(&release, path, &arena)) {
-        err = secret_manager_pin(txn, &arena, &release, note);
+    if (uses_latest_secret_version(&release, path, &arena)) {
+        err = secret_manager_pin_versions(txn, &arena, &release, note);
         if (err == ERR_OK) {
             err = fleet_auto_deploy_encode(&release, row.service.revision, to);
         }

@@ -341,8 +341,8 @@ static enum err add_files_variables(struct launch *launch, struct table_txn *txn
         const bool has_pin = secret_store_pin_read(pins, &pin);
         const struct fleet_release release = {
             .secrets = {start, has_pin ? (size_t)(pins->at - start) : 0}};
-        err = secret_manager_open(it->supervisor->beside.secrets, txn, &release, item->text, &value,
-                                  launch->note);
+        err = secret_manager_decrypt(it->supervisor->beside.secrets, txn, &release, item->text,
+                                     &value, launch->note);
         if (err == ERR_OK) {
             add_variable(launch, item->name, buf_bytes(&value),
                          are_files ? SHIM_FILE : SHIM_SECRET);

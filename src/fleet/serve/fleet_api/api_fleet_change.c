@@ -184,7 +184,7 @@ static enum err read_service_file(struct api_look *read_job, struct table_txn *t
     self->newest = row.service.last_release;
     self->was_listed = err == ERR_OK && newest_release_registers(self, txn);
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    return secret_manager_pin(txn, http->arena, &self->release, &read_job->note);
+    return secret_manager_pin_versions(txn, http->arena, &self->release, &read_job->note);
 }
 
 static void respond_to_dry_run(const struct deploy_request *self)

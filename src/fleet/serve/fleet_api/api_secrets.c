@@ -40,7 +40,7 @@ static enum err list_secret_version(void *context, const struct secret_store *se
 {
     struct secret_listing *listing = context;
     struct json_out *out = listing->out;
-    const char *fault = secret_manager_fault(listing->secrets, sealed);
+    const char *fault = secret_manager_key_problem(listing->secrets, sealed);
     char made[25];
     text_utc(clk_meta_date(sealed->made_ms), made);
     if (!bytes_eq(listing->path, sealed->name.path)) {
@@ -235,8 +235,8 @@ static enum err redeploy_dependent_service(void *context, const struct fleet_row
     buf_init(&command, API_FLEET_DEPLOY_BYTES_MAX);
     enum err err = bytes_to_cstr(row->name, set->service, sizeof(set->service));
     if (err == ERR_OK) {
-        err = secret_manager_follow_encode(set->txn, row->name, set->request.rest, &command, &kind,
-                                           &note);
+        err = secret_manager_redeploy_encode(set->txn, row->name, set->request.rest, &command,
+                                             &kind, &note);
     }
     if (err != ERR_OK) {
         add_redeploy_result(set, 0, note.text[0] != '\0' ? note.text : err_text(err));

@@ -166,7 +166,7 @@ static enum err decrypt_secret_for_gateway(void *self, struct table_txn *txn,
                                            struct bytes reference, struct buf *to,
                                            struct err_note *note)
 {
-    return secret_manager_open(self, txn, NULL, reference, to, note);
+    return secret_manager_decrypt(self, txn, NULL, reference, to, note);
 }
 
 static enum err start_secret_manager(void *state, struct err_note *note)
