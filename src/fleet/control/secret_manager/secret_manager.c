@@ -58,13 +58,13 @@ static const struct node_call SECRET_MANAGER_CALL = {
 
 /* ---- encryption and decryption --------------------------------------------------------------- */
 
-static struct secret_box_name box_name_of(struct secret_store_name name)
+static struct secret_box_name box_name_of(struct secret_reference name)
 {
     return (struct secret_box_name){name.path, name.version};
 }
 
-static enum err decrypt_secret(struct secret_manager *secrets, const struct secret_store *stored,
-                               struct buf *to)
+static enum err decrypt_secret(struct secret_manager *secrets,
+                               const struct encrypted_secret *stored, struct buf *to)
 {
     mutex_lock(&secrets->lock);
     enum err err = secret_box_open(&secrets->keys, box_name_of(stored->name), stored->boxes, to);
@@ -72,7 +72,7 @@ static enum err decrypt_secret(struct secret_manager *secrets, const struct secr
     return err;
 }
 
-static enum err encrypt_secret(struct secret_manager *secrets, struct secret_store_name name,
+static enum err encrypt_secret(struct secret_manager *secrets, struct secret_reference name,
                                struct bytes value, struct buf *to)
 {
     mutex_lock(&secrets->lock);
@@ -82,7 +82,7 @@ static enum err encrypt_secret(struct secret_manager *secrets, struct secret_sto
 }
 
 static enum secret_box_fit check_encryption_keys(struct secret_manager *secrets,
-                                                 const struct secret_store *stored)
+                                                 const struct encrypted_secret *stored)
 {
     mutex_lock(&secrets->lock);
     const enum secret_box_fit fit = secret_box_fit(&secrets->keys, stored->boxes);
@@ -99,7 +99,7 @@ static const char *missing_key_message(struct secret_manager *secrets)
 }
 
 const char *secret_manager_key_problem(struct secret_manager *secrets,
-                                       const struct secret_store *stored)
+                                       const struct encrypted_secret *stored)
 {
     const enum secret_box_fit fit = check_encryption_keys(secrets, stored);
     return fit == SECRET_BOX_FOREIGN    ? missing_key_message(secrets)
@@ -111,11 +111,11 @@ enum err secret_manager_decrypt(struct secret_manager *secrets, struct table_txn
                                 const struct fleet_release *release, struct bytes text,
                                 struct buf *to, struct err_note *note)
 {
-    struct secret_store_name name = {.version = 0};
-    struct secret_store stored;
-    const bool is_name = secret_store_name_parse(text, &name);
+    struct secret_reference name = {.version = 0};
+    struct encrypted_secret stored;
+    const bool is_name = secret_store_parse_reference(text, &name);
     if (is_name && name.version == 0 && release != NULL) {
-        name.version = secret_store_pinned(release->secrets, name.path);
+        name.version = secret_store_pinned_version(release->secrets, name.path);
     }
     enum err err = !is_name || (name.version == 0 && release != NULL)
                        ? ERR_NOT_FOUND
@@ -142,9 +142,9 @@ enum err secret_manager_put_encode(struct secret_manager *secrets, struct table_
                                    struct bytes path, struct bytes value, struct buf *to,
                                    uint32_t *ret_version)
 {
-    struct secret_store stored;
+    struct encrypted_secret stored;
     struct buf scratch;
-    enum err err = secret_store_get(txn, (struct secret_store_name){path, 0}, &stored);
+    enum err err = secret_store_get(txn, (struct secret_reference){path, 0}, &stored);
     TRY(err_ignore(err, ERR_NOT_FOUND));
     buf_init(&scratch, SECRET_STORE_BOXES_MAX);
     const bool is_same = err == ERR_OK && decrypt_secret(secrets, &stored, &scratch) == ERR_OK &&
@@ -191,7 +191,7 @@ static void retry_reencryption_later(struct secret_manager *secrets)
     schedule_reencryption(secrets, PASS_RETRY_DELAY);
 }
 
-static enum err reencrypt_secret(void *context, const struct secret_store *stored)
+static enum err reencrypt_secret(void *context, const struct encrypted_secret *stored)
 {
     struct secret_manager *secrets = context;
     struct buf value;
@@ -212,7 +212,7 @@ static enum err reencrypt_secret(void *context, const struct secret_store *store
     if (decrypt_secret(secrets, stored, &value) == ERR_OK) {
         err = encrypt_secret(secrets, stored->name, buf_bytes(&value), &boxes);
         if (err == ERR_OK) {
-            err = secret_store_anew_encode(stored, buf_bytes(&boxes), &secrets->command);
+            err = secret_store_reencrypt_encode(stored, buf_bytes(&boxes), &secrets->command);
         }
         secrets->reencrypted++;
     } else {
@@ -255,7 +255,7 @@ static void on_secrets_snapshot(struct node_reading *reading, enum err err,
                                 const struct node_snapshot *snapshot)
 {
     struct secret_manager *secrets = CONTAINER_OF(reading, struct secret_manager, reading);
-    struct secret_store_name from = {bytes_of_str(secrets->from), secrets->from_version};
+    struct secret_reference from = {bytes_of_str(secrets->from), secrets->from_version};
     secrets->reads = false;
     if (from.version == 0) {
         from.path.len = 0;

@@ -63,7 +63,7 @@ ERR_CHECKED enum err secret_manager_pin_versions(struct table_txn *txn, struct a
 /* Returns a static message if this node cannot decrypt this version of a secret, or if the version
  * is not yet encrypted with exactly the node's current cluster secrets. Otherwise returns NULL. */
 const char *secret_manager_key_problem(struct secret_manager *secrets,
-                                       const struct secret_store *stored);
+                                       const struct encrypted_secret *stored);
 
 /* Encrypts `value` (at most SECRET_STORE_VALUE_MAX bytes), and appends a SECRET_STORE_CMD_PUT
  * command that stores it as the next version of `path`. Appends nothing if the newest version

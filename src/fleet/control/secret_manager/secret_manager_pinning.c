@@ -21,9 +21,9 @@ static bool get_env_or_file_value(const struct manifest *manifest, uint32_t plac
 static enum err pin_secret_reference(struct table_txn *txn, struct bytes text, bool is_variable,
                                      struct writer *pins, size_t *ret_size, struct err_note *note)
 {
-    struct secret_store_name name;
-    struct secret_store stored;
-    if (!secret_store_name_parse(text, &name)) {
+    struct secret_reference name;
+    struct encrypted_secret stored;
+    if (!secret_store_parse_reference(text, &name)) {
         return err_note_set(note, ERR_BAD_INPUT,
                             SECRET_STORE_PATH_RULE ", optionally followed by #VERSION: %.*s",
                             BYTES_PRINT(text));
@@ -141,14 +141,14 @@ static bool uses_latest_secret_version(const struct fleet_release *release, stru
                                        struct arena *arena)
 {
     struct manifest manifest;
-    struct secret_store_name name;
+    struct secret_reference name;
     struct bytes text;
     const char *reason = NULL;
     if (manifest_load(release->manifest, arena, &manifest, &reason) != ERR_OK) {
         return false;
     }
     for (uint32_t i = 0; get_env_or_file_value(&manifest, i, &text); i++) {
-        if (secret_store_name_parse(text, &name) && name.version == 0 &&
+        if (secret_store_parse_reference(text, &name) && name.version == 0 &&
             bytes_eq(name.path, path)) {
             return true;
         }
@@ -162,15 +162,15 @@ enum err secret_manager_redeploy_encode(struct table_txn *txn, struct bytes serv
 {
     struct fleet_release release = {.repeats = 0};
     struct fleet_row row;
-    struct secret_store newest;
+    struct encrypted_secret newest;
     struct arena arena;
     enum err err = fleet_get_row(txn, FLEET_SERVICE, service, 0, &row);
     if (err == ERR_OK) {
         err = fleet_each_row(txn, FLEET_RELEASE, service, keep_newest_good_release, &release);
     }
-    const uint32_t pinned = secret_store_pinned(release.secrets, path);
+    const uint32_t pinned = secret_store_pinned_version(release.secrets, path);
     if (err == ERR_OK && pinned > 0) {
-        err = secret_store_get(txn, (struct secret_store_name){path, 0}, &newest);
+        err = secret_store_get(txn, (struct secret_reference){path, 0}, &newest);
     }
     if (err != ERR_OK || pinned == 0 || pinned == newest.name.version || row.service.removed) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;

@@ -336,7 +336,7 @@ static enum err add_files_variables(struct launch *launch, struct table_txn *txn
             add_variable(launch, item->name, item->text, SHIM_PLAIN);
             continue;
         }
-        struct secret_store_name pin;
+        struct secret_reference pin;
         const uint8_t *start = pins->at;
         const bool has_pin = secret_store_pin_read(pins, &pin);
         const struct fleet_release release = {

@@ -19,7 +19,7 @@ enum {
     SMALL_BOXES_MAX = 2 * SECRET_STORE_SMALL_MAX + 256, /* in the commands of feature level 2 */
     /* length of the ciphertext prefix that is compared to detect a change; it always includes a
      * random nonce */
-    SECRET_STORE_WITNESS = 32
+    CIPHERTEXT_PREFIX_BYTES = 32
 };
 
 /* ---- names ----------------------------------------------------------------------------------- */
@@ -36,7 +36,7 @@ bool secret_store_path_is_valid(struct bytes path)
     return valid;
 }
 
-bool secret_store_name_parse(struct bytes text, struct secret_store_name *ret_name)
+bool secret_store_parse_reference(struct bytes text, struct secret_reference *ret_name)
 {
     uint64_t version = 0;
     if (!bytes_has_prefix(text, MANIFEST_SECRET)) {
@@ -50,28 +50,28 @@ bool secret_store_name_parse(struct bytes text, struct secret_store_name *ret_na
           version > UINT32_MAX))) {
         return false;
     }
-    *ret_name = (struct secret_store_name){path, (uint32_t)version};
+    *ret_name = (struct secret_reference){path, (uint32_t)version};
     return true;
 }
 
-void secret_store_pin_write(struct writer *w, struct secret_store_name pin)
+void secret_store_pin_write(struct writer *w, struct secret_reference pin)
 {
     write_blob(w, pin.path);
     write_varint(w, pin.version);
 }
 
-bool secret_store_pin_read(struct reader *r, struct secret_store_name *ret_pin)
+bool secret_store_pin_read(struct reader *r, struct secret_reference *ret_pin)
 {
     const struct bytes path = read_blob(r, SECRET_STORE_PATH_MAX);
     const uint64_t version = read_varint(r);
-    *ret_pin = (struct secret_store_name){path, (uint32_t)version};
+    *ret_pin = (struct secret_reference){path, (uint32_t)version};
     return reader_ok(r) && secret_store_path_is_valid(path) && version > 0 && version <= UINT32_MAX;
 }
 
-uint32_t secret_store_pinned(struct bytes pins, struct bytes path)
+uint32_t secret_store_pinned_version(struct bytes pins, struct bytes path)
 {
     struct reader r = reader_of(pins);
-    struct secret_store_name pin;
+    struct secret_reference pin;
     uint32_t highest = 0;
     while (secret_store_pin_read(&r, &pin)) {
         highest = pin.version > highest && bytes_eq(pin.path, path) ? pin.version : highest;
@@ -81,8 +81,8 @@ uint32_t secret_store_pinned(struct bytes pins, struct bytes path)
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
-static struct bytes secret_store_key(struct secret_store_name name,
-                                     uint8_t dest[SECRET_STORE_KEY_MAX])
+static struct bytes encode_secret_key(struct secret_reference name,
+                                      uint8_t dest[SECRET_STORE_KEY_MAX])
 {
     CHECK(name.path.len <= SECRET_STORE_PATH_MAX);
     bytes_copy(dest, name.path);
@@ -94,19 +94,19 @@ static struct bytes secret_store_key(struct secret_store_name name,
 size_t secret_store_value_size(struct bytes boxes)
 {
     const size_t box = boxes.len > 0 && boxes.data[0] > 0 ? (boxes.len - 1) / boxes.data[0] : 0;
-    return box - min_u64(box, SECRET_STORE_BOX_AROUND);
+    return box - min_u64(box, SECRET_STORE_BOX_OVERHEAD);
 }
 
 static void secret_store_fields_read(struct reader *r, size_t boxes_max,
-                                     struct secret_store *sealed)
+                                     struct encrypted_secret *secret)
 {
-    sealed->made_ms = read_varint(r);
-    sealed->who = read_blob(r, SECRET_STORE_WHO_MAX);
-    sealed->boxes = read_blob(r, boxes_max);
+    secret->created_ms = read_varint(r);
+    secret->who = read_blob(r, SECRET_STORE_WHO_MAX);
+    secret->boxes = read_blob(r, boxes_max);
 }
 
-static enum err secret_store_decode(struct bytes key, struct bytes value,
-                                    struct secret_store *ret_sealed)
+static enum err decode_secret_row(struct bytes key, struct bytes value,
+                                  struct encrypted_secret *ret_secret)
 {
     const struct bytes path = bytes_of(key.data, bytes_find(key, 0));
     struct reader r = reader_of(value);
@@ -114,36 +114,36 @@ static enum err secret_store_decode(struct bytes key, struct bytes value,
         read_u8(&r) != SECRET_STORE_ROW_VERSION) {
         return ERR_CORRUPT;
     }
-    ret_sealed->name = (struct secret_store_name){path, get_u32_be(key.data + path.len + 1)};
-    secret_store_fields_read(&r, SECRET_STORE_BOXES_MAX, ret_sealed);
-    return apply_body_whole(&r) && ret_sealed->name.version > 0 ? ERR_OK : ERR_CORRUPT;
+    ret_secret->name = (struct secret_reference){path, get_u32_be(key.data + path.len + 1)};
+    secret_store_fields_read(&r, SECRET_STORE_BOXES_MAX, ret_secret);
+    return apply_body_whole(&r) && ret_secret->name.version > 0 ? ERR_OK : ERR_CORRUPT;
 }
 
-static enum err secret_store_store(struct apply *a, const struct secret_store *sealed)
+static enum err store_secret_row(struct apply *a, const struct encrypted_secret *secret)
 {
     uint8_t key[SECRET_STORE_KEY_MAX];
     struct writer w = writer_from_start(a->record);
     write_u8(&w, SECRET_STORE_ROW_VERSION);
-    write_varint(&w, sealed->made_ms);
-    write_blob(&w, sealed->who);
-    write_blob(&w, sealed->boxes);
+    write_varint(&w, secret->created_ms);
+    write_blob(&w, secret->who);
+    write_blob(&w, secret->boxes);
     TRY(w.err);
-    return apply_put(a, TABLE_SEALED, secret_store_key(sealed->name, key), buf_bytes(a->record));
+    return apply_put(a, TABLE_SEALED, encode_secret_key(secret->name, key), buf_bytes(a->record));
 }
 
-enum err secret_store_each(struct table_txn *txn, struct secret_store_name from,
+enum err secret_store_each(struct table_txn *txn, struct secret_reference from,
                            secret_store_visit_fn *visit, void *context)
 {
     uint8_t key[SECRET_STORE_KEY_MAX];
     struct table_scan scan;
-    struct secret_store sealed;
+    struct encrypted_secret secret;
     enum err err =
-        table_scan_from(&scan, txn, TABLE_SEALED, bytes_of(NULL, 0), secret_store_key(from, key));
+        table_scan_from(&scan, txn, TABLE_SEALED, bytes_of(NULL, 0), encode_secret_key(from, key));
     enum err visited = ERR_OK;
     while (err == ERR_OK && visited == ERR_OK) {
-        visited = secret_store_decode(scan.key, scan.value, &sealed);
+        visited = decode_secret_row(scan.key, scan.value, &secret);
         if (visited == ERR_OK) {
-            visited = visit(context, &sealed);
+            visited = visit(context, &secret);
         }
         err = table_scan_next(&scan);
     }
@@ -156,18 +156,18 @@ struct secret_store_versions {
     struct bytes path;
     uint32_t count;
     uint32_t at[SECRET_STORE_VERSIONS_MAX];
-    bool is_named[SECRET_STORE_VERSIONS_MAX];
-    struct bytes named_by; /* the name of a service that references this secret */
+    bool is_referenced[SECRET_STORE_VERSIONS_MAX];
+    struct bytes referenced_by; /* the name of a service that references this secret */
 };
 
-static enum err note_sealed_version(void *context, const struct secret_store *sealed)
+static enum err collect_version(void *context, const struct encrypted_secret *secret)
 {
     struct secret_store_versions *versions = context;
-    if (!bytes_eq(sealed->name.path, versions->path) ||
+    if (!bytes_eq(secret->name.path, versions->path) ||
         versions->count == SECRET_STORE_VERSIONS_MAX) {
         return ERR_CANCELED;
     }
-    versions->at[versions->count++] = sealed->name.version;
+    versions->at[versions->count++] = secret->name.version;
     return ERR_OK;
 }
 
@@ -175,62 +175,63 @@ static enum err secret_store_versions_get(struct table_txn *txn, struct bytes pa
                                           struct secret_store_versions *ret_versions)
 {
     *ret_versions = (struct secret_store_versions){.path = path};
-    enum err err = secret_store_each(txn, (struct secret_store_name){path, 0}, note_sealed_version,
-                                     ret_versions);
+    enum err err =
+        secret_store_each(txn, (struct secret_reference){path, 0}, collect_version, ret_versions);
     return err == ERR_CANCELED ? ERR_OK : err;
 }
 
-static uint32_t secret_store_newest(const struct secret_store_versions *versions)
+static uint32_t newest_version(const struct secret_store_versions *versions)
 {
     return versions->count == 0 ? 0 : versions->at[versions->count - 1];
 }
 
-enum err secret_store_get(struct table_txn *txn, struct secret_store_name name,
-                          struct secret_store *ret_sealed)
+enum err secret_store_get(struct table_txn *txn, struct secret_reference name,
+                          struct encrypted_secret *ret_secret)
 {
-    uint8_t room[SECRET_STORE_KEY_MAX];
+    uint8_t key_buffer[SECRET_STORE_KEY_MAX];
     struct secret_store_versions versions;
     struct bytes value = {NULL, 0};
     enum err err = secret_store_path_is_valid(name.path) ? ERR_OK : ERR_NOT_FOUND;
     if (err == ERR_OK && name.version == 0) {
         err = secret_store_versions_get(txn, name.path, &versions);
-        name.version = secret_store_newest(&versions);
+        name.version = newest_version(&versions);
     }
     if (err == ERR_OK) {
-        err = table_get(txn, TABLE_SEALED, secret_store_key(name, room), &value);
+        err = table_get(txn, TABLE_SEALED, encode_secret_key(name, key_buffer), &value);
     }
     if (err == ERR_OK) {
-        err = secret_store_decode(secret_store_key(name, room), value, ret_sealed);
+        err = decode_secret_row(encode_secret_key(name, key_buffer), value, ret_secret);
     }
-    ret_sealed->name = name;
+    ret_secret->name = name;
     return err;
 }
 
-static enum err note_named_versions(void *context, const struct fleet_row *row)
+static enum err mark_referenced_versions(void *context, const struct fleet_row *row)
 {
     struct secret_store_versions *versions = context;
     struct reader r = reader_of(row->release.secrets);
-    struct secret_store_name pin;
+    struct secret_reference pin;
     while (secret_store_pin_read(&r, &pin)) {
         for (uint32_t i = 0; i < versions->count && bytes_eq(pin.path, versions->path); i++) {
-            versions->is_named[i] |= versions->at[i] == pin.version;
-            versions->named_by = row->name;
+            versions->is_referenced[i] |= versions->at[i] == pin.version;
+            versions->referenced_by = row->name;
         }
     }
     return ERR_OK;
 }
 
 /* Deletes those of the first `oldest` versions that no release references. */
-static enum err secret_store_drop(struct apply *a, const struct secret_store_versions *versions,
-                                  uint32_t oldest)
+static enum err delete_unreferenced_versions(struct apply *a,
+                                             const struct secret_store_versions *versions,
+                                             uint32_t oldest)
 {
     uint8_t key[SECRET_STORE_KEY_MAX];
     enum err err = ERR_OK;
     for (uint32_t i = 0; err == ERR_OK && i < oldest; i++) {
-        if (!versions->is_named[i]) {
+        if (!versions->is_referenced[i]) {
             err = apply_delete(
                 a, TABLE_SEALED,
-                secret_store_key((struct secret_store_name){versions->path, versions->at[i]}, key));
+                encode_secret_key((struct secret_reference){versions->path, versions->at[i]}, key));
         }
     }
     return err;
@@ -238,62 +239,62 @@ static enum err secret_store_drop(struct apply *a, const struct secret_store_ver
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-enum err secret_store_put_encode(const struct secret_store *sealed, struct buf *to)
+enum err secret_store_put_encode(const struct encrypted_secret *secret, struct buf *to)
 {
     struct writer w = apply_body_begin(to);
-    secret_store_pin_write(&w, sealed->name);
-    write_blob(&w, sealed->boxes);
+    secret_store_pin_write(&w, secret->name);
+    write_blob(&w, secret->boxes);
     return w.err;
 }
 
-struct secret_store_count {
+struct secret_path_counter {
     struct bytes last;
     uint32_t paths;
 };
 
-static enum err count_sealed_path(void *context, const struct secret_store *sealed)
+static enum err count_secret_path(void *context, const struct encrypted_secret *secret)
 {
-    struct secret_store_count *count = context;
-    count->paths += bytes_eq(sealed->name.path, count->last) ? 0 : 1;
-    count->last = sealed->name.path;
+    struct secret_path_counter *count = context;
+    count->paths += bytes_eq(secret->name.path, count->last) ? 0 : 1;
+    count->last = secret->name.path;
     return ERR_OK;
 }
 
-static enum err apply_sealed_put(struct apply *a, struct reader *r, size_t boxes_max)
+static enum err apply_secret_put(struct apply *a, struct reader *r, size_t boxes_max)
 {
-    struct secret_store sealed = {.made_ms = a->time_ms, .who = a->principal};
+    struct encrypted_secret secret = {.created_ms = a->time_ms, .who = a->principal};
     struct secret_store_versions versions;
-    struct secret_store_count count = {.paths = 0};
-    const bool is_named = secret_store_pin_read(r, &sealed.name);
-    sealed.boxes = read_blob(r, boxes_max);
-    if (!is_named || !apply_body_whole(r) || sealed.who.len > SECRET_STORE_WHO_MAX) {
+    struct secret_path_counter count = {.paths = 0};
+    const bool is_named = secret_store_pin_read(r, &secret.name);
+    secret.boxes = read_blob(r, boxes_max);
+    if (!is_named || !apply_body_whole(r) || secret.who.len > SECRET_STORE_WHO_MAX) {
         return apply_refuse(a, ERR_BAD_INPUT, SECRET_STORE_MALFORMED);
     }
-    TRY(secret_store_versions_get(a->txn, sealed.name.path, &versions));
+    TRY(secret_store_versions_get(a->txn, secret.name.path, &versions));
     const uint32_t old = versions.count < SECRET_STORE_VERSIONS_KEPT
                              ? 0
                              : versions.count + 1 - SECRET_STORE_VERSIONS_KEPT;
     if (versions.count == 0) {
-        TRY(secret_store_each(a->txn, (struct secret_store_name){.version = 0}, count_sealed_path,
+        TRY(secret_store_each(a->txn, (struct secret_reference){.version = 0}, count_secret_path,
                               &count));
     } else if (old > 0) {
-        TRY(fleet_each_row(a->txn, FLEET_RELEASE, bytes_of(NULL, 0), note_named_versions,
+        TRY(fleet_each_row(a->txn, FLEET_RELEASE, bytes_of(NULL, 0), mark_referenced_versions,
                            &versions));
     }
-    if (sealed.name.version - 1 != secret_store_newest(&versions)) {
+    if (secret.name.version - 1 != newest_version(&versions)) {
         return apply_refuse(a, ERR_CONFLICT, "somebody else has set this secret meanwhile");
     }
     if (count.paths >= SECRET_STORE_PATHS_MAX) {
         return apply_refuse(a, ERR_FULL, "a cluster has at most 4096 secrets: remove some");
     }
     if (versions.count == SECRET_STORE_VERSIONS_MAX &&
-        memchr(versions.is_named, false, old) == NULL) {
+        memchr(versions.is_referenced, false, old) == NULL) {
         return apply_refuse(a, ERR_FULL,
                             "releases name too many versions of this secret: use another path");
     }
-    a->result->value = sealed.name.version;
-    TRY(secret_store_drop(a, &versions, old));
-    return secret_store_store(a, &sealed);
+    a->result->value = secret.name.version;
+    TRY(delete_unreferenced_versions(a, &versions, old));
+    return store_secret_row(a, &secret);
 }
 
 enum err secret_store_remove_encode(struct bytes path, struct buf *to)
@@ -303,7 +304,7 @@ enum err secret_store_remove_encode(struct bytes path, struct buf *to)
     return w.err;
 }
 
-static enum err apply_sealed_remove(struct apply *a, struct reader *r)
+static enum err apply_secret_remove(struct apply *a, struct reader *r)
 {
     struct secret_store_versions versions;
     const struct bytes path = read_blob(r, SECRET_STORE_PATH_MAX);
@@ -311,106 +312,108 @@ static enum err apply_sealed_remove(struct apply *a, struct reader *r)
         return apply_refuse(a, ERR_BAD_INPUT, SECRET_STORE_MALFORMED);
     }
     TRY(secret_store_versions_get(a->txn, path, &versions));
-    TRY(fleet_each_row(a->txn, FLEET_RELEASE, bytes_of(NULL, 0), note_named_versions, &versions));
+    TRY(fleet_each_row(a->txn, FLEET_RELEASE, bytes_of(NULL, 0), mark_referenced_versions,
+                       &versions));
     if (versions.count == 0) {
         return apply_refuse_about(a, ERR_NOT_FOUND, "there is no such secret", path);
     }
-    if (versions.named_by.len > 0) {
+    if (versions.referenced_by.len > 0) {
         return apply_refuse_about(a, ERR_CONFLICT,
                                   "a release that is kept names this secret; it goes with its "
                                   "service, or after 20 newer ones",
-                                  versions.named_by);
+                                  versions.referenced_by);
     }
-    return secret_store_drop(a, &versions, versions.count);
+    return delete_unreferenced_versions(a, &versions, versions.count);
 }
 
-static struct bytes secret_store_witness(struct bytes boxes)
+static struct bytes ciphertext_prefix(struct bytes boxes)
 {
     return bytes_of(boxes.data,
-                    boxes.len < SECRET_STORE_WITNESS ? boxes.len : SECRET_STORE_WITNESS);
+                    boxes.len < CIPHERTEXT_PREFIX_BYTES ? boxes.len : CIPHERTEXT_PREFIX_BYTES);
 }
 
-enum err secret_store_anew_encode(const struct secret_store *read, struct bytes boxes,
-                                  struct buf *to)
+enum err secret_store_reencrypt_encode(const struct encrypted_secret *read, struct bytes boxes,
+                                       struct buf *to)
 {
     struct writer w = writer_of(to);
     if (to->len == 0) {
         write_u8(&w, APPLY_BODY_VERSION);
     }
     secret_store_pin_write(&w, read->name);
-    write_blob(&w, secret_store_witness(read->boxes));
+    write_blob(&w, ciphertext_prefix(read->boxes));
     write_blob(&w, boxes);
     return w.err;
 }
 
-static bool read_sealed_anew(struct reader *r, size_t boxes_max, struct secret_store *ret_anew,
-                             struct bytes *ret_witness)
+static bool read_reencrypted_secret(struct reader *r, size_t boxes_max,
+                                    struct encrypted_secret *ret_replacement,
+                                    struct bytes *ret_old_prefix)
 {
-    const bool is_named = secret_store_pin_read(r, &ret_anew->name);
-    *ret_witness = read_blob(r, SECRET_STORE_WITNESS);
-    ret_anew->boxes = read_blob(r, boxes_max);
+    const bool is_named = secret_store_pin_read(r, &ret_replacement->name);
+    *ret_old_prefix = read_blob(r, CIPHERTEXT_PREFIX_BYTES);
+    ret_replacement->boxes = read_blob(r, boxes_max);
     return is_named && reader_ok(r);
 }
 
-static enum err apply_sealed_anew(struct apply *a, struct reader *r, size_t boxes_max)
+static enum err apply_secret_reencrypt(struct apply *a, struct reader *r, size_t boxes_max)
 {
-    struct secret_store anew;
-    struct secret_store stored;
-    struct bytes witness;
+    struct encrypted_secret replacement;
+    struct encrypted_secret stored;
+    struct bytes old_prefix;
     struct reader ahead = *r;
     do {
-        if (!read_sealed_anew(&ahead, boxes_max, &anew, &witness)) {
+        if (!read_reencrypted_secret(&ahead, boxes_max, &replacement, &old_prefix)) {
             return apply_refuse(a, ERR_BAD_INPUT, SECRET_STORE_MALFORMED);
         }
     } while (reader_left(&ahead) > 0);
     enum err err = ERR_OK;
-    while (err == ERR_OK && read_sealed_anew(r, boxes_max, &anew, &witness)) {
-        err = secret_store_get(a->txn, anew.name, &stored);
-        if (err == ERR_OK && bytes_eq(secret_store_witness(stored.boxes), witness)) {
-            stored.boxes = anew.boxes;
-            err = secret_store_store(a, &stored);
+    while (err == ERR_OK && read_reencrypted_secret(r, boxes_max, &replacement, &old_prefix)) {
+        err = secret_store_get(a->txn, replacement.name, &stored);
+        if (err == ERR_OK && bytes_eq(ciphertext_prefix(stored.boxes), old_prefix)) {
+            stored.boxes = replacement.boxes;
+            err = store_secret_row(a, &stored);
         }
         err = err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     return err;
 }
 
-enum err secret_store_again_encode(struct bytes key, struct bytes value, struct buf *to)
+enum err secret_store_restore_encode(struct bytes key, struct bytes value, struct buf *to)
 {
-    struct secret_store sealed;
+    struct encrypted_secret secret;
     struct writer w = writer_of(to);
-    if (secret_store_decode(key, value, &sealed) != ERR_OK) {
+    if (decode_secret_row(key, value, &secret) != ERR_OK) {
         return ERR_CORRUPT;
     }
     write_u8(&w, APPLY_BODY_VERSION);
-    secret_store_pin_write(&w, sealed.name);
+    secret_store_pin_write(&w, secret.name);
     write_raw(&w, bytes_from(value, 1));
     return w.err;
 }
 
-uint16_t secret_store_again_kind(struct bytes key, struct bytes value)
+uint16_t secret_store_restore_kind(struct bytes key, struct bytes value)
 {
-    struct secret_store sealed;
-    return secret_store_decode(key, value, &sealed) == ERR_OK &&
-                   secret_store_value_size(sealed.boxes) > SECRET_STORE_SMALL_MAX
+    struct encrypted_secret secret;
+    return decode_secret_row(key, value, &secret) == ERR_OK &&
+                   secret_store_value_size(secret.boxes) > SECRET_STORE_SMALL_MAX
                ? SECRET_STORE_CMD_AGAIN_LARGE
                : SECRET_STORE_CMD_AGAIN;
 }
 
-static enum err apply_sealed_again(struct apply *a, struct reader *r, size_t boxes_max)
+static enum err apply_secret_restore(struct apply *a, struct reader *r, size_t boxes_max)
 {
-    struct secret_store sealed;
+    struct encrypted_secret secret;
     struct secret_store_versions versions;
-    const bool is_named = secret_store_pin_read(r, &sealed.name);
-    secret_store_fields_read(r, boxes_max, &sealed);
+    const bool is_named = secret_store_pin_read(r, &secret.name);
+    secret_store_fields_read(r, boxes_max, &secret);
     if (!is_named || !apply_body_whole(r)) {
         return apply_refuse(a, ERR_BAD_INPUT, SECRET_STORE_MALFORMED);
     }
-    TRY(secret_store_versions_get(a->txn, sealed.name.path, &versions));
+    TRY(secret_store_versions_get(a->txn, secret.name.path, &versions));
     if (versions.count == SECRET_STORE_VERSIONS_MAX) {
         return apply_refuse(a, ERR_FULL, "a secret has too many versions");
     }
-    return secret_store_store(a, &sealed);
+    return store_secret_row(a, &secret);
 }
 
 enum err secret_store_apply(struct apply *a, uint16_t kind, struct bytes body)
@@ -422,15 +425,15 @@ enum err secret_store_apply(struct apply *a, uint16_t kind, struct bytes body)
     switch (kind) {
     case SECRET_STORE_CMD_PUT:
     case SECRET_STORE_CMD_PUT_LARGE:
-        return apply_sealed_put(a, &r, boxes_max);
+        return apply_secret_put(a, &r, boxes_max);
     case SECRET_STORE_CMD_REMOVE:
-        return apply_sealed_remove(a, &r);
+        return apply_secret_remove(a, &r);
     case SECRET_STORE_CMD_ANEW:
     case SECRET_STORE_CMD_ANEW_LARGE:
-        return apply_sealed_anew(a, &r, boxes_max);
+        return apply_secret_reencrypt(a, &r, boxes_max);
     case SECRET_STORE_CMD_AGAIN:
     case SECRET_STORE_CMD_AGAIN_LARGE:
-        return apply_sealed_again(a, &r, boxes_max);
+        return apply_secret_restore(a, &r, boxes_max);
     default:
         return ERR_UNSUPPORTED;
     }

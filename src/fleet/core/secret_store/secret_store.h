@@ -5,7 +5,7 @@
  *
  * Rows of TABLE_SEALED:
  *   key:    path | 0 | version u32 big-endian
- *   value:  version u8 = 1 | made_ms varint | `who` blob | boxes blob
+ *   value:  version u8 = 1 | created_ms varint | `who` blob | boxes blob
  *
  * Invariants:
  *   1. The plaintext of a version never changes; its ciphertext changes with the cluster secret.
@@ -34,7 +34,7 @@ enum {
     /* Limit (bytes): The value of a secret. */
     SECRET_STORE_VALUE_MAX = 1024 * 1024,
     SECRET_STORE_SMALL_MAX = 64 * 1024, /* the same below feature level 4 */
-    SECRET_STORE_BOX_AROUND = 36,       /* bytes that encryption adds to each copy of the value */
+    SECRET_STORE_BOX_OVERHEAD = 36,     /* bytes that encryption adds to each copy of the value */
     SECRET_STORE_BOXES_MAX = 2 * SECRET_STORE_VALUE_MAX + 256,
     /* Limit (count): The secrets of a cluster. */
     SECRET_STORE_PATHS_MAX = 4096,
@@ -48,18 +48,18 @@ enum {
     "a secret path must have at most 200 characters from letters, digits and _ . -, with / as "    \
     "the separator"
 
-struct secret_store_name {
+struct secret_reference {
     struct bytes path;
     uint32_t version; /* counted from 1; 0 means the newest version */
 };
 
 /* One version of an encrypted secret. The slices are borrowed; after a read, they point into the
  * transaction. */
-struct secret_store {
-    struct secret_store_name name;
+struct encrypted_secret {
+    struct secret_reference name;
     struct bytes boxes;
-    clk_ms made_ms;   /* creation time; set when the command is applied */
-    struct bytes who; /* the principal that wrote this version; set when the command is applied */
+    clk_ms created_ms; /* creation time; set when the command is applied */
+    struct bytes who;  /* the principal that wrote this version; set when the command is applied */
 };
 
 /* Returns the size of the value that `boxes` holds (see secret_box.h for the format). */
@@ -68,45 +68,45 @@ size_t secret_store_value_size(struct bytes boxes);
 bool secret_store_path_is_valid(struct bytes path);
 /* Parses a manifest's reference to a secret, such as "secret:shop/db" or "secret:shop/db#3".
  * Returns false if the text is malformed or does not refer to a secret. */
-bool secret_store_name_parse(struct bytes text, struct secret_store_name *ret_name);
+bool secret_store_parse_reference(struct bytes text, struct secret_reference *ret_name);
 
 /* Writes a pin: a secret's path and version. A release's `secrets` field is a sequence of pins. */
-void secret_store_pin_write(struct writer *w, struct secret_store_name pin);
+void secret_store_pin_write(struct writer *w, struct secret_reference pin);
 /* Reads the next pin (a secret's path and version). Returns false if there are no more pins. */
-bool secret_store_pin_read(struct reader *r, struct secret_store_name *ret_pin);
+bool secret_store_pin_read(struct reader *r, struct secret_reference *ret_pin);
 /* Returns the highest version of `path` in `pins`, or 0 if `pins` does not contain the path. */
-uint32_t secret_store_pinned(struct bytes pins, struct bytes path);
+uint32_t secret_store_pinned_version(struct bytes pins, struct bytes path);
 
 /* Reads one version of a secret. Errors: ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO. */
-ERR_CHECKED enum err secret_store_get(struct table_txn *txn, struct secret_store_name name,
-                                      struct secret_store *ret_sealed);
+ERR_CHECKED enum err secret_store_get(struct table_txn *txn, struct secret_reference name,
+                                      struct encrypted_secret *ret_secret);
 /* Callback for secret_store_each. Any result other than ERR_OK stops the iteration and is returned
  * to the caller. */
-typedef enum err secret_store_visit_fn(void *context, const struct secret_store *sealed);
+typedef enum err secret_store_visit_fn(void *context, const struct encrypted_secret *secret);
 /* Calls `visit` for each stored version, ordered by path and version, starting at `from`. */
-ERR_CHECKED enum err secret_store_each(struct table_txn *txn, struct secret_store_name from,
+ERR_CHECKED enum err secret_store_each(struct table_txn *txn, struct secret_reference from,
                                        secret_store_visit_fn *visit, void *context);
 
 /* ---- commands; encoders return ERR_FULL if the buffer is full -------------------------------- */
 
 /* Encodes a command that adds a version of a secret. The command is rejected with ERR_CONFLICT if
  * the version is not the next in sequence, or with ERR_FULL or ERR_BAD_INPUT. */
-ERR_CHECKED enum err secret_store_put_encode(const struct secret_store *sealed, struct buf *to);
+ERR_CHECKED enum err secret_store_put_encode(const struct encrypted_secret *secret, struct buf *to);
 /* Encodes a command that deletes all versions of a secret. The command is rejected with
  * ERR_NOT_FOUND, or with ERR_CONFLICT if a release references any of the versions. */
 ERR_CHECKED enum err secret_store_remove_encode(struct bytes path, struct buf *to);
 /* Adds one version to a re-encryption command (SECRET_STORE_CMD_ANEW), or starts that command if
  * the buffer is empty. The command replaces the version's ciphertext with `boxes`, provided that
  * the stored ciphertext is still the same as in `read`. */
-ERR_CHECKED enum err secret_store_anew_encode(const struct secret_store *read, struct bytes boxes,
-                                              struct buf *to);
+ERR_CHECKED enum err secret_store_reencrypt_encode(const struct encrypted_secret *read,
+                                                   struct bytes boxes, struct buf *to);
 /* Encodes the command that recreates a row when a backup is restored. Returns ERR_CORRUPT if no
  * command could have written this key and value. */
-ERR_CHECKED enum err secret_store_again_encode(struct bytes key, struct bytes value,
-                                               struct buf *to);
+ERR_CHECKED enum err secret_store_restore_encode(struct bytes key, struct bytes value,
+                                                 struct buf *to);
 
 /* Returns the kind of that command. */
-uint16_t secret_store_again_kind(struct bytes key, struct bytes value);
+uint16_t secret_store_restore_kind(struct bytes key, struct bytes value);
 
 /* Applies a command on secrets. Each row that it writes or deletes is published on the change
  * feed. */

@@ -36,13 +36,13 @@ static void end_listed_secret(const struct secret_listing *listing)
     }
 }
 
-static enum err list_secret_version(void *context, const struct secret_store *sealed)
+static enum err list_secret_version(void *context, const struct encrypted_secret *sealed)
 {
     struct secret_listing *listing = context;
     struct json_out *out = listing->out;
     const char *fault = secret_manager_key_problem(listing->secrets, sealed);
     char made[25];
-    text_utc(clk_meta_date(sealed->made_ms), made);
+    text_utc(clk_meta_date(sealed->created_ms), made);
     if (!bytes_eq(listing->path, sealed->name.path)) {
         end_listed_secret(listing);
         listing->path = sealed->name.path;
@@ -68,7 +68,7 @@ static enum err render_secrets(struct api_read *read, struct json_out *out,
     (void)index;
     json_out_object(out);
     json_out_field_array(out, "secrets");
-    enum err err = secret_store_each(snapshot->txn, (struct secret_store_name){.version = 0},
+    enum err err = secret_store_each(snapshot->txn, (struct secret_reference){.version = 0},
                                      list_secret_version, &listing);
     end_listed_secret(&listing);
     json_out_array_end(out);

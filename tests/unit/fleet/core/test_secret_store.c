@@ -12,8 +12,8 @@
 
 static enum err put(struct world *w, struct bytes path, uint32_t version, const char *boxes)
 {
-    OK(secret_store_put_encode(&(struct secret_store){.name = {path, version}, bytes_of_str(boxes)},
-                               &w->body));
+    OK(secret_store_put_encode(
+        &(struct encrypted_secret){.name = {path, version}, bytes_of_str(boxes)}, &w->body));
     return world_run(w, SECRET_STORE_CMD_PUT);
 }
 
@@ -25,8 +25,8 @@ static enum err remove_path(struct world *w, struct bytes path)
 
 static bool has(struct world *w, uint32_t version, const char *boxes)
 {
-    struct secret_store sealed;
-    return secret_store_get(&w->txn, (struct secret_store_name){DB, version}, &sealed) == ERR_OK &&
+    struct encrypted_secret sealed;
+    return secret_store_get(&w->txn, (struct secret_reference){DB, version}, &sealed) == ERR_OK &&
            bytes_eq_str(sealed.boxes, boxes);
 }
 
@@ -39,7 +39,7 @@ static enum err deploy_pinned(struct world *w, uint8_t version, uint64_t follows
     manifest_text("name=shop;run=x", &row);
     const size_t size = row.len;
     struct writer pins = writer_of(&row);
-    secret_store_pin_write(&pins, (struct secret_store_name){DB, version});
+    secret_store_pin_write(&pins, (struct secret_reference){DB, version});
     const struct fleet_release release = {.hash = {hash, sizeof(hash)},
                                           .manifest = {row.data, size},
                                           .secrets = bytes_from(buf_bytes(&row), size)};
@@ -55,11 +55,11 @@ static void names_are_paths_with_or_without_a_version(void **state)
     const char *bad[] = {"shop/db",   "secret:",     "secret:/a",
                          "secret:a/", "secret:a//b", "secret:a b",
                          "secret:a#", "secret:a#0",  "secret:a#4294967296"};
-    struct secret_store_name name;
+    struct secret_reference name;
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
-        assert_false(secret_store_name_parse(bytes_of_str(bad[i]), &name));
+        assert_false(secret_store_parse_reference(bytes_of_str(bad[i]), &name));
     }
-    assert_true(secret_store_name_parse(BYTES_LITERAL("secret:shop/db#12"), &name));
+    assert_true(secret_store_parse_reference(BYTES_LITERAL("secret:shop/db#12"), &name));
     assert_true(bytes_eq(name.path, DB) && name.version == 12);
 }
 
@@ -86,14 +86,14 @@ static void the_newest_versions_are_kept_and_those_that_a_release_names(void **s
 static void a_value_that_has_been_replaced_is_not_sealed_anew(void **state)
 {
     struct world *w = *state;
-    const struct secret_store read = {.name = {DB, 1}, BYTES_LITERAL("first")};
+    const struct encrypted_secret read = {.name = {DB, 1}, BYTES_LITERAL("first")};
     OK(put(w, DB, 1, "first"));
-    OK(secret_store_anew_encode(&read, BYTES_LITERAL("anew"), &w->body));
+    OK(secret_store_reencrypt_encode(&read, BYTES_LITERAL("anew"), &w->body));
     OK(world_run(w, SECRET_STORE_CMD_ANEW));
     assert_true(has(w, 1, "anew"));
     OK(remove_path(w, DB));
     OK(put(w, DB, 1, "second"));
-    OK(secret_store_anew_encode(&read, BYTES_LITERAL("anew"), &w->body));
+    OK(secret_store_reencrypt_encode(&read, BYTES_LITERAL("anew"), &w->body));
     OK(world_run(w, SECRET_STORE_CMD_ANEW));
     assert_true(has(w, 1, "second"));
 }
@@ -121,7 +121,7 @@ static void the_number_of_secrets_is_limited(void **state)
     for (uint32_t i = 1; i < SECRET_STORE_PATHS_MAX; i++) {
         char digits[TEXT_U64_MAX];
         struct writer body = apply_body_begin(&w->body);
-        secret_store_pin_write(&body, (struct secret_store_name){text_u64(i, digits), 1});
+        secret_store_pin_write(&body, (struct secret_reference){text_u64(i, digits), 1});
         write_raw(&body, BYTES_LITERAL("\0\0\0")); /* a restored row is not counted first */
         OK(world_run(w, SECRET_STORE_CMD_AGAIN));
     }
@@ -134,20 +134,20 @@ static void only_the_new_commands_take_a_large_secret(void **state)
     struct world *w = *state;
     uint8_t *boxes = mem_alloc(SECRET_STORE_VALUE_MAX);
     boxes[0] = 1;
-    const struct secret_store sealed = {.name = {DB, 1}, {boxes, SECRET_STORE_VALUE_MAX}};
+    const struct encrypted_secret sealed = {.name = {DB, 1}, {boxes, SECRET_STORE_VALUE_MAX}};
     const struct bytes key = BYTES_LITERAL("shop/db\0\0\0\0\1");
     struct bytes row;
     OK(secret_store_put_encode(&sealed, &w->body));
     assert_int_equal(world_run(w, SECRET_STORE_CMD_PUT), ERR_BAD_INPUT);
     OK(secret_store_put_encode(&sealed, &w->body));
     OK(world_run(w, SECRET_STORE_CMD_PUT_LARGE));
-    OK(secret_store_anew_encode(&sealed, sealed.boxes, &w->body));
+    OK(secret_store_reencrypt_encode(&sealed, sealed.boxes, &w->body));
     assert_int_equal(world_run(w, SECRET_STORE_CMD_ANEW), ERR_BAD_INPUT);
-    OK(secret_store_anew_encode(&sealed, sealed.boxes, &w->body));
+    OK(secret_store_reencrypt_encode(&sealed, sealed.boxes, &w->body));
     OK(world_run(w, SECRET_STORE_CMD_ANEW_LARGE));
     OK(table_get(&w->txn, TABLE_SEALED, key, &row));
-    assert_int_equal(secret_store_again_kind(key, row), SECRET_STORE_CMD_AGAIN_LARGE);
-    OK(secret_store_again_encode(key, row, &w->body));
+    assert_int_equal(secret_store_restore_kind(key, row), SECRET_STORE_CMD_AGAIN_LARGE);
+    OK(secret_store_restore_encode(key, row, &w->body));
     OK(world_run(w, SECRET_STORE_CMD_AGAIN_LARGE));
     mem_free(boxes);
 }
