@@ -51,7 +51,7 @@ int cli_deploy_request_body(const struct deploy_command *d, const struct deploy_
     /* A request has a lower limit than a file, whose comments a node does not need. */
     if (!s->is_plain || manifest_is_container(&s->manifest) || d->text.len > SHAPE_BYTES_MAX) {
         err = write_json_for_yaml(s->json, to);
-    } else if (!doc_manifest_for_older_nodes(buf_bytes(&d->text), to)) {
+    } else if (!doc_manifest_rewrite_for_old_nodes(buf_bytes(&d->text), to)) {
         buf_clear(to);
         err = buf_append(to, buf_bytes(&d->text));
     }

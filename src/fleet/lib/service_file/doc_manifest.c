@@ -29,7 +29,7 @@ static const char *const MESSAGES[][2] = {
 
 /* clang-format on */
 
-static const char *message_of_reason(const char *reason)
+static const char *user_message_for_reason(const char *reason)
 {
     for (size_t i = 0; i < COUNT_OF(MESSAGES); i++) {
         if (bytes_has_prefix(bytes_of_str(reason), bytes_of_str(MESSAGES[i][0]))) {
@@ -53,7 +53,7 @@ static enum err read_manifest_row(const struct doc *root, struct arena *arena,
 
 /* Rejects a PORT variable in `env`. Each instance is assigned its own port, so the variable would
  * be silently ignored. */
-static enum err check_no_port(const struct doc *env, struct err_note *note)
+static enum err reject_port_variable(const struct doc *env, struct err_note *note)
 {
     for (const struct doc *at = env != NULL ? env->first : NULL; at != NULL; at = at->next) {
         if (bytes_eq_str(at->name->text, "PORT")) {
@@ -91,9 +91,9 @@ static enum err read_manifest(struct doc *root, struct arena *arena, struct byte
                               struct manifest *ret_manifest, struct err_note *note)
 {
     const char *reason = NULL;
-    TRY(doc_manifest_check_foreign(root, note));
+    TRY(doc_manifest_reject_foreign_keys(root, note));
     TRY(doc_written_manifest(root, arena, note));
-    TRY(doc_manifest_resolve_window(root, arena, note));
+    TRY(doc_manifest_rename_window_key(root, arena, note));
     TRY(read_manifest_row(root, arena, ret_fields, note));
     enum err err = manifest_load(*ret_fields, arena, ret_manifest, &reason);
     if (err == ERR_BAD_INPUT && !manifest_is_container(ret_manifest)) {
@@ -101,28 +101,29 @@ static enum err read_manifest(struct doc *root, struct arena *arena, struct byte
         TRY(check_process_variables(root, "files", note));
     }
     if (err != ERR_OK) {
-        return err == ERR_FULL ? err : err_note_set(note, err, "%s", message_of_reason(reason));
+        return err == ERR_FULL ? err
+                               : err_note_set(note, err, "%s", user_message_for_reason(reason));
     }
     if (ret_manifest->route.count > 0) {
         TRY(doc_check_places(&ret_manifest->route, doc_find(root, "route"), note));
     }
     if (doc_manifest_assigns_port(ret_manifest)) {
-        return check_no_port(doc_find(root, "env"), note);
+        return reject_port_variable(doc_find(root, "env"), note);
     }
     return ERR_OK;
 }
 
-static enum err explain_size(enum err err, struct err_note *note)
+static enum err explain_size_error(enum err err, struct err_note *note)
 {
     return err == ERR_FULL || err == ERR_TOO_LARGE
                ? err_note_set(note, ERR_TOO_LARGE, "the service file exceeds the limit of 1 MiB")
                : err;
 }
 
-enum err doc_manifest_of_tree(struct doc *root, struct arena *arena, struct bytes *ret_fields,
-                              struct manifest *ret_manifest, struct err_note *note)
+enum err doc_manifest_from_tree(struct doc *root, struct arena *arena, struct bytes *ret_fields,
+                                struct manifest *ret_manifest, struct err_note *note)
 {
-    return explain_size(read_manifest(root, arena, ret_fields, ret_manifest, note), note);
+    return explain_size_error(read_manifest(root, arena, ret_fields, ret_manifest, note), note);
 }
 
 enum err doc_manifest(struct bytes text, struct arena *arena, struct bytes *ret_fields,
@@ -133,5 +134,5 @@ enum err doc_manifest(struct bytes text, struct arena *arena, struct bytes *ret_
     if (err == ERR_OK) {
         err = read_manifest(root, arena, ret_fields, ret_manifest, note);
     }
-    return explain_size(err, note);
+    return explain_size_error(err, note);
 }

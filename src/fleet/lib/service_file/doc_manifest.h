@@ -17,6 +17,6 @@ ERR_CHECKED enum err doc_manifest(struct bytes text, struct arena *arena, struct
 bool doc_manifest_assigns_port(const struct manifest *manifest);
 /* Older nodes know scale.stabilization_window only by its old name. If the service file `file`
  * has that key, writes an equivalent file with the old name to `to` and returns true. */
-bool doc_manifest_for_older_nodes(struct bytes file, struct buf *to);
+bool doc_manifest_rewrite_for_old_nodes(struct bytes file, struct buf *to);
 
 #endif

@@ -12,11 +12,11 @@ enum {
 };
 
 /* clang-format off */
-static const struct foreign_key {
+static const struct other_tool_key {
     const char *parent; /* the top-level key that contains the keys; NULL for the top level */
     const char *names;  /* separated by commas */
     const char *hint;
-} FOREIGN_KEYS[] = {
+} OTHER_TOOL_KEYS[] = {
     {NULL, "replicas, instances, count", "use \"scale\", as in scale: 3"},
     {NULL, "autoscale, autoscaling, scaling", "use \"scale\", as in scale: {min: 1, max: 5}"},
     {NULL, "command, cmd, entrypoint, args, exec, ExecStart, script, start", "use \"run\" with a shell command, as in run: ./server --port $PORT"},
@@ -46,7 +46,8 @@ static const struct foreign_key {
 
 /* clang-format on */
 
-static const struct doc *find_foreign_key(const struct doc *root, const struct foreign_key *key)
+static const struct doc *find_other_tool_key(const struct doc *root,
+                                             const struct other_tool_key *key)
 {
     const struct doc *map = key->parent != NULL ? doc_find(root, key->parent) : root;
     for (const struct doc *at = map != NULL && map->kind == DOC_MAP ? map->first : NULL; at != NULL;
@@ -61,13 +62,13 @@ static const struct doc *find_foreign_key(const struct doc *root, const struct f
     return NULL;
 }
 
-enum err doc_manifest_check_foreign(const struct doc *root, struct err_note *note)
+enum err doc_manifest_reject_foreign_keys(const struct doc *root, struct err_note *note)
 {
-    for (size_t i = 0; i < COUNT_OF(FOREIGN_KEYS); i++) {
-        const struct doc *name = find_foreign_key(root, &FOREIGN_KEYS[i]);
+    for (size_t i = 0; i < COUNT_OF(OTHER_TOOL_KEYS); i++) {
+        const struct doc *name = find_other_tool_key(root, &OTHER_TOOL_KEYS[i]);
         if (name != NULL) {
             (void)err_note_set(note, ERR_BAD_INPUT, "unknown key \"%.*s\": %s",
-                               BYTES_PRINT(name->text), FOREIGN_KEYS[i].hint);
+                               BYTES_PRINT(name->text), OTHER_TOOL_KEYS[i].hint);
             return doc_refuse(name, note);
         }
     }
@@ -97,7 +98,8 @@ static enum err check_scale_keys(const struct doc *scale, struct err_note *note)
     return doc_check_names(scale, names, field->part->count, note);
 }
 
-enum err doc_manifest_resolve_window(struct doc *root, struct arena *arena, struct err_note *note)
+enum err doc_manifest_rename_window_key(struct doc *root, struct arena *arena,
+                                        struct err_note *note)
 {
     const struct doc *scale = doc_find(root, "scale");
     const struct doc *window = find_scale_key(root, MANIFEST_WINDOW_KEY);
@@ -161,7 +163,7 @@ static enum err replace_window_key(struct bytes text, struct bytes key, struct b
     return is_replaced ? w.err : ERR_NOT_FOUND;
 }
 
-bool doc_manifest_for_older_nodes(struct bytes file, struct buf *to)
+bool doc_manifest_rewrite_for_old_nodes(struct bytes file, struct buf *to)
 {
     struct arena tree;
     struct buf scratch;

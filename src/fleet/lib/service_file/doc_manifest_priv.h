@@ -6,14 +6,15 @@
 
 /* Returns ERR_BAD_INPUT if the file has a key that is known from another tool. The note then names
  * the equivalent key. */
-ERR_CHECKED enum err doc_manifest_check_foreign(const struct doc *root, struct err_note *note);
+ERR_CHECKED enum err doc_manifest_reject_foreign_keys(const struct doc *root,
+                                                      struct err_note *note);
 /* Renames scale.stabilization_window to the schema's name for it. Returns ERR_BAD_INPUT if the file
  * has both names or an unknown key under "scale", or ERR_FULL. */
-ERR_CHECKED enum err doc_manifest_resolve_window(struct doc *root, struct arena *arena,
-                                                 struct err_note *note);
+ERR_CHECKED enum err doc_manifest_rename_window_key(struct doc *root, struct arena *arena,
+                                                    struct err_note *note);
 /* Like doc_manifest, for a parsed mapping, which it rewrites. */
-ERR_CHECKED enum err doc_manifest_of_tree(struct doc *root, struct arena *arena,
-                                          struct bytes *ret_fields, struct manifest *ret_manifest,
-                                          struct err_note *note);
+ERR_CHECKED enum err doc_manifest_from_tree(struct doc *root, struct arena *arena,
+                                            struct bytes *ret_fields, struct manifest *ret_manifest,
+                                            struct err_note *note);
 
 #endif

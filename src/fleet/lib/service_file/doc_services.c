@@ -12,7 +12,7 @@ enum {
     CYCLE_TEXT_MAX = 160
 };
 
-static enum err refuse_service_key(const struct doc *at, struct err_note *note, const char *why)
+static enum err reject_service_key(const struct doc *at, struct err_note *note, const char *why)
 {
     (void)err_note_set(note, ERR_BAD_INPUT, "\"%.*s\": %s",
                        BYTES_PRINT(text_truncate(at->text, SHOWN_MAX)), why);
@@ -20,7 +20,7 @@ static enum err refuse_service_key(const struct doc *at, struct err_note *note, 
 }
 
 /* Removes `key` from the mapping, and returns its value or NULL. */
-static struct doc *unlink_key(struct doc *map, const char *key)
+static struct doc *remove_mapping_key(struct doc *map, const char *key)
 {
     for (struct doc **at = &map->first; map->kind == DOC_MAP && *at != NULL; at = &(*at)->next) {
         struct doc *value = *at;
@@ -36,13 +36,13 @@ static struct doc *unlink_key(struct doc *map, const char *key)
 
 /* Removes `key`, whose value is a string or a list of strings, from the mapping. Sets `*ret_first`
  * to the first string, or to NULL if there is none. */
-static enum err take_strings(struct doc *map, const char *key, const struct doc **ret_first,
-                             struct err_note *note)
+static enum err extract_string_list(struct doc *map, const char *key, const struct doc **ret_first,
+                                    struct err_note *note)
 {
-    const struct doc *value = unlink_key(map, key);
+    const struct doc *value = remove_mapping_key(map, key);
     const struct doc *again = doc_find(map, key);
     if (again != NULL) {
-        return refuse_service_key(again->name, note, "the key is set twice");
+        return reject_service_key(again->name, note, "the key is set twice");
     }
     const struct doc *first = value != NULL && value->kind == DOC_LIST ? value->first : value;
     if (value != NULL && value->kind == DOC_TEXT && value->text.len == 0) {
@@ -60,13 +60,13 @@ static enum err take_strings(struct doc *map, const char *key, const struct doc 
 }
 
 /* Sets the key `name` of a service to the key under which `services` lists the service. */
-static enum err name_after_key(struct doc *service, struct arena *arena, struct err_note *note)
+static enum err set_name_from_key(struct doc *service, struct arena *arena, struct err_note *note)
 {
     const struct doc *given = doc_find(service, "name");
     if (given != NULL) {
         return bytes_eq(given->text, service->name->text)
                    ? ERR_OK
-                   : refuse_service_key(given, note,
+                   : reject_service_key(given, note,
                                         "the key under \"services\" is the name: remove \"name\"");
     }
     struct doc *pair = arena_alloc(arena, 2 * sizeof(*pair));
@@ -83,8 +83,8 @@ static enum err name_after_key(struct doc *service, struct arena *arena, struct 
 }
 
 /* Marks the service `name` of the mapping `services` in `after`. `item` locates an error. */
-static enum err mark_earlier(const struct doc *services, const struct doc *item, struct bytes name,
-                             bool *after, struct err_note *note)
+static enum err mark_dependency(const struct doc *services, const struct doc *item,
+                                struct bytes name, bool *after, struct err_note *note)
 {
     struct bytes similar = BYTES_LITERAL("");
     size_t index = 0;
@@ -109,24 +109,24 @@ static enum err read_one_service(const struct doc *services, struct doc *map, st
     const struct doc *after = NULL;
     const uint32_t keys = map->count;
     *service = (struct doc_service){.drops_scheme = doc_written_drops_scheme(map, "route")};
-    TRY(take_strings(map, "env_file", &service->env_files, note));
-    TRY(take_strings(map, "after", &after, note));
+    TRY(extract_string_list(map, "env_file", &service->env_files, note));
+    TRY(extract_string_list(map, "after", &after, note));
     service->is_plain = services == NULL && map->count == keys && !map->is_expanded;
     if (after != NULL && services == NULL) {
-        return refuse_service_key(after, note,
+        return reject_service_key(after, note,
                                   "\"after\" orders the services of one file: list them all under "
                                   "\"services\"");
     }
     for (; after != NULL; after = after->next) {
         struct bytes rest = after->text;
         for (struct bytes name; text_next_item(&rest, &name);) {
-            TRY(mark_earlier(services, after, name, service->after, note));
+            TRY(mark_dependency(services, after, name, service->after, note));
         }
     }
     if (services != NULL) {
-        TRY(name_after_key(map, arena, note));
+        TRY(set_name_from_key(map, arena, note));
     }
-    return doc_manifest_of_tree(map, arena, &service->fields, &service->manifest, note);
+    return doc_manifest_from_tree(map, arena, &service->fields, &service->manifest, note);
 }
 
 static enum err check_service_list(const struct doc *services, struct err_note *note)
@@ -149,7 +149,7 @@ static enum err check_service_list(const struct doc *services, struct err_note *
             }
         }
         if (fault != NULL) {
-            return refuse_service_key(at->name, note, fault);
+            return reject_service_key(at->name, note, fault);
         }
     }
     return ERR_OK;
@@ -157,8 +157,8 @@ static enum err check_service_list(const struct doc *services, struct err_note *
 
 /* Returns the first service from index `from` on that `service` waits for and that is not in
  * `is_ordered`, or the count. */
-static size_t first_awaited(const struct doc_services *file, size_t service, size_t from,
-                            const bool *is_ordered)
+static size_t first_unordered_dependency(const struct doc_services *file, size_t service,
+                                         size_t from, const bool *is_ordered)
 {
     size_t i = from;
     while (i < file->count && (!file->at[service].after[i] || is_ordered[i])) {
@@ -174,12 +174,13 @@ static enum err check_no_cycle(const struct doc_services *file, const struct doc
 {
     bool is_ordered[DOC_SERVICES_MAX] = {false};
     char cycle[CYCLE_TEXT_MAX] = "";
-    size_t awaited[DOC_SERVICES_MAX] = {0}; /* the last result of first_awaited for each service */
+    /* the last result of first_unordered_dependency for each service */
+    size_t awaited[DOC_SERVICES_MAX] = {0};
     size_t left = file->count;
     for (size_t round = 0; round < file->count && (round == 0 || left < file->count); round++) {
         left = file->count;
         for (size_t i = 0; i < file->count; i++) {
-            awaited[i] = first_awaited(file, i, awaited[i], is_ordered);
+            awaited[i] = first_unordered_dependency(file, i, awaited[i], is_ordered);
             is_ordered[i] = awaited[i] == file->count;
             left = is_ordered[i] ? left : i;
         }
@@ -201,17 +202,17 @@ static enum err check_no_cycle(const struct doc_services *file, const struct doc
         }
         (void)snprintf(cycle + len, sizeof(cycle) - len, " -> %.*s", BYTES_PRINT(name));
     } while (at != left);
-    const struct doc *place = services->first;
+    const struct doc *index = services->first;
     for (size_t i = 0; i < left; i++) {
-        place = place->next;
+        index = index->next;
     }
     (void)err_note_set(note, ERR_BAD_INPUT, "\"after\" has a cycle; remove one step of %.*s%s",
-                       BYTES_PRINT(place->name->text), cycle);
-    return doc_refuse(place->name, note);
+                       BYTES_PRINT(index->name->text), cycle);
+    return doc_refuse(index->name, note);
 }
 
-static enum err read_several(struct doc *services, struct arena *arena, struct doc_services *file,
-                             struct err_note *note)
+static enum err read_service_list(struct doc *services, struct arena *arena,
+                                  struct doc_services *file, struct err_note *note)
 {
     size_t index = 0;
     for (struct doc *at = services->first; at != NULL; at = at->next) {
@@ -231,9 +232,9 @@ enum err doc_services(struct bytes text, struct arena *arena, struct doc_service
 {
     struct doc *root = NULL;
     TRY(doc_written_parse(text, arena, &root, note));
-    struct doc *services = unlink_key(root, "services");
+    struct doc *services = remove_mapping_key(root, "services");
     if (services != NULL && root->first != NULL) {
-        return refuse_service_key(root->first->name, note,
+        return reject_service_key(root->first->name, note,
                                   "\"services\" must be the only top-level key; to convert a "
                                   "Compose file, run flotilla import compose");
     }
@@ -247,7 +248,7 @@ enum err doc_services(struct bytes text, struct arena *arena, struct doc_service
         return err_note_set(note, ERR_TOO_LARGE, "the file is too large");
     }
     if (services != NULL) {
-        TRY(read_several(services, arena, &file, note));
+        TRY(read_service_list(services, arena, &file, note));
     } else {
         TRY(read_one_service(NULL, root, arena, file.at, note));
     }

@@ -13,7 +13,7 @@ enum {
     DOTENV_NAME_MAX = 255
 };
 
-struct dotenv {
+struct dotenv_parser {
     struct bytes rest; /* the unread text; lines end with \n, \r\n or \r */
     uint32_t line;
     json_t *variables;
@@ -22,13 +22,13 @@ struct dotenv {
 };
 
 /* Returns the unread byte at offset `at`, or 0 past the end. The text has no zero bytes. */
-static uint8_t dotenv_peek(const struct dotenv *d, size_t at)
+static uint8_t dotenv_peek(const struct dotenv_parser *d, size_t at)
 {
     return at < d->rest.len ? d->rest.data[at] : 0;
 }
 
 /* Consumes one byte, or a line ending, which it returns as \n. */
-static uint8_t dotenv_take(struct dotenv *d)
+static uint8_t dotenv_next_byte(struct dotenv_parser *d)
 {
     const uint8_t byte = dotenv_peek(d, 0);
     d->rest = bytes_from(d->rest, byte == 0                                   ? 0
@@ -44,7 +44,7 @@ static bool is_one_of(uint8_t byte, const char *set)
 }
 
 /* Returns the offset of the first unread byte from `at` on that is not a space or tab. */
-static size_t past_blanks(const struct dotenv *d, size_t at)
+static size_t skip_blanks(const struct dotenv_parser *d, size_t at)
 {
     while (is_one_of(dotenv_peek(d, at), " \t")) {
         at++;
@@ -54,15 +54,15 @@ static size_t past_blanks(const struct dotenv *d, size_t at)
 
 /* True if only blanks, or blanks and a comment, remain on the line. `is_after_word` requires a
  * blank before the comment, as in a shell: color=a#b has no comment. */
-static bool is_line_done(const struct dotenv *d, bool is_after_word)
+static bool is_at_line_end(const struct dotenv_parser *d, bool is_after_word)
 {
-    const size_t at = past_blanks(d, 0);
+    const size_t at = skip_blanks(d, 0);
     const uint8_t byte = dotenv_peek(d, at);
     return byte == 0 || is_one_of(byte, "\r\n") || (byte == '#' && (at > 0 || !is_after_word));
 }
 
 /* Returns the variable name at offset `at` of the unread text; empty if there is none. */
-static struct bytes name_at(const struct dotenv *d, size_t at)
+static struct bytes variable_name_at(const struct dotenv_parser *d, size_t at)
 {
     size_t len = 0;
     for (uint8_t c; (c = dotenv_peek(d, at + len)) != 0; len++) {
@@ -75,10 +75,10 @@ static struct bytes name_at(const struct dotenv *d, size_t at)
 
 /* Expands the reference after a $. $NAME stays as it is unless NAME is set, because passwords
  * contain dollar signs. ${NAME} must be set, unless it has a default. */
-static enum err expand_reference(struct dotenv *d)
+static enum err expand_variable(struct dotenv_parser *d)
 {
     const bool is_braced = dotenv_peek(d, 0) == '{';
-    const struct bytes name = name_at(d, is_braced ? 1 : 0);
+    const struct bytes name = variable_name_at(d, is_braced ? 1 : 0);
     const json_t *known = json_object_getn(d->variables, (const char *)name.data, name.len);
     struct bytes value = json_in_text(known);
     if (!is_braced) {
@@ -113,65 +113,66 @@ static enum err expand_reference(struct dotenv *d)
     return ERR_OK;
 }
 
-static enum err read_quoted_value(struct dotenv *d, uint8_t quote)
+static enum err read_quoted_value(struct dotenv_parser *d, uint8_t quote)
 {
     static const char ESCAPES[] = "nrt\"\\$";
     static const char MEANINGS[] = "\n\r\t\"\\$";
-    for (uint8_t byte; (byte = dotenv_take(d)) != quote;) {
+    for (uint8_t byte; (byte = dotenv_next_byte(d)) != quote;) {
         if (byte == 0) {
             return err_note_set(d->note, ERR_BAD_INPUT, "the closing quote (%c) is missing", quote);
         }
         if (quote == '"' && byte == '$') {
-            TRY(expand_reference(d));
+            TRY(expand_variable(d));
         } else if (quote == '"' && byte == '\\' && is_one_of(dotenv_peek(d, 0), ESCAPES)) {
-            write_u8(&d->value, (uint8_t)MEANINGS[strchr(ESCAPES, dotenv_take(d)) - ESCAPES]);
+            write_u8(&d->value, (uint8_t)MEANINGS[strchr(ESCAPES, dotenv_next_byte(d)) - ESCAPES]);
         } else if (quote == '\'' && byte == '\\' && dotenv_peek(d, 0) == '\'' &&
                    !is_one_of(dotenv_peek(d, 1), "\r\n") && dotenv_peek(d, 1) != 0) {
-            write_u8(&d->value, dotenv_take(d));
+            write_u8(&d->value, dotenv_next_byte(d));
         } else {
             write_u8(&d->value, byte);
         }
     }
-    return is_line_done(d, false)
+    return is_at_line_end(d, false)
                ? ERR_OK
                : err_note_set(d->note, ERR_BAD_INPUT,
                               "unexpected text after the closing quote; quote the whole value");
 }
 
-static enum err read_dotenv_value(struct dotenv *d)
+static enum err read_dotenv_value(struct dotenv_parser *d)
 {
-    if (is_line_done(d, true)) {
+    if (is_at_line_end(d, true)) {
         return ERR_OK;
     }
-    d->rest = bytes_from(d->rest, past_blanks(d, 0));
+    d->rest = bytes_from(d->rest, skip_blanks(d, 0));
     if (is_one_of(dotenv_peek(d, 0), "\"'")) {
-        return read_quoted_value(d, dotenv_take(d));
+        return read_quoted_value(d, dotenv_next_byte(d));
     }
-    while (!is_line_done(d, true) && d->value.err == ERR_OK) {
-        const uint8_t byte = dotenv_take(d);
+    while (!is_at_line_end(d, true) && d->value.err == ERR_OK) {
+        const uint8_t byte = dotenv_next_byte(d);
         if (byte == '$') {
-            TRY(expand_reference(d));
+            TRY(expand_variable(d));
         } else {
-            write_u8(&d->value, byte == '\\' && dotenv_peek(d, 0) == '$' ? dotenv_take(d) : byte);
+            write_u8(&d->value,
+                     byte == '\\' && dotenv_peek(d, 0) == '$' ? dotenv_next_byte(d) : byte);
         }
     }
     return ERR_OK;
 }
 
-static enum err read_assignment(struct dotenv *d)
+static enum err read_assignment(struct dotenv_parser *d)
 {
-    d->rest = bytes_from(d->rest, past_blanks(d, 0));
-    struct bytes name = name_at(d, 0);
-    if (bytes_eq_str(name, "export") && name_at(d, past_blanks(d, name.len)).len > 0) {
-        d->rest = bytes_from(d->rest, past_blanks(d, name.len));
-        name = name_at(d, 0);
+    d->rest = bytes_from(d->rest, skip_blanks(d, 0));
+    struct bytes name = variable_name_at(d, 0);
+    if (bytes_eq_str(name, "export") && variable_name_at(d, skip_blanks(d, name.len)).len > 0) {
+        d->rest = bytes_from(d->rest, skip_blanks(d, name.len));
+        name = variable_name_at(d, 0);
     }
     /* A container's variables may also have . and -, as in discovery.type. */
-    while (name.len > 0 &&
-           (is_one_of(dotenv_peek(d, name.len), ".-0123456789") || name_at(d, name.len).len > 0)) {
-        name.len += max_u64(name_at(d, name.len).len, 1);
+    while (name.len > 0 && (is_one_of(dotenv_peek(d, name.len), ".-0123456789") ||
+                            variable_name_at(d, name.len).len > 0)) {
+        name.len += max_u64(variable_name_at(d, name.len).len, 1);
     }
-    const size_t sign = past_blanks(d, name.len);
+    const size_t sign = skip_blanks(d, name.len);
     const bool has_colon = dotenv_peek(d, sign) == ':' && dotenv_peek(d, sign + 1) <= ' ';
     if (name.len > DOTENV_NAME_MAX) {
         return err_note_set(d->note, ERR_BAD_INPUT, "the name exceeds the limit of %d bytes",
@@ -202,14 +203,15 @@ enum err dotenv_read(struct bytes file, json_t *variables, struct err_note *note
     struct buf value;
     buf_init(&scratch, file.len * 2 + 1);
     buf_init(&value, MANIFEST_VALUE_MAX);
-    struct dotenv d = {.line = 1, .variables = variables, .value = writer_of(&value), .note = note};
+    struct dotenv_parser d = {
+        .line = 1, .variables = variables, .value = writer_of(&value), .note = note};
     enum err err = doc_utf8(file, &scratch, &d.rest, note);
     while (err == ERR_OK && d.rest.len > 0) {
         const uint32_t line = d.line;
-        if (!is_line_done(&d, false) && read_assignment(&d) != ERR_OK) {
+        if (!is_at_line_end(&d, false) && read_assignment(&d) != ERR_OK) {
             err = err_note_wrap(note, ERR_BAD_INPUT, "line %u", line);
         }
-        while (d.rest.len > 0 && dotenv_take(&d) != '\n') {
+        while (d.rest.len > 0 && dotenv_next_byte(&d) != '\n') {
             /* skips the rest of the line: blanks or a comment */
         }
     }
