@@ -240,7 +240,7 @@ const char *launch_script(struct bytes command, bool *ret_is_direct)
 {
     struct buf script;
     buf_init(&script, SHELL_SCRIPT_BYTES(command.len));
-    *ret_is_direct = shell_command_script(text_trim(command), &script) != SHELL_STAYS;
+    *ret_is_direct = shell_command_build_script(text_trim(command), &script) != SHELL_STAYS;
     return (const char *)script.data;
 }
 
@@ -408,7 +408,8 @@ enum err launch_start(const struct life_setting *setting, const struct launch *l
 {
     struct buf script;
     buf_init(&script, SHELL_SCRIPT_BYTES(launch->command.len));
-    const enum shell_fate fate = shell_command_script(text_trim(launch->command), &script);
+    const enum shell_exec_mode fate =
+        shell_command_build_script(text_trim(launch->command), &script);
     buf_done(&script);
     struct launched launched = {.lifeline = {-1, -1},
                                 .is_direct = fate != SHELL_STAYS,

@@ -7,7 +7,7 @@ enum {
 };
 
 /* Shell builtins, and the keywords of compound commands. */
-static const char SHELL_WORDS[] =
+static const char SHELL_BUILTINS[] =
     "! . : [ [[ alias break case cd command continue do done echo elif else esac eval exit export "
     "false fi for getopts hash if kill local printf pwd read readonly return set shift source test "
     "then time times trap true type ulimit umask unalias unset until wait while { }";
@@ -25,9 +25,9 @@ static bool is_one_of(uint8_t c, const char *set)
     return bytes_find(bytes_of_str(set), c) < strlen(set);
 }
 
-static bool is_shell_word(struct bytes word)
+static bool is_builtin_or_keyword(struct bytes word)
 {
-    struct bytes rest = bytes_of_str(SHELL_WORDS);
+    struct bytes rest = bytes_of_str(SHELL_BUILTINS);
     for (size_t len = bytes_find(rest, ' '); !bytes_eq(word, bytes_of(rest.data, len));
          len = bytes_find(rest, ' ')) {
         if (len == rest.len) {
@@ -52,7 +52,7 @@ static bool is_assignment(struct bytes word)
 
 /* Returns the character that ends the quotation or substitution which `c` begins, or 0. `inside` is
  * the character that ends the enclosing quotation or substitution, or 0. */
-static uint8_t closer_of(uint8_t before, uint8_t c, uint8_t inside)
+static uint8_t closing_delimiter(uint8_t before, uint8_t c, uint8_t inside)
 {
     if (inside == '\'' || inside == '`') {
         return 0;
@@ -75,7 +75,7 @@ static size_t word_len(struct bytes text)
     size_t at = 0;
     for (uint8_t before = 0; at < text.len; at++) {
         const uint8_t c = text.data[at];
-        const uint8_t closer = closer_of(before, c, closers[depth]);
+        const uint8_t closer = closing_delimiter(before, c, closers[depth]);
         if (c == '\\' && closers[depth] != '\'') {
             at++;
         } else if (depth > 0 && c == closers[depth]) {
@@ -96,7 +96,7 @@ static size_t word_len(struct bytes text)
 
 /* Consumes the token at the start of `text` and returns its length. Returns 0 if the shell must
  * stay. */
-static size_t take_token(struct last_command *last, struct bytes text)
+static size_t consume_token(struct last_command *last, struct bytes text)
 {
     const uint8_t c = text.data[0];
     if (c == ' ' || c == '\t' || c == '#' || (c == '\n' && last->follows_pipe)) {
@@ -123,14 +123,14 @@ static size_t take_token(struct last_command *last, struct bytes text)
         last->program = word;
     }
     const bool has_setup = bytes_eq_str(word, "trap") || bytes_eq_str(word, "alias");
-    return has_setup && is_shell_word(last->program) ? 0 : word.len;
+    return has_setup && is_builtin_or_keyword(last->program) ? 0 : word.len;
 }
 
-static enum shell_fate find_program(struct bytes command, struct bytes *ret_program)
+static enum shell_exec_mode find_last_program(struct bytes command, struct bytes *ret_program)
 {
     struct last_command last = {.is_over = true};
     for (size_t len = 0; command.len > 0; command = bytes_from(command, len)) {
-        len = take_token(&last, command);
+        len = consume_token(&last, command);
         if (len == 0) {
             return SHELL_STAYS;
         }
@@ -140,7 +140,7 @@ static enum shell_fate find_program(struct bytes command, struct bytes *ret_prog
             return SHELL_STAYS;
         }
     }
-    if (last.is_compound || last.program.len == 0 || is_shell_word(last.program)) {
+    if (last.is_compound || last.program.len == 0 || is_builtin_or_keyword(last.program)) {
         return SHELL_STAYS;
     }
     *ret_program = last.program;
@@ -148,23 +148,23 @@ static enum shell_fate find_program(struct bytes command, struct bytes *ret_prog
                                                                 : SHELL_IS_REPLACED;
 }
 
-enum shell_fate shell_command_script(struct bytes command, struct buf *script)
+enum shell_exec_mode shell_command_build_script(struct bytes command, struct buf *script)
 {
     struct bytes program = command;
     struct writer w = writer_of(script);
-    const enum shell_fate fate = find_program(command, &program);
-    const size_t place = fate == SHELL_STAYS ? 0 : (size_t)(program.data - command.data);
-    write_raw(&w, bytes_of(command.data, place));
-    if (fate == SHELL_IS_REPLACED) {
+    const enum shell_exec_mode mode = find_last_program(command, &program);
+    const size_t index = mode == SHELL_STAYS ? 0 : (size_t)(program.data - command.data);
+    write_raw(&w, bytes_of(command.data, index));
+    if (mode == SHELL_IS_REPLACED) {
         write_raw(&w, BYTES_LITERAL("exec "));
-    } else if (fate == SHELL_MAY_BE_REPLACED && !bytes_eq_str(program, "exec")) {
+    } else if (mode == SHELL_MAY_BE_REPLACED && !bytes_eq_str(program, "exec")) {
         /* An earlier command may have defined the name as a function, which exec cannot run. */
         write_raw(&w, BYTES_LITERAL("$(case $(command -v "));
         write_raw(&w, program);
         write_raw(&w, BYTES_LITERAL(") in (''|*/*) echo exec;; esac) "));
     }
-    write_raw(&w, bytes_from(command, place));
+    write_raw(&w, bytes_from(command, index));
     write_u8(&w, 0);
     CHECK(w.err == ERR_OK);
-    return fate;
+    return mode;
 }

@@ -7,7 +7,7 @@
 
 #include "bytes/bytes.h"
 
-enum shell_fate {
+enum shell_exec_mode {
     /* the command line has a background command or a trap, or does not end with a program */
     SHELL_STAYS,
     SHELL_IS_REPLACED,     /* the command line is one simple command */
@@ -16,7 +16,7 @@ enum shell_fate {
 
 /* Appends the script for `command` and a terminating zero to `script`, which must have space for
  * SHELL_SCRIPT_BYTES(command.len). */
-enum shell_fate shell_command_script(struct bytes command, struct buf *script);
+enum shell_exec_mode shell_command_build_script(struct bytes command, struct buf *script);
 
 #define SHELL_SCRIPT_BYTES(command_len) (2 * (size_t)(command_len) + 64)
 
