@@ -22,9 +22,9 @@ enum {
 
 struct swept {
     const char *title;
-    struct process_lock lock; /* lock on the node's data directory */
-    struct spawner spawner;   /* cleans up after killed shims */
-    struct shims *shims;      /* NULL if not opened or already closed */
+    struct process_lock lock;   /* lock on the node's data directory */
+    struct spawner spawner;     /* cleans up after killed shims */
+    struct shim_manager *shims; /* NULL if not opened or already closed */
 };
 
 enum err sweep_lock(struct process_lock *lock, const char *dir, const char *name,
@@ -66,12 +66,12 @@ static void open_swept(struct swept *swept, struct loop *loop, const char *dir, 
     char path[PATH_MAX];
     struct err_note note = {{0}};
     (void)snprintf(path, sizeof(path), "%s/shims", dir);
-    const struct shims_cfg cfg = {.loop = loop,
-                                  .dir = path,
-                                  .spawner = &swept->spawner,
-                                  .on_change = on_swept_change,
-                                  .on_warning = on_swept_warning,
-                                  .self = swept};
+    const struct shim_manager_cfg cfg = {.loop = loop,
+                                         .dir = path,
+                                         .spawner = &swept->spawner,
+                                         .on_change = on_swept_change,
+                                         .on_warning = on_swept_warning,
+                                         .self = swept};
     *swept = (struct swept){.title = title, .lock = {-1}};
     spawner_init(&swept->spawner, NULL);
     if (sweep_lock(&swept->lock, dir, "flotilla.pid", &note) != ERR_OK ||
@@ -85,7 +85,7 @@ static void end_shims_process(uint32_t pid, int signal)
     struct pollfd end = {.fd = pidfd_open((pid_t)pid, 0), .events = POLLIN};
     if (end.fd >= 0) {
         /* Only root may signal shims that run as root. If the signal fails, such a shim still exits
-         * after shim_forget. */
+         * after shim_remove. */
         if (pidfd_send_signal(end.fd, signal, NULL, 0) == 0) {
             (void)poll(&end, 1, SWEEP_PATIENCE_S * 1000);
         }
@@ -102,7 +102,7 @@ static void sweep_shim(struct shim *shim, bool is_late, const char *title)
         if (status->state != SHIM_LOST) {
             end_shims_process(status->shim_pid, SIGTERM);
         }
-        shim_forget(shim);
+        shim_remove(shim);
     } else if (is_late && status->state == SHIM_STOPPING && shim_owner(shim) == NULL) {
         const struct bytes name = shim_name(shim);
         shim_set_owner(shim, shim); /* marks the shim, so that it is killed only once */

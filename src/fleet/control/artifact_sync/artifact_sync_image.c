@@ -35,7 +35,7 @@ size_t artifact_sync_list_hashes(const struct fleet_release *release,
 void artifact_sync_connect_spawner(struct artifact_sync_operation *op)
 {
     struct spawner *spawner = op->item->artifacts->cfg.spawner;
-    if (spawner_need(spawner, NULL) == ERR_OK) {
+    if (spawner_ensure_running(spawner, NULL) == ERR_OK) {
         op->spawner = fcntl(spawner->fd, F_DUPFD_CLOEXEC, 0);
     }
 }
@@ -76,11 +76,11 @@ enum err artifact_sync_unpack_or_remove_layer(struct artifact_sync_operation *op
         err = err_note_set(&task->note, ERR_FULL, "the spawner is busy");
     }
     wire_fds_close(&fds);
-    wire_close(&op->spawner);
+    wire_close_fd(&op->spawner);
     /* If the spawner is gone, the socket is closed now, which layers_send_request reports. */
     if (err == ERR_OK) {
         err = layers_send_request(pair[0], action, task);
     }
-    wire_close(&pair[0]);
+    wire_close_fd(&pair[0]);
     return err;
 }

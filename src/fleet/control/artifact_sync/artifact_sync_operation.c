@@ -98,7 +98,7 @@ void artifact_sync_op_free(struct artifact_sync_operation *op)
     list_remove(&op->link);
     artifacts->operation_count--;
     op->item->op = NULL;
-    wire_close(&op->spawner);
+    wire_close_fd(&op->spawner);
     buf_done(&op->piece);
     mem_free(op);
 }

@@ -208,7 +208,7 @@ enum err supervised_container_set_probes(struct supervised *it)
 void supervisor_container_look(struct supervisor *s)
 {
     const struct spawner *spawner = s->beside.spawner;
-    const enum place_container_support state = spawner_containers(spawner);
+    const enum place_container_support state = spawner_container_support(spawner);
     *s->beside.container_gap = PLACE_CONTAINERS[state].advice;
     s->containers =
         state == PLACE_CONTAINERS_READY ? container_check_programs(spawner->runtime) : state;

@@ -276,7 +276,7 @@ static void renew_instances_lease(struct supervised *it, struct table_txn *txn)
     if (read_instance_rows(s, txn, &it->key, &rows) == ERR_OK && !rows_have_ended(&rows) &&
         rows.instance.created_index == it->memo.born && rows.instance.desired != FLEET_GONE &&
         !may_have_successor) {
-        shim_renew(it->shim, s->read_from);
+        shim_renew_lease(it->shim, s->read_from);
     }
 }
 
@@ -289,7 +289,7 @@ static void ask_majority(struct loop_timer *timer)
     const struct node_call call = {.principal = SUPERVISOR_WHO,
                                    .deadline = loop_now(s->controller.loop) + READ_TIME};
     s->read_at = CLK_NEVER;
-    s->read_from = shim_clock();
+    s->read_from = shim_boot_clock();
     s->is_reading = true;
     s->reading.done = on_rows_confirmed;
     enum err err = node_read(s->controller.edge, &call, NODE_CONSISTENT, &s->reading);

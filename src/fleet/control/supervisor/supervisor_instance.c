@@ -140,7 +140,7 @@ static void do_life_step(struct supervised *it, const struct lifecycle_step *ste
         supervised_touch(it);
         break;
     case LIFECYCLE_RESTART:
-        shim_fail(it->shim, step->cause == FLEET_TIMED_OUT ? SHIM_TIMED_OUT : SHIM_NOT_ALIVE);
+        shim_fail_run(it->shim, step->cause == FLEET_TIMED_OUT ? SHIM_TIMED_OUT : SHIM_NOT_ALIVE);
         break;
     case LIFECYCLE_DRAIN:
         drain_instance(it);

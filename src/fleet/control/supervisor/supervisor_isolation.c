@@ -68,7 +68,8 @@ void supervisor_isolation_open(struct supervisor *s)
     s->is_list_saved = file_read(path, &s->shared_releases, NULL) == ERR_OK;
     data_path(s, "shims", path);
     const bool has_run_services = access(path, F_OK) == 0;
-    if (!s->is_list_saved && has_run_services && spawner_isolation_gap(s->beside.spawner) == NULL &&
+    if (!s->is_list_saved && has_run_services &&
+        spawner_explain_no_isolation(s->beside.spawner) == NULL &&
         node_peek(s->controller.edge, 0, list_releases, &s->shared_releases) == ERR_OK) {
         save_list(s);
     }
@@ -104,7 +105,7 @@ static enum err find_same_release(void *context, const struct fleet_row *row)
 bool supervised_gets_own_user(const struct supervised *it, struct table_txn *txn)
 {
     struct supervisor *s = it->supervisor;
-    if (spawner_isolation_gap(s->beside.spawner) != NULL) {
+    if (spawner_explain_no_isolation(s->beside.spawner) != NULL) {
         return false;
     }
     const struct bytes name = bytes_of_str(it->key.name);
@@ -129,7 +130,7 @@ bool supervised_gets_own_user(const struct supervised *it, struct table_txn *txn
 
 const char *supervisor_isolation_gap(const struct supervisor *s)
 {
-    const char *gap = spawner_isolation_gap(s->beside.spawner);
+    const char *gap = spawner_explain_no_isolation(s->beside.spawner);
     if (gap != NULL || s->cfg.is_off) {
         return s->cfg.is_off ? "" : gap;
     }

@@ -141,7 +141,7 @@ static const struct shim_variable *variables_of(const struct launch *launch)
 /* Adds an environment variable, copying its name and value. If the name already exists, the first
  * value is kept. */
 static void add_variable(struct launch *launch, struct bytes name, struct bytes value,
-                         enum shim_form form)
+                         enum shim_variable_kind form)
 {
     if (json_object_getn(launch->names, (const char *)name.data, name.len) != NULL) {
         return;
@@ -441,9 +441,9 @@ static struct shim_spec spec_of_launch(struct launch *launch)
         [MANIFEST_TERM] = SIGTERM, [MANIFEST_INT] = SIGINT,   [MANIFEST_QUIT] = SIGQUIT,
         [MANIFEST_HUP] = SIGHUP,   [MANIFEST_USR1] = SIGUSR1, [MANIFEST_USR2] = SIGUSR2};
 
-    static const enum shim_when whens[] = {[MANIFEST_ALWAYS] = SHIM_ALWAYS,
-                                           [MANIFEST_ON_FAILURE] = SHIM_ON_FAILURE,
-                                           [MANIFEST_NEVER] = SHIM_NEVER};
+    static const enum shim_restart_policy whens[] = {[MANIFEST_ALWAYS] = SHIM_ALWAYS,
+                                                     [MANIFEST_ON_FAILURE] = SHIM_ON_FAILURE,
+                                                     [MANIFEST_NEVER] = SHIM_NEVER};
     const struct supervised *it = launch->it;
     const struct manifest *m = &it->manifest;
     struct shim_spec spec = {

@@ -50,10 +50,11 @@ struct supervised_output {
     struct loop_timer timer;
     struct list pieces; /* batches that are being stored, in spool order */
     uint32_t piece_count;
-    uint64_t sent;        /* spool offset just past the last batch in `batches` */
-    uint64_t stored;      /* spool offset up to which all output has been stored */
-    uint64_t slot;        /* the time slot whose end the next batch is waiting for */
-    clk_ns asked;         /* time of the shim_ask call after `slot` ended; 0 if not called yet */
+    uint64_t sent;   /* spool offset just past the last batch in `batches` */
+    uint64_t stored; /* spool offset up to which all output has been stored */
+    uint64_t slot;   /* the time slot whose end the next batch is waiting for */
+    /* time of the shim_request_status call after `slot` ended; 0 if not called yet */
+    clk_ns asked;
     int64_t past_skew_ns; /* the most recent non-zero skew of this machine's clock */
     uint64_t dropped;
     clk_ns dropped_at; /* time at which dropped lines were last logged */
@@ -112,7 +113,7 @@ static void on_piece_stored(struct ingest_push *push, enum err err)
         mem_free(piece);
     }
     output->moved_at = loop_now(output->supervisor->controller.loop);
-    shim_acknowledge(output->shim, output->stored);
+    shim_acknowledge_output(output->shim, output->stored);
     supervised_output_changed(output);
 }
 
@@ -187,7 +188,7 @@ static bool write_piece_stream(struct output_piece *piece, enum shim_stream stre
         {BYTES_LITERAL("test"),
          bytes_of_str(is_test ? fleet_role_name(output->role, output->task) : "")}};
     batch_begin_stream(&piece->push.writer, labels, COUNT_OF(labels));
-    return shim_read(output->shim, output->sent, write_piece_line, &writing) >= piece->end;
+    return shim_read_output(output->shim, output->sent, write_piece_line, &writing) >= piece->end;
 }
 
 /* Returns the clock skew to subtract from the timestamps in a time slot. The shim stamps lines with
@@ -267,8 +268,8 @@ static bool has_whole_slot(struct supervised_output *output, uint64_t slot)
         return false;
     }
     if (output->asked == 0) {
-        output->asked = shim_clock();
-        shim_ask(output->shim);
+        output->asked = shim_boot_clock();
+        shim_request_status(output->shim);
     }
     return shim_status(output->shim)->answered >= output->asked;
 }
@@ -280,7 +281,7 @@ static void pass_spools_damage(struct supervised_output *output, uint64_t end)
     if (output->piece_count == 0 && end > shim_status(output->shim)->acknowledged) {
         log_lost_lines(output, "the instance's log spool is corrupt");
         output->sent = output->stored = end;
-        shim_acknowledge(output->shim, end);
+        shim_acknowledge_output(output->shim, end);
     }
 }
 
@@ -294,7 +295,7 @@ static void pull_output(struct loop_timer *timer)
     if (output->piece_count == PIECES_AT_ONCE) {
         return;
     }
-    const uint64_t end = shim_read(shim, output->sent, measure_piece, &cut);
+    const uint64_t end = shim_read_output(shim, output->sent, measure_piece, &cut);
     if (cut.lines == 0) {
         pass_spools_damage(output, end);
     }
@@ -306,7 +307,7 @@ static void pull_output(struct loop_timer *timer)
                            "the instance has exited, and the log store is not accepting logs");
         }
         free_output(output);
-        shim_forget(shim);
+        shim_remove(shim);
     } else if (cut.lines > 0 && (cut.is_closed || is_over || has_whole_slot(output, cut.slot))) {
         pull_output_in(output, push_output_piece(output, &cut, end) ? 0 : WAIT_TIME);
     }

@@ -220,7 +220,7 @@ struct supervisor {
     char reached[NODE_HOST_PORT_MAX]; /* host at which other nodes reach this node's instances */
     struct ports ports;
     /* NULL if the shims could not be opened; the supervisor then manages no instances */
-    struct shims *shims;
+    struct shim_manager *shims;
     struct err_note broken; /* the reason why `shims` is NULL */
     /* releases that keep running as the node's user; see supervisor_isolation.c */
     struct buf shared_releases;
@@ -240,7 +240,7 @@ struct supervisor {
     clk_ns opened_at;
     struct node_reading reading;
     bool is_reading;
-    clk_ns read_from; /* shim_clock time at which the latest consistent read started */
+    clk_ns read_from; /* shim_boot_clock time at which the latest consistent read started */
     clk_ns read_at;   /* time at which the next consistent read is due */
     struct loop_timer read_timer;
     uint64_t restored; /* Raft index of the last restore from a backup */
@@ -417,7 +417,7 @@ struct supervised_output *supervised_output_new(struct supervisor *s, struct shi
 struct supervised *supervised_output_of(const struct supervised_output *output);
 void supervised_output_give(struct supervised_output *output, struct supervised *it);
 void supervised_output_changed(struct supervised_output *output);
-/* Stops the shim, and calls shim_forget once all its output has been stored. */
+/* Stops the shim, and calls shim_remove once all its output has been stored. */
 void supervised_output_retire(struct supervised_output *output);
 void supervisor_outputs_close(struct supervisor *s);
 

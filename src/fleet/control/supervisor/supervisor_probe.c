@@ -260,7 +260,7 @@ static void on_probe_due(struct loop_timer *timer)
         which == LIFECYCLE_READY ? &it->manifest.health.ready : &it->manifest.health.live;
     probe->is_asked = true;
     if (kind == LIFECYCLE_METHOD_RUN) {
-        shim_probe(it->shim, which, given->run, given->timeout);
+        shim_run_probe(it->shim, which, given->run, given->timeout);
     } else {
         ask_over_network(probe, given, kind);
     }

@@ -119,7 +119,7 @@ enum err supervised_spawn(struct supervised *it, const struct shim_spec *spec,
                           struct err_note *note)
 {
     struct supervisor *s = it->supervisor;
-    uint8_t room[SHIM_MEMO_MAX];
+    uint8_t room[SHIM_METADATA_MAX];
     struct buf memo = {.data = room, .cap = sizeof(room), .max = sizeof(room)};
     char name[FLEET_ID_MAX + 8];
     struct shim *shim = NULL;
@@ -138,7 +138,7 @@ enum err supervised_spawn(struct supervised *it, const struct shim_spec *spec,
                    (unsigned)(s->generation % GENERATIONS));
     struct shim_spec named = *spec;
     named.name = bytes_of_str(name);
-    named.memo = buf_bytes(&memo);
+    named.metadata = buf_bytes(&memo);
     TRY(shim_start(s->shims, &named, &shim, note));
     (void)supervised_output_new(s, shim, &it->key, &it->memo);
     attach_shim(it, shim, LIFECYCLE_SPAWNING);
@@ -254,7 +254,7 @@ static void measure_usage(struct supervisor *s)
             continue;
         }
         if (round == 0) {
-            shim_measure(it->shim);
+            shim_measure_usage(it->shim);
         } else if (status->measured != 0) {
             all[count++] = usage_of_shim(it, status);
         }
@@ -282,9 +282,9 @@ void supervisor_measure(void *supervisor)
         /* Discard an old sample as the baseline, because the next difference would include the
          * startup of the process. */
         it->measured =
-            shim_clock() - status->measured < 2 * LOAD_REPORT_EVERY ? status->measured : 0;
+            shim_boot_clock() - status->measured < 2 * LOAD_REPORT_EVERY ? status->measured : 0;
         it->cpu = status->cpu;
-        shim_measure(it->shim);
+        shim_measure_usage(it->shim);
     }
 }
 
@@ -301,7 +301,7 @@ static void on_shim_changed(void *self, struct shim *shim)
     }
 }
 
-static void on_shim_probed(void *self, struct shim *shim, const struct shim_probed *probed)
+static void on_shim_probed(void *self, struct shim *shim, const struct shim_probe_result *probed)
 {
     (void)self;
     struct supervised *it = supervised_output_of(shim_owner(shim));
@@ -323,7 +323,7 @@ static void on_shims_warning(void *self)
 
 static void adopt_shim(struct supervisor *s, struct shim *shim)
 {
-    const struct supervised_memo memo = read_shims_memo(shim_memo(shim));
+    const struct supervised_memo memo = read_shims_memo(shim_get_metadata(shim));
     const struct bytes name = shim_name(shim);
     struct supervised_key key = {.name = "unknown"};
     const bool is_named = supervised_key_parse(bytes_of(name.data, bytes_find(name, '.')), &key);
@@ -350,13 +350,13 @@ void supervisor_shims_open(struct supervisor *s)
     const char *data = node_config(s->controller.node)->data_dir;
     char dir[sizeof(node_config(s->controller.node)->data_dir) + 8];
     (void)snprintf(dir, sizeof(dir), "%s/shims", data);
-    const struct shims_cfg cfg = {.loop = s->controller.loop,
-                                  .dir = dir,
-                                  .spawner = s->beside.spawner,
-                                  .on_change = on_shim_changed,
-                                  .on_probed = on_shim_probed,
-                                  .on_warning = on_shims_warning,
-                                  .self = s};
+    const struct shim_manager_cfg cfg = {.loop = s->controller.loop,
+                                         .dir = dir,
+                                         .spawner = s->beside.spawner,
+                                         .on_change = on_shim_changed,
+                                         .on_probed = on_shim_probed,
+                                         .on_warning = on_shims_warning,
+                                         .self = s};
     supervisor_isolation_open(s);
     supervisor_container_look(s);
     *s->beside.isolation_gap = supervisor_isolation_gap(s);

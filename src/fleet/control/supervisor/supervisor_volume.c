@@ -140,7 +140,7 @@ static enum err start_job(struct supervisor *s, struct shim_volume_job request, 
         return err_note_set(note, ERR_IO, "%s", s->broken.text);
     }
     TRY(choose_site(s, &request.in_data, note));
-    TRY(shims_volume_job(s->shims, &request, archive, &fd, note));
+    TRY(shims_start_volume_job(s->shims, &request, archive, &fd, note));
     struct volume_job *job = mem_alloc(sizeof(*job));
     job->supervisor = s;
     job->fd = fd;

@@ -15,28 +15,28 @@ enum {
 };
 
 /* Suffixes that are appended to a shim's name to form the names of its files. */
-#define CLIENT_MEMO     ".memo"
+#define CLIENT_METADATA ".memo"
 #define CLIENT_SPOOL    ".spool"
 #define CLIENT_LISTENER ".sock"
 
-struct shim_link;
+struct shim_connection;
 
 /* All shims of one directory, as the server sees them. Used on one event loop. */
-struct shims {
-    struct shims_cfg cfg;
+struct shim_manager {
+    struct shim_manager_cfg cfg;
     char *path;
     int dir; /* descriptor of the shims' directory; -1 if it does not exist yet */
     struct list all;
     size_t links;
-    struct shim_link *spawner; /* connection to the spawner, used only to detect its exit */
-    /* enum wire_lack bits: features unavailable to the shims that this server started */
-    uint32_t lacks;
+    struct shim_connection *spawner; /* connection to the spawner, used only to detect its exit */
+    /* enum wire_missing_feature bits: features unavailable to the shims that this server started */
+    uint32_t missing_features;
     struct loop_call call; /* deferred call that runs on_warning, or on_closed after shims_close */
     void (*on_closed)(void *self);
     char warning[CLIENT_WARNING_MAX];
 };
 
-struct shim_asked {
+struct pending_probe {
     struct wire_probe probe;
     char *command; /* the probe's command; NULL once the result has arrived */
     bool is_sent;  /* true if the probe was sent over the current connection */
@@ -50,27 +50,28 @@ struct shim_asked {
  * and the state becomes SHIM_LOST unless it was final already. */
 struct shim {
     struct list in_all;
-    struct shims *shims;
+    struct shim_manager *shims;
     void *owner;
     char name[SHIM_NAME_MAX + 1];
-    struct buf memo;
+    struct buf metadata;
     struct shim_status status;
     struct buf text;
     bool is_found; /* true if an earlier server started the shim, possibly with other privileges */
-    /* enum wire_lack bits: features unavailable to the shim; used only if `is_found` */
-    uint32_t lacks;
+    /* enum wire_missing_feature bits: features unavailable to the shim; used only if `is_found` */
+    uint32_t missing_features;
     /* connection to the shim, or to the process that cleans up after it; NULL if none */
-    struct shim_link *link;
-    uint32_t sweeps; /* number of cleanup attempts started; above 0 means that the shim is dead */
-    bool is_swept;
+    struct shim_connection *link;
+    uint32_t cleanups; /* number of cleanup attempts started; above 0 means that the shim is dead */
+    bool is_cleaned_up;
     /* locked descriptor of the instance's $STATE_DIRECTORY if that is in /var/tmp; otherwise -1 */
     int state_lock;
     /* descriptors of a START or CLEANUP request that has not been sent to the spawner yet */
     struct wire_fds request;
-    struct wire_wishes wishes;
-    bool has_wishes; /* true if `control` has changes that have not been sent to the shim */
-    bool has_news;   /* true if the status has a change that on_change has not reported yet */
-    struct shim_asked asked[SHIM_PROBES];
+    struct wire_control control;
+    bool is_control_dirty; /* true if `control` has changes that have not been sent to the shim */
+    /* true if the status has a change that on_change has not reported yet */
+    bool has_status_change;
+    struct pending_probe probes[SHIM_PROBES];
     struct loop_timer timer;
     clk_ns pause; /* delay before the next retry */
 };
@@ -80,23 +81,23 @@ int client_open_file(const struct shim *shim, const char *ending, int flags);
 void client_listener_address(const struct shim *shim, struct sockaddr_un *ret_addr);
 
 /* Schedule the shim's pending work (connecting, sending, calling on_change) on the event loop:
- * link_work_soon in the current iteration, link_work_later after a delay that grows with each
+ * link_schedule_io in the current iteration, link_schedule_retry after a delay that grows with each
  * retry. */
-void link_work_soon(struct shim *shim);
-void link_work_later(struct shim *shim);
+void link_schedule_io(struct shim *shim);
+void link_schedule_retry(struct shim *shim);
 /* Connects to the shim's socket. Returns false and sets errno on failure. */
 bool link_connect(struct shim *shim);
 /* Closes the connection `*link` and sets `*link` to NULL. Does nothing if it is already NULL. */
-void link_drop(struct shim_link **link);
+void link_close(struct shim_connection **link);
 /* Starts the spawner if it is not running, and watches for its exit. Errors: ERR_FULL, ERR_IO. */
-ERR_CHECKED enum err link_spawner(struct shims *shims, struct err_note *note);
+ERR_CHECKED enum err link_connect_spawner(struct shim_manager *shims, struct err_note *note);
 /* Schedules a call of on_warning. After shims_close, the deferred call instead frees `shims` and
  * calls on_closed, provided that no connection is left. */
-void link_call_soon(struct shims *shims);
+void link_schedule_callback(struct shim_manager *shims);
 
-/* Implemented in spawner.c. Call spawner_lose when the spawner's socket has closed.
+/* Implemented in spawner.c. Call spawner_handle_exit when the spawner's socket has closed.
  * spawner_warning returns a warning for the operator, or "". */
-void spawner_lose(struct spawner *spawner);
+void spawner_handle_exit(struct spawner *spawner);
 const char *spawner_warning(const struct spawner *spawner);
 
 #endif

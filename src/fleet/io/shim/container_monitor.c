@@ -34,9 +34,9 @@ enum {
 /* ---- what all runs share --------------------------------------------------------------------- */
 
 /* Appends NAME=VALUE to the NULL-terminated array, unless it has that name already. */
-static void add_container_default(char **variables, struct bytes name, struct bytes value)
+static void add_default_variable(char **variables, struct bytes name, struct bytes value)
 {
-    char *text = launch_variable(name, "", value);
+    char *text = launch_format_variable(name, "", value);
     while (*variables != NULL && strncmp(*variables, text, name.len + 1) != 0) {
         variables++;
     }
@@ -47,26 +47,27 @@ static void add_container_default(char **variables, struct bytes name, struct by
     }
 }
 
-enum err keeper_prepare(struct life_setting *setting, const struct life_rights *rights,
-                        struct err_note *note)
+enum err container_monitor_prepare(struct instance_context *context,
+                                   const struct spawner_privileges *privileges,
+                                   struct err_note *note)
 {
-    const struct shim_spec *spec = &setting->spec;
-    struct container *container = &setting->container;
+    const struct shim_spec *spec = &context->spec;
+    struct container *container = &context->container;
     if (geteuid() != 0 || !state_prepare_services_dir()) {
         return err_note_set(note, ERR_DENIED,
-                            "containers need root, and write access to " LIFE_SERVICES_DIR
+                            "containers need root, and write access to " RUNNER_SERVICES_DIR
                             ": restart the server as root");
     }
-    setting->user =
-        (struct life_user){.uid = MANIFEST_CONTAINER_ID_BASE, .gid = MANIFEST_CONTAINER_ID_BASE};
+    context->user = (struct instance_user){.uid = MANIFEST_CONTAINER_ID_BASE,
+                                           .gid = MANIFEST_CONTAINER_ID_BASE};
     *container = (struct container){
         .spec = &spec->container,
-        .tag = setting->tag,
-        .runtime = rights->runtime,
-        .owner = rights->owner,
+        .tag = context->tag,
+        .runtime = privileges->runtime,
+        .owner = privileges->owner,
         .home = open(".", O_RDONLY | O_DIRECTORY | O_CLOEXEC),
-        .dir = spec->dir.len > 0 ? setting->dir : -1,
-        .cgroup = &setting->cgroup,
+        .dir = spec->dir.len > 0 ? context->dir : -1,
+        .cgroup = &context->cgroup,
         .limits = &spec->limits,
         .files = spec->files,
         .network_slot = spec->network_slot,
@@ -80,37 +81,37 @@ enum err keeper_prepare(struct life_setting *setting, const struct life_rights *
          each < spec->variables + spec->variable_count; each++) {
         char **slot = &variables[each - spec->variables];
         if (each->form != SHIM_FILE) {
-            *slot = launch_variable(each->name, "", each->value);
+            *slot = launch_format_variable(each->name, "", each->value);
             continue;
         }
-        *slot = launch_variable(each->name, CONTAINER_SECRETS "/", each->name);
+        *slot = launch_format_variable(each->name, CONTAINER_SECRETS "/", each->name);
         container->secrets[container->secret_count++] =
             (struct container_secret){mem_dup_bytes(each->name), each->value};
     }
     for (size_t i = 0; i < spec->volume_count; i++) {
         const struct shim_volume *volume = &spec->volumes[i];
-        container->volumes[i] = (struct container_volume){&setting->volumes[i], volume->target};
-        add_container_default(variables, volume->variable, volume->target);
+        container->volumes[i] = (struct container_volume){&context->volumes[i], volume->target};
+        add_default_variable(variables, volume->variable, volume->target);
     }
-    add_container_default(variables, BYTES_LITERAL("PATH"), BYTES_LITERAL(DEFAULT_PATH));
-    add_container_default(variables, BYTES_LITERAL("HOSTNAME"), spec->container.hostname);
-    add_container_default(variables, BYTES_LITERAL("STATE_DIRECTORY"),
-                          BYTES_LITERAL(CONTAINER_STATE));
+    add_default_variable(variables, BYTES_LITERAL("PATH"), BYTES_LITERAL(DEFAULT_PATH));
+    add_default_variable(variables, BYTES_LITERAL("HOSTNAME"), spec->container.hostname);
+    add_default_variable(variables, BYTES_LITERAL("STATE_DIRECTORY"),
+                         BYTES_LITERAL(CONTAINER_STATE));
     return container_open(container, note);
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
 /* Returns the words of the lists, in a NULL-terminated array that is never freed. */
-static char **join_words(const struct bytes *lists, size_t count)
+static char **build_argv(const struct bytes *lists, size_t count)
 {
-    size_t most = 1;
+    size_t max = 1;
     for (size_t i = 0; i < count; i++) {
         for (struct bytes list = lists[i], word; container_next_list_item(&list, &word);) {
-            most++;
+            max++;
         }
     }
-    char **argv = mem_alloc_array(most, sizeof(*argv));
+    char **argv = mem_alloc_array(max, sizeof(*argv));
     for (size_t i = 0, at = 0; i < count; i++) {
         for (struct bytes list = lists[i], word; container_next_list_item(&list, &word);) {
             argv[at++] = (char *)(uintptr_t)word.data;
@@ -121,23 +122,24 @@ static char **join_words(const struct bytes *lists, size_t count)
 
 /* Returns the arguments of a command: `before`, the shell with `script` or else `args`, and
  * `after`. */
-static char **command_words(struct bytes before, const char *script, struct bytes words,
-                            struct bytes after)
+static char **build_command_argv(struct bytes before, const char *script, struct bytes args,
+                                 struct bytes after)
 {
     const struct bytes by_shell[] = {before, BYTES_LITERAL("/bin/sh\0-c\0"),
                                      bytes_of(script, strlen(script) + 1),
                                      bytes_of("sh", after.len > 0 ? sizeof("sh") : 0), after};
-    const struct bytes direct[] = {before, words, after};
-    return script[0] != '\0' ? join_words(by_shell, COUNT_OF(by_shell))
-                             : join_words(direct, COUNT_OF(direct));
+    const struct bytes direct[] = {before, args, after};
+    return script[0] != '\0' ? build_argv(by_shell, COUNT_OF(by_shell))
+                             : build_argv(direct, COUNT_OF(direct));
 }
 
 /* Returns the script of the instance's command line, or "" if it has none. A container ends with
  * its first process, so a shell that stays must wait for its commands after the stop signal. */
-static const char *main_script(const struct shim_spec *spec, bool *ret_is_direct)
+static const char *build_main_script(const struct shim_spec *spec, bool *ret_is_direct)
 {
     *ret_is_direct = true;
-    const char *script = spec->command.len > 0 ? launch_script(spec->command, ret_is_direct) : "";
+    const char *script =
+        spec->command.len > 0 ? launch_build_script(spec->command, ret_is_direct) : "";
     if (*ret_is_direct) {
         return script;
     }
@@ -148,19 +150,20 @@ static const char *main_script(const struct shim_spec *spec, bool *ret_is_direct
     return trapping;
 }
 
-void keeper_enter(const struct life_setting *setting, struct bytes command, char *const *argv)
+void container_monitor_exec(const struct instance_context *context, struct bytes command,
+                            char *const *argv)
 {
     const struct bytes none = {NULL, 0};
     const bool is_list = bytes_find(command, 0) < command.len;
-    container_exec(&setting->container, setting->init,
-                   argv != NULL
-                       ? argv
-                       : command_words(none, is_list ? "" : mem_dup_bytes(command), command, none));
+    container_exec(&context->container, context->init,
+                   argv != NULL ? argv
+                                : build_command_argv(none, is_list ? "" : mem_dup_bytes(command),
+                                                     command, none));
 }
 
 /* ---- the monitor ----------------------------------------------------------------------------- */
 
-static _Noreturn void keep_container(pid_t init, int lease_timer)
+static _Noreturn void monitor_container(pid_t init, int lease_timer)
 {
     sigset_t all;
     (void)sigfillset(&all);
@@ -187,16 +190,16 @@ static _Noreturn void keep_container(pid_t init, int lease_timer)
 
 /* Starts the container, and sends the outcome to the shim as a PROBED message. If the shim died
  * before PR_SET_PDEATHSIG took effect, sending fails and the monitor exits. */
-static _Noreturn void run_keeper(const struct life_setting *setting, const struct launch *launch,
-                                 int report)
+static _Noreturn void run_container_monitor(const struct instance_context *context,
+                                            const struct launch_options *launch, int report)
 {
-    const struct shim_spec *spec = &setting->spec;
+    const struct shim_spec *spec = &context->spec;
     struct err_note note = {"the instance has no command"};
     bool is_direct = true;
-    const char *script = main_script(spec, &is_direct);
-    const struct container_run run = {
-        command_words(spec->container.entrypoint, script, spec->container.args, spec->parameters),
-        !is_direct, launch->lease_timer};
+    const char *script = build_main_script(spec, &is_direct);
+    const struct container_run run = {build_command_argv(spec->container.entrypoint, script,
+                                                         spec->container.args, spec->parameters),
+                                      !is_direct, launch->lease_timer};
     sigset_t all;
     pid_t init = 0;
     (void)sigfillset(&all);
@@ -208,18 +211,19 @@ static _Noreturn void run_keeper(const struct life_setting *setting, const struc
         _exit(1);
     }
     const bool ok =
-        run.argv[0] != NULL && container_start(&setting->container, &run, &init, &note) == ERR_OK;
+        run.argv[0] != NULL && container_start(&context->container, &run, &init, &note) == ERR_OK;
     const struct wire_message message = {.kind = WIRE_PROBED,
                                          .probe = {.passed = ok, .text = bytes_of_str(note.text)}};
     const struct wire_fds fds = {{ok ? pidfd_open(init, 0) : -1}, 1};
     if (wire_send(report, &message, ok ? &fds : NULL) != ERR_OK || !ok) {
         _exit(1);
     }
-    keep_container(init, launch->lease_timer);
+    monitor_container(init, launch->lease_timer);
 }
 
 /* Waits for the monitor's report, and stores the pidfd of the container's process 1. */
-static enum err hear_keeper(struct life_setting *setting, int report, struct err_note *note)
+static enum err receive_monitor_report(struct instance_context *context, int report,
+                                       struct err_note *note)
 {
     uint8_t packet[WIRE_PACKET_MAX];
     struct wire_message message;
@@ -232,37 +236,38 @@ static enum err hear_keeper(struct life_setting *setting, int report, struct err
     if (!message.probe.passed || fds.count == 0) {
         return err_note_set(note, ERR_IO, "%.*s", BYTES_PRINT(message.probe.text));
     }
-    wire_close(&setting->init);
-    setting->init = fds.fds[0];
+    wire_close_fd(&context->init);
+    context->init = fds.fds[0];
     return ERR_OK;
 }
 
-enum err keeper_start(struct life_setting *setting, const struct launch *launch,
-                      struct launched *ret_launched, struct err_note *note)
+enum err container_monitor_start(struct instance_context *context,
+                                 const struct launch_options *launch,
+                                 struct launched_process *ret_launched, struct err_note *note)
 {
     int pair[2] = {-1, -1};
-    const pid_t keeper = socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) == 0 &&
-                                 unshare(CLONE_NEWPID) == 0
-                             ? fork()
-                             : -1;
-    if (keeper == 0) {
-        wire_close(&pair[0]);
-        run_keeper(setting, launch, pair[1]);
+    const pid_t monitor = socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) == 0 &&
+                                  unshare(CLONE_NEWPID) == 0
+                              ? fork()
+                              : -1;
+    if (monitor == 0) {
+        wire_close_fd(&pair[0]);
+        run_container_monitor(context, launch, pair[1]);
     }
     const int cause = errno;
-    (void)launch_leave_pids();
-    wire_close(&pair[1]);
+    (void)launch_leave_pid_namespace();
+    wire_close_fd(&pair[1]);
     const enum err err =
-        keeper > 0 ? hear_keeper(setting, pair[0], note)
-                   : err_note_set(note, ERR_IO, "cannot create a process in a PID namespace: %s",
-                                  strerrordesc_np(cause));
-    wire_close(&pair[0]);
+        monitor > 0 ? receive_monitor_report(context, pair[0], note)
+                    : err_note_set(note, ERR_IO, "cannot create a process in a PID namespace: %s",
+                                   strerrordesc_np(cause));
+    wire_close_fd(&pair[0]);
     if (err == ERR_OK) {
-        *ret_launched = (struct launched){
-            .pid = keeper, .group = keeper, .lifeline = {-1, -1}, .is_direct = true};
-    } else if (keeper > 0) {
-        (void)kill(keeper, SIGKILL);
-        (void)waitpid(keeper, NULL, 0);
+        *ret_launched = (struct launched_process){
+            .pid = monitor, .group = monitor, .lifeline = {-1, -1}, .is_direct = true};
+    } else if (monitor > 0) {
+        (void)kill(monitor, SIGKILL);
+        (void)waitpid(monitor, NULL, 0);
     }
     return err;
 }

@@ -37,7 +37,7 @@ bool exec_frame_peek(struct bytes from, struct exec_frame *ret_frame)
     return reader_ok(&r);
 }
 
-void exec_frame_add(struct buf *to, enum exec_type type, struct bytes body)
+void exec_frame_add(struct buf *to, enum exec_frame_type type, struct bytes body)
 {
     struct writer w = writer_of(to);
     write_u8(&w, (uint8_t)type);
@@ -46,7 +46,7 @@ void exec_frame_add(struct buf *to, enum exec_type type, struct bytes body)
     CHECK(w.err == ERR_OK);
 }
 
-long exec_frame_read(struct buf *to, enum exec_type type, int fd)
+long exec_frame_read(struct buf *to, enum exec_frame_type type, int fd)
 {
     CHECK_OK(buf_reserve(to, EXEC_FRAME_MAX));
     uint8_t *head = to->data + to->len;
@@ -99,9 +99,9 @@ enum {
 };
 
 /* The state of one exec session, which has a process of its own. */
-struct session {
+struct exec_session {
     int fds[SESSION_FDS]; /* -1 if closed */
-    struct launched command;
+    struct launched_process command;
     int exit_code; /* -1 while the command runs */
     bool has_terminal;
     bool has_sent_exit;
@@ -117,23 +117,23 @@ static void kill_descendants(void)
     } while (waitpid(-1, NULL, 0) > 0);
 }
 
-static void add_exit(struct buf *to, int code, const char *why)
+static void add_exit_frame(struct buf *to, int code, const char *why)
 {
     uint8_t body[1 + ERR_NOTE_MAX] = {(uint8_t)code};
     bytes_copy(body + 1, bytes_of_str(why));
     exec_frame_add(to, EXEC_EXIT, bytes_of(body, 1 + strlen(why)));
 }
 
-static _Noreturn void end_session(struct session *s, int code, const char *why)
+static _Noreturn void end_session(struct exec_session *s, int code, const char *why)
 {
-    launch_cut(&s->command);
+    launch_kill_group(&s->command);
     kill_descendants();
-    add_exit(&s->out, code, why);
+    add_exit_frame(&s->out, code, why);
     (void)exec_send(s->fds[SESSION_CALLER], &s->out);
     _exit(0);
 }
 
-static void set_window(const struct session *s, uint16_t rows, uint16_t columns)
+static void set_terminal_size(const struct exec_session *s, uint16_t rows, uint16_t columns)
 {
     const struct winsize size = {.ws_row = rows, .ws_col = columns};
     (void)ioctl(s->fds[SESSION_STDOUT], TIOCSWINSZ, &size);
@@ -142,12 +142,12 @@ static void set_window(const struct session *s, uint16_t rows, uint16_t columns)
 /* Creates a terminal or three pipes. `child_fds` gets the command's ends, which belong to its user
  * so that it can open /dev/stdout. A container's root can pass them on only if it also has their
  * group. */
-static bool open_streams(struct session *s, const struct life_setting *setting,
-                         int theirs[SESSION_STDERR + 1])
+static bool open_streams(struct exec_session *s, const struct instance_context *context,
+                         int child_fds[SESSION_STDERR + 1])
 {
-    const uid_t user = setting->user.uid;
+    const uid_t user = context->user.uid;
     const gid_t group =
-        container_spec_is_set(&setting->spec.container) ? setting->user.gid : (gid_t)-1;
+        container_spec_is_set(&context->spec.container) ? context->user.gid : (gid_t)-1;
     if (s->has_terminal) {
         const int master = open("/dev/ptmx", O_RDWR | O_NOCTTY | O_NONBLOCK | O_CLOEXEC);
         if (master < 0 || ioctl(master, TIOCSPTLCK, &(int){0}) != 0) {
@@ -155,8 +155,9 @@ static bool open_streams(struct session *s, const struct life_setting *setting,
         }
         s->fds[SESSION_STDOUT] = master;
         s->fds[SESSION_STDIN] = fcntl(master, F_DUPFD_CLOEXEC, 0);
-        theirs[0] = theirs[1] = theirs[2] = ioctl(master, TIOCGPTPEER, O_RDWR | O_NOCTTY);
-        return theirs[0] >= 0 && s->fds[SESSION_STDIN] >= 0 && fchown(theirs[0], user, group) == 0;
+        child_fds[0] = child_fds[1] = child_fds[2] = ioctl(master, TIOCGPTPEER, O_RDWR | O_NOCTTY);
+        return child_fds[0] >= 0 && s->fds[SESSION_STDIN] >= 0 &&
+               fchown(child_fds[0], user, group) == 0;
     }
     for (int i = SESSION_STDIN; i <= SESSION_STDERR; i++) {
         int ends[2];
@@ -164,8 +165,8 @@ static bool open_streams(struct session *s, const struct life_setting *setting,
             return false;
         }
         s->fds[i] = ends[i == SESSION_STDIN ? 1 : 0];
-        theirs[i] = ends[i == SESSION_STDIN ? 0 : 1];
-        if (fcntl(s->fds[i], F_SETFL, O_NONBLOCK) != 0 || fchown(theirs[i], user, group) != 0) {
+        child_fds[i] = ends[i == SESSION_STDIN ? 0 : 1];
+        if (fcntl(s->fds[i], F_SETFL, O_NONBLOCK) != 0 || fchown(child_fds[i], user, group) != 0) {
             return false;
         }
     }
@@ -185,7 +186,7 @@ static char **split_arguments(struct bytes arguments)
 
 /* Closes the descriptors that the session has inherited from the shim. Some of them have an effect
  * only when their last copy is closed. */
-static void close_inherited(const struct session *s)
+static void close_inherited_fds(const struct exec_session *s)
 {
     int last = s->command.lifeline[1];
     for (int i = 0; i < SESSION_FDS; i++) {
@@ -204,43 +205,44 @@ static void close_inherited(const struct session *s)
 }
 
 /* Starts the command. The server has written EXEC_START before it passed the socket on. */
-static void start_command(struct session *s, const struct life *life)
+static void start_command(struct exec_session *s, const struct instance_runner *runner)
 {
     struct exec_frame frame;
     struct exec_start start;
     struct err_note note;
-    int theirs[SESSION_STDERR + 1];
+    int child_fds[SESSION_STDERR + 1];
     if (!exec_receive(s->fds[SESSION_CALLER], &s->in) ||
         !exec_frame_peek(buf_bytes(&s->in), &frame) || !exec_start_decode(frame.body, &start)) {
         end_session(s, EXIT_NOT_STARTED, "the shim received an incomplete request");
     }
     s->has_terminal = start.terminal.len > 0;
-    if (s->fds[SESSION_SIGNALS] < 0 || !open_streams(s, &life->setting, theirs)) {
+    if (s->fds[SESSION_SIGNALS] < 0 || !open_streams(s, &runner->context, child_fds)) {
         (void)err_note_set(&note, ERR_IO, "cannot create a terminal or pipe for the command: %s",
                            strerrordesc_np(errno));
         end_session(s, EXIT_NOT_STARTED, note.text);
     }
-    set_window(s, start.rows, start.columns);
-    const struct launch launch = {.argv = split_arguments(start.arguments),
-                                  .input = theirs[SESSION_STDIN],
-                                  .terminal =
-                                      s->has_terminal ? mem_dup_bytes(start.terminal) : NULL,
-                                  .output = {theirs[SESSION_STDOUT], theirs[SESSION_STDERR]},
-                                  .lease_timer = -1,
-                                  .has_own_pids = life->main.has_own_pids};
-    if (launch_start(&life->setting, &launch, &s->command, &note) != ERR_OK) {
+    set_terminal_size(s, start.rows, start.columns);
+    const struct launch_options launch = {
+        .argv = split_arguments(start.arguments),
+        .input = child_fds[SESSION_STDIN],
+        .terminal = s->has_terminal ? mem_dup_bytes(start.terminal) : NULL,
+        .output = {child_fds[SESSION_STDOUT], child_fds[SESSION_STDERR]},
+        .lease_timer = -1,
+        .has_own_pids = runner->main.has_own_pids};
+    if (launch_process(&runner->context, &launch, &s->command, &note) != ERR_OK) {
         end_session(s, EXIT_NOT_STARTED, note.text);
     }
-    close_inherited(s);
+    close_inherited_fds(s);
 }
 
 /* Handles the caller's frames. Returns false if the command must first read more of its input. */
-static bool handle_frames(struct session *s)
+static bool handle_frames(struct exec_session *s)
 {
     struct exec_frame frame;
     while (exec_frame_peek(buf_bytes(&s->in), &frame)) {
         if (frame.type == EXEC_RESIZE && frame.body.len >= 2 * sizeof(uint16_t)) {
-            set_window(s, get_u16(frame.body.data), get_u16(frame.body.data + sizeof(uint16_t)));
+            set_terminal_size(s, get_u16(frame.body.data),
+                              get_u16(frame.body.data + sizeof(uint16_t)));
         }
         while (frame.type == EXEC_INPUT && s->fds[SESSION_STDIN] >= 0) {
             const struct bytes rest = bytes_from(frame.body, s->written);
@@ -250,7 +252,7 @@ static bool handle_frames(struct session *s)
                 return false;
             }
             if (put <= 0) { /* the input has ended, or the command has closed it */
-                wire_close(&s->fds[SESSION_STDIN]);
+                wire_close_fd(&s->fds[SESSION_STDIN]);
             } else if ((s->written += (size_t)put) == frame.body.len) {
                 break;
             }
@@ -263,23 +265,23 @@ static bool handle_frames(struct session *s)
 
 /* Queues the command's next output. Once the command has exited and its output has been read,
  * queues the exit code. */
-static void collect_output(struct session *s)
+static void collect_output(struct exec_session *s)
 {
     for (int i = SESSION_STDOUT; i <= SESSION_STDERR; i++) {
-        const enum exec_type type = i == SESSION_STDOUT ? EXEC_STDOUT : EXEC_STDERR;
+        const enum exec_frame_type type = i == SESSION_STDOUT ? EXEC_STDOUT : EXEC_STDERR;
         const long got = s->fds[i] < 0 ? 0 : exec_frame_read(&s->out, type, s->fds[i]);
         if (got == 0 || (got < 0 && (errno != EAGAIN || s->exit_code >= 0))) {
-            wire_close(&s->fds[i]);
+            wire_close_fd(&s->fds[i]);
         }
     }
     if (s->exit_code >= 0 && s->fds[SESSION_STDOUT] < 0 && s->fds[SESSION_STDERR] < 0 &&
         !s->has_sent_exit) {
-        add_exit(&s->out, s->exit_code, "");
+        add_exit_frame(&s->out, s->exit_code, "");
         s->has_sent_exit = true;
     }
 }
 
-static void reap_children(struct session *s)
+static void reap_children(struct exec_session *s)
 {
     struct signalfd_siginfo info;
     int status = 0;
@@ -292,13 +294,13 @@ static void reap_children(struct session *s)
                 WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_SIGNAL_BASE + WTERMSIG(status);
             s->command.group = 0;
             kill_descendants();
-            wire_close(&s->fds[SESSION_STDIN]);
+            wire_close_fd(&s->fds[SESSION_STDIN]);
         }
     }
 }
 
 /* Moves the data that can be moved, and then waits for an event. */
-static void relay(struct session *s)
+static void relay_session_io(struct exec_session *s)
 {
     const bool wants_frames = handle_frames(s);
     if (s->out.len == 0) {
@@ -326,15 +328,15 @@ static void relay(struct session *s)
     }
 }
 
-static _Noreturn void run_session(struct life *life, int caller)
+static _Noreturn void run_session(struct instance_runner *runner, int caller)
 {
-    sigset_t heard;
-    (void)sigemptyset(&heard);
-    (void)sigaddset(&heard, SIGCHLD);
-    struct session s = {.fds = {-1, -1, -1, caller, life->sessions[0],
-                                signalfd(-1, &heard, SFD_NONBLOCK | SFD_CLOEXEC)},
-                        .command.lifeline = {-1, -1},
-                        .exit_code = -1};
+    sigset_t signals;
+    (void)sigemptyset(&signals);
+    (void)sigaddset(&signals, SIGCHLD);
+    struct exec_session s = {.fds = {-1, -1, -1, caller, runner->sessions[0],
+                                     signalfd(-1, &signals, SFD_NONBLOCK | SFD_CLOEXEC)},
+                             .command.lifeline = {-1, -1},
+                             .exit_code = -1};
     buf_init(&s.in, 2 * (size_t)EXEC_FRAME_MAX);
     buf_init(&s.out, 3 * (size_t)EXEC_FRAME_MAX);
     (void)prctl(PR_SET_NAME, "flotilla-exec");
@@ -342,27 +344,27 @@ static _Noreturn void run_session(struct life *life, int caller)
     if (getppid() == 0) { /* the session was forked into the instance's PID namespace */
         launch_mount_own_proc();
     }
-    start_command(&s, life);
+    start_command(&s, runner);
     for (;;) {
-        relay(&s);
+        relay_session_io(&s);
     }
 }
 
-void life_exec(struct life *life, int caller)
+void runner_start_exec_session(struct instance_runner *runner, int caller)
 {
     const char *why = "the instance is not running: see flotilla ps";
-    if (life->status.state == SHIM_RUNNING) {
+    if (runner->status.state == SHIM_RUNNING) {
         const pid_t pid =
-            life->sessions[0] >= 0 || pipe2(life->sessions, O_CLOEXEC) == 0 ? fork() : -1;
+            runner->sessions[0] >= 0 || pipe2(runner->sessions, O_CLOEXEC) == 0 ? fork() : -1;
         if (pid == 0) {
-            run_session(life, caller);
+            run_session(runner, caller);
         }
         why = pid < 0 ? "the shim cannot create a process: try again" : NULL;
     }
     if (why != NULL) {
         struct buf out;
         buf_init(&out, EXEC_FRAME_MAX);
-        add_exit(&out, EXIT_NOT_STARTED, why);
+        add_exit_frame(&out, EXIT_NOT_STARTED, why);
         (void)exec_send(caller, &out);
         buf_done(&out);
     }

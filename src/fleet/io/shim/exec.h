@@ -19,7 +19,7 @@ enum {
     EXEC_FRAME_MAX = EXEC_HEAD_BYTES + EXEC_BODY_MAX
 };
 
-enum exec_type {
+enum exec_frame_type {
     EXEC_START,  /* the first frame to the shim; see struct exec_start */
     EXEC_INPUT,  /* an empty body is the end of the input */
     EXEC_RESIZE, /* rows u16 | columns u16 */
@@ -44,10 +44,10 @@ struct exec_start {
 /* Returns false if `from` does not start with a complete frame. */
 bool exec_frame_peek(struct bytes from, struct exec_frame *ret_frame);
 /* Appends a frame to `to`, which must have space for it. */
-void exec_frame_add(struct buf *to, enum exec_type type, struct bytes body);
+void exec_frame_add(struct buf *to, enum exec_frame_type type, struct bytes body);
 /* Reads once from `fd` and appends the bytes to `to` as a frame. Returns the result of read(2), and
  * appends nothing unless that result is positive. */
-long exec_frame_read(struct buf *to, enum exec_type type, int fd);
+long exec_frame_read(struct buf *to, enum exec_frame_type type, int fd);
 /* Returns false if `body` is malformed or names no program. */
 bool exec_start_decode(struct bytes body, struct exec_start *ret_start);
 

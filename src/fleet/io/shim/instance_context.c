@@ -22,11 +22,11 @@
 /* In-memory file system for secret files. Its path is the same for all processes of an instance. */
 #define FILES_HOME "/dev/shm/"
 
-static enum err read_spec(struct life_setting *setting, const struct wire_fds *fds,
+static enum err read_spec(struct instance_context *context, const struct wire_fds *fds,
                           struct err_note *note)
 {
     struct buf bytes; /* never freed, because the decoded spec points into this buffer */
-    struct shim_spec *spec = &setting->spec;
+    struct shim_spec *spec = &context->spec;
     buf_init(&bytes, WIRE_SPEC_MAX);
     enum err err = file_read_fd(fds->fds[WIRE_FD_SPEC], &bytes, note);
     if (err == ERR_OK) {
@@ -49,9 +49,9 @@ static enum err read_spec(struct life_setting *setting, const struct wire_fds *f
 
 /* ---- the user -------------------------------------------------------------------------------- */
 
-static bool is_allowed_user(const struct life_rights *rights, struct bytes user)
+static bool is_allowed_user(const struct spawner_privileges *privileges, struct bytes user)
 {
-    struct bytes list = bytes_of_str(rights->users);
+    struct bytes list = bytes_of_str(privileges->users);
     struct bytes item;
     while (text_next_item(&list, &item)) {
         if (bytes_eq(item, user)) {
@@ -61,7 +61,7 @@ static bool is_allowed_user(const struct life_rights *rights, struct bytes user)
     return false;
 }
 
-static void take_passwd(struct life_user *user, const struct passwd *entry)
+static void copy_passwd_entry(struct instance_user *user, const struct passwd *entry)
 {
     int count = 0;
     struct stat home;
@@ -75,16 +75,16 @@ static void take_passwd(struct life_user *user, const struct passwd *entry)
     user->group_count = found > 0 ? (size_t)found : 0;
 }
 
-static enum err find_user(struct life_setting *setting, const struct life_rights *rights,
-                          struct err_note *note)
+static enum err find_user(struct instance_context *context,
+                          const struct spawner_privileges *privileges, struct err_note *note)
 {
-    struct bytes wanted = setting->spec.user;
+    struct bytes wanted = context->spec.user;
     char name[LOGIN_NAME_MAX];
-    struct life_user *user = &setting->user;
-    if (wanted.len == 0 && setting->spec.service.len > 0) {
-        return account_take(user, rights->owner, setting->spec.service, note);
+    struct instance_user *user = &context->user;
+    if (wanted.len == 0 && context->spec.service.len > 0) {
+        return service_user_allocate(user, privileges->owner, context->spec.service, note);
     }
-    const struct passwd *entry = wanted.len == 0 ? getpwuid(rights->owner)
+    const struct passwd *entry = wanted.len == 0 ? getpwuid(privileges->owner)
                                  : bytes_to_cstr(wanted, name, sizeof(name)) == ERR_OK
                                      ? getpwnam(name)
                                      : NULL;
@@ -93,43 +93,44 @@ static enum err find_user(struct life_setting *setting, const struct life_rights
                             "user %.*s does not exist on this machine: create it",
                             BYTES_PRINT(wanted));
     }
-    *user = (struct life_user){.uid = rights->owner, .gid = rights->group};
-    if (entry != NULL && entry->pw_uid != rights->owner &&
-        (geteuid() != 0 || !is_allowed_user(rights, wanted))) {
+    *user = (struct instance_user){.uid = privileges->owner, .gid = privileges->group};
+    if (entry != NULL && entry->pw_uid != privileges->owner &&
+        (geteuid() != 0 || !is_allowed_user(privileges, wanted))) {
         return err_note_set(note, ERR_DENIED,
                             "this node is not allowed to run processes as %.*s: start the server "
                             "as root with --run-as %.*s (an upgrade is not enough)",
                             BYTES_PRINT(wanted), BYTES_PRINT(wanted));
     }
     if (entry != NULL) {
-        *user = (struct life_user){.uid = entry->pw_uid, .gid = entry->pw_gid};
-        take_passwd(user, entry);
+        *user = (struct instance_user){.uid = entry->pw_uid, .gid = entry->pw_gid};
+        copy_passwd_entry(user, entry);
     }
     return ERR_OK;
 }
 
 /* ---- files with secrets ---------------------------------------------------------------------- */
 
-void setting_file_path(const struct life_setting *setting, size_t place, char *dest, size_t size)
+void instance_secret_file_path(const struct instance_context *context, size_t index, char *dest,
+                               size_t size)
 {
-    (void)snprintf(dest, size, FILES_HOME "%s/%zu", setting->tag, place);
+    (void)snprintf(dest, size, FILES_HOME "%s/%zu", context->tag, index);
 }
 
 /* Writes the value of the variable at `index` to its secret file. The file's directory
  * belongs to the shim and is inside a sticky directory, so no other user can plant a file or link
  * on this path. */
-static bool write_secret_file(const struct life_setting *setting, size_t place)
+static bool write_secret_file(const struct instance_context *context, size_t index)
 {
     char path[PATH_MAX];
-    struct bytes value = setting->spec.variables[place].value;
-    setting_file_path(setting, place, path, sizeof(path));
+    struct bytes value = context->spec.variables[index].value;
+    instance_secret_file_path(context, index, path, sizeof(path));
     int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0400);
     if (fd < 0) {
         return false;
     }
     errno = ENOSPC;
     bool ok = write(fd, value.data, value.len) == (ssize_t)value.len &&
-              fchown(fd, setting->user.uid, (gid_t)-1) == 0;
+              fchown(fd, context->user.uid, (gid_t)-1) == 0;
     (void)close(fd);
     return ok;
 }
@@ -151,21 +152,21 @@ static void remove_secret_files(const char *tag)
         }
         (void)rmdir(path);
     }
-    wire_close(&dir);
+    wire_close_fd(&dir);
 }
 
-static enum err write_secret_files(const struct life_setting *setting, struct err_note *note)
+static enum err write_secret_files(const struct instance_context *context, struct err_note *note)
 {
     char path[PATH_MAX];
     bool has_dir = false;
-    (void)snprintf(path, sizeof(path), FILES_HOME "%s", setting->tag);
-    remove_secret_files(setting->tag);
-    for (size_t i = 0; i < setting->spec.variable_count; i++) {
-        if (setting->spec.variables[i].form != SHIM_FILE) {
+    (void)snprintf(path, sizeof(path), FILES_HOME "%s", context->tag);
+    remove_secret_files(context->tag);
+    for (size_t i = 0; i < context->spec.variable_count; i++) {
+        if (context->spec.variables[i].form != SHIM_FILE) {
             continue;
         }
         has_dir = has_dir || mkdir(path, 0711) == 0;
-        if (!has_dir || !write_secret_file(setting, i)) {
+        if (!has_dir || !write_secret_file(context, i)) {
             return err_note_set(note, ERR_IO, "cannot write the secret files: %s: %s", path,
                                 strerrordesc_np(errno));
         }
@@ -175,23 +176,24 @@ static enum err write_secret_files(const struct life_setting *setting, struct er
 
 /* ---- setup and cleanup ----------------------------------------------------------------------- */
 
-enum err setting_limit(struct life_setting *setting, struct err_note *note)
+enum err instance_context_apply_limits(struct instance_context *context, struct err_note *note)
 {
-    struct cgroup *group = &setting->cgroup;
+    struct cgroup *group = &context->cgroup;
     cgroup_close(group);
-    cgroup_open(group, "/proc", setting->tag);
+    cgroup_open(group, "/proc", context->tag);
     bool has_cpu =
         cgroup_has_controller(group, CGROUP_CPU) && cgroup_has_controller(group, CGROUP_PIDS);
-    setting->lacks |= (cgroup_has_controller(group, CGROUP_FREEZER) ? 0u : WIRE_LACKS_FREEZER) |
-                      (cgroup_has_controller(group, CGROUP_MEMORY) ? 0u : WIRE_LACKS_MEMORY) |
-                      (has_cpu ? 0u : WIRE_LACKS_CPU);
-    return cgroup_apply_limits(group, &setting->spec.limits)
+    context->missing_features |=
+        (cgroup_has_controller(group, CGROUP_FREEZER) ? 0u : WIRE_MISSING_FREEZER) |
+        (cgroup_has_controller(group, CGROUP_MEMORY) ? 0u : WIRE_MISSING_MEMORY) |
+        (has_cpu ? 0u : WIRE_MISSING_CPU);
+    return cgroup_apply_limits(group, &context->spec.limits)
                ? ERR_OK
                : err_note_set(note, ERR_IO, "cannot set the cgroup limits: %s",
                               strerrordesc_np(errno));
 }
 
-static enum err check_files_limit(uint32_t wanted, struct err_note *note)
+static enum err check_open_files_limit(uint32_t wanted, struct err_note *note)
 {
     struct rlimit files = {0, 0};
     (void)getrlimit(RLIMIT_NOFILE, &files);
@@ -204,33 +206,34 @@ static enum err check_files_limit(uint32_t wanted, struct err_note *note)
                               wanted, (uintmax_t)files.rlim_max);
 }
 
-enum err setting_make(struct life_setting *setting, const struct life_rights *rights,
-                      const struct wire_fds *fds, struct err_note *note)
+enum err instance_context_init(struct instance_context *context,
+                               const struct spawner_privileges *privileges,
+                               const struct wire_fds *fds, struct err_note *note)
 {
-    setting->dir = fds->fds[WIRE_FD_DIR];
-    setting->init = -1;
-    TRY(read_spec(setting, fds, note));
-    setting->volumes = mem_alloc_array(setting->spec.volume_count, sizeof(*setting->volumes));
-    TRY(check_files_limit(setting->spec.files, note));
-    if (container_spec_is_set(&setting->spec.container)) {
-        TRY(keeper_prepare(setting, rights, note));
-        TRY(volumes_attach(setting, rights->owner, note));
-        return setting_limit(setting, note);
+    context->dir = fds->fds[WIRE_FD_DIR];
+    context->init = -1;
+    TRY(read_spec(context, fds, note));
+    context->volumes = mem_alloc_array(context->spec.volume_count, sizeof(*context->volumes));
+    TRY(check_open_files_limit(context->spec.files, note));
+    if (container_spec_is_set(&context->spec.container)) {
+        TRY(container_monitor_prepare(context, privileges, note));
+        TRY(volumes_attach(context, privileges->owner, note));
+        return instance_context_apply_limits(context, note);
     }
-    TRY(find_user(setting, rights, note));
-    TRY(write_secret_files(setting, note));
-    state_make(setting);
-    TRY(volumes_attach(setting, rights->owner, note));
-    TRY(setting_limit(setting, note));
-    return view_prepare(setting, note);
+    TRY(find_user(context, privileges, note));
+    TRY(write_secret_files(context, note));
+    state_directory_create(context);
+    TRY(volumes_attach(context, privileges->owner, note));
+    TRY(instance_context_apply_limits(context, note));
+    return mount_namespace_prepare(context, note);
 }
 
-void setting_sweep(const char *tag)
+void instance_clean_up(const char *tag)
 {
     struct cgroup group;
     cgroup_open(&group, "/proc", tag);
     cgroup_remove(&group);
     remove_secret_files(tag);
-    state_remove(tag);
+    state_directory_remove(tag);
     container_remove_files(tag);
 }

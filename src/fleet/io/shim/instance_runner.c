@@ -29,117 +29,117 @@ enum {
     NOTICES_AT_ONCE = 64
 };
 
-static void enter_state(struct life *life, enum shim_state state)
+static void enter_state(struct instance_runner *runner, enum shim_state state)
 {
-    life->status.state = state;
-    life->is_untold = true;
+    runner->status.state = state;
+    runner->is_unreported = true;
 }
 
-static bool is_container(const struct life *life)
+static bool is_container(const struct instance_runner *runner)
 {
-    return container_spec_is_set(&life->setting.spec.container);
+    return container_spec_is_set(&runner->context.spec.container);
 }
 
 /* ---- output ---------------------------------------------------------------------------------- */
 
-static void on_stream_line(struct lines *lines, struct bytes text)
+static void on_stream_line(struct line_splitter *lines, struct bytes text)
 {
-    struct life_stream *stream = CONTAINER_OF(lines, struct life_stream, lines);
-    struct life *life = stream->life;
-    spool_add(&life->spool, stream == life->streams ? SHIM_STDOUT : SHIM_STDERR, text);
-    lines_keep_last(&life->text, text);
+    struct output_stream *stream = CONTAINER_OF(lines, struct output_stream, lines);
+    struct instance_runner *runner = stream->runner;
+    spool_add_line(&runner->spool, stream == runner->streams ? SHIM_STDOUT : SHIM_STDERR, text);
+    output_tail_append(&runner->text, text);
 }
 
 /* Reads only the output that is in the pipe now, so that a process that writes continuously cannot
  * keep the shim in this loop. */
-static void read_output(int fd, struct lines *lines)
+static void read_output(int fd, struct line_splitter *lines)
 {
     uint8_t bytes[READ_BYTES];
     int left = 0;
     (void)ioctl(fd, FIONREAD, &left);
     for (ssize_t got = 0; left > 0 && (got = read(fd, bytes, sizeof(bytes))) > 0;) {
-        lines_feed(lines, bytes_of(bytes, (size_t)got));
+        line_splitter_feed(lines, bytes_of(bytes, (size_t)got));
         left -= (int)got;
     }
 }
 
-void life_read_stream(struct life_stream *stream)
+void runner_read_output(struct output_stream *stream)
 {
     read_output(stream->pipe[0], &stream->lines);
-    spool_flush(&stream->life->spool);
+    spool_flush(&stream->runner->spool);
 }
 
 /* Creates an output pipe. The instance's user is made its owner, so that the program can open
  * /dev/stdout. In a container, every user may do that. */
-static bool open_output(const struct life *life, int ends[2])
+static bool open_output_pipe(const struct instance_runner *runner, int ends[2])
 {
     return pipe2(ends, O_CLOEXEC) == 0 && fcntl(ends[0], F_SETFL, O_NONBLOCK) == 0 &&
-           fchown(ends[1], life->setting.user.uid, (gid_t)-1) == 0 &&
-           (!is_container(life) || fchmod(ends[1], 0666) == 0);
+           fchown(ends[1], runner->context.user.uid, (gid_t)-1) == 0 &&
+           (!is_container(runner) || fchmod(ends[1], 0666) == 0);
 }
 
 /* ---- probes ---------------------------------------------------------------------------------- */
 
-static void on_probe_line(struct lines *lines, struct bytes text)
+static void on_probe_line(struct line_splitter *lines, struct bytes text)
 {
-    lines_keep_last(&CONTAINER_OF(lines, struct life_probe, lines)->text, text);
+    output_tail_append(&CONTAINER_OF(lines, struct running_probe, lines)->text, text);
 }
 
-void life_read_probe(struct life_probe *probe)
+void runner_read_probe_output(struct running_probe *probe)
 {
     read_output(probe->pipe[0], &probe->lines);
 }
 
 /* Kills a probe and resets its state. The probe's processes are reaped later, like orphans. */
-static void drop_probe(struct life_probe *probe)
+static void cancel_probe(struct running_probe *probe)
 {
     if (probe->pipe[0] >= 0) {
-        launch_cut(&probe->process);
-        life_read_probe(probe);
-        lines_finish(&probe->lines);
+        launch_kill_group(&probe->process);
+        runner_read_probe_output(probe);
+        line_splitter_finish(&probe->lines);
     }
-    wire_close(&probe->pipe[0]);
-    wire_close(&probe->pipe[1]);
-    probe->process = (struct launched){.lifeline = {-1, -1}};
+    wire_close_fd(&probe->pipe[0]);
+    wire_close_fd(&probe->pipe[1]);
+    probe->process = (struct launched_process){.lifeline = {-1, -1}};
     probe->until = CLK_NEVER;
-    probe->is_untold = false;
+    probe->is_unreported = false;
 }
 
 /* Ends a probe and records its result. `why` is appended to the probe's output; it is NULL if no
  * explanation is needed. */
-static void end_probe(struct life_probe *probe, bool passed, const char *why)
+static void end_probe(struct running_probe *probe, bool passed, const char *why)
 {
-    drop_probe(probe);
+    cancel_probe(probe);
     if (why != NULL) {
-        lines_keep_last(&probe->text, bytes_of_str(why));
+        output_tail_append(&probe->text, bytes_of_str(why));
     }
     probe->passed = passed;
-    probe->is_untold = true;
+    probe->is_unreported = true;
 }
 
-void life_probe(struct life *life, const struct wire_probe *wanted)
+void runner_start_probe(struct instance_runner *runner, const struct wire_probe *wanted)
 {
-    if (wanted->probe >= SHIM_PROBES || life->status.state != SHIM_RUNNING ||
-        wanted->run != life->status.starts) {
+    if (wanted->probe >= SHIM_PROBES || runner->status.state != SHIM_RUNNING ||
+        wanted->run != runner->status.starts) {
         return;
     }
-    struct life_probe *probe = &life->probes[wanted->probe];
+    struct running_probe *probe = &runner->probes[wanted->probe];
     struct err_note note = {"cannot create a pipe"};
-    drop_probe(probe);
+    cancel_probe(probe);
     buf_clear(&probe->text);
     probe->serial = wanted->serial;
-    probe->until = clk_after(shim_clock(), wanted->timeout);
-    bool has_pipe = open_output(life, probe->pipe);
-    const struct launch launch = {.command = wanted->text,
-                                  .output = {probe->pipe[1], probe->pipe[1]},
-                                  .lease_timer = -1,
-                                  .has_own_pids = life->main.has_own_pids};
-    if (!has_pipe || launch_start(&life->setting, &launch, &probe->process, &note) != ERR_OK) {
+    probe->until = clk_after(shim_boot_clock(), wanted->timeout);
+    bool has_pipe = open_output_pipe(runner, probe->pipe);
+    const struct launch_options launch = {.command = wanted->text,
+                                          .output = {probe->pipe[1], probe->pipe[1]},
+                                          .lease_timer = -1,
+                                          .has_own_pids = runner->main.has_own_pids};
+    if (!has_pipe || launch_process(&runner->context, &launch, &probe->process, &note) != ERR_OK) {
         end_probe(probe, false, note.text);
     }
 }
 
-static void on_probe_ended(struct life_probe *probe, const siginfo_t *info)
+static void on_probe_ended(struct running_probe *probe, const siginfo_t *info)
 {
     char why[32];
     bool exited = info->si_code == CLD_EXITED;
@@ -152,43 +152,44 @@ static void on_probe_ended(struct life_probe *probe, const siginfo_t *info)
 
 /* Opens the sd_notify socket. The kernel assigns it an abstract name, which is reachable from every
  * mount namespace. */
-static bool open_notify(struct life *life)
+static bool open_notify_socket(struct instance_runner *runner)
 {
     struct sockaddr_un addr = {.sun_family = AF_UNIX};
     socklen_t len = sizeof(addr);
     int on = 1;
-    life->notify = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    if (life->notify < 0 ||
-        setsockopt(life->notify, SOL_SOCKET, SO_PASSCRED, &on, sizeof(on)) != 0 ||
-        bind(life->notify, (struct sockaddr *)&addr, sizeof(sa_family_t)) != 0 ||
-        getsockname(life->notify, (struct sockaddr *)&addr, &len) != 0) {
+    runner->notify = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (runner->notify < 0 ||
+        setsockopt(runner->notify, SOL_SOCKET, SO_PASSCRED, &on, sizeof(on)) != 0 ||
+        bind(runner->notify, (struct sockaddr *)&addr, sizeof(sa_family_t)) != 0 ||
+        getsockname(runner->notify, (struct sockaddr *)&addr, &len) != 0) {
         return false;
     }
-    (void)snprintf(life->setting.notify, sizeof(life->setting.notify), "@%.8s", addr.sun_path + 1);
+    (void)snprintf(runner->context.notify, sizeof(runner->context.notify), "@%.8s",
+                   addr.sun_path + 1);
     return true;
 }
 
-static void feed_watchdog(struct life *life)
+static void feed_watchdog(struct instance_runner *runner)
 {
-    const struct shim_spec *spec = &life->setting.spec;
-    bool watches = spec->watchdog > 0 && (!spec->notify || life->status.ready);
-    life->barks = watches ? clk_after(shim_clock(), spec->watchdog) : CLK_NEVER;
+    const struct shim_spec *spec = &runner->context.spec;
+    bool watches = spec->watchdog > 0 && (!spec->notify || runner->status.ready);
+    runner->watchdog_at = watches ? clk_after(shim_boot_clock(), spec->watchdog) : CLK_NEVER;
 }
 
-static void hear_notice(struct life *life, char *notice)
+static void handle_sd_notify(struct instance_runner *runner, char *notice)
 {
     for (const char *line = strsep(&notice, "\n"); line != NULL; line = strsep(&notice, "\n")) {
-        if (strcmp(line, "READY=1") == 0 && !life->status.ready) {
-            life->status.ready = true;
-            life->is_untold = true;
-            feed_watchdog(life);
+        if (strcmp(line, "READY=1") == 0 && !runner->status.ready) {
+            runner->status.ready = true;
+            runner->is_unreported = true;
+            feed_watchdog(runner);
         } else if (strcmp(line, "WATCHDOG=1") == 0) {
-            feed_watchdog(life);
+            feed_watchdog(runner);
         }
     }
 }
 
-void life_read_notify(struct life *life)
+void runner_read_notify(struct instance_runner *runner)
 {
     for (int i = 0; i < NOTICES_AT_ONCE; i++) {
         /* The control buffer has no space for descriptors, so the kernel closes any that are sent.
@@ -205,15 +206,15 @@ void life_read_notify(struct life *life)
                               .msg_control = control.bytes,
                               .msg_controllen = sizeof(control.bytes)};
         struct ucred who;
-        ssize_t got = recvmsg(life->notify, &head, 0);
+        ssize_t got = recvmsg(runner->notify, &head, 0);
         if (got < 0) {
             return;
         }
         notice[got] = '\0';
         memcpy(&who, control.bytes + CMSG_LEN(0), sizeof(who));
-        if (control.head.cmsg_type == SCM_CREDENTIALS && life->status.state == SHIM_RUNNING &&
-            (who.uid == life->setting.user.uid || who.uid == geteuid())) {
-            hear_notice(life, notice);
+        if (control.head.cmsg_type == SCM_CREDENTIALS && runner->status.state == SHIM_RUNNING &&
+            (who.uid == runner->context.user.uid || who.uid == geteuid())) {
+            handle_sd_notify(runner, notice);
         }
     }
 }
@@ -221,23 +222,23 @@ void life_read_notify(struct life *life)
 /* ---- leases and usage ------------------------------------------------------------------------ */
 
 /* Returns the time at which the lease expires, after which no process of the instance may run. */
-static clk_ns lease_end(const struct life *life)
+static clk_ns lease_end(const struct instance_runner *runner)
 {
-    clk_ns lease = life->setting.spec.lease;
-    clk_ns from = life->wishes.lease_from;
+    clk_ns lease = runner->context.spec.lease;
+    clk_ns from = runner->control.lease_from;
     return lease == 0 ? CLK_NEVER : from == 0 ? 0 : clk_after(from, lease);
 }
 
 /* Returns the time at which the instance gets its stop signal because its lease is about to
  * expire. */
-static clk_ns lease_warning(const struct life *life)
+static clk_ns lease_stop_time(const struct instance_runner *runner)
 {
-    clk_ns end = lease_end(life);
-    const struct shim_spec *spec = &life->setting.spec;
+    clk_ns end = lease_end(runner);
+    const struct shim_spec *spec = &runner->context.spec;
     return end == 0 ? 0 : end - min_u64(spec->grace, spec->lease / 2);
 }
 
-void life_set_timer(int timer, clk_ns at)
+void runner_set_timer(int timer, clk_ns at)
 {
     struct itimerspec when = {{0, 0}, {0, 0}};
     if (at != CLK_NEVER) {
@@ -246,10 +247,10 @@ void life_set_timer(int timer, clk_ns at)
     (void)timerfd_settime(timer, TFD_TIMER_ABSTIME, &when, NULL);
 }
 
-static void measure_life(struct life *life)
+static void measure_usage(struct instance_runner *runner)
 {
-    const struct cgroup *group = &life->setting.cgroup;
-    struct shim_status *status = &life->status;
+    const struct cgroup *group = &runner->context.cgroup;
+    struct shim_status *status = &runner->status;
     struct rusage reaped = {0};
     (void)getrusage(RUSAGE_CHILDREN, &reaped);
     clk_ns cpu = CLK_S(reaped.ru_utime.tv_sec + reaped.ru_stime.tv_sec) +
@@ -257,329 +258,331 @@ static void measure_life(struct life *life)
     uint64_t memory = 0;
     if (!cgroup_has_controller(group, CGROUP_CPU_TIME) ||
         !cgroup_has_controller(group, CGROUP_MEMORY)) {
-        launch_measure(life->main.group, &cpu, &memory);
+        launch_measure_usage(runner->main.group, &cpu, &memory);
     }
     cpu = cgroup_has_controller(group, CGROUP_CPU_TIME) ? cgroup_cpu_time(group) : cpu;
     status->cpu = cpu > status->cpu ? cpu : status->cpu;
     status->memory =
         cgroup_has_controller(group, CGROUP_MEMORY) ? cgroup_memory_usage(group) : memory;
-    status->measured = shim_clock();
-    life->is_untold = true;
+    status->measured = shim_boot_clock();
+    runner->is_unreported = true;
 }
 
-void life_wish(struct life *life, const struct wire_wishes *wishes)
+void runner_apply_control(struct instance_runner *runner, const struct wire_control *control)
 {
-    struct wire_wishes *own = &life->wishes;
-    own->stop = own->stop || wishes->stop;
-    own->fail = wishes->fail;
-    own->cause = wishes->cause;
-    own->read = wishes->read;
-    if (wishes->lease_from > own->lease_from && life->lease_timer >= 0) {
-        clk_ns old_end = lease_end(life);
-        own->lease_from = wishes->lease_from;
-        life_set_timer(life->lease_timer, lease_end(life));
-        life->was_overdue = life->was_overdue || shim_clock() >= old_end;
+    struct wire_control *own = &runner->control;
+    own->stop = own->stop || control->stop;
+    own->fail = control->fail;
+    own->cause = control->cause;
+    own->read = control->read;
+    if (control->lease_from > own->lease_from && runner->lease_timer >= 0) {
+        clk_ns old_end = lease_end(runner);
+        own->lease_from = control->lease_from;
+        runner_set_timer(runner->lease_timer, lease_end(runner));
+        runner->was_overdue = runner->was_overdue || shim_boot_clock() >= old_end;
     }
-    if (wishes->ask > own->ask) {
-        own->ask = wishes->ask;
-        life->status.answered = shim_clock();
-        life->is_untold = true;
+    if (control->status_request > own->status_request) {
+        own->status_request = control->status_request;
+        runner->status.answered = shim_boot_clock();
+        runner->is_unreported = true;
     }
-    if (wishes->measure > own->measure) {
-        own->measure = wishes->measure;
-        measure_life(life);
+    if (control->measure > own->measure) {
+        own->measure = control->measure;
+        measure_usage(runner);
     }
-    spool_acknowledge(&life->spool, wishes->acknowledged);
+    spool_acknowledge(&runner->spool, control->acknowledged);
 }
 
 /* ---- runs ------------------------------------------------------------------------------------ */
 
-static void end_life(struct life *life, enum shim_state state)
+static void finish_instance(struct instance_runner *runner, enum shim_state state)
 {
-    measure_life(life);
-    life->status.memory = 0;
-    cgroup_close(&life->setting.cgroup);
-    (void)launch_leave_pids();
-    setting_sweep(life->setting.tag);
-    volumes_detach(&life->setting);
-    wire_fds_close(&life->setting.view);
-    wire_close(&life->setting.dir);
-    layers_close(&life->setting.container.layers);
-    for (size_t i = 0; i < life->setting.spec.socket_count; i++) {
-        (void)close(life->setting.spec.sockets[i].fd);
+    measure_usage(runner);
+    runner->status.memory = 0;
+    cgroup_close(&runner->context.cgroup);
+    (void)launch_leave_pid_namespace();
+    instance_clean_up(runner->context.tag);
+    volumes_detach(&runner->context);
+    wire_fds_close(&runner->context.mount_fds);
+    wire_close_fd(&runner->context.dir);
+    layers_close(&runner->context.container.layers);
+    for (size_t i = 0; i < runner->context.spec.socket_count; i++) {
+        (void)close(runner->context.spec.sockets[i].fd);
     }
-    enter_state(life, state);
+    enter_state(runner, state);
 }
 
-static void give_life_up(struct life *life, const char *why)
+static void give_up_instance(struct instance_runner *runner, const char *why)
 {
-    buf_clear(&life->text);
-    lines_keep_last(&life->text, bytes_of_str(why));
-    end_life(life, SHIM_GIVEN_UP);
+    buf_clear(&runner->text);
+    output_tail_append(&runner->text, bytes_of_str(why));
+    finish_instance(runner, SHIM_GIVEN_UP);
 }
 
-static void start_run(struct life *life)
+static void start_run(struct instance_runner *runner)
 {
-    struct shim_status *status = &life->status;
+    struct shim_status *status = &runner->status;
     struct err_note note;
-    const struct launch launch = {.command = life->setting.spec.command,
-                                  .output = {life->streams[0].pipe[1], life->streams[1].pipe[1]},
-                                  .is_main = true,
-                                  .lease_timer = life->lease_timer};
-    life->was_overdue = false;
-    life->oom_kills = cgroup_oom_kills(&life->setting.cgroup);
-    const enum err err = is_container(life)
-                             ? keeper_start(&life->setting, &launch, &life->main, &note)
-                             : launch_start(&life->setting, &launch, &life->main, &note);
+    const struct launch_options launch = {
+        .command = runner->context.spec.command,
+        .output = {runner->streams[0].pipe[1], runner->streams[1].pipe[1]},
+        .is_main = true,
+        .lease_timer = runner->lease_timer};
+    runner->was_overdue = false;
+    runner->oom_kills = cgroup_oom_kills(&runner->context.cgroup);
+    const enum err err =
+        is_container(runner)
+            ? container_monitor_start(&runner->context, &launch, &runner->main, &note)
+            : launch_process(&runner->context, &launch, &runner->main, &note);
     if (err != ERR_OK) {
-        if (shim_clock() < lease_end(life)) {
-            give_life_up(life, note.text);
+        if (shim_boot_clock() < lease_end(runner)) {
+            give_up_instance(runner, note.text);
         } else { /* the lease expired, so the warden process aborted the start */
-            enter_state(life, SHIM_UNLEASED);
+            enter_state(runner, SHIM_UNLEASED);
         }
         return;
     }
-    buf_clear(&life->text);
-    life->cause = SHIM_NOT_ENDED;
-    life->is_killed = false;
-    status->pid = (uint32_t)life->main.pid;
+    buf_clear(&runner->text);
+    runner->cause = SHIM_NOT_ENDED;
+    runner->is_killed = false;
+    status->pid = (uint32_t)runner->main.pid;
     status->starts++;
-    status->started = shim_clock();
-    feed_watchdog(life);
-    enter_state(life, SHIM_RUNNING);
+    status->started = shim_boot_clock();
+    feed_watchdog(runner);
+    enter_state(runner, SHIM_RUNNING);
 }
 
-static void signal_group(const struct life *life, int signal)
+static void signal_group(const struct instance_runner *runner, int signal)
 {
-    if (life->main.group > 0) {
-        (void)kill(-life->main.group, signal);
+    if (runner->main.group > 0) {
+        (void)kill(-runner->main.group, signal);
     }
 }
 
-static void leave_running(struct life *life)
+static void enter_stopping_state(struct instance_runner *runner)
 {
     for (int i = 0; i < SHIM_PROBES; i++) {
-        drop_probe(&life->probes[i]);
+        cancel_probe(&runner->probes[i]);
     }
-    wire_close(&life->sessions[0]);
-    wire_close(&life->sessions[1]);
-    life->status.ready = false;
-    enter_state(life, SHIM_STOPPING);
+    wire_close_fd(&runner->sessions[0]);
+    wire_close_fd(&runner->sessions[1]);
+    runner->status.ready = false;
+    enter_state(runner, SHIM_STOPPING);
 }
 
-static void stop_run(struct life *life, enum shim_cause cause, clk_ns now)
+static void stop_run(struct instance_runner *runner, enum shim_exit_cause cause, clk_ns now)
 {
-    int signal = life->setting.spec.stop_signal;
-    leave_running(life);
-    life->cause = cause;
-    life->until = clk_after(now, life->setting.spec.grace);
-    life->main.is_direct = launch_is_direct(&life->main);
-    if (life->main.is_direct || getpgid(life->main.pid) != life->main.group) {
-        (void)kill(life->main.pid, signal);
+    int signal = runner->context.spec.stop_signal;
+    enter_stopping_state(runner);
+    runner->cause = cause;
+    runner->until = clk_after(now, runner->context.spec.grace);
+    runner->main.is_direct = launch_has_replaced_shell(&runner->main);
+    if (runner->main.is_direct || getpgid(runner->main.pid) != runner->main.group) {
+        (void)kill(runner->main.pid, signal);
     }
-    if (!life->main.is_direct) {
-        signal_group(life, signal);
+    if (!runner->main.is_direct) {
+        signal_group(runner, signal);
     }
-    signal_group(life, SIGCONT);
+    signal_group(runner, SIGCONT);
 }
 
 /* Kills the instance's remaining processes. Without a cgroup only the shim's direct children are
  * killed; their children are then reparented to the shim and killed by the next call. */
-static void kill_the_rest(const struct life *life)
+static void kill_remaining_processes(const struct instance_runner *runner)
 {
-    if (!cgroup_kill(&life->setting.cgroup)) {
+    if (!cgroup_kill(&runner->context.cgroup)) {
         launch_kill_children(NULL);
     }
 }
 
-static void kill_run(struct life *life)
+static void kill_run(struct instance_runner *runner)
 {
-    life->is_killed = true;
-    launch_cut(&life->main);
+    runner->is_killed = true;
+    launch_kill_group(&runner->main);
 }
 
 /* Handles the exit of the main process. Called before the process is reaped, while its process
  * group ID is still valid. */
-static void on_main_ended(struct life *life, const siginfo_t *info)
+static void on_main_process_exit(struct instance_runner *runner, const siginfo_t *info)
 {
-    struct shim_status *status = &life->status;
+    struct shim_status *status = &runner->status;
     bool exited = info->si_code == CLD_EXITED;
     bool failed = !exited || info->si_status != 0;
     status->exit_code = (uint32_t)info->si_status;
     status->cause = exited ? SHIM_EXITED : SHIM_SIGNALED;
-    if (life->cause != SHIM_NOT_ENDED) {
-        status->cause = life->cause;
-    } else if ((is_container(life) ? failed : !exited) &&
-               (life->was_overdue || shim_clock() >= lease_end(life))) {
+    if (runner->cause != SHIM_NOT_ENDED) {
+        status->cause = runner->cause;
+    } else if ((is_container(runner) ? failed : !exited) &&
+               (runner->was_overdue || shim_boot_clock() >= lease_end(runner))) {
         status->cause = SHIM_LEASE_OVER;
-    } else if (failed && cgroup_oom_kills(&life->setting.cgroup) > life->oom_kills) {
+    } else if (failed && cgroup_oom_kills(&runner->context.cgroup) > runner->oom_kills) {
         status->cause = SHIM_OUT_OF_MEMORY;
     }
     if (status->state == SHIM_RUNNING) {
-        leave_running(life);
-        kill_run(life);
-    } else if (life->main.is_direct) {
-        signal_group(life, life->setting.spec.stop_signal);
+        enter_stopping_state(runner);
+        kill_run(runner);
+    } else if (runner->main.is_direct) {
+        signal_group(runner, runner->context.spec.stop_signal);
     }
-    launch_dismiss(&life->main);
-    life->main.pid = 0;
+    launch_dismiss_warden(&runner->main);
+    runner->main.pid = 0;
 }
 
-static void on_run_over(struct life *life)
+static void on_run_finished(struct instance_runner *runner)
 {
-    const struct shim_spec *spec = &life->setting.spec;
-    struct shim_status *status = &life->status;
-    launch_cut(&life->main);
-    for (int i = 0; i < LIFE_STREAMS; i++) {
-        read_output(life->streams[i].pipe[0], &life->streams[i].lines);
-        lines_finish(&life->streams[i].lines);
+    const struct shim_spec *spec = &runner->context.spec;
+    struct shim_status *status = &runner->status;
+    launch_kill_group(&runner->main);
+    for (int i = 0; i < RUNNER_STREAMS; i++) {
+        read_output(runner->streams[i].pipe[0], &runner->streams[i].lines);
+        line_splitter_finish(&runner->streams[i].lines);
     }
-    spool_flush(&life->spool);
-    life_read_notify(life);
+    spool_flush(&runner->spool);
+    runner_read_notify(runner);
     status->pid = 0;
     bool succeeded = status->cause == SHIM_EXITED && status->exit_code == 0;
-    if (life->wishes.stop || spec->when == SHIM_NEVER ||
+    if (runner->control.stop || spec->when == SHIM_NEVER ||
         (spec->when == SHIM_ON_FAILURE && succeeded)) {
-        end_life(life, SHIM_ENDED);
+        finish_instance(runner, SHIM_ENDED);
         return;
     }
     if (status->cause == SHIM_LEASE_OVER) {
-        enter_state(life, SHIM_UNLEASED);
+        enter_state(runner, SHIM_UNLEASED);
         return;
     }
-    life->until = backoff_next_restart(&life->backoff, spec->budget, status->started, shim_clock(),
-                                       &life->rnd);
-    if (life->until == CLK_NEVER) {
-        end_life(life, SHIM_GIVEN_UP);
+    runner->until = backoff_next_restart(&runner->backoff, spec->budget, status->started,
+                                         shim_boot_clock(), &runner->rnd);
+    if (runner->until == CLK_NEVER) {
+        finish_instance(runner, SHIM_GIVEN_UP);
         return;
     }
     status->restarts++;
-    enter_state(life, SHIM_BACKING_OFF);
+    enter_state(runner, SHIM_BACKING_OFF);
 }
 
-void life_reap(struct life *life)
+void runner_reap_children(struct instance_runner *runner)
 {
     siginfo_t info = {0};
     int rc = 0;
     while ((rc = waitid(P_ALL, 0, &info, WEXITED | WNOHANG | WNOWAIT)) == 0 && info.si_pid != 0) {
-        if (info.si_pid == life->main.pid) {
-            on_main_ended(life, &info);
+        if (info.si_pid == runner->main.pid) {
+            on_main_process_exit(runner, &info);
         }
         for (int i = 0; i < SHIM_PROBES; i++) {
-            if (info.si_pid == life->probes[i].process.pid) {
-                on_probe_ended(&life->probes[i], &info);
+            if (info.si_pid == runner->probes[i].process.pid) {
+                on_probe_ended(&runner->probes[i], &info);
             }
         }
-        life->main.group = info.si_pid == life->main.group ? 0 : life->main.group;
+        runner->main.group = info.si_pid == runner->main.group ? 0 : runner->main.group;
         (void)waitpid(info.si_pid, NULL, 0);
     }
-    if (life->status.state == SHIM_STOPPING && rc != 0) {
-        on_run_over(life);
-    } else if (life->status.state == SHIM_STOPPING && life->is_killed) {
-        kill_the_rest(life);
+    if (runner->status.state == SHIM_STOPPING && rc != 0) {
+        on_run_finished(runner);
+    } else if (runner->status.state == SHIM_STOPPING && runner->is_killed) {
+        kill_remaining_processes(runner);
     }
 }
 
-static clk_ns step_running(struct life *life, clk_ns now)
+static clk_ns step_running(struct instance_runner *runner, clk_ns now)
 {
-    clk_ns timeout = life->setting.spec.timeout;
-    clk_ns due = timeout > 0 ? clk_after(life->status.started, timeout) : CLK_NEVER;
-    due = min_u64(due, life->barks);
-    if (life->wishes.stop) {
-        stop_run(life, SHIM_NOT_ENDED, now);
-    } else if (life->was_overdue || now >= lease_warning(life)) {
-        stop_run(life, SHIM_LEASE_OVER, now);
-    } else if (life->wishes.fail == life->status.starts) {
-        stop_run(life, life->wishes.cause, now);
+    clk_ns timeout = runner->context.spec.timeout;
+    clk_ns due = timeout > 0 ? clk_after(runner->status.started, timeout) : CLK_NEVER;
+    due = min_u64(due, runner->watchdog_at);
+    if (runner->control.stop) {
+        stop_run(runner, SHIM_NOT_ENDED, now);
+    } else if (runner->was_overdue || now >= lease_stop_time(runner)) {
+        stop_run(runner, SHIM_LEASE_OVER, now);
+    } else if (runner->control.fail == runner->status.starts) {
+        stop_run(runner, runner->control.cause, now);
     } else if (now >= due) {
-        stop_run(life, SHIM_TIMED_OUT, now);
+        stop_run(runner, SHIM_TIMED_OUT, now);
     }
     for (int i = 0; i < SHIM_PROBES; i++) {
-        if (now >= life->probes[i].until) {
-            end_probe(&life->probes[i], false, "the probe timed out");
+        if (now >= runner->probes[i].until) {
+            end_probe(&runner->probes[i], false, "the probe timed out");
         }
-        due = min_u64(due, life->probes[i].until);
+        due = min_u64(due, runner->probes[i].until);
     }
-    return min_u64(due, lease_warning(life));
+    return min_u64(due, lease_stop_time(runner));
 }
 
-static clk_ns step_stopping(struct life *life, clk_ns now)
+static clk_ns step_stopping(struct instance_runner *runner, clk_ns now)
 {
-    clk_ns due = min_u64(life->until, lease_end(life));
-    if (!life->is_killed && now >= due) {
-        kill_run(life);
-        kill_the_rest(life);
+    clk_ns due = min_u64(runner->until, lease_end(runner));
+    if (!runner->is_killed && now >= due) {
+        kill_run(runner);
+        kill_remaining_processes(runner);
     }
-    return life->is_killed ? CLK_NEVER : due;
+    return runner->is_killed ? CLK_NEVER : due;
 }
 
 /* Advances the state machine while the instance has no processes. Returns the next deadline. */
-static clk_ns step_waiting(struct life *life, clk_ns now)
+static clk_ns step_waiting(struct instance_runner *runner, clk_ns now)
 {
-    if (life->wishes.stop) {
-        end_life(life, SHIM_ENDED);
-    } else if (life->status.state == SHIM_BACKING_OFF && now < life->until) {
-        return life->until;
-    } else if (now < lease_warning(life)) {
-        start_run(life);
-    } else if (life->status.state != SHIM_UNLEASED) {
-        enter_state(life, SHIM_UNLEASED);
+    if (runner->control.stop) {
+        finish_instance(runner, SHIM_ENDED);
+    } else if (runner->status.state == SHIM_BACKING_OFF && now < runner->until) {
+        return runner->until;
+    } else if (now < lease_stop_time(runner)) {
+        start_run(runner);
+    } else if (runner->status.state != SHIM_UNLEASED) {
+        enter_state(runner, SHIM_UNLEASED);
     }
     return CLK_NEVER;
 }
 
-clk_ns life_step(struct life *life)
+clk_ns runner_step(struct instance_runner *runner)
 {
     enum shim_state state = SHIM_OPENING;
     clk_ns due = CLK_NEVER;
     do {
-        state = life->status.state;
+        state = runner->status.state;
         due = state >= SHIM_ENDED      ? CLK_NEVER
-              : state == SHIM_RUNNING  ? step_running(life, shim_clock())
-              : state == SHIM_STOPPING ? step_stopping(life, shim_clock())
-                                       : step_waiting(life, shim_clock());
-    } while (state != life->status.state);
+              : state == SHIM_RUNNING  ? step_running(runner, shim_boot_clock())
+              : state == SHIM_STOPPING ? step_stopping(runner, shim_boot_clock())
+                                       : step_waiting(runner, shim_boot_clock());
+    } while (state != runner->status.state);
     return due;
 }
 
-void life_init(struct life *life, const struct life_rights *rights, const char *tag,
-               const struct wire_fds *fds)
+void runner_init(struct instance_runner *runner, const struct spawner_privileges *privileges,
+                 const char *tag, const struct wire_fds *fds)
 {
-    const struct shim_spec *spec = &life->setting.spec;
+    const struct shim_spec *spec = &runner->context.spec;
     struct err_note note = {{0}};
     uint64_t seed = 0;
-    *life = (struct life){.status = {.shim_pid = (uint32_t)getpid(), .can_exec = true},
-                          .sessions = {-1, -1},
-                          .notify = -1,
-                          .lease_timer = -1};
+    *runner = (struct instance_runner){.status = {.shim_pid = (uint32_t)getpid(), .can_exec = true},
+                                       .sessions = {-1, -1},
+                                       .notify = -1,
+                                       .lease_timer = -1};
     process_random(&seed, sizeof(seed));
-    rnd_init(&life->rnd, seed);
-    buf_init(&life->text, LINES_LAST_ROOM);
-    (void)snprintf(life->setting.tag, sizeof(life->setting.tag), "%s", tag);
-    enum err err = setting_make(&life->setting, rights, fds, &note);
-    spool_init(&life->spool, fds->fds[WIRE_FD_SPOOL], spec->spool_bytes);
-    mask_init(&life->mask, spec->variables, spec->variable_count);
+    rnd_init(&runner->rnd, seed);
+    buf_init(&runner->text, LINES_TAIL_CAPACITY);
+    (void)snprintf(runner->context.tag, sizeof(runner->context.tag), "%s", tag);
+    enum err err = instance_context_init(&runner->context, privileges, fds, &note);
+    spool_init(&runner->spool, fds->fds[WIRE_FD_SPOOL], spec->spool_bytes);
+    redactor_init(&runner->redactor, spec->variables, spec->variable_count);
     for (int i = 0; i < SHIM_PROBES; i++) {
-        life->probes[i] = (struct life_probe){.pipe = {-1, -1}, .until = CLK_NEVER};
-        lines_init(&life->probes[i].lines, &life->mask, on_probe_line);
-        buf_init(&life->probes[i].text, LINES_LAST_ROOM);
+        runner->probes[i] = (struct running_probe){.pipe = {-1, -1}, .until = CLK_NEVER};
+        line_splitter_init(&runner->probes[i].lines, &runner->redactor, on_probe_line);
+        buf_init(&runner->probes[i].text, LINES_TAIL_CAPACITY);
     }
     bool ok = err == ERR_OK;
-    for (int i = 0; i < LIFE_STREAMS; i++) {
-        life->streams[i] = (struct life_stream){.life = life, .pipe = {-1, -1}};
-        lines_init(&life->streams[i].lines, &life->mask, on_stream_line);
-        ok = ok && open_output(life, life->streams[i].pipe);
+    for (int i = 0; i < RUNNER_STREAMS; i++) {
+        runner->streams[i] = (struct output_stream){.runner = runner, .pipe = {-1, -1}};
+        line_splitter_init(&runner->streams[i].lines, &runner->redactor, on_stream_line);
+        ok = ok && open_output_pipe(runner, runner->streams[i].pipe);
     }
-    ok = ok && ((!spec->notify && spec->watchdog == 0) || open_notify(life));
+    ok = ok && ((!spec->notify && spec->watchdog == 0) || open_notify_socket(runner));
     if (ok && spec->lease > 0) {
-        life->lease_timer = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
-        ok = life->lease_timer >= 0;
+        runner->lease_timer = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
+        ok = runner->lease_timer >= 0;
     }
     if (!ok && err == ERR_OK) {
         (void)err_note_set(&note, ERR_FULL, "the shim cannot open a file descriptor: %s",
                            strerrordesc_np(errno));
     }
     if (!ok) {
-        give_life_up(life, note.text);
+        give_up_instance(runner, note.text);
     }
 }

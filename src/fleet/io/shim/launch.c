@@ -53,13 +53,13 @@ enum {
 /* ---- in the child ---------------------------------------------------------------------------- */
 
 struct launch_child {
-    const struct life_setting *setting;
-    const struct launch *launch;
-    const struct launched *launched;
+    const struct instance_context *context;
+    const struct launch_options *launch;
+    const struct launched_process *launched;
     int errors;
 };
 
-static void child_must(const struct launch_child *child, bool ok, const char *what)
+static void exit_child_unless(const struct launch_child *child, bool ok, const char *what)
 {
     if (!ok) {
         (void)dprintf(child->errors, "cannot %s: %s", what, strerrordesc_np(errno));
@@ -67,7 +67,7 @@ static void child_must(const struct launch_child *child, bool ok, const char *wh
     }
 }
 
-static bool tie_lifeline(const struct launched *launched, bool has_terminal)
+static bool join_group_and_arm_kill(const struct launched_process *launched, bool has_terminal)
 {
     /* Inside the instance's own PID namespace, the group leader (the warden process) has PID 1. */
     pid_t group = launched->group > 0 && launched->has_own_pids ? 1 : launched->group;
@@ -92,13 +92,13 @@ static void reset_oom_score(void)
     int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
     ssize_t rc = write(fd, "0", 1);
     (void)rc;
-    wire_close(&fd);
+    wire_close_fd(&fd);
 }
 
-static bool set_rlimits(const struct life_setting *setting)
+static bool set_rlimits(const struct instance_context *context)
 {
     struct rlimit files;
-    uint64_t memory = setting->spec.limits.memory;
+    uint64_t memory = context->spec.limits.memory;
     /* The memory limit uses RLIMIT_DATA, not RLIMIT_AS, because Java and Node reserve far more
      * address space than they use. */
     const struct rlimit data = {memory, memory};
@@ -106,11 +106,11 @@ static bool set_rlimits(const struct life_setting *setting)
         return false;
     }
     files.rlim_cur = files.rlim_max < FILES_AT_FIRST ? files.rlim_max : FILES_AT_FIRST;
-    if (setting->spec.files > 0) {
-        files = (struct rlimit){setting->spec.files, setting->spec.files};
+    if (context->spec.files > 0) {
+        files = (struct rlimit){context->spec.files, context->spec.files};
     }
     return setrlimit(RLIMIT_NOFILE, &files) == 0 &&
-           (memory == 0 || cgroup_has_controller(&setting->cgroup, CGROUP_MEMORY) ||
+           (memory == 0 || cgroup_has_controller(&context->cgroup, CGROUP_MEMORY) ||
             setrlimit(RLIMIT_DATA, &data) == 0 || errno == EPERM);
 }
 
@@ -121,7 +121,7 @@ void launch_mount_own_proc(void)
     }
 }
 
-static bool become_user(const struct life_user *user)
+static bool become_user(const struct instance_user *user)
 {
     struct __user_cap_header_struct header = {.version = _LINUX_CAPABILITY_VERSION_3};
     struct __user_cap_data_struct none[_LINUX_CAPABILITY_U32S_3] = {{0}};
@@ -157,9 +157,9 @@ void launch_reset_process(void)
     reset_signals();
 }
 
-static bool place_descriptors(struct launch_child *child)
+static bool arrange_descriptors(struct launch_child *child)
 {
-    const struct shim_spec *spec = &child->setting->spec;
+    const struct shim_spec *spec = &child->context->spec;
     int count = child->launch->is_main ? (int)spec->socket_count : 0;
     int spare[SHIM_SOCKETS_MAX];
     child->errors = fcntl(child->errors, F_DUPFD_CLOEXEC, FIRST_SPARE);
@@ -175,7 +175,7 @@ static bool place_descriptors(struct launch_child *child)
     return ok && descriptors_cloexec_from(FIRST_SOCKET + count);
 }
 
-static bool set_number(const char *name, uint64_t number)
+static bool set_numeric_variable(const char *name, uint64_t number)
 {
     char digits[TEXT_U64_MAX];
     return setenv(name, mem_dup_bytes(text_u64(number, digits)), 1) == 0;
@@ -183,23 +183,23 @@ static bool set_number(const char *name, uint64_t number)
 
 /* Sets the environment variables described in sd_listen_fds(3), sd_notify(3) and
  * sd_watchdog_enabled(3). */
-static bool set_systemd_variables(const struct life_setting *setting)
+static bool set_systemd_variables(const struct instance_context *context)
 {
-    const struct shim_spec *spec = &setting->spec;
+    const struct shim_spec *spec = &context->spec;
     const size_t size = spec->socket_count * (NAME_MAX + 1) + 1;
     char *names = mem_alloc(size);
     for (size_t i = 0, len = 0; i < spec->socket_count; i++) {
         len +=
             (size_t)snprintf(names + len, size - len, ":%.*s", BYTES_PRINT(spec->sockets[i].name));
     }
-    return (spec->socket_count == 0 || (set_number("LISTEN_FDS", spec->socket_count) &&
-                                        set_number("LISTEN_PID", (uint64_t)getpid()) &&
+    return (spec->socket_count == 0 || (set_numeric_variable("LISTEN_FDS", spec->socket_count) &&
+                                        set_numeric_variable("LISTEN_PID", (uint64_t)getpid()) &&
                                         setenv("LISTEN_FDNAMES", names + 1, 1) == 0)) &&
-           (setting->notify[0] == '\0' || setenv("NOTIFY_SOCKET", setting->notify, 1) == 0) &&
-           (spec->watchdog == 0 || set_number("WATCHDOG_USEC", spec->watchdog / 1000));
+           (context->notify[0] == '\0' || setenv("NOTIFY_SOCKET", context->notify, 1) == 0) &&
+           (spec->watchdog == 0 || set_numeric_variable("WATCHDOG_USEC", spec->watchdog / 1000));
 }
 
-char *launch_variable(struct bytes name, const char *prefix, struct bytes value)
+char *launch_format_variable(struct bytes name, const char *prefix, struct bytes value)
 {
     const size_t size = name.len + strlen(prefix) + value.len + sizeof("=");
     char *text = mem_alloc(size);
@@ -207,36 +207,36 @@ char *launch_variable(struct bytes name, const char *prefix, struct bytes value)
     return text;
 }
 
-static bool set_variables(const struct life_setting *setting, bool is_main)
+static bool set_up_environment(const struct instance_context *context, bool is_main)
 {
-    const struct life_user *user = &setting->user;
+    const struct instance_user *user = &context->user;
     const char *path = getenv("PATH");
     const char *const first[][2] = {{"PATH", path != NULL ? path : "/usr/local/bin:/usr/bin:/bin"},
                                     {"LANG", getenv("LANG")},
                                     {"TZ", getenv("TZ")},
-                                    {"HOME", user->home != NULL ? user->home : setting->state},
-                                    {"STATE_DIRECTORY", setting->state},
+                                    {"HOME", user->home != NULL ? user->home : context->state},
+                                    {"STATE_DIRECTORY", context->state},
                                     {"USER", user->name},
                                     {"LOGNAME", user->name}};
     /* setenv would search the whole environment for each variable. */
-    char **variables = mem_alloc_array(setting->spec.variable_count + 1, sizeof(*variables));
+    char **variables = mem_alloc_array(context->spec.variable_count + 1, sizeof(*variables));
     bool ok = true;
-    for (size_t i = 0; i < setting->spec.variable_count; i++) {
-        const struct shim_variable *variable = &setting->spec.variables[i];
+    for (size_t i = 0; i < context->spec.variable_count; i++) {
+        const struct shim_variable *variable = &context->spec.variables[i];
         char file[PATH_MAX];
-        setting_file_path(setting, i, file, sizeof(file));
+        instance_secret_file_path(context, i, file, sizeof(file));
         const struct bytes value =
             variable->form == SHIM_FILE ? bytes_of_str(file) : variable->value;
-        variables[i] = launch_variable(variable->name, "", value);
+        variables[i] = launch_format_variable(variable->name, "", value);
     }
     environ = variables;
     for (size_t i = 0; i < COUNT_OF(first); i++) {
         ok = ok && (first[i][1] == NULL || setenv(first[i][0], first[i][1], 0) == 0);
     }
-    return ok && volumes_set_variables(setting) && (!is_main || set_systemd_variables(setting));
+    return ok && volumes_set_variables(context) && (!is_main || set_systemd_variables(context));
 }
 
-const char *launch_script(struct bytes command, bool *ret_is_direct)
+const char *launch_build_script(struct bytes command, bool *ret_is_direct)
 {
     struct buf script;
     buf_init(&script, SHELL_SCRIPT_BYTES(command.len));
@@ -244,13 +244,13 @@ const char *launch_script(struct bytes command, bool *ret_is_direct)
     return (const char *)script.data;
 }
 
-static bool set_terminal(const struct launch *launch)
+static bool set_term_variable(const struct launch_options *launch)
 {
     return (launch->terminal != NULL ? setenv("TERM", launch->terminal, 1) : unsetenv("TERM")) == 0;
 }
 
 /* Executes `script` with these positional parameters. Returns only on failure. */
-static void run_shell(const char *script, struct bytes parameters)
+static void exec_shell(const char *script, struct bytes parameters)
 {
     const char *const first[] = {"sh", "-c", "--", script, "sh"};
     char **argv = mem_alloc_array(COUNT_OF(first) + parameters.len + 1, sizeof(*argv));
@@ -262,58 +262,60 @@ static void run_shell(const char *script, struct bytes parameters)
     (void)execv("/bin/sh", argv);
 }
 
-static _Noreturn void run_program(const struct launch_child *child)
+static _Noreturn void exec_program(const struct launch_child *child)
 {
-    const struct launch *launch = child->launch;
-    if (launch->terminal == NULL || set_terminal(launch)) {
+    const struct launch_options *launch = child->launch;
+    if (launch->terminal == NULL || set_term_variable(launch)) {
         (void)execvp(launch->argv[0], launch->argv);
     }
     (void)dprintf(child->errors, "cannot run %s: %s", launch->argv[0], strerrordesc_np(errno));
     _exit(127);
 }
 
-static _Noreturn void run_child(struct launch_child *child)
+static _Noreturn void set_up_and_exec_child(struct launch_child *child)
 {
-    const struct life_setting *setting = child->setting;
-    const struct launch *launch = child->launch;
+    const struct instance_context *context = child->context;
+    const struct launch_options *launch = child->launch;
     bool is_direct = false;
-    const char *script = launch_script(child->launch->command, &is_direct);
-    child_must(child, tie_lifeline(child->launched, launch->terminal != NULL),
-               "create a process group");
-    child_must(child, launch->terminal == NULL || ioctl(launch->input, TIOCSCTTY, 0) == 0,
-               "attach the terminal");
+    const char *script = launch_build_script(child->launch->command, &is_direct);
+    exit_child_unless(child, join_group_and_arm_kill(child->launched, launch->terminal != NULL),
+                      "create a process group");
+    exit_child_unless(child, launch->terminal == NULL || ioctl(launch->input, TIOCSCTTY, 0) == 0,
+                      "attach the terminal");
     /* Fail if the lease has already expired. If it expires later, the warden process finds this
      * child in the process group and kills it. */
     errno = ETIME;
-    child_must(child, poll(&(struct pollfd){child->launch->lease_timer, POLLIN, 0}, 1, 0) == 0,
-               "start within the lease");
-    child_must(child, cgroup_join(&setting->cgroup), "join the cgroup");
-    child_must(child, volumes_exist(setting), "find the directory of a volume");
+    exit_child_unless(child,
+                      poll(&(struct pollfd){child->launch->lease_timer, POLLIN, 0}, 1, 0) == 0,
+                      "start within the lease");
+    exit_child_unless(child, cgroup_join(&context->cgroup), "join the cgroup");
+    exit_child_unless(child, volumes_exist(context), "find the directory of a volume");
     reset_oom_score();
-    if (container_spec_is_set(&setting->spec.container)) {
-        child_must(child, place_descriptors(child), "set up file descriptors");
+    if (container_spec_is_set(&context->spec.container)) {
+        exit_child_unless(child, arrange_descriptors(child), "set up file descriptors");
         reset_signals();
-        child_must(child, set_terminal(launch), "set up the environment");
-        keeper_enter(setting, launch->command, launch->argv);
+        exit_child_unless(child, set_term_variable(launch), "set up the environment");
+        container_monitor_exec(context, launch->command, launch->argv);
     }
     /* From here on, paths resolve in a file tree that the server's user can have modified. */
-    child_must(child, view_enter(setting), "enter the working directory");
+    exit_child_unless(child, mount_namespace_enter(context), "enter the working directory");
     if (child->launched->has_own_pids) {
         launch_mount_own_proc();
     }
-    child_must(child, become_user(&setting->user), "switch to the service's user");
-    child_must(child,
-               setting->spec.dir.len > 0 || setting->state == NULL || chdir(setting->state) == 0,
-               "enter $STATE_DIRECTORY");
-    child_must(child, place_descriptors(child), "set up file descriptors");
-    child_must(child, set_variables(setting, child->launch->is_main), "set up the environment");
-    child_must(child, set_rlimits(setting), "set resource limits");
+    exit_child_unless(child, become_user(&context->user), "switch to the service's user");
+    exit_child_unless(
+        child, context->spec.dir.len > 0 || context->state == NULL || chdir(context->state) == 0,
+        "enter $STATE_DIRECTORY");
+    exit_child_unless(child, arrange_descriptors(child), "set up file descriptors");
+    exit_child_unless(child, set_up_environment(context, child->launch->is_main),
+                      "set up the environment");
+    exit_child_unless(child, set_rlimits(context), "set resource limits");
     reset_signals();
     if (launch->argv != NULL) {
-        run_program(child);
+        exec_program(child);
     }
-    run_shell(script, child->launch->is_main ? setting->spec.parameters : bytes_of(NULL, 0));
-    child_must(child, false, "run /bin/sh");
+    exec_shell(script, child->launch->is_main ? context->spec.parameters : bytes_of(NULL, 0));
+    exit_child_unless(child, false, "run /bin/sh");
     _exit(127);
 }
 
@@ -323,19 +325,20 @@ static _Noreturn void run_child(struct launch_child *child)
  * dies. The warden never accesses a disk, whereas the shim may hang on disk I/O. If the warden is
  * PID 1 of a namespace, its exit kills all processes in that namespace, even when the warden itself
  * is killed. */
-static _Noreturn void run_warden(const struct life_setting *setting, int shim, int lease_timer)
+static _Noreturn void run_lease_warden(const struct instance_context *context, int shim,
+                                       int lease_timer)
 {
-    sigset_t heard;
-    (void)sigemptyset(&heard);
-    (void)sigaddset(&heard, SIGCHLD);
-    (void)sigaddset(&heard, SIGNAL_DISMISS);
+    sigset_t signals;
+    (void)sigemptyset(&signals);
+    (void)sigaddset(&signals, SIGCHLD);
+    (void)sigaddset(&signals, SIGNAL_DISMISS);
     (void)prctl(PR_SET_NAME, "flotilla-warden");
     (void)setpgid(0, 0);
     struct pollfd polls[] = {{.fd = dup2(shim, 0), .events = POLLIN},
                              {.fd = dup2(lease_timer, 1), .events = POLLIN},
                              {.events = POLLIN}};
     (void)descriptors_close_from(2);
-    polls[2].fd = signalfd(-1, &heard, SFD_NONBLOCK);
+    polls[2].fd = signalfd(-1, &signals, SFD_NONBLOCK);
     bool is_dismissed = false;
     while (poll(polls, 3, -1) < 0 || (polls[0].revents == 0 && polls[1].revents == 0)) {
         struct signalfd_siginfo info;
@@ -351,38 +354,38 @@ static _Noreturn void run_warden(const struct life_setting *setting, int shim, i
         }
     }
     if (getpid() != 1) {
-        (void)cgroup_kill(&setting->cgroup);
+        (void)cgroup_kill(&context->cgroup);
         (void)kill(-getpid(), SIGKILL);
     }
     _exit(0);
 }
 
-bool launch_leave_pids(void)
+bool launch_leave_pid_namespace(void)
 {
     int self = pidfd_open(getpid(), 0);
     bool left = setns(self, CLONE_NEWPID) == 0;
-    wire_close(&self);
+    wire_close_fd(&self);
     return left;
 }
 
-static bool start_warden(const struct life_setting *setting, int lease_timer,
-                         struct launched *launched)
+static bool start_lease_warden(const struct instance_context *context, int lease_timer,
+                               struct launched_process *launched)
 {
     int self = pidfd_open(getpid(), 0);
     if (self < 0) {
         return false;
     }
-    launched->has_own_pids = launch_leave_pids() && unshare(CLONE_NEWPID) == 0;
+    launched->has_own_pids = launch_leave_pid_namespace() && unshare(CLONE_NEWPID) == 0;
     pid_t warden = fork();
     if (warden == 0) {
-        run_warden(setting, self, lease_timer);
+        run_lease_warden(context, self, lease_timer);
     }
-    wire_close(&self);
+    wire_close_fd(&self);
     launched->group = warden;
     return warden > 0 && setpgid(warden, warden) == 0;
 }
 
-void launch_dismiss(const struct launched *launched)
+void launch_dismiss_warden(const struct launched_process *launched)
 {
     if (launched->group > 0 && launched->group != launched->pid) {
         (void)kill(launched->group, SIGNAL_DISMISS);
@@ -391,7 +394,7 @@ void launch_dismiss(const struct launched *launched)
 
 /* ---- in the shim ----------------------------------------------------------------------------- */
 
-bool launch_is_direct(const struct launched *launched)
+bool launch_has_replaced_shell(const struct launched_process *launched)
 {
     char path[32];
     char name[8] = "";
@@ -399,40 +402,41 @@ bool launch_is_direct(const struct launched *launched)
     int fd = launched->is_list ? open(path, O_RDONLY | O_CLOEXEC) : -1;
     const bool is_shell =
         fd >= 0 && read(fd, name, sizeof(name) - 1) > 0 && strcmp(name, "sh\n") == 0;
-    wire_close(&fd);
+    wire_close_fd(&fd);
     return launched->is_direct && !is_shell;
 }
 
-enum err launch_start(const struct life_setting *setting, const struct launch *launch,
-                      struct launched *ret_launched, struct err_note *note)
+enum err launch_process(const struct instance_context *context, const struct launch_options *launch,
+                        struct launched_process *ret_launched, struct err_note *note)
 {
     struct buf script;
     buf_init(&script, SHELL_SCRIPT_BYTES(launch->command.len));
-    const enum shell_exec_mode fate =
+    const enum shell_exec_mode mode =
         shell_command_build_script(text_trim(launch->command), &script);
     buf_done(&script);
-    struct launched launched = {.lifeline = {-1, -1},
-                                .is_direct = fate != SHELL_STAYS,
-                                .is_list = fate == SHELL_MAY_BE_REPLACED,
-                                .has_own_pids = launch->has_own_pids};
+    struct launched_process launched = {.lifeline = {-1, -1},
+                                        .is_direct = mode != SHELL_STAYS,
+                                        .is_list = mode == SHELL_MAY_BE_REPLACED,
+                                        .has_own_pids = launch->has_own_pids};
     int errors[2] = {-1, -1};
-    bool ok = (launch->lease_timer < 0 || start_warden(setting, launch->lease_timer, &launched)) &&
-              socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, launched.lifeline) == 0 &&
-              pipe2(errors, O_CLOEXEC) == 0;
+    bool ok =
+        (launch->lease_timer < 0 || start_lease_warden(context, launch->lease_timer, &launched)) &&
+        socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, launched.lifeline) == 0 &&
+        pipe2(errors, O_CLOEXEC) == 0;
     launched.pid = ok ? fork() : -1;
     if (launched.pid == 0) {
-        struct launch_child child = {setting, launch, &launched, errors[1]};
-        run_child(&child);
+        struct launch_child child = {context, launch, &launched, errors[1]};
+        set_up_and_exec_child(&child);
     }
     *note = (struct err_note){{0}};
     if (launched.pid < 0) {
         (void)err_note_set(note, ERR_FULL, "cannot create a process: %s", strerrordesc_np(errno));
     }
-    wire_close(&errors[1]);
+    wire_close_fd(&errors[1]);
     ok = launched.pid > 0 && read(errors[0], note->text, sizeof(note->text) - 1) == 0;
-    wire_close(&errors[0]);
+    wire_close_fd(&errors[0]);
     if (!ok) {
-        launch_cut(&launched);
+        launch_kill_group(&launched);
         return ERR_IO;
     }
     launched.group = launched.group > 0 ? launched.group : launched.pid;
@@ -440,18 +444,18 @@ enum err launch_start(const struct life_setting *setting, const struct launch *l
     return ERR_OK;
 }
 
-void launch_cut(struct launched *launched)
+void launch_kill_group(struct launched_process *launched)
 {
     /* PID 1 of a namespace ignores the SIGKILL from closing `lifeline` */
     if (launched->group > 0) {
         (void)kill(-launched->group, SIGKILL);
     }
-    wire_close(&launched->lifeline[0]);
-    wire_close(&launched->lifeline[1]);
+    wire_close_fd(&launched->lifeline[0]);
+    wire_close_fd(&launched->lifeline[1]);
 }
 
 /* Returns the next PID in the /proc listing. At the end, closes `proc` and returns 0. */
-static pid_t next_process(DIR *proc)
+static pid_t next_pid_in_listing(DIR *proc)
 {
     const struct dirent *entry = NULL;
     while (proc != NULL && (entry = readdir(proc)) != NULL) {
@@ -469,7 +473,7 @@ static pid_t next_process(DIR *proc)
 void launch_kill_children(bool (*is_spared)(pid_t child))
 {
     DIR *proc = opendir("/proc");
-    for (pid_t pid = next_process(proc); pid > 0; pid = next_process(proc)) {
+    for (pid_t pid = next_pid_in_listing(proc); pid > 0; pid = next_pid_in_listing(proc)) {
         siginfo_t info;
         /* A child keeps its PID until it is reaped, so the signal cannot hit an unrelated
          * process. */
@@ -480,7 +484,7 @@ void launch_kill_children(bool (*is_spared)(pid_t child))
     }
 }
 
-static void add_stat(struct bytes stat, clk_ns *cpu, uint64_t *memory)
+static void add_proc_stat_usage(struct bytes stat, clk_ns *cpu, uint64_t *memory)
 {
     const uint8_t *name_end = memrchr(stat.data, ')', stat.len);
     struct bytes rest = bytes_from(stat, name_end == NULL ? 0 : (size_t)(name_end - stat.data));
@@ -498,14 +502,14 @@ static void add_stat(struct bytes stat, clk_ns *cpu, uint64_t *memory)
     }
 }
 
-static void add_process(pid_t pid, clk_ns *cpu, uint64_t *memory)
+static void add_process_usage(pid_t pid, clk_ns *cpu, uint64_t *memory)
 {
     char path[32];
     struct buf stat;
     buf_init(&stat, STAT_BYTES_MAX);
     (void)snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
     if (file_read(path, &stat, NULL) == ERR_OK && stat.len > 0) {
-        add_stat(buf_bytes(&stat), cpu, memory);
+        add_proc_stat_usage(buf_bytes(&stat), cpu, memory);
     }
     buf_done(&stat);
 }
@@ -520,7 +524,8 @@ static void list_children(pid_t pid, struct buf *list)
     (void)snprintf(path, sizeof(path), "/proc/%d/task", (int)pid);
     DIR *threads = opendir(path);
     enum err err = ERR_OK;
-    for (pid_t thread = next_process(threads); thread > 0; thread = next_process(threads)) {
+    for (pid_t thread = next_pid_in_listing(threads); thread > 0;
+         thread = next_pid_in_listing(threads)) {
         (void)snprintf(path, sizeof(path), "/proc/%d/task/%d/children", (int)pid, (int)thread);
         buf_clear(&children);
         if (err == ERR_OK && file_read(path, &children, NULL) == ERR_OK) {
@@ -530,13 +535,13 @@ static void list_children(pid_t pid, struct buf *list)
     buf_done(&children);
 }
 
-void launch_measure(pid_t group, clk_ns *cpu, uint64_t *memory)
+void launch_measure_usage(pid_t group, clk_ns *cpu, uint64_t *memory)
 {
     if (access("/proc/thread-self/children", R_OK) != 0) {
         DIR *proc = group > 0 ? opendir("/proc") : NULL;
-        for (pid_t pid = next_process(proc); pid > 0; pid = next_process(proc)) {
+        for (pid_t pid = next_pid_in_listing(proc); pid > 0; pid = next_pid_in_listing(proc)) {
             if (getpgid(pid) == group) {
-                add_process(pid, cpu, memory);
+                add_process_usage(pid, cpu, memory);
             }
         }
         return;
@@ -550,7 +555,7 @@ void launch_measure(pid_t group, clk_ns *cpu, uint64_t *memory)
         uint64_t pid = 0;
         at += word.len + 1;
         if (text_parse_u64(word, &pid) == ERR_OK) {
-            add_process((pid_t)pid, cpu, memory);
+            add_process_usage((pid_t)pid, cpu, memory);
             list_children((pid_t)pid, &list);
         }
     }

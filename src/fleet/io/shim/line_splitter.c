@@ -4,18 +4,18 @@
 #include "mem/mem.h"
 #include "text/text.h"
 
-void lines_init(struct lines *lines, const struct mask *mask,
-                void (*on_line)(struct lines *lines, struct bytes text))
+void line_splitter_init(struct line_splitter *lines, const struct secret_redactor *redactor,
+                        void (*on_line)(struct line_splitter *lines, struct bytes text))
 {
-    *lines = (struct lines){.mask = mask, .on_line = on_line};
+    *lines = (struct line_splitter){.redactor = redactor, .on_line = on_line};
     /* The buffer extends far enough beyond the split point of an overlong line to hold all of any
      * secret that starts before that point. */
-    buf_init(&lines->begun, SHIM_LINE_MAX + mask->longest + 1);
+    buf_init(&lines->partial, SHIM_LINE_MAX + redactor->longest + 1);
 }
 
 /* Passes `text` to on_line, splitting it if necessary: replacing secrets with `***` can make a line
  * too long. */
-static void give_lines(struct lines *lines, struct bytes text)
+static void emit_lines(struct line_splitter *lines, struct bytes text)
 {
     for (; text.len > SHIM_LINE_MAX; text = bytes_from(text, SHIM_LINE_MAX)) {
         lines->on_line(lines, bytes_of(text.data, SHIM_LINE_MAX));
@@ -25,16 +25,16 @@ static void give_lines(struct lines *lines, struct bytes text)
 
 /* Masks the secrets in the first `len` bytes of `text` and emits the result as a line. Adjacent or
  * overlapping secrets become a single `***`. */
-static void give_masked(struct lines *lines, struct bytes text, size_t len)
+static void emit_redacted(struct line_splitter *lines, struct bytes text, size_t len)
 {
-    bool *flags = mask_find(lines->mask, text);
+    bool *flags = redactor_find_secrets(lines->redactor, text);
     const size_t hidden = lines->hidden;
     if (flags == NULL && hidden == 0) {
-        give_lines(lines, bytes_of(text.data, len));
+        emit_lines(lines, bytes_of(text.data, len));
         return;
     }
     struct buf masked;
-    buf_init(&masked, 3 * lines->begun.max);
+    buf_init(&masked, 3 * lines->partial.max);
     struct writer w = writer_of(&masked);
     bool is_secret = hidden > 0;
     size_t at = hidden;
@@ -52,64 +52,64 @@ static void give_masked(struct lines *lines, struct bytes text, size_t len)
     }
     lines->hidden = at - len;
     CHECK(w.err == ERR_OK);
-    give_lines(lines, buf_bytes(&masked));
+    emit_lines(lines, buf_bytes(&masked));
     buf_done(&masked);
     mem_free(flags);
 }
 
 /* Emits the first part of an overlong line, without splitting a UTF-8 character. Returns the length
  * of that part in bytes. */
-static size_t give_first_part(struct lines *lines, struct bytes text)
+static size_t emit_overlong_prefix(struct line_splitter *lines, struct bytes text)
 {
     size_t len = SHIM_LINE_MAX;
     while (len > SHIM_LINE_MAX - 3 && text_is_continuation(text.data[len])) {
         len--;
     }
-    give_masked(lines, text, len);
+    emit_redacted(lines, text, len);
     return len;
 }
 
-static void give_whole_line(struct lines *lines, struct bytes text)
+static void emit_whole_line(struct line_splitter *lines, struct bytes text)
 {
     text.len -= text.len > 0 && text.data[text.len - 1] == '\r' ? 1 : 0;
     while (text.len > SHIM_LINE_MAX) {
-        text = bytes_from(text, give_first_part(lines, text));
+        text = bytes_from(text, emit_overlong_prefix(lines, text));
     }
-    give_masked(lines, text, text.len);
+    emit_redacted(lines, text, text.len);
 }
 
-void lines_feed(struct lines *lines, struct bytes output)
+void line_splitter_feed(struct line_splitter *lines, struct bytes output)
 {
-    struct buf *begun = &lines->begun;
+    struct buf *partial = &lines->partial;
     while (output.len > 0) {
-        size_t room = begun->max - begun->len;
-        struct bytes part = {output.data, output.len < room ? output.len : room};
+        size_t free_bytes = partial->max - partial->len;
+        struct bytes part = {output.data, output.len < free_bytes ? output.len : free_bytes};
         size_t len = bytes_find(part, '\n');
         bool is_whole = len < part.len;
         part.len = len;
         output = bytes_from(output, is_whole ? len + 1 : len);
-        if (is_whole && begun->len == 0) {
-            give_whole_line(lines, part);
+        if (is_whole && partial->len == 0) {
+            emit_whole_line(lines, part);
             continue;
         }
-        CHECK_OK(buf_append(begun, part));
+        CHECK_OK(buf_append(partial, part));
         if (is_whole) {
-            lines_finish(lines);
-        } else if (begun->len == begun->max) {
-            buf_consume(begun, give_first_part(lines, buf_bytes(begun)));
+            line_splitter_finish(lines);
+        } else if (partial->len == partial->max) {
+            buf_consume(partial, emit_overlong_prefix(lines, buf_bytes(partial)));
         }
     }
 }
 
-void lines_finish(struct lines *lines)
+void line_splitter_finish(struct line_splitter *lines)
 {
-    if (lines->begun.len > 0) {
-        give_whole_line(lines, buf_bytes(&lines->begun));
+    if (lines->partial.len > 0) {
+        emit_whole_line(lines, buf_bytes(&lines->partial));
     }
-    buf_done(&lines->begun);
+    buf_done(&lines->partial);
 }
 
-void lines_keep_last(struct buf *text, struct bytes line)
+void output_tail_append(struct buf *text, struct bytes line)
 {
     if (text->len > SHIM_TEXT_MAX && text->len + line.len >= text->max) {
         buf_consume(text, text->len - SHIM_TEXT_MAX);
@@ -120,7 +120,7 @@ void lines_keep_last(struct buf *text, struct bytes line)
     CHECK(w.err == ERR_OK);
 }
 
-struct bytes lines_last(const struct buf *text)
+struct bytes output_tail_get(const struct buf *text)
 {
     struct bytes last = {text->data, text->len > 0 ? text->len - 1 : 0};
     last = bytes_from(last, last.len > SHIM_TEXT_MAX ? last.len - SHIM_TEXT_MAX : 0);

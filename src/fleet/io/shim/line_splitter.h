@@ -7,30 +7,30 @@
 
 #include "shim/secret_redaction.h"
 
-struct lines {
-    const struct mask *mask;
+struct line_splitter {
+    const struct secret_redactor *redactor;
     /* Callback for each masked line. `text` has at most SHIM_LINE_MAX bytes. */
-    void (*on_line)(struct lines *lines, struct bytes text);
-    struct buf begun;
+    void (*on_line)(struct line_splitter *lines, struct bytes text);
+    struct buf partial;
     /* number of leading bytes to omit: the rest of a secret in which an overlong line was split */
     size_t hidden;
 };
 
-void lines_init(struct lines *lines, const struct mask *mask,
-                void (*on_line)(struct lines *lines, struct bytes text));
-void lines_feed(struct lines *lines, struct bytes output);
+void line_splitter_init(struct line_splitter *lines, const struct secret_redactor *redactor,
+                        void (*on_line)(struct line_splitter *lines, struct bytes text));
+void line_splitter_feed(struct line_splitter *lines, struct bytes output);
 /* Emits any incomplete last line and frees the buffer. `lines` may be fed again afterwards. */
-void lines_finish(struct lines *lines);
+void line_splitter_finish(struct line_splitter *lines);
 
 /* Appends a line to `text`, a buffer that retains the last SHIM_TEXT_MAX bytes of output. */
-void lines_keep_last(struct buf *text, struct bytes line);
-/* Returns the last SHIM_TEXT_MAX bytes or fewer that lines_keep_last stored in `text`, starting at
- * a UTF-8 character boundary. */
-struct bytes lines_last(const struct buf *text);
+void output_tail_append(struct buf *text, struct bytes line);
+/* Returns the last SHIM_TEXT_MAX bytes or fewer that output_tail_append stored in `text`, starting
+ * at a UTF-8 character boundary. */
+struct bytes output_tail_get(const struct buf *text);
 
 enum {
-    /* maximum size to give a buffer that is used with lines_keep_last */
-    LINES_LAST_ROOM = 2 * SHIM_TEXT_MAX + 1
+    /* maximum size to give a buffer that is used with output_tail_append */
+    LINES_TAIL_CAPACITY = 2 * SHIM_TEXT_MAX + 1
 };
 
 #endif

@@ -28,12 +28,12 @@
 #define STEP_FLAGS (O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
 
 /* A detached mount, and its place below the working directory. */
-struct view_mount {
+struct detached_mount {
     struct bytes path;
     int tree;
 };
 
-static bool user_may_pass(const struct life_user *user, const struct stat *dir)
+static bool user_can_traverse(const struct instance_user *user, const struct stat *dir)
 {
     bool in_group = dir->st_gid == user->gid;
     for (size_t i = 0; i < user->group_count; i++) {
@@ -49,7 +49,7 @@ static bool mount_over(int tree, int dir)
 }
 
 /* Mounts an empty tmpfs over `dir`. Returns a descriptor of its root, or -1 on failure. */
-static int cover_directory(int dir, const char *mode, dev_t *ret_device)
+static int mount_tmpfs_over(int dir, const char *mode, dev_t *ret_device)
 {
     struct stat status;
     int maker = fsopen("tmpfs", FSOPEN_CLOEXEC);
@@ -66,11 +66,11 @@ static int cover_directory(int dir, const char *mode, dev_t *ret_device)
 }
 
 /* Makes the path of the working directory reachable for the instance's user. Returns a descriptor
- * of the mount point, or -1. `own` is the device of the last tmpfs that cover_directory mounted, or
- * 0 if there is none. */
-static int pave_way(const struct life_setting *setting, dev_t own)
+ * of the mount point, or -1. `own` is the device of the last tmpfs that mount_tmpfs_over mounted,
+ * or 0 if there is none. */
+static int make_workdir_reachable(const struct instance_context *context, dev_t own)
 {
-    char *rest = mem_dup_bytes(setting->spec.dir);
+    char *rest = mem_dup_bytes(context->spec.dir);
     int at = open("/", STEP_FLAGS);
     for (const char *name = strsep(&rest, "/"); name != NULL; name = strsep(&rest, "/")) {
         struct stat status;
@@ -80,9 +80,9 @@ static int pave_way(const struct life_setting *setting, dev_t own)
         if (fstat(at, &status) != 0) {
             return -1;
         }
-        bool is_closed = !user_may_pass(&setting->user, &status);
+        bool is_closed = !user_can_traverse(&context->user, &status);
         if (is_closed) {
-            at = cover_directory(at, "755", &own);
+            at = mount_tmpfs_over(at, "755", &own);
         }
         if (is_closed || status.st_dev == own) {
             (void)mkdirat(at, name, 0755);
@@ -116,29 +116,30 @@ static bool mount_private(int tree, int dir, bool is_writable)
     return mount_over(tree, dir) && (is_set || remount_private(tree, is_writable ? 0 : MS_RDONLY));
 }
 
-static struct view_mount detach_mount(struct bytes path, int dir)
+static struct detached_mount clone_mount(struct bytes path, int dir)
 {
-    return (struct view_mount){
+    return (struct detached_mount){
         path, open_tree(dir, "", OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH)};
 }
 
 /* Prepares the mounts of the writable directories and the volumes, in an array that is never freed,
  * and returns their number. */
-static size_t detach_mounts(const struct life_setting *setting, struct view_mount **ret_mounts)
+static size_t clone_writable_mounts(const struct instance_context *context,
+                                    struct detached_mount **ret_mounts)
 {
-    const struct shim_spec *spec = &setting->spec;
-    size_t most = spec->volume_count;
+    const struct shim_spec *spec = &context->spec;
+    size_t max = spec->volume_count;
     for (struct bytes list = spec->writable, path; writable_next(&list, &path);) {
-        most++;
+        max++;
     }
-    struct view_mount *dest = *ret_mounts = mem_alloc_array(most, sizeof(*dest));
+    struct detached_mount *dest = *ret_mounts = mem_alloc_array(max, sizeof(*dest));
     size_t count = 0;
     for (struct bytes list = spec->writable, path; writable_next(&list, &path);) {
-        dest[count++] = detach_mount(path, writable_open(setting->private_dir, path, false));
+        dest[count++] = clone_mount(path, writable_open(context->private_dir, path, false));
     }
     for (size_t i = 0; i < spec->volume_count; i++) {
         if (spec->volumes[i].target.len > 0) {
-            dest[count++] = detach_mount(spec->volumes[i].target, setting->volumes[i].dir);
+            dest[count++] = clone_mount(spec->volumes[i].target, context->volumes[i].dir);
         }
     }
     return count;
@@ -146,38 +147,39 @@ static size_t detach_mounts(const struct life_setting *setting, struct view_moun
 
 /* Creates the instance's mount namespace. Runs in a child that exits afterwards, so descriptors
  * need not be closed. */
-static bool build_view(const struct life_setting *setting, struct wire_fds *ret_view)
+static bool build_mount_namespace(const struct instance_context *context,
+                                  struct wire_fds *ret_mount_fds)
 {
-    bool has_dir = setting->spec.dir.len > 0;
+    bool has_dir = context->spec.dir.len > 0;
     dev_t own = 0;
     int tree =
-        has_dir ? open_tree(setting->dir, "", OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH)
+        has_dir ? open_tree(context->dir, "", OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH)
                 : -1;
-    struct view_mount *mounts = NULL;
-    const size_t mount_count = detach_mounts(setting, &mounts);
+    struct detached_mount *mounts = NULL;
+    const size_t mount_count = clone_writable_mounts(context, &mounts);
     if (unshare(CLONE_NEWNS) != 0 || mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) != 0) {
         return false;
     }
-    if (setting->user.is_allocated) {
-        account_publish(setting);
+    if (context->user.is_allocated) {
+        service_user_add_to_passwd(context);
     }
     int root = open("/", STEP_FLAGS);
     int space = open("/proc/self/ns/mnt", O_RDONLY | O_CLOEXEC);
-    *ret_view = (struct wire_fds){{space, root, has_dir ? tree : root}, VIEW_FDS};
-    if (setting->spec.private_tmp && cover_directory(open("/tmp", STEP_FLAGS), "1777", &own) < 0) {
+    *ret_mount_fds = (struct wire_fds){{space, root, has_dir ? tree : root}, MOUNT_FDS};
+    if (context->spec.private_tmp && mount_tmpfs_over(open("/tmp", STEP_FLAGS), "1777", &own) < 0) {
         return false;
     }
     if (!has_dir) {
         return true;
     }
-    bool ok = mount_private(tree, pave_way(setting, own), false);
+    bool ok = mount_private(tree, make_workdir_reachable(context, own), false);
     for (size_t i = 0; i < mount_count; i++) {
         ok = ok && mount_private(mounts[i].tree, writable_open(tree, mounts[i].path, false), true);
     }
     return ok;
 }
 
-bool view_make(struct life_setting *setting)
+bool mount_namespace_create(struct instance_context *context)
 {
     int pair[2];
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) != 0) {
@@ -186,28 +188,31 @@ bool view_make(struct life_setting *setting)
     struct wire_message message = {.kind = WIRE_UNKNOWN};
     pid_t child = fork();
     if (child == 0) {
-        struct wire_fds view;
-        _exit(build_view(setting, &view) && wire_send(pair[1], &message, &view) == ERR_OK ? 0 : 1);
+        struct wire_fds mount_fds;
+        _exit(build_mount_namespace(context, &mount_fds) &&
+                      wire_send(pair[1], &message, &mount_fds) == ERR_OK
+                  ? 0
+                  : 1);
     }
     uint8_t packet[WIRE_PACKET_MAX];
     bool made = child > 0 && waitpid(child, NULL, 0) == child &&
-                wire_receive(pair[0], packet, &message, &setting->view) == ERR_OK;
-    wire_close(&pair[0]);
-    wire_close(&pair[1]);
+                wire_receive(pair[0], packet, &message, &context->mount_fds) == ERR_OK;
+    wire_close_fd(&pair[0]);
+    wire_close_fd(&pair[1]);
     return made;
 }
 
 /* Puts a link to each volume at its place in the private directory. */
-static bool link_volumes(const struct life_setting *setting)
+static bool link_volumes(const struct instance_context *context)
 {
     bool ok = true;
-    for (size_t i = 0; i < setting->spec.volume_count && ok; i++) {
-        const struct bytes target = setting->spec.volumes[i].target;
+    for (size_t i = 0; i < context->spec.volume_count && ok; i++) {
+        const struct bytes target = context->spec.volumes[i].target;
         const char *path = mem_dup_bytes(target);
         const char *slash = strrchr(path, '/');
         const struct bytes above = {target.data, slash == NULL ? 0 : (size_t)(slash - path)};
         ok = target.len == 0 ||
-             symlinkat(setting->volumes[i].path, writable_open(setting->private_dir, above, true),
+             symlinkat(context->volumes[i].path, writable_open(context->private_dir, above, true),
                        slash == NULL ? path : slash + 1) == 0;
     }
     return ok;
@@ -216,40 +221,41 @@ static bool link_volumes(const struct life_setting *setting)
 /* Copies the writable directories into the private directory, as the instance's user. With
  * `is_whole`, adds the volumes and the rest of the release. Runs in a child that exits
  * afterwards. */
-static bool fill_private_dir(const struct life_setting *setting, bool is_whole)
+static bool fill_private_dir(const struct instance_context *context, bool is_whole)
 {
-    const struct life_user *user = &setting->user;
+    const struct instance_user *user = &context->user;
     bool ok = geteuid() != 0 || (setgroups(user->group_count, user->groups) == 0 &&
                                  setgid(user->gid) == 0 && setuid(user->uid) == 0);
-    ok = ok && (!is_whole || link_volumes(setting));
-    for (struct bytes list = setting->spec.writable, path; ok && writable_next(&list, &path);) {
-        const int to = writable_open(setting->private_dir, path, true);
-        ok = to >= 0 && writable_copy(writable_open(setting->dir, path, false), to, false);
+    ok = ok && (!is_whole || link_volumes(context));
+    for (struct bytes list = context->spec.writable, path; ok && writable_next(&list, &path);) {
+        const int to = writable_open(context->private_dir, path, true);
+        ok = to >= 0 && writable_copy(writable_open(context->dir, path, false), to, false);
     }
-    return ok && (!is_whole || writable_copy(writable_open(setting->dir, bytes_of(NULL, 0), false),
-                                             setting->private_dir, true));
+    return ok && (!is_whole || writable_copy(writable_open(context->dir, bytes_of(NULL, 0), false),
+                                             context->private_dir, true));
 }
 
-static enum err make_private_dir(struct life_setting *setting, bool is_whole, struct err_note *note)
+static enum err make_private_dir(struct instance_context *context, bool is_whole,
+                                 struct err_note *note)
 {
     int status = 0;
-    setting->private_dir = state_make_private(setting);
-    const pid_t child = setting->private_dir >= 0 ? fork() : -1;
+    context->private_dir = state_directory_create_private(context);
+    const pid_t child = context->private_dir >= 0 ? fork() : -1;
     if (child == 0) {
-        _exit(fill_private_dir(setting, is_whole) ? 0 : errno != 0 ? errno : EIO);
+        _exit(fill_private_dir(context, is_whole) ? 0 : errno != 0 ? errno : EIO);
     }
     if (child > 0 && waitpid(child, &status, 0) == child && status == 0) {
         return ERR_OK;
     }
     const int cause = child < 0 ? errno : WIFEXITED(status) ? WEXITSTATUS(status) : EINTR;
-    wire_close(&setting->private_dir);
+    wire_close_fd(&context->private_dir);
     return err_note_set(note, ERR_IO, "cannot create the instance's writable directories: %s",
                         strerrordesc_np(cause));
 }
 
-enum err view_prepare(struct life_setting *setting, struct err_note *note)
+enum err mount_namespace_prepare(struct instance_context *context, struct err_note *note)
 {
-    const struct shim_spec *spec = &setting->spec;
+    const struct shim_spec *spec = &context->spec;
     bool has_mounts = spec->writable.len > 0;
     for (size_t i = 0; i < spec->volume_count; i++) {
         has_mounts = has_mounts || spec->volumes[i].target.len > 0;
@@ -257,35 +263,35 @@ enum err view_prepare(struct life_setting *setting, struct err_note *note)
     if (has_mounts && spec->dir.len == 0) {
         return err_note_set(note, ERR_BAD_INPUT, "writable directories need a release's files");
     }
-    setting->private_dir = -1;
-    if (geteuid() == 0 && (spec->dir.len > 0 || spec->private_tmp || setting->user.is_allocated)) {
+    context->private_dir = -1;
+    if (geteuid() == 0 && (spec->dir.len > 0 || spec->private_tmp || context->user.is_allocated)) {
         if (spec->writable.len > 0) {
-            TRY(make_private_dir(setting, false, note));
+            TRY(make_private_dir(context, false, note));
         }
-        const bool is_made = view_make(setting);
-        wire_close(&setting->private_dir);
+        const bool is_made = mount_namespace_create(context);
+        wire_close_fd(&context->private_dir);
         if (is_made) {
             return ERR_OK;
         }
-        setting->lacks |= WIRE_LACKS_MOUNTS;
+        context->missing_features |= WIRE_MISSING_MOUNTS;
     }
     if (has_mounts) {
-        TRY(make_private_dir(setting, true, note));
-        wire_close(&setting->dir);
-        setting->dir = setting->private_dir;
+        TRY(make_private_dir(context, true, note));
+        wire_close_fd(&context->dir);
+        context->dir = context->private_dir;
     }
     return ERR_OK;
 }
 
-bool view_enter(const struct life_setting *setting)
+bool mount_namespace_enter(const struct instance_context *context)
 {
-    const int *fds = setting->view.fds;
-    if (setting->view.count != VIEW_FDS) {
-        return fchdir(setting->dir) == 0;
+    const int *fds = context->mount_fds.fds;
+    if (context->mount_fds.count != MOUNT_FDS) {
+        return fchdir(context->dir) == 0;
     }
     /* setns fails if the caller shares its root and working directory with another thread, such as
      * a sanitizer's; hence the unshare. setns also moves to the namespace's root, which may differ
      * from the server's root; hence the chroot. */
-    return unshare(CLONE_FS) == 0 && setns(fds[VIEW_NAMESPACE], CLONE_NEWNS) == 0 &&
-           fchdir(fds[VIEW_ROOT]) == 0 && chroot(".") == 0 && fchdir(fds[VIEW_DIR]) == 0;
+    return unshare(CLONE_FS) == 0 && setns(fds[MOUNT_FD_NAMESPACE], CLONE_NEWNS) == 0 &&
+           fchdir(fds[MOUNT_FD_ROOT]) == 0 && chroot(".") == 0 && fchdir(fds[MOUNT_FD_DIR]) == 0;
 }

@@ -25,63 +25,65 @@
 
 /* Directory for the state directories and user ID reservations of services. Only root can write to
  * it. */
-#define LIFE_SERVICES_DIR "/var/lib/flotilla-services"
+#define RUNNER_SERVICES_DIR "/var/lib/flotilla-services"
 
 enum {
-    LIFE_TAG_MAX = WIRE_TAG_MAX,
-    LIFE_STREAMS = 2
+    RUNNER_TAG_MAX = WIRE_TAG_MAX,
+    RUNNER_STREAMS = 2
 };
 
 /* The spawner's command-line arguments, which determine the users that instances may run as. */
-struct life_rights {
+struct spawner_privileges {
     uid_t owner; /* the server's user */
     gid_t group;
     const char *users;
     const char *runtime; /* the container runtime */
 };
 
-struct life_user {
+struct instance_user {
     uid_t uid;
     gid_t gid;
     gid_t *groups;
     size_t group_count;
     char *name; /* NULL if the user has no name */
     char *home; /* NULL if the user has no home directory of its own */
-    /* true if account_take allocated the user, which the machine's user database does not list */
+    /* true if service_user_allocate allocated the user, which the machine's user database does not
+     * list */
     bool is_allocated;
 };
 
 /* Indexes of the descriptors that a child process needs to enter the instance's mount namespace, in
  * the order of use. */
 enum {
-    VIEW_NAMESPACE,
-    VIEW_ROOT,
-    VIEW_DIR,
-    VIEW_FDS
+    MOUNT_FD_NAMESPACE,
+    MOUNT_FD_ROOT,
+    MOUNT_FD_DIR,
+    MOUNT_FDS
 };
 
 /* What all runs of one instance share: its spec, user, cgroup, directories and volumes. */
-struct life_setting {
+struct instance_context {
     struct shim_spec spec;
     /* name of the instance's cgroup and of its directory of secret files; unique on the machine */
-    char tag[LIFE_TAG_MAX];
-    struct life_user user;
+    char tag[RUNNER_TAG_MAX];
+    struct instance_user user;
     struct cgroup cgroup;
     int dir;
     char *state; /* path of $STATE_DIRECTORY; NULL if there is none */
     /* descriptors for entering the instance's mount namespace; empty if it shares the server's
      * mounts */
-    struct wire_fds view;
-    int private_dir; /* holds the instance's writable directories; valid only during view_prepare */
+    struct wire_fds mount_fds;
+    /* holds the instance's writable directories; valid only during mount_namespace_prepare */
+    int private_dir;
     char notify[16]; /* value of $NOTIFY_SOCKET; "" if there is no such socket */
-    uint32_t lacks;
+    uint32_t missing_features;
     struct container container; /* valid if the spec has a container */
     int init; /* pidfd of process 1 of the container's latest run; -1 before the first run */
     struct volume_hold *volumes; /* in the order of the spec's volumes */
 };
 
 /* A command's process, and its process group. */
-struct launched {
+struct launched_process {
     pid_t pid; /* 0 if no process was started or it has been reaped */
     /* process group ID; 0 once the leader is reaped, because an unrelated process may reuse the
      * ID */
@@ -92,27 +94,27 @@ struct launched {
     int lifeline[2];
     /* true if the shell execs the program, so that no shell remains as its parent */
     bool is_direct;
-    bool is_list; /* true if the shell first runs other commands; see launch_is_direct */
+    bool is_list; /* true if the shell first runs other commands; see launch_has_replaced_shell */
     bool has_own_pids;
 };
 
 /* The instance's standard output or standard error. The pipe lasts over all runs. */
-struct life_stream {
-    struct lines lines;
-    struct life *life;
+struct output_stream {
+    struct line_splitter lines;
+    struct instance_runner *runner;
     int pipe[2];
 };
 
 /* One command probe of the instance, and its result until the server has been sent it. */
-struct life_probe {
-    struct launched process;
-    struct lines lines;
+struct running_probe {
+    struct launched_process process;
+    struct line_splitter lines;
     struct buf text;
     int pipe[2]; /* the probe's output pipe; -1 if the probe is not running */
     uint64_t serial;
     clk_ns until;
     bool passed;
-    bool is_untold;
+    bool is_unreported;
 };
 
 /* The state machine of one instance, owned by the shim's main loop. shim.h has the states.
@@ -122,17 +124,17 @@ struct life_probe {
  * 2. Probes and exec sessions start only in SHIM_RUNNING, and are ended when that state is left.
  * 3. A final state is entered only after the instance's cgroup and secret files have been removed
  *    and its volumes have been detached. */
-struct life {
-    struct life_setting setting;
+struct instance_runner {
+    struct instance_context context;
     /* current status, except for `text` and the fields that come from the spool */
     struct shim_status status;
-    bool is_untold;
-    struct wire_wishes wishes;
+    bool is_unreported;
+    struct wire_control control;
     struct spool spool;
-    struct mask mask;
-    struct life_stream streams[LIFE_STREAMS];
+    struct secret_redactor redactor;
+    struct output_stream streams[RUNNER_STREAMS];
     struct buf text;
-    struct life_probe probes[SHIM_PROBES];
+    struct running_probe probes[SHIM_PROBES];
     int notify; /* sd_notify socket; -1 if there is none */
     /* timerfd on which the warden process waits for the lease to expire; -1 without a lease */
     int lease_timer;
@@ -140,16 +142,16 @@ struct life {
     struct backoff backoff;
     struct rnd rnd;
     /* State of the current run of the command: */
-    struct launched main;
+    struct launched_process main;
     /* why the run is being stopped; SHIM_NOT_ENDED if the server requested the stop or the process
      * exited on its own */
-    enum shim_cause cause;
+    enum shim_exit_cause cause;
     bool is_killed;
     /* true if the lease was renewed so late that the warden process may already have killed the
      * run */
     bool was_overdue;
     uint64_t oom_kills; /* the cgroup's count of OOM kills before this run started */
-    clk_ns barks;       /* time at which the watchdog expires */
+    clk_ns watchdog_at; /* time at which the watchdog expires */
     clk_ns until;       /* end of the stop grace period, or of the restart backoff */
 };
 
@@ -157,102 +159,108 @@ struct life {
 
 /* Runs the shim and never returns. Called in a child of the spawner, with all signals blocked;
  * `fds` holds the descriptors of the START request. */
-_Noreturn void shim_main(const struct life_rights *rights, const char *tag, struct wire_fds *fds);
+_Noreturn void shim_main(const struct spawner_privileges *privileges, const char *tag,
+                         struct wire_fds *fds);
 
 /* ---- instance_runner.c ----------------------------------------------------------------------- */
 
 /* Sets up the instance from the descriptors of the START request. Any failure puts it into the
  * state SHIM_GIVEN_UP. */
-void life_init(struct life *life, const struct life_rights *rights, const char *tag,
-               const struct wire_fds *fds);
+void runner_init(struct instance_runner *runner, const struct spawner_privileges *privileges,
+                 const char *tag, const struct wire_fds *fds);
 /* Advances the instance's state machine according to the server's requests and the current time.
  * Returns the time at which to call this function again. */
-clk_ns life_step(struct life *life);
-void life_wish(struct life *life, const struct wire_wishes *wishes);
-void life_probe(struct life *life, const struct wire_probe *probe);
+clk_ns runner_step(struct instance_runner *runner);
+void runner_apply_control(struct instance_runner *runner, const struct wire_control *control);
+void runner_start_probe(struct instance_runner *runner, const struct wire_probe *probe);
 /* Starts an exec session (exec.h) that talks over the socket `caller`. The socket is borrowed. */
-void life_exec(struct life *life, int caller);
-/* Event handlers of the main loop. Call life_reap after SIGCHLD, and each life_read function when
- * its descriptor is readable. */
-void life_reap(struct life *life);
-void life_read_stream(struct life_stream *stream);
-void life_read_probe(struct life_probe *probe);
-void life_read_notify(struct life *life);
-/* Sets the timerfd `timer` to fire at the shim_clock time `at`. CLK_NEVER disarms the timer. */
-void life_set_timer(int timer, clk_ns at);
+void runner_start_exec_session(struct instance_runner *runner, int caller);
+/* Event handlers of the main loop. Call runner_reap_children after SIGCHLD, and each life_read
+ * function when its descriptor is readable. */
+void runner_reap_children(struct instance_runner *runner);
+void runner_read_output(struct output_stream *stream);
+void runner_read_probe_output(struct running_probe *probe);
+void runner_read_notify(struct instance_runner *runner);
+/* Sets the timerfd `timer` to fire at the shim_boot_clock time `at`. CLK_NEVER disarms the
+ * timer. */
+void runner_set_timer(int timer, clk_ns at);
 
 /* ---- instance_context.c, mount_namespace.c --------------------------------------------------- */
 
 /* Prepares what all runs of the instance share, such as its user, cgroup and secret files. The
  * caller must set `context->tag` first. */
-ERR_CHECKED enum err setting_make(struct life_setting *setting, const struct life_rights *rights,
-                                  const struct wire_fds *fds, struct err_note *note);
+ERR_CHECKED enum err instance_context_init(struct instance_context *context,
+                                           const struct spawner_privileges *privileges,
+                                           const struct wire_fds *fds, struct err_note *note);
 /* Creates the instance's cgroup if it does not exist, and applies the resource limits to it. */
-ERR_CHECKED enum err setting_limit(struct life_setting *setting, struct err_note *note);
+ERR_CHECKED enum err instance_context_apply_limits(struct instance_context *context,
+                                                   struct err_note *note);
 /* Writes to `dest` the path of the file that holds the value of the spec's variable at `index`. */
-void setting_file_path(const struct life_setting *setting, size_t place, char *dest, size_t size);
+void instance_secret_file_path(const struct instance_context *context, size_t index, char *dest,
+                               size_t size);
 /* Kills all processes in the instance's cgroup, then removes the cgroup, the secret files and
  * $STATE_DIRECTORY. */
-void setting_sweep(const char *tag);
+void instance_clean_up(const char *tag);
 
 /* Prepares the instance's working directory, with its writable directories and volumes: in a mount
  * namespace if possible, and otherwise as a private copy if there are any. */
-ERR_CHECKED enum err view_prepare(struct life_setting *setting, struct err_note *note);
+ERR_CHECKED enum err mount_namespace_prepare(struct instance_context *context,
+                                             struct err_note *note);
 /* Creates the instance's mount namespace and stores it in `context->mount_fds`. Returns false if
  * this process lacks the privileges for that. */
-bool view_make(struct life_setting *setting);
+bool mount_namespace_create(struct instance_context *context);
 /* Moves the calling child process into the instance's mount namespace and working directory.
  * Returns false and sets errno on failure. */
-bool view_enter(const struct life_setting *setting);
+bool mount_namespace_enter(const struct instance_context *context);
 
 /* ---- service_user.c, state_directory.c ------------------------------------------------------- */
 
 /* Tests whether this process can run services under their own users. Forks a child for the test and
  * waits for it. */
-enum wire_isolation account_probe(void);
+enum wire_isolation_support service_user_test_isolation(void);
 /* Returns in `*ret_user` the dedicated user of `service`, allocating that user on the first call.
  * `owner` is the user of the server that runs the service. Requires root. */
-ERR_CHECKED enum err account_take(struct life_user *ret_user, uid_t owner, struct bytes service,
-                                  struct err_note *note);
+ERR_CHECKED enum err service_user_allocate(struct instance_user *ret_user, uid_t owner,
+                                           struct bytes service, struct err_note *note);
 /* Adds the instance's user to /etc/passwd and /etc/group in the current mount namespace, which must
  * be the instance's. Some programs, such as PostgreSQL and ssh, need these entries. Failures are
  * ignored. */
-void account_publish(const struct life_setting *setting);
+void service_user_add_to_passwd(const struct instance_context *context);
 
-/* Creates LIFE_SERVICES_DIR if it is missing. Returns false if root cannot write to it or other
+/* Creates RUNNER_SERVICES_DIR if it is missing. Returns false if root cannot write to it or other
  * users can. */
 bool state_prepare_services_dir(void);
 /* Create and remove an instance's $STATE_DIRECTORY. For both calls, the working directory must be
  * the shims' directory. */
-void state_make(struct life_setting *setting);
-void state_remove(const char *tag);
-/* Creates a second directory like $STATE_DIRECTORY, in place of any earlier one. state_remove also
- * removes it. Returns its descriptor, or -1. */
-int state_make_private(const struct life_setting *setting);
+void state_directory_create(struct instance_context *context);
+void state_directory_remove(const char *tag);
+/* Creates a second directory like $STATE_DIRECTORY, in place of any earlier one.
+ * state_directory_remove also removes it. Returns its descriptor, or -1. */
+int state_directory_create_private(const struct instance_context *context);
 
 /* ---- volumes.c ------------------------------------------------------------------------------- */
 
 /* Serves a VOLUME request in a child of the spawner. `owner` is the server's user. */
-_Noreturn void volumes_serve(uid_t owner, const struct shim_volume_job *job,
-                             const struct wire_fds *fds);
+_Noreturn void volumes_serve_job(uid_t owner, const struct shim_volume_job *job,
+                                 const struct wire_fds *fds);
 /* Opens and locks the spec's volumes. Call this once the user and $STATE_DIRECTORY are known. */
-ERR_CHECKED enum err volumes_attach(struct life_setting *setting, uid_t owner,
+ERR_CHECKED enum err volumes_attach(struct instance_context *context, uid_t owner,
                                     struct err_note *note);
-void volumes_detach(struct life_setting *setting);
+void volumes_detach(struct instance_context *context);
 /* Both functions return false and set errno on failure. */
-bool volumes_exist(const struct life_setting *setting);
-bool volumes_set_variables(const struct life_setting *setting);
+bool volumes_exist(const struct instance_context *context);
+bool volumes_set_variables(const struct instance_context *context);
 
 /* ---- launch.c -------------------------------------------------------------------------------- */
 
-struct launch {
+struct launch_options {
     struct bytes command;
     /* For `flotilla exec`: a NULL-terminated command to run without a shell, its standard input,
      * and the value of $TERM if that input is a terminal. */
     char *const *argv;
     int input;
     const char *terminal;
-    int output[LIFE_STREAMS];
+    int output[RUNNER_STREAMS];
     /* true for the main process, which gets the listening sockets and the sd_notify variables */
     bool is_main;
     /* timerfd of the lease, or -1; if set, a warden process leads the group and kills it on
@@ -263,48 +271,52 @@ struct launch {
 
 /* Starts the command in a child process, and returns once the child has executed the shell. After a
  * failure, children may be left for the caller to reap. */
-ERR_CHECKED enum err launch_start(const struct life_setting *setting, const struct launch *launch,
-                                  struct launched *ret_launched, struct err_note *note);
+ERR_CHECKED enum err launch_process(const struct instance_context *context,
+                                    const struct launch_options *launch,
+                                    struct launched_process *ret_launched, struct err_note *note);
 /* Returns the script for /bin/sh that runs `command`. `*ret_is_direct` tells whether the program
  * will replace the shell. Call it in a child process, because the script is never freed. */
-const char *launch_script(struct bytes command, bool *ret_is_direct);
+const char *launch_build_script(struct bytes command, bool *ret_is_direct);
 /* Undoes the signal actions, signal mask and OOM score that a child inherits from the shim. */
 void launch_reset_process(void);
 /* Returns NAME=PREFIXVALUE. The caller owns the string. */
-char *launch_variable(struct bytes name, const char *prefix, struct bytes value);
+char *launch_format_variable(struct bytes name, const char *prefix, struct bytes value);
 /* True if the program has replaced the shell by now. */
-bool launch_is_direct(const struct launched *launched);
+bool launch_has_replaced_shell(const struct launched_process *launched);
 /* Mounts a new /proc, so that it shows the PIDs of this process's PID namespace. If the mount is
  * denied, /proc/self still works. */
 void launch_mount_own_proc(void);
 /* Sends SIGKILL to the command's process group, at most once. */
-void launch_cut(struct launched *launched);
+void launch_kill_group(struct launched_process *launched);
 /* Makes future children start in this process's own PID namespace again. Until this call they go to
  * the PID namespace of the last run, even if that run has ended. Returns false if this process
  * lacks the privileges. */
-bool launch_leave_pids(void);
+bool launch_leave_pid_namespace(void);
 /* Signals the run's warden (the process that enforces its lease), if there is one, to exit as soon
  * as it has no children left. */
-void launch_dismiss(const struct launched *launched);
+void launch_dismiss_warden(const struct launched_process *launched);
 /* Sends SIGKILL to all children of this process, except those for which `is_spared` returns true.
  * `is_spared` may be NULL. */
 void launch_kill_children(bool (*is_spared)(pid_t child));
 /* Adds the CPU time and resident memory of the shim's live descendants to `*cpu` and `*memory`. The
  * shim is a subreaper, so daemons remain its descendants. If the kernel does not list children
  * (CONFIG_PROC_CHILDREN), only the process group `group` is measured. */
-void launch_measure(pid_t group, clk_ns *cpu, uint64_t *memory);
+void launch_measure_usage(pid_t group, clk_ns *cpu, uint64_t *memory);
 
 /* ---- container_monitor.c --------------------------------------------------------------------- */
 
 /* Sets `context->user` and `context->container` for a spec that has a container. */
-ERR_CHECKED enum err keeper_prepare(struct life_setting *setting, const struct life_rights *rights,
-                                    struct err_note *note);
-/* Like launch_start, for the main process of a container. Returns once the container runs. */
-ERR_CHECKED enum err keeper_start(struct life_setting *setting, const struct launch *launch,
-                                  struct launched *ret_launched, struct err_note *note);
+ERR_CHECKED enum err container_monitor_prepare(struct instance_context *context,
+                                               const struct spawner_privileges *privileges,
+                                               struct err_note *note);
+/* Like launch_process, for the main process of a container. Returns once the container runs. */
+ERR_CHECKED enum err container_monitor_start(struct instance_context *context,
+                                             const struct launch_options *launch,
+                                             struct launched_process *ret_launched,
+                                             struct err_note *note);
 /* Runs `argv` in the container, as container_exec does. If `argv` is NULL, runs `command`, which is
  * either a command line or a list of words that each end with a zero byte. */
-_Noreturn void keeper_enter(const struct life_setting *setting, struct bytes command,
-                            char *const *argv);
+_Noreturn void container_monitor_exec(const struct instance_context *context, struct bytes command,
+                                      char *const *argv);
 
 #endif

@@ -27,22 +27,23 @@ static struct bytes next_secret_piece(struct bytes *rest)
     return text_trim(piece);
 }
 
-static void mask_secret(struct mask *mask, struct bytes secret)
+static void add_secret(struct secret_redactor *redactor, struct bytes secret)
 {
-    size_t least = 1;
+    size_t min = 1;
     size_t count = 1;
     for (struct bytes rest = secret; rest.len > 0; count++) {
-        least = next_secret_piece(&rest).len >= PIECE_MIN ? PIECE_MIN : least;
+        min = next_secret_piece(&rest).len >= PIECE_MIN ? PIECE_MIN : min;
     }
-    mask->pieces = mem_resize(mask->pieces, (mask->count + count) * sizeof(*mask->pieces));
+    redactor->pieces =
+        mem_resize(redactor->pieces, (redactor->count + count) * sizeof(*redactor->pieces));
     for (struct bytes rest = secret; rest.len > 0;) {
         struct bytes piece = next_secret_piece(&rest);
-        if (piece.len >= least) {
-            mask->pieces[mask->count++] = piece;
-            mask->key_len = min_u64(mask->key_len, piece.len);
+        if (piece.len >= min) {
+            redactor->pieces[redactor->count++] = piece;
+            redactor->key_len = min_u64(redactor->key_len, piece.len);
             size_t encoded = piece.len * GROWTH_MAX;
-            mask->longest = encoded > mask->longest ? encoded : mask->longest;
-            mask->has_space = mask->has_space || bytes_find(piece, ' ') < piece.len;
+            redactor->longest = encoded > redactor->longest ? encoded : redactor->longest;
+            redactor->has_space = redactor->has_space || bytes_find(piece, ' ') < piece.len;
         }
     }
 }
@@ -53,50 +54,52 @@ static int compare_pieces(const void *a, const void *b)
 }
 
 /* Returns the index in mask->starts for the `key_len` bytes at `text` (Fibonacci hashing). */
-static size_t start_of(const struct mask *mask, const uint8_t *text)
+static size_t prefix_hash(const struct secret_redactor *redactor, const uint8_t *text)
 {
     uint32_t key = 0;
-    for (size_t i = 0; i < mask->key_len; i++) {
+    for (size_t i = 0; i < redactor->key_len; i++) {
         key = key << 8 | text[i];
     }
-    return (uint32_t)(key * UINT64_C(2654435769)) >> (32 - mask->start_bits);
+    return (uint32_t)(key * UINT64_C(2654435769)) >> (32 - redactor->start_bits);
 }
 
-static void index_pieces(struct mask *mask)
+static void index_secret_pieces(struct secret_redactor *redactor)
 {
-    qsort(mask->pieces, mask->count, sizeof(*mask->pieces), compare_pieces);
-    while (mask->start_bits < START_BITS_MAX &&
-           ((size_t)1 << mask->start_bits) < mask->count * STARTS_PER_PIECE) {
-        mask->start_bits++;
+    qsort(redactor->pieces, redactor->count, sizeof(*redactor->pieces), compare_pieces);
+    while (redactor->start_bits < START_BITS_MAX &&
+           ((size_t)1 << redactor->start_bits) < redactor->count * STARTS_PER_PIECE) {
+        redactor->start_bits++;
     }
-    mask->starts = mem_alloc_array((size_t)1 << mask->start_bits, sizeof(*mask->starts));
-    for (size_t i = 0; i < mask->count; i++) {
-        mask->starts[start_of(mask, mask->pieces[i].data)] = true;
+    redactor->starts =
+        mem_alloc_array((size_t)1 << redactor->start_bits, sizeof(*redactor->starts));
+    for (size_t i = 0; i < redactor->count; i++) {
+        redactor->starts[prefix_hash(redactor, redactor->pieces[i].data)] = true;
     }
 }
 
-void mask_init(struct mask *mask, const struct shim_variable *variables, size_t count)
+void redactor_init(struct secret_redactor *redactor, const struct shim_variable *variables,
+                   size_t count)
 {
-    *mask = (struct mask){.start_bits = START_BITS_MIN, .key_len = PIECE_MIN};
+    *redactor = (struct secret_redactor){.start_bits = START_BITS_MIN, .key_len = PIECE_MIN};
     for (size_t i = 0; i < count; i++) {
         if (variables[i].form != SHIM_PLAIN) {
-            mask_secret(mask, variables[i].value);
+            add_secret(redactor, variables[i].value);
         }
     }
-    if (mask->count > 0) {
-        index_pieces(mask);
+    if (redactor->count > 0) {
+        index_secret_pieces(redactor);
     }
 }
 
-void mask_done(struct mask *mask)
+void redactor_done(struct secret_redactor *redactor)
 {
-    mem_free(mask->pieces);
-    mem_free(mask->starts);
+    mem_free(redactor->pieces);
+    mem_free(redactor->starts);
 }
 
 /* ---- decoding -------------------------------------------------------------------------------- */
 
-enum encoding {
+enum secret_encoding {
     ENCODING_JSON,
     ENCODING_PERCENT,
     ENCODING_FORM, /* percent-encoding with + for a space */
@@ -104,7 +107,7 @@ enum encoding {
 };
 
 /* The first character of a text, decoded. It is never longer than its encoded form. */
-struct character {
+struct decoded_character {
     uint8_t bytes[4];
     size_t len;
     size_t used; /* number of input bytes that the encoded character occupies */
@@ -127,10 +130,10 @@ static int32_t code_unit_at(struct bytes text, size_t at)
     return unit;
 }
 
-static struct character utf8_of(uint32_t code, size_t used)
+static struct decoded_character encode_utf8(uint32_t code, size_t used)
 {
     static const uint8_t LEADS[] = {0, 0x00, 0xc0, 0xe0, 0xf0};
-    struct character c = {.used = used};
+    struct decoded_character c = {.used = used};
     c.len = code < 0x80 ? 1 : code < 0x800 ? 2 : code < 0x10000 ? 3 : 4;
     for (size_t i = c.len - 1; i > 0; i--, code >>= 6) {
         c.bytes[i] = (uint8_t)(0x80 | (code & 0x3f));
@@ -139,71 +142,71 @@ static struct character utf8_of(uint32_t code, size_t used)
     return c;
 }
 
-static struct character decode_json(struct bytes text)
+static struct decoded_character decode_json_character(struct bytes text)
 {
     static const char NAMES[] = "\"\\/'bfnrt";
     static const char VALUES[] = "\"\\/'\b\f\n\r\t";
     const int32_t unit = code_unit_at(text, 0);
     const int32_t low = unit >= 0xd800 && unit < 0xdc00 ? code_unit_at(text, 6) : -1;
     if (low >= 0xdc00 && low < 0xe000) {
-        return utf8_of((uint32_t)(0x10000 + (unit - 0xd800) * 0x400 + (low - 0xdc00)), 12);
+        return encode_utf8((uint32_t)(0x10000 + (unit - 0xd800) * 0x400 + (low - 0xdc00)), 12);
     }
     if (unit >= 0xdc80 && unit < 0xdd00) { /* Python's form of a byte that is not UTF-8 (PEP 383) */
-        return (struct character){{(uint8_t)(unit - 0xdc00)}, 1, 6};
+        return (struct decoded_character){{(uint8_t)(unit - 0xdc00)}, 1, 6};
     }
     if (unit >= 0) {
-        return utf8_of((uint32_t)unit, 6);
+        return encode_utf8((uint32_t)unit, 6);
     }
     const char *name = text.data[0] == '\\' && text.len > 1
                            ? memchr(NAMES, text.data[1], sizeof(NAMES) - 1)
                            : NULL;
-    return name != NULL ? (struct character){{(uint8_t)VALUES[name - NAMES]}, 1, 2}
-                        : (struct character){{text.data[0]}, 1, 1};
+    return name != NULL ? (struct decoded_character){{(uint8_t)VALUES[name - NAMES]}, 1, 2}
+                        : (struct decoded_character){{text.data[0]}, 1, 1};
 }
 
-static struct character decode_character(struct bytes text, enum encoding encoding)
+static struct decoded_character decode_character(struct bytes text, enum secret_encoding encoding)
 {
     if (encoding == ENCODING_JSON) {
-        return decode_json(text);
+        return decode_json_character(text);
     }
     const int escaped = text.data[0] == '%' ? text_escape_at(text, 0) : -1;
     if (escaped >= 0) {
-        return (struct character){{(uint8_t)escaped}, 1, 3};
+        return (struct decoded_character){{(uint8_t)escaped}, 1, 3};
     }
     const bool is_space = encoding == ENCODING_FORM && text.data[0] == '+';
-    return (struct character){{is_space ? (uint8_t)' ' : text.data[0]}, 1, 1};
+    return (struct decoded_character){{is_space ? (uint8_t)' ' : text.data[0]}, 1, 1};
 }
 
 /* ---- searching ------------------------------------------------------------------------------- */
 
-struct search {
-    const struct mask *mask;
+struct secret_search {
+    const struct secret_redactor *redactor;
     size_t line_len;
     bool *flags;
 };
 
 /* An output line, either in its original form or decoded. */
-struct form {
+struct decoded_line {
     struct bytes text;
     /* offset in the original line of each byte of `text`, and of its end; NULL if `text` is the
      * original line */
     const uint32_t *origins;
 };
 
-static size_t origin_of(const struct form *form, size_t at)
+static size_t original_offset(const struct decoded_line *form, size_t at)
 {
     return form->origins != NULL ? form->origins[at] : at;
 }
 
 /* Returns the length of the longest piece with which `text` begins, or 0. If the last piece that
  * sorts before the text is not a prefix of it, then only what they have in common can be. */
-static size_t match_piece(const struct mask *mask, struct bytes text)
+static size_t match_secret_piece(const struct secret_redactor *redactor, struct bytes text)
 {
-    for (size_t end = mask->count; text.len >= mask->key_len;) {
+    for (size_t end = redactor->count; text.len >= redactor->key_len;) {
         size_t low = 0;
         while (low < end) {
             const size_t middle = low + (end - low) / 2;
-            if (bytes_cmp(mask->pieces[middle], text) <= 0) {
+            if (bytes_cmp(redactor->pieces[middle], text) <= 0) {
                 low = middle + 1;
             } else {
                 end = middle;
@@ -212,7 +215,7 @@ static size_t match_piece(const struct mask *mask, struct bytes text)
         if (end == 0) {
             return 0;
         }
-        const struct bytes piece = mask->pieces[end - 1];
+        const struct bytes piece = redactor->pieces[end - 1];
         if (bytes_has_prefix(text, piece)) {
             return piece.len;
         }
@@ -225,14 +228,14 @@ static size_t match_piece(const struct mask *mask, struct bytes text)
     return 0;
 }
 
-static void flag_pieces(struct search *search, const struct form *form)
+static void flag_secret_bytes(struct secret_search *search, const struct decoded_line *form)
 {
-    const struct mask *mask = search->mask;
+    const struct secret_redactor *redactor = search->redactor;
     const struct bytes text = form->text;
     size_t flagged = 0;
-    for (size_t at = 0; at + mask->key_len <= text.len; at++) {
-        const size_t len = mask->starts[start_of(mask, text.data + at)]
-                               ? match_piece(mask, bytes_from(text, at))
+    for (size_t at = 0; at + redactor->key_len <= text.len; at++) {
+        const size_t len = redactor->starts[prefix_hash(redactor, text.data + at)]
+                               ? match_secret_piece(redactor, bytes_from(text, at))
                                : 0;
         if (len == 0) {
             continue;
@@ -240,20 +243,22 @@ static void flag_pieces(struct search *search, const struct form *form)
         if (search->flags == NULL) {
             search->flags = mem_alloc_array(search->line_len, sizeof(bool));
         }
-        flagged = origin_of(form, at) > flagged ? origin_of(form, at) : flagged;
-        for (; flagged < origin_of(form, at + len); flagged++) {
+        flagged = original_offset(form, at) > flagged ? original_offset(form, at) : flagged;
+        for (; flagged < original_offset(form, at + len); flagged++) {
             search->flags[flagged] = true;
         }
     }
 }
 
-static void search_form(struct search *search, const struct form *form, int decodings_left)
+static void search_all_decodings(struct secret_search *search, const struct decoded_line *form,
+                                 int decodings_left)
 {
     static const uint8_t SIGNS[ENCODINGS] = {'\\', '%', '+'};
     const struct bytes text = form->text;
-    flag_pieces(search, form);
-    for (enum encoding encoding = 0; decodings_left > 0 && encoding < ENCODINGS; encoding++) {
-        if ((encoding == ENCODING_FORM && !search->mask->has_space) ||
+    flag_secret_bytes(search, form);
+    for (enum secret_encoding encoding = 0; decodings_left > 0 && encoding < ENCODINGS;
+         encoding++) {
+        if ((encoding == ENCODING_FORM && !search->redactor->has_space) ||
             bytes_find(text, SIGNS[encoding]) == text.len) {
             continue;
         }
@@ -261,25 +266,26 @@ static void search_form(struct search *search, const struct form *form, int deco
         uint32_t *origins = mem_alloc_array(text.len + 1, sizeof(*origins));
         size_t len = 0;
         for (size_t at = 0; at < text.len;) {
-            const struct character c = decode_character(bytes_from(text, at), encoding);
+            const struct decoded_character c = decode_character(bytes_from(text, at), encoding);
             for (size_t i = 0; i < c.len; i++, len++) {
                 decoded[len] = c.bytes[i];
-                origins[len] = (uint32_t)origin_of(form, at);
+                origins[len] = (uint32_t)original_offset(form, at);
             }
             at += c.used;
         }
         origins[len] = (uint32_t)search->line_len;
-        search_form(search, &(struct form){bytes_of(decoded, len), origins}, decodings_left - 1);
+        search_all_decodings(search, &(struct decoded_line){bytes_of(decoded, len), origins},
+                             decodings_left - 1);
         mem_free(decoded);
         mem_free(origins);
     }
 }
 
-bool *mask_find(const struct mask *mask, struct bytes line)
+bool *redactor_find_secrets(const struct secret_redactor *redactor, struct bytes line)
 {
-    struct search search = {.mask = mask, .line_len = line.len};
-    if (mask->count > 0) {
-        search_form(&search, &(struct form){.text = line}, ENCODINGS_NESTED_MAX);
+    struct secret_search search = {.redactor = redactor, .line_len = line.len};
+    if (redactor->count > 0) {
+        search_all_decodings(&search, &(struct decoded_line){.text = line}, ENCODINGS_NESTED_MAX);
     }
     return search.flags;
 }

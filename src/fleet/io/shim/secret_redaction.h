@@ -10,7 +10,7 @@
 
 #include "shim/shim.h"
 
-struct mask {
+struct secret_redactor {
     /* strings to search for, sorted; they point into the values of the secret variables */
     struct bytes *pieces;
     size_t count;
@@ -24,10 +24,11 @@ struct mask {
     bool has_space; /* true if a piece contains a space, which may appear as + in a line */
 };
 
-void mask_init(struct mask *mask, const struct shim_variable *variables, size_t count);
-void mask_done(struct mask *mask);
+void redactor_init(struct secret_redactor *redactor, const struct shim_variable *variables,
+                   size_t count);
+void redactor_done(struct secret_redactor *redactor);
 /* Returns one flag for each byte of the line, true where it is part of a secret; NULL when there is
  * no secret in it. The caller frees the flags. */
-bool *mask_find(const struct mask *mask, struct bytes line);
+bool *redactor_find_secrets(const struct secret_redactor *redactor, struct bytes line);
 
 #endif

@@ -21,7 +21,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define USERS_DIR LIFE_SERVICES_DIR "/users"
+#define USERS_DIR RUNNER_SERVICES_DIR "/users"
 
 enum {
     /* Allocated user IDs start above the ranges of subuid(5) and of systemd's containers
@@ -34,10 +34,10 @@ enum {
 
 /* Reserves the user and group ID `id` for `holder`. Returns ERR_IN_USE if another user, group or
  * service has the ID, or ERR_IO with errno set. */
-static enum err reserve_id(uid_t id, const char *holder)
+static enum err reserve_user_id(uid_t id, const char *holder)
 {
     char path[sizeof(USERS_DIR) + 16];
-    char found[LIFE_TAG_MAX] = "";
+    char found[RUNNER_TAG_MAX] = "";
     (void)snprintf(path, sizeof(path), USERS_DIR "/%u", id);
     if (getpwuid(id) != NULL || getgrgid(id) != NULL) {
         return ERR_IN_USE;
@@ -49,15 +49,15 @@ static enum err reserve_id(uid_t id, const char *holder)
     return strcmp(found, holder) == 0 ? ERR_OK : ERR_IN_USE;
 }
 
-enum err account_take(struct life_user *ret_user, uid_t owner, struct bytes service,
-                      struct err_note *note)
+enum err service_user_allocate(struct instance_user *ret_user, uid_t owner, struct bytes service,
+                               struct err_note *note)
 {
-    char holder[LIFE_TAG_MAX];
-    char name[LIFE_TAG_MAX];
-    if (geteuid() != 0 || !wire_name_is_sound(service) || !state_prepare_services_dir()) {
+    char holder[RUNNER_TAG_MAX];
+    char name[RUNNER_TAG_MAX];
+    if (geteuid() != 0 || !wire_name_is_valid(service) || !state_prepare_services_dir()) {
         return err_note_set(note, ERR_DENIED,
                             "this node can no longer give a service its own user: check that root "
-                            "can write to " LIFE_SERVICES_DIR ", and restart the server");
+                            "can write to " RUNNER_SERVICES_DIR ", and restart the server");
     }
     (void)mkdir(USERS_DIR, 0700);
     (void)snprintf(holder, sizeof(holder), "%u:%.*s", owner, BYTES_PRINT(service));
@@ -66,9 +66,9 @@ enum err account_take(struct life_user *ret_user, uid_t owner, struct bytes serv
     enum err err = ERR_IN_USE;
     for (uint32_t i = 0; i < ID_TRIES && err == ERR_IN_USE; i++) {
         const uid_t id = ID_FIRST + (hash + i) % ID_COUNT;
-        err = reserve_id(id, holder);
+        err = reserve_user_id(id, holder);
         if (err == ERR_OK) {
-            *ret_user = (struct life_user){
+            *ret_user = (struct instance_user){
                 .uid = id, .gid = id, .name = mem_strdup(name), .is_allocated = true};
             return ERR_OK;
         }
@@ -79,7 +79,7 @@ enum err account_take(struct life_user *ret_user, uid_t owner, struct bytes serv
 
 /* Bind-mounts over the file `database` (/etc/passwd or /etc/group) a copy that has `line`
  * appended. */
-static void extend_database(const char *database, const char *tag, const char *line)
+static void extend_account_file(const char *database, const char *tag, const char *line)
 {
     char path[PATH_MAX];
     struct buf text;
@@ -93,33 +93,33 @@ static void extend_database(const char *database, const char *tag, const char *l
         (void)mount(path, database, NULL, MS_BIND, NULL);
     }
     (void)unlink(path);
-    wire_close(&fd);
+    wire_close_fd(&fd);
     buf_done(&text);
 }
 
-void account_publish(const struct life_setting *setting)
+void service_user_add_to_passwd(const struct instance_context *context)
 {
-    const struct life_user *user = &setting->user;
-    char line[2 * LIFE_TAG_MAX + 128];
+    const struct instance_user *user = &context->user;
+    char line[2 * RUNNER_TAG_MAX + 128];
     (void)snprintf(line, sizeof(line), "%s:x:%u:%u::%s:/bin/sh", user->name, user->uid, user->gid,
-                   setting->state != NULL ? setting->state : "/");
-    extend_database("/etc/passwd", setting->tag, line);
+                   context->state != NULL ? context->state : "/");
+    extend_account_file("/etc/passwd", context->tag, line);
     (void)snprintf(line, sizeof(line), "%s:x:%u:", user->name, user->gid);
-    extend_database("/etc/group", setting->tag, line);
+    extend_account_file("/etc/group", context->tag, line);
 }
 
 /* Tests the steps that running a service as its own user requires. These include mounting, which an
  * instance needs to reach its release's files. Call it only in a child process that exits
  * afterwards. */
-static enum wire_isolation try_isolation(void)
+static enum wire_isolation_support try_isolation(void)
 {
-    static struct life_setting setting;
+    static struct instance_context context;
     if (!state_prepare_services_dir()) {
         return WIRE_ISOLATION_NO_DIRECTORY;
     }
-    setting.spec.dir = BYTES_LITERAL(LIFE_SERVICES_DIR);
-    setting.dir = open(LIFE_SERVICES_DIR, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (!view_make(&setting) || !view_enter(&setting)) {
+    context.spec.dir = BYTES_LITERAL(RUNNER_SERVICES_DIR);
+    context.dir = open(RUNNER_SERVICES_DIR, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (!mount_namespace_create(&context) || !mount_namespace_enter(&context)) {
         return WIRE_ISOLATION_NO_MOUNTS;
     }
     const uid_t id = ID_FIRST;
@@ -128,7 +128,7 @@ static enum wire_isolation try_isolation(void)
                : WIRE_ISOLATION_NO_IDS;
 }
 
-enum wire_isolation account_probe(void)
+enum wire_isolation_support service_user_test_isolation(void)
 {
     int status = 0;
     pid_t child = fork();
@@ -136,6 +136,6 @@ enum wire_isolation account_probe(void)
         _exit((int)try_isolation());
     }
     return child > 0 && waitpid(child, &status, 0) == child && WIFEXITED(status)
-               ? (enum wire_isolation)WEXITSTATUS(status)
+               ? (enum wire_isolation_support)WEXITSTATUS(status)
                : WIRE_ISOLATION_UNKNOWN;
 }

@@ -54,81 +54,83 @@ static void remove_shim_file(const struct shim *shim, const char *ending)
     (void)unlinkat(shim->shims->dir, file, 0);
 }
 
-static struct shim *add_shim(struct shims *shims, struct bytes name)
+static struct shim *add_shim(struct shim_manager *shims, struct bytes name)
 {
     struct shim *shim = mem_alloc(sizeof(*shim));
     shim->shims = shims;
     shim->state_lock = -1;
     memcpy(shim->name, name.data, name.len);
-    buf_init(&shim->memo, 2 * (size_t)SHIM_MEMO_MAX);
+    buf_init(&shim->metadata, 2 * (size_t)SHIM_METADATA_MAX);
     buf_init(&shim->text, SHIM_TEXT_MAX);
     list_push_back(&shims->all, &shim->in_all);
-    link_work_soon(shim);
+    link_schedule_io(shim);
     return shim;
 }
 
 static void free_shim(struct shim *shim)
 {
-    link_drop(&shim->link);
+    link_close(&shim->link);
     loop_timer_cancel(shim->shims->cfg.loop, &shim->timer);
     wire_fds_close(&shim->request);
-    wire_close(&shim->state_lock);
+    wire_close_fd(&shim->state_lock);
     for (int i = 0; i < SHIM_PROBES; i++) {
-        mem_free(shim->asked[i].command);
+        mem_free(shim->probes[i].command);
     }
     list_remove(&shim->in_all);
-    buf_done(&shim->memo);
+    buf_done(&shim->metadata);
     buf_done(&shim->text);
     mem_free(shim);
 }
 
-void shim_forget(struct shim *shim)
+void shim_remove(struct shim *shim)
 {
     remove_shim_file(shim, CLIENT_SPOOL);
     remove_shim_file(shim, CLIENT_LISTENER);
-    remove_shim_file(shim, CLIENT_MEMO);
-    if ((shim->lacks & ~shim->shims->lacks) != 0) {
-        link_call_soon(shim->shims);
+    remove_shim_file(shim, CLIENT_METADATA);
+    if ((shim->missing_features & ~shim->shims->missing_features) != 0) {
+        link_schedule_callback(shim->shims);
     }
     free_shim(shim);
 }
 
 /* ---- all shims of a directory ---------------------------------------------------------------- */
 
-static enum err shims_failed(const struct shims *shims, struct err_note *note)
+static enum err shims_errno_error(const struct shim_manager *shims, struct err_note *note)
 {
     int cause = errno;
     return err_note_set(note, err_from_errno(cause), "%s: %s", shims->path, strerrordesc_np(cause));
 }
 
-static enum err find_shim(struct shims *shims, struct bytes file, struct err_note *note)
+static enum err adopt_existing_shim(struct shim_manager *shims, struct bytes file,
+                                    struct err_note *note)
 {
-    size_t ending = strlen(CLIENT_MEMO);
+    size_t ending = strlen(CLIENT_METADATA);
     struct bytes name = {file.data, file.len > ending ? file.len - ending : 0};
-    if (!wire_name_is_sound(name) || !bytes_eq_str(bytes_from(file, name.len), CLIENT_MEMO)) {
+    if (!wire_name_is_valid(name) || !bytes_eq_str(bytes_from(file, name.len), CLIENT_METADATA)) {
         return ERR_OK;
     }
     struct shim *shim = add_shim(shims, name);
     shim->is_found = true;
-    int fd = client_open_file(shim, CLIENT_MEMO, O_RDONLY);
-    enum err err = fd < 0 ? shims_failed(shims, note) : file_read_fd(fd, &shim->memo, note);
-    wire_close(&fd);
-    /* Connect immediately, because a shim notices shim_forget only when a connection closes. */
+    int fd = client_open_file(shim, CLIENT_METADATA, O_RDONLY);
+    enum err err =
+        fd < 0 ? shims_errno_error(shims, note) : file_read_fd(fd, &shim->metadata, note);
+    wire_close_fd(&fd);
+    /* Connect immediately, because a shim notices shim_remove only when a connection closes. */
     (void)link_connect(shim);
     return err;
 }
 
-static enum err find_shims(struct shims *shims, struct err_note *note)
+static enum err adopt_existing_shims(struct shim_manager *shims, struct err_note *note)
 {
     shims->dir = open(shims->path, DIR_FLAGS);
     DIR *dir = shims->dir < 0 ? NULL : opendir(shims->path);
     if (dir == NULL) {
-        return errno == ENOENT ? ERR_OK : shims_failed(shims, note);
+        return errno == ENOENT ? ERR_OK : shims_errno_error(shims, note);
     }
     enum err err = ERR_OK;
     const struct dirent *entry = NULL;
     while (err == ERR_OK && (entry = readdir(dir)) != NULL) {
-        err = find_shim(shims, bytes_of_str(entry->d_name), note);
+        err = adopt_existing_shim(shims, bytes_of_str(entry->d_name), note);
     }
     (void)closedir(dir);
     return err;
@@ -139,64 +141,67 @@ static void on_failed_shims_closed(void *self)
     (void)self;
 }
 
-enum err shims_open(const struct shims_cfg *cfg, struct shims **ret_shims, struct err_note *note)
+enum err shims_open(const struct shim_manager_cfg *cfg, struct shim_manager **ret_shims,
+                    struct err_note *note)
 {
-    struct shims *shims = mem_alloc(sizeof(*shims));
+    struct shim_manager *shims = mem_alloc(sizeof(*shims));
     shims->cfg = *cfg;
     shims->path = mem_strdup(cfg->dir);
     list_init(&shims->all);
-    enum err err = find_shims(shims, note);
+    enum err err = adopt_existing_shims(shims, note);
     if (err == ERR_OK && cfg->spawner->fd >= 0) {
-        err = link_spawner(shims, note);
+        err = link_connect_spawner(shims, note);
     }
     if (err != ERR_OK) {
         shims_close(shims, on_failed_shims_closed);
         return err;
     }
     if (shims_warning(shims).len > 0) {
-        link_call_soon(shims);
+        link_schedule_callback(shims);
     }
     *ret_shims = shims;
     return ERR_OK;
 }
 
-void shims_close(struct shims *shims, void (*on_closed)(void *self))
+void shims_close(struct shim_manager *shims, void (*on_closed)(void *self))
 {
     LIST_FOREACH_SAFE (link, after, &shims->all) {
         free_shim(CONTAINER_OF(link, struct shim, in_all));
     }
-    link_drop(&shims->spawner);
+    link_close(&shims->spawner);
     shims->on_closed = on_closed;
-    link_call_soon(shims);
+    link_schedule_callback(shims);
 }
 
-struct shim *shims_next(struct shims *shims, struct shim *after)
+struct shim *shims_next(struct shim_manager *shims, struct shim *after)
 {
     struct list *next = after == NULL ? shims->all.next : after->in_all.next;
     return next == &shims->all ? NULL : CONTAINER_OF(next, struct shim, in_all);
 }
 
-struct bytes shims_warning(struct shims *shims)
+struct bytes shims_warning(struct shim_manager *shims)
 {
-    uint32_t lacks = shims->lacks;
+    uint32_t missing = shims->missing_features;
     LIST_FOREACH (link, &shims->all) {
-        lacks |= CONTAINER_OF(link, struct shim, in_all)->lacks;
+        missing |= CONTAINER_OF(link, struct shim, in_all)->missing_features;
     }
-    bool of_cgroups = (lacks & (WIRE_LACKS_FREEZER | WIRE_LACKS_MEMORY | WIRE_LACKS_CPU)) != 0;
+    bool of_cgroups =
+        (missing & (WIRE_MISSING_FREEZER | WIRE_MISSING_MEMORY | WIRE_MISSING_CPU)) != 0;
     const char *const parts[] = {
         spawner_warning(shims->cfg.spawner),
         of_cgroups
             ? "instances run without cgroups (the server cannot create cgroups with the memory, "
               "cpu and pids controllers: see flotilla doctor, then restart the instances)"
             : "",
-        (lacks & WIRE_LACKS_MEMORY) != 0 ? "limit.memory is only a per-process rlimit" : "",
-        (lacks & WIRE_LACKS_CPU) != 0 ? "CPU and pids limits are not enforced" : "",
-        (lacks & WIRE_LACKS_MOUNTS) != 0 ? "the server cannot mount (CAP_SYS_ADMIN): no private "
-                                           "/tmp, and releases are not read-only"
-                                         : "",
-        (lacks & WIRE_LACKS_STATE) != 0 ? "$STATE_DIRECTORY cannot be created: check the free "
-                                          "space and permissions of /var/lib/flotilla-services"
-                                        : ""};
+        (missing & WIRE_MISSING_MEMORY) != 0 ? "limit.memory is only a per-process rlimit" : "",
+        (missing & WIRE_MISSING_CPU) != 0 ? "CPU and pids limits are not enforced" : "",
+        (missing & WIRE_MISSING_MOUNTS) != 0
+            ? "the server cannot mount (CAP_SYS_ADMIN): no private "
+              "/tmp, and releases are not read-only"
+            : "",
+        (missing & WIRE_MISSING_STATE) != 0 ? "$STATE_DIRECTORY cannot be created: check the free "
+                                              "space and permissions of /var/lib/flotilla-services"
+                                            : ""};
     size_t len = 0;
     for (size_t i = 0; i < COUNT_OF(parts); i++) {
         if (parts[i][0] != '\0') {
@@ -210,7 +215,7 @@ struct bytes shims_warning(struct shims *shims)
 
 /* ---- starting -------------------------------------------------------------------------------- */
 
-static bool write_whole(int fd, struct bytes bytes)
+static bool write_all_bytes(int fd, struct bytes bytes)
 {
     errno = ENOSPC;
     return bytes.len == 0 || pwrite(fd, bytes.data, bytes.len, 0) == (ssize_t)bytes.len;
@@ -226,10 +231,10 @@ static bool add_to_request(struct shim *shim, int fd)
     return fd >= 0;
 }
 
-/* Opens the descriptors of the START request, in the order of enum wire_fd, and connects to the new
- * shim's socket. Returns false and sets errno on failure. */
-static bool make_request(struct shim *shim, const struct shim_spec *spec, struct bytes encoded,
-                         const char *dir)
+/* Opens the descriptors of the START request, in the order of enum wire_start_fd, and connects to
+ * the new shim's socket. Returns false and sets errno on failure. */
+static bool prepare_start_request(struct shim *shim, const struct shim_spec *spec,
+                                  struct bytes encoded, const char *dir)
 {
     const int *fds = shim->request.fds;
     struct sockaddr_un addr;
@@ -245,46 +250,48 @@ static bool make_request(struct shim *shim, const struct shim_spec *spec, struct
     for (size_t i = 0; i < spec->socket_count; i++) {
         ok = ok && add_to_request(shim, fcntl(spec->sockets[i].fd, F_DUPFD_CLOEXEC, 0));
     }
-    return ok && write_whole(fds[WIRE_FD_SPEC], encoded) &&
+    return ok && write_all_bytes(fds[WIRE_FD_SPEC], encoded) &&
            fchmod(fds[WIRE_FD_LISTENER], 0600) == 0 &&
            bind(fds[WIRE_FD_LISTENER], (const struct sockaddr *)&addr, sizeof(addr)) == 0 &&
            listen(fds[WIRE_FD_LISTENER], LISTENER_WAITING_MAX) == 0 && link_connect(shim);
 }
 
-static enum err make_shim(struct shims *shims, const struct shim_spec *spec, struct bytes encoded,
-                          const char *dir, struct shim **ret_shim, struct err_note *note)
+static enum err make_shim(struct shim_manager *shims, const struct shim_spec *spec,
+                          struct bytes encoded, const char *dir, struct shim **ret_shim,
+                          struct err_note *note)
 {
     if (shims->dir < 0) {
         bool is_there = mkdir(shims->path, 0700) == 0 || errno == EEXIST;
         shims->dir = is_there ? open(shims->path, DIR_FLAGS) : -1;
         if (shims->dir < 0) {
-            return shims_failed(shims, note);
+            return shims_errno_error(shims, note);
         }
     }
     struct shim *shim = add_shim(shims, spec->name);
-    enum err err = buf_append(&shim->memo, spec->memo);
+    enum err err = buf_append(&shim->metadata, spec->metadata);
     CHECK(err == ERR_OK);
-    int memo = client_open_file(shim, CLIENT_MEMO, O_WRONLY | O_CREAT | O_EXCL);
-    if (memo < 0) {
+    int metadata = client_open_file(shim, CLIENT_METADATA, O_WRONLY | O_CREAT | O_EXCL);
+    if (metadata < 0) {
         err = errno == EEXIST ? err_note_set(note, ERR_EXISTS, "%s already has a shim", shim->name)
-                              : shims_failed(shims, note);
+                              : shims_errno_error(shims, note);
         free_shim(shim);
         return err;
     }
-    if (write_whole(memo, spec->memo) && make_request(shim, spec, encoded, dir)) {
+    if (write_all_bytes(metadata, spec->metadata) &&
+        prepare_start_request(shim, spec, encoded, dir)) {
         *ret_shim = shim;
     } else {
-        err = shims_failed(shims, note);
-        shim_forget(shim);
+        err = shims_errno_error(shims, note);
+        shim_remove(shim);
     }
-    (void)close(memo);
+    (void)close(metadata);
     return err;
 }
 
 /* Rejects a spec that a shim cannot decode, or whose environment execve(2) would reject. */
 static enum err check_spec(const struct shim_spec *spec, struct err_note *note)
 {
-    if (!wire_name_is_sound(spec->name) || spec->memo.len > SHIM_MEMO_MAX ||
+    if (!wire_name_is_valid(spec->name) || spec->metadata.len > SHIM_METADATA_MAX ||
         spec->socket_count > SHIM_SOCKETS_MAX || spec->command.len > SHIM_STRING_MAX ||
         spec->user.len > NAME_MAX) {
         return err_note_set(
@@ -312,14 +319,14 @@ static enum err check_spec(const struct shim_spec *spec, struct err_note *note)
         }
         total += size + sizeof(char *);
     }
-    const long most = sysconf(_SC_ARG_MAX);
-    return most < 0 || total < (size_t)most
+    const long max = sysconf(_SC_ARG_MAX);
+    return max < 0 || total < (size_t)max
                ? ERR_OK
                : err_note_set(
                      note, ERR_BAD_INPUT,
                      "the command and its environment have %zu bytes, and this node's limit "
                      "(getconf ARG_MAX) is %ld: provide large secrets under files instead",
-                     total, most);
+                     total, max);
 }
 
 static enum err make_mount_point(int dir, struct bytes path, struct err_note *note)
@@ -327,7 +334,7 @@ static enum err make_mount_point(int dir, struct bytes path, struct err_note *no
     int fd = writable_open(dir, path, true);
     const int cause = errno;
     if (fd >= 0) {
-        wire_close(&fd);
+        wire_close_fd(&fd);
         return ERR_OK;
     }
     return cause == ENOTDIR || cause == ELOOP
@@ -352,12 +359,12 @@ static enum err make_mount_points(const struct shim_spec *spec, const char *rele
     for (size_t i = 0; i < spec->volume_count && err == ERR_OK; i++) {
         err = make_mount_point(dir, spec->volumes[i].target, note);
     }
-    wire_close(&dir);
+    wire_close_fd(&dir);
     return err;
 }
 
-enum err shim_start(struct shims *shims, const struct shim_spec *spec, struct shim **ret_shim,
-                    struct err_note *note)
+enum err shim_start(struct shim_manager *shims, const struct shim_spec *spec,
+                    struct shim **ret_shim, struct err_note *note)
 {
     char given[PATH_MAX];
     char dir[PATH_MAX] = "/";
@@ -380,7 +387,7 @@ enum err shim_start(struct shims *shims, const struct shim_spec *spec, struct sh
     buf_init(&encoded, WIRE_SPEC_MAX);
     enum err err =
         wire_spec_encode(&real, &encoded) == ERR_OK
-            ? link_spawner(shims, note)
+            ? link_connect_spawner(shims, note)
             : err_note_set(
                   note, ERR_BAD_INPUT,
                   "the environment is too large: the limit is %d bytes, including the command",
@@ -399,9 +406,9 @@ struct bytes shim_name(const struct shim *shim)
     return bytes_of_str(shim->name);
 }
 
-struct bytes shim_memo(const struct shim *shim)
+struct bytes shim_get_metadata(const struct shim *shim)
 {
-    return buf_bytes(&shim->memo);
+    return buf_bytes(&shim->metadata);
 }
 
 const struct shim_status *shim_status(const struct shim *shim)
@@ -419,78 +426,78 @@ void *shim_owner(const struct shim *shim)
     return shim->owner;
 }
 
-static struct wire_wishes *new_wishes(struct shim *shim)
+static struct wire_control *edit_control(struct shim *shim)
 {
-    shim->has_wishes = true;
-    link_work_soon(shim);
-    return &shim->wishes;
+    shim->is_control_dirty = true;
+    link_schedule_io(shim);
+    return &shim->control;
 }
 
 void shim_stop(struct shim *shim)
 {
-    new_wishes(shim)->stop = true;
+    edit_control(shim)->stop = true;
 }
 
-void shim_fail(struct shim *shim, enum shim_cause cause)
+void shim_fail_run(struct shim *shim, enum shim_exit_cause cause)
 {
-    new_wishes(shim)->fail = shim->status.starts;
-    shim->wishes.cause = cause;
+    edit_control(shim)->fail = shim->status.starts;
+    shim->control.cause = cause;
 }
 
-void shim_renew(struct shim *shim, clk_ns from)
+void shim_renew_lease(struct shim *shim, clk_ns from)
 {
-    if (from > shim->wishes.lease_from) {
-        new_wishes(shim)->lease_from = from;
+    if (from > shim->control.lease_from) {
+        edit_control(shim)->lease_from = from;
     }
 }
 
-void shim_ask(struct shim *shim)
+void shim_request_status(struct shim *shim)
 {
-    new_wishes(shim)->ask = shim_clock();
+    edit_control(shim)->status_request = shim_boot_clock();
 }
 
-void shim_measure(struct shim *shim)
+void shim_measure_usage(struct shim *shim)
 {
-    new_wishes(shim)->measure = shim_clock();
+    edit_control(shim)->measure = shim_boot_clock();
 }
 
-void shim_probe(struct shim *shim, uint32_t probe, struct bytes command, clk_ns timeout)
+void shim_run_probe(struct shim *shim, uint32_t probe, struct bytes command, clk_ns timeout)
 {
     CHECK(probe < SHIM_PROBES && command.len <= SHIM_PROBE_MAX);
-    struct shim_asked *asked = &shim->asked[probe];
-    mem_free(asked->command);
-    asked->command = mem_dup_bytes(command);
-    asked->is_sent = false;
-    asked->probe = (struct wire_probe){.probe = probe,
-                                       .serial = asked->probe.serial + 1,
-                                       .run = shim->status.starts,
-                                       .timeout = timeout,
-                                       .text = bytes_of(asked->command, command.len)};
-    link_work_soon(shim);
+    struct pending_probe *pending = &shim->probes[probe];
+    mem_free(pending->command);
+    pending->command = mem_dup_bytes(command);
+    pending->is_sent = false;
+    pending->probe = (struct wire_probe){.probe = probe,
+                                         .serial = pending->probe.serial + 1,
+                                         .run = shim->status.starts,
+                                         .timeout = timeout,
+                                         .text = bytes_of(pending->command, command.len)};
+    link_schedule_io(shim);
 }
 
 /* If the reader has reached the end of the spool, notifies the shim, so that the shim reports
  * further output. Returns `offset`. */
-static uint64_t tell_read(struct shim *shim, uint64_t offset)
+static uint64_t report_read_offset(struct shim *shim, uint64_t offset)
 {
-    if (offset >= shim->status.spooled && offset > shim->wishes.read) {
-        new_wishes(shim)->read = offset;
+    if (offset >= shim->status.spooled && offset > shim->control.read) {
+        edit_control(shim)->read = offset;
     }
     return offset;
 }
 
-uint64_t shim_read(struct shim *shim, uint64_t from, shim_line_fn *visit, void *context)
+uint64_t shim_read_output(struct shim *shim, uint64_t from, shim_line_fn *visit, void *context)
 {
     const struct shim_status *status = &shim->status;
     from = from > status->acknowledged ? from : status->acknowledged;
     if (from >= status->spooled) {
-        return tell_read(shim, from);
+        return report_read_offset(shim, from);
     }
     struct spool spool;
     int fd = client_open_file(shim, CLIENT_SPOOL, O_RDONLY);
     if (fd < 0 && errno != ENOENT) {
-        shim->has_news = true;
-        link_work_later(shim);
+        shim->has_status_change = true;
+        link_schedule_retry(shim);
         return from;
     }
     if (fd >= 0 && spool_load(&spool, fd)) {
@@ -499,22 +506,22 @@ uint64_t shim_read(struct shim *shim, uint64_t from, shim_line_fn *visit, void *
     } else {
         from = status->spooled;
     }
-    wire_close(&fd);
-    return tell_read(shim, from);
+    wire_close_fd(&fd);
+    return report_read_offset(shim, from);
 }
 
-void shim_acknowledge(struct shim *shim, uint64_t offset)
+void shim_acknowledge_output(struct shim *shim, uint64_t offset)
 {
     CHECK(offset <= shim->status.spooled);
     if (offset <= shim->status.acknowledged) {
         return;
     }
     shim->status.acknowledged = offset;
-    new_wishes(shim)->acknowledged = offset;
+    edit_control(shim)->acknowledged = offset;
     struct spool spool;
-    int fd = shim->is_swept ? client_open_file(shim, CLIENT_SPOOL, O_RDWR) : -1;
+    int fd = shim->is_cleaned_up ? client_open_file(shim, CLIENT_SPOOL, O_RDWR) : -1;
     if (fd >= 0 && spool_load(&spool, fd)) {
         spool_acknowledge(&spool, offset);
     }
-    wire_close(&fd);
+    wire_close_fd(&fd);
 }

@@ -12,7 +12,7 @@
  *   1. A status is a state, not an event: intermediate statuses may be skipped, but the latest is
  *      always delivered.
  *   2. Outside RUNNING and STOPPING the instance has no processes. In OPENING this is unknown.
- *   3. No callback runs inside a call to this module, or after shim_forget or shims_close. A
+ *   3. No callback runs inside a call to this module, or after shim_remove or shims_close. A
  *      callback may call any function of this module. */
 #ifndef SHIM_SHIM_H
 #define SHIM_SHIM_H
@@ -25,7 +25,7 @@
 enum {
     /* maximum length of a shim's name, which consists of a-z, 0-9, "-" and "." */
     SHIM_NAME_MAX = 80,
-    SHIM_MEMO_MAX = 4096,
+    SHIM_METADATA_MAX = 4096,
     SHIM_SOCKETS_MAX = 64,
     SHIM_PROBES = 2,
     SHIM_PROBE_MAX = 8192, /* bytes of a probe's command; shims of all versions have this limit */
@@ -37,13 +37,13 @@ enum {
     SHIM_SPOOL_BYTES = 64 * 1024 * 1024
 };
 
-enum shim_when {
+enum shim_restart_policy {
     SHIM_ALWAYS,
     SHIM_ON_FAILURE,
     SHIM_NEVER
 };
 
-enum shim_form {
+enum shim_variable_kind {
     SHIM_PLAIN,
     SHIM_SECRET, /* the value is masked in all output */
     /* also masked; the variable holds the path of an in-memory file that contains the value */
@@ -53,7 +53,7 @@ enum shim_form {
 struct shim_variable {
     struct bytes name;
     struct bytes value;
-    enum shim_form form;
+    enum shim_variable_kind form;
 };
 
 struct shim_socket {
@@ -74,7 +74,7 @@ struct shim_spec {
     struct bytes name; /* the shim's name, unique in the shims' directory */
     /* caller's data, available again after a server restart; stored on disk, so it must hold no
      * secrets */
-    struct bytes memo;
+    struct bytes metadata;
     struct bytes command; /* command line, run with /bin/sh -c */
     struct bytes user;    /* user to run as; if empty, `service` determines the user */
     /* If `user` is empty, the instance runs as the user that is allocated for this service, which
@@ -94,7 +94,7 @@ struct shim_spec {
     const struct shim_socket *sockets;
     size_t socket_count;
     struct cgroup_limits limits;
-    enum shim_when when; /* restart policy */
+    enum shim_restart_policy when; /* restart policy */
     struct backoff_budget budget;
     int stop_signal;
     clk_ns grace;   /* time between `stop_signal` and SIGKILL */
@@ -104,9 +104,9 @@ struct shim_spec {
      * 0 disables the watchdog */
     clk_ns watchdog;
     /* Lease duration of an exclusive instance; 0 if the instance needs no lease. The instance runs
-     * for at most this long after the time given to the last shim_renew. It gets the stop signal
-     * `grace` before the lease expires, but at most half the lease before. If the shim runs as
-     * root, the instance's processes get their own PID namespace (pid_namespaces(7)). */
+     * for at most this long after the time given to the last shim_renew_lease. It gets the stop
+     * signal `grace` before the lease expires, but at most half the lease before. If the shim runs
+     * as root, the instance's processes get their own PID namespace (pid_namespaces(7)). */
     clk_ns lease;
     uint64_t spool_bytes; /* size of the output spool; 0 selects SHIM_SPOOL_BYTES */
 
@@ -125,7 +125,7 @@ struct shim_spec {
     bool volumes_in_data;       /* true if the volumes are in the data directory */
 };
 
-/* The state of a shim's instance. These values, like those of enum shim_cause, are exchanged
+/* The state of a shim's instance. These values, like those of enum shim_exit_cause, are exchanged
  * between different versions of Flotilla and must not change. */
 enum shim_state {
     SHIM_OPENING, /* the shim has not reported yet; the rest of the status is 0 */
@@ -133,7 +133,7 @@ enum shim_state {
     SHIM_RUNNING,
     SHIM_STOPPING,
     SHIM_BACKING_OFF,
-    /* The following states are final and last until shim_forget. Output can still be read in
+    /* The following states are final and last until shim_remove. Output can still be read in
      * them. */
     SHIM_ENDED, /* the instance was stopped, or its restart policy does not restart it */
     /* the restart budget is exhausted or the instance cannot be started; see the status's `text` */
@@ -141,7 +141,7 @@ enum shim_state {
     SHIM_LOST /* the shim has died, possibly in a crash of the machine */
 };
 
-enum shim_cause {
+enum shim_exit_cause {
     SHIM_NOT_ENDED,
     SHIM_EXITED,
     SHIM_SIGNALED,
@@ -154,46 +154,48 @@ enum shim_cause {
 struct shim_status {
     enum shim_state state;
     uint32_t shim_pid;
-    uint32_t pid;          /* PID of the main process; valid in RUNNING and STOPPING */
-    uint32_t starts;       /* number of starts so far; also identifies the current run */
-    uint32_t restarts;     /* number of restarts that the instance itself caused */
-    clk_ns started;        /* shim_clock time at which the last run started */
-    bool ready;            /* true if the current run has sent READY=1 */
-    enum shim_cause cause; /* why the last run ended */
-    uint32_t exit_code;    /* exit code of the last run, or the signal that ended it */
-    uint64_t spooled;      /* spool offset just past the last output line */
-    uint64_t acknowledged; /* spool offset of the first line that is still kept */
+    uint32_t pid;               /* PID of the main process; valid in RUNNING and STOPPING */
+    uint32_t starts;            /* number of starts so far; also identifies the current run */
+    uint32_t restarts;          /* number of restarts that the instance itself caused */
+    clk_ns started;             /* shim_boot_clock time at which the last run started */
+    bool ready;                 /* true if the current run has sent READY=1 */
+    enum shim_exit_cause cause; /* why the last run ended */
+    uint32_t exit_code;         /* exit code of the last run, or the signal that ended it */
+    uint64_t spooled;           /* spool offset just past the last output line */
+    uint64_t acknowledged;      /* spool offset of the first line that is still kept */
     uint64_t dropped; /* number of lines dropped so far because the spool or the disk was full */
-    clk_ns answered;  /* shim_clock time at which the shim received the last shim_ask */
-    clk_ns measured;  /* shim_clock time at which `cpu` and `memory` were measured; 0 if never */
-    clk_ns cpu;       /* total CPU time of all runs */
-    uint64_t memory;  /* memory use in bytes */
-    bool can_exec;    /* false for a shim from before shim_exec */
+    /* shim_boot_clock time at which the shim received the last shim_request_status */
+    clk_ns answered;
+    /* shim_boot_clock time at which `cpu` and `memory` were measured; 0 if never */
+    clk_ns measured;
+    clk_ns cpu;      /* total CPU time of all runs */
+    uint64_t memory; /* memory use in bytes */
+    bool can_exec;   /* false for a shim from before shim_exec */
     /* Set while the instance has no processes: the reason why it cannot start, or the tail of the
      * last run's output. */
     struct bytes text;
 };
 
-struct shim_probed {
+struct shim_probe_result {
     uint32_t probe;
     bool passed;
     /* tail of the probe's output, or the reason for the failure if there was no output */
     struct bytes text;
 };
 
-struct shims;
+struct shim_manager;
 struct shim;
 struct spawner;
 
-struct shims_cfg {
+struct shim_manager_cfg {
     struct loop *loop;
     /* the shims' directory, DATA/shims, which the first shim_start creates; the string is copied */
     const char *dir;
     struct spawner *spawner; /* borrowed exclusively until on_closed is called */
     /* Called when a shim's status has changed. If only `spooled` has changed, it is called once,
-     * and not again until shim_read has reached the end of the spool. */
+     * and not again until shim_read_output has reached the end of the spool. */
     void (*on_change)(void *self, struct shim *shim);
-    void (*on_probed)(void *self, struct shim *shim, const struct shim_probed *probed);
+    void (*on_probed)(void *self, struct shim *shim, const struct shim_probe_result *probed);
     /* called when the text of shims_warning may have changed, including its initial value */
     void (*on_warning)(void *self);
     void *self;
@@ -202,36 +204,36 @@ struct shims_cfg {
 /* Opens the shims' directory and reconnects to all shims in it. They start in SHIM_OPENING, and
  * on_change is called for each. Costs nothing if there are no shims. Errors: ERR_DENIED, ERR_FULL,
  * ERR_IO. */
-ERR_CHECKED enum err shims_open(const struct shims_cfg *cfg, struct shims **ret_shims,
+ERR_CHECKED enum err shims_open(const struct shim_manager_cfg *cfg, struct shim_manager **ret_shims,
                                 struct err_note *note);
 /* Frees `shims` and every struct shim; the shim processes keep running. on_closed(self) is the last
  * callback. */
-void shims_close(struct shims *shims, void (*on_closed)(void *self));
+void shims_close(struct shim_manager *shims, void (*on_closed)(void *self));
 /* Returns the shim that follows `after`, or the first shim if `after` is NULL. Returns NULL if
  * there are no more. */
-struct shim *shims_next(struct shims *shims, struct shim *after);
+struct shim *shims_next(struct shim_manager *shims, struct shim *after);
 /* Returns a warning for the operator about features that this node cannot provide to instances;
  * empty if none are known. Missing cgroup support is known only once a shim has started. The text
  * is valid until control returns to the event loop. */
-struct bytes shims_warning(struct shims *shims);
+struct bytes shims_warning(struct shim_manager *shims);
 
 /* Returns a non-blocking connection to the router (network/router.h), or -1. If no router runs, one
  * is started if `is_needed`, or if a previous router has left its table behind. */
-int shims_router_connect(struct shims *shims, bool is_needed);
+int shims_router_connect(struct shim_manager *shims, bool is_needed);
 
 /* Starts a shim for `spec`. Failures inside the shim, such as an unknown or forbidden user, are
  * reported later as SHIM_GIVEN_UP. Errors: ERR_EXISTS if the name is taken, ERR_NOT_FOUND if
  * `spec->dir` is missing, ERR_BAD_INPUT, ERR_FULL, ERR_NO_SPACE, ERR_IO. */
-ERR_CHECKED enum err shim_start(struct shims *shims, const struct shim_spec *spec,
+ERR_CHECKED enum err shim_start(struct shim_manager *shims, const struct shim_spec *spec,
                                 struct shim **ret_shim, struct err_note *note);
 /* Makes the shim exit, after stopping the instance if necessary. Deletes the shim's files,
  * including unread output, and frees `shim`. */
-void shim_forget(struct shim *shim);
+void shim_remove(struct shim *shim);
 
-/* Accessors whose results are valid until shim_forget. After a crash of the machine, the metadata
+/* Accessors whose results are valid until shim_remove. After a crash of the machine, the metadata
  * (the caller's data from the spec) may be empty. */
 struct bytes shim_name(const struct shim *shim);
-struct bytes shim_memo(const struct shim *shim);
+struct bytes shim_get_metadata(const struct shim *shim);
 const struct shim_status *shim_status(const struct shim *shim);
 /* Set and get an opaque pointer that the caller attaches to the shim. The pointer is initially
  * NULL. */
@@ -240,7 +242,7 @@ void *shim_owner(const struct shim *shim);
 
 /* Returns CLOCK_BOOTTIME, which keeps running while the machine is suspended and is the same for
  * all processes on the machine. */
-clk_ns shim_clock(void);
+clk_ns shim_boot_clock(void);
 
 /* The following requests to a shim may be made in any state, and may be repeated. */
 
@@ -249,21 +251,21 @@ clk_ns shim_clock(void);
 void shim_stop(struct shim *shim);
 /* Ends the run that the current status shows, with the same signals as shim_stop, and counts that
  * as a failure with `cause`. */
-void shim_fail(struct shim *shim, enum shim_cause cause);
-/* Renews the instance's lease, counting from the shim_clock time `from`. An instance in
+void shim_fail_run(struct shim *shim, enum shim_exit_cause cause);
+/* Renews the instance's lease, counting from the shim_boot_clock time `from`. An instance in
  * SHIM_UNLEASED starts. */
-void shim_renew(struct shim *shim, clk_ns from);
+void shim_renew_lease(struct shim *shim, clk_ns from);
 /* Requests a fresh status. on_change is then called with a status whose contents and `answered`
  * time are newer than this call. */
-void shim_ask(struct shim *shim);
+void shim_request_status(struct shim *shim);
 /* Requests a measurement of resource usage. on_change is then called with new values of `measured`,
  * `cpu` and `memory`. */
-void shim_measure(struct shim *shim);
+void shim_measure_usage(struct shim *shim);
 /* Runs a health probe command in the same environment as the instance. `probe` must be below
  * SHIM_PROBES. on_probed is called once, unless the run ends or the same probe is requested again
  * first. Does nothing unless the state is SHIM_RUNNING. For a container, `command` may also be a
  * list of words that each end with a zero byte, which runs without a shell. */
-void shim_probe(struct shim *shim, uint32_t probe, struct bytes command, clk_ns timeout);
+void shim_run_probe(struct shim *shim, uint32_t probe, struct bytes command, clk_ns timeout);
 /* Asks the shim to serve an exec session (exec.h) on `socket`, which is borrowed. Errors: ERR_FULL,
  * ERR_CLOSED. */
 ERR_CHECKED enum err shim_exec(struct shim *shim, int socket);
@@ -286,8 +288,9 @@ struct shim_volume_job {
  * descriptor for a backup or a restore, otherwise -1; the caller keeps it. The caller owns
  * `*ret_fd`, which becomes readable when the job has ended. Errors: ERR_FULL, ERR_CLOSED,
  * ERR_IO. */
-ERR_CHECKED enum err shims_volume_job(struct shims *shims, const struct shim_volume_job *job,
-                                      int archive, int *ret_fd, struct err_note *note);
+ERR_CHECKED enum err shims_start_volume_job(struct shim_manager *shims,
+                                            const struct shim_volume_job *job, int archive,
+                                            int *ret_fd, struct err_note *note);
 /* Reads the result of a job from that descriptor. Returns ERR_INCOMPLETE until it has ended. */
 ERR_CHECKED enum err shim_volume_result(int fd, struct err_note *note);
 
@@ -303,16 +306,16 @@ struct shim_line {
     uint64_t next;     /* spool offset just past this line */
 };
 
-/* Callback of shim_read for each output line. Returns false to stop reading without consuming this
- * line. Must not call shim_forget. */
+/* Callback of shim_read_output for each output line. Returns false to stop reading without
+ * consuming this line. Must not call shim_remove. */
 typedef bool shim_line_fn(void *context, const struct shim_line *line);
 /* Calls `visit` for each output line from offset `from` (or from the oldest kept line, if that is
  * later) up to the status's `spooled`. Returns the offset just past the last consumed line. Where
  * lines were dropped, a line on SHIM_STDERR gives their number. Reads the spool file, which is
  * mostly cached in memory. */
-uint64_t shim_read(struct shim *shim, uint64_t from, shim_line_fn *visit, void *context);
+uint64_t shim_read_output(struct shim *shim, uint64_t from, shim_line_fn *visit, void *context);
 /* Confirms that the output before `offset` is stored safely elsewhere, so the shim may discard it.
  * After a server crash, lines may be delivered again, with the same timestamps. */
-void shim_acknowledge(struct shim *shim, uint64_t offset);
+void shim_acknowledge_output(struct shim *shim, uint64_t offset);
 
 #endif

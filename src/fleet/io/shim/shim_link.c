@@ -18,7 +18,7 @@
 
 enum {
     /* a second cleanup attempt is allowed because the spawner may have died with the shim */
-    SWEEPS_MAX = 2,
+    CLEANUPS_MAX = 2,
     ROUTER_WAITING_MAX = 8
 };
 
@@ -27,9 +27,9 @@ enum {
 
 /* A connection to a shim or to the spawner. It outlives its owner until the event loop has released
  * `watch`. */
-struct shim_link {
+struct shim_connection {
     struct loop_watch watch;
-    struct shims *shims;
+    struct shim_manager *shims;
     struct shim *shim; /* NULL for the connection to the spawner */
     int fd;
     bool is_dropped;
@@ -39,16 +39,16 @@ struct shim_link {
 static void on_link_ready(struct loop_watch *watch, enum err err);
 
 /* Creates a connection and starts watching `fd`. Takes ownership of `fd`. */
-static struct shim_link *link_new(struct shims *shims, struct shim *shim, int fd)
+static struct shim_connection *link_new(struct shim_manager *shims, struct shim *shim, int fd)
 {
-    struct shim_link *link = mem_alloc(sizeof(*link));
-    *link = (struct shim_link){.shims = shims, .shim = shim, .fd = fd};
+    struct shim_connection *link = mem_alloc(sizeof(*link));
+    *link = (struct shim_connection){.shims = shims, .shim = shim, .fd = fd};
     shims->links++;
     loop_watch_start(shims->cfg.loop, &link->watch, fd, on_link_ready);
     return link;
 }
 
-void link_drop(struct shim_link **link)
+void link_close(struct shim_connection **link)
 {
     if (*link != NULL) {
         (*link)->is_dropped = true;
@@ -59,38 +59,38 @@ void link_drop(struct shim_link **link)
     }
 }
 
-static void on_shims_call(struct loop_call *call)
+static void on_deferred_callback(struct loop_call *call)
 {
-    struct shims *shims = CONTAINER_OF(call, struct shims, call);
+    struct shim_manager *shims = CONTAINER_OF(call, struct shim_manager, call);
     void (*on_closed)(void *self) = shims->on_closed;
     void *self = shims->cfg.self;
     if (on_closed == NULL) {
         shims->cfg.on_warning(self);
     } else if (shims->links == 0) {
-        wire_close(&shims->dir);
+        wire_close_fd(&shims->dir);
         mem_free(shims->path);
         mem_free(shims);
         on_closed(self);
     }
 }
 
-void link_call_soon(struct shims *shims)
+void link_schedule_callback(struct shim_manager *shims)
 {
-    loop_defer(shims->cfg.loop, &shims->call, on_shims_call);
+    loop_defer(shims->cfg.loop, &shims->call, on_deferred_callback);
 }
 
 /* ---- the spawner ----------------------------------------------------------------------------- */
 
-static void on_spawner_gone(struct shims *shims)
+static void on_spawner_gone(struct shim_manager *shims)
 {
-    link_drop(&shims->spawner);
-    spawner_lose(shims->cfg.spawner);
-    link_call_soon(shims);
+    link_close(&shims->spawner);
+    spawner_handle_exit(shims->cfg.spawner);
+    link_schedule_callback(shims);
 }
 
-enum err link_spawner(struct shims *shims, struct err_note *note)
+enum err link_connect_spawner(struct shim_manager *shims, struct err_note *note)
 {
-    enum err err = spawner_need(shims->cfg.spawner, note);
+    enum err err = spawner_ensure_running(shims->cfg.spawner, note);
     if (err == ERR_OK && shims->spawner == NULL) {
         int copy = fcntl(shims->cfg.spawner->fd, F_DUPFD_CLOEXEC, 0);
         if (copy < 0) {
@@ -105,12 +105,12 @@ enum err link_spawner(struct shims *shims, struct err_note *note)
 /* Sends the pending START or CLEANUP request to the spawner. If no spawner can be started, closes
  * the request's descriptors, which looks as if the process that should have received them had
  * died. */
-static enum err send_request(struct shim *shim)
+static enum err send_spawner_request(struct shim *shim)
 {
-    struct shims *shims = shim->shims;
-    const struct wire_message message = {.kind = shim->sweeps > 0 ? WIRE_SWEEP : WIRE_START,
+    struct shim_manager *shims = shim->shims;
+    const struct wire_message message = {.kind = shim->cleanups > 0 ? WIRE_CLEANUP : WIRE_START,
                                          .name = shim_name(shim)};
-    enum err err = link_spawner(shims, NULL) != ERR_OK
+    enum err err = link_connect_spawner(shims, NULL) != ERR_OK
                        ? ERR_OK
                        : wire_send(shims->cfg.spawner->fd, &message, &shim->request);
     if (err == ERR_OK) {
@@ -127,28 +127,28 @@ static int connect_to_router(const struct sockaddr_un *addr)
 {
     int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd >= 0 && connect(fd, (const struct sockaddr *)addr, sizeof(*addr)) != 0) {
-        wire_close(&fd);
+        wire_close_fd(&fd);
     }
     return fd;
 }
 
-static int start_router(struct shims *shims, const struct sockaddr_un *addr)
+static int start_router(struct shim_manager *shims, const struct sockaddr_un *addr)
 {
     int listener = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
     const bool listens = listener >= 0 && fchmod(listener, 0600) == 0 &&
                          bind(listener, (const struct sockaddr *)addr, sizeof(*addr)) == 0 &&
                          listen(listener, ROUTER_WAITING_MAX) == 0;
     int fd = listens ? connect_to_router(addr) : -1;
-    if (fd >= 0 && (link_spawner(shims, NULL) != ERR_OK ||
+    if (fd >= 0 && (link_connect_spawner(shims, NULL) != ERR_OK ||
                     wire_send(shims->cfg.spawner->fd, &(struct wire_message){.kind = WIRE_ROUTER},
                               &(struct wire_fds){{listener, shims->dir}, 2}) != ERR_OK)) {
-        wire_close(&fd);
+        wire_close_fd(&fd);
     }
-    wire_close(&listener);
+    wire_close_fd(&listener);
     return fd;
 }
 
-int shims_router_connect(struct shims *shims, bool is_needed)
+int shims_router_connect(struct shim_manager *shims, bool is_needed)
 {
     struct sockaddr_un addr = {.sun_family = AF_UNIX};
     if (shims->dir < 0 && is_needed) {
@@ -172,7 +172,7 @@ int shims_router_connect(struct shims *shims, bool is_needed)
 
 /* ---- dead shims ------------------------------------------------------------------------------ */
 
-static void find_lost(struct shim *shim)
+static void mark_shim_lost(struct shim *shim)
 {
     struct shim_status *status = &shim->status;
     struct spool spool;
@@ -182,33 +182,33 @@ static void find_lost(struct shim *shim)
         status->acknowledged =
             spool.acknowledged > status->acknowledged ? spool.acknowledged : status->acknowledged;
     }
-    wire_close(&fd);
+    wire_close_fd(&fd);
     /* If the instance had already reached a final state, that state is kept. */
     status->state = status->state >= SHIM_ENDED ? status->state : SHIM_LOST;
     status->pid = 0;
     status->shim_pid = 0;
     status->ready = false;
-    shim->is_swept = true;
-    shim->has_news = true;
+    shim->is_cleaned_up = true;
+    shim->has_status_change = true;
 }
 
-static enum err begin_sweep(struct shim *shim)
+static enum err begin_dead_shim_cleanup(struct shim *shim)
 {
     int pair[2];
     int spool = client_open_file(shim, CLIENT_SPOOL, O_RDONLY);
-    if ((spool < 0 && errno == ENOENT) || shim->sweeps == SWEEPS_MAX) {
-        wire_close(&spool);
-        find_lost(shim);
+    if ((spool < 0 && errno == ENOENT) || shim->cleanups == CLEANUPS_MAX) {
+        wire_close_fd(&spool);
+        mark_shim_lost(shim);
         return ERR_OK;
     }
     int home = fcntl(shim->shims->dir, F_DUPFD_CLOEXEC, 0);
     if (spool < 0 || home < 0 ||
         socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, pair) != 0) {
-        wire_close(&home);
-        wire_close(&spool);
+        wire_close_fd(&home);
+        wire_close_fd(&spool);
         return ERR_FULL;
     }
-    shim->sweeps++;
+    shim->cleanups++;
     shim->request = (struct wire_fds){{pair[1], spool, home}, 3};
     shim->link = link_new(shim->shims, shim, pair[0]);
     return ERR_OK;
@@ -225,7 +225,7 @@ bool link_connect(struct shim *shim)
         return false;
     }
     bool is_there = connect(fd, (const struct sockaddr *)&addr, sizeof(addr)) == 0;
-    if (!is_there || !wire_peer_is(fd, geteuid())) {
+    if (!is_there || !wire_peer_is_user_or_root(fd, geteuid())) {
         int cause = is_there ? ECONNREFUSED : errno;
         (void)close(fd);
         errno = cause;
@@ -237,15 +237,15 @@ bool link_connect(struct shim *shim)
 
 static enum err send_to_shim(struct shim *shim)
 {
-    struct wire_message message = {.kind = WIRE_WISHES, .wishes = shim->wishes};
-    enum err err = shim->has_wishes ? wire_send(shim->link->fd, &message, NULL) : ERR_OK;
-    shim->has_wishes = err != ERR_OK;
+    struct wire_message message = {.kind = WIRE_CONTROL, .control = shim->control};
+    enum err err = shim->is_control_dirty ? wire_send(shim->link->fd, &message, NULL) : ERR_OK;
+    shim->is_control_dirty = err != ERR_OK;
     for (int i = 0; i < SHIM_PROBES && err == ERR_OK; i++) {
-        struct shim_asked *asked = &shim->asked[i];
-        message = (struct wire_message){.kind = WIRE_PROBE, .probe = asked->probe};
-        if (asked->command != NULL && !asked->is_sent) {
+        struct pending_probe *pending = &shim->probes[i];
+        message = (struct wire_message){.kind = WIRE_PROBE, .probe = pending->probe};
+        if (pending->command != NULL && !pending->is_sent) {
             err = wire_send(shim->link->fd, &message, NULL);
-            asked->is_sent = err == ERR_OK;
+            pending->is_sent = err == ERR_OK;
         }
     }
     return err;
@@ -253,44 +253,44 @@ static enum err send_to_shim(struct shim *shim)
 
 enum err shim_exec(struct shim *shim, int socket)
 {
-    return shim->link == NULL || shim->sweeps > 0
+    return shim->link == NULL || shim->cleanups > 0
                ? ERR_CLOSED
                : wire_send(shim->link->fd, &(struct wire_message){.kind = WIRE_EXEC},
                            &(struct wire_fds){{socket}, 1});
 }
 
-static void on_shim_work(struct loop_timer *timer)
+static void on_shim_io_timer(struct loop_timer *timer)
 {
     struct shim *shim = CONTAINER_OF(timer, struct shim, timer);
     enum err err = ERR_OK;
-    if (shim->link == NULL && !shim->is_swept && (shim->sweeps > 0 || !link_connect(shim))) {
-        bool is_dead = shim->sweeps > 0 || errno == ECONNREFUSED || errno == ENOENT;
-        err = is_dead ? begin_sweep(shim) : ERR_FULL;
+    if (shim->link == NULL && !shim->is_cleaned_up && (shim->cleanups > 0 || !link_connect(shim))) {
+        bool is_dead = shim->cleanups > 0 || errno == ECONNREFUSED || errno == ENOENT;
+        err = is_dead ? begin_dead_shim_cleanup(shim) : ERR_FULL;
     }
     if (err == ERR_OK && shim->request.count > 0) {
-        err = send_request(shim);
+        err = send_spawner_request(shim);
     }
-    if (err == ERR_OK && shim->link != NULL && shim->sweeps == 0) {
+    if (err == ERR_OK && shim->link != NULL && shim->cleanups == 0) {
         err = send_to_shim(shim);
     }
     if (err != ERR_OK) {
-        link_work_later(shim);
+        link_schedule_retry(shim);
     }
-    if (shim->has_news) {
-        shim->has_news = false;
+    if (shim->has_status_change) {
+        shim->has_status_change = false;
         shim->shims->cfg.on_change(shim->shims->cfg.self, shim);
     }
 }
 
-void link_work_soon(struct shim *shim)
+void link_schedule_io(struct shim *shim)
 {
-    loop_timer_set(shim->shims->cfg.loop, &shim->timer, 0, on_shim_work);
+    loop_timer_set(shim->shims->cfg.loop, &shim->timer, 0, on_shim_io_timer);
 }
 
-void link_work_later(struct shim *shim)
+void link_schedule_retry(struct shim *shim)
 {
     struct loop *loop = shim->shims->cfg.loop;
-    loop_timer_after(loop, &shim->timer, shim->pause, on_shim_work);
+    loop_timer_after(loop, &shim->timer, shim->pause, on_shim_io_timer);
     shim->pause =
         shim->pause < PAUSE_LAST ? shim->pause + shim->pause / 2 + PAUSE_FIRST : PAUSE_LAST;
 }
@@ -307,66 +307,67 @@ static void lock_temporary_state(struct shim *shim)
     struct stat status;
     int spool = client_open_file(shim, CLIENT_SPOOL, O_PATH);
     if (spool >= 0 && fstat(spool, &status) == 0) {
-        wire_tag(shim_name(shim), &status, tag);
+        wire_format_instance_tag(shim_name(shim), &status, tag);
         (void)snprintf(path, sizeof(path), WIRE_TEMPORARY_STATE "/%s", tag);
         shim->state_lock = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     }
     if (shim->state_lock >= 0) {
         (void)flock(shim->state_lock, LOCK_SH | LOCK_NB);
     }
-    wire_close(&spool);
+    wire_close_fd(&spool);
 }
 
-static void hear_status(struct shim *shim, const struct wire_status *heard)
+static void handle_shim_status(struct shim *shim, const struct wire_status *received)
 {
-    struct shims *shims = shim->shims;
+    struct shim_manager *shims = shim->shims;
     struct shim_status *status = &shim->status;
     if (status->state == SHIM_OPENING && shim->state_lock < 0) {
         lock_temporary_state(shim);
     }
-    *status = heard->status;
+    *status = received->status;
     /* After a downgrade, a shim can be newer than the server and report values that the server does
      * not know. */
     status->state = status->state <= SHIM_LOST ? status->state : SHIM_RUNNING;
     status->cause = status->cause <= SHIM_LEASE_OVER ? status->cause : SHIM_SIGNALED;
-    if (shim->wishes.acknowledged > status->acknowledged) {
-        status->acknowledged = shim->wishes.acknowledged;
+    if (shim->control.acknowledged > status->acknowledged) {
+        status->acknowledged = shim->control.acknowledged;
     }
     buf_done(&shim->text);
     status->text =
         buf_append(&shim->text, status->text) == ERR_OK ? buf_bytes(&shim->text) : bytes_of("", 0);
     shim->pause = 0;
-    uint32_t *lacks = shim->is_found ? &shim->lacks : &shims->lacks;
-    if ((heard->lacks & ~*lacks) != 0) {
-        *lacks |= heard->lacks;
-        link_call_soon(shims);
+    uint32_t *missing = shim->is_found ? &shim->missing_features : &shims->missing_features;
+    if ((received->missing_features & ~*missing) != 0) {
+        *missing |= received->missing_features;
+        link_schedule_callback(shims);
     }
     shims->cfg.on_change(shims->cfg.self, shim);
 }
 
-static void hear_probed(struct shim *shim, const struct wire_probe *heard)
+static void handle_probe_result(struct shim *shim, const struct wire_probe *received)
 {
-    struct shim_asked *asked = heard->probe < SHIM_PROBES ? &shim->asked[heard->probe] : NULL;
-    if (asked != NULL && asked->command != NULL && heard->serial == asked->probe.serial) {
-        mem_free(asked->command);
-        asked->command = NULL;
-        const struct shim_probed probed = {heard->probe, heard->passed, heard->text};
+    struct pending_probe *pending =
+        received->probe < SHIM_PROBES ? &shim->probes[received->probe] : NULL;
+    if (pending != NULL && pending->command != NULL && received->serial == pending->probe.serial) {
+        mem_free(pending->command);
+        pending->command = NULL;
+        const struct shim_probe_result probed = {received->probe, received->passed, received->text};
         shim->shims->cfg.on_probed(shim->shims->cfg.self, shim, &probed);
     }
 }
 
 static void on_link_ended(struct shim *shim)
 {
-    link_drop(&shim->link);
-    shim->has_wishes = true;
+    link_close(&shim->link);
+    shim->is_control_dirty = true;
     for (int i = 0; i < SHIM_PROBES; i++) {
         /* resend the probe: the request or its response may have been lost */
-        shim->asked[i].is_sent = false;
+        shim->probes[i].is_sent = false;
     }
-    link_work_later(shim);
+    link_schedule_retry(shim);
 }
 
-static void hear_link(struct shim_link *link)
+static void receive_messages(struct shim_connection *link)
 {
     uint8_t packet[WIRE_PACKET_MAX];
     struct wire_message message;
@@ -380,35 +381,35 @@ static void hear_link(struct shim_link *link)
             on_spawner_gone(link->shims);
         } else if (err != ERR_OK) {
             on_link_ended(shim);
-        } else if (message.kind == WIRE_SWEEP) {
-            find_lost(shim);
+        } else if (message.kind == WIRE_CLEANUP) {
+            mark_shim_lost(shim);
             on_link_ended(shim);
         } else if (message.kind == WIRE_STATUS) {
-            hear_status(shim, &message.status);
+            handle_shim_status(shim, &message.status);
         } else if (message.kind == WIRE_PROBED) {
-            hear_probed(shim, &message.probe);
+            handle_probe_result(shim, &message.probe);
         }
     }
 }
 
 static void on_link_ready(struct loop_watch *watch, enum err err)
 {
-    struct shim_link *link = CONTAINER_OF(watch, struct shim_link, watch);
-    struct shims *shims = link->shims;
+    struct shim_connection *link = CONTAINER_OF(watch, struct shim_connection, watch);
+    struct shim_manager *shims = link->shims;
     if (err == ERR_OK) {
-        hear_link(link);
+        receive_messages(link);
         return;
     }
     link->has_failed = true;
     if (!link->is_dropped && link->shim != NULL) {
         on_link_ended(link->shim);
     } else if (!link->is_dropped) {
-        link_drop(&shims->spawner);
+        link_close(&shims->spawner);
     }
     (void)close(link->fd);
     mem_free(link);
     shims->links--;
     if (shims->on_closed != NULL) {
-        link_call_soon(shims);
+        link_schedule_callback(shims);
     }
 }

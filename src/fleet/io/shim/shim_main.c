@@ -36,13 +36,13 @@ enum {
     POLL_SERVER,
     POLL_NOTIFY,
     POLL_STREAMS,
-    POLL_PROBES = POLL_STREAMS + LIFE_STREAMS,
+    POLL_PROBES = POLL_STREAMS + RUNNER_STREAMS,
     POLLS = POLL_PROBES + SHIM_PROBES
 };
 
 /* The state of the shim process: its instance, and its connection to the server. */
-struct shim_self {
-    struct life life;
+struct shim_process {
+    struct instance_runner runner;
     uid_t owner;
     int signals;
     int timer;
@@ -52,29 +52,29 @@ struct shim_self {
     char listener_path[PATH_MAX + SHIM_NAME_MAX + 8];
     struct stat listener_file;
     int server; /* connection to the server; -1 if none */
-    uint64_t told_end;
+    uint64_t reported_end;
     bool has_had_server;
     bool is_leaving;
 };
 
-static void begin_leaving(struct shim_self *self)
+static void begin_shutdown(struct shim_process *self)
 {
     self->is_leaving = true;
-    self->life.wishes.stop = true;
+    self->runner.control.stop = true;
 }
 
-static void lose_server(struct shim_self *self)
+static void on_server_disconnected(struct shim_process *self)
 {
     struct stat spool;
-    wire_close(&self->server);
-    if (fstat(self->life.spool.fd, &spool) == 0 && spool.st_nlink == 0) {
-        begin_leaving(self);
+    wire_close_fd(&self->server);
+    if (fstat(self->runner.spool.fd, &spool) == 0 && spool.st_nlink == 0) {
+        begin_shutdown(self);
     }
 }
 
 /* Records the path and inode of the shim's socket file. The socket was bound through a path in
  * /proc, so its real path is derived from the working directory, which contains the file. */
-static void locate_socket(struct shim_self *self)
+static void record_socket_path(struct shim_process *self)
 {
     struct sockaddr_un addr = {0};
     socklen_t len = sizeof(addr) - 1;
@@ -92,7 +92,7 @@ static void locate_socket(struct shim_self *self)
 
 /* True if no server can reach the shim's socket any more, because the data directory was deleted,
  * moved or replaced. Other lstat errors may be temporary and do not count. */
-static bool is_unreachable(const struct shim_self *self)
+static bool is_socket_file_gone(const struct shim_process *self)
 {
     struct stat file;
     if (self->listener_path[0] == '\0') {
@@ -104,35 +104,35 @@ static bool is_unreachable(const struct shim_self *self)
     return file.st_dev != self->listener_file.st_dev || file.st_ino != self->listener_file.st_ino;
 }
 
-static void admit_server(struct shim_self *self)
+static void accept_server(struct shim_process *self)
 {
-    struct life *life = &self->life;
+    struct instance_runner *runner = &self->runner;
     int fd = accept4(self->listener, NULL, NULL, SOCK_CLOEXEC);
-    if (fd < 0 || !wire_peer_is(fd, self->owner)) {
-        wire_close(&fd);
+    if (fd < 0 || !wire_peer_is_user_or_root(fd, self->owner)) {
+        wire_close_fd(&fd);
         return;
     }
     /* Reapply the limits, because restarting the server may have required disabling the cgroup
      * controllers (ADR 0051). */
-    if (self->has_had_server && life->status.state < SHIM_ENDED) {
-        if (cgroup_oom_kills(&life->setting.cgroup) < life->oom_kills) {
-            life->oom_kills = 0; /* disabling the controllers reset the counter */
+    if (self->has_had_server && runner->status.state < SHIM_ENDED) {
+        if (cgroup_oom_kills(&runner->context.cgroup) < runner->oom_kills) {
+            runner->oom_kills = 0; /* disabling the controllers reset the counter */
         }
-        enum err err = setting_limit(&life->setting, NULL);
+        enum err err = instance_context_apply_limits(&runner->context, NULL);
         (void)err; /* on failure the instance keeps its current limits */
     }
-    wire_close(&self->server);
+    wire_close_fd(&self->server);
     self->server = fd;
     self->has_had_server = true;
-    locate_socket(self);
-    life->wishes.read = 0;
-    life->is_untold = true;
+    record_socket_path(self);
+    runner->control.read = 0;
+    runner->is_unreported = true;
     for (int i = 0; i < SHIM_PROBES; i++) {
-        life->probes[i].serial = 0; /* matches no request of the new server */
+        runner->probes[i].serial = 0; /* matches no request of the new server */
     }
 }
 
-static void hear_server(struct shim_self *self)
+static void receive_server_messages(struct shim_process *self)
 {
     uint8_t packet[WIRE_PACKET_MAX];
     struct wire_message message;
@@ -140,115 +140,115 @@ static void hear_server(struct shim_self *self)
     for (int i = 0; i < MESSAGES_AT_ONCE && err == ERR_OK; i++) {
         struct wire_fds fds = {.count = 0};
         err = wire_receive(self->server, packet, &message, &fds);
-        if (err == ERR_OK && message.kind == WIRE_WISHES) {
-            life_wish(&self->life, &message.wishes);
+        if (err == ERR_OK && message.kind == WIRE_CONTROL) {
+            runner_apply_control(&self->runner, &message.control);
         } else if (err == ERR_OK && message.kind == WIRE_PROBE) {
-            life_probe(&self->life, &message.probe);
+            runner_start_probe(&self->runner, &message.probe);
         } else if (err == ERR_OK && message.kind == WIRE_EXEC && fds.count == 1) {
-            life_exec(&self->life, fds.fds[0]);
+            runner_start_exec_session(&self->runner, fds.fds[0]);
         }
         wire_fds_close(&fds);
     }
     if (err == ERR_CLOSED) {
-        lose_server(self);
+        on_server_disconnected(self);
     }
 }
 
-static enum err tell_status(struct shim_self *self)
+static enum err send_status(struct shim_process *self)
 {
-    struct life *life = &self->life;
-    const struct spool *spool = &life->spool;
+    struct instance_runner *runner = &self->runner;
+    const struct spool *spool = &runner->spool;
     bool has_read_all =
-        life->wishes.read >= self->told_end || spool->acknowledged >= self->told_end;
-    if (!life->is_untold && !(has_read_all && spool->end > self->told_end)) {
+        runner->control.read >= self->reported_end || spool->acknowledged >= self->reported_end;
+    if (!runner->is_unreported && !(has_read_all && spool->end > self->reported_end)) {
         return ERR_OK;
     }
     struct wire_message message = {.kind = WIRE_STATUS,
-                                   .status = {life->status, life->setting.lacks}};
+                                   .status = {runner->status, runner->context.missing_features}};
     struct shim_status *status = &message.status.status;
     status->spooled = spool->end;
     status->acknowledged = spool->acknowledged;
     status->dropped = spool->dropped;
     if (status->pid == 0) {
-        status->text = lines_last(&life->text);
+        status->text = output_tail_get(&runner->text);
     }
     TRY(wire_send(self->server, &message, NULL));
-    life->is_untold = false;
-    self->told_end = spool->end;
+    runner->is_unreported = false;
+    self->reported_end = spool->end;
     return ERR_OK;
 }
 
 /* Sends the pending status and probe results to the server. Returns false if the socket buffer was
  * too full to take them all. */
-static bool tell_server(struct shim_self *self)
+static bool send_pending_reports(struct shim_process *self)
 {
     if (self->server < 0 || self->is_leaving) {
         return true;
     }
-    enum err err = tell_status(self);
+    enum err err = send_status(self);
     for (uint32_t i = 0; i < SHIM_PROBES && err == ERR_OK; i++) {
-        struct life_probe *probe = &self->life.probes[i];
+        struct running_probe *probe = &self->runner.probes[i];
         const struct wire_message message = {.kind = WIRE_PROBED,
                                              .probe = {.probe = i,
                                                        .serial = probe->serial,
                                                        .passed = probe->passed,
-                                                       .text = lines_last(&probe->text)}};
-        err = probe->is_untold ? wire_send(self->server, &message, NULL) : ERR_OK;
-        probe->is_untold = err != ERR_OK;
+                                                       .text = output_tail_get(&probe->text)}};
+        err = probe->is_unreported ? wire_send(self->server, &message, NULL) : ERR_OK;
+        probe->is_unreported = err != ERR_OK;
     }
     return err != ERR_FULL;
 }
 
-static void hear_signals(struct shim_self *self)
+static void handle_signals(struct shim_process *self)
 {
     struct signalfd_siginfo info;
     while (read(self->signals, &info, sizeof(info)) > 0) {
         if (info.ssi_signo == SIGTERM) {
-            begin_leaving(self);
+            begin_shutdown(self);
         }
     }
-    life_reap(&self->life);
+    runner_reap_children(&self->runner);
 }
 
-static void wait_for_work(struct shim_self *self, bool wants_room)
+static void poll_and_dispatch(struct shim_process *self, bool wants_to_send)
 {
-    struct life *life = &self->life;
+    struct instance_runner *runner = &self->runner;
     struct pollfd polls[POLLS] = {{self->signals, POLLIN, 0},
                                   {self->timer, POLLIN, 0},
                                   {self->listener, POLLIN, 0},
-                                  {self->server, wants_room ? POLLIN | POLLOUT : POLLIN, 0},
-                                  {life->notify, POLLIN, 0}};
-    for (int i = 0; i < LIFE_STREAMS; i++) {
-        polls[POLL_STREAMS + i] = (struct pollfd){life->streams[i].pipe[0], POLLIN, 0};
+                                  {self->server, wants_to_send ? POLLIN | POLLOUT : POLLIN, 0},
+                                  {runner->notify, POLLIN, 0}};
+    for (int i = 0; i < RUNNER_STREAMS; i++) {
+        polls[POLL_STREAMS + i] = (struct pollfd){runner->streams[i].pipe[0], POLLIN, 0};
     }
     for (int i = 0; i < SHIM_PROBES; i++) {
-        polls[POLL_PROBES + i] = (struct pollfd){life->probes[i].pipe[0], POLLIN, 0};
+        polls[POLL_PROBES + i] = (struct pollfd){runner->probes[i].pipe[0], POLLIN, 0};
     }
     (void)poll(polls, POLLS, self->server < 0 ? SOCKET_CHECK_MS : -1);
-    for (int i = 0; i < LIFE_STREAMS; i++) {
+    for (int i = 0; i < RUNNER_STREAMS; i++) {
         if (polls[POLL_STREAMS + i].revents != 0) {
-            life_read_stream(&life->streams[i]);
+            runner_read_output(&runner->streams[i]);
         }
     }
     for (int i = 0; i < SHIM_PROBES; i++) {
         if (polls[POLL_PROBES + i].revents != 0) {
-            life_read_probe(&life->probes[i]);
+            runner_read_probe_output(&runner->probes[i]);
         }
     }
     if (polls[POLL_NOTIFY].revents != 0) {
-        life_read_notify(life);
+        runner_read_notify(runner);
     }
     if (polls[POLL_SIGNALS].revents != 0) {
-        hear_signals(self);
+        handle_signals(self);
     }
     if (polls[POLL_SERVER].revents != 0) {
-        hear_server(self);
+        receive_server_messages(self);
     }
     if (polls[POLL_LISTENER].revents != 0) {
-        admit_server(self);
+        accept_server(self);
     }
-    if (self->server < 0 && is_unreachable(self)) {
-        begin_leaving(self);
+    if (self->server < 0 && is_socket_file_gone(self)) {
+        begin_shutdown(self);
     }
 }
 
@@ -272,23 +272,23 @@ static void reopen_in_own_namespace(int fd)
         given.st_dev == found.st_dev && given.st_ino == found.st_ino) {
         (void)dup3(own, fd, O_CLOEXEC);
     }
-    wire_close(&own);
+    wire_close_fd(&own);
 }
 
-void shim_main(const struct life_rights *rights, const char *tag, struct wire_fds *fds)
+void shim_main(const struct spawner_privileges *privileges, const char *tag, struct wire_fds *fds)
 {
-    static struct shim_self self;
+    static struct shim_process self;
     struct rlimit core = {0, 0};
-    sigset_t heard;
-    (void)sigemptyset(&heard);
-    (void)sigaddset(&heard, SIGCHLD);
-    (void)sigaddset(&heard, SIGTERM);
-    self = (struct shim_self){.owner = rights->owner,
-                              .signals = signalfd(-1, &heard, SFD_NONBLOCK | SFD_CLOEXEC),
-                              .timer = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC),
-                              .due = CLK_NEVER,
-                              .listener = fds->fds[WIRE_FD_LISTENER],
-                              .server = -1};
+    sigset_t signals;
+    (void)sigemptyset(&signals);
+    (void)sigaddset(&signals, SIGCHLD);
+    (void)sigaddset(&signals, SIGTERM);
+    self = (struct shim_process){.owner = privileges->owner,
+                                 .signals = signalfd(-1, &signals, SFD_NONBLOCK | SFD_CLOEXEC),
+                                 .timer = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC),
+                                 .due = CLK_NEVER,
+                                 .listener = fds->fds[WIRE_FD_LISTENER],
+                                 .server = -1};
     (void)getrlimit(RLIMIT_CORE, &core);
     core.rlim_cur = 0; /* a core dump would contain the secrets */
     reopen_in_own_namespace(fds->fds[WIRE_FD_HOME]);
@@ -300,18 +300,18 @@ void shim_main(const struct life_rights *rights, const char *tag, struct wire_fd
         _exit(1);
     }
     router_hold_keepalive_lock();
-    life_init(&self.life, rights, tag, fds);
-    wire_close(&fds->fds[WIRE_FD_SPEC]);
-    wire_close(&fds->fds[WIRE_FD_HOME]);
+    runner_init(&self.runner, privileges, tag, fds);
+    wire_close_fd(&fds->fds[WIRE_FD_SPEC]);
+    wire_close_fd(&fds->fds[WIRE_FD_HOME]);
     for (;;) {
-        clk_ns due = life_step(&self.life);
-        if (self.is_leaving && self.life.status.state >= SHIM_ENDED) {
+        clk_ns due = runner_step(&self.runner);
+        if (self.is_leaving && self.runner.status.state >= SHIM_ENDED) {
             _exit(0);
         }
         if (due != self.due) {
             self.due = due;
-            life_set_timer(self.timer, due);
+            runner_set_timer(self.timer, due);
         }
-        wait_for_work(&self, !tell_server(&self));
+        poll_and_dispatch(&self, !send_pending_reports(&self));
     }
 }

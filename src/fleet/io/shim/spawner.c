@@ -37,12 +37,12 @@ static int exec_spawner(struct spawner *spawner, int listener, uid_t owner, gid_
     char name[] = SPAWNER_NAME;
     char ids[32];
     /* padding argument that reserves space for the shims' process titles */
-    char room[SHIM_NAME_MAX + 1];
+    char padding[SHIM_NAME_MAX + 1];
     (void)snprintf(ids, sizeof(ids), "%u:%u", owner, group);
-    (void)snprintf(room, sizeof(room), "%*s", SHIM_NAME_MAX, "");
+    (void)snprintf(padding, sizeof(padding), "%*s", SHIM_NAME_MAX, "");
     char *argv[] = {
-        name, ids, (char *)(uintptr_t)spawner->users, (char *)(uintptr_t)spawner->runtime,
-        room, NULL};
+        name,    ids, (char *)(uintptr_t)spawner->users, (char *)(uintptr_t)spawner->runtime,
+        padding, NULL};
     posix_spawn_file_actions_t files;
     posix_spawnattr_t how;
     sigset_t all;
@@ -72,9 +72,9 @@ static enum err start_spawner(struct spawner *spawner, uid_t owner, gid_t group,
     int cause = socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, pair) != 0
                     ? errno
                     : exec_spawner(spawner, pair[1], owner, group);
-    wire_close(&pair[1]);
+    wire_close_fd(&pair[1]);
     if (cause != 0) {
-        wire_close(&pair[0]);
+        wire_close_fd(&pair[0]);
         return err_note_set(note, cause == EMFILE || cause == EAGAIN ? ERR_FULL : ERR_IO,
                             "cannot start the spawner: %s", strerrordesc_np(cause));
     }
@@ -82,7 +82,7 @@ static enum err start_spawner(struct spawner *spawner, uid_t owner, gid_t group,
     return ERR_OK;
 }
 
-static enum wire_isolation ask_isolation(struct spawner *spawner)
+static enum wire_isolation_support query_isolation_support(struct spawner *spawner)
 {
     int pair[2];
     uint8_t packet[WIRE_PACKET_MAX];
@@ -91,11 +91,11 @@ static enum wire_isolation ask_isolation(struct spawner *spawner)
         return WIRE_ISOLATION_UNKNOWN;
     }
     enum err err = wire_send(spawner->fd, &message, &(struct wire_fds){{pair[1]}, 1});
-    wire_close(&pair[1]);
+    wire_close_fd(&pair[1]);
     bool has_reply =
         err == ERR_OK && poll(&(struct pollfd){pair[0], POLLIN, 0}, 1, REPLY_WAIT_MS) == 1 &&
         wire_receive(pair[0], packet, &message, NULL) == ERR_OK && message.kind == WIRE_ISOLATION;
-    wire_close(&pair[0]);
+    wire_close_fd(&pair[0]);
     spawner->is_old = !has_reply || message.spec_version < WIRE_SPEC_CONTAINERS;
     return has_reply ? message.isolation : WIRE_ISOLATION_UNKNOWN;
 }
@@ -107,18 +107,18 @@ enum err spawner_keep_root(struct spawner *spawner, const char *dir, struct err_
         return ERR_OK;
     }
     TRY(start_spawner(spawner, status.st_uid, process_owner_group(&status), note));
-    spawner->isolation = ask_isolation(spawner);
+    spawner->isolation = query_isolation_support(spawner);
     return ERR_OK;
 }
 
-enum err spawner_need(struct spawner *spawner, struct err_note *note)
+enum err spawner_ensure_running(struct spawner *spawner, struct err_note *note)
 {
     return spawner->fd >= 0 ? ERR_OK : start_spawner(spawner, geteuid(), getegid(), note);
 }
 
 bool spawner_has_root(const struct spawner *spawner)
 {
-    return geteuid() == 0 || wire_peer_is(spawner->fd, 0);
+    return geteuid() == 0 || wire_peer_is_user_or_root(spawner->fd, 0);
 }
 
 bool spawner_has_lost_root(const struct spawner *spawner)
@@ -128,22 +128,22 @@ bool spawner_has_lost_root(const struct spawner *spawner)
 
 void spawner_inherit(struct spawner *spawner, int fd)
 {
-    if (spawner_has_root(spawner) || !wire_peer_is(fd, 0)) {
+    if (spawner_has_root(spawner) || !wire_peer_is_user_or_root(fd, 0)) {
         /* process_become_owner keeps only this capability, so its presence shows that the server
          * was started as root. */
         spawner->was_missing =
             prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_IS_SET, CAP_NET_BIND_SERVICE, 0, 0) == 1;
-        wire_close(&fd);
+        wire_close_fd(&fd);
         return;
     }
     spawner_done(spawner);
     spawner->fd = fd;
-    spawner->isolation = ask_isolation(spawner);
+    spawner->isolation = query_isolation_support(spawner);
 }
 
-void spawner_lose(struct spawner *spawner)
+void spawner_handle_exit(struct spawner *spawner)
 {
-    spawner->was_killed = spawner->was_killed || wire_peer_is(spawner->fd, 0);
+    spawner->was_killed = spawner->was_killed || wire_peer_is_user_or_root(spawner->fd, 0);
     if (spawner->child > 0) {
         /* returns quickly: the spawner has already closed its descriptors */
         (void)waitpid(spawner->child, NULL, 0);
@@ -153,17 +153,17 @@ void spawner_lose(struct spawner *spawner)
 
 void spawner_done(struct spawner *spawner)
 {
-    wire_close(&spawner->fd);
+    wire_close_fd(&spawner->fd);
     spawner->child = 0;
 }
 
-const char *spawner_isolation_gap(const struct spawner *spawner)
+const char *spawner_explain_no_isolation(const struct spawner *spawner)
 {
     if (geteuid() == 0) {
         return "the data directory belongs to root, so services run as root. Give the directory to "
                "an unprivileged user, and start the server as root";
     }
-    if (!wire_peer_is(spawner->fd, 0)) {
+    if (!wire_peer_is_user_or_root(spawner->fd, 0)) {
         return spawner->was_killed || spawner->was_missing
                    ? "the spawner has no root privileges any more. Restart the server"
                    : "the server was not started as root. Start it as root, with a data directory "
@@ -186,7 +186,7 @@ const char *spawner_isolation_gap(const struct spawner *spawner)
     }
 }
 
-enum place_container_support spawner_containers(const struct spawner *spawner)
+enum place_container_support spawner_container_support(const struct spawner *spawner)
 {
     return !spawner_has_root(spawner) ? PLACE_CONTAINERS_NO_ROOT
            : spawner->is_old          ? PLACE_CONTAINERS_OLD_SPAWNER

@@ -24,7 +24,8 @@ struct spawner {
     /* The remaining fields are private to spawner.c. */
     pid_t child; /* the spawner's PID; 0 if it is not a child of this process */
     const char *users;
-    uint32_t isolation; /* enum wire_isolation, as reported by a spawner that runs as root */
+    /* enum wire_isolation_support, as reported by a spawner that runs as root */
+    uint32_t isolation;
     bool was_missing; /* true if the previous server had no root spawner to pass on at an upgrade */
     bool is_old;      /* true if a spawner that runs as root is from before containers */
     bool was_killed;  /* true if a spawner that ran as root has died */
@@ -39,7 +40,7 @@ void spawner_init(struct spawner *spawner, const char *users);
 ERR_CHECKED enum err spawner_keep_root(struct spawner *spawner, const char *dir,
                                        struct err_note *note);
 /* Starts the spawner if it is not running. Errors: ERR_FULL, ERR_IO. */
-ERR_CHECKED enum err spawner_need(struct spawner *spawner, struct err_note *note);
+ERR_CHECKED enum err spawner_ensure_running(struct spawner *spawner, struct err_note *note);
 /* Takes ownership of `fd`, a copy of the previous server's spawner socket, or -1 if that server had
  * none. The socket is used only if its spawner runs as root and this process cannot have a root
  * spawner of its own. */
@@ -47,10 +48,10 @@ void spawner_inherit(struct spawner *spawner, int fd);
 void spawner_done(struct spawner *spawner);
 /* Returns a constant message that explains why services cannot get their own users and how to fix
  * that. Returns NULL if they can. */
-const char *spawner_isolation_gap(const struct spawner *spawner);
+const char *spawner_explain_no_isolation(const struct spawner *spawner);
 
 /* Returns whether the spawner can run containers, provided that their programs are installed. */
-enum place_container_support spawner_containers(const struct spawner *spawner);
+enum place_container_support spawner_container_support(const struct spawner *spawner);
 bool spawner_has_root(const struct spawner *spawner);
 /* True if the server was started as root, but its spawner with root privileges is gone. */
 bool spawner_has_lost_root(const struct spawner *spawner);

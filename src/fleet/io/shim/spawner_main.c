@@ -27,15 +27,15 @@ enum {
 };
 
 static struct {
-    struct life_rights rights;
+    struct spawner_privileges rights;
     char *title; /* memory of the command-line arguments, which ps shows as the process title */
     size_t title_size;
     int signals;
-    enum wire_isolation isolation; /* probed at the first request */
-    struct buf children;           /* array of pid_t: the children that the spawner has forked */
+    enum wire_isolation_support isolation; /* probed at the first request */
+    struct buf children; /* array of pid_t: the children that the spawner has forked */
 } spawning;
 
-static void set_title(const char *name, struct bytes detail)
+static void set_process_title(const char *name, struct bytes detail)
 {
     (void)prctl(PR_SET_NAME, name);
     memset(spawning.title, 0, spawning.title_size);
@@ -47,20 +47,20 @@ static void set_title(const char *name, struct bytes detail)
  * lives or its file exists, and the server can only pass files that it owns. */
 static _Noreturn void serve_request(const struct wire_message *message, struct wire_fds *fds)
 {
-    char tag[LIFE_TAG_MAX];
+    char tag[RUNNER_TAG_MAX];
     struct stat spool;
     (void)close(SPAWNER_FD);
     (void)close(spawning.signals);
     if (message->kind == WIRE_ROUTER) {
-        set_title(ROUTER_NAME, BYTES_LITERAL(""));
+        set_process_title(ROUTER_NAME, BYTES_LITERAL(""));
         router_main(fds->fds[0], fds->fds[1], spawning.rights.owner, spawning.rights.group);
     }
     if (message->kind == WIRE_VOLUME) {
-        set_title("flotilla-volume", BYTES_LITERAL(""));
-        volumes_serve(spawning.rights.owner, &message->volume, fds);
+        set_process_title("flotilla-volume", BYTES_LITERAL(""));
+        volumes_serve_job(spawning.rights.owner, &message->volume, fds);
     }
     if (message->kind == WIRE_LAYER) {
-        set_title("flotilla-layer", BYTES_LITERAL(""));
+        set_process_title("flotilla-layer", BYTES_LITERAL(""));
         layers_serve_request(spawning.rights.owner, fds->fds, fds->count);
         _exit(0);
     }
@@ -68,22 +68,22 @@ static _Noreturn void serve_request(const struct wire_message *message, struct w
         spool.st_uid != spawning.rights.owner) {
         _exit(1);
     }
-    wire_tag(message->name, &spool, tag);
+    wire_format_instance_tag(message->name, &spool, tag);
     if (message->kind == WIRE_START) {
-        set_title("flotilla-shim", message->name);
+        set_process_title("flotilla-shim", message->name);
         shim_main(&spawning.rights, tag, fds);
     }
-    if (fds->count > WIRE_FD_SWEEP_HOME && fchdir(fds->fds[WIRE_FD_SWEEP_HOME]) != 0) {
+    if (fds->count > WIRE_FD_CLEANUP_HOME && fchdir(fds->fds[WIRE_FD_CLEANUP_HOME]) != 0) {
         _exit(1);
     }
-    setting_sweep(tag);
+    instance_clean_up(tag);
     _exit(wire_send(fds->fds[WIRE_FD_LISTENER], message, NULL) == ERR_OK ? 0 : 1);
 }
 
-static void tell_isolation(int fd)
+static void send_isolation_support(int fd)
 {
     if (spawning.isolation == WIRE_ISOLATION_UNKNOWN) {
-        spawning.isolation = account_probe();
+        spawning.isolation = service_user_test_isolation();
     }
     const struct wire_message reply = {
         .kind = WIRE_ISOLATION, .isolation = spawning.isolation, .spec_version = WIRE_SPEC_VERSION};
@@ -94,7 +94,7 @@ static void tell_isolation(int fd)
 /* Receives and dispatches one request. If the request cannot be served, its descriptors are closed,
  * which the server sees as the death of the shim. Returns false if no server holds the socket any
  * more. */
-static bool hear_request(void)
+static bool receive_request(void)
 {
     uint8_t packet[WIRE_PACKET_MAX];
     struct wire_message message;
@@ -104,13 +104,13 @@ static bool hear_request(void)
         return err == ERR_INCOMPLETE;
     }
     if (message.kind == WIRE_ISOLATION && fds.count > 0) {
-        tell_isolation(fds.fds[0]);
+        send_isolation_support(fds.fds[0]);
     }
     bool is_whole = (message.kind == WIRE_START && fds.count >= WIRE_FD_SOCKETS) ||
-                    (message.kind == WIRE_SWEEP && fds.count > WIRE_FD_SPOOL);
+                    (message.kind == WIRE_CLEANUP && fds.count > WIRE_FD_SPOOL);
     if (((message.kind == WIRE_ROUTER && fds.count == 2) || message.kind == WIRE_VOLUME ||
          (message.kind == WIRE_LAYER && fds.count > 0) ||
-         (is_whole && wire_name_is_sound(message.name))) &&
+         (is_whole && wire_name_is_valid(message.name))) &&
         buf_reserve(&spawning.children, sizeof(pid_t)) == ERR_OK) {
         pid_t child = fork();
         if (child == 0) {
@@ -125,7 +125,7 @@ static bool hear_request(void)
 
 /* Returns the byte offset of `child` in `spawning.children`, or the length of that buffer if it is
  * not listed. */
-static size_t place_of_child(pid_t child)
+static size_t find_child_offset(pid_t child)
 {
     size_t at = 0;
     while (at < spawning.children.len && (pid_t)get_u32(spawning.children.data + at) != child) {
@@ -134,12 +134,12 @@ static size_t place_of_child(pid_t child)
     return at;
 }
 
-static bool is_forked_here(pid_t child)
+static bool is_own_child(pid_t child)
 {
-    return place_of_child(child) < spawning.children.len;
+    return find_child_offset(child) < spawning.children.len;
 }
 
-static void reap_spawned(void)
+static void reap_children(void)
 {
     struct buf *children = &spawning.children;
     struct signalfd_siginfo info;
@@ -148,7 +148,7 @@ static void reap_spawned(void)
     while (read(spawning.signals, &info, sizeof(info)) > 0) {
     }
     for (pid_t child = 0; (child = waitpid(-1, &status, WNOHANG)) > 0;) {
-        size_t at = place_of_child(child);
+        size_t at = find_child_offset(child);
         may_have_orphans = may_have_orphans || status != 0 || at == children->len;
         if (at < children->len) {
             children->len -= sizeof(child);
@@ -156,7 +156,7 @@ static void reap_spawned(void)
         }
     }
     if (may_have_orphans) {
-        launch_kill_children(is_forked_here);
+        launch_kill_children(is_own_child);
     }
 }
 
@@ -173,23 +173,23 @@ void spawner_main(int argc, char **argv)
         text_parse_u64(bytes_from(ids, colon + 1), &group) != ERR_OK) {
         _exit(2);
     }
-    sigset_t heard;
-    (void)sigemptyset(&heard);
-    (void)sigaddset(&heard, SIGCHLD);
-    spawning.rights =
-        (struct life_rights){(uid_t)owner, (gid_t)group, mem_strdup(argv[2]), mem_strdup(argv[3])};
+    sigset_t signals;
+    (void)sigemptyset(&signals);
+    (void)sigaddset(&signals, SIGCHLD);
+    spawning.rights = (struct spawner_privileges){(uid_t)owner, (gid_t)group, mem_strdup(argv[2]),
+                                                  mem_strdup(argv[3])};
     spawning.title = argv[0];
     spawning.title_size = (size_t)(argv[4] - argv[0]) + strlen(argv[4]);
-    spawning.signals = signalfd(-1, &heard, SFD_NONBLOCK | SFD_CLOEXEC);
+    spawning.signals = signalfd(-1, &signals, SFD_NONBLOCK | SFD_CLOEXEC);
     buf_init(&spawning.children, CHILDREN_MAX * sizeof(pid_t));
-    set_title(SPAWNER_NAME, bytes_of_str(spawning.rights.users));
+    set_process_title(SPAWNER_NAME, bytes_of_str(spawning.rights.users));
     (void)prctl(PR_SET_CHILD_SUBREAPER, 1);
     (void)umask(022);
     process_lift_files();
     struct pollfd polls[] = {{SPAWNER_FD, POLLIN, 0}, {spawning.signals, POLLIN, 0}};
     do {
         (void)poll(polls, 2, -1);
-        reap_spawned();
-    } while (hear_request());
+        reap_children();
+    } while (receive_request());
     _exit(0);
 }

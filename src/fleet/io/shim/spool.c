@@ -39,7 +39,7 @@ bool spool_load(struct spool *spool, int fd)
     return true;
 }
 
-static bool spool_save(const struct spool *spool, uint64_t end)
+static bool write_spool_header(const struct spool *spool, uint64_t end)
 {
     uint8_t header[HEADER_BYTES];
     put_u64(header, spool->size);
@@ -48,7 +48,7 @@ static bool spool_save(const struct spool *spool, uint64_t end)
     return pwrite(spool->fd, header, sizeof(header), 0) == HEADER_BYTES;
 }
 
-enum spool_deed {
+enum spool_operation {
     SPOOL_READ,
     SPOOL_WRITE,
     SPOOL_PUNCH
@@ -56,15 +56,16 @@ enum spool_deed {
 
 /* Reads, writes or punches a hole in `len` bytes of the ring at `offset`. A range that wraps around
  * the end of the ring is handled in two pieces. */
-static bool spool_do(const struct spool *spool, enum spool_deed deed, uint64_t offset,
-                     uint8_t *data, size_t len)
+static bool access_ring(const struct spool *spool, enum spool_operation operation, uint64_t offset,
+                        uint8_t *data, size_t len)
 {
     for (size_t done = 0; done < len;) {
-        uint64_t place = (offset + done) % spool->size;
-        size_t piece = len - done < spool->size - place ? len - done : spool->size - place;
-        off_t at = (off_t)(PAGE + place);
-        bool ok = deed == SPOOL_READ ? pread(spool->fd, data + done, piece, at) == (ssize_t)piece
-                  : deed == SPOOL_WRITE
+        uint64_t index = (offset + done) % spool->size;
+        size_t piece = len - done < spool->size - index ? len - done : spool->size - index;
+        off_t at = (off_t)(PAGE + index);
+        bool ok = operation == SPOOL_READ
+                      ? pread(spool->fd, data + done, piece, at) == (ssize_t)piece
+                  : operation == SPOOL_WRITE
                       ? pwrite(spool->fd, data + done, piece, at) == (ssize_t)piece
                       : fallocate(spool->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, at,
                                   (off_t)piece) == 0;
@@ -76,19 +77,19 @@ static bool spool_do(const struct spool *spool, enum spool_deed deed, uint64_t o
     return true;
 }
 
-static uint32_t spool_crc(uint64_t offset, const uint8_t *record, size_t len)
+static uint32_t record_crc(uint64_t offset, const uint8_t *record, size_t len)
 {
     return crc32c(crc32c(0, &offset, sizeof(offset)), record + 4, len - 4);
 }
 
 /* True if `bytes` more bytes fit into the spool. One page always stays free, so that the page that
  * contains `acknowledged` can later become a hole. */
-static bool spool_has_room(const struct spool *spool, size_t bytes)
+static bool spool_has_space(const struct spool *spool, size_t bytes)
 {
     return spool->end - spool->acknowledged + spool->batch.len + bytes <= spool->size - PAGE;
 }
 
-static void spool_put(struct spool *spool, enum shim_stream stream, struct bytes text)
+static void append_record(struct spool *spool, enum shim_stream stream, struct bytes text)
 {
     struct timespec now = {0};
     (void)clock_gettime(CLOCK_REALTIME, &now);
@@ -106,59 +107,59 @@ static void spool_put(struct spool *spool, enum shim_stream stream, struct bytes
     write_raw(&w, text);
     CHECK(w.err == ERR_OK);
     uint8_t *record = spool->batch.data + at;
-    put_u32(record, spool_crc(spool->end + at, record, RECORD_HEAD + text.len));
+    put_u32(record, record_crc(spool->end + at, record, RECORD_HEAD + text.len));
 }
 
 /* Appends a notice with the number of dropped lines, if the spool has space for the notice plus
  * `more` bytes. */
-static void spool_tell_drops(struct spool *spool, size_t more)
+static void append_drop_notice(struct spool *spool, size_t more)
 {
     char text[NOTICE_MAX];
-    if (spool->untold > 0 && spool_has_room(spool, RECORD_HEAD + NOTICE_MAX + more)) {
+    if (spool->unreported > 0 && spool_has_space(spool, RECORD_HEAD + NOTICE_MAX + more)) {
         (void)snprintf(text, sizeof(text),
                        "flotilla: %" PRIu64 " lines were dropped here: the spool or its disk "
                        "was full",
-                       spool->untold);
-        spool_put(spool, SHIM_STDERR, bytes_of_str(text));
-        spool->batch_tells += spool->untold;
-        spool->untold = 0;
+                       spool->unreported);
+        append_record(spool, SHIM_STDERR, bytes_of_str(text));
+        spool->batch_reported += spool->unreported;
+        spool->unreported = 0;
     }
 }
 
-static void spool_write(struct spool *spool)
+static void write_batch(struct spool *spool)
 {
     struct buf *batch = &spool->batch;
-    if (batch->len > 0 && spool_do(spool, SPOOL_WRITE, spool->end, batch->data, batch->len) &&
-        spool_save(spool, spool->end + batch->len)) {
+    if (batch->len > 0 && access_ring(spool, SPOOL_WRITE, spool->end, batch->data, batch->len) &&
+        write_spool_header(spool, spool->end + batch->len)) {
         spool->end += batch->len;
     } else {
         spool->dropped += spool->batch_lines;
-        spool->untold += spool->batch_lines + spool->batch_tells;
+        spool->unreported += spool->batch_lines + spool->batch_reported;
     }
     spool->batch_lines = 0;
-    spool->batch_tells = 0;
+    spool->batch_reported = 0;
     buf_clear(batch);
 }
 
-void spool_add(struct spool *spool, enum shim_stream stream, struct bytes text)
+void spool_add_line(struct spool *spool, enum shim_stream stream, struct bytes text)
 {
     CHECK(text.len <= SHIM_LINE_MAX);
-    spool_tell_drops(spool, RECORD_HEAD + text.len);
-    if (spool->untold > 0 || !spool_has_room(spool, RECORD_HEAD + text.len)) {
+    append_drop_notice(spool, RECORD_HEAD + text.len);
+    if (spool->unreported > 0 || !spool_has_space(spool, RECORD_HEAD + text.len)) {
         spool->dropped++;
-        spool->untold++;
+        spool->unreported++;
         return;
     }
-    spool_put(spool, stream, text);
+    append_record(spool, stream, text);
     spool->batch_lines++;
     if (spool->batch.len >= BATCH_BYTES) {
-        spool_write(spool);
+        write_batch(spool);
     }
 }
 
 void spool_flush(struct spool *spool)
 {
-    spool_write(spool);
+    write_batch(spool);
     buf_done(&spool->batch);
 }
 
@@ -170,37 +171,37 @@ void spool_acknowledge(struct spool *spool, uint64_t offset)
     uint64_t from = spool->acknowledged - spool->acknowledged % PAGE;
     spool->acknowledged = offset;
     if (offset < spool->end || ftruncate(spool->fd, 0) != 0) {
-        (void)spool_save(spool, spool->end);
-        (void)spool_do(spool, SPOOL_PUNCH, from, NULL, offset - offset % PAGE - from);
+        (void)write_spool_header(spool, spool->end);
+        (void)access_ring(spool, SPOOL_PUNCH, from, NULL, offset - offset % PAGE - from);
     }
-    spool_tell_drops(spool, 0);
+    append_drop_notice(spool, 0);
     spool_flush(spool);
 }
 
-enum spool_found {
+enum spool_read_result {
     SPOOL_MORE,
-    SPOOL_ENOUGH,
-    SPOOL_DAMAGE
+    SPOOL_STOPPED,
+    SPOOL_CORRUPT
 };
 
 /* Calls `visit` for each complete record in `chunk`, which starts at spool offset `*from`, and
  * advances `*from`. */
-static enum spool_found spool_visit(struct bytes chunk, uint64_t *from, shim_line_fn *visit,
-                                    void *context)
+static enum spool_read_result visit_records(struct bytes chunk, uint64_t *from, shim_line_fn *visit,
+                                            void *context)
 {
     /* any record fits into a chunk, so finding none means corruption */
-    enum spool_found found = SPOOL_DAMAGE;
+    enum spool_read_result found = SPOOL_CORRUPT;
     while (chunk.len >= RECORD_HEAD && get_u32(chunk.data + 4) <= chunk.len - RECORD_HEAD) {
         size_t len = RECORD_HEAD + get_u32(chunk.data + 4);
-        if (get_u32(chunk.data) != spool_crc(*from, chunk.data, len)) {
-            return SPOOL_DAMAGE;
+        if (get_u32(chunk.data) != record_crc(*from, chunk.data, len)) {
+            return SPOOL_CORRUPT;
         }
         const struct shim_line line = {.unix_ns = get_u64(chunk.data + 8),
                                        .stream = chunk.data[16] == 0 ? SHIM_STDOUT : SHIM_STDERR,
                                        .text = {chunk.data + RECORD_HEAD, len - RECORD_HEAD},
                                        .next = *from + len};
         if (!visit(context, &line)) {
-            return SPOOL_ENOUGH;
+            return SPOOL_STOPPED;
         }
         *from = line.next;
         chunk = bytes_from(chunk, len);
@@ -211,14 +212,14 @@ static enum spool_found spool_visit(struct bytes chunk, uint64_t *from, shim_lin
 
 uint64_t spool_read(const struct spool *spool, uint64_t from, shim_line_fn *visit, void *context)
 {
-    enum spool_found found = SPOOL_MORE;
+    enum spool_read_result found = SPOOL_MORE;
     while (found == SPOOL_MORE && from < spool->end) {
         size_t len = spool->end - from < RECORD_MAX ? spool->end - from : RECORD_MAX;
         uint8_t *chunk = mem_resize(NULL, len);
-        found = spool_do(spool, SPOOL_READ, from, chunk, len)
-                    ? spool_visit(bytes_of(chunk, len), &from, visit, context)
-                    : SPOOL_DAMAGE;
+        found = access_ring(spool, SPOOL_READ, from, chunk, len)
+                    ? visit_records(bytes_of(chunk, len), &from, visit, context)
+                    : SPOOL_CORRUPT;
         mem_free(chunk);
     }
-    return found == SPOOL_DAMAGE ? spool->end : from;
+    return found == SPOOL_CORRUPT ? spool->end : from;
 }

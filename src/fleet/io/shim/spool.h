@@ -25,11 +25,11 @@ struct spool {
     uint64_t end;
     /* Fields that only the writer (the shim) uses: */
     uint64_t dropped;
-    uint64_t untold; /* number of dropped lines that no notice in the spool has reported yet */
+    uint64_t unreported; /* number of dropped lines that no notice in the spool has reported yet */
     uint64_t last_ns;
     struct buf batch;
     uint64_t batch_lines;
-    uint64_t batch_tells;
+    uint64_t batch_reported;
 };
 
 /* Initializes a spool for the empty file `fd`. `size` is the approximate capacity in bytes. */
@@ -39,11 +39,11 @@ void spool_init(struct spool *spool, int fd, uint64_t size);
 bool spool_load(struct spool *spool, int fd);
 /* Appends a line to the spool. Lines are buffered in memory, and written no later than the next
  * spool_flush. */
-void spool_add(struct spool *spool, enum shim_stream stream, struct bytes text);
+void spool_add_line(struct spool *spool, enum shim_stream stream, struct bytes text);
 void spool_flush(struct spool *spool);
 void spool_acknowledge(struct spool *spool, uint64_t offset);
-/* Calls `visit` for each line from offset `from` up to `spool->end`, like shim_read. A corrupt
- * record is skipped together with everything after it. */
+/* Calls `visit` for each line from offset `from` up to `spool->end`, like shim_read_output. A
+ * corrupt record is skipped together with everything after it. */
 uint64_t spool_read(const struct spool *spool, uint64_t from, shim_line_fn *visit, void *context);
 
 #endif

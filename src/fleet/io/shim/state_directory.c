@@ -1,8 +1,8 @@
 /* Creates and removes an instance's $STATE_DIRECTORY. See runner_priv.h.
  *
- * A root spawner puts the directory in LIFE_SERVICES_DIR, because an instance's user may not enter
- * the data directory. Any other spawner runs instances as its own user, and puts the directory next
- * to the shim's files. */
+ * A root spawner puts the directory in RUNNER_SERVICES_DIR, because an instance's user may not
+ * enter the data directory. Any other spawner runs instances as its own user, and puts the
+ * directory next to the shim's files. */
 #include "shim/runner_priv.h"
 
 #include "mem/mem.h"
@@ -26,24 +26,25 @@ enum {
 bool state_prepare_services_dir(void)
 {
     struct stat status;
-    (void)mkdir(LIFE_SERVICES_DIR, 0711);
-    return stat(LIFE_SERVICES_DIR, &status) == 0 && status.st_uid == 0 &&
+    (void)mkdir(RUNNER_SERVICES_DIR, 0711);
+    return stat(RUNNER_SERVICES_DIR, &status) == 0 && status.st_uid == 0 &&
            (status.st_mode & (S_IWGRP | S_IWOTH | S_IXOTH)) == S_IXOTH &&
-           access(LIFE_SERVICES_DIR, W_OK) == 0;
+           access(RUNNER_SERVICES_DIR, W_OK) == 0;
 }
 
 /* Writes the usual path of the state directory to `dest`. Returns false if the path cannot be
  * determined. */
-static bool state_path(const char *tag, char dest[PATH_MAX])
+static bool format_state_path(const char *tag, char dest[PATH_MAX])
 {
-    char home[PATH_MAX] = LIFE_SERVICES_DIR;
+    char home[PATH_MAX] = RUNNER_SERVICES_DIR;
     return (geteuid() == 0 || getcwd(home, sizeof(home)) != NULL) &&
            snprintf(dest, PATH_MAX, "%s/%s", home, tag) < PATH_MAX;
 }
 
 /* nftw callback that gives the owner full access to a directory, so that it can be emptied. Some
  * tools, such as Go, leave read-only directories behind. */
-static int unlock_state(const char *path, const struct stat *status, int kind, struct FTW *walk)
+static int make_directory_writable(const char *path, const struct stat *status, int kind,
+                                   struct FTW *walk)
 {
     (void)walk;
     if ((kind == FTW_D || kind == FTW_DNR) && (status->st_mode & S_IRWXU) != S_IRWXU) {
@@ -52,7 +53,8 @@ static int unlock_state(const char *path, const struct stat *status, int kind, s
     return 0;
 }
 
-static int unlink_state(const char *path, const struct stat *status, int kind, struct FTW *walk)
+static int remove_tree_entry(const char *path, const struct stat *status, int kind,
+                             struct FTW *walk)
 {
     (void)status;
     (void)kind;
@@ -76,8 +78,8 @@ static void remove_tree(const char *path)
         (void)descriptors_close_from(STDERR_FILENO + 1);
         if (user == geteuid() ||
             (setgroups(0, NULL) == 0 && setgid(status.st_gid) == 0 && setuid(user) == 0)) {
-            (void)nftw(path, unlock_state, WALK_FDS, FTW_PHYS | FTW_MOUNT);
-            (void)nftw(path, unlink_state, WALK_FDS, FTW_PHYS | FTW_MOUNT | FTW_DEPTH);
+            (void)nftw(path, make_directory_writable, WALK_FDS, FTW_PHYS | FTW_MOUNT);
+            (void)nftw(path, remove_tree_entry, WALK_FDS, FTW_PHYS | FTW_MOUNT | FTW_DEPTH);
         }
         _exit(0);
     }
@@ -88,59 +90,60 @@ static void remove_tree(const char *path)
     (void)rmdir(path);
 }
 
-static void remove_tagged(const char *tag)
+static void remove_instance_directory(const char *tag)
 {
     char path[PATH_MAX];
-    if (state_path(tag, path)) {
+    if (format_state_path(tag, path)) {
         remove_tree(path);
     }
     (void)snprintf(path, sizeof(path), WIRE_TEMPORARY_STATE "/%s", tag);
     remove_tree(path);
 }
 
-void state_remove(const char *tag)
+void state_directory_remove(const char *tag)
 {
-    char second[LIFE_TAG_MAX + sizeof(PRIVATE_SUFFIX)];
+    char second[RUNNER_TAG_MAX + sizeof(PRIVATE_SUFFIX)];
     (void)snprintf(second, sizeof(second), "%s" PRIVATE_SUFFIX, tag);
-    remove_tagged(tag);
-    remove_tagged(second);
+    remove_instance_directory(tag);
+    remove_instance_directory(second);
 }
 
-static bool make_at(const struct life_user *user, const char *path)
+static bool create_user_directory(const struct instance_user *user, const char *path)
 {
     return mkdir(path, 0700) == 0 && (geteuid() != 0 || lchown(path, user->uid, user->gid) == 0);
 }
 
 /* Creates an empty directory for the user, and writes its path to `dest`. */
-static bool make_tagged(const struct life_user *user, const char *tag, char dest[PATH_MAX])
+static bool create_instance_directory(const struct instance_user *user, const char *tag,
+                                      char dest[PATH_MAX])
 {
-    remove_tagged(tag);
-    if ((geteuid() != 0 || state_prepare_services_dir()) && state_path(tag, dest) &&
-        make_at(user, dest)) {
+    remove_instance_directory(tag);
+    if ((geteuid() != 0 || state_prepare_services_dir()) && format_state_path(tag, dest) &&
+        create_user_directory(user, dest)) {
         return true;
     }
     /* Fall back to /var/tmp. This happens, for example, under a hand-written systemd unit that
      * restricts where root can write. */
     (void)snprintf(dest, PATH_MAX, WIRE_TEMPORARY_STATE "/%s", tag);
-    return make_at(user, dest);
+    return create_user_directory(user, dest);
 }
 
-void state_make(struct life_setting *setting)
+void state_directory_create(struct instance_context *context)
 {
     char path[PATH_MAX];
-    if (make_tagged(&setting->user, setting->tag, path)) {
-        setting->state = mem_strdup(path);
+    if (create_instance_directory(&context->user, context->tag, path)) {
+        context->state = mem_strdup(path);
     } else {
-        setting->lacks |= WIRE_LACKS_STATE;
+        context->missing_features |= WIRE_MISSING_STATE;
     }
 }
 
-int state_make_private(const struct life_setting *setting)
+int state_directory_create_private(const struct instance_context *context)
 {
     char path[PATH_MAX];
-    char second[LIFE_TAG_MAX + sizeof(PRIVATE_SUFFIX)];
-    (void)snprintf(second, sizeof(second), "%s" PRIVATE_SUFFIX, setting->tag);
-    return make_tagged(&setting->user, second, path)
+    char second[RUNNER_TAG_MAX + sizeof(PRIVATE_SUFFIX)];
+    (void)snprintf(second, sizeof(second), "%s" PRIVATE_SUFFIX, context->tag);
+    return create_instance_directory(&context->user, second, path)
                ? open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
                : -1;
 }

@@ -23,12 +23,12 @@ enum {
 
 /* ---- in the server --------------------------------------------------------------------------- */
 
-enum err shims_volume_job(struct shims *shims, const struct shim_volume_job *job, int archive,
-                          int *ret_fd, struct err_note *note)
+enum err shims_start_volume_job(struct shim_manager *shims, const struct shim_volume_job *job,
+                                int archive, int *ret_fd, struct err_note *note)
 {
     char above[PATH_MAX];
     int pair[2] = {-1, -1};
-    TRY(link_spawner(shims, note));
+    TRY(link_connect_spawner(shims, note));
     (void)snprintf(above, sizeof(above), "%s", shims->path);
     *strrchr(above, '/') = '\0';
     int data_dir = open(above, O_PATH | O_DIRECTORY | O_CLOEXEC);
@@ -40,10 +40,10 @@ enum err shims_volume_job(struct shims *shims, const struct shim_volume_job *job
         err = wire_send(shims->cfg.spawner->fd,
                         &(struct wire_message){.kind = WIRE_VOLUME, .volume = *job}, &fds);
     }
-    wire_close(&data_dir);
-    wire_close(&pair[1]);
+    wire_close_fd(&data_dir);
+    wire_close_fd(&pair[1]);
     if (err != ERR_OK) {
-        wire_close(&pair[0]);
+        wire_close_fd(&pair[0]);
         return err_note_set(note, err, "cannot send a request to the spawner: try again");
     }
     *ret_fd = pair[0];
@@ -78,7 +78,7 @@ static enum err run_volume_job(uid_t owner, const struct shim_volume_job *job,
     if (job->in_data ? fchdir(fds->fds[JOB_FD_DATA_DIR]) != 0 : !state_prepare_services_dir()) {
         return err_note_set(note, ERR_DENIED, "%s",
                             job->in_data ? "cannot enter the data directory"
-                                         : LIFE_SERVICES_DIR
+                                         : RUNNER_SERVICES_DIR
                                 " must be writable by root only, with mode 0711");
     }
     TRY(volume_locate(owner, job->in_data ? "." : NULL, job->directory, path, note));
@@ -94,7 +94,7 @@ static enum err run_volume_job(uid_t owner, const struct shim_volume_job *job,
                                                                                 note);
 }
 
-void volumes_serve(uid_t owner, const struct shim_volume_job *job, const struct wire_fds *fds)
+void volumes_serve_job(uid_t owner, const struct shim_volume_job *job, const struct wire_fds *fds)
 {
     struct err_note note = {{0}};
     char packet[1 + ERR_NOTE_MAX];
@@ -113,76 +113,76 @@ void volumes_serve(uid_t owner, const struct shim_volume_job *job, const struct 
 /* ---- in a shim ------------------------------------------------------------------------------- */
 
 /* Gives a test an empty directory in place of a volume. It is removed with $STATE_DIRECTORY. */
-static enum err make_scratch(const struct life_setting *setting, size_t place,
-                             struct volume_hold *ret_hold, struct err_note *note)
+static enum err create_scratch_volume(const struct instance_context *context, size_t index,
+                                      struct volume_hold *ret_hold, struct err_note *note)
 {
     char path[PATH_MAX];
     (void)snprintf(path, sizeof(path), "%s/volume-%zu",
-                   setting->state != NULL ? setting->state : "", place);
-    int state = setting->state != NULL ? open(setting->state, O_PATH | O_NOFOLLOW | O_CLOEXEC) : -1;
+                   context->state != NULL ? context->state : "", index);
+    int state = context->state != NULL ? open(context->state, O_PATH | O_NOFOLLOW | O_CLOEXEC) : -1;
     const char *name = strrchr(path, '/') + 1;
     int dir = mkdirat(state, name, 0700) == 0
                   ? openat(state, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
                   : -1;
-    wire_close(&state);
-    if (dir < 0 || (geteuid() == 0 && fchown(dir, setting->user.uid, setting->user.gid) != 0)) {
-        wire_close(&dir);
+    wire_close_fd(&state);
+    if (dir < 0 || (geteuid() == 0 && fchown(dir, context->user.uid, context->user.gid) != 0)) {
+        wire_close_fd(&dir);
         return err_note_set(note, ERR_IO, "cannot create a directory in $STATE_DIRECTORY");
     }
     *ret_hold = (struct volume_hold){mem_strdup(path), dir, -1, -1};
     return ERR_OK;
 }
 
-static enum err attach_volume(struct life_setting *setting, uid_t owner, size_t place,
+static enum err attach_volume(struct instance_context *context, uid_t owner, size_t index,
                               struct err_note *note)
 {
-    const struct shim_spec *spec = &setting->spec;
-    const struct volume_user user = {setting->user.uid, setting->user.gid,
+    const struct shim_spec *spec = &context->spec;
+    const struct volume_user user = {context->user.uid, context->user.gid,
                                      container_spec_is_set(&spec->container), spec->volume_writer};
     char path[PATH_MAX];
-    if (spec->volumes[place].directory.len == 0 && !user.is_container) {
-        return make_scratch(setting, place, &setting->volumes[place], note);
+    if (spec->volumes[index].directory.len == 0 && !user.is_container) {
+        return create_scratch_volume(context, index, &context->volumes[index], note);
     }
-    TRY(volume_locate(owner, spec->volumes_in_data ? ".." : NULL, spec->volumes[place].directory,
+    TRY(volume_locate(owner, spec->volumes_in_data ? ".." : NULL, spec->volumes[index].directory,
                       path, note));
-    return volume_attach(path, &user, &setting->volumes[place], note);
+    return volume_attach(path, &user, &context->volumes[index], note);
 }
 
-enum err volumes_attach(struct life_setting *setting, uid_t owner, struct err_note *note)
+enum err volumes_attach(struct instance_context *context, uid_t owner, struct err_note *note)
 {
-    for (size_t i = 0; i < setting->spec.volume_count; i++) {
-        enum err err = attach_volume(setting, owner, i, note);
+    for (size_t i = 0; i < context->spec.volume_count; i++) {
+        enum err err = attach_volume(context, owner, i, note);
         if (err != ERR_OK) {
             return err_note_wrap(note, err, "volume %.*s",
-                                 BYTES_PRINT(setting->spec.volumes[i].name));
+                                 BYTES_PRINT(context->spec.volumes[i].name));
         }
     }
     return ERR_OK;
 }
 
-void volumes_detach(struct life_setting *setting)
+void volumes_detach(struct instance_context *context)
 {
-    for (size_t i = 0; i < setting->spec.volume_count; i++) {
-        volume_detach(&setting->volumes[i]);
+    for (size_t i = 0; i < context->spec.volume_count; i++) {
+        volume_detach(&context->volumes[i]);
     }
 }
 
-bool volumes_exist(const struct life_setting *setting)
+bool volumes_exist(const struct instance_context *context)
 {
-    for (size_t i = 0; i < setting->spec.volume_count; i++) {
-        if (access(setting->volumes[i].path, F_OK) != 0) {
+    for (size_t i = 0; i < context->spec.volume_count; i++) {
+        if (access(context->volumes[i].path, F_OK) != 0) {
             return false;
         }
     }
     return true;
 }
 
-bool volumes_set_variables(const struct life_setting *setting)
+bool volumes_set_variables(const struct instance_context *context)
 {
     bool ok = true;
-    for (size_t i = 0; i < setting->spec.volume_count; i++) {
-        const char *name = mem_dup_bytes(setting->spec.volumes[i].variable);
-        ok = ok && setenv(name, setting->volumes[i].path, 0) == 0;
+    for (size_t i = 0; i < context->spec.volume_count; i++) {
+        const char *name = mem_dup_bytes(context->spec.volumes[i].variable);
+        ok = ok && setenv(name, context->volumes[i].path, 0) == 0;
     }
     return ok;
 }

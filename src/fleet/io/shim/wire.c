@@ -14,41 +14,41 @@
 
 /* Describes one field of a message: an integer of `size` bytes, or a text if `size` is 0. */
 struct wire_field {
-    enum wire_kind kind;
+    enum wire_message_kind kind;
     size_t offset;
     size_t size;
 };
 
 /* clang-format off */
 #define NUMBER(kind, type, name) {kind, offsetof(type, name), sizeof(((type *)NULL)->name)}
-#define SAYS(kind, name)         NUMBER(kind, struct wire_message, name)
-#define SAYS_TEXT(kind, name)    {kind, offsetof(struct wire_message, name), 0}
-#define STATUS(name)             SAYS(WIRE_STATUS, status.status.name)
+#define MESSAGE_NUMBER(kind, name)         NUMBER(kind, struct wire_message, name)
+#define MESSAGE_TEXT(kind, name)    {kind, offsetof(struct wire_message, name), 0}
+#define STATUS(name)             MESSAGE_NUMBER(WIRE_STATUS, status.status.name)
 #define SPEC(name)               NUMBER(WIRE_SPEC, struct shim_spec, name)
 #define SPEC_TEXT(name)          {WIRE_SPEC, offsetof(struct shim_spec, name), 0}
 
 static const struct wire_field FIELDS[] = {
-    SAYS_TEXT(WIRE_START, name),
-    SAYS_TEXT(WIRE_SWEEP, name),
-    SAYS(WIRE_ISOLATION, isolation), SAYS(WIRE_ISOLATION, spec_version),
-    SAYS(WIRE_VOLUME, volume.action), SAYS(WIRE_VOLUME, volume.in_data),
-    SAYS_TEXT(WIRE_VOLUME, volume.directory),
+    MESSAGE_TEXT(WIRE_START, name),
+    MESSAGE_TEXT(WIRE_CLEANUP, name),
+    MESSAGE_NUMBER(WIRE_ISOLATION, isolation), MESSAGE_NUMBER(WIRE_ISOLATION, spec_version),
+    MESSAGE_NUMBER(WIRE_VOLUME, volume.action), MESSAGE_NUMBER(WIRE_VOLUME, volume.in_data),
+    MESSAGE_TEXT(WIRE_VOLUME, volume.directory),
 
-    SAYS(WIRE_WISHES, wishes.stop), SAYS(WIRE_WISHES, wishes.fail), SAYS(WIRE_WISHES, wishes.cause),
-    SAYS(WIRE_WISHES, wishes.lease_from), SAYS(WIRE_WISHES, wishes.measure),
-    SAYS(WIRE_WISHES, wishes.read), SAYS(WIRE_WISHES, wishes.acknowledged),
-    SAYS(WIRE_WISHES, wishes.ask),
+    MESSAGE_NUMBER(WIRE_CONTROL, control.stop), MESSAGE_NUMBER(WIRE_CONTROL, control.fail), MESSAGE_NUMBER(WIRE_CONTROL, control.cause),
+    MESSAGE_NUMBER(WIRE_CONTROL, control.lease_from), MESSAGE_NUMBER(WIRE_CONTROL, control.measure),
+    MESSAGE_NUMBER(WIRE_CONTROL, control.read), MESSAGE_NUMBER(WIRE_CONTROL, control.acknowledged),
+    MESSAGE_NUMBER(WIRE_CONTROL, control.status_request),
 
-    SAYS(WIRE_PROBE, probe.probe), SAYS(WIRE_PROBE, probe.serial), SAYS(WIRE_PROBE, probe.run),
-    SAYS(WIRE_PROBE, probe.timeout), SAYS_TEXT(WIRE_PROBE, probe.text),
+    MESSAGE_NUMBER(WIRE_PROBE, probe.probe), MESSAGE_NUMBER(WIRE_PROBE, probe.serial), MESSAGE_NUMBER(WIRE_PROBE, probe.run),
+    MESSAGE_NUMBER(WIRE_PROBE, probe.timeout), MESSAGE_TEXT(WIRE_PROBE, probe.text),
 
-    SAYS(WIRE_PROBED, probe.probe), SAYS(WIRE_PROBED, probe.serial),
-    SAYS(WIRE_PROBED, probe.passed), SAYS_TEXT(WIRE_PROBED, probe.text),
+    MESSAGE_NUMBER(WIRE_PROBED, probe.probe), MESSAGE_NUMBER(WIRE_PROBED, probe.serial),
+    MESSAGE_NUMBER(WIRE_PROBED, probe.passed), MESSAGE_TEXT(WIRE_PROBED, probe.text),
 
     STATUS(state), STATUS(shim_pid), STATUS(pid), STATUS(starts), STATUS(restarts), STATUS(started),
     STATUS(ready), STATUS(cause), STATUS(exit_code), STATUS(spooled), STATUS(acknowledged),
-    STATUS(dropped), STATUS(measured), STATUS(cpu), STATUS(memory), SAYS(WIRE_STATUS, status.lacks),
-    STATUS(answered), STATUS(can_exec), SAYS_TEXT(WIRE_STATUS, status.status.text),
+    STATUS(dropped), STATUS(measured), STATUS(cpu), STATUS(memory), MESSAGE_NUMBER(WIRE_STATUS, status.missing_features),
+    STATUS(answered), STATUS(can_exec), MESSAGE_TEXT(WIRE_STATUS, status.status.text),
 
     SPEC(private_tmp), SPEC(variable_count), SPEC(socket_count), SPEC(limits.cpu),
     SPEC(limits.cpu_max), SPEC(limits.memory), SPEC(limits.pids), SPEC(when), SPEC(budget.restarts),
@@ -88,7 +88,7 @@ static size_t count_terminators(struct bytes list, uint8_t terminator)
     return count;
 }
 
-static uint8_t version_of_spec(const struct shim_spec *spec)
+static uint8_t required_spec_version(const struct shim_spec *spec)
 {
     if (spec->variable_count > SMALL_VARIABLES || spec->socket_count > SMALL_SOCKETS ||
         spec->volume_count > SMALL_VOLUMES || spec->command.len > SMALL_COMMAND_BYTES ||
@@ -103,13 +103,13 @@ static uint8_t version_of_spec(const struct shim_spec *spec)
                : WIRE_VERSION;
 }
 
-static void write_wire_head(struct writer *w, enum wire_kind kind, const void *from)
+static void write_wire_head(struct writer *w, enum wire_message_kind kind, const void *from)
 {
     uint64_t count = 0;
     for (const struct wire_field *field = FIELDS; field < FIELDS_END; field++) {
         count += field->kind == kind && field->size > 0 ? 1 : 0;
     }
-    write_u8(w, kind == WIRE_SPEC ? version_of_spec(from) : WIRE_VERSION);
+    write_u8(w, kind == WIRE_SPEC ? required_spec_version(from) : WIRE_VERSION);
     write_u8(w, (uint8_t)kind);
     write_varint(w, count);
     for (const struct wire_field *field = FIELDS; field < FIELDS_END; field++) {
@@ -121,7 +121,7 @@ static void write_wire_head(struct writer *w, enum wire_kind kind, const void *f
     }
 }
 
-static void write_wire_texts(struct writer *w, enum wire_kind kind, const void *from)
+static void write_wire_texts(struct writer *w, enum wire_message_kind kind, const void *from)
 {
     for (const struct wire_field *field = FIELDS; field < FIELDS_END; field++) {
         struct bytes text;
@@ -132,7 +132,7 @@ static void write_wire_texts(struct writer *w, enum wire_kind kind, const void *
     }
 }
 
-static void read_wire_numbers(struct reader *r, enum wire_kind kind, void *to)
+static void read_wire_numbers(struct reader *r, enum wire_message_kind kind, void *to)
 {
     uint64_t count = read_varint(r);
     for (const struct wire_field *field = FIELDS; field < FIELDS_END && count > 0; field++) {
@@ -148,7 +148,7 @@ static void read_wire_numbers(struct reader *r, enum wire_kind kind, void *to)
     }
 }
 
-static void read_wire_texts(struct reader *r, enum wire_kind kind, void *to)
+static void read_wire_texts(struct reader *r, enum wire_message_kind kind, void *to)
 {
     for (const struct wire_field *field = FIELDS; field < FIELDS_END; field++) {
         if (field->kind == kind && field->size == 0 && reader_left(r) > 0) {
@@ -201,7 +201,7 @@ enum err wire_spec_decode(struct bytes bytes, struct shim_spec *ret_spec)
     struct shim_socket *sockets = mem_alloc_array(spec.socket_count, sizeof(*sockets));
     struct shim_volume *volumes = mem_alloc_array(spec.volume_count, sizeof(*volumes));
     for (size_t i = 0; i < spec.variable_count; i++) {
-        variables[i].form = (enum shim_form)read_u8(&r);
+        variables[i].form = (enum shim_variable_kind)read_u8(&r);
         variables[i].name = read_blob(&r, NAME_MAX);
         variables[i].value = read_blob(&r, WIRE_SPEC_MAX);
     }
@@ -231,7 +231,7 @@ enum err wire_spec_decode(struct bytes bytes, struct shim_spec *ret_spec)
 
 /* ---- sockets --------------------------------------------------------------------------------- */
 
-union wire_rights {
+union fd_control_buffer {
     struct cmsghdr head; /* only forces the alignment of `bytes` */
     char bytes[CMSG_SPACE(WIRE_FDS_MAX * sizeof(int))];
 };
@@ -244,16 +244,16 @@ enum err wire_send(int fd, const struct wire_message *message, const struct wire
     write_wire_head(&w, message->kind, message);
     write_wire_texts(&w, message->kind, message);
     CHECK(w.err == ERR_OK);
-    union wire_rights rights = {0};
+    union fd_control_buffer control = {0};
     struct iovec iov = {packet.data, packet.len};
     struct msghdr head = {.msg_iov = &iov, .msg_iovlen = 1};
     if (fds != NULL) {
-        head.msg_control = rights.bytes;
+        head.msg_control = control.bytes;
         head.msg_controllen = CMSG_SPACE(fds->count * sizeof(int));
-        rights.head.cmsg_level = SOL_SOCKET;
-        rights.head.cmsg_type = SCM_RIGHTS;
-        rights.head.cmsg_len = CMSG_LEN(fds->count * sizeof(int));
-        memcpy(rights.bytes + CMSG_LEN(0), fds->fds, fds->count * sizeof(int));
+        control.head.cmsg_level = SOL_SOCKET;
+        control.head.cmsg_type = SCM_RIGHTS;
+        control.head.cmsg_len = CMSG_LEN(fds->count * sizeof(int));
+        memcpy(control.bytes + CMSG_LEN(0), fds->fds, fds->count * sizeof(int));
     }
     enum err err = sendmsg(fd, &head, MSG_DONTWAIT | MSG_NOSIGNAL) >= 0 ? ERR_OK
                    : errno == EPIPE || errno == ECONNRESET              ? ERR_CLOSED
@@ -262,7 +262,7 @@ enum err wire_send(int fd, const struct wire_message *message, const struct wire
     return err;
 }
 
-static struct wire_message wire_message_of(struct bytes packet)
+static struct wire_message decode_message(struct bytes packet)
 {
     struct wire_message message;
     struct reader r = reader_of(packet);
@@ -270,9 +270,9 @@ static struct wire_message wire_message_of(struct bytes packet)
     bool is_known = read_u8(&r) <= WIRE_VERSION;
     uint8_t kind = read_u8(&r);
     if (is_known && kind <= WIRE_ROUTER && kind != WIRE_SPEC) {
-        read_wire_numbers(&r, (enum wire_kind)kind, &message);
-        read_wire_texts(&r, (enum wire_kind)kind, &message);
-        message.kind = reader_ok(&r) ? (enum wire_kind)kind : WIRE_UNKNOWN;
+        read_wire_numbers(&r, (enum wire_message_kind)kind, &message);
+        read_wire_texts(&r, (enum wire_message_kind)kind, &message);
+        message.kind = reader_ok(&r) ? (enum wire_message_kind)kind : WIRE_UNKNOWN;
     }
     return message;
 }
@@ -280,12 +280,12 @@ static struct wire_message wire_message_of(struct bytes packet)
 enum err wire_receive(int fd, uint8_t packet[WIRE_PACKET_MAX], struct wire_message *ret_message,
                       struct wire_fds *ret_fds)
 {
-    union wire_rights rights = {0};
+    union fd_control_buffer control = {0};
     struct iovec iov = {packet, WIRE_PACKET_MAX};
     struct msghdr head = {.msg_iov = &iov,
                           .msg_iovlen = 1,
-                          .msg_control = rights.bytes,
-                          .msg_controllen = ret_fds != NULL ? sizeof(rights.bytes) : 0};
+                          .msg_control = control.bytes,
+                          .msg_controllen = ret_fds != NULL ? sizeof(control.bytes) : 0};
     ssize_t got = recvmsg(fd, &head, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
     /* the kernel reports the reset before the peer's last messages, so read again */
     if (got < 0 && errno == ECONNRESET) {
@@ -294,22 +294,22 @@ enum err wire_receive(int fd, uint8_t packet[WIRE_PACKET_MAX], struct wire_messa
     if (got <= 0) {
         return got < 0 && errno == EAGAIN ? ERR_INCOMPLETE : ERR_CLOSED;
     }
-    *ret_message = wire_message_of(bytes_of(packet, (size_t)got));
+    *ret_message = decode_message(bytes_of(packet, (size_t)got));
     if (ret_fds != NULL) {
-        bool has_any = head.msg_controllen > 0 && rights.head.cmsg_type == SCM_RIGHTS;
-        ret_fds->count = has_any ? (rights.head.cmsg_len - CMSG_LEN(0)) / sizeof(int) : 0;
+        bool has_any = head.msg_controllen > 0 && control.head.cmsg_type == SCM_RIGHTS;
+        ret_fds->count = has_any ? (control.head.cmsg_len - CMSG_LEN(0)) / sizeof(int) : 0;
         /* CMSG_SPACE rounds up, so extra descriptors can arrive */
         while (ret_fds->count > WIRE_FDS_MAX) {
             int extra = -1;
-            memcpy(&extra, rights.bytes + CMSG_LEN(--ret_fds->count * sizeof(int)), sizeof(int));
-            wire_close(&extra);
+            memcpy(&extra, control.bytes + CMSG_LEN(--ret_fds->count * sizeof(int)), sizeof(int));
+            wire_close_fd(&extra);
         }
-        memcpy(ret_fds->fds, rights.bytes + CMSG_LEN(0), ret_fds->count * sizeof(int));
+        memcpy(ret_fds->fds, control.bytes + CMSG_LEN(0), ret_fds->count * sizeof(int));
     }
     return ERR_OK;
 }
 
-void wire_close(int *fd)
+void wire_close_fd(int *fd)
 {
     if (*fd >= 0) {
         (void)close(*fd);
@@ -320,11 +320,11 @@ void wire_close(int *fd)
 void wire_fds_close(struct wire_fds *fds)
 {
     while (fds->count > 0) {
-        wire_close(&fds->fds[--fds->count]);
+        wire_close_fd(&fds->fds[--fds->count]);
     }
 }
 
-bool wire_peer_is(int fd, uid_t user)
+bool wire_peer_is_user_or_root(int fd, uid_t user)
 {
     struct ucred who;
     socklen_t len = sizeof(who);
@@ -332,13 +332,13 @@ bool wire_peer_is(int fd, uid_t user)
            (who.uid == user || who.uid == 0);
 }
 
-void wire_tag(struct bytes name, const struct stat *spool, char dest[WIRE_TAG_MAX])
+void wire_format_instance_tag(struct bytes name, const struct stat *spool, char dest[WIRE_TAG_MAX])
 {
     (void)snprintf(dest, WIRE_TAG_MAX, "flotilla-%.*s-%jx-%jx", BYTES_PRINT(name),
                    (uintmax_t)spool->st_dev, (uintmax_t)spool->st_ino);
 }
 
-bool wire_name_is_sound(struct bytes name)
+bool wire_name_is_valid(struct bytes name)
 {
     for (size_t i = 0; i < name.len; i++) {
         uint8_t c = name.data[i];
@@ -349,7 +349,7 @@ bool wire_name_is_sound(struct bytes name)
     return name.len > 0 && name.len <= SHIM_NAME_MAX;
 }
 
-clk_ns shim_clock(void)
+clk_ns shim_boot_clock(void)
 {
     struct timespec now = {0};
     (void)clock_gettime(CLOCK_BOOTTIME, &now);

@@ -46,12 +46,12 @@ enum {
  * writable. */
 #define WIRE_TEMPORARY_STATE "/var/tmp"
 
-enum wire_kind {
+enum wire_message_kind {
     WIRE_UNKNOWN,
     WIRE_START,
-    WIRE_SWEEP,
+    WIRE_CLEANUP,
     WIRE_SPEC,
-    WIRE_WISHES,
+    WIRE_CONTROL,
     WIRE_PROBE,
     WIRE_STATUS,
     WIRE_PROBED,
@@ -65,7 +65,7 @@ enum wire_kind {
 /* Indexes of the descriptors that accompany a START request. A CLEANUP request (cleanup after a
  * dead shim) has three descriptors: a socket on which CLEANUP is sent back when the cleanup is
  * complete, the spool, and the shims' directory. Older servers omit the third. */
-enum wire_fd {
+enum wire_start_fd {
     WIRE_FD_LISTENER,
     WIRE_FD_SPOOL,
     WIRE_FD_SPEC, /* in-memory file with the encoded spec */
@@ -76,7 +76,7 @@ enum wire_fd {
 };
 
 enum {
-    WIRE_FD_SWEEP_HOME = WIRE_FD_SPOOL + 1
+    WIRE_FD_CLEANUP_HOME = WIRE_FD_SPOOL + 1
 };
 
 struct wire_fds {
@@ -86,12 +86,12 @@ struct wire_fds {
 
 /* The server's requests to a shim. All values only ever increase, so the newest message supersedes
  * all earlier messages, and a new server may start with zeros. */
-struct wire_wishes {
+struct wire_control {
     bool stop;
     uint32_t fail; /* number of the run to end as a failure */
-    enum shim_cause cause;
+    enum shim_exit_cause cause;
     clk_ns lease_from;
-    clk_ns ask;
+    clk_ns status_request;
     clk_ns measure;
     uint64_t read;
     uint64_t acknowledged;
@@ -108,16 +108,16 @@ struct wire_probe {
 };
 
 /* Bit flags for the system features that are unavailable to a shim. */
-enum wire_lack {
-    WIRE_LACKS_FREEZER = 1,
-    WIRE_LACKS_MEMORY = 2,
-    WIRE_LACKS_CPU = 4, /* the cpu or the pids cgroup controller is unavailable */
-    WIRE_LACKS_MOUNTS = 8,
-    WIRE_LACKS_STATE = 16
+enum wire_missing_feature {
+    WIRE_MISSING_FREEZER = 1,
+    WIRE_MISSING_MEMORY = 2,
+    WIRE_MISSING_CPU = 4, /* the cpu or the pids cgroup controller is unavailable */
+    WIRE_MISSING_MOUNTS = 8,
+    WIRE_MISSING_STATE = 16
 };
 
 /* Whether a spawner can give services their own users, or why not. */
-enum wire_isolation {
+enum wire_isolation_support {
     WIRE_ISOLATION_UNKNOWN,
     WIRE_ISOLATION_WORKS,
     WIRE_ISOLATION_NO_DIRECTORY,
@@ -127,21 +127,21 @@ enum wire_isolation {
 
 struct wire_status {
     struct shim_status status;
-    uint32_t lacks;
+    uint32_t missing_features;
 };
 
 /* A protocol message. After decoding, its text fields point into the received packet. */
 struct wire_message {
-    enum wire_kind kind;
+    enum wire_message_kind kind;
 
     union {
         struct bytes name;
-        struct wire_wishes wishes;
+        struct wire_control control;
         struct wire_probe probe;
         struct wire_status status;
 
         struct {
-            enum wire_isolation isolation;
+            enum wire_isolation_support isolation;
             uint32_t spec_version; /* the spawner's WIRE_SPEC_VERSION; 0 if that is 1 */
         };
 
@@ -159,12 +159,12 @@ ERR_CHECKED enum err wire_receive(int fd, uint8_t packet[WIRE_PACKET_MAX],
                                   struct wire_message *ret_message, struct wire_fds *ret_fds);
 void wire_fds_close(struct wire_fds *fds);
 /* Closes `*fd` if it is open, and sets it to -1. */
-void wire_close(int *fd);
+void wire_close_fd(int *fd);
 /* True if the peer of the Unix socket `fd` runs as `user` or as root. */
-bool wire_peer_is(int fd, uid_t user);
-bool wire_name_is_sound(struct bytes name);
+bool wire_peer_is_user_or_root(int fd, uid_t user);
+bool wire_name_is_valid(struct bytes name);
 /* Writes to `dest` the name of a shim's cgroup and directories, which is unique on the machine. */
-void wire_tag(struct bytes name, const struct stat *spool, char dest[WIRE_TAG_MAX]);
+void wire_format_instance_tag(struct bytes name, const struct stat *spool, char dest[WIRE_TAG_MAX]);
 
 /* Appends the encoded spec to `to`, omitting its name, its metadata and the sockets' descriptors.
  * Returns ERR_FULL if it does not fit. */

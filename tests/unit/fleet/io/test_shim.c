@@ -41,7 +41,7 @@ static struct {
     char program[PATH_MAX / 2];
     struct loop *loop;
     struct spawner spawner;
-    struct shims *shims;
+    struct shim_manager *shims;
     unsigned changes;
     unsigned warnings;
     unsigned probes;
@@ -80,7 +80,7 @@ static const char *text_at(const char *path)
     static char text[16384];
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     ssize_t got = fd < 0 ? 0 : read(fd, text, sizeof(text) - 1);
-    wire_close(&fd);
+    wire_close_fd(&fd);
     text[got > 0 ? got : 0] = '\0';
     return text;
 }
@@ -93,7 +93,7 @@ static bool has_ended(int pidfd)
 static void await_end(int pidfd)
 {
     LOOP_UNTIL(rig.loop, has_ended(pidfd));
-    wire_close(&pidfd);
+    wire_close_fd(&pidfd);
 }
 
 static void on_change(void *self, struct shim *shim)
@@ -107,7 +107,7 @@ static void on_change(void *self, struct shim *shim)
     }
 }
 
-static void on_probed(void *self, struct shim *shim, const struct shim_probed *probed)
+static void on_probed(void *self, struct shim *shim, const struct shim_probe_result *probed)
 {
     (void)self;
     (void)shim;
@@ -133,8 +133,8 @@ static void open_server(void)
 {
     char name[160];
     (void)snprintf(name, sizeof(name), "shims%0120d", 0);
-    const struct shims_cfg cfg = {rig.loop,  path_of(name), &rig.spawner, on_change,
-                                  on_probed, on_warning,    NULL};
+    const struct shim_manager_cfg cfg = {rig.loop,  path_of(name), &rig.spawner, on_change,
+                                         on_probed, on_warning,    NULL};
     assert_int_equal(shims_open(&cfg, &rig.shims, NULL), ERR_OK);
 }
 
@@ -179,7 +179,7 @@ static int tear_down(void **state)
         open_server();
     }
     for (struct shim *shim = NULL; (shim = shims_next(rig.shims, NULL)) != NULL;) {
-        shim_forget(shim);
+        shim_remove(shim);
     }
     while (rig.watched > 0) {
         int pidfd = rig.pidfds[--rig.watched];
@@ -230,7 +230,7 @@ static const struct shim_status *await_state(struct shim *shim, enum shim_state 
     return status;
 }
 
-static void await_cause(struct shim *shim, enum shim_cause cause, uint32_t exit_code)
+static void await_cause(struct shim *shim, enum shim_exit_cause cause, uint32_t exit_code)
 {
     const struct shim_status *status = await_state(shim, SHIM_ENDED);
     assert_int_equal(status->cause, cause);
@@ -256,7 +256,7 @@ static const char *collected(void)
 /* All that is not acknowledged. */
 static const char *output_of(struct shim *shim)
 {
-    (void)shim_read(shim, 0, collect, NULL);
+    (void)shim_read_output(shim, 0, collect, NULL);
     return collected();
 }
 
@@ -310,13 +310,13 @@ static void the_end_of_a_one_shot_and_its_lines_wait_for_the_next_server(void **
 {
     (void)state;
     assert_int_equal(mkfifo(path_of("go"), 0600), 0);
-    const struct shim_spec spec = {.when = SHIM_NEVER, .memo = BYTES_LITERAL("mine")};
+    const struct shim_spec spec = {.when = SHIM_NEVER, .metadata = BYTES_LITERAL("mine")};
     struct shim *shim =
         start("echo one; echo two; read x <$DIR/go; printf three >&2; exit 7", spec);
     int process = pidfd_open((pid_t)await_state(shim, SHIM_RUNNING)->pid, 0);
     (void)await_output(shim, "two");
-    shim_acknowledge(shim, shim_read(shim, 0, collect, NULL));
-    shim_ask(shim);
+    shim_acknowledge_output(shim, shim_read_output(shim, 0, collect, NULL));
+    shim_request_status(shim);
     LOOP_UNTIL(rig.loop, shim_status(shim)->answered != 0);
     assert_string_equal(collected(), "one\ntwo\n");
     kill_server();
@@ -324,11 +324,11 @@ static void the_end_of_a_one_shot_and_its_lines_wait_for_the_next_server(void **
     await_end(process);
     open_server();
     shim = shims_next(rig.shims, NULL);
-    assert_true(bytes_eq_str(shim_memo(shim), "mine"));
+    assert_true(bytes_eq_str(shim_get_metadata(shim), "mine"));
     await_cause(shim, SHIM_EXITED, 7);
     assert_string_equal(output_of(shim), "!three\n");
     assert_true(bytes_eq_str(shim_status(shim)->text, "one\ntwo\nthree"));
-    shim_forget(shim);
+    shim_remove(shim);
     close_server();
     open_server();
     assert_null(shims_next(rig.shims, NULL));
@@ -386,7 +386,7 @@ static void what_does_not_stop_is_killed_wherever_it_hides(void **state)
     shim_stop(shim);
     await_cause(shim, SHIM_SIGNALED, SIGKILL);
     assert_true(has_ended(hidden));
-    wire_close(&hidden);
+    wire_close_fd(&hidden);
     assert_string_equal(run("setsid sleep 600 & sleep 600 &", (struct shim_spec){0}), "");
 }
 
@@ -396,7 +396,7 @@ static void time_watchdog_and_probe_end_a_run_with_their_cause(void **state)
     struct shim *slow = start("sleep 600", (struct shim_spec){.when = SHIM_NEVER, .timeout = 1});
     struct shim *mute = start("sleep 600", (struct shim_spec){.when = SHIM_NEVER, .watchdog = 1});
     struct shim *ill = start("sleep 600", (struct shim_spec){0});
-    shim_fail(ill, SHIM_NOT_ALIVE);
+    shim_fail_run(ill, SHIM_NOT_ALIVE);
     await_cause(slow, SHIM_TIMED_OUT, SIGTERM);
     await_cause(mute, SHIM_TIMED_OUT, SIGTERM);
     LOOP_UNTIL(rig.loop, shim_status(ill)->starts == 2);
@@ -417,12 +417,12 @@ static void it_says_ready_and_keeps_its_socket_over_restarts(void **state)
     struct shim *shim =
         start("$TEST serve-one",
               (struct shim_spec){.notify = true, .sockets = &listener, .socket_count = 1});
-    wire_close(&listener.fd);
+    wire_close_fd(&listener.fd);
     for (uint32_t starts = 1; starts <= 2; starts++) {
         LOOP_UNTIL(rig.loop, shim_status(shim)->starts == starts && shim_status(shim)->ready);
         int client = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
         assert_int_equal(connect(client, (struct sockaddr *)&addr, len), 0);
-        wire_close(&client);
+        wire_close_fd(&client);
     }
     (void)await_output(shim, "1 http\n1 http\n");
 }
@@ -430,7 +430,7 @@ static void it_says_ready_and_keeps_its_socket_over_restarts(void **state)
 static void probe(struct shim *shim, const char *command, clk_ns timeout)
 {
     rig.probes = 0;
-    shim_probe(shim, 1, bytes_of_str(command), timeout);
+    shim_run_probe(shim, 1, bytes_of_str(command), timeout);
     LOOP_UNTIL(rig.loop, rig.probes == 1);
 }
 
@@ -472,7 +472,7 @@ static void a_probe_is_asked_again_over_a_new_connection(void **state)
     struct shim *shim = start("until test -e $DIR/a; do sleep 0.01; done; echo asked; sleep 600",
                               (struct shim_spec){0});
     rig.probes = 0;
-    shim_probe(shim, 1, BYTES_LITERAL("test -e $DIR/a || { touch $DIR/a; sleep 600; }"), LONG);
+    shim_run_probe(shim, 1, BYTES_LITERAL("test -e $DIR/a || { touch $DIR/a; sleep 600; }"), LONG);
     (void)await_output(shim, "asked\n");
     cut_links();
     LOOP_UNTIL(rig.loop, rig.probes == 1);
@@ -515,7 +515,7 @@ static void it_has_a_directory_of_its_own_until_its_end(void **state)
                               "mkdir -p a/b; ln -s $DIR/kept a/link; chmod 500 a; exit 1",
                               spec);
     put_file("kept/file", "text");
-    shim_renew(shim, shim_clock());
+    shim_renew_lease(shim, shim_boot_clock());
     assert_int_equal(await_state(shim, SHIM_ENDED)->starts, 2);
     const char *path = output_of(shim);
     assert_true(bytes_has_prefix(
@@ -554,7 +554,7 @@ static void the_processes_of_a_killed_shim_end_and_its_lines_stay(void **state)
     shim = shims_next(rig.shims, NULL);
     (void)await_state(shim, SHIM_LOST);
     assert_memory_equal(output_of(shim), "pid ", 4);
-    shim_acknowledge(shim, shim_status(shim)->spooled);
+    shim_acknowledge_output(shim, shim_status(shim)->spooled);
     assert_string_equal(output_of(shim), "");
 }
 
@@ -588,7 +588,7 @@ static void an_exclusive_one_runs_only_within_its_lease(void **state)
     struct shim *shim = start("sleep 600", (struct shim_spec){.lease = lease, .grace = 1});
     assert_int_equal(shim_status(shim)->state, SHIM_UNLEASED);
     assert_int_equal(shim_status(shim)->starts, 0);
-    shim_renew(shim, shim_clock());
+    shim_renew_lease(shim, shim_boot_clock());
     (void)await_state(shim, SHIM_RUNNING);
     probe(shim, "test -d /proc/$$/fd", LONG);
     assert_true(rig.passed);
@@ -599,7 +599,7 @@ static void an_exclusive_one_runs_only_within_its_lease(void **state)
     shim = start("sleep 600", (struct shim_spec){.lease = CLK_MS(50), .budget = {0, LONG}});
     const struct shim_status *status = shim_status(shim);
     for (uint32_t starts = 0; starts < 2; starts = status->starts) {
-        LOOP_UNTIL(rig.loop, (shim_renew(shim, shim_clock()), status->starts > starts));
+        LOOP_UNTIL(rig.loop, (shim_renew_lease(shim, shim_boot_clock()), status->starts > starts));
         (void)await_state(shim, SHIM_UNLEASED);
         assert_int_equal(status->cause, SHIM_LEASE_OVER);
     }
@@ -614,9 +614,9 @@ static void a_lease_that_ends_during_a_start_is_no_failure(void **state)
     struct shim *shim = start("sleep 600", spec);
     const struct shim_status *status = shim_status(shim);
     for (int i = 0; i < 40; i++) {
-        clk_ns now = shim_clock();
-        shim_renew(shim, now - CLK_US(40 * (unsigned)i));
-        shim_ask(shim);
+        clk_ns now = shim_boot_clock();
+        shim_renew_lease(shim, now - CLK_US(40 * (unsigned)i));
+        shim_request_status(shim);
         LOOP_UNTIL(rig.loop, status->answered >= now);
         (void)await_state(shim, SHIM_UNLEASED);
     }
@@ -627,7 +627,8 @@ static void a_lease_ends_while_its_shim_hangs(void **state)
     (void)state;
     struct shim *shim = start("sleep 600", (struct shim_spec){.lease = CLK_MS(100)});
     const struct shim_status *status = shim_status(shim);
-    LOOP_UNTIL(rig.loop, (shim_renew(shim, shim_clock()), status->state == SHIM_RUNNING));
+    LOOP_UNTIL(rig.loop,
+               (shim_renew_lease(shim, shim_boot_clock()), status->state == SHIM_RUNNING));
     assert_int_equal(kill((pid_t)status->shim_pid, SIGSTOP), 0);
     int process = pidfd_open((pid_t)status->pid, 0);
     if (process >= 0) { /* else the shim was quicker */
@@ -643,7 +644,7 @@ static void with_root_nothing_of_an_exclusive_one_outlives_its_shim(void **state
     int held = open(path_of("held"), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     struct shim *shim = start("setsid sh -c 'echo hidden >&2; exec sleep 600' >$DIR/held & wait",
                               (struct shim_spec){.lease = LONG});
-    shim_renew(shim, shim_clock());
+    shim_renew_lease(shim, shim_boot_clock());
     (void)await_output(shim, "hidden");
     pid_t pid = (pid_t)shim_status(shim)->shim_pid;
     kill_server();
@@ -744,7 +745,7 @@ static void usage_is_measured(void **state)
     (void)state;
     struct shim *shim = start("while :; do :; done", (struct shim_spec){0});
     const struct shim_status *status = shim_status(shim);
-    LOOP_UNTIL(rig.loop, (shim_measure(shim), status->cpu > 0 && status->memory > 0));
+    LOOP_UNTIL(rig.loop, (shim_measure_usage(shim), status->cpu > 0 && status->memory > 0));
 }
 
 /* ---- the parts ------------------------------------------------------------------------------- */
@@ -775,7 +776,7 @@ static void delays_double_and_a_long_run_resets_them(void **state)
     assert_true(backoff_next_restart(&backoff, two, now, now, &rnd) == CLK_NEVER);
 }
 
-static void on_line(struct lines *lines, struct bytes text)
+static void on_line(struct line_splitter *lines, struct bytes text)
 {
     (void)lines;
     assert_true(text.len <= SHIM_LINE_MAX);
@@ -791,16 +792,16 @@ static const char *lines_of(struct bytes output, size_t at_once)
         {{0}, BYTES_LITERAL("p\"\\/<+ %41\t\xc3\xa9\xf0\x9f\x98\x80"), SHIM_SECRET},
         {{0}, BYTES_LITERAL("raw42\xff"), SHIM_SECRET},
         {{0}, BYTES_LITERAL("plain"), SHIM_PLAIN}};
-    struct mask mask;
-    struct lines lines;
-    mask_init(&mask, secrets, 6);
-    lines_init(&lines, &mask, on_line);
+    struct secret_redactor mask;
+    struct line_splitter lines;
+    redactor_init(&mask, secrets, 6);
+    line_splitter_init(&lines, &mask, on_line);
     for (size_t at = 0; at < output.len; at += at_once) {
-        lines_feed(&lines, bytes_of(output.data + at,
-                                    at_once < output.len - at ? at_once : output.len - at));
+        line_splitter_feed(&lines, bytes_of(output.data + at,
+                                            at_once < output.len - at ? at_once : output.len - at));
     }
-    lines_finish(&lines);
-    mask_done(&mask);
+    line_splitter_finish(&lines);
+    redactor_done(&mask);
     return collected();
 }
 
@@ -856,12 +857,12 @@ static void similar_secrets_are_all_found(void **state)
                 memset(expected + at % line.len, true, secret.len);
             }
         }
-        struct mask mask;
-        mask_init(&mask, secrets, COUNT_OF(secrets));
-        bool *flags = mask_find(&mask, line);
+        struct secret_redactor mask;
+        redactor_init(&mask, secrets, COUNT_OF(secrets));
+        bool *flags = redactor_find_secrets(&mask, line);
         assert_memory_equal(flags != NULL ? flags : (bool[24]){false}, expected, sizeof(expected));
         mem_free(flags);
-        mask_done(&mask);
+        redactor_done(&mask);
     }
 }
 
@@ -922,7 +923,7 @@ static void a_full_spool_drops_and_tells_and_an_empty_one_has_no_blocks(void **s
         uint64_t before = spool.end;
         memset(text, 'a' + round % 26, sizeof(text));
         for (int i = 0; i < 5; i++) {
-            spool_add(&spool, SHIM_STDOUT, bytes_of(text, sizeof(text)));
+            spool_add_line(&spool, SHIM_STDOUT, bytes_of(text, sizeof(text)));
         }
         spool_flush(&spool);
         spool_acknowledge(&spool, before);
@@ -931,7 +932,7 @@ static void a_full_spool_drops_and_tells_and_an_empty_one_has_no_blocks(void **s
         assert_memory_equal(collected(), text, sizeof(text));
     }
     for (int i = 0; i < 10; i++) {
-        spool_add(&spool, SHIM_STDOUT, bytes_of(text, sizeof(text)));
+        spool_add_line(&spool, SHIM_STDOUT, bytes_of(text, sizeof(text)));
     }
     spool_flush(&spool);
     assert_int_equal(spool.dropped, 3);
@@ -944,7 +945,7 @@ static void a_full_spool_drops_and_tells_and_an_empty_one_has_no_blocks(void **s
     spool_acknowledge(&spool, spool.end);
     assert_int_equal(fstat(fd, &status), 0);
     assert_int_equal(status.st_size, 0);
-    wire_close(&fd);
+    wire_close_fd(&fd);
 }
 
 static void messages_of_other_versions_are_understood(void **state)
@@ -966,8 +967,8 @@ static void messages_of_other_versions_are_understood(void **state)
     assert_int_equal(wire_receive(pair[1], packet, &message, NULL), ERR_OK);
     assert_true(message.probe.serial == 9 && bytes_eq_str(message.probe.text, "ok"));
     assert_int_equal(wire_spec_decode(BYTES_LITERAL("\4\3\0"), &spec), ERR_UNSUPPORTED);
-    wire_close(&pair[0]);
-    wire_close(&pair[1]);
+    wire_close_fd(&pair[0]);
+    wire_close_fd(&pair[1]);
 }
 
 /* A tree as version 2 has it, in a container; writing to cgroup.subtree_control is refused. */
