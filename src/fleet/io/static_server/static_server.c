@@ -24,12 +24,12 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#define SERVER_WORD  "--static-site"
+#define SERVER_FLAG  "--static-site"
 #define SERVICE_FILE "/flotilla.yaml"
 
 /* The server's arguments, and the descriptors that it inherits. */
 enum {
-    ARG_WORD = 1,
+    ARG_FLAG = 1,
     ARG_MODE,
     ARG_BASE,
     ARG_TAGS,
@@ -50,7 +50,7 @@ struct site_release {
 };
 
 /* The file server, with the releases that it serves. */
-struct site {
+struct site_server {
     struct http_server server;
     bool is_spa;
     struct bytes base;
@@ -70,7 +70,7 @@ struct site_file {
 };
 
 /* A response body that is sent from the page cache. */
-struct site_mapping {
+struct mapped_body {
     struct http_loan loan;
     struct iovec pieces[PIECES_MAX];
     uint8_t *start;
@@ -81,7 +81,7 @@ struct site_mapping {
 
 /* Opens the regular file `path` + `suffix`, and sets `fd` and `size`. Errors: ERR_NOT_FOUND,
  * ERR_MISMATCH for a directory, ERR_IO with errno set. */
-static enum err open_below(struct site_file *file, const char *suffix)
+static enum err open_in_release(struct site_file *file, const char *suffix)
 {
     const struct open_how how = {.flags = O_RDONLY | O_CLOEXEC,
                                  .resolve = RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS};
@@ -114,17 +114,17 @@ static enum err open_path(const struct site_release *release, struct bytes path,
 {
     file->release = release;
     const int len = snprintf(file->path, PATH_MAX, "%.*s%s", BYTES_PRINT(path), ending);
-    return len < PATH_MAX ? open_below(file, "") : ERR_NOT_FOUND;
+    return len < PATH_MAX ? open_in_release(file, "") : ERR_NOT_FOUND;
 }
 
-static enum err open_page(const struct site *site, struct bytes path, const char *ending,
+static enum err open_page(const struct site_server *site, struct bytes path, const char *ending,
                           struct site_file *file)
 {
     const enum err err = open_path(&site->releases[0], path, ending, file);
     return err == ERR_MISMATCH ? ERR_NOT_FOUND : err;
 }
 
-static enum static_site_hash hash_of_path(const struct site *site, struct bytes path)
+static enum static_site_hash classify_name_hash(const struct site_server *site, struct bytes path)
 {
     const char *type = static_site_type(path);
     struct bytes rest;
@@ -140,7 +140,7 @@ static enum static_site_hash hash_of_path(const struct site *site, struct bytes 
 }
 
 /* Finds the file for a decoded path. Returns ERR_MISMATCH if the path lacks its final slash. */
-static enum err find_file(const struct site *site, struct bytes path, struct site_file *file)
+static enum err find_file(const struct site_server *site, struct bytes path, struct site_file *file)
 {
     if (path.len > 0 && static_site_name(path).len == 0) {
         return open_page(site, path, "index.html", file);
@@ -153,7 +153,7 @@ static enum err find_file(const struct site *site, struct bytes path, struct sit
     if (err == ERR_MISMATCH || err == ERR_NOT_FOUND) {
         err = open_page(site, path, ".html", file);
     }
-    if (err != ERR_NOT_FOUND || hash_of_path(site, path) == STATIC_SITE_UNHASHED) {
+    if (err != ERR_NOT_FOUND || classify_name_hash(site, path) == STATIC_SITE_UNHASHED) {
         return err;
     }
     for (size_t i = 1; i < site->release_count && err != ERR_OK && err != ERR_IO; i++) {
@@ -163,7 +163,7 @@ static enum err find_file(const struct site *site, struct bytes path, struct sit
 }
 
 /* True if the request is for a page, and not for a script, an image or data. */
-static bool wants_page(const struct http_request *request, struct bytes path)
+static bool is_page_request(const struct http_request *request, struct bytes path)
 {
     const struct bytes accept = http_request_header(request, BYTES_LITERAL("Accept"));
     const struct bytes name = static_site_name(path);
@@ -180,7 +180,7 @@ static bool wants_page(const struct http_request *request, struct bytes path)
 }
 
 /* Replaces the open file with a precompressed file beside it, if the client accepts one. */
-static void prefer_compressed(const struct http_request *request, struct site_file *file)
+static void select_precompressed_file(const struct http_request *request, struct site_file *file)
 {
     static const char *const CODINGS[][2] = {{"br", ".br"}, {"gzip", ".gz"}};
     const struct bytes accepted = http_request_header(request, BYTES_LITERAL("Accept-Encoding"));
@@ -188,7 +188,7 @@ static void prefer_compressed(const struct http_request *request, struct site_fi
     file->coding = NULL;
     for (size_t i = 0; i < COUNT_OF(CODINGS) && file->coding == NULL; i++) {
         if (static_site_accepts(accepted, bytes_of_str(CODINGS[i][0])) &&
-            open_below(file, CODINGS[i][1]) == ERR_OK) {
+            open_in_release(file, CODINGS[i][1]) == ERR_OK) {
             file->coding = CODINGS[i][0];
             (void)close(plain);
         }
@@ -233,14 +233,14 @@ static void send_slash_redirect(struct http_request *request)
                               .status = 301, .fields = fields, .field_count = COUNT_OF(fields)});
 }
 
-static void on_mapping_returned(struct http_loan *loan)
+static void unmap_sent_body(struct http_loan *loan)
 {
-    struct site_mapping *mapping = CONTAINER_OF(loan, struct site_mapping, loan);
+    struct mapped_body *mapping = CONTAINER_OF(loan, struct mapped_body, loan);
     (void)munmap(mapping->start, mapping->len);
     mem_free(mapping);
 }
 
-static void send_body(struct http_request *request, const struct http_answer *answer, int fd,
+static void send_body(struct http_request *request, const struct http_answer *response, int fd,
                       struct static_site_range range)
 {
     const uint64_t skipped = range.first % (uint64_t)sysconf(_SC_PAGESIZE);
@@ -254,16 +254,16 @@ static void send_body(struct http_request *request, const struct http_answer *an
         send_read_error(request);
         return;
     }
-    struct site_mapping *mapping = mem_alloc(sizeof(*mapping));
+    struct mapped_body *mapping = mem_alloc(sizeof(*mapping));
     *mapping =
-        (struct site_mapping){.loan = {.pieces = mapping->pieces, .returned = on_mapping_returned},
-                              .start = start,
-                              .len = len};
+        (struct mapped_body){.loan = {.pieces = mapping->pieces, .returned = unmap_sent_body},
+                             .start = start,
+                             .len = len};
     for (size_t at = skipped; at < len; at += PIECE_BYTES) {
         mapping->pieces[mapping->loan.count++] =
             (struct iovec){start + at, min_u64(len - at, PIECE_BYTES)};
     }
-    http_respond_lent(request, answer, &mapping->loan);
+    http_respond_lent(request, response, &mapping->loan);
 }
 
 /* Applies the request's preconditions and range. The status may also be 304 or 412. */
@@ -285,15 +285,15 @@ static struct static_site_range select_range(const struct http_request *request,
     return static_site_range_of(http_request_header(request, BYTES_LITERAL("Range")), size);
 }
 
-static void add_field(struct http_answer *answer, struct http_field *fields, const char *name,
-                      const char *value)
+static void add_response_header(struct http_answer *response, struct http_field *fields,
+                                const char *name, const char *value)
 {
-    CHECK(answer->field_count < FIELDS_MAX);
-    fields[answer->field_count++] = (struct http_field){bytes_of_str(name), bytes_of_str(value)};
+    CHECK(response->field_count < FIELDS_MAX);
+    fields[response->field_count++] = (struct http_field){bytes_of_str(name), bytes_of_str(value)};
 }
 
 /* Sends the file, as the requested resource or as the page for status 404. */
-static void send_file(const struct site *site, struct http_request *request,
+static void send_file(const struct site_server *site, struct http_request *request,
                       const struct site_file *file, bool is_error_page)
 {
     const struct bytes path = bytes_of_str(file->path);
@@ -307,41 +307,42 @@ static void send_file(const struct site *site, struct http_request *request,
         is_error_page ? (struct static_site_range){404, 0, file->size}
                       : select_range(request, file->size, bytes_of_str(etag));
     struct http_field fields[FIELDS_MAX];
-    struct http_answer answer = {.status = range.status, .fields = fields};
-    add_field(&answer, fields, "Vary", "Accept-Encoding");
-    add_field(&answer, fields, "Cache-Control",
-              range.status >= 400                              ? "no-store"
-              : hash_of_path(site, path) == STATIC_SITE_HASHED ? "max-age=31536000, immutable"
-                                                               : "no-cache");
+    struct http_answer response = {.status = range.status, .fields = fields};
+    add_response_header(&response, fields, "Vary", "Accept-Encoding");
+    add_response_header(&response, fields, "Cache-Control",
+                        range.status >= 400 ? "no-store"
+                        : classify_name_hash(site, path) == STATIC_SITE_HASHED
+                            ? "max-age=31536000, immutable"
+                            : "no-cache");
     if (!is_error_page) {
-        add_field(&answer, fields, "ETag", etag);
-        add_field(&answer, fields, "Accept-Ranges", "bytes");
+        add_response_header(&response, fields, "ETag", etag);
+        add_response_header(&response, fields, "Accept-Ranges", "bytes");
     }
     if (range.status == 206) {
         (void)snprintf(positions, sizeof(positions), "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64,
                        range.first, range.first + range.len - 1, file->size);
-        add_field(&answer, fields, "Content-Range", positions);
+        add_response_header(&response, fields, "Content-Range", positions);
     } else if (range.status == 416) {
         (void)snprintf(positions, sizeof(positions), "bytes */%" PRIu64, file->size);
-        add_field(&answer, fields, "Content-Range", positions);
+        add_response_header(&response, fields, "Content-Range", positions);
     }
     if (range.status != 304 && range.status != 412 && range.status != 416) {
-        answer.content_type = bytes_of_str(type != NULL ? type : "application/octet-stream");
-        add_field(&answer, fields, "X-Content-Type-Options", "nosniff");
+        response.content_type = bytes_of_str(type != NULL ? type : "application/octet-stream");
+        add_response_header(&response, fields, "X-Content-Type-Options", "nosniff");
         if (file->coding != NULL) {
-            add_field(&answer, fields, "Content-Encoding", file->coding);
+            add_response_header(&response, fields, "Content-Encoding", file->coding);
         }
     }
     if (range.len > 0) {
-        send_body(request, &answer, file->fd, range);
+        send_body(request, &response, file->fd, range);
     } else {
-        http_respond(request, &answer);
+        http_respond(request, &response);
     }
 }
 
 static void on_site_request(struct http_request *request)
 {
-    struct site *site = CONTAINER_OF(request->server, struct site, server);
+    struct site_server *site = CONTAINER_OF(request->server, struct site_server, server);
     struct site_file file;
     if (request->method != HTTP1_METHOD_GET && request->method != HTTP1_METHOD_HEAD) {
         send_error(request, 405, "A static site supports only GET and HEAD.\n");
@@ -357,13 +358,13 @@ static void on_site_request(struct http_request *request)
     (void)static_site_is_below(path, site->base, &path);
     const bool is_public = err == ERR_OK && !bytes_eq_str(path, SERVICE_FILE);
     err = is_public ? find_file(site, path, &file) : ERR_NOT_FOUND;
-    if (err == ERR_NOT_FOUND && is_public && site->is_spa && wants_page(request, path)) {
+    if (err == ERR_NOT_FOUND && is_public && site->is_spa && is_page_request(request, path)) {
         err = open_page(site, BYTES_LITERAL("/"), "index.html", &file);
     }
     const bool is_missing = err == ERR_NOT_FOUND;
     err = is_missing ? open_page(site, BYTES_LITERAL("/"), "404.html", &file) : err;
     if (err == ERR_OK) {
-        prefer_compressed(request, &file);
+        select_precompressed_file(request, &file);
         send_file(site, request, &file, is_missing);
         (void)close(file.fd);
     } else if (err == ERR_MISMATCH) {
@@ -381,7 +382,7 @@ enum err static_server_command(const struct manifest_static *site, const struct 
                                size_t count, struct buf *to)
 {
     const struct bytes base = site->base.len > 0 ? site->base : BYTES_LITERAL("/");
-    TRY(buf_printf(to, "/proc/self/fd/%d " SERVER_WORD " %s %.*s", FD_BINARY,
+    TRY(buf_printf(to, "/proc/self/fd/%d " SERVER_FLAG " %s %.*s", FD_BINARY,
                    site->spa ? "spa" : "files", BYTES_PRINT(base)));
     for (size_t i = 0; i < count; i++) {
         CHECK(artifacts[i].len >= TAG_BYTES);
@@ -393,7 +394,7 @@ enum err static_server_command(const struct manifest_static *site, const struct 
     return ERR_OK;
 }
 
-static enum err listen_on_port(struct site *site, struct err_note *note)
+static enum err listen_on_port(struct site_server *site, struct err_note *note)
 {
     const struct loop_config config = {.backend = LOOP_BACKEND_EPOLL};
     struct http_limits limits = HTTP_LIMITS_DEFAULT;
@@ -418,11 +419,11 @@ static enum err listen_on_port(struct site *site, struct err_note *note)
 
 void static_server_main(int argc, char **argv)
 {
-    if (argc < ARG_IMMUTABLE || strcmp(argv[ARG_WORD], SERVER_WORD) != 0) {
+    if (argc < ARG_IMMUTABLE || strcmp(argv[ARG_FLAG], SERVER_FLAG) != 0) {
         return;
     }
     struct err_note note = {{0}};
-    struct site *site = mem_alloc(sizeof(*site));
+    struct site_server *site = mem_alloc(sizeof(*site));
     /* Other processes of this user must not reach the data directory through /proc/PID/fd. */
     (void)prctl(PR_SET_DUMPABLE, 0);
     (void)prctl(PR_SET_NAME, "flotilla-static");
