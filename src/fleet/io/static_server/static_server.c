@@ -124,9 +124,10 @@ static enum err open_page(const struct site_server *site, struct bytes path, con
     return err == ERR_MISMATCH ? ERR_NOT_FOUND : err;
 }
 
-static enum static_site_hash classify_name_hash(const struct site_server *site, struct bytes path)
+static enum static_site_name_hashing classify_name_hash(const struct site_server *site,
+                                                        struct bytes path)
 {
-    const char *type = static_site_type(path);
+    const char *type = static_site_content_type(path);
     struct bytes rest;
     if (type != NULL && bytes_has_prefix(bytes_of_str(type), BYTES_LITERAL("text/html"))) {
         return STATIC_SITE_UNHASHED;
@@ -136,13 +137,13 @@ static enum static_site_hash classify_name_hash(const struct site_server *site, 
             return STATIC_SITE_HASHED;
         }
     }
-    return static_site_hash_of(path);
+    return static_site_detect_name_hash(path);
 }
 
 /* Finds the file for a decoded path. Returns ERR_MISMATCH if the path lacks its final slash. */
 static enum err find_file(const struct site_server *site, struct bytes path, struct site_file *file)
 {
-    if (path.len > 0 && static_site_name(path).len == 0) {
+    if (path.len > 0 && static_site_file_name(path).len == 0) {
         return open_page(site, path, "index.html", file);
     }
     enum err err = open_path(&site->releases[0], path, "", file);
@@ -166,8 +167,8 @@ static enum err find_file(const struct site_server *site, struct bytes path, str
 static bool is_page_request(const struct http_request *request, struct bytes path)
 {
     const struct bytes accept = http_request_header(request, BYTES_LITERAL("Accept"));
-    const struct bytes name = static_site_name(path);
-    if (static_site_type(path) != NULL) {
+    const struct bytes name = static_site_file_name(path);
+    if (static_site_content_type(path) != NULL) {
         return false;
     }
     if (accept.len > 0 && memmem(accept.data, accept.len, "text/html", 9) != NULL) {
@@ -187,7 +188,7 @@ static void select_precompressed_file(const struct http_request *request, struct
     const int plain = file->fd;
     file->coding = NULL;
     for (size_t i = 0; i < COUNT_OF(CODINGS) && file->coding == NULL; i++) {
-        if (static_site_accepts(accepted, bytes_of_str(CODINGS[i][0])) &&
+        if (static_site_accepts_encoding(accepted, bytes_of_str(CODINGS[i][0])) &&
             open_in_release(file, CODINGS[i][1]) == ERR_OK) {
             file->coding = CODINGS[i][0];
             (void)close(plain);
@@ -220,7 +221,7 @@ static void send_read_error(struct http_request *request)
 static void send_slash_redirect(struct http_request *request)
 {
     const struct bytes query = request->query.text;
-    if (buf_printf(request->out, "./%.*s/%s%.*s", BYTES_PRINT(static_site_name(request->path)),
+    if (buf_printf(request->out, "./%.*s/%s%.*s", BYTES_PRINT(static_site_file_name(request->path)),
                    query.len > 0 ? "?" : "", (int)query.len,
                    query.len > 0 ? (const char *)query.data : "") != ERR_OK) {
         send_error(request, 414, "The URL is too long.\n");
@@ -273,16 +274,16 @@ static struct static_site_range select_range(const struct http_request *request,
     const struct bytes if_range = http_request_header(request, BYTES_LITERAL("If-Range"));
     const struct bytes if_match = http_request_header(request, BYTES_LITERAL("If-Match"));
     const struct bytes if_none = http_request_header(request, BYTES_LITERAL("If-None-Match"));
-    if (if_match.len > 0 && !static_site_matches(if_match, etag, false)) {
+    if (if_match.len > 0 && !static_site_etag_matches(if_match, etag, false)) {
         return (struct static_site_range){.status = 412};
     }
-    if (static_site_matches(if_none, etag, true)) {
+    if (static_site_etag_matches(if_none, etag, true)) {
         return (struct static_site_range){.status = 304};
     }
     if (request->method == HTTP1_METHOD_HEAD || (if_range.len > 0 && !bytes_eq(if_range, etag))) {
         return (struct static_site_range){200, 0, size};
     }
-    return static_site_range_of(http_request_header(request, BYTES_LITERAL("Range")), size);
+    return static_site_parse_range(http_request_header(request, BYTES_LITERAL("Range")), size);
 }
 
 static void add_response_header(struct http_answer *response, struct http_field *fields,
@@ -297,7 +298,7 @@ static void send_file(const struct site_server *site, struct http_request *reque
                       const struct site_file *file, bool is_error_page)
 {
     const struct bytes path = bytes_of_str(file->path);
-    const char *type = static_site_type(path);
+    const char *type = static_site_content_type(path);
     char etag[64];
     char positions[96];
     (void)snprintf(etag, sizeof(etag), "\"%.*s-%" PRIx64 "%s%s\"", BYTES_PRINT(file->release->tag),
@@ -349,7 +350,7 @@ static void on_site_request(struct http_request *request)
         return;
     }
     buf_clear(&site->decoded);
-    enum err err = static_site_decode(request->path, &site->decoded);
+    enum err err = static_site_decode_path(request->path, &site->decoded);
     if (err == ERR_BAD_INPUT) {
         send_error(request, 400, "The path is malformed.\n");
         return;

@@ -39,7 +39,7 @@ static const char *const TYPES[][2] = {
 
 /* ---- paths ----------------------------------------------------------------------------------- */
 
-static bool is_hidden(struct bytes path)
+static bool has_hidden_segment(struct bytes path)
 {
     while (path.len > 0) {
         path = bytes_from(path, 1);
@@ -52,7 +52,7 @@ static bool is_hidden(struct bytes path)
     return false;
 }
 
-enum err static_site_decode(struct bytes path, struct buf *to)
+enum err static_site_decode_path(struct bytes path, struct buf *to)
 {
     const size_t start = to->len;
     if (!bytes_has_prefix(path, BYTES_LITERAL("/"))) {
@@ -67,14 +67,14 @@ enum err static_site_decode(struct bytes path, struct buf *to)
     }
     const struct bytes decoded = bytes_of(to->data + start, end - start);
     const enum err err = bytes_find(decoded, 0) < decoded.len ? ERR_BAD_INPUT
-                         : is_hidden(decoded)                 ? ERR_DENIED
+                         : has_hidden_segment(decoded)        ? ERR_DENIED
                                                               : ERR_OK;
     to->len = err == ERR_OK ? end : start;
     return err;
 }
 
 /* Returns what follows the last `sign`, or all of `text` if it has none. */
-static struct bytes after_last(struct bytes text, uint8_t sign)
+static struct bytes suffix_after_last(struct bytes text, uint8_t sign)
 {
     size_t at = text.len;
     while (at > 0 && text.data[at - 1] != sign) {
@@ -83,9 +83,9 @@ static struct bytes after_last(struct bytes text, uint8_t sign)
     return bytes_from(text, at);
 }
 
-struct bytes static_site_name(struct bytes path)
+struct bytes static_site_file_name(struct bytes path)
 {
-    return after_last(path, '/');
+    return suffix_after_last(path, '/');
 }
 
 bool static_site_is_below(struct bytes path, struct bytes directory, struct bytes *ret_rest)
@@ -99,10 +99,10 @@ bool static_site_is_below(struct bytes path, struct bytes directory, struct byte
     return true;
 }
 
-const char *static_site_type(struct bytes path)
+const char *static_site_content_type(struct bytes path)
 {
-    const struct bytes name = static_site_name(path);
-    const struct bytes extension = after_last(name, '.');
+    const struct bytes name = static_site_file_name(path);
+    const struct bytes extension = suffix_after_last(name, '.');
     for (size_t i = 0; i < COUNT_OF(TYPES) && extension.len < name.len; i++) {
         if (bytes_eq_nocase(extension, bytes_of_str(TYPES[i][0]))) {
             return TYPES[i][1];
@@ -115,7 +115,7 @@ const char *static_site_type(struct bytes path)
  * date, and a word of letters alone may be text. */
 static bool ends_with_hex_hash(struct bytes text)
 {
-    const struct bytes word = after_last(after_last(text, '.'), '-');
+    const struct bytes word = suffix_after_last(suffix_after_last(text, '.'), '-');
     size_t digits = 0;
     size_t letters = 0;
     for (size_t i = 0; i < word.len; i++) {
@@ -142,13 +142,13 @@ static bool ends_with_short_hash(struct bytes text, bool is_code)
                             (text.data[start - 1] == '-' || text.data[start - 1] == '.');
 }
 
-enum static_site_hash static_site_hash_of(struct bytes path)
+enum static_site_name_hashing static_site_detect_name_hash(struct bytes path)
 {
-    const struct bytes name = static_site_name(path);
-    const struct bytes extension = after_last(name, '.');
+    const struct bytes name = static_site_file_name(path);
+    const struct bytes extension = suffix_after_last(name, '.');
     const bool is_code = bytes_eq_str(extension, "js") || bytes_eq_str(extension, "mjs") ||
                          bytes_eq_str(extension, "css");
-    enum static_site_hash found = STATIC_SITE_UNHASHED;
+    enum static_site_name_hashing found = STATIC_SITE_UNHASHED;
     for (size_t i = 0; i < name.len; i++) {
         if (name.data[i] == '.' && ends_with_hex_hash(bytes_of(name.data, i))) {
             return STATIC_SITE_HASHED;
@@ -162,7 +162,7 @@ enum static_site_hash static_site_hash_of(struct bytes path)
 
 /* ---- headers --------------------------------------------------------------------------------- */
 
-bool static_site_accepts(struct bytes header, struct bytes coding)
+bool static_site_accepts_encoding(struct bytes header, struct bytes coding)
 {
     for (struct bytes item; header.len > 0 && text_next_item(&header, &item);) {
         const size_t end = bytes_find(item, ';');
@@ -177,7 +177,7 @@ bool static_site_accepts(struct bytes header, struct bytes coding)
     return false;
 }
 
-bool static_site_matches(struct bytes header, struct bytes etag, bool is_weak)
+bool static_site_etag_matches(struct bytes header, struct bytes etag, bool is_weak)
 {
     for (struct bytes item; header.len > 0 && text_next_item(&header, &item);) {
         const size_t mark = is_weak && bytes_has_prefix(item, BYTES_LITERAL("W/")) ? 2 : 0;
@@ -189,7 +189,7 @@ bool static_site_matches(struct bytes header, struct bytes etag, bool is_weak)
 }
 
 /* Parses a position of a range. A number that overflows is beyond the end of any file. */
-static bool read_position(struct bytes text, uint64_t *ret_position)
+static bool parse_range_position(struct bytes text, uint64_t *ret_position)
 {
     bool ok = text.len > 0;
     for (size_t i = 0; i < text.len; i++) {
@@ -201,7 +201,7 @@ static bool read_position(struct bytes text, uint64_t *ret_position)
     return ok;
 }
 
-struct static_site_range static_site_range_of(struct bytes header, uint64_t size)
+struct static_site_range static_site_parse_range(struct bytes header, uint64_t size)
 {
     const struct static_site_range whole = {200, 0, size};
     const struct bytes unit = BYTES_LITERAL("bytes=");
@@ -216,12 +216,12 @@ struct static_site_range static_site_range_of(struct bytes header, uint64_t size
     uint64_t last = UINT64_MAX;
     if (from.len == 0) {
         uint64_t suffix = 0;
-        if (!read_position(to, &suffix)) {
+        if (!parse_range_position(to, &suffix)) {
             return whole;
         }
         first = size - min_u64(suffix, size);
-    } else if (!read_position(from, &first) || (to.len > 0 && !read_position(to, &last)) ||
-               last < first) {
+    } else if (!parse_range_position(from, &first) ||
+               (to.len > 0 && !parse_range_position(to, &last)) || last < first) {
         return whole;
     }
     return first < size
