@@ -41,12 +41,12 @@ static void connect_subsystems(struct server_state *s, struct server_plan *plan,
                                .kv = {.cluster = cluster},
                                .consul = {.cluster = cluster},
                                .app = {cluster, .fleet = &s->fleet}};
-    s->fleet.deps = (struct supervisor_beside){.spawner = cfg->spawner,
-                                               .gateway = plan->gateway.cfg.addr,
-                                               .nats = plan->queue.nats.addr,
-                                               .http = plan->cluster.http,
-                                               .eureka = plan->discovery.eureka.addr,
-                                               .zookeeper = plan->zookeeper.cfg.addr};
+    s->fleet.deps = (struct supervisor_deps){.spawner = cfg->spawner,
+                                             .gateway = plan->gateway.cfg.addr,
+                                             .nats = plan->queue.nats.addr,
+                                             .http = plan->cluster.http,
+                                             .eureka = plan->discovery.eureka.addr,
+                                             .zookeeper = plan->zookeeper.cfg.addr};
     plan->cluster.node.machine = &APP_MACHINE;
     s->gateway.cfg.log_fd = cfg->access_log_fd;
     if (plan->logs.requests) {

@@ -49,11 +49,11 @@ struct supervisor_cfg {
 
 /* The other components that the supervisor uses. They must stay valid until on_stopped is
  * called. */
-struct supervisor_beside {
+struct supervisor_deps {
     struct spawner *spawner;
     struct artifact_sync *artifacts;
     struct secret_manager *secrets;
-    struct load_report *gauges;
+    struct load_report *reporter;
     struct ingest *ingest;
     struct tunnels *tunnels;
     /* listener addresses of this and the following frontends; `len` is 0 if a listener is
@@ -74,7 +74,7 @@ struct supervisor_beside {
 
 /* Starts the supervisor. May be called from any thread. Can fail with ERR_FULL. */
 ERR_CHECKED enum err supervisor_start(struct node *node, const struct supervisor_cfg *cfg,
-                                      const struct supervisor_beside *beside,
+                                      const struct supervisor_deps *deps,
                                       struct supervisor **ret_supervisor);
 /* Stops the supervisor; the instances keep running. May be called from any thread. `on_stopped` is
  * called on the controller thread, and the supervisor is freed after that. */

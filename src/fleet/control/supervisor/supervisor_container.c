@@ -14,27 +14,27 @@ enum {
 };
 
 /* Builds the string lists of container_spec.h in an arena. */
-struct word_lists {
+struct string_list_builder {
     struct arena *arena;
     struct buf list;
     struct writer writer;
 };
 
-static void begin_lists(struct word_lists *lists, struct arena *arena)
+static void init_list_builder(struct string_list_builder *lists, struct arena *arena)
 {
     lists->arena = arena;
     buf_init(&lists->list, IMAGE_CONFIG_BYTES_MAX);
     lists->writer = writer_of(&lists->list);
 }
 
-static void add_word(struct word_lists *lists, struct bytes word)
+static void append_list_string(struct string_list_builder *lists, struct bytes word)
 {
     write_raw(&lists->writer, word);
     write_u8(&lists->writer, 0);
 }
 
 /* Returns the strings that were added since the last call. A failure is left in the writer. */
-static struct bytes end_list(struct word_lists *lists)
+static struct bytes finish_string_list(struct string_list_builder *lists)
 {
     const uint8_t *copy = arena_dup(lists->arena, buf_bytes(&lists->list));
     const struct bytes list = {copy, copy != NULL ? lists->list.len : 0};
@@ -43,59 +43,62 @@ static struct bytes end_list(struct word_lists *lists)
     return list;
 }
 
-static struct bytes list_of_file(struct word_lists *lists, struct shape_list items)
+static struct bytes list_from_manifest(struct string_list_builder *lists, struct shape_list items)
 {
     for (uint32_t i = 0; i < items.count; i++) {
         if (items.at[i].text.len > 0) {
             write_raw(&lists->writer, items.at[i].name);
             write_u8(&lists->writer, '=');
         }
-        add_word(lists, items.at[i].text.len > 0 ? items.at[i].text : items.at[i].name);
+        append_list_string(lists, items.at[i].text.len > 0 ? items.at[i].text : items.at[i].name);
     }
-    return end_list(lists);
+    return finish_string_list(lists);
 }
 
-static struct bytes list_of_image(struct word_lists *lists, struct image_string_list items)
+static struct bytes list_from_image(struct string_list_builder *lists,
+                                    struct image_string_list items)
 {
     for (size_t i = 0; i < items.count; i++) {
-        add_word(lists, items.items[i]);
+        append_list_string(lists, items.items[i]);
     }
-    return end_list(lists);
+    return finish_string_list(lists);
 }
 
 /* As under Docker, an instance's own service name and aliases resolve to its own address, so that
  * it can bind to them, and probe them before it is ready. */
-static struct bytes list_hosts(const struct supervised *it, struct word_lists *lists)
+static struct bytes list_hosts_entries(const struct supervised_instance *it,
+                                       struct string_list_builder *lists)
 {
     const struct manifest *m = &it->manifest;
     for (uint32_t i = 0; it->memo.role == FLEET_SERVER && i <= m->aliases.count; i++) {
-        add_word(lists, i == 0 ? m->name : m->aliases.at[i - 1].name);
+        append_list_string(lists, i == 0 ? m->name : m->aliases.at[i - 1].name);
     }
-    return list_of_file(lists, m->container.hosts);
+    return list_from_manifest(lists, m->container.hosts);
 }
 
 /* Chooses the command as Docker does: a new entrypoint discards the image's Cmd. Tests and the
  * release command bypass the entrypoint, which may be the application itself. */
-static void choose_command(const struct supervised *it, const struct image_config *image,
-                           struct word_lists *lists, struct container_spec *spec)
+static void choose_container_command(const struct supervised_instance *it,
+                                     const struct image_config *image,
+                                     struct string_list_builder *lists, struct container_spec *spec)
 {
     const struct manifest_container *given = &it->manifest.container;
     if (it->memo.role == FLEET_GATE || it->memo.role == FLEET_SMOKE) {
         return;
     }
     const bool is_replaced = given->entrypoint.count > 0;
-    spec->entrypoint = is_replaced ? list_of_file(lists, given->entrypoint)
-                                   : list_of_image(lists, image->entrypoint);
+    spec->entrypoint = is_replaced ? list_from_manifest(lists, given->entrypoint)
+                                   : list_from_image(lists, image->entrypoint);
     if (spec->entrypoint.len == 1) { /* [""] */
         spec->entrypoint.len = 0;
     }
     spec->args = given->args.count > 0 || spec->entrypoint.len * is_replaced > 0
-                     ? list_of_file(lists, given->args)
-                     : list_of_image(lists, image->cmd);
+                     ? list_from_manifest(lists, given->args)
+                     : list_from_image(lists, image->cmd);
 }
 
 /* Returns the number of a signal such as "SIGQUIT", "QUIT" or "3", or 0 if it is not supported. */
-static int signal_named(struct bytes name)
+static int parse_signal(struct bytes name)
 {
     uint64_t number = 0;
     name = bytes_from(name, bytes_has_prefix(name, BYTES_LITERAL("SIG")) ? 3 : 0);
@@ -110,7 +113,7 @@ static int signal_named(struct bytes name)
 }
 
 /* A long ID keeps its end, which has the instance's number. A host name must not begin with "-". */
-static struct bytes hostname_of(struct bytes id)
+static struct bytes hostname_from_id(struct bytes id)
 {
     while (id.len > HOSTNAME_BYTES_MAX || id.data[0] == '-') {
         id = bytes_from(id, 1);
@@ -118,10 +121,10 @@ static struct bytes hostname_of(struct bytes id)
     return id;
 }
 
-enum err supervised_container_describe(struct supervised *it, struct arena *arena,
-                                       struct shim_spec *spec, struct err_note *note)
+enum err supervised_container_fill_spec(struct supervised_instance *it, struct arena *arena,
+                                        struct shim_spec *spec, struct err_note *note)
 {
-    const struct image_config *image = supervised_image(it);
+    const struct image_config *image = supervised_image_config(it);
     const struct manifest *m = &it->manifest;
     const struct manifest_container *given = &m->container;
     if (image == NULL) {
@@ -130,24 +133,24 @@ enum err supervised_container_describe(struct supervised *it, struct arena *aren
                                                        "flotilla deploy, which uploads the image")
                                         : ERR_OK;
     }
-    struct word_lists lists;
-    begin_lists(&lists, arena);
+    struct string_list_builder lists;
+    init_list_builder(&lists, arena);
     spec->container =
         (struct container_spec){.user = given->user.len > 0 ? given->user : image->user,
                                 .workdir = given->workdir.len > 0 ? given->workdir : image->workdir,
-                                .hostname = hostname_of(it->id),
+                                .hostname = hostname_from_id(it->id),
                                 .capabilities = manifest_capabilities(given),
                                 .shm_size = given->shm_size,
                                 .read_only = given->read_only};
-    spec->container.layers =
-        list_of_file(&lists, (struct shape_list){m->image_blobs.at + 1, m->image_blobs.count - 1});
-    spec->container.hosts = list_hosts(it, &lists);
-    spec->container.tmpfs = list_of_file(&lists, given->tmpfs);
-    spec->container.mounts = list_of_file(&lists, given->mounts);
-    spec->container.ulimits = list_of_file(&lists, given->ulimits);
-    choose_command(it, image, &lists, &spec->container);
+    spec->container.layers = list_from_manifest(
+        &lists, (struct shape_list){m->image_blobs.at + 1, m->image_blobs.count - 1});
+    spec->container.hosts = list_hosts_entries(it, &lists);
+    spec->container.tmpfs = list_from_manifest(&lists, given->tmpfs);
+    spec->container.mounts = list_from_manifest(&lists, given->mounts);
+    spec->container.ulimits = list_from_manifest(&lists, given->ulimits);
+    choose_container_command(it, image, &lists, &spec->container);
     if (!m->stop.has_signal && image->stop_signal.len > 0) {
-        spec->stop_signal = signal_named(image->stop_signal);
+        spec->stop_signal = parse_signal(image->stop_signal);
     }
     const char *fault =
         lists.writer.err != ERR_OK ? "the image's command is too large: set container.args"
@@ -162,32 +165,32 @@ enum err supervised_container_describe(struct supervised *it, struct arena *aren
     return fault == NULL ? ERR_OK : err_note_set(note, ERR_BAD_INPUT, "%s", fault);
 }
 
-static bool asks_nothing(const struct manifest_probe *probe)
+static bool is_probe_empty(const struct manifest_probe *probe)
 {
     return probe->get.len == 0 && probe->run.len == 0 && !probe->grpc;
 }
 
-enum err supervised_container_set_probes(struct supervised *it)
+enum err supervised_container_set_probes(struct supervised_instance *it)
 {
     struct manifest_probe *ready = &it->manifest.health.ready;
     struct manifest_probe *live = &it->manifest.health.live;
-    const struct image_config *image = supervised_image(it);
+    const struct image_config *image = supervised_image_config(it);
     if (image == NULL) {
         return ERR_OK;
     }
     const struct image_healthcheck *health = &image->health;
-    struct word_lists lists;
-    begin_lists(&lists, &it->arena);
-    if (asks_nothing(live) && live->exec.count > 0) {
-        live->run = list_of_file(&lists, live->exec);
+    struct string_list_builder lists;
+    init_list_builder(&lists, &it->arena);
+    if (is_probe_empty(live) && live->exec.count > 0) {
+        live->run = list_from_manifest(&lists, live->exec);
     }
-    if (asks_nothing(ready) && ready->exec.count > 0) {
-        ready->run = list_of_file(&lists, ready->exec);
+    if (is_probe_empty(ready) && ready->exec.count > 0) {
+        ready->run = list_from_manifest(&lists, ready->exec);
     }
-    if (!asks_nothing(ready) || health->command.count == 0) {
+    if (!is_probe_empty(ready) || health->command.count == 0) {
         return lists.writer.err;
     }
-    const struct bytes command = list_of_image(&lists, health->command);
+    const struct bytes command = list_from_image(&lists, health->command);
     if (command.len > SHIM_PROBE_MAX) {
         return ERR_TOO_LARGE;
     }
@@ -205,16 +208,16 @@ enum err supervised_container_set_probes(struct supervised *it)
 
 /* ---- the node -------------------------------------------------------------------------------- */
 
-void supervisor_container_look(struct supervisor *s)
+void supervisor_check_runtime(struct supervisor *s)
 {
-    const struct spawner *spawner = s->beside.spawner;
+    const struct spawner *spawner = s->deps.spawner;
     const enum place_container_support state = spawner_container_support(spawner);
-    *s->beside.container_gap = PLACE_CONTAINERS[state].advice;
+    *s->deps.container_gap = PLACE_CONTAINERS[state].advice;
     s->containers =
         state == PLACE_CONTAINERS_READY ? container_check_programs(spawner->runtime) : state;
 }
 
-static enum err stop_if_waiting(void *context, const struct fleet_row *row)
+static enum err stop_if_waiting_for_runtime(void *context, const struct fleet_row *row)
 {
     const char *advice = PLACE_CONTAINERS[((const struct supervisor *)context)->containers].advice;
     const struct bytes waiting = row->deployment.waiting;
@@ -223,13 +226,14 @@ static enum err stop_if_waiting(void *context, const struct fleet_row *row)
                : ERR_OK;
 }
 
-static enum err find_waiting(void *context, struct table_txn *txn)
+static enum err find_deployment_needing_runtime(void *context, struct table_txn *txn)
 {
-    return fleet_each_row(txn, FLEET_DEPLOYMENT, bytes_of(NULL, 0), stop_if_waiting, context);
+    return fleet_each_row(txn, FLEET_DEPLOYMENT, bytes_of(NULL, 0), stop_if_waiting_for_runtime,
+                          context);
 }
 
-bool supervisor_container_is_awaited(struct supervisor *s)
+bool supervisor_is_runtime_awaited(struct supervisor *s)
 {
     return s->containers >= PLACE_CONTAINERS_NO_RUNTIME &&
-           node_peek(s->controller.edge, 0, find_waiting, s) == ERR_EXISTS;
+           node_peek(s->controller.edge, 0, find_deployment_needing_runtime, s) == ERR_EXISTS;
 }

@@ -8,8 +8,8 @@
 #include <unistd.h>
 
 /* Sends the shim one end of a new socket that already holds EXEC_START, and returns the other. */
-static enum err start_session(struct shim *shim, struct bytes start, int *ret_fd,
-                              struct err_note *note)
+static enum err start_exec_session(struct shim *shim, struct bytes start, int *ret_fd,
+                                   struct err_note *note)
 {
     int pair[2];
     struct buf frame;
@@ -43,7 +43,7 @@ enum err supervisor_exec_open(struct tunnel_handler *handler, const struct tunne
         !exec_start_decode(body, &start)) {
         return err_note_set(note, ERR_BAD_INPUT, "the request names no instance or no command");
     }
-    const struct supervised *it = supervised_find(s, &key);
+    const struct supervised_instance *it = supervised_find(s, &key);
     if (it == NULL || it->shim == NULL || shim_status(it->shim)->state != SHIM_RUNNING) {
         return err_note_set(note, ERR_NOT_FOUND, "instance %.*s is not running", BYTES_PRINT(id));
     }
@@ -54,7 +54,7 @@ enum err supervisor_exec_open(struct tunnel_handler *handler, const struct tunne
                             "flotilla restart %s",
                             BYTES_PRINT(id), key.name);
     }
-    TRY(start_session(it->shim, body, ret_fd, note));
+    TRY(start_exec_session(it->shim, body, ret_fd, note));
     /* The arguments are not logged, because they may contain passwords. */
     log_event(LOG_INSTANCE_EXEC, "instance=%.*s program=%.200s who=%.*s via=%u terminal=%s",
               BYTES_PRINT(id), (const char *)start.arguments.data, BYTES_PRINT(request->principal),

@@ -13,9 +13,9 @@ enum {
     SHORT_DIGEST = 12
 };
 
-struct supervised_blob {
-    struct artifact_sync_request want;
-    struct supervised *of;
+struct image_blob_request {
+    struct artifact_sync_request request;
+    struct supervised_instance *instance;
     bool is_ready;
 };
 
@@ -24,11 +24,11 @@ struct supervised_image {
     struct image_config config;
     bool has_config;
     size_t count;
-    size_t wanted;                  /* number of blobs that have been requested */
-    struct supervised_blob blobs[]; /* in the order of the manifest's image_blobs */
+    size_t wanted;                     /* number of blobs that have been requested */
+    struct image_blob_request blobs[]; /* in the order of the manifest's image_blobs */
 };
 
-static struct supervised_image *image_of(struct supervised *it)
+static struct supervised_image *get_or_create_image(struct supervised_instance *it)
 {
     const size_t count = it->manifest.image_blobs.count;
     if (it->image == NULL) {
@@ -39,7 +39,7 @@ static struct supervised_image *image_of(struct supervised *it)
     return it->image;
 }
 
-static struct artifact_hash blob_hash(const struct supervised *it, size_t index)
+static struct artifact_hash blob_hash(const struct supervised_instance *it, size_t index)
 {
     struct artifact_hash hash;
     const bool is_digest = artifact_name_parse(it->manifest.image_blobs.at[index].name, &hash);
@@ -47,9 +47,9 @@ static struct artifact_hash blob_hash(const struct supervised *it, size_t index)
     return hash;
 }
 
-static enum err load_image_config(struct supervised *it, struct err_note *note)
+static enum err load_image_config(struct supervised_instance *it, struct err_note *note)
 {
-    struct supervised_image *image = image_of(it);
+    struct supervised_image *image = get_or_create_image(it);
     const struct artifact_hash hash = blob_hash(it, 0);
     char path[ARTIFACT_STORE_PATH_MAX];
     struct buf json;
@@ -58,7 +58,7 @@ static enum err load_image_config(struct supervised *it, struct err_note *note)
     }
     buf_init(&json, IMAGE_CONFIG_BYTES_MAX);
     arena_reset(&image->arena);
-    enum err err = file_read(artifact_sync_file_path(it->supervisor->beside.artifacts, &hash, path),
+    enum err err = file_read(artifact_sync_file_path(it->supervisor->deps.artifacts, &hash, path),
                              &json, note);
     if (err == ERR_OK) {
         err = image_config_parse(buf_bytes(&json), &image->arena, &image->config, note);
@@ -85,10 +85,10 @@ static enum err check_image_platform(const struct image_config *config, struct e
                         BYTES_PRINT(text_truncate(config->architecture, 32)), BYTES_PRINT(own));
 }
 
-static void on_blob_told(struct artifact_sync_request *want, enum err err, const char *text)
+static void on_blob_status(struct artifact_sync_request *request, enum err err, const char *text)
 {
-    struct supervised_blob *blob = CONTAINER_OF(want, struct supervised_blob, want);
-    struct supervised *it = blob->of;
+    struct image_blob_request *blob = CONTAINER_OF(request, struct image_blob_request, request);
+    struct supervised_instance *it = blob->instance;
     const size_t index = (size_t)(blob - it->image->blobs);
     struct err_note note = {{0}};
     if (err == ERR_OK && index == 0) {
@@ -105,28 +105,28 @@ static void on_blob_told(struct artifact_sync_request *want, enum err err, const
     text_hide_controls((uint8_t *)note.text, strlen(note.text));
     blob->is_ready = err == ERR_OK;
     if (err == ERR_OK) {
-        supervised_touch(it);
-    } else if (it->life.process == LIFECYCLE_NO_SHIM && err == ERR_INCOMPLETE) {
-        supervised_say(it, bytes_of_str(note.text));
-    } else if (it->life.process == LIFECYCLE_NO_SHIM) {
-        supervised_refuse(it, note.text);
+        supervised_schedule(it);
+    } else if (it->lifecycle.process == LIFECYCLE_NO_SHIM && err == ERR_INCOMPLETE) {
+        supervised_set_message(it, bytes_of_str(note.text));
+    } else if (it->lifecycle.process == LIFECYCLE_NO_SHIM) {
+        supervised_give_up(it, note.text);
     }
 }
 
-bool supervised_image_equip(struct supervised *it)
+bool supervised_image_prepare(struct supervised_instance *it)
 {
     if (it->manifest.image_blobs.count == 0) {
         return true;
     }
-    struct supervised_image *image = image_of(it);
+    struct supervised_image *image = get_or_create_image(it);
     for (; image->wanted < (image->blobs[0].is_ready ? image->count : 1); image->wanted++) {
-        struct supervised_blob *blob = &image->blobs[image->wanted];
+        struct image_blob_request *blob = &image->blobs[image->wanted];
         const struct artifact_hash hash = blob_hash(it, image->wanted);
-        blob->of = it;
-        blob->want.on_status = on_blob_told;
-        artifact_sync_request_form(it->supervisor->beside.artifacts, &hash,
+        blob->instance = it;
+        blob->request.on_status = on_blob_status;
+        artifact_sync_request_form(it->supervisor->deps.artifacts, &hash,
                                    image->wanted == 0 ? ARTIFACT_PACKED : ARTIFACT_LAYER,
-                                   &blob->want);
+                                   &blob->request);
     }
     for (size_t i = 0; i < image->count; i++) {
         if (!image->blobs[i].is_ready) {
@@ -136,18 +136,18 @@ bool supervised_image_equip(struct supervised *it)
     return true;
 }
 
-const struct image_config *supervised_image(struct supervised *it)
+const struct image_config *supervised_image_config(struct supervised_instance *it)
 {
     return it->manifest.image_blobs.count > 0 && load_image_config(it, NULL) == ERR_OK
                ? &it->image->config
                : NULL;
 }
 
-void supervised_image_release(struct supervised *it)
+void supervised_image_release(struct supervised_instance *it)
 {
     if (it->image != NULL) {
         for (size_t i = 0; i < it->image->wanted; i++) {
-            artifact_sync_withdraw(&it->image->blobs[i].want);
+            artifact_sync_withdraw(&it->image->blobs[i].request);
         }
         arena_done(&it->image->arena);
         mem_free(it->image);

@@ -24,31 +24,31 @@ enum {
     LIST_BYTES_MAX = 8 * 1024 * 1024
 };
 
-static void data_path(const struct supervisor *s, const char *name, char dest[PATH_MAX])
+static void format_data_path(const struct supervisor *s, const char *name, char dest[PATH_MAX])
 {
     (void)snprintf(dest, PATH_MAX, "%s/%s", node_config(s->controller.node)->data_dir, name);
 }
 
-static enum err list_release(void *context, const struct fleet_row *row)
+static enum err append_shared_release(void *context, const struct fleet_row *row)
 {
     struct writer w = writer_of(context);
     write_u64(&w, row->release.created_ms);
     return w.err;
 }
 
-static enum err list_releases(void *context, struct table_txn *txn)
+static enum err append_all_shared_releases(void *context, struct table_txn *txn)
 {
-    return fleet_each_row(txn, FLEET_RELEASE, bytes_of(NULL, 0), list_release, context);
+    return fleet_each_row(txn, FLEET_RELEASE, bytes_of(NULL, 0), append_shared_release, context);
 }
 
 /* Saves the list of releases that keep the node's user. Blocks for one fdatasync, which is
  * acceptable because the list rarely changes. */
-static void save_list(struct supervisor *s)
+static void save_shared_releases(struct supervisor *s)
 {
     char draft[PATH_MAX];
     char path[PATH_MAX];
-    data_path(s, LIST_FILE ".new", draft);
-    data_path(s, LIST_FILE, path);
+    format_data_path(s, LIST_FILE ".new", draft);
+    format_data_path(s, LIST_FILE, path);
     int fd = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     s->is_list_saved = fd >= 0 && file_write_fd(fd, buf_bytes(&s->shared_releases)) == ERR_OK &&
                        fdatasync(fd) == 0 && rename(draft, path) == 0;
@@ -64,18 +64,19 @@ void supervisor_isolation_open(struct supervisor *s)
 {
     char path[PATH_MAX];
     buf_init(&s->shared_releases, LIST_BYTES_MAX);
-    data_path(s, LIST_FILE, path);
+    format_data_path(s, LIST_FILE, path);
     s->is_list_saved = file_read(path, &s->shared_releases, NULL) == ERR_OK;
-    data_path(s, "shims", path);
+    format_data_path(s, "shims", path);
     const bool has_run_services = access(path, F_OK) == 0;
     if (!s->is_list_saved && has_run_services &&
-        spawner_explain_no_isolation(s->beside.spawner) == NULL &&
-        node_peek(s->controller.edge, 0, list_releases, &s->shared_releases) == ERR_OK) {
-        save_list(s);
+        spawner_explain_no_isolation(s->deps.spawner) == NULL &&
+        node_peek(s->controller.edge, 0, append_all_shared_releases, &s->shared_releases) ==
+            ERR_OK) {
+        save_shared_releases(s);
     }
 }
 
-static bool is_listed(const struct supervisor *s, clk_ms made_ms)
+static bool is_shared_user_release(const struct supervisor *s, clk_ms made_ms)
 {
     struct reader r = reader_of(buf_bytes(&s->shared_releases));
     while (reader_left(&r) >= sizeof(uint64_t)) {
@@ -98,14 +99,14 @@ static enum err find_same_release(void *context, const struct fleet_row *row)
     search->is_found =
         search->is_found || (bytes_eq(row->release.manifest, search->wanted.manifest) &&
                              bytes_eq(row->release.artifact, search->wanted.artifact) &&
-                             is_listed(search->supervisor, row->release.created_ms));
+                             is_shared_user_release(search->supervisor, row->release.created_ms));
     return ERR_OK;
 }
 
-bool supervised_gets_own_user(const struct supervised *it, struct table_txn *txn)
+bool supervised_gets_own_user(const struct supervised_instance *it, struct table_txn *txn)
 {
     struct supervisor *s = it->supervisor;
-    if (spawner_explain_no_isolation(s->beside.spawner) != NULL) {
+    if (spawner_explain_no_isolation(s->deps.spawner) != NULL) {
         return false;
     }
     const struct bytes name = bytes_of_str(it->key.name);
@@ -118,24 +119,25 @@ bool supervised_gets_own_user(const struct supervised *it, struct table_txn *txn
     }
     /* Add this release to the list too, because the identical earlier release is not kept
      * forever. */
-    if (err == ERR_OK && search.is_found && !is_listed(s, row.release.created_ms) &&
-        list_release(&s->shared_releases, &row) == ERR_OK) {
+    if (err == ERR_OK && search.is_found && !is_shared_user_release(s, row.release.created_ms) &&
+        append_shared_release(&s->shared_releases, &row) == ERR_OK) {
         s->is_list_saved = false;
     }
     if (!s->is_list_saved) {
-        save_list(s);
+        save_shared_releases(s);
     }
     return !search.is_found;
 }
 
-const char *supervisor_isolation_gap(const struct supervisor *s)
+const char *supervisor_isolation_problem(const struct supervisor *s)
 {
-    const char *gap = spawner_explain_no_isolation(s->beside.spawner);
+    const char *gap = spawner_explain_no_isolation(s->deps.spawner);
     if (gap != NULL || s->cfg.is_off) {
         return s->cfg.is_off ? "" : gap;
     }
     MAP_FOREACH (node, &s->instances) {
-        const struct supervised *it = CONTAINER_OF(node, struct supervised, by_key);
+        const struct supervised_instance *it =
+            CONTAINER_OF(node, struct supervised_instance, by_key);
         if (it->shim != NULL && shim_status(it->shim)->state < SHIM_ENDED &&
             !it->memo.has_own_user && it->manifest.user.len == 0) {
             return "some instances belong to releases that predate isolation, and run as the "

@@ -29,96 +29,100 @@ _Static_assert((int)MANIFEST_PORTS_MAX <= (int)SHIM_SOCKETS_MAX &&
 
 /* ---- files and ports ------------------------------------------------------------------------- */
 
-static void on_files_told(struct artifact_sync_request *want, enum err err, const char *text)
+static void on_release_files_status(struct artifact_sync_request *request, enum err err,
+                                    const char *text)
 {
-    struct supervised *it = CONTAINER_OF(want, struct supervised, want);
-    const bool waits = it->life.process == LIFECYCLE_NO_SHIM;
+    struct supervised_instance *it =
+        CONTAINER_OF(request, struct supervised_instance, files_request);
+    const bool waits = it->lifecycle.process == LIFECYCLE_NO_SHIM;
     if (err == ERR_OK) {
         it->dir = mem_strdup(text);
-        supervised_touch(it);
+        supervised_schedule(it);
     } else if (waits && err == ERR_INCOMPLETE) {
-        supervised_say(it, bytes_of_str(text));
+        supervised_set_message(it, bytes_of_str(text));
     } else if (waits) {
-        supervised_refuse(it, text);
+        supervised_give_up(it, text);
     }
 }
 
-static size_t count_instances_ports(const struct supervised *it)
+static size_t count_instance_ports(const struct supervised_instance *it)
 {
-    return it->life.runs_once && it->memo.role != FLEET_GATE ? 0
-           : it->manifest.listen == MANIFEST_LISTEN_NONE     ? 0
-                                                             : 1 + it->manifest.ports.count;
+    return it->lifecycle.runs_once && it->memo.role != FLEET_GATE ? 0
+           : it->manifest.listen == MANIFEST_LISTEN_NONE          ? 0
+                                                                  : 1 + it->manifest.ports.count;
 }
 
 /* Handles a failed start. A transient error schedules a retry; any other error makes this node give
  * up on the instance. */
-static void postpone_launch(struct supervised *it, enum err err, const struct err_note *note)
+static void handle_launch_failure(struct supervised_instance *it, enum err err,
+                                  const struct err_note *note)
 {
     if (err == ERR_FULL || err == ERR_IN_USE || err == ERR_EXISTS || err == ERR_INCOMPLETE) {
-        it->again_at = supervised_now(it) + SUPERVISOR_AGAIN;
-        supervised_say(it, bytes_of_str(note->text[0] != '\0' ? note->text : err_text(err)));
+        it->retry_at = supervised_loop_time(it) + SUPERVISOR_RETRY_DELAY;
+        supervised_set_message(it,
+                               bytes_of_str(note->text[0] != '\0' ? note->text : err_text(err)));
     } else {
-        supervised_refuse(it, note->text[0] != '\0' ? note->text : err_text(err));
+        supervised_give_up(it, note->text[0] != '\0' ? note->text : err_text(err));
     }
 }
 
-void supervised_equip(struct supervised *it)
+void supervised_acquire_resources(struct supervised_instance *it)
 {
     struct supervisor *s = it->supervisor;
     struct err_note note = {{0}};
     if (s->cfg.is_off) {
-        supervised_refuse(it, "deployments are disabled on this node (--fleet off)");
+        supervised_give_up(it, "deployments are disabled on this node (--fleet off)");
         return;
     }
     if (it->artifact.len > 0 && it->dir == NULL) {
-        if (!it->is_wanted) {
-            it->is_wanted = true;
-            it->want.on_status = on_files_told;
-            artifact_sync_request_dir(s->beside.artifacts, it->artifact, &it->want);
+        if (!it->has_requested_files) {
+            it->has_requested_files = true;
+            it->files_request.on_status = on_release_files_status;
+            artifact_sync_request_dir(s->deps.artifacts, it->artifact, &it->files_request);
         }
         return;
     }
-    if (!supervised_image_equip(it) || !supervised_static_equip(it) ||
-        !supervised_volumes_equip(it)) {
+    if (!supervised_image_prepare(it) || !supervised_static_prepare(it) ||
+        !supervised_volumes_prepare(it)) {
         return;
     }
-    const size_t count = count_instances_ports(it);
-    if (!supervised_network_equip(it, count)) {
+    const size_t count = count_instance_ports(it);
+    if (!supervised_network_prepare(it, count)) {
         return;
     }
     for (size_t i = 0; i < count && !manifest_is_container(&it->manifest); i++) {
         /* If the previous shim died, another process may have taken its ports since. */
         if (it->ports[i].number != 0 && !port_is_free(&it->ports[i], &s->host)) {
-            ports_give_back(&s->ports, &it->ports[i]);
+            ports_release(&s->ports, &it->ports[i]);
         }
         enum err err = it->ports[i].number == 0
-                           ? ports_take(&s->ports, &s->host, &it->ports[i], &note)
+                           ? ports_allocate(&s->ports, &s->host, &it->ports[i], &note)
                            : ERR_OK;
         if (err != ERR_OK) {
-            postpone_launch(it, err, &note);
+            handle_launch_failure(it, err, &note);
             return;
         }
     }
-    it->life.is_prepared = true;
-    supervised_say(it, bytes_of(NULL, 0));
+    it->lifecycle.is_prepared = true;
+    supervised_set_message(it, bytes_of(NULL, 0));
 }
 
-void supervised_unequip(struct supervised *it)
+void supervised_release_resources(struct supervised_instance *it)
 {
-    artifact_sync_withdraw(&it->want);
+    artifact_sync_withdraw(&it->files_request);
     supervised_image_release(it);
     supervised_static_release(it);
     mem_free(it->dir);
     supervised_network_release(it);
     for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
-        ports_give_back(&it->supervisor->ports, &it->ports[i]);
+        ports_release(&it->supervisor->ports, &it->ports[i]);
     }
 }
 
 /* ---- the environment ------------------------------------------------------------------------- */
 
-struct launch {
-    struct supervised *it;
+struct launch_context {
+    struct supervised_instance *it;
     struct err_note *note;
     struct arena texts;
     enum err err;
@@ -130,17 +134,17 @@ struct launch {
     size_t socket_count;
     struct buf writable;
     struct bytes parameters; /* the arguments of a job run; in `texts` */
-    struct supervised_volumes volumes;
+    struct volume_spec_buffers volumes;
 };
 
-static const struct shim_variable *variables_of(const struct launch *launch)
+static const struct shim_variable *launch_variables(const struct launch_context *launch)
 {
     return (const void *)launch->variables.data;
 }
 
 /* Adds an environment variable, copying its name and value. If the name already exists, the first
  * value is kept. */
-static void add_variable(struct launch *launch, struct bytes name, struct bytes value,
+static void add_variable(struct launch_context *launch, struct bytes name, struct bytes value,
                          enum shim_variable_kind form)
 {
     if (json_object_getn(launch->names, (const char *)name.data, name.len) != NULL) {
@@ -165,8 +169,8 @@ static void add_variable(struct launch *launch, struct bytes name, struct bytes 
 
 /* Adds an environment variable from a format that yields "NAME=value". The name is converted to
  * upper case, and every character other than a letter or digit becomes "_". */
-__attribute__((format(printf, 2, 3))) static void print_variable(struct launch *launch,
-                                                                 const char *format, ...)
+__attribute__((format(printf, 2, 3))) static void
+add_formatted_variable(struct launch_context *launch, const char *format, ...)
 {
     char text[VARIABLE_BYTES_MAX];
     va_list arguments;
@@ -183,105 +187,105 @@ __attribute__((format(printf, 2, 3))) static void print_variable(struct launch *
                  SHIM_PLAIN);
 }
 
-static void add_port_variables(struct launch *launch)
+static void add_port_variables(struct launch_context *launch)
 {
-    const struct supervised *it = launch->it;
-    for (size_t i = 0; i < count_instances_ports(it); i++) {
+    const struct supervised_instance *it = launch->it;
+    for (size_t i = 0; i < count_instance_ports(it); i++) {
         const struct bytes name = i > 0 ? it->manifest.ports.at[i - 1].name : BYTES_LITERAL("");
-        print_variable(launch, "PORT%s%.*s=%u", i > 0 ? "_" : "", BYTES_PRINT(name),
-                       (unsigned)(it->memo.mapped_count > 0 ? it->memo.mapped[i].number
-                                                            : it->ports[i].number));
+        add_formatted_variable(launch, "PORT%s%.*s=%u", i > 0 ? "_" : "", BYTES_PRINT(name),
+                               (unsigned)(it->memo.mapped_count > 0 ? it->memo.mapped[i].number
+                                                                    : it->ports[i].number));
     }
 }
 
-static void add_own_variables(struct launch *launch)
+static void add_identity_variables(struct launch_context *launch)
 {
-    const struct supervised *it = launch->it;
+    const struct supervised_instance *it = launch->it;
     const struct supervisor *s = it->supervisor;
     char host[NET_IP_TEXT_MAX];
-    print_variable(launch, "SERVICE=%s", it->key.name);
-    print_variable(launch, "INSTANCE=%.*s", BYTES_PRINT(it->id));
-    print_variable(launch, "RELEASE=%u", it->memo.release);
-    print_variable(launch, "NODE=%s", node_config(s->controller.node)->name);
-    print_variable(launch, "HOST=%s",
-                   it->memo.mapped_count > 0 ? "0.0.0.0" : net_ip_format(&s->host, host));
+    add_formatted_variable(launch, "SERVICE=%s", it->key.name);
+    add_formatted_variable(launch, "INSTANCE=%.*s", BYTES_PRINT(it->id));
+    add_formatted_variable(launch, "RELEASE=%u", it->memo.release);
+    add_formatted_variable(launch, "NODE=%s", node_config(s->controller.node)->name);
+    add_formatted_variable(launch, "HOST=%s",
+                           it->memo.mapped_count > 0 ? "0.0.0.0" : net_ip_format(&s->host, host));
 }
 
-struct needed_frontend {
+struct dependency_frontend {
     const char *flag;
     const struct net_addr *addr;
 };
 
-static struct needed_frontend frontend_of_need(const struct supervisor_beside *beside,
-                                               struct bytes need)
+static struct dependency_frontend frontend_for_dependency(const struct supervisor_deps *deps,
+                                                          struct bytes need)
 {
     if (bytes_has_prefix(need, MANIFEST_QUEUE)) {
-        return (struct needed_frontend){"nats", &beside->nats};
+        return (struct dependency_frontend){"nats", &deps->nats};
     }
     if (!bytes_has_prefix(need, MANIFEST_REGISTRY)) {
-        return (struct needed_frontend){"gateway", &beside->gateway};
+        return (struct dependency_frontend){"gateway", &deps->gateway};
     }
     const struct bytes protocol = bytes_from(need, MANIFEST_REGISTRY.len);
-    return bytes_eq_str(protocol, "consul") ? (struct needed_frontend){"http", &beside->http}
+    return bytes_eq_str(protocol, "consul") ? (struct dependency_frontend){"http", &deps->http}
            : bytes_eq_str(protocol, "eureka")
-               ? (struct needed_frontend){"eureka", &beside->eureka}
-               : (struct needed_frontend){"zookeeper", &beside->zookeeper};
+               ? (struct dependency_frontend){"eureka", &deps->eureka}
+               : (struct dependency_frontend){"zookeeper", &deps->zookeeper};
 }
 
-const struct net_addr *supervisor_listener_of_need(const struct supervisor *s, struct bytes need)
+const struct net_addr *supervisor_dependency_listener(const struct supervisor *s, struct bytes need)
 {
-    return frontend_of_need(&s->beside, need).addr;
+    return frontend_for_dependency(&s->deps, need).addr;
 }
 
-static void add_stable_address(struct launch *launch, struct bytes service)
+static void add_stable_port_variables(struct launch_context *launch, struct bytes service)
 {
-    const struct supervised *it = launch->it;
-    const struct network_link *link = supervisor_link_find(it->supervisor, service);
+    const struct supervised_instance *it = launch->it;
+    const struct stable_port *link = supervisor_stable_port_find(it->supervisor, service);
     if (link != NULL) {
         const uint32_t host = it->memo.mapped_count > 0 ? NETPLAN_GATEWAY : NETPLAN_LOOPBACK;
-        print_variable(launch, "%.*s_HOST=" NETPLAN_IP, BYTES_PRINT(service),
-                       NETPLAN_IP_PRINT(host));
-        print_variable(launch, "%.*s_PORT=%u", BYTES_PRINT(service), link->port.number);
+        add_formatted_variable(launch, "%.*s_HOST=" NETPLAN_IP, BYTES_PRINT(service),
+                               NETPLAN_IP_PRINT(host));
+        add_formatted_variable(launch, "%.*s_PORT=%u", BYTES_PRINT(service), link->port.number);
     }
 }
 
 /* From the third feature level, a URL names this service as the caller, for the service map. Older
  * versions, to which a node can return until then, do not understand such a URL. */
-static void add_needed_urls(struct launch *launch, uint32_t level)
+static void add_dependency_urls(struct launch_context *launch, uint32_t level)
 {
     char caller[MANIFEST_NAME_MAX + sizeof("~/")] = "";
     if (level >= LEVEL_THIRD) {
         (void)snprintf(caller, sizeof(caller), "~%.*s/", MANIFEST_NAME_MAX, launch->it->key.name);
     }
-    const struct supervisor_beside *beside = &launch->it->supervisor->beside;
+    const struct supervisor_deps *deps = &launch->it->supervisor->deps;
     const struct shape_list needs = launch->it->manifest.needs;
     char addr[NET_ADDR_TEXT_MAX];
     for (uint32_t i = 0; i < needs.count; i++) {
         const struct bytes need = needs.at[i].name;
-        const struct needed_frontend frontend = frontend_of_need(beside, need);
-        const struct net_addr seen = supervised_view_of(launch->it, frontend.addr);
+        const struct dependency_frontend frontend = frontend_for_dependency(deps, need);
+        const struct net_addr seen = supervised_listener_address(launch->it, frontend.addr);
         if (frontend.addr->len == 0) {
             launch->err = err_note_set(launch->note, ERR_UNSUPPORTED,
                                        "the service needs %.*s, but --%s is disabled on this node",
                                        BYTES_PRINT(need), frontend.flag);
         } else if (bytes_has_prefix(need, MANIFEST_QUEUE)) {
-            print_variable(launch, "QUEUE_URL=nats://%s", net_addr_format(&seen, addr));
+            add_formatted_variable(launch, "QUEUE_URL=nats://%s", net_addr_format(&seen, addr));
         } else if (bytes_has_prefix(need, MANIFEST_REGISTRY)) {
-            print_variable(launch, "%.*s_ADDR=%s",
-                           BYTES_PRINT(bytes_from(need, MANIFEST_REGISTRY.len)),
-                           net_addr_format(&seen, addr));
+            add_formatted_variable(launch, "%.*s_ADDR=%s",
+                                   BYTES_PRINT(bytes_from(need, MANIFEST_REGISTRY.len)),
+                                   net_addr_format(&seen, addr));
         } else {
-            print_variable(launch, "%.*s_URL=http://%s%s%s%.*s", BYTES_PRINT(need),
-                           net_addr_format(&seen, addr), beside->naming_path, caller,
-                           BYTES_PRINT(need));
-            add_stable_address(launch, need);
+            add_formatted_variable(launch, "%.*s_URL=http://%s%s%s%.*s", BYTES_PRINT(need),
+                                   net_addr_format(&seen, addr), deps->naming_path, caller,
+                                   BYTES_PRINT(need));
+            add_stable_port_variables(launch, need);
         }
     }
 }
 
-static enum err copy_run_arguments(struct launch *launch, struct table_txn *txn)
+static enum err copy_run_arguments(struct launch_context *launch, struct table_txn *txn)
 {
-    const struct supervised *it = launch->it;
+    const struct supervised_instance *it = launch->it;
     struct fleet_row row;
     const enum err err =
         fleet_get_row(txn, FLEET_ARGUMENTS, bytes_of_str(it->key.name), it->memo.run, &row);
@@ -292,9 +296,9 @@ static enum err copy_run_arguments(struct launch *launch, struct table_txn *txn)
     return launch->parameters.data != NULL ? ERR_OK : ERR_TOO_LARGE;
 }
 
-static enum err add_role_variables(struct launch *launch, struct table_txn *txn)
+static enum err add_role_variables(struct launch_context *launch, struct table_txn *txn)
 {
-    const struct supervised *it = launch->it;
+    const struct supervised_instance *it = launch->it;
     const struct bytes name = bytes_of_str(it->key.name);
     struct fleet_row row;
     if (it->memo.role == FLEET_SMOKE) {
@@ -304,17 +308,16 @@ static enum err add_role_variables(struct launch *launch, struct table_txn *txn)
         }
         if (row.report.address.len > 0) {
             char text[NET_ADDR_TEXT_MAX];
-            const struct bytes seen =
-                supervised_view_of_instance(launch->it, row.report.address, text);
-            print_variable(launch, "URL=http://%.*s", BYTES_PRINT(seen));
+            const struct bytes seen = supervised_peer_address(launch->it, row.report.address, text);
+            add_formatted_variable(launch, "URL=http://%.*s", BYTES_PRINT(seen));
         }
     } else if (it->memo.role == FLEET_TASK) {
         if (fleet_get_row(txn, FLEET_RUN, name, it->memo.run, &row) != ERR_OK) {
             return err_note_set(launch->note, ERR_NOT_FOUND, "the job run no longer exists");
         }
-        print_variable(launch, "RUN=%u", it->memo.run);
-        print_variable(launch, "TASK=%u", it->memo.task);
-        print_variable(launch, "TASKS=%u", row.run.tasks);
+        add_formatted_variable(launch, "RUN=%u", it->memo.run);
+        add_formatted_variable(launch, "TASK=%u", it->memo.task);
+        add_formatted_variable(launch, "TASKS=%u", row.run.tasks);
         return copy_run_arguments(launch, txn);
     }
     return ERR_OK;
@@ -322,10 +325,10 @@ static enum err add_role_variables(struct launch *launch, struct table_txn *txn)
 
 /* Adds `env` or `files`. `pins` has the release's pins, one for each reference to a secret, in the
  * order of `env` and then `files`. */
-static enum err add_files_variables(struct launch *launch, struct table_txn *txn,
-                                    struct reader *pins, bool are_files)
+static enum err add_manifest_variables(struct launch_context *launch, struct table_txn *txn,
+                                       struct reader *pins, bool are_files)
 {
-    const struct supervised *it = launch->it;
+    const struct supervised_instance *it = launch->it;
     const struct shape_list list = are_files ? it->manifest.files : it->manifest.env;
     struct buf value;
     buf_init(&value, SECRET_STORE_VALUE_MAX);
@@ -341,7 +344,7 @@ static enum err add_files_variables(struct launch *launch, struct table_txn *txn
         const bool has_pin = secret_store_pin_read(pins, &pin);
         const struct fleet_release release = {
             .secrets = {start, has_pin ? (size_t)(pins->at - start) : 0}};
-        err = secret_manager_decrypt(it->supervisor->beside.secrets, txn, &release, item->text,
+        err = secret_manager_decrypt(it->supervisor->deps.secrets, txn, &release, item->text,
                                      &value, launch->note);
         if (err == ERR_OK) {
             add_variable(launch, item->name, buf_bytes(&value),
@@ -355,9 +358,9 @@ static enum err add_files_variables(struct launch *launch, struct table_txn *txn
     return err;
 }
 
-static void add_image_variables(struct launch *launch)
+static void add_image_variables(struct launch_context *launch)
 {
-    const struct image_config *image = supervised_image(launch->it);
+    const struct image_config *image = supervised_image_config(launch->it);
     /* backwards, because the image's last value of a name counts */
     for (size_t i = image != NULL ? image->env.count : 0; i > 0; i--) {
         const struct manifest_text_pair pair = manifest_split(image->env.items[i - 1], '=');
@@ -365,10 +368,10 @@ static void add_image_variables(struct launch *launch)
     }
 }
 
-static void add_telemetry_variables(struct launch *launch)
+static void add_telemetry_variables(struct launch_context *launch)
 {
     struct telemetry_variables defaults;
-    supervised_telemetry(launch->it, variables_of(launch), launch->count, &defaults);
+    supervised_otel_variables(launch->it, launch_variables(launch), launch->count, &defaults);
     for (size_t i = 0; i < defaults.count; i++) {
         add_variable(launch, bytes_of_str(defaults.at[i].name), bytes_of_str(defaults.at[i].value),
                      SHIM_PLAIN);
@@ -380,8 +383,8 @@ static void add_telemetry_variables(struct launch *launch)
  * defaults yield to all others. */
 static enum err make_environment(void *context, struct table_txn *txn)
 {
-    struct launch *launch = context;
-    const struct supervised *it = launch->it;
+    struct launch_context *launch = context;
+    const struct supervised_instance *it = launch->it;
     struct fleet_row row;
     launch->it->memo.has_own_user =
         manifest_is_container(&it->manifest) ||
@@ -389,13 +392,13 @@ static enum err make_environment(void *context, struct table_txn *txn)
     add_port_variables(launch);
     TRY(fleet_get_row(txn, FLEET_RELEASE, bytes_of_str(it->key.name), it->memo.release, &row));
     struct reader pins = reader_of(row.release.secrets);
-    TRY(add_files_variables(launch, txn, &pins, false));
-    TRY(add_files_variables(launch, txn, &pins, true));
+    TRY(add_manifest_variables(launch, txn, &pins, false));
+    TRY(add_manifest_variables(launch, txn, &pins, true));
     TRY(add_role_variables(launch, txn));
-    add_own_variables(launch);
+    add_identity_variables(launch);
     uint32_t level = 0;
     TRY(level_in_force(txn, &level));
-    add_needed_urls(launch, level);
+    add_dependency_urls(launch, level);
     add_image_variables(launch);
     add_telemetry_variables(launch);
     return launch->err;
@@ -403,13 +406,13 @@ static enum err make_environment(void *context, struct table_txn *txn)
 
 /* ---- starting -------------------------------------------------------------------------------- */
 
-static enum err open_inherited_sockets(struct launch *launch)
+static enum err open_inherited_sockets(struct launch_context *launch)
 {
-    const struct supervised *it = launch->it;
-    if (it->life.runs_once || it->manifest.listen != MANIFEST_LISTEN_INHERIT) {
+    const struct supervised_instance *it = launch->it;
+    if (it->lifecycle.runs_once || it->manifest.listen != MANIFEST_LISTEN_INHERIT) {
         return ERR_OK;
     }
-    for (size_t i = 0; i < count_instances_ports(it); i++) {
+    for (size_t i = 0; i < count_instance_ports(it); i++) {
         const struct net_addr addr = net_addr_with_port(&it->supervisor->host, it->ports[i].number);
         struct shim_socket *socket = &launch->sockets[i];
         TRY(net_listen(&addr, false, &socket->fd, launch->note));
@@ -422,7 +425,7 @@ static enum err open_inherited_sockets(struct launch *launch)
 }
 
 /* Returns the writable directories as the list that a shim expects. */
-static struct bytes list_writable(struct launch *launch)
+static struct bytes list_writable_dirs(struct launch_context *launch)
 {
     const struct shape_list list = launch->it->manifest.writable;
     struct writer w = writer_of(&launch->writable);
@@ -435,7 +438,7 @@ static struct bytes list_writable(struct launch *launch)
     return buf_bytes(&launch->writable);
 }
 
-static struct shim_spec spec_of_launch(struct launch *launch)
+static struct shim_spec build_shim_spec(struct launch_context *launch)
 {
     static const int signals[] = {
         [MANIFEST_TERM] = SIGTERM, [MANIFEST_INT] = SIGINT,   [MANIFEST_QUIT] = SIGQUIT,
@@ -444,7 +447,7 @@ static struct shim_spec spec_of_launch(struct launch *launch)
     static const enum shim_restart_policy whens[] = {[MANIFEST_ALWAYS] = SHIM_ALWAYS,
                                                      [MANIFEST_ON_FAILURE] = SHIM_ON_FAILURE,
                                                      [MANIFEST_NEVER] = SHIM_NEVER};
-    const struct supervised *it = launch->it;
+    const struct supervised_instance *it = launch->it;
     const struct manifest *m = &it->manifest;
     struct shim_spec spec = {
         .command = fleet_is_release_command(it->memo.role, it->memo.task) ? m->release
@@ -456,18 +459,18 @@ static struct shim_spec spec_of_launch(struct launch *launch)
         .service = bytes_of_str(it->memo.has_own_user ? it->key.name : ""),
         .dir = bytes_of_str(it->dir != NULL ? it->dir : ""),
         .private_tmp = m->user.len > 0,
-        .variables = variables_of(launch),
+        .variables = launch_variables(launch),
         .variable_count = launch->count,
         .sockets = launch->sockets,
         .socket_count = launch->socket_count,
         .limits = {m->limit.cpu, m->limit.cpu_max, m->limit.memory, m->limit.pids},
         .files = m->limit.files,
-        .writable = list_writable(launch),
+        .writable = list_writable_dirs(launch),
         .network_slot = it->memo.mapped_count > 0 ? it->memo.mapped[0].node_port : 0,
         .when = SHIM_NEVER,
         .stop_signal = signals[m->stop.signal],
         .grace = m->stop.grace};
-    if (it->life.runs_once) {
+    if (it->lifecycle.runs_once) {
         const clk_ns timeout = it->memo.role == FLEET_TASK ? m->job.timeout : m->test.timeout;
         spec.timeout = timeout != CLK_NEVER ? timeout : 0;
         return spec;
@@ -480,13 +483,13 @@ static struct shim_spec spec_of_launch(struct launch *launch)
     return spec;
 }
 
-static void end_launch(struct launch *launch)
+static void free_launch_context(struct launch_context *launch)
 {
     for (size_t i = 0; i < launch->socket_count; i++) {
         (void)close(launch->sockets[i].fd);
     }
     for (size_t i = 0; i < launch->count; i++) {
-        const struct shim_variable *variable = &variables_of(launch)[i];
+        const struct shim_variable *variable = &launch_variables(launch)[i];
         if (variable->form != SHIM_PLAIN) {
             explicit_bzero((void *)(uintptr_t)variable->value.data, variable->value.len);
         }
@@ -498,39 +501,40 @@ static void end_launch(struct launch *launch)
     mem_free(launch);
 }
 
-static enum err start_shim(struct launch *launch)
+static enum err start_shim(struct launch_context *launch)
 {
-    struct supervised *it = launch->it;
+    struct supervised_instance *it = launch->it;
     TRY(node_peek(it->supervisor->controller.edge, 0, make_environment, launch));
     TRY(open_inherited_sockets(launch));
-    struct shim_spec spec = spec_of_launch(launch);
+    struct shim_spec spec = build_shim_spec(launch);
     const enum err err =
-        supervised_static_describe(it, &launch->texts, launch->sockets, &spec, launch->note);
-    launch->socket_count = spec.socket_count; /* end_launch closes them, also after a failure */
+        supervised_static_fill_spec(it, &launch->texts, launch->sockets, &spec, launch->note);
+    /* free_launch_context closes them, also after a failure */
+    launch->socket_count = spec.socket_count;
     TRY(err);
-    TRY(supervised_volumes_find(it, &launch->volumes, &spec, launch->note));
-    TRY(supervised_container_describe(it, &launch->texts, &spec, launch->note));
-    return supervised_spawn(it, &spec, launch->note);
+    TRY(supervised_volumes_fill_spec(it, &launch->volumes, &spec, launch->note));
+    TRY(supervised_container_fill_spec(it, &launch->texts, &spec, launch->note));
+    return supervised_start_shim(it, &spec, launch->note);
 }
 
-void supervised_launch(struct supervised *it)
+void supervised_launch(struct supervised_instance *it)
 {
     struct err_note note = {{0}};
-    struct launch *launch = mem_alloc(sizeof(*launch));
+    struct launch_context *launch = mem_alloc(sizeof(*launch));
     launch->it = it;
     launch->note = &note;
     launch->names = json_object();
     buf_init(&launch->variables, SIZE_MAX);
     arena_init(&launch->texts, 4096, SIZE_MAX);
     const enum err err = start_shim(launch);
-    end_launch(launch);
+    free_launch_context(launch);
     if (err != ERR_OK) {
-        postpone_launch(it, err, &note);
+        handle_launch_failure(it, err, &note);
         return;
     }
     /* limits the restart rate if the instance's shims keep dying */
-    it->again_at = supervised_now(it) + SUPERVISOR_AGAIN;
+    it->retry_at = supervised_loop_time(it) + SUPERVISOR_RETRY_DELAY;
     if (it->manifest.exclusive) {
-        supervisor_rows_confirm(it->supervisor);
+        supervisor_request_quorum_read(it->supervisor);
     }
 }

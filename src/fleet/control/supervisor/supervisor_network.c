@@ -17,22 +17,22 @@
 
 /* ---- stable ports ---------------------------------------------------------------------------- */
 
-static struct network_link *link_at(const struct supervisor *s, size_t offset)
+static struct stable_port *stable_port_at(const struct supervisor *s, size_t offset)
 {
-    return (struct network_link *)(void *)(s->network->links.data + offset);
+    return (struct stable_port *)(void *)(s->network->stable_ports.data + offset);
 }
 
-struct network_link *supervisor_link_find(const struct supervisor *s, struct bytes name)
+struct stable_port *supervisor_stable_port_find(const struct supervisor *s, struct bytes name)
 {
-    for (size_t at = 0; at < s->network->links.len; at += sizeof(struct network_link)) {
-        if (bytes_eq_str(name, link_at(s, at)->name)) {
-            return link_at(s, at);
+    for (size_t at = 0; at < s->network->stable_ports.len; at += sizeof(struct stable_port)) {
+        if (bytes_eq_str(name, stable_port_at(s, at)->name)) {
+            return stable_port_at(s, at);
         }
     }
     return NULL;
 }
 
-static void path_of_links(const struct supervisor *s, char dest[PATH_MAX])
+static void stable_ports_path(const struct supervisor *s, char dest[PATH_MAX])
 {
     (void)snprintf(dest, PATH_MAX, "%.4000s/stable-ports",
                    node_config(s->controller.node)->data_dir);
@@ -40,21 +40,21 @@ static void path_of_links(const struct supervisor *s, char dest[PATH_MAX])
 
 /* Saves the stable ports for the next server, as {name blob | port u16} ... The file need not
  * survive a crash of the machine, since no instance does. */
-static enum err save_links(const struct supervisor *s, struct err_note *note)
+static enum err save_stable_ports(const struct supervisor *s, struct err_note *note)
 {
     char path[PATH_MAX];
     char next[PATH_MAX + 8];
     struct buf file;
-    path_of_links(s, path);
-    if (s->network->links.len == 0) {
+    stable_ports_path(s, path);
+    if (s->network->stable_ports.len == 0) {
         (void)unlink(path);
         return ERR_OK;
     }
-    buf_init(&file, s->network->links.max);
+    buf_init(&file, s->network->stable_ports.max);
     struct writer w = writer_of(&file);
-    for (size_t at = 0; at < s->network->links.len; at += sizeof(struct network_link)) {
-        write_blob(&w, bytes_of_str(link_at(s, at)->name));
-        write_u16(&w, link_at(s, at)->port.number);
+    for (size_t at = 0; at < s->network->stable_ports.len; at += sizeof(struct stable_port)) {
+        write_blob(&w, bytes_of_str(stable_port_at(s, at)->name));
+        write_u16(&w, stable_port_at(s, at)->port.number);
     }
     (void)snprintf(next, sizeof(next), "%s.new", path);
     const int fd = open(next, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
@@ -68,74 +68,75 @@ static enum err save_links(const struct supervisor *s, struct err_note *note)
               : err_note_set(note, ERR_IO, "cannot write %.200s: check the free space", path);
 }
 
-static enum err add_link(struct supervisor *s, struct bytes name, struct port port)
+static enum err add_stable_port(struct supervisor *s, struct bytes name, struct allocated_port port)
 {
-    struct network_link link = {.port = port};
+    struct stable_port link = {.port = port};
     enum err err = bytes_to_cstr(name, link.name, sizeof(link.name));
     if (err == ERR_OK) {
-        err = buf_append(&s->network->links, bytes_of(&link, sizeof(link)));
+        err = buf_append(&s->network->stable_ports, bytes_of(&link, sizeof(link)));
     }
     if (err != ERR_OK) {
-        ports_give_back(&s->ports, &link.port);
+        ports_release(&s->ports, &link.port);
     }
     return err;
 }
 
-void supervisor_links_load(struct supervisor *s)
+void supervisor_stable_ports_load(struct supervisor *s)
 {
     char path[PATH_MAX];
     struct buf file;
-    path_of_links(s, path);
-    buf_init(&file, s->network->links.max);
+    stable_ports_path(s, path);
+    buf_init(&file, s->network->stable_ports.max);
     enum err err = file_read(path, &file, NULL);
     for (struct reader r = reader_of(buf_bytes(&file)); err == ERR_OK && reader_left(&r) > 0;) {
         const struct bytes name = read_blob(&r, MANIFEST_NAME_MAX);
         const uint16_t number = read_u16(&r);
-        err = number != 0 ? add_link(s, name, ports_take_again(number)) : ERR_CORRUPT;
+        err = number != 0 ? add_stable_port(s, name, ports_reclaim(number)) : ERR_CORRUPT;
     }
     buf_done(&file);
 }
 
-void supervisor_links_prune(struct supervisor *s)
+void supervisor_stable_ports_prune(struct supervisor *s)
 {
-    struct buf *links = &s->network->links;
+    struct buf *links = &s->network->stable_ports;
     const size_t before = links->len;
     for (size_t at = 0; at < links->len;) {
-        if (link_at(s, at)->is_used) {
-            at += sizeof(struct network_link);
+        if (stable_port_at(s, at)->is_used) {
+            at += sizeof(struct stable_port);
             continue;
         }
-        ports_give_back(&s->ports, &link_at(s, at)->port);
-        links->len -= sizeof(struct network_link);
-        *link_at(s, at) = *link_at(s, links->len);
+        ports_release(&s->ports, &stable_port_at(s, at)->port);
+        links->len -= sizeof(struct stable_port);
+        *stable_port_at(s, at) = *stable_port_at(s, links->len);
     }
     if (links->len != before) {
-        enum err err = save_links(s, NULL);
+        enum err err = save_stable_ports(s, NULL);
         (void)err; /* the next server drops the same ports */
     }
 }
 
 /* Makes sure that each service in `needs` has a stable port, and reports whether there is any. */
-static enum err take_links(struct supervised *it, bool *ret_has_any, struct err_note *note)
+static enum err allocate_stable_ports(struct supervised_instance *it, bool *ret_has_any,
+                                      struct err_note *note)
 {
     struct supervisor *s = it->supervisor;
     struct net_addr loopback;
     CHECK_OK(net_addr_make(BYTES_LITERAL("127.0.0.1"), 0, &loopback));
-    struct buf *links = &s->network->links;
+    struct buf *links = &s->network->stable_ports;
     const size_t before = links->len;
     enum err err = ERR_OK;
     for (uint32_t i = 0; i < it->manifest.needs.count && err == ERR_OK; i++) {
         const struct bytes name = it->manifest.needs.at[i].name;
-        struct port port;
+        struct allocated_port port;
         if (manifest_validate_name(name) != NULL) {
             continue; /* a queue or a registry */
         }
         *ret_has_any = true;
-        if (supervisor_link_find(s, name) != NULL) {
+        if (supervisor_stable_port_find(s, name) != NULL) {
             continue;
         }
-        err = ports_take(&s->ports, &loopback, &port, note);
-        if (err == ERR_OK && add_link(s, name, port) != ERR_OK) {
+        err = ports_allocate(&s->ports, &loopback, &port, note);
+        if (err == ERR_OK && add_stable_port(s, name, port) != ERR_OK) {
             err = err_note_set(note, ERR_FULL,
                                "the \"needs\" of this node's instances exceed the limit of %d "
                                "services: remove some",
@@ -143,11 +144,11 @@ static enum err take_links(struct supervised *it, bool *ret_has_any, struct err_
         }
     }
     if (err == ERR_OK && links->len > before) {
-        err = save_links(s, note);
+        err = save_stable_ports(s, note);
     }
     while (err != ERR_OK && links->len > before) {
-        links->len -= sizeof(struct network_link);
-        ports_give_back(&s->ports, &link_at(s, links->len)->port);
+        links->len -= sizeof(struct stable_port);
+        ports_release(&s->ports, &stable_port_at(s, links->len)->port);
     }
     return err;
 }
@@ -155,7 +156,7 @@ static enum err take_links(struct supervised *it, bool *ret_has_any, struct err_
 /* ---- the ports of a container ---------------------------------------------------------------- */
 
 /* Adds a port of the container unless it is there already. Returns false if the list is full. */
-static bool map_port(struct supervised_memo *memo, struct bytes text)
+static bool add_container_port(struct instance_saved_state *memo, struct bytes text)
 {
     struct manifest_port port;
     if (!manifest_parse_port(text, &port)) {
@@ -197,11 +198,11 @@ static uint16_t find_main_port(const struct manifest *m, const struct image_stri
 
 /* Lists the container's ports in its memo: $PORT, the ports of `ports`, then the exposed ports. A
  * container without ports gets one entry, for its slot. */
-static bool list_container_ports(struct supervised *it, size_t listed)
+static bool list_container_ports(struct supervised_instance *it, size_t listed)
 {
     const struct manifest *m = &it->manifest;
-    const struct image_string_list *exposed = &supervised_image(it)->ports;
-    struct supervised_memo *memo = &it->memo;
+    const struct image_string_list *exposed = &supervised_image_config(it)->ports;
+    struct instance_saved_state *memo = &it->memo;
     const uint16_t main = find_main_port(m, exposed);
     memo->mapped_count = (uint32_t)max_u64(listed, 1);
     memset(memo->mapped, 0, sizeof(memo->mapped));
@@ -212,31 +213,32 @@ static bool list_container_ports(struct supervised *it, size_t listed)
     bool fits = true;
     memo->mapped[0].number = main != 0 ? main : MANIFEST_DEFAULT_PORT;
     for (uint32_t i = 0; i < m->expose.count + m->publish.count; i++) {
-        fits =
-            fits && map_port(memo, i < m->expose.count ? m->expose.at[i].name
-                                                       : m->publish.at[i - m->expose.count].name);
+        fits = fits && add_container_port(memo, i < m->expose.count
+                                                    ? m->expose.at[i].name
+                                                    : m->publish.at[i - m->expose.count].name);
     }
     for (size_t i = 0; i < exposed->count; i++) {
-        fits = fits && map_port(memo, exposed->items[i]);
+        fits = fits && add_container_port(memo, exposed->items[i]);
     }
     return fits;
 }
 
-void supervised_network_release(struct supervised *it)
+void supervised_network_release(struct supervised_instance *it)
 {
     for (size_t i = 0; it->held != NULL && i < it->memo.mapped_count; i++) {
-        ports_give_back(&it->supervisor->ports, &it->held[i]);
+        ports_release(&it->supervisor->ports, &it->held[i]);
     }
     mem_free(it->held);
     it->held = NULL;
     if (it->memo.mapped_count > 0 || it->manifest.needs.count > 0) {
-        supervisor_network_look(it->supervisor);
+        supervisor_schedule_network_plan(it->supervisor);
     }
     it->memo.mapped_count = 0;
 }
 
 /* Each shim gets new ports, because another program may have taken those of a lost shim. */
-static enum err take_container_ports(struct supervised *it, size_t listed, struct err_note *note)
+static enum err allocate_container_ports(struct supervised_instance *it, size_t listed,
+                                         struct err_note *note)
 {
     struct supervisor *s = it->supervisor;
     supervised_network_release(it);
@@ -261,28 +263,28 @@ static enum err take_container_ports(struct supervised *it, size_t listed, struc
     it->held = mem_alloc_array(it->memo.mapped_count, sizeof(*it->held));
     for (size_t i = 0; i < it->memo.mapped_count; i++) {
         struct manifest_port *port = &it->memo.mapped[i];
-        TRY(ports_take(&s->ports, &s->host, &it->held[i], note));
+        TRY(ports_allocate(&s->ports, &s->host, &it->held[i], note));
         port->node_port = it->held[i].number;
         if (i < listed) {
             port->number = port->number != 0 ? port->number : port->node_port;
-            ports_give_back(&s->ports, &it->ports[i]);
-            it->ports[i] = (struct port){.number = port->node_port, .claim = -1};
+            ports_release(&s->ports, &it->ports[i]);
+            it->ports[i] = (struct allocated_port){.number = port->node_port, .claim = -1};
         }
     }
     return ERR_OK;
 }
 
-bool supervised_network_equip(struct supervised *it, size_t listed)
+bool supervised_network_prepare(struct supervised_instance *it, size_t listed)
 {
     struct supervisor_network *network = it->supervisor->network;
     const bool is_container = manifest_is_container(&it->manifest);
     struct err_note note = {{0}};
     bool needs_router = is_container;
-    enum err err = take_links(it, &needs_router, &note);
+    enum err err = allocate_stable_ports(it, &needs_router, &note);
     if (err == ERR_OK && needs_router && it->awaited_plan == 0) {
-        err = is_container ? take_container_ports(it, listed, &note) : ERR_OK;
+        err = is_container ? allocate_container_ports(it, listed, &note) : ERR_OK;
         it->awaited_plan = err == ERR_OK ? network->planned + 1 : 0;
-        supervisor_network_look(it->supervisor);
+        supervisor_schedule_network_plan(it->supervisor);
     }
     if (err == ERR_OK && it->awaited_plan > network->settled) {
         return false;
@@ -293,20 +295,22 @@ bool supervised_network_equip(struct supervised *it, size_t listed)
     }
     supervised_network_release(it);
     if (err == ERR_OK || err == ERR_UNSUPPORTED) {
-        supervised_refuse(it, err == ERR_OK ? network->warning.text : note.text);
+        supervised_give_up(it, err == ERR_OK ? network->warning.text : note.text);
     } else {
-        it->again_at = supervised_now(it) + SUPERVISOR_AGAIN;
-        supervised_say(it, bytes_of_str(note.text));
+        it->retry_at = supervised_loop_time(it) + SUPERVISOR_RETRY_DELAY;
+        supervised_set_message(it, bytes_of_str(note.text));
     }
     return false;
 }
 
-bool supervised_is_worker(const struct supervised *it)
+bool supervised_is_worker(const struct supervised_instance *it)
 {
-    return it->memo.may_be_worker && supervised_now(it) >= it->life.process_at + WORKER_AFTER;
+    return it->memo.may_be_worker &&
+           supervised_loop_time(it) >= it->lifecycle.process_at + WORKER_AFTER;
 }
 
-struct bytes supervised_ports_text(const struct supervised *it, char dest[NETWORK_PORTS_TEXT_MAX])
+struct bytes supervised_ports_text(const struct supervised_instance *it,
+                                   char dest[NETWORK_PORTS_TEXT_MAX])
 {
     size_t len = 0;
     for (uint32_t i = 0; i < it->memo.mapped_count; i++) {
@@ -320,7 +324,8 @@ struct bytes supervised_ports_text(const struct supervised *it, char dest[NETWOR
 
 /* ---- addresses as an instance sees them ------------------------------------------------------ */
 
-struct net_addr supervised_view_of(const struct supervised *it, const struct net_addr *listener)
+struct net_addr supervised_listener_address(const struct supervised_instance *it,
+                                            const struct net_addr *listener)
 {
     const bool is_container = it->memo.mapped_count > 0;
     if (!net_addr_is_any(listener) && !(is_container && net_addr_is_loopback(listener))) {
@@ -333,15 +338,15 @@ struct net_addr supervised_view_of(const struct supervised *it, const struct net
         .len = sizeof(struct sockaddr_in)};
 }
 
-struct bytes supervised_view_of_instance(struct supervised *it, struct bytes address,
-                                         char dest[NET_ADDR_TEXT_MAX])
+struct bytes supervised_peer_address(struct supervised_instance *it, struct bytes address,
+                                     char dest[NET_ADDR_TEXT_MAX])
 {
     struct net_addr addr;
     if (it->memo.mapped_count == 0 || net_addr_parse(address, &addr) != ERR_OK ||
         !net_addr_is_loopback(&addr)) {
         return address;
     }
-    const uint16_t main = find_main_port(&it->manifest, &supervised_image(it)->ports);
+    const uint16_t main = find_main_port(&it->manifest, &supervised_image_config(it)->ports);
     (void)snprintf(dest, NET_ADDR_TEXT_MAX, NETPLAN_IP ":%d",
                    NETPLAN_IP_PRINT(NETPLAN_CONTAINERS | net_addr_port(&addr)),
                    main != 0 ? main : MANIFEST_DEFAULT_PORT);

@@ -19,28 +19,28 @@ _Static_assert((int)NETWORK_PORTS_TEXT_MAX <= (int)REGISTRY_META_VALUE_MAX,
                "the registry holds all ports of a container");
 
 /* A port of this node that leads to the service `name`, for the instances that need it. */
-struct network_link {
+struct stable_port {
     char name[MANIFEST_NAME_MAX + 1];
-    struct port port;
+    struct allocated_port port;
     bool is_used;
 };
 
 /* The address of a node that is registered under a host name. */
-struct network_host {
+struct resolved_host {
     struct supervisor *supervisor;
     char name[RESOLVER_HOST_MAX + 1];
     uint32_t address; /* 0 if unknown */
-    struct resolver_ask ask;
-    clk_ns ask_at; /* CLK_NEVER during a lookup */
+    struct resolver_ask lookup;
+    clk_ns lookup_at; /* CLK_NEVER during a lookup */
 };
 
 /* A node's stable ports, its network plan, and its connection to the router. */
 struct supervisor_network {
     struct supervisor *supervisor;
-    struct buf links; /* array of struct network_link */
+    struct buf stable_ports; /* array of struct stable_port */
     struct resolver *resolver;
-    struct network_host *hosts; /* NETWORK_HOSTS_MAX of them; allocated with `resolver` */
-    bool lacks_address; /* true if the last plan omits an instance whose address is unknown */
+    struct resolved_host *hosts; /* NETWORK_HOSTS_MAX of them; allocated with `resolver` */
+    bool has_unknown_address; /* true if the last plan omits an instance whose address is unknown */
 
     struct loop_timer timer;
     bool is_stale;    /* true if the plan must be computed again */
@@ -64,28 +64,30 @@ struct supervisor_network {
 /* Takes the ports that the instance needs, and returns whether the router has opened them. If not,
  * the instance is evaluated again later, or is given up. `listed` is the number of ports for
  * it->ports, which this function fills for a container. */
-bool supervised_network_equip(struct supervised *it, size_t listed);
-void supervised_network_release(struct supervised *it);
+bool supervised_network_prepare(struct supervised_instance *it, size_t listed);
+void supervised_network_release(struct supervised_instance *it);
 /* True if the instance is a container that names no port and has run for a while, so that it counts
  * as a worker and needs no open port in order to be ready. */
-bool supervised_is_worker(const struct supervised *it);
+bool supervised_is_worker(const struct supervised_instance *it);
 /* Formats the value for NETWORK_META_PORTS. */
-struct bytes supervised_ports_text(const struct supervised *it, char dest[NETWORK_PORTS_TEXT_MAX]);
+struct bytes supervised_ports_text(const struct supervised_instance *it,
+                                   char dest[NETWORK_PORTS_TEXT_MAX]);
 /* Returns the address at which the instance reaches a listener of this node. */
-struct net_addr supervised_view_of(const struct supervised *it, const struct net_addr *listener);
+struct net_addr supervised_listener_address(const struct supervised_instance *it,
+                                            const struct net_addr *listener);
 /* Returns the address at which the instance reaches the instance with the HOST:PORT `address`. */
-struct bytes supervised_view_of_instance(struct supervised *it, struct bytes address,
-                                         char dest[NET_ADDR_TEXT_MAX]);
+struct bytes supervised_peer_address(struct supervised_instance *it, struct bytes address,
+                                     char dest[NET_ADDR_TEXT_MAX]);
 /* Returns the node's stable port for the service `name`, or NULL if it has none. */
-struct network_link *supervisor_link_find(const struct supervisor *s, struct bytes name);
-void supervisor_links_load(struct supervisor *s);
+struct stable_port *supervisor_stable_port_find(const struct supervisor *s, struct bytes name);
+void supervisor_stable_ports_load(struct supervisor *s);
 /* Gives back the stable ports whose `is_used` is false. */
-void supervisor_links_prune(struct supervisor *s);
+void supervisor_stable_ports_prune(struct supervisor *s);
 
 /* supervisor_network_plan.c */
 /* Appends the node's plan to `to`. Errors: ERR_TOO_LARGE; any other error means that the tables are
  * not ready yet. */
-ERR_CHECKED enum err supervisor_plan_make(struct supervisor *s, struct buf *to);
+ERR_CHECKED enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to);
 /* Returns the IPv4 address of `addr`, or 0 if it has none. */
 uint32_t supervisor_ipv4_of(const struct net_addr *addr);
 
@@ -95,10 +97,11 @@ void supervisor_network_open(struct supervisor *s);
 /* Counts what still has to close in s->closing. */
 void supervisor_network_close(struct supervisor *s);
 /* Schedules computing the plan again. */
-void supervisor_network_look(struct supervisor *s);
+void supervisor_schedule_network_plan(struct supervisor *s);
 
 /* supervisor_launch.c */
 /* Returns the listener of this node that serves an entry of `needs`. */
-const struct net_addr *supervisor_listener_of_need(const struct supervisor *s, struct bytes need);
+const struct net_addr *supervisor_dependency_listener(const struct supervisor *s,
+                                                      struct bytes need);
 
 #endif

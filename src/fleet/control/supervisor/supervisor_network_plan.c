@@ -8,7 +8,7 @@
 #define HOST_VALID CLK_S(5) /* time before a node's host name is resolved again */
 
 /* A ready instance of the service that is being planned. */
-struct backend {
+struct service_backend {
     struct netplan_endpoint at; /* as registered */
     bool is_container;
     /* its ports in planning.ports, the registered port first */
@@ -16,7 +16,7 @@ struct backend {
     size_t port_count;
 };
 
-struct planning {
+struct plan_builder {
     struct supervisor *supervisor;
     struct table_txn *txn; /* for the fleet table */
     struct table_txn *catalog;
@@ -43,8 +43,8 @@ uint32_t supervisor_ipv4_of(const struct net_addr *addr)
 
 /* ---- this node's instances ------------------------------------------------------------------- */
 
-static void plan_one_target(struct planning *p, struct netplan_entry entry,
-                            struct netplan_endpoint target)
+static void write_single_target_entry(struct plan_builder *p, struct netplan_entry entry,
+                                      struct netplan_endpoint target)
 {
     struct writer w = writer_from_start(&p->targets);
     if (target.port != 0) {
@@ -66,7 +66,7 @@ static struct netplan_endpoint target_of_listener(const struct net_addr *listene
 
 /* Lets the container in `slot` reach a listener on the node's loopback address. A process has slot
  * 0 and needs no entry. */
-static void plan_listener(struct planning *p, uint16_t slot, const struct net_addr *listener)
+static void plan_listener(struct plan_builder *p, uint16_t slot, const struct net_addr *listener)
 {
     const struct netplan_endpoint target = target_of_listener(listener);
     if (slot != 0 && netplan_is_loopback(target.address)) {
@@ -74,11 +74,11 @@ static void plan_listener(struct planning *p, uint16_t slot, const struct net_ad
                                             .address = NETPLAN_GATEWAY,
                                             .port = target.port,
                                             .slot = slot};
-        plan_one_target(p, entry, target);
+        write_single_target_entry(p, entry, target);
     }
 }
 
-static void plan_instance(struct planning *p, const struct supervised *it)
+static void plan_instance(struct plan_builder *p, const struct supervised_instance *it)
 {
     const uint16_t slot = it->memo.mapped_count > 0 ? it->memo.mapped[0].node_port : 0;
     for (uint32_t i = 0; i < it->memo.mapped_count; i++) {
@@ -89,37 +89,37 @@ static void plan_instance(struct planning *p, const struct supervised *it)
                                             .port = port->node_port,
                                             .slot = slot,
                                             .name = it->id};
-        plan_one_target(p, entry,
-                        (struct netplan_endpoint){NETPLAN_CONTAINERS | slot, port->number});
+        write_single_target_entry(
+            p, entry, (struct netplan_endpoint){NETPLAN_CONTAINERS | slot, port->number});
         p->has_containers = true;
     }
-    for (uint32_t i = 0; it->life.manifest != NULL && i < it->manifest.needs.count; i++) {
+    for (uint32_t i = 0; it->lifecycle.manifest != NULL && i < it->manifest.needs.count; i++) {
         const struct bytes need = it->manifest.needs.at[i].name;
-        struct network_link *link = supervisor_link_find(p->supervisor, need);
+        struct stable_port *link = supervisor_stable_port_find(p->supervisor, need);
         if (link != NULL) {
             link->is_used = true;
         }
-        plan_listener(p, slot, supervisor_listener_of_need(p->supervisor, need));
+        plan_listener(p, slot, supervisor_dependency_listener(p->supervisor, need));
     }
-    plan_listener(p, slot, &p->supervisor->beside.otlp);
+    plan_listener(p, slot, &p->supervisor->deps.otlp);
 }
 
 /* ---- the instances of a service -------------------------------------------------------------- */
 
-static void on_host_found(struct resolver_ask *ask, enum err err,
-                          const struct resolver_found *found)
+static void on_host_resolved(struct resolver_ask *lookup, enum err err,
+                             const struct resolver_found *found)
 {
-    struct network_host *host = CONTAINER_OF(ask, struct network_host, ask);
+    struct resolved_host *host = CONTAINER_OF(lookup, struct resolved_host, lookup);
     const uint32_t address = err == ERR_OK ? supervisor_ipv4_of(&found->addrs[0]) : host->address;
-    host->ask_at = loop_now(host->supervisor->controller.loop) + HOST_VALID;
+    host->lookup_at = loop_now(host->supervisor->controller.loop) + HOST_VALID;
     if (address != host->address) {
         host->address = address;
-        supervisor_network_look(host->supervisor);
+        supervisor_schedule_network_plan(host->supervisor);
     }
 }
 
 /* Returns the IPv4 address of a node's address or host name, or 0 if that is not known yet. */
-static uint32_t address_of_host(struct supervisor *s, struct bytes name)
+static uint32_t resolve_host_ipv4(struct supervisor *s, struct bytes name)
 {
     struct supervisor_network *network = s->network;
     struct net_addr addr;
@@ -133,25 +133,26 @@ static uint32_t address_of_host(struct supervisor *s, struct bytes name)
         network->resolver = resolver_new(s->controller.loop);
         network->hosts = mem_alloc_array(NETWORK_HOSTS_MAX, sizeof(*network->hosts));
     }
-    struct network_host *host = network->hosts; /* the one with this name, or else the oldest */
+    struct resolved_host *host = network->hosts; /* the one with this name, or else the oldest */
     for (size_t i = 0; i < NETWORK_HOSTS_MAX && !bytes_eq_str(name, host->name); i++) {
-        struct network_host *other = &network->hosts[i];
-        host = bytes_eq_str(name, other->name) || other->ask_at < host->ask_at ? other : host;
+        struct resolved_host *other = &network->hosts[i];
+        host = bytes_eq_str(name, other->name) || other->lookup_at < host->lookup_at ? other : host;
     }
     if (!bytes_eq_str(name, host->name)) {
-        resolver_cancel(&host->ask);
-        *host = (struct network_host){.supervisor = s};
+        resolver_cancel(&host->lookup);
+        *host = (struct resolved_host){.supervisor = s};
         CHECK_OK(
             bytes_to_cstr(text_truncate(name, RESOLVER_HOST_MAX), host->name, sizeof(host->name)));
     }
-    if (loop_now(s->controller.loop) >= host->ask_at) {
-        host->ask_at = CLK_NEVER;
-        resolver_look_up(network->resolver, host->name, &host->ask, on_host_found);
+    if (loop_now(s->controller.loop) >= host->lookup_at) {
+        host->lookup_at = CLK_NEVER;
+        resolver_look_up(network->resolver, host->name, &host->lookup, on_host_resolved);
     }
     return host->address;
 }
 
-static void add_backend_port(struct planning *p, struct backend *backend, struct manifest_port port)
+static void add_backend_port(struct plan_builder *p, struct service_backend *backend,
+                             struct manifest_port port)
 {
     CHECK_OK(buf_append(&p->ports, bytes_of(&port, sizeof(port))));
     backend->port_count++;
@@ -162,17 +163,17 @@ static void add_backend_port(struct planning *p, struct backend *backend, struct
 static enum err add_backend(void *context, const struct registry_instance *instance,
                             enum registry_status status)
 {
-    struct planning *p = context;
+    struct plan_builder *p = context;
     struct registry_pair pair;
     struct bytes ports = {NULL, 0};
     if (instance->origin != REGISTRY_ORIGIN_FLEET || status == REGISTRY_CRITICAL) {
         return ERR_OK;
     }
-    struct backend backend = {
-        .at = {address_of_host(p->supervisor, instance->address), instance->port},
+    struct service_backend backend = {
+        .at = {resolve_host_ipv4(p->supervisor, instance->address), instance->port},
         .first_port = p->ports.len / sizeof(struct manifest_port)};
     if (backend.at.address == 0) {
-        p->supervisor->network->lacks_address = true;
+        p->supervisor->network->has_unknown_address = true;
         return ERR_OK;
     }
     for (struct registry_list meta = instance->meta; registry_pair_next(&meta, &pair);) {
@@ -193,7 +194,7 @@ static enum err add_backend(void *context, const struct registry_instance *insta
     return buf_append(&p->backends, bytes_of(&backend, sizeof(backend)));
 }
 
-static struct manifest_port planned_port(const struct planning *p, size_t index)
+static struct manifest_port backend_port_at(const struct plan_builder *p, size_t index)
 {
     return ((const struct manifest_port *)(const void *)p->ports.data)[index];
 }
@@ -201,15 +202,15 @@ static struct manifest_port planned_port(const struct planning *p, size_t index)
 /* Writes an entry whose targets are the port `number` of all backends; 0 selects the registered
  * port. A packet is translated only once on a machine, so the target for a container of this
  * machine is the container itself. */
-static void plan_backends(struct planning *p, struct netplan_entry entry, uint16_t number)
+static void plan_backends(struct plan_builder *p, struct netplan_entry entry, uint16_t number)
 {
     struct writer w = writer_from_start(&p->targets);
-    for (size_t at = 0; at < p->backends.len; at += sizeof(struct backend)) {
-        const struct backend *b = (const void *)(p->backends.data + at);
+    for (size_t at = 0; at < p->backends.len; at += sizeof(struct service_backend)) {
+        const struct service_backend *b = (const void *)(p->backends.data + at);
         const bool is_near = b->is_container && (b->at.address == p->own_address ||
                                                  netplan_is_loopback(b->at.address));
         for (size_t i = 0; i < b->port_count; i++) {
-            const struct manifest_port port = planned_port(p, b->first_port + i);
+            const struct manifest_port port = backend_port_at(p, b->first_port + i);
             if (number == 0 || (port.number == number && port.is_udp == entry.is_udp)) {
                 netplan_write_target(
                     &w, is_near ? (struct netplan_endpoint){NETPLAN_CONTAINERS | b->at.port,
@@ -223,7 +224,7 @@ static void plan_backends(struct planning *p, struct netplan_entry entry, uint16
     netplan_write_entry(&p->plan, &entry);
 }
 
-static enum err find_backends(struct planning *p, struct bytes name)
+static enum err find_backends(struct plan_builder *p, struct bytes name)
 {
     buf_clear(&p->backends);
     buf_clear(&p->ports);
@@ -232,7 +233,7 @@ static enum err find_backends(struct planning *p, struct bytes name)
 
 /* ---- services -------------------------------------------------------------------------------- */
 
-static uint32_t take_service_address(struct planning *p, struct bytes name)
+static uint32_t allocate_virtual_address(struct plan_builder *p, struct bytes name)
 {
     for (uint32_t attempt = 0;; attempt++) {
         const uint32_t address = netplan_service_address(name, attempt);
@@ -247,11 +248,11 @@ static uint32_t take_service_address(struct planning *p, struct bytes name)
     }
 }
 
-static void plan_virtual_ports(struct planning *p, uint32_t address)
+static void plan_virtual_ports(struct plan_builder *p, uint32_t address)
 {
     const size_t count = p->ports.len / sizeof(struct manifest_port);
     for (size_t i = 0; i < count; i++) {
-        const struct manifest_port port = planned_port(p, i);
+        const struct manifest_port port = backend_port_at(p, i);
         const struct netplan_entry entry = {.kind = NETPLAN_SERVICE,
                                             .is_udp = port.is_udp,
                                             .address = address,
@@ -262,11 +263,11 @@ static void plan_virtual_ports(struct planning *p, uint32_t address)
         }
     }
     for (size_t i = 0; i < count; i++) {
-        p->is_planned[planned_port(p, i).is_udp][planned_port(p, i).number] = false;
+        p->is_planned[backend_port_at(p, i).is_udp][backend_port_at(p, i).number] = false;
     }
 }
 
-static void plan_published_ports(struct planning *p, struct bytes name)
+static void plan_published_ports(struct plan_builder *p, struct bytes name)
 {
     for (uint32_t i = 0; i < p->manifest.publish.count; i++) {
         struct manifest_port port;
@@ -283,7 +284,7 @@ static void plan_published_ports(struct planning *p, struct bytes name)
 }
 
 /* Loads a release into p->manifest. Returns false if there is none, or if it is a job. */
-static bool load_release(struct planning *p, struct bytes name, uint32_t number)
+static bool load_release_manifest(struct plan_builder *p, struct bytes name, uint32_t number)
 {
     struct fleet_row row;
     const char *why = NULL;
@@ -293,7 +294,7 @@ static bool load_release(struct planning *p, struct bytes name, uint32_t number)
            !p->manifest.job.given;
 }
 
-static void plan_aliases(struct planning *p, uint32_t address)
+static void plan_aliases(struct plan_builder *p, uint32_t address)
 {
     for (uint32_t i = 0; i < p->manifest.aliases.count; i++) {
         netplan_write_entry(&p->plan,
@@ -306,34 +307,34 @@ static void plan_aliases(struct planning *p, uint32_t address)
 /* The stable release decides about ports, or else the first candidate. Aliases of both count. */
 static enum err plan_service(void *context, const struct fleet_row *row)
 {
-    struct planning *p = context;
+    struct plan_builder *p = context;
     const struct fleet_deployment *d = &row->deployment;
-    struct network_link *link = supervisor_link_find(p->supervisor, row->name);
+    struct stable_port *link = supervisor_stable_port_find(p->supervisor, row->name);
     if (link != NULL) {
         link->is_used = true;
     }
     if (p->address_count == FLEET_SERVICES_MAX ||
-        !load_release(p, row->name, d->stable != 0 ? d->stable : d->candidate) ||
+        !load_release_manifest(p, row->name, d->stable != 0 ? d->stable : d->candidate) ||
         (!p->has_containers && p->manifest.publish.count == 0)) {
         return ERR_OK;
     }
     TRY(find_backends(p, row->name));
     plan_published_ports(p, row->name);
     if (p->has_containers) {
-        const uint32_t address = take_service_address(p, row->name);
+        const uint32_t address = allocate_virtual_address(p, row->name);
         netplan_write_entry(
             &p->plan,
             &(struct netplan_entry){.kind = NETPLAN_NAME, .address = address, .name = row->name});
         plan_virtual_ports(p, address);
         plan_aliases(p, address);
-        if (d->stable != 0 && load_release(p, row->name, d->candidate)) {
+        if (d->stable != 0 && load_release_manifest(p, row->name, d->candidate)) {
             plan_aliases(p, address);
         }
     }
     return ERR_OK;
 }
 
-static enum err plan_link(struct planning *p, const struct network_link *link)
+static enum err plan_stable_port(struct plan_builder *p, const struct stable_port *link)
 {
     struct netplan_entry entry = {.kind = NETPLAN_RELAY,
                                   .address = NETPLAN_LOOPBACK,
@@ -351,48 +352,48 @@ static enum err plan_link(struct planning *p, const struct network_link *link)
 
 static enum err plan_from_tables(void *context, struct table_txn *txn)
 {
-    struct planning *p = context;
+    struct plan_builder *p = context;
     struct supervisor *s = p->supervisor;
-    struct network_link *links = (void *)s->network->links.data;
+    struct stable_port *links = (void *)s->network->stable_ports.data;
     uint64_t index = 0;
     TRY(table_applied(txn, &index));
     if (index < s->network->index) {
         return ERR_INCOMPLETE;
     }
     p->txn = txn;
-    s->network->lacks_address = false;
-    for (size_t i = 0; i < s->network->links.len / sizeof(*links); i++) {
+    s->network->has_unknown_address = false;
+    for (size_t i = 0; i < s->network->stable_ports.len / sizeof(*links); i++) {
         links[i].is_used = false;
     }
     MAP_FOREACH (node, &s->instances) {
-        plan_instance(p, CONTAINER_OF(node, struct supervised, by_key));
+        plan_instance(p, CONTAINER_OF(node, struct supervised_instance, by_key));
     }
-    p->own_address = p->has_containers ? address_of_host(s, bytes_of_str(s->reached)) : 0;
+    p->own_address = p->has_containers ? resolve_host_ipv4(s, bytes_of_str(s->advertised_host)) : 0;
     if (!s->removal.is_removed) {
         TRY(fleet_each_row(txn, FLEET_DEPLOYMENT, bytes_of(NULL, 0), plan_service, p));
     }
-    supervisor_links_prune(s);
-    for (size_t i = 0; i < s->network->links.len / sizeof(*links); i++) {
-        TRY(plan_link(p, &links[i]));
+    supervisor_stable_ports_prune(s);
+    for (size_t i = 0; i < s->network->stable_ports.len / sizeof(*links); i++) {
+        TRY(plan_stable_port(p, &links[i]));
     }
     return p->plan.err == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
 }
 
 static enum err plan_with_catalog(void *context, struct table_txn *catalog)
 {
-    struct planning *p = context;
+    struct plan_builder *p = context;
     p->catalog = catalog;
     return node_peek(p->supervisor->controller.edge, 0, plan_from_tables, p);
 }
 
-enum err supervisor_plan_make(struct supervisor *s, struct buf *to)
+enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to)
 {
     /* Until the rows have been read, the running router has a better plan. */
     if (s->instances.count > 0 &&
         (s->rows.all || (s->trust == LIFECYCLE_UNCONFIRMED && !s->removal.is_removed))) {
         return ERR_INCOMPLETE;
     }
-    struct planning *p = mem_alloc_sparse(sizeof(*p));
+    struct plan_builder *p = mem_alloc_sparse(sizeof(*p));
     p->supervisor = s;
     p->plan = writer_of(to);
     manifest_arena_init(&p->arena);

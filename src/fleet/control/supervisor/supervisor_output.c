@@ -1,10 +1,10 @@
 /* Forwards an instance's output from its shim's spool to the log store.
  *
- * A batch holds the lines of one SLOT of wall-clock time, up to PIECE_BYTES, and is sent when that
- * slot has ended. The end of a batch therefore depends only on its start. A server that rereads
- * lines which its predecessor has already stored builds identical batches, and the log store
- * deduplicates them. For the same reason, the labels are those from the shim's start, even if a
- * rollback renumbers the instance. */
+ * A batch holds the lines of one SLOT of wall-clock time, up to OUTPUT_BATCH_BYTES, and is sent
+ * when that slot has ended. The end of a batch therefore depends only on its start. A server that
+ * rereads lines which its predecessor has already stored builds identical batches, and the log
+ * store deduplicates them. For the same reason, the labels are those from the shim's start, even if
+ * a rollback renumbers the instance. */
 #include "clk/clk_now.h"
 #include "ingest/ingest.h"
 #include "log/log.h"
@@ -21,12 +21,12 @@
 #define LINGERING CLK_S(600)
 
 enum {
-    PIECE_BYTES = 256 * 1024,
+    OUTPUT_BATCH_BYTES = 256 * 1024,
     LINE_COST_BYTES = 64, /* overhead that is counted for each line in addition to its text */
-    PIECES_AT_ONCE = 4
+    BATCHES_AT_ONCE = 4
 };
 
-struct output_piece {
+struct output_batch {
     struct list link;
     struct supervised_output *output;
     struct ingest_push push;
@@ -39,7 +39,7 @@ struct output_piece {
 struct supervised_output {
     struct list link;
     struct supervisor *supervisor;
-    struct supervised *of; /* the instance; NULL if the shim has been retired */
+    struct supervised_instance *instance; /* the instance; NULL if the shim has been retired */
     struct shim *shim;
     struct supervised_key key;
     /* from the instance's memo, as it was when the shim started: */
@@ -48,25 +48,25 @@ struct supervised_output {
     uint32_t run;
     uint32_t task;
     struct loop_timer timer;
-    struct list pieces; /* batches that are being stored, in spool order */
-    uint32_t piece_count;
+    struct list batches; /* batches that are being stored, in spool order */
+    uint32_t batch_count;
     uint64_t sent;   /* spool offset just past the last batch in `batches` */
     uint64_t stored; /* spool offset up to which all output has been stored */
     uint64_t slot;   /* the time slot whose end the next batch is waiting for */
     /* time of the shim_request_status call after `slot` ended; 0 if not called yet */
-    clk_ns asked;
+    clk_ns polled_at;
     int64_t past_skew_ns; /* the most recent non-zero skew of this machine's clock */
     uint64_t dropped;
     clk_ns dropped_at; /* time at which dropped lines were last logged */
     clk_ns moved_at;   /* time at which the shim was retired or a batch was last stored */
 };
 
-static void pull_output(struct loop_timer *timer);
+static void forward_output(struct loop_timer *timer);
 
-static void pull_output_in(struct supervised_output *output, clk_ns pause)
+static void schedule_forwarding(struct supervised_output *output, clk_ns pause)
 {
     struct loop *loop = output->supervisor->controller.loop;
-    loop_timer_set(loop, &output->timer, loop_clock() + pause, pull_output);
+    loop_timer_set(loop, &output->timer, loop_clock() + pause, forward_output);
 }
 
 static void log_lost_lines(const struct supervised_output *output, const char *why)
@@ -77,40 +77,40 @@ static void log_lost_lines(const struct supervised_output *output, const char *w
 
 /* ---- batches --------------------------------------------------------------------------------- */
 
-static void drop_output_pieces(struct supervised_output *output)
+static void drop_output_batches(struct supervised_output *output)
 {
-    LIST_DRAIN (struct output_piece, piece, &output->pieces, link) {
-        if (piece->push.run != NULL) {
-            ingest_cancel(&piece->push);
+    LIST_DRAIN (struct output_batch, batch, &output->batches, link) {
+        if (batch->push.run != NULL) {
+            ingest_cancel(&batch->push);
         }
-        mem_free(piece);
+        mem_free(batch);
     }
-    output->piece_count = 0;
+    output->batch_count = 0;
     output->sent = output->stored;
 }
 
-static void on_piece_stored(struct ingest_push *push, enum err err)
+static void on_batch_stored(struct ingest_push *push, enum err err)
 {
-    struct output_piece *piece = CONTAINER_OF(push, struct output_piece, push);
-    struct supervised_output *output = piece->output;
+    struct output_batch *batch = CONTAINER_OF(push, struct output_batch, push);
+    struct supervised_output *output = batch->output;
     if (err != ERR_OK) {
-        drop_output_pieces(output);
-        pull_output_in(output, SUPERVISOR_AGAIN);
+        drop_output_batches(output);
+        schedule_forwarding(output, SUPERVISOR_RETRY_DELAY);
         return;
     }
     if (push->writer.refused > 0) {
         log_lost_lines(output, push->writer.why.text);
     }
-    piece->is_stored = true;
-    LIST_FOREACH_SAFE (link, after, &output->pieces) {
-        piece = CONTAINER_OF(link, struct output_piece, link);
-        if (!piece->is_stored) {
+    batch->is_stored = true;
+    LIST_FOREACH_SAFE (link, after, &output->batches) {
+        batch = CONTAINER_OF(link, struct output_batch, link);
+        if (!batch->is_stored) {
             break;
         }
-        output->stored = piece->end;
-        output->piece_count--;
+        output->stored = batch->end;
+        output->batch_count--;
         list_remove(link);
-        mem_free(piece);
+        mem_free(batch);
     }
     output->moved_at = loop_now(output->supervisor->controller.loop);
     shim_acknowledge_output(output->shim, output->stored);
@@ -118,7 +118,7 @@ static void on_piece_stored(struct ingest_push *push, enum err err)
 }
 
 /* Describes the lines that will form the next batch. */
-struct output_cut {
+struct batch_extent {
     uint64_t slot;
     size_t bytes;
     size_t lines;
@@ -127,37 +127,37 @@ struct output_cut {
     bool has[2]; /* whether the batch has lines from stdout (index 0) and stderr (index 1) */
 };
 
-static bool measure_piece(void *context, const struct shim_line *line)
+static bool extend_batch_by_line(void *context, const struct shim_line *line)
 {
-    struct output_cut *cut = context;
-    cut->slot = cut->lines == 0 ? line->unix_ns / SLOT : cut->slot;
-    cut->is_closed = line->unix_ns / SLOT != cut->slot || cut->bytes >= PIECE_BYTES;
-    if (!cut->is_closed) {
-        cut->bytes += line->text.len + LINE_COST_BYTES;
-        cut->lines++;
-        cut->has[line->stream == SHIM_STDERR] = true;
+    struct batch_extent *extent = context;
+    extent->slot = extent->lines == 0 ? line->unix_ns / SLOT : extent->slot;
+    extent->is_closed = line->unix_ns / SLOT != extent->slot || extent->bytes >= OUTPUT_BATCH_BYTES;
+    if (!extent->is_closed) {
+        extent->bytes += line->text.len + LINE_COST_BYTES;
+        extent->lines++;
+        extent->has[line->stream == SHIM_STDERR] = true;
     }
-    return !cut->is_closed;
+    return !extent->is_closed;
 }
 
-struct piece_writing {
-    struct output_piece *piece;
+struct batch_write_context {
+    struct output_batch *batch;
     enum shim_stream stream;
     struct label metadata[3];
     size_t count;
 };
 
-static bool write_piece_line(void *context, const struct shim_line *line)
+static bool write_batch_line(void *context, const struct shim_line *line)
 {
-    const struct piece_writing *writing = context;
+    const struct batch_write_context *writing = context;
     struct label metadata[3];
-    if (line->next > writing->piece->end) {
+    if (line->next > writing->batch->end) {
         return false;
     }
     if (line->stream == writing->stream) {
         memcpy(metadata, writing->metadata, sizeof(metadata));
-        batch_add_line(&writing->piece->push.writer,
-                       (int64_t)line->unix_ns - writing->piece->skew_ns, line->text, metadata,
+        batch_add_line(&writing->batch->push.writer,
+                       (int64_t)line->unix_ns - writing->batch->skew_ns, line->text, metadata,
                        writing->count);
     }
     return true;
@@ -165,14 +165,14 @@ static bool write_piece_line(void *context, const struct shim_line *line)
 
 /* Adds the lines of one output stream to the batch. Returns false if the spool cannot be read at
  * the moment. */
-static bool write_piece_stream(struct output_piece *piece, enum shim_stream stream)
+static bool write_batch_stream(struct output_batch *batch, enum shim_stream stream)
 {
-    const struct supervised_output *output = piece->output;
+    const struct supervised_output *output = batch->output;
     const struct bytes service = bytes_of_str(output->key.name);
     char id[FLEET_ID_MAX];
     char numbers[3][TEXT_U64_MAX];
-    struct piece_writing writing = {
-        piece,
+    struct batch_write_context writing = {
+        batch,
         stream,
         {{BYTES_LITERAL("instance"), fleet_instance_id(service, output->key.number, id)},
          {BYTES_LITERAL("run"), text_u64(output->run, numbers[0])},
@@ -187,8 +187,8 @@ static bool write_piece_stream(struct output_piece *piece, enum shim_stream stre
         {BYTES_LITERAL("stream"), bytes_of_str(stream == SHIM_STDOUT ? "stdout" : "stderr")},
         {BYTES_LITERAL("test"),
          bytes_of_str(is_test ? fleet_role_name(output->role, output->task) : "")}};
-    batch_begin_stream(&piece->push.writer, labels, COUNT_OF(labels));
-    return shim_read_output(output->shim, output->sent, write_piece_line, &writing) >= piece->end;
+    batch_begin_stream(&batch->push.writer, labels, COUNT_OF(labels));
+    return shim_read_output(output->shim, output->sent, write_batch_line, &writing) >= batch->end;
 }
 
 /* Returns the clock skew to subtract from the timestamps in a time slot. The shim stamps lines with
@@ -196,7 +196,7 @@ static bool write_piece_stream(struct output_piece *piece, enum shim_stream stre
  * The slot may date from before, during or after the latest skew, so this picks the correction that
  * puts the slot closest to now but not in the future. The skew is rounded to whole seconds, so that
  * a server that rereads the lines builds identical batches. */
-static int64_t skew_of_slot(struct supervised_output *output, uint64_t slot)
+static int64_t clock_skew_of_slot(struct supervised_output *output, uint64_t slot)
 {
     const int64_t second = (int64_t)CLK_S(1);
     const int64_t now = (int64_t)CLK_MS(clk_wall_ms());
@@ -214,31 +214,31 @@ static int64_t skew_of_slot(struct supervised_output *output, uint64_t slot)
 
 /* Sends the batch described by `extent` to the log store. Returns false if the caller must retry
  * later. */
-static bool push_output_piece(struct supervised_output *output, const struct output_cut *cut,
+static bool push_output_batch(struct supervised_output *output, const struct batch_extent *extent,
                               uint64_t end)
 {
     const struct supervisor *s = output->supervisor;
     char name[sizeof("service:") + MANIFEST_NAME_MAX];
     (void)snprintf(name, sizeof(name), "service:%s", output->key.name);
     const struct ingest_sender sender = {.name = bytes_of_str(name), .may_resend = true};
-    struct output_piece *piece = mem_alloc(sizeof(*piece));
-    if (ingest_begin(s->beside.ingest, s->controller.edge, &sender, &piece->push) != ERR_OK) {
-        mem_free(piece);
+    struct output_batch *batch = mem_alloc(sizeof(*batch));
+    if (ingest_begin(s->deps.ingest, s->controller.edge, &sender, &batch->push) != ERR_OK) {
+        mem_free(batch);
         return false;
     }
-    piece->output = output;
-    piece->end = end;
-    piece->skew_ns = skew_of_slot(output, cut->slot);
-    piece->push.done = on_piece_stored;
-    if ((cut->has[0] && !write_piece_stream(piece, SHIM_STDOUT)) ||
-        (cut->has[1] && !write_piece_stream(piece, SHIM_STDERR))) {
-        ingest_cancel(&piece->push);
-        mem_free(piece);
+    batch->output = output;
+    batch->end = end;
+    batch->skew_ns = clock_skew_of_slot(output, extent->slot);
+    batch->push.done = on_batch_stored;
+    if ((extent->has[0] && !write_batch_stream(batch, SHIM_STDOUT)) ||
+        (extent->has[1] && !write_batch_stream(batch, SHIM_STDERR))) {
+        ingest_cancel(&batch->push);
+        mem_free(batch);
         return false;
     }
-    ingest_commit(&piece->push);
-    list_push_back(&output->pieces, &piece->link);
-    output->piece_count++;
+    ingest_commit(&batch->push);
+    list_push_back(&output->batches, &batch->link);
+    output->batch_count++;
     output->sent = end;
     return true;
 }
@@ -247,7 +247,7 @@ static bool push_output_piece(struct supervised_output *output, const struct out
 
 static void free_output(struct supervised_output *output)
 {
-    drop_output_pieces(output);
+    drop_output_batches(output);
     loop_timer_cancel(output->supervisor->controller.loop, &output->timer);
     list_remove(&output->link);
     mem_free(output);
@@ -255,52 +255,52 @@ static void free_output(struct supervised_output *output)
 
 /* True if all lines of the time slot are in the spool, which is certain once the shim has responded
  * after the slot ended. Otherwise schedules the next step towards that response. */
-static bool has_whole_slot(struct supervised_output *output, uint64_t slot)
+static bool is_time_slot_complete(struct supervised_output *output, uint64_t slot)
 {
     if (output->slot != slot) {
         const uint64_t ends = (slot + 1) * SLOT;
         const uint64_t wall = CLK_US(clk_machine_us());
         const clk_ns left = ends > wall ? ends - wall : 0;
         output->slot = slot;
-        output->asked = 0;
+        output->polled_at = 0;
         /* capped because the clock may have been set back */
-        pull_output_in(output, left < SLOT ? left : SLOT);
+        schedule_forwarding(output, left < SLOT ? left : SLOT);
         return false;
     }
-    if (output->asked == 0) {
-        output->asked = shim_boot_clock();
+    if (output->polled_at == 0) {
+        output->polled_at = shim_boot_clock();
         shim_request_status(output->shim);
     }
-    return shim_status(output->shim)->answered >= output->asked;
+    return shim_status(output->shim)->answered >= output->polled_at;
 }
 
 /* Skips a corrupt part of the spool. Called when no line could be read before offset `end`. Without
  * the skip, the lines after the corruption would never be reached. */
-static void pass_spools_damage(struct supervised_output *output, uint64_t end)
+static void skip_corrupt_spool(struct supervised_output *output, uint64_t end)
 {
-    if (output->piece_count == 0 && end > shim_status(output->shim)->acknowledged) {
+    if (output->batch_count == 0 && end > shim_status(output->shim)->acknowledged) {
         log_lost_lines(output, "the instance's log spool is corrupt");
         output->sent = output->stored = end;
         shim_acknowledge_output(output->shim, end);
     }
 }
 
-static void pull_output(struct loop_timer *timer)
+static void forward_output(struct loop_timer *timer)
 {
     struct supervised_output *output = CONTAINER_OF(timer, struct supervised_output, timer);
     struct shim *shim = output->shim;
     const bool is_over = shim_status(shim)->state >= SHIM_ENDED;
     const clk_ns now = loop_now(output->supervisor->controller.loop);
-    struct output_cut cut = {0};
-    if (output->piece_count == PIECES_AT_ONCE) {
+    struct batch_extent extent = {0};
+    if (output->batch_count == BATCHES_AT_ONCE) {
         return;
     }
-    const uint64_t end = shim_read_output(shim, output->sent, measure_piece, &cut);
-    if (cut.lines == 0) {
-        pass_spools_damage(output, end);
+    const uint64_t end = shim_read_output(shim, output->sent, extend_batch_by_line, &extent);
+    if (extent.lines == 0) {
+        skip_corrupt_spool(output, end);
     }
-    const bool has_more = cut.lines > 0 || end < shim_status(shim)->spooled;
-    if (output->of == NULL && is_over && output->piece_count == 0 &&
+    const bool has_more = extent.lines > 0 || end < shim_status(shim)->spooled;
+    if (output->instance == NULL && is_over && output->batch_count == 0 &&
         (!has_more || now > output->moved_at + LINGERING)) {
         if (has_more) {
             log_lost_lines(output,
@@ -308,8 +308,9 @@ static void pull_output(struct loop_timer *timer)
         }
         free_output(output);
         shim_remove(shim);
-    } else if (cut.lines > 0 && (cut.is_closed || is_over || has_whole_slot(output, cut.slot))) {
-        pull_output_in(output, push_output_piece(output, &cut, end) ? 0 : WAIT_TIME);
+    } else if (extent.lines > 0 &&
+               (extent.is_closed || is_over || is_time_slot_complete(output, extent.slot))) {
+        schedule_forwarding(output, push_output_batch(output, &extent, end) ? 0 : WAIT_TIME);
     }
 }
 
@@ -325,13 +326,13 @@ void supervised_output_changed(struct supervised_output *output)
             output, "the instance logs faster than the log store accepts, and its spool is full");
     }
     if (!loop_timer_is_set(&output->timer) || status->state >= SHIM_ENDED) {
-        pull_output_in(output, 0);
+        schedule_forwarding(output, 0);
     }
 }
 
 struct supervised_output *supervised_output_new(struct supervisor *s, struct shim *shim,
                                                 const struct supervised_key *key,
-                                                const struct supervised_memo *memo)
+                                                const struct instance_saved_state *memo)
 {
     struct supervised_output *output = mem_alloc(sizeof(*output));
     *output = (struct supervised_output){.supervisor = s,
@@ -341,28 +342,29 @@ struct supervised_output *supervised_output_new(struct supervisor *s, struct shi
                                          .role = memo->role,
                                          .run = memo->run,
                                          .task = memo->task};
-    list_init(&output->pieces);
+    list_init(&output->batches);
     list_push_back(&s->outputs, &output->link);
     shim_set_owner(shim, output);
     return output;
 }
 
-struct supervised *supervised_output_of(const struct supervised_output *output)
+struct supervised_instance *supervised_output_instance(const struct supervised_output *output)
 {
-    return output->of;
+    return output->instance;
 }
 
-void supervised_output_give(struct supervised_output *output, struct supervised *it)
+void supervised_output_set_instance(struct supervised_output *output,
+                                    struct supervised_instance *it)
 {
-    output->of = it;
+    output->instance = it;
 }
 
 void supervised_output_retire(struct supervised_output *output)
 {
-    output->of = NULL;
+    output->instance = NULL;
     output->moved_at = loop_now(output->supervisor->controller.loop);
     shim_stop(output->shim);
-    pull_output_in(output, 0);
+    schedule_forwarding(output, 0);
 }
 
 void supervisor_outputs_close(struct supervisor *s)

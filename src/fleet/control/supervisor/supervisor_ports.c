@@ -14,7 +14,7 @@ enum {
     PORT_TRIES = 256 /* maximum number of ports tried per call, since each try costs system calls */
 };
 
-struct cooling {
+struct cooling_port {
     struct list link;
     int claim;
     clk_ns until;
@@ -42,7 +42,7 @@ static enum err claim_port(uint16_t number, int *ret_claim)
 
 /* Tests whether the port can be bound without SO_REUSEADDR, as some programs do it. Lingering
  * connections therefore make the port count as in use. */
-static enum err try_port(const struct net_addr *host, uint16_t number)
+static enum err try_bind_port(const struct net_addr *host, uint16_t number)
 {
     const struct net_addr addr = net_addr_with_port(host, number);
     int fd = -1;
@@ -54,28 +54,28 @@ static enum err try_port(const struct net_addr *host, uint16_t number)
 
 /* Tests the port at both `host` and the wildcard address, because many programs ignore $HOST and
  * listen on all addresses. */
-static enum err try_port_everywhere(const struct net_addr *host, uint16_t number)
+static enum err try_bind_host_and_wildcard(const struct net_addr *host, uint16_t number)
 {
     const struct net_addr all = net_addr_all(0);
-    TRY(try_port(host, number));
-    return try_port(&all, number);
+    TRY(try_bind_port(host, number));
+    return try_bind_port(&all, number);
 }
 
-bool port_is_free(const struct port *port, const struct net_addr *host)
+bool port_is_free(const struct allocated_port *port, const struct net_addr *host)
 {
-    return port->claim >= 0 && try_port_everywhere(host, port->number) == ERR_OK;
+    return port->claim >= 0 && try_bind_host_and_wildcard(host, port->number) == ERR_OK;
 }
 
-enum err ports_take(struct ports *ports, const struct net_addr *host, struct port *ret_port,
-                    struct err_note *note)
+enum err ports_allocate(struct port_allocator *ports, const struct net_addr *host,
+                        struct allocated_port *ret_port, struct err_note *note)
 {
     enum err err = ERR_IN_USE;
     for (uint32_t i = 0; i < PORT_TRIES && i <= (uint32_t)(ports->last - ports->first); i++) {
-        struct port port = {.number = ports->next};
+        struct allocated_port port = {.number = ports->next};
         ports->next = port.number == ports->last ? ports->first : (uint16_t)(port.number + 1);
         err = claim_port(port.number, &port.claim);
         if (err == ERR_OK) {
-            err = try_port_everywhere(host, port.number);
+            err = try_bind_host_and_wildcard(host, port.number);
             if (err == ERR_OK) {
                 *ret_port = port;
                 return ERR_OK;
@@ -91,28 +91,28 @@ enum err ports_take(struct ports *ports, const struct net_addr *host, struct por
                         ports->first, ports->last);
 }
 
-struct port ports_take_again(uint16_t number)
+struct allocated_port ports_reclaim(uint16_t number)
 {
-    struct port port = {.number = number, .claim = -1};
+    struct allocated_port port = {.number = number, .claim = -1};
     enum err err = claim_port(number, &port.claim);
     (void)err; /* the running process keeps the port even if the reservation fails */
     return port;
 }
 
-static void cool_until(struct ports *ports, clk_ns now);
+static void free_cooled_ports(struct port_allocator *ports, clk_ns now);
 
-static void on_cooled(struct loop_timer *timer)
+static void on_cooldown_expired(struct loop_timer *timer)
 {
-    struct ports *ports = CONTAINER_OF(timer, struct ports, timer);
-    cool_until(ports, loop_now(ports->loop));
+    struct port_allocator *ports = CONTAINER_OF(timer, struct port_allocator, timer);
+    free_cooled_ports(ports, loop_now(ports->loop));
 }
 
-static void cool_until(struct ports *ports, clk_ns now)
+static void free_cooled_ports(struct port_allocator *ports, clk_ns now)
 {
     LIST_FOREACH_SAFE (link, after, &ports->cooling) {
-        struct cooling *cooling = CONTAINER_OF(link, struct cooling, link);
+        struct cooling_port *cooling = CONTAINER_OF(link, struct cooling_port, link);
         if (cooling->until > now) {
-            loop_timer_set(ports->loop, &ports->timer, cooling->until, on_cooled);
+            loop_timer_set(ports->loop, &ports->timer, cooling->until, on_cooldown_expired);
             return;
         }
         list_remove(link);
@@ -121,29 +121,29 @@ static void cool_until(struct ports *ports, clk_ns now)
     }
 }
 
-void ports_give_back(struct ports *ports, struct port *port)
+void ports_release(struct port_allocator *ports, struct allocated_port *port)
 {
     if (port->number != 0 && port->claim >= 0) {
-        struct cooling *cooling = mem_alloc(sizeof(*cooling));
+        struct cooling_port *cooling = mem_alloc(sizeof(*cooling));
         cooling->claim = port->claim;
         cooling->until = loop_now(ports->loop) + PORTS_COOLING;
         list_push_back(&ports->cooling, &cooling->link);
-        cool_until(ports, loop_now(ports->loop));
+        free_cooled_ports(ports, loop_now(ports->loop));
     }
     port->number = 0;
 }
 
-void ports_init(struct ports *ports, struct loop *loop, uint16_t first, uint16_t last)
+void ports_init(struct port_allocator *ports, struct loop *loop, uint16_t first, uint16_t last)
 {
     CHECK(first > 0 && first <= last);
-    *ports = (struct ports){.loop = loop, .first = first, .last = last};
+    *ports = (struct port_allocator){.loop = loop, .first = first, .last = last};
     /* Start at a random port, to avoid reusing the ports that were allocated before a restart. */
     ports->next = (uint16_t)(first + rnd_u64(loop_rnd(loop)) % ((uint32_t)(last - first) + 1));
     list_init(&ports->cooling);
 }
 
-void ports_done(struct ports *ports)
+void ports_done(struct port_allocator *ports)
 {
-    cool_until(ports, CLK_NEVER);
+    free_cooled_ports(ports, CLK_NEVER);
     loop_timer_cancel(ports->loop, &ports->timer);
 }

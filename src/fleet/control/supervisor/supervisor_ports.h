@@ -14,7 +14,7 @@
 
 #define PORTS_COOLING CLK_S(60)
 
-struct ports {
+struct port_allocator {
     struct loop *loop;
     uint16_t first;
     uint16_t last;
@@ -23,22 +23,22 @@ struct ports {
     struct loop_timer timer;
 };
 
-struct port {
+struct allocated_port {
     uint16_t number; /* 0 if no port is allocated */
     int claim; /* socket that reserves the port; -1 if another process holds the reservation */
 };
 
-void ports_init(struct ports *ports, struct loop *loop, uint16_t first, uint16_t last);
-void ports_done(struct ports *ports);
+void ports_init(struct port_allocator *ports, struct loop *loop, uint16_t first, uint16_t last);
+void ports_done(struct port_allocator *ports);
 /* Allocates a port that can be bound at `host`. Returns ERR_IN_USE if none of the ports tried was
  * free (the next call tries others), ERR_FULL if no descriptors are left, or an error of
  * net_listen. */
-ERR_CHECKED enum err ports_take(struct ports *ports, const struct net_addr *host,
-                                struct port *ret_port, struct err_note *note);
+ERR_CHECKED enum err ports_allocate(struct port_allocator *ports, const struct net_addr *host,
+                                    struct allocated_port *ret_port, struct err_note *note);
 /* Claims port `number` again for an instance that is already running. */
-struct port ports_take_again(uint16_t number);
-bool port_is_free(const struct port *port, const struct net_addr *host);
+struct allocated_port ports_reclaim(uint16_t number);
+bool port_is_free(const struct allocated_port *port, const struct net_addr *host);
 /* Releases `port`, which stays claimed for PORTS_COOLING. Does nothing if no port is allocated. */
-void ports_give_back(struct ports *ports, struct port *port);
+void ports_release(struct port_allocator *ports, struct allocated_port *port);
 
 #endif

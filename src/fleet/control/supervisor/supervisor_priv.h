@@ -23,7 +23,7 @@
  *   supervisor_output.c         forwarding output to the log store
  *
  * All state belongs to the controller thread. Event handlers only update state and call
- * supervised_touch. The resulting steps run later from the event loop. */
+ * supervised_schedule. The resulting steps run later from the event loop. */
 #ifndef SUPERVISOR_SUPERVISOR_PRIV_H
 #define SUPERVISOR_SUPERVISOR_PRIV_H
 
@@ -40,8 +40,8 @@
 #include "supervisor/supervisor_ports.h"
 #include "tunnel/tunnel.h"
 
-#define SUPERVISOR_AGAIN CLK_S(1) /* delay before any failed operation is retried */
-#define SUPERVISOR_WHO   BYTES_LITERAL("system:supervisor")
+#define SUPERVISOR_RETRY_DELAY CLK_S(1) /* delay before any failed operation is retried */
+#define SUPERVISOR_PRINCIPAL   BYTES_LITERAL("system:supervisor")
 
 enum {
     SUPERVISED_MAPPED_MAX = MANIFEST_CONTAINER_PORTS_MAX,
@@ -57,7 +57,7 @@ struct supervised_key {
 
 /* Data that is saved on disk with a shim, so that the next server process can take over the
  * instance. */
-struct supervised_memo {
+struct instance_saved_state {
     /* if an instance has several shims, the highest generation is current; 0 if the memo was
      * lost */
     uint64_t generation;
@@ -82,48 +82,48 @@ struct supervised_memo {
 };
 
 /* The identifying fields of an instance's current or desired entry in the service registry. */
-struct supervised_entry {
+struct supervised_registration {
     uint32_t release;
     uint32_t pid;
     uint16_t port;
 };
 
 struct supervised_probe {
-    struct supervised *of;
+    struct supervised_instance *instance;
     struct loop_timer timer;
-    struct supervised_asking *asking; /* the network request in progress; NULL if there is none */
-    bool is_asked;
+    struct probe_request *request; /* the network request in progress; NULL if there is none */
+    bool is_pending;
 };
 
 /* A rate limiter that allows bursts (the virtual scheduling algorithm of ITU-T I.371). */
-struct supervised_pace {
+struct rate_limiter {
     clk_ns until;
 };
 
 /* Returns the earliest time at which the next event is allowed, at an average rate of one event per
  * `every`. */
-static inline clk_ns supervised_pace_next(const struct supervised_pace *pace, clk_ns every)
+static inline clk_ns rate_limiter_next_at(const struct rate_limiter *pace, clk_ns every)
 {
     const clk_ns burst = 16 * every;
     return pace->until > burst ? pace->until - burst : 0;
 }
 
-static inline void supervised_pace_spend(struct supervised_pace *pace, clk_ns every, clk_ns now)
+static inline void rate_limiter_consume(struct rate_limiter *pace, clk_ns every, clk_ns now)
 {
     pace->until = (pace->until > now ? pace->until : now) + every;
 }
 
 /* One instance on this node. The supervisor creates it for a table row, a shim or a registry entry,
  * and frees it when lifecycle.h returns LIFECYCLE_FORGET. */
-struct supervised {
+struct supervised_instance {
     struct map_node by_key;
     struct list due;
     struct supervisor *supervisor;
     struct supervised_key key;
     struct bytes id; /* the instance's ID; points into `id_text` */
     char id_text[FLEET_ID_MAX];
-    struct lifecycle life;
-    struct supervised_memo memo;
+    struct lifecycle lifecycle;
+    struct instance_saved_state memo;
     struct loop_timer timer;
     enum fleet_instance_state state;
     enum fleet_exit_cause cause; /* why the instance ended, if no shim reports a cause */
@@ -138,24 +138,24 @@ struct supervised {
     struct bytes artifact;
 
     /* Resources for starting the instance: */
-    struct artifact_sync_request want;
-    bool is_wanted;
+    struct artifact_sync_request files_request;
+    bool has_requested_files;
     /* directory of the unpacked release; NULL if it is not available yet or the release has no
      * files */
     char *dir;
     struct supervised_image *image; /* NULL until a container's image is needed */
-    struct supervised_static *site; /* NULL until a static site's earlier releases are needed */
-    struct port ports[MANIFEST_PORTS_MAX];
-    struct port *held;     /* the host ports of `memo.mapped`; NULL if there are none */
+    struct static_site_state *site; /* NULL until a static site's earlier releases are needed */
+    struct allocated_port ports[MANIFEST_PORTS_MAX];
+    struct allocated_port *held; /* the host ports of `memo.mapped`; NULL if there are none */
     uint64_t awaited_plan; /* the network plan that must be in effect before the start; 0 if none */
-    clk_ns again_at;       /* earliest time of the next start attempt */
+    clk_ns retry_at;       /* earliest time of the next start attempt */
 
     /* State of the instance's shim: */
     /* forwards the shim's output; NULL if the instance has no shim */
     struct supervised_output *output;
     struct shim *shim;
     uint32_t starts;
-    bool is_found;   /* true if the process was started before this server started */
+    bool is_adopted; /* true if the process was started before this server started */
     clk_ns measured; /* `measured` of the shim's status when CPU usage was last sampled */
     clk_ns cpu;
     struct list metered;
@@ -171,38 +171,38 @@ struct supervised {
     /* State of the instance's entry in the service registry: */
     /* linked while the instance is in the catalog; only then are `registration` and `epoch`
      * valid */
-    struct list listed;
-    struct supervised_entry entry;
+    struct list registered;
+    struct supervised_registration registration;
     uint64_t epoch; /* epoch of the instance's TTL check */
     struct discovery_write write;
     bool is_writing;
-    struct supervised_pace writes;
+    struct rate_limiter writes;
 
     /* State of the instance's status report to the cluster: */
     struct list unreported;
-    uint64_t told; /* hash of the report that is stored in the fleet table */
-    uint32_t told_pid;
-    uint32_t told_restarts;
-    enum fleet_instance_state told_state;
+    uint64_t reported_hash; /* hash of the report that is stored in the fleet table */
+    uint32_t reported_pid;
+    uint32_t reported_restarts;
+    enum fleet_instance_state reported_state;
     enum fleet_instance_state logged;
-    struct supervised_pace pace;
+    struct rate_limiter pace;
 };
 
 /* The keys of the instances whose rows have changed and must be read again. */
-struct supervisor_keys {
+struct changed_keys {
     struct buf list; /* array of struct supervised_key */
     bool all;
     uint64_t index; /* Raft index of the last change */
     struct loop_timer timer;
 };
 
-struct supervisor_removal {
+struct supervisor_removal_check {
     /* true if this node was removed from the cluster; no instance row then counts as assigned to
      * it */
     bool is_removed;
     struct loop_timer timer;
-    clk_ns ask_at;
-    bool is_asking;
+    clk_ns query_at;
+    bool is_querying;
     bool needs_monitor;
     pid_t monitor;   /* PID of the monitor process; 0 if it is not running */
     int socket;      /* socket to the monitor process; valid while that process runs */
@@ -213,12 +213,13 @@ struct supervisor_removal {
 struct supervisor {
     struct controller controller;
     struct supervisor_cfg cfg;
-    struct supervisor_beside beside;
+    struct supervisor_deps deps;
     struct hash_seed seed;
-    struct net_addr host;             /* address that instances bind to */
-    struct net_addr probed;           /* address at which this node probes its instances */
-    char reached[NODE_HOST_PORT_MAX]; /* host at which other nodes reach this node's instances */
-    struct ports ports;
+    struct net_addr host;   /* address that instances bind to */
+    struct net_addr probed; /* address at which this node probes its instances */
+    /* host at which other nodes reach this node's instances */
+    char advertised_host[NODE_HOST_PORT_MAX];
+    struct port_allocator ports;
     /* NULL if the shims could not be opened; the supervisor then manages no instances */
     struct shim_manager *shims;
     struct err_note broken; /* the reason why `shims` is NULL */
@@ -231,11 +232,11 @@ struct supervisor {
 
     struct map instances;
     struct list due;
-    struct loop_timer tending;
+    struct loop_timer evaluate_timer;
     struct list metered;
     uint64_t meter_rounds;
 
-    struct supervisor_keys rows;
+    struct changed_keys rows;
     enum lifecycle_row_freshness trust;
     clk_ns opened_at;
     struct node_reading reading;
@@ -246,25 +247,25 @@ struct supervisor {
     uint64_t restored; /* Raft index of the last restore from a backup */
     clk_ns restored_at;
 
-    struct supervisor_removal removal;
+    struct supervisor_removal_check removal;
     struct supervisor_network *network; /* NULL once the supervisor is closing */
     struct tunnel_handler exec;
     struct supervisor_volumes *volumes; /* NULL once the supervisor is closing */
 
     struct http_client client;
     struct prober *prober; /* runs the gRPC probes */
-    uint32_t askings;
+    uint32_t probe_requests;
     uint32_t starting;
 
-    struct supervisor_keys catalog;
-    struct list listed;
-    struct loop_timer beat;
+    struct changed_keys catalog;
+    struct list registered;
+    struct loop_timer heartbeat_timer;
 
     struct list unreported;
     struct list reporting;
     struct node_proposal report;
     bool is_reporting;
-    struct supervised_pace pace;
+    struct rate_limiter pace;
     struct loop_timer report_timer;
     struct node_proposal offer;
     bool is_offering;
@@ -277,43 +278,44 @@ struct supervisor {
 /* supervisor.c */
 /* Records that one component of the supervisor has closed. Completes the shutdown after the last
  * component. */
-void supervisor_closed(struct supervisor *s);
+void supervisor_component_closed(struct supervisor *s);
 
 /* supervisor_instance.c */
 /* Parses an instance ID such as "shop-12". Returns false if `id` is not a valid instance ID. */
 bool supervised_key_parse(struct bytes id, struct supervised_key *ret_key);
 /* Returns the instance with this key, or NULL if there is none. */
-struct supervised *supervised_find(const struct supervisor *s, const struct supervised_key *key);
-struct supervised *supervised_add(struct supervisor *s, const struct supervised_key *key);
-void supervised_free(struct supervised *it);
-void supervised_touch(struct supervised *it);
+struct supervised_instance *supervised_find(const struct supervisor *s,
+                                            const struct supervised_key *key);
+struct supervised_instance *supervised_add(struct supervisor *s, const struct supervised_key *key);
+void supervised_free(struct supervised_instance *it);
+void supervised_schedule(struct supervised_instance *it);
 /* Schedules the instance to be evaluated again no later than `at`. Call this only while one of its
  * steps is being executed. */
-void supervised_wake(struct supervised *it, clk_ns at);
+void supervised_schedule_at(struct supervised_instance *it, clk_ns at);
 /* Sets the instance's status message to a copy of `text`. An empty `text` clears the message. */
-void supervised_say(struct supervised *it, struct bytes text);
+void supervised_set_message(struct supervised_instance *it, struct bytes text);
 /* Gives up on an instance that has no shim because this node cannot start one. `why` becomes the
  * status message. */
-void supervised_refuse(struct supervised *it, const char *why);
+void supervised_give_up(struct supervised_instance *it, const char *why);
 
-static inline clk_ns supervised_now(const struct supervised *it)
+static inline clk_ns supervised_loop_time(const struct supervised_instance *it)
 {
     return loop_now(it->supervisor->controller.loop);
 }
 
 /* supervisor_desired_state.c */
-void supervisor_keys_init(struct supervisor_keys *keys);
+void changed_keys_init(struct changed_keys *keys);
 /* Marks `key` as changed, or all keys if `key` is NULL, and schedules a call of `on_due`. */
-void supervisor_keys_add(struct supervisor *s, struct supervisor_keys *keys,
-                         const struct supervised_key *key, void (*look)(struct loop_timer *timer));
-void supervisor_keys_done(struct supervisor *s, struct supervisor_keys *keys);
+void changed_keys_add(struct supervisor *s, struct changed_keys *keys,
+                      const struct supervised_key *key, void (*on_due)(struct loop_timer *timer));
+void changed_keys_clear(struct supervisor *s, struct changed_keys *keys);
 /* Schedules a new read of the fleet table rows of the instance `key`, or of all instances if `key`
  * is NULL. */
-void supervisor_rows_look(struct supervisor *s, const struct supervised_key *key);
-void supervisor_rows_changed(struct controller *controller, const struct apply_change *change);
+void supervisor_reread_rows(struct supervisor *s, const struct supervised_key *key);
+void supervisor_on_fleet_change(struct controller *controller, const struct apply_change *change);
 /* Schedules a consistent read, in which a quorum confirms that this node's fleet table is up to
  * date. */
-void supervisor_rows_confirm(struct supervisor *s);
+void supervisor_request_quorum_read(struct supervisor *s);
 void supervisor_rows_close(struct supervisor *s);
 
 /* supervisor_removal.c */
@@ -326,73 +328,75 @@ void supervisor_removal_start_monitor(struct supervisor *s);
 void supervisor_removal_close(struct supervisor *s);
 
 /* supervisor_launch.c */
-void supervised_equip(struct supervised *it);
-void supervised_launch(struct supervised *it);
-void supervised_unequip(struct supervised *it);
+void supervised_acquire_resources(struct supervised_instance *it);
+void supervised_launch(struct supervised_instance *it);
+void supervised_release_resources(struct supervised_instance *it);
 
 /* supervisor_container.c */
 /* Completes `spec` if the instance is a container. The additions are allocated in `arena`. */
-ERR_CHECKED enum err supervised_container_describe(struct supervised *it, struct arena *arena,
-                                                   struct shim_spec *spec, struct err_note *note);
+ERR_CHECKED enum err supervised_container_fill_spec(struct supervised_instance *it,
+                                                    struct arena *arena, struct shim_spec *spec,
+                                                    struct err_note *note);
 /* Sets `run` of a container's probes to the arguments of `exec`, or of the image's HEALTHCHECK if
  * no other readiness probe is given. May be repeated. Fails if the command is too long. */
-enum err supervised_container_set_probes(struct supervised *it);
+enum err supervised_container_set_probes(struct supervised_instance *it);
 /* Finds out whether this node can run containers, and updates `containers` and `container_gap`. */
-void supervisor_container_look(struct supervisor *s);
+void supervisor_check_runtime(struct supervisor *s);
 /* True if a release is waiting for a program that this node lacks and may get at any time. */
-bool supervisor_container_is_awaited(struct supervisor *s);
+bool supervisor_is_runtime_awaited(struct supervisor *s);
 
 /* supervisor_image.c */
 /* Requests the instance's image. Returns true if its layers are unpacked, or if it has no image.
  * Otherwise the instance is evaluated again, or refused, later. */
-bool supervised_image_equip(struct supervised *it);
+bool supervised_image_prepare(struct supervised_instance *it);
 /* Returns the image's configuration, which lasts as long as the instance. Returns NULL if the
  * instance has no image, or if this node does not have the configuration yet. */
-const struct image_config *supervised_image(struct supervised *it);
-void supervised_image_release(struct supervised *it);
+const struct image_config *supervised_image_config(struct supervised_instance *it);
+void supervised_image_release(struct supervised_instance *it);
 
 /* supervisor_isolation.c */
 void supervisor_isolation_open(struct supervisor *s);
 /* Returns whether the instance will run as its service's own user. Call this for an instance that
  * is about to start and whose service file names no user. */
-bool supervised_gets_own_user(const struct supervised *it, struct table_txn *txn);
+bool supervised_gets_own_user(const struct supervised_instance *it, struct table_txn *txn);
 /* Returns a constant message that explains why services on this node are not isolated and how to
  * fix that. Returns "" if they are isolated. */
-const char *supervisor_isolation_gap(const struct supervisor *s);
+const char *supervisor_isolation_problem(const struct supervisor *s);
 
 /* supervisor_shims.c */
 void supervisor_shims_open(struct supervisor *s);
 /* Starts the instance's shim from `spec`, filling in the shim's name and memo. Returns the same
  * errors as shim_start. */
-ERR_CHECKED enum err supervised_spawn(struct supervised *it, const struct shim_spec *spec,
-                                      struct err_note *note);
+ERR_CHECKED enum err supervised_start_shim(struct supervised_instance *it,
+                                           const struct shim_spec *spec, struct err_note *note);
 /* Detaches and stops the instance's shim, if it has one. The shim is removed once its output has
  * been stored. */
-void supervised_retire(struct supervised *it);
-/* Retires the instance's shim like supervised_retire, and resets the instance so that it starts
- * again with a new shim. */
-void supervised_renew(struct supervised *it);
+void supervised_retire_shim(struct supervised_instance *it);
+/* Retires the instance's shim like supervised_retire_shim, and resets the instance so that it
+ * starts again with a new shim. */
+void supervised_reset_for_new_shim(struct supervised_instance *it);
 /* Restores the readiness of a process that was found running after a server restart, using its
  * registry entry or its last report. */
-void supervised_resume(struct supervised *it);
-void supervisor_measure(void *supervisor);
+void supervised_restore_readiness(struct supervised_instance *it);
+void supervisor_measure_usage(void *supervisor);
 
 /* supervisor_probe.c */
 /* Marks a running instance as ready if that needs no active probe: either nothing has to be probed,
  * or the instance has sent READY=1. */
-void supervised_probes_look(struct supervised *it);
+void supervised_check_passive_ready(struct supervised_instance *it);
 /* Schedules or cancels the instance's probes, as the state machine in lifecycle.h requires. */
-void supervised_probes_tend(struct supervised *it);
-void supervised_probes_cancel(struct supervised *it);
-void supervised_probed(struct supervised *it, enum lifecycle_probe_kind probe, bool passes,
-                       struct bytes text);
+void supervised_probes_schedule(struct supervised_instance *it);
+void supervised_probes_cancel(struct supervised_instance *it);
+void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_probe_kind probe,
+                                bool passes, struct bytes text);
 
 /* supervisor_registration.c */
 /* Schedules a new read of all of this node's instances in the catalog. */
-void supervisor_listing_look(struct supervisor *s);
-void supervisor_listing_changed(struct controller *controller, const struct apply_change *change);
-void supervised_list(struct supervised *it, bool is_listed);
-bool supervised_is_routed(const struct supervised *it);
+void supervisor_reread_registry(struct supervisor *s);
+void supervisor_on_registry_change(struct controller *controller,
+                                   const struct apply_change *change);
+void supervised_sync_registration(struct supervised_instance *it, bool is_listed);
+bool supervised_is_routed(const struct supervised_instance *it);
 
 /* supervisor_exec.c */
 ERR_CHECKED enum err supervisor_exec_open(struct tunnel_handler *handler,
@@ -402,9 +406,10 @@ ERR_CHECKED enum err supervisor_exec_open(struct tunnel_handler *handler,
 /* supervisor_report.c */
 /* Records the instance's report as it is stored in the fleet table. `report` is NULL if the table
  * has no report. */
-void supervised_told(struct supervised *it, const struct fleet_report *report);
-void supervised_report(struct supervised *it);
-void supervisor_offer_soon(struct supervisor *s);
+void supervised_set_stored_report(struct supervised_instance *it,
+                                  const struct fleet_report *report);
+void supervised_queue_report(struct supervised_instance *it);
+void supervisor_schedule_offer(struct supervisor *s);
 void supervisor_reports_close(struct supervisor *s);
 
 /* supervisor_output.c */
@@ -412,10 +417,11 @@ void supervisor_reports_close(struct supervisor *s);
  * shim's owner. */
 struct supervised_output *supervised_output_new(struct supervisor *s, struct shim *shim,
                                                 const struct supervised_key *key,
-                                                const struct supervised_memo *memo);
+                                                const struct instance_saved_state *memo);
 /* Returns the instance that the output's shim belongs to, or NULL if the shim has been retired. */
-struct supervised *supervised_output_of(const struct supervised_output *output);
-void supervised_output_give(struct supervised_output *output, struct supervised *it);
+struct supervised_instance *supervised_output_instance(const struct supervised_output *output);
+void supervised_output_set_instance(struct supervised_output *output,
+                                    struct supervised_instance *it);
 void supervised_output_changed(struct supervised_output *output);
 /* Stops the shim, and calls shim_remove once all its output has been stored. */
 void supervised_output_retire(struct supervised_output *output);

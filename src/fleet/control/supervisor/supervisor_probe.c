@@ -17,14 +17,14 @@
  * together */
 #define PAUSE_PER_START CLK_US(200)
 /* time after a start before the reason for not being ready is reported */
-#define START_PATIENCE CLK_S(1)
+#define START_GRACE CLK_S(1)
 
 enum {
-    PROBE_SAYS_MAX = 512
+    PROBE_MESSAGE_MAX = 512
 };
 
 /* A TCP, HTTP or gRPC request of a probe. The request may outlive the probe. */
-struct supervised_asking {
+struct probe_request {
     struct supervisor *supervisor;
     struct supervised_probe *probe; /* NULL if the probe was cancelled */
     enum lifecycle_probe_method kind;
@@ -33,171 +33,174 @@ struct supervised_asking {
     struct loop_timer timer;
     struct tcp_conn conn;
     struct http_fetch fetch;
-    struct probe *call; /* the gRPC health check */
-    struct bytes said;  /* its output, while the verdict is handled */
-    char path[];        /* followed by a zero byte and the Host header's value */
+    struct probe *call;  /* the gRPC health check */
+    struct bytes output; /* its output, while the verdict is handled */
+    char path[];         /* followed by a zero byte and the Host header's value */
 };
 
-static enum lifecycle_probe_kind which_probe(const struct supervised_probe *probe)
+static enum lifecycle_probe_kind probe_type_of(const struct supervised_probe *probe)
 {
-    return probe == &probe->of->probes[LIFECYCLE_READY] ? LIFECYCLE_READY : LIFECYCLE_LIVE;
+    return probe == &probe->instance->probes[LIFECYCLE_READY] ? LIFECYCLE_READY : LIFECYCLE_LIVE;
 }
 
-void supervised_probed(struct supervised *it, enum lifecycle_probe_kind probe, bool passes,
-                       struct bytes text)
+void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_probe_kind probe,
+                                bool passes, struct bytes text)
 {
-    struct lifecycle *life = &it->life;
-    const bool was_ready = life->is_ready;
-    it->probes[probe].is_asked = false;
+    struct lifecycle *lifecycle = &it->lifecycle;
+    const bool was_ready = lifecycle->is_ready;
+    it->probes[probe].is_pending = false;
     passes = passes || (probe == LIFECYCLE_READY && supervised_is_worker(it) &&
-                        lifecycle_probe_method(life, probe) == LIFECYCLE_METHOD_CONNECT);
-    lifecycle_record_probe(life, probe, passes);
-    if (passes && life->is_ready && (!was_ready || it->text != NULL)) {
-        supervised_say(it, bytes_of(NULL, 0));
+                        lifecycle_probe_method(lifecycle, probe) == LIFECYCLE_METHOD_CONNECT);
+    lifecycle_record_probe(lifecycle, probe, passes);
+    if (passes && lifecycle->is_ready && (!was_ready || it->text != NULL)) {
+        supervised_set_message(it, bytes_of(NULL, 0));
     }
     const bool matters =
-        probe == LIFECYCLE_LIVE ? life->live_fails >= it->manifest.health.live.fails
-        : life->was_ready       ? !life->is_ready
-                                : supervised_now(it) >= life->process_at + START_PATIENCE;
+        probe == LIFECYCLE_LIVE ? lifecycle->live_fails >= it->manifest.health.live.fails
+        : lifecycle->was_ready  ? !lifecycle->is_ready
+                                : supervised_loop_time(it) >= lifecycle->process_at + START_GRACE;
     if (!passes && matters) {
-        char said[PROBE_SAYS_MAX];
-        (void)snprintf(said, sizeof(said), "%s: %.*s", probe == LIFECYCLE_LIVE ? "live" : "ready",
-                       BYTES_PRINT(text));
-        supervised_say(it, bytes_of_str(said));
+        char message[PROBE_MESSAGE_MAX];
+        (void)snprintf(message, sizeof(message), "%s: %.*s",
+                       probe == LIFECYCLE_LIVE ? "live" : "ready", BYTES_PRINT(text));
+        supervised_set_message(it, bytes_of_str(message));
     }
-    supervised_probes_tend(it);
+    supervised_probes_schedule(it);
 }
 
 /* ---- TCP, HTTP and gRPC probes --------------------------------------------------------------- */
 
 /* True for the statuses with which Django, Rails and web servers reject an unknown Host. */
-static bool is_host_suspect(unsigned status)
+static bool is_host_rejection_status(unsigned status)
 {
     return status == 400 || status == 403 || status == 421;
 }
 
-static void word_asking(const struct supervised_asking *asking, char dest[PROBE_SAYS_MAX])
+static void describe_probe_failure(const struct probe_request *request,
+                                   char dest[PROBE_MESSAGE_MAX])
 {
     char addr[NET_ADDR_TEXT_MAX];
-    (void)net_addr_format(&asking->addr, addr);
-    if (asking->kind == LIFECYCLE_METHOD_GRPC) {
-        (void)snprintf(dest, PROBE_SAYS_MAX, "%.*s", BYTES_PRINT(asking->said));
-    } else if (asking->result == ERR_REFUSED) {
-        (void)snprintf(dest, PROBE_SAYS_MAX, "nothing is listening on %s ($HOST:$PORT)", addr);
-    } else if (asking->kind == LIFECYCLE_METHOD_GET && asking->result == ERR_OK &&
-               is_host_suspect(asking->fetch.status)) {
+    (void)net_addr_format(&request->addr, addr);
+    if (request->kind == LIFECYCLE_METHOD_GRPC) {
+        (void)snprintf(dest, PROBE_MESSAGE_MAX, "%.*s", BYTES_PRINT(request->output));
+    } else if (request->result == ERR_REFUSED) {
+        (void)snprintf(dest, PROBE_MESSAGE_MAX, "nothing is listening on %s ($HOST:$PORT)", addr);
+    } else if (request->kind == LIFECYCLE_METHOD_GET && request->result == ERR_OK &&
+               is_host_rejection_status(request->fetch.status)) {
         const struct bytes host =
-            asking->fetch.host.len > 0 ? asking->fetch.host : bytes_of_str(addr);
-        (void)snprintf(dest, PROBE_SAYS_MAX,
+            request->fetch.host.len > 0 ? request->fetch.host : bytes_of_str(addr);
+        (void)snprintf(dest, PROBE_MESSAGE_MAX,
                        "GET %.200s returned status %u (Host: %.*s; to change it, set the probe's "
                        "\"host\")",
-                       asking->path, asking->fetch.status, BYTES_PRINT(text_truncate(host, 128)));
-    } else if (asking->kind == LIFECYCLE_METHOD_GET && asking->result == ERR_OK) {
-        (void)snprintf(dest, PROBE_SAYS_MAX, "GET %.200s returned status %u", asking->path,
-                       asking->fetch.status);
-    } else if (asking->kind == LIFECYCLE_METHOD_GET) {
-        (void)snprintf(dest, PROBE_SAYS_MAX, "GET %.200s at %s: %s", asking->path, addr,
-                       err_text(asking->result));
+                       request->path, request->fetch.status, BYTES_PRINT(text_truncate(host, 128)));
+    } else if (request->kind == LIFECYCLE_METHOD_GET && request->result == ERR_OK) {
+        (void)snprintf(dest, PROBE_MESSAGE_MAX, "GET %.200s returned status %u", request->path,
+                       request->fetch.status);
+    } else if (request->kind == LIFECYCLE_METHOD_GET) {
+        (void)snprintf(dest, PROBE_MESSAGE_MAX, "GET %.200s at %s: %s", request->path, addr,
+                       err_text(request->result));
     } else {
-        (void)snprintf(dest, PROBE_SAYS_MAX, "cannot connect to %s: %s", addr,
-                       err_text(asking->result));
+        (void)snprintf(dest, PROBE_MESSAGE_MAX, "cannot connect to %s: %s", addr,
+                       err_text(request->result));
     }
 }
 
-static void end_asking(struct supervised_asking *asking, bool passes)
+static void finish_probe_request(struct probe_request *request, bool passes)
 {
-    struct supervised_probe *probe = asking->probe;
+    struct supervised_probe *probe = request->probe;
     if (probe != NULL) {
-        char text[PROBE_SAYS_MAX] = "";
+        char text[PROBE_MESSAGE_MAX] = "";
         if (!passes) {
-            word_asking(asking, text);
+            describe_probe_failure(request, text);
         }
-        probe->asking = NULL;
+        probe->request = NULL;
         /* ERR_FULL means that this node ran out of descriptors, which does not count against the
          * instance. */
-        if (asking->result == ERR_FULL) {
-            probe->is_asked = false;
-            supervised_probes_tend(probe->of);
+        if (request->result == ERR_FULL) {
+            probe->is_pending = false;
+            supervised_probes_schedule(probe->instance);
         } else {
-            supervised_probed(probe->of, which_probe(probe), passes, bytes_of_str(text));
+            supervised_on_probe_result(probe->instance, probe_type_of(probe), passes,
+                                       bytes_of_str(text));
         }
     }
-    asking->supervisor->askings--;
-    mem_free(asking);
+    request->supervisor->probe_requests--;
+    mem_free(request);
 }
 
-static void on_probe_answered(struct http_fetch *fetch, enum err err)
+static void on_http_probe_response(struct http_fetch *fetch, enum err err)
 {
-    struct supervised_asking *asking = CONTAINER_OF(fetch, struct supervised_asking, fetch);
-    asking->result = err;
-    end_asking(asking, err == ERR_OK && fetch->status >= 200 && fetch->status < 400);
+    struct probe_request *request = CONTAINER_OF(fetch, struct probe_request, fetch);
+    request->result = err;
+    finish_probe_request(request, err == ERR_OK && fetch->status >= 200 && fetch->status < 400);
 }
 
 static void on_probe_closed(struct tcp_conn *conn)
 {
-    struct supervised_asking *asking = CONTAINER_OF(conn, struct supervised_asking, conn);
-    end_asking(asking, asking->result == ERR_OK);
+    struct probe_request *request = CONTAINER_OF(conn, struct probe_request, conn);
+    finish_probe_request(request, request->result == ERR_OK);
 }
 
-static void close_asking(struct supervised_asking *asking, enum err result)
+static void close_probe_connection(struct probe_request *request, enum err result)
 {
-    if (!tcp_is_closing(&asking->conn)) {
-        asking->result = result;
-        loop_timer_cancel(asking->supervisor->controller.loop, &asking->timer);
-        tcp_close(&asking->conn, on_probe_closed);
+    if (!tcp_is_closing(&request->conn)) {
+        request->result = result;
+        loop_timer_cancel(request->supervisor->controller.loop, &request->timer);
+        tcp_close(&request->conn, on_probe_closed);
     }
 }
 
 static void on_probe_accepted(struct tcp_conn *conn, enum err err, struct bytes data)
 {
     (void)data;
-    close_asking(CONTAINER_OF(conn, struct supervised_asking, conn),
-                 err == ERR_CLOSED ? ERR_OK : err);
+    close_probe_connection(CONTAINER_OF(conn, struct probe_request, conn),
+                           err == ERR_CLOSED ? ERR_OK : err);
 }
 
 static void on_probe_connected(struct tcp_conn *conn, enum err err)
 {
-    struct supervised_asking *asking = CONTAINER_OF(conn, struct supervised_asking, conn);
-    if (err != ERR_OK || asking->kind == LIFECYCLE_METHOD_CONNECT) {
-        close_asking(asking, err);
+    struct probe_request *request = CONTAINER_OF(conn, struct probe_request, conn);
+    if (err != ERR_OK || request->kind == LIFECYCLE_METHOD_CONNECT) {
+        close_probe_connection(request, err);
     } else if (!tcp_is_closing(conn)) {
         tcp_shutdown(conn);
         tcp_recv_start(conn, on_probe_accepted);
     }
 }
 
-static void on_probe_late(struct loop_timer *timer)
+static void on_probe_timeout(struct loop_timer *timer)
 {
-    close_asking(CONTAINER_OF(timer, struct supervised_asking, timer), ERR_TIMEOUT);
+    close_probe_connection(CONTAINER_OF(timer, struct probe_request, timer), ERR_TIMEOUT);
 }
 
-static void on_health_verdict(void *self, enum registry_status status, struct bytes output)
+static void on_grpc_health_result(void *self, enum registry_status status, struct bytes output)
 {
-    struct supervised_asking *asking = self;
-    probe_stop(asking->call);
-    asking->said = output;
-    end_asking(asking, status == REGISTRY_PASSING);
+    struct probe_request *request = self;
+    probe_stop(request->call);
+    request->output = output;
+    finish_probe_request(request, status == REGISTRY_PASSING);
 }
 
 /* Runs one gRPC health check. A check without an interval starts at once. */
-static void call_health_service(struct supervised_asking *asking,
-                                const struct manifest_probe *given)
+static void start_grpc_health_check(struct probe_request *request,
+                                    const struct manifest_probe *given)
 {
     char addr[NET_ADDR_TEXT_MAX];
-    char target[PROBE_SAYS_MAX];
-    (void)snprintf(target, sizeof(target), "%s%s%.*s", net_addr_format(&asking->addr, addr),
+    char target[PROBE_MESSAGE_MAX];
+    (void)snprintf(target, sizeof(target), "%s%s%.*s", net_addr_format(&request->addr, addr),
                    given->service.len > 0 ? "/" : "", BYTES_PRINT(given->service));
     const struct registry_check check = {
         .type = REGISTRY_CHECK_GRPC,
         .status = REGISTRY_CRITICAL,
         .def = {.target = bytes_of_str(target), .timeout_ms = given->timeout / CLK_MS(1)}};
-    const struct probe_cfg cfg = {.check = &check, .on_verdict = on_health_verdict, .self = asking};
-    asking->call = probe_start(asking->supervisor->prober, &cfg);
+    const struct probe_cfg cfg = {
+        .check = &check, .on_verdict = on_grpc_health_result, .self = request};
+    request->call = probe_start(request->supervisor->prober, &cfg);
 }
 
 /* Returns the Host header of a probe: its own `host`, or else the first host without a wildcard in
  * the service's routes. If the result is empty, the instance's address is sent. */
-static struct bytes host_of_probe(const struct manifest *m, const struct manifest_probe *given)
+static struct bytes probe_host_header(const struct manifest *m, const struct manifest_probe *given)
 {
     struct bytes host = given->host;
     for (uint32_t i = 0; i < m->route.count && host.len == 0; i++) {
@@ -207,45 +210,45 @@ static struct bytes host_of_probe(const struct manifest *m, const struct manifes
     return host;
 }
 
-static void ask_over_network(struct supervised_probe *probe, const struct manifest_probe *given,
-                             enum lifecycle_probe_method kind)
+static void start_network_probe(struct supervised_probe *probe, const struct manifest_probe *given,
+                                enum lifecycle_probe_method kind)
 {
     static const struct http_field agent = {{(const uint8_t *)"User-Agent", 10},
                                             {(const uint8_t *)"flotilla-probe", 14}};
-    struct supervisor *s = probe->of->supervisor;
-    const struct bytes host = host_of_probe(&probe->of->manifest, given);
-    struct supervised_asking *asking = mem_alloc(sizeof(*asking) + given->get.len + 1 + host.len);
-    asking->supervisor = s;
-    asking->probe = probe;
-    asking->kind = kind;
-    asking->addr = net_addr_with_port(&s->probed, probe->of->ports[0].number);
-    probe->asking = asking;
-    s->askings++;
+    struct supervisor *s = probe->instance->supervisor;
+    const struct bytes host = probe_host_header(&probe->instance->manifest, given);
+    struct probe_request *request = mem_alloc(sizeof(*request) + given->get.len + 1 + host.len);
+    request->supervisor = s;
+    request->probe = probe;
+    request->kind = kind;
+    request->addr = net_addr_with_port(&s->probed, probe->instance->ports[0].number);
+    probe->request = request;
+    s->probe_requests++;
     if (kind == LIFECYCLE_METHOD_GRPC) {
-        call_health_service(asking, given);
+        start_grpc_health_check(request, given);
         return;
     }
     if (kind != LIFECYCLE_METHOD_GET) {
-        loop_timer_after(s->controller.loop, &asking->timer, given->timeout, on_probe_late);
-        tcp_connect(&asking->conn, s->controller.loop, &asking->addr, CLK_NEVER,
+        loop_timer_after(s->controller.loop, &request->timer, given->timeout, on_probe_timeout);
+        tcp_connect(&request->conn, s->controller.loop, &request->addr, CLK_NEVER,
                     on_probe_connected);
         return;
     }
-    memcpy(asking->path, given->get.data, given->get.len);
-    char *host_copy = asking->path + given->get.len + 1;
+    memcpy(request->path, given->get.data, given->get.len);
+    char *host_copy = request->path + given->get.len + 1;
     bytes_copy(host_copy, host);
-    asking->fetch = (struct http_fetch){.addr = asking->addr,
-                                        .host = bytes_of(host_copy, host.len),
-                                        .method = HTTP1_METHOD_GET,
-                                        .target = bytes_of_str(asking->path),
-                                        .fields = &agent,
-                                        .field_count = 1,
-                                        .timeout = given->timeout,
-                                        .body_max = 1,
-                                        .cut_body = true,
-                                        .fresh = true,
-                                        .on_done = on_probe_answered};
-    http_fetch_start(&s->client, &asking->fetch);
+    request->fetch = (struct http_fetch){.addr = request->addr,
+                                         .host = bytes_of(host_copy, host.len),
+                                         .method = HTTP1_METHOD_GET,
+                                         .target = bytes_of_str(request->path),
+                                         .fields = &agent,
+                                         .field_count = 1,
+                                         .timeout = given->timeout,
+                                         .body_max = 1,
+                                         .cut_body = true,
+                                         .fresh = true,
+                                         .on_done = on_http_probe_response};
+    http_fetch_start(&s->client, &request->fetch);
 }
 
 /* ---- scheduling ------------------------------------------------------------------------------ */
@@ -253,75 +256,77 @@ static void ask_over_network(struct supervised_probe *probe, const struct manife
 static void on_probe_due(struct loop_timer *timer)
 {
     struct supervised_probe *probe = CONTAINER_OF(timer, struct supervised_probe, timer);
-    struct supervised *it = probe->of;
-    const enum lifecycle_probe_kind which = which_probe(probe);
-    const enum lifecycle_probe_method kind = lifecycle_probe_method(&it->life, which);
+    struct supervised_instance *it = probe->instance;
+    const enum lifecycle_probe_kind which = probe_type_of(probe);
+    const enum lifecycle_probe_method kind = lifecycle_probe_method(&it->lifecycle, which);
     const struct manifest_probe *given =
         which == LIFECYCLE_READY ? &it->manifest.health.ready : &it->manifest.health.live;
-    probe->is_asked = true;
+    probe->is_pending = true;
     if (kind == LIFECYCLE_METHOD_RUN) {
         shim_run_probe(it->shim, which, given->run, given->timeout);
     } else {
-        ask_over_network(probe, given, kind);
+        start_network_probe(probe, given, kind);
     }
 }
 
-static void cancel_instances_probe(struct supervised_probe *probe)
+static void cancel_probe(struct supervised_probe *probe)
 {
-    struct supervised_asking *asking = probe->asking;
-    loop_timer_cancel(probe->of->supervisor->controller.loop, &probe->timer);
-    probe->is_asked = false;
-    probe->asking = NULL;
-    if (asking == NULL) {
+    struct probe_request *request = probe->request;
+    loop_timer_cancel(probe->instance->supervisor->controller.loop, &probe->timer);
+    probe->is_pending = false;
+    probe->request = NULL;
+    if (request == NULL) {
         return;
     }
-    asking->probe = NULL;
-    if (asking->kind == LIFECYCLE_METHOD_GET) {
-        http_fetch_cancel(&asking->fetch);
-    } else if (asking->kind == LIFECYCLE_METHOD_GRPC) {
-        probe_stop(asking->call);
-        end_asking(asking, false);
+    request->probe = NULL;
+    if (request->kind == LIFECYCLE_METHOD_GET) {
+        http_fetch_cancel(&request->fetch);
+    } else if (request->kind == LIFECYCLE_METHOD_GRPC) {
+        probe_stop(request->call);
+        finish_probe_request(request, false);
     } else {
-        close_asking(asking, ERR_CANCELED);
+        close_probe_connection(request, ERR_CANCELED);
     }
 }
 
-static void count_as_starting(struct supervised *it, bool is_starting)
+static void count_as_starting(struct supervised_instance *it, bool is_starting)
 {
     it->supervisor->starting += (uint32_t)is_starting - (uint32_t)it->is_starting;
     it->is_starting = is_starting;
 }
 
-void supervised_probes_cancel(struct supervised *it)
+void supervised_probes_cancel(struct supervised_instance *it)
 {
-    cancel_instances_probe(&it->probes[LIFECYCLE_READY]);
-    cancel_instances_probe(&it->probes[LIFECYCLE_LIVE]);
+    cancel_probe(&it->probes[LIFECYCLE_READY]);
+    cancel_probe(&it->probes[LIFECYCLE_LIVE]);
     count_as_starting(it, false);
 }
 
-void supervised_probes_look(struct supervised *it)
+void supervised_check_passive_ready(struct supervised_instance *it)
 {
-    if (it->life.manifest == NULL || it->life.process != LIFECYCLE_RUNNING || it->life.was_ready) {
+    if (it->lifecycle.manifest == NULL || it->lifecycle.process != LIFECYCLE_RUNNING ||
+        it->lifecycle.was_ready) {
         return;
     }
-    const enum lifecycle_probe_method kind = lifecycle_probe_method(&it->life, LIFECYCLE_READY);
+    const enum lifecycle_probe_method kind =
+        lifecycle_probe_method(&it->lifecycle, LIFECYCLE_READY);
     if (kind == LIFECYCLE_METHOD_NONE ||
         (kind == LIFECYCLE_METHOD_NOTIFY && shim_status(it->shim)->ready)) {
-        lifecycle_record_probe(&it->life, LIFECYCLE_READY, true);
+        lifecycle_record_probe(&it->lifecycle, LIFECYCLE_READY, true);
     }
 }
 
-void supervised_probes_tend(struct supervised *it)
+void supervised_probes_schedule(struct supervised_instance *it)
 {
-    const clk_ns now = supervised_now(it);
-    count_as_starting(it, it->life.process == LIFECYCLE_RUNNING && !it->life.was_ready);
+    const clk_ns now = supervised_loop_time(it);
+    count_as_starting(it, it->lifecycle.process == LIFECYCLE_RUNNING && !it->lifecycle.was_ready);
     const clk_ns least = it->is_starting ? it->supervisor->starting * PAUSE_PER_START : 0;
     for (enum lifecycle_probe_kind which = 0; which < LIFECYCLE_PROBES; which++) {
         struct supervised_probe *probe = &it->probes[which];
-        const clk_ns pause = lifecycle_probe_interval(&it->life, which, now);
+        const clk_ns pause = lifecycle_probe_interval(&it->lifecycle, which, now);
         if (pause == CLK_NEVER) {
-            cancel_instances_probe(probe);
-        } else if (!probe->is_asked && !loop_timer_is_set(&probe->timer)) {
+            cancel_probe(probe);
+        } else if (!probe->is_pending && !loop_timer_is_set(&probe->timer)) {
             loop_timer_set(it->supervisor->controller.loop, &probe->timer,
                            now + (pause > least ? pause : least), on_probe_due);
         }

@@ -11,180 +11,184 @@
 
 #include <stdio.h>
 
-#define CHECK_NAME   BYTES_LITERAL("fleet")
-#define CHECK_PREFIX BYTES_LITERAL("fleet:")
-#define NOTES_PREFIX "process "
-#define BEAT_EVERY   CLK_S(1)
+#define CHECK_NAME         BYTES_LITERAL("fleet")
+#define CHECK_PREFIX       BYTES_LITERAL("fleet:")
+#define NOTES_PREFIX       "process "
+#define HEARTBEAT_INTERVAL CLK_S(1)
 /* interval between registry writes that keep failing or being undone */
 #define WRITE_PAUSE CLK_MS(100)
 
 enum {
     /* starts when the other nodes consider this node dead, that is, after SOFT_SILENCE */
-    LISTING_TTL_MS = 3000,
-    LISTING_REAP_MS = 60000,
-    LISTING_BYTES_MAX = 2 * SHAPE_BYTES_MAX
+    REGISTRATION_TTL_MS = 3000,
+    REGISTRATION_REAP_MS = 60000,
+    REGISTRATION_BYTES_MAX = 2 * SHAPE_BYTES_MAX
 };
 
 /* ---- heartbeats ------------------------------------------------------------------------------ */
 
-static struct registry_check check_of_instance(const struct supervised *it,
-                                               uint8_t id[REGISTRY_CHECK_ID_MAX])
+static struct registry_check build_ttl_check(const struct supervised_instance *it,
+                                             uint8_t id[REGISTRY_CHECK_ID_MAX])
 {
-    return (struct registry_check){
-        .node = node_config(it->supervisor->controller.node)->id,
-        .id = registry_named_id(CHECK_NAME, it->id, id),
-        .name = BYTES_LITERAL("Node heartbeat"),
-        .type = REGISTRY_CHECK_TTL,
-        .instance_id = it->id,
-        .status = REGISTRY_PASSING,
-        .def = {.ttl_ms = LISTING_TTL_MS, .deregister_critical_after_ms = LISTING_REAP_MS},
-        .epoch = it->epoch};
+    return (struct registry_check){.node = node_config(it->supervisor->controller.node)->id,
+                                   .id = registry_named_id(CHECK_NAME, it->id, id),
+                                   .name = BYTES_LITERAL("Node heartbeat"),
+                                   .type = REGISTRY_CHECK_TTL,
+                                   .instance_id = it->id,
+                                   .status = REGISTRY_PASSING,
+                                   .def = {.ttl_ms = REGISTRATION_TTL_MS,
+                                           .deregister_critical_after_ms = REGISTRATION_REAP_MS},
+                                   .epoch = it->epoch};
 }
 
-static void beat_for_instance(const struct supervised *it)
+static void send_instance_heartbeat(const struct supervised_instance *it)
 {
     uint8_t id[REGISTRY_CHECK_ID_MAX];
-    const struct registry_check check = check_of_instance(it, id);
+    const struct registry_check check = build_ttl_check(it, id);
     enum err err = discovery_judge(it->supervisor->controller.node, &check);
     (void)err; /* a lost heartbeat is harmless: the TTL covers three heartbeat intervals */
 }
 
-static void on_listings_beat(struct loop_timer *timer)
+static void on_heartbeat_due(struct loop_timer *timer)
 {
-    struct supervisor *s = CONTAINER_OF(timer, struct supervisor, beat);
-    LIST_FOREACH (link, &s->listed) {
-        beat_for_instance(CONTAINER_OF(link, struct supervised, listed));
+    struct supervisor *s = CONTAINER_OF(timer, struct supervisor, heartbeat_timer);
+    LIST_FOREACH (link, &s->registered) {
+        send_instance_heartbeat(CONTAINER_OF(link, struct supervised_instance, registered));
     }
-    if (!list_empty(&s->listed)) {
-        loop_timer_after(s->controller.loop, timer, BEAT_EVERY, on_listings_beat);
+    if (!list_empty(&s->registered)) {
+        loop_timer_after(s->controller.loop, timer, HEARTBEAT_INTERVAL, on_heartbeat_due);
     }
 }
 
 /* ---- reading the catalog --------------------------------------------------------------------- */
 
 /* Parses a decimal number from a registry entry. Returns 0 if `text` is not a number. */
-static uint32_t listed_number(struct bytes text)
+static uint32_t parse_number_or_zero(struct bytes text)
 {
     uint64_t number = 0;
     return text_parse_u64(text, &number) == ERR_OK ? (uint32_t)number : 0;
 }
 
-static void take_listing(struct supervised *it, const struct registry_instance *instance,
-                         const struct registry_check *check)
+static void record_registration(struct supervised_instance *it,
+                                const struct registry_instance *instance,
+                                const struct registry_check *check)
 {
     struct supervisor *s = it->supervisor;
     const struct bytes prefix = BYTES_LITERAL(NOTES_PREFIX);
     struct registry_pair pair;
     it->epoch = check->epoch;
-    it->entry = (struct supervised_entry){.port = instance->port};
-    if (bytes_has_prefix(check->notes, prefix) && bytes_eq_str(instance->address, s->reached)) {
-        it->entry.pid = listed_number(bytes_from(check->notes, prefix.len));
+    it->registration = (struct supervised_registration){.port = instance->port};
+    if (bytes_has_prefix(check->notes, prefix) &&
+        bytes_eq_str(instance->address, s->advertised_host)) {
+        it->registration.pid = parse_number_or_zero(bytes_from(check->notes, prefix.len));
     }
     for (struct registry_list meta = instance->meta; registry_pair_next(&meta, &pair);) {
         if (bytes_eq(pair.key, DEPLOYMENT_META_RELEASE)) {
-            it->entry.release = listed_number(pair.value);
+            it->registration.release = parse_number_or_zero(pair.value);
         }
     }
-    list_push_back(&s->listed, &it->listed);
-    if (check->status != REGISTRY_PASSING && it->life.is_ready) {
-        beat_for_instance(it);
+    list_push_back(&s->registered, &it->registered);
+    if (check->status != REGISTRY_PASSING && it->lifecycle.is_ready) {
+        send_instance_heartbeat(it);
     }
-    loop_timer_ensure(s->controller.loop, &s->beat, BEAT_EVERY, on_listings_beat);
+    loop_timer_ensure(s->controller.loop, &s->heartbeat_timer, HEARTBEAT_INTERVAL,
+                      on_heartbeat_due);
 }
 
-static enum err read_listing(void *context, struct table_txn *txn)
+static enum err read_registration(void *context, struct table_txn *txn)
 {
-    struct supervised *it = context;
+    struct supervised_instance *it = context;
     uint8_t id[REGISTRY_CHECK_ID_MAX];
-    struct registry_check check = check_of_instance(it, id);
+    struct registry_check check = build_ttl_check(it, id);
     struct registry_instance instance;
     enum err err = registry_instance_on(txn, check.node, it->id, &instance);
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    list_remove(&it->listed);
-    supervised_touch(it);
+    list_remove(&it->registered);
+    supervised_schedule(it);
     if (err == ERR_OK && instance.origin == REGISTRY_ORIGIN_FLEET) {
         err = registry_check_get(txn, check.node, check.id, &check);
-        take_listing(it, &instance, &check);
+        record_registration(it, &instance, &check);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-struct listing_look {
+struct registry_scan {
     struct supervisor *supervisor;
     struct table_txn *txn;
 };
 
 /* Handles a registry entry of a deployed instance that the supervisor does not know. Creates an
  * instance record without a shim, whose next step removes the entry. */
-static enum err find_stray_listing(void *context, const struct registry_instance *instance,
-                                   enum registry_status status)
+static enum err adopt_stray_registration(void *context, const struct registry_instance *instance,
+                                         enum registry_status status)
 {
     (void)status;
-    const struct listing_look *look = context;
+    const struct registry_scan *scan = context;
     struct supervised_key key;
     if (instance->origin != REGISTRY_ORIGIN_FLEET || !supervised_key_parse(instance->id, &key) ||
-        supervised_find(look->supervisor, &key) != NULL) {
+        supervised_find(scan->supervisor, &key) != NULL) {
         return ERR_OK;
     }
-    supervisor_rows_look(look->supervisor, &key);
-    return read_listing(supervised_add(look->supervisor, &key), look->txn);
+    supervisor_reread_rows(scan->supervisor, &key);
+    return read_registration(supervised_add(scan->supervisor, &key), scan->txn);
 }
 
-static enum err read_changed_listing(struct listing_look *look, const struct supervised_key *key)
+static enum err read_changed_registration(struct registry_scan *scan,
+                                          const struct supervised_key *key)
 {
     char text[FLEET_ID_MAX];
     struct registry_instance instance;
-    struct supervised *it = supervised_find(look->supervisor, key);
+    struct supervised_instance *it = supervised_find(scan->supervisor, key);
     if (it != NULL) {
-        return read_listing(it, look->txn);
+        return read_registration(it, scan->txn);
     }
     const struct bytes id = fleet_instance_id(bytes_of_str(key->name), key->number, text);
     enum err err = registry_instance_on(
-        look->txn, node_config(look->supervisor->controller.node)->id, id, &instance);
+        scan->txn, node_config(scan->supervisor->controller.node)->id, id, &instance);
     if (err == ERR_OK) {
-        err = find_stray_listing(look, &instance, REGISTRY_PASSING);
+        err = adopt_stray_registration(scan, &instance, REGISTRY_PASSING);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err read_changed_listings(void *context, struct table_txn *txn)
+static enum err read_changed_registrations(void *context, struct table_txn *txn)
 {
     struct supervisor *s = context;
-    struct listing_look look = {s, txn};
+    struct registry_scan scan = {s, txn};
     if (s->catalog.all) {
         MAP_FOREACH (node, &s->instances) {
-            struct supervised *it = CONTAINER_OF(node, struct supervised, by_key);
-            TRY(read_listing(it, txn));
+            struct supervised_instance *it = CONTAINER_OF(node, struct supervised_instance, by_key);
+            TRY(read_registration(it, txn));
         }
-        return registry_node_instances(txn, node_config(s->controller.node)->id, find_stray_listing,
-                                       &look);
+        return registry_node_instances(txn, node_config(s->controller.node)->id,
+                                       adopt_stray_registration, &scan);
     }
     struct supervised_key key;
     for (size_t at = 0; at < s->catalog.list.len; at += sizeof(key)) {
         memcpy(&key, s->catalog.list.data + at, sizeof(key));
-        TRY(read_changed_listing(&look, &key));
+        TRY(read_changed_registration(&scan, &key));
     }
     return ERR_OK;
 }
 
-static void on_listings_due(struct loop_timer *timer)
+static void on_registry_read_due(struct loop_timer *timer)
 {
     struct supervisor *s = CONTAINER_OF(timer, struct supervisor, catalog.timer);
-    if (node_peek(s->controller.edge, CATALOG_GROUP, read_changed_listings, s) == ERR_OK) {
-        supervisor_keys_done(s, &s->catalog);
+    if (node_peek(s->controller.edge, CATALOG_GROUP, read_changed_registrations, s) == ERR_OK) {
+        changed_keys_clear(s, &s->catalog);
     } else {
-        loop_timer_after(s->controller.loop, timer, WRITE_PAUSE, on_listings_due);
+        loop_timer_after(s->controller.loop, timer, WRITE_PAUSE, on_registry_read_due);
     }
 }
 
-void supervisor_listing_look(struct supervisor *s)
+void supervisor_reread_registry(struct supervisor *s)
 {
     if (s->shims != NULL) {
-        supervisor_keys_add(s, &s->catalog, NULL, on_listings_due);
+        changed_keys_add(s, &s->catalog, NULL, on_registry_read_due);
     }
 }
 
-void supervisor_listing_changed(struct controller *controller, const struct apply_change *change)
+void supervisor_on_registry_change(struct controller *controller, const struct apply_change *change)
 {
     struct supervisor *s = CONTAINER_OF(controller, struct supervisor, controller);
     struct supervised_key key;
@@ -193,22 +197,22 @@ void supervisor_listing_changed(struct controller *controller, const struct appl
     if (s->shims != NULL && registry_check_key_parse(change->key, &node, &id) &&
         node == node_config(controller->node)->id && bytes_has_prefix(id, CHECK_PREFIX) &&
         supervised_key_parse(bytes_from(id, CHECK_PREFIX.len), &key)) {
-        supervisor_keys_add(s, &s->catalog, &key, on_listings_due);
+        changed_keys_add(s, &s->catalog, &key, on_registry_read_due);
     }
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static enum err encode_listing(const struct supervised *it, struct buf *to)
+static enum err encode_registration(const struct supervised_instance *it, struct buf *to)
 {
     uint8_t id[REGISTRY_CHECK_ID_MAX];
     char number[TEXT_U64_MAX];
     char notes[sizeof(NOTES_PREFIX) + TEXT_U64_MAX];
-    struct registry_check check = check_of_instance(it, id);
+    struct registry_check check = build_ttl_check(it, id);
     struct registry_instance instance = {.service = bytes_of_str(it->key.name),
                                          .id = it->id,
                                          .node = check.node,
-                                         .address = bytes_of_str(it->supervisor->reached),
+                                         .address = bytes_of_str(it->supervisor->advertised_host),
                                          .port = it->ports[0].number,
                                          .weight_passing = 1,
                                          .weight_warning = 1,
@@ -219,8 +223,8 @@ static enum err encode_listing(const struct supervised *it, struct buf *to)
                                           text_u64(it->memo.release, number)};
     struct buf tags;
     struct buf meta;
-    buf_init(&tags, LISTING_BYTES_MAX);
-    buf_init(&meta, LISTING_BYTES_MAX);
+    buf_init(&tags, REGISTRATION_BYTES_MAX);
+    buf_init(&meta, REGISTRATION_BYTES_MAX);
     (void)snprintf(notes, sizeof(notes), NOTES_PREFIX "%u", shim_status(it->shim)->pid);
     check.notes = bytes_of_str(notes);
     enum err err = registry_pair_add(&instance.meta, &release, &meta);
@@ -254,42 +258,44 @@ static enum err encode_listing(const struct supervised *it, struct buf *to)
 
 /* Called when a registry write has finished. Reads the actual outcome from the catalog, regardless
  * of the write's result. */
-static void on_listing_written(struct discovery_write *write, enum err err,
-                               const struct node_result *result)
+static void on_registration_written(struct discovery_write *write, enum err err,
+                                    const struct node_result *result)
 {
-    struct supervised *it = CONTAINER_OF(write, struct supervised, write);
+    struct supervised_instance *it = CONTAINER_OF(write, struct supervised_instance, write);
     (void)result;
     it->is_writing = false;
-    err = node_peek(it->supervisor->controller.edge, CATALOG_GROUP, read_listing, it);
+    err = node_peek(it->supervisor->controller.edge, CATALOG_GROUP, read_registration, it);
     if (err != ERR_OK) {
-        supervisor_listing_look(it->supervisor);
+        supervisor_reread_registry(it->supervisor);
     }
 }
 
-static bool is_listed_as_it_is(const struct supervised *it)
+static bool is_registration_current(const struct supervised_instance *it)
 {
-    return list_linked(&it->listed) && it->shim != NULL && it->entry.release == it->memo.release &&
-           it->entry.pid == shim_status(it->shim)->pid && it->entry.port == it->ports[0].number;
+    return list_linked(&it->registered) && it->shim != NULL &&
+           it->registration.release == it->memo.release &&
+           it->registration.pid == shim_status(it->shim)->pid &&
+           it->registration.port == it->ports[0].number;
 }
 
-void supervised_list(struct supervised *it, bool is_listed)
+void supervised_sync_registration(struct supervised_instance *it, bool is_listed)
 {
-    const struct node_call call = {.principal = SUPERVISOR_WHO};
-    const bool may_register = it->life.is_ready && it->life.manifest != NULL;
-    if (it->is_writing ||
-        (is_listed ? !may_register || is_listed_as_it_is(it) : !list_linked(&it->listed))) {
+    const struct node_call call = {.principal = SUPERVISOR_PRINCIPAL};
+    const bool may_register = it->lifecycle.is_ready && it->lifecycle.manifest != NULL;
+    if (it->is_writing || (is_listed ? !may_register || is_registration_current(it)
+                                     : !list_linked(&it->registered))) {
         return;
     }
-    const clk_ns paced = supervised_pace_next(&it->writes, WRITE_PAUSE);
-    if (supervised_now(it) < paced) {
-        supervised_wake(it, paced);
+    const clk_ns paced = rate_limiter_next_at(&it->writes, WRITE_PAUSE);
+    if (supervised_loop_time(it) < paced) {
+        supervised_schedule_at(it, paced);
         return;
     }
-    supervised_pace_spend(&it->writes, WRITE_PAUSE, supervised_now(it));
+    rate_limiter_consume(&it->writes, WRITE_PAUSE, supervised_loop_time(it));
     struct buf body;
-    buf_init(&body, LISTING_BYTES_MAX);
-    it->write.done = on_listing_written;
-    enum err err = is_listed ? encode_listing(it, &body)
+    buf_init(&body, REGISTRATION_BYTES_MAX);
+    it->write.done = on_registration_written;
+    enum err err = is_listed ? encode_registration(it, &body)
                              : registry_deregister_here_encode(
                                    node_config(it->supervisor->controller.node)->id, it->id, &body);
     if (err == ERR_OK) {
@@ -301,11 +307,12 @@ void supervised_list(struct supervised *it, bool is_listed)
     buf_done(&body);
     it->is_writing = err == ERR_OK;
     if (err != ERR_OK) {
-        supervised_wake(it, supervised_now(it) + WRITE_PAUSE);
+        supervised_schedule_at(it, supervised_loop_time(it) + WRITE_PAUSE);
     }
 }
 
-bool supervised_is_routed(const struct supervised *it)
+bool supervised_is_routed(const struct supervised_instance *it)
 {
-    return it->state == FLEET_READY && it->life.desired == FLEET_SERVING && is_listed_as_it_is(it);
+    return it->state == FLEET_READY && it->lifecycle.desired == FLEET_SERVING &&
+           is_registration_current(it);
 }

@@ -22,7 +22,7 @@
 
 #define CHECK_EVERY CLK_S(1)
 #define CHECK_SOON  CLK_MS(200) /* polling interval while waiting for the monitor's response */
-#define ASK_EVERY   CLK_S(3)
+#define QUERY_EVERY CLK_S(3)
 /* time without a leader before checking; gateways route to an unreachable node's instances for this
  * long */
 #define LEADERLESS_TIME CLK_S(5)
@@ -69,7 +69,7 @@ static int spawn_monitor(const struct node_cfg *cfg, int socket, pid_t *ret_pid)
 
 static void start_monitor(struct supervisor *s)
 {
-    struct supervisor_removal *removal = &s->removal;
+    struct supervisor_removal_check *removal = &s->removal;
     int pair[2];
     int cause = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0 ? errno : 0;
     if (cause == 0) {
@@ -90,7 +90,7 @@ static void start_monitor(struct supervisor *s)
     removal->start_error = cause;
 }
 
-static enum monitor_verdict hear_monitor(struct supervisor_removal *removal)
+static enum monitor_verdict receive_monitor_verdict(struct supervisor_removal_check *removal)
 {
     uint8_t verdict = MONITOR_UNKNOWN;
     const ssize_t got =
@@ -98,7 +98,7 @@ static enum monitor_verdict hear_monitor(struct supervisor_removal *removal)
     if (got < 0 && errno == EAGAIN) {
         return MONITOR_UNKNOWN;
     }
-    removal->is_asking = false;
+    removal->is_querying = false;
     if (got <= 0) {
         (void)close(removal->socket);
         /* returns quickly: the monitor has already closed its descriptors */
@@ -108,7 +108,7 @@ static enum monitor_verdict hear_monitor(struct supervisor_removal *removal)
     return (enum monitor_verdict)verdict;
 }
 
-static enum err check_own_row(void *context, struct table_txn *txn)
+static enum err check_own_membership(void *context, struct table_txn *txn)
 {
     const struct supervisor *s = context;
     struct member member;
@@ -116,7 +116,7 @@ static enum err check_own_row(void *context, struct table_txn *txn)
     return member.state == MEMBER_LEFT ? ERR_DENIED : ERR_OK;
 }
 
-static bool knows_a_leader(const struct supervisor *s)
+static bool has_known_leader(const struct supervisor *s)
 {
     struct node_status *status = mem_alloc(sizeof(*status));
     node_status_get(s->controller.edge, status);
@@ -125,7 +125,7 @@ static bool knows_a_leader(const struct supervisor *s)
     return knows;
 }
 
-static void set_removed(struct supervisor *s, bool is_removed)
+static void set_node_removed(struct supervisor *s, bool is_removed)
 {
     if (is_removed == s->removal.is_removed) {
         return;
@@ -136,41 +136,42 @@ static void set_removed(struct supervisor *s, bool is_removed)
     } else {
         /* the local rows count as stale until a quorum confirms them */
         s->trust = LIFECYCLE_UNCONFIRMED;
-        supervisor_rows_confirm(s);
+        supervisor_request_quorum_read(s);
     }
-    supervisor_rows_look(s, NULL);
+    supervisor_reread_rows(s, NULL);
 }
 
-static void check_removal(struct loop_timer *timer)
+static void check_node_removal(struct loop_timer *timer)
 {
     struct supervisor *s = CONTAINER_OF(timer, struct supervisor, removal.timer);
-    struct supervisor_removal *removal = &s->removal;
+    struct supervisor_removal_check *removal = &s->removal;
     const clk_ns now = loop_now(s->controller.loop);
-    const enum monitor_verdict verdict = hear_monitor(removal);
+    const enum monitor_verdict verdict = receive_monitor_verdict(removal);
     if (removal->needs_monitor && removal->monitor == 0) {
         start_monitor(s);
     }
-    if (knows_a_leader(s)) {
-        removal->ask_at = now + LEADERLESS_TIME;
-        set_removed(s, false);
+    if (has_known_leader(s)) {
+        removal->query_at = now + LEADERLESS_TIME;
+        set_node_removed(s, false);
     } else if (verdict == MONITOR_REMOVED) {
-        set_removed(s, true);
-    } else if (!removal->is_removed && !removal->is_asking && now >= removal->ask_at) {
-        removal->ask_at = now + ASK_EVERY;
-        removal->is_asking = removal->monitor != 0 &&
-                             send(removal->socket, "?", 1, MSG_DONTWAIT | MSG_NOSIGNAL) == 1;
-        set_removed(s, node_peek(s->controller.edge, 0, check_own_row, s) == ERR_DENIED);
+        set_node_removed(s, true);
+    } else if (!removal->is_removed && !removal->is_querying && now >= removal->query_at) {
+        removal->query_at = now + QUERY_EVERY;
+        removal->is_querying = removal->monitor != 0 &&
+                               send(removal->socket, "?", 1, MSG_DONTWAIT | MSG_NOSIGNAL) == 1;
+        set_node_removed(s,
+                         node_peek(s->controller.edge, 0, check_own_membership, s) == ERR_DENIED);
     }
     if (s->instances.count > 0 || removal->is_removed) {
         loop_timer_set(s->controller.loop, timer,
-                       now + (removal->is_asking ? CHECK_SOON : CHECK_EVERY), check_removal);
+                       now + (removal->is_querying ? CHECK_SOON : CHECK_EVERY), check_node_removal);
     }
 }
 
 void supervisor_removal_watch(struct supervisor *s)
 {
-    struct supervisor_removal *removal = &s->removal;
-    loop_timer_ensure(s->controller.loop, &removal->timer, CHECK_EVERY, check_removal);
+    struct supervisor_removal_check *removal = &s->removal;
+    loop_timer_ensure(s->controller.loop, &removal->timer, CHECK_EVERY, check_node_removal);
 }
 
 void supervisor_removal_start_monitor(struct supervisor *s)

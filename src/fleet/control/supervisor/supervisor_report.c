@@ -26,14 +26,15 @@ enum {
 
 /* ---- one report ------------------------------------------------------------------------------ */
 
-static void report_shims_status(const struct supervised *it, struct fleet_report *report)
+static void add_shim_status_to_report(const struct supervised_instance *it,
+                                      struct fleet_report *report)
 {
     static const enum fleet_exit_cause causes[] = {
         [SHIM_EXITED] = FLEET_EXITED,       [SHIM_SIGNALED] = FLEET_SIGNALED,
         [SHIM_TIMED_OUT] = FLEET_TIMED_OUT, [SHIM_OUT_OF_MEMORY] = FLEET_OUT_OF_MEMORY,
         [SHIM_NOT_ALIVE] = FLEET_NOT_ALIVE, [SHIM_LEASE_OVER] = FLEET_LEASE_OVER};
     const struct shim_status *status = shim_status(it->shim);
-    const bool was_stopped = it->life.is_stopped && !it->life.runs_once;
+    const bool was_stopped = it->lifecycle.is_stopped && !it->lifecycle.runs_once;
     const bool by_probe = status->cause == SHIM_NOT_ALIVE || status->cause == SHIM_TIMED_OUT;
     report->pid = status->pid;
     report->restarts += status->restarts;
@@ -49,8 +50,8 @@ static void report_shims_status(const struct supervised *it, struct fleet_report
     }
 }
 
-static struct fleet_row report_of_instance(const struct supervised *it,
-                                           char address[REPORT_ADDRESS_MAX])
+static struct fleet_row build_instance_report(const struct supervised_instance *it,
+                                              char address[REPORT_ADDRESS_MAX])
 {
     struct fleet_row row = {.kind = FLEET_REPORT,
                             .name = bytes_of_str(it->key.name),
@@ -62,21 +63,22 @@ static struct fleet_row report_of_instance(const struct supervised *it,
                                        .cause = it->memo.was_lost ? FLEET_LOST : it->cause,
                                        .text = bytes_of_str(it->text != NULL ? it->text : "")}};
     if (it->ports[0].number != 0) {
-        const char *host = it->supervisor->reached;
+        const char *host = it->supervisor->advertised_host;
         const bool is_v6 = strchr(host, ':') != NULL && host[0] != '[';
         (void)snprintf(address, REPORT_ADDRESS_MAX, "%s%s%s:%u", is_v6 ? "[" : "", host,
                        is_v6 ? "]" : "", it->ports[0].number);
         row.report.address = bytes_of_str(address);
     }
     if (it->shim != NULL) {
-        report_shims_status(it, &row.report);
-    } else if (it->told_restarts > row.report.restarts) {
-        row.report.restarts = it->told_restarts;
+        add_shim_status_to_report(it, &row.report);
+    } else if (it->reported_restarts > row.report.restarts) {
+        row.report.restarts = it->reported_restarts;
     }
     return row;
 }
 
-static uint64_t hash_of_report(const struct supervised *it, const struct fleet_report *report)
+static uint64_t hash_of_report(const struct supervised_instance *it,
+                               const struct fleet_report *report)
 {
     struct fleet_row row = {
         .kind = FLEET_REPORT, .name = bytes_of_str(it->key.name), .report = *report};
@@ -89,25 +91,27 @@ static uint64_t hash_of_report(const struct supervised *it, const struct fleet_r
     return hash;
 }
 
-void supervised_told(struct supervised *it, const struct fleet_report *report)
+void supervised_set_stored_report(struct supervised_instance *it, const struct fleet_report *report)
 {
-    it->told = report != NULL ? hash_of_report(it, report) : 0;
-    it->told_pid = report != NULL ? report->pid : 0;
-    it->told_restarts = report != NULL ? report->restarts : 0;
-    it->told_state = report != NULL ? (enum fleet_instance_state)report->state : FLEET_FETCHING;
+    it->reported_hash = report != NULL ? hash_of_report(it, report) : 0;
+    it->reported_pid = report != NULL ? report->pid : 0;
+    it->reported_restarts = report != NULL ? report->restarts : 0;
+    it->reported_state = report != NULL ? (enum fleet_instance_state)report->state : FLEET_FETCHING;
 }
 
 /* True if `report` should be proposed. False if the fleet table already has it, or if it is too
  * early to report. In particular the rows must be confirmed first: a report based on stale rows
  * could erase the record that a one-shot instance has started. */
-static bool has_news(const struct supervised *it, const struct fleet_report *report)
+static bool should_propose_report(const struct supervised_instance *it,
+                                  const struct fleet_report *report)
 {
-    return it->life.freshness == LIFECYCLE_CONFIRMED && !it->life.is_end_recorded &&
-           !it->is_writing && it->life.process != LIFECYCLE_FOUND && !list_linked(&it->due) &&
-           hash_of_report(it, report) != it->told;
+    return it->lifecycle.freshness == LIFECYCLE_CONFIRMED && !it->lifecycle.is_end_recorded &&
+           !it->is_writing && it->lifecycle.process != LIFECYCLE_FOUND && !list_linked(&it->due) &&
+           hash_of_report(it, report) != it->reported_hash;
 }
 
-static void log_instances_change(struct supervised *it, const struct fleet_report *report)
+static void log_instance_state_change(struct supervised_instance *it,
+                                      const struct fleet_report *report)
 {
     const bool fails = report->state == FLEET_UNREADY || report->state == FLEET_BACKING_OFF ||
                        report->state == FLEET_GIVEN_UP;
@@ -129,9 +133,9 @@ static void log_instances_change(struct supervised *it, const struct fleet_repor
 
 static void propose_reports(struct loop_timer *timer);
 
-static void plan_reports(struct supervisor *s, clk_ns at)
+static void schedule_reports(struct supervisor *s, clk_ns at)
 {
-    const clk_ns paced = supervised_pace_next(&s->pace, NODE_PACE);
+    const clk_ns paced = rate_limiter_next_at(&s->pace, NODE_PACE);
     if (!s->is_reporting && !list_empty(&s->unreported) && !loop_timer_is_set(&s->report_timer)) {
         loop_timer_set(s->controller.loop, &s->report_timer, at > paced ? at : paced,
                        propose_reports);
@@ -140,27 +144,27 @@ static void plan_reports(struct supervisor *s, clk_ns at)
 
 /* Called when a report proposal has finished. Reads the actual outcome from the fleet table, and
  * queues the reports again if the proposal failed. */
-static void on_reported(struct node_proposal *proposal, enum err err,
-                        const struct node_result *result)
+static void on_reports_applied(struct node_proposal *proposal, enum err err,
+                               const struct node_result *result)
 {
     struct supervisor *s = CONTAINER_OF(proposal, struct supervisor, report);
     const bool is_taken = err == ERR_OK && result->verdict.err == ERR_OK;
     s->is_reporting = false;
     for (struct list *link; (link = list_pop_front(&s->reporting)) != NULL;) {
-        struct supervised *it = CONTAINER_OF(link, struct supervised, unreported);
-        supervisor_rows_look(s, &it->key);
+        struct supervised_instance *it = CONTAINER_OF(link, struct supervised_instance, unreported);
+        supervisor_reread_rows(s, &it->key);
         if (!is_taken) {
             list_push_back(&s->unreported, link);
         }
     }
-    plan_reports(s, is_taken ? 0 : loop_now(s->controller.loop) + SUPERVISOR_AGAIN / 4);
+    schedule_reports(s, is_taken ? 0 : loop_now(s->controller.loop) + SUPERVISOR_RETRY_DELAY / 4);
 }
 
-static void add_instances_report(struct supervised *it, struct buf *body)
+static void add_instance_report(struct supervised_instance *it, struct buf *body)
 {
     char address[REPORT_ADDRESS_MAX];
-    const struct fleet_row row = report_of_instance(it, address);
-    if (has_news(it, &row.report)) {
+    const struct fleet_row row = build_instance_report(it, address);
+    if (should_propose_report(it, &row.report)) {
         CHECK_OK(fleet_append_row(&row, body));
         list_push_back(&it->supervisor->reporting, &it->unreported);
     }
@@ -169,49 +173,49 @@ static void add_instances_report(struct supervised *it, struct buf *body)
 static void propose_reports(struct loop_timer *timer)
 {
     struct supervisor *s = CONTAINER_OF(timer, struct supervisor, report_timer);
-    const struct node_call call = {.principal = SUPERVISOR_WHO};
+    const struct node_call call = {.principal = SUPERVISOR_PRINCIPAL};
     struct buf body;
     buf_init(&body, REPORT_BYTES_MAX + ROW_BYTES_MAX);
     enum err err = fleet_report_begin(&body);
     CHECK(err == ERR_OK);
     struct list *link = NULL;
     while (body.len < REPORT_BYTES_MAX && (link = list_pop_front(&s->unreported)) != NULL) {
-        add_instances_report(CONTAINER_OF(link, struct supervised, unreported), &body);
+        add_instance_report(CONTAINER_OF(link, struct supervised_instance, unreported), &body);
     }
     if (!list_empty(&s->reporting)) {
-        supervised_pace_spend(&s->pace, NODE_PACE, loop_now(s->controller.loop));
+        rate_limiter_consume(&s->pace, NODE_PACE, loop_now(s->controller.loop));
         s->is_reporting = true;
-        s->report.done = on_reported;
+        s->report.done = on_reports_applied;
         err =
             node_propose(s->controller.edge, &call, FLEET_CMD_REPORT, buf_bytes(&body), &s->report);
     }
     if (err != ERR_OK) {
-        on_reported(&s->report, err, NULL);
+        on_reports_applied(&s->report, err, NULL);
     }
     buf_done(&body);
 }
 
-void supervised_report(struct supervised *it)
+void supervised_queue_report(struct supervised_instance *it)
 {
     char address[REPORT_ADDRESS_MAX];
-    const struct fleet_row row = report_of_instance(it, address);
-    const clk_ns paced = supervised_pace_next(&it->pace, INSTANCE_PACE);
-    if (list_linked(&it->unreported) || !has_news(it, &row.report)) {
+    const struct fleet_row row = build_instance_report(it, address);
+    const clk_ns paced = rate_limiter_next_at(&it->pace, INSTANCE_PACE);
+    if (list_linked(&it->unreported) || !should_propose_report(it, &row.report)) {
         return;
     }
-    if (supervised_now(it) < paced && !fleet_state_is_final(it->state)) {
-        supervised_wake(it, paced);
+    if (supervised_loop_time(it) < paced && !fleet_state_is_final(it->state)) {
+        supervised_schedule_at(it, paced);
         return;
     }
-    log_instances_change(it, &row.report);
-    supervised_pace_spend(&it->pace, INSTANCE_PACE, supervised_now(it));
+    log_instance_state_change(it, &row.report);
+    rate_limiter_consume(&it->pace, INSTANCE_PACE, supervised_loop_time(it));
     list_push_back(&it->supervisor->unreported, &it->unreported);
-    plan_reports(it->supervisor, 0);
+    schedule_reports(it->supervisor, 0);
 }
 
 /* ---- the node's resource offer --------------------------------------------------------------- */
 
-static void encode_own_offer(const struct supervisor *s, struct buf *to)
+static void encode_resource_offer(const struct supervisor *s, struct buf *to)
 {
     const struct node_cfg *cfg = node_config(s->controller.node);
     const uint32_t ports = (uint32_t)(s->cfg.port_last - s->cfg.port_first) + 1;
@@ -225,11 +229,12 @@ static void encode_own_offer(const struct supervisor *s, struct buf *to)
     (void)snprintf(labels, sizeof(labels), "node=%s,arch=%s%s,%s", cfg->name,
                    machine.system.machine, s->cfg.labels, PLACE_CONTAINERS[s->containers].label);
     char warning[FLEET_TEXT_MAX];
-    const struct bytes lacks = s->shims != NULL ? shims_warning(s->shims) : BYTES_LITERAL("");
-    const char *gap = *s->beside.isolation_gap;
+    const struct bytes shim_warning =
+        s->shims != NULL ? shims_warning(s->shims) : BYTES_LITERAL("");
+    const char *gap = *s->deps.isolation_gap;
     const char *network = s->network->warning.text;
-    (void)snprintf(warning, sizeof(warning), "%.*s%s%s%s%s", BYTES_PRINT(lacks),
-                   lacks.len > 0 && network[0] != '\0' ? "; " : "", network,
+    (void)snprintf(warning, sizeof(warning), "%.*s%s%s%s%s", BYTES_PRINT(shim_warning),
+                   shim_warning.len > 0 && network[0] != '\0' ? "; " : "", network,
                    gap[0] != '\0' ? FLEET_NOT_ISOLATED : "", gap);
     const struct fleet_node offer = {
         .memory = s->cfg.memory != 0 ? s->cfg.memory : spare << 20,
@@ -242,15 +247,15 @@ static void encode_own_offer(const struct supervisor *s, struct buf *to)
     CHECK_OK(fleet_node_offer_encode(cfg->id, &offer, to));
 }
 
-struct offering {
+struct offer_comparison {
     struct supervisor *supervisor;
     struct buf body; /* the encoded offer; empty if nothing needs to be proposed */
 };
 
-static enum err compare_offers(void *context, struct table_txn *txn)
+static enum err encode_offer_if_changed(void *context, struct table_txn *txn)
 {
-    struct offering *offering = context;
-    const struct supervisor *s = offering->supervisor;
+    struct offer_comparison *comparison = context;
+    const struct supervisor *s = comparison->supervisor;
     const uint32_t node = node_config(s->controller.node)->id;
     uint64_t index = 0;
     struct fleet_row row;
@@ -262,7 +267,7 @@ static enum err compare_offers(void *context, struct table_txn *txn)
         uint32_t services = 0;
         err = fleet_count_services(txn, &services);
         if (err == ERR_OK && services > 0) {
-            encode_own_offer(s, &offering->body);
+            encode_resource_offer(s, &comparison->body);
         }
         return err;
     }
@@ -270,52 +275,52 @@ static enum err compare_offers(void *context, struct table_txn *txn)
     struct buf known;
     buf_init(&known, ROW_BYTES_MAX);
     row.node.draining = false;
-    encode_own_offer(s, &offering->body);
+    encode_resource_offer(s, &comparison->body);
     err = fleet_node_offer_encode(node, &row.node, &known);
-    if (bytes_eq(buf_bytes(&known), buf_bytes(&offering->body))) {
-        buf_clear(&offering->body);
+    if (bytes_eq(buf_bytes(&known), buf_bytes(&comparison->body))) {
+        buf_clear(&comparison->body);
     }
     buf_done(&known);
     return err;
 }
 
-static void on_offered(struct node_proposal *proposal, enum err err,
-                       const struct node_result *result)
+static void on_offer_applied(struct node_proposal *proposal, enum err err,
+                             const struct node_result *result)
 {
     (void)err;
     (void)result;
     struct supervisor *s = CONTAINER_OF(proposal, struct supervisor, offer);
     s->is_offering = false;
-    supervisor_offer_soon(s);
+    supervisor_schedule_offer(s);
 }
 
-static void propose_offer(struct loop_timer *timer)
+static void propose_resource_offer(struct loop_timer *timer)
 {
     struct supervisor *s = CONTAINER_OF(timer, struct supervisor, offer_timer);
-    const struct node_call call = {.principal = SUPERVISOR_WHO};
-    struct offering offering = {.supervisor = s};
-    supervisor_container_look(s);
-    *s->beside.isolation_gap = supervisor_isolation_gap(s);
-    buf_init(&offering.body, ROW_BYTES_MAX);
-    enum err err = node_peek(s->controller.edge, 0, compare_offers, &offering);
-    if (err == ERR_OK && offering.body.len > 0) {
-        s->offer.done = on_offered;
-        err = node_propose(s->controller.edge, &call, FLEET_CMD_OFFER, buf_bytes(&offering.body),
+    const struct node_call call = {.principal = SUPERVISOR_PRINCIPAL};
+    struct offer_comparison comparison = {.supervisor = s};
+    supervisor_check_runtime(s);
+    *s->deps.isolation_gap = supervisor_isolation_problem(s);
+    buf_init(&comparison.body, ROW_BYTES_MAX);
+    enum err err = node_peek(s->controller.edge, 0, encode_offer_if_changed, &comparison);
+    if (err == ERR_OK && comparison.body.len > 0) {
+        s->offer.done = on_offer_applied;
+        err = node_propose(s->controller.edge, &call, FLEET_CMD_OFFER, buf_bytes(&comparison.body),
                            &s->offer);
         s->is_offering = err == ERR_OK;
     }
-    if (err != ERR_OK || s->is_offering || supervisor_container_is_awaited(s)) {
-        s->offer_at =
-            loop_now(s->controller.loop) + (err == ERR_INCOMPLETE ? CLK_MS(1) : SUPERVISOR_AGAIN);
-        supervisor_offer_soon(s);
+    if (err != ERR_OK || s->is_offering || supervisor_is_runtime_awaited(s)) {
+        s->offer_at = loop_now(s->controller.loop) +
+                      (err == ERR_INCOMPLETE ? CLK_MS(1) : SUPERVISOR_RETRY_DELAY);
+        supervisor_schedule_offer(s);
     }
-    buf_done(&offering.body);
+    buf_done(&comparison.body);
 }
 
-void supervisor_offer_soon(struct supervisor *s)
+void supervisor_schedule_offer(struct supervisor *s)
 {
     if (!s->is_offering) {
-        loop_timer_set(s->controller.loop, &s->offer_timer, s->offer_at, propose_offer);
+        loop_timer_set(s->controller.loop, &s->offer_timer, s->offer_at, propose_resource_offer);
     }
 }
 

@@ -29,7 +29,8 @@ static void disconnect_router(struct supervisor_network *network)
 }
 
 /* Records the outcome of the current plan, and wakes the instances that wait for it. */
-static void settle_plan(struct supervisor_network *network, bool has_failed, const char *warning)
+static void record_plan_outcome(struct supervisor_network *network, bool has_failed,
+                                const char *warning)
 {
     struct supervisor *s = network->supervisor;
     network->is_sending = false;
@@ -37,20 +38,20 @@ static void settle_plan(struct supervisor_network *network, bool has_failed, con
     network->settled = network->planned;
     if (strcmp(warning, network->warning.text) != 0) {
         (void)err_note_set(&network->warning, ERR_OK, "%s", warning);
-        supervisor_offer_soon(s);
+        supervisor_schedule_offer(s);
         if (warning[0] != '\0') {
             log_event(LOG_FLEET_LIMITED, "detail=%s", warning);
         }
     }
     MAP_FOREACH (node, &s->instances) {
-        struct supervised *it = CONTAINER_OF(node, struct supervised, by_key);
+        struct supervised_instance *it = CONTAINER_OF(node, struct supervised_instance, by_key);
         if (it->awaited_plan != 0) {
-            supervised_touch(it);
+            supervised_schedule(it);
         }
     }
 }
 
-static void begin_sending(struct supervisor_network *network)
+static void start_sending_plan(struct supervisor_network *network)
 {
     network->is_sending = true;
     network->must_repeat = false;
@@ -58,16 +59,17 @@ static void begin_sending(struct supervisor_network *network)
     network->sent_at = loop_now(network->supervisor->controller.loop);
 }
 
-static void lose_router(struct supervisor_network *network)
+static void handle_router_loss(struct supervisor_network *network)
 {
     disconnect_router(network);
     if (++network->losses < LOSSES_MAX) {
-        begin_sending(network);
+        start_sending_plan(network);
         return;
     }
-    settle_plan(network, true,
-                "cannot start " ROUTER_NAME ", which containers, published ports and the _HOST and "
-                "_PORT variables need. After an upgrade, restart the server once");
+    record_plan_outcome(network, true,
+                        "cannot start " ROUTER_NAME
+                        ", which containers, published ports and the _HOST and "
+                        "_PORT variables need. After an upgrade, restart the server once");
 }
 
 /* Sends as much of the plan as the socket takes. Returns false if the router is gone. */
@@ -87,19 +89,19 @@ static bool send_plan(struct supervisor_network *network)
     return true;
 }
 
-static void talk_to_router(struct supervisor_network *network)
+static void exchange_with_router(struct supervisor_network *network)
 {
     struct supervisor *s = network->supervisor;
     char reply[1 + ERR_NOTE_MAX] = "";
     if (network->is_sending && network->router < 0) {
         network->router = shims_router_connect(s->shims, network->plan.len > 0);
         if (network->router < 0 && network->plan.len == 0) {
-            settle_plan(network, false, "");
+            record_plan_outcome(network, false, "");
             return;
         }
     }
     if (network->is_sending && (network->router < 0 || !send_plan(network))) {
-        lose_router(network);
+        handle_router_loss(network);
         return;
     }
     if (network->router < 0) {
@@ -111,14 +113,14 @@ static void talk_to_router(struct supervisor_network *network)
         network->is_stale = true;
     } else if (got > 0) {
         network->losses = 0;
-        settle_plan(network, reply[0] >= ROUTER_FAILED, reply + 1);
+        record_plan_outcome(network, reply[0] >= ROUTER_FAILED, reply + 1);
         if (network->plan.len == 0) {
             disconnect_router(network);
         }
     } else if (got == 0 || errno != EAGAIN ||
                (network->is_sending &&
                 loop_now(s->controller.loop) > network->sent_at + REPLY_TIME)) {
-        lose_router(network);
+        handle_router_loss(network);
     }
 }
 
@@ -128,7 +130,7 @@ static void compute_plan(struct supervisor_network *network, bool must_send)
     struct buf plan;
     buf_init(&plan, NETPLAN_BYTES_MAX);
     network->is_stale = false; /* reading the tables may deliver further changes */
-    const enum err err = supervisor_plan_make(network->supervisor, &plan);
+    const enum err err = supervisor_build_network_plan(network->supervisor, &plan);
     const clk_ns ended = loop_clock();
     network->plan_at = ended + (err == ERR_OK ? (ended - began) * PLANNING_PAUSE : TABLES_WAIT);
     if (err != ERR_OK && err != ERR_TOO_LARGE) {
@@ -141,47 +143,47 @@ static void compute_plan(struct supervisor_network *network, bool must_send)
                 !bytes_eq(buf_bytes(&plan), buf_bytes(&network->plan));
     if (err == ERR_TOO_LARGE) {
         buf_done(&plan);
-        settle_plan(network, true, "the network plan exceeds 8 MiB: expose fewer ports");
+        record_plan_outcome(network, true, "the network plan exceeds 8 MiB: expose fewer ports");
         return;
     }
     buf_done(&network->plan);
     network->plan = plan;
     if (must_send) {
-        begin_sending(network);
+        start_sending_plan(network);
     } else {
-        settle_plan(network, false, "");
+        record_plan_outcome(network, false, "");
     }
 }
 
-static void on_network_due(struct loop_timer *timer)
+static void on_network_timer(struct loop_timer *timer)
 {
     struct supervisor_network *network = CONTAINER_OF(timer, struct supervisor_network, timer);
     struct loop *loop = network->supervisor->controller.loop;
     const clk_ns now = loop_now(loop);
-    talk_to_router(network);
+    exchange_with_router(network);
     const bool has_warning = network->warning.text[0] != '\0';
-    if ((has_warning || network->lacks_address) && now >= network->plan_at + RETRY_EVERY) {
+    if ((has_warning || network->has_unknown_address) && now >= network->plan_at + RETRY_EVERY) {
         network->is_stale = true;
     }
     if (network->is_stale && !network->is_sending && now >= network->plan_at) {
         compute_plan(network, has_warning || network->must_repeat);
-        talk_to_router(network);
+        exchange_with_router(network);
     }
     if (network->is_sending) {
         loop_timer_after(loop, timer, CLK_MS(1) + (now - min_u64(now, network->sent_at)) / 8,
-                         on_network_due);
+                         on_network_timer);
     } else if (network->is_stale) {
-        loop_timer_set(loop, timer, network->plan_at, on_network_due);
+        loop_timer_set(loop, timer, network->plan_at, on_network_timer);
     } else if (network->plan.len > 0 || network->warning.text[0] != '\0') {
-        loop_timer_after(loop, timer, CHECK_EVERY, on_network_due);
+        loop_timer_after(loop, timer, CHECK_EVERY, on_network_timer);
     }
 }
 
-void supervisor_network_look(struct supervisor *s)
+void supervisor_schedule_network_plan(struct supervisor *s)
 {
     if (s->network != NULL && s->shims != NULL) {
         s->network->is_stale = true;
-        loop_timer_set(s->controller.loop, &s->network->timer, 0, on_network_due);
+        loop_timer_set(s->controller.loop, &s->network->timer, 0, on_network_timer);
     }
 }
 
@@ -201,7 +203,7 @@ static void on_routing_changed(struct controller *controller, const struct apply
             : s->network->plan.len > 0 && registry_check_key_parse(change->key, &node, &id);
     s->network->index = change->table == TABLE_FLEET ? change->index : s->network->index;
     if (matters || change->below) {
-        supervisor_network_look(s);
+        supervisor_schedule_network_plan(s);
     }
 }
 
@@ -210,16 +212,16 @@ void supervisor_network_open(struct supervisor *s)
     struct supervisor_network *network = mem_alloc(sizeof(*network));
     network->supervisor = s;
     network->router = -1;
-    buf_init(&network->links, FLEET_SERVICES_MAX * sizeof(struct network_link));
+    buf_init(&network->stable_ports, FLEET_SERVICES_MAX * sizeof(struct stable_port));
     buf_init(&network->plan, NETPLAN_BYTES_MAX);
     s->network = network;
-    supervisor_links_load(s);
+    supervisor_stable_ports_load(s);
     MAP_FOREACH (node, &s->instances) {
-        struct supervised *it = CONTAINER_OF(node, struct supervised, by_key);
+        struct supervised_instance *it = CONTAINER_OF(node, struct supervised_instance, by_key);
         const uint32_t count = it->memo.mapped_count;
         it->held = count > 0 ? mem_alloc_array(count, sizeof(*it->held)) : NULL;
         for (uint32_t i = 0; i < count; i++) {
-            it->held[i] = ports_take_again(it->memo.mapped[i].node_port);
+            it->held[i] = ports_reclaim(it->memo.mapped[i].node_port);
         }
     }
     controller_watch(&s->controller, 0, TABLE_FLEET, bytes_of(NULL, 0), on_routing_changed);
@@ -229,26 +231,26 @@ void supervisor_network_open(struct supervisor *s)
 
 static void on_resolver_closed(void *self)
 {
-    supervisor_closed(self);
+    supervisor_component_closed(self);
 }
 
 void supervisor_network_close(struct supervisor *s)
 {
     struct supervisor_network *network = s->network;
-    struct network_link *links = (void *)network->links.data;
-    for (size_t i = 0; i < network->links.len / sizeof(*links); i++) {
-        ports_give_back(&s->ports, &links[i].port);
+    struct stable_port *links = (void *)network->stable_ports.data;
+    for (size_t i = 0; i < network->stable_ports.len / sizeof(*links); i++) {
+        ports_release(&s->ports, &links[i].port);
     }
     if (network->resolver != NULL) {
         for (size_t i = 0; i < NETWORK_HOSTS_MAX; i++) {
-            resolver_cancel(&network->hosts[i].ask);
+            resolver_cancel(&network->hosts[i].lookup);
         }
         s->closing++;
         resolver_close(network->resolver, on_resolver_closed, s);
     }
     disconnect_router(network);
     loop_timer_cancel(s->controller.loop, &network->timer);
-    buf_done(&network->links);
+    buf_done(&network->stable_ports);
     buf_done(&network->plan);
     mem_free(network->hosts);
     mem_free(network);

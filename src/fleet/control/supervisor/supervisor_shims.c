@@ -4,10 +4,10 @@
  * A shim is named ID.GENERATION, so the output of a dead shim is kept while the instance's next
  * shim runs.
  *
- * Memo format: version u8 = 1 | the fields of struct supervised_memo as varints, with the first 8
- * ports, the host as a blob, has_own_user, may_be_worker and mapped_count as varints, for each
- * mapped port {number u16 | outer u16 | is_udp u8}, and the number of further ports and those ports
- * as varints. More fields may follow. */
+ * Memo format: version u8 = 1 | the fields of struct instance_saved_state as varints, with the
+ * first 8 ports, the host as a blob, has_own_user, may_be_worker and mapped_count as varints, for
+ * each mapped port {number u16 | outer u16 | is_udp u8}, and the number of further ports and those
+ * ports as varints. More fields may follow. */
 #include "load_report/load_report_usage.h"
 #include "log/log.h"
 #include "mem/mem.h"
@@ -24,7 +24,7 @@ enum {
 
 /* ---- memos ----------------------------------------------------------------------------------- */
 
-static void write_shims_memo(const struct supervised_memo *memo, struct buf *to)
+static void encode_shim_memo(const struct instance_saved_state *memo, struct buf *to)
 {
     const uint64_t fields[] = {memo->generation, memo->born,     memo->seen,
                                memo->release,    memo->role,     memo->run,
@@ -54,9 +54,9 @@ static void write_shims_memo(const struct supervised_memo *memo, struct buf *to)
 }
 
 /* Decodes the data that was saved with a shim. Returns all zeros if the data cannot be decoded. */
-static struct supervised_memo read_shims_memo(struct bytes kept)
+static struct instance_saved_state decode_shim_memo(struct bytes kept)
 {
-    struct supervised_memo memo = {0};
+    struct instance_saved_state memo = {0};
     struct reader r = reader_of(kept);
     const uint8_t version = read_u8(&r);
     memo.generation = read_varint(&r);
@@ -89,43 +89,43 @@ static struct supervised_memo read_shims_memo(struct bytes kept)
     for (size_t i = 0; i < min_u64(further, MANIFEST_PORTS_MAX - MEMO_FIRST_PORTS); i++) {
         memo.ports[MEMO_FIRST_PORTS + i] = (uint16_t)read_varint(&r);
     }
-    return version == MEMO_VERSION && reader_ok(&r) ? memo : (struct supervised_memo){0};
+    return version == MEMO_VERSION && reader_ok(&r) ? memo : (struct instance_saved_state){0};
 }
 
 /* ---- an instance's shim ---------------------------------------------------------------------- */
 
 /* Schedules an update of the node's resource offer if this instance runs as the node's user. On a
  * node that can isolate services, the offer includes a warning while any such instance runs. */
-static void review_isolation(const struct supervised *it)
+static void refresh_isolation_warning(const struct supervised_instance *it)
 {
     if (it->shim != NULL && !it->memo.has_own_user && it->supervisor->is_list_saved) {
-        supervisor_offer_soon(it->supervisor);
+        supervisor_schedule_offer(it->supervisor);
     }
 }
 
-static void attach_shim(struct supervised *it, struct shim *shim,
+static void attach_shim(struct supervised_instance *it, struct shim *shim,
                         enum lifecycle_process_state process)
 {
     it->shim = shim;
     it->starts = 0;
     it->measured = 0;
     it->output = shim_owner(shim);
-    supervised_output_give(it->output, it);
-    lifecycle_set_process_state(&it->life, process, true, supervised_now(it));
-    supervised_touch(it);
+    supervised_output_set_instance(it->output, it);
+    lifecycle_set_process_state(&it->lifecycle, process, true, supervised_loop_time(it));
+    supervised_schedule(it);
 }
 
-enum err supervised_spawn(struct supervised *it, const struct shim_spec *spec,
-                          struct err_note *note)
+enum err supervised_start_shim(struct supervised_instance *it, const struct shim_spec *spec,
+                               struct err_note *note)
 {
     struct supervisor *s = it->supervisor;
-    uint8_t room[SHIM_METADATA_MAX];
-    struct buf memo = {.data = room, .cap = sizeof(room), .max = sizeof(room)};
+    uint8_t scratch[SHIM_METADATA_MAX];
+    struct buf memo = {.data = scratch, .cap = sizeof(scratch), .max = sizeof(scratch)};
     char name[FLEET_ID_MAX + 8];
     struct shim *shim = NULL;
     it->memo.generation = ++s->generation;
     it->memo.restarts =
-        it->told_restarts > it->memo.restarts ? it->told_restarts : it->memo.restarts;
+        it->reported_restarts > it->memo.restarts ? it->reported_restarts : it->memo.restarts;
     for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
         it->memo.ports[i] = it->ports[i].number;
     }
@@ -133,7 +133,7 @@ enum err supervised_spawn(struct supervised *it, const struct shim_spec *spec,
     if (it->ports[0].number != 0 && !net_addr_is_any(&s->host)) {
         (void)net_ip_format(&s->host, it->memo.host);
     }
-    write_shims_memo(&it->memo, &memo);
+    encode_shim_memo(&it->memo, &memo);
     (void)snprintf(name, sizeof(name), "%.*s.%x", BYTES_PRINT(it->id),
                    (unsigned)(s->generation % GENERATIONS));
     struct shim_spec named = *spec;
@@ -145,9 +145,9 @@ enum err supervised_spawn(struct supervised *it, const struct shim_spec *spec,
     return ERR_OK;
 }
 
-void supervised_retire(struct supervised *it)
+void supervised_retire_shim(struct supervised_instance *it)
 {
-    review_isolation(it);
+    refresh_isolation_warning(it);
     if (it->output != NULL) {
         supervised_output_retire(it->output);
     }
@@ -155,69 +155,70 @@ void supervised_retire(struct supervised *it)
     it->shim = NULL;
 }
 
-void supervised_renew(struct supervised *it)
+void supervised_reset_for_new_shim(struct supervised_instance *it)
 {
     it->memo.restarts += shim_status(it->shim)->restarts;
-    it->is_found = false;
-    it->life.has_stale_address = false;
-    it->life.is_claimed = false;
-    it->life.is_prepared = false;
-    it->life.is_stopped = false;
-    supervised_retire(it);
-    lifecycle_set_process_state(&it->life, LIFECYCLE_NO_SHIM, true, supervised_now(it));
+    it->is_adopted = false;
+    it->lifecycle.has_stale_address = false;
+    it->lifecycle.is_claimed = false;
+    it->lifecycle.is_prepared = false;
+    it->lifecycle.is_stopped = false;
+    supervised_retire_shim(it);
+    lifecycle_set_process_state(&it->lifecycle, LIFECYCLE_NO_SHIM, true, supervised_loop_time(it));
 }
 
-static void follow_shim(struct supervised *it)
+static void apply_shim_status(struct supervised_instance *it)
 {
     static const enum lifecycle_process_state processes[] = {
         [SHIM_UNLEASED] = LIFECYCLE_UNLEASED,    [SHIM_RUNNING] = LIFECYCLE_RUNNING,
         [SHIM_STOPPING] = LIFECYCLE_TERMINATING, [SHIM_BACKING_OFF] = LIFECYCLE_BACKING_OFF,
         [SHIM_ENDED] = LIFECYCLE_ENDED,          [SHIM_GIVEN_UP] = LIFECYCLE_GIVEN_UP};
     const struct shim_status *status = shim_status(it->shim);
-    const enum lifecycle_process_state before = it->life.process;
-    review_isolation(it);
+    const enum lifecycle_process_state before = it->lifecycle.process;
+    refresh_isolation_warning(it);
     const bool is_new = status->starts != it->starts;
     if (status->state == SHIM_OPENING) {
         return;
     }
     if (status->state == SHIM_LOST) {
         it->memo.was_lost = true;
-        supervised_renew(it);
+        supervised_reset_for_new_shim(it);
     } else if (is_new || processes[status->state] != before) {
         it->starts = status->starts;
-        it->is_found = before == LIFECYCLE_FOUND;
-        lifecycle_set_process_state(&it->life, processes[status->state], is_new,
-                                    supervised_now(it));
+        it->is_adopted = before == LIFECYCLE_FOUND;
+        lifecycle_set_process_state(&it->lifecycle, processes[status->state], is_new,
+                                    supervised_loop_time(it));
     } else {
-        if (status->ready && !it->life.was_ready) {
-            supervised_touch(it);
+        if (status->ready && !it->lifecycle.was_ready) {
+            supervised_schedule(it);
         }
         return;
     }
     supervised_probes_cancel(it);
-    if (it->life.process == LIFECYCLE_RUNNING) {
-        supervised_say(it, bytes_of(NULL, 0));
+    if (it->lifecycle.process == LIFECYCLE_RUNNING) {
+        supervised_set_message(it, bytes_of(NULL, 0));
     }
-    supervised_touch(it);
+    supervised_schedule(it);
 }
 
-void supervised_resume(struct supervised *it)
+void supervised_restore_readiness(struct supervised_instance *it)
 {
-    if (!it->is_found || it->life.process != LIFECYCLE_RUNNING) {
+    if (!it->is_adopted || it->lifecycle.process != LIFECYCLE_RUNNING) {
         return;
     }
     const uint32_t pid = shim_status(it->shim)->pid;
-    if (list_linked(&it->listed) && it->entry.pid == pid) {
-        lifecycle_restore_readiness(&it->life, true);
-    } else if (it->told_pid == pid &&
-               (it->told_state == FLEET_READY || it->told_state == FLEET_UNREADY)) {
-        lifecycle_restore_readiness(&it->life, it->told_state == FLEET_READY);
+    if (list_linked(&it->registered) && it->registration.pid == pid) {
+        lifecycle_restore_readiness(&it->lifecycle, true);
+    } else if (it->reported_pid == pid &&
+               (it->reported_state == FLEET_READY || it->reported_state == FLEET_UNREADY)) {
+        lifecycle_restore_readiness(&it->lifecycle, it->reported_state == FLEET_READY);
     }
 }
 
 /* Returns the usage that the instance's shim has measured last. The first CPU rate of a process is
  * its average since it started. */
-static struct instance_usage usage_of_shim(struct supervised *it, const struct shim_status *status)
+static struct instance_usage usage_of_shim(struct supervised_instance *it,
+                                           const struct shim_status *status)
 {
     const bool is_first = it->usage_measured < status->started && status->starts == 1;
     const clk_ns since = is_first ? status->started : it->usage_measured;
@@ -239,7 +240,7 @@ static struct instance_usage usage_of_shim(struct supervised *it, const struct s
 }
 
 /* Asks all shims for a measurement in one round, and publishes their responses in the next. */
-static void measure_usage(struct supervisor *s)
+static void run_usage_round(struct supervisor *s)
 {
     const uint64_t round = s->meter_rounds++ % LOAD_REPORT_USAGE_ROUNDS;
     if (round > 1) {
@@ -248,7 +249,7 @@ static void measure_usage(struct supervisor *s)
     struct instance_usage *all = mem_alloc_array(s->instances.count + 1, sizeof(*all));
     size_t count = 0;
     MAP_FOREACH (node, &s->instances) {
-        struct supervised *it = CONTAINER_OF(node, struct supervised, by_key);
+        struct supervised_instance *it = CONTAINER_OF(node, struct supervised_instance, by_key);
         const struct shim_status *status = it->shim != NULL ? shim_status(it->shim) : NULL;
         if (status == NULL || status->state >= SHIM_ENDED) {
             continue;
@@ -260,23 +261,23 @@ static void measure_usage(struct supervisor *s)
         }
     }
     if (round == 1) {
-        load_report_usage_publish(s->beside.gauges, all, count);
+        load_report_usage_publish(s->deps.reporter, all, count);
     }
     mem_free(all);
 }
 
-void supervisor_measure(void *supervisor)
+void supervisor_measure_usage(void *supervisor)
 {
     struct supervisor *s = supervisor;
-    measure_usage(s);
-    LIST_FOREACH_ENTRY (struct supervised, it, &s->metered, metered) {
-        if (!it->life.is_ready || it->life.desired != FLEET_SERVING) {
+    run_usage_round(s);
+    LIST_FOREACH_ENTRY (struct supervised_instance, it, &s->metered, metered) {
+        if (!it->lifecycle.is_ready || it->lifecycle.desired != FLEET_SERVING) {
             it->measured = 0;
             continue;
         }
         const struct shim_status *status = shim_status(it->shim);
         if (it->measured != 0 && status->measured > it->measured && status->cpu >= it->cpu) {
-            load_report_add_cpu(s->beside.gauges, bytes_of_str(it->key.name), it->memo.release,
+            load_report_add_cpu(s->deps.reporter, bytes_of_str(it->key.name), it->memo.release,
                                 status->cpu - it->cpu, status->measured - it->measured);
         }
         /* Discard an old sample as the baseline, because the next difference would include the
@@ -294,21 +295,21 @@ static void on_shim_changed(void *self, struct shim *shim)
 {
     supervisor_removal_start_monitor(self);
     struct supervised_output *output = shim_owner(shim);
-    struct supervised *it = supervised_output_of(output);
+    struct supervised_instance *it = supervised_output_instance(output);
     supervised_output_changed(output);
     if (it != NULL) {
-        follow_shim(it);
+        apply_shim_status(it);
     }
 }
 
 static void on_shim_probed(void *self, struct shim *shim, const struct shim_probe_result *probed)
 {
     (void)self;
-    struct supervised *it = supervised_output_of(shim_owner(shim));
-    if (it != NULL && probed->probe < LIFECYCLE_PROBES && it->probes[probed->probe].is_asked) {
+    struct supervised_instance *it = supervised_output_instance(shim_owner(shim));
+    if (it != NULL && probed->probe < LIFECYCLE_PROBES && it->probes[probed->probe].is_pending) {
         const struct bytes silent = BYTES_LITERAL("the probe command failed without output");
-        supervised_probed(it, (enum lifecycle_probe_kind)probed->probe, probed->passed,
-                          probed->text.len > 0 ? probed->text : silent);
+        supervised_on_probe_result(it, (enum lifecycle_probe_kind)probed->probe, probed->passed,
+                                   probed->text.len > 0 ? probed->text : silent);
     }
 }
 
@@ -318,29 +319,29 @@ static void on_shims_warning(void *self)
     if (shims_warning(s->shims).len > 0) {
         log_event(LOG_FLEET_LIMITED, "detail=%.*s", BYTES_PRINT(shims_warning(s->shims)));
     }
-    supervisor_offer_soon(s);
+    supervisor_schedule_offer(s);
 }
 
 static void adopt_shim(struct supervisor *s, struct shim *shim)
 {
-    const struct supervised_memo memo = read_shims_memo(shim_get_metadata(shim));
+    const struct instance_saved_state memo = decode_shim_memo(shim_get_metadata(shim));
     const struct bytes name = shim_name(shim);
     struct supervised_key key = {.name = "unknown"};
     const bool is_named = supervised_key_parse(bytes_of(name.data, bytes_find(name, '.')), &key);
     struct supervised_output *output = supervised_output_new(s, shim, &key, &memo);
-    struct supervised *it = is_named ? supervised_find(s, &key) : NULL;
+    struct supervised_instance *it = is_named ? supervised_find(s, &key) : NULL;
     if (!is_named || memo.generation <= (it != NULL ? it->memo.generation : 0)) {
         supervised_output_retire(output);
         return;
     }
     it = it != NULL ? it : supervised_add(s, &key);
-    supervised_retire(it);
+    supervised_retire_shim(it);
     s->generation = memo.generation > s->generation ? memo.generation : s->generation;
     it->memo = memo;
-    it->life.runs_once = memo.role != FLEET_SERVER;
-    it->life.has_requests = !it->life.runs_once;
+    it->lifecycle.runs_once = memo.role != FLEET_SERVER;
+    it->lifecycle.has_requests = !it->lifecycle.runs_once;
     char host[NET_IP_TEXT_MAX];
-    it->life.has_stale_address =
+    it->lifecycle.has_stale_address =
         memo.host[0] != '\0' && strcmp(memo.host, net_ip_format(&s->host, host)) != 0;
     attach_shim(it, shim, LIFECYCLE_FOUND);
 }
@@ -352,14 +353,14 @@ void supervisor_shims_open(struct supervisor *s)
     (void)snprintf(dir, sizeof(dir), "%s/shims", data);
     const struct shim_manager_cfg cfg = {.loop = s->controller.loop,
                                          .dir = dir,
-                                         .spawner = s->beside.spawner,
+                                         .spawner = s->deps.spawner,
                                          .on_change = on_shim_changed,
                                          .on_probed = on_shim_probed,
                                          .on_warning = on_shims_warning,
                                          .self = s};
     supervisor_isolation_open(s);
-    supervisor_container_look(s);
-    *s->beside.isolation_gap = supervisor_isolation_gap(s);
+    supervisor_check_runtime(s);
+    *s->deps.isolation_gap = supervisor_isolation_problem(s);
     if (shims_open(&cfg, &s->shims, &s->broken) != ERR_OK) {
         log_event(LOG_FLEET_LIMITED, "detail=%s", s->broken.text);
         return;
@@ -368,9 +369,9 @@ void supervisor_shims_open(struct supervisor *s)
         adopt_shim(s, shim);
     }
     MAP_FOREACH (node, &s->instances) {
-        struct supervised *it = CONTAINER_OF(node, struct supervised, by_key);
+        struct supervised_instance *it = CONTAINER_OF(node, struct supervised_instance, by_key);
         for (size_t i = 0; i < MANIFEST_PORTS_MAX && it->memo.ports[i] != 0; i++) {
-            it->ports[i] = ports_take_again(it->memo.ports[i]);
+            it->ports[i] = ports_reclaim(it->memo.ports[i]);
         }
     }
 }

@@ -14,20 +14,20 @@
 #define EARLIER_WAIT CLK_S(30)
 
 struct earlier_release {
-    struct artifact_sync_request want;
-    struct supervised *it;
+    struct artifact_sync_request request;
+    struct supervised_instance *it;
     uint8_t artifact[FLEET_HASH_BYTES];
     bool is_settled;
     char *dir; /* NULL unless the release is unpacked */
 };
 
-struct supervised_static {
+struct static_site_state {
     struct earlier_release earlier[STATIC_SERVER_EARLIER_MAX]; /* newest first */
     size_t count;
     clk_ns deadline;
 };
 
-static bool is_file_server(const struct supervised *it)
+static bool is_file_server(const struct supervised_instance *it)
 {
     return it->manifest.site.given && it->memo.role == FLEET_SERVER;
 }
@@ -45,7 +45,8 @@ static bool is_static_release(const struct fleet_release *release)
 }
 
 /* The files of a release that was not a static site were never public, so they are not served. */
-static bool is_worth_serving(const struct supervised *it, const struct fleet_release *release)
+static bool should_serve_earlier_release(const struct supervised_instance *it,
+                                         const struct fleet_release *release)
 {
     bool is_known = bytes_eq(release->artifact, it->artifact);
     for (size_t i = 0; i < it->site->count; i++) {
@@ -57,82 +58,83 @@ static bool is_worth_serving(const struct supervised *it, const struct fleet_rel
            is_static_release(release);
 }
 
-static enum err find_earlier(void *context, struct table_txn *txn)
+static enum err find_earlier_releases(void *context, struct table_txn *txn)
 {
-    struct supervised *it = context;
-    struct supervised_static *site = it->site;
+    struct supervised_instance *it = context;
+    struct static_site_state *site = it->site;
     for (uint32_t back = 1; back < it->memo.release && back <= FLEET_BACKLOG_MAX &&
                             site->count < STATIC_SERVER_EARLIER_MAX;
          back++) {
         struct fleet_row row;
         if (fleet_get_row(txn, FLEET_RELEASE, bytes_of_str(it->key.name), it->memo.release - back,
                           &row) == ERR_OK &&
-            is_worth_serving(it, &row.release)) {
+            should_serve_earlier_release(it, &row.release)) {
             bytes_copy(site->earlier[site->count++].artifact, row.release.artifact);
         }
     }
     return ERR_OK;
 }
 
-static void on_earlier_told(struct artifact_sync_request *want, enum err err, const char *text)
+static void on_earlier_release_status(struct artifact_sync_request *request, enum err err,
+                                      const char *text)
 {
-    struct earlier_release *earlier = CONTAINER_OF(want, struct earlier_release, want);
+    struct earlier_release *earlier = CONTAINER_OF(request, struct earlier_release, request);
     if (err != ERR_INCOMPLETE) {
         earlier->is_settled = true;
         earlier->dir = err == ERR_OK ? mem_strdup(text) : NULL;
-        supervised_touch(earlier->it);
+        supervised_schedule(earlier->it);
     }
 }
 
-static void want_earlier(struct supervised *it)
+static void request_earlier_releases(struct supervised_instance *it)
 {
     it->site = mem_alloc(sizeof(*it->site));
-    it->site->deadline = supervised_now(it) + EARLIER_WAIT;
-    if (node_peek(it->supervisor->controller.edge, 0, find_earlier, it) != ERR_OK) {
+    it->site->deadline = supervised_loop_time(it) + EARLIER_WAIT;
+    if (node_peek(it->supervisor->controller.edge, 0, find_earlier_releases, it) != ERR_OK) {
         it->site->count = 0;
     }
     for (size_t i = 0; i < it->site->count; i++) {
         struct earlier_release *earlier = &it->site->earlier[i];
         earlier->it = it;
-        earlier->want.on_status = on_earlier_told;
-        artifact_sync_request_dir(it->supervisor->beside.artifacts,
-                                  bytes_of(earlier->artifact, FLEET_HASH_BYTES), &earlier->want);
+        earlier->request.on_status = on_earlier_release_status;
+        artifact_sync_request_dir(it->supervisor->deps.artifacts,
+                                  bytes_of(earlier->artifact, FLEET_HASH_BYTES), &earlier->request);
     }
 }
 
-void supervised_static_keep(struct supervised *it)
+void supervised_static_hold_releases(struct supervised_instance *it)
 {
     if (is_file_server(it) && it->site == NULL) {
-        want_earlier(it);
+        request_earlier_releases(it);
     }
 }
 
-bool supervised_static_equip(struct supervised *it)
+bool supervised_static_prepare(struct supervised_instance *it)
 {
     if (!is_file_server(it)) {
         return true;
     }
-    supervised_static_keep(it);
+    supervised_static_hold_releases(it);
     for (size_t i = 0; i < it->site->count; i++) {
-        if (!it->site->earlier[i].is_settled && supervised_now(it) < it->site->deadline) {
-            supervised_wake(it, it->site->deadline);
+        if (!it->site->earlier[i].is_settled && supervised_loop_time(it) < it->site->deadline) {
+            supervised_schedule_at(it, it->site->deadline);
             return false;
         }
     }
     return true;
 }
 
-void supervised_static_release(struct supervised *it)
+void supervised_static_release(struct supervised_instance *it)
 {
     for (size_t i = 0; it->site != NULL && i < it->site->count; i++) {
-        artifact_sync_withdraw(&it->site->earlier[i].want);
+        artifact_sync_withdraw(&it->site->earlier[i].request);
         mem_free(it->site->earlier[i].dir);
     }
     mem_free(it->site);
     it->site = NULL;
 }
 
-static bool add_descriptor(struct shim_socket *sockets, struct shim_spec *spec, const char *path)
+static bool add_inherited_fd(struct shim_socket *sockets, struct shim_spec *spec, const char *path)
 {
     const int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd >= 0) {
@@ -142,11 +144,11 @@ static bool add_descriptor(struct shim_socket *sockets, struct shim_spec *spec, 
 }
 
 /* /proc/self/exe is the running binary, even if its file has been replaced on disk. */
-static enum err add_binary(const struct supervised *it, struct shim_socket *sockets,
-                           struct shim_spec *spec, struct err_note *note)
+static enum err add_own_binary_fd(const struct supervised_instance *it, struct shim_socket *sockets,
+                                  struct shim_spec *spec, struct err_note *note)
 {
     struct stat status;
-    if (!add_descriptor(sockets, spec, "/proc/self/exe") || fstat(sockets[0].fd, &status) != 0) {
+    if (!add_inherited_fd(sockets, spec, "/proc/self/exe") || fstat(sockets[0].fd, &status) != 0) {
         return err_note_set(note, errno == EMFILE || errno == ENFILE ? ERR_FULL : ERR_IO,
                             "cannot open the flotilla binary: %s", strerrordesc_np(errno));
     }
@@ -158,9 +160,9 @@ static enum err add_binary(const struct supervised *it, struct shim_socket *sock
     return ERR_OK;
 }
 
-enum err supervised_static_describe(const struct supervised *it, struct arena *texts,
-                                    struct shim_socket *sockets, struct shim_spec *spec,
-                                    struct err_note *note)
+enum err supervised_static_fill_spec(const struct supervised_instance *it, struct arena *texts,
+                                     struct shim_socket *sockets, struct shim_spec *spec,
+                                     struct err_note *note)
 {
     if (!is_file_server(it)) {
         return ERR_OK;
@@ -169,11 +171,11 @@ enum err supervised_static_describe(const struct supervised *it, struct arena *t
         return err_note_set(note, ERR_BAD_INPUT,
                             "the static site has no files: upload them with flotilla deploy");
     }
-    TRY(add_binary(it, sockets, spec, note));
+    TRY(add_own_binary_fd(it, sockets, spec, note));
     struct bytes artifacts[1 + STATIC_SERVER_EARLIER_MAX] = {it->artifact};
     for (size_t i = 0; i < it->site->count; i++) {
         const struct earlier_release *earlier = &it->site->earlier[i];
-        if (earlier->dir != NULL && add_descriptor(sockets, spec, earlier->dir)) {
+        if (earlier->dir != NULL && add_inherited_fd(sockets, spec, earlier->dir)) {
             artifacts[spec->socket_count - 1] = bytes_of(earlier->artifact, FLEET_HASH_BYTES);
         }
     }

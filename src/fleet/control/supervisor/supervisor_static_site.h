@@ -6,14 +6,15 @@
 
 /* Requests the directories of earlier releases, which keeps them on this node until
  * supervised_static_release. A file server that has outlived the node's process needs this too. */
-void supervised_static_keep(struct supervised *it);
-/* Like supervised_static_keep, and returns false while the instance waits for the directories. */
-bool supervised_static_equip(struct supervised *it);
-void supervised_static_release(struct supervised *it);
+void supervised_static_hold_releases(struct supervised_instance *it);
+/* Like supervised_static_hold_releases, and returns false while the instance waits for the
+ * directories. */
+bool supervised_static_prepare(struct supervised_instance *it);
+void supervised_static_release(struct supervised_instance *it);
 /* Sets the command of `spec`, allocated in `texts`, and adds the server's descriptors to `sockets`.
  * The caller closes the first `spec->socket_count` of them, also after a failure. */
-ERR_CHECKED enum err supervised_static_describe(const struct supervised *it, struct arena *texts,
-                                                struct shim_socket *sockets, struct shim_spec *spec,
-                                                struct err_note *note);
+ERR_CHECKED enum err supervised_static_fill_spec(const struct supervised_instance *it,
+                                                 struct arena *texts, struct shim_socket *sockets,
+                                                 struct shim_spec *spec, struct err_note *note);
 
 #endif

@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 __attribute__((format(printf, 3, 4))) static void
-add_default(struct telemetry_variables *to, const char *name, const char *format, ...)
+add_default_variable(struct telemetry_variables *to, const char *name, const char *format, ...)
 {
     CHECK(to->count < TELEMETRY_VARIABLES_MAX);
     struct telemetry_variable *variable = &to->at[to->count++];
@@ -19,52 +19,55 @@ add_default(struct telemetry_variables *to, const char *name, const char *format
     va_end(arguments);
 }
 
-static bool has_text(struct bytes text, const char *part)
+static bool contains_text(struct bytes text, const char *part)
 {
     return text.len > 0 && memmem(text.data, text.len, part, strlen(part)) != NULL;
 }
 
-static void add_exporter(const struct supervised *it, struct telemetry_variables *to)
+static void add_exporter_variables(const struct supervised_instance *it,
+                                   struct telemetry_variables *to)
 {
     const struct supervisor *s = it->supervisor;
-    const struct net_addr seen = supervised_view_of(it, &s->beside.otlp);
+    const struct net_addr seen = supervised_listener_address(it, &s->deps.otlp);
     char addr[NET_ADDR_TEXT_MAX];
     char key[TOKEN_CACHE_SENDER_MAX];
-    add_default(to, "OTEL_EXPORTER_OTLP_ENDPOINT", "http://%s", net_addr_format(&seen, addr));
-    add_default(to, "OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf");
+    add_default_variable(to, "OTEL_EXPORTER_OTLP_ENDPOINT", "http://%s",
+                         net_addr_format(&seen, addr));
+    add_default_variable(to, "OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf");
     /* The instance's output is stored already. */
-    add_default(to, "OTEL_LOGS_EXPORTER", "none");
+    add_default_variable(to, "OTEL_LOGS_EXPORTER", "none");
     /* The key is given even without ACLs, because they may be enabled while the instance runs. An
      * unreadable key file must not keep the instance from starting. */
     if (token_cache_sender_key(s->controller.node, bytes_of_str(it->key.name), key) == ERR_OK) {
-        add_default(to, "OTEL_EXPORTER_OTLP_HEADERS", TOKEN_CACHE_SENDER "=%s", key);
+        add_default_variable(to, "OTEL_EXPORTER_OTLP_HEADERS", TOKEN_CACHE_SENDER "=%s", key);
     }
 }
 
-void supervised_telemetry(const struct supervised *it, const struct shim_variable *given,
-                          size_t count, struct telemetry_variables *ret_variables)
+void supervised_otel_variables(const struct supervised_instance *it,
+                               const struct shim_variable *given, size_t count,
+                               struct telemetry_variables *ret_variables)
 {
     ret_variables->count = 0;
-    if (it->supervisor->beside.otlp.len == 0) {
+    if (it->supervisor->deps.otlp.len == 0) {
         return;
     }
     bool has_name = false;
     bool has_endpoint = false;
     for (const struct shim_variable *one = given; one < given + count; one++) {
         has_name |= bytes_eq_str(one->name, "OTEL_RESOURCE_ATTRIBUTES") &&
-                    has_text(one->value, "service.name=");
+                    contains_text(one->value, "service.name=");
         has_endpoint |= bytes_has_prefix(one->name, BYTES_LITERAL("OTEL_EXPORTER_OTLP_")) &&
-                        has_text(one->name, "_ENDPOINT");
+                        contains_text(one->name, "_ENDPOINT");
     }
     /* OTEL_SERVICE_NAME would override the attribute. */
     if (!has_name) {
-        add_default(ret_variables, "OTEL_SERVICE_NAME", "%s", it->key.name);
+        add_default_variable(ret_variables, "OTEL_SERVICE_NAME", "%s", it->key.name);
     }
-    add_default(ret_variables, "OTEL_RESOURCE_ATTRIBUTES",
-                "service.instance.id=%.*s,service.version=%u", BYTES_PRINT(it->id),
-                it->memo.release);
+    add_default_variable(ret_variables, "OTEL_RESOURCE_ATTRIBUTES",
+                         "service.instance.id=%.*s,service.version=%u", BYTES_PRINT(it->id),
+                         it->memo.release);
     /* Another collector may expect gRPC or logs, and must not see the sender key. */
     if (!has_endpoint) {
-        add_exporter(it, ret_variables);
+        add_exporter_variables(it, ret_variables);
     }
 }

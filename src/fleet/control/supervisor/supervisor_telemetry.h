@@ -23,7 +23,8 @@ struct telemetry_variables {
 
 /* Returns the defaults that suit the `count` variables in `given`, which take precedence over
  * them. There are none if the node's OTLP/HTTP listener is disabled. */
-void supervised_telemetry(const struct supervised *it, const struct shim_variable *given,
-                          size_t count, struct telemetry_variables *ret_variables);
+void supervised_otel_variables(const struct supervised_instance *it,
+                               const struct shim_variable *given, size_t count,
+                               struct telemetry_variables *ret_variables);
 
 #endif

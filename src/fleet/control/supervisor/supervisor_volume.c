@@ -22,20 +22,20 @@ struct volume_job {
     struct loop_watch watch;
     int fd;
     bool is_stopping;
-    struct volume_chore *chore; /* at most one of `task` and `tunnel` gets the result */
+    struct volume_directory_task *task; /* at most one of `task` and `tunnel` gets the result */
     struct tunnel *tunnel;
 };
 
 /* Creates or deletes one directory at a time, and then records that in the rows. */
-struct volume_chore {
+struct volume_directory_task {
     struct supervisor *supervisor;
     enum fleet_volume_operation verb; /* FLEET_VOLUME_CREATED or FLEET_VOLUME_DELETED */
 
     enum {
-        CHORE_IDLE,
-        CHORE_WORKING,
-        CHORE_DONE, /* the command has yet to be proposed */
-        CHORE_PROPOSING
+        DIRECTORY_TASK_IDLE,
+        DIRECTORY_TASK_WORKING,
+        DIRECTORY_TASK_DONE, /* the command has yet to be proposed */
+        DIRECTORY_TASK_PROPOSING
     } state;
 
     char name[MANIFEST_NAME_MAX + 1];
@@ -50,54 +50,57 @@ struct volume_chore {
 
 struct supervisor_volumes {
     struct supervisor *supervisor;
-    struct volume_chore making;
-    struct volume_chore sweeping;
+    struct volume_directory_task creation;
+    struct volume_directory_task deletion;
     struct list jobs;
     struct tunnel_handler handler;
 };
 
-static const struct node_cfg *config_of(const struct supervisor *s)
+static const struct node_cfg *node_config_of(const struct supervisor *s)
 {
     return node_config(s->controller.node);
 }
 
 /* Decides where this node keeps volumes. Only `flotilla dev` has a cuts file. */
-static enum err choose_site(const struct supervisor *s, bool *ret_in_data, struct err_note *note)
+static enum err choose_volume_location(const struct supervisor *s, bool *ret_in_data,
+                                       struct err_note *note)
 {
-    const struct spawner *spawner = s->beside.spawner;
+    const struct spawner *spawner = s->deps.spawner;
     if (spawner_has_lost_root(spawner)) {
         return err_note_set(note, ERR_DENIED,
                             "the spawner has no root privileges any more: restart the server");
     }
     *ret_in_data =
-        !spawner_has_root(spawner) || (geteuid() == 0 && config_of(s)->cuts_file != NULL);
+        !spawner_has_root(spawner) || (geteuid() == 0 && node_config_of(s)->cuts_file != NULL);
     return ERR_OK;
 }
 
-static enum err check_directory(const struct supervisor *s, struct bytes directory,
-                                struct err_note *note)
+static enum err check_volume_directory(const struct supervisor *s, struct bytes directory,
+                                       struct err_note *note)
 {
     char path[PATH_MAX];
     bool in_data = false;
-    TRY(choose_site(s, &in_data, note));
-    TRY(volume_locate(geteuid(), in_data ? config_of(s)->data_dir : NULL, directory, path, note));
+    TRY(choose_volume_location(s, &in_data, note));
+    TRY(volume_locate(geteuid(), in_data ? node_config_of(s)->data_dir : NULL, directory, path,
+                      note));
     return volume_check(path, note);
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
 
-static void end_chore_job(struct volume_chore *chore, enum err err, const struct err_note *note);
+static void finish_directory_job(struct volume_directory_task *task, enum err err,
+                                 const struct err_note *note);
 
-static void stop_job(struct volume_job *job)
+static void stop_volume_job(struct volume_job *job)
 {
-    job->chore = NULL;
+    job->task = NULL;
     if (!job->is_stopping) {
         job->is_stopping = true;
         loop_watch_stop(&job->watch);
     }
 }
 
-static void on_job_ready(struct loop_watch *watch, enum err ended)
+static void on_volume_job_readable(struct loop_watch *watch, enum err ended)
 {
     struct volume_job *job = CONTAINER_OF(watch, struct volume_job, watch);
     struct supervisor *s = job->supervisor;
@@ -111,12 +114,12 @@ static void on_job_ready(struct loop_watch *watch, enum err ended)
             return;
         }
         job->is_stopping = ended != ERR_OK;
-        if (job->chore != NULL) {
-            end_chore_job(job->chore, err, &note);
+        if (job->task != NULL) {
+            finish_directory_job(job->task, err, &note);
         } else if (job->tunnel != NULL) {
             tunnel_report(job->tunnel, err, note.text);
         }
-        stop_job(job);
+        stop_volume_job(job);
     }
     if (ended == ERR_OK) {
         return;
@@ -128,147 +131,150 @@ static void on_job_ready(struct loop_watch *watch, enum err ended)
         mem_free(job);
     }
     if (s->volumes == NULL) {
-        supervisor_closed(s);
+        supervisor_component_closed(s);
     }
 }
 
-static enum err start_job(struct supervisor *s, struct shim_volume_job request, int archive,
-                          struct volume_job **ret_job, struct err_note *note)
+static enum err start_volume_job(struct supervisor *s, struct shim_volume_job request, int archive,
+                                 struct volume_job **ret_job, struct err_note *note)
 {
     int fd = -1;
     if (s->shims == NULL) {
         return err_note_set(note, ERR_IO, "%s", s->broken.text);
     }
-    TRY(choose_site(s, &request.in_data, note));
+    TRY(choose_volume_location(s, &request.in_data, note));
     TRY(shims_start_volume_job(s->shims, &request, archive, &fd, note));
     struct volume_job *job = mem_alloc(sizeof(*job));
     job->supervisor = s;
     job->fd = fd;
     list_init(&job->link);
     list_push_back(&s->volumes->jobs, &job->link);
-    loop_watch_start(s->controller.loop, &job->watch, fd, on_job_ready);
+    loop_watch_start(s->controller.loop, &job->watch, fd, on_volume_job_readable);
     *ret_job = job;
     return ERR_OK;
 }
 
 /* ---- creating and deleting directories ------------------------------------------------------- */
 
-static void on_chore_due(struct loop_timer *timer);
+static void on_directory_task_due(struct loop_timer *timer);
 
-static void resume_chore(struct volume_chore *chore, clk_ns pause)
+static void schedule_directory_task(struct volume_directory_task *task, clk_ns pause)
 {
-    loop_timer_after(chore->supervisor->controller.loop, &chore->timer, pause, on_chore_due);
+    loop_timer_after(task->supervisor->controller.loop, &task->timer, pause, on_directory_task_due);
 }
 
-static void end_chore_job(struct volume_chore *chore, enum err err, const struct err_note *note)
+static void finish_directory_job(struct volume_directory_task *task, enum err err,
+                                 const struct err_note *note)
 {
-    if (err != ERR_OK && err != ERR_IN_USE && strcmp(chore->failure.text, note->text) != 0) {
-        log_event(LOG_VOLUME_FAILED, "volume=%s error=%s", chore->name, note->text);
-        chore->failure = *note;
+    if (err != ERR_OK && err != ERR_IN_USE && strcmp(task->failure.text, note->text) != 0) {
+        log_event(LOG_VOLUME_FAILED, "volume=%s error=%s", task->name, note->text);
+        task->failure = *note;
     }
-    chore->failures += err != ERR_OK;
-    chore->state = err == ERR_OK ? CHORE_DONE : CHORE_IDLE;
-    resume_chore(chore, err == ERR_OK ? 0 : SUPERVISOR_AGAIN);
+    task->failures += err != ERR_OK;
+    task->state = err == ERR_OK ? DIRECTORY_TASK_DONE : DIRECTORY_TASK_IDLE;
+    schedule_directory_task(task, err == ERR_OK ? 0 : SUPERVISOR_RETRY_DELAY);
 }
 
-static void on_chore_proposed(struct node_proposal *proposal, enum err err,
-                              const struct node_result *result)
+static void on_directory_result_applied(struct node_proposal *proposal, enum err err,
+                                        const struct node_result *result)
 {
-    struct volume_chore *chore = CONTAINER_OF(proposal, struct volume_chore, proposal);
-    chore->state = err == ERR_OK ? CHORE_IDLE : CHORE_DONE;
+    struct volume_directory_task *task =
+        CONTAINER_OF(proposal, struct volume_directory_task, proposal);
+    task->state = err == ERR_OK ? DIRECTORY_TASK_IDLE : DIRECTORY_TASK_DONE;
     if (err == ERR_OK) {
-        chore->index = result->index;
-        chore->failure.text[0] = '\0';
+        task->index = result->index;
+        task->failure.text[0] = '\0';
     }
-    resume_chore(chore, err == ERR_OK ? 0 : SUPERVISOR_AGAIN);
+    schedule_directory_task(task, err == ERR_OK ? 0 : SUPERVISOR_RETRY_DELAY);
 }
 
-static void propose_chore(struct volume_chore *chore)
+static void propose_directory_result(struct volume_directory_task *task)
 {
-    const struct supervisor *s = chore->supervisor;
-    const struct fleet_directory directory = {config_of(s)->id, chore->id};
+    const struct supervisor *s = task->supervisor;
+    const struct fleet_directory directory = {node_config_of(s)->id, task->id};
     struct buf body;
     buf_init(&body, FLEET_VOLUME_COMMAND_MAX);
-    CHECK_OK(fleet_volume_encode(chore->verb, bytes_of_str(chore->name), directory, &body));
-    chore->state = CHORE_PROPOSING;
-    chore->proposal.done = on_chore_proposed;
+    CHECK_OK(fleet_volume_encode(task->verb, bytes_of_str(task->name), directory, &body));
+    task->state = DIRECTORY_TASK_PROPOSING;
+    task->proposal.done = on_directory_result_applied;
     enum err err =
-        node_propose(s->controller.edge, &(struct node_call){.principal = SUPERVISOR_WHO},
-                     FLEET_CMD_VOLUME, buf_bytes(&body), &chore->proposal);
+        node_propose(s->controller.edge, &(struct node_call){.principal = SUPERVISOR_PRINCIPAL},
+                     FLEET_CMD_VOLUME, buf_bytes(&body), &task->proposal);
     buf_done(&body);
     if (err != ERR_OK) {
-        on_chore_proposed(&chore->proposal, err, NULL);
+        on_directory_result_applied(&task->proposal, err, NULL);
     }
 }
 
-static enum err consider_row(void *context, const struct fleet_row *row)
+static enum err select_row_if_due(void *context, const struct fleet_row *row)
 {
-    struct volume_chore *chore = context;
+    struct volume_directory_task *task = context;
     const bool makes = row->kind == FLEET_VOLUME;
     const struct fleet_directory directory = makes ? row->volume.home : row->discard;
-    if (directory.node != config_of(chore->supervisor)->id ||
+    if (directory.node != node_config_of(task->supervisor)->id ||
         (makes && (directory.id != 0 || row->volume.next.id != 0)) ||
-        chore->seen++ > chore->failures) {
+        task->seen++ > task->failures) {
         return ERR_OK;
     }
-    chore->id = directory.id;
-    return bytes_to_cstr(row->name, chore->name, sizeof(chore->name));
+    task->id = directory.id;
+    return bytes_to_cstr(row->name, task->name, sizeof(task->name));
 }
 
-static enum err find_chore(void *context, struct table_txn *txn)
+static enum err find_due_directory(void *context, struct table_txn *txn)
 {
-    struct volume_chore *chore = context;
+    struct volume_directory_task *task = context;
     uint64_t index = 0;
     TRY(table_applied(txn, &index));
-    chore->seen = 0;
-    return index < max_u64(chore->index, chore->supervisor->rows.index)
+    task->seen = 0;
+    return index < max_u64(task->index, task->supervisor->rows.index)
                ? ERR_INCOMPLETE
                : fleet_each_row(txn,
-                                chore->verb == FLEET_VOLUME_CREATED ? FLEET_VOLUME : FLEET_DISCARD,
-                                BYTES_LITERAL(""), consider_row, chore);
+                                task->verb == FLEET_VOLUME_CREATED ? FLEET_VOLUME : FLEET_DISCARD,
+                                BYTES_LITERAL(""), select_row_if_due, task);
 }
 
-static void begin_chore(struct volume_chore *chore)
+static void start_directory_task(struct volume_directory_task *task)
 {
     char name[VOLUME_DIRECTORY_MAX];
     struct err_note note = {{0}};
     struct volume_job *job = NULL;
-    const bool makes = chore->verb == FLEET_VOLUME_CREATED;
-    chore->failures %= chore->seen;
-    while (chore->id == 0) {
-        process_random(&chore->id, sizeof(chore->id));
+    const bool makes = task->verb == FLEET_VOLUME_CREATED;
+    task->failures %= task->seen;
+    while (task->id == 0) {
+        process_random(&task->id, sizeof(task->id));
     }
     const struct shim_volume_job request = {
         .action = makes ? SHIM_VOLUME_CREATE : SHIM_VOLUME_REMOVE,
-        .directory = volume_directory(bytes_of_str(chore->name), chore->id, name)};
-    enum err err = start_job(chore->supervisor, request, -1, &job, &note);
+        .directory = volume_directory(bytes_of_str(task->name), task->id, name)};
+    enum err err = start_volume_job(task->supervisor, request, -1, &job, &note);
     if (job == NULL) {
-        end_chore_job(chore, err, &note);
+        finish_directory_job(task, err, &note);
         return;
     }
-    job->chore = chore;
-    chore->state = CHORE_WORKING;
+    job->task = task;
+    task->state = DIRECTORY_TASK_WORKING;
 }
 
-static void on_chore_due(struct loop_timer *timer)
+static void on_directory_task_due(struct loop_timer *timer)
 {
-    struct volume_chore *chore = CONTAINER_OF(timer, struct volume_chore, timer);
-    if (chore->state == CHORE_DONE) {
-        propose_chore(chore);
-    } else if (chore->state == CHORE_IDLE) {
-        enum err err = node_peek(chore->supervisor->controller.edge, 0, find_chore, chore);
+    struct volume_directory_task *task = CONTAINER_OF(timer, struct volume_directory_task, timer);
+    if (task->state == DIRECTORY_TASK_DONE) {
+        propose_directory_result(task);
+    } else if (task->state == DIRECTORY_TASK_IDLE) {
+        enum err err = node_peek(task->supervisor->controller.edge, 0, find_due_directory, task);
         if (err != ERR_OK) {
-            resume_chore(chore, err == ERR_INCOMPLETE ? CLK_MS(1) : SUPERVISOR_AGAIN);
-        } else if (chore->seen > 0) {
-            begin_chore(chore);
+            schedule_directory_task(task,
+                                    err == ERR_INCOMPLETE ? CLK_MS(1) : SUPERVISOR_RETRY_DELAY);
+        } else if (task->seen > 0) {
+            start_directory_task(task);
         }
     }
 }
 
-void supervisor_volumes_look(struct supervisor *s)
+void supervisor_reread_volumes(struct supervisor *s)
 {
-    resume_chore(&s->volumes->making, 0);
-    resume_chore(&s->volumes->sweeping, 0);
+    schedule_directory_task(&s->volumes->creation, 0);
+    schedule_directory_task(&s->volumes->deletion, 0);
 }
 
 /* ---- backups and restores -------------------------------------------------------------------- */
@@ -300,7 +306,7 @@ static enum err open_volume_tunnel(struct tunnel_handler *handler,
     if (!restores && !checks && !bytes_eq_str(word, "backup")) {
         return err_note_set(note, ERR_BAD_INPUT, "expected backup, restore or check");
     }
-    enum err err = check_directory(s, wanted.directory, note);
+    enum err err = check_volume_directory(s, wanted.directory, note);
     if (restores) {
         err = err_ignore(err, ERR_NOT_FOUND);
     }
@@ -309,7 +315,7 @@ static enum err open_volume_tunnel(struct tunnel_handler *handler,
         return err_note_set(note, ERR_FULL, "the node has too many open files");
     }
     if (!checks) {
-        err = start_job(s, wanted, pair[1], &job, note);
+        err = start_volume_job(s, wanted, pair[1], &job, note);
     }
     (void)close(pair[1]);
     if (err != ERR_OK) {
@@ -331,25 +337,25 @@ void supervisor_volumes_open(struct supervisor *s)
     s->volumes = mem_alloc(sizeof(*s->volumes));
     *s->volumes =
         (struct supervisor_volumes){.supervisor = s,
-                                    .making = {.supervisor = s, .verb = FLEET_VOLUME_CREATED},
-                                    .sweeping = {.supervisor = s, .verb = FLEET_VOLUME_DELETED},
+                                    .creation = {.supervisor = s, .verb = FLEET_VOLUME_CREATED},
+                                    .deletion = {.supervisor = s, .verb = FLEET_VOLUME_DELETED},
                                     .handler = {.kind = "volume", .open = open_volume_tunnel}};
     list_init(&s->volumes->jobs);
-    tunnel_handler_add(s->beside.tunnels, &s->volumes->handler);
+    tunnel_handler_add(s->deps.tunnels, &s->volumes->handler);
 }
 
 void supervisor_volumes_close(struct supervisor *s)
 {
-    struct volume_chore *chores[] = {&s->volumes->making, &s->volumes->sweeping};
-    tunnel_handler_remove(s->beside.tunnels, &s->volumes->handler);
+    struct volume_directory_task *tasks[] = {&s->volumes->creation, &s->volumes->deletion};
+    tunnel_handler_remove(s->deps.tunnels, &s->volumes->handler);
     while (!list_empty(&s->volumes->jobs)) {
-        stop_job(CONTAINER_OF(list_pop_front(&s->volumes->jobs), struct volume_job, link));
+        stop_volume_job(CONTAINER_OF(list_pop_front(&s->volumes->jobs), struct volume_job, link));
         s->closing++;
     }
-    for (size_t i = 0; i < COUNT_OF(chores); i++) {
-        loop_timer_cancel(s->controller.loop, &chores[i]->timer);
-        if (chores[i]->state == CHORE_PROPOSING) {
-            node_propose_cancel(s->controller.edge, &chores[i]->proposal);
+    for (size_t i = 0; i < COUNT_OF(tasks); i++) {
+        loop_timer_cancel(s->controller.loop, &tasks[i]->timer);
+        if (tasks[i]->state == DIRECTORY_TASK_PROPOSING) {
+            node_propose_cancel(s->controller.edge, &tasks[i]->proposal);
         }
     }
     mem_free(s->volumes);
@@ -358,31 +364,31 @@ void supervisor_volumes_close(struct supervisor *s)
 
 /* ---- the volumes of an instance -------------------------------------------------------------- */
 
-static enum err read_volume(void *context, struct table_txn *txn)
+static enum err read_volume_row(void *context, struct table_txn *txn)
 {
     struct fleet_row *row = context;
     return fleet_get_row(txn, FLEET_VOLUME, row->name, 0, row);
 }
 
 /* Returns ERR_INCOMPLETE while the directory is being created. */
-static enum err find_directory(const struct supervisor *s, struct bytes name,
-                               char dest[VOLUME_DIRECTORY_MAX], struct err_note *note)
+static enum err find_volume_directory(const struct supervisor *s, struct bytes name,
+                                      char dest[VOLUME_DIRECTORY_MAX], struct err_note *note)
 {
-    const struct volume_chore *making = &s->volumes->making;
+    const struct volume_directory_task *making = &s->volumes->creation;
     struct fleet_row row = {.name = name};
-    if (node_peek(s->controller.edge, 0, read_volume, &row) != ERR_OK ||
-        row.volume.home.node != config_of(s)->id) {
+    if (node_peek(s->controller.edge, 0, read_volume_row, &row) != ERR_OK ||
+        row.volume.home.node != node_config_of(s)->id) {
         return err_note_set(note, ERR_NOT_FOUND, "the volume is not on this node");
     }
     if (row.volume.home.id != 0) {
-        return check_directory(s, volume_directory(name, row.volume.home.id, dest), note);
+        return check_volume_directory(s, volume_directory(name, row.volume.home.id, dest), note);
     }
     return making->failure.text[0] != '\0'
                ? err_note_set(note, ERR_IO, "%s", making->failure.text)
                : err_note_set(note, ERR_INCOMPLETE, "creating its directory");
 }
 
-static struct bytes variable_of(struct bytes name, char dest[MANIFEST_NAME_MAX + 8])
+static struct bytes volume_variable_name(struct bytes name, char dest[MANIFEST_NAME_MAX + 8])
 {
     (void)snprintf(dest, MANIFEST_NAME_MAX + 8, "VOLUME_%.*s", BYTES_PRINT(name));
     for (char *at = dest; *at != '\0'; at++) {
@@ -391,8 +397,9 @@ static struct bytes variable_of(struct bytes name, char dest[MANIFEST_NAME_MAX +
     return bytes_of_str(dest);
 }
 
-static enum err add_volumes(const struct supervised *it, struct supervised_volumes *texts,
-                            struct shim_spec *spec, struct err_note *note)
+static enum err add_volumes_to_spec(const struct supervised_instance *it,
+                                    struct volume_spec_buffers *texts, struct shim_spec *spec,
+                                    struct err_note *note)
 {
     const struct manifest *m = &it->manifest;
     const bool are_real = fleet_uses_volumes(m, it->memo.role, it->memo.task);
@@ -402,15 +409,15 @@ static enum err add_volumes(const struct supervised *it, struct supervised_volum
     for (uint32_t i = 0; i < spec->volume_count; i++) {
         const struct manifest_volume volume = manifest_volume_at(m, i);
         texts->directories[i][0] = '\0';
-        enum err err =
-            are_real ? find_directory(it->supervisor, volume.name, texts->directories[i], note)
-                     : ERR_OK;
+        enum err err = are_real ? find_volume_directory(it->supervisor, volume.name,
+                                                        texts->directories[i], note)
+                                : ERR_OK;
         if (err != ERR_OK) {
             return err_note_wrap(note, err, "waiting for volume %.*s", BYTES_PRINT(volume.name));
         }
         texts->volumes[i] =
             (struct shim_volume){volume.name, bytes_of_str(texts->directories[i]), volume.path,
-                                 variable_of(volume.name, texts->variables[i])};
+                                 volume_variable_name(volume.name, texts->variables[i])};
     }
     if (!are_real) {
         return ERR_OK;
@@ -422,26 +429,27 @@ static enum err add_volumes(const struct supervised *it, struct supervised_volum
         spec->service = bytes_of_str(texts->account);
     }
     spec->volume_writer = bytes_of_str(it->memo.role == FLEET_SERVER ? it->key.name : "");
-    return choose_site(it->supervisor, &spec->volumes_in_data, note);
+    return choose_volume_location(it->supervisor, &spec->volumes_in_data, note);
 }
 
-enum err supervised_volumes_find(const struct supervised *it, struct supervised_volumes *texts,
-                                 struct shim_spec *spec, struct err_note *note)
+enum err supervised_volumes_fill_spec(const struct supervised_instance *it,
+                                      struct volume_spec_buffers *texts, struct shim_spec *spec,
+                                      struct err_note *note)
 {
-    return add_volumes(it, texts, spec, note) == ERR_OK ? ERR_OK : ERR_INCOMPLETE;
+    return add_volumes_to_spec(it, texts, spec, note) == ERR_OK ? ERR_OK : ERR_INCOMPLETE;
 }
 
-bool supervised_volumes_equip(struct supervised *it)
+bool supervised_volumes_prepare(struct supervised_instance *it)
 {
-    struct supervised_volumes *texts = mem_alloc(sizeof(*texts));
+    struct volume_spec_buffers *texts = mem_alloc(sizeof(*texts));
     struct shim_spec spec = {.volume_count = 0};
     struct err_note note = {{0}};
-    enum err err = add_volumes(it, texts, &spec, &note);
+    enum err err = add_volumes_to_spec(it, texts, &spec, &note);
     mem_free(texts);
     if (err != ERR_OK) {
-        it->again_at =
-            supervised_now(it) + (err == ERR_INCOMPLETE ? CREATION_POLL : SUPERVISOR_AGAIN);
-        supervised_say(it, bytes_of_str(note.text));
+        it->retry_at = supervised_loop_time(it) +
+                       (err == ERR_INCOMPLETE ? CREATION_POLL : SUPERVISOR_RETRY_DELAY);
+        supervised_set_message(it, bytes_of_str(note.text));
     }
     return err == ERR_OK;
 }

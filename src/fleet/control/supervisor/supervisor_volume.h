@@ -11,10 +11,10 @@ void supervisor_volumes_open(struct supervisor *s);
 /* Counts the jobs that still have to end in s->closing. */
 void supervisor_volumes_close(struct supervisor *s);
 /* Schedules a new read of the rows of volumes. */
-void supervisor_volumes_look(struct supervisor *s);
+void supervisor_reread_volumes(struct supervisor *s);
 
-/* Memory for the volumes that supervised_volumes_find puts into a spec. */
-struct supervised_volumes {
+/* Memory for the volumes that supervised_volumes_fill_spec puts into a spec. */
+struct volume_spec_buffers {
     struct shim_volume volumes[MANIFEST_VOLUMES_MAX];
     char directories[MANIFEST_VOLUMES_MAX][VOLUME_DIRECTORY_MAX];
     char variables[MANIFEST_VOLUMES_MAX][MANIFEST_NAME_MAX + 8];
@@ -23,10 +23,10 @@ struct supervised_volumes {
 
 /* Adds the instance's volumes to `spec`. Returns ERR_INCOMPLETE, and says in `note` what the
  * instance is waiting for, unless the directories of all volumes are on this node. */
-ERR_CHECKED enum err supervised_volumes_find(const struct supervised *it,
-                                             struct supervised_volumes *texts,
-                                             struct shim_spec *spec, struct err_note *note);
+ERR_CHECKED enum err supervised_volumes_fill_spec(const struct supervised_instance *it,
+                                                  struct volume_spec_buffers *texts,
+                                                  struct shim_spec *spec, struct err_note *note);
 /* Returns whether the instance's volumes are ready. If not, schedules another attempt. */
-bool supervised_volumes_equip(struct supervised *it);
+bool supervised_volumes_prepare(struct supervised_instance *it);
 
 #endif

@@ -185,11 +185,11 @@ static enum err start_secret_manager(void *state, struct err_note *note)
 static enum err start_supervisor(void *state, struct err_note *note)
 {
     struct fleet_server *self = state;
-    struct supervisor_beside *deps = &self->deps;
+    struct supervisor_deps *deps = &self->deps;
     (void)note;
     deps->artifacts = self->artifact_sync;
     deps->secrets = self->secret_manager;
-    deps->gauges = self->load_report;
+    deps->reporter = self->load_report;
     deps->tunnels = self->tunnels;
     deps->ingest = self->logs->ingest;
     deps->otlp = self->logs->plan->receivers[LOKI_OTLP_HTTP];

@@ -32,7 +32,7 @@ struct fleet_server {
     const struct fleet_plan *plan;
     struct gateway_server *gateway;
     const struct logs_server *logs;
-    struct supervisor_beside deps; /* only the spawner and the addresses of listeners */
+    struct supervisor_deps deps; /* only the spawner and the addresses of listeners */
 
     struct load_report *load_report;
     struct artifact_sync *artifact_sync;
