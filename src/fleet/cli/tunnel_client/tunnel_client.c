@@ -26,7 +26,7 @@ enum {
 struct tunnel_fetch {
     struct http_fetch fetch;
     struct tunnel_client *tunnel;
-    enum tunnel_verb verb;
+    enum tunnel_operation verb;
     bool is_active;
     uint64_t offset;
     struct buf piece; /* the bytes that are being written to the node, or to the local socket */
@@ -315,7 +315,8 @@ int tunnel_client_open(const struct client *client, uint32_t node, const char *k
     json_decref(opened);
     buf_init(&tunnel->input, 2 * (size_t)TUNNEL_PIECE_MAX);
     for (size_t i = 0; i < COUNT_OF(tunnel->fetches); i++) {
-        tunnel->fetches[i] = (struct tunnel_fetch){.tunnel = tunnel, .verb = (enum tunnel_verb)i};
+        tunnel->fetches[i] =
+            (struct tunnel_fetch){.tunnel = tunnel, .verb = (enum tunnel_operation)i};
         buf_init(&tunnel->fetches[i].piece, TUNNEL_PIECE_MAX);
         arena_init(&tunnel->fetches[i].arena, 1024, CLIENT_TARGET_MAX);
     }

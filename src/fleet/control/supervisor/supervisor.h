@@ -27,7 +27,7 @@ struct node;
 struct secret_manager;
 struct spawner;
 struct supervisor;
-struct tunnels;
+struct tunnel_controller;
 
 enum {
     /* Limit (bytes): The labels of a node, as the flag `--labels` lists them. */
@@ -55,7 +55,7 @@ struct supervisor_deps {
     struct secret_manager *secrets;
     struct load_report *reporter;
     struct ingest *ingest;
-    struct tunnels *tunnels;
+    struct tunnel_controller *tunnels;
     /* listener addresses of this and the following frontends; `len` is 0 if a listener is
      * disabled */
     struct net_addr gateway;

@@ -117,7 +117,7 @@ static void on_volume_job_readable(struct loop_watch *watch, enum err ended)
         if (job->task != NULL) {
             finish_directory_job(job->task, err, &note);
         } else if (job->tunnel != NULL) {
-            tunnel_report(job->tunnel, err, note.text);
+            tunnel_set_result(job->tunnel, err, note.text);
         }
         stop_volume_job(job);
     }
@@ -326,7 +326,7 @@ static enum err open_volume_tunnel(struct tunnel_handler *handler,
         log_event(LOG_VOLUME_COPY, "action=%.*s directory=%.*s who=%.*s", BYTES_PRINT(word),
                   BYTES_PRINT(wanted.directory), BYTES_PRINT(request->principal));
         job->tunnel = request->tunnel;
-        tunnel_follow(job->tunnel, on_tunnel_closed, job);
+        tunnel_defer_result(job->tunnel, on_tunnel_closed, job);
     }
     *ret_fd = pair[0];
     return ERR_OK;

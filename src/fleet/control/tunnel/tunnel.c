@@ -22,7 +22,7 @@ struct tunnel_caller {
 /* One open tunnel: its socket, its buffers and the requests that wait for them. */
 struct tunnel {
     struct list link;
-    struct tunnels *tunnels;
+    struct tunnel_controller *tunnels;
     const struct tunnel_handler *handler;
     uint64_t id;
     raft_node_id via;
@@ -44,12 +44,12 @@ struct tunnel {
 
     void (*on_closed)(void *self);
     void *self;
-    enum err result; /* ERR_INCOMPLETE while tunnel_report is awaited */
+    enum err result; /* ERR_INCOMPLETE while tunnel_set_result is awaited */
     struct err_note note;
 };
 
 /* A node's tunnel controller, with its handlers and open tunnels. */
-struct tunnels {
+struct tunnel_controller {
     struct controller controller;
     struct lanes_handler lane;
     struct list handlers;
@@ -62,8 +62,8 @@ struct tunnels {
 
 /* Sends the response to a pending request. Returns false, and leaves the request pending, if the
  * lane is full. Other failures are reported through the lane's `lost` callback. */
-static bool respond(struct tunnels *tunnels, struct tunnel_caller *to, enum err result,
-                    struct bytes body)
+static bool send_response(struct tunnel_controller *tunnels, struct tunnel_caller *to,
+                          enum err result, struct bytes body)
 {
     struct buf message;
     buf_init(&message, TUNNEL_MESSAGE_MAX);
@@ -83,14 +83,15 @@ static void on_socket_data(struct tcp_conn *conn, enum err err, struct bytes dat
 
 static bool respond_input_lost(struct tunnel *tunnel, struct tunnel_caller *to)
 {
-    return respond(tunnel->tunnels, to, ERR_CONFLICT,
-                   BYTES_LITERAL("the receiving process ended before it had read all the data"));
+    return send_response(
+        tunnel->tunnels, to, ERR_CONFLICT,
+        BYTES_LITERAL("the receiving process ended before it had read all the data"));
 }
 
 static void serve_read(struct tunnel *tunnel, struct tunnel_caller *reader)
 {
     const struct bytes piece = {tunnel->output.data, min_u64(tunnel->output.len, TUNNEL_PIECE_MAX)};
-    if (piece.len > 0 && respond(tunnel->tunnels, reader, ERR_OK, piece)) {
+    if (piece.len > 0 && send_response(tunnel->tunnels, reader, ERR_OK, piece)) {
         buf_consume(&tunnel->output, piece.len);
         tunnel->output_offset += piece.len;
         if (!tunnel->has_output_ended) {
@@ -103,23 +104,26 @@ static void serve_read(struct tunnel *tunnel, struct tunnel_caller *reader)
     if (tunnel->result == ERR_OK && tunnel->is_input_lost) {
         (void)respond_input_lost(tunnel, reader);
     } else {
-        (void)respond(tunnel->tunnels, reader, tunnel->result, bytes_of_str(tunnel->note.text));
+        (void)send_response(tunnel->tunnels, reader, tunnel->result,
+                            bytes_of_str(tunnel->note.text));
     }
 }
 
 /* Responds to those pending requests of the tunnel whose outcome is known. */
-static void serve_tunnel(struct tunnel *tunnel)
+static void serve_pending_requests(struct tunnel *tunnel)
 {
     struct tunnel_caller *writer = &tunnel->pending[TUNNEL_WRITE];
     if (tunnel->pending[TUNNEL_READ].at.node != 0) {
         serve_read(tunnel, &tunnel->pending[TUNNEL_READ]);
     }
     if (writer->at.node != 0 && tunnel->input.len == 0) {
-        (void)(tunnel->is_input_lost ? respond_input_lost(tunnel, writer)
-                                     : respond(tunnel->tunnels, writer, ERR_OK, bytes_of(NULL, 0)));
+        (void)(tunnel->is_input_lost
+                   ? respond_input_lost(tunnel, writer)
+                   : send_response(tunnel->tunnels, writer, ERR_OK, bytes_of(NULL, 0)));
     }
     if (tunnel->pending[TUNNEL_WATCH].at.node != 0 && tunnel->is_watch_due) {
-        (void)respond(tunnel->tunnels, &tunnel->pending[TUNNEL_WATCH], ERR_OK, bytes_of(NULL, 0));
+        (void)send_response(tunnel->tunnels, &tunnel->pending[TUNNEL_WATCH], ERR_OK,
+                            bytes_of(NULL, 0));
     }
 }
 
@@ -134,7 +138,7 @@ static void on_socket_data(struct tcp_conn *conn, enum err err, struct bytes dat
     if (tunnel->output.len >= TUNNEL_PIECE_MAX) {
         tcp_recv_stop(conn);
     }
-    serve_tunnel(tunnel);
+    serve_pending_requests(tunnel);
 }
 
 static void on_socket_written(struct tcp_send_req *req, enum err err)
@@ -143,14 +147,14 @@ static void on_socket_written(struct tcp_send_req *req, enum err err)
     buf_clear(&tunnel->input);
     tunnel->is_input_lost = tunnel->is_input_lost || err != ERR_OK;
     if (!tcp_is_closing(&tunnel->conn)) {
-        serve_tunnel(tunnel);
+        serve_pending_requests(tunnel);
     }
 }
 
 static void on_socket_closed(struct tcp_conn *conn)
 {
     struct tunnel *tunnel = CONTAINER_OF(conn, struct tunnel, conn);
-    struct tunnels *tunnels = tunnel->tunnels;
+    struct tunnel_controller *tunnels = tunnel->tunnels;
     buf_done(&tunnel->output);
     buf_done(&tunnel->input);
     mem_free(tunnel);
@@ -163,7 +167,8 @@ static void close_tunnel(struct tunnel *tunnel, const char *why)
 {
     for (size_t i = 0; i < PENDING_VERBS; i++) {
         if (tunnel->pending[i].at.node != 0) {
-            (void)respond(tunnel->tunnels, &tunnel->pending[i], ERR_CLOSED, bytes_of_str(why));
+            (void)send_response(tunnel->tunnels, &tunnel->pending[i], ERR_CLOSED,
+                                bytes_of_str(why));
             tunnel->pending[i].at.node = 0;
         }
     }
@@ -175,7 +180,7 @@ static void close_tunnel(struct tunnel *tunnel, const char *why)
     tcp_close(&tunnel->conn, on_socket_closed);
 }
 
-static void on_client_silent(struct loop_timer *timer)
+static void on_client_timeout(struct loop_timer *timer)
 {
     close_tunnel(CONTAINER_OF(timer, struct tunnel, timer), "the client stopped responding");
 }
@@ -184,13 +189,13 @@ static void on_watch_due(struct loop_timer *timer)
 {
     struct tunnel *tunnel = CONTAINER_OF(timer, struct tunnel, timer);
     tunnel->is_watch_due = true;
-    loop_timer_after(tunnel->tunnels->controller.loop, timer, TUNNEL_SILENCE, on_client_silent);
-    serve_tunnel(tunnel);
+    loop_timer_after(tunnel->tunnels->controller.loop, timer, TUNNEL_SILENCE, on_client_timeout);
+    serve_pending_requests(tunnel);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static struct tunnel_handler *find_handler(struct tunnels *tunnels, struct bytes kind)
+static struct tunnel_handler *find_handler(struct tunnel_controller *tunnels, struct bytes kind)
 {
     LIST_FOREACH_ENTRY (struct tunnel_handler, handler, &tunnels->handlers, link) {
         if (bytes_eq_str(kind, handler->kind)) {
@@ -200,7 +205,7 @@ static struct tunnel_handler *find_handler(struct tunnels *tunnels, struct bytes
     return NULL;
 }
 
-static enum err open_tunnel(struct tunnels *tunnels, raft_node_id via, uint64_t id,
+static enum err open_tunnel(struct tunnel_controller *tunnels, raft_node_id via, uint64_t id,
                             struct reader *r, struct err_note *note)
 {
     struct tunnel_handler *handler = find_handler(tunnels, read_blob(r, TUNNEL_REQUEST_MAX));
@@ -230,7 +235,7 @@ static enum err open_tunnel(struct tunnels *tunnels, raft_node_id via, uint64_t 
     (void)fcntl(fd, F_SETFL, O_NONBLOCK);
     tcp_open_unix(&tunnel->conn, tunnels->controller.loop, fd);
     tcp_recv_start(&tunnel->conn, on_socket_data);
-    loop_timer_after(tunnels->controller.loop, &tunnel->timer, TUNNEL_SILENCE, on_client_silent);
+    loop_timer_after(tunnels->controller.loop, &tunnel->timer, TUNNEL_SILENCE, on_client_timeout);
     return ERR_OK;
 }
 
@@ -264,11 +269,11 @@ static bool accept_request(struct tunnel *tunnel, uint8_t verb, const struct tun
         loop_timer_after(tunnel->tunnels->controller.loop, &tunnel->timer, TUNNEL_WATCH_TIME,
                          on_watch_due);
     }
-    serve_tunnel(tunnel);
+    serve_pending_requests(tunnel);
     return true;
 }
 
-static struct tunnel *find_tunnel(struct tunnels *tunnels, uint64_t id)
+static struct tunnel *find_tunnel(struct tunnel_controller *tunnels, uint64_t id)
 {
     LIST_FOREACH_ENTRY (struct tunnel, tunnel, &tunnels->open, link) {
         if (tunnel->id == id) {
@@ -280,7 +285,7 @@ static struct tunnel *find_tunnel(struct tunnels *tunnels, uint64_t id)
 
 static void on_tunnel_request(struct lanes_handler *lane, struct lanes_at from, struct bytes body)
 {
-    struct tunnels *tunnels = CONTAINER_OF(lane, struct tunnels, lane);
+    struct tunnel_controller *tunnels = CONTAINER_OF(lane, struct tunnel_controller, lane);
     struct reader r = reader_of(body);
     struct err_note note = {{0}};
     const uint8_t verb = read_u8(&r);
@@ -306,22 +311,22 @@ static void on_tunnel_request(struct lanes_handler *lane, struct lanes_at from, 
         err = err_note_set(&note, ERR_BAD_INPUT, "a request of the stream was lost or repeated");
         close_tunnel(tunnel, note.text);
     }
-    (void)respond(tunnels, &caller, err, bytes_of_str(note.text));
+    (void)send_response(tunnels, &caller, err, bytes_of_str(note.text));
 }
 
-static void on_lane_room(struct lanes_handler *lane, raft_node_id node)
+static void on_lane_writable(struct lanes_handler *lane, raft_node_id node)
 {
     (void)node;
-    LIST_FOREACH_ENTRY (struct tunnel, tunnel, &CONTAINER_OF(lane, struct tunnels, lane)->open,
-                        link) {
-        serve_tunnel(tunnel);
+    LIST_FOREACH_ENTRY (struct tunnel, tunnel,
+                        &CONTAINER_OF(lane, struct tunnel_controller, lane)->open, link) {
+        serve_pending_requests(tunnel);
     }
 }
 
 static void on_lane_lost(struct lanes_handler *lane, raft_node_id node)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct tunnel, tunnel, &CONTAINER_OF(lane, struct tunnels, lane)->open,
-                             link) {
+    LIST_FOREACH_ENTRY_SAFE (struct tunnel, tunnel,
+                             &CONTAINER_OF(lane, struct tunnel_controller, lane)->open, link) {
         if (tunnel->via == node) {
             close_tunnel(tunnel, "the connection between the nodes was lost");
         }
@@ -330,12 +335,12 @@ static void on_lane_lost(struct lanes_handler *lane, raft_node_id node)
 
 /* ---- handlers -------------------------------------------------------------------------------- */
 
-void tunnel_handler_add(struct tunnels *tunnels, struct tunnel_handler *handler)
+void tunnel_handler_add(struct tunnel_controller *tunnels, struct tunnel_handler *handler)
 {
     list_push_back(&tunnels->handlers, &handler->link);
 }
 
-void tunnel_handler_remove(struct tunnels *tunnels, struct tunnel_handler *handler)
+void tunnel_handler_remove(struct tunnel_controller *tunnels, struct tunnel_handler *handler)
 {
     list_remove(&handler->link);
     LIST_FOREACH_ENTRY_SAFE (struct tunnel, tunnel, &tunnels->open, link) {
@@ -345,19 +350,19 @@ void tunnel_handler_remove(struct tunnels *tunnels, struct tunnel_handler *handl
     }
 }
 
-void tunnel_follow(struct tunnel *tunnel, void (*on_closed)(void *self), void *self)
+void tunnel_defer_result(struct tunnel *tunnel, void (*on_closed)(void *self), void *self)
 {
     tunnel->on_closed = on_closed;
     tunnel->self = self;
     tunnel->result = ERR_INCOMPLETE;
 }
 
-void tunnel_report(struct tunnel *tunnel, enum err err, const char *text)
+void tunnel_set_result(struct tunnel *tunnel, enum err err, const char *text)
 {
     /* To the client, ERR_FULL means that a request had no effect and is to be repeated. */
     tunnel->result = err_note_set(&tunnel->note, err == ERR_FULL ? ERR_IO : err, "%s",
                                   err == ERR_OK ? "" : text);
-    serve_tunnel(tunnel);
+    serve_pending_requests(tunnel);
 }
 
 /* ---- startup and shutdown -------------------------------------------------------------------- */
@@ -365,12 +370,13 @@ void tunnel_report(struct tunnel *tunnel, enum err err, const char *text)
 static void open_tunnels(struct controller *controller)
 {
     lanes_handle(node_lanes(controller->edge), LANES_TUNNEL,
-                 &CONTAINER_OF(controller, struct tunnels, controller)->lane);
+                 &CONTAINER_OF(controller, struct tunnel_controller, controller)->lane);
 }
 
 static void close_tunnels(struct controller *controller)
 {
-    struct tunnels *tunnels = CONTAINER_OF(controller, struct tunnels, controller);
+    struct tunnel_controller *tunnels =
+        CONTAINER_OF(controller, struct tunnel_controller, controller);
     lanes_handle(node_lanes(controller->edge), LANES_TUNNEL, NULL);
     tunnels->is_stopping = true;
     if (tunnels->count == 0) {
@@ -378,12 +384,12 @@ static void close_tunnels(struct controller *controller)
     }
 }
 
-enum err tunnels_start(struct node *node, struct tunnels **ret_tunnels)
+enum err tunnels_start(struct node *node, struct tunnel_controller **ret_tunnels)
 {
     static const struct controller_kind kind = {open_tunnels, NULL, close_tunnels};
-    struct tunnels *tunnels = mem_alloc(sizeof(*tunnels));
+    struct tunnel_controller *tunnels = mem_alloc(sizeof(*tunnels));
     tunnels->lane = (struct lanes_handler){
-        .message = on_tunnel_request, .room = on_lane_room, .lost = on_lane_lost};
+        .message = on_tunnel_request, .room = on_lane_writable, .lost = on_lane_lost};
     list_init(&tunnels->handlers);
     list_init(&tunnels->open);
     TRY(controller_start(&tunnels->controller, node, &kind));
@@ -391,7 +397,7 @@ enum err tunnels_start(struct node *node, struct tunnels **ret_tunnels)
     return ERR_OK;
 }
 
-void tunnels_stop(struct tunnels *tunnels, void (*on_stopped)(void *self), void *self)
+void tunnels_stop(struct tunnel_controller *tunnels, void (*on_stopped)(void *self), void *self)
 {
     controller_stop(&tunnels->controller, on_stopped, self);
 }

@@ -30,11 +30,11 @@ enum {
 #define TUNNEL_SILENCE    CLK_S(15)
 
 struct tunnel;
-struct tunnels;
+struct tunnel_controller;
 
-ERR_CHECKED enum err tunnels_start(struct node *node, struct tunnels **ret_tunnels);
+ERR_CHECKED enum err tunnels_start(struct node *node, struct tunnel_controller **ret_tunnels);
 /* Call this after all handlers have been removed. */
-void tunnels_stop(struct tunnels *tunnels, void (*on_stopped)(void *self), void *self);
+void tunnels_stop(struct tunnel_controller *tunnels, void (*on_stopped)(void *self), void *self);
 
 /* A client's request for a tunnel. The slices are valid only during the handler's `open`. */
 struct tunnel_request {
@@ -53,16 +53,16 @@ struct tunnel_handler {
     struct list link; /* private */
 };
 
-void tunnel_handler_add(struct tunnels *tunnels, struct tunnel_handler *handler);
+void tunnel_handler_add(struct tunnel_controller *tunnels, struct tunnel_handler *handler);
 /* Unregisters the handler and closes its tunnels. Their `on_closed` callbacks run in this call. */
-void tunnel_handler_remove(struct tunnels *tunnels, struct tunnel_handler *handler);
+void tunnel_handler_remove(struct tunnel_controller *tunnels, struct tunnel_handler *handler);
 
-/* Makes the end of the stream wait for tunnel_report. Optional; call it in an `open` that succeeds.
- * `on_closed` is called once, when the tunnel is closed for any reason. The tunnel is invalid after
- * that callback. */
-void tunnel_follow(struct tunnel *tunnel, void (*on_closed)(void *self), void *self);
+/* Makes the end of the stream wait for tunnel_set_result. Optional; call it in an `open` that
+ * succeeds. `on_closed` is called once, when the tunnel is closed for any reason. The tunnel is
+ * invalid after that callback. */
+void tunnel_defer_result(struct tunnel *tunnel, void (*on_closed)(void *self), void *self);
 /* Sets the result that the client gets after the last byte. `text` explains an error. */
-void tunnel_report(struct tunnel *tunnel, enum err err, const char *text);
+void tunnel_set_result(struct tunnel *tunnel, enum err err, const char *text);
 
 /* ---- LANES_TUNNEL messages between the API and this controller ------------------------------- */
 
@@ -70,7 +70,7 @@ void tunnel_report(struct tunnel *tunnel, enum err err, const char *text);
  *   response   err u8  | tag u64 | body, or the error message
  *
  * A tunnel has at most one pending request of each verb. The values are sent between nodes. */
-enum tunnel_verb {
+enum tunnel_operation {
     TUNNEL_READ,  /* responds with the next bytes; an empty body is the successful end */
     TUNNEL_WRITE, /* responds when the socket has accepted the body; an empty body ends the input */
     TUNNEL_WATCH, /* keeps the tunnel open; responds after TUNNEL_WATCH_TIME */

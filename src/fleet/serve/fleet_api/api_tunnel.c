@@ -22,14 +22,14 @@ struct forwarded_tunnel_request {
     struct web_op op; /* must be the first member */
     struct web_ask request;
     struct pending_request pending;
-    enum tunnel_verb verb;
+    enum tunnel_operation verb;
     raft_node_id node;
     uint64_t id;
     uint64_t offset;
 };
 
-static enum err send_to_target(const struct forwarded_tunnel_request *own, enum tunnel_verb verb,
-                               struct bytes kind, struct bytes body)
+static enum err send_to_target(const struct forwarded_tunnel_request *own,
+                               enum tunnel_operation verb, struct bytes kind, struct bytes body)
 {
     struct buf message;
     buf_init(&message, TUNNEL_MESSAGE_MAX);

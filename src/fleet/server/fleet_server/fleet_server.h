@@ -37,7 +37,7 @@ struct fleet_server {
     struct load_report *load_report;
     struct artifact_sync *artifact_sync;
     struct secret_manager *secret_manager;
-    struct tunnels *tunnels;
+    struct tunnel_controller *tunnels;
     struct deployer *deployer;
     struct supervisor *supervisor;
     /* why services are not isolated; written by the supervisor, read by the API */
