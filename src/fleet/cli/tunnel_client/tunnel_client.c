@@ -115,7 +115,7 @@ static void end_stream(struct tunnel_client *tunnel, enum err result, const char
 
 static void on_local_data(struct tcp_conn *conn, enum err err, struct bytes data);
 
-static void write_next(struct tunnel_client *tunnel)
+static void send_next_input(struct tunnel_client *tunnel)
 {
     struct tunnel_fetch *writer = &tunnel->fetches[TUNNEL_WRITE];
     const struct bytes piece = {tunnel->input.data, min_u64(tunnel->input.len, TUNNEL_PIECE_MAX)};
@@ -144,7 +144,7 @@ static void on_local_data(struct tcp_conn *conn, enum err err, struct bytes data
     if (tunnel->input.len >= TUNNEL_PIECE_MAX) {
         tcp_recv_stop(conn);
     }
-    write_next(tunnel);
+    send_next_input(tunnel);
 }
 
 static void on_local_written(struct tcp_send_req *req, enum err err)
@@ -159,19 +159,19 @@ static void on_local_written(struct tcp_send_req *req, enum err err)
 
 /* ---- responses ------------------------------------------------------------------------------- */
 
-static bool has_reason(const struct http_fetch *fetch, enum err err)
+static bool has_error_reason(const struct http_fetch *fetch, enum err err)
 {
     return bytes_eq_str(http_fetch_header(fetch, BYTES_LITERAL("X-Flotilla-Reason")),
                         err_name(err));
 }
 
-static void on_rejection(struct tunnel_fetch *own)
+static void on_error_response(struct tunnel_fetch *own)
 {
     struct tunnel_client *tunnel = own->tunnel;
     json_t *json = NULL;
-    if (has_reason(&own->fetch, ERR_FULL)) {
+    if (has_error_reason(&own->fetch, ERR_FULL)) {
         loop_timer_after(tunnel->loop, &own->retry, BUSY_PAUSE, on_retry_due);
-    } else if (own->verb == TUNNEL_WRITE && has_reason(&own->fetch, ERR_CONFLICT)) {
+    } else if (own->verb == TUNNEL_WRITE && has_error_reason(&own->fetch, ERR_CONFLICT)) {
         /* The receiver has stopped reading. Its remaining output and its result say why. */
         (void)shutdown(tunnel->fd, SHUT_WR);
     } else {
@@ -189,13 +189,13 @@ static void on_fetch_done(struct http_fetch *fetch, enum err err)
     if (err != ERR_OK || tunnel->is_over) {
         end_stream(tunnel, ERR_CLOSED, err_text(err));
     } else if (fetch->status != 200) {
-        on_rejection(own);
+        on_error_response(own);
     } else if (own->verb == TUNNEL_WATCH) {
         start_fetch(own);
     } else if (own->verb == TUNNEL_WRITE) {
         own->offset += own->piece.len;
         tunnel->is_writing = own->piece.len == 0; /* nothing follows the end of the input */
-        write_next(tunnel);
+        send_next_input(tunnel);
     } else if (fetch->answer.len == 0) {
         end_stream(tunnel, ERR_OK, "");
     } else {
@@ -219,7 +219,7 @@ static void on_http_closed(struct http_client *http)
     CONTAINER_OF(http, struct tunnel_client, http)->is_over = false;
 }
 
-static void *run_tunnel(void *self)
+static void *run_tunnel_thread(void *self)
 {
     struct tunnel_client *tunnel = self;
     start_fetch(&tunnel->fetches[TUNNEL_WATCH]);
@@ -269,7 +269,8 @@ static enum err start_thread(struct tunnel_client *tunnel, struct err_note *note
     (void)signal(SIGPIPE, SIG_IGN);
     (void)sigfillset(&all); /* signals go to the caller's thread */
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    check_resource(pthread_create(&tunnel->thread, NULL, run_tunnel, tunnel), "create a thread");
+    check_resource(pthread_create(&tunnel->thread, NULL, run_tunnel_thread, tunnel),
+                   "create a thread");
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     return ERR_OK;
 }
