@@ -88,7 +88,7 @@ static size_t list_mounted_paths(const struct manifest *m, struct bytes *paths)
     return count;
 }
 
-static void print_upload_summary(const struct deploy_service *s, const struct upload *upload)
+static void print_upload_summary(const struct deploy_service *s, const struct upload_result *upload)
 {
     char sent[CLI_FLEET_TEXT_MAX] = "";
     if (upload->sent_bytes < upload->packed.bytes) {
@@ -104,7 +104,7 @@ static void print_upload_summary(const struct deploy_service *s, const struct up
 static int upload_service(const struct deploy_command *d, struct deploy_service *s)
 {
     const struct manifest *m = &s->manifest;
-    struct upload upload;
+    struct upload_result upload;
     char dir[PATH_MAX];
     char name[ARTIFACT_NAME_MAX];
     if (!cli_deploy_resolve_path(d, m->dir, dir)) {

@@ -148,7 +148,7 @@ static int check_cluster_has_layer(struct image *image, const json_t *digest, bo
     struct artifact_hash hash;
     *has_all = *has_all && image_blobs_add(blobs, digest, NULL) == ERR_OK &&
                artifact_name_parse(bytes_of_str(blobs->digests[blobs->count - 1]), &hash);
-    return *has_all ? upload_find(image->request.client, &hash, ARTIFACT_BYTES_MAX, has_all)
+    return *has_all ? upload_check_stored(image->request.client, &hash, ARTIFACT_BYTES_MAX, has_all)
                     : CLIENT_OK;
 }
 

@@ -21,13 +21,13 @@ enum {
     VOTERS_WAIT_S = 30
 };
 
-struct packing {
+struct pack_context {
     const struct client *client;
     struct upload_review review;
 };
 
 /* One artifact on its way to the node. */
-struct sending {
+struct artifact_transfer {
     struct client client; /* with a timeout that suits the artifact's size */
     struct bytes packed;
     char target[ARTIFACT_NAME_MAX + 32];
@@ -35,15 +35,16 @@ struct sending {
 
 static void review_packed_file(void *self, const char *path, struct bytes start)
 {
-    upload_review_file(&((struct packing *)self)->review, path, start);
+    upload_review_file(&((struct pack_context *)self)->review, path, start);
 }
 
-static void show_remark(void *self, const char *path, const char *text)
+static void print_pack_warning(void *self, const char *path, const char *text)
 {
     char shown[ARTIFACT_PATH_MAX];
     (void)snprintf(shown, sizeof(shown), "%s", path);
     text_hide_controls((uint8_t *)shown, strlen(shown));
-    (void)fprintf(stderr, "%s: %s %s\n", ((struct packing *)self)->client->command, shown, text);
+    (void)fprintf(stderr, "%s: %s %s\n", ((struct pack_context *)self)->client->command, shown,
+                  text);
 }
 
 static int open_scratch_file(const struct client *client, int *ret_fd)
@@ -74,8 +75,8 @@ static int map_scratch_file(const struct client *client, int fd, uint64_t size, 
 
 /* Asks the node for the frame index of the service's earlier artifact. Returns false if it has
  * none, or is of a version that does not know the request. */
-static bool fetch_base(const struct client *client, const char *service,
-                       struct artifact_hash *ret_base, struct buf *entries)
+static bool fetch_patch_base(const struct client *client, const char *service,
+                             struct artifact_hash *ret_base, struct buf *entries)
 {
     char target[CLIENT_TARGET_MAX];
     struct http_reply reply = {.status = 0};
@@ -93,7 +94,8 @@ static bool fetch_base(const struct client *client, const char *service,
     return has_base;
 }
 
-static bool put_patch(const struct sending *s, const struct artifact_hash *base, struct bytes patch)
+static bool put_patch(const struct artifact_transfer *s, const struct artifact_hash *base,
+                      struct bytes patch)
 {
     char name[ARTIFACT_NAME_MAX];
     char target[sizeof(s->target) + ARTIFACT_NAME_MAX + 40];
@@ -110,7 +112,8 @@ static bool put_patch(const struct sending *s, const struct artifact_hash *base,
 
 /* Tries to upload only what the service's earlier artifact lacks. Returns the size of the patch, or
  * 0 if the whole artifact must be sent. That upload reports any error that persists. */
-static __attribute__((noinline)) uint64_t try_patch(const struct sending *s, const char *service)
+static __attribute__((noinline)) uint64_t try_patch(const struct artifact_transfer *s,
+                                                    const char *service)
 {
     struct artifact_hash base;
     struct buf entries;
@@ -119,7 +122,7 @@ static __attribute__((noinline)) uint64_t try_patch(const struct sending *s, con
     int fd = -1;
     buf_init(&entries, ARTIFACT_INDEX_MAX);
     bool is_stored = artifact_index_entries(s->packed).len > 0 &&
-                     fetch_base(&s->client, service, &base, &entries) &&
+                     fetch_patch_base(&s->client, service, &base, &entries) &&
                      open_scratch_file(&s->client, &fd) == CLIENT_OK &&
                      artifact_patch_write(s->packed, buf_bytes(&entries), fd, &size) == ERR_OK &&
                      size < s->packed.len &&
@@ -135,21 +138,21 @@ static __attribute__((noinline)) uint64_t try_patch(const struct sending *s, con
     return is_stored ? size : 0;
 }
 
-static struct sending sending_of(const struct client *client, const struct artifact_hash *hash,
-                                 uint64_t bytes)
+static struct artifact_transfer prepare_transfer(const struct client *client,
+                                                 const struct artifact_hash *hash, uint64_t bytes)
 {
     char name[ARTIFACT_NAME_MAX];
-    struct sending s = {.client = *client};
+    struct artifact_transfer s = {.client = *client};
     s.client.timeout_s += VOTERS_WAIT_S + bytes / SLOWEST_BYTES_PER_S;
     (void)snprintf(s.target, sizeof(s.target), "/v1/fleet/artifacts/%s",
                    artifact_format_name(hash, name));
     return s;
 }
 
-int upload_find(const struct client *client, const struct artifact_hash *hash, uint64_t bytes,
-                bool *ret_has)
+int upload_check_stored(const struct client *client, const struct artifact_hash *hash,
+                        uint64_t bytes, bool *ret_has)
 {
-    const struct sending s = sending_of(client, hash, bytes);
+    const struct artifact_transfer s = prepare_transfer(client, hash, bytes);
     struct http_reply reply;
     CLIENT_TRY(client_ask(&s.client, HTTP1_METHOD_POST, bytes_of_str(s.target), bytes_of(NULL, 0),
                           &reply));
@@ -160,17 +163,18 @@ int upload_find(const struct client *client, const struct artifact_hash *hash, u
 }
 
 /* Uploads the artifact in `fd` unless the cluster has it. Tries a patch if `service` is set. */
-static int offer_packed(const struct client *client, int fd, const char *service,
-                        struct upload *upload)
+static int upload_unless_stored(const struct client *client, int fd, const char *service,
+                                struct upload_result *upload)
 {
     bool is_stored = false;
     void *packed = NULL;
-    int code = upload_find(client, &upload->packed.hash, upload->packed.bytes, &is_stored);
+    int code = upload_check_stored(client, &upload->packed.hash, upload->packed.bytes, &is_stored);
     upload->sent_bytes = 0;
     if (code != CLIENT_OK || is_stored) {
         return code;
     }
-    struct sending s = sending_of(client, &upload->packed.hash, upload->packed.bytes);
+    struct artifact_transfer s =
+        prepare_transfer(client, &upload->packed.hash, upload->packed.bytes);
     CLIENT_TRY(map_scratch_file(client, fd, upload->packed.bytes, &packed));
     s.packed = bytes_of(packed, upload->packed.bytes);
     upload->sent_bytes = service != NULL ? try_patch(&s, service) : 0;
@@ -185,14 +189,14 @@ static int offer_packed(const struct client *client, int fd, const char *service
 int upload_file(const struct client *client, int fd, const struct artifact_hash *hash,
                 uint64_t size, bool *ret_is_sent)
 {
-    struct upload upload = {.packed = {.hash = *hash, .bytes = size}};
-    CLIENT_TRY(offer_packed(client, fd, NULL, &upload));
+    struct upload_result upload = {.packed = {.hash = *hash, .bytes = size}};
+    CLIENT_TRY(upload_unless_stored(client, fd, NULL, &upload));
     *ret_is_sent = upload.sent_bytes > 0;
     return CLIENT_OK;
 }
 
 /* Older nodes would accept the upload, and then fail to unpack it. */
-static int check_entries(const struct client *client, uint32_t entries)
+static int check_file_count(const struct client *client, uint32_t entries)
 {
     json_t *status = NULL;
     if (entries <= ARTIFACT_SMALL_ENTRIES_MAX) {
@@ -211,18 +215,18 @@ static int check_entries(const struct client *client, uint32_t entries)
 }
 
 int upload_directory(const struct client *client, const struct upload_source *source,
-                     struct upload *ret_upload)
+                     struct upload_result *ret_upload)
 {
-    struct packing packing = {.client = client};
+    struct pack_context packing = {.client = client};
     const struct artifact_pack_options files = {.dir = source->dir,
                                                 .ignore = source->ignore,
                                                 .ignore_count = source->ignore_count,
                                                 .only = source->only,
                                                 .only_count = source->only_count,
-                                                .warn = show_remark,
+                                                .warn = print_pack_warning,
                                                 .review = review_packed_file,
                                                 .self = &packing};
-    struct upload upload = {.sent_bytes = 0};
+    struct upload_result upload = {.sent_bytes = 0};
     struct err_note note = {{0}};
     int fd = -1;
     int code = open_scratch_file(client, &fd);
@@ -231,9 +235,9 @@ int upload_directory(const struct client *client, const struct upload_source *so
     const enum err err = artifact_pack(&files, fd, &upload.packed, &note);
     upload_review_end(&packing.review, client);
     if (err == ERR_OK) {
-        code = check_entries(client, upload.packed.entries);
+        code = check_file_count(client, upload.packed.entries);
         if (code == CLIENT_OK) {
-            code = offer_packed(client, fd, source->service, &upload);
+            code = upload_unless_stored(client, fd, source->service, &upload);
         }
     } else {
         text_hide_controls((uint8_t *)note.text, strlen(note.text));

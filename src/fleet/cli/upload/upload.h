@@ -16,7 +16,7 @@ struct upload_source {
     size_t only_count;
 };
 
-struct upload {
+struct upload_result {
     struct artifact_pack_result packed; /* the artifact's hash and size */
     uint64_t sent_bytes;                /* 0 if the cluster already had the artifact */
 };
@@ -25,14 +25,14 @@ struct upload {
  * of the service. Waits until a quorum of the voters has the artifact on disk. Prints warnings and
  * errors to standard error. Returns the program's exit code. */
 int upload_directory(const struct client *client, const struct upload_source *source,
-                     struct upload *ret_upload);
+                     struct upload_result *ret_upload);
 /* Uploads the open file `fd`, which has `size` bytes and the SHA-256 `hash`, unless the cluster has
  * it. Otherwise like upload_directory. */
 int upload_file(const struct client *client, int fd, const struct artifact_hash *hash,
                 uint64_t size, bool *ret_is_sent);
 /* Finds out whether the cluster has an artifact, and if so, waits until a quorum of the voters has
  * it. `bytes` is its size, and determines the timeout. */
-int upload_find(const struct client *client, const struct artifact_hash *hash, uint64_t bytes,
-                bool *ret_has);
+int upload_check_stored(const struct client *client, const struct artifact_hash *hash,
+                        uint64_t bytes, bool *ret_has);
 
 #endif

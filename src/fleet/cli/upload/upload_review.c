@@ -43,7 +43,7 @@ static bool name_matches_any(struct bytes name, const char *patterns)
     return false;
 }
 
-static bool looks_secret(struct bytes name, struct bytes start)
+static bool is_probably_secret(struct bytes name, struct bytes start)
 {
     static const char KEY[] = "PRIVATE KEY-----";
     static const char TOKEN[] = "_authToken=";
@@ -82,7 +82,7 @@ void upload_review_file(struct upload_review *review, const char *path, struct b
     if (ignored_len == 0 && json_object_get(review->git_ignores, path) != NULL) {
         ignored_len = strlen(path);
     }
-    if (looks_secret(name, start)) {
+    if (is_probably_secret(name, start)) {
         (void)json_object_set_nocheck(review->secret, path, json_true());
     } else if (ignored_len > 0 && !is_built) {
         (void)json_object_setn_nocheck(review->ignored, path, ignored_len, json_true());
@@ -90,13 +90,13 @@ void upload_review_file(struct upload_review *review, const char *path, struct b
 }
 
 /* Appends the zero-terminated paths that git ignores below `dir`. */
-static void ask_git(const char *dir, struct buf *to)
+static void list_git_ignored_paths(const char *dir, struct buf *to)
 {
     union {
         const char *given[13];
         char *taken[13];
-    } words = {{"git", "-C", dir, "-c", "core.fsmonitor=false", "ls-files", "-z", "--others",
-                "--ignored", "--exclude-standard", "--directory", NULL}};
+    } argv = {{"git", "-C", dir, "-c", "core.fsmonitor=false", "ls-files", "-z", "--others",
+               "--ignored", "--exclude-standard", "--directory", NULL}};
 
     posix_spawn_file_actions_t actions;
     struct err_note note;
@@ -109,7 +109,7 @@ static void ask_git(const char *dir, struct buf *to)
     const bool runs =
         posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO) == 0 &&
         posix_spawn_file_actions_addopen(&actions, STDERR_FILENO, "/dev/null", O_WRONLY, 0) == 0 &&
-        posix_spawnp(&git, "git", &actions, NULL, words.taken, environ) == 0;
+        posix_spawnp(&git, "git", &actions, NULL, argv.taken, environ) == 0;
     (void)posix_spawn_file_actions_destroy(&actions);
     (void)close(ends[1]);
     if (runs && file_read_fd(ends[0], to, &note) != ERR_OK) {
@@ -126,7 +126,7 @@ void upload_review_begin(struct upload_review *review, const char *dir)
     struct buf listing;
     *review = (struct upload_review){json_object(), json_object(), json_object()};
     buf_init(&listing, GIT_LISTING_MAX);
-    ask_git(dir, &listing);
+    list_git_ignored_paths(dir, &listing);
     struct bytes rest = buf_bytes(&listing);
     for (size_t len; (len = bytes_find(rest, 0)) < rest.len; rest = bytes_from(rest, len + 1)) {
         (void)json_object_set_nocheck(review->git_ignores, (const char *)rest.data, json_true());
