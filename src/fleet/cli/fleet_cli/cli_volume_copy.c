@@ -217,7 +217,7 @@ static int reserve_target_directory(struct volume_copy *c, size_t place)
 {
     uint64_t id = 0;
     process_random(&id, sizeof(id));
-    (void)volume_directory(bytes_of_str(c->work->words.at[place]), id | 1, c->targets[place]);
+    (void)volume_directory_name(bytes_of_str(c->work->words.at[place]), id | 1, c->targets[place]);
     return post_volume_action(c, place, "begin");
 }
 

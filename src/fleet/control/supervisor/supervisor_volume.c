@@ -81,9 +81,9 @@ static enum err check_volume_directory(const struct supervisor *s, struct bytes 
     char path[PATH_MAX];
     bool in_data = false;
     TRY(choose_volume_location(s, &in_data, note));
-    TRY(volume_locate(geteuid(), in_data ? node_config_of(s)->data_dir : NULL, directory, path,
-                      note));
-    return volume_check(path, note);
+    TRY(volume_resolve_path(geteuid(), in_data ? node_config_of(s)->data_dir : NULL, directory,
+                            path, note));
+    return volume_check_complete(path, note);
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
@@ -245,7 +245,7 @@ static void start_directory_task(struct volume_directory_task *task)
     }
     const struct shim_volume_job request = {
         .action = makes ? SHIM_VOLUME_CREATE : SHIM_VOLUME_REMOVE,
-        .directory = volume_directory(bytes_of_str(task->name), task->id, name)};
+        .directory = volume_directory_name(bytes_of_str(task->name), task->id, name)};
     enum err err = start_volume_job(task->supervisor, request, -1, &job, &note);
     if (job == NULL) {
         finish_directory_job(task, err, &note);
@@ -381,7 +381,8 @@ static enum err find_volume_directory(const struct supervisor *s, struct bytes n
         return err_note_set(note, ERR_NOT_FOUND, "the volume is not on this node");
     }
     if (row.volume.home.id != 0) {
-        return check_volume_directory(s, volume_directory(name, row.volume.home.id, dest), note);
+        return check_volume_directory(s, volume_directory_name(name, row.volume.home.id, dest),
+                                      note);
     }
     return making->failure.text[0] != '\0'
                ? err_note_set(note, ERR_IO, "%s", making->failure.text)

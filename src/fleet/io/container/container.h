@@ -33,7 +33,7 @@ struct container_secret {
 };
 
 struct container_volume {
-    const struct volume_hold *hold;
+    const struct volume_attachment *hold;
     struct bytes target;
 };
 

@@ -108,7 +108,7 @@ static enum err seed_volumes(const struct container *container, int root, struct
         char *target = mem_dup_bytes(container->volumes[i].target);
         const int image_dir = container_open_in_root(root, target, O_RDONLY | O_DIRECTORY);
         mem_free(target);
-        TRY(volume_seed(container->volumes[i].hold->path, image_dir, note));
+        TRY(volume_seed_from_image(container->volumes[i].hold->path, image_dir, note));
     }
     return ERR_OK;
 }

@@ -79,7 +79,7 @@ struct instance_context {
     uint32_t missing_features;
     struct container container; /* valid if the spec has a container */
     int init; /* pidfd of process 1 of the container's latest run; -1 before the first run */
-    struct volume_hold *volumes; /* in the order of the spec's volumes */
+    struct volume_attachment *volumes; /* in the order of the spec's volumes */
 };
 
 /* A command's process, and its process group. */

@@ -81,7 +81,7 @@ static enum err run_volume_job(uid_t owner, const struct shim_volume_job *job,
                                          : RUNNER_SERVICES_DIR
                                 " must be writable by root only, with mode 0711");
     }
-    TRY(volume_locate(owner, job->in_data ? "." : NULL, job->directory, path, note));
+    TRY(volume_resolve_path(owner, job->in_data ? "." : NULL, job->directory, path, note));
     if (job->action == SHIM_VOLUME_CREATE || job->action == SHIM_VOLUME_REMOVE) {
         return (job->action == SHIM_VOLUME_CREATE ? volume_create : volume_remove)(path, note);
     }
@@ -114,7 +114,7 @@ void volumes_serve_job(uid_t owner, const struct shim_volume_job *job, const str
 
 /* Gives a test an empty directory in place of a volume. It is removed with $STATE_DIRECTORY. */
 static enum err create_scratch_volume(const struct instance_context *context, size_t index,
-                                      struct volume_hold *ret_hold, struct err_note *note)
+                                      struct volume_attachment *ret_hold, struct err_note *note)
 {
     char path[PATH_MAX];
     (void)snprintf(path, sizeof(path), "%s/volume-%zu",
@@ -129,7 +129,7 @@ static enum err create_scratch_volume(const struct instance_context *context, si
         wire_close_fd(&dir);
         return err_note_set(note, ERR_IO, "cannot create a directory in $STATE_DIRECTORY");
     }
-    *ret_hold = (struct volume_hold){mem_strdup(path), dir, -1, -1};
+    *ret_hold = (struct volume_attachment){mem_strdup(path), dir, -1, -1};
     return ERR_OK;
 }
 
@@ -143,8 +143,8 @@ static enum err attach_volume(struct instance_context *context, uid_t owner, siz
     if (spec->volumes[index].directory.len == 0 && !user.is_container) {
         return create_scratch_volume(context, index, &context->volumes[index], note);
     }
-    TRY(volume_locate(owner, spec->volumes_in_data ? ".." : NULL, spec->volumes[index].directory,
-                      path, note));
+    TRY(volume_resolve_path(owner, spec->volumes_in_data ? ".." : NULL,
+                            spec->volumes[index].directory, path, note));
     return volume_attach(path, &user, &context->volumes[index], note);
 }
 

@@ -13,7 +13,7 @@
 
 #define ROOT_VOLUMES_DIR "/var/lib/flotilla-services/volumes"
 
-struct bytes volume_directory(struct bytes name, uint64_t id, char dest[VOLUME_DIRECTORY_MAX])
+struct bytes volume_directory_name(struct bytes name, uint64_t id, char dest[VOLUME_DIRECTORY_MAX])
 {
     (void)snprintf(dest, VOLUME_DIRECTORY_MAX, "%.*s-%016" PRIx64, BYTES_PRINT(name), id);
     return bytes_of_str(dest);
@@ -26,11 +26,11 @@ uint64_t volume_directory_id(struct bytes name, struct bytes directory)
         return 0;
     }
     const uint64_t id = strtoull(text + name.len + 1, NULL, 16);
-    return bytes_eq(directory, volume_directory(name, id, text)) ? id : 0;
+    return bytes_eq(directory, volume_directory_name(name, id, text)) ? id : 0;
 }
 
-enum err volume_locate(uid_t owner, const char *data_dir, struct bytes directory,
-                       char dest[PATH_MAX], struct err_note *note)
+enum err volume_resolve_path(uid_t owner, const char *data_dir, struct bytes directory,
+                             char dest[PATH_MAX], struct err_note *note)
 {
     char name[VOLUME_DIRECTORY_MAX];
     if (directory.len == 0 || bytes_to_cstr(directory, name, sizeof(name)) != ERR_OK ||
@@ -45,7 +45,7 @@ enum err volume_locate(uid_t owner, const char *data_dir, struct bytes directory
         return err_note_set(note, ERR_DENIED, "root does not use volumes in the data directory");
     }
     if (realpath(data_dir, dest) == NULL) {
-        return volume_fail(note, "find", data_dir);
+        return volume_errno_error(note, "find", data_dir);
     }
     const size_t len = strlen(dest);
     return (size_t)snprintf(dest + len, PATH_MAX - len, "/volumes/%s", name) < PATH_MAX - len
@@ -53,14 +53,14 @@ enum err volume_locate(uid_t owner, const char *data_dir, struct bytes directory
                : err_note_set(note, ERR_BAD_INPUT, "the data directory's path is too long");
 }
 
-enum err volume_check(const char *path, struct err_note *note)
+enum err volume_check_complete(const char *path, struct err_note *note)
 {
     int dir = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
     /* The server's user can see the directory, but only root can look into it. */
     const bool ok = dir >= 0 && (faccessat(dir, VOLUME_COMPLETE, F_OK, 0) != 0
                                      ? errno == EACCES
                                      : faccessat(dir, VOLUME_CONTENTS, F_OK, 0) == 0);
-    volume_close(dir);
+    volume_close_fd(dir);
     return ok ? ERR_OK
               : err_note_set(note, ERR_NOT_FOUND,
                              "the directory %s is missing or incomplete: put it back, or use "
@@ -69,7 +69,7 @@ enum err volume_check(const char *path, struct err_note *note)
 }
 
 /* Creates the directory unless it exists. A new directory's name is synced. */
-static bool make_parent(const char *path)
+static bool create_parent_directory(const char *path)
 {
     if (mkdir(path, 0711) != 0) {
         return errno == EEXIST;
@@ -77,18 +77,18 @@ static bool make_parent(const char *path)
     int dir = open(path, VOLUME_DIR_FLAGS);
     int above = openat(dir, "..", VOLUME_DIR_FLAGS);
     const bool ok = above >= 0 && fsync(above) == 0;
-    volume_close(above);
-    volume_close(dir);
+    volume_close_fd(above);
+    volume_close_fd(dir);
     return ok;
 }
 
 /* Creates the empty directory `path` and up to two of its parents. Returns it locked, or -1. */
-static int make_locked(const char *path)
+static int create_locked_directory(const char *path)
 {
     char parent[PATH_MAX];
     for (int up = 2; up > 0; up--) {
         (void)snprintf(parent, sizeof(parent), "%s", path);
-        if (!make_parent(up == 2 ? dirname(dirname(parent)) : dirname(parent))) {
+        if (!create_parent_directory(up == 2 ? dirname(dirname(parent)) : dirname(parent))) {
             return -1;
         }
     }
@@ -102,42 +102,42 @@ static enum err mark_complete(int dir, const char *path, struct err_note *note)
     int mark = openat(dir, VOLUME_COMPLETE, O_RDONLY | O_CREAT | O_CLOEXEC, 0600);
     int parent = openat(dir, "..", VOLUME_DIR_FLAGS);
     const bool ok = mark >= 0 && fsync(mark) == 0 && fsync(dir) == 0 && fsync(parent) == 0;
-    volume_close(parent);
-    volume_close(mark);
-    return ok ? ERR_OK : volume_fail(note, "sync", path);
+    volume_close_fd(parent);
+    volume_close_fd(mark);
+    return ok ? ERR_OK : volume_errno_error(note, "sync", path);
 }
 
-static enum err remove_locked(int dir, const char *path, struct err_note *note)
+static enum err remove_locked_volume(int dir, const char *path, struct err_note *note)
 {
     (void)unlinkat(dir, VOLUME_COMPLETE, 0);
-    TRY(volume_clear(dir, note));
-    return rmdir(path) == 0 ? ERR_OK : volume_fail(note, "delete", path);
+    TRY(volume_delete_contents(dir, note));
+    return rmdir(path) == 0 ? ERR_OK : volume_errno_error(note, "delete", path);
 }
 
 /* Creates the directory, with the contents of the archive `from` unless that is -1. */
 static enum err make_volume(const char *path, int from, struct err_note *note)
 {
-    int dir = make_locked(path);
+    int dir = create_locked_directory(path);
     if (dir < 0) {
-        return volume_fail(note, "create", path);
+        return volume_errno_error(note, "create", path);
     }
     int contents = mkdirat(dir, VOLUME_CONTENTS, 0700) == 0
                        ? openat(dir, VOLUME_CONTENTS, VOLUME_DIR_FLAGS)
                        : -1;
-    enum err err = contents < 0 ? volume_fail(note, "create", path)
+    enum err err = contents < 0 ? volume_errno_error(note, "create", path)
                    : from >= 0  ? volume_unpack(contents, from, note)
                                 : ERR_OK;
     if (err == ERR_OK && (from >= 0 ? syncfs(dir) : fsync(contents)) != 0) {
-        err = volume_fail(note, "sync", path);
+        err = volume_errno_error(note, "sync", path);
     }
     if (err == ERR_OK) {
         err = mark_complete(dir, path, note);
     }
     if (err != ERR_OK) {
-        (void)remove_locked(dir, path, NULL);
+        (void)remove_locked_volume(dir, path, NULL);
     }
-    volume_close(contents);
-    volume_close(dir);
+    volume_close_fd(contents);
+    volume_close_fd(dir);
     return err;
 }
 
@@ -155,12 +155,12 @@ enum err volume_remove(const char *path, struct err_note *note)
 {
     int dir = open(path, VOLUME_DIR_FLAGS);
     if (dir < 0) {
-        return errno == ENOENT ? ERR_OK : volume_fail(note, "open", path);
+        return errno == ENOENT ? ERR_OK : volume_errno_error(note, "open", path);
     }
     enum err err = flock(dir, LOCK_EX | LOCK_NB) == 0
-                       ? remove_locked(dir, path, note)
+                       ? remove_locked_volume(dir, path, note)
                        : err_note_set(note, ERR_IN_USE, "%s is still in use", path);
-    volume_close(dir);
+    volume_close_fd(dir);
     return err;
 }
 
@@ -168,12 +168,13 @@ enum err volume_backup(const char *path, int to, struct err_note *note)
 {
     int dir = open(path, VOLUME_DIR_FLAGS);
     (void)flock(dir, LOCK_SH);
-    enum err err = volume_check(path, note);
+    enum err err = volume_check_complete(path, note);
     int contents = openat(dir, VOLUME_CONTENTS, VOLUME_DIR_FLAGS);
     if (err == ERR_OK) {
-        err = contents >= 0 ? volume_pack(contents, to, note) : volume_fail(note, "open", path);
+        err = contents >= 0 ? volume_pack(contents, to, note)
+                            : volume_errno_error(note, "open", path);
     }
-    volume_close(contents);
-    volume_close(dir);
+    volume_close_fd(contents);
+    volume_close_fd(dir);
     return err;
 }

@@ -24,19 +24,20 @@ enum {
 };
 
 /* Writes the name of a volume's directory to `dest`, and returns it. */
-struct bytes volume_directory(struct bytes name, uint64_t id, char dest[VOLUME_DIRECTORY_MAX]);
+struct bytes volume_directory_name(struct bytes name, uint64_t id, char dest[VOLUME_DIRECTORY_MAX]);
 /* Returns the ID in `directory`, or 0 if that is not a directory of the volume `name`. */
 uint64_t volume_directory_id(struct bytes name, struct bytes directory);
 
 /* Writes the absolute path of `directory` to `dest`. `owner` is the server's user. `data_dir` is
  * NULL if the volume is outside the data directory. Errors: ERR_BAD_INPUT, ERR_DENIED. */
-ERR_CHECKED enum err volume_locate(uid_t owner, const char *data_dir, struct bytes directory,
-                                   char dest[PATH_MAX], struct err_note *note);
+ERR_CHECKED enum err volume_resolve_path(uid_t owner, const char *data_dir, struct bytes directory,
+                                         char dest[PATH_MAX], struct err_note *note);
 
-/* In the following calls, `path` is a result of volume_locate, and `note` explains any error. */
+/* In the following calls, `path` is a result of volume_resolve_path, and `note` explains any
+ * error. */
 
 /* Returns ERR_NOT_FOUND unless the directory exists and is complete. */
-ERR_CHECKED enum err volume_check(const char *path, struct err_note *note);
+ERR_CHECKED enum err volume_check_complete(const char *path, struct err_note *note);
 ERR_CHECKED enum err volume_create(const char *path, struct err_note *note);
 /* Succeeds if the directory does not exist. Returns ERR_IN_USE if a process still uses it. */
 ERR_CHECKED enum err volume_remove(const char *path, struct err_note *note);
@@ -53,7 +54,7 @@ struct volume_user {
 };
 
 /* An instance's use of a volume. The descriptors are close-on-exec. */
-struct volume_hold {
+struct volume_attachment {
     char *path; /* path of the contents; NULL if nothing is held */
     int dir;    /* descriptor of the contents */
     int use_lock;
@@ -63,11 +64,12 @@ struct volume_hold {
 /* Locks the volume for an instance, and gives the contents to a process's user if they belong to
  * another user. Errors: ERR_NOT_FOUND, ERR_IN_USE and system errors. */
 ERR_CHECKED enum err volume_attach(const char *path, const struct volume_user *user,
-                                   struct volume_hold *ret_hold, struct err_note *note);
-void volume_detach(struct volume_hold *hold);
+                                   struct volume_attachment *ret_attachment, struct err_note *note);
+void volume_detach(struct volume_attachment *attachment);
 /* Prepares the attached `contents` for a container. As in Docker, an empty volume gets the owner,
  * mode and files of `image_dir`, which is -1 if the image has no such directory. Needs root, and a
  * process with one thread. */
-ERR_CHECKED enum err volume_seed(const char *contents, int image_dir, struct err_note *note);
+ERR_CHECKED enum err volume_seed_from_image(const char *contents, int image_dir,
+                                            struct err_note *note);
 
 #endif

@@ -14,14 +14,15 @@
 #define SEEDING "seeding"
 
 /* Waits until no other instance is being set up. Returns the locked descriptor, or -1. */
-static int lock_setup(int dir)
+static int acquire_setup_lock(int dir)
 {
     int fd = openat(dir, VOLUME_COMPLETE, O_RDONLY | O_CLOEXEC);
     (void)flock(fd, LOCK_EX);
     return fd;
 }
 
-static enum err lock_writer(struct volume_hold *hold, struct bytes writer, struct err_note *note)
+static enum err acquire_writer_lock(struct volume_attachment *attachment, struct bytes writer,
+                                    struct err_note *note)
 {
     char name[MANIFEST_NAME_MAX + 16];
     if (writer.len == 0) {
@@ -31,26 +32,28 @@ static enum err lock_writer(struct volume_hold *hold, struct bytes writer, struc
         return err_note_set(note, ERR_BAD_INPUT, "invalid service name");
     }
     (void)snprintf(name, sizeof(name), "writer.%.*s", BYTES_PRINT(writer));
-    hold->writer_lock = openat(hold->use_lock, name, O_RDONLY | O_CREAT | O_CLOEXEC, 0600);
-    if (hold->writer_lock < 0) {
-        return volume_fail(note, "lock", hold->path);
+    attachment->writer_lock =
+        openat(attachment->use_lock, name, O_RDONLY | O_CREAT | O_CLOEXEC, 0600);
+    if (attachment->writer_lock < 0) {
+        return volume_errno_error(note, "lock", attachment->path);
     }
-    return flock(hold->writer_lock, LOCK_EX | LOCK_NB) == 0
+    return flock(attachment->writer_lock, LOCK_EX | LOCK_NB) == 0
                ? ERR_OK
                : err_note_set(note, ERR_IN_USE, "an earlier instance of %.*s is still using it",
                               BYTES_PRINT(writer));
 }
 
 /* Lets `user`, and no other unprivileged user, reach and write the contents. Runs as root. */
-static enum err grant(const struct volume_hold *hold, const struct volume_user *user, bool is_alone,
-                      struct err_note *note)
+static enum err grant_user_access(const struct volume_attachment *attachment,
+                                  const struct volume_user *user, bool is_alone,
+                                  struct err_note *note)
 {
     struct stat status;
     if (!user->is_container && user->uid == 0) {
         return ERR_OK;
     }
-    if (fstat(hold->dir, &status) != 0) {
-        return volume_fail(note, "read", hold->path);
+    if (fstat(attachment->dir, &status) != 0) {
+        return volume_errno_error(note, "read", attachment->path);
     }
     const bool is_foreign = user->is_container
                                 ? status.st_uid != 0 && !volume_is_container_id(status.st_uid)
@@ -62,66 +65,67 @@ static enum err grant(const struct volume_hold *hold, const struct volume_user *
                             "it with containers");
     }
     if (is_foreign && !user->is_container) {
-        TRY(volume_chown(hold->dir, user->uid, user->gid, note));
+        TRY(volume_chown(attachment->dir, user->uid, user->gid, note));
     }
     const gid_t group = user->is_container ? MANIFEST_CONTAINER_ID_BASE : user->gid;
-    return fchown(hold->use_lock, 0, group) == 0 && fchmod(hold->use_lock, 0710) == 0
+    return fchown(attachment->use_lock, 0, group) == 0 && fchmod(attachment->use_lock, 0710) == 0
                ? ERR_OK
-               : volume_fail(note, "change the owner of", hold->path);
+               : volume_errno_error(note, "change the owner of", attachment->path);
 }
 
-static enum err take_hold(const char *path, const struct volume_user *user,
-                          struct volume_hold *hold, struct err_note *note)
+static enum err lock_and_open_volume(const char *path, const struct volume_user *user,
+                                     struct volume_attachment *attachment, struct err_note *note)
 {
-    const bool is_alone = flock(hold->use_lock, LOCK_EX | LOCK_NB) == 0;
-    (void)flock(hold->use_lock, LOCK_SH);
-    TRY(volume_check(path, note));
-    hold->dir = openat(hold->use_lock, VOLUME_CONTENTS, VOLUME_DIR_FLAGS);
-    if (hold->dir < 0) {
-        return volume_fail(note, "open", hold->path);
+    const bool is_alone = flock(attachment->use_lock, LOCK_EX | LOCK_NB) == 0;
+    (void)flock(attachment->use_lock, LOCK_SH);
+    TRY(volume_check_complete(path, note));
+    attachment->dir = openat(attachment->use_lock, VOLUME_CONTENTS, VOLUME_DIR_FLAGS);
+    if (attachment->dir < 0) {
+        return volume_errno_error(note, "open", attachment->path);
     }
-    TRY(lock_writer(hold, user->writer, note));
+    TRY(acquire_writer_lock(attachment, user->writer, note));
     if (geteuid() == 0) {
-        TRY(grant(hold, user, is_alone, note));
+        TRY(grant_user_access(attachment, user, is_alone, note));
     }
     /* Once a process has written to the volume, no container may start the copy over. */
-    if (!user->is_container && unlinkat(hold->use_lock, SEEDING, 0) == 0) {
-        (void)fsync(hold->use_lock);
+    if (!user->is_container && unlinkat(attachment->use_lock, SEEDING, 0) == 0) {
+        (void)fsync(attachment->use_lock);
     }
     return ERR_OK;
 }
 
 enum err volume_attach(const char *path, const struct volume_user *user,
-                       struct volume_hold *ret_hold, struct err_note *note)
+                       struct volume_attachment *ret_attachment, struct err_note *note)
 {
     const size_t size = strlen(path) + sizeof("/" VOLUME_CONTENTS);
-    struct volume_hold hold = {mem_alloc(size), -1, open(path, VOLUME_DIR_FLAGS), -1};
-    (void)snprintf(hold.path, size, "%s/" VOLUME_CONTENTS, path);
-    int setup = lock_setup(hold.use_lock);
-    enum err err = take_hold(path, user, &hold, note);
-    volume_close(setup);
+    struct volume_attachment attachment = {mem_alloc(size), -1, open(path, VOLUME_DIR_FLAGS), -1};
+    (void)snprintf(attachment.path, size, "%s/" VOLUME_CONTENTS, path);
+    int setup = acquire_setup_lock(attachment.use_lock);
+    enum err err = lock_and_open_volume(path, user, &attachment, note);
+    volume_close_fd(setup);
     if (err != ERR_OK) {
-        volume_detach(&hold);
+        volume_detach(&attachment);
         return err;
     }
-    *ret_hold = hold;
+    *ret_attachment = attachment;
     return ERR_OK;
 }
 
-void volume_detach(struct volume_hold *hold)
+void volume_detach(struct volume_attachment *attachment)
 {
-    if (hold->path != NULL) {
-        volume_close(hold->dir);
-        volume_close(hold->writer_lock);
-        volume_close(hold->use_lock);
-        mem_free(hold->path);
-        hold->path = NULL;
+    if (attachment->path != NULL) {
+        volume_close_fd(attachment->dir);
+        volume_close_fd(attachment->writer_lock);
+        volume_close_fd(attachment->use_lock);
+        mem_free(attachment->path);
+        attachment->path = NULL;
     }
 }
 
 /* ---- the contents of an image ---------------------------------------------------------------- */
 
-static enum err stop_at_entry(struct volume_walk *walk, const struct volume_entry *entry)
+static enum err stop_at_first_entry(struct volume_tree_visitor *walk,
+                                    const struct volume_tree_entry *entry)
 {
     (void)walk;
     (void)entry;
@@ -133,38 +137,40 @@ static enum err copy_tree(int from, int to, struct err_note *note)
     int ends[2] = {-1, -1};
     const pid_t child = pipe2(ends, O_CLOEXEC) == 0 ? fork() : -1;
     if (child == 0) {
-        volume_close(ends[0]);
+        volume_close_fd(ends[0]);
         _exit(volume_pack(from, ends[1], NULL) == ERR_OK ? 0 : 1);
     }
-    volume_close(ends[1]);
-    enum err err =
-        child > 0 ? volume_unpack(to, ends[0], note) : volume_fail(note, "start", "a process");
-    volume_close(ends[0]);
+    volume_close_fd(ends[1]);
+    enum err err = child > 0 ? volume_unpack(to, ends[0], note)
+                             : volume_errno_error(note, "start", "a process");
+    volume_close_fd(ends[0]);
     if (child > 0) {
         (void)waitpid(child, NULL, 0);
     }
     return err;
 }
 
-static enum err seed_locked(int parent, int dir, int image_dir, struct err_note *note)
+static enum err seed_locked_volume(int parent, int dir, int image_dir, struct err_note *note)
 {
     struct stat status;
     struct stat image = {.st_uid = MANIFEST_CONTAINER_ID_BASE,
                          .st_gid = MANIFEST_CONTAINER_ID_BASE};
     if (fstat(dir, &status) != 0 || (image_dir >= 0 && fstat(image_dir, &image) != 0)) {
-        return volume_fail(note, "open", "the volume");
+        return volume_errno_error(note, "open", "the volume");
     }
-    const bool is_empty = volume_walk(dir, &(struct volume_walk){.enter = stop_at_entry}) == ERR_OK;
+    const bool is_empty =
+        volume_walk_tree(dir, &(struct volume_tree_visitor){.enter = stop_at_first_entry}) ==
+        ERR_OK;
     if (image_dir >= 0 && (is_empty || faccessat(parent, SEEDING, F_OK, 0) == 0)) {
         if ((mknodat(parent, SEEDING, S_IFREG | 0600, 0) != 0 && errno != EEXIST) ||
             fsync(parent) != 0) {
-            return volume_fail(note, "write to", "the volume");
+            return volume_errno_error(note, "write to", "the volume");
         }
         /* An interrupted copy is overwritten, not deleted: a container that shares the volume may
          * have added files since. */
         TRY(copy_tree(image_dir, dir, note));
         if (syncfs(dir) != 0) {
-            return volume_fail(note, "sync", "the volume");
+            return volume_errno_error(note, "sync", "the volume");
         }
     } else if (!volume_is_container_id(status.st_uid)) {
         TRY(volume_chown(dir, image.st_uid, image.st_gid, note));
@@ -173,20 +179,20 @@ static enum err seed_locked(int parent, int dir, int image_dir, struct err_note 
     return ERR_OK;
 }
 
-enum err volume_seed(const char *contents, int image_dir, struct err_note *note)
+enum err volume_seed_from_image(const char *contents, int image_dir, struct err_note *note)
 {
     int dir = open(contents, VOLUME_DIR_FLAGS);
     int parent = openat(dir, "..", VOLUME_DIR_FLAGS);
-    int setup = lock_setup(parent);
-    enum err err = setup >= 0 ? seed_locked(parent, dir, image_dir, note)
-                              : volume_fail(note, "open", contents);
+    int setup = acquire_setup_lock(parent);
+    enum err err = setup >= 0 ? seed_locked_volume(parent, dir, image_dir, note)
+                              : volume_errno_error(note, "open", contents);
     /* The mark must be gone for good before the container writes, or a crash would erase that. */
     if (err == ERR_OK &&
         (unlinkat(parent, SEEDING, 0) == 0 ? fsync(parent) != 0 : errno != ENOENT)) {
-        err = volume_fail(note, "write to", contents);
+        err = volume_errno_error(note, "write to", contents);
     }
-    volume_close(setup);
-    volume_close(parent);
-    volume_close(dir);
+    volume_close_fd(setup);
+    volume_close_fd(parent);
+    volume_close_fd(dir);
     return err;
 }

@@ -11,32 +11,33 @@
 #include <search.h>
 #include <unistd.h>
 
-struct packer {
-    struct volume_walk walk;
+struct volume_packer {
+    struct volume_tree_visitor walk;
     int to;
-    void *linked; /* tsearch(3) tree of struct linked_file */
+    void *linked; /* tsearch(3) tree of struct hard_linked_file */
     size_t len;
     uint8_t chunk[VOLUME_CHUNK_BYTES];
     char target[PATH_MAX];
 };
 
 /* A file with several names, and the name under which it was packed. */
-struct linked_file {
+struct hard_linked_file {
     dev_t device;
     ino_t inode;
     char path[];
 };
 
-static enum err flush_chunk(struct packer *p)
+static enum err flush_chunk(struct volume_packer *p)
 {
     const struct bytes full = bytes_of(p->chunk, p->len);
     p->len = 0;
-    return file_write_fd(p->to, full) == ERR_OK ? ERR_OK
-                                                : volume_fail(p->walk.note, "send", "the archive");
+    return file_write_fd(p->to, full) == ERR_OK
+               ? ERR_OK
+               : volume_errno_error(p->walk.note, "send", "the archive");
 }
 
 /* Returns the next block of the output, filled with zeros. */
-static enum err next_block(struct packer *p, uint8_t **ret_block)
+static enum err next_output_block(struct volume_packer *p, uint8_t **ret_block)
 {
     if (p->len == sizeof(p->chunk)) {
         TRY(flush_chunk(p));
@@ -46,37 +47,37 @@ static enum err next_block(struct packer *p, uint8_t **ret_block)
     return ERR_OK;
 }
 
-static enum err put_long_text(struct packer *p, enum tar_type type, struct bytes text)
+static enum err write_long_name(struct volume_packer *p, enum tar_type type, struct bytes text)
 {
     uint8_t *block = NULL;
     if (text.len < TAR_NAME_BYTES) {
         return ERR_OK;
     }
-    TRY(next_block(p, &block));
+    TRY(next_output_block(p, &block));
     tar_head_write(&(struct tar_head){.type = (uint8_t)type,
                                       .size = text.len + 1,
                                       .name = BYTES_LITERAL("././@LongLink")},
                    block);
     for (size_t at = 0; at <= text.len; at += TAR_BLOCK) {
-        TRY(next_block(p, &block));
+        TRY(next_output_block(p, &block));
         memcpy(block, text.data + at, min_u64(TAR_BLOCK, text.len - at));
     }
     return ERR_OK;
 }
 
-static uint32_t archived_id(uint32_t id)
+static uint32_t to_archive_id(uint32_t id)
 {
     return volume_is_container_id(id) ? id - MANIFEST_CONTAINER_ID_BASE : id;
 }
 
-static enum err put_head(struct packer *p, const struct volume_entry *entry, enum tar_type type,
-                         const char *target)
+static enum err write_tar_header(struct volume_packer *p, const struct volume_tree_entry *entry,
+                                 enum tar_type type, const char *target)
 {
     const struct stat *status = &entry->status;
     const struct tar_head head = {.type = (uint8_t)type,
                                   .mode = status->st_mode & ALLPERMS,
-                                  .user = archived_id(status->st_uid),
-                                  .group = archived_id(status->st_gid),
+                                  .user = to_archive_id(status->st_uid),
+                                  .group = to_archive_id(status->st_gid),
                                   .time = status->st_mtime > 0 ? (uint64_t)status->st_mtime : 0,
                                   .size = type == TAR_FILE ? (uint64_t)status->st_size : 0,
                                   .name = bytes_of_str(entry->path),
@@ -84,16 +85,17 @@ static enum err put_head(struct packer *p, const struct volume_entry *entry, enu
     uint8_t *block = NULL;
     if (head.name.len >= PATH_MAX) {
         errno = ENAMETOOLONG;
-        return volume_fail(p->walk.note, "archive", entry->path);
+        return volume_errno_error(p->walk.note, "archive", entry->path);
     }
-    TRY(put_long_text(p, TAR_LONG_TARGET, head.target));
-    TRY(put_long_text(p, TAR_LONG_NAME, head.name));
-    TRY(next_block(p, &block));
+    TRY(write_long_name(p, TAR_LONG_TARGET, head.target));
+    TRY(write_long_name(p, TAR_LONG_NAME, head.name));
+    TRY(next_output_block(p, &block));
     tar_head_write(&head, block);
     return ERR_OK;
 }
 
-static enum err put_contents(struct packer *p, int fd, const struct volume_entry *entry)
+static enum err write_file_contents(struct volume_packer *p, int fd,
+                                    const struct volume_tree_entry *entry)
 {
     for (uint64_t left = (uint64_t)entry->status.st_size; left > 0;) {
         if (p->len == sizeof(p->chunk)) {
@@ -104,7 +106,7 @@ static enum err put_contents(struct packer *p, int fd, const struct volume_entry
         for (ssize_t got = 1; got > 0 && filled < wanted; filled += (size_t)got) {
             got = read(fd, p->chunk + p->len + filled, wanted - filled);
             if (got < 0) {
-                return volume_fail(p->walk.note, "read", entry->path);
+                return volume_errno_error(p->walk.note, "read", entry->path);
             }
         }
         memset(p->chunk + p->len + filled, 0, wanted + tar_padding(wanted) - filled);
@@ -114,20 +116,21 @@ static enum err put_contents(struct packer *p, int fd, const struct volume_entry
     return ERR_OK;
 }
 
-static int compare_linked(const void *left, const void *right)
+static int compare_inodes(const void *left, const void *right)
 {
-    return memcmp(left, right, offsetof(struct linked_file, path));
+    return memcmp(left, right, offsetof(struct hard_linked_file, path));
 }
 
 /* Returns the name under which the file has been packed already, or NULL. */
-static const char *earlier_name(struct packer *p, const struct volume_entry *entry)
+static const char *find_hard_link_target(struct volume_packer *p,
+                                         const struct volume_tree_entry *entry)
 {
     const size_t len = strlen(entry->path);
-    struct linked_file *file = mem_alloc(sizeof(*file) + len + 1);
+    struct hard_linked_file *file = mem_alloc(sizeof(*file) + len + 1);
     file->device = entry->status.st_dev;
     file->inode = entry->status.st_ino;
     memcpy(file->path, entry->path, len + 1);
-    struct linked_file *const *found = tsearch(file, &p->linked, compare_linked);
+    struct hard_linked_file *const *found = tsearch(file, &p->linked, compare_inodes);
     if (found != NULL && *found == file) {
         return NULL;
     }
@@ -135,63 +138,63 @@ static const char *earlier_name(struct packer *p, const struct volume_entry *ent
     return found != NULL ? (*found)->path : NULL;
 }
 
-static enum err put_file(struct packer *p, struct volume_entry entry)
+static enum err pack_file(struct volume_packer *p, struct volume_tree_entry entry)
 {
     int fd = openat(entry.parent, entry.name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     enum err err = ERR_OK;
     if (fd < 0 || fstat(fd, &entry.status) != 0) {
-        err = errno == ENOENT ? ERR_OK : volume_fail(p->walk.note, "read", entry.path);
+        err = errno == ENOENT ? ERR_OK : volume_errno_error(p->walk.note, "read", entry.path);
     } else if (S_ISREG(entry.status.st_mode)) {
-        const char *first = entry.status.st_nlink > 1 ? earlier_name(p, &entry) : NULL;
-        err = put_head(p, &entry, first != NULL ? TAR_HARD_LINK : TAR_FILE,
-                       first != NULL ? first : "");
+        const char *first = entry.status.st_nlink > 1 ? find_hard_link_target(p, &entry) : NULL;
+        err = write_tar_header(p, &entry, first != NULL ? TAR_HARD_LINK : TAR_FILE,
+                               first != NULL ? first : "");
         if (err == ERR_OK && first == NULL) {
-            err = put_contents(p, fd, &entry);
+            err = write_file_contents(p, fd, &entry);
         }
     }
-    volume_close(fd);
+    volume_close_fd(fd);
     return err;
 }
 
-static enum err pack_entry(struct volume_walk *walk, const struct volume_entry *entry)
+static enum err pack_entry(struct volume_tree_visitor *walk, const struct volume_tree_entry *entry)
 {
-    struct packer *p = CONTAINER_OF(walk, struct packer, walk);
+    struct volume_packer *p = CONTAINER_OF(walk, struct volume_packer, walk);
     const mode_t mode = entry->status.st_mode;
     if (S_ISREG(mode)) {
-        return put_file(p, *entry);
+        return pack_file(p, *entry);
     }
     if (S_ISDIR(mode) || S_ISFIFO(mode)) {
-        return put_head(p, entry, S_ISDIR(mode) ? TAR_DIRECTORY : TAR_FIFO, "");
+        return write_tar_header(p, entry, S_ISDIR(mode) ? TAR_DIRECTORY : TAR_FIFO, "");
     }
     if (!S_ISLNK(mode)) {
         return ERR_OK;
     }
     const ssize_t len = readlinkat(entry->parent, entry->name, p->target, sizeof(p->target) - 1);
     if (len < 0) {
-        return errno == ENOENT ? ERR_OK : volume_fail(walk->note, "read", entry->path);
+        return errno == ENOENT ? ERR_OK : volume_errno_error(walk->note, "read", entry->path);
     }
     p->target[len] = '\0';
-    return put_head(p, entry, TAR_LINK, p->target);
+    return write_tar_header(p, entry, TAR_LINK, p->target);
 }
 
-static enum err pack_all(struct packer *p, int dir)
+static enum err pack_all(struct volume_packer *p, int dir)
 {
-    struct volume_entry top = {.path = "./"};
+    struct volume_tree_entry top = {.path = "./"};
     uint8_t *block = NULL;
     if (fstat(dir, &top.status) != 0) {
-        return volume_fail(p->walk.note, "read", "the volume");
+        return volume_errno_error(p->walk.note, "read", "the volume");
     }
-    TRY(put_head(p, &top, TAR_DIRECTORY, ""));
-    TRY(volume_walk(dir, &p->walk));
-    TRY(next_block(p, &block));
-    TRY(next_block(p, &block));
+    TRY(write_tar_header(p, &top, TAR_DIRECTORY, ""));
+    TRY(volume_walk_tree(dir, &p->walk));
+    TRY(next_output_block(p, &block));
+    TRY(next_output_block(p, &block));
     return flush_chunk(p);
 }
 
 enum err volume_pack(int dir, int to, struct err_note *note)
 {
-    struct packer *p = mem_alloc(sizeof(*p));
-    p->walk = (struct volume_walk){pack_entry, NULL, note};
+    struct volume_packer *p = mem_alloc(sizeof(*p));
+    p->walk = (struct volume_tree_visitor){pack_entry, NULL, note};
     p->to = to;
     enum err err = pack_all(p, dir);
     tdestroy(p->linked, mem_free);

@@ -24,28 +24,28 @@ static inline bool volume_is_container_id(uint32_t id)
 }
 
 /* Sets `note` to "cannot ACTION SUBJECT: " and the text of errno. Returns the matching error. */
-enum err volume_fail(struct err_note *note, const char *action, const char *subject);
+enum err volume_errno_error(struct err_note *note, const char *action, const char *subject);
 /* Closes `fd` unless it is negative. Preserves errno. */
-void volume_close(int fd);
+void volume_close_fd(int fd);
 
-struct volume_entry {
+struct volume_tree_entry {
     int parent;
     const char *name;
     const char *path; /* relative to the top of the walk, starting with "./" */
     struct stat status;
 };
 
-struct volume_walk {
+struct volume_tree_visitor {
     /* Either callback may be NULL. They run before and after the contents of a directory. */
-    enum err (*enter)(struct volume_walk *walk, const struct volume_entry *entry);
-    enum err (*leave)(struct volume_walk *walk, const struct volume_entry *entry);
+    enum err (*enter)(struct volume_tree_visitor *walk, const struct volume_tree_entry *entry);
+    enum err (*leave)(struct volume_tree_visitor *walk, const struct volume_tree_entry *entry);
     struct err_note *note;
 };
 
 /* Visits everything below `dir`. Skips entries that disappear meanwhile. */
-ERR_CHECKED enum err volume_walk(int dir, struct volume_walk *walk);
+ERR_CHECKED enum err volume_walk_tree(int dir, struct volume_tree_visitor *walk);
 /* Deletes everything below `dir`. */
-ERR_CHECKED enum err volume_clear(int dir, struct err_note *note);
+ERR_CHECKED enum err volume_delete_contents(int dir, struct err_note *note);
 /* Changes the owner of everything below `dir`, and then of `dir` itself. */
 ERR_CHECKED enum err volume_chown(int dir, uid_t uid, gid_t gid, struct err_note *note);
 

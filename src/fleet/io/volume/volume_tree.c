@@ -14,13 +14,13 @@ enum {
     WALK_PATH_MAX = DEPTH_MAX * (NAME_MAX + 1) + 2
 };
 
-enum err volume_fail(struct err_note *note, const char *action, const char *subject)
+enum err volume_errno_error(struct err_note *note, const char *action, const char *subject)
 {
     return err_note_set(note, err_from_errno(errno), "cannot %s %.150s: %s", action, subject,
                         strerrordesc_np(errno));
 }
 
-void volume_close(int fd)
+void volume_close_fd(int fd)
 {
     const int saved = errno;
     if (fd >= 0) {
@@ -32,7 +32,7 @@ void volume_close(int fd)
 struct walk_level {
     DIR *list;
     size_t path_len;
-    struct volume_entry entry; /* the entry of `list` that is being visited */
+    struct volume_tree_entry entry; /* the entry of `list` that is being visited */
 };
 
 struct walk_stack {
@@ -41,8 +41,8 @@ struct walk_stack {
     char path[WALK_PATH_MAX];
 };
 
-static enum err descend(struct walk_stack *stack, int parent, const char *name,
-                        struct err_note *note)
+static enum err push_directory(struct walk_stack *stack, int parent, const char *name,
+                               struct err_note *note)
 {
     if (stack->depth == DEPTH_MAX) {
         return err_note_set(note, ERR_TOO_LARGE, "directories are nested more than %d levels deep",
@@ -51,31 +51,31 @@ static enum err descend(struct walk_stack *stack, int parent, const char *name,
     int fd = openat(parent, name, VOLUME_DIR_FLAGS);
     DIR *list = fd >= 0 ? fdopendir(fd) : NULL;
     if (list == NULL) {
-        volume_close(fd);
-        return errno == ENOENT ? ERR_OK : volume_fail(note, "open", stack->path);
+        volume_close_fd(fd);
+        return errno == ENOENT ? ERR_OK : volume_errno_error(note, "open", stack->path);
     }
     stack->levels[stack->depth++] = (struct walk_level){list, strlen(stack->path), {0}};
     return ERR_OK;
 }
 
-static enum err leave_entry(struct walk_stack *stack, struct volume_walk *walk)
+static enum err leave_entry(struct walk_stack *stack, struct volume_tree_visitor *walk)
 {
     return walk->leave != NULL && stack->depth > 0
                ? walk->leave(walk, &stack->levels[stack->depth - 1].entry)
                : ERR_OK;
 }
 
-static enum err walk_step(struct walk_stack *stack, struct volume_walk *walk)
+static enum err walk_step(struct walk_stack *stack, struct volume_tree_visitor *walk)
 {
     struct walk_level *level = &stack->levels[stack->depth - 1];
-    struct volume_entry *entry = &level->entry;
+    struct volume_tree_entry *entry = &level->entry;
     char *end = stack->path + level->path_len;
     errno = 0;
     const struct dirent *found = readdir(level->list);
     if (found == NULL) {
         *end = '\0';
         if (errno != 0) {
-            return volume_fail(walk->note, "list", stack->path);
+            return volume_errno_error(walk->note, "list", stack->path);
         }
         (void)closedir(stack->levels[--stack->depth].list);
         return leave_entry(stack, walk);
@@ -84,22 +84,23 @@ static enum err walk_step(struct walk_stack *stack, struct volume_walk *walk)
         return ERR_OK;
     }
     (void)snprintf(end, NAME_MAX + 2, "/%s", found->d_name);
-    *entry = (struct volume_entry){dirfd(level->list), end + 1, stack->path, {0}};
+    *entry = (struct volume_tree_entry){dirfd(level->list), end + 1, stack->path, {0}};
     if (fstatat(entry->parent, entry->name, &entry->status, AT_SYMLINK_NOFOLLOW) != 0) {
-        return errno == ENOENT ? ERR_OK : volume_fail(walk->note, "read", entry->path);
+        return errno == ENOENT ? ERR_OK : volume_errno_error(walk->note, "read", entry->path);
     }
     if (walk->enter != NULL) {
         TRY(walk->enter(walk, entry));
     }
-    return S_ISDIR(entry->status.st_mode) ? descend(stack, entry->parent, entry->name, walk->note)
-                                          : leave_entry(stack, walk);
+    return S_ISDIR(entry->status.st_mode)
+               ? push_directory(stack, entry->parent, entry->name, walk->note)
+               : leave_entry(stack, walk);
 }
 
-enum err volume_walk(int dir, struct volume_walk *walk)
+enum err volume_walk_tree(int dir, struct volume_tree_visitor *walk)
 {
     struct walk_stack *stack = mem_alloc(sizeof(*stack));
     stack->path[0] = '.';
-    enum err err = descend(stack, dir, ".", walk->note);
+    enum err err = push_directory(stack, dir, ".", walk->note);
     while (err == ERR_OK && stack->depth > 0) {
         err = walk_step(stack, walk);
     }
@@ -111,36 +112,39 @@ enum err volume_walk(int dir, struct volume_walk *walk)
 }
 
 /* Without root, a read-only directory cannot be emptied. */
-static enum err unlock_entry(struct volume_walk *walk, const struct volume_entry *entry)
+static enum err make_directory_writable(struct volume_tree_visitor *walk,
+                                        const struct volume_tree_entry *entry)
 {
     return !S_ISDIR(entry->status.st_mode) || geteuid() == 0 ||
                    fchmodat(entry->parent, entry->name, S_IRWXU, 0) == 0
                ? ERR_OK
-               : volume_fail(walk->note, "delete", entry->path);
+               : volume_errno_error(walk->note, "delete", entry->path);
 }
 
-static enum err unlink_entry(struct volume_walk *walk, const struct volume_entry *entry)
+static enum err unlink_entry(struct volume_tree_visitor *walk,
+                             const struct volume_tree_entry *entry)
 {
     const int flags = S_ISDIR(entry->status.st_mode) ? AT_REMOVEDIR : 0;
     return unlinkat(entry->parent, entry->name, flags) == 0
                ? ERR_OK
-               : volume_fail(walk->note, "delete", entry->path);
+               : volume_errno_error(walk->note, "delete", entry->path);
 }
 
-enum err volume_clear(int dir, struct err_note *note)
+enum err volume_delete_contents(int dir, struct err_note *note)
 {
-    return volume_walk(dir, &(struct volume_walk){unlock_entry, unlink_entry, note});
+    return volume_walk_tree(
+        dir, &(struct volume_tree_visitor){make_directory_writable, unlink_entry, note});
 }
 
-struct chown_walk {
-    struct volume_walk walk;
+struct chown_visitor {
+    struct volume_tree_visitor walk;
     uid_t uid;
     gid_t gid;
 };
 
-static enum err chown_entry(struct volume_walk *walk, const struct volume_entry *entry)
+static enum err chown_entry(struct volume_tree_visitor *walk, const struct volume_tree_entry *entry)
 {
-    const struct chown_walk *self = CONTAINER_OF(walk, struct chown_walk, walk);
+    const struct chown_visitor *self = CONTAINER_OF(walk, struct chown_visitor, walk);
     struct stat status;
     int fd = openat(entry->parent, entry->name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     bool ok = fd >= 0 && fstat(fd, &status) == 0;
@@ -148,14 +152,15 @@ static enum err chown_entry(struct volume_walk *walk, const struct volume_entry 
     if (ok && (S_ISDIR(status.st_mode) || status.st_nlink == 1 || status.st_uid != 0)) {
         ok = fchownat(fd, "", self->uid, self->gid, AT_EMPTY_PATH) == 0;
     }
-    volume_close(fd);
-    return ok ? ERR_OK : volume_fail(walk->note, "change the owner of", entry->path);
+    volume_close_fd(fd);
+    return ok ? ERR_OK : volume_errno_error(walk->note, "change the owner of", entry->path);
 }
 
 enum err volume_chown(int dir, uid_t uid, gid_t gid, struct err_note *note)
 {
-    struct chown_walk self = {{chown_entry, NULL, note}, uid, gid};
-    TRY(volume_walk(dir, &self.walk));
-    return fchown(dir, uid, gid) == 0 ? ERR_OK
-                                      : volume_fail(note, "change the owner of", "the volume");
+    struct chown_visitor self = {{chown_entry, NULL, note}, uid, gid};
+    TRY(volume_walk_tree(dir, &self.walk));
+    return fchown(dir, uid, gid) == 0
+               ? ERR_OK
+               : volume_errno_error(note, "change the owner of", "the volume");
 }

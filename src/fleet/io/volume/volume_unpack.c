@@ -21,14 +21,14 @@ enum {
     CONTAINER_NOBODY = 65534
 };
 
-struct attributes {
+struct file_attributes {
     mode_t mode;
     uid_t uid;
     gid_t gid;
     time_t time;
 };
 
-struct member {
+struct tar_member {
     char path[PATH_MAX];
     char target[PATH_MAX];
     /* values from a pax header, which override those of the next header; 0 if not given */
@@ -37,33 +37,33 @@ struct member {
     uint64_t group;
 };
 
-struct unpacker {
+struct volume_unpacker {
     int dir;
     int from;
     struct err_note *note;
-    struct member member;
+    struct tar_member member;
     /* The attributes of directories are set last, since they may forbid adding files. Each record
-     * is: struct attributes | path | 0 | length of the path u32. */
+     * is: struct file_attributes | path | 0 | length of the path u32. */
     struct buf directories;
     char parts[PATH_MAX];
     uint8_t chunk[VOLUME_CHUNK_BYTES];
 };
 
-static enum err reject(struct unpacker *u, const char *why)
+static enum err reject_archive(struct volume_unpacker *u, const char *why)
 {
     return err_note_set(u->note, ERR_BAD_INPUT, "the archive %s%s%.120s", why,
                         u->member.path[0] != '\0' ? ": " : "", u->member.path);
 }
 
-static enum err read_chunk(struct unpacker *u, size_t len)
+static enum err read_chunk(struct volume_unpacker *u, size_t len)
 {
     for (size_t at = 0; at < len;) {
         const ssize_t got = read(u->from, u->chunk + at, len - at);
         if (got < 0) {
-            return volume_fail(u->note, "read", "the archive");
+            return volume_errno_error(u->note, "read", "the archive");
         }
         if (got == 0) {
-            return reject(u, "is truncated");
+            return reject_archive(u, "is truncated");
         }
         at += (size_t)got;
     }
@@ -72,64 +72,66 @@ static enum err read_chunk(struct unpacker *u, size_t len)
 
 /* ---- headers --------------------------------------------------------------------------------- */
 
-static enum err take_text(struct unpacker *u, struct bytes text, char dest[PATH_MAX])
+static enum err copy_member_name(struct volume_unpacker *u, struct bytes text, char dest[PATH_MAX])
 {
     text.len = strnlen((const char *)text.data, text.len);
-    return bytes_to_cstr(text, dest, PATH_MAX) == ERR_OK ? ERR_OK
-                                                         : reject(u, "has a name that is too long");
+    return bytes_to_cstr(text, dest, PATH_MAX) == ERR_OK
+               ? ERR_OK
+               : reject_archive(u, "has a name that is too long");
 }
 
-static enum err take_pax_value(struct unpacker *u, struct bytes key, struct bytes value)
+static enum err parse_pax_value(struct volume_unpacker *u, struct bytes key, struct bytes value)
 {
-    struct member *m = &u->member;
+    struct tar_member *m = &u->member;
     if (bytes_eq_str(key, "size") || bytes_eq_str(key, "uid") || bytes_eq_str(key, "gid")) {
         uint64_t *number = key.data[0] == 's'   ? &m->size
                            : key.data[0] == 'u' ? &m->user
                                                 : &m->group;
-        return text_parse_u64(value, number) == ERR_OK ? ERR_OK : reject(u, "is corrupt");
+        return text_parse_u64(value, number) == ERR_OK ? ERR_OK : reject_archive(u, "is corrupt");
     }
     if (bytes_has_prefix(key, BYTES_LITERAL("GNU.sparse."))) {
-        return reject(u, "has a sparse file; create it with GNU tar, without --sparse");
+        return reject_archive(u, "has a sparse file; create it with GNU tar, without --sparse");
     }
-    return bytes_eq_str(key, "path")       ? take_text(u, value, m->path)
-           : bytes_eq_str(key, "linkpath") ? take_text(u, value, m->target)
+    return bytes_eq_str(key, "path")       ? copy_member_name(u, value, m->path)
+           : bytes_eq_str(key, "linkpath") ? copy_member_name(u, value, m->target)
                                            : ERR_OK;
 }
 
 /* Each record is "LENGTH KEY=VALUE\n", and LENGTH counts the whole record. */
-static enum err take_pax(struct unpacker *u, struct bytes records)
+static enum err parse_pax_records(struct volume_unpacker *u, struct bytes records)
 {
     while (records.len > 0) {
         const size_t space = bytes_find(records, ' ');
         uint64_t len = 0;
         if (text_parse_u64(bytes_of(records.data, space), &len) != ERR_OK || len > records.len ||
             len < space + 2) {
-            return reject(u, "is corrupt");
+            return reject_archive(u, "is corrupt");
         }
         const struct bytes pair = bytes_of(records.data + space + 1, len - space - 2);
         const struct bytes key = bytes_of(pair.data, bytes_find(pair, '='));
-        TRY(take_pax_value(u, key, bytes_from(pair, min_u64(key.len + 1, pair.len))));
+        TRY(parse_pax_value(u, key, bytes_from(pair, min_u64(key.len + 1, pair.len))));
         records = bytes_from(records, len);
     }
     return ERR_OK;
 }
 
-static enum err take_extension(struct unpacker *u, uint8_t type, uint64_t size)
+static enum err read_extension_header(struct volume_unpacker *u, uint8_t type, uint64_t size)
 {
     if (size > sizeof(u->chunk)) {
-        return reject(u, "has a header that is too large");
+        return reject_archive(u, "has a header that is too large");
     }
     TRY(read_chunk(u, size + tar_padding(size)));
     const struct bytes text = bytes_of(u->chunk, size);
     return type == TAR_PAX_GLOBAL ? ERR_OK
            : type == TAR_PAX
-               ? take_pax(u, text)
-               : take_text(u, text, type == TAR_LONG_NAME ? u->member.path : u->member.target);
+               ? parse_pax_records(u, text)
+               : copy_member_name(u, text,
+                                  type == TAR_LONG_NAME ? u->member.path : u->member.target);
 }
 
 /* Maps an ID from the archive into the containers' range. A process that gets the volume becomes
  * the owner of all files (volume_attach), so its own ID need not be kept. */
-static uint32_t restored_id(uint64_t id)
+static uint32_t from_archive_id(uint64_t id)
 {
     return MANIFEST_CONTAINER_ID_BASE +
            (id < VOLUME_CONTAINER_IDS ? (uint32_t)id : CONTAINER_NOBODY);
@@ -139,7 +141,7 @@ static uint32_t restored_id(uint64_t id)
 
 /* Opens the directory that contains `path`, creating what is missing. `*ret_name` is the last part
  * of the path, or "." for the top, and is valid until the next call. */
-static enum err open_parent(struct unpacker *u, const char *path, int *ret_fd,
+static enum err open_parent(struct volume_unpacker *u, const char *path, int *ret_fd,
                             const char **ret_name)
 {
     const char *name = ".";
@@ -148,23 +150,24 @@ static enum err open_parent(struct unpacker *u, const char *path, int *ret_fd,
     int at = openat(u->dir, ".", VOLUME_DIR_FLAGS);
     for (const char *part = NULL; at >= 0 && (part = strsep(&rest, "/")) != NULL;) {
         if (path[0] == '/' || strcmp(part, "..") == 0) {
-            volume_close(at);
-            return reject(u, "has a path that leaves the volume");
+            volume_close_fd(at);
+            return reject_archive(u, "has a path that leaves the volume");
         }
         if (part[0] != '\0' && strcmp(part, ".") != 0) {
             if (mkdirat(at, name, 0755) == 0 && geteuid() == 0) {
-                (void)!fchownat(at, name, restored_id(0), restored_id(0), AT_SYMLINK_NOFOLLOW);
+                (void)!fchownat(at, name, from_archive_id(0), from_archive_id(0),
+                                AT_SYMLINK_NOFOLLOW);
             }
             const int below = openat(at, name, VOLUME_DIR_FLAGS);
-            volume_close(at);
+            volume_close_fd(at);
             at = below;
             name = part;
         }
     }
     if (at < 0) {
         return errno == ELOOP || errno == ENOTDIR
-                   ? reject(u, "has a path that leads through a link or a file")
-                   : volume_fail(u->note, "create", path);
+                   ? reject_archive(u, "has a path that leads through a link or a file")
+                   : volume_errno_error(u->note, "create", path);
     }
     *ret_fd = at;
     *ret_name = name;
@@ -172,7 +175,8 @@ static enum err open_parent(struct unpacker *u, const char *path, int *ret_fd,
 }
 
 /* A container that shares the volume may have replaced `name` with a symbolic link by now. */
-static bool set_attributes(int parent, const char *name, const struct attributes *a, bool is_link)
+static bool set_attributes(int parent, const char *name, const struct file_attributes *a,
+                           bool is_link)
 {
     const struct timespec times[] = {{.tv_sec = a->time}, {.tv_sec = a->time}};
     return (geteuid() != 0 || fchownat(parent, name, a->uid, a->gid, AT_SYMLINK_NOFOLLOW) == 0) &&
@@ -180,14 +184,14 @@ static bool set_attributes(int parent, const char *name, const struct attributes
            (is_link || fchmodat(parent, name, a->mode, AT_SYMLINK_NOFOLLOW) == 0);
 }
 
-static bool has_space(int fd, size_t len)
+static bool has_disk_space(int fd, size_t len)
 {
     struct statvfs disk;
     errno = ENOSPC;
     return fstatvfs(fd, &disk) != 0 || disk.f_bavail * disk.f_frsize >= len + SPARED_BYTES;
 }
 
-static enum err write_contents(struct unpacker *u, int fd, uint64_t size)
+static enum err write_contents(struct volume_unpacker *u, int fd, uint64_t size)
 {
     for (uint64_t left = size; left > 0;) {
         const size_t len = min_u64(left, sizeof(u->chunk));
@@ -197,58 +201,61 @@ static enum err write_contents(struct unpacker *u, int fd, uint64_t size)
         const bool is_hole =
             left > 0 && u->chunk[0] == 0 && memcmp(u->chunk, u->chunk + 1, len - 1) == 0;
         if (is_hole ? lseek(fd, (off_t)len, SEEK_CUR) < 0
-                    : !has_space(fd, len) || file_write_fd(fd, bytes_of(u->chunk, len)) != ERR_OK) {
-            return volume_fail(u->note, "write", u->member.path);
+                    : !has_disk_space(fd, len) ||
+                          file_write_fd(fd, bytes_of(u->chunk, len)) != ERR_OK) {
+            return volume_errno_error(u->note, "write", u->member.path);
         }
     }
     return ERR_OK;
 }
 
-static enum err make_file(struct unpacker *u, int parent, const char *name)
+static enum err make_file(struct volume_unpacker *u, int parent, const char *name)
 {
     int fd = openat(parent, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     enum err err = fd >= 0 ? write_contents(u, fd, u->member.size)
-                           : volume_fail(u->note, "create", u->member.path);
-    volume_close(fd);
+                           : volume_errno_error(u->note, "create", u->member.path);
+    volume_close_fd(fd);
     return err;
 }
 
-static enum err make_hard_link(struct unpacker *u, int parent, const char *name)
+static enum err make_hard_link(struct volume_unpacker *u, int parent, const char *name)
 {
     char own[NAME_MAX + 1];
     const char *old = ".";
     int old_parent = -1;
     if (bytes_to_cstr(bytes_of_str(name), own, sizeof(own)) != ERR_OK) {
-        return reject(u, "has a name that is too long");
+        return reject_archive(u, "has a name that is too long");
     }
     TRY(open_parent(u, u->member.target, &old_parent, &old));
     const bool ok = linkat(old_parent, old, parent, own, 0) == 0;
-    volume_close(old_parent);
-    return ok ? ERR_OK : volume_fail(u->note, "create the link", u->member.path);
+    volume_close_fd(old_parent);
+    return ok ? ERR_OK : volume_errno_error(u->note, "create the link", u->member.path);
 }
 
-static enum err note_directory(struct unpacker *u, const char *path, const struct attributes *a)
+static enum err defer_directory_attributes(struct volume_unpacker *u, const char *path,
+                                           const struct file_attributes *a)
 {
     struct writer w = writer_of(&u->directories);
     write_raw(&w, bytes_of(a, sizeof(*a)));
     write_raw(&w, bytes_of(path, strlen(path) + 1));
     write_u32(&w, (uint32_t)strlen(path));
     if (w.err != ERR_OK) {
-        return reject(u, "has too many directories");
+        return reject_archive(u, "has too many directories");
     }
     return ERR_OK;
 }
 
-static enum err make_member(struct unpacker *u, uint8_t type, int parent, const char *name,
-                            struct attributes a)
+static enum err create_member(struct volume_unpacker *u, uint8_t type, int parent, const char *name,
+                              struct file_attributes a)
 {
     const char *path = u->member.path;
     bool ok = true;
     if (type == TAR_DIRECTORY) {
         (void)mkdirat(parent, name, 0700);
         int fd = openat(parent, name, VOLUME_DIR_FLAGS);
-        volume_close(fd);
-        return fd >= 0 ? note_directory(u, path, &a) : volume_fail(u->note, "create", path);
+        volume_close_fd(fd);
+        return fd >= 0 ? defer_directory_attributes(u, path, &a)
+                       : volume_errno_error(u->note, "create", path);
     }
     /* As in tar, a later member replaces an earlier one. A directory is never replaced. */
     (void)unlinkat(parent, name, 0);
@@ -262,21 +269,21 @@ static enum err make_member(struct unpacker *u, uint8_t type, int parent, const 
     } else if (type == TAR_FIFO) {
         ok = mkfifoat(parent, name, 0600) == 0;
     } else {
-        return reject(u, "has a device, a sparse file or another unsupported member");
+        return reject_archive(u, "has a device, a sparse file or another unsupported member");
     }
     a.mode &= ACCESSPERMS;
     return ok && set_attributes(parent, name, &a, type == TAR_LINK)
                ? ERR_OK
-               : volume_fail(u->note, "create", path);
+               : volume_errno_error(u->note, "create", path);
 }
 
-static enum err take_member(struct unpacker *u, const struct tar_head *head)
+static enum err unpack_member(struct volume_unpacker *u, const struct tar_head *head)
 {
-    struct member *m = &u->member;
-    const struct attributes a = {head->mode & ALLPERMS,
-                                 restored_id(m->user != 0 ? m->user : head->user),
-                                 restored_id(m->group != 0 ? m->group : head->group),
-                                 (time_t)min_u64(head->time, UINT32_MAX)};
+    struct tar_member *m = &u->member;
+    const struct file_attributes a = {head->mode & ALLPERMS,
+                                      from_archive_id(m->user != 0 ? m->user : head->user),
+                                      from_archive_id(m->group != 0 ? m->group : head->group),
+                                      (time_t)min_u64(head->time, UINT32_MAX)};
     const char *name = ".";
     int parent = -1;
     if (m->path[0] == '\0') {
@@ -284,25 +291,26 @@ static enum err take_member(struct unpacker *u, const struct tar_head *head)
                        head->prefix.len > 0 ? "/" : "", BYTES_PRINT(head->name));
     }
     if (m->target[0] == '\0') {
-        TRY(take_text(u, head->target, m->target));
+        TRY(copy_member_name(u, head->target, m->target));
     }
     m->size = m->size != 0 ? m->size : head->size;
     /* Unless the archive starts with "./", its first member's owner gets the top directory. */
     if (u->directories.len == 0 && strspn(m->path, "./") < strlen(m->path)) {
-        TRY(note_directory(u, ".", &(struct attributes){0700, a.uid, a.gid, a.time}));
+        TRY(defer_directory_attributes(u, ".",
+                                       &(struct file_attributes){0700, a.uid, a.gid, a.time}));
     }
     TRY(open_parent(u, m->path, &parent, &name));
-    enum err err = make_member(u, head->type, parent, name, a);
-    volume_close(parent);
+    enum err err = create_member(u, head->type, parent, name, a);
+    volume_close_fd(parent);
     m->path[0] = m->target[0] = '\0';
     m->size = m->user = m->group = 0;
     return err;
 }
 
-static enum err finish_directories(struct unpacker *u)
+static enum err apply_directory_attributes(struct volume_unpacker *u)
 {
     for (size_t end = u->directories.len; end > 0;) {
-        struct attributes a;
+        struct file_attributes a;
         const char *name = ".";
         int parent = -1;
         end -= sizeof(uint32_t);
@@ -312,16 +320,16 @@ static enum err finish_directories(struct unpacker *u)
         memcpy(&a, u->directories.data + end, sizeof(a));
         TRY(open_parent(u, path, &parent, &name));
         const bool ok = set_attributes(parent, name, &a, false);
-        volume_close(parent);
+        volume_close_fd(parent);
         if (!ok) {
-            return volume_fail(u->note, "set the owner and mode of", path);
+            return volume_errno_error(u->note, "set the owner and mode of", path);
         }
     }
     return ERR_OK;
 }
 
 /* A compressed file can be shorter than one header. RFC 1952 defines the first bytes of gzip. */
-static enum err read_first_block(struct unpacker *u)
+static enum err read_first_block(struct volume_unpacker *u)
 {
     struct tar_head head;
     const enum err err = read_chunk(u, TAR_BLOCK);
@@ -329,26 +337,26 @@ static enum err read_first_block(struct unpacker *u)
         return ERR_OK;
     }
     if (u->chunk[0] == 0x1f && u->chunk[1] == 0x8b) {
-        return reject(u, "is compressed with gzip; decompress it with gunzip");
+        return reject_archive(u, "is compressed with gzip; decompress it with gunzip");
     }
     TRY(err);
-    return reject(u, "is empty or not a tar file; decompress it if necessary");
+    return reject_archive(u, "is empty or not a tar file; decompress it if necessary");
 }
 
 /* The end marker is two blocks of zeros. Data after it means that a header was wiped out. */
-static enum err read_end_marker(struct unpacker *u)
+static enum err read_end_marker(struct volume_unpacker *u)
 {
     ssize_t got = TAR_BLOCK;
     TRY(read_chunk(u, TAR_BLOCK));
     for (; got > 0; got = read(u->from, u->chunk, sizeof(u->chunk))) {
         if (u->chunk[0] != 0 || memcmp(u->chunk, u->chunk + 1, (size_t)got - 1) != 0) {
-            return reject(u, "is corrupt: it has data after its end marker");
+            return reject_archive(u, "is corrupt: it has data after its end marker");
         }
     }
-    return got == 0 ? ERR_OK : volume_fail(u->note, "read", "the archive");
+    return got == 0 ? ERR_OK : volume_errno_error(u->note, "read", "the archive");
 }
 
-static enum err unpack_all(struct unpacker *u)
+static enum err unpack_all(struct volume_unpacker *u)
 {
     struct tar_head head;
     enum err err = ERR_OK;
@@ -357,22 +365,22 @@ static enum err unpack_all(struct unpacker *u)
         const bool extends = head.type == TAR_LONG_NAME || head.type == TAR_LONG_TARGET ||
                              head.type == TAR_PAX || head.type == TAR_PAX_GLOBAL;
         if (extends) {
-            TRY(take_extension(u, head.type, head.size));
+            TRY(read_extension_header(u, head.type, head.size));
         } else {
-            TRY(take_member(u, &head));
+            TRY(unpack_member(u, &head));
         }
         TRY(read_chunk(u, TAR_BLOCK));
     }
     if (err != ERR_NOT_FOUND) {
-        return reject(u, "is corrupt");
+        return reject_archive(u, "is corrupt");
     }
     TRY(read_end_marker(u));
-    return finish_directories(u);
+    return apply_directory_attributes(u);
 }
 
 enum err volume_unpack(int dir, int from, struct err_note *note)
 {
-    struct unpacker *u = mem_alloc(sizeof(*u));
+    struct volume_unpacker *u = mem_alloc(sizeof(*u));
     u->dir = dir;
     u->from = from;
     u->note = note;

@@ -77,8 +77,9 @@ static enum err render_volume(void *context, const struct fleet_row *row)
                        : volume->home.id == 0                   ? "creating"
                                                                 : "ready");
     json_out_field_bytes(out, "directory",
-                         volume->home.id != 0 ? volume_directory(row->name, volume->home.id, text)
-                                              : BYTES_LITERAL(""));
+                         volume->home.id != 0
+                             ? volume_directory_name(row->name, volume->home.id, text)
+                             : BYTES_LITERAL(""));
     text_utc(clk_meta_date(volume->created_ms), text);
     json_out_field_str(out, "made", text);
     render_volume_services(all, row->name);

@@ -26,8 +26,8 @@ static int set_up(void **state)
     (void)state;
     test_make_dir(s.root, sizeof(s.root));
     s.user = (struct volume_user){geteuid(), getegid(), .writer = BYTES_LITERAL("db")};
-    OK(volume_locate(geteuid(), s.root, BYTES_LITERAL("data-1"), s.path, &s.note));
-    OK(volume_locate(geteuid(), s.root, BYTES_LITERAL("data-2"), s.copy, &s.note));
+    OK(volume_resolve_path(geteuid(), s.root, BYTES_LITERAL("data-1"), s.path, &s.note));
+    OK(volume_resolve_path(geteuid(), s.root, BYTES_LITERAL("data-2"), s.copy, &s.note));
     OK(volume_create(s.path, &s.note));
     return 0;
 }
@@ -44,13 +44,14 @@ static void a_directory_name_cannot_lead_elsewhere(void **state)
     static const char *const names[] = {"", "..", "a/b", "/etc", "a.b"};
     char text[VOLUME_DIRECTORY_MAX];
     for (size_t i = 0; i < COUNT_OF(names); i++) {
-        assert_int_equal(volume_locate(1, NULL, bytes_of_str(names[i]), s.copy, &s.note),
+        assert_int_equal(volume_resolve_path(1, NULL, bytes_of_str(names[i]), s.copy, &s.note),
                          ERR_BAD_INPUT);
     }
-    assert_int_equal(volume_locate(geteuid() + 1, s.root, BYTES_LITERAL("a"), s.copy, &s.note),
-                     ERR_DENIED);
+    assert_int_equal(
+        volume_resolve_path(geteuid() + 1, s.root, BYTES_LITERAL("a"), s.copy, &s.note),
+        ERR_DENIED);
     const struct bytes name = BYTES_LITERAL("data");
-    assert_int_equal(volume_directory_id(name, volume_directory(name, 0xabc, text)), 0xabc);
+    assert_int_equal(volume_directory_id(name, volume_directory_name(name, 0xabc, text)), 0xabc);
     assert_int_equal(volume_directory_id(name, BYTES_LITERAL("data-abc")), 0);
     assert_int_equal(volume_directory_id(name, BYTES_LITERAL("date-0000000000000abc")), 0);
 }
@@ -58,8 +59,8 @@ static void a_directory_name_cannot_lead_elsewhere(void **state)
 static void a_service_holds_a_volume_once_and_others_share_it(void **state)
 {
     (void)state;
-    struct volume_hold first;
-    struct volume_hold second;
+    struct volume_attachment first;
+    struct volume_attachment second;
     OK(volume_attach(s.path, &s.user, &first, &s.note));
     assert_int_equal(volume_attach(s.path, &s.user, &second, &s.note), ERR_IN_USE);
     s.user.writer = BYTES_LITERAL("backup");
@@ -77,7 +78,7 @@ static void a_service_holds_a_volume_once_and_others_share_it(void **state)
 static int make_archive(void)
 {
     char name[200] = "";
-    struct volume_hold hold;
+    struct volume_attachment hold;
     memset(name, 'n', sizeof(name) - 1);
     OK(volume_attach(s.path, &s.user, &hold, &s.note));
     assert_int_equal(mkdirat(hold.dir, "dir", 0700), 0);
@@ -105,7 +106,7 @@ static void an_archive_that_is_cut_anywhere_leaves_nothing(void **state)
     int archive = make_archive();
     OK(restore_from_start(archive));
     assert_int_equal(restore_from_start(archive), ERR_IO);
-    OK(volume_check(s.copy, &s.note));
+    OK(volume_check_complete(s.copy, &s.note));
     OK(volume_remove(s.copy, &s.note));
     for (off_t size = lseek(archive, 0, SEEK_END) - 256; size >= 0; size -= 256) {
         assert_int_equal(ftruncate(archive, size), 0);
@@ -148,8 +149,8 @@ static void a_corrupt_or_erased_header_is_rejected(void **state)
 static void repeating_an_interrupted_seed_keeps_the_files_of_others(void **state)
 {
     (void)state;
-    struct volume_hold image;
-    struct volume_hold hold;
+    struct volume_attachment image;
+    struct volume_attachment hold;
     OK(volume_create(s.copy, &s.note));
     OK(volume_attach(s.copy, &s.user, &image, &s.note));
     OK(volume_attach(s.path, &s.user, &hold, &s.note));
@@ -157,7 +158,7 @@ static void repeating_an_interrupted_seed_keeps_the_files_of_others(void **state
                          mknodat(hold.use_lock, "seeding", S_IFREG | 0600, 0) |
                          mknodat(hold.dir, "upload", S_IFREG | 0600, 0),
                      0);
-    OK(volume_seed(hold.path, image.dir, &s.note));
+    OK(volume_seed_from_image(hold.path, image.dir, &s.note));
     assert_int_equal(faccessat(hold.dir, "seed", F_OK, 0) | faccessat(hold.dir, "upload", F_OK, 0),
                      0);
     volume_detach(&hold);
