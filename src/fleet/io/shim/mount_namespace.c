@@ -129,13 +129,14 @@ static size_t clone_writable_mounts(const struct instance_context *context,
 {
     const struct shim_spec *spec = &context->spec;
     size_t max = spec->volume_count;
-    for (struct bytes list = spec->writable, path; writable_next(&list, &path);) {
+    for (struct bytes list = spec->writable, path; writable_next_path(&list, &path);) {
         max++;
     }
     struct detached_mount *dest = *ret_mounts = mem_alloc_array(max, sizeof(*dest));
     size_t count = 0;
-    for (struct bytes list = spec->writable, path; writable_next(&list, &path);) {
-        dest[count++] = clone_mount(path, writable_open(context->private_dir, path, false));
+    for (struct bytes list = spec->writable, path; writable_next_path(&list, &path);) {
+        dest[count++] =
+            clone_mount(path, writable_open_directory(context->private_dir, path, false));
     }
     for (size_t i = 0; i < spec->volume_count; i++) {
         if (spec->volumes[i].target.len > 0) {
@@ -174,7 +175,8 @@ static bool build_mount_namespace(const struct instance_context *context,
     }
     bool ok = mount_private(tree, make_workdir_reachable(context, own), false);
     for (size_t i = 0; i < mount_count; i++) {
-        ok = ok && mount_private(mounts[i].tree, writable_open(tree, mounts[i].path, false), true);
+        ok = ok && mount_private(mounts[i].tree,
+                                 writable_open_directory(tree, mounts[i].path, false), true);
     }
     return ok;
 }
@@ -211,9 +213,10 @@ static bool link_volumes(const struct instance_context *context)
         const char *path = mem_dup_bytes(target);
         const char *slash = strrchr(path, '/');
         const struct bytes above = {target.data, slash == NULL ? 0 : (size_t)(slash - path)};
-        ok = target.len == 0 ||
-             symlinkat(context->volumes[i].path, writable_open(context->private_dir, above, true),
-                       slash == NULL ? path : slash + 1) == 0;
+        ok =
+            target.len == 0 || symlinkat(context->volumes[i].path,
+                                         writable_open_directory(context->private_dir, above, true),
+                                         slash == NULL ? path : slash + 1) == 0;
     }
     return ok;
 }
@@ -227,12 +230,15 @@ static bool fill_private_dir(const struct instance_context *context, bool is_who
     bool ok = geteuid() != 0 || (setgroups(user->group_count, user->groups) == 0 &&
                                  setgid(user->gid) == 0 && setuid(user->uid) == 0);
     ok = ok && (!is_whole || link_volumes(context));
-    for (struct bytes list = context->spec.writable, path; ok && writable_next(&list, &path);) {
-        const int to = writable_open(context->private_dir, path, true);
-        ok = to >= 0 && writable_copy(writable_open(context->dir, path, false), to, false);
+    for (struct bytes list = context->spec.writable, path;
+         ok && writable_next_path(&list, &path);) {
+        const int to = writable_open_directory(context->private_dir, path, true);
+        ok = to >= 0 &&
+             writable_copy_tree(writable_open_directory(context->dir, path, false), to, false);
     }
-    return ok && (!is_whole || writable_copy(writable_open(context->dir, bytes_of(NULL, 0), false),
-                                             context->private_dir, true));
+    return ok && (!is_whole || writable_copy_tree(
+                                   writable_open_directory(context->dir, bytes_of(NULL, 0), false),
+                                   context->private_dir, true));
 }
 
 static enum err make_private_dir(struct instance_context *context, bool is_whole,

@@ -331,7 +331,7 @@ static enum err check_spec(const struct shim_spec *spec, struct err_note *note)
 
 static enum err make_mount_point(int dir, struct bytes path, struct err_note *note)
 {
-    int fd = writable_open(dir, path, true);
+    int fd = writable_open_directory(dir, path, true);
     const int cause = errno;
     if (fd >= 0) {
         wire_close_fd(&fd);
@@ -353,7 +353,8 @@ static enum err make_mount_points(const struct shim_spec *spec, const char *rele
 {
     int dir = open(release, DIR_FLAGS);
     enum err err = ERR_OK;
-    for (struct bytes list = spec->writable, path; err == ERR_OK && writable_next(&list, &path);) {
+    for (struct bytes list = spec->writable, path;
+         err == ERR_OK && writable_next_path(&list, &path);) {
         err = make_mount_point(dir, path, note);
     }
     for (size_t i = 0; i < spec->volume_count && err == ERR_OK; i++) {

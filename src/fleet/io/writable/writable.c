@@ -22,14 +22,14 @@ static void close_quietly(int fd)
     errno = cause;
 }
 
-bool writable_next(struct bytes *list, struct bytes *ret_path)
+bool writable_next_path(struct bytes *list, struct bytes *ret_path)
 {
     *ret_path = bytes_of(list->data, bytes_find(*list, '\n'));
     *list = bytes_from(*list, min_u64(ret_path->len + 1, list->len));
     return ret_path->len > 0;
 }
 
-int writable_open(int dir, struct bytes path, bool creates)
+int writable_open_directory(int dir, struct bytes path, bool creates)
 {
     int at = openat(dir, ".", DIR_FLAGS);
     while (at >= 0 && path.len > 0) {
@@ -100,7 +100,7 @@ static bool copy_tree(int from, int to, bool shares, int depth)
             ok = S_ISLNK(status.st_mode) ? copy_link(from, to, name)
                                          : copy_file(from, to, name, &status, shares);
         } else if (ok && strcmp(name, ".") != 0 && strcmp(name, "..") != 0) {
-            const int below = writable_open(to, bytes_of_str(name), true);
+            const int below = writable_open_directory(to, bytes_of_str(name), true);
             ok = below < 0 ? errno == ENOTDIR
                            : copy_tree(openat(from, name, DIR_FLAGS), below, shares, depth + 1);
             close_quietly(below);
@@ -112,7 +112,7 @@ static bool copy_tree(int from, int to, bool shares, int depth)
     return ok;
 }
 
-bool writable_copy(int from, int to, bool shares)
+bool writable_copy_tree(int from, int to, bool shares)
 {
     return copy_tree(from, to, shares, 0);
 }

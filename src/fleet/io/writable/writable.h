@@ -9,16 +9,16 @@
 
 /* Removes the first path from a list in which each path is followed by a line feed. Returns false
  * if the list is empty. */
-bool writable_next(struct bytes *list, struct bytes *ret_path);
+bool writable_next_path(struct bytes *list, struct bytes *ret_path);
 
 /* Opens the directory `path` below `dir`. With `creates`, creates the missing directories. Returns
  * -1 and sets errno on failure. */
-int writable_open(int dir, struct bytes path, bool creates);
+int writable_open_directory(int dir, struct bytes path, bool creates);
 
 /* Copies the contents of the directory `from` into the directory `to`, with their modification
  * times, and makes the copies writable. Entries that exist in `to` are kept. With `shares`, files
  * keep their modes and become hard links where possible. Returns false and sets errno on failure.
  * `from` is closed. */
-bool writable_copy(int from, int to, bool shares);
+bool writable_copy_tree(int from, int to, bool shares);
 
 #endif
