@@ -18,32 +18,33 @@ enum {
     SINCE_DEFAULT_MS = 10 * 60 * 1000
 };
 
-static bool may_read(const void *ask, enum access_resource resource, struct bytes name,
-                     bool is_prefix)
+static bool caller_may_read(const void *request, enum access_resource resource, struct bytes name,
+                            bool is_prefix)
 {
-    return is_prefix ? web_may_all(ask, resource, ACCESS_READ, name)
-                     : web_may(ask, resource, ACCESS_READ, name);
+    return is_prefix ? web_may_all(request, resource, ACCESS_READ, name)
+                     : web_may(request, resource, ACCESS_READ, name);
 }
 
-void api_answer_changes(const struct web_ask *ask, struct bytes service, uint64_t since_ms)
+void api_respond_changes(const struct web_ask *request, struct bytes service, uint64_t since_ms)
 {
     struct bytes text;
-    struct node *node = ask->frontend->web->node;
-    if (web_param(ask, "since", &text) && text_read_time_ms(text, &since_ms) != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "since must be a duration such as 10m");
+    struct node *node = request->frontend->web->node;
+    if (web_param(request, "since", &text) && text_read_time_ms(text, &since_ms) != ERR_OK) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+                   "since must be a duration such as 10m");
         return;
     }
-    clk_ms now = loop_wall_ms(node_edge_loop(ask->frontend->web->edge));
-    struct buf *out = ask->http->out;
+    clk_ms now = loop_wall_ms(node_edge_loop(request->frontend->web->edge));
+    struct buf *out = request->http->out;
     buf_clear(out);
     struct buf changes;
     buf_init(&changes, (size_t)CHANGES_SLOTS * (CHANGES_LINE_BYTES + 2));
     struct changes_wanted wanted = {.since_ms = since_ms < now ? now - since_ms : 0,
                                     .service = service,
-                                    .is_brief = web_flag(ask, "brief"),
-                                    .may_read = may_read,
-                                    .reader = ask};
-    (void)web_param(ask, "event", &wanted.event);
+                                    .is_brief = web_flag(request, "brief"),
+                                    .may_read = caller_may_read,
+                                    .reader = request};
+    (void)web_param(request, "event", &wanted.event);
     bool has_evicted = false;
     enum err err = changes_read(node, &wanted, &changes, &has_evicted);
     if (err == ERR_OK) {
@@ -60,7 +61,7 @@ void api_answer_changes(const struct web_ask *ask, struct bytes service, uint64_
     }
     buf_done(&changes);
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
         return;
     }
     const struct http_answer answer = {
@@ -68,10 +69,10 @@ void api_answer_changes(const struct web_ask *ask, struct bytes service, uint64_
         .content_type = BYTES_LITERAL("application/json"),
         .body = buf_bytes(out),
     };
-    http_respond(ask->http, &answer);
+    http_respond(request->http, &answer);
 }
 
-void api_changes(const struct web_ask *ask)
+void api_changes(const struct web_ask *request)
 {
-    api_answer_changes(ask, bytes_of(NULL, 0), SINCE_DEFAULT_MS);
+    api_respond_changes(request, bytes_of(NULL, 0), SINCE_DEFAULT_MS);
 }

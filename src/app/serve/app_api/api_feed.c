@@ -65,23 +65,23 @@ static const struct topic_source FEED_SOURCES[] = {
 
 /* Adds one circuit breaker's state to the digest. Counts and times are excluded, because they
  * differ in every broadcast frame. */
-static void digest_breaker(void *context, const struct news_fact *fact)
+static void add_breaker_to_digest(void *context, const struct news_fact *fact)
 {
-    struct breaker_said said;
-    if (breaker_said_decode(fact->value, &said) != ERR_OK ||
-        (said.state == BREAKER_CLOSED && said.order == BREAKER_AUTO)) {
+    struct breaker_said report;
+    if (breaker_said_decode(fact->value, &report) != ERR_OK ||
+        (report.state == BREAKER_CLOSED && report.order == BREAKER_AUTO)) {
         return;
     }
     const struct hash_seed how = {(uint64_t)fact->node << 32 | fact->edge,
-                                  (uint64_t)said.trips << 16 | (uint64_t)said.state << 8 |
-                                      said.order};
+                                  (uint64_t)report.trips << 16 | (uint64_t)report.state << 8 |
+                                      report.order};
     *(uint64_t *)context += hash_bytes(how, fact->key);
 }
 
 static uint64_t digest_breakers(struct node_edge *edge)
 {
     uint64_t digest = 0;
-    news_each_told(edge, NEWS_BREAKERS, digest_breaker, &digest);
+    news_each_told(edge, NEWS_BREAKERS, add_breaker_to_digest, &digest);
     return digest;
 }
 
@@ -91,17 +91,17 @@ const struct change_notify_table API_FEED_TABLE = {FEED_SOURCES, COUNT_OF(FEED_S
 /* State of one long-polling request. Allocated by web_op_new. */
 struct feed_poll {
     struct web_op op; /* must be the first member */
-    struct web_ask ask;
-    topic_set asked;
+    struct web_ask request;
+    topic_set requested;
     uint64_t process;
     struct change_notify_cursor cursor;
     struct change_notify_wait wait;
-    struct loop_timer over;
+    struct loop_timer timeout;
 };
 
 /* ---- parsing the request --------------------------------------------------------------------- */
 
-static void refuse_topic(const struct web_ask *ask, struct bytes name)
+static void reject_unknown_topic(const struct web_ask *request, struct bytes name)
 {
     char known[FEED_TEXT_MAX];
     int len = 0;
@@ -109,19 +109,19 @@ static void refuse_topic(const struct web_ask *ask, struct bytes name)
         len += snprintf(known + len, sizeof(known) - (size_t)len, "%s%s", i > 0 ? ", " : "",
                         FEED_TOPICS[i].name);
     }
-    web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+    web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                "topics must be a comma-separated list of %s, not \"%.*s\"", known,
                BYTES_PRINT(name));
 }
 
 /* Parses the `topics` parameter; the default is all topics. Returns 0 after sending an error
  * response. */
-static topic_set read_topics(const struct web_ask *ask)
+static topic_set parse_topics(const struct web_ask *request)
 {
     struct bytes list = {NULL, 0};
     struct bytes name = BYTES_LITERAL("");
     topic_set topics = 0;
-    if (!web_param(ask, "topics", &list)) {
+    if (!web_param(request, "topics", &list)) {
         return TOPIC_BIT(TOPIC_COUNT) - 1;
     }
     while (text_next_item(&list, &name)) {
@@ -136,12 +136,12 @@ static topic_set read_topics(const struct web_ask *ask)
         topics |= TOPIC_BIT(i);
     }
     if (topics == 0) {
-        refuse_topic(ask, name);
+        reject_unknown_topic(request, name);
     }
     return topics;
 }
 
-static void read_cursor(struct feed_poll *poll, struct bytes text)
+static void parse_cursor(struct feed_poll *poll, struct bytes text)
 {
     uint64_t numbers[TOPIC_COUNT + 1];
     for (int i = 0; i <= TOPIC_COUNT; i++) {
@@ -158,7 +158,7 @@ static void read_cursor(struct feed_poll *poll, struct bytes text)
 
 /* Returns an ID for this server process. It is derived from the process's random key, because a
  * restored data directory repeats its boot counts. */
-static uint64_t process_number(const struct web *web)
+static uint64_t server_process_id(const struct web *web)
 {
     const uint8_t *key = node_key(node_edge_node(web->edge));
     const struct hash_seed seed = {get_u64(key), get_u64(key + sizeof(uint64_t))};
@@ -171,9 +171,9 @@ static topic_set allowed_topics(const struct feed_poll *poll)
     topic_set allowed = 0;
     for (int i = 0; i < TOPIC_COUNT; i++) {
         const enum access_resource resource = FEED_TOPICS[i].resource;
-        if ((poll->asked & TOPIC_BIT(i)) != 0 &&
-            (access_has_names(resource) ? web_may_all(&poll->ask, resource, ACCESS_READ, all)
-                                        : web_may(&poll->ask, resource, ACCESS_READ, all))) {
+        if ((poll->requested & TOPIC_BIT(i)) != 0 &&
+            (access_has_names(resource) ? web_may_all(&poll->request, resource, ACCESS_READ, all)
+                                        : web_may(&poll->request, resource, ACCESS_READ, all))) {
             allowed |= TOPIC_BIT(i);
         }
     }
@@ -194,7 +194,7 @@ static void write_topics(struct json_out *out, const char *key, topic_set topics
     json_out_array_end(out);
 }
 
-static void answer_poll(const struct feed_poll *poll, topic_set changed)
+static void respond_to_poll(const struct feed_poll *poll, topic_set changed)
 {
     char cursor[FEED_TEXT_MAX];
     int len = snprintf(cursor, sizeof(cursor), "%llu", (unsigned long long)poll->process);
@@ -203,32 +203,32 @@ static void answer_poll(const struct feed_poll *poll, topic_set changed)
                         (unsigned long long)poll->cursor.reported[i]);
     }
     struct json_out out;
-    web_object_begin(&poll->ask, &out);
+    web_object_begin(&poll->request, &out);
     json_out_field_str(&out, "cursor", cursor);
     write_topics(&out, "changed", changed);
-    write_topics(&out, "denied", poll->asked & ~poll->wait.wanted);
-    web_answer_object(&poll->ask, &out);
+    write_topics(&out, "denied", poll->requested & ~poll->wait.wanted);
+    web_answer_object(&poll->request, &out);
 }
 
-static void refuse_poll(const struct feed_poll *poll, enum err err)
+static void reject_poll(const struct feed_poll *poll, enum err err)
 {
-    web_refuse(poll->ask.frontend, poll->ask.http, err,
+    web_refuse(poll->request.frontend, poll->request.http, err,
                "too many clients are waiting for changes on this node: try again in a moment, or "
                "use another node");
 }
 
 /* Responds if a topic has changed, an error occurred, or `in_any_case` is true. Returns false if no
  * response was sent and the request keeps waiting. */
-static bool answer_changed(struct feed_poll *poll, bool in_any_case)
+static bool respond_if_changed(struct feed_poll *poll, bool in_any_case)
 {
     topic_set changed = 0;
     poll->wait.wanted = allowed_topics(poll);
-    enum err err = change_notify_take(poll->ask.frontend->web->edge, poll->wait.wanted,
+    enum err err = change_notify_take(poll->request.frontend->web->edge, poll->wait.wanted,
                                       &poll->cursor, &changed);
     if (err != ERR_OK) {
-        refuse_poll(poll, err);
+        reject_poll(poll, err);
     } else if (changed != 0 || in_any_case) {
-        answer_poll(poll, changed);
+        respond_to_poll(poll, changed);
     } else {
         return false;
     }
@@ -239,8 +239,8 @@ static bool answer_changed(struct feed_poll *poll, bool in_any_case)
 
 static void stop_polling(struct feed_poll *poll)
 {
-    loop_timer_cancel(poll->ask.frontend->web->loop, &poll->over);
-    web_waits_count(poll->ask.frontend->web, -1);
+    loop_timer_cancel(poll->request.frontend->web->loop, &poll->timeout);
+    web_waits_count(poll->request.frontend->web, -1);
 }
 
 static void end_poll(struct change_notify_wait *wait)
@@ -248,15 +248,15 @@ static void end_poll(struct change_notify_wait *wait)
     struct feed_poll *poll = CONTAINER_OF(wait, struct feed_poll, wait);
     stop_polling(poll);
     web_op_end(&poll->op);
-    if (!web_refuse_anew(&poll->ask)) {
-        (void)answer_changed(poll, true);
+    if (!web_refuse_anew(&poll->request)) {
+        (void)respond_if_changed(poll, true);
     }
 }
 
-static void on_poll_over(struct loop_timer *timer)
+static void on_poll_timeout(struct loop_timer *timer)
 {
-    struct feed_poll *poll = CONTAINER_OF(timer, struct feed_poll, over);
-    change_notify_cancel(poll->ask.frontend->web->edge, &poll->wait);
+    struct feed_poll *poll = CONTAINER_OF(timer, struct feed_poll, timeout);
+    change_notify_cancel(poll->request.frontend->web->edge, &poll->wait);
     end_poll(&poll->wait);
 }
 
@@ -269,11 +269,11 @@ static void cancel_poll(struct web_op *op)
 
 static void begin_poll(struct feed_poll *poll, uint64_t wait_ms)
 {
-    struct web *web = poll->ask.frontend->web;
+    struct web *web = poll->request.frontend->web;
     poll->wait.changed = end_poll;
     enum err err = change_notify_wait(web->edge, &poll->wait);
     if (err != ERR_OK) {
-        refuse_poll(poll, err);
+        reject_poll(poll, err);
         return;
     }
     poll->op.cancel = cancel_poll;
@@ -282,28 +282,28 @@ static void begin_poll(struct feed_poll *poll, uint64_t wait_ms)
     web_op_begin(&poll->op);
     web_waits_count(web, 1);
     http_request_rests(poll->op.request);
-    loop_timer_after(web->loop, &poll->over, CLK_MS(wait_ms), on_poll_over);
+    loop_timer_after(web->loop, &poll->timeout, CLK_MS(wait_ms), on_poll_timeout);
 }
 
-void api_feed(const struct web_ask *ask)
+void api_feed(const struct web_ask *request)
 {
     struct bytes after;
     uint64_t wait_ms = 0;
-    const topic_set asked = read_topics(ask);
-    struct feed_poll *poll = asked != 0 && api_read_wait(ask, &wait_ms)
-                                 ? web_op_new(ask->frontend, ask->http, sizeof(*poll))
+    const topic_set requested = parse_topics(request);
+    struct feed_poll *poll = requested != 0 && api_read_wait(request, &wait_ms)
+                                 ? web_op_new(request->frontend, request->http, sizeof(*poll))
                                  : NULL;
     if (poll == NULL) {
         return;
     }
-    poll->ask = *ask;
-    poll->asked = asked;
-    poll->process = process_number(ask->frontend->web);
-    const bool has_cursor = web_param(ask, "after", &after) && after.len > 0;
+    poll->request = *request;
+    poll->requested = requested;
+    poll->process = server_process_id(request->frontend->web);
+    const bool has_cursor = web_param(request, "after", &after) && after.len > 0;
     if (has_cursor) {
-        read_cursor(poll, after);
+        parse_cursor(poll, after);
     }
-    if (!answer_changed(poll, !has_cursor || wait_ms == 0)) {
+    if (!respond_if_changed(poll, !has_cursor || wait_ms == 0)) {
         begin_poll(poll, wait_ms);
     }
 }

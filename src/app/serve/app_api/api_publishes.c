@@ -13,7 +13,7 @@ enum {
     DETAIL_MAX = 512
 };
 
-struct causes {
+struct rejection_causes {
     struct json_out *out;
     struct table_txn *txn;
     const struct node_status *status;
@@ -21,8 +21,8 @@ struct causes {
     char full[DETAIL_MAX]; /* text of the newest report of a full stream */
 };
 
-static void write_cause(struct json_out *out, const char *reason, const char *detail,
-                        const char *advice)
+static void write_rejection_cause(struct json_out *out, const char *reason, const char *detail,
+                                  const char *advice)
 {
     json_out_object(out);
     json_out_field_str(out, "reason", reason);
@@ -33,39 +33,41 @@ static void write_cause(struct json_out *out, const char *reason, const char *de
 
 /* Writes a `disk_low` cause for `node`. `amount` describes how full the disk is, and completes the
  * sentence "the disk of NODE ...". */
-static void write_disk(const struct causes *causes, uint32_t node, const char *amount)
+static void write_low_disk_cause(const struct rejection_causes *causes, uint32_t node,
+                                 const char *amount)
 {
     struct member member;
     char detail[DETAIL_MAX];
     bool is_known = member_get(causes->txn, node, &member) == ERR_OK;
     const struct bytes name = is_known ? member.name : BYTES_LITERAL("a joining node");
     (void)snprintf(detail, sizeof(detail), "the disk of %.*s %s", BYTES_PRINT(name), amount);
-    write_cause(causes->out, "disk_low", detail,
-                "consume or purge the streams that have a replica there, or free disk space");
+    write_rejection_cause(
+        causes->out, "disk_low", detail,
+        "consume or purge the streams that have a replica there, or free disk space");
 }
 
-static void write_own_disk(const struct causes *causes)
+static void write_own_low_disk_cause(const struct rejection_causes *causes)
 {
-    const struct node_room *room = &causes->status->room;
-    const uint64_t needed = budget_resume_floor(BUDGET_STREAMS, room->reserve_bytes);
+    const struct node_room *disk = &causes->status->room;
+    const uint64_t needed = budget_resume_floor(BUDGET_STREAMS, disk->reserve_bytes);
     char amount[128];
     (void)snprintf(amount, sizeof(amount), "has %llu MiB free, and streams need %llu MiB",
-                   (unsigned long long)(room->free_bytes / MIB),
+                   (unsigned long long)(disk->free_bytes / MIB),
                    (unsigned long long)((needed + MIB - 1) / MIB));
-    write_disk(causes, causes->status->self, amount);
+    write_low_disk_cause(causes, causes->status->self, amount);
 }
 
-static void on_crowded_node(void *context, const struct news_fact *fact)
+static void on_low_disk_node(void *context, const struct news_fact *fact)
 {
-    const struct causes *causes = context;
+    const struct rejection_causes *causes = context;
     if (fact->node != causes->status->self) {
-        write_disk(causes, fact->node, "is nearly full");
+        write_low_disk_cause(causes, fact->node, "is nearly full");
     }
 }
 
 static void on_full_stream(void *context, const struct news_fact *fact)
 {
-    struct causes *causes = context;
+    struct rejection_causes *causes = context;
     if (fact->age < causes->full_age) {
         causes->full_age = fact->age;
         (void)snprintf(causes->full, sizeof(causes->full), "stream %.*s is full (%.*s, %llu s ago)",
@@ -77,21 +79,22 @@ static void on_full_stream(void *context, const struct news_fact *fact)
 void api_write_rejected_publishes(struct json_out *out, struct node_edge *edge,
                                   struct table_txn *txn, const struct node_status *status)
 {
-    struct causes causes = {.out = out, .txn = txn, .status = status, .full_age = CLK_NEVER};
+    struct rejection_causes causes = {
+        .out = out, .txn = txn, .status = status, .full_age = CLK_NEVER};
     json_out_key(out, "publishes_rejected");
     json_out_array(out);
     if (status->room.budget.owes[BUDGET_STREAMS] > 0) {
-        write_own_disk(&causes);
+        write_own_low_disk_cause(&causes);
     }
-    news_each(edge, NEWS_CROWDED, on_crowded_node, &causes);
+    news_each(edge, NEWS_CROWDED, on_low_disk_node, &causes);
     if (node_refuses_data(node_edge_node(edge)) == NODE_LACKS_STATE) {
-        write_cause(out, "state_full", "the state has reached its limit on most voters",
-                    "delete data or raise --state-limit");
+        write_rejection_cause(out, "state_full", "the state has reached its limit on most voters",
+                              "delete data or raise --state-limit");
     }
     news_each(edge, NEWS_STREAM_FULL, on_full_stream, &causes);
     if (causes.full_age != CLK_NEVER) {
-        write_cause(out, "stream_full", causes.full,
-                    "consume or purge its messages, or raise its limit");
+        write_rejection_cause(out, "stream_full", causes.full,
+                              "consume or purge its messages, or raise its limit");
     }
     json_out_array_end(out);
 }

@@ -3,10 +3,10 @@
 
 #include "changes/changes.h"
 
-static void landing(const struct web_ask *ask)
+static void serve_landing_page(const struct web_ask *request)
 {
-    const struct node_cfg *cfg = node_config(ask->frontend->web->node);
-    http_respond_text(ask->http, 200,
+    const struct node_cfg *cfg = node_config(request->frontend->web->node);
+    http_respond_text(request->http, 200,
                       "Flotilla, node %s in %s.\n"
                       "\n"
                       "  GET  /ui                     web console\n"
@@ -29,12 +29,12 @@ static const struct web_route ROUTES[] = {
     {"/v1/flotilla/status", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, api_status},
     {"/v1/flotilla/changes", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_changes},
     {"/v1/flotilla/feed", WEB_GET, ACCESS_OPERATOR, WEB_LISTS, api_feed},
-    {"/", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, landing},
+    {"/", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, serve_landing_page},
 };
 
 void app_api_mount(struct web *web, struct app_api *app)
 {
     api_add(web, ROUTES, COUNT_OF(ROUTES), app);
-    web->api->answer_changes = api_answer_changes;
+    web->api->answer_changes = api_respond_changes;
     web->api->summary = changes_census;
 }

@@ -26,9 +26,9 @@ extern const struct change_notify_table API_FEED_TABLE;
 
 /* The handlers of the routes. */
 void api_status(const struct web_ask *ask);
-void api_changes(const struct web_ask *ask);
-void api_feed(const struct web_ask *ask);
+void api_changes(const struct web_ask *request);
+void api_feed(const struct web_ask *request);
 /* Implements `api.answer_changes`. */
-void api_answer_changes(const struct web_ask *ask, struct bytes service, uint64_t since_ms);
+void api_respond_changes(const struct web_ask *request, struct bytes service, uint64_t since_ms);
 
 #endif
