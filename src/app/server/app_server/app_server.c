@@ -7,13 +7,13 @@
 #include "changes/changes.h"
 #include "console/console.h"
 
-static void open_news_hub(void *cluster)
+static void open_broadcast_hub(void *cluster)
 {
     news_open(node_duties(((struct cluster_server *)cluster)->node));
     cluster_server_done(cluster);
 }
 
-static void close_news_hub(void *cluster)
+static void close_broadcast_hub(void *cluster)
 {
     news_close(node_duties(((struct cluster_server *)cluster)->node));
     cluster_server_done(cluster);
@@ -26,7 +26,7 @@ static enum err start_feeds(void *state, struct err_note *note)
     struct app_server *self = state;
     (void)note;
     TRY(changes_start(self->cluster->node, &self->changes));
-    cluster_server_run(self->cluster, node_duties(self->cluster->node), open_news_hub,
+    cluster_server_run(self->cluster, node_duties(self->cluster->node), open_broadcast_hub,
                        self->cluster);
     return ERR_OK;
 }
@@ -34,7 +34,7 @@ static enum err start_feeds(void *state, struct err_note *note)
 static void stop_feeds(void *state)
 {
     struct app_server *self = state;
-    changes_stop(self->changes, close_news_hub, self->cluster);
+    changes_stop(self->changes, close_broadcast_hub, self->cluster);
     cluster_server_wait(self->cluster);
 }
 
