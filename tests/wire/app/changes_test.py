@@ -95,7 +95,7 @@ def old_changes_are_evicted_for_new_ones():
 
         check(not warning(), "a complete history has no warning")
         wait_until("there are no others", change_more, 120)
-        limit = f"at most {limits.value('CHANGES_LINES')} changes"
+        limit = f"at most {limits.value('CHANGES_ENTRIES')} changes"
         check(limit in warning(), "the eviction is reported")
         node.stop()
         size = sum(file.stat().st_size for file in pathlib.Path(node.directory).rglob("changes"))

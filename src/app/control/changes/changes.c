@@ -10,27 +10,28 @@
 
 #include <stdio.h>
 
-#define FIRST_LOOK_AGAIN CLK_S(1)
+#define FIRST_SCAN_RETRY CLK_S(1)
 /* The pause after a scan, per instance visited: about twenty times as long as it takes to scan one
  * instance. */
-#define REST_PER_INSTANCE CLK_US(100)
+#define PAUSE_PER_INSTANCE CLK_US(100)
 
 enum {
     /* bytes of changed keys; if exceeded, the next scan covers everything */
-    NOTED_MAX = 1024 * 1024,
+    DIRTY_KEYS_BYTES_MAX = 1024 * 1024,
     PATH_BYTES = 4096
 };
 
-static const struct node_call who = {.principal = {(const uint8_t *)"system:changes", 14}};
+static const struct node_call SYSTEM_CALLER = {
+    .principal = {(const uint8_t *)"system:changes", 14}};
 
 /* ---- scanning -------------------------------------------------------------------------------- */
 
-static void ask_first(struct loop_timer *timer);
+static void start_first_scan(struct loop_timer *timer);
 
-static void tell_topics(struct changes *c)
+static void notify_feed_topics(struct changes *c)
 {
-    if (c->told_line != c->lines.next) {
-        c->told_line = c->lines.next;
+    if (c->notified_entry != c->store.next) {
+        c->notified_entry = c->store.next;
         change_notify_tell(c->controller.node, TOPIC_CHANGES);
     }
 }
@@ -42,131 +43,133 @@ static void on_first_snapshot(struct node_reading *reading, enum err err,
 {
     struct changes *c = CONTAINER_OF(reading, struct changes, reading);
     struct loop *loop = c->controller.loop;
-    c->asking = false;
+    c->is_reading = false;
     if (err == ERR_OK) {
         c->all_changed = true;
-        err = changes_look(c, snapshot->txn);
+        err = changes_scan(c, snapshot->txn);
     }
-    c->looked = err == ERR_OK;
-    if (c->looked) {
-        c->tells_services = true;
+    c->has_caught_up = err == ERR_OK;
+    if (c->has_caught_up) {
+        c->reports_services = true;
         atomic_store(&c->keys.after_index, snapshot->index);
-        changes_note_start(c);
-        changes_note_own_restart(c, snapshot->txn);
+        changes_record_node_start(c);
+        changes_record_own_restart(c, snapshot->txn);
     } else {
-        loop_timer_after(loop, &c->first, FIRST_LOOK_AGAIN, ask_first);
+        loop_timer_after(loop, &c->first_scan_timer, FIRST_SCAN_RETRY, start_first_scan);
     }
-    tell_topics(c);
+    notify_feed_topics(c);
 }
 
-static void ask_first(struct loop_timer *timer)
+static void start_first_scan(struct loop_timer *timer)
 {
-    struct changes *c = CONTAINER_OF(timer, struct changes, first);
-    c->asking = true;
-    enum err err = node_read(c->controller.edge, &who, NODE_CONSISTENT, &c->reading);
+    struct changes *c = CONTAINER_OF(timer, struct changes, first_scan_timer);
+    c->is_reading = true;
+    enum err err = node_read(c->controller.edge, &SYSTEM_CALLER, NODE_CONSISTENT, &c->reading);
     if (err != ERR_OK) {
         on_first_snapshot(&c->reading, err, NULL);
     }
 }
 
-static enum err look_at_state(void *context, struct table_txn *txn)
+static enum err scan_state(void *context, struct table_txn *txn)
 {
-    return changes_look(context, txn);
+    return changes_scan(context, txn);
 }
 
-static void look_again(struct loop_timer *timer)
+static void on_scan_timer(struct loop_timer *timer)
 {
     struct changes *c = CONTAINER_OF(timer, struct changes, timer);
-    c->waiting = false;
-    c->met = 0;
-    changes_collect_keys(c);
-    c->tells_services =
-        c->tells_services || (c->has_services && node_is_cut_off(c->controller.node));
-    enum err err = node_peek(c->controller.edge, 0, look_at_state, c);
+    c->is_scan_scheduled = false;
+    c->visited_count = 0;
+    changes_collect_key_writes(c);
+    c->reports_services =
+        c->reports_services || (c->has_services && node_is_cut_off(c->controller.node));
+    enum err err = node_peek(c->controller.edge, 0, scan_state, c);
     c->all_changed = c->all_changed || err != ERR_OK; /* the next change triggers a retry */
-    c->rest_until = loop_now(c->controller.loop) + c->met * REST_PER_INSTANCE;
-    tell_topics(c);
+    c->next_scan_at = loop_now(c->controller.loop) + c->visited_count * PAUSE_PER_INSTANCE;
+    notify_feed_topics(c);
 }
 
-static void look_later(struct changes *c)
+static void schedule_scan(struct changes *c)
 {
-    if (!c->waiting) {
-        c->waiting = true;
-        loop_timer_set(c->controller.loop, &c->timer, c->rest_until, look_again);
+    if (!c->is_scan_scheduled) {
+        c->is_scan_scheduled = true;
+        loop_timer_set(c->controller.loop, &c->timer, c->next_scan_at, on_scan_timer);
     }
 }
 
 static void on_tick(struct loop_timer *timer)
 {
     struct changes *c = CONTAINER_OF(timer, struct changes, tick);
-    changes_collect_keys(c);
-    changes_look_at_conditions(c);
-    tell_topics(c);
+    changes_collect_key_writes(c);
+    changes_scan_conditions(c);
+    notify_feed_topics(c);
     loop_timer_after(c->controller.loop, timer, CLK_S(1), on_tick);
 }
 
 /* ---- watching tables ------------------------------------------------------------------------- */
 
-static void note(struct changes *c, const struct apply_change *change)
+static void mark_row_dirty(struct changes *c, const struct apply_change *change)
 {
-    size_t before = c->noted.len;
-    struct writer w = writer_of(&c->noted);
+    size_t before = c->dirty_rows.len;
+    struct writer w = writer_of(&c->dirty_rows);
     write_u8(&w, (uint8_t)change->table);
     write_blob(&w, change->table == TABLE_TRAFFIC || change->table == TABLE_MEMBERS
                        ? (struct bytes){NULL, 0}
                        : change->key);
     write_blob(&w, change->who);
-    struct bytes added = bytes_from(buf_bytes(&c->noted), before);
+    struct bytes added = bytes_from(buf_bytes(&c->dirty_rows), before);
     struct bytes last = before >= added.len
-                            ? bytes_of(c->noted.data + before - added.len, added.len)
+                            ? bytes_of(c->dirty_rows.data + before - added.len, added.len)
                             : (struct bytes){NULL, 0};
     /* skips a repeat of the previous change, which is common */
     if (w.err != ERR_OK || bytes_eq(added, last)) {
-        c->noted.len = before;
+        c->dirty_rows.len = before;
         c->all_changed = c->all_changed || w.err != ERR_OK;
     }
-    look_later(c);
+    schedule_scan(c);
 }
 
-static void on_change(struct controller *controller, const struct apply_change *change)
+static void on_row_changed(struct controller *controller, const struct apply_change *change)
 {
-    note(CONTAINER_OF(controller, struct changes, controller), change);
+    mark_row_dirty(CONTAINER_OF(controller, struct changes, controller), change);
 }
 
-static void on_fleet(struct controller *controller, const struct apply_change *change)
+static void on_deployment_row_changed(struct controller *controller,
+                                      const struct apply_change *change)
 {
     if (changes_is_deployment_row(change->key)) {
-        on_change(controller, change);
+        on_row_changed(controller, change);
     }
 }
 
 /* Notes which principal removed an instance. */
-static void on_instance(struct controller *controller, const struct apply_change *change)
+static void on_instance_row_changed(struct controller *controller,
+                                    const struct apply_change *change)
 {
     struct apply_change removal = *change;
     removal.key = registry_instance_key_id(change->key);
     if (change->deleted) {
-        note(CONTAINER_OF(controller, struct changes, controller), &removal);
+        mark_row_dirty(CONTAINER_OF(controller, struct changes, controller), &removal);
     }
 }
 
 /* Notes which principal overrode an instance's status. */
-static void on_check(struct controller *controller, const struct apply_change *change)
+static void on_check_row_changed(struct controller *controller, const struct apply_change *change)
 {
     struct apply_change override = *change;
     uint32_t node = 0;
     if (registry_check_key_parse(change->key, &node, &override.key) &&
         registry_is_maintenance(override.key)) {
         override.key = bytes_from(override.key, REGISTRY_SERVICE_MAINTENANCE.len + 1);
-        note(CONTAINER_OF(controller, struct changes, controller), &override);
+        mark_row_dirty(CONTAINER_OF(controller, struct changes, controller), &override);
     }
 }
 
-static void on_upset(struct controller *controller, enum node_event event)
+static void on_resync(struct controller *controller, enum node_event event)
 {
     struct changes *c = CONTAINER_OF(controller, struct changes, controller);
     c->all_changed = c->all_changed || event == NODE_EVENT_LAGGED;
-    look_later(c);
+    schedule_scan(c);
 }
 
 /* ---- open and close -------------------------------------------------------------------------- */
@@ -180,22 +183,22 @@ static void open_changes(struct controller *controller)
     c->service_summary = service_summary_new();
     c->reading.done = on_first_snapshot;
     c->opened_ms = clk_meta_ms();
-    buf_init(&c->noted, NOTED_MAX);
+    buf_init(&c->dirty_rows, DIRTY_KEYS_BYTES_MAX);
     process_random(&c->seed, sizeof(c->seed));
     (void)snprintf(path, sizeof(path), "%s/" CHANGES_FILE, node_config(controller->node)->data_dir);
-    changes_lines_open(&c->lines, loop, path);
-    controller_watch(controller, CATALOG_GROUP, TABLE_INSTANCES, all, on_instance);
-    controller_watch(controller, CATALOG_GROUP, TABLE_CHECKS, all, on_check);
-    controller_watch(controller, CATALOG_GROUP, TABLE_PLACES, all, on_change);
-    controller_watch(controller, 0, TABLE_MODES, all, on_change);
-    controller_watch(controller, 0, TABLE_MEMBERS, all, on_change);
-    controller_watch(controller, 0, TABLE_SETTINGS, all, on_change);
-    controller_watch(controller, 0, TABLE_TRAFFIC, all, on_change);
-    controller_watch(controller, 0, TABLE_FLEET, all, on_fleet);
+    changes_store_open(&c->store, loop, path);
+    controller_watch(controller, CATALOG_GROUP, TABLE_INSTANCES, all, on_instance_row_changed);
+    controller_watch(controller, CATALOG_GROUP, TABLE_CHECKS, all, on_check_row_changed);
+    controller_watch(controller, CATALOG_GROUP, TABLE_PLACES, all, on_row_changed);
+    controller_watch(controller, 0, TABLE_MODES, all, on_row_changed);
+    controller_watch(controller, 0, TABLE_MEMBERS, all, on_row_changed);
+    controller_watch(controller, 0, TABLE_SETTINGS, all, on_row_changed);
+    controller_watch(controller, 0, TABLE_TRAFFIC, all, on_row_changed);
+    controller_watch(controller, 0, TABLE_FLEET, all, on_deployment_row_changed);
     node_changes_set(controller->edge, c);
     c->all_changed = true;
-    look_again(&c->timer);
-    loop_timer_set(loop, &c->first, loop_now(loop), ask_first);
+    on_scan_timer(&c->timer);
+    loop_timer_set(loop, &c->first_scan_timer, loop_now(loop), start_first_scan);
     loop_timer_after(loop, &c->tick, CLK_S(1), on_tick);
 }
 
@@ -204,24 +207,24 @@ static void close_changes(struct controller *controller)
     struct changes *c = CONTAINER_OF(controller, struct changes, controller);
     node_changes_set(controller->edge, NULL);
     loop_timer_cancel(controller->loop, &c->timer);
-    loop_timer_cancel(controller->loop, &c->first);
+    loop_timer_cancel(controller->loop, &c->first_scan_timer);
     loop_timer_cancel(controller->loop, &c->tick);
-    changes_collect_keys(c);
+    changes_collect_key_writes(c);
     (void)pthread_mutex_destroy(&c->keys.lock);
-    if (c->asking) {
+    if (c->is_reading) {
         node_read_cancel(controller->edge, &c->reading);
     }
-    changes_forget(c);
-    changes_forget_deployments(c);
-    changes_forget_conditions(c);
+    changes_free_services(c);
+    changes_free_deployments(c);
+    changes_free_conditions(c);
     service_summary_free(c->service_summary);
-    buf_done(&c->noted);
-    changes_lines_close(&c->lines, controller_end, controller);
+    buf_done(&c->dirty_rows);
+    changes_store_close(&c->store, controller_end, controller);
 }
 
 enum err changes_start(struct node *node, struct changes **ret_changes)
 {
-    static const struct controller_kind kind = {open_changes, on_upset, close_changes};
+    static const struct controller_kind kind = {open_changes, on_resync, close_changes};
     struct changes *c = mem_alloc_sparse(sizeof(*c));
     CHECK(pthread_mutex_init(&c->keys.lock, NULL) == 0);
     process_random(&c->keys.seed, sizeof(c->keys.seed));
@@ -236,15 +239,15 @@ void changes_stop(struct changes *changes, void (*on_stopped)(void *self), void 
     controller_stop(&changes->controller, on_stopped, self);
 }
 
-enum err changes_read(struct node *node, const struct changes_wanted *wanted, struct buf *to,
+enum err changes_read(struct node *node, const struct changes_filter *filter, struct buf *to,
                       bool *ret_has_evicted)
 {
     struct changes *c = node_changes(node_duties(node));
     *ret_has_evicted = false;
-    return c == NULL ? ERR_OK : changes_lines_read(&c->lines, wanted, to, ret_has_evicted);
+    return c == NULL ? ERR_OK : changes_store_read(&c->store, filter, to, ret_has_evicted);
 }
 
-struct service_summary *changes_census(struct node *node)
+struct service_summary *changes_service_summary(struct node *node)
 {
     return node_changes(node_duties(node))->service_summary;
 }

@@ -9,10 +9,11 @@
  * are recorded without being logged.
  *
  * Invariants:
- *   1. Memory and file are limited to CHANGES_LINES entries of CHANGES_LINE_BYTES each. The newer
- *      half of the entries is always kept. From the older half, the oldest entry of the service
- *      with the most entries is evicted first. Key writes have CHANGES_KEY_LINES further entries,
- *      so they evict nothing else; there the first path segment with the most entries gives way.
+ *   1. Memory and file are limited to CHANGES_ENTRIES entries of CHANGES_ENTRY_BYTES each. The
+ *      newer half of the entries is always kept. From the older half, the oldest entry of the
+ *      service with the most entries is evicted first. Key writes have CHANGES_KEY_ENTRIES further
+ *      entries, so they evict nothing else; there the first path segment with the most entries
+ *      gives way.
  *   2. A crash loses only the last moments of the file. The file is a diagnostic aid, and nothing
  *      depends on it.
  *   3. The state at startup is not reported as a change, except for the node's own restart. The
@@ -28,10 +29,10 @@
 enum {
     /* Limit (count): The entries in a node's change history, without key writes. A query warns if
      * entries of its period were evicted. */
-    CHANGES_LINES = 2048,
-    CHANGES_KEY_LINES = 512,
-    CHANGES_SLOTS = CHANGES_LINES + CHANGES_KEY_LINES,
-    CHANGES_LINE_BYTES = 512
+    CHANGES_ENTRIES = 2048,
+    CHANGES_KEY_ENTRIES = 512,
+    CHANGES_SLOTS = CHANGES_ENTRIES + CHANGES_KEY_ENTRIES,
+    CHANGES_ENTRY_BYTES = 512
 };
 
 #define CHANGES_FILE "changes"
@@ -50,7 +51,7 @@ void changes_stop(struct changes *changes, void (*on_stopped)(void *self), void 
 void changes_watch_keys(struct changes *changes, struct node_edge *edge);
 void changes_unwatch_keys(struct changes *changes, struct node_edge *edge);
 
-struct changes_wanted {
+struct changes_filter {
     clk_ms since_ms;      /* earliest wall-clock time to include */
     struct bytes service; /* include only this service; empty for all */
     struct bytes event;   /* include only this event; empty for all */
@@ -64,13 +65,13 @@ struct changes_wanted {
 /* Appends the changes that match `filter` to `to`, oldest first, as comma-separated JSON objects.
  * May be called from any thread while the history is open. Returns ERR_FULL if the buffer is
  * full. Sets `*ret_has_evicted` to whether entries of the period may have been evicted. */
-ERR_CHECKED enum err changes_read(struct node *node, const struct changes_wanted *wanted,
+ERR_CHECKED enum err changes_read(struct node *node, const struct changes_filter *filter,
                                   struct buf *to, bool *ret_has_evicted);
 
 struct service_summary;
 
 /* Returns the summary of each service's state at the last scan. May be called from any thread. The
  * change history must be open, and the result is valid until it is closed. */
-struct service_summary *changes_census(struct node *node);
+struct service_summary *changes_service_summary(struct node *node);
 
 #endif

@@ -9,7 +9,7 @@
 #include "node/node_ext.h"
 #include "text/text.h"
 
-struct condition {
+struct active_condition {
     struct map_node by_key;
     enum news_topic topic;
     bool is_reported; /* the current pass has found a fact for the condition */
@@ -22,16 +22,17 @@ struct condition_key {
     struct bytes key;
 };
 
-static bool is_condition(const struct map_node *node, const void *key)
+static bool condition_matches_key(const struct map_node *node, const void *key)
 {
-    const struct condition *one = CONTAINER_OF_CONST(node, struct condition, by_key);
-    const struct condition_key *wanted = key;
-    return one->topic == wanted->topic && bytes_eq(bytes_of(one->key, one->len), wanted->key);
+    const struct active_condition *one = CONTAINER_OF_CONST(node, struct active_condition, by_key);
+    const struct condition_key *lookup = key;
+    return one->topic == lookup->topic && bytes_eq(bytes_of(one->key, one->len), lookup->key);
 }
 
 /* Adds the entry for the start or the end of a condition. `since` is empty unless an anomaly
  * starts. */
-static void record(struct changes *c, const struct condition *one, bool starts, struct bytes since)
+static void record_condition(struct changes *c, const struct active_condition *one, bool starts,
+                             struct bytes since)
 {
     static const enum log_id ANOMALY_EVENTS[ANOMALY_KINDS][2] = {
         [ANOMALY_ERRORS] = {LOG_ERRORS_ENDED, LOG_ERRORS_HIGH},
@@ -41,10 +42,11 @@ static void record(struct changes *c, const struct condition *one, bool starts, 
     const clk_ms now_ms = loop_wall_ms(c->controller.loop);
     if (one->topic == NEWS_ALERTS) {
         const struct log_field fields[] = {{"rule", key}};
-        changes_list(c, now_ms, starts ? LOG_RULE_FIRING : LOG_RULE_RESOLVED, FIELDS(fields));
+        changes_record_event(c, now_ms, starts ? LOG_RULE_FIRING : LOG_RULE_RESOLVED,
+                             FIELDS(fields));
     } else if (one->topic == NEWS_ANOMALIES) {
         const struct log_field fields[] = {{"service", bytes_from(key, 1)}, {"since", since}};
-        changes_list(c, now_ms, ANOMALY_EVENTS[key.data[0]][starts], FIELDS_KNOWN(fields));
+        changes_record_event(c, now_ms, ANOMALY_EVENTS[key.data[0]][starts], FIELDS_KNOWN(fields));
     } else {
         const size_t end = bytes_find(key, 0);
         const struct log_field fields[] = {
@@ -52,43 +54,43 @@ static void record(struct changes *c, const struct condition *one, bool starts, 
             {"state", bytes_of_str(starts ? "open" : "closed")},
             {"instance", bytes_from(key, end < key.len ? end + 1 : end)},
         };
-        changes_list(c, now_ms, LOG_BREAKER, FIELDS_KNOWN(fields));
+        changes_record_event(c, now_ms, LOG_BREAKER, FIELDS_KNOWN(fields));
     }
 }
 
-static void note_reported(struct changes *c, enum news_topic topic, struct bytes key,
-                          struct bytes since)
+static void mark_condition_active(struct changes *c, enum news_topic topic, struct bytes key,
+                                  struct bytes since)
 {
-    const struct condition_key wanted = {topic, key};
+    const struct condition_key lookup = {topic, key};
     const uint64_t hash = hash_bytes(c->seed, key) + topic;
-    struct map_node *node = map_find(&c->conditions, hash, is_condition, &wanted);
+    struct map_node *node = map_find(&c->conditions, hash, condition_matches_key, &lookup);
     if (node != NULL) {
-        CONTAINER_OF(node, struct condition, by_key)->is_reported = true;
+        CONTAINER_OF(node, struct active_condition, by_key)->is_reported = true;
     } else if (key.len > 0) {
-        struct condition *one = mem_alloc(sizeof(*one) + key.len);
+        struct active_condition *one = mem_alloc(sizeof(*one) + key.len);
         one->topic = topic;
         one->is_reported = true;
         one->len = key.len;
         memcpy(one->key, key.data, key.len);
         map_insert(&c->conditions, &one->by_key, hash);
-        record(c, one, true, since);
+        record_condition(c, one, true, since);
     }
 }
 
-static void on_alert(void *context, const struct news_fact *fact)
+static void visit_firing_alert(void *context, const struct news_fact *fact)
 {
-    note_reported(context, NEWS_ALERTS, fact->key, bytes_of(NULL, 0));
+    mark_condition_active(context, NEWS_ALERTS, fact->key, bytes_of(NULL, 0));
 }
 
-static void on_breaker(void *context, const struct news_fact *fact)
+static void visit_breaker_report(void *context, const struct news_fact *fact)
 {
-    struct breaker_said said;
-    if (breaker_said_decode(fact->value, &said) == ERR_OK && said.state != BREAKER_CLOSED) {
-        note_reported(context, NEWS_BREAKERS, fact->key, bytes_of(NULL, 0));
+    struct breaker_said report;
+    if (breaker_said_decode(fact->value, &report) == ERR_OK && report.state != BREAKER_CLOSED) {
+        mark_condition_active(context, NEWS_BREAKERS, fact->key, bytes_of(NULL, 0));
     }
 }
 
-static void on_anomaly(void *context, const struct news_fact *fact)
+static void visit_anomaly_report(void *context, const struct news_fact *fact)
 {
     struct changes *c = context;
     struct anomaly_fact anomaly;
@@ -96,42 +98,42 @@ static void on_anomaly(void *context, const struct news_fact *fact)
     if (anomaly_decode(fact->key, fact->value, &anomaly)) {
         const clk_ms age_ms = (clk_ms)anomaly.report.duration_s * 1000;
         text_utc(loop_wall_ms(c->controller.loop) - age_ms, since);
-        note_reported(c, NEWS_ANOMALIES, fact->key, bytes_of_str(since));
+        mark_condition_active(c, NEWS_ANOMALIES, fact->key, bytes_of_str(since));
     }
 }
 
 /* Removes the conditions that the last pass did not find, and records their end if `records`. */
-static void sweep(struct changes *c, bool records)
+static void remove_ended_conditions(struct changes *c, bool records)
 {
     struct map_node *next = map_next(&c->conditions, NULL);
     while (next != NULL) {
-        struct condition *one = CONTAINER_OF(next, struct condition, by_key);
+        struct active_condition *one = CONTAINER_OF(next, struct active_condition, by_key);
         next = map_next(&c->conditions, next);
         if (one->is_reported) {
             one->is_reported = false;
             continue;
         }
         if (records) {
-            record(c, one, false, bytes_of(NULL, 0));
+            record_condition(c, one, false, bytes_of(NULL, 0));
         }
         map_remove(&c->conditions, &one->by_key);
         mem_free(one);
     }
 }
 
-void changes_look_at_conditions(struct changes *c)
+void changes_scan_conditions(struct changes *c)
 {
     struct node_edge *edge = c->controller.edge;
     if (node_news(edge) != NULL) {
-        news_each(edge, NEWS_ANOMALIES, on_anomaly, c);
-        news_each(edge, NEWS_BREAKERS, on_breaker, c);
-        news_each(edge, NEWS_ALERTS, on_alert, c);
-        sweep(c, true);
+        news_each(edge, NEWS_ANOMALIES, visit_anomaly_report, c);
+        news_each(edge, NEWS_BREAKERS, visit_breaker_report, c);
+        news_each(edge, NEWS_ALERTS, visit_firing_alert, c);
+        remove_ended_conditions(c, true);
     }
 }
 
-void changes_forget_conditions(struct changes *c)
+void changes_free_conditions(struct changes *c)
 {
-    sweep(c, false);
+    remove_ended_conditions(c, false);
     map_done(&c->conditions);
 }

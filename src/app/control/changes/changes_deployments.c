@@ -8,7 +8,7 @@
 #include "text/text.h"
 
 /* A deployed service at the last scan. */
-struct deployment {
+struct tracked_deployment {
     struct map_node by_name;
     struct fleet_service row;
     uint32_t ended; /* the rollouts of all releases up to this number have ended */
@@ -16,27 +16,28 @@ struct deployment {
     uint8_t name[];
 };
 
-static bool has_name(const struct map_node *node, const void *key)
+static bool deployment_has_name(const struct map_node *node, const void *key)
 {
-    const struct deployment *one = CONTAINER_OF_CONST(node, struct deployment, by_name);
+    const struct tracked_deployment *one =
+        CONTAINER_OF_CONST(node, struct tracked_deployment, by_name);
     return bytes_eq(bytes_of(one->name, one->len), *(const struct bytes *)key);
 }
 
-static struct deployment *deployment_for(struct changes *c, struct bytes name)
+static struct tracked_deployment *find_or_add_deployment(struct changes *c, struct bytes name)
 {
     const uint64_t hash = hash_bytes(c->seed, name);
-    struct map_node *node = map_find(&c->deployments, hash, has_name, &name);
+    struct map_node *node = map_find(&c->deployments, hash, deployment_has_name, &name);
     if (node != NULL) {
-        return CONTAINER_OF(node, struct deployment, by_name);
+        return CONTAINER_OF(node, struct tracked_deployment, by_name);
     }
-    struct deployment *one = mem_alloc(sizeof(*one) + name.len);
+    struct tracked_deployment *one = mem_alloc(sizeof(*one) + name.len);
     one->len = name.len;
     memcpy(one->name, name.data, name.len);
     map_insert(&c->deployments, &one->by_name, hash);
     return one;
 }
 
-static void drop(struct changes *c, struct deployment *one)
+static void untrack_deployment(struct changes *c, struct tracked_deployment *one)
 {
     map_remove(&c->deployments, &one->by_name);
     mem_free(one);
@@ -44,7 +45,7 @@ static void drop(struct changes *c, struct deployment *one)
 
 /* ---- releases -------------------------------------------------------------------------------- */
 
-static void record_start(struct changes *c, const struct fleet_row *row)
+static void record_release_start(struct changes *c, const struct fleet_row *row)
 {
     char number[TEXT_U64_MAX];
     char target[TEXT_U64_MAX];
@@ -55,11 +56,11 @@ static void record_start(struct changes *c, const struct fleet_row *row)
         {"who", row->release.who},
         {"to", is_rollback ? text_u64(row->release.repeats, target) : bytes_of(NULL, 0)},
     };
-    changes_list(c, clk_meta_date(row->release.created_ms),
-                 is_rollback ? LOG_ROLLBACK : LOG_DEPLOYED, FIELDS_KNOWN(fields));
+    changes_record_event(c, clk_meta_date(row->release.created_ms),
+                         is_rollback ? LOG_ROLLBACK : LOG_DEPLOYED, FIELDS_KNOWN(fields));
 }
 
-static void record_end(struct changes *c, const struct fleet_row *row)
+static void record_release_end(struct changes *c, const struct fleet_row *row)
 {
     char number[TEXT_U64_MAX];
     const struct fleet_release *release = &row->release;
@@ -72,12 +73,12 @@ static void record_end(struct changes *c, const struct fleet_row *row)
         {"phase", bytes_of_str(FLEET_PHASE_NAMES[release->phase])},
         {"reason", has_failed ? reason : bytes_of(NULL, 0)},
     };
-    changes_list(c, clk_meta_date(release->phase_ms), has_failed ? LOG_RELEASE_FAILED : LOG_RELEASE,
-                 FIELDS_KNOWN(fields));
+    changes_record_event(c, clk_meta_date(release->phase_ms),
+                         has_failed ? LOG_RELEASE_FAILED : LOG_RELEASE, FIELDS_KNOWN(fields));
 }
 
-static enum err look_at_releases(struct changes *c, struct table_txn *txn, struct deployment *known,
-                                 uint32_t last)
+static enum err scan_releases(struct changes *c, struct table_txn *txn,
+                              struct tracked_deployment *known, uint32_t last)
 {
     if (last - known->ended > FLEET_BACKLOG_MAX) {
         known->ended = last - FLEET_BACKLOG_MAX;
@@ -89,15 +90,15 @@ static enum err look_at_releases(struct changes *c, struct table_txn *txn, struc
         if (err != ERR_OK && err != ERR_NOT_FOUND) {
             return err;
         }
-        const bool records = err == ERR_OK && c->looked;
+        const bool records = err == ERR_OK && c->has_caught_up;
         if (records && number > known->row.last_release) {
-            record_start(c, &row);
+            record_release_start(c, &row);
         }
         if (number == known->ended + 1 &&
             (err != ERR_OK || fleet_phase_is_final(row.release.phase))) {
             known->ended = number;
             if (records && row.release.phase != FLEET_RETIRED) {
-                record_end(c, &row);
+                record_release_end(c, &row);
             }
         }
     }
@@ -107,7 +108,8 @@ static enum err look_at_releases(struct changes *c, struct table_txn *txn, struc
 /* ---- services -------------------------------------------------------------------------------- */
 
 /* Names what a user has done to a service, or returns NULL if nothing but its releases changed. */
-static const char *action_between(const struct fleet_service *was, const struct fleet_service *is)
+static const char *user_action_between(const struct fleet_service *was,
+                                       const struct fleet_service *is)
 {
     if (is->removed) {
         return was->removed ? NULL : "removed";
@@ -121,11 +123,11 @@ static const char *action_between(const struct fleet_service *was, const struct 
     return is->pinned != was->pinned || (is->pinned && is->count != was->count) ? "scaled" : NULL;
 }
 
-static void record_action(struct changes *c, const struct deployment *known,
-                          const struct fleet_service *is, struct bytes who)
+static void record_user_action(struct changes *c, const struct tracked_deployment *known,
+                               const struct fleet_service *is, struct bytes who)
 {
-    const char *action = action_between(&known->row, is);
-    if (action == NULL || !c->looked) {
+    const char *action = user_action_between(&known->row, is);
+    if (action == NULL || !c->has_caught_up) {
         return;
     }
     char digits[TEXT_U64_MAX];
@@ -136,20 +138,21 @@ static void record_action(struct changes *c, const struct deployment *known,
         {"who", who},
         {"instances", strcmp(action, "scaled") == 0 ? count : bytes_of(NULL, 0)},
     };
-    changes_list(c, clk_meta_date(c->time_ms), LOG_DEPLOYMENT_CHANGED, FIELDS_KNOWN(fields));
+    changes_record_event(c, clk_meta_date(c->time_ms), LOG_DEPLOYMENT_CHANGED,
+                         FIELDS_KNOWN(fields));
 }
 
-static enum err look_at_service(struct changes *c, struct table_txn *txn, struct deployment *known,
-                                struct bytes who)
+static enum err scan_deployment(struct changes *c, struct table_txn *txn,
+                                struct tracked_deployment *known, struct bytes who)
 {
     struct fleet_row row;
     const enum err err =
         fleet_get_row(txn, FLEET_SERVICE, bytes_of(known->name, known->len), 0, &row);
     if (err == ERR_NOT_FOUND) {
         if (known->row.last_release > 0) {
-            record_action(c, known, &(struct fleet_service){.removed = true}, who);
+            record_user_action(c, known, &(struct fleet_service){.removed = true}, who);
         }
-        drop(c, known);
+        untrack_deployment(c, known);
         return ERR_OK;
     }
     TRY(err);
@@ -157,8 +160,8 @@ static enum err look_at_service(struct changes *c, struct table_txn *txn, struct
         known->row = (struct fleet_service){.last_release = row.service.last_release - 1};
         known->ended = known->row.last_release;
     }
-    record_action(c, known, &row.service, who);
-    TRY(look_at_releases(c, txn, known, row.service.last_release));
+    record_user_action(c, known, &row.service, who);
+    TRY(scan_releases(c, txn, known, row.service.last_release));
     known->row = row.service;
     return ERR_OK;
 }
@@ -168,42 +171,42 @@ bool changes_is_deployment_row(struct bytes key)
     return key.len > 0 && (key.data[0] == FLEET_SERVICE || key.data[0] == FLEET_RELEASE);
 }
 
-enum err changes_look_at_deployment(struct changes *c, struct table_txn *txn,
-                                    const struct changes_noted *noted)
+enum err changes_scan_deployment(struct changes *c, struct table_txn *txn,
+                                 const struct changes_dirty_row *dirty_row)
 {
     struct fleet_row row;
-    if (!fleet_key_decode(noted->key, &row)) {
+    if (!fleet_key_decode(dirty_row->key, &row)) {
         return ERR_OK;
     }
-    return look_at_service(c, txn, deployment_for(c, row.name),
-                           row.kind == FLEET_SERVICE ? noted->who : bytes_of(NULL, 0));
+    return scan_deployment(c, txn, find_or_add_deployment(c, row.name),
+                           row.kind == FLEET_SERVICE ? dirty_row->who : bytes_of(NULL, 0));
 }
 
-static enum err add_service(void *context, const struct fleet_row *row)
+static enum err track_deployment(void *context, const struct fleet_row *row)
 {
-    (void)deployment_for(context, row->name);
+    (void)find_or_add_deployment(context, row->name);
     return ERR_OK;
 }
 
-enum err changes_look_at_deployments(struct changes *c, struct table_txn *txn)
+enum err changes_scan_deployments(struct changes *c, struct table_txn *txn)
 {
-    TRY(fleet_each_row(txn, FLEET_SERVICE, bytes_of(NULL, 0), add_service, c));
+    TRY(fleet_each_row(txn, FLEET_SERVICE, bytes_of(NULL, 0), track_deployment, c));
     struct map_node *next = map_next(&c->deployments, NULL);
     while (next != NULL) {
-        struct deployment *one = CONTAINER_OF(next, struct deployment, by_name);
+        struct tracked_deployment *one = CONTAINER_OF(next, struct tracked_deployment, by_name);
         next = map_next(&c->deployments, next);
-        TRY(look_at_service(c, txn, one, bytes_of(NULL, 0)));
+        TRY(scan_deployment(c, txn, one, bytes_of(NULL, 0)));
     }
     return ERR_OK;
 }
 
-void changes_forget_deployments(struct changes *c)
+void changes_free_deployments(struct changes *c)
 {
     struct map_node *next = map_next(&c->deployments, NULL);
     while (next != NULL) {
-        struct deployment *one = CONTAINER_OF(next, struct deployment, by_name);
+        struct tracked_deployment *one = CONTAINER_OF(next, struct tracked_deployment, by_name);
         next = map_next(&c->deployments, next);
-        drop(c, one);
+        untrack_deployment(c, one);
     }
     map_done(&c->deployments);
 }

@@ -26,7 +26,7 @@ static const struct {
 };
 
 /* Quotes inside values are escaped, so the pattern can match only a field's name. */
-struct bytes changes_field(const char *line, const char *name)
+struct bytes changes_entry_field(const char *line, const char *name)
 {
     char pattern[32];
     const int pattern_len = snprintf(pattern, sizeof(pattern), ",\"%s\":\"", name);
@@ -39,15 +39,17 @@ struct bytes changes_field(const char *line, const char *name)
     return bytes_of(value, len);
 }
 
-static bool may_read(const struct changes_wanted *wanted, const char *line, struct bytes event)
+static bool may_read_entry(const struct changes_filter *filter, const char *line,
+                           struct bytes event)
 {
     for (size_t i = 0; i < COUNT_OF(GUARDED_EVENTS); i++) {
         if (bytes_eq_str(event, log_event_name(GUARDED_EVENTS[i].event))) {
             const enum access_resource resource = GUARDED_EVENTS[i].resource;
-            const struct bytes key = changes_field(line, "key");
+            const struct bytes key = changes_entry_field(line, "key");
             const bool is_prefix = resource == ACCESS_KEY && key.len == 0;
-            return wanted->may_read(wanted->reader, resource,
-                                    is_prefix ? changes_field(line, "prefix") : key, is_prefix);
+            return filter->may_read(filter->reader, resource,
+                                    is_prefix ? changes_entry_field(line, "prefix") : key,
+                                    is_prefix);
         }
     }
     return true;
@@ -55,17 +57,18 @@ static bool may_read(const struct changes_wanted *wanted, const char *line, stru
 
 /* True if a deployed instance was started or stopped, as happens in every rollout and whenever the
  * autoscaler acts. */
-static bool is_routine(const char *line, struct bytes event)
+static bool is_routine_instance_event(const char *line, struct bytes event)
 {
     return (bytes_eq_str(event, log_event_name(LOG_INSTANCE_CAME)) ||
             bytes_eq_str(event, log_event_name(LOG_INSTANCE_GONE))) &&
-           bytes_eq_str(changes_field(line, "protocol"),
+           bytes_eq_str(changes_entry_field(line, "protocol"),
                         registry_origin_name(REGISTRY_ORIGIN_FLEET));
 }
 
-bool changes_is_wanted(const struct changes_wanted *wanted, const char *line)
+bool changes_filter_matches(const struct changes_filter *filter, const char *line)
 {
-    const struct bytes event = changes_field(line, "event");
-    return (wanted->event.len == 0 || bytes_eq(event, wanted->event)) &&
-           !(wanted->is_brief && is_routine(line, event)) && may_read(wanted, line, event);
+    const struct bytes event = changes_entry_field(line, "event");
+    return (filter->event.len == 0 || bytes_eq(event, filter->event)) &&
+           !(filter->is_brief && is_routine_instance_event(line, event)) &&
+           may_read_entry(filter, line, event);
 }

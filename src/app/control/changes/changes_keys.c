@@ -29,7 +29,7 @@ enum {
 /* ---- edge thread ----------------------------------------------------------------------------- */
 
 /* Returns the longest prefix of `key` that an entry can hold unchanged and without JSON escapes. */
-static struct bytes recordable(struct bytes key)
+static struct bytes recordable_key_prefix(struct bytes key)
 {
     size_t len = 0;
     while (len < key.len && key.data[len] != '"' && key.data[len] != '\\') {
@@ -52,15 +52,16 @@ struct bytes changes_key_folder(struct bytes key)
 
 /* Returns the pending row for these writes, adding it if necessary. Returns NULL if a limit allows
  * no further row; a row for the empty prefix is always allowed. */
-static struct changes_write *row_for(struct changes_keys *keys, const struct apply_change *change,
-                                     uint64_t folder)
+static struct changes_key_write *find_or_add_pending_write(struct changes_key_tracker *keys,
+                                                           const struct apply_change *change,
+                                                           uint64_t folder)
 {
     const uint64_t id = hash_bytes(keys->seed, change->key) ^
                         hash_u64(hash_bytes(keys->seed, change->who) + (change->deleted ? 1 : 0) +
                                  (change->below ? 2 : 0));
     size_t siblings = 0;
     for (size_t i = 0; i < keys->pending_count; i++) {
-        if (keys->pending[i].run.id == id) {
+        if (keys->pending[i].series.id == id) {
             return &keys->pending[i];
         }
         siblings += keys->pending[i].folder == folder ? 1 : 0;
@@ -70,49 +71,49 @@ static struct changes_write *row_for(struct changes_keys *keys, const struct app
                             siblings >= (size_t)FOLDER_KEYS_MAX * (change->below ? 2 : 1))) {
         return NULL;
     }
-    struct changes_write *row = &keys->pending[keys->pending_count++];
+    struct changes_key_write *row = &keys->pending[keys->pending_count++];
     const struct bytes who = text_truncate(change->who, sizeof(row->who) - 1);
-    *row = (struct changes_write){.run = {.id = id},
-                                  .folder = folder,
-                                  .deleted = change->deleted,
-                                  .is_prefix = change->below};
+    *row = (struct changes_key_write){.series = {.id = id},
+                                      .folder = folder,
+                                      .deleted = change->deleted,
+                                      .is_prefix = change->below};
     CHECK_OK(bytes_to_cstr(change->key, row->name, sizeof(row->name)));
-    CHECK_OK(bytes_to_cstr(recordable(who), row->who, sizeof(row->who)));
+    CHECK_OK(bytes_to_cstr(recordable_key_prefix(who), row->who, sizeof(row->who)));
     return row;
 }
 
-static void on_key(struct node_watch *watch, const struct apply_change *written)
+static void on_key_changed(struct node_watch *watch, const struct apply_change *written)
 {
-    struct changes_keys *keys = CONTAINER_OF(watch, struct changes_keys, watch);
+    struct changes_key_tracker *keys = CONTAINER_OF(watch, struct changes_key_tracker, watch);
     if (written->index <= atomic_load_explicit(&keys->after_index, memory_order_relaxed)) {
         return;
     }
     struct apply_change change = *written;
-    change.key = recordable(written->key);
+    change.key = recordable_key_prefix(written->key);
     change.below = change.below || change.key.len < written->key.len;
     const struct bytes folder = changes_key_folder(change.key);
     const uint64_t folder_hash = hash_bytes(keys->seed, folder);
     mutex_lock(&keys->lock);
-    struct changes_write *row = row_for(keys, &change, folder_hash);
+    struct changes_key_write *row = find_or_add_pending_write(keys, &change, folder_hash);
     if (row == NULL) {
         change.key = folder;
         change.below = true;
-        row = row_for(keys, &change, folder_hash);
+        row = find_or_add_pending_write(keys, &change, folder_hash);
     }
     if (row == NULL) {
         change.key.len = change.who.len = 0;
-        row = row_for(keys, &change, folder_hash);
+        row = find_or_add_pending_write(keys, &change, folder_hash);
     }
     row->index = change.index;
-    row->run.last_ms = loop_wall_ms(keys->loop);
-    row->run.first_ms = row->run.count++ == 0 ? row->run.last_ms : row->run.first_ms;
+    row->series.last_ms = loop_wall_ms(keys->loop);
+    row->series.first_ms = row->series.count++ == 0 ? row->series.last_ms : row->series.first_ms;
     mutex_unlock(&keys->lock);
 }
 
 void changes_watch_keys(struct changes *changes, struct node_edge *edge)
 {
     changes->keys.loop = node_edge_loop(edge);
-    changes->keys.watch.changed = on_key;
+    changes->keys.watch.changed = on_key_changed;
     CHECK_OK(node_lazy_watch_add(edge, &changes->keys.watch, TABLE_KV));
 }
 
@@ -125,57 +126,57 @@ void changes_unwatch_keys(struct changes *changes, struct node_edge *edge)
 
 /* Returns the slot of the entry that `series` continues, or else a slot for a new entry. Updates
  * the slot's series. */
-static size_t extend_run(struct changes *c, const struct changes_run *run)
+static size_t extend_write_series(struct changes *c, const struct changes_write_series *series)
 {
-    for (size_t slot = 0; slot < CHANGES_KEY_LINES; slot++) {
-        struct changes_run *known = &c->keys.runs[slot];
-        if (known->id == run->id && run->first_ms - known->last_ms <= COALESCE_MS) {
-            known->count += run->count;
-            known->last_ms = run->last_ms;
+    for (size_t slot = 0; slot < CHANGES_KEY_ENTRIES; slot++) {
+        struct changes_write_series *known = &c->keys.series[slot];
+        if (known->id == series->id && series->first_ms - known->last_ms <= COALESCE_MS) {
+            known->count += series->count;
+            known->last_ms = series->last_ms;
             return slot;
         }
     }
-    const size_t slot = changes_lines_key_slot(&c->lines);
-    c->keys.runs[slot] = *run;
+    const size_t slot = changes_store_key_slot(&c->store);
+    c->keys.series[slot] = *series;
     return slot;
 }
 
-static void record(struct changes *c, const struct changes_write *row)
+static void record_key_write(struct changes *c, const struct changes_key_write *row)
 {
-    const size_t slot = extend_run(c, &row->run);
-    const struct changes_run *run = &c->keys.runs[slot];
+    const size_t slot = extend_write_series(c, &row->series);
+    const struct changes_write_series *series = &c->keys.series[slot];
     char count[TEXT_U64_MAX];
     char first[CHANGES_TIME_LEN + 1];
-    text_utc(run->first_ms, first);
+    text_utc(series->first_ms, first);
     const struct log_field fields[] = {
         {row->is_prefix ? "prefix" : "key", bytes_of_str(row->name)},
         {"who", bytes_of_str(row->who)},
-        {"count", text_u64(run->count, count)},
+        {"count", text_u64(series->count, count)},
         {"first", bytes_of_str(first)},
     };
-    const struct changes_event event = {run->last_ms,
+    const struct changes_event event = {series->last_ms,
                                         row->deleted ? LOG_KEY_DELETED : LOG_KEY_WRITTEN, fields,
-                                        FIELD_COUNT(fields) - (run->count == 1 ? 2 : 0)};
-    changes_lines_put_key(&c->lines, slot, &event);
+                                        FIELD_COUNT(fields) - (series->count == 1 ? 2 : 0)};
+    changes_store_put_key(&c->store, slot, &event);
 }
 
-static int compare_writes(const void *a, const void *b)
+static int compare_writes_by_index(const void *a, const void *b)
 {
-    const uint64_t one = ((const struct changes_write *)a)->index;
-    const uint64_t other = ((const struct changes_write *)b)->index;
+    const uint64_t one = ((const struct changes_key_write *)a)->index;
+    const uint64_t other = ((const struct changes_key_write *)b)->index;
     return (one > other) - (one < other);
 }
 
-void changes_collect_keys(struct changes *c)
+void changes_collect_key_writes(struct changes *c)
 {
-    struct changes_keys *keys = &c->keys;
+    struct changes_key_tracker *keys = &c->keys;
     mutex_lock(&keys->lock);
     const size_t count = keys->pending_count;
     memcpy(keys->collected, keys->pending, count * sizeof(keys->pending[0]));
     keys->pending_count = 0;
     mutex_unlock(&keys->lock);
-    qsort(keys->collected, count, sizeof(keys->collected[0]), compare_writes);
+    qsort(keys->collected, count, sizeof(keys->collected[0]), compare_writes_by_index);
     for (size_t i = 0; i < count; i++) {
-        record(c, &keys->collected[i]);
+        record_key_write(c, &keys->collected[i]);
     }
 }

@@ -33,10 +33,10 @@ struct changes_event {
 enum {
     CHANGES_TIME_LEN = 24, /* length of a timestamp */
     CHANGES_OWNERS = 4096,
-    CHANGES_PIECE = 16 /* entries per file read or write; must divide CHANGES_SLOTS */
+    CHANGES_IO_ENTRIES = 16 /* entries per file read or write; must divide CHANGES_SLOTS */
 };
 
-struct changes_line {
+struct changes_entry {
     char *text;      /* a JSON object; NULL if the slot is free */
     uint64_t number; /* sequence number, starting at 1; 0 if the slot is free */
     uint64_t serial; /* like `number`, but does not count key writes */
@@ -46,13 +46,13 @@ struct changes_line {
 };
 
 /* The slots for history entries, in memory and in a file. In the file each slot takes
- * CHANGES_LINE_BYTES: the JSON object, padding spaces and a line feed. A slot that was never used
+ * CHANGES_ENTRY_BYTES: the JSON object, padding spaces and a line feed. A slot that was never used
  * is all zeros. */
-struct changes_lines {
-    pthread_mutex_t lock;                  /* the controller thread writes; any thread may read */
-    struct changes_line at[CHANGES_SLOTS]; /* the slots for key writes come last */
-    uint16_t owned[2 * CHANGES_OWNERS];    /* number of entries per owner; services come first */
-    uint64_t next;                         /* sequence number of the next entry */
+struct changes_store {
+    pthread_mutex_t lock;                   /* the controller thread writes; any thread may read */
+    struct changes_entry at[CHANGES_SLOTS]; /* the slots for key writes come last */
+    uint16_t owned[2 * CHANGES_OWNERS];     /* number of entries per owner; services come first */
+    uint64_t next;                          /* sequence number of the next entry */
     uint64_t next_serial;
     /* No evicted entry is newer than this timestamp; zeros if none was evicted. The second
      * timestamp is for key writes. */
@@ -63,33 +63,34 @@ struct changes_lines {
     bool saving;
     struct file_op op;
     struct iovec iov;
-    uint8_t piece[CHANGES_PIECE][CHANGES_LINE_BYTES]; /* buffer for the file I/O in progress */
-    /* Set by changes_lines_close; called once no save is in progress. */
+    /* buffer for the file I/O in progress */
+    uint8_t piece[CHANGES_IO_ENTRIES][CHANGES_ENTRY_BYTES];
+    /* Set by changes_store_close; called once no save is in progress. */
     void (*closed)(void *self);
     void *self;
 };
 
 /* Loads the history entries from the file at `path`. If the file cannot be used, entries are kept
  * in memory only. `*store` must be zeroed. */
-void changes_lines_open(struct changes_lines *lines, struct loop *loop, const char *path);
-void changes_lines_close(struct changes_lines *lines, void (*closed)(void *self), void *self);
+void changes_store_open(struct changes_store *store, struct loop *loop, const char *path);
+void changes_store_close(struct changes_store *store, void (*closed)(void *self), void *self);
 /* Adds an event to the history. Values that are too long are truncated. */
-void changes_lines_add(struct changes_lines *lines, const struct changes_event *event);
-/* Returns the slot for a new key write, below CHANGES_KEY_LINES, whose entry counts as
+void changes_store_add(struct changes_store *store, const struct changes_event *event);
+/* Returns the slot for a new key write, below CHANGES_KEY_ENTRIES, whose entry counts as
  * evicted. */
-size_t changes_lines_key_slot(struct changes_lines *lines);
+size_t changes_store_key_slot(struct changes_store *store);
 /* Replaces the entry in a slot for key writes. The entry becomes the newest of the history. */
-void changes_lines_put_key(struct changes_lines *lines, size_t slot,
+void changes_store_put_key(struct changes_store *store, size_t slot,
                            const struct changes_event *event);
-ERR_CHECKED enum err changes_lines_read(struct changes_lines *lines,
-                                        const struct changes_wanted *wanted, struct buf *to,
+ERR_CHECKED enum err changes_store_read(struct changes_store *store,
+                                        const struct changes_filter *filter, struct buf *to,
                                         bool *ret_has_evicted);
 
 /* Returns a string field of an entry, JSON-escaped and without quotes, or an empty slice if there
  * is no such field (changes_filter.c). */
-struct bytes changes_field(const char *line, const char *name);
+struct bytes changes_entry_field(const char *line, const char *name);
 /* Applies the conditions of `filter` other than time and service to an entry. */
-bool changes_is_wanted(const struct changes_wanted *wanted, const char *line);
+bool changes_filter_matches(const struct changes_filter *filter, const char *line);
 
 /* ---- key writes (changes_keys.c) ------------------------------------------------------------- */
 
@@ -99,15 +100,15 @@ enum {
 };
 
 /* Writes, or deletions, of one key or prefix by one principal. */
-struct changes_run {
+struct changes_write_series {
     uint64_t id; /* hash of the name, the principal and the operation */
     uint64_t count;
     clk_ms first_ms;
     clk_ms last_ms;
 };
 
-struct changes_write {
-    struct changes_run run;
+struct changes_key_write {
+    struct changes_write_series series;
     uint64_t index;  /* log index of the last write */
     uint64_t folder; /* hash of the name's first path segment */
     bool deleted;
@@ -117,7 +118,7 @@ struct changes_write {
 };
 
 /* Key writes on their way from the edge thread to the history. */
-struct changes_keys {
+struct changes_key_tracker {
     struct hash_seed seed;
     /* writes up to this log index happened before the node had caught up, and are not recorded */
     _Atomic uint64_t after_index;
@@ -127,36 +128,36 @@ struct changes_keys {
     /* Guarded by `lock`. Two further rows count the writes and deletions beyond the limit. */
     pthread_mutex_t lock;
     size_t pending_count;
-    struct changes_write pending[CHANGES_PENDING_MAX + 2];
+    struct changes_key_write pending[CHANGES_PENDING_MAX + 2];
     /* Used by the controller thread. */
-    struct changes_write collected[CHANGES_PENDING_MAX + 2];
-    struct changes_run runs[CHANGES_KEY_LINES]; /* by slot */
+    struct changes_key_write collected[CHANGES_PENDING_MAX + 2];
+    struct changes_write_series series[CHANGES_KEY_ENTRIES]; /* by slot */
 };
 
 /* Returns the first path segment of a key with its slash, or an empty slice if it has no slash. */
 struct bytes changes_key_folder(struct bytes key);
 /* Moves the writes that the edge thread has seen into the history. */
-void changes_collect_keys(struct changes *changes);
+void changes_collect_key_writes(struct changes *changes);
 
 /* ---- the state at the last scan (changes_scan.c) --------------------------------------------- */
 
 /* The principal that made a change since the last scan. */
-struct changes_who {
-    uint32_t look; /* number of the scan for which `name` is valid */
+struct changes_author {
+    uint32_t scan_number; /* number of the scan for which `name` is valid */
     /* the principal, pointing into `changes.dirty_rows`; empty if unknown or if there were
      * several */
     struct bytes name;
 };
 
 /* A service as the last scan found it. */
-struct changes_service {
+struct changes_tracked_service {
     struct map_node by_name;
-    struct list instances; /* list of struct changes_instance */
-    struct list met;       /* link in the list of services visited by the current scan */
-    uint32_t look;         /* number of the last scan that visited this service */
-    size_t well;           /* number of instances that are not critical */
-    bool was_usable;       /* the service had a non-critical instance before that scan */
-    bool is_fresh;         /* that scan was the first to find the service */
+    struct list instances;    /* list of struct changes_tracked_instance */
+    struct list visited_link; /* link in the list of services visited by the current scan */
+    uint32_t scan_number;     /* number of the last scan that visited this service */
+    size_t healthy_count;     /* number of instances that are not critical */
+    bool was_usable;          /* the service had a non-critical instance before that scan */
+    bool is_fresh;            /* that scan was the first to find the service */
     struct service_summary_counts counts;
     size_t len;
     uint8_t name[];
@@ -168,28 +169,29 @@ enum {
 };
 
 /* An instance as the last scan found it. */
-struct changes_instance {
+struct changes_tracked_instance {
     struct map_node by_id;
     struct list link;
-    struct changes_service *service;
-    char *outside; /* name of the instance's node if that is an external node; otherwise NULL */
+    struct changes_tracked_service *service;
+    /* name of the instance's node if that is an external node; otherwise NULL */
+    char *external_node;
     uint32_t node; /* the instance's node if another instance had the same ID first; otherwise 0 */
-    uint32_t look;
+    uint32_t scan_number;
     uint64_t modify_index;
     /* hashes of address, tags, meta and weights; `override` is also a hash */
     uint32_t parts[CHANGES_PARTS];
     uint32_t override;
-    uint8_t said;   /* enum registry_state */
-    uint8_t origin; /* enum registry_origin */
-    uint8_t marks;
-    bool available; /* the instance is in the AP store */
+    uint8_t reported_state; /* enum registry_state */
+    uint8_t origin;         /* enum registry_origin */
+    uint8_t flags;
+    bool is_ap; /* the instance is in the AP store */
     struct service_summary_instance counted;
     size_t len;
     uint8_t id[];
 };
 
-struct changes_member {
-    bool there;
+struct changes_tracked_member {
+    bool exists;
     enum member_state state;
     uint64_t boot_count;
     char version[MEMBER_VERSION_MAX + 1];
@@ -204,26 +206,26 @@ struct changes_member {
  * the first consistent read has set `has_caught_up`. */
 struct changes {
     struct controller controller;
-    struct changes_lines lines;
-    struct changes_keys keys;
+    struct changes_store store;
+    struct changes_key_tracker keys;
     struct loop_timer tick;  /* collects key writes and conditions once a second */
-    uint64_t told_line;      /* value of `store.next` when TOPIC_CHANGES was last notified */
+    uint64_t notified_entry; /* value of `store.next` when TOPIC_CHANGES was last notified */
     struct loop_timer timer; /* starts the next scan */
-    bool waiting;            /* a scan is scheduled */
-    clk_ns rest_until; /* no scan before this time, which limits CPU use however much changes */
-    uint32_t met;      /* instances visited by the current scan */
+    bool is_scan_scheduled;  /* a scan is scheduled */
+    clk_ns next_scan_at; /* no scan before this time, which limits CPU use however much changes */
+    uint32_t visited_count; /* instances visited by the current scan */
     struct node_reading reading;
     /* changes since the last scan, each as {table u8, key blob, principal blob} */
-    struct buf noted;
+    struct buf dirty_rows;
     bool all_changed;
     /* an up-to-date state was scanned; before that, most differences are not reported */
-    bool looked;
+    bool has_caught_up;
     bool has_services; /* a baseline of the services is known, possibly outdated */
     /* service changes are reported: `has_caught_up` is set, or there is no quorum */
-    bool tells_services;
-    bool told_start;
-    bool asking; /* the read for the first scan is in progress */
-    struct loop_timer first;
+    bool reports_services;
+    bool has_start_entry;
+    bool is_reading; /* the read for the first scan is in progress */
+    struct loop_timer first_scan_timer;
     clk_ms opened_ms;
     /* The cluster state known from earlier scans. */
     struct hash_seed seed;
@@ -232,12 +234,12 @@ struct changes {
     struct map known_instances;
     struct map deployments; /* see changes_deployments.c */
     struct map conditions;  /* see changes_conditions.c */
-    /* principals of the changes; like `met_services`, used only during a scan */
+    /* principals of the changes; like `visited_services`, used only during a scan */
     struct map authors;
-    struct list met_services;
-    uint32_t look;
-    struct changes_member known_members[NODE_ID_MAX + 1];
-    struct changes_who members_who;
+    struct list visited_services;
+    uint32_t scan_number;
+    struct changes_tracked_member known_members[NODE_ID_MAX + 1];
+    struct changes_author members_who;
     raft_node_id leader;
     uint64_t version; /* version of the gateway configuration */
     clk_ms time_ms;   /* timestamp of the state being scanned */
@@ -246,45 +248,46 @@ struct changes {
 /* ---- recording and scanning (changes_record.c, changes_scan.c) ------------------------------- */
 
 /* Logs an event and adds it to the change history. */
-void changes_add(struct changes *changes, enum log_id event, const struct log_field *fields,
-                 size_t count);
+void changes_log_and_record(struct changes *changes, enum log_id event,
+                            const struct log_field *fields, size_t count);
 /* Adds an event to the change history without logging it. */
-void changes_list(struct changes *changes, clk_ms time_ms, enum log_id event,
-                  const struct log_field *fields, size_t count);
+void changes_record_event(struct changes *changes, clk_ms time_ms, enum log_id event,
+                          const struct log_field *fields, size_t count);
 /* Adds the "node_started" entry to the history, unless it was already added. */
-void changes_note_start(struct changes *changes);
-void changes_add_who(const struct changes *changes, struct changes_who *who, struct bytes name);
+void changes_record_node_start(struct changes *changes);
+void changes_merge_author(const struct changes *changes, struct changes_author *who,
+                          struct bytes name);
 
 /* A change recorded since the last scan. For an instance or an override, `key` is the instance ID.
  * For TABLE_PLACES it is an instance key of the catalog. */
-struct changes_noted {
+struct changes_dirty_row {
     enum table_id table;
     struct bytes key;
     struct bytes who;
 };
 
-bool changes_next_noted(struct reader *notes, struct changes_noted *ret_noted);
+bool changes_next_dirty_row(struct reader *notes, struct changes_dirty_row *ret_noted);
 /* Scans the rows that changed since the last scan, or everything if `all_changed` is set, and
  * records the differences. */
-ERR_CHECKED enum err changes_look(struct changes *changes, struct table_txn *txn);
+ERR_CHECKED enum err changes_scan(struct changes *changes, struct table_txn *txn);
 /* Records this node's restart if the first scan already finds it in the state. Otherwise a later
  * scan finds it as a difference. */
-void changes_note_own_restart(struct changes *changes, struct table_txn *txn);
+void changes_record_own_restart(struct changes *changes, struct table_txn *txn);
 /* Scans the catalog for changed services and instances (changes_services.c). `context` is the
  * struct changes. */
-ERR_CHECKED enum err changes_look_at_catalog(void *context, struct table_txn *txn);
-void changes_forget(struct changes *changes);
+ERR_CHECKED enum err changes_scan_catalog(void *context, struct table_txn *txn);
+void changes_free_services(struct changes *changes);
 
 /* True if a change to this key of TABLE_FLEET may lead to an entry (changes_deployments.c). */
 bool changes_is_deployment_row(struct bytes key);
 /* Scan the deployed service that a noted row belongs to, or all deployed services. */
-ERR_CHECKED enum err changes_look_at_deployment(struct changes *changes, struct table_txn *txn,
-                                                const struct changes_noted *noted);
-ERR_CHECKED enum err changes_look_at_deployments(struct changes *changes, struct table_txn *txn);
-void changes_forget_deployments(struct changes *changes);
+ERR_CHECKED enum err changes_scan_deployment(struct changes *changes, struct table_txn *txn,
+                                             const struct changes_dirty_row *dirty_row);
+ERR_CHECKED enum err changes_scan_deployments(struct changes *changes, struct table_txn *txn);
+void changes_free_deployments(struct changes *changes);
 
 /* Records the conditions that have started or ended since the last call (changes_conditions.c). */
-void changes_look_at_conditions(struct changes *changes);
-void changes_forget_conditions(struct changes *changes);
+void changes_scan_conditions(struct changes *changes);
+void changes_free_conditions(struct changes *changes);
 
 #endif

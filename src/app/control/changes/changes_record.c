@@ -4,38 +4,39 @@
 
 #include "clk/clk_now.h"
 
-void changes_note_start(struct changes *c)
+void changes_record_node_start(struct changes *c)
 {
     const struct log_field fields[] = {
         {"member", bytes_of_str(node_config(c->controller.node)->name)}};
-    if (!c->told_start) {
-        changes_lines_add(&c->lines, &(struct changes_event){clk_meta_date(c->opened_ms),
+    if (!c->has_start_entry) {
+        changes_store_add(&c->store, &(struct changes_event){clk_meta_date(c->opened_ms),
                                                              LOG_NODE_STARTED, FIELDS(fields)});
     }
-    c->told_start = true;
+    c->has_start_entry = true;
 }
 
-void changes_add(struct changes *c, enum log_id event, const struct log_field *fields, size_t count)
+void changes_log_and_record(struct changes *c, enum log_id event, const struct log_field *fields,
+                            size_t count)
 {
     log_event_fields(event, fields, count);
-    changes_list(c, clk_meta_date(c->time_ms), event, fields, count);
+    changes_record_event(c, clk_meta_date(c->time_ms), event, fields, count);
 }
 
-void changes_list(struct changes *c, clk_ms time_ms, enum log_id event,
-                  const struct log_field *fields, size_t count)
+void changes_record_event(struct changes *c, clk_ms time_ms, enum log_id event,
+                          const struct log_field *fields, size_t count)
 {
-    changes_note_start(c);
-    changes_lines_add(&c->lines, &(struct changes_event){time_ms, event, fields, count});
+    changes_record_node_start(c);
+    changes_store_add(&c->store, &(struct changes_event){time_ms, event, fields, count});
 }
 
-void changes_add_who(const struct changes *c, struct changes_who *who, struct bytes name)
+void changes_merge_author(const struct changes *c, struct changes_author *who, struct bytes name)
 {
-    bool alone = who->look != c->look || bytes_eq(who->name, name);
-    who->look = c->look;
+    bool alone = who->scan_number != c->scan_number || bytes_eq(who->name, name);
+    who->scan_number = c->scan_number;
     who->name = alone ? name : (struct bytes){NULL, 0};
 }
 
-bool changes_next_noted(struct reader *notes, struct changes_noted *ret_noted)
+bool changes_next_dirty_row(struct reader *notes, struct changes_dirty_row *ret_noted)
 {
     if (reader_left(notes) == 0) {
         return false;

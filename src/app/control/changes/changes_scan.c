@@ -7,25 +7,25 @@
 #include "text/text.h"
 #include "traffic/traffic.h"
 
-static void changes_tell(struct changes *c, enum log_id event, const struct log_field *fields,
-                         size_t count)
+static void record_if_caught_up(struct changes *c, enum log_id event,
+                                const struct log_field *fields, size_t count)
 {
-    if (c->looked) {
-        changes_add(c, event, fields, count);
+    if (c->has_caught_up) {
+        changes_log_and_record(c, event, fields, count);
     }
 }
 
 /* ---- the principal behind a change ----------------------------------------------------------- */
 
-static struct bytes name_of(const struct changes *c, const struct changes_who *who)
+static struct bytes current_author_name(const struct changes *c, const struct changes_author *who)
 {
-    return who->look == c->look ? who->name : (struct bytes){NULL, 0};
+    return who->scan_number == c->scan_number ? who->name : (struct bytes){NULL, 0};
 }
 
 /* ---- consistency modes ----------------------------------------------------------------------- */
 
-static enum err look_at_mode(struct changes *c, struct table_txn *txn, struct bytes service,
-                             struct bytes who)
+static enum err scan_service_mode(struct changes *c, struct table_txn *txn, struct bytes service,
+                                  struct bytes who)
 {
     enum registry_mode mode = REGISTRY_MODE_NONE;
     enum err err = registry_mode_get(txn, service, &mode);
@@ -35,15 +35,16 @@ static enum err look_at_mode(struct changes *c, struct table_txn *txn, struct by
         {"who", who},
     };
     TRY(err);
-    changes_tell(c, LOG_MODE_CHANGED, FIELDS_KNOWN(fields));
+    record_if_caught_up(c, LOG_MODE_CHANGED, FIELDS_KNOWN(fields));
     return ERR_OK;
 }
 
 /* ---- members --------------------------------------------------------------------------------- */
 
-static enum log_id member_event(const struct changes_member *was, const struct member *is)
+static enum log_id classify_member_change(const struct changes_tracked_member *was,
+                                          const struct member *is)
 {
-    if (is->state != MEMBER_LEFT && (!was->there || was->state == MEMBER_LEFT)) {
+    if (is->state != MEMBER_LEFT && (!was->exists || was->state == MEMBER_LEFT)) {
         return LOG_MEMBER_JOINED;
     }
     if (is->state != was->state) {
@@ -54,18 +55,19 @@ static enum log_id member_event(const struct changes_member *was, const struct m
     return is->boot_count != was->boot_count ? LOG_MEMBER_RESTARTED : LOG_ID_COUNT;
 }
 
-static enum err look_at_member(void *context, const struct member *member)
+static enum err scan_member(void *context, const struct member *member)
 {
     struct changes *c = context;
-    struct changes_member *known =
+    struct changes_tracked_member *known =
         &c->known_members[member->node <= NODE_ID_MAX ? member->node : 0];
-    enum log_id event = member_event(known, member);
+    enum log_id event = classify_member_change(known, member);
     char id[TEXT_U64_MAX];
     bool same = bytes_eq_str(member->version, known->version);
     struct bytes other = same ? (struct bytes){NULL, 0} : bytes_of_str(known->version);
     /* other member events are not caused by a user request */
-    bool asked = event == LOG_MEMBER_JOINED || event == LOG_MEMBER_LEFT;
-    struct bytes who = asked ? name_of(c, &c->members_who) : (struct bytes){NULL, 0};
+    bool is_requested = event == LOG_MEMBER_JOINED || event == LOG_MEMBER_LEFT;
+    struct bytes who =
+        is_requested ? current_author_name(c, &c->members_who) : (struct bytes){NULL, 0};
     const struct log_field fields[] = {
         {"member", member->name},
         {"id", text_u64(member->node, id)},
@@ -74,16 +76,16 @@ static enum err look_at_member(void *context, const struct member *member)
                                       : (struct log_field){"who", who},
     };
     if (event != LOG_ID_COUNT) {
-        changes_tell(c, event, FIELDS_KNOWN(fields));
+        record_if_caught_up(c, event, FIELDS_KNOWN(fields));
     }
-    *known = (struct changes_member){
-        .there = true, .state = member->state, .boot_count = member->boot_count};
+    *known = (struct changes_tracked_member){
+        .exists = true, .state = member->state, .boot_count = member->boot_count};
     return bytes_to_cstr(member->version, known->version, sizeof(known->version)) == ERR_OK
                ? ERR_OK
                : ERR_CORRUPT;
 }
 
-void changes_note_own_restart(struct changes *c, struct table_txn *txn)
+void changes_record_own_restart(struct changes *c, struct table_txn *txn)
 {
     struct node_status *status = mem_alloc(sizeof(*status));
     struct member member;
@@ -96,12 +98,12 @@ void changes_note_own_restart(struct changes *c, struct table_txn *txn)
             {"id", text_u64(member.node, id)},
             {"version", member.version},
         };
-        changes_add(c, LOG_MEMBER_RESTARTED, FIELDS(fields));
+        changes_log_and_record(c, LOG_MEMBER_RESTARTED, FIELDS(fields));
     }
     mem_free(status);
 }
 
-static void look_at_leader(struct changes *c, struct table_txn *txn)
+static void scan_leader(struct changes *c, struct table_txn *txn)
 {
     struct node_status *status = mem_alloc(sizeof(*status));
     struct member member;
@@ -114,8 +116,10 @@ static void look_at_leader(struct changes *c, struct table_txn *txn)
             {"member", err == ERR_OK ? member.name : BYTES_LITERAL("?")},
             {"term", text_u64(status->meta.term, term)},
         };
-        if (c->looked) { /* add only a history entry; the core thread already logs this event */
-            changes_list(c, loop_wall_ms(c->controller.loop), LOG_LEADER_ELECTED, FIELDS(fields));
+        /* add only a history entry; the core thread already logs this event */
+        if (c->has_caught_up) {
+            changes_record_event(c, loop_wall_ms(c->controller.loop), LOG_LEADER_ELECTED,
+                                 FIELDS(fields));
         }
         c->leader = leader;
     }
@@ -124,8 +128,8 @@ static void look_at_leader(struct changes *c, struct table_txn *txn)
 
 /* ---- settings and the gateway's configuration ------------------------------------------------ */
 
-static enum err look_at_setting(struct changes *c, struct table_txn *txn, struct bytes name,
-                                struct bytes who)
+static enum err scan_setting(struct changes *c, struct table_txn *txn, struct bytes name,
+                             struct bytes who)
 {
     char digits[TEXT_U64_MAX];
     for (size_t i = 0; i < SETTING_COUNT; i++) {
@@ -143,14 +147,14 @@ static enum err look_at_setting(struct changes *c, struct table_txn *txn, struct
             {"who", who},
         };
         if (err == ERR_OK) {
-            changes_tell(c, LOG_SETTING_CHANGED, FIELDS_KNOWN(fields));
+            record_if_caught_up(c, LOG_SETTING_CHANGED, FIELDS_KNOWN(fields));
         }
         return err;
     }
     return ERR_OK; /* an internal setting, which is not reported */
 }
 
-static enum err look_at_version(void *context, const struct traffic_version *version)
+static enum err scan_gateway_version(void *context, const struct traffic_version *version)
 {
     struct changes *c = context;
     char number[TEXT_U64_MAX];
@@ -163,57 +167,58 @@ static enum err look_at_version(void *context, const struct traffic_version *ver
     };
     if (version->number > c->version) {
         c->version = version->number;
-        changes_tell(c, LOG_ROUTES_CHANGED, FIELDS(fields));
+        record_if_caught_up(c, LOG_ROUTES_CHANGED, FIELDS(fields));
     }
     return ERR_OK;
 }
 
 /* ---- the complete scan ----------------------------------------------------------------------- */
 
-static enum err look_at_noted(struct changes *c, struct table_txn *txn)
+static enum err scan_dirty_rows(struct changes *c, struct table_txn *txn)
 {
-    struct changes_noted one;
-    for (struct reader notes = reader_of(buf_bytes(&c->noted)); changes_next_noted(&notes, &one);) {
+    struct changes_dirty_row one;
+    for (struct reader notes = reader_of(buf_bytes(&c->dirty_rows));
+         changes_next_dirty_row(&notes, &one);) {
         if (one.table == TABLE_MEMBERS) {
-            changes_add_who(c, &c->members_who, one.who);
+            changes_merge_author(c, &c->members_who, one.who);
         }
     }
-    struct reader notes = reader_of(buf_bytes(&c->noted));
-    while (changes_next_noted(&notes, &one)) {
+    struct reader notes = reader_of(buf_bytes(&c->dirty_rows));
+    while (changes_next_dirty_row(&notes, &one)) {
         if (one.table == TABLE_MODES) {
-            TRY(look_at_mode(c, txn, one.key, one.who));
+            TRY(scan_service_mode(c, txn, one.key, one.who));
         } else if (one.table == TABLE_SETTINGS) {
-            TRY(look_at_setting(c, txn, one.key, one.who));
+            TRY(scan_setting(c, txn, one.key, one.who));
         } else if (one.table == TABLE_FLEET) {
-            TRY(changes_look_at_deployment(c, txn, &one));
+            TRY(changes_scan_deployment(c, txn, &one));
         } else if (one.table == TABLE_MEMBERS) {
-            TRY(member_each_row(txn, look_at_member, c));
+            TRY(member_each_row(txn, scan_member, c));
         } else if (one.table == TABLE_TRAFFIC) {
-            TRY(traffic_versions(txn, look_at_version, c));
+            TRY(traffic_versions(txn, scan_gateway_version, c));
         }
     }
     return ERR_OK;
 }
 
-static enum err look_at_all(struct changes *c, struct table_txn *txn)
+static enum err scan_all_rows(struct changes *c, struct table_txn *txn)
 {
-    TRY(member_each_row(txn, look_at_member, c));
-    TRY(changes_look_at_deployments(c, txn));
-    return traffic_versions(txn, look_at_version, c);
+    TRY(member_each_row(txn, scan_member, c));
+    TRY(changes_scan_deployments(c, txn));
+    return traffic_versions(txn, scan_gateway_version, c);
 }
 
-enum err changes_look(struct changes *c, struct table_txn *txn)
+enum err changes_scan(struct changes *c, struct table_txn *txn)
 {
     enum err err = table_applied_time(txn, &c->time_ms);
-    c->look++;
+    c->scan_number++;
     if (err == ERR_OK) {
-        err = c->all_changed ? look_at_all(c, txn) : look_at_noted(c, txn);
+        err = c->all_changed ? scan_all_rows(c, txn) : scan_dirty_rows(c, txn);
     }
     if (err == ERR_OK) {
-        look_at_leader(c, txn);
-        err = node_peek(c->controller.edge, CATALOG_GROUP, changes_look_at_catalog, c);
+        scan_leader(c, txn);
+        err = node_peek(c->controller.edge, CATALOG_GROUP, changes_scan_catalog, c);
     }
-    buf_clear(&c->noted);
+    buf_clear(&c->dirty_rows);
     c->all_changed = err != ERR_OK;
     return err;
 }

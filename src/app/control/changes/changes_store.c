@@ -24,45 +24,45 @@ enum {
 
 /* ---- slots ----------------------------------------------------------------------------------- */
 
-static uint16_t owner_of(const char *text, bool is_key)
+static uint16_t hash_entry_owner(const char *text, bool is_key)
 {
-    struct bytes name = changes_field(text, is_key ? "key" : "service");
+    struct bytes name = changes_entry_field(text, is_key ? "key" : "service");
     if (is_key) {
-        name = changes_key_folder(name.len > 0 ? name : changes_field(text, "prefix"));
+        name = changes_key_folder(name.len > 0 ? name : changes_entry_field(text, "prefix"));
     }
     return (uint16_t)(hash_bytes((struct hash_seed){0, 0}, name) % CHANGES_OWNERS +
                       (is_key ? CHANGES_OWNERS : 0));
 }
 
-static void fill_place(struct changes_lines *lines, struct changes_line *line, uint64_t number,
-                       struct bytes text)
+static void fill_slot(struct changes_store *store, struct changes_entry *entry, uint64_t number,
+                      struct bytes text)
 {
-    if (line->text != NULL) {
-        lines->owned[line->owner]--;
-        mem_free(line->text);
+    if (entry->text != NULL) {
+        store->owned[entry->owner]--;
+        mem_free(entry->text);
     }
-    line->text = mem_dup_bytes(text);
-    line->number = number;
-    line->owner = owner_of(line->text, line >= &lines->at[CHANGES_LINES]);
-    lines->owned[line->owner]++;
-    lines->next = number >= lines->next ? number + 1 : lines->next;
+    entry->text = mem_dup_bytes(text);
+    entry->number = number;
+    entry->owner = hash_entry_owner(entry->text, entry >= &store->at[CHANGES_ENTRIES]);
+    store->owned[entry->owner]++;
+    store->next = number >= store->next ? number + 1 : store->next;
 }
 
 /* Returns a free one of `count` slots, or else the slot of the entry to evict (see invariant 1 in
  * changes.h). The newest `spared` entries are not evicted. */
-static size_t choose_place(const struct changes_lines *lines, const struct changes_line *slots,
-                           size_t count, uint64_t spared)
+static size_t choose_slot(const struct changes_store *store, const struct changes_entry *slots,
+                          size_t count, uint64_t spared)
 {
     size_t best = 0;
     uint16_t most = 0;
     for (size_t i = 0; i < count; i++) {
-        const struct changes_line *line = &slots[i];
-        uint16_t owned = lines->owned[line->owner];
-        if (line->text == NULL) {
+        const struct changes_entry *entry = &slots[i];
+        uint16_t owned = store->owned[entry->owner];
+        if (entry->text == NULL) {
             return i;
         }
-        if (lines->next_serial - line->serial >= spared &&
-            (owned > most || (owned == most && line->number < slots[best].number))) {
+        if (store->next_serial - entry->serial >= spared &&
+            (owned > most || (owned == most && entry->number < slots[best].number))) {
             best = i;
             most = owned;
         }
@@ -70,32 +70,32 @@ static size_t choose_place(const struct changes_lines *lines, const struct chang
     return best;
 }
 
-static void note_evicted(struct changes_lines *lines, const struct changes_line *line)
+static void note_eviction_time(struct changes_store *store, const struct changes_entry *entry)
 {
-    char *newest = lines->evicted[line >= &lines->at[CHANGES_LINES]];
-    if (line->text != NULL && memcmp(line->text + TIME_AT, newest, TIME_LEN) > 0) {
-        mutex_lock(&lines->lock);
-        memcpy(newest, line->text + TIME_AT, TIME_LEN);
-        mutex_unlock(&lines->lock);
+    char *newest = store->evicted[entry >= &store->at[CHANGES_ENTRIES]];
+    if (entry->text != NULL && memcmp(entry->text + TIME_AT, newest, TIME_LEN) > 0) {
+        mutex_lock(&store->lock);
+        memcpy(newest, entry->text + TIME_AT, TIME_LEN);
+        mutex_unlock(&store->lock);
     }
 }
 
 /* The file does not say what an earlier process evicted. If all `count` slots are in use, assumes
  * that any entry but the newest `spared` may have been. */
-static void assume_evicted(struct changes_lines *lines, const struct changes_line *slots,
-                           size_t count, uint64_t spared)
+static void assume_earlier_evictions(struct changes_store *store, const struct changes_entry *slots,
+                                     size_t count, uint64_t spared)
 {
     for (size_t i = 0; slots[count - 1].text != NULL && i < count; i++) {
-        if (lines->next_serial - slots[i].serial >= spared) {
-            note_evicted(lines, &slots[i]);
+        if (store->next_serial - slots[i].serial >= spared) {
+            note_eviction_time(store, &slots[i]);
         }
     }
 }
 
-size_t changes_lines_key_slot(struct changes_lines *lines)
+size_t changes_store_key_slot(struct changes_store *store)
 {
-    const size_t slot = choose_place(lines, &lines->at[CHANGES_LINES], CHANGES_KEY_LINES, 0);
-    note_evicted(lines, &lines->at[CHANGES_LINES + slot]);
+    const size_t slot = choose_slot(store, &store->at[CHANGES_ENTRIES], CHANGES_KEY_ENTRIES, 0);
+    note_eviction_time(store, &store->at[CHANGES_ENTRIES + slot]);
     return slot;
 }
 
@@ -103,7 +103,7 @@ size_t changes_lines_key_slot(struct changes_lines *lines)
 
 /* Returns the sequence number in the text of a history entry, or 0 if the text is not a valid
  * entry. */
-static uint64_t number_of(struct bytes text)
+static uint64_t parse_entry_number(struct bytes text)
 {
     uint64_t value = 0;
     struct bytes number = bytes_from(text, NUMBER_AT);
@@ -113,121 +113,121 @@ static uint64_t number_of(struct bytes text)
     return is_line ? value : 0;
 }
 
-static void read_place(struct changes_lines *lines, size_t at,
-                       const uint8_t place[CHANGES_LINE_BYTES])
+static void load_slot(struct changes_store *store, size_t at,
+                      const uint8_t slot[CHANGES_ENTRY_BYTES])
 {
-    struct bytes text = bytes_of(place, CHANGES_LINE_BYTES - 1);
-    uint64_t number = number_of(text);
-    if (number == 0 || place[text.len] != '\n' || bytes_find(text, '\0') < text.len) {
+    struct bytes text = bytes_of(slot, CHANGES_ENTRY_BYTES - 1);
+    uint64_t number = parse_entry_number(text);
+    if (number == 0 || slot[text.len] != '\n' || bytes_find(text, '\0') < text.len) {
         return; /* the slot is unused or was only partly written */
     }
     while (text.data[text.len - 1] == ' ') {
         text.len--;
     }
-    fill_place(lines, &lines->at[at], number, text);
-    lines->at[at].serial = number;
+    fill_slot(store, &store->at[at], number, text);
+    store->at[at].serial = number;
 }
 
-static void read_file(struct changes_lines *lines)
+static void load_history_file(struct changes_store *store)
 {
     ssize_t got = 0;
-    for (size_t first = 0; first < CHANGES_SLOTS; first += CHANGES_PIECE) {
-        got = pread(lines->fd, lines->piece, sizeof(lines->piece),
-                    (off_t)(first * CHANGES_LINE_BYTES));
-        for (size_t i = 0; got > 0 && i < (size_t)got / CHANGES_LINE_BYTES; i++) {
-            read_place(lines, first + i, lines->piece[i]);
+    for (size_t first = 0; first < CHANGES_SLOTS; first += CHANGES_IO_ENTRIES) {
+        got = pread(store->fd, store->piece, sizeof(store->piece),
+                    (off_t)(first * CHANGES_ENTRY_BYTES));
+        for (size_t i = 0; got > 0 && i < (size_t)got / CHANGES_ENTRY_BYTES; i++) {
+            load_slot(store, first + i, store->piece[i]);
         }
     }
 }
 
-void changes_lines_open(struct changes_lines *lines, struct loop *loop, const char *path)
+void changes_store_open(struct changes_store *store, struct loop *loop, const char *path)
 {
-    CHECK(pthread_mutex_init(&lines->lock, NULL) == 0);
-    lines->loop = loop;
-    lines->next = 1;
-    lines->fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-    if (lines->fd >= 0) {
-        read_file(lines);
+    CHECK(pthread_mutex_init(&store->lock, NULL) == 0);
+    store->loop = loop;
+    store->next = 1;
+    store->fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+    if (store->fd >= 0) {
+        load_history_file(store);
     }
-    lines->next_serial = lines->next;
-    assume_evicted(lines, lines->at, CHANGES_LINES, CHANGES_LINES / 2);
-    assume_evicted(lines, &lines->at[CHANGES_LINES], CHANGES_KEY_LINES, 0);
+    store->next_serial = store->next;
+    assume_earlier_evictions(store, store->at, CHANGES_ENTRIES, CHANGES_ENTRIES / 2);
+    assume_earlier_evictions(store, &store->at[CHANGES_ENTRIES], CHANGES_KEY_ENTRIES, 0);
 }
 
-static void finish(struct changes_lines *lines)
+static void finish_close(struct changes_store *store)
 {
-    if (lines->fd >= 0) {
-        (void)close(lines->fd);
+    if (store->fd >= 0) {
+        (void)close(store->fd);
     }
     for (size_t i = 0; i < CHANGES_SLOTS; i++) {
-        mem_free(lines->at[i].text);
+        mem_free(store->at[i].text);
     }
-    (void)pthread_mutex_destroy(&lines->lock);
-    lines->closed(lines->self);
+    (void)pthread_mutex_destroy(&store->lock);
+    store->closed(store->self);
 }
 
-static void save(struct changes_lines *lines);
+static void save_unsaved_entries(struct changes_store *store);
 
-static void on_saved(struct file_op *op, enum err err, size_t bytes)
+static void on_entries_saved(struct file_op *op, enum err err, size_t bytes)
 {
-    struct changes_lines *lines = CONTAINER_OF(op, struct changes_lines, op);
+    struct changes_store *store = CONTAINER_OF(op, struct changes_store, op);
     (void)err; /* a full disk is reported by other events */
     (void)bytes;
-    lines->saving = false;
-    save(lines);
-    if (!lines->saving && lines->closed != NULL) {
-        finish(lines);
+    store->saving = false;
+    save_unsaved_entries(store);
+    if (!store->saving && store->closed != NULL) {
+        finish_close(store);
     }
 }
 
-static void write_place(uint8_t place[CHANGES_LINE_BYTES], const char *line)
+static void encode_slot(uint8_t slot[CHANGES_ENTRY_BYTES], const char *entry)
 {
-    memset(place, ' ', CHANGES_LINE_BYTES - 1);
-    memcpy(place, line, strlen(line));
-    place[CHANGES_LINE_BYTES - 1] = '\n';
+    memset(slot, ' ', CHANGES_ENTRY_BYTES - 1);
+    memcpy(slot, entry, strlen(entry));
+    slot[CHANGES_ENTRY_BYTES - 1] = '\n';
 }
 
 /* Starts writing the next run of adjacent unsaved entries to the file. */
-static void save(struct changes_lines *lines)
+static void save_unsaved_entries(struct changes_store *store)
 {
-    if (lines->fd < 0 || lines->saving || lines->unsaved == 0) {
+    if (store->fd < 0 || store->saving || store->unsaved == 0) {
         return;
     }
     size_t first = 0;
     size_t count = 0;
-    while (!lines->at[first].unsaved) {
+    while (!store->at[first].unsaved) {
         first++;
     }
-    while (count < CHANGES_PIECE && first + count < CHANGES_SLOTS &&
-           lines->at[first + count].unsaved) {
-        write_place(lines->piece[count], lines->at[first + count].text);
-        lines->at[first + count].unsaved = false;
-        lines->unsaved--;
+    while (count < CHANGES_IO_ENTRIES && first + count < CHANGES_SLOTS &&
+           store->at[first + count].unsaved) {
+        encode_slot(store->piece[count], store->at[first + count].text);
+        store->at[first + count].unsaved = false;
+        store->unsaved--;
         count++;
     }
-    lines->saving = true;
-    lines->iov = (struct iovec){lines->piece, count * CHANGES_LINE_BYTES};
-    lines->op = (struct file_op){.kind = FILE_WRITE,
-                                 .fd = lines->fd,
-                                 .offset = first * CHANGES_LINE_BYTES,
-                                 .iov = &lines->iov,
+    store->saving = true;
+    store->iov = (struct iovec){store->piece, count * CHANGES_ENTRY_BYTES};
+    store->op = (struct file_op){.kind = FILE_WRITE,
+                                 .fd = store->fd,
+                                 .offset = first * CHANGES_ENTRY_BYTES,
+                                 .iov = &store->iov,
                                  .iov_count = 1,
-                                 .on_done = on_saved};
-    file_start(lines->loop, &lines->op);
+                                 .on_done = on_entries_saved};
+    file_start(store->loop, &store->op);
 }
 
-void changes_lines_close(struct changes_lines *lines, void (*closed)(void *self), void *self)
+void changes_store_close(struct changes_store *store, void (*closed)(void *self), void *self)
 {
-    lines->closed = closed;
-    lines->self = self;
-    if (!lines->saving) {
-        finish(lines);
+    store->closed = closed;
+    store->self = self;
+    if (!store->saving) {
+        finish_close(store);
     }
 }
 
 /* ---- adding and reading entries -------------------------------------------------------------- */
 
-static struct bytes cut(struct bytes text, size_t most)
+static struct bytes truncate_text(struct bytes text, size_t most)
 {
     text.len = text.len < most ? text.len : most;
     return text;
@@ -235,7 +235,7 @@ static struct bytes cut(struct bytes text, size_t most)
 
 /* Returns a service name as entries have it. A long name does not fit in a slot, and becomes its
  * beginning, "..." and a hash that ignores case, so that each service keeps its own history. */
-static struct bytes abbreviate(struct bytes name, char dest[NAME_WHOLE_MAX])
+static struct bytes abbreviate_text(struct bytes name, char dest[NAME_WHOLE_MAX])
 {
     if (name.len <= NAME_WHOLE_MAX) {
         return name;
@@ -252,8 +252,8 @@ static struct bytes abbreviate(struct bytes name, char dest[NAME_WHOLE_MAX])
 
 /* Formats an event as JSON with each value truncated to `most` bytes. Returns false if the result
  * does not fit into `to`. */
-static bool write_line(struct buf *to, uint64_t number, const struct changes_event *event,
-                       size_t most)
+static bool format_entry(struct buf *to, uint64_t number, const struct changes_event *event,
+                         size_t most)
 {
     char time[TIME_LEN + 1];
     struct json_out out;
@@ -270,77 +270,79 @@ static bool write_line(struct buf *to, uint64_t number, const struct changes_eve
         char name[NAME_WHOLE_MAX];
         const bool whole = most >= TEXT_LAST && strcmp(field->key, "service") == 0;
         json_out_field_bytes(&out, field->key,
-                             whole ? abbreviate(field->value, name) : cut(field->value, most));
+                             whole ? abbreviate_text(field->value, name)
+                                   : truncate_text(field->value, most));
     }
     json_out_object_end(&out);
     return out.err == ERR_OK;
 }
 
-static void put_line(struct changes_lines *lines, struct changes_line *line,
-                     const struct changes_event *event)
+static void store_entry(struct changes_store *store, struct changes_entry *entry,
+                        const struct changes_event *event)
 {
     struct buf text;
-    buf_init(&text, CHANGES_LINE_BYTES - 1);
+    buf_init(&text, CHANGES_ENTRY_BYTES - 1);
     size_t most = TEXT_FIRST;
-    while (!write_line(&text, lines->next, event, most)) {
+    while (!format_entry(&text, store->next, event, most)) {
         CHECK(most > 0); /* every event fits once its values are empty */
         most /= 2;
     }
-    lines->unsaved += line->unsaved ? 0 : 1;
-    line->unsaved = true;
-    mutex_lock(&lines->lock);
-    fill_place(lines, line, lines->next, buf_bytes(&text));
-    mutex_unlock(&lines->lock);
+    store->unsaved += entry->unsaved ? 0 : 1;
+    entry->unsaved = true;
+    mutex_lock(&store->lock);
+    fill_slot(store, entry, store->next, buf_bytes(&text));
+    mutex_unlock(&store->lock);
     buf_done(&text);
-    save(lines);
+    save_unsaved_entries(store);
 }
 
-void changes_lines_add(struct changes_lines *lines, const struct changes_event *event)
+void changes_store_add(struct changes_store *store, const struct changes_event *event)
 {
-    struct changes_line *line =
-        &lines->at[choose_place(lines, lines->at, CHANGES_LINES, CHANGES_LINES / 2)];
-    note_evicted(lines, line);
-    line->serial = lines->next_serial++;
-    put_line(lines, line, event);
+    struct changes_entry *entry =
+        &store->at[choose_slot(store, store->at, CHANGES_ENTRIES, CHANGES_ENTRIES / 2)];
+    note_eviction_time(store, entry);
+    entry->serial = store->next_serial++;
+    store_entry(store, entry, event);
 }
 
-void changes_lines_put_key(struct changes_lines *lines, size_t slot,
+void changes_store_put_key(struct changes_store *store, size_t slot,
                            const struct changes_event *event)
 {
-    put_line(lines, &lines->at[CHANGES_LINES + slot], event);
+    store_entry(store, &store->at[CHANGES_ENTRIES + slot], event);
 }
 
-struct found_line {
+struct matching_entry {
     uint64_t number;
     const char *text;
 };
 
-static int compare_found(const void *a, const void *b)
+static int compare_entry_numbers(const void *a, const void *b)
 {
-    uint64_t one = ((const struct found_line *)a)->number;
-    uint64_t other = ((const struct found_line *)b)->number;
+    uint64_t one = ((const struct matching_entry *)a)->number;
+    uint64_t other = ((const struct matching_entry *)b)->number;
     return (one > other) - (one < other);
 }
 
 /* Appends the entries that match `filter` to `to`, oldest first. `service` is the wanted name as
- * changes_field returns it. */
-static enum err append_lines(const struct changes_lines *lines, const struct changes_wanted *wanted,
-                             struct bytes service, struct buf *to)
+ * changes_entry_field returns it. */
+static enum err append_matching_entries(const struct changes_store *store,
+                                        const struct changes_filter *filter, struct bytes service,
+                                        struct buf *to)
 {
     char since[TIME_LEN + 1];
-    text_utc(wanted->since_ms, since);
-    struct found_line *found = mem_alloc_array(CHANGES_SLOTS, sizeof(*found));
+    text_utc(filter->since_ms, since);
+    struct matching_entry *found = mem_alloc_array(CHANGES_SLOTS, sizeof(*found));
     size_t count = 0;
     enum err err = ERR_OK;
     for (size_t i = 0; i < CHANGES_SLOTS; i++) {
-        const char *text = lines->at[i].text;
+        const char *text = store->at[i].text;
         if (text != NULL && memcmp(text + TIME_AT, since, TIME_LEN) >= 0 &&
-            (service.len == 0 || bytes_eq_nocase(changes_field(text, "service"), service)) &&
-            changes_is_wanted(wanted, text)) {
-            found[count++] = (struct found_line){lines->at[i].number, text};
+            (service.len == 0 || bytes_eq_nocase(changes_entry_field(text, "service"), service)) &&
+            changes_filter_matches(filter, text)) {
+            found[count++] = (struct matching_entry){store->at[i].number, text};
         }
     }
-    qsort(found, count, sizeof(*found), compare_found);
+    qsort(found, count, sizeof(*found), compare_entry_numbers);
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
         err = buf_printf(to, "%s%s", i > 0 ? ",\n" : "", found[i].text);
     }
@@ -348,26 +350,26 @@ static enum err append_lines(const struct changes_lines *lines, const struct cha
     return err;
 }
 
-enum err changes_lines_read(struct changes_lines *lines, const struct changes_wanted *wanted,
+enum err changes_store_read(struct changes_store *store, const struct changes_filter *filter,
                             struct buf *to, bool *ret_has_evicted)
 {
     char since[TIME_LEN + 1];
-    text_utc(wanted->since_ms, since);
+    text_utc(filter->since_ms, since);
     struct buf quoted;
     struct json_out out;
-    buf_init(&quoted, (size_t)2 * CHANGES_LINE_BYTES);
+    buf_init(&quoted, (size_t)2 * CHANGES_ENTRY_BYTES);
     json_out_init(&out, &quoted, false);
     char name[NAME_WHOLE_MAX];
-    json_out_bytes(&out, abbreviate(wanted->service, name));
-    mutex_lock(&lines->lock);
+    json_out_bytes(&out, abbreviate_text(filter->service, name));
+    mutex_lock(&store->lock);
     enum err err = out.err;
     if (err == ERR_OK) {
-        err = append_lines(lines, wanted, bytes_of(quoted.data + 1, quoted.len - 2), to);
+        err = append_matching_entries(store, filter, bytes_of(quoted.data + 1, quoted.len - 2), to);
     }
     *ret_has_evicted =
-        memcmp(lines->evicted[0], since, TIME_LEN) >= 0 ||
-        (wanted->service.len == 0 && memcmp(lines->evicted[1], since, TIME_LEN) >= 0);
-    mutex_unlock(&lines->lock);
+        memcmp(store->evicted[0], since, TIME_LEN) >= 0 ||
+        (filter->service.len == 0 && memcmp(store->evicted[1], since, TIME_LEN) >= 0);
+    mutex_unlock(&store->lock);
     buf_done(&quoted);
     return err;
 }

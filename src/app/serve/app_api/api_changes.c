@@ -38,8 +38,8 @@ void api_respond_changes(const struct web_ask *request, struct bytes service, ui
     struct buf *out = request->http->out;
     buf_clear(out);
     struct buf changes;
-    buf_init(&changes, (size_t)CHANGES_SLOTS * (CHANGES_LINE_BYTES + 2));
-    struct changes_wanted wanted = {.since_ms = since_ms < now ? now - since_ms : 0,
+    buf_init(&changes, (size_t)CHANGES_SLOTS * (CHANGES_ENTRY_BYTES + 2));
+    struct changes_filter wanted = {.since_ms = since_ms < now ? now - since_ms : 0,
                                     .service = service,
                                     .is_brief = web_flag(request, "brief"),
                                     .may_read = caller_may_read,
@@ -54,7 +54,7 @@ void api_respond_changes(const struct web_ask *request, struct bytes service, ui
         err = buf_printf(out,
                          ",\"warning\":\"older changes of this period may be missing: a node keeps "
                          "at most %d changes and %d key writes\"",
-                         CHANGES_LINES, CHANGES_KEY_LINES);
+                         CHANGES_ENTRIES, CHANGES_KEY_ENTRIES);
     }
     if (err == ERR_OK) {
         err = buf_printf(out, "}\n");

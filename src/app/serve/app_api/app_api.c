@@ -36,5 +36,5 @@ void app_api_mount(struct web *web, struct app_api *app)
 {
     api_add(web, ROUTES, COUNT_OF(ROUTES), app);
     web->api->answer_changes = api_respond_changes;
-    web->api->summary = changes_census;
+    web->api->summary = changes_service_summary;
 }
