@@ -11,12 +11,12 @@
 
 /* Takes the lock file `dir`/`name` with process_lock_take, waiting a limited time for a holder that
  * is about to exit. */
-ERR_CHECKED enum err sweep_lock(struct process_lock *lock, const char *dir, const char *name,
-                                struct err_note *note);
+ERR_CHECKED enum err cleanup_lock_directory(struct process_lock *lock, const char *dir,
+                                            const char *name, struct err_note *note);
 /* Stops the services of the nodes with the data directories `dirs`. If services may still be
  * running, prints a warning prefixed with `title` to standard error. */
-void sweep_services(const char *title, const char *const *dirs, uint32_t count);
+void cleanup_stop_services(const char *title, const char *const *dirs, uint32_t count);
 /* Removes a directory and its contents, on a best-effort basis. Symbolic links are not followed. */
-void sweep_directory(const char *path);
+void cleanup_remove_directory(const char *path);
 
 #endif

@@ -17,7 +17,7 @@ void orphans_stop(const struct node_cfg *cfg);
 
 /* Stops the shims that were started in the directory `shims_dir`, which may already be deleted.
  * Does not wait for them to exit. */
-void orphans_stop_in(int shims_dir);
+void orphans_stop_in_dir(int shims_dir);
 
 /* Records the storage ID that `node` had in the backup, in the data directory that is being
  * restored. Fails like disk_replace. */

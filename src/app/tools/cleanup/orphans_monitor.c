@@ -35,46 +35,47 @@ enum {
     CONFIRM_AFTER_MS = 300
 };
 
-struct monitor {
+struct orphan_monitor {
     const char *data;
     const char *secret_file; /* "" if there is no cluster secret */
     struct identity identity;
-    struct node_peers book;
+    struct node_peers peers;
     struct secret_ring ring;
-    struct peers_look look;
+    struct peers_look cluster_info;
 };
 
-static enum monitor_verdict judge_look(const struct identity *own, const struct peers_look *look)
+static enum monitor_verdict evaluate_membership(const struct identity *own,
+                                                const struct peers_look *cluster)
 {
     const struct peers_seen *row = NULL;
-    for (uint32_t i = 0; i < look->count; i++) {
-        row = look->members[i].id == own->node_id ? &look->members[i] : row;
+    for (uint32_t i = 0; i < cluster->count; i++) {
+        row = cluster->members[i].id == own->node_id ? &cluster->members[i] : row;
     }
-    if (look->leader == 0) {
+    if (cluster->leader == 0) {
         return MONITOR_UNKNOWN;
     }
     /* Recovery and offline restore create a cluster with a new ID, whose members have no storage
      * ID. If such a cluster lists this node's ID, this node was replaced. */
-    if (look->cluster_id != own->cluster_id) {
+    if (cluster->cluster_id != own->cluster_id) {
         return row != NULL && row->storage_id == 0 ? MONITOR_REMOVED : MONITOR_UNKNOWN;
     }
     if (row != NULL) {
         return row->storage_id == own->storage_id ? MONITOR_MEMBER : MONITOR_REMOVED;
     }
-    return look->removed != 0 ? MONITOR_REMOVED : MONITOR_UNKNOWN;
+    return cluster->removed != 0 ? MONITOR_REMOVED : MONITOR_UNKNOWN;
 }
 
 /* Reads the node's identity, peers and cluster secret. Called before each query, because addresses
  * and secrets can change. */
-static bool read_node(struct monitor *m)
+static bool read_node_files(struct orphan_monitor *m)
 {
     struct disk_loop *disk = NULL;
     long holder = 0;
-    m->book.count = 0;
+    m->peers.count = 0;
     const bool is_read =
         disk_look_open(m->data, &disk, &holder, NULL) == ERR_OK &&
         identity_read(disk_loop_base(disk), &m->identity, NULL) == ERR_OK &&
-        node_peer_file_read(disk_loop_base(disk), &m->book, NULL) == ERR_OK &&
+        node_peer_file_read(disk_loop_base(disk), &m->peers, NULL) == ERR_OK &&
         (m->secret_file[0] == '\0' || secret_file_read(m->secret_file, &m->ring, NULL) == ERR_OK);
     disk_loop_close(disk);
     return is_read;
@@ -82,19 +83,19 @@ static bool read_node(struct monitor *m)
 
 /* Asks the peers whether this node is still a member. A lagging node may have an outdated member
  * table, so a single MONITOR_MEMBER overrides all other responses. */
-static enum monitor_verdict ask_peers(struct monitor *m)
+static enum monitor_verdict query_peers_for_membership(struct orphan_monitor *m)
 {
     enum monitor_verdict verdict = MONITOR_UNKNOWN;
-    const uint32_t count = read_node(m) ? m->book.count : 0;
+    const uint32_t count = read_node_files(m) ? m->peers.count : 0;
     for (uint32_t i = 0; i < count && verdict != MONITOR_MEMBER; i++) {
-        const struct node_peer_cfg *peer = &m->book.list[i];
+        const struct node_peer_cfg *peer = &m->peers.list[i];
         struct err_note note = {{0}};
         struct net_addr addr;
         if (peer->id != m->identity.node_id &&
             net_addr_parse(bytes_of_str(peer->peer_addr), &addr) == ERR_OK &&
             peers_look(m->secret_file[0] != '\0' ? &m->ring : NULL, &addr, m->identity.storage_id,
-                       &m->look, &note) == ERR_OK) {
-            const enum monitor_verdict own = judge_look(&m->identity, &m->look);
+                       &m->cluster_info, &note) == ERR_OK) {
+            const enum monitor_verdict own = evaluate_membership(&m->identity, &m->cluster_info);
             verdict = own != MONITOR_UNKNOWN ? own : verdict;
         }
     }
@@ -104,20 +105,20 @@ static enum monitor_verdict ask_peers(struct monitor *m)
 
 /* Returns the cluster's verdict on this node's membership. A removal is confirmed by a second
  * query, because nodes that replay their logs briefly show old member tables. */
-static enum monitor_verdict ask_cluster(struct monitor *m)
+static enum monitor_verdict confirm_membership(struct orphan_monitor *m)
 {
-    const enum monitor_verdict verdict = ask_peers(m);
+    const enum monitor_verdict verdict = query_peers_for_membership(m);
     if (verdict != MONITOR_REMOVED) {
         return verdict;
     }
     (void)poll(NULL, 0, CONFIRM_AFTER_MS);
-    return ask_peers(m);
+    return query_peers_for_membership(m);
 }
 
 /* Returns whether a shim listens on the socket `name`. Deliberately connects with the wrong socket
  * type: the kernel then fails with EPROTOTYPE if there is a listener, and the shim does not mistake
  * the monitor for a server (unix(7)). */
-static bool is_listening(int dir, const char *name)
+static bool shim_is_listening(int dir, const char *name)
 {
     struct sockaddr_un addr = {.sun_family = AF_UNIX};
     const int len =
@@ -132,7 +133,7 @@ static bool is_listening(int dir, const char *name)
 
 /* Returns whether the open directory `shims` is no longer at `path` because it was deleted, moved
  * or replaced. Other stat errors may be temporary and give false. */
-static bool is_displaced(DIR *shims, const char *path)
+static bool shims_dir_was_moved(DIR *shims, const char *path)
 {
     struct stat opened;
     struct stat named;
@@ -143,7 +144,7 @@ static bool is_displaced(DIR *shims, const char *path)
            (opened.st_dev != named.st_dev || opened.st_ino != named.st_ino);
 }
 
-static bool has_server(DIR *shims)
+static bool server_is_running(DIR *shims)
 {
     return process_lock_holder(dirfd(shims), "../flotilla.pid") != 0;
 }
@@ -152,7 +153,7 @@ static bool has_shims(DIR *shims)
 {
     rewinddir(shims);
     const struct dirent *entry = readdir(shims);
-    while (entry != NULL && !is_listening(dirfd(shims), entry->d_name)) {
+    while (entry != NULL && !shim_is_listening(dirfd(shims), entry->d_name)) {
         entry = readdir(shims);
     }
     return entry != NULL;
@@ -161,31 +162,32 @@ static bool has_shims(DIR *shims)
 /* Returns whether a newer monitor exists, which holds a shared lock while its server runs. The
  * newer monitor takes over because it has the current binary and secret file. If two monitors try
  * the lock at the same time, one of them keeps running. */
-static bool is_replaced(DIR *shims)
+static bool has_newer_monitor(DIR *shims)
 {
     const bool is_locked = flock(dirfd(shims), LOCK_EX | LOCK_NB) != 0;
     (void)flock(dirfd(shims), LOCK_UN);
     return is_locked;
 }
 
-static void watch_stopped_node(struct monitor *m, DIR *shims, const char *path)
+static void watch_stopped_node(struct orphan_monitor *m, DIR *shims, const char *path)
 {
     (void)flock(dirfd(shims), LOCK_UN);
-    for (uint32_t step = 1; !is_replaced(shims) && !is_displaced(shims, path) && has_shims(shims);
+    for (uint32_t step = 1;
+         !has_newer_monitor(shims) && !shims_dir_was_moved(shims, path) && has_shims(shims);
          step++) {
-        if (step % STEPS_PER_QUESTION == 0 && !has_server(shims) &&
-            ask_cluster(m) == MONITOR_REMOVED) {
-            sweep_services(MONITOR_NAME, &m->data, 1);
+        if (step % STEPS_PER_QUESTION == 0 && !server_is_running(shims) &&
+            confirm_membership(m) == MONITOR_REMOVED) {
+            cleanup_stop_services(MONITOR_NAME, &m->data, 1);
         }
         (void)poll(NULL, 0, STEP_MS);
     }
     /* A recursive deletion removes the shims' sockets a moment before their directory. */
-    if (!has_shims(shims) && !is_displaced(shims, path)) {
+    if (!has_shims(shims) && !shims_dir_was_moved(shims, path)) {
         (void)poll(NULL, 0, STEP_MS);
     }
     /* Shims of version 8efb36d0 do not notice that their directory is gone, so stop them here. */
-    if (is_displaced(shims, path) && !has_server(shims)) {
-        orphans_stop_in(dirfd(shims));
+    if (shims_dir_was_moved(shims, path) && !server_is_running(shims)) {
+        orphans_stop_in_dir(dirfd(shims));
     }
 }
 
@@ -197,7 +199,7 @@ void orphans_monitor_main(int argc, char **argv)
     (void)prctl(PR_SET_NAME, MONITOR_NAME);
     /* prevent core dumps and tracing, since this process reads the cluster secret */
     (void)prctl(PR_SET_DUMPABLE, 0);
-    struct monitor *m = mem_alloc(sizeof(*m));
+    struct orphan_monitor *m = mem_alloc(sizeof(*m));
     m->data = argv[1];
     m->secret_file = argv[2];
     char path[PATH_MAX];
@@ -207,7 +209,7 @@ void orphans_monitor_main(int argc, char **argv)
         (void)flock(dirfd(shims), LOCK_SH);
     }
     for (uint8_t byte = 0; read(MONITOR_FD, &byte, 1) == 1;) {
-        byte = (uint8_t)ask_cluster(m);
+        byte = (uint8_t)confirm_membership(m);
         (void)send(MONITOR_FD, &byte, 1, MSG_NOSIGNAL);
     }
     if (shims != NULL) {

@@ -37,10 +37,10 @@ enum {
     PROC_PATH_MAX = 64 + SHIM_NAME_MAX
 };
 
-struct data_dir {
+struct data_dir_info {
     bool is_held;
     struct identity identity; /* zeroed if the directory has no identity */
-    struct node_peers book;
+    struct node_peers peers;
     uint64_t predecessor; /* storage ID from PREDECESSOR_FILE; 0 if there is none */
 };
 
@@ -48,8 +48,8 @@ struct orphan_search {
     const struct node_cfg *cfg; /* if NULL, all shims in the directory `shims` are orphans */
     uid_t owner;
     char shims[PATH_MAX + 8]; /* DATA/shims without symbolic links */
-    struct data_dir own;
-    struct data_dir other;
+    struct data_dir_info own;
+    struct data_dir_info other;
     struct buf found; /* a pidfd for each orphan that was signaled */
 };
 
@@ -67,7 +67,7 @@ enum err orphans_note_predecessor(struct disk *disk, const struct raft_config *m
 
 /* Reads a data directory's identity, peers and predecessor into `ret_dir`. Fields that cannot be
  * read stay zero. */
-static void read_data_dir(const char *path, struct data_dir *ret_dir)
+static void read_data_dir(const char *path, struct data_dir_info *ret_dir)
 {
     struct disk_loop *opened = NULL;
     long holder = 0;
@@ -82,8 +82,8 @@ static void read_data_dir(const char *path, struct data_dir *ret_dir)
     if (identity_read(disk, &ret_dir->identity, NULL) != ERR_OK) {
         ret_dir->identity = (struct identity){0};
     }
-    if (node_peer_file_read(disk, &ret_dir->book, NULL) != ERR_OK) {
-        ret_dir->book.count = 0;
+    if (node_peer_file_read(disk, &ret_dir->peers, NULL) != ERR_OK) {
+        ret_dir->peers.count = 0;
     }
     if (disk_read_all(disk, PREDECESSOR_FILE, &content, NULL) == ERR_OK &&
         content.len == sizeof(uint64_t)) {
@@ -102,10 +102,11 @@ static bool is_same_file(const char *a, const char *b)
 }
 
 /* Returns whether `cfg` lists some other node at the same address as the list `peers` does. */
-static bool shares_a_peer(const struct node_cfg *cfg, const struct node_peers *book)
+static bool shares_a_peer(const struct node_cfg *cfg, const struct node_peers *peers)
 {
     bool shares = false;
-    for (const struct node_peer_cfg *peer = book->list; peer < book->list + book->count; peer++) {
+    for (const struct node_peer_cfg *peer = peers->list; peer < peers->list + peers->count;
+         peer++) {
         for (uint32_t i = 0; peer->id != cfg->id && i < cfg->peer_count; i++) {
             shares = shares || (cfg->peers[i].id == peer->id &&
                                 strcmp(cfg->peers[i].peer_addr, peer->peer_addr) == 0);
@@ -120,14 +121,14 @@ static bool shares_a_peer(const struct node_cfg *cfg, const struct node_peers *b
 
 /* Returns whether the directory belonged to a node with this node's address and was renamed after
  * its last use. A rename is detected because it changes the ctime but not the mtime. */
-static bool was_moved_aside(const struct node_cfg *cfg, const struct data_dir *dir,
+static bool was_moved_aside(const struct node_cfg *cfg, const struct data_dir_info *dir,
                             const char *path)
 {
     struct stat status;
     bool had_address = false;
-    for (uint32_t i = 0; i < dir->book.count; i++) {
-        had_address = had_address || (dir->book.list[i].id == dir->identity.node_id &&
-                                      strcmp(dir->book.list[i].peer_addr, cfg->peer_addr) == 0);
+    for (uint32_t i = 0; i < dir->peers.count; i++) {
+        had_address = had_address || (dir->peers.list[i].id == dir->identity.node_id &&
+                                      strcmp(dir->peers.list[i].peer_addr, cfg->peer_addr) == 0);
     }
     return had_address && stat(path, &status) == 0 &&
            (status.st_ctim.tv_sec != status.st_mtim.tv_sec ||
@@ -135,7 +136,7 @@ static bool was_moved_aside(const struct node_cfg *cfg, const struct data_dir *d
 }
 
 /* Returns whether the shim `pid` runs in a former data directory of the node that is starting. */
-static bool is_of_predecessor(struct orphan_search *search, pid_t pid)
+static bool is_shim_of_predecessor(struct orphan_search *search, pid_t pid)
 {
     const struct identity *own = &search->own.identity;
     const struct identity *other = &search->other.identity;
@@ -153,7 +154,7 @@ static bool is_of_predecessor(struct orphan_search *search, pid_t pid)
     /* An empty directory has no cluster ID yet, so addresses identify the node. */
     const bool is_this_node =
         was_moved_aside(search->cfg, &search->other, path) ||
-        (other->node_id == search->cfg->id && shares_a_peer(search->cfg, &search->other.book));
+        (other->node_id == search->cfg->id && shares_a_peer(search->cfg, &search->other.peers));
     (void)snprintf(path, sizeof(path), "/proc/%d/ns/net", (int)pid);
     return is_this_node && is_same_file(path, "/proc/self/ns/net");
 }
@@ -179,12 +180,12 @@ static bool is_orphan(struct orphan_search *search, pid_t pid, const char *name,
         strstr(dir, "/shims" DELETED) != NULL) {
         return true;
     }
-    return is_of_predecessor(search, pid);
+    return is_shim_of_predecessor(search, pid);
 }
 
 /* Returns whether the process name of `pid` is that of a shim. Reads comm because, unlike cmdline,
  * that does not block if the process hangs in the kernel. */
-static bool is_named_shim(pid_t pid)
+static bool has_shim_process_name(pid_t pid)
 {
     char path[PROC_PATH_MAX];
     struct buf name;
@@ -198,7 +199,8 @@ static bool is_named_shim(pid_t pid)
 
 /* Reads the name and the working directory of the shim `pid`. Returns false if the process is not a
  * shim or this user may not inspect it. */
-static bool read_shim(pid_t pid, char ret_name[SHIM_NAME_MAX + 1], char ret_dir[PATH_MAX])
+static bool read_shim_name_and_dir(pid_t pid, char ret_name[SHIM_NAME_MAX + 1],
+                                   char ret_dir[PATH_MAX])
 {
     char path[PROC_PATH_MAX];
     (void)snprintf(path, sizeof(path), "/proc/%d/cmdline", (int)pid);
@@ -219,7 +221,7 @@ static void stop_if_orphan(struct orphan_search *search, pid_t pid)
 {
     char name[SHIM_NAME_MAX + 1];
     char dir[PATH_MAX];
-    if (!is_named_shim(pid) || !read_shim(pid, name, dir)) {
+    if (!has_shim_process_name(pid) || !read_shim_name_and_dir(pid, name, dir)) {
         return;
     }
     /* Open the pidfd before the checks, so that no signal is delivered if the pid is reused in the
@@ -238,7 +240,7 @@ static void stop_if_orphan(struct orphan_search *search, pid_t pid)
     (void)close(handle);
 }
 
-static bool ends_before(int handle, clk_ns until)
+static bool exits_before_deadline(int handle, clk_ns until)
 {
     const clk_ns now = loop_clock();
     const int wait_ms = until > now ? (int)((until - now) / CLK_MS(1)) : 0;
@@ -253,7 +255,7 @@ static void await_orphans(const struct buf *found)
     for (size_t at = 0; at < found->len; at += sizeof(int)) {
         int handle = -1;
         memcpy(&handle, found->data + at, sizeof(handle));
-        if (!ends_before(handle, until)) {
+        if (!exits_before_deadline(handle, until)) {
             (void)pidfd_send_signal(handle, SIGKILL, NULL, 0);
         }
         (void)close(handle);
@@ -262,7 +264,7 @@ static void await_orphans(const struct buf *found)
 
 /* Writes the canonical path of `data`/shims to `dest`, even if the data directory does not exist
  * yet. Returns false on failure. */
-static bool locate_shims(const char *data, char *dest, size_t size)
+static bool resolve_shims_path(const char *data, char *dest, size_t size)
 {
     char real[PATH_MAX];
     char parent[PATH_MAX];
@@ -296,7 +298,7 @@ static void search_orphans(struct orphan_search *search)
     (void)closedir(proc);
 }
 
-void orphans_stop_in(int shims_dir)
+void orphans_stop_in_dir(int shims_dir)
 {
     struct orphan_search *search = mem_alloc(sizeof(*search));
     (void)snprintf(search->shims, sizeof(search->shims), "/proc/self/fd/%d", shims_dir);
@@ -317,7 +319,8 @@ void orphans_stop(const struct node_cfg *cfg)
     search->owner = stat(cfg->data_dir, &data) == 0 ? data.st_uid : geteuid();
     buf_init(&search->found, ORPHANS_MAX * sizeof(int));
     read_data_dir(cfg->data_dir, &search->own);
-    if (!search->own.is_held && locate_shims(cfg->data_dir, search->shims, sizeof(search->shims))) {
+    if (!search->own.is_held &&
+        resolve_shims_path(cfg->data_dir, search->shims, sizeof(search->shims))) {
         search_orphans(search);
         await_orphans(&search->found);
     }

@@ -23,13 +23,13 @@ static void end_services(const struct dev *dev)
     for (uint32_t i = 0; i < dev->node_count; i++) {
         dirs[i] = dev->places[i].dir;
     }
-    sweep_services("flotilla dev", dirs, dev->node_count);
+    cleanup_stop_services("flotilla dev", dirs, dev->node_count);
 }
 
 static void remove_if_temporary(const struct dev *dev)
 {
     if (dev->dir_is_temporary) {
-        sweep_directory(dev->dir);
+        cleanup_remove_directory(dev->dir);
     }
 }
 
@@ -51,7 +51,7 @@ static _Noreturn void be_janitor(const struct dev *dev, int lifeline)
 enum err dev_sweep_arm(struct dev *dev, struct err_note *note)
 {
     int ends[2] = {-1, -1};
-    TRY(sweep_lock(&dev->lock, dev->dir, "dev.pid", note));
+    TRY(cleanup_lock_directory(&dev->lock, dev->dir, "dev.pid", note));
     const pid_t janitor = pipe2(ends, O_CLOEXEC) == 0 ? fork() : -1;
     if (janitor == 0) {
         (void)close(ends[1]);

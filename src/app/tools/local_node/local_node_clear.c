@@ -131,7 +131,7 @@ static enum err clear_locked(const struct local_node *site, const struct secret_
 {
     char unused[PATH_MAX];
     (void)snprintf(unused, sizeof(unused), "%s/" UNUSED, site->config.cluster.data);
-    sweep_directory(unused);
+    cleanup_remove_directory(unused);
     int dir = open(site->config.cluster.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     enum err err = dir >= 0 && clear_node(site, dir, ring, keep, ret_kept)
                        ? ERR_OK
@@ -140,7 +140,7 @@ static enum err clear_locked(const struct local_node *site, const struct secret_
     if (dir >= 0) {
         (void)close(dir);
     }
-    sweep_directory(unused);
+    cleanup_remove_directory(unused);
     return err;
 }
 
@@ -155,9 +155,9 @@ enum err local_node_clear(const struct local_node *site, bool keep, char ret_kep
     (void)snprintf(path, sizeof(path), "%s/shims", site->config.cluster.data);
     local_node_act_as_owner(site, true);
     if (faccessat(AT_FDCWD, path, F_OK, AT_EACCESS) == 0) {
-        sweep_services("flotilla join", &site->config.cluster.data, 1);
+        cleanup_stop_services("flotilla join", &site->config.cluster.data, 1);
     }
-    enum err err = sweep_lock(&lock, site->config.cluster.data, "flotilla.pid", note);
+    enum err err = cleanup_lock_directory(&lock, site->config.cluster.data, "flotilla.pid", note);
     local_node_act_as_owner(site, false);
     if (err == ERR_OK) {
         /* Check again, since a server could have run until the lock was taken. */

@@ -120,7 +120,7 @@ static void a_node_that_was_used_at_the_last_moment_is_kept_with_its_secret(void
     assert_int_equal(access(text, F_OK), 0);
     (void)snprintf(text, sizeof(text), "%s/secret", kept);
     assert_int_equal(secret_file_read(text, &ring, &note), ERR_OK);
-    sweep_directory(dir);
+    cleanup_remove_directory(dir);
 }
 
 /* ---- who fits -------------------------------------------------------------------------------- */
