@@ -19,7 +19,7 @@ enum {
     LIST_MAX = 64 * 1024
 };
 
-struct taking {
+struct group_download {
     const struct client *client;
     bool stale;
     int fd;
@@ -36,49 +36,50 @@ struct taking {
 /* Returns false if the HTTP status means that the node cannot serve a group's snapshot. 404: its
  * version lacks the endpoint. 307: during an upgrade it redirects the client, because it would have
  * to forward the request to nodes that may not support it. */
-static bool is_known(uint16_t status)
+static bool serves_group_snapshots(uint16_t status)
 {
     return status != 404 && status != 307;
 }
 
-static int not_written(const struct client *client)
+static int report_write_failure(const struct client *client)
 {
     return cli_backup_unwritten(client, "cannot write the backup file", strerrordesc_np(errno));
 }
 
 /* Downloads the next chunk of the group's snapshot and appends it to the file. Sets `*ret_done` if
  * no data is left. */
-static int take_piece(struct taking *taking, bool *ret_done)
+static int download_chunk(struct group_download *download, bool *ret_done)
 {
     char target[CLIENT_TARGET_MAX];
     struct http_reply reply = {0};
     int len = snprintf(target, sizeof(target), "/v1/flotilla/groups/%llu/snapshot",
-                       (unsigned long long)taking->group);
-    if (taking->file[0] != '\0') {
+                       (unsigned long long)download->group);
+    if (download->file[0] != '\0') {
         (void)snprintf(target + len, sizeof(target) - (size_t)len, "?file=%s&offset=%llu",
-                       taking->file, (unsigned long long)taking->size);
-    } else if (taking->stale) {
+                       download->file, (unsigned long long)download->size);
+    } else if (download->stale) {
         (void)snprintf(target + len, sizeof(target) - (size_t)len, "?stale");
     }
-    int code = client_ask(taking->client, HTTP1_METHOD_GET, bytes_of_str(target),
+    int code = client_ask(download->client, HTTP1_METHOD_GET, bytes_of_str(target),
                           (struct bytes){NULL, 0}, &reply);
     CLIENT_TRY(code);
-    taking->status = reply.status;
-    taking->gone = reply.status == 404 &&
-                   bytes_eq_str(http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Reason")),
-                                err_name(ERR_NOT_FOUND));
+    download->status = reply.status;
+    download->gone = reply.status == 404 &&
+                     bytes_eq_str(http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Reason")),
+                                  err_name(ERR_NOT_FOUND));
     struct bytes piece = buf_bytes(&reply.body);
     struct bytes file = http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Index"));
-    if (reply.status != 200 || bytes_to_cstr(file, taking->file, sizeof(taking->file)) != ERR_OK) {
-        bool more_to_try = reply.status == 409 || !is_known(reply.status);
-        code = more_to_try ? CLIENT_FAILED : client_refused(taking->client, &reply);
-    } else if (file_write_fd(taking->fd, piece) != ERR_OK) {
-        code = not_written(taking->client);
+    if (reply.status != 200 ||
+        bytes_to_cstr(file, download->file, sizeof(download->file)) != ERR_OK) {
+        bool more_to_try = reply.status == 409 || !serves_group_snapshots(reply.status);
+        code = more_to_try ? CLIENT_FAILED : client_refused(download->client, &reply);
+    } else if (file_write_fd(download->fd, piece) != ERR_OK) {
+        code = report_write_failure(download->client);
     }
-    taking->size += piece.len;
+    download->size += piece.len;
     if (text_parse_u64(http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Size")),
-                       &taking->rows_size) != ERR_OK) {
-        taking->rows_size = taking->size;
+                       &download->rows_size) != ERR_OK) {
+        download->rows_size = download->size;
     }
     *ret_done = piece.len == 0;
     http_reply_done(&reply);
@@ -86,45 +87,45 @@ static int take_piece(struct taking *taking, bool *ret_done)
 }
 
 /* Truncates the file to `size` bytes and seeks there, to discard a partial download. */
-static bool go_back(int fd, uint64_t size)
+static bool truncate_and_seek(int fd, uint64_t size)
 {
     return ftruncate(fd, (off_t)size) == 0 && lseek(fd, (off_t)size, SEEK_SET) >= 0;
 }
 
 /* Downloads one group's snapshot to the file at offset `begin`, and restarts if the snapshot is
  * replaced meanwhile. Sets `*ret_known` to false if the node cannot serve group snapshots (see
- * is_known). */
-static int take_group(struct taking *taking, uint64_t begin, bool *ret_known)
+ * serves_group_snapshots). */
+static int download_group_snapshot(struct group_download *download, uint64_t begin, bool *ret_known)
 {
     int code = CLIENT_FAILED;
     for (int tries = 0; tries < TRIES_MAX && code != CLIENT_OK; tries++) {
         bool done = false;
-        taking->file[0] = '\0';
-        taking->size = 0;
-        taking->status = 0;
+        download->file[0] = '\0';
+        download->size = 0;
+        download->status = 0;
         code = CLIENT_OK;
-        if (!go_back(taking->fd, begin)) {
-            return not_written(taking->client);
+        if (!truncate_and_seek(download->fd, begin)) {
+            return report_write_failure(download->client);
         }
         while (code == CLIENT_OK && !done) {
-            code = take_piece(taking, &done);
+            code = download_chunk(download, &done);
         }
-        if (code != CLIENT_OK && taking->status != 409) {
+        if (code != CLIENT_OK && download->status != 409) {
             break;
         }
     }
-    if (code != CLIENT_OK && taking->status == 409) {
+    if (code != CLIENT_OK && download->status == 409) {
         code =
-            client_fail(taking->client, code, "the backup of group %llu was interrupted %d times",
-                        (unsigned long long)taking->group, TRIES_MAX);
+            client_fail(download->client, code, "the backup of group %llu was interrupted %d times",
+                        (unsigned long long)download->group, TRIES_MAX);
     }
-    *ret_known = taking->gone || is_known(taking->status);
-    return taking->gone && go_back(taking->fd, begin) ? CLIENT_OK : code;
+    *ret_known = download->gone || serves_group_snapshots(download->status);
+    return download->gone && truncate_and_seek(download->fd, begin) ? CLIENT_OK : code;
 }
 
 /* True if the group has data to back up, that is, it is neither lost nor still forming. Increments
  * `*lost` for a lost group. */
-static bool is_saved(const json_t *row, uint64_t *lost)
+static bool group_needs_backup(const json_t *row, uint64_t *lost)
 {
     const char *state = client_text(row, "state");
     *lost += strcmp(state, "lost") == 0 ? 1 : 0;
@@ -143,17 +144,17 @@ int cli_backup_groups(const struct client *client, bool stale, int fd, uint64_t 
     snapshot_parts_add(&parts, size);
     for (size_t i = 0; code == CLIENT_OK && known && i < json_array_size(rows); i++) {
         const json_t *row = json_array_get(rows, i);
-        struct taking taking = {
+        struct group_download download = {
             .client = client, .stale = stale, .fd = fd, .group = client_number(row, "id")};
-        if (is_saved(row, &lost)) {
-            code = take_group(&taking, size, &known);
+        if (group_needs_backup(row, &lost)) {
+            code = download_group_snapshot(&download, size, &known);
         }
-        if (taking.size > 0 && !taking.gone) {
-            snapshot_parts_add(&parts, taking.rows_size);
-            size += taking.size;
+        if (download.size > 0 && !download.gone) {
+            snapshot_parts_add(&parts, download.rows_size);
+            size += download.size;
         }
-        if (taking.size > taking.rows_size && !taking.gone) {
-            snapshot_parts_add(&parts, taking.size - taking.rows_size);
+        if (download.size > download.rows_size && !download.gone) {
+            snapshot_parts_add(&parts, download.size - download.rows_size);
         }
     }
     json_decref(table);
@@ -170,7 +171,7 @@ int cli_backup_groups(const struct client *client, bool stale, int fd, uint64_t 
     if (code == CLIENT_OK && parts.count > 1 &&
         (snapshot_parts_encode(&parts, &list) != ERR_OK ||
          file_write_fd(fd, buf_bytes(&list)) != ERR_OK)) {
-        code = not_written(client);
+        code = report_write_failure(client);
     }
     if (code == CLIENT_OK && lost > 0) {
         (void)printf(

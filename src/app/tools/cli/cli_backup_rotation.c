@@ -30,10 +30,10 @@
 enum {
     KEEP_DEFAULT = 7,
     /* twice a small node's disk reserve (docs/guides/recovery.md) */
-    NODE_ROOM_BYTES = 256 * 1024 * 1024
+    NODE_RESERVE_BYTES = 256 * 1024 * 1024
 };
 
-struct shelf {
+struct backup_dir {
     const struct client *client;
     const char *path;
     int fd; /* the backup directory, locked with flock */
@@ -41,30 +41,30 @@ struct shelf {
 
 /* Lists the files in the backup directory that match the pattern `names`, oldest first. Free
  * `ret_found` with globfree. */
-static void list_shelf(const struct shelf *shelf, const char *names, glob_t *ret_found)
+static void list_backup_files(const struct backup_dir *dir, const char *names, glob_t *ret_found)
 {
     char pattern[sizeof(DATED_NAMES) + 64];
-    (void)snprintf(pattern, sizeof(pattern), "/proc/self/fd/%d/%s", shelf->fd, names);
+    (void)snprintf(pattern, sizeof(pattern), "/proc/self/fd/%d/%s", dir->fd, names);
     *ret_found = (glob_t){0};
     (void)glob(pattern, 0, NULL, ret_found);
 }
 
-static int open_shelf(struct shelf *shelf)
+static int open_backup_dir(struct backup_dir *dir)
 {
-    if (mkdir(shelf->path, 0700) == 0 || errno == EEXIST) {
-        shelf->fd = open(shelf->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (mkdir(dir->path, 0700) == 0 || errno == EEXIST) {
+        dir->fd = open(dir->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     }
-    if (shelf->fd < 0) {
-        return cli_backup_unwritten(shelf->client, shelf->path, strerrordesc_np(errno));
+    if (dir->fd < 0) {
+        return cli_backup_unwritten(dir->client, dir->path, strerrordesc_np(errno));
     }
     /* Other flock errors are ignored, because some network file systems cannot lock directories. */
-    if (flock(shelf->fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
-        return client_fail(shelf->client, CLIENT_FAILED,
+    if (flock(dir->fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
+        return client_fail(dir->client, CLIENT_FAILED,
                            "another backup into %s is in progress: wait until it finishes",
-                           shelf->path);
+                           dir->path);
     }
     glob_t parts;
-    list_shelf(shelf, DATED_NAMES ".part", &parts);
+    list_backup_files(dir, DATED_NAMES ".part", &parts);
     for (size_t i = 0; i < parts.gl_pathc; i++) {
         (void)unlink(parts.gl_pathv[i]);
     }
@@ -74,23 +74,23 @@ static int open_shelf(struct shelf *shelf)
 
 /* Fails if another backup would leave too little free space. The node may use the same disk, and a
  * full disk stops the node. The size of the new backup is estimated from the previous backup. */
-static int check_room(const struct shelf *shelf, const glob_t *before)
+static int check_free_space(const struct backup_dir *dir, const glob_t *before)
 {
     struct stat last;
     struct statvfs disk;
     if (before->gl_pathc == 0 || stat(before->gl_pathv[before->gl_pathc - 1], &last) != 0 ||
-        fstatvfs(shelf->fd, &disk) != 0 ||
-        disk.f_bavail * disk.f_frsize >= 2 * (uint64_t)last.st_size + NODE_ROOM_BYTES) {
+        fstatvfs(dir->fd, &disk) != 0 ||
+        disk.f_bavail * disk.f_frsize >= 2 * (uint64_t)last.st_size + NODE_RESERVE_BYTES) {
         return CLIENT_OK;
     }
-    return client_fail(shelf->client, CLIENT_FAILED,
+    return client_fail(dir->client, CLIENT_FAILED,
                        "not enough disk space for another backup in %s: free some space, or use a "
                        "directory on another disk",
-                       shelf->path);
+                       dir->path);
 }
 
-static int delete_oldest(const struct shelf *shelf, const glob_t *backups, const char *new_name,
-                         uint64_t keep)
+static int delete_oldest_backups(const struct backup_dir *dir, const glob_t *backups,
+                                 const char *new_name, uint64_t keep)
 {
     uint64_t kept = 1;
     for (size_t i = backups->gl_pathc; i-- > 0;) {
@@ -103,35 +103,34 @@ static int delete_oldest(const struct shelf *shelf, const glob_t *backups, const
         } else if (unlink(backups->gl_pathv[i]) == 0) {
             (void)printf("deleted %s\n", name);
         } else if (errno != ENOENT) {
-            return client_fail(shelf->client, CLIENT_FAILED,
-                               "cannot delete the old backup %s/%s: %s", shelf->path, name,
-                               strerrordesc_np(errno));
+            return client_fail(dir->client, CLIENT_FAILED, "cannot delete the old backup %s/%s: %s",
+                               dir->path, name, strerrordesc_np(errno));
         }
     }
     (void)printf("%llu %s in %s\n"
                  "Backups do not contain logs, AP instances, release archives, node configuration, "
                  "certificate files or the cluster secret.\n",
-                 (unsigned long long)kept, kept == 1 ? "backup is" : "backups are", shelf->path);
+                 (unsigned long long)kept, kept == 1 ? "backup is" : "backups are", dir->path);
     return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
 }
 
-static int add_backup(const struct shelf *shelf, uint64_t keep)
+static int save_and_rotate_backups(const struct backup_dir *dir, uint64_t keep)
 {
     char now[25];
     char path[PATH_MAX + 32];
     text_utc(loop_wall_clock(), now);
-    (void)snprintf(path, sizeof(path), "%s/flotilla-%.4s%.2s%.5s%.2s%.2sZ.snap", shelf->path, now,
+    (void)snprintf(path, sizeof(path), "%s/flotilla-%.4s%.2s%.5s%.2s%.2sZ.snap", dir->path, now,
                    now + 5, now + 8, now + 14, now + 17);
     glob_t backups;
     uint64_t lost = 0;
-    list_shelf(shelf, DATED_NAMES, &backups);
-    int code = check_room(shelf, &backups);
+    list_backup_files(dir, DATED_NAMES, &backups);
+    int code = check_free_space(dir, &backups);
     globfree(&backups);
     if (code == CLIENT_OK) {
-        code = cli_backup_save(shelf->client, path, false, &lost);
+        code = cli_backup_save(dir->client, path, false, &lost);
     }
     if (code == CLIENT_OK && lost > 0) {
-        code = client_next(client_fail(shelf->client, CLIENT_FAILED,
+        code = client_next(client_fail(dir->client, CLIENT_FAILED,
                                        "no older backup was deleted, because only older backups "
                                        "contain the lost data groups"),
                            "copy the older backups elsewhere, or restore one; flotilla groups ls "
@@ -139,8 +138,8 @@ static int add_backup(const struct shelf *shelf, uint64_t keep)
     }
     if (code == CLIENT_OK) {
         /* Another program may have moved backups away meanwhile. Those do not count as kept. */
-        list_shelf(shelf, DATED_NAMES, &backups);
-        code = delete_oldest(shelf, &backups, strrchr(path, '/') + 1, keep);
+        list_backup_files(dir, DATED_NAMES, &backups);
+        code = delete_oldest_backups(dir, &backups, strrchr(path, '/') + 1, keep);
         globfree(&backups);
     }
     return code;
@@ -149,10 +148,10 @@ static int add_backup(const struct shelf *shelf, uint64_t keep)
 int cli_backup(const struct cli_call *call)
 {
     struct cli_backup_options options = {.keep = KEEP_DEFAULT, .timeout_s = CLI_BACKUP_TIMEOUT_S};
-    struct flag_words words;
+    struct flag_words args;
     struct client client;
     int code = CLIENT_OK;
-    if (!cli_read(call, &options, 1, 1, &words, &code)) {
+    if (!cli_read(call, &options, 1, 1, &args, &code)) {
         return code;
     }
     if (options.keep == 0) {
@@ -164,13 +163,13 @@ int cli_backup(const struct cli_call *call)
     code = cli_open(call, &client, options.addr, options.token_file, options.timeout_s);
     CLIENT_TRY(code);
     client_find_key(&client);
-    struct shelf shelf = {.client = &client, .path = words.at[0], .fd = -1};
-    code = open_shelf(&shelf);
+    struct backup_dir dir = {.client = &client, .path = args.at[0], .fd = -1};
+    code = open_backup_dir(&dir);
     if (code == CLIENT_OK) {
-        code = add_backup(&shelf, options.keep);
+        code = save_and_rotate_backups(&dir, options.keep);
     }
-    if (shelf.fd >= 0) {
-        (void)close(shelf.fd);
+    if (dir.fd >= 0) {
+        (void)close(dir.fd);
     }
     return code;
 }

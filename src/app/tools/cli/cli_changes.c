@@ -13,7 +13,7 @@ enum {
 
 /* Adds a cell with the event's fields that have no table column of their own, for example
  * "service=orders instance=orders-1". */
-static void fields_cell(struct grid *grid, const json_t *change, const char *key)
+static void add_details_cell(struct grid *grid, const json_t *change, const char *key)
 {
     char text[CELL_MAX] = "";
     json_t *value = NULL;
@@ -35,7 +35,7 @@ static int print_changes(const struct cli_work *work, const json_t *changes)
 {
     static const struct cli_column COLUMNS[] = {{"TIME", "time", cli_text_cell},
                                                 {"EVENT", "event", cli_text_cell},
-                                                {"DETAILS", NULL, fields_cell}};
+                                                {"DETAILS", NULL, add_details_cell}};
     if (json_array_size(changes) == 0) {
         return client_print(&work->client, BYTES_LITERAL("No changes in this period.\n"));
     }

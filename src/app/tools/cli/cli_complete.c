@@ -16,7 +16,7 @@
 
 enum {
     COMPLETE_TIMEOUT_S = 1,
-    OFFERS_MAX = 16 * 1024 * 1024
+    CANDIDATES_BYTES_MAX = 16 * 1024 * 1024
 };
 
 struct completion {
@@ -27,7 +27,7 @@ struct completion {
     const char *paths;
     struct cli_options options; /* connection flags found on the line, such as --addr */
     const char *server; /* value of the `server_flag` of the command's table, if on the line */
-    struct writer offers;
+    struct writer candidates;
 };
 
 bool cli_split_line(struct bytes line, struct cli_split *ret_split)
@@ -74,14 +74,14 @@ static bool is_plain_text(struct bytes text)
     return text.len == 0;
 }
 
-static void offer_word(struct completion *c, struct bytes word, const char *about)
+static void add_candidate(struct completion *c, struct bytes word, const char *about)
 {
     if (word.len > 0 && bytes_has_prefix(word, c->typed) && is_plain_text(word)) {
-        CLI_WRITE(&c->offers, "%.*s%.*s\t%s\n", BYTES_PRINT(c->head), BYTES_PRINT(word), about);
+        CLI_WRITE(&c->candidates, "%.*s%.*s\t%s\n", BYTES_PRINT(c->head), BYTES_PRINT(word), about);
     }
 }
 
-static void offer_family(struct completion *c, const char *family)
+static void complete_subcommands(struct completion *c, const char *family)
 {
     struct bytes word;
     for (size_t next = 0; (word = cli_next_word(family, &next)).len > 0;) {
@@ -89,17 +89,17 @@ static void offer_family(struct completion *c, const char *family)
         const bool is_whole = word.data[word.len] == '\0';
         char about[CLI_NAME_MAX + 32];
         (void)snprintf(about, sizeof(about), "%s and other subcommands", first->name);
-        offer_word(c, word, is_whole ? first->about : about);
+        add_candidate(c, word, is_whole ? first->about : about);
     }
 }
 
-static void offer_help(struct completion *c, int argc, char **argv)
+static void complete_help_topics(struct completion *c, int argc, char **argv)
 {
     char family[CLI_NAME_MAX];
     const struct cli_topic *topic = NULL;
     struct error_help remedy;
     if (cli_find_family(argc, argv, family) == argc) {
-        offer_family(c, family);
+        complete_subcommands(c, family);
     }
     for (size_t i = 0; argc == 0 && (topic = cli_topic_at(i)) != NULL; i++) {
         size_t next = 0;
@@ -107,14 +107,14 @@ static void offer_help(struct completion *c, int argc, char **argv)
         do {
             word = cli_next_word("", &next);
         } while (word.len > 0 && !bytes_eq_str(word, topic->name));
-        offer_word(c, bytes_of_str(word.len == 0 ? topic->name : ""), topic->title);
+        add_candidate(c, bytes_of_str(word.len == 0 ? topic->name : ""), topic->title);
     }
     for (size_t i = 0; argc == 0 && c->typed.len > 0 && cli_reason_at(i, &remedy); i++) {
-        offer_word(c, bytes_of_str(remedy.code), remedy.means);
+        add_candidate(c, bytes_of_str(remedy.code), remedy.means);
     }
 }
 
-static void offer_names(struct completion *c, const struct cli_names *names)
+static void complete_object_names(struct completion *c, const struct cli_names *names)
 {
     struct cli_work work = {.call = c->call, .options = c->options};
     const char *token_file = c->options.token_file;
@@ -123,18 +123,18 @@ static void offer_names(struct completion *c, const struct cli_names *names)
         CLIENT_OK) {
         return;
     }
-    json_t *found = cli_names_ask(names, &work, c->server);
+    json_t *found = cli_fetch_object_names(names, &work, c->server);
     JSON_IN_FOREACH (name, found) {
         const char *text = json_is_string(name) ? json_string_value(name) : "";
         /* Skip a name that starts with a dash, because it would be parsed as a flag. */
-        offer_word(c, bytes_of_str(text[0] == '-' ? "" : text), "");
+        add_candidate(c, bytes_of_str(text[0] == '-' ? "" : text), "");
     }
     json_decref(found);
 }
 
 /* Offers the completions for an argument. `form` is its syntax as shown in the help, such as FILE,
  * N|auto or on|off. */
-static void offer_form(struct completion *c, struct bytes form)
+static void complete_placeholder(struct completion *c, struct bytes form)
 {
     static const char *const PATHS[][2] = {{"FILE", "files"},
                                            {"FILE_OR_DIR", "files"},
@@ -150,16 +150,16 @@ static void offer_form(struct completion *c, struct bytes form)
             c->paths = bytes_eq_str(one, PATHS[i][0]) ? PATHS[i][1] : c->paths;
         }
         if (names != NULL) {
-            offer_names(c, names);
+            complete_object_names(c, names);
         } else if (has_choices && one.len > 0 && one.data[0] >= 'a') {
-            offer_word(c, one, "");
+            add_candidate(c, one, "");
         }
     }
 }
 
 /* Returns the syntax of the positional argument with index `place`, taken from a usage string such
  * as "KEY [VALUE...] --flag X | ...". */
-static struct bytes form_at(const char *args, size_t place)
+static struct bytes placeholder_at(const char *args, size_t place)
 {
     bool is_value = false;
     for (; args[0] != '\0' && args[0] != '|'; args += strspn(args, " ")) {
@@ -182,7 +182,7 @@ static struct bytes form_at(const char *args, size_t place)
 
 /* Returns the command's flag that `word` names, ignoring any "=VALUE" suffix, or NULL if there is
  * none. */
-static const struct flag *flag_of_word(const struct completion *c, const char *word)
+static const struct flag *find_flag_for_arg(const struct completion *c, const char *word)
 {
     char name[FLAGS_SHOWN_MAX];
     word += strspn(word, "-");
@@ -190,38 +190,39 @@ static const struct flag *flag_of_word(const struct completion *c, const char *w
     return flags_find(*c->command->flags, name, NULL);
 }
 
-static void offer_value(struct completion *c, const struct flag *flag)
+static void complete_flag_value(struct completion *c, const struct flag *flag)
 {
     if (strcmp(flag->name, "service") == 0) {
-        offer_form(c, BYTES_LITERAL("SERVICE"));
+        complete_placeholder(c, BYTES_LITERAL("SERVICE"));
         /* A flag's NAME or ID is not the same kind of object as the command's argument. */
     } else if (flag->value != NULL && strcmp(flag->value, "NAME") != 0 &&
                strcmp(flag->value, "ID") != 0) {
-        offer_form(c, bytes_of_str(flag->value));
+        complete_placeholder(c, bytes_of_str(flag->value));
     }
 }
 
-static void offer_flags(struct completion *c, const char *last)
+static void complete_flags(struct completion *c, const char *last)
 {
     const struct flag_table flags = flags_built(*c->command->flags);
     const char *equals = strchr(last, '=');
-    if (equals != NULL && flag_of_word(c, last) != NULL) {
+    if (equals != NULL && find_flag_for_arg(c, last) != NULL) {
         c->head = bytes_of(last, (size_t)(equals + 1 - last));
         c->typed = bytes_of_str(equals + 1);
-        offer_value(c, flag_of_word(c, last));
+        complete_flag_value(c, find_flag_for_arg(c, last));
         return;
     }
     for (size_t i = 0; i < flags.count; i++) {
         char shown[FLAGS_SHOWN_MAX];
         if (flags.flags[i].kind != FLAG_HIDDEN) {
             flags_show(&flags.flags[i], shown);
-            offer_word(c, bytes_of(shown, strcspn(shown, " ")), flags.flags[i].help);
+            add_candidate(c, bytes_of(shown, strcspn(shown, " ")), flags.flags[i].help);
         }
     }
-    offer_word(c, BYTES_LITERAL("--help"), "Show flags and examples");
+    add_candidate(c, BYTES_LITERAL("--help"), "Show flags and examples");
 }
 
-static void note_flag_value(struct completion *c, const struct flag *flag, const char *value)
+static void remember_connection_flag(struct completion *c, const struct flag *flag,
+                                     const char *value)
 {
     const char *server_flag = cli_table_of(c->command)->server_flag;
     if (strcmp(flag->name, "addr") == 0) {
@@ -235,72 +236,72 @@ static void note_flag_value(struct completion *c, const struct flag *flag, const
 
 /* Offers the completions for a command's flags and arguments. `argv` holds the words between the
  * command name and the word being completed, `last`. */
-static void offer_arguments(struct completion *c, int argc, char **argv, const char *last)
+static void complete_arguments(struct completion *c, int argc, char **argv, const char *last)
 {
     size_t place = 0;
-    bool only_words = false;
+    bool only_positional = false;
     for (int i = 0; i < argc; i++) {
-        const bool is_word = only_words || argv[i][0] != '-' || argv[i][1] == '\0';
-        const struct flag *flag = is_word ? NULL : flag_of_word(c, argv[i]);
+        const bool is_word = only_positional || argv[i][0] != '-' || argv[i][1] == '\0';
+        const struct flag *flag = is_word ? NULL : find_flag_for_arg(c, argv[i]);
         const char *equals = strchr(argv[i], '=');
         place += is_word;
-        only_words = only_words || strcmp(argv[i], "--") == 0;
+        only_positional = only_positional || strcmp(argv[i], "--") == 0;
         if (flag == NULL || flag->kind == FLAG_SWITCH) {
             continue;
         }
         if (equals == NULL && i + 1 == argc) {
-            offer_value(c, flag);
+            complete_flag_value(c, flag);
             return;
         }
-        note_flag_value(c, flag, equals != NULL ? equals + 1 : argv[++i]);
+        remember_connection_flag(c, flag, equals != NULL ? equals + 1 : argv[++i]);
     }
-    if (last[0] == '-' && !only_words) {
-        offer_flags(c, last);
+    if (last[0] == '-' && !only_positional) {
+        complete_flags(c, last);
     } else if (strcmp(c->command->name, "help") == 0) {
-        offer_help(c, argc, argv);
+        complete_help_topics(c, argc, argv);
     } else {
-        offer_form(c, form_at(c->command->args, place));
+        complete_placeholder(c, placeholder_at(c->command->args, place));
     }
 }
 
 /* Offers all completions for the word `last`. `argv` holds the words between the program name and
  * `last`. */
-static void offer_all(struct completion *c, int argc, char **argv, const char *last)
+static void complete_command_line(struct completion *c, int argc, char **argv, const char *last)
 {
     char family[CLI_NAME_MAX];
-    int words = 0;
+    int name_argc = 0;
     const int flags = cli_count_global_flags(argc, argv);
     if (cli_find_family(argc - flags, argv + flags, family) == argc - flags) {
-        offer_family(c, family);
+        complete_subcommands(c, family);
     }
-    c->command = cli_find_command(argc - flags, argv + flags, &words);
+    c->command = cli_find_command(argc - flags, argv + flags, &name_argc);
     if (c->command != NULL) {
-        cli_move_global_flags(argv, flags, words);
-        offer_arguments(c, argc - words, argv + words, last);
+        cli_move_global_flags(argv, flags, name_argc);
+        complete_arguments(c, argc - name_argc, argv + name_argc, last);
     }
 }
 
 int cli_completion_next(const struct cli_call *call)
 {
-    struct flag_words words;
+    struct flag_words args;
     struct cli_split line;
-    struct buf offers;
+    struct buf candidates;
     int code = CLIENT_OK;
-    if (!cli_read(call, NULL, 1, 1, &words, &code)) {
+    if (!cli_read(call, NULL, 1, 1, &args, &code)) {
         return code;
     }
     const char *last = "";
     struct completion c = {.call = call,
                            .paths = "none",
                            .options.timeout_s = COMPLETE_TIMEOUT_S,
-                           .offers = writer_of(&offers)};
-    buf_init(&offers, OFFERS_MAX);
-    if (cli_split_line(bytes_of_str(words.at[0]), &line) && line.argc > 1 &&
+                           .candidates = writer_of(&candidates)};
+    buf_init(&candidates, CANDIDATES_BYTES_MAX);
+    if (cli_split_line(bytes_of_str(args.at[0]), &line) && line.argc > 1 &&
         is_plain_text(bytes_of_str(line.argv[line.argc - 1]))) {
         last = line.argv[line.argc - 1];
         c.typed = bytes_of_str(last);
-        offer_all(&c, line.argc - 2, line.argv + 1, last);
+        complete_command_line(&c, line.argc - 2, line.argv + 1, last);
     }
     (void)printf("%s\t%s\n", c.paths, last);
-    return cli_print_written(&c.offers);
+    return cli_print_and_free_writer(&c.candidates);
 }

@@ -86,9 +86,9 @@ int cli_completion_script(const struct cli_call *call)
 {
     const struct client client = {.command = call->title};
     const char *shell = strrchr(call->command->name, ' ') + 1;
-    struct flag_words words;
+    struct flag_words args;
     int code = CLIENT_OK;
-    if (!cli_read(call, NULL, 0, 0, &words, &code)) {
+    if (!cli_read(call, NULL, 0, 0, &args, &code)) {
         return code;
     }
     return client_print(&client, bytes_of_str(strcmp(shell, "bash") == 0  ? BASH_SCRIPT

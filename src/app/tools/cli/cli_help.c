@@ -11,7 +11,7 @@
 enum {
     COMMAND_COLUMN = 22,
     TITLE_COLUMN = 12,
-    WORDS_COLUMN = 36,
+    SUMMARY_COLUMN = 36,
     FLAG_HELP_COLUMN = 32
 };
 
@@ -32,32 +32,32 @@ static const char MORE_HELP[] =
     "  flotilla help REASON              Explain an error's reason code, such as no_leader\n"
     "  flotilla help all                 List all commands\n";
 
-static void write_area_row(struct writer *w, const struct cli_topic *area)
+static void write_topic_summary(struct writer *w, const struct cli_topic *area)
 {
     char left[CLI_HELP_COLUMNS];
-    char words[4 * CLI_HELP_COLUMNS] = "";
+    char names[4 * CLI_HELP_COLUMNS] = "";
     struct bytes last = {NULL, 0};
-    struct cli_list list;
+    struct cli_command_list list;
     cli_list_commands(area, &list);
     for (size_t i = 0; i < list.count; i++) {
         struct bytes word = cli_word_after(list.at[i], "");
-        size_t len = strlen(words);
+        size_t len = strlen(names);
         if (!bytes_eq(word, last)) {
-            (void)snprintf(words + len, sizeof(words) - len, "%.*s ", BYTES_PRINT(word));
+            (void)snprintf(names + len, sizeof(names) - len, "%.*s ", BYTES_PRINT(word));
         }
         last = word;
     }
     (void)snprintf(left, sizeof(left), "%-*s%s", TITLE_COLUMN - 2, area->name, area->title);
-    cli_write_row(w, left, WORDS_COLUMN, words);
+    cli_write_row(w, left, SUMMARY_COLUMN, names);
 }
 
 static void write_overview(struct writer *w)
 {
     const struct cli_topic *topic = NULL;
-    CLI_WRITE(w, "%s\n%-*sCommands:\n", BEGINNING, WORDS_COLUMN, "Topics:");
+    CLI_WRITE(w, "%s\n%-*sCommands:\n", BEGINNING, SUMMARY_COLUMN, "Topics:");
     for (size_t i = 0; (topic = cli_topic_at(i)) != NULL; i++) {
         if (topic->count > 0) {
-            write_area_row(w, topic);
+            write_topic_summary(w, topic);
         }
     }
     CLI_WRITE(w, "\nMore topics:");
@@ -69,9 +69,9 @@ static void write_overview(struct writer *w)
     CLI_WRITE(w, "\n\nMore help:\n%s", MORE_HELP);
 }
 
-static void write_area_commands(struct writer *w, const struct cli_topic *area)
+static void write_topic_commands(struct writer *w, const struct cli_topic *area)
 {
-    struct cli_list list;
+    struct cli_command_list list;
     cli_list_commands(area, &list);
     for (size_t i = 0; i < list.count; i++) {
         cli_write_row(w, list.at[i]->name, COMMAND_COLUMN, list.at[i]->about);
@@ -84,14 +84,14 @@ static void write_all_commands(struct writer *w)
     for (size_t i = 0; (topic = cli_topic_at(i)) != NULL; i++) {
         if (topic->count > 0) {
             CLI_WRITE(w, "%s (flotilla help %s):\n", topic->title, topic->name);
-            write_area_commands(w, topic);
+            write_topic_commands(w, topic);
             CLI_WRITE(w, "\n");
         }
     }
     CLI_WRITE(w, "For flags and examples, run: flotilla COMMAND --help\n");
 }
 
-static void write_family(struct writer *w, const char *family)
+static void write_subcommand_list(struct writer *w, const char *family)
 {
     const struct cli_command *command = NULL;
     CLI_WRITE(w, "Commands:\n");
@@ -124,13 +124,13 @@ static void write_command_help(struct writer *w, const struct cli_command *comma
 }
 
 /* Writes the help for a command. If it has subcommands, as "members" does, also lists them. */
-static void write_command_and_family(struct writer *w, const struct cli_command *command)
+static void write_help_with_subcommands(struct writer *w, const struct cli_command *command)
 {
     size_t next = 0;
     write_command_help(w, command);
     if (cli_next_word(command->name, &next).len > 0) {
         CLI_WRITE(w, "\n");
-        write_family(w, command->name);
+        write_subcommand_list(w, command->name);
     }
 }
 
@@ -171,7 +171,7 @@ static void write_whole_topic(struct writer *w, const struct cli_topic *topic,
     if (topic->count > 0) {
         CLI_WRITE(w, "\n"
                      "Commands (for flags and examples, run flotilla COMMAND --help):\n");
-        write_area_commands(w, topic);
+        write_topic_commands(w, topic);
     }
     if (namesake != NULL && topic->count == 0) {
         CLI_WRITE(w,
@@ -202,16 +202,16 @@ static bool write_reason_help(struct writer *w, const char *code)
 bool cli_write_help(struct writer *w, int argc, char **argv)
 {
     char family[CLI_NAME_MAX];
-    int words = 0;
-    const struct cli_command *command = cli_find_command(argc, argv, &words);
+    int name_argc = 0;
+    const struct cli_command *command = cli_find_command(argc, argv, &name_argc);
     if (argc == 0) {
         write_overview(w);
     } else if (find_topic(argc, argv) != NULL) {
-        write_whole_topic(w, find_topic(argc, argv), words == argc ? command : NULL);
+        write_whole_topic(w, find_topic(argc, argv), name_argc == argc ? command : NULL);
     } else if (command != NULL) {
-        write_command_and_family(w, command);
+        write_help_with_subcommands(w, command);
     } else if (cli_find_family(argc, argv, family) == argc) {
-        write_family(w, family);
+        write_subcommand_list(w, family);
     } else if (argc == 1 && strcmp(argv[0], "all") == 0) {
         write_all_commands(w);
     } else {
@@ -220,7 +220,7 @@ bool cli_write_help(struct writer *w, int argc, char **argv)
     return true;
 }
 
-int cli_print_written(struct writer *w)
+int cli_print_and_free_writer(struct writer *w)
 {
     const struct client client = {.command = "flotilla"};
     int code = w->err == ERR_OK ? client_print(&client, buf_bytes(w->to))
@@ -234,17 +234,17 @@ int cli_print_command_help(const struct cli_call *call)
     struct buf text;
     struct writer w = writer_of(&text);
     buf_init(&text, CLI_HELP_MAX);
-    write_command_and_family(&w, call->command);
-    return cli_print_written(&w);
+    write_help_with_subcommands(&w, call->command);
+    return cli_print_and_free_writer(&w);
 }
 
-struct help_guess {
+struct help_suggestion {
     struct bytes given;
     const char *name; /* closest name so far; NULL if none is similar */
     unsigned distance;
 };
 
-static void weigh_guess(struct help_guess *guess, const char *name)
+static void consider_suggestion(struct help_suggestion *guess, const char *name)
 {
     unsigned distance = text_distance(guess->given, bytes_of_str(name));
     if (distance < guess->distance && text_resembles(guess->given, bytes_of_str(name))) {
@@ -253,25 +253,25 @@ static void weigh_guess(struct help_guess *guess, const char *name)
     }
 }
 
-static int no_such_help(int argc, char **argv)
+static int report_unknown_help_topic(int argc, char **argv)
 {
     char command[CLI_NAME_MAX];
     char family[CLI_NAME_MAX];
     struct error_help remedy;
-    const int words = cli_find_family(argc, argv, family);
-    struct help_guess guess = {bytes_of_str(argv[0]), NULL, UINT_MAX};
-    for (size_t i = 0; words == 0 && cli_topic_at(i) != NULL; i++) {
-        weigh_guess(&guess, cli_topic_at(i)->name);
+    const int name_argc = cli_find_family(argc, argv, family);
+    struct help_suggestion guess = {bytes_of_str(argv[0]), NULL, UINT_MAX};
+    for (size_t i = 0; name_argc == 0 && cli_topic_at(i) != NULL; i++) {
+        consider_suggestion(&guess, cli_topic_at(i)->name);
     }
     if (cli_guess_command(argc, argv, command) && (guess.name == NULL || argc > 1)) {
-        guess = (struct help_guess){guess.given, command, 0};
+        guess = (struct help_suggestion){guess.given, command, 0};
     }
-    for (size_t i = 0; words == 0 && cli_reason_at(i, &remedy); i++) {
-        weigh_guess(&guess, remedy.code);
+    for (size_t i = 0; name_argc == 0 && cli_reason_at(i, &remedy); i++) {
+        consider_suggestion(&guess, remedy.code);
     }
-    const char *blank = words > 0 ? " " : "";
+    const char *blank = name_argc > 0 ? " " : "";
     (void)fprintf(stderr, "flotilla help: unknown command, topic or reason code \"%s%s%s\"", family,
-                  blank, argv[words]);
+                  blank, argv[name_argc]);
     if (guess.name != NULL) {
         (void)fprintf(stderr, ": did you mean \"%s\"?", guess.name);
     }
@@ -285,14 +285,14 @@ int cli_print_help(int argc, char **argv)
     struct writer w = writer_of(&text);
     buf_init(&text, CLI_HELP_MAX);
     bool is_known = cli_write_help(&w, argc, argv);
-    int code = cli_print_written(&w);
-    return is_known ? code : no_such_help(argc, argv);
+    int code = cli_print_and_free_writer(&w);
+    return is_known ? code : report_unknown_help_topic(argc, argv);
 }
 
 int cli_help_command(const struct cli_call *call)
 {
     struct cli_help_options options = {NULL};
-    struct flag_words words;
+    struct flag_words args;
     int code = CLIENT_OK;
     int count = 0;
     /* Stop at the first flag: flags after a command's name belong to that command, not to
@@ -300,7 +300,7 @@ int cli_help_command(const struct cli_call *call)
     while (count < call->argc && call->argv[count][0] != '-') {
         count++;
     }
-    if (count == 0 && !cli_read(call, &options, 0, 0, &words, &code)) {
+    if (count == 0 && !cli_read(call, &options, 0, 0, &args, &code)) {
         return code;
     }
     return options.man != NULL ? cli_write_man(call, options.man)

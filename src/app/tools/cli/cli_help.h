@@ -23,7 +23,7 @@ void cli_write_topic(struct writer *w, const struct cli_topic *topic);
  * With no arguments, appends the overview. Returns false if the name is unknown. */
 bool cli_write_help(struct writer *w, int argc, char **argv);
 /* Prints the writer's contents and frees its buffer. */
-int cli_print_written(struct writer *w);
+int cli_print_and_free_writer(struct writer *w);
 /* Prints the help for what `argv` names. If the name is unknown, suggests a similar name and
  * returns CLIENT_USAGE. */
 int cli_print_help(int argc, char **argv);
@@ -37,7 +37,7 @@ int cli_help_command(const struct cli_call *call);
  * Global flags, such as --addr, may precede the command's name. */
 int cli_count_global_flags(int argc, char **argv);
 /* Moves the first `flags` elements of `argv` behind the `name_argc` elements that follow them. */
-void cli_move_global_flags(char **argv, int flags, int words);
+void cli_move_global_flags(char **argv, int flags, int name_argc);
 
 /* ---- cli_man.c ------------------------------------------------------------------------------- */
 

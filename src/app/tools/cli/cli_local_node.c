@@ -17,17 +17,17 @@ static const char *const VERDICT_LABELS[DOCTOR_VERDICT_COUNT] = {"ok", "skip", "
 int cli_invite(const struct cli_call *call)
 {
     struct join_options options = JOIN_DEFAULTS;
-    struct flag_words words;
+    struct flag_words args;
     int code = CLIENT_OK;
-    return cli_read(call, &options, 0, 0, &words, &code) ? join_invite(&options) : code;
+    return cli_read(call, &options, 0, 0, &args, &code) ? join_invite(&options) : code;
 }
 
 int cli_join(const struct cli_call *call)
 {
     struct join_options options = JOIN_DEFAULTS;
-    struct flag_words words;
+    struct flag_words args;
     int code = CLIENT_OK;
-    return cli_read(call, &options, 1, 1, &words, &code) ? join_run(&options, words.at[0]) : code;
+    return cli_read(call, &options, 1, 1, &args, &code) ? join_run(&options, args.at[0]) : code;
 }
 
 static int print_findings_json(const struct client *client, const struct doctor_report *report)
@@ -65,9 +65,9 @@ int cli_doctor(const struct cli_call *call)
     struct cli_doctor_options options = {.config = LOCAL_NODE_SETTINGS,
                                          .backups = "/var/backups/flotilla"};
     const struct client client = {.command = call->title};
-    struct flag_words words;
+    struct flag_words args;
     int code = CLIENT_OK;
-    if (!cli_read(call, &options, 0, 0, &words, &code)) {
+    if (!cli_read(call, &options, 0, 0, &args, &code)) {
         return code;
     }
     struct doctor_facts *facts = mem_alloc(sizeof(*facts));

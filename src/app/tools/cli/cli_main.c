@@ -39,9 +39,9 @@ int cli_count_global_flags(int argc, char **argv)
     return count;
 }
 
-void cli_move_global_flags(char **argv, int flags, int words)
+void cli_move_global_flags(char **argv, int flags, int name_argc)
 {
-    for (int i = 0; i < words; i++) {
+    for (int i = 0; i < name_argc; i++) {
         char *word = argv[flags + i];
         memmove(argv + i + 1, argv + i, (size_t)flags * sizeof(*argv));
         argv[i] = word;
@@ -49,28 +49,28 @@ void cli_move_global_flags(char **argv, int flags, int words)
 }
 
 /* Reports `argv[0]`, which starts with a dash but is not a complete global flag. */
-static int misplaced_flag(char **argv)
+static int report_misplaced_flag(char **argv)
 {
     struct cli_options options = {.json = false};
-    struct flag_words words;
+    struct flag_words args;
     struct err_note note = {{0}};
     struct arena arena;
     arena_init(&arena, ARGUMENTS_CHUNK, ARGUMENTS_BYTES_MAX);
     const enum err err =
-        flags_read(GLOBAL_FLAGS, (struct flag_args){1, argv, &arena}, &options, &words, &note);
+        flags_read(GLOBAL_FLAGS, (struct flag_args){1, argv, &arena}, &options, &args, &note);
     arena_done(&arena);
     (void)fprintf(stderr, "flotilla: %s\n", err != ERR_OK ? note.text : "a command is required");
     return client_next(CLIENT_USAGE,
                        "put the command first and its own flags after it; see flotilla help");
 }
 
-static int unknown_command(int argc, char **argv)
+static int report_unknown_command(int argc, char **argv)
 {
     char family[CLI_NAME_MAX];
     char meant[CLI_NAME_MAX];
-    const int words = cli_find_family(argc, argv, family);
-    const char *blank = words > 0 ? " " : "";
-    (void)fprintf(stderr, "flotilla: unknown command \"%s%s%s\"", family, blank, argv[words]);
+    const int name_argc = cli_find_family(argc, argv, family);
+    const char *blank = name_argc > 0 ? " " : "";
+    (void)fprintf(stderr, "flotilla: unknown command \"%s%s%s\"", family, blank, argv[name_argc]);
     if (cli_guess_command(argc, argv, meant)) {
         (void)fprintf(stderr, ": did you mean \"%s\"?", meant);
     }
@@ -85,7 +85,7 @@ static int unknown_command(int argc, char **argv)
 
 /* Reports a surplus argument. It may be a mistyped subcommand: "members lst" is parsed as "members"
  * with one argument. */
-static int too_many_words(const struct cli_call *call, const char *word)
+static int report_extra_argument(const struct cli_call *call, const char *word)
 {
     char line[CLI_LINE_MAX];
     char meant[CLI_NAME_MAX];
@@ -99,9 +99,9 @@ static int too_many_words(const struct cli_call *call, const char *word)
 }
 
 /* Runs `command`, whose name is the first `name_argc` elements of `argv`. */
-static int run_command(const struct cli_command *command, int words, int argc, char **argv)
+static int run_command(const struct cli_command *command, int name_argc, int argc, char **argv)
 {
-    static const struct cli_program PROGRAM = {cli_print_command_help, too_many_words,
+    static const struct cli_program PROGRAM = {cli_print_command_help, report_extra_argument,
                                                cli_find_reason};
     const struct cli_table *table = cli_table_of(command);
     char title[2 * CLI_NAME_MAX];
@@ -113,46 +113,51 @@ static int run_command(const struct cli_command *command, int words, int argc, c
     }
     struct arena arena;
     arena_init(&arena, ARGUMENTS_CHUNK, ARGUMENTS_BYTES_MAX);
-    const struct cli_call call = {
-        &PROGRAM, command, title, argc - words, argv + words, options, cli_names_listed_by(command),
-        &arena};
+    const struct cli_call call = {&PROGRAM,
+                                  command,
+                                  title,
+                                  argc - name_argc,
+                                  argv + name_argc,
+                                  options,
+                                  cli_listing_command_for(command),
+                                  &arena};
     const int code = command->run(&call);
     arena_done(&arena);
     mem_free(options);
     return code;
 }
 
-static bool is_help(const char *word)
+static bool is_help_argument(const char *word)
 {
     return strcmp(word, "help") == 0 || strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0;
 }
 
 /* Runs the command at the start of `argv`. `flags` elements with global flags precede `argv`. */
-static int dispatch(int flags, int argc, char **argv)
+static int dispatch_command(int flags, int argc, char **argv)
 {
     static char help[] = "help";
     static char version[] = "version";
     if (strcmp(argv[0], "--version") == 0 || strcmp(argv[0], "-v") == 0) {
         argv[0] = version;
-    } else if (is_help(argv[0])) {
+    } else if (is_help_argument(argv[0])) {
         argv[0] = help;
         flags = 0; /* a shell alias may put them before every command */
     } else if (argv[0][0] == '-') {
-        return misplaced_flag(argv);
+        return report_misplaced_flag(argv);
     }
-    int words = 0;
-    const struct cli_command *command = cli_find_command(argc, argv, &words);
+    int name_argc = 0;
+    const struct cli_command *command = cli_find_command(argc, argv, &name_argc);
     if (command != NULL) {
-        cli_move_global_flags(argv - flags, flags, words);
-        return run_command(command, words, argc + flags, argv - flags);
+        cli_move_global_flags(argv - flags, flags, name_argc);
+        return run_command(command, name_argc, argc + flags, argv - flags);
     }
     char family[CLI_NAME_MAX];
-    words = cli_find_family(argc, argv, family);
-    if (words == argc || is_help(argv[words])) {
-        int code = cli_print_help(words, argv);
-        return words < argc ? code : CLIENT_USAGE;
+    name_argc = cli_find_family(argc, argv, family);
+    if (name_argc == argc || is_help_argument(argv[name_argc])) {
+        int code = cli_print_help(name_argc, argv);
+        return name_argc < argc ? code : CLIENT_USAGE;
     }
-    return unknown_command(argc, argv);
+    return report_unknown_command(argc, argv);
 }
 
 int cli_main(int argc, char **argv)
@@ -172,5 +177,5 @@ int cli_main(int argc, char **argv)
         (void)cli_print_help(0, argv);
         return CLIENT_USAGE;
     }
-    return dispatch(flags, argc - flags, argv + flags);
+    return dispatch_command(flags, argc - flags, argv + flags);
 }

@@ -27,7 +27,7 @@ enum {
 
 /* Writes `text` with roff escapes, so that it is displayed literally and can be copied into a
  * shell. */
-static void roff_text(struct writer *w, struct bytes text)
+static void write_roff_escaped(struct writer *w, struct bytes text)
 {
     static const char *const ESCAPES[128] = {
         ['\\'] = "\\e",  ['-'] = "\\-",   ['\''] = "\\(aq", ['"'] = "\\(dq",
@@ -39,21 +39,22 @@ static void roff_text(struct writer *w, struct bytes text)
     }
 }
 
-static void roff_line(struct writer *w, const char *before, const char *text, const char *after)
+static void write_roff_line(struct writer *w, const char *before, const char *text,
+                            const char *after)
 {
     CLI_WRITE(w, "%s", before);
-    roff_text(w, bytes_of_str(text));
+    write_roff_escaped(w, bytes_of_str(text));
     CLI_WRITE(w, "%s\n", after);
 }
 
-static void roff_sentences(struct writer *w, struct bytes text)
+static void write_roff_wrapped(struct writer *w, struct bytes text)
 {
     for (text = text_trim(text); text.len > 0;) {
         size_t len = text.len;
         for (size_t i = 1; i < text.len && text.len > ROFF_COLUMNS; i++) {
             len = text.data[i] == ' ' && (i < ROFF_COLUMNS || len == text.len) ? i : len;
         }
-        roff_text(w, text_trim(bytes_of(text.data, len)));
+        write_roff_escaped(w, text_trim(bytes_of(text.data, len)));
         CLI_WRITE(w, "\n");
         text = text_trim(bytes_from(text, len));
     }
@@ -61,7 +62,7 @@ static void roff_sentences(struct writer *w, struct bytes text)
 
 /* Converts a help text to roff paragraphs. `begun` is true if the section already has a
  * paragraph. */
-static void roff_paragraphs(struct writer *w, struct bytes text, bool begun)
+static void write_roff_paragraphs(struct writer *w, struct bytes text, bool begun)
 {
     bool literal = false;
     bool parted = true;
@@ -78,10 +79,10 @@ static void roff_paragraphs(struct writer *w, struct bytes text, bool begun)
             CLI_WRITE(w, "%s", literal ? ".EX\n" : "");
         }
         if (literal) {
-            roff_text(w, line);
+            write_roff_escaped(w, line);
             CLI_WRITE(w, "\n");
         } else {
-            roff_sentences(w, line);
+            write_roff_wrapped(w, line);
         }
         begun = true;
         parted = false;
@@ -89,13 +90,13 @@ static void roff_paragraphs(struct writer *w, struct bytes text, bool begun)
     CLI_WRITE(w, "%s", literal ? ".EE\n" : "");
 }
 
-static void roff_item(struct writer *w, const char *name, const char *text)
+static void write_roff_item(struct writer *w, const char *name, const char *text)
 {
-    roff_line(w, ".TP\n\\fB", name, "\\fR");
-    roff_sentences(w, bytes_of_str(text));
+    write_roff_line(w, ".TP\n\\fB", name, "\\fR");
+    write_roff_wrapped(w, bytes_of_str(text));
 }
 
-static void roff_head(struct writer *w, const char *name, int section, const char *about)
+static void write_roff_header(struct writer *w, const char *name, int section, const char *about)
 {
     char date[25];
     const char *epoch = getenv("SOURCE_DATE_EPOCH");
@@ -110,17 +111,17 @@ static void roff_head(struct writer *w, const char *name, int section, const cha
     }
     CLI_WRITE(w, " %d %.10s \"Flotilla %s\" \"Flotilla Manual\"\n.nh\n.ad l\n.SH NAME\n", section,
               date, SERVER_VERSION);
-    roff_line(w, "", name, " \\-");
-    roff_sentences(w, bytes_of_str(about));
+    write_roff_line(w, "", name, " \\-");
+    write_roff_wrapped(w, bytes_of_str(about));
 }
 
-static void roff_topic(struct writer *w, const struct cli_topic *topic)
+static void write_roff_topic(struct writer *w, const struct cli_topic *topic)
 {
     struct buf text;
     struct writer plain = writer_of(&text);
     buf_init(&text, CLI_HELP_MAX);
     cli_write_topic(&plain, topic);
-    roff_paragraphs(w, buf_bytes(&text), false);
+    write_roff_paragraphs(w, buf_bytes(&text), false);
     if (w->err == ERR_OK) {
         w->err = plain.err;
     }
@@ -129,14 +130,14 @@ static void roff_topic(struct writer *w, const struct cli_topic *topic)
 
 /* ---- pages ----------------------------------------------------------------------------------- */
 
-static void page_of_program(struct writer *w)
+static void write_main_page(struct writer *w)
 {
     const struct cli_topic *topic = NULL;
     struct bytes word;
-    roff_head(w, "flotilla", 1, CLI_PURPOSE);
+    write_roff_header(w, "flotilla", 1, CLI_PURPOSE);
     CLI_WRITE(
         w, ".SH SYNOPSIS\n\\fBflotilla\\fR [FLAGS] COMMAND [ARGUMENTS] [FLAGS]\n.SH DESCRIPTION\n");
-    roff_sentences(
+    write_roff_wrapped(
         w, bytes_of_str("Flotilla provides service discovery, an API gateway, a message queue, log "
                         "storage and deployments. Every node of a cluster runs the same binary, "
                         "which is also the command-line client. Each command has its own manual "
@@ -145,34 +146,34 @@ static void page_of_program(struct writer *w)
         if (topic == &CLI_TOPIC_SERVICE_FILE) {
             continue;
         }
-        roff_line(w, ".SS ", topic->title, "");
-        roff_topic(w, topic);
-        struct cli_list list;
+        write_roff_line(w, ".SS ", topic->title, "");
+        write_roff_topic(w, topic);
+        struct cli_command_list list;
         cli_list_commands(topic, &list);
         for (size_t k = 0; k < list.count; k++) {
-            roff_item(w, list.at[k]->name, list.at[k]->about);
+            write_roff_item(w, list.at[k]->name, list.at[k]->about);
         }
     }
     CLI_WRITE(w, ".SH SEE ALSO\n");
     for (size_t next = 0; (word = cli_next_word("", &next)).len > 0;) {
         CLI_WRITE(w, ".BR flotilla\\-");
-        roff_text(w, word);
+        write_roff_escaped(w, word);
         CLI_WRITE(w, " (1),\n");
     }
     CLI_WRITE(w, ".BR flotilla.yaml (5)\n");
 }
 
-static void page_of_files(struct writer *w)
+static void write_config_file_page(struct writer *w)
 {
     const struct flag_table flags = flags_built(CONFIG_FLAGS);
-    roff_head(w, "flotilla.yaml", 5, "node configuration file and service file");
+    write_roff_header(w, "flotilla.yaml", 5, "node configuration file and service file");
     CLI_WRITE(w, ".SH DESCRIPTION\n");
-    roff_sentences(
+    write_roff_wrapped(
         w, bytes_of_str("Two kinds of file are named flotilla.yaml. The file "
                         "/etc/flotilla/flotilla.yaml configures a node. A service file, kept in an "
                         "application's directory, describes how to deploy that application."));
     CLI_WRITE(w, ".SH NODE CONFIGURATION\n");
-    roff_paragraphs(
+    write_roff_paragraphs(
         w,
         bytes_of_str("A node reads the file that is passed to flotilla server --config FILE at "
                      "startup, and again on systemctl reload flotilla. The keys have the same "
@@ -191,45 +192,45 @@ static void page_of_files(struct writer *w)
         (void)snprintf(key, sizeof(key), "%s: %s", flag->name,
                        flag->value != NULL ? flag->value : "true");
         if (strcmp(flag->name, "config") != 0) {
-            roff_item(w, key, flag->help);
+            write_roff_item(w, key, flag->help);
         }
     }
     CLI_WRITE(w, ".SH SERVICE FILE\n");
-    roff_topic(w, &CLI_TOPIC_SERVICE_FILE);
+    write_roff_topic(w, &CLI_TOPIC_SERVICE_FILE);
     CLI_WRITE(w, ".SH SEE ALSO\n.BR flotilla (1),\n.BR flotilla\\-server (1),\n"
                  ".BR flotilla\\-deploy (1)\n");
 }
 
-static void roff_usage(struct writer *w, const struct cli_command *command)
+static void write_roff_usage(struct writer *w, const struct cli_command *command)
 {
     const struct flag_table flags = flags_built(*command->flags);
-    roff_line(w, "\\fBflotilla ", command->name, "\\fR");
-    roff_sentences(w, bytes_of_str(command->args));
+    write_roff_line(w, "\\fBflotilla ", command->name, "\\fR");
+    write_roff_wrapped(w, bytes_of_str(command->args));
     CLI_WRITE(w, "%s", flags.count > 0 ? "[FLAGS]\n" : "");
 }
 
-static void roff_command(struct writer *w, const struct cli_command *command)
+static void write_roff_command(struct writer *w, const struct cli_command *command)
 {
     const struct flag_table flags = flags_built(*command->flags);
     char about[256];
     (void)snprintf(about, sizeof(about), "%c%s.", command->about[0] & ~0x20, command->about + 1);
-    roff_line(w, ".SS flotilla ", command->name, "");
-    roff_sentences(w, bytes_of_str(about));
-    roff_paragraphs(w, bytes_of_str(command->more), true);
+    write_roff_line(w, ".SS flotilla ", command->name, "");
+    write_roff_wrapped(w, bytes_of_str(about));
+    write_roff_paragraphs(w, bytes_of_str(command->more), true);
     for (size_t i = 0; i < flags.count; i++) {
         char shown[FLAGS_SHOWN_MAX];
         if (flags.flags[i].kind != FLAG_HIDDEN) {
             flags_show(&flags.flags[i], shown);
-            roff_item(w, shown, flags.flags[i].help);
+            write_roff_item(w, shown, flags.flags[i].help);
         }
     }
     CLI_WRITE(w, ".PP\nExamples:\n");
-    roff_paragraphs(w, bytes_of_str(command->examples), true);
+    write_roff_paragraphs(w, bytes_of_str(command->examples), true);
 }
 
 /* Returns the next command whose name starts with `word`, searching from index `*next`. Returns
  * NULL at the end. */
-static const struct cli_command *next_of_page(struct bytes word, size_t *next)
+static const struct cli_command *next_command_on_page(struct bytes word, size_t *next)
 {
     const struct cli_command *command = NULL;
     do {
@@ -244,8 +245,8 @@ static void describe_page(struct bytes word, char *dest, size_t size)
 {
     char family[CLI_NAME_MAX];
     size_t next = 0;
-    const struct cli_command *first = next_of_page(word, &next);
-    bool is_alone = next_of_page(word, &next) == NULL;
+    const struct cli_command *first = next_command_on_page(word, &next);
+    bool is_alone = next_command_on_page(word, &next) == NULL;
     (void)snprintf(family, sizeof(family), "%.*s", BYTES_PRINT(word));
     (void)snprintf(dest, size, "%s",
                    is_alone || strcmp(first->name, family) == 0 ? first->about : "");
@@ -256,21 +257,22 @@ static void describe_page(struct bytes word, char *dest, size_t size)
     }
 }
 
-static void page_of_word(struct writer *w, const char *name, struct bytes word)
+static void write_command_page(struct writer *w, const char *name, struct bytes word)
 {
     const struct cli_command *command = NULL;
     const char *parting = "";
     char about[512];
     describe_page(word, about, sizeof(about));
-    roff_head(w, name, 1, about);
+    write_roff_header(w, name, 1, about);
     CLI_WRITE(w, ".SH SYNOPSIS\n");
-    for (size_t next = 0; (command = next_of_page(word, &next)) != NULL; parting = ".br\n") {
+    for (size_t next = 0; (command = next_command_on_page(word, &next)) != NULL;
+         parting = ".br\n") {
         CLI_WRITE(w, "%s", parting);
-        roff_usage(w, command);
+        write_roff_usage(w, command);
     }
     CLI_WRITE(w, ".SH DESCRIPTION\n");
-    for (size_t next = 0; (command = next_of_page(word, &next)) != NULL;) {
-        roff_command(w, command);
+    for (size_t next = 0; (command = next_command_on_page(word, &next)) != NULL;) {
+        write_roff_command(w, command);
     }
     CLI_WRITE(w, ".SH SEE ALSO\n.BR flotilla (1),\n.BR flotilla.yaml (5)\n");
 }
@@ -315,16 +317,16 @@ int cli_write_man(const struct cli_call *call, const char *folder)
         return cli_usage(call, "--man needs a directory path");
     }
     buf_init(&page, CLI_HELP_MAX);
-    page_of_program(&w);
+    write_main_page(&w);
     enum err err = save_page(&w, folder, "flotilla", 1, &note);
     if (err == ERR_OK) {
-        page_of_files(&w);
+        write_config_file_page(&w);
         err = save_page(&w, folder, "flotilla.yaml", 5, &note);
     }
     for (size_t next = 0; err == ERR_OK && (word = cli_next_word("", &next)).len > 0;) {
         char name[CLI_NAME_MAX];
         (void)snprintf(name, sizeof(name), "flotilla-%.*s", BYTES_PRINT(word));
-        page_of_word(&w, name, word);
+        write_command_page(&w, name, word);
         err = save_page(&w, folder, name, 1, &note);
     }
     buf_done(&page);

@@ -4,9 +4,9 @@
 #include "fleet_cli/fleet_cli.h"
 
 /* Returns the first row of `table` that applies to the placeholder in the command's usage line. */
-static const struct cli_names *find_names(const struct cli_table *table, bool is_own,
-                                          const struct cli_command *command,
-                                          struct bytes placeholder)
+static const struct cli_names *find_placeholder_row(const struct cli_table *table, bool is_own,
+                                                    const struct cli_command *command,
+                                                    struct bytes placeholder)
 {
     for (size_t i = 0; i < table->name_count; i++) {
         const char *family = table->names[i].family;
@@ -22,22 +22,23 @@ static const struct cli_names *find_names(const struct cli_table *table, bool is
 
 const struct cli_names *cli_names_of(const struct cli_command *command, struct bytes placeholder)
 {
-    const struct cli_names *names = find_names(cli_table_of(command), true, command, placeholder);
+    const struct cli_names *names =
+        find_placeholder_row(cli_table_of(command), true, command, placeholder);
     for (size_t i = 0; names == NULL && cli_table_at(i) != NULL; i++) {
-        names = find_names(cli_table_at(i), false, command, placeholder);
+        names = find_placeholder_row(cli_table_at(i), false, command, placeholder);
     }
     return names;
 }
 
-const char *cli_names_listed_by(const struct cli_command *command)
+const char *cli_listing_command_for(const struct cli_command *command)
 {
     const char *first = command->args + strspn(command->args, "[");
     const struct cli_names *names = cli_names_of(command, bytes_of(first, strcspn(first, " |]")));
     return names != NULL ? names->listed_by : NULL;
 }
 
-json_t *cli_names_ask(const struct cli_names *names, const struct cli_work *work,
-                      const char *server)
+json_t *cli_fetch_object_names(const struct cli_names *names, const struct cli_work *work,
+                               const char *server)
 {
     json_t *found = json_array();
     if (names->fetch != NULL) {

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 /* Formats the absolute value of the clock offset `ms`, for example "40d" or "2h05m". */
-static const char *distance_text(json_int_t ms, char dest[TEXT_DURATION_MAX])
+static const char *format_clock_offset(json_int_t ms, char dest[TEXT_DURATION_MAX])
 {
     return cli_fleet_format_age(clk_wall_ms() + (uint64_t)llabs(ms), dest);
 }
@@ -25,7 +25,7 @@ enum err cli_add_clocks(const json_t *status, struct buf *to)
             TRY(buf_printf(to,
                            "clock skew: the clock of %s is %s %s the quorum's and is ignored; "
                            "check its time synchronization\n",
-                           client_text(member, "name"), distance_text(skew_ms, text),
+                           client_text(member, "name"), format_clock_offset(skew_ms, text),
                            skew_ms > 0 ? "ahead of" : "behind"));
         }
     }
@@ -33,7 +33,7 @@ enum err cli_add_clocks(const json_t *status, struct buf *to)
         TRY(buf_printf(to,
                        "clock: the date has stepped %s by %s in total; timeouts and retention "
                        "are not affected\n",
-                       offset_ms > 0 ? "forward" : "back", distance_text(offset_ms, text)));
+                       offset_ms > 0 ? "forward" : "back", format_clock_offset(offset_ms, text)));
     }
     if (json_is_false(json_object_get(clock, "usable"))) {
         TRY(buf_printf(to, "clock: writes wait until a quorum of voters confirms the time\n"));

@@ -67,7 +67,7 @@ const struct cli_table *cli_table_at(size_t number)
 }
 
 /* Returns the table's topic with this name, or NULL. */
-static const struct cli_topic *topic_in(const struct cli_table *table, const char *name)
+static const struct cli_topic *find_topic_in_table(const struct cli_table *table, const char *name)
 {
     for (size_t i = 0; i < CLI_TABLE_TOPICS_MAX && table->topics[i] != NULL; i++) {
         if (strcmp(table->topics[i]->name, name) == 0) {
@@ -80,7 +80,7 @@ static const struct cli_topic *topic_in(const struct cli_table *table, const cha
 const struct cli_topic *cli_topic_at(size_t number)
 {
     for (size_t i = 0; number < COUNT_OF(TOPICS) && i < COUNT_OF(TABLES); i++) {
-        const struct cli_topic *topic = topic_in(TABLES[i], TOPICS[number]);
+        const struct cli_topic *topic = find_topic_in_table(TABLES[i], TOPICS[number]);
         if (topic != NULL && topic->title != NULL) {
             return topic;
         }
@@ -88,13 +88,13 @@ const struct cli_topic *cli_topic_at(size_t number)
     return NULL;
 }
 
-void cli_list_commands(const struct cli_topic *topic, struct cli_list *ret_list)
+void cli_list_commands(const struct cli_topic *topic, struct cli_command_list *ret_list)
 {
     ret_list->count = 0;
     for (size_t t = 0; t < (topic != NULL ? 1 : COUNT_OF(TOPICS)); t++) {
         for (size_t i = 0; i < COUNT_OF(TABLES); i++) {
             const struct cli_topic *part =
-                topic_in(TABLES[i], topic != NULL ? topic->name : TOPICS[t]);
+                find_topic_in_table(TABLES[i], topic != NULL ? topic->name : TOPICS[t]);
             for (size_t k = 0; part != NULL && k < part->count; k++) {
                 CHECK(ret_list->count < CLI_COMMANDS_MAX);
                 ret_list->at[ret_list->count++] = &part->commands[k];
@@ -105,7 +105,7 @@ void cli_list_commands(const struct cli_topic *topic, struct cli_list *ret_list)
 
 const struct cli_command *cli_command_at(size_t number)
 {
-    struct cli_list all;
+    struct cli_command_list all;
     cli_list_commands(NULL, &all);
     return number < all.count ? all.at[number] : NULL;
 }
@@ -188,7 +188,7 @@ static bool are_synonyms(struct bytes a, struct bytes b, size_t groups)
 
 /* Returns the number of words in `name`, which ends at a NUL or "|", if `argv` starts with that
  * name. Otherwise returns 0. The first `groups` groups of SYNONYMS count as equal words. */
-static int match_name(const char *name, size_t groups, int argc, char **argv)
+static int match_command_name(const char *name, size_t groups, int argc, char **argv)
 {
     for (int i = 0; i < argc; i++) {
         const struct bytes word = bytes_of(name, strcspn(name, " |"));
@@ -203,31 +203,31 @@ static int match_name(const char *name, size_t groups, int argc, char **argv)
     return 0;
 }
 
-/* Like match_name, for the longest match among the command's name and its aliases. */
+/* Like match_command_name, for the longest match among the command's name and its aliases. */
 static int match_command(const struct cli_command *command, size_t groups, int argc, char **argv)
 {
-    int most = match_name(command->name, groups, argc, argv);
+    int most = match_command_name(command->name, groups, argc, argv);
     for (const char *alias = command->aliases; alias != NULL; alias = strchr(alias, '|')) {
         alias += alias[0] == '|';
-        const int words = match_name(alias, groups, argc, argv);
-        most = words > most ? words : most;
+        const int name_argc = match_command_name(alias, groups, argc, argv);
+        most = name_argc > most ? name_argc : most;
     }
     return most;
 }
 
-const struct cli_command *cli_find_command(int argc, char **argv, int *ret_words)
+const struct cli_command *cli_find_command(int argc, char **argv, int *ret_name_argc)
 {
     const struct cli_command *found = NULL;
-    struct cli_list all;
+    struct cli_command_list all;
     cli_list_commands(NULL, &all);
-    *ret_words = 0;
+    *ret_name_argc = 0;
     /* Exact names are tried first, so a synonym wins only if it matches more words. */
     for (size_t groups = 0; groups <= INTERCHANGEABLE_GROUPS; groups += INTERCHANGEABLE_GROUPS) {
         for (size_t i = 0; i < all.count; i++) {
-            const int words = match_command(all.at[i], groups, argc, argv);
-            if (words > *ret_words) {
+            const int name_argc = match_command(all.at[i], groups, argc, argv);
+            if (name_argc > *ret_name_argc) {
                 found = all.at[i];
-                *ret_words = words;
+                *ret_name_argc = name_argc;
             }
         }
     }
@@ -247,7 +247,7 @@ struct bytes cli_word_after(const struct cli_command *command, const char *famil
 
 struct bytes cli_next_word(const char *family, size_t *next)
 {
-    struct cli_list all;
+    struct cli_command_list all;
     cli_list_commands(NULL, &all);
     for (; *next < all.count; ++*next) {
         struct bytes word = cli_word_after(all.at[*next], family);
@@ -263,7 +263,7 @@ struct bytes cli_next_word(const char *family, size_t *next)
     return bytes_of(NULL, 0);
 }
 
-static void extend_name(char name[CLI_NAME_MAX], struct bytes word)
+static void append_to_command_name(char name[CLI_NAME_MAX], struct bytes word)
 {
     size_t len = strlen(name);
     (void)snprintf(name + len, CLI_NAME_MAX - len, "%s%.*s", len > 0 ? " " : "", BYTES_PRINT(word));
@@ -276,7 +276,7 @@ int cli_find_family(int argc, char **argv, char ret_family[CLI_NAME_MAX])
         char longer[CLI_NAME_MAX];
         size_t next = 0;
         (void)snprintf(longer, sizeof(longer), "%s", ret_family);
-        extend_name(longer, bytes_of_str(argv[i]));
+        append_to_command_name(longer, bytes_of_str(argv[i]));
         if (argv[i][0] == '\0' || cli_next_word(longer, &next).len == 0) {
             return i;
         }
@@ -287,7 +287,7 @@ int cli_find_family(int argc, char **argv, char ret_family[CLI_NAME_MAX])
 
 /* Returns the subcommand of `family` that is closest to `given`: an exact match, else a synonym,
  * else the similar word with the smallest edit distance. */
-static struct bytes nearest_word(const char *family, struct bytes given)
+static struct bytes closest_subcommand(const char *family, struct bytes given)
 {
     struct bytes best = {NULL, 0};
     struct bytes word;
@@ -309,12 +309,12 @@ bool cli_guess_command(int argc, char **argv, char ret_name[CLI_NAME_MAX])
     bool differs = false;
     ret_name[0] = '\0';
     for (int i = 0; i < argc; i++) {
-        struct bytes word = nearest_word(ret_name, bytes_of_str(argv[i]));
+        struct bytes word = closest_subcommand(ret_name, bytes_of_str(argv[i]));
         if (word.len == 0) {
             break;
         }
         differs = differs || !bytes_eq_str(word, argv[i]);
-        extend_name(ret_name, word);
+        append_to_command_name(ret_name, word);
     }
     return differs;
 }

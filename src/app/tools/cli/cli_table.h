@@ -26,14 +26,14 @@ extern const struct cli_topic CLI_TOPIC_ENVIRONMENT;
 extern const struct cli_topic CLI_TOPIC_EXIT_CODES;
 extern const struct cli_topic CLI_TOPIC_REASONS;
 
-struct cli_list {
+struct cli_command_list {
     const struct cli_command *at[CLI_COMMANDS_MAX];
     size_t count;
 };
 
 /* Lists the commands of all subsystems under `topic`, in the order of the help. Lists all commands
  * if `topic` is NULL. */
-void cli_list_commands(const struct cli_topic *topic, struct cli_list *ret_list);
+void cli_list_commands(const struct cli_topic *topic, struct cli_command_list *ret_list);
 /* These functions return the table, topic or command with index `number`, or NULL if the index is
  * past the end. */
 const struct cli_table *cli_table_at(size_t number);
@@ -47,9 +47,9 @@ bool cli_reason_at(size_t number, struct error_help *ret_help);
 bool cli_find_reason(struct bytes code, struct error_help *ret_help);
 
 /* Returns the command with the longest name or alias that `argv` starts with, or NULL if none
- * matches. Sets `*ret_words` to the number of words in that name. "ls" and "list" are
+ * matches. Sets `*ret_name_argc` to the number of words in that name. "ls" and "list" are
  * interchangeable, and so are "rm", "remove", "delete" and "del". */
-const struct cli_command *cli_find_command(int argc, char **argv, int *ret_words);
+const struct cli_command *cli_find_command(int argc, char **argv, int *ret_name_argc);
 /* Finds the longest command family (a prefix of command names, such as "access token") that `argv`
  * starts with. Stores it in `ret_family` and returns its number of words. */
 int cli_find_family(int argc, char **argv, char ret_family[CLI_NAME_MAX]);
@@ -70,11 +70,11 @@ bool cli_guess_command(int argc, char **argv, char ret_name[CLI_NAME_MAX]);
 const struct cli_names *cli_names_of(const struct cli_command *command, struct bytes placeholder);
 /* Returns the command that lists the valid values of `command`'s first argument, or NULL if there
  * is none. It is used as the client_next hint in "not found" errors. */
-const char *cli_names_listed_by(const struct cli_command *command);
+const char *cli_listing_command_for(const struct cli_command *command);
 /* Fetches the names of all objects of this kind from the node. Returns a JSON array of strings,
  * which the caller owns. The array is empty if the request fails. `server` is passed to
  * `names->fetch`. */
-json_t *cli_names_ask(const struct cli_names *names, const struct cli_work *work,
-                      const char *server);
+json_t *cli_fetch_object_names(const struct cli_names *names, const struct cli_work *work,
+                               const char *server);
 
 #endif

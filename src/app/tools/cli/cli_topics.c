@@ -44,7 +44,7 @@ const struct cli_topic CLI_TOPIC_CONSOLE = {
         "certificate,\n"
         "the cluster secret and ACLs.\n"};
 
-static void write_ports(struct writer *w)
+static void write_ports_table(struct writer *w)
 {
     const struct flag_table flags = flags_built(CONFIG_FLAGS);
     for (size_t i = 0; i < flags.count; i++) {
@@ -73,9 +73,9 @@ const struct cli_topic CLI_TOPIC_PORTS = {
         "node k adds 10*(k-1) to each port. For TLS and other listeners, see flotilla server "
         "--help.\n"
         "\n",
-    .write_table = write_ports};
+    .write_table = write_ports_table};
 
-static void write_environment(struct writer *w)
+static void write_environment_table(struct writer *w)
 {
     /* clang-format off */
     static const char *const VARIABLES[][2] = {
@@ -105,7 +105,7 @@ const struct cli_topic CLI_TOPIC_ENVIRONMENT = {
         "Commands read the following variables. A flag overrides the corresponding variable. For\n"
         "the variables that deployed services receive, see flotilla help service-file.\n"
         "\n",
-    .write_table = write_environment};
+    .write_table = write_environment_table};
 
 const struct cli_topic CLI_TOPIC_EXIT_CODES = {
     "exit-codes", "Exit codes",
@@ -119,7 +119,7 @@ const struct cli_topic CLI_TOPIC_EXIT_CODES = {
         "Errors are printed to standard error. A line that starts with \"Next:\" suggests a "
         "fix.\n"};
 
-static void write_reasons(struct writer *w)
+static void write_reasons_table(struct writer *w)
 {
     static const char *const KINDS[ERROR_HELP_KIND_COUNT] = {"All listeners", "Specific APIs",
                                                              "Gateway", "Invalid HTTP"};
@@ -143,4 +143,4 @@ const struct cli_topic CLI_TOPIC_REASONS = {
         "reason codes also appear in its access log and metrics. To look up a code and its fix:\n"
         "  flotilla help no_endpoint\n"
         "\n",
-    .write_table = write_reasons};
+    .write_table = write_reasons_table};
