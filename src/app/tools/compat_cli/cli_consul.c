@@ -22,7 +22,8 @@ enum {
     WALK_FILES_MAX = 8
 };
 
-static int remove_walked(const char *path, const struct stat *about, int kind, struct FTW *walk)
+static int remove_visited_path(const char *path, const struct stat *about, int kind,
+                               struct FTW *walk)
 {
     (void)about;
     (void)kind;
@@ -30,14 +31,14 @@ static int remove_walked(const char *path, const struct stat *about, int kind, s
     return remove(path);
 }
 
-void cli_scratch_remove(const char *path)
+void cli_temp_dir_remove(const char *path)
 {
     if (path[0] != '\0') {
-        (void)nftw(path, remove_walked, WALK_FILES_MAX, FTW_DEPTH | FTW_PHYS);
+        (void)nftw(path, remove_visited_path, WALK_FILES_MAX, FTW_DEPTH | FTW_PHYS);
     }
 }
 
-enum err cli_scratch_make(char *path, struct err_note *note)
+enum err cli_temp_dir_create(char *path, struct err_note *note)
 {
     const char *above = getenv("TMPDIR");
     (void)snprintf(path, PATH_MAX, "%s/flotilla-dev-XXXXXX", above != NULL ? above : "/tmp");
@@ -51,7 +52,7 @@ enum err cli_scratch_make(char *path, struct err_note *note)
     return err;
 }
 
-enum err cli_pid_write(const char *path, struct err_note *note)
+enum err cli_pid_file_write(const char *path, struct err_note *note)
 {
     FILE *file = path == NULL ? NULL : fopen(path, "we");
     bool written = file != NULL && fprintf(file, "%d", (int)getpid()) > 0;
@@ -63,7 +64,7 @@ enum err cli_pid_write(const char *path, struct err_note *note)
                         strerrordesc_np(cause));
 }
 
-enum err cli_pid_read(const char *path, uint64_t *ret_pid, struct err_note *note)
+enum err cli_pid_file_read(const char *path, uint64_t *ret_pid, struct err_note *note)
 {
     struct buf text;
     buf_init(&text, TEXT_U64_MAX);
@@ -75,17 +76,19 @@ enum err cli_pid_read(const char *path, uint64_t *ret_pid, struct err_note *note
     return err;
 }
 
-void cli_pid_remove(const char *path)
+void cli_pid_file_remove(const char *path)
 {
     struct err_note note = {{0}};
     uint64_t pid = 0;
-    if (path != NULL && cli_pid_read(path, &pid, &note) == ERR_OK && pid == (uint64_t)getpid()) {
+    if (path != NULL && cli_pid_file_read(path, &pid, &note) == ERR_OK &&
+        pid == (uint64_t)getpid()) {
         (void)unlink(path);
     }
 }
 
-static int run_agent_conf(const struct cli_call *call, struct agent_conf *conf,
-                          const struct agent_conf_plan *plan, const struct server_plan *settings)
+static int run_server_or_agent(const struct cli_call *call, struct agent_conf *conf,
+                               const struct agent_conf_plan *plan,
+                               const struct server_plan *settings)
 {
     struct err_note note = {{0}};
     log_init(STDERR_FILENO, settings->cluster.log_level);
@@ -93,7 +96,7 @@ static int run_agent_conf(const struct cli_call *call, struct agent_conf *conf,
     if (conf->data_dir != NULL) {
         cli_make_folders(conf->data_dir); /* the pid file may be in one of these directories */
     }
-    enum err err = cli_pid_write(conf->pid_file, &note);
+    enum err err = cli_pid_file_write(conf->pid_file, &note);
     if (err == ERR_OK && conf->data_dir != NULL) {
         err = process_become_owner(conf->data_dir, PROCESS_KEEP_PORTS, &note);
     }
@@ -108,7 +111,7 @@ static int run_agent_conf(const struct cli_call *call, struct agent_conf *conf,
     process_signals_block();
     int code = conf->server ? host_run(conf, plan, call->argc, call->argv)
                             : agent_run(conf, plan, settings, call->argc, call->argv);
-    cli_pid_remove(conf->pid_file);
+    cli_pid_file_remove(conf->pid_file);
     return code;
 }
 
@@ -122,7 +125,7 @@ int cli_consul_agent(const struct cli_call *call)
     agent_conf_init(&conf);
     enum err err = agent_conf_read(&conf, call->argc, call->argv, &note);
     if (err == ERR_OK && conf.dev && conf.data_dir == NULL) {
-        err = cli_scratch_make(scratch, &note);
+        err = cli_temp_dir_create(scratch, &note);
         conf.data_dir = scratch;
         conf.is_scratch = true;
     }
@@ -135,14 +138,15 @@ int cli_consul_agent(const struct cli_call *call)
     int code = conf.help ? cli_help(call)
                : err != ERR_OK
                    ? cli_usage(call, "%s", note.text[0] == '\0' ? err_text(err) : note.text)
-                   : run_agent_conf(call, &conf, &plan, server);
-    cli_scratch_remove(scratch);
+                   : run_server_or_agent(call, &conf, &plan, server);
+    cli_temp_dir_remove(scratch);
     agent_conf_done(&conf);
     mem_free(server);
     return code;
 }
 
-static void print_validated(const struct agent_conf *conf, const struct agent_conf_plan *plan)
+static void print_validated_config(const struct agent_conf *conf,
+                                   const struct agent_conf_plan *plan)
 {
     char addr[NET_ADDR_TEXT_MAX];
     (void)printf("%s %s of %s, at %s\n", conf->server ? "server" : "agent",
@@ -186,7 +190,7 @@ int cli_consul_validate(const struct cli_call *call)
         (void)fprintf(stderr, "%s: %s\n", call->title,
                       note.text[0] == '\0' ? err_text(err) : note.text);
     } else if (!helps && !conf.quiet) {
-        print_validated(&conf, &plan);
+        print_validated_config(&conf, &plan);
     }
     agent_conf_done(&conf);
     mem_free(server);

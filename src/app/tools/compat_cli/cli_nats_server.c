@@ -14,7 +14,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-struct stand_in {
+struct nats_server_command {
     struct nats_conf conf;
     const struct cli_call *call;
     struct nats_users_source users;
@@ -54,7 +54,7 @@ static int send_named_signal(const struct cli_call *call, const char *order)
     }
     enum err err = text_parse_u64(bytes_of_str(whom), &pid);
     if (err != ERR_OK) {
-        err = cli_pid_read(whom, &pid, &note);
+        err = cli_pid_file_read(whom, &pid, &note);
     }
     if (err != ERR_OK || pid == 0 || pid > INT_MAX) {
         return cli_usage(call, "--signal: %s is neither a PID nor a PID file", whom);
@@ -69,15 +69,15 @@ static int send_named_signal(const struct cli_call *call, const char *order)
 
 /* ---- running the server ---------------------------------------------------------------------- */
 
-static enum err read_file_users(struct nats_users_source *source, struct nats_users **ret_users,
-                                struct err_note *note)
+static enum err read_configured_users(struct nats_users_source *source,
+                                      struct nats_users **ret_users, struct err_note *note)
 {
-    struct stand_in *it = CONTAINER_OF(source, struct stand_in, users);
-    const struct cli_call *call = it->call;
-    if (it->has_early) {
-        *ret_users = it->early;
-        it->early = NULL;
-        it->has_early = false;
+    struct nats_server_command *command = CONTAINER_OF(source, struct nats_server_command, users);
+    const struct cli_call *call = command->call;
+    if (command->has_early) {
+        *ret_users = command->early;
+        command->early = NULL;
+        command->has_early = false;
         return ERR_OK;
     }
     struct nats_conf *conf = mem_alloc(sizeof(*conf));
@@ -109,8 +109,8 @@ static enum err open_log_file(const char *path, struct err_note *note)
 static void reopen_log_file(struct server_owner *owner)
 {
     struct err_note note = {{0}};
-    if (open_log_file(CONTAINER_OF(owner, struct stand_in, owner)->conf.log_file, &note) !=
-        ERR_OK) {
+    if (open_log_file(CONTAINER_OF(owner, struct nats_server_command, owner)->conf.log_file,
+                      &note) != ERR_OK) {
         (void)fprintf(stderr, "cannot reopen the log file: %s\n", note.text);
     }
 }
@@ -133,9 +133,9 @@ static void write_port_url(struct json_out *out, const char *key, const char *sc
 
 /* Writes the file that lists the listening ports. It is renamed into place, so that readers never
  * see a partial file. */
-static void write_ports_file(struct stand_in *it)
+static void write_ports_file(struct nats_server_command *command)
 {
-    const struct nats_cfg *nats = &it->plan.queue.nats;
+    const struct nats_cfg *nats = &command->plan.queue.nats;
     char part[PATH_MAX + 8];
     struct net_addr peer = {.len = 0};
     struct json_out out;
@@ -146,122 +146,125 @@ static void write_ports_file(struct stand_in *it)
     write_port_url(&out, "nats", nats->tls == NATS_TLS_OFF ? "nats" : "tls", &nats->addr);
     write_port_url(&out, "monitoring", nats->monitor_tls ? "https" : "http", &nats->monitor);
     write_port_url(&out, "websocket", nats->websocket_tls ? "wss" : "ws", &nats->websocket);
-    if (it->conf.cluster_port != NULL &&
-        net_addr_parse(bytes_of_str(it->plan.cluster.node.peer_addr), &peer) == ERR_OK) {
+    if (command->conf.cluster_port != NULL &&
+        net_addr_parse(bytes_of_str(command->plan.cluster.node.peer_addr), &peer) == ERR_OK) {
         write_port_url(&out, "cluster", "nats", &peer);
     }
     json_out_object_end(&out);
-    (void)snprintf(it->ports_file, sizeof(it->ports_file), "%s/nats-server_%d.ports",
-                   it->conf.ports_dir, (int)getpid());
-    (void)snprintf(part, sizeof(part), "%s.part", it->ports_file);
+    (void)snprintf(command->ports_file, sizeof(command->ports_file), "%s/nats-server_%d.ports",
+                   command->conf.ports_dir, (int)getpid());
+    (void)snprintf(part, sizeof(part), "%s.part", command->ports_file);
     FILE *file = fopen(part, "we");
     bool is_written = file != NULL && fwrite(text.data, 1, text.len, file) == text.len;
-    if (file == NULL || fclose(file) != 0 || !is_written || rename(part, it->ports_file) != 0) {
-        (void)fprintf(stderr, "%s: %s: %s\n", it->call->title, part, strerrordesc_np(errno));
+    if (file == NULL || fclose(file) != 0 || !is_written ||
+        rename(part, command->ports_file) != 0) {
+        (void)fprintf(stderr, "%s: %s: %s\n", command->call->title, part, strerrordesc_np(errno));
     }
     buf_done(&text);
 }
 
 /* Prints the startup messages of nats-server. Scripts wait for this exact wording. */
-static void say_ready(struct server_owner *owner)
+static void announce_server_ready(struct server_owner *owner)
 {
-    struct stand_in *it = CONTAINER_OF(owner, struct stand_in, owner);
+    struct nats_server_command *command = CONTAINER_OF(owner, struct nats_server_command, owner);
     char addr[NET_ADDR_TEXT_MAX];
-    nats_conf_mark_store(&it->conf);
-    if (it->conf.ports_dir != NULL) {
-        write_ports_file(it);
+    nats_conf_mark_store(&command->conf);
+    if (command->conf.ports_dir != NULL) {
+        write_ports_file(command);
     }
     (void)fprintf(stderr, "[%d] [INF] Listening for client connections on %s\n", (int)getpid(),
-                  net_addr_format(&it->plan.queue.nats.addr, addr));
+                  net_addr_format(&command->plan.queue.nats.addr, addr));
     (void)fprintf(stderr, "[%d] [INF] Server is ready\n", (int)getpid());
 }
 
 /* Warns if the store directory holds nats-server's JetStream data, which Flotilla does not read.
  * Without the warning, clients would recreate their streams empty and the loss would go
  * unnoticed. */
-static void tell_of_old_store(const struct stand_in *it)
+static void warn_of_jetstream_store(const struct nats_server_command *command)
 {
     char path[PATH_MAX];
-    (void)snprintf(path, sizeof(path), "%s/jetstream", it->conf.store_dir);
+    (void)snprintf(path, sizeof(path), "%s/jetstream", command->conf.store_dir);
     if (access(path, F_OK) == 0) {
         (void)fprintf(stderr,
                       "%s: the streams in %s are not loaded: run a nats-server on them at another "
                       "port, and copy them with flotilla import nats\n",
-                      it->call->title, path);
+                      command->call->title, path);
     }
 }
 
-static void tell_of_caps(const struct nats_conf *conf)
+static void print_config_warnings(const struct nats_conf *conf)
 {
     if (conf->warnings.len > 0) {
         (void)fwrite(conf->warnings.data, 1, conf->warnings.len, stderr);
     }
 }
 
-static int run_stand_in(struct stand_in *it)
+static int run_server(struct nats_server_command *command)
 {
-    const struct nats_conf *conf = &it->conf;
-    struct server_plan *plan = &it->plan;
+    const struct nats_conf *conf = &command->conf;
+    struct server_plan *plan = &command->plan;
     struct err_note note = {{0}};
     if (conf->store_dir != NULL) {
         cli_make_folders(conf->store_dir);
     }
-    if (read_file_users(&it->users, &it->early, &note) != ERR_OK ||
+    if (read_configured_users(&command->users, &command->early, &note) != ERR_OK ||
         open_log_file(conf->log_file, &note) != ERR_OK ||
-        cli_pid_write(conf->pid_file, &note) != ERR_OK) {
-        (void)fprintf(stderr, "%s: cannot start: %s\n", it->call->title, note.text);
+        cli_pid_file_write(conf->pid_file, &note) != ERR_OK) {
+        (void)fprintf(stderr, "%s: cannot start: %s\n", command->call->title, note.text);
         return CLIENT_FAILED;
     }
     if (conf->ignored.len > 0) {
         log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s", BYTES_PRINT(buf_bytes(&conf->ignored)));
     }
-    tell_of_caps(conf);
-    if (it->scratch[0] != '\0') {
+    print_config_warnings(conf);
+    if (command->scratch[0] != '\0') {
         (void)fprintf(stderr, "%s: without -js or --store_dir, all data is deleted on exit\n",
-                      it->call->title);
+                      command->call->title);
     }
     if (conf->store_dir != NULL) {
-        tell_of_old_store(it);
+        warn_of_jetstream_store(command);
     }
-    it->has_early = true;
-    it->users.read = read_file_users;
-    it->owner = (struct server_owner){.serves = say_ready, .hang_up = reopen_log_file};
-    plan->queue.nats.users = &it->users;
-    plan->owner = &it->owner;
+    command->has_early = true;
+    command->users.read = read_configured_users;
+    command->owner =
+        (struct server_owner){.serves = announce_server_ready, .hang_up = reopen_log_file};
+    plan->queue.nats.users = &command->users;
+    plan->owner = &command->owner;
     plan->again.command = "nats-server";
     plan->again.take_over = "--flotilla=take-over";
-    plan->again.argc = it->call->argc;
-    plan->again.argv = it->call->argv;
+    plan->again.argc = command->call->argc;
+    plan->again.argv = command->call->argv;
     int code = server_run(plan);
-    cli_pid_remove(conf->pid_file);
-    if (it->ports_file[0] != '\0') {
-        (void)unlink(it->ports_file);
+    cli_pid_file_remove(conf->pid_file);
+    if (command->ports_file[0] != '\0') {
+        (void)unlink(command->ports_file);
     }
     return code;
 }
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-static int test_stand_in(const struct stand_in *it, enum err err, const struct err_note *note)
+static int report_config_test(const struct nats_server_command *command, enum err err,
+                              const struct err_note *note)
 {
-    const struct nats_conf *conf = &it->conf;
+    const struct nats_conf *conf = &command->conf;
     if (err != ERR_OK) {
-        (void)fprintf(stderr, "%s: %s\n", it->call->title, note->text);
+        (void)fprintf(stderr, "%s: %s\n", command->call->title, note->text);
         return CLIENT_FAILED;
     }
     if (conf->ignored.len > 0) {
-        (void)fprintf(stderr, "%s: ignored: %.*s\n", it->call->title,
+        (void)fprintf(stderr, "%s: ignored: %.*s\n", command->call->title,
                       BYTES_PRINT(buf_bytes(&conf->ignored)));
     }
-    tell_of_caps(conf);
+    print_config_warnings(conf);
     (void)fprintf(stderr, "nats-server: configuration file %s is valid\n", conf->file);
     return 0;
 }
 
-static int obey_stand_in(struct stand_in *it)
+static int execute_command_line(struct nats_server_command *command)
 {
-    const struct cli_call *call = it->call;
-    struct nats_conf *conf = &it->conf;
+    const struct cli_call *call = command->call;
+    struct nats_conf *conf = &command->conf;
     struct err_note note = {{0}};
     enum err err = nats_conf_read(conf, call->argc, call->argv, &note);
     if (conf->help) {
@@ -277,30 +280,30 @@ static int obey_stand_in(struct stand_in *it)
         err = err_note_set(&note, ERR_BAD_INPUT, "-t requires -c FILE");
     }
     if (err == ERR_OK && !conf->test && nats_conf_is_temporary(conf)) {
-        err = cli_scratch_make(it->scratch, &note);
-        conf->config.cluster.data = it->scratch;
+        err = cli_temp_dir_create(command->scratch, &note);
+        conf->config.cluster.data = command->scratch;
     }
     if (err == ERR_OK) {
-        err = nats_conf_plan(conf, &it->plan, &note);
+        err = nats_conf_plan(conf, &command->plan, &note);
     }
     if (conf->test) {
-        return test_stand_in(it, err, &note);
+        return report_config_test(command, err, &note);
     }
     if (err != ERR_OK) {
         return cli_usage(call, "%s", note.text[0] == '\0' ? err_text(err) : note.text);
     }
-    return run_stand_in(it);
+    return run_server(command);
 }
 
 int cli_nats_server(const struct cli_call *call)
 {
-    struct stand_in *it = mem_alloc(sizeof(*it));
-    it->call = call;
-    nats_conf_init(&it->conf);
-    int code = obey_stand_in(it);
-    cli_scratch_remove(it->scratch);
-    nats_users_free(it->early);
-    nats_conf_done(&it->conf);
-    mem_free(it);
+    struct nats_server_command *command = mem_alloc(sizeof(*command));
+    command->call = call;
+    nats_conf_init(&command->conf);
+    int code = execute_command_line(command);
+    cli_temp_dir_remove(command->scratch);
+    nats_users_free(command->early);
+    nats_conf_done(&command->conf);
+    mem_free(command);
     return code;
 }

@@ -10,15 +10,15 @@
 void cli_make_folders(const char *folder);
 /* Creates a temporary directory for a server whose data is not kept. `path` must hold PATH_MAX
  * bytes; it is set to "" on failure. */
-ERR_CHECKED enum err cli_scratch_make(char *path, struct err_note *note);
+ERR_CHECKED enum err cli_temp_dir_create(char *path, struct err_note *note);
 /* Removes a temporary directory and all its contents. Does nothing if `path` is "". */
-void cli_scratch_remove(const char *path);
-/* These functions write and read a server's pid file. cli_pid_write and cli_pid_remove do nothing
- * if `path` is NULL. */
-ERR_CHECKED enum err cli_pid_write(const char *path, struct err_note *note);
-ERR_CHECKED enum err cli_pid_read(const char *path, uint64_t *ret_pid, struct err_note *note);
+void cli_temp_dir_remove(const char *path);
+/* These functions write and read a server's pid file. cli_pid_file_write and cli_pid_file_remove do
+ * nothing if `path` is NULL. */
+ERR_CHECKED enum err cli_pid_file_write(const char *path, struct err_note *note);
+ERR_CHECKED enum err cli_pid_file_read(const char *path, uint64_t *ret_pid, struct err_note *note);
 /* Removes the pid file, unless it now holds the pid of another process that has taken over. */
-void cli_pid_remove(const char *path);
+void cli_pid_file_remove(const char *path);
 
 int cli_nats_server(const struct cli_call *call);
 int cli_consul_agent(const struct cli_call *call);
