@@ -13,7 +13,7 @@
     "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "            \
     "require-trusted-types-for 'script'; trusted-types 'none'"
 
-static const struct console_file *embedded(struct bytes path)
+static const struct console_file *find_embedded_file(struct bytes path)
 {
     for (size_t i = 0; i < CONSOLE_FILE_COUNT; i++) {
         if (bytes_eq_str(path, CONSOLE_FILES[i].path)) {
@@ -24,24 +24,24 @@ static const struct console_file *embedded(struct bytes path)
 }
 
 /* True if `path` is "", "PAGE" or "PAGE/anything", where PAGE is an existing console page. */
-static bool names_a_page(struct bytes path)
+static bool is_console_page(struct bytes path)
 {
     struct bytes page = bytes_of(path.data, bytes_find(path, '/'));
     char module[64];
     int len = snprintf(module, sizeof(module), "pages/%.*s.js", BYTES_PRINT(page));
     return path.len == 0 ||
-           ((size_t)len < sizeof(module) && embedded(bytes_of_str(module)) != NULL);
+           ((size_t)len < sizeof(module) && find_embedded_file(bytes_of_str(module)) != NULL);
 }
 
-static bool client_has(const struct http_request *request, const struct console_file *file)
+static bool client_has_cached(const struct http_request *request, const struct console_file *file)
 {
     struct bytes tags =
         http1_head_value(request->head, request->head_data, HTTP1_HEADER_IF_NONE_MATCH);
     return tags.len > 0 && memmem(tags.data, tags.len, file->etag, strlen(file->etag)) != NULL;
 }
 
-static void send_embedded(struct http_request *request, const struct console_file *file,
-                          uint16_t status)
+static void send_embedded_file(struct http_request *request, const struct console_file *file,
+                               uint16_t status)
 {
     bool takes_gzip = http1_takes_gzip(request->head, request->head_data);
     const struct http_field fields[] = {
@@ -56,7 +56,7 @@ static void send_embedded(struct http_request *request, const struct console_fil
         {BYTES_LITERAL("Content-Encoding"), BYTES_LITERAL("gzip")},
     };
     struct http_answer answer = {
-        .status = status == 200 && client_has(request, file) ? 304 : status,
+        .status = status == 200 && client_has_cached(request, file) ? 304 : status,
         .content_type = bytes_of_str(file->type),
         .fields = fields,
         .field_count = COUNT_OF(fields) - (takes_gzip ? 0 : 1),
@@ -77,16 +77,16 @@ static void on_console_request(struct web_frontend *frontend, struct http_reques
         return;
     }
     path = bytes_from(path, path.len > 0 ? 1 : 0);
-    const struct console_file *file = embedded(path);
+    const struct console_file *file = find_embedded_file(path);
     if (file != NULL) {
-        send_embedded(request, file, 200);
+        send_embedded_file(request, file, 200);
         return;
     }
     /* Send index.html even for an unknown page. It then shows an error next to the links to the
      * existing pages. */
-    const struct console_file *frame = embedded(BYTES_LITERAL("index.html"));
+    const struct console_file *frame = find_embedded_file(BYTES_LITERAL("index.html"));
     CHECK(frame != NULL);
-    send_embedded(request, frame, names_a_page(path) ? 200 : 404);
+    send_embedded_file(request, frame, is_console_page(path) ? 200 : 404);
 }
 
 void console_mount(struct web_frontend *frontend, struct web *web)
