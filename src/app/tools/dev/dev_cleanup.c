@@ -17,7 +17,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-static void end_services(const struct dev *dev)
+static void stop_all_services(const struct dev *dev)
 {
     const char *dirs[DEV_NODES_MAX] = {NULL};
     for (uint32_t i = 0; i < dev->node_count; i++) {
@@ -35,7 +35,7 @@ static void remove_if_temporary(const struct dev *dev)
 
 /* Waits until the pipe `lifeline` closes, cleans up and exits. Runs in its own session, so that
  * signals to the main process group do not kill it. */
-static _Noreturn void be_janitor(const struct dev *dev, int lifeline)
+static _Noreturn void run_janitor_process(const struct dev *dev, int lifeline)
 {
     struct pollfd end = {.fd = lifeline, .events = POLLIN};
     (void)setsid();
@@ -43,7 +43,7 @@ static _Noreturn void be_janitor(const struct dev *dev, int lifeline)
     while (poll(&end, 1, -1) < 0) {
         /* Retry after an interruption. */
     }
-    end_services(dev);
+    stop_all_services(dev);
     remove_if_temporary(dev);
     _exit(0);
 }
@@ -55,7 +55,7 @@ enum err dev_sweep_arm(struct dev *dev, struct err_note *note)
     const pid_t janitor = pipe2(ends, O_CLOEXEC) == 0 ? fork() : -1;
     if (janitor == 0) {
         (void)close(ends[1]);
-        be_janitor(dev, ends[0]);
+        run_janitor_process(dev, ends[0]);
     }
     enum err err = ERR_OK;
     if (janitor < 0) {
@@ -76,7 +76,7 @@ void dev_sweep(struct dev *dev)
         remove_if_temporary(dev);
         return;
     }
-    end_services(dev);
+    stop_all_services(dev);
     remove_if_temporary(dev);
     (void)kill(dev->janitor, SIGKILL);
     (void)waitpid(dev->janitor, NULL, 0);

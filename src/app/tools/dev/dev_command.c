@@ -12,10 +12,10 @@ enum {
     COMMAND_POLL_MS = 50,
     COMMAND_WITHIN_S = 60,
     COMMAND_TEXT_MAX = 1024,
-    COMMAND_WORDS_MAX = 24
+    COMMAND_ARGS_MAX = 24
 };
 
-struct command {
+struct running_command {
     struct process process;
     bool ended;
     int exit_code;
@@ -24,7 +24,7 @@ struct command {
 static void on_command_ended(struct process *process, int exit_code, int signal)
 {
     (void)signal;
-    struct command *command = CONTAINER_OF(process, struct command, process);
+    struct running_command *command = CONTAINER_OF(process, struct running_command, process);
     command->ended = true;
     command->exit_code = exit_code;
 }
@@ -37,7 +37,7 @@ static bool run_command(struct dev *dev, const char *const *argv, const char *ou
     const struct loop_config cfg = {.backend = LOOP_BACKEND_EPOLL, .recv_chunks = 2};
     const struct process_spec spec = {
         .argv = argv, .output_path = output, .die_with_parent = true, .own_group = true};
-    struct command command = {.exit_code = -1};
+    struct running_command command = {.exit_code = -1};
     struct err_note note = {{0}};
     struct loop *loop = NULL;
     (void)fflush(stdout);
@@ -60,7 +60,7 @@ static bool run_command(struct dev *dev, const char *const *argv, const char *ou
     return command.exit_code == 0;
 }
 
-static void show_output(const char *path, FILE *to)
+static void print_output_file(const char *path, FILE *to)
 {
     char line[512];
     FILE *file = fopen(path, "re");
@@ -74,67 +74,67 @@ static void show_output(const char *path, FILE *to)
 
 /* Runs a command and prints its output afterwards. If `is_quiet` is set, prints the output only on
  * failure. Returns true if the exit code is 0. */
-static bool run_aside(struct dev *dev, const char *const *argv, bool is_quiet)
+static bool run_capturing_output(struct dev *dev, const char *const *argv, bool is_quiet)
 {
     char output[DEV_PATH_MAX];
     (void)snprintf(output, sizeof(output), "%.200s/command.out", dev->dir);
     (void)unlink(output); /* may be left over from a killed run */
-    bool held = run_command(dev, argv, output, dev_now() + CLK_S(COMMAND_WITHIN_S));
-    if (!is_quiet || !held) {
-        show_output(output, is_quiet ? stderr : stdout);
+    bool ok = run_command(dev, argv, output, dev_now() + CLK_S(COMMAND_WITHIN_S));
+    if (!is_quiet || !ok) {
+        print_output_file(output, is_quiet ? stderr : stdout);
     }
     (void)unlink(output);
-    return held;
+    return ok;
 }
 
 /* Splits `text` in place at spaces into at most `max` - 1 words, followed by a NULL. */
-static void split_words(char *text, const char **words, size_t max)
+static void split_arguments(char *text, const char **args, size_t max)
 {
     size_t count = 0;
     char *rest = NULL;
     for (char *word = strtok_r(text, " ", &rest); word != NULL && count + 1 < max;
          word = strtok_r(NULL, " ", &rest)) {
-        words[count++] = word;
+        args[count++] = word;
     }
-    words[count] = NULL;
+    args[count] = NULL;
 }
 
-void dev_command_show(struct dev *dev, const char *program, const char *words)
+void dev_command_show(struct dev *dev, const char *program, const char *args)
 {
     char text[COMMAND_TEXT_MAX];
-    const char *argv[COMMAND_WORDS_MAX] = {program};
-    (void)snprintf(text, sizeof(text), "%s", words);
-    split_words(text, argv + 1, COMMAND_WORDS_MAX - 1);
-    (void)printf("  $ %s %s\n", program, words);
-    (void)run_aside(dev, argv, false);
+    const char *argv[COMMAND_ARGS_MAX] = {program};
+    (void)snprintf(text, sizeof(text), "%s", args);
+    split_arguments(text, argv + 1, COMMAND_ARGS_MAX - 1);
+    (void)printf("  $ %s %s\n", program, args);
+    (void)run_capturing_output(dev, argv, false);
     (void)printf("\n");
     (void)fflush(stdout);
 }
 
-static void make_own_command(const struct dev *dev, const char *const *words,
-                             const char *argv[COMMAND_WORDS_MAX])
+static void build_flotilla_argv(const struct dev *dev, const char *const *args,
+                                const char *argv[COMMAND_ARGS_MAX])
 {
     size_t count = 0;
     argv[count++] = dev->exe;
-    for (; *words != NULL; words++) {
-        CHECK(count + 3 < COMMAND_WORDS_MAX);
-        argv[count++] = *words;
+    for (; *args != NULL; args++) {
+        CHECK(count + 3 < COMMAND_ARGS_MAX);
+        argv[count++] = *args;
     }
     argv[count++] = "--addr";
     argv[count++] = dev->places[0].http;
     argv[count] = NULL;
 }
 
-bool dev_command_holds(struct dev *dev, const char *const *words)
+bool dev_command_holds(struct dev *dev, const char *const *args)
 {
-    const char *argv[COMMAND_WORDS_MAX];
-    make_own_command(dev, words, argv);
-    return run_aside(dev, argv, true);
+    const char *argv[COMMAND_ARGS_MAX];
+    build_flotilla_argv(dev, args, argv);
+    return run_capturing_output(dev, argv, true);
 }
 
-bool dev_command_follow(struct dev *dev, const char *const *words, clk_ns until)
+bool dev_command_run_with_output(struct dev *dev, const char *const *args, clk_ns until)
 {
-    const char *argv[COMMAND_WORDS_MAX];
-    make_own_command(dev, words, argv);
+    const char *argv[COMMAND_ARGS_MAX];
+    build_flotilla_argv(dev, args, argv);
     return run_command(dev, argv, NULL, until);
 }

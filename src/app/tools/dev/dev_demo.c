@@ -24,7 +24,7 @@ enum {
 /* ---- locating the demo ----------------------------------------------------------------------- */
 
 /* Whether PATH has a program of this name. */
-static bool is_installed(const char *name)
+static bool is_program_in_path(const char *name)
 {
     const char *path = getenv("PATH");
     struct bytes rest = bytes_of_str(path == NULL ? "/usr/bin:/bin" : path);
@@ -53,7 +53,7 @@ static struct bytes shorten_path(struct bytes path)
 }
 
 /* Creates the missing directories of `path` after its first `existing` bytes. */
-static enum err make_parents(char *path, size_t existing)
+static enum err create_parent_dirs(char *path, size_t existing)
 {
     for (char *at = path + existing; (at = strchr(at + 1, '/')) != NULL;) {
         *at = '\0';
@@ -83,7 +83,7 @@ static enum err unpack_demo(struct dev *dev, struct err_note *note)
     char path[PATH_MAX];
     for (size_t i = 0; i < DEV_DEMO_FILE_COUNT; i++) {
         (void)snprintf(path, sizeof(path), "%s/" UNPACKED "/%s", dev->dir, DEV_DEMO_FILES[i].path);
-        enum err err = make_parents(path, strlen(dev->dir));
+        enum err err = create_parent_dirs(path, strlen(dev->dir));
         if (err == ERR_OK) {
             err = replace_file(path, DEV_DEMO_FILES[i].content);
         }
@@ -117,10 +117,10 @@ static enum err find_demo(struct dev *dev, struct err_note *note)
 
 enum err dev_demo_find(struct dev *dev, struct err_note *note)
 {
-    if (!is_installed("python3")) {
+    if (!is_program_in_path("python3")) {
         return err_note_set(note, ERR_NOT_FOUND, "--demo requires python3, which is not installed");
     }
-    dev->has_node_js = is_installed("node");
+    dev->has_node_js = is_program_in_path("node");
     for (uint32_t i = 0; i < dev->node_count; i++) {
         dev->has_shop = dev->has_shop || strcmp(dev->places[i].eureka, "off") != 0;
         dev->has_queue = dev->has_queue || strcmp(dev->places[i].nats, "off") != 0;
@@ -140,7 +140,7 @@ bool dev_demo_deploy(struct dev *dev, const char *name)
 
 /* Undoes a manual stop or scale of the service `name`, which may remain in the data of an earlier
  * run. */
-static bool take_orders_back(struct dev *dev, const char *name)
+static bool undo_manual_scaling(struct dev *dev, const char *name)
 {
     json_t *service = dev_fleet_service(dev, name);
     const bool is_pinned = json_is_true(json_object_get(service, "pinned"));
@@ -162,17 +162,18 @@ static bool deploy_demo(struct dev *dev)
     for (size_t i = 0; i < DEV_SHOP_SERVICES && dev->has_shop; i++) {
         names[count++] = DEV_SHOP[i];
     }
-    bool held = dev_fleet_opens(dev);
-    for (size_t i = 0; i < count && held; i++) {
-        held = dev_demo_deploy(dev, names[i]) && take_orders_back(dev, names[i]);
+    bool ok = dev_wait_until_deployable(dev);
+    for (size_t i = 0; i < count && ok; i++) {
+        ok = dev_demo_deploy(dev, names[i]) && undo_manual_scaling(dev, names[i]);
     }
-    for (size_t i = 0; i < count && held; i++) {
-        held = dev_fleet_settles(dev, names[i]);
-        if (!held && !atomic_load(&dev->stopping)) {
-            (void)dev_command_follow(dev, (const char *const[]){"why", names[i], NULL}, CLK_NEVER);
+    for (size_t i = 0; i < count && ok; i++) {
+        ok = dev_fleet_settles(dev, names[i]);
+        if (!ok && !atomic_load(&dev->stopping)) {
+            (void)dev_command_run_with_output(dev, (const char *const[]){"why", names[i], NULL},
+                                              CLK_NEVER);
         }
     }
-    return held;
+    return ok;
 }
 
 static bool put_route(struct dev *dev, const char *id, const char *path, const char *service)
@@ -189,7 +190,7 @@ static bool put_route(struct dev *dev, const char *id, const char *path, const c
     return status == 200;
 }
 
-static bool gateways_answer(struct dev *dev)
+static bool all_gateways_respond(struct dev *dev)
 {
     static const char *const PATHS[] = {"/", "/time"};
     char answer[256];
@@ -204,7 +205,7 @@ static bool gateways_answer(struct dev *dev)
     return true;
 }
 
-static bool start_shop(struct dev *dev)
+static bool route_and_await_shop(struct dev *dev)
 {
     bool routed = true;
     for (size_t i = 0; i < DEV_SHOP_SERVICES && routed; i++) {
@@ -212,23 +213,23 @@ static bool start_shop(struct dev *dev)
         (void)snprintf(path, sizeof(path), "/%s", DEV_SHOP[i]);
         routed = put_route(dev, DEV_SHOP[i], path, DEV_SHOP[i]);
     }
-    return routed && dev_shop_opens(dev);
+    return routed && dev_shop_wait_ready(dev);
 }
 
-static bool demo_answers(struct dev *dev)
+static bool route_and_await_demo(struct dev *dev)
 {
     if (!put_route(dev, "hello", "", "hello") || !put_route(dev, "time", "/time", "time")) {
         return false;
     }
     clk_ns until = dev_now() + CLK_S(DEMO_WITHIN_S);
-    while (!gateways_answer(dev)) {
+    while (!all_gateways_respond(dev)) {
         if (dev_now() > until || !dev_sleep(dev, DEMO_POLL_MS)) {
             return false;
         }
     }
-    return (!dev->has_shop || start_shop(dev)) &&
+    return (!dev->has_shop || route_and_await_shop(dev)) &&
            (!dev->has_queue ||
-            (put_route(dev, "checkout", "/checkout", "checkout") && dev_queue_opens(dev)));
+            (put_route(dev, "checkout", "/checkout", "checkout") && dev_queue_wait_ready(dev)));
 }
 
 bool dev_demo_start(struct dev *dev)
@@ -237,7 +238,7 @@ bool dev_demo_start(struct dev *dev)
                                "(ZooKeeper) each call the other two.\n";
     static const char queue[] =
         "Queue: checkout publishes orders (a NATS client), and billing processes them.\n";
-    if (!deploy_demo(dev) || !demo_answers(dev)) {
+    if (!deploy_demo(dev) || !route_and_await_demo(dev)) {
         if (!atomic_load(&dev->stopping)) {
             (void)fprintf(stderr,
                           "flotilla dev: the demo is not responding; see %s/n*/flotilla.log\n",

@@ -51,7 +51,7 @@ static bool service_is_settled(const struct dev *dev, const char *name)
     return is_settled;
 }
 
-static bool takes_releases(const struct dev *dev, const char *name)
+static bool accepts_deployments(const struct dev *dev, const char *name)
 {
     (void)name;
     json_t *status = dev_ask_json(dev->places[0].http, "/v1/flotilla/status"); /* needs no token */
@@ -60,11 +60,12 @@ static bool takes_releases(const struct dev *dev, const char *name)
     return takes;
 }
 
-static bool fleet_comes_to(struct dev *dev, bool (*is_so)(const struct dev *dev, const char *name),
-                           const char *name)
+static bool wait_for_condition(struct dev *dev,
+                               bool (*condition)(const struct dev *dev, const char *name),
+                               const char *name)
 {
     clk_ns until = dev_now() + CLK_S(SETTLED_WITHIN_S);
-    while (!is_so(dev, name)) {
+    while (!condition(dev, name)) {
         if (dev_now() > until || !dev_sleep(dev, SETTLED_POLL_MS)) {
             return false;
         }
@@ -74,12 +75,12 @@ static bool fleet_comes_to(struct dev *dev, bool (*is_so)(const struct dev *dev,
 
 bool dev_fleet_settles(struct dev *dev, const char *name)
 {
-    return fleet_comes_to(dev, service_is_settled, name);
+    return wait_for_condition(dev, service_is_settled, name);
 }
 
-bool dev_fleet_opens(struct dev *dev)
+bool dev_wait_until_deployable(struct dev *dev)
 {
-    return fleet_comes_to(dev, takes_releases, NULL);
+    return wait_for_condition(dev, accepts_deployments, NULL);
 }
 
 bool dev_fleet_deploy_files(struct dev *dev)
@@ -88,12 +89,12 @@ bool dev_fleet_deploy_files(struct dev *dev)
     const clk_ns until = dev->options.exit_after_s > 0
                              ? dev->began_at + CLK_S(dev->options.exit_after_s)
                              : CLK_NEVER;
-    bool held = files->count == 0 || dev_fleet_opens(dev);
+    bool ok = files->count == 0 || dev_wait_until_deployable(dev);
     for (size_t i = 0; i < files->count && !atomic_load(&dev->stopping); i++) {
-        const char *const words[] = {"deploy", files->at[i], "--no-watch", NULL};
+        const char *const args[] = {"deploy", files->at[i], "--no-watch", NULL};
         (void)printf("Deploying %s:\n\n", files->at[i]);
-        if (!dev_command_follow(dev, words, until) && !atomic_load(&dev->stopping)) {
-            held = false;
+        if (!dev_command_run_with_output(dev, args, until) && !atomic_load(&dev->stopping)) {
+            ok = false;
             (void)fprintf(stderr, "flotilla dev: %s was not deployed%s\n", files->at[i],
                           until == CLK_NEVER
                               ? "; fix the problem and run flotilla deploy with that file"
@@ -103,7 +104,7 @@ bool dev_fleet_deploy_files(struct dev *dev)
         (void)printf("\n");
     }
     (void)fflush(stdout);
-    return held;
+    return ok;
 }
 
 bool dev_fleet_kill(const struct dev_instance *instance)

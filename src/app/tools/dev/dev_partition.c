@@ -20,23 +20,23 @@
 static_assert((int)DEV_NODES_MAX < (int)PEERS_SIDES, "each node has a side");
 
 enum {
-    ASKERS_MAX = 8,
+    LISTEN_BACKLOG = 8,
     ANSWER_S = 5
 };
 
 /* The message that a running `flotilla dev` sends to each client of its Unix socket. */
-struct dev_sign {
+struct dev_cluster_info {
     uint32_t node_count;
     char dir[DEV_PATH_MAX];
 };
 
-static enum err refuse_by_errno(struct err_note *note, const char *what)
+static enum err note_errno(struct err_note *note, const char *what)
 {
     int cause = errno;
     return err_note_set(note, err_from_errno(cause), "%s: %s", what, strerrordesc_np(cause));
 }
 
-static struct sockaddr_un sign_address(uint64_t port_base)
+static struct sockaddr_un info_socket_address(uint64_t port_base)
 {
     struct sockaddr_un addr = {.sun_family = AF_UNIX};
     (void)snprintf(addr.sun_path + 1, sizeof(addr.sun_path) - 1, "flotilla-dev-%llu",
@@ -44,7 +44,7 @@ static struct sockaddr_un sign_address(uint64_t port_base)
     return addr;
 }
 
-static bool is_own_user(int fd)
+static bool peer_is_same_user(int fd)
 {
     struct ucred who;
     socklen_t len = sizeof(who);
@@ -53,8 +53,8 @@ static bool is_own_user(int fd)
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-enum err dev_cut_nodes(const char *dir, uint32_t nodes, uint8_t ret_sides[PEERS_SIDES],
-                       struct err_note *note)
+enum err dev_partition_nodes(const char *dir, uint32_t nodes, uint8_t ret_sides[PEERS_SIDES],
+                             struct err_note *note)
 {
     char path[DEV_PATH_MAX + sizeof("/" DEV_CUTS)];
     uint8_t before[PEERS_SIDES] = {0};
@@ -71,7 +71,7 @@ enum err dev_cut_nodes(const char *dir, uint32_t nodes, uint8_t ret_sides[PEERS_
         sides[id] = (uint8_t)(first - 1);
     }
     is_ok = is_ok && pwrite(fd, sides, sizeof(sides), 0) == (ssize_t)sizeof(sides);
-    enum err err = is_ok ? ERR_OK : refuse_by_errno(note, path);
+    enum err err = is_ok ? ERR_OK : note_errno(note, path);
     if (fd >= 0) {
         (void)close(fd);
     }
@@ -81,20 +81,20 @@ enum err dev_cut_nodes(const char *dir, uint32_t nodes, uint8_t ret_sides[PEERS_
 
 /* ---- the socket of a running dev cluster ----------------------------------------------------- */
 
-static void on_sign_asked(struct loop_watch *watch, enum err err)
+static void on_info_connection(struct loop_watch *watch, enum err err)
 {
-    struct dev *dev = CONTAINER_OF(watch, struct dev, sign);
-    struct dev_sign sign = {.node_count = dev->node_count};
-    memcpy(sign.dir, dev->dir, sizeof(sign.dir));
+    struct dev *dev = CONTAINER_OF(watch, struct dev, info_watch);
+    struct dev_cluster_info info = {.node_count = dev->node_count};
+    memcpy(info.dir, dev->dir, sizeof(info.dir));
     if (err != ERR_OK) {
-        (void)close(dev->sign_fd);
-        dev->has_sign = false;
+        (void)close(dev->info_fd);
+        dev->has_info_socket = false;
         return;
     }
     int fd;
-    while ((fd = accept4(dev->sign_fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK)) >= 0) {
-        if (is_own_user(fd)) {
-            (void)send(fd, &sign, sizeof(sign), MSG_NOSIGNAL);
+    while ((fd = accept4(dev->info_fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK)) >= 0) {
+        if (peer_is_same_user(fd)) {
+            (void)send(fd, &info, sizeof(info), MSG_NOSIGNAL);
         }
         (void)close(fd);
     }
@@ -102,59 +102,60 @@ static void on_sign_asked(struct loop_watch *watch, enum err err)
 
 enum err dev_cuts_open(struct dev *dev, struct err_note *note)
 {
-    const struct sockaddr_un addr = sign_address(dev->options.port_base);
+    const struct sockaddr_un addr = info_socket_address(dev->options.port_base);
     uint8_t sides[PEERS_SIDES];
     int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     enum err err =
         fd >= 0 && bind(fd, (const struct sockaddr *)&addr, sizeof(addr)) == 0 &&
-                listen(fd, ASKERS_MAX) == 0
-            ? dev_cut_nodes(dev->dir, 0, sides, note)
-            : refuse_by_errno(
+                listen(fd, LISTEN_BACKLOG) == 0
+            ? dev_partition_nodes(dev->dir, 0, sides, note)
+            : note_errno(
                   note,
                   "cannot open the socket for flotilla dev cut, which is named after --port-base");
     if (err != ERR_OK) {
         (void)close(fd);
         return err;
     }
-    dev->sign_fd = fd;
-    dev->has_sign = true;
-    loop_watch_start(dev->loop, &dev->sign, fd, on_sign_asked);
+    dev->info_fd = fd;
+    dev->has_info_socket = true;
+    loop_watch_start(dev->loop, &dev->info_watch, fd, on_info_connection);
     return ERR_OK;
 }
 
 void dev_cuts_close(struct dev *dev)
 {
-    if (dev->has_sign) {
-        loop_watch_stop(&dev->sign);
+    if (dev->has_info_socket) {
+        loop_watch_stop(&dev->info_watch);
     }
-    while (dev->has_sign) {
+    while (dev->has_info_socket) {
         loop_turn(dev->loop, CLK_NEVER);
     }
 }
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-static enum err read_sign(uint64_t port_base, struct dev_sign *sign, struct err_note *note)
+static enum err read_cluster_info(uint64_t port_base, struct dev_cluster_info *info,
+                                  struct err_note *note)
 {
-    const struct sockaddr_un addr = sign_address(port_base);
+    const struct sockaddr_un addr = info_socket_address(port_base);
     const struct timeval limit = {.tv_sec = ANSWER_S};
     int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
-    bool is_there = fd >= 0 &&
-                    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit)) == 0 &&
-                    setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit)) == 0 &&
-                    connect(fd, (const struct sockaddr *)&addr, sizeof(addr)) == 0 &&
-                    is_own_user(fd) && recv(fd, sign, sizeof(*sign), 0) == (ssize_t)sizeof(*sign) &&
-                    sign->node_count <= DEV_NODES_MAX;
+    bool is_there =
+        fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit)) == 0 &&
+        setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit)) == 0 &&
+        connect(fd, (const struct sockaddr *)&addr, sizeof(addr)) == 0 && peer_is_same_user(fd) &&
+        recv(fd, info, sizeof(*info), 0) == (ssize_t)sizeof(*info) &&
+        info->node_count <= DEV_NODES_MAX;
     (void)close(fd);
-    sign->dir[sizeof(sign->dir) - 1] = '\0';
+    info->dir[sizeof(info->dir) - 1] = '\0';
     return is_there ? ERR_OK
                     : err_note_set(note, ERR_NOT_FOUND,
                                    "this user has no flotilla dev running with --port-base %llu",
                                    (unsigned long long)port_base);
 }
 
-static enum err read_node_names(const struct flag_words *names, uint32_t node_count,
-                                uint32_t *ret_nodes, struct err_note *note)
+static enum err parse_node_names(const struct flag_words *names, uint32_t node_count,
+                                 uint32_t *ret_nodes, struct err_note *note)
 {
     uint32_t nodes = 0;
     for (size_t i = 0; i < names->count; i++) {
@@ -175,7 +176,7 @@ static enum err read_node_names(const struct flag_words *names, uint32_t node_co
     return ERR_OK;
 }
 
-static void print_sides(const uint8_t sides[PEERS_SIDES], uint32_t node_count)
+static void print_partition_sides(const uint8_t sides[PEERS_SIDES], uint32_t node_count)
 {
     for (uint32_t side = 0; side < node_count; side++) {
         uint32_t count = 0;
@@ -194,12 +195,12 @@ static void print_sides(const uint8_t sides[PEERS_SIDES], uint32_t node_count)
 
 enum err dev_cut(uint64_t port_base, const struct flag_words *names, struct err_note *note)
 {
-    struct dev_sign sign = {0};
+    struct dev_cluster_info info = {0};
     uint8_t sides[PEERS_SIDES];
     uint32_t nodes = 0;
-    TRY(read_sign(port_base, &sign, note));
-    TRY(read_node_names(names, sign.node_count, &nodes, note));
-    TRY(dev_cut_nodes(sign.dir, nodes, sides, note));
-    print_sides(sides, sign.node_count);
+    TRY(read_cluster_info(port_base, &info, note));
+    TRY(parse_node_names(names, info.node_count, &nodes, note));
+    TRY(dev_partition_nodes(info.dir, nodes, sides, note));
+    print_partition_sides(sides, info.node_count);
     return ERR_OK;
 }

@@ -110,9 +110,9 @@ struct dev {
     struct loop_timer patience; /* shutdown timeout, after which remaining nodes are killed */
     int exit_code;
     /* watches the socket on which other commands look up this cluster's directory */
-    struct loop_watch sign;
-    int sign_fd;
-    bool has_sign;
+    struct loop_watch info_watch;
+    int info_fd;
+    bool has_info_socket;
 
     pthread_t guide;
     struct loop_inbox orders; /* struct dev_order requests from the guide thread */
@@ -149,8 +149,8 @@ void dev_cuts_close(struct dev *dev);
 /* Partitions the nodes in the bit mask `nodes` (one bit per node ID) from the others; a mask of 0
  * heals all partitions. `ret_sides` receives each node's partition number. May be called from any
  * thread or process. */
-ERR_CHECKED enum err dev_cut_nodes(const char *dir, uint32_t nodes, uint8_t ret_sides[PEERS_SIDES],
-                                   struct err_note *note);
+ERR_CHECKED enum err dev_partition_nodes(const char *dir, uint32_t nodes,
+                                         uint8_t ret_sides[PEERS_SIDES], struct err_note *note);
 
 /* ---- dev_cleanup.c, only while the process is single-threaded -------------------------------- */
 
@@ -211,13 +211,13 @@ int dev_leader(struct dev *dev);
 
 /* Runs `program` and prints the command and its output. `args` holds the arguments, separated by
  * spaces. */
-void dev_command_show(struct dev *dev, const char *program, const char *words);
+void dev_command_show(struct dev *dev, const char *program, const char *args);
 /* Runs the flotilla binary against node n1 with the NULL-terminated arguments `args`. Returns true
  * if the exit code is 0. The output is shown only on failure. */
-bool dev_command_holds(struct dev *dev, const char *const *words);
+bool dev_command_holds(struct dev *dev, const char *const *args);
 /* Runs a flotilla command like dev_command_holds, but shows its output as it runs. Kills the
  * command when dev_now passes `until`. */
-bool dev_command_follow(struct dev *dev, const char *const *words, clk_ns until);
+bool dev_command_run_with_output(struct dev *dev, const char *const *args, clk_ns until);
 
 /* ---- dev_fleet.c, on the guide's thread ------------------------------------------------------ */
 
@@ -242,7 +242,7 @@ struct dev_instances dev_fleet_instances(const struct dev *dev, const char *name
 bool dev_fleet_settles(struct dev *dev, const char *name);
 /* Waits until the cluster accepts deployments, which takes a moment if the data was written by an
  * older version. Returns false on timeout. */
-bool dev_fleet_opens(struct dev *dev);
+bool dev_wait_until_deployable(struct dev *dev);
 /* Deploys the service files given on the command line. Returns false if a deployment failed; the
  * error has then been printed. */
 bool dev_fleet_deploy_files(struct dev *dev);
@@ -265,16 +265,16 @@ bool dev_demo_deploy(struct dev *dev, const char *name);
  * in that order. */
 extern const char *const DEV_SHOP[DEV_SHOP_SERVICES];
 
-/* dev_shop_opens waits until each shop service has called the other two. dev_shop_tour runs the
- * shop's steps of the demo tour. Both return false if a check failed. */
-bool dev_shop_opens(struct dev *dev);
+/* dev_shop_wait_ready waits until each shop service has called the other two. dev_shop_tour runs
+ * the shop's steps of the demo tour. Both return false if a check failed. */
+bool dev_shop_wait_ready(struct dev *dev);
 bool dev_shop_tour(struct dev *dev);
 
 /* ---- dev_queue.c ----------------------------------------------------------------------------- */
 
-/* dev_queue_opens waits until every gateway accepts the demo's orders; the other two functions are
- * steps of the demo tour. All run on the guide thread and return false if a check failed. */
-bool dev_queue_opens(struct dev *dev);
+/* dev_queue_wait_ready waits until every gateway accepts the demo's orders; the other two functions
+ * are steps of the demo tour. All run on the guide thread and return false if a check failed. */
+bool dev_queue_wait_ready(struct dev *dev);
 bool dev_queue_kill_worker(struct dev *dev);
 bool dev_queue_kill_node(struct dev *dev);
 

@@ -15,7 +15,7 @@ enum {
     ORDERS_LINE_MAX = 256
 };
 
-struct orders {
+struct order_demo {
     struct dev *dev;
     const char *gateway;
     /* makes order names unique, since the data may be from an earlier tour */
@@ -26,7 +26,7 @@ struct orders {
 };
 
 /* Writes the nodes' NATS addresses to `dest` as a comma-separated list. */
-static void queue_servers(const struct dev *dev, char dest[DEV_SERVERS_MAX])
+static void list_nats_servers(const struct dev *dev, char dest[DEV_SERVERS_MAX])
 {
     size_t len = 0;
     dest[0] = '\0';
@@ -40,14 +40,14 @@ static void queue_servers(const struct dev *dev, char dest[DEV_SERVERS_MAX])
 
 /* Sends a JetStream API request to any node and returns the response, which the caller owns.
  * Returns NULL if the request fails. */
-static json_t *orders_ask(const struct dev *dev, const char *verb, const char *stream,
-                          const char *consumer)
+static json_t *call_jetstream_api(const struct dev *dev, const char *verb, const char *stream,
+                                  const char *consumer)
 {
     struct nats_client_cfg cfg = {.timeout = CLK_S(2)};
     char servers[DEV_SERVERS_MAX];
     struct err_note note;
     json_t *answer = NULL;
-    queue_servers(dev, servers);
+    list_nats_servers(dev, servers);
     bool has = nats_client_read_url(servers, &cfg, &note) == ERR_OK;
     CHECK(has);
     struct nats_client *nats_client = nats_client_new(&cfg);
@@ -59,27 +59,29 @@ static json_t *orders_ask(const struct dev *dev, const char *verb, const char *s
 }
 
 /* Returns the numeric field `key` of the stream's state, or UINT64_MAX if no node responds. */
-static uint64_t orders_state(const struct orders *orders, const char *stream, const char *key)
+static uint64_t get_stream_state_field(const struct order_demo *orders, const char *stream,
+                                       const char *key)
 {
-    json_t *info = orders_ask(orders->dev, "STREAM.INFO", stream, NULL);
+    json_t *info = call_jetstream_api(orders->dev, "STREAM.INFO", stream, NULL);
     uint64_t number =
         info == NULL ? UINT64_MAX : client_number(json_object_get(info, "state"), key);
     json_decref(info);
     return number;
 }
 
-static uint64_t orders_out(const struct orders *orders)
+static uint64_t count_unacked_orders(const struct order_demo *orders)
 {
-    json_t *info = orders_ask(orders->dev, "CONSUMER.INFO", "ORDERS", "billing");
+    json_t *info = call_jetstream_api(orders->dev, "CONSUMER.INFO", "ORDERS", "billing");
     uint64_t out = info == NULL ? UINT64_MAX : client_number(info, "num_ack_pending");
     json_decref(info);
     return out;
 }
 
-static bool orders_wait(struct orders *orders, bool (*is_so)(struct orders *orders))
+static bool wait_for_condition(struct order_demo *orders,
+                               bool (*condition)(struct order_demo *orders))
 {
     clk_ns until = dev_now() + CLK_S(ORDERS_WAIT_S);
-    while (!is_so(orders)) {
+    while (!condition(orders)) {
         if (dev_now() > until || !dev_sleep(orders->dev, ORDERS_POLL_MS)) {
             return false;
         }
@@ -87,7 +89,7 @@ static bool orders_wait(struct orders *orders, bool (*is_so)(struct orders *orde
     return true;
 }
 
-static bool orders_are_taken(struct orders *orders)
+static bool gateways_accept_orders(struct order_demo *orders)
 {
     char answer[ORDERS_LINE_MAX];
     for (uint32_t i = 0; i < orders->dev->node_count; i++) {
@@ -97,20 +99,20 @@ static bool orders_are_taken(struct orders *orders)
             return false;
         }
     }
-    return orders_out(orders) != UINT64_MAX;
+    return count_unacked_orders(orders) != UINT64_MAX;
 }
 
-bool dev_queue_opens(struct dev *dev)
+bool dev_queue_wait_ready(struct dev *dev)
 {
-    struct orders orders = {.dev = dev};
-    return orders_wait(&orders, orders_are_taken);
+    struct order_demo orders = {.dev = dev};
+    return wait_for_condition(&orders, gateways_accept_orders);
 }
 
 /* ---- the tour -------------------------------------------------------------------------------- */
 
 /* Places `count` orders through the gateway, retrying each failed order as a customer would.
  * Returns false on timeout. */
-static bool orders_place(struct orders *orders, const char *kind, unsigned count)
+static bool place_orders(struct order_demo *orders, const char *kind, unsigned count)
 {
     clk_ns until = dev_now() + CLK_S(ORDERS_WAIT_S);
     for (unsigned end = orders->placed + count; orders->placed < end;) {
@@ -127,69 +129,72 @@ static bool orders_place(struct orders *orders, const char *kind, unsigned count
     return true;
 }
 
-static bool orders_are_billed(struct orders *orders)
+static bool orders_are_billed(struct order_demo *orders)
 {
-    return orders_state(orders, "ORDERS", "messages") == 0;
+    return get_stream_state_field(orders, "ORDERS", "messages") == 0;
 }
 
-static bool orders_are_counted(struct orders *orders)
+static bool reset_counts_if_billed(struct order_demo *orders)
 {
     orders->placed = 0;
-    orders->bills_before =
-        orders_are_billed(orders) ? orders_state(orders, "BILLS", "last_seq") : UINT64_MAX;
+    orders->bills_before = orders_are_billed(orders)
+                               ? get_stream_state_field(orders, "BILLS", "last_seq")
+                               : UINT64_MAX;
     return orders->bills_before != UINT64_MAX;
 }
 
 /* Waits until all orders are processed, and returns the number of bills written since
- * orders_are_counted. Returns 0 on timeout. */
-static unsigned long long orders_finish(const struct orders *orders)
+ * reset_counts_if_billed. Returns 0 on timeout. */
+static unsigned long long wait_and_count_bills(const struct order_demo *orders)
 {
-    struct orders after = *orders;
-    return orders_wait(&after, orders_are_counted) ? after.bills_before - orders->bills_before : 0;
+    struct order_demo after = *orders;
+    return wait_for_condition(&after, reset_counts_if_billed)
+               ? after.bills_before - orders->bills_before
+               : 0;
 }
 
-static bool order_is_in_hand(struct orders *orders)
+static bool is_order_in_progress(struct order_demo *orders)
 {
-    return orders_out(orders) == 1;
+    return count_unacked_orders(orders) == 1;
 }
 
-static bool orders_all_wait(struct orders *orders)
+static bool all_orders_are_pending(struct order_demo *orders)
 {
-    return orders_state(orders, "ORDERS", "messages") == orders->placed;
+    return get_stream_state_field(orders, "ORDERS", "messages") == orders->placed;
 }
 
-static struct orders orders_of(struct dev *dev, uint32_t node)
+static struct order_demo make_order_demo(struct dev *dev, uint32_t node)
 {
-    return (struct orders){.dev = dev, .gateway = dev->places[node].gateway, .run = dev_now()};
+    return (struct order_demo){.dev = dev, .gateway = dev->places[node].gateway, .run = dev_now()};
 }
 
 bool dev_queue_kill_worker(struct dev *dev)
 {
     char text[ORDERS_LINE_MAX];
-    struct orders orders = orders_of(dev, 0);
-    bool held = orders_wait(&orders, orders_are_counted) && orders_place(&orders, "slow", 1) &&
-                orders_wait(&orders, order_is_in_hand);
-    held = held && orders_place(&orders, "tour", ORDERS_OF_A_STEP) &&
-           orders_wait(&orders, orders_all_wait);
+    struct order_demo orders = make_order_demo(dev, 0);
+    bool ok = wait_for_condition(&orders, reset_counts_if_billed) &&
+              place_orders(&orders, "slow", 1) && wait_for_condition(&orders, is_order_in_progress);
+    ok = ok && place_orders(&orders, "tour", ORDERS_OF_A_STEP) &&
+         wait_for_condition(&orders, all_orders_are_pending);
     const struct dev_instances workers = dev_fleet_instances(dev, "billing");
     clk_ns began = dev_now();
-    held = dev_fleet_kill(&workers.at[0]) && held;
+    ok = dev_fleet_kill(&workers.at[0]) && ok;
     (void)snprintf(
         text, sizeof(text),
         "queue: worker %s killed with SIGKILL while processing an order; %u orders are pending",
         workers.at[0].id, orders.placed);
-    held = dev_say(held, text);
-    unsigned long long bills = held ? orders_finish(&orders) : 0;
+    ok = dev_say(ok, text);
+    unsigned long long bills = ok ? wait_and_count_bills(&orders) : 0;
     (void)snprintf(text, sizeof(text), "%s restarted: %llu bills for %u orders after %.0f ms",
                    workers.at[0].id, bills, orders.placed, dev_ms_since(began));
-    return dev_say(held && bills == orders.placed, text);
+    return dev_say(ok && bills == orders.placed, text);
 }
 
 /* Returns the index (from 0) of the node that leads the ORDERS stream, or node_count if there is no
  * leader. */
-static uint32_t orders_leader(const struct dev *dev)
+static uint32_t find_stream_leader(const struct dev *dev)
 {
-    json_t *info = orders_ask(dev, "STREAM.INFO", "ORDERS", NULL);
+    json_t *info = call_jetstream_api(dev, "STREAM.INFO", "ORDERS", NULL);
     const char *name = client_text(json_object_get(info, "cluster"), "leader");
     uint32_t node = 0;
     while (node < dev->node_count && strcmp(name, dev->children[node].name) != 0) {
@@ -199,13 +204,13 @@ static uint32_t orders_leader(const struct dev *dev)
     return node;
 }
 
-static bool orders_are_led(struct orders *orders)
+static bool stream_has_leader(struct order_demo *orders)
 {
-    orders->leader = orders_leader(orders->dev);
+    orders->leader = find_stream_leader(orders->dev);
     return orders->leader < orders->dev->node_count;
 }
 
-static bool orders_node_is_back(struct orders *orders)
+static bool killed_node_is_back(struct order_demo *orders)
 {
     char answer[ORDERS_LINE_MAX];
     return dev_ask(orders->dev->places[orders->leader].http, false, "/v1/kv/tour?raw&consistent",
@@ -215,23 +220,24 @@ static bool orders_node_is_back(struct orders *orders)
 bool dev_queue_kill_node(struct dev *dev)
 {
     char text[ORDERS_LINE_MAX];
-    struct orders orders = orders_of(dev, 0);
-    if (!orders_wait(&orders, orders_are_counted) ||
-        !orders_place(&orders, "tour", ORDERS_OF_A_STEP) || !orders_wait(&orders, orders_are_led)) {
+    struct order_demo orders = make_order_demo(dev, 0);
+    if (!wait_for_condition(&orders, reset_counts_if_billed) ||
+        !place_orders(&orders, "tour", ORDERS_OF_A_STEP) ||
+        !wait_for_condition(&orders, stream_has_leader)) {
         return dev_say(false, "the queue does not accept orders");
     }
     orders.gateway = dev->places[(orders.leader + 1) % dev->node_count].gateway;
     clk_ns began = dev_now();
     dev_signal(dev, orders.leader, SIGKILL);
-    bool held = orders_place(&orders, "tour", 1);
+    bool ok = place_orders(&orders, "tour", 1);
     double taken_ms = dev_ms_since(began);
-    held = held && orders_place(&orders, "tour", ORDERS_OF_A_STEP - 1);
-    unsigned long long bills = held ? orders_finish(&orders) : 0;
+    ok = ok && place_orders(&orders, "tour", ORDERS_OF_A_STEP - 1);
+    unsigned long long bills = ok ? wait_and_count_bills(&orders) : 0;
     dev_start_again(dev, orders.leader);
-    held = orders_wait(&orders, orders_node_is_back) && held;
+    ok = wait_for_condition(&orders, killed_node_is_back) && ok;
     (void)snprintf(text, sizeof(text),
                    "n%u, the leader of ORDERS, killed with SIGKILL: next order stored after %.0f "
                    "ms; %llu bills for %u orders",
                    orders.leader + 1, taken_ms, bills, orders.placed);
-    return dev_say(held && bills == orders.placed, text);
+    return dev_say(ok && bills == orders.placed, text);
 }

@@ -20,7 +20,7 @@ enum {
 
 const char *const DEV_SHOP[DEV_SHOP_SERVICES] = {"orders", "stock", "prices"};
 
-struct shop {
+struct shop_demo {
     struct dev *dev;
     uint32_t last; /* index of the last node, from 0 */
     /* instance IDs; "" if the service has no instance on that side */
@@ -28,14 +28,14 @@ struct shop {
     char at[SHOP_SIDES][DEV_SHOP_SERVICES][DEV_ADDR_MAX];
     unsigned calls[SHOP_SIDES];
     unsigned failed[SHOP_SIDES];
-    bool keeps_calling; /* true if shop_waits keeps sending calls while it waits */
+    bool keeps_calling; /* true if wait_for_condition keeps sending calls while it waits */
 };
 
 /* ---- inspecting the shop --------------------------------------------------------------------- */
 
 /* Records in shop->id an instance of each service on each side of the partition. Returns false if a
  * service has no instance at all. */
-static bool shop_is_placed(struct shop *shop)
+static bool locate_shop_instances(struct shop_demo *shop)
 {
     bool is_placed = true;
     memset(shop->id, 0, sizeof(shop->id));
@@ -51,7 +51,7 @@ static bool shop_is_placed(struct shop *shop)
 
 /* Returns the registered port of the instance `id` if its health status is passing, and otherwise
  * 0. */
-static unsigned passing_port(const json_t *all, const char *id)
+static unsigned passing_instance_port(const json_t *all, const char *id)
 {
     const json_t *services = json_object_get(all, "services");
     size_t len = strlen(id);
@@ -71,7 +71,7 @@ static unsigned passing_port(const json_t *all, const char *id)
 
 /* Returns whether every node lists all shop instances as passing. Also records their addresses in
  * shop->at. */
-static bool shop_is_served(struct shop *shop)
+static bool all_instances_are_passing(struct shop_demo *shop)
 {
     bool served = true;
     for (uint32_t node = 0; node <= shop->last && served; node++) {
@@ -79,7 +79,7 @@ static bool shop_is_served(struct shop *shop)
         for (uint32_t i = 0; i < SHOP_SIDES * DEV_SHOP_SERVICES && served; i++) {
             uint32_t side = i / DEV_SHOP_SERVICES;
             const char *id = shop->id[side][i % DEV_SHOP_SERVICES];
-            unsigned port = passing_port(all, id);
+            unsigned port = passing_instance_port(all, id);
             (void)snprintf(shop->at[side][i % DEV_SHOP_SERVICES], DEV_ADDR_MAX, "127.0.0.1:%u",
                            port);
             served = port != 0 || id[0] == '\0';
@@ -90,7 +90,7 @@ static bool shop_is_served(struct shop *shop)
 }
 
 /* Makes each instance call the other two services. Returns false if any instance failed. */
-static bool call_around(struct shop *shop)
+static bool call_all_instances(struct shop_demo *shop)
 {
     char answer[256];
     bool all = true;
@@ -109,68 +109,71 @@ static bool call_around(struct shop *shop)
 }
 
 /* Polls until `condition` returns true. Returns false on timeout or shutdown. */
-static bool shop_waits(struct shop *shop, bool (*is_so)(struct shop *shop))
+static bool wait_for_condition(struct shop_demo *shop, bool (*condition)(struct shop_demo *shop))
 {
     clk_ns until = dev_now() + CLK_S(SHOP_WAIT_S);
-    while (!is_so(shop)) {
+    while (!condition(shop)) {
         if (dev_now() > until || !dev_sleep(shop->dev, SHOP_POLL_MS)) {
             return false;
         }
         if (shop->keeps_calling) {
-            (void)call_around(shop);
+            (void)call_all_instances(shop);
         }
     }
     return true;
 }
 
-static bool shop_is_open(struct shop *shop)
+static bool shop_is_ready(struct shop_demo *shop)
 {
-    return shop_is_placed(shop) && shop_is_served(shop) && call_around(shop);
+    return locate_shop_instances(shop) && all_instances_are_passing(shop) &&
+           call_all_instances(shop);
 }
 
-bool dev_shop_opens(struct dev *dev)
+bool dev_shop_wait_ready(struct dev *dev)
 {
     char answer[256];
-    struct shop shop = {.dev = dev, .last = dev->node_count - 1};
+    struct shop_demo shop = {.dev = dev, .last = dev->node_count - 1};
     /* Enable mirroring, so that ZooKeeper clients see the instances registered through the other
      * protocols. */
     return dev_ask(dev->places[0].http, true, "/v1/flotilla/settings/zookeeper.mirror.plain",
                    "{\"value\": \"/services\"}", answer, sizeof(answer)) == 200 &&
-           shop_waits(&shop, shop_is_open);
+           wait_for_condition(&shop, shop_is_ready);
 }
 
 /* ---- the partition --------------------------------------------------------------------------- */
 
-static bool answer_has(const char *addr, const char *target, const char *text)
+static bool response_contains(const char *addr, const char *target, const char *text)
 {
     char answer[SHOP_ANSWER_MAX];
     return dev_ask(addr, false, target, NULL, answer, sizeof(answer)) == 200 &&
            strstr(answer, text) != NULL;
 }
 
-static bool sides_know(struct shop *shop)
+static bool both_sides_see_partition(struct shop_demo *shop)
 {
     const struct dev_place *places = shop->dev->places;
-    return answer_has(places[0].http, "/v1/flotilla/services?stale", "side=majority") &&
-           answer_has(places[shop->last].http, "/v1/flotilla/services?stale", "side=minority");
+    return response_contains(places[0].http, "/v1/flotilla/services?stale", "side=majority") &&
+           response_contains(places[shop->last].http, "/v1/flotilla/services?stale",
+                             "side=minority");
 }
 
-static bool cut_is_made(const struct shop *shop, uint32_t nodes)
+static bool set_partition(const struct shop_demo *shop, uint32_t nodes)
 {
     uint8_t sides[PEERS_SIDES];
     struct err_note note = {{0}};
-    enum err err = dev_cut_nodes(shop->dev->dir, nodes, sides, &note);
+    enum err err = dev_partition_nodes(shop->dev->dir, nodes, sides, &note);
     if (err != ERR_OK) {
         (void)fprintf(stderr, "flotilla dev: %s\n", note.text);
     }
     return err == ERR_OK;
 }
 
-static bool step_cut(struct shop *shop)
+static bool demo_partition(struct shop_demo *shop)
 {
     char text[SHOP_LINE_MAX];
     clk_ns began = dev_now();
-    bool known = cut_is_made(shop, 1u << (shop->last + 1)) && shop_waits(shop, sides_know);
+    bool known = set_partition(shop, 1u << (shop->last + 1)) &&
+                 wait_for_condition(shop, both_sides_see_partition);
     (void)snprintf(text, sizeof(text),
                    "n%u partitioned: after %.0f ms, responses show which side they come from",
                    shop->last + 1, dev_ms_since(began));
@@ -179,30 +182,30 @@ static bool step_cut(struct shop *shop)
 
 /* Registers two services on the isolated node. Checks that the service that was set to AP mode
  * before the partition is accepted, and that the CP service is rejected. */
-static bool step_register(const struct shop *shop)
+static bool demo_minority_registration(const struct shop_demo *shop)
 {
     const char *small = shop->dev->places[shop->last].http;
     char answer[256];
     char text[SHOP_LINE_MAX];
     unsigned taken = dev_ask(small, true, "/v1/agent/service/register",
                              "{\"Name\": \"cart\", \"Port\": 9001}", answer, sizeof(answer));
-    bool served = answer_has(small, "/v1/health/service/cart?passing", "9001");
+    bool served = response_contains(small, "/v1/health/service/cart?passing", "9001");
     (void)snprintf(text, sizeof(text), "cart (AP) registers at n%u: status %u, and is %s there",
                    shop->last + 1, taken, served ? "in rotation" : "not in rotation");
-    bool held = dev_say(taken == 200 && served, text);
+    bool ok = dev_say(taken == 200 && served, text);
     unsigned refused = dev_ask(small, true, "/v1/agent/service/register",
                                "{\"Name\": \"ledger\", \"Port\": 9002}", answer, sizeof(answer));
     (void)snprintf(text, sizeof(text), "ledger (CP) registers at n%u: status %u \"%.*s\"",
                    shop->last + 1, refused, (int)strcspn(answer, "\n"), answer);
-    return dev_say(refused >= 500 && answer[0] != '\0', text) && held;
+    return dev_say(refused >= 500 && answer[0] != '\0', text) && ok;
 }
 
-static bool step_calls(struct shop *shop)
+static bool demo_calls_during_partition(struct shop_demo *shop)
 {
     char text[SHOP_LINE_MAX];
     clk_ns until = dev_now() + CLK_MS(SHOP_CALLS_MS);
     while (dev_now() < until && dev_sleep(shop->dev, SHOP_POLL_MS)) {
-        (void)call_around(shop);
+        (void)call_all_instances(shop);
     }
     (void)snprintf(text, sizeof(text),
                    "the shop stays available: %u calls on the quorum side, %u failed; %u at n%u, "
@@ -212,24 +215,25 @@ static bool step_calls(struct shop *shop)
     return dev_say(shop->failed[0] + shop->failed[1] == 0, text);
 }
 
-static bool all_nodes_agree(struct shop *shop)
+static bool all_nodes_agree(struct shop_demo *shop)
 {
     bool agree = true;
     for (uint32_t node = 0; node <= shop->last && agree; node++) {
         const char *http = shop->dev->places[node].http;
-        agree = answer_has(http, "/v1/flotilla/services/cart?stale", "side=whole") &&
-                answer_has(http, "/v1/catalog/service/ledger", "[]");
+        agree = response_contains(http, "/v1/flotilla/services/cart?stale", "side=whole") &&
+                response_contains(http, "/v1/catalog/service/ledger", "[]");
     }
-    struct shop anew = *shop; /* Check a copy, so that the calls keep using the same addresses. */
-    return agree && shop_is_served(&anew);
+    /* Check a copy, so that the calls keep using the same addresses. */
+    struct shop_demo copy = *shop;
+    return agree && all_instances_are_passing(&copy);
 }
 
-static bool step_heal(struct shop *shop)
+static bool demo_partition_healing(struct shop_demo *shop)
 {
     char text[SHOP_LINE_MAX];
     unsigned before = shop->failed[0] + shop->failed[1];
     clk_ns began = dev_now();
-    bool agree = cut_is_made(shop, 0) && shop_waits(shop, all_nodes_agree);
+    bool agree = set_partition(shop, 0) && wait_for_condition(shop, all_nodes_agree);
     unsigned failed = shop->failed[0] + shop->failed[1] - before;
     (void)snprintf(text, sizeof(text),
                    "partition healed: after %.0f ms all nodes list the shop and cart, and none "
@@ -238,18 +242,20 @@ static bool step_heal(struct shop *shop)
     return dev_say(agree && failed == 0, text);
 }
 
-static bool last_knows_mode(struct shop *shop)
+static bool last_node_sees_ap_mode(struct shop_demo *shop)
 {
-    return answer_has(shop->dev->places[shop->last].http, "/v1/flotilla/services/cart", "\"AP\"");
+    return response_contains(shop->dev->places[shop->last].http, "/v1/flotilla/services/cart",
+                             "\"AP\"");
 }
 
 bool dev_shop_tour(struct dev *dev)
 {
     char answer[256];
-    struct shop shop = {.dev = dev, .last = dev->node_count - 1};
+    struct shop_demo shop = {.dev = dev, .last = dev->node_count - 1};
     bool open = dev_ask(dev->places[0].http, true, "/v1/flotilla/services/cart/mode",
                         "{\"mode\": \"AP\"}", answer, sizeof(answer)) == 200 &&
-                shop_waits(&shop, last_knows_mode) && shop_waits(&shop, shop_is_open);
+                wait_for_condition(&shop, last_node_sees_ap_mode) &&
+                wait_for_condition(&shop, shop_is_ready);
     if (!dev_say(open, "the shop: orders (Consul), stock (Eureka) and prices (ZooKeeper) each "
                        "discover and call the other two") ||
         dev->node_count == 1) {
@@ -258,8 +264,8 @@ bool dev_shop_tour(struct dev *dev)
     memset(shop.calls, 0, sizeof(shop.calls));
     memset(shop.failed, 0, sizeof(shop.failed));
     shop.keeps_calling = true;
-    bool held = step_cut(&shop);
-    held = step_calls(&shop) && held;
-    held = step_register(&shop) && held;
-    return step_heal(&shop) && held;
+    bool ok = demo_partition(&shop);
+    ok = demo_calls_during_partition(&shop) && ok;
+    ok = demo_minority_registration(&shop) && ok;
+    return demo_partition_healing(&shop) && ok;
 }
