@@ -56,7 +56,7 @@ static int print_findings(const struct client *client, const struct doctor_repor
         }
     }
     (void)printf("%zu failed, %zu warnings, %zu skipped, %zu ok\n", counts[DOCTOR_FAIL],
-                 counts[DOCTOR_WARN], counts[DOCTOR_UNSEEN], counts[DOCTOR_OK]);
+                 counts[DOCTOR_WARN], counts[DOCTOR_SKIPPED], counts[DOCTOR_OK]);
     return client_print(client, bytes_of("", 0));
 }
 
@@ -74,7 +74,7 @@ int cli_doctor(const struct cli_call *call)
     struct doctor_report *report = mem_alloc(sizeof(*report));
     size_t counts[DOCTOR_VERDICT_COUNT] = {0};
     doctor_measure(options.config, options.backups, facts);
-    doctor_judge(facts, report);
+    doctor_evaluate(facts, report);
     if (options.strict) {
         doctor_make_strict(report);
     }

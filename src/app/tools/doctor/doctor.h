@@ -24,15 +24,15 @@ enum {
     DOCTOR_FINDINGS_MAX = 192 + DOCTOR_CERTIFICATES_MAX /* more than any facts can produce */
 };
 
-enum doctor_answer {
-    DOCTOR_NOT_SEEN,
+enum doctor_tristate {
+    DOCTOR_UNKNOWN,
     DOCTOR_YES,
     DOCTOR_NO
 };
 
 struct doctor_disk {
     char path[256];
-    enum doctor_answer exists;
+    enum doctor_tristate exists;
     bool in_memory;
     uint64_t free_bytes;
     uint64_t total_bytes; /* 0 if unknown */
@@ -64,17 +64,17 @@ struct doctor_port {
 struct doctor_limits {
     uint64_t files;   /* the server's limit on open files; 0 if unknown */
     uint64_t backlog; /* net.core.somaxconn; 0 if unknown */
-    enum doctor_answer uring;
+    enum doctor_tristate uring;
     bool wants_epoll;
     bool uring_is_off;      /* kernel.io_uring_disabled */
     uint64_t memlock_bytes; /* the server's limit on locked memory; 0 if unknown */
     bool runs_services;
     /* whether the server can use the memory, cpu and pids cgroup controllers for services */
-    enum doctor_answer cgroups;
+    enum doctor_tristate cgroups;
     /* whether services are isolated from the node and from each other */
-    enum doctor_answer isolates;
+    enum doctor_tristate isolates;
     char isolation_gap[DOCTOR_TEXT_MAX]; /* if `isolates` is DOCTOR_NO, the reason and the fix */
-    enum doctor_answer runs_containers;
+    enum doctor_tristate runs_containers;
     char container_gap[DOCTOR_TEXT_MAX]; /* likewise for `runs_containers` */
 };
 
@@ -110,7 +110,7 @@ struct doctor_secret {
     uint32_t mode;
     uint32_t owner;
     uint32_t server_user;
-    enum doctor_answer is_usable; /* whether server_user can read a valid secret from the file */
+    enum doctor_tristate is_usable; /* whether server_user can read a valid secret from the file */
     struct err_note why;
 };
 
@@ -136,7 +136,7 @@ struct doctor_facts {
     char api[DOCTOR_NAME_MAX];     /* without settings, the address that was queried */
     long pid;                      /* the server's pid; 0 if no server process is visible */
     bool has_unit;
-    enum doctor_answer clock_is_synced;
+    enum doctor_tristate clock_is_synced;
     struct doctor_disk disk;
     size_t port_count;
     struct doctor_port ports[DOCTOR_PORTS_MAX];
@@ -147,7 +147,7 @@ struct doctor_facts {
     struct doctor_certificate certificates[DOCTOR_CERTIFICATES_MAX];
     /* why the server's user cannot load the TLS files; empty if they load */
     struct err_note tls_why;
-    enum doctor_answer tokens; /* whether requests without a token are rejected */
+    enum doctor_tristate tokens; /* whether requests without a token are rejected */
     /* True if remote clients are served while tokens are not required; false if only local clients
      * are. */
     bool serves_all;
@@ -160,7 +160,7 @@ void doctor_measure(const char *settings, const char *backups, struct doctor_fac
 
 enum doctor_verdict {
     DOCTOR_OK,
-    DOCTOR_UNSEEN,
+    DOCTOR_SKIPPED,
     DOCTOR_WARN,
     DOCTOR_FAIL,
     DOCTOR_VERDICT_COUNT
@@ -178,7 +178,7 @@ struct doctor_report {
     } at[DOCTOR_FINDINGS_MAX];
 };
 
-void doctor_judge(const struct doctor_facts *facts, struct doctor_report *ret_report);
+void doctor_evaluate(const struct doctor_facts *facts, struct doctor_report *ret_report);
 /* Makes it a failure that a voter is down, or that the voters could not be checked. */
 void doctor_make_strict(struct doctor_report *report);
 

@@ -17,7 +17,7 @@ enum {
     LISTINGS_MAX = 3
 };
 
-struct shelf_search {
+struct backup_search {
     const char *path;
     struct snapshot_dir *dir;
     uint64_t storage_id;
@@ -25,10 +25,10 @@ struct shelf_search {
     bool outdated; /* a listed file is gone, so a backup that is not listed may have replaced it */
 };
 
-static enum err find_own_disk(void *context, enum table_id table, struct bytes key,
-                              struct bytes value)
+static enum err match_own_storage_id(void *context, enum table_id table, struct bytes key,
+                                     struct bytes value)
 {
-    const struct shelf_search *search = context;
+    const struct backup_search *search = context;
     struct member member;
     if (table == TABLE_MEMBERS && member_row(key, value, &member) == ERR_OK &&
         (search->storage_id == 0 || member.storage_id == search->storage_id)) {
@@ -39,9 +39,9 @@ static enum err find_own_disk(void *context, enum table_id table, struct bytes k
 
 /* Returns ERR_EXISTS if the file `name` is a backup of this cluster. Reads only the beginning and
  * the end of the file. */
-static enum err look_into_backup(struct shelf_search *search, const char *name)
+static enum err check_backup_ownership(struct backup_search *search, const char *name)
 {
-    const struct snapshot_rows rows = {.row = find_own_disk, .context = search};
+    const struct snapshot_rows rows = {.row = match_own_storage_id, .context = search};
     struct snapshot_parts parts = {0};
     struct snapshot_info info;
     struct err_note note = {{0}};
@@ -53,9 +53,9 @@ static enum err look_into_backup(struct shelf_search *search, const char *name)
     return err;
 }
 
-static void on_shelf_name(void *context, const char *name)
+static void on_backup_dir_entry(void *context, const char *name)
 {
-    struct shelf_search *search = context;
+    struct backup_search *search = context;
     struct doctor_backups *backups = search->backups;
     const uint64_t now_s = loop_wall_clock() / 1000;
     const char *ending = strrchr(name, '.');
@@ -73,7 +73,7 @@ static void on_shelf_name(void *context, const char *name)
     if (backups->err == ERR_OK && backups->age_s <= age_s) {
         return;
     }
-    enum err err = look_into_backup(search, name);
+    enum err err = check_backup_ownership(search, name);
     if (err == ERR_EXISTS) {
         backups->err = ERR_OK;
         backups->age_s = age_s;
@@ -86,14 +86,14 @@ static void on_shelf_name(void *context, const char *name)
 
 void doctor_measure_backups(const char *path, uint64_t storage_id, struct doctor_backups *backups)
 {
-    struct shelf_search search = {.path = path, .storage_id = storage_id, .backups = backups};
+    struct backup_search search = {.path = path, .storage_id = storage_id, .backups = backups};
     struct err_note note = {{0}};
     (void)snprintf(backups->path, sizeof(backups->path), "%s", path);
     backups->err = ERR_NOT_FOUND;
     enum err err = snapshot_dir_look(path, &search.dir, &note);
     for (int i = 0; err == ERR_OK && i < LISTINGS_MAX && (i == 0 || search.outdated); i++) {
         search.outdated = false;
-        err = snapshot_each_name(search.dir, on_shelf_name, &search);
+        err = snapshot_each_name(search.dir, on_backup_dir_entry, &search);
     }
     if (err != ERR_OK) {
         backups->err = err;

@@ -27,11 +27,11 @@ enum {
     KERNEL_TEXT_MAX = 4096
 };
 
-enum doctor_answer doctor_measure_clock(void)
+enum doctor_tristate doctor_measure_clock(void)
 {
     struct timex clock = {.modes = 0};
     int state = adjtimex(&clock);
-    return state < 0 ? DOCTOR_NOT_SEEN : state == TIME_ERROR ? DOCTOR_NO : DOCTOR_YES;
+    return state < 0 ? DOCTOR_UNKNOWN : state == TIME_ERROR ? DOCTOR_NO : DOCTOR_YES;
 }
 
 /* ---- limits ---------------------------------------------------------------------------------- */
@@ -71,7 +71,7 @@ static uint64_t read_kernel_number(const char *path, const char *before)
 /* Returns whether the memory, cpu and pids cgroup controllers are available to the server `pid`.
  * File ownership is not checked, because cgroups are created by the spawner, which keeps the user
  * that started the server. */
-static enum doctor_answer measure_cgroups(long pid)
+static enum doctor_tristate measure_cgroups(long pid)
 {
     char path[KERNEL_TEXT_MAX + 64];
     char line[KERNEL_TEXT_MAX];
@@ -81,7 +81,7 @@ static enum doctor_answer measure_cgroups(long pid)
     } else {
         (void)snprintf(path, sizeof(path), "/proc/%ld/cgroup", pid);
         if (!read_kernel_line(path, "0::", line)) {
-            return DOCTOR_NOT_SEEN;
+            return DOCTOR_UNKNOWN;
         }
         const char *leaf = strstr(line, "/" CGROUP_LEAF);
         (void)snprintf(path, sizeof(path), "/sys/fs/cgroup%.*s/cgroup.controllers",
@@ -125,7 +125,7 @@ static int compare_times(const void *a, const void *b)
 
 /* Measures fdatasync latency. Like the write-ahead log, it overwrites blocks that are already
  * allocated, so the first write is not counted. */
-static enum err time_syncs(int fd, struct doctor_disk *disk)
+static enum err measure_sync_latency(int fd, struct doctor_disk *disk)
 {
     static const uint8_t BLOCK[SYNC_BYTES] = {1};
     uint64_t times[SYNCS_MAX];
@@ -161,7 +161,7 @@ void doctor_measure_disk(const char *path, struct doctor_disk *disk)
     }
     /* an unnamed file leaves nothing behind */
     int fd = open(path, O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600);
-    disk->sync_err = fd >= 0               ? time_syncs(fd, disk)
+    disk->sync_err = fd >= 0               ? measure_sync_latency(fd, disk)
                      : errno == EOPNOTSUPP ? ERR_UNSUPPORTED
                                            : err_from_errno(errno);
     if (fd >= 0) {

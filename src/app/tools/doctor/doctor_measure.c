@@ -24,41 +24,41 @@
     (void)snprintf(dest, sizeof(dest), "%.*s", (int)sizeof(dest) - 1, text)
 
 enum {
-    KNOCK_MS = 2000,
+    CONNECT_TIMEOUT_MS = 2000,
     STATUS_TIMEOUT_S = 2
 };
 
-struct examination {
+struct measurement_context {
     struct doctor_facts *facts;
-    struct local_node *site;
+    struct local_node *node;
     json_t *status; /* the server's status; NULL if the server does not respond */
     struct identity identity;
-    struct node_peers book;
+    struct node_peers peers;
     struct secret_ring ring;
-    struct peers_look look;
+    struct peers_look cluster_info;
 };
 
 /* ---- ports ----------------------------------------------------------------------------------- */
 
-static bool is_left_out(const struct examination *e, const char *name)
+static bool is_listener_disabled(const struct measurement_context *e, const char *name)
 {
-    const json_t *doors = json_object_get(json_object_get(e->status, "node"), "doors_left_out");
-    for (size_t i = 0; i < json_array_size(doors); i++) {
-        if (strcmp(client_text(json_array_get(doors, i), "door"), name) == 0) {
+    const json_t *listeners = json_object_get(json_object_get(e->status, "node"), "doors_left_out");
+    for (size_t i = 0; i < json_array_size(listeners); i++) {
+        if (strcmp(client_text(json_array_get(listeners, i), "door"), name) == 0) {
             return true;
         }
     }
     return false;
 }
 
-static void try_listener(const struct examination *e, const struct planned_listener *listener,
-                         struct doctor_port *port)
+static void probe_listener_port(const struct measurement_context *e,
+                                const struct planned_listener *listener, struct doctor_port *port)
 {
     struct net_addr addr = *listener->addr;
     struct ports_holder holder = {.pid = 0};
     struct err_note note = {{0}};
     int udp = -1;
-    bool left_out = is_left_out(e, listener->row->name);
+    bool left_out = is_listener_disabled(e, listener->row->name);
     port->err = net_settle(&addr, &note);
     if (port->err == ERR_OK && (listener->row->traits & LISTENER_UDP) != 0) {
         port->err = net_udp_bind(&addr, &udp, &note);
@@ -70,31 +70,32 @@ static void try_listener(const struct examination *e, const struct planned_liste
         (void)snprintf(port->holder, sizeof(port->holder), "process %d (%s)", holder.pid,
                        holder.name);
     }
-    bool is_ours = e->status != NULL ? !left_out : holder.pid != 0 && holder.pid == e->facts->pid;
-    if (is_ours && (port->err == ERR_IN_USE || port->err == ERR_DENIED)) {
+    bool is_own_port =
+        e->status != NULL ? !left_out : holder.pid != 0 && holder.pid == e->facts->pid;
+    if (is_own_port && (port->err == ERR_IN_USE || port->err == ERR_DENIED)) {
         port->err = ERR_OK;
     } else if (left_out && port->err == ERR_OK) {
         port->err = ERR_CLOSED;
     }
 }
 
-static void measure_port(struct examination *e, struct planned_listener listener)
+static void measure_port(struct measurement_context *e, struct planned_listener listener)
 {
     CHECK(e->facts->port_count < DOCTOR_PORTS_MAX);
     struct doctor_port *port = &e->facts->ports[e->facts->port_count++];
     COPY_TEXT(port->name, listener.row->name);
     (void)net_addr_format(listener.addr, port->addr);
     port->is_named = !listener.unnamed;
-    try_listener(e, &listener, port);
+    probe_listener_port(e, &listener, port);
     port->is_exposed = !net_addr_is_loopback(listener.addr) &&
                        (listener.row->traits & LISTENER_API) != 0 &&
-                       (!listener.has_tls || e->site->plan.cluster.tls.clients == NULL);
+                       (!listener.has_tls || e->node->plan.cluster.tls.clients == NULL);
     port->in_clear = port->is_exposed && !listener.has_tls;
 }
 
-static void measure_ports(struct examination *e)
+static void measure_ports(struct measurement_context *e)
 {
-    struct server_plan *plan = &e->site->plan;
+    struct server_plan *plan = &e->node->plan;
     struct subsystem_merge rows;
     struct subsystem_row peers = {0};
     subsystem_collect(CONFIG_SUBSYSTEMS, SUBSYSTEM_LISTENERS, &rows);
@@ -118,7 +119,7 @@ static bool is_reported_up(const json_t *row)
 }
 
 /* Lists the members. Their `err` is the node's view, until measure_members contacts them. */
-static void list_members(struct examination *e)
+static void list_members(struct measurement_context *e)
 {
     struct doctor_cluster *cluster = &e->facts->cluster;
     const json_t *rows = json_object_get(e->status, "members");
@@ -150,17 +151,17 @@ static void list_members(struct examination *e)
             member->err = member->is_self || is_reported_up(row) ? ERR_OK : ERR_TIMEOUT;
         }
     }
-    for (uint32_t i = 0; e->status == NULL && i < e->book.count && i < DOCTOR_MEMBERS_MAX; i++) {
+    for (uint32_t i = 0; e->status == NULL && i < e->peers.count && i < DOCTOR_MEMBERS_MAX; i++) {
         struct doctor_member *member = &cluster->members[cluster->count++];
-        (void)snprintf(member->name, sizeof(member->name), "%u", e->book.list[i].id);
-        COPY_TEXT(member->addr, e->book.list[i].peer_addr);
-        member->is_self = e->book.list[i].id == e->identity.node_id;
+        (void)snprintf(member->name, sizeof(member->name), "%u", e->peers.list[i].id);
+        COPY_TEXT(member->addr, e->peers.list[i].peer_addr);
+        member->is_self = e->peers.list[i].id == e->identity.node_id;
     }
 }
 
 /* Tests whether a TCP connection to `addr` succeeds, which is all that can be checked without the
  * cluster secret. */
-static enum err knock(const struct net_addr *addr, struct doctor_member *member)
+static enum err probe_tcp_connect(const struct net_addr *addr, struct doctor_member *member)
 {
     struct pollfd wait = {.fd = -1, .events = POLLOUT};
     int cause = ETIMEDOUT;
@@ -168,7 +169,7 @@ static enum err knock(const struct net_addr *addr, struct doctor_member *member)
     if (net_socket(addr, &wait.fd) != ERR_OK ||
         (connect(wait.fd, &addr->sa.any, addr->len) != 0 && errno != EINPROGRESS)) {
         cause = errno;
-    } else if (poll(&wait, 1, KNOCK_MS) == 1) {
+    } else if (poll(&wait, 1, CONNECT_TIMEOUT_MS) == 1) {
         (void)getsockopt(wait.fd, SOL_SOCKET, SO_ERROR, &cause, &size);
     }
     if (wait.fd >= 0) {
@@ -179,31 +180,32 @@ static enum err knock(const struct net_addr *addr, struct doctor_member *member)
                                      strerrordesc_np(cause));
 }
 
-static enum err look_at_member(struct examination *e, const struct net_addr *addr,
-                               struct doctor_member *member)
+static enum err query_member(struct measurement_context *e, const struct net_addr *addr,
+                             struct doctor_member *member)
 {
     const clk_ms before = loop_wall_clock();
-    enum err err = peers_look(e->ring.count > 0 ? &e->ring : NULL, addr, 0, &e->look, &member->why);
+    enum err err =
+        peers_look(e->ring.count > 0 ? &e->ring : NULL, addr, 0, &e->cluster_info, &member->why);
     const clk_ms after = loop_wall_clock();
     if (err != ERR_OK) {
         return err == ERR_UNSUPPORTED ? ERR_OK : err;
     }
-    if (e->identity.cluster_id != 0 && e->look.cluster_id != 0 &&
-        e->look.cluster_id != e->identity.cluster_id) {
+    if (e->identity.cluster_id != 0 && e->cluster_info.cluster_id != 0 &&
+        e->cluster_info.cluster_id != e->identity.cluster_id) {
         return ERR_MISMATCH;
     }
-    const clk_ms there = e->look.wall_ms;
+    const clk_ms there = e->cluster_info.wall_ms;
     member->has_skew = true;
     member->skew_ms = there > after    ? (int64_t)(there - after)
                       : there < before ? -(int64_t)(before - there)
                                        : 0;
-    COPY_TEXT(member->version, e->look.version);
+    COPY_TEXT(member->version, e->cluster_info.version);
     return ERR_OK;
 }
 
-static void measure_members(struct examination *e)
+static void measure_members(struct measurement_context *e)
 {
-    bool may_look = e->ring.count > 0 || e->site->config.cluster.secret_file == NULL;
+    bool may_query = e->ring.count > 0 || e->node->config.cluster.secret_file == NULL;
     list_members(e);
     for (size_t i = 0; i < e->facts->cluster.count; i++) {
         struct doctor_member *member = &e->facts->cluster.members[i];
@@ -214,30 +216,31 @@ static void measure_members(struct examination *e)
         if (net_addr_parse(bytes_of_str(member->addr), &addr) != ERR_OK) {
             member->err = err_note_set(&member->why, ERR_NOT_FOUND, "its peer address is unknown");
         } else {
-            member->err = may_look ? look_at_member(e, &addr, member) : knock(&addr, member);
+            member->err =
+                may_query ? query_member(e, &addr, member) : probe_tcp_connect(&addr, member);
         }
     }
 }
 
 /* ---- secret, certificates, tokens ------------------------------------------------------------ */
 
-static void measure_secret_file(struct examination *e)
+static void measure_secret_file(struct measurement_context *e)
 {
     struct doctor_secret *secret = &e->facts->secret;
     struct stat file = {0};
-    if (e->site->config.cluster.secret_file != NULL) {
-        COPY_TEXT(secret->path, e->site->secret_path);
-        secret->stat_err = stat(e->site->secret_path, &file) == 0 ? ERR_OK : err_from_errno(errno);
+    if (e->node->config.cluster.secret_file != NULL) {
+        COPY_TEXT(secret->path, e->node->secret_path);
+        secret->stat_err = stat(e->node->secret_path, &file) == 0 ? ERR_OK : err_from_errno(errno);
         secret->mode = file.st_mode & 07777;
         secret->owner = file.st_uid;
-        secret->server_user = e->site->owner;
+        secret->server_user = e->node->owner;
     }
 }
 
-static void measure_certificates(struct examination *e)
+static void measure_certificates(struct measurement_context *e)
 {
     struct doctor_facts *facts = e->facts;
-    const char *list = e->site->config.cluster.tls_certificate;
+    const char *list = e->node->config.cluster.tls_certificate;
     struct bytes rest = bytes_of_str(list != NULL ? list : "");
     char path[PATH_MAX];
     for (struct bytes one; list != NULL && facts->certificate_count < DOCTOR_CERTIFICATES_MAX &&
@@ -249,17 +252,17 @@ static void measure_certificates(struct examination *e)
     }
 }
 
-static void measure_as_server(struct examination *e)
+static void measure_as_server_user(struct measurement_context *e)
 {
-    const struct local_node *site = e->site;
+    const struct local_node *node = e->node;
     struct tls_context *context = NULL;
     struct err_note note = {{0}};
-    if (site->config.cluster.secret_file != NULL) {
-        enum err err = secret_file_read(site->secret_path, &e->ring, &e->facts->secret.why);
+    if (node->config.cluster.secret_file != NULL) {
+        enum err err = secret_file_read(node->secret_path, &e->ring, &e->facts->secret.why);
         e->facts->secret.is_usable = err == ERR_OK ? DOCTOR_YES : DOCTOR_NO;
     }
-    if (site->plan.cluster.tls.certificate != NULL && site->plan.cluster.tls.key != NULL &&
-        tls_context_open(&site->plan.cluster.tls, &context, &note) != ERR_OK) {
+    if (node->plan.cluster.tls.certificate != NULL && node->plan.cluster.tls.key != NULL &&
+        tls_context_open(&node->plan.cluster.tls, &context, &note) != ERR_OK) {
         e->facts->tls_why = note;
     }
     tls_context_free(context);
@@ -267,21 +270,21 @@ static void measure_as_server(struct examination *e)
 
 /* Checks whether the API requires tokens. Sends no token, so the result shows what an anonymous
  * client gets. */
-static void measure_tokens(struct examination *e)
+static void measure_tokens(struct measurement_context *e)
 {
     json_t *access = NULL;
     uint16_t status =
-        e->status != NULL ? local_node_ask(e->site, "/v1/flotilla/access", &access) : 0;
+        e->status != NULL ? local_node_ask(e->node, "/v1/flotilla/access", &access) : 0;
     bool is_on = json_is_true(json_object_get(access, "on"));
     if (status == 403) {
         /* With "default: allow" only access to tokens is denied, so try another endpoint. */
         json_t *members = NULL;
-        status = local_node_ask(e->site, "/v1/flotilla/members", &members);
+        status = local_node_ask(e->node, "/v1/flotilla/members", &members);
         json_decref(members);
         is_on = true;
     }
-    e->facts->tokens = status == 403 ? DOCTOR_YES : status == 200 ? DOCTOR_NO : DOCTOR_NOT_SEEN;
-    e->facts->serves_all = is_on || e->site->config.cluster.insecure_clients;
+    e->facts->tokens = status == 403 ? DOCTOR_YES : status == 200 ? DOCTOR_NO : DOCTOR_UNKNOWN;
+    e->facts->serves_all = is_on || e->node->config.cluster.insecure_clients;
     json_decref(access);
 }
 
@@ -289,14 +292,14 @@ static void measure_tokens(struct examination *e)
 
 /* Fetches the server's status into e->status. Discards it if the storage ID differs, since another
  * node may be listening on this node's API address. */
-static void ask_status(struct examination *e)
+static void fetch_node_status(struct measurement_context *e)
 {
     struct err_note note = {{0}};
     char own[17];
-    if (local_node_identity(e->site, &e->identity, &e->book, &note) != ERR_OK) {
+    if (local_node_identity(e->node, &e->identity, &e->peers, &note) != ERR_OK) {
         e->identity = (struct identity){0};
     }
-    (void)local_node_ask(e->site, "/v1/flotilla/status", &e->status);
+    (void)local_node_ask(e->node, "/v1/flotilla/status", &e->status);
     const char *disk = client_text(json_object_get(e->status, "node"), "storage_id");
     text_hex64(e->identity.storage_id, own);
     if (disk[0] == '\0' || (e->identity.storage_id != 0 && strcmp(disk, own) != 0)) {
@@ -305,7 +308,7 @@ static void ask_status(struct examination *e)
     }
 }
 
-static void measure_isolation(const struct examination *e)
+static void measure_isolation(const struct measurement_context *e)
 {
     struct doctor_limits *limits = &e->facts->limits;
     const char *gap = json_string_value(json_object_get(e->status, "not_isolated"));
@@ -316,44 +319,44 @@ static void measure_isolation(const struct examination *e)
     }
 }
 
-static void measure_containers(const struct examination *e)
+static void measure_containers(const struct measurement_context *e)
 {
     struct doctor_limits *limits = &e->facts->limits;
     const char *gap = json_string_value(json_object_get(e->status, "no_containers"));
     const char *missing =
-        PLACE_CONTAINERS[container_check_programs(e->site->config.fleet.runtime)].advice;
+        PLACE_CONTAINERS[container_check_programs(e->node->config.fleet.runtime)].advice;
     COPY_TEXT(limits->container_gap, gap != NULL && gap[0] != '\0' ? gap : missing);
     limits->runs_containers = limits->container_gap[0] != '\0' ? DOCTOR_NO
                               : gap != NULL                    ? DOCTOR_YES
-                                                               : DOCTOR_NOT_SEEN;
+                                                               : DOCTOR_UNKNOWN;
 }
 
-static void measure_node(struct examination *e)
+static void measure_node(struct measurement_context *e)
 {
     struct doctor_facts *facts = e->facts;
-    const struct local_node *site = e->site;
+    const struct local_node *node = e->node;
     struct err_note note = {{0}};
     facts->answers = e->status != NULL;
-    facts->has_unit = site->has_unit;
-    facts->pid = site->unit_pid != 0 ? site->unit_pid : local_node_holder(site);
+    facts->has_unit = node->has_unit;
+    facts->pid = node->unit_pid != 0 ? node->unit_pid : local_node_holder(node);
     doctor_measure_limits(facts->pid, &facts->limits);
     if (e->status != NULL) {
         const char *backend = client_text(json_object_get(e->status, "node"), "backend");
         facts->limits.uring = strcmp(backend, "io_uring") == 0 ? DOCTOR_YES : DOCTOR_NO;
     }
-    facts->limits.wants_epoll = site->plan.cluster.node.loop_backend == (int)LOOP_BACKEND_EPOLL;
-    facts->limits.runs_services = !text_is_off(bytes_of_str(site->config.fleet.on));
+    facts->limits.wants_epoll = node->plan.cluster.node.loop_backend == (int)LOOP_BACKEND_EPOLL;
+    facts->limits.runs_services = !text_is_off(bytes_of_str(node->config.fleet.on));
     measure_isolation(e);
     measure_containers(e);
     measure_ports(e);
     measure_secret_file(e);
     measure_certificates(e);
     measure_tokens(e);
-    if (process_become_owner(site->config.cluster.data, PROCESS_KEEP_NOTHING, &note) == ERR_OK &&
-        geteuid() == site->owner) {
-        measure_as_server(e);
+    if (process_become_owner(node->config.cluster.data, PROCESS_KEEP_NOTHING, &note) == ERR_OK &&
+        geteuid() == node->owner) {
+        measure_as_server_user(e);
     }
-    doctor_measure_disk(site->config.cluster.data, &facts->disk);
+    doctor_measure_disk(node->config.cluster.data, &facts->disk);
     facts->disk.is_short =
         json_is_true(json_object_get(json_object_get(e->status, "disk"), "short"));
     const json_t *cause = json_array_get(json_object_get(e->status, "publishes_rejected"), 0);
@@ -364,7 +367,7 @@ static void measure_node(struct examination *e)
 
 /* Checks the cluster through the node that other commands use by default. The cluster secret is
  * unknown without settings, so the members are not contacted directly. */
-static void measure_without_settings(struct examination *e)
+static void measure_without_settings(struct measurement_context *e)
 {
     struct client client;
     struct http_reply reply;
@@ -385,14 +388,14 @@ static void measure_without_settings(struct examination *e)
 
 void doctor_measure(const char *settings, const char *backups, struct doctor_facts *facts)
 {
-    struct examination *e = mem_alloc(sizeof(*e));
+    struct measurement_context *e = mem_alloc(sizeof(*e));
     e->facts = facts;
     COPY_TEXT(facts->settings, settings);
     COPY_TEXT(facts->version, build_version());
     facts->clock_is_synced = doctor_measure_clock();
-    facts->settings_err = local_node_open(settings, &e->site, &facts->settings_why);
+    facts->settings_err = local_node_open(settings, &e->node, &facts->settings_why);
     if (facts->settings_err == ERR_OK) {
-        ask_status(e);
+        fetch_node_status(e);
     }
     doctor_measure_backups(backups, e->identity.storage_id, &facts->backups);
     if (facts->settings_err == ERR_OK) {
@@ -403,6 +406,6 @@ void doctor_measure(const char *settings, const char *backups, struct doctor_fac
     }
     secret_forget(&e->ring);
     json_decref(e->status);
-    local_node_free(e->site);
+    local_node_free(e->node);
     mem_free(e);
 }

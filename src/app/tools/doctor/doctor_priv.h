@@ -4,7 +4,7 @@
 
 #include "doctor/doctor.h"
 
-enum doctor_answer doctor_measure_clock(void);
+enum doctor_tristate doctor_measure_clock(void);
 /* Measures kernel settings and the resource limits of the server process `pid` (0 if no server
  * runs). io_uring support is tested in the calling process. */
 void doctor_measure_limits(long pid, struct doctor_limits *limits);

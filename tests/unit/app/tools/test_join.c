@@ -214,7 +214,7 @@ static void finds(const char *expected)
 {
     static const char *const NAMES[] = {"ok", "unseen", "warn", "fail"};
     char found[1024] = "";
-    doctor_judge(&facts, &report);
+    doctor_evaluate(&facts, &report);
     for (size_t i = 0; i < report.count; i++) {
         const struct doctor_finding *one = &report.at[i];
         assert_int_equal(one->advice[0] == '\0', one->verdict == DOCTOR_OK);
@@ -333,7 +333,7 @@ static void the_most_facts_have_room_for_their_findings(void **state)
         facts.cluster.members[i] = (struct doctor_member){
             .version = "2", .err = ERR_TIMEOUT, .has_skew = true, .skew_ms = 1000};
     }
-    doctor_judge(&facts, &report);
+    doctor_evaluate(&facts, &report);
     assert_true(report.count < DOCTOR_FINDINGS_MAX - 16);
 }
 
