@@ -442,7 +442,8 @@ static void check_members(struct evaluation *j)
         voters += cluster->members[i].votes ? 1 : 0;
         away += cluster->members[i].votes && cluster->members[i].err != ERR_OK ? 1 : 0;
     }
-    bool is_safe = join_bears((uint32_t)cluster->count, voters, cluster->group_voters, &tolerance);
+    bool is_safe = join_describe_tolerance((uint32_t)cluster->count, voters, cluster->group_voters,
+                                           &tolerance);
     if (!j->facts->answers) {
         add_finding(j, DOCTOR_SKIPPED, "members_unseen",
                     "cannot check the leader, the voters or the feature version");

@@ -46,22 +46,21 @@ static enum err read_given_secret(const char *path, struct secret_ring *ring, st
     return ERR_OK;
 }
 
-static int take_secret(struct join_work *work)
+static int load_cluster_secret(struct join_context *ctx)
 {
-    const char *given = work->options->secret_file;
+    const char *given = ctx->options->secret_file;
     struct secret_ring present = {0};
     struct err_note note = {{0}};
-    enum err err =
-        local_node_secret_read(work->site, given == NULL ? &work->ring : &present, &note);
+    enum err err = local_node_secret_read(ctx->node, given == NULL ? &ctx->ring : &present, &note);
     secret_forget(&present);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
-        return join_fail(work, CLIENT_FAILED, "%s: remove that file", note.text);
+        return join_fail(ctx, CLIENT_FAILED, "%s: remove that file", note.text);
     }
     if (given != NULL) {
-        err = read_given_secret(given, &work->ring, &note);
+        err = read_given_secret(given, &ctx->ring, &note);
     }
     if (err != ERR_OK) {
-        return join_fail(work, CLIENT_USAGE,
+        return join_fail(ctx, CLIENT_USAGE,
                          "%s: pass --secret-file with a copy of the file that "
                          "\"flotilla invite\" names on a member",
                          note.text);
@@ -71,39 +70,40 @@ static int take_secret(struct join_work *work)
 
 /* Fills in ctx->cluster_info from this node's own peer file, for a member that runs an old version
  * and cannot describe its cluster. */
-static void guess_look(struct join_work *work, const char *member, const struct identity *identity,
-                       const struct node_peers *book)
+static void infer_cluster_info(struct join_context *ctx, const char *member,
+                               const struct identity *identity, const struct node_peers *peers)
 {
-    work->look = (struct peers_look){.level = LEVEL_FIRST, .leader = 1};
-    for (uint32_t i = 0; i < book->count; i++) {
-        if (strcmp(book->list[i].peer_addr, member) == 0) {
-            work->look.cluster_id = identity->cluster_id;
+    ctx->cluster_info = (struct peers_look){.level = LEVEL_FIRST, .leader = 1};
+    for (uint32_t i = 0; i < peers->count; i++) {
+        if (strcmp(peers->list[i].peer_addr, member) == 0) {
+            ctx->cluster_info.cluster_id = identity->cluster_id;
         }
     }
 }
 
-static int look_at_cluster(struct join_work *work, const struct net_addr *member,
-                           struct identity *ret_identity)
+static int query_cluster(struct join_context *ctx, const struct net_addr *member,
+                         struct identity *ret_identity)
 {
-    struct node_peers *book = mem_alloc(sizeof(*book));
+    struct node_peers *peers = mem_alloc(sizeof(*peers));
     struct err_note note = {{0}};
     char text[NET_ADDR_TEXT_MAX];
-    if (local_node_identity(work->site, ret_identity, book, &note) != ERR_OK) {
+    if (local_node_identity(ctx->node, ret_identity, peers, &note) != ERR_OK) {
         /* local_node_use checks later whether there is data */
         *ret_identity = (struct identity){0};
     }
-    enum err err = peers_look(&work->ring, member, ret_identity->storage_id, &work->look, &note);
-    work->until = loop_clock() + ELECTION;
-    while (err == ERR_OK && work->look.leader == 0 && join_pause(work)) {
-        err = peers_look(&work->ring, member, ret_identity->storage_id, &work->look, &note);
+    enum err err =
+        peers_look(&ctx->ring, member, ret_identity->storage_id, &ctx->cluster_info, &note);
+    ctx->deadline = loop_clock() + ELECTION;
+    while (err == ERR_OK && ctx->cluster_info.leader == 0 && join_sleep_between_polls(ctx)) {
+        err = peers_look(&ctx->ring, member, ret_identity->storage_id, &ctx->cluster_info, &note);
     }
-    work->until = 0;
+    ctx->deadline = 0;
     if (err == ERR_UNSUPPORTED) {
-        guess_look(work, net_addr_format(member, text), ret_identity, book);
+        infer_cluster_info(ctx, net_addr_format(member, text), ret_identity, peers);
     }
-    mem_free(book);
+    mem_free(peers);
     if (err == ERR_DENIED) {
-        return join_fail(work, CLIENT_FAILED,
+        return join_fail(ctx, CLIENT_FAILED,
                          "%s: run \"flotilla invite\" on that machine to get its address and the "
                          "path of its cluster secret",
                          note.text);
@@ -111,76 +111,76 @@ static int look_at_cluster(struct join_work *work, const struct net_addr *member
     if (err == ERR_OK || err == ERR_UNSUPPORTED) {
         return CLIENT_OK;
     }
-    return join_fail(work, CLIENT_UNREACHABLE,
+    return join_fail(ctx, CLIENT_UNREACHABLE,
                      "%s: run \"flotilla invite\" on that machine to open the port and get the "
                      "address; if you already have, allow TCP port %u through the firewalls",
                      note.text, net_addr_port(member));
 }
 
-static int choose_way(struct join_work *work, const struct net_addr *member)
+static int choose_address_for_member(struct join_context *ctx, const struct net_addr *member)
 {
-    struct net_addr found = join_present_address(work);
+    struct net_addr found = join_current_peer_address(ctx);
     char text[NET_ADDR_TEXT_MAX];
     (void)net_addr_format(member, text);
-    if (work->options->peer_listen == NULL && net_addr_is_loopback(&found) &&
+    if (ctx->options->peer_listen == NULL && net_addr_is_loopback(&found) &&
         net_addr_toward(member, &found) != ERR_OK) {
-        return join_fail(work, CLIENT_UNREACHABLE, "this machine has no route to %s", text);
+        return join_fail(ctx, CLIENT_UNREACHABLE, "this machine has no route to %s", text);
     }
-    int code = join_choose_own(work, &found);
-    if (code == CLIENT_OK && net_addr_is_loopback(&work->own) && !net_addr_is_loopback(member)) {
-        return join_fail(work, CLIENT_USAGE,
+    int code = join_choose_peer_address(ctx, &found);
+    if (code == CLIENT_OK && net_addr_is_loopback(&ctx->own) && !net_addr_is_loopback(member)) {
+        return join_fail(ctx, CLIENT_USAGE,
                          "%s cannot reach this machine at %s: omit --peer-listen", text,
-                         work->own_text);
+                         ctx->own_text);
     }
     return code;
 }
 
-static int check_use(const struct join_work *work)
+static int check_node_is_unused(const struct join_context *ctx)
 {
-    const char *data = work->site->config.cluster.data;
-    bool is_kept = work->options->move_aside || local_node_is_half_cleared(work->site);
-    const char *use = is_kept ? NULL : local_node_use(work->site);
+    const char *data = ctx->node->config.cluster.data;
+    bool is_kept = ctx->options->move_aside || local_node_is_half_cleared(ctx->node);
+    const char *use = is_kept ? NULL : local_node_use(ctx->node);
     return use == NULL
                ? CLIENT_OK
                : join_fail(
-                     work, CLIENT_FAILED,
+                     ctx, CLIENT_FAILED,
                      "the node on this machine has %s, but a joining node must be empty.\n"
                      "Use --move-aside to stop its services and move its files to %s/aside-TIME,\n"
                      "or run flotilla invite here and let the other machines join this one",
                      use, data);
 }
 
-static int check_stoppable(const struct join_work *work)
+static int check_server_is_stoppable(const struct join_context *ctx)
 {
-    long holder = local_node_holder(work->site);
-    return holder == 0 || work->site->unit_pid != 0
+    long holder = local_node_holder(ctx->node);
+    return holder == 0 || ctx->node->unit_pid != 0
                ? CLIENT_OK
-               : join_fail(work, CLIENT_FAILED,
+               : join_fail(ctx, CLIENT_FAILED,
                            "all checks passed, but process %ld is using %s and is not managed by "
                            "systemd: stop it, then run this command again",
-                           holder, work->site->config.cluster.data);
+                           holder, ctx->node->config.cluster.data);
 }
 
 /* ---- replacing the node ---------------------------------------------------------------------- */
 
 /* Clears the data directory of the stopped node. Checks the directory again first, because until
  * the node stopped it may have received data, or joined through an earlier attempt. */
-static int clear_stopped(const struct join_work *work, uint64_t storage_before)
+static int clear_stopped_node(const struct join_context *ctx, uint64_t storage_before)
 {
-    struct node_peers *book = mem_alloc(sizeof(*book));
+    struct node_peers *peers = mem_alloc(sizeof(*peers));
     struct identity identity;
     struct err_note note = {{0}};
     char kept[PATH_MAX];
-    bool has_joined = local_node_identity(work->site, &identity, book, &note) == ERR_OK &&
+    bool has_joined = local_node_identity(ctx->node, &identity, peers, &note) == ERR_OK &&
                       identity.storage_id != storage_before && identity.cluster_id != 0 &&
-                      identity.cluster_id == work->look.cluster_id;
-    mem_free(book);
-    int code = has_joined ? CLIENT_OK : check_use(work);
+                      identity.cluster_id == ctx->cluster_info.cluster_id;
+    mem_free(peers);
+    int code = has_joined ? CLIENT_OK : check_node_is_unused(ctx);
     if (has_joined || code != CLIENT_OK) {
         return code;
     }
-    if (local_node_clear(work->site, work->options->move_aside, kept, &note) != ERR_OK) {
-        return join_fail(work, CLIENT_FAILED, "%s: fix the problem, then run this command again",
+    if (local_node_clear(ctx->node, ctx->options->move_aside, kept, &note) != ERR_OK) {
+        return join_fail(ctx, CLIENT_FAILED, "%s: fix the problem, then run this command again",
                          note.text);
     }
     if (kept[0] != '\0') {
@@ -191,8 +191,8 @@ static int clear_stopped(const struct join_work *work, uint64_t storage_before)
 
 /* Returns the value for the "join" setting. A host name is kept unresolved, so that the node can
  * resolve it again later. */
-static const char *member_setting(const char *given, const struct net_addr *member,
-                                  char text[NODE_HOST_PORT_MAX])
+static const char *format_join_setting(const char *given, const struct net_addr *member,
+                                       char text[NODE_HOST_PORT_MAX])
 {
     struct bytes host = text_host_of(bytes_of_str(given));
     if (!resolver_is_host(host) || text_is_this_machine(host)) {
@@ -202,36 +202,36 @@ static const char *member_setting(const char *given, const struct net_addr *memb
     return text;
 }
 
-static int replace_node(struct join_work *work, const char *member, uint64_t storage_id)
+static int replace_node(struct join_context *ctx, const char *member, uint64_t storage_id)
 {
     struct err_note note = {{0}};
     const struct local_node_setting settings[] = {
         {"id", NULL},
         {"peers", NULL},
         {"join", member},
-        {"peer-listen", work->own_text},
-        {"secret-file", work->site->secret_path},
+        {"peer-listen", ctx->own_text},
+        {"secret-file", ctx->node->secret_path},
         /* These two must be last, since they are dropped for a voter. The file gets the old name of
          * the key, which every released binary can read, and must not have both names. */
         {"non-voter", NULL},
         {"worker", "true"},
     };
-    size_t count = COUNT_OF(settings) - (work->options->worker ? 0 : 2);
-    CLIENT_TRY(join_prepare(work, settings, count));
-    CLIENT_TRY(check_use(work));
-    CLIENT_TRY(check_stoppable(work));
+    size_t count = COUNT_OF(settings) - (ctx->options->worker ? 0 : 2);
+    CLIENT_TRY(join_prepare_settings(ctx, settings, count));
+    CLIENT_TRY(check_node_is_unused(ctx));
+    CLIENT_TRY(check_server_is_stoppable(ctx));
     (void)printf("%s is reachable and has the same cluster secret. This machine joins as %s.\n",
-                 member, work->own_text);
-    if (work->site->has_unit && systemd_unit_do("stop", &note) != ERR_OK) {
-        return join_fail(work, CLIENT_FAILED, "%s", note.text);
+                 member, ctx->own_text);
+    if (ctx->node->has_unit && systemd_unit_do("stop", &note) != ERR_OK) {
+        return join_fail(ctx, CLIENT_FAILED, "%s", note.text);
     }
-    int code = clear_stopped(work, storage_id);
+    int code = clear_stopped_node(ctx, storage_id);
     if (code == CLIENT_OK) {
-        code = join_write(work);
+        code = join_write_files(ctx);
     }
-    if (code != CLIENT_OK && work->site->unit_pid != 0 &&
+    if (code != CLIENT_OK && ctx->node->unit_pid != 0 &&
         systemd_unit_do("start", &note) != ERR_OK) {
-        return join_fail(work, code, "%s", note.text);
+        return join_fail(ctx, code, "%s", note.text);
     }
     return code;
 }
@@ -239,7 +239,7 @@ static int replace_node(struct join_work *work, const char *member, uint64_t sto
 /* ---- waiting --------------------------------------------------------------------------------- */
 
 /* The state of the cluster according to the new node's status. */
-struct join_seen {
+struct join_progress {
     char name[NODE_NAME_MAX];
     bool answers;
     bool is_member;
@@ -249,11 +249,11 @@ struct join_seen {
     uint32_t group_voters;
 };
 
-static struct join_seen see_cluster(const struct join_work *work)
+static struct join_progress fetch_join_progress(const struct join_context *ctx)
 {
     json_t *status = NULL;
-    struct join_seen seen = {.answers =
-                                 local_node_ask(work->site, "/v1/flotilla/status", &status) == 200};
+    struct join_progress seen = {
+        .answers = local_node_ask(ctx->node, "/v1/flotilla/status", &status) == 200};
     const json_t *node = json_object_get(status, "node");
     const json_t *members = json_object_get(status, "members");
     const json_t *groups = json_object_get(status, "groups");
@@ -280,76 +280,77 @@ static struct join_seen see_cluster(const struct join_work *work)
     return seen;
 }
 
-static int await_membership(struct join_work *work)
+static int await_membership(struct join_context *ctx)
 {
-    struct join_seen seen = see_cluster(work);
-    while (!seen.is_member && join_pause(work)) {
-        seen = see_cluster(work);
+    struct join_progress seen = fetch_join_progress(ctx);
+    while (!seen.is_member && join_sleep_between_polls(ctx)) {
+        seen = fetch_join_progress(ctx);
     }
     if (!seen.answers) {
-        return join_fail(work, CLIENT_FAILED, "the server failed to start: see %s for the cause",
-                         work->site->has_unit ? "journalctl -u flotilla" : "its log");
+        return join_fail(ctx, CLIENT_FAILED, "the server failed to start: see %s for the cause",
+                         ctx->node->has_unit ? "journalctl -u flotilla" : "its log");
     }
     if (!seen.is_member) {
         return join_fail(
-            work, CLIENT_FAILED,
+            ctx, CLIENT_FAILED,
             "the server is running but has not heard from a leader yet. The members connect to it "
             "at %s: allow that address through the firewalls, or check \"flotilla status\" on a "
             "member. The server keeps retrying; run this command again to continue waiting",
-            work->own_text);
+            ctx->own_text);
     }
-    work->until = loop_clock() + SETTLING;
-    while (!seen.is_settled && join_pause(work)) {
-        struct join_seen next = see_cluster(work);
+    ctx->deadline = loop_clock() + SETTLING;
+    while (!seen.is_settled && join_sleep_between_polls(ctx)) {
+        struct join_progress next = fetch_join_progress(ctx);
         seen = next.is_member ? next : seen;
     }
-    struct err_note bears;
-    (void)join_bears(seen.nodes, seen.voters, seen.group_voters, &bears);
+    struct err_note tolerance;
+    (void)join_describe_tolerance(seen.nodes, seen.voters, seen.group_voters, &tolerance);
     (void)printf("This machine is now the member %s.\n"
                  "%s.\n"
                  "%s",
-                 seen.name, bears.text,
+                 seen.name, tolerance.text,
                  seen.is_settled ? ""
                                  : "Replication and promotion to voter may still be in progress: "
                                    "see flotilla groups ls and flotilla members ls.\n");
     return CLIENT_OK;
 }
 
-static int join_cluster(struct join_work *work, const char *address)
+static int join_cluster(struct join_context *ctx, const char *address)
 {
     struct net_addr member;
     char text[NODE_HOST_PORT_MAX];
     struct identity identity = {0};
     struct err_note note = {{0}};
-    CLIENT_TRY(join_read_address(work, address, LOCAL_NODE_PEER_PORT, &member));
-    CLIENT_TRY(take_secret(work));
-    CLIENT_TRY(choose_way(work, &member));
-    CLIENT_TRY(look_at_cluster(work, &member, &identity));
-    const char *name = work->site->config.cluster.name;
-    const struct join_self self = {.cluster_id = identity.cluster_id,
-                                   .storage_id = identity.storage_id,
-                                   .name = name != NULL ? name : "",
-                                   .addr = work->own_text,
-                                   .move_aside = work->options->move_aside};
-    enum err err = join_judge(&self, &work->look, &note);
+    CLIENT_TRY(join_resolve_address(ctx, address, LOCAL_NODE_PEER_PORT, &member));
+    CLIENT_TRY(load_cluster_secret(ctx));
+    CLIENT_TRY(choose_address_for_member(ctx, &member));
+    CLIENT_TRY(query_cluster(ctx, &member, &identity));
+    const char *name = ctx->node->config.cluster.name;
+    const struct join_candidate self = {.cluster_id = identity.cluster_id,
+                                        .storage_id = identity.storage_id,
+                                        .name = name != NULL ? name : "",
+                                        .addr = ctx->own_text,
+                                        .move_aside = ctx->options->move_aside};
+    enum err err = join_precheck(&self, &ctx->cluster_info, &note);
     if (err == ERR_EXISTS) {
-        (void)snprintf(work->own_text, sizeof(work->own_text), "%.*s", NET_ADDR_TEXT_MAX - 1,
-                       work->site->plan.cluster.node.peer_addr);
+        (void)snprintf(ctx->own_text, sizeof(ctx->own_text), "%.*s", NET_ADDR_TEXT_MAX - 1,
+                       ctx->node->plan.cluster.node.peer_addr);
         (void)printf("This machine has already joined; nothing was changed.\n");
     } else if (err == ERR_OK) {
-        CLIENT_TRY(replace_node(work, member_setting(address, &member, text), identity.storage_id));
+        CLIENT_TRY(
+            replace_node(ctx, format_join_setting(address, &member, text), identity.storage_id));
     } else {
-        return join_fail(work, CLIENT_FAILED, "%s", note.text);
+        return join_fail(ctx, CLIENT_FAILED, "%s", note.text);
     }
     bool runs = false;
-    CLIENT_TRY(join_start(work, &runs));
+    CLIENT_TRY(join_start_server(ctx, &runs));
     if (runs) {
-        return await_membership(work);
+        return await_membership(ctx);
     }
     return CLIENT_OK;
 }
 
 int join_run(const struct join_options *options, const char *address)
 {
-    return join_work_run("flotilla join", options, join_cluster, address);
+    return join_run_with_context("flotilla join", options, join_cluster, address);
 }

@@ -31,7 +31,7 @@ int join_run(const struct join_options *options, const char *address);
 /* ---- join_precheck.c: pure functions --------------------------------------------------------- */
 
 /* Describes the machine that wants to join. */
-struct join_self {
+struct join_candidate {
     uint64_t cluster_id; /* from the data directory; 0 if there is none */
     uint64_t storage_id; /* from the data directory; 0 if there is none */
     const char *name;    /* "" if the node is named after its ID */
@@ -41,12 +41,12 @@ struct join_self {
 
 /* Checks whether this machine can join `cluster`. Returns ERR_OK if it can,
  * ERR_EXISTS if it is already a member, and otherwise an error with a note that says what to do. */
-ERR_CHECKED enum err join_judge(const struct join_self *self, const struct peers_look *look,
-                                struct err_note *note);
+ERR_CHECKED enum err join_precheck(const struct join_candidate *self,
+                                   const struct peers_look *cluster, struct err_note *note);
 /* Writes a sentence that says how many failures a cluster with `nodes` members and `voters` voters
  * tolerates. `group_voters` is the lowest voter count of any data group, or 0 if there are no data
  * groups. Returns false if the cluster or a data group cannot tolerate any failure. */
-bool join_bears(uint32_t nodes, uint32_t voters, uint32_t group_voters,
-                struct err_note *ret_sentence);
+bool join_describe_tolerance(uint32_t nodes, uint32_t voters, uint32_t group_voters,
+                             struct err_note *ret_sentence);
 
 #endif

@@ -32,7 +32,7 @@ static size_t list_addresses(const struct ifaddrs *all, int family, struct net_a
 
 /* Finds the machine's only non-loopback address. If there are several, fails and lets the user
  * choose, since one of the addresses may be public. */
-static int find_only_address(const struct join_work *work, struct net_addr *ret_addr)
+static int find_only_address(const struct join_context *ctx, struct net_addr *ret_addr)
 {
     struct net_addr *addrs = NULL;
     struct ifaddrs *all = NULL;
@@ -52,7 +52,7 @@ static int find_only_address(const struct join_work *work, struct net_addr *ret_
         return CLIENT_OK;
     }
     int code =
-        join_fail(work, CLIENT_USAGE,
+        join_fail(ctx, CLIENT_USAGE,
                   "this machine has %s: specify the address at which other nodes can reach it",
                   count == 0 ? "only a loopback address" : "several addresses");
     for (size_t i = 0; i < count || i == 0; i++) {
@@ -66,99 +66,100 @@ static int find_only_address(const struct join_work *work, struct net_addr *ret_
 
 /* Fails if the node already has other members. Changing its secret or address would cut it off:
  * nodes with and without a secret reject each other, and nodes on loopback would be unreachable. */
-static int check_alone(const struct join_work *work)
+static int check_no_other_members(const struct join_context *ctx)
 {
-    struct node_peers *book = mem_alloc(sizeof(*book));
+    struct node_peers *peers = mem_alloc(sizeof(*peers));
     struct identity identity;
     struct err_note note = {{0}};
-    enum err err = local_node_identity(work->site, &identity, book, &note);
-    bool has_others = book->count > 1 || work->site->plan.cluster.node.peer_count > 1 ||
-                      (err == ERR_NOT_FOUND && work->site->config.cluster.join != NULL);
-    mem_free(book);
+    enum err err = local_node_identity(ctx->node, &identity, peers, &note);
+    bool has_others = peers->count > 1 || ctx->node->plan.cluster.node.peer_count > 1 ||
+                      (err == ERR_NOT_FOUND && ctx->node->config.cluster.join != NULL);
+    mem_free(peers);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
-        return join_fail(work, CLIENT_FAILED, "%s", note.text);
+        return join_fail(ctx, CLIENT_FAILED, "%s", note.text);
     }
-    return has_others ? join_fail(work, CLIENT_FAILED,
+    return has_others ? join_fail(ctx, CLIENT_FAILED,
                                   "other members already know this node at %s: to change its "
                                   "address, see \"Moving a node\" in docs/guides/members.md",
-                                  work->site->plan.cluster.node.peer_addr)
+                                  ctx->node->plan.cluster.node.peer_addr)
                       : CLIENT_OK;
 }
 
-static int find_secret(struct join_work *work)
+static int load_or_create_secret(struct join_context *ctx)
 {
     struct err_note note = {{0}};
-    enum err err = local_node_secret_read(work->site, &work->ring, &note);
+    enum err err = local_node_secret_read(ctx->node, &ctx->ring, &note);
     /* Do not replace a missing configured secret. With a new secret the node could neither reach
      * the other nodes nor decrypt its services' secrets. */
-    if (err == ERR_NOT_FOUND && work->site->config.cluster.secret_file != NULL) {
+    if (err == ERR_NOT_FOUND && ctx->node->config.cluster.secret_file != NULL) {
         return join_fail(
-            work, CLIENT_FAILED,
+            ctx, CLIENT_FAILED,
             "%s: restore the file, or remove \"secret-file\" from %s to generate a new secret",
-            note.text, work->site->path);
+            note.text, ctx->node->path);
     }
     if (err == ERR_NOT_FOUND) {
-        work->ring.count = 1;
-        secret_make(&work->ring.at[0]);
+        ctx->ring.count = 1;
+        secret_make(&ctx->ring.at[0]);
         return CLIENT_OK;
     }
     if (err != ERR_OK) {
-        return join_fail(work, CLIENT_FAILED, "%s", note.text);
+        return join_fail(ctx, CLIENT_FAILED, "%s", note.text);
     }
     return CLIENT_OK;
 }
 
 /* Returns whether the server responds at its new address and lists that address in its member
  * table, from which joining nodes learn the members' addresses. */
-static bool is_inviting(struct join_work *work)
+static bool is_ready_for_joins(struct join_context *ctx)
 {
     struct err_note note = {{0}};
-    enum err err = peers_look(&work->ring, &work->own, 0, &work->look, &note);
-    for (uint32_t i = 0; err == ERR_OK && i < work->look.count; i++) {
-        if (strcmp(work->look.members[i].addr, work->own_text) == 0) {
+    enum err err = peers_look(&ctx->ring, &ctx->own, 0, &ctx->cluster_info, &note);
+    for (uint32_t i = 0; err == ERR_OK && i < ctx->cluster_info.count; i++) {
+        if (strcmp(ctx->cluster_info.members[i].addr, ctx->own_text) == 0) {
             return true;
         }
     }
     return err == ERR_UNSUPPORTED;
 }
 
-static int renew_server(const struct join_work *work)
+static int reload_running_server(const struct join_context *ctx)
 {
     struct err_note note = {{0}};
-    enum err err = work->site->unit_pid != 0
+    enum err err = ctx->node->unit_pid != 0
                        ? systemd_unit_do("reload", &note)
-                       : upgrade_to_self(work->site->config.cluster.data, &note);
+                       : upgrade_to_self(ctx->node->config.cluster.data, &note);
     if (err != ERR_OK) {
-        return join_fail(work, CLIENT_FAILED, "the server did not apply the new configuration: %s",
+        return join_fail(ctx, CLIENT_FAILED, "the server did not apply the new configuration: %s",
                          note.text);
     }
     return CLIENT_OK;
 }
 
-static int open_node(struct join_work *work)
+static int start_or_reload_server(struct join_context *ctx)
 {
     bool runs = true;
-    int code = local_node_holder(work->site) != 0 ? renew_server(work) : join_start(work, &runs);
-    while (code == CLIENT_OK && runs && !is_inviting(work)) {
-        if (!join_pause(work)) {
-            code = join_fail(work, CLIENT_FAILED,
+    int code = local_node_holder(ctx->node) != 0 ? reload_running_server(ctx)
+                                                 : join_start_server(ctx, &runs);
+    while (code == CLIENT_OK && runs && !is_ready_for_joins(ctx)) {
+        if (!join_sleep_between_polls(ctx)) {
+            code = join_fail(ctx, CLIENT_FAILED,
                              "the server is not responding at %s: check its log, and that it was "
                              "started with the configuration in %s",
-                             work->own_text, work->site->path);
+                             ctx->own_text, ctx->node->path);
         }
     }
     return code;
 }
 
-static void print_invitation(const struct join_work *work)
+static void print_invitation(const struct join_context *ctx)
 {
     char ip[NET_IP_TEXT_MAX];
-    const char *path = work->site->secret_path;
+    const char *path = ctx->node->secret_path;
     /* Omit the default port. This is shorter, and avoids the IPv6 brackets that a shell would treat
      * as a pattern. */
-    const char *addr = net_addr_port(&work->own) == LOCAL_NODE_PEER_PORT
-                           ? net_ip_format(&work->own, ip)
-                           : work->own_text;
+    const char *addr = net_addr_port(&ctx->own) == LOCAL_NODE_PEER_PORT
+                           ? net_ip_format(&ctx->own, ip)
+                           : ctx->own_text;
     (void)printf("Other machines can join this node at %s. All nodes must be able to reach each "
                  "other on that port.\n"
                  "Install Flotilla on each machine, then run:\n"
@@ -166,28 +167,28 @@ static void print_invitation(const struct join_work *work)
                  "Alternatively, copy that file to the machine and run there as root:\n"
                  "  flotilla join %s --secret-file COPY\n"
                  "Anyone who has the cluster secret has full control of the cluster.\n",
-                 work->own_text, addr, path, addr);
+                 ctx->own_text, addr, path, addr);
 }
 
-static int invite_others(struct join_work *work, const char *word)
+static int invite_others(struct join_context *ctx, const char *word)
 {
-    const struct local_node *site = work->site;
-    const struct net_addr present = join_present_address(work);
+    const struct local_node *node = ctx->node;
+    const struct net_addr present = join_current_peer_address(ctx);
     struct net_addr found = present;
     (void)word;
-    if (work->options->peer_listen == NULL && net_addr_is_loopback(&present)) {
-        CLIENT_TRY(find_only_address(work, &found));
+    if (ctx->options->peer_listen == NULL && net_addr_is_loopback(&present)) {
+        CLIENT_TRY(find_only_address(ctx, &found));
     }
-    CLIENT_TRY(join_choose_own(work, &found));
-    CLIENT_TRY(find_secret(work));
-    bool changes = !net_addr_eq(&present, &work->own) || site->config.cluster.secret_file == NULL;
+    CLIENT_TRY(join_choose_peer_address(ctx, &found));
+    CLIENT_TRY(load_or_create_secret(ctx));
+    bool changes = !net_addr_eq(&present, &ctx->own) || node->config.cluster.secret_file == NULL;
     const struct local_node_setting settings[] = {
-        {"peers", NULL}, {"peer-listen", work->own_text}, {"secret-file", site->secret_path}};
+        {"peers", NULL}, {"peer-listen", ctx->own_text}, {"secret-file", node->secret_path}};
     if (changes) {
-        CLIENT_TRY(check_alone(work));
-        CLIENT_TRY(join_prepare(work, settings, 3));
-        CLIENT_TRY(join_write(work));
-        if (!net_addr_eq(&present, &work->own)) {
+        CLIENT_TRY(check_no_other_members(ctx));
+        CLIENT_TRY(join_prepare_settings(ctx, settings, 3));
+        CLIENT_TRY(join_write_files(ctx));
+        if (!net_addr_eq(&present, &ctx->own)) {
             (void)printf(
                 "Deployed services that listen on a port are restarted on the new address.\n"
                 "Applications that registered without an address must now listen on this machine's "
@@ -195,14 +196,14 @@ static int invite_others(struct join_work *work, const char *word)
                 "not only on loopback.\n");
         }
     }
-    if (!is_inviting(work)) {
-        CLIENT_TRY(open_node(work));
+    if (!is_ready_for_joins(ctx)) {
+        CLIENT_TRY(start_or_reload_server(ctx));
     }
-    print_invitation(work);
+    print_invitation(ctx);
     return CLIENT_OK;
 }
 
 int join_invite(const struct join_options *options)
 {
-    return join_work_run("flotilla invite", options, invite_others, NULL);
+    return join_run_with_context("flotilla invite", options, invite_others, NULL);
 }

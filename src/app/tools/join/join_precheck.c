@@ -9,11 +9,11 @@
 /* Checks that no member has this machine's address or name, and that the cluster is not full.
  * Members that requested to join but never started are no conflict, since they may be earlier
  * attempts by this machine. */
-static enum err judge_others(const struct join_self *self, const struct peers_look *look,
-                             struct err_note *note)
+static enum err check_member_conflicts(const struct join_candidate *self,
+                                       const struct peers_look *cluster, struct err_note *note)
 {
-    for (uint32_t i = 0; i < look->count; i++) {
-        const struct peers_seen *other = &look->members[i];
+    for (uint32_t i = 0; i < cluster->count; i++) {
+        const struct peers_seen *other = &cluster->members[i];
         if (other->boot_count > 0 && strcmp(other->addr, self->addr) == 0) {
             return err_note_set(
                 note, ERR_CONFLICT,
@@ -29,47 +29,47 @@ static enum err judge_others(const struct join_self *self, const struct peers_lo
                                 other->addr, other->name);
         }
     }
-    return look->count < RAFT_MEMBERS_MAX
+    return cluster->count < RAFT_MEMBERS_MAX
                ? ERR_OK
                : err_note_set(note, ERR_FULL,
                               "the cluster already has the maximum of %d members: remove one first",
                               RAFT_MEMBERS_MAX);
 }
 
-enum err join_judge(const struct join_self *self, const struct peers_look *look,
-                    struct err_note *note)
+enum err join_precheck(const struct join_candidate *self, const struct peers_look *cluster,
+                       struct err_note *note)
 {
-    if (look->level > LEVEL_NEWEST) {
+    if (cluster->level > LEVEL_NEWEST) {
         return err_note_set(note, ERR_UNSUPPORTED,
                             "the cluster runs Flotilla %s at feature version %u, but this binary "
                             "supports only up to %d: install the cluster's version on this machine",
-                            look->version, look->level, LEVEL_NEWEST);
+                            cluster->version, cluster->level, LEVEL_NEWEST);
     }
-    if (look->removed != 0 && !self->move_aside) {
+    if (cluster->removed != 0 && !self->move_aside) {
         return err_note_set(
             note, ERR_DENIED,
             "this node was removed from the cluster: run \"flotilla members add %u\" on a member "
             "to add it back, or use --move-aside to join as a new node",
-            look->removed);
+            cluster->removed);
     }
-    bool is_known = self->cluster_id != 0 && self->cluster_id == look->cluster_id;
-    for (uint32_t i = 0; i < look->count && self->storage_id != 0; i++) {
-        is_known =
-            is_known || (self->cluster_id == 0 && look->members[i].storage_id == self->storage_id);
+    bool is_known = self->cluster_id != 0 && self->cluster_id == cluster->cluster_id;
+    for (uint32_t i = 0; i < cluster->count && self->storage_id != 0; i++) {
+        is_known = is_known ||
+                   (self->cluster_id == 0 && cluster->members[i].storage_id == self->storage_id);
     }
-    if (is_known && look->removed == 0) {
+    if (is_known && cluster->removed == 0) {
         return ERR_EXISTS;
     }
-    if (look->leader == 0) {
+    if (cluster->leader == 0) {
         return err_note_set(note, ERR_NO_LEADER,
                             "cannot join a cluster that has no leader: run \"flotilla status\" on "
                             "a member to see which nodes are unreachable");
     }
-    return judge_others(self, look, note);
+    return check_member_conflicts(self, cluster, note);
 }
 
-bool join_bears(uint32_t nodes, uint32_t voters, uint32_t group_voters,
-                struct err_note *ret_sentence)
+bool join_describe_tolerance(uint32_t nodes, uint32_t voters, uint32_t group_voters,
+                             struct err_note *ret_sentence)
 {
     uint32_t borne = voters > 0 ? (voters - 1) / 2 : 0;
     uint32_t group_borne = group_voters > 0 ? (group_voters - 1) / 2 : borne;

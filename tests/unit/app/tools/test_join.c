@@ -125,13 +125,13 @@ static void a_node_that_was_used_at_the_last_moment_is_kept_with_its_secret(void
 
 /* ---- who fits -------------------------------------------------------------------------------- */
 
-static void is_judged(struct join_self self, const struct peers_look *look, enum err expected,
+static void is_judged(struct join_candidate self, const struct peers_look *look, enum err expected,
                       const char *words)
 {
     struct err_note note = {{0}};
     self.name = self.name != NULL ? self.name : "";
     self.addr = self.addr != NULL ? self.addr : "10.0.0.3:8300";
-    assert_int_equal(join_judge(&self, look, &note), expected);
+    assert_int_equal(join_precheck(&self, look, &note), expected);
     assert_non_null(strstr(note.text, words));
 }
 
@@ -144,38 +144,38 @@ static void who_does_not_fit_is_told_what_to_do(void **state)
         .leader = 1,
         .count = 2,
         .members = {{1, 11, 1, "n1", "10.0.0.1:8300"}, {2, 12, 0, "n2", "10.0.0.2:8300"}}};
-    is_judged((struct join_self){.cluster_id = 8, .storage_id = 13}, &look, ERR_OK, "");
-    is_judged((struct join_self){.addr = "10.0.0.1:8300"}, &look, ERR_CONFLICT, "remove n1");
-    is_judged((struct join_self){.name = "N1"}, &look, ERR_CONFLICT, "\"name\"");
+    is_judged((struct join_candidate){.cluster_id = 8, .storage_id = 13}, &look, ERR_OK, "");
+    is_judged((struct join_candidate){.addr = "10.0.0.1:8300"}, &look, ERR_CONFLICT, "remove n1");
+    is_judged((struct join_candidate){.name = "N1"}, &look, ERR_CONFLICT, "\"name\"");
     /* An attempt that was cut short, before and after its directory was begun. */
-    is_judged((struct join_self){.name = "n2", .addr = "10.0.0.2:8300"}, &look, ERR_OK, "");
-    is_judged((struct join_self){.storage_id = 12}, &look, ERR_EXISTS, "");
+    is_judged((struct join_candidate){.name = "n2", .addr = "10.0.0.2:8300"}, &look, ERR_OK, "");
+    is_judged((struct join_candidate){.storage_id = 12}, &look, ERR_EXISTS, "");
     look.removed = 3;
-    is_judged((struct join_self){.cluster_id = 7}, &look, ERR_DENIED, "members add 3");
-    is_judged((struct join_self){.cluster_id = 7, .move_aside = true}, &look, ERR_OK, "");
+    is_judged((struct join_candidate){.cluster_id = 7}, &look, ERR_DENIED, "members add 3");
+    is_judged((struct join_candidate){.cluster_id = 7, .move_aside = true}, &look, ERR_OK, "");
     look.removed = 0;
     look.leader = 0;
-    is_judged((struct join_self){0}, &look, ERR_NO_LEADER, "flotilla status");
-    is_judged((struct join_self){.cluster_id = 7, .move_aside = true}, &look, ERR_EXISTS, "");
+    is_judged((struct join_candidate){0}, &look, ERR_NO_LEADER, "flotilla status");
+    is_judged((struct join_candidate){.cluster_id = 7, .move_aside = true}, &look, ERR_EXISTS, "");
     look.level++;
-    is_judged((struct join_self){0}, &look, ERR_UNSUPPORTED, "install");
+    is_judged((struct join_candidate){0}, &look, ERR_UNSUPPORTED, "install");
 }
 
 static void only_voters_bear_failures(void **state)
 {
     (void)state;
     struct err_note said;
-    assert_false(join_bears(2, 1, 1, &said));
+    assert_false(join_describe_tolerance(2, 1, 1, &said));
     assert_non_null(strstr(said.text, "A 2-node cluster cannot tolerate a node failure"));
-    assert_false(join_bears(3, 1, 3, &said));
+    assert_false(join_describe_tolerance(3, 1, 3, &said));
     assert_non_null(strstr(said.text, "cannot tolerate a node failure"));
-    assert_false(join_bears(3, 3, 1, &said));
+    assert_false(join_describe_tolerance(3, 3, 1, &said));
     assert_non_null(strstr(said.text, "a data group has fewer than three replicas"));
-    assert_true(join_bears(4, 3, 0, &said));
+    assert_true(join_describe_tolerance(4, 3, 0, &said));
     assert_non_null(strstr(said.text, "tolerates one node failure"));
-    assert_true(join_bears(5, 5, 3, &said));
+    assert_true(join_describe_tolerance(5, 5, 3, &said));
     assert_non_null(strstr(said.text, "two node failures, but its queues tolerate only one"));
-    assert_true(join_bears(5, 5, 5, &said));
+    assert_true(join_describe_tolerance(5, 5, 5, &said));
     assert_null(strstr(said.text, "queues"));
 }
 
