@@ -274,12 +274,12 @@ static void measure_tokens(struct measurement_context *e)
 {
     json_t *access = NULL;
     uint16_t status =
-        e->status != NULL ? local_node_ask(e->node, "/v1/flotilla/access", &access) : 0;
+        e->status != NULL ? local_node_api_get(e->node, "/v1/flotilla/access", &access) : 0;
     bool is_on = json_is_true(json_object_get(access, "on"));
     if (status == 403) {
         /* With "default: allow" only access to tokens is denied, so try another endpoint. */
         json_t *members = NULL;
-        status = local_node_ask(e->node, "/v1/flotilla/members", &members);
+        status = local_node_api_get(e->node, "/v1/flotilla/members", &members);
         json_decref(members);
         is_on = true;
     }
@@ -296,10 +296,10 @@ static void fetch_node_status(struct measurement_context *e)
 {
     struct err_note note = {{0}};
     char own[17];
-    if (local_node_identity(e->node, &e->identity, &e->peers, &note) != ERR_OK) {
+    if (local_node_read_identity(e->node, &e->identity, &e->peers, &note) != ERR_OK) {
         e->identity = (struct identity){0};
     }
-    (void)local_node_ask(e->node, "/v1/flotilla/status", &e->status);
+    (void)local_node_api_get(e->node, "/v1/flotilla/status", &e->status);
     const char *disk = client_text(json_object_get(e->status, "node"), "storage_id");
     text_hex64(e->identity.storage_id, own);
     if (disk[0] == '\0' || (e->identity.storage_id != 0 && strcmp(disk, own) != 0)) {
@@ -338,7 +338,7 @@ static void measure_node(struct measurement_context *e)
     struct err_note note = {{0}};
     facts->answers = e->status != NULL;
     facts->has_unit = node->has_unit;
-    facts->pid = node->unit_pid != 0 ? node->unit_pid : local_node_holder(node);
+    facts->pid = node->unit_pid != 0 ? node->unit_pid : local_node_server_pid(node);
     doctor_measure_limits(facts->pid, &facts->limits);
     if (e->status != NULL) {
         const char *backend = client_text(json_object_get(e->status, "node"), "backend");

@@ -87,8 +87,8 @@ static int query_cluster(struct join_context *ctx, const struct net_addr *member
     struct node_peers *peers = mem_alloc(sizeof(*peers));
     struct err_note note = {{0}};
     char text[NET_ADDR_TEXT_MAX];
-    if (local_node_identity(ctx->node, ret_identity, peers, &note) != ERR_OK) {
-        /* local_node_use checks later whether there is data */
+    if (local_node_read_identity(ctx->node, ret_identity, peers, &note) != ERR_OK) {
+        /* local_node_user_data checks later whether there is data */
         *ret_identity = (struct identity){0};
     }
     enum err err =
@@ -139,7 +139,7 @@ static int check_node_is_unused(const struct join_context *ctx)
 {
     const char *data = ctx->node->config.cluster.data;
     bool is_kept = ctx->options->move_aside || local_node_is_half_cleared(ctx->node);
-    const char *use = is_kept ? NULL : local_node_use(ctx->node);
+    const char *use = is_kept ? NULL : local_node_user_data(ctx->node);
     return use == NULL
                ? CLIENT_OK
                : join_fail(
@@ -152,7 +152,7 @@ static int check_node_is_unused(const struct join_context *ctx)
 
 static int check_server_is_stoppable(const struct join_context *ctx)
 {
-    long holder = local_node_holder(ctx->node);
+    long holder = local_node_server_pid(ctx->node);
     return holder == 0 || ctx->node->unit_pid != 0
                ? CLIENT_OK
                : join_fail(ctx, CLIENT_FAILED,
@@ -171,7 +171,7 @@ static int clear_stopped_node(const struct join_context *ctx, uint64_t storage_b
     struct identity identity;
     struct err_note note = {{0}};
     char kept[PATH_MAX];
-    bool has_joined = local_node_identity(ctx->node, &identity, peers, &note) == ERR_OK &&
+    bool has_joined = local_node_read_identity(ctx->node, &identity, peers, &note) == ERR_OK &&
                       identity.storage_id != storage_before && identity.cluster_id != 0 &&
                       identity.cluster_id == ctx->cluster_info.cluster_id;
     mem_free(peers);
@@ -253,7 +253,7 @@ static struct join_progress fetch_join_progress(const struct join_context *ctx)
 {
     json_t *status = NULL;
     struct join_progress seen = {
-        .answers = local_node_ask(ctx->node, "/v1/flotilla/status", &status) == 200};
+        .answers = local_node_api_get(ctx->node, "/v1/flotilla/status", &status) == 200};
     const json_t *node = json_object_get(status, "node");
     const json_t *members = json_object_get(status, "members");
     const json_t *groups = json_object_get(status, "groups");

@@ -43,7 +43,7 @@ int join_run_with_context(const char *title, const struct join_options *options,
                        : err == ERR_DENIED ? ": run the command as root"
                                            : "";
     if (err == ERR_OK) {
-        err = local_node_claim(ctx->node, &note);
+        err = local_node_lock_for_changes(ctx->node, &note);
     }
     int code =
         err == ERR_OK ? run(ctx, word) : join_fail(ctx, CLIENT_FAILED, "%s%s", note.text, then);
@@ -108,12 +108,12 @@ int join_choose_peer_address(struct join_context *ctx, const struct net_addr *fo
     }
     struct net_addr tried = ctx->own;
     enum err err = net_settle(&tried, &note);
-    if (err == ERR_IN_USE && local_node_holder(ctx->node) != 0 &&
+    if (err == ERR_IN_USE && local_node_server_pid(ctx->node) != 0 &&
         net_addr_eq(&present, &ctx->own)) {
         return CLIENT_OK;
     }
     if (err == ERR_IN_USE && ports_find_holder(net_addr_port(&ctx->own), &holder) &&
-        holder.pid != local_node_holder(ctx->node)) {
+        holder.pid != local_node_server_pid(ctx->node)) {
         (void)err_note_wrap(&note, err, "process %d (%s)", holder.pid, holder.name);
     }
     if (err != ERR_OK) {
@@ -156,7 +156,7 @@ int join_start_server(const struct join_context *ctx, bool *ret_runs)
 {
     struct err_note note = {{0}};
     *ret_runs = true;
-    if (local_node_holder(ctx->node) != 0) {
+    if (local_node_server_pid(ctx->node) != 0) {
         return CLIENT_OK;
     }
     if (ctx->node->has_unit) {

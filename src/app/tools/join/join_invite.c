@@ -71,7 +71,7 @@ static int check_no_other_members(const struct join_context *ctx)
     struct node_peers *peers = mem_alloc(sizeof(*peers));
     struct identity identity;
     struct err_note note = {{0}};
-    enum err err = local_node_identity(ctx->node, &identity, peers, &note);
+    enum err err = local_node_read_identity(ctx->node, &identity, peers, &note);
     bool has_others = peers->count > 1 || ctx->node->plan.cluster.node.peer_count > 1 ||
                       (err == ERR_NOT_FOUND && ctx->node->config.cluster.join != NULL);
     mem_free(peers);
@@ -138,8 +138,8 @@ static int reload_running_server(const struct join_context *ctx)
 static int start_or_reload_server(struct join_context *ctx)
 {
     bool runs = true;
-    int code = local_node_holder(ctx->node) != 0 ? reload_running_server(ctx)
-                                                 : join_start_server(ctx, &runs);
+    int code = local_node_server_pid(ctx->node) != 0 ? reload_running_server(ctx)
+                                                     : join_start_server(ctx, &runs);
     while (code == CLIENT_OK && runs && !is_ready_for_joins(ctx)) {
         if (!join_sleep_between_polls(ctx)) {
             code = join_fail(ctx, CLIENT_FAILED,

@@ -17,9 +17,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define ASK_TIME CLK_S(5)
+#define REQUEST_TIMEOUT CLK_S(5)
 
-static enum err local_node_errno(const char *path, struct err_note *note)
+static enum err note_errno(const char *path, struct err_note *note)
 {
     return err_note_set(note, err_from_errno(errno), "%s: %s", path, strerrordesc_np(errno));
 }
@@ -31,17 +31,17 @@ static void directory_of(const char *path, char dest[PATH_MAX])
                    slash == NULL ? "." : path);
 }
 
-static enum err read_site(struct local_node *site, const char *path, struct err_note *note)
+static enum err load_settings(struct local_node *node, const char *path, struct err_note *note)
 {
-    if (realpath(path, site->path) == NULL) {
-        return local_node_errno(path, note);
+    if (realpath(path, node->path) == NULL) {
+        return note_errno(path, note);
     }
-    enum err err = file_read(site->path, &site->text, note);
+    enum err err = file_read(node->path, &node->text, note);
     if (err == ERR_OK) {
-        err = config_read_text(&site->config, buf_bytes(&site->text), note);
+        err = config_read_text(&node->config, buf_bytes(&node->text), note);
     }
     if (err == ERR_OK) {
-        err = config_plan(&site->config, &site->plan, note);
+        err = config_plan(&node->config, &node->plan, note);
     }
     if (err != ERR_OK) {
         return err_note_wrap(note, err, "%s", path);
@@ -49,46 +49,46 @@ static enum err read_site(struct local_node *site, const char *path, struct err_
     return ERR_OK;
 }
 
-enum err local_node_open(const char *path, struct local_node **ret_site, struct err_note *note)
+enum err local_node_open(const char *path, struct local_node **ret_node, struct err_note *note)
 {
-    struct local_node *site = mem_alloc(sizeof(*site));
-    buf_init(&site->text, LOCAL_NODE_SETTINGS_MAX);
-    config_init(&site->config);
-    enum err err = read_site(site, path, note);
+    struct local_node *node = mem_alloc(sizeof(*node));
+    buf_init(&node->text, LOCAL_NODE_SETTINGS_MAX);
+    config_init(&node->config);
+    enum err err = load_settings(node, path, note);
     if (err != ERR_OK) {
-        local_node_free(site);
+        local_node_free(node);
         return err;
     }
-    const char *named = site->config.cluster.secret_file;
-    (void)snprintf(site->secret_path, PATH_MAX, "%.*s%s",
-                   named != NULL ? 0 : (int)(strrchr(site->path, '/') - site->path), site->path,
+    const char *named = node->config.cluster.secret_file;
+    (void)snprintf(node->secret_path, PATH_MAX, "%.*s%s",
+                   named != NULL ? 0 : (int)(strrchr(node->path, '/') - node->path), node->path,
                    named != NULL ? named : "/secret");
     struct stat data;
-    bool has_data = stat(site->config.cluster.data, &data) == 0;
-    site->owner = has_data ? data.st_uid : geteuid();
-    site->group = has_data ? data.st_gid : getegid();
-    local_node_unit_find(site);
-    *ret_site = site;
+    bool has_data = stat(node->config.cluster.data, &data) == 0;
+    node->owner = has_data ? data.st_uid : geteuid();
+    node->group = has_data ? data.st_gid : getegid();
+    local_node_unit_find(node);
+    *ret_node = node;
     return ERR_OK;
 }
 
-void local_node_free(struct local_node *site)
+void local_node_free(struct local_node *node)
 {
-    if (site != NULL) {
-        config_done(&site->config);
-        buf_done(&site->text);
-        mem_free(site);
+    if (node != NULL) {
+        config_done(&node->config);
+        buf_done(&node->text);
+        mem_free(node);
     }
 }
 
-void local_node_act_as_owner(const struct local_node *site, bool as_owner)
+void local_node_act_as_owner(const struct local_node *node, bool as_owner)
 {
-    if (getuid() != 0 || site->owner == 0) {
+    if (getuid() != 0 || node->owner == 0) {
         return;
     }
     /* A failure is ignored: if the system does not let root switch users, no server can have
      * created files as the owner either. */
-    bool changed = as_owner ? setegid(site->group) == 0 && seteuid(site->owner) == 0
+    bool changed = as_owner ? setegid(node->group) == 0 && seteuid(node->owner) == 0
                             : seteuid(0) == 0 && setegid(getgid()) == 0;
     if (changed && !as_owner) {
         /* changing the effective user cleared this flag */
@@ -96,9 +96,9 @@ void local_node_act_as_owner(const struct local_node *site, bool as_owner)
     }
 }
 
-long local_node_holder(const struct local_node *site)
+long local_node_server_pid(const struct local_node *node)
 {
-    int fd = open(site->config.cluster.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = open(node->config.cluster.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {
         return 0;
     }
@@ -107,30 +107,30 @@ long local_node_holder(const struct local_node *site)
     return holder;
 }
 
-enum err local_node_identity(const struct local_node *site, struct identity *ret_identity,
-                             struct node_peers *book, struct err_note *note)
+enum err local_node_read_identity(const struct local_node *node, struct identity *ret_identity,
+                                  struct node_peers *peers, struct err_note *note)
 {
     struct disk_loop *disk = NULL;
     long holder = 0;
-    local_node_act_as_owner(site, true);
-    enum err err = disk_look_open(site->config.cluster.data, &disk, &holder, note);
+    local_node_act_as_owner(node, true);
+    enum err err = disk_look_open(node->config.cluster.data, &disk, &holder, note);
     if (err == ERR_OK) {
         err = identity_read(disk_loop_base(disk), ret_identity, note);
     }
-    if (err == ERR_OK && node_peer_file_read(disk_loop_base(disk), book, NULL) != ERR_OK) {
-        book->count = 0;
+    if (err == ERR_OK && node_peer_file_read(disk_loop_base(disk), peers, NULL) != ERR_OK) {
+        peers->count = 0;
     }
     disk_loop_close(disk);
-    local_node_act_as_owner(site, false);
+    local_node_act_as_owner(node, false);
     return err;
 }
 
-uint16_t local_node_ask(const struct local_node *site, const char *target, json_t **ret_json)
+uint16_t local_node_api_get(const struct local_node *node, const char *target, json_t **ret_json)
 {
-    struct http_call call = {.addr = site->plan.cluster.http,
+    struct http_call call = {.addr = node->plan.cluster.http,
                              .method = HTTP1_METHOD_GET,
                              .target = bytes_of_str(target),
-                             .timeout = ASK_TIME};
+                             .timeout = REQUEST_TIMEOUT};
     struct http_reply reply;
     struct err_note note = {{0}};
     *ret_json = NULL;
@@ -148,37 +148,37 @@ uint16_t local_node_ask(const struct local_node *site, const char *target, json_
 
 /* ---- modifying the files --------------------------------------------------------------------- */
 
-enum err local_node_claim(const struct local_node *site, struct err_note *note)
+enum err local_node_lock_for_changes(const struct local_node *node, struct err_note *note)
 {
-    const char *paths[] = {site->path, site->secret_path};
+    const char *paths[] = {node->path, node->secret_path};
     char directory[PATH_MAX];
-    if (geteuid() != 0 && (site->has_unit || geteuid() != site->owner)) {
+    if (geteuid() != 0 && (node->has_unit || geteuid() != node->owner)) {
         return err_note_set(note, ERR_DENIED,
                             "this node belongs to another user: run the command as root");
     }
-    if (site->has_unit && site->unit_flag != NULL) {
+    if (node->has_unit && node->unit_flag != NULL) {
         return err_note_set(note, ERR_CONFLICT,
                             SYSTEMD_UNIT_NAME " starts the server with %s: move that setting to %s",
-                            site->unit_flag, site->path);
+                            node->unit_flag, node->path);
     }
-    if (site->config.cluster.data[0] != '/' || site->secret_path[0] != '/') {
+    if (node->config.cluster.data[0] != '/' || node->secret_path[0] != '/') {
         return err_note_set(note, ERR_CONFLICT,
                             "%s: \"data\" and \"secret-file\" must be absolute paths, because the "
                             "server may run in another directory",
-                            site->path);
+                            node->path);
     }
     for (size_t i = 0; i < COUNT_OF(paths); i++) {
         directory_of(paths[i], directory);
         if (access(directory, W_OK) != 0) {
-            return local_node_errno(directory, note);
+            return note_errno(directory, note);
         }
     }
-    if (mkdir(site->config.cluster.data, 0700) != 0 && errno != EEXIST) {
-        return local_node_errno(site->config.cluster.data, note);
+    if (mkdir(node->config.cluster.data, 0700) != 0 && errno != EEXIST) {
+        return note_errno(node->config.cluster.data, note);
     }
-    int fd = open(site->config.cluster.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = open(node->config.cluster.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {
-        return local_node_errno(site->config.cluster.data, note);
+        return note_errno(node->config.cluster.data, note);
     }
     if (flock(fd, LOCK_EX | LOCK_NB) != 0) {
         (void)close(fd);
@@ -189,7 +189,7 @@ enum err local_node_claim(const struct local_node *site, struct err_note *note)
     return ERR_OK;
 }
 
-static enum err write_site_file(const char *path, struct bytes text, const struct stat *like)
+static enum err write_new_file(const char *path, struct bytes text, const struct stat *like)
 {
     int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (fd < 0) {
@@ -201,46 +201,46 @@ static enum err write_site_file(const char *path, struct bytes text, const struc
     return close(fd) == 0 && ok ? ERR_OK : ERR_IO;
 }
 
-static enum err replace_site_file(const char *path, struct bytes text, const struct stat *like,
-                                  struct err_note *note)
+static enum err replace_file_atomically(const char *path, struct bytes text,
+                                        const struct stat *like, struct err_note *note)
 {
     char other[PATH_MAX + 8];
     (void)snprintf(other, sizeof(other), "%s.new", path);
     (void)unlink(other); /* may be left over from an interrupted attempt */
-    if (write_site_file(other, text, like) != ERR_OK || rename(other, path) != 0) {
-        enum err err = local_node_errno(path, note);
+    if (write_new_file(other, text, like) != ERR_OK || rename(other, path) != 0) {
+        enum err err = note_errno(path, note);
         (void)unlink(other);
         return err;
     }
     directory_of(path, other);
     int fd = open(other, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    enum err err = fd >= 0 && fsync(fd) == 0 ? ERR_OK : local_node_errno(other, note);
+    enum err err = fd >= 0 && fsync(fd) == 0 ? ERR_OK : note_errno(other, note);
     if (fd >= 0) {
         (void)close(fd);
     }
     return err;
 }
 
-enum err local_node_secret_read(const struct local_node *site, struct secret_ring *ring,
+enum err local_node_secret_read(const struct local_node *node, struct secret_ring *ring,
                                 struct err_note *note)
 {
     struct buf text;
     buf_init(&text, SECRET_FILE_BYTES_MAX);
-    enum err err = file_read(site->secret_path, &text, note);
+    enum err err = file_read(node->secret_path, &text, note);
     if (err == ERR_OK) {
         err = secret_ring_parse(buf_bytes(&text), ring, note);
     }
     buf_done(&text);
     if (err != ERR_OK) {
-        return err_note_wrap(note, err, "secret file %s", site->secret_path);
+        return err_note_wrap(note, err, "secret file %s", node->secret_path);
     }
     return ERR_OK;
 }
 
-enum err local_node_secret_write(const struct local_node *site, const struct secret_ring *ring,
+enum err local_node_secret_write(const struct local_node *node, const struct secret_ring *ring,
                                  struct err_note *note)
 {
-    const struct stat like = {.st_uid = site->owner, .st_gid = site->group, .st_mode = 0600};
+    const struct stat like = {.st_uid = node->owner, .st_gid = node->group, .st_mode = 0600};
     char text[SECRET_RING_MAX * SECRET_TEXT_MAX];
     size_t len = 0;
     for (uint32_t i = 0; i < ring->count; i++) {
@@ -248,25 +248,25 @@ enum err local_node_secret_write(const struct local_node *site, const struct sec
         len += strlen(text + len);
         text[len++] = '\n';
     }
-    enum err err = replace_site_file(site->secret_path, bytes_of(text, len), &like, note);
+    enum err err = replace_file_atomically(node->secret_path, bytes_of(text, len), &like, note);
     explicit_bzero(text, sizeof(text));
     if (err == ERR_OK) {
         struct secret_ring again;
-        local_node_act_as_owner(site, true);
-        err = secret_file_read(site->secret_path, &again, note);
-        local_node_act_as_owner(site, false);
+        local_node_act_as_owner(node, true);
+        err = secret_file_read(node->secret_path, &again, note);
+        local_node_act_as_owner(node, false);
         secret_forget(&again);
     }
     if (err != ERR_OK) {
-        return err_note_wrap(note, err, "for user %u", site->owner);
+        return err_note_wrap(note, err, "for user %u", node->owner);
     }
     return ERR_OK;
 }
 
-enum err local_node_settings_write(const struct local_node *site, struct bytes text,
+enum err local_node_settings_write(const struct local_node *node, struct bytes text,
                                    struct err_note *note)
 {
     struct stat like;
-    return stat(site->path, &like) == 0 ? replace_site_file(site->path, text, &like, note)
-                                        : local_node_errno(site->path, note);
+    return stat(node->path, &like) == 0 ? replace_file_atomically(node->path, text, &like, note)
+                                        : note_errno(node->path, note);
 }

@@ -43,41 +43,42 @@ struct local_node {
 
 /* Reads and validates the settings file at `path`. Fails with a file error or an error of
  * config_plan, with a note. */
-ERR_CHECKED enum err local_node_open(const char *path, struct local_node **ret_site,
+ERR_CHECKED enum err local_node_open(const char *path, struct local_node **ret_node,
                                      struct err_note *note);
 /* Frees `node`. Accepts NULL. */
-void local_node_free(struct local_node *site);
+void local_node_free(struct local_node *node);
 /* Switches the effective user from root to the data directory's owner, or back if `as_owner` is
  * false. Does nothing for users other than root. */
-void local_node_act_as_owner(const struct local_node *site, bool as_owner);
+void local_node_act_as_owner(const struct local_node *node, bool as_owner);
 /* Returns the pid of the process that has locked the data directory, or 0 if no such process is
  * visible. */
-long local_node_holder(const struct local_node *site);
+long local_node_server_pid(const struct local_node *node);
 /* Reads the node's identity from the data directory, and its known peers into `peers`. Fails like
  * identity_read. */
-ERR_CHECKED enum err local_node_identity(const struct local_node *site,
-                                         struct identity *ret_identity, struct node_peers *book,
-                                         struct err_note *note);
+ERR_CHECKED enum err local_node_read_identity(const struct local_node *node,
+                                              struct identity *ret_identity,
+                                              struct node_peers *peers, struct err_note *note);
 /* Sends a GET without a token to the local node's API. Returns the HTTP status, or 0 if there was
  * no response. The caller owns `*ret_json`, which is NULL unless the status is 200. */
-uint16_t local_node_ask(const struct local_node *site, const char *target, json_t **ret_json);
+uint16_t local_node_api_get(const struct local_node *node, const char *target, json_t **ret_json);
 
 /* Checks that this user may change the node's files, and takes a lock that excludes other such
  * commands until this process exits. Fails with ERR_DENIED, ERR_IN_USE, ERR_NOT_FOUND (the data
  * directory is missing and cannot be created) or ERR_CONFLICT (the systemd unit might run a
  * different node than the settings describe). */
-ERR_CHECKED enum err local_node_claim(const struct local_node *site, struct err_note *note);
+ERR_CHECKED enum err local_node_lock_for_changes(const struct local_node *node,
+                                                 struct err_note *note);
 /* Reads the cluster secret from node->secret_path, regardless of the file's owner. Fails with
  * ERR_NOT_FOUND or an error of secret_ring_parse. */
-ERR_CHECKED enum err local_node_secret_read(const struct local_node *site, struct secret_ring *ring,
+ERR_CHECKED enum err local_node_secret_read(const struct local_node *node, struct secret_ring *ring,
                                             struct err_note *note);
 /* Writes the secret file so that it belongs to the data directory's owner, and verifies that this
  * user can read it. Errors are derived from errno. */
-ERR_CHECKED enum err local_node_secret_write(const struct local_node *site,
+ERR_CHECKED enum err local_node_secret_write(const struct local_node *node,
                                              const struct secret_ring *ring, struct err_note *note);
 /* Replaces the settings file with `text`, keeping the file's owner and mode. Errors are derived
  * from errno. */
-ERR_CHECKED enum err local_node_settings_write(const struct local_node *site, struct bytes text,
+ERR_CHECKED enum err local_node_settings_write(const struct local_node *node, struct bytes text,
                                                struct err_note *note);
 
 /* ---- local_node_settings.c: pure functions --------------------------------------------------- */
@@ -97,19 +98,19 @@ ERR_CHECKED enum err local_node_settings_edit(struct bytes text,
 /* ---- local_node_unit.c ----------------------------------------------------------------------- */
 
 /* Queries systemd and sets has_unit, unit_pid and unit_flag in `node`. */
-void local_node_unit_find(struct local_node *site);
+void local_node_unit_find(struct local_node *node);
 
 /* ---- local_node_user_data.c, local_node_clear.c ---------------------------------------------- */
 
 /* Returns a short static description of the user data in the node, such as "keys", or NULL if there
  * is no user data or no node. The result is reliable only while no server is running, because a
  * server modifies the files as they are read. */
-const char *local_node_use(const struct local_node *site);
-/* Like local_node_use for the data directory of a stopped server, but membership in a cluster does
- * not count as user data. */
-const char *local_node_member_use(const char *data);
+const char *local_node_user_data(const struct local_node *node);
+/* Like local_node_user_data for the data directory of a stopped server, but membership in a cluster
+ * does not count as user data. */
+const char *local_node_member_user_data(const char *data);
 /* Returns whether an earlier local_node_clear was interrupted. */
-bool local_node_is_half_cleared(const struct local_node *site);
+bool local_node_is_half_cleared(const struct local_node *node);
 /* Removes the node from the data directory and stops its services. Unrelated files stay. If `keep`
  * is set or the node has user data, the node's files and secret are moved to a new subdirectory,
  * whose path is written to `ret_kept`; otherwise `ret_kept` is "".
@@ -117,7 +118,7 @@ bool local_node_is_half_cleared(const struct local_node *site);
  * An interrupted call leaves a directory on which no server starts; the next call resumes, and
  * always keeps the files. Fails with ERR_IN_USE if a server is running, or with an error derived
  * from errno. */
-ERR_CHECKED enum err local_node_clear(const struct local_node *site, bool keep,
+ERR_CHECKED enum err local_node_clear(const struct local_node *node, bool keep,
                                       char ret_kept[PATH_MAX], struct err_note *note);
 
 #endif

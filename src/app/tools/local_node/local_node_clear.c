@@ -30,25 +30,25 @@ static const char *const NODE_FILES[] = {"claims",    "state",       "state.ahea
                                          "doors",     "dns-token",   "upgrade.sock",
                                          "clock",     "predecessor", "shared-user-releases"};
 
-static bool lies_in(int dir, const char *name)
+static bool exists_in_dir(int dir, const char *name)
 {
     return faccessat(dir, name, F_OK, AT_EACCESS | AT_SYMLINK_NOFOLLOW) == 0;
 }
 
-static bool move_into(int dir, int into, const char *name)
+static bool move_if_exists(int dir, int into, const char *name)
 {
     return renameat(dir, name, into, name) == 0 || errno == ENOENT;
 }
 
 /* Moves the write-ahead log segments from `dir` to `into` and returns their count. If `into` is
  * negative, only counts them. Returns -1 with errno set on failure. */
-static int move_segments(int dir, int into)
+static int move_wal_segments(int dir, int into)
 {
     DIR *list = fdopendir(openat(dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     int count = list != NULL ? 0 : -1;
     for (const struct dirent *entry; count >= 0 && (entry = readdir(list)) != NULL;) {
         if (bytes_has_prefix(bytes_of_str(entry->d_name), BYTES_LITERAL("wal-"))) {
-            count = into < 0 || move_into(dir, into, entry->d_name) ? count + 1 : -1;
+            count = into < 0 || move_if_exists(dir, into, entry->d_name) ? count + 1 : -1;
         }
     }
     if (list != NULL) {
@@ -57,16 +57,16 @@ static int move_segments(int dir, int into)
     return count;
 }
 
-static bool move_node(int dir, int into)
+static bool move_node_files(int dir, int into)
 {
-    bool ok = move_into(dir, into, IDENTITY_NAME) && fsync(dir) == 0;
+    bool ok = move_if_exists(dir, into, IDENTITY_NAME) && fsync(dir) == 0;
     for (size_t i = 0; i < COUNT_OF(NODE_FILES) && ok; i++) {
-        ok = move_into(dir, into, NODE_FILES[i]);
+        ok = move_if_exists(dir, into, NODE_FILES[i]);
     }
-    return ok && fsync(dir) == 0 && move_segments(dir, into) >= 0 && fsync(into) == 0;
+    return ok && fsync(dir) == 0 && move_wal_segments(dir, into) >= 0 && fsync(into) == 0;
 }
 
-static bool name_moved(int dir, const char *data, char ret_kept[PATH_MAX])
+static bool rename_to_dated_dir(int dir, const char *data, char ret_kept[PATH_MAX])
 {
     char now[25];
     text_utc(loop_wall_clock(), now);
@@ -77,66 +77,67 @@ static bool name_moved(int dir, const char *data, char ret_kept[PATH_MAX])
 
 /* Saves the cluster secret with the moved node, because the secrets of its services cannot be
  * decrypted without it. */
-static bool keep_secret(const struct local_node *site, const struct secret_ring *ring)
+static bool save_secret_with_node(const struct local_node *node, const struct secret_ring *ring)
 {
     char path[PATH_MAX];
     struct err_note note = {{0}};
-    (void)snprintf(path, sizeof(path), "%s/" MOVING "/secret", site->config.cluster.data);
+    (void)snprintf(path, sizeof(path), "%s/" MOVING "/secret", node->config.cluster.data);
     return ring == NULL || secret_file_replace(path, ring, &note) == ERR_OK;
 }
 
 /* Moves the node's files out of `dir`, resuming an interrupted move if there is one. `ring` is NULL
  * if the node has no cluster secret. Returns false with errno set on failure. */
-static bool clear_node(const struct local_node *site, int dir, const struct secret_ring *ring,
+static bool clear_node(const struct local_node *node, int dir, const struct secret_ring *ring,
                        bool keep, char ret_kept[PATH_MAX])
 {
-    bool has_node = lies_in(dir, IDENTITY_NAME);
-    bool was_cut = lies_in(dir, MOVING "/" IDENTITY_NAME);
+    bool has_node = exists_in_dir(dir, IDENTITY_NAME);
+    bool was_cut = exists_in_dir(dir, MOVING "/" IDENTITY_NAME);
     /* An earlier call moved all files, and a server has since created a new node. */
     if (was_cut && has_node) {
-        if (!name_moved(dir, site->config.cluster.data, ret_kept)) {
+        if (!rename_to_dated_dir(dir, node->config.cluster.data, ret_kept)) {
             return false;
         }
         was_cut = false;
     }
-    if (!has_node && !was_cut && move_segments(dir, -1) == 0) {
+    if (!has_node && !was_cut && move_wal_segments(dir, -1) == 0) {
         return true;
     }
     if (mkdirat(dir, MOVING, 0700) != 0 && errno != EEXIST) {
         return false;
     }
     int into = openat(dir, MOVING, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    bool ok = into >= 0 && (was_cut || keep_secret(site, ring)) && move_node(dir, into);
+    bool ok =
+        into >= 0 && (was_cut || save_secret_with_node(node, ring)) && move_node_files(dir, into);
     if (into >= 0) {
         (void)close(into);
     }
-    ok = ok && (keep || was_cut ? name_moved(dir, site->config.cluster.data, ret_kept)
+    ok = ok && (keep || was_cut ? rename_to_dated_dir(dir, node->config.cluster.data, ret_kept)
                                 : renameat(dir, MOVING, dir, UNUSED) == 0);
     return ok && fsync(dir) == 0;
 }
 
-bool local_node_is_half_cleared(const struct local_node *site)
+bool local_node_is_half_cleared(const struct local_node *node)
 {
-    int dir = open(site->config.cluster.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool is_half =
-        dir >= 0 && lies_in(dir, MOVING "/" IDENTITY_NAME) && !lies_in(dir, IDENTITY_NAME);
+    int dir = open(node->config.cluster.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    bool is_half = dir >= 0 && exists_in_dir(dir, MOVING "/" IDENTITY_NAME) &&
+                   !exists_in_dir(dir, IDENTITY_NAME);
     if (dir >= 0) {
         (void)close(dir);
     }
     return is_half;
 }
 
-static enum err clear_locked(const struct local_node *site, const struct secret_ring *ring,
-                             bool keep, char ret_kept[PATH_MAX], struct err_note *note)
+static enum err clear_locked_data_dir(const struct local_node *node, const struct secret_ring *ring,
+                                      bool keep, char ret_kept[PATH_MAX], struct err_note *note)
 {
     char unused[PATH_MAX];
-    (void)snprintf(unused, sizeof(unused), "%s/" UNUSED, site->config.cluster.data);
+    (void)snprintf(unused, sizeof(unused), "%s/" UNUSED, node->config.cluster.data);
     cleanup_remove_directory(unused);
-    int dir = open(site->config.cluster.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    enum err err = dir >= 0 && clear_node(site, dir, ring, keep, ret_kept)
+    int dir = open(node->config.cluster.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    enum err err = dir >= 0 && clear_node(node, dir, ring, keep, ret_kept)
                        ? ERR_OK
                        : err_note_set(note, err_from_errno(errno), "%s: %s",
-                                      site->config.cluster.data, strerrordesc_np(errno));
+                                      node->config.cluster.data, strerrordesc_np(errno));
     if (dir >= 0) {
         (void)close(dir);
     }
@@ -144,27 +145,27 @@ static enum err clear_locked(const struct local_node *site, const struct secret_
     return err;
 }
 
-enum err local_node_clear(const struct local_node *site, bool keep, char ret_kept[PATH_MAX],
+enum err local_node_clear(const struct local_node *node, bool keep, char ret_kept[PATH_MAX],
                           struct err_note *note)
 {
     char path[PATH_MAX];
     struct process_lock lock = {.fd = -1};
     struct secret_ring ring;
-    bool has_secret = local_node_secret_read(site, &ring, note) == ERR_OK;
+    bool has_secret = local_node_secret_read(node, &ring, note) == ERR_OK;
     ret_kept[0] = '\0';
-    (void)snprintf(path, sizeof(path), "%s/shims", site->config.cluster.data);
-    local_node_act_as_owner(site, true);
+    (void)snprintf(path, sizeof(path), "%s/shims", node->config.cluster.data);
+    local_node_act_as_owner(node, true);
     if (faccessat(AT_FDCWD, path, F_OK, AT_EACCESS) == 0) {
-        cleanup_stop_services("flotilla join", &site->config.cluster.data, 1);
+        cleanup_stop_services("flotilla join", &node->config.cluster.data, 1);
     }
-    enum err err = cleanup_lock_directory(&lock, site->config.cluster.data, "flotilla.pid", note);
-    local_node_act_as_owner(site, false);
+    enum err err = cleanup_lock_directory(&lock, node->config.cluster.data, "flotilla.pid", note);
+    local_node_act_as_owner(node, false);
     if (err == ERR_OK) {
         /* Check again, since a server could have run until the lock was taken. */
-        keep = keep || local_node_use(site) != NULL;
-        local_node_act_as_owner(site, true);
-        err = clear_locked(site, has_secret ? &ring : NULL, keep, ret_kept, note);
-        local_node_act_as_owner(site, false);
+        keep = keep || local_node_user_data(node) != NULL;
+        local_node_act_as_owner(node, true);
+        err = clear_locked_data_dir(node, has_secret ? &ring : NULL, keep, ret_kept, note);
+        local_node_act_as_owner(node, false);
     }
     process_lock_release(&lock);
     secret_forget(&ring);

@@ -17,7 +17,7 @@ enum {
 
 /* Returns the offset at which line number `line` (from 1) starts, or the length of `text` if it has
  * fewer lines. */
-static size_t line_begin(struct bytes text, uint32_t line)
+static size_t line_offset(struct bytes text, uint32_t line)
 {
     size_t at = 0;
     for (; line > 1 && at < text.len; line--) {
@@ -28,13 +28,13 @@ static size_t line_begin(struct bytes text, uint32_t line)
 
 /* Writes the lines of a setting to `w` as comments, and returns the number of bytes consumed.
  * Trailing comments and blank lines are not consumed, because they belong to the next setting. */
-static size_t comment_out(struct writer *w, struct bytes lines)
+static size_t comment_out_setting(struct writer *w, struct bytes lines)
 {
     size_t end = 0;
     for (size_t at = 0, len = 0; at < lines.len; at += len + 1) {
         len = bytes_find(bytes_from(lines, at), '\n');
-        struct bytes words = text_trim(bytes_of(lines.data + at, len));
-        if (words.len > 0 && words.data[0] != '#') {
+        struct bytes content = text_trim(bytes_of(lines.data + at, len));
+        if (content.len > 0 && content.data[0] != '#') {
             write_raw(w, bytes_of(lines.data + end, at - end));
             write_raw(w, BYTES_LITERAL("# "));
             write_raw(w, bytes_of(lines.data + at, len));
@@ -63,8 +63,8 @@ static void write_setting(struct writer *w, const struct local_node_setting *set
 
 /* Writes `text` to `to` with one setting changed. `root` is the parsed text and must be a non-empty
  * mapping. */
-static enum err edit_one(struct bytes text, const struct doc *root,
-                         const struct local_node_setting *setting, struct buf *to)
+static enum err rewrite_one_setting(struct bytes text, const struct doc *root,
+                                    const struct local_node_setting *setting, struct buf *to)
 {
     const struct doc *old = doc_find(root, setting->name);
     struct writer w = writer_of(to);
@@ -74,11 +74,11 @@ static enum err edit_one(struct bytes text, const struct doc *root,
     if (stays) {
         return buf_append(to, text);
     }
-    size_t at = old != NULL ? line_begin(text, old->name->line) : text.len;
+    size_t at = old != NULL ? line_offset(text, old->name->line) : text.len;
     write_raw(&w, bytes_of(text.data, at));
     if (old != NULL) {
-        size_t end = old->next != NULL ? line_begin(text, old->next->name->line) : text.len;
-        at += comment_out(&w, bytes_of(text.data + at, end - at));
+        size_t end = old->next != NULL ? line_offset(text, old->next->name->line) : text.len;
+        at += comment_out_setting(&w, bytes_of(text.data + at, end - at));
     } else if (text.data[at - 1] != '\n') {
         write_u8(&w, '\n');
     }
@@ -106,8 +106,8 @@ static bool is_same_setting(const struct doc *a, const struct doc *b)
     return same;
 }
 
-static bool differs_only_in(const struct doc *before, const struct doc *after,
-                            const struct local_node_setting *setting)
+static bool differs_only_in_setting(const struct doc *before, const struct doc *after,
+                                    const struct local_node_setting *setting)
 {
     const struct doc *old = doc_find(before, setting->name);
     const struct doc *new = doc_find(after, setting->name);
@@ -139,8 +139,8 @@ static bool has_one_key_per_line(const struct doc *root)
     return ok;
 }
 
-static enum err edit_text(struct buf *text, const struct local_node_setting *setting,
-                          struct err_note *note)
+static enum err apply_setting_edit(struct buf *text, const struct local_node_setting *setting,
+                                   struct err_note *note)
 {
     struct arena tree;
     struct buf next;
@@ -155,11 +155,11 @@ static enum err edit_text(struct buf *text, const struct local_node_setting *set
                            "merge key (<<), with one setting per line");
     }
     if (err == ERR_OK) {
-        err = edit_one(buf_bytes(text), root, setting, &next);
+        err = rewrite_one_setting(buf_bytes(text), root, setting, &next);
     }
     if (err == ERR_OK &&
         (doc_parse(buf_bytes(&next), &tree, &edited, note) != ERR_OK || edited == NULL ||
-         edited->kind != DOC_MAP || !differs_only_in(root, edited, setting))) {
+         edited->kind != DOC_MAP || !differs_only_in_setting(root, edited, setting))) {
         err = err_note_set(note, ERR_BAD_INPUT,
                            "cannot change \"%s\" without affecting other settings: end every line, "
                            "including the last, with LF or CR LF, remove any trailing \"...\", and "
@@ -172,7 +172,7 @@ static enum err edit_text(struct buf *text, const struct local_node_setting *set
     return err;
 }
 
-static enum err check_edited(struct bytes text, struct err_note *note)
+static enum err validate_edited_settings(struct bytes text, struct err_note *note)
 {
     struct config config;
     struct server_plan *plan = mem_alloc(sizeof(*plan));
@@ -201,8 +201,8 @@ enum err local_node_settings_edit(struct bytes text, const struct local_node_set
     }
     buf_done(&scratch);
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
-        err = edit_text(to, &settings[i], note);
+        err = apply_setting_edit(to, &settings[i], note);
     }
     TRY(err);
-    return check_edited(buf_bytes(to), note);
+    return validate_edited_settings(buf_bytes(to), note);
 }

@@ -6,14 +6,14 @@
 #include <stdlib.h>
 #include <string.h>
 
-static bool names_settings(const struct local_node *site, struct bytes word)
+static bool refers_to_settings_file(const struct local_node *node, struct bytes word)
 {
     const struct bytes flag = BYTES_LITERAL("--config=");
     char path[PATH_MAX];
     char real[PATH_MAX];
     word = bytes_from(word, bytes_has_prefix(word, flag) ? flag.len : 0);
     return bytes_to_cstr(word, path, sizeof(path)) == ERR_OK && path[0] == '/' &&
-           realpath(path, real) != NULL && strcmp(real, site->path) == 0;
+           realpath(path, real) != NULL && strcmp(real, node->path) == 0;
 }
 
 /* Returns the name of the flag in `word` if it overrides one of the settings that this module reads
@@ -31,7 +31,7 @@ static const char *overriding_flag(struct bytes word)
     return NULL;
 }
 
-void local_node_unit_find(struct local_node *site)
+void local_node_unit_find(struct local_node *node)
 {
     const struct bytes main_pid = BYTES_LITERAL("MainPID=");
     struct buf shown;
@@ -41,13 +41,13 @@ void local_node_unit_find(struct local_node *site)
         struct bytes word = bytes_of(rest.data, bytes_find(rest, ' '));
         word.len = bytes_find(word, '\n');
         rest = bytes_from(rest, word.len < rest.len ? word.len + 1 : word.len);
-        site->has_unit = site->has_unit || names_settings(site, word);
-        site->unit_flag = site->unit_flag != NULL ? site->unit_flag : overriding_flag(word);
+        node->has_unit = node->has_unit || refers_to_settings_file(node, word);
+        node->unit_flag = node->unit_flag != NULL ? node->unit_flag : overriding_flag(word);
         if (bytes_has_prefix(word, main_pid) &&
             text_parse_u64(bytes_from(word, main_pid.len), &pid) != ERR_OK) {
             pid = 0;
         }
     }
-    site->unit_pid = site->has_unit ? (long)pid : 0;
+    node->unit_pid = node->has_unit ? (long)pid : 0;
     buf_done(&shown);
 }

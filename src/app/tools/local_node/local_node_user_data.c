@@ -28,7 +28,8 @@
 
 enum {
     META_GROUP = 1,
-    SOFT_HEAD_BYTES = 24 /* header size of the AP store's file; see docs/internals/disk-format.md */
+    /* header size of the AP store's file; see docs/internals/disk-format.md */
+    AP_FILE_HEADER_BYTES = 24
 };
 
 static const struct {
@@ -50,12 +51,12 @@ static const struct {
 
 /* Returns the more certain of two results. Data that was found takes precedence over UNREADABLE,
  * because only found data counts while a server is running. */
-static const char *surer_use(const char *a, const char *b)
+static const char *more_certain_user_data(const char *a, const char *b)
 {
     return a == NULL || (b != NULL && strcmp(a, UNREADABLE) == 0) ? b : a;
 }
 
-static bool is_housekeeping(const struct machine_command *command)
+static bool is_housekeeping_command(const struct machine_command *command)
 {
     static const uint16_t KINDS[] = {MEMBER_CMD_PUT,  MEMBER_CMD_STATE, MEMBER_CMD_OBSERVED,
                                      SETTING_CMD_PUT, GROUP_CMD_CREATE, GROUP_CMD_OBSERVED,
@@ -72,14 +73,14 @@ static bool is_housekeeping(const struct machine_command *command)
 }
 
 /* True for the commands that the members of an unused cluster write. */
-static bool is_membership(const struct machine_command *command, struct bytes name)
+static bool is_membership_command(const struct machine_command *command, struct bytes name)
 {
     return bytes_has_prefix(name, BYTES_LITERAL("member_")) ||
            (bytes_has_prefix(command->principal, BYTES_LITERAL("system:")) &&
             !bytes_has_prefix(name, BYTES_LITERAL("stream_")));
 }
 
-static const char *use_of_entry(const struct wal_seen *seen, bool ignores_members)
+static const char *user_data_in_entry(const struct wal_seen *seen, bool ignores_members)
 {
     struct machine_command command;
     struct raft_config config;
@@ -95,7 +96,8 @@ static const char *use_of_entry(const struct wal_seen *seen, bool ignores_member
         return UNREADABLE;
     }
     struct bytes name = bytes_of_str(machine_kind_name(&APP_MACHINE, command.kind));
-    if (is_housekeeping(&command) || (ignores_members && is_membership(&command, name))) {
+    if (is_housekeeping_command(&command) ||
+        (ignores_members && is_membership_command(&command, name))) {
         return NULL;
     }
     for (size_t i = 0; i < COUNT_OF(USES); i++) {
@@ -106,80 +108,80 @@ static const char *use_of_entry(const struct wal_seen *seen, bool ignores_member
     return "data";
 }
 
-struct used_log {
+struct wal_user_data_scan {
     const char *use;
     bool has_beginning; /* true if the log still has the cluster's first entry */
     bool has_groups;
     bool ignores_members;
 };
 
-static void on_used_record(void *context, const struct wal_seen *seen)
+static void on_wal_record(void *context, const struct wal_seen *seen)
 {
-    struct used_log *log = context;
+    struct wal_user_data_scan *log = context;
     if (log->use == NULL && seen->state == WAL_SEEN_WHOLE && wal_record_is_entry(&seen->record)) {
-        log->use = use_of_entry(seen, log->ignores_members);
+        log->use = user_data_in_entry(seen, log->ignores_members);
         log->has_beginning =
             log->has_beginning || (seen->record.group == META_GROUP && seen->record.index == 1);
     }
 }
 
-static void on_used_damage(void *context, const struct wal_damage *damage)
+static void on_wal_corruption(void *context, const struct wal_damage *damage)
 {
-    struct used_log *log = context;
+    struct wal_user_data_scan *log = context;
     (void)damage;
-    log->use = surer_use(log->use, UNREADABLE);
+    log->use = more_certain_user_data(log->use, UNREADABLE);
 }
 
-static void on_used_torn(void *context, const struct wal_torn *torn)
+static void on_wal_torn_write(void *context, const struct wal_torn *torn)
 {
     (void)context;
     (void)torn;
 }
 
-static void on_used_group(void *context, const struct wal_group_seen *group)
+static void on_wal_group(void *context, const struct wal_group_seen *group)
 {
-    struct used_log *log = context;
+    struct wal_user_data_scan *log = context;
     log->has_groups = log->has_groups || group->last > 0;
 }
 
 /* Returns a description of the user data in the write-ahead log, or NULL. Snapshots are no evidence
  * of use, since every backup creates some. The entries that a snapshot covers remain until their
  * segment is deleted. */
-static const char *inspect_log(struct disk *disk, bool ignores_members)
+static const char *scan_wal_for_user_data(struct disk *disk, bool ignores_members)
 {
-    struct used_log log = {.ignores_members = ignores_members};
-    const struct wal_inspector inspector = {on_used_record, on_used_damage, on_used_torn,
-                                            on_used_group, &log};
+    struct wal_user_data_scan log = {.ignores_members = ignores_members};
+    const struct wal_inspector inspector = {on_wal_record, on_wal_corruption, on_wal_torn_write,
+                                            on_wal_group, &log};
     struct wal_report report;
     struct err_note note = {{0}};
     enum err err = wal_inspect(disk, 0, &inspector, &report, &note);
     if (err != ERR_OK) {
-        return surer_use(log.use, err == ERR_NOT_FOUND ? NULL : UNREADABLE);
+        return more_certain_user_data(log.use, err == ERR_NOT_FOUND ? NULL : UNREADABLE);
     }
     bool is_whole = report.first_segment == 1 && (log.has_beginning || !log.has_groups);
     return log.use != NULL || is_whole ? log.use : "data";
 }
 
-static const char *use_of_log(struct disk *disk)
+static const char *user_data_in_wal(struct disk *disk)
 {
-    return inspect_log(disk, false);
+    return scan_wal_for_user_data(disk, false);
 }
 
-static const char *use_of_member_log(struct disk *disk)
+static const char *user_data_in_member_wal(struct disk *disk)
 {
-    return inspect_log(disk, true);
+    return scan_wal_for_user_data(disk, true);
 }
 
 /* ---- log lines ------------------------------------------------------------------------------- */
 
-struct used_lines {
+struct log_store_scan {
     struct part_scan scan;
     struct disk *disk;
     struct part_reader *reader;
     const char *use;
 };
 
-static bool on_used_stream(struct part_scan *scan, const struct part_stream_stats *stream)
+static bool on_log_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     struct bytes service = labels_get(stream->labels, LABEL_SERVICE);
     bool is_sample = labels_get(stream->labels, LABEL_METRIC).len > 0;
@@ -189,14 +191,14 @@ static bool on_used_stream(struct part_scan *scan, const struct part_stream_stat
                             bytes_eq_str(service, "flotilla-gateway") ||
                             bytes_eq_str(service, "flotilla-scrape");
     if (!is_own) {
-        CONTAINER_OF(scan, struct used_lines, scan)->use = "log entries";
+        CONTAINER_OF(scan, struct log_store_scan, scan)->use = "log entries";
     }
     return false;
 }
 
-static void on_used_file(void *context, const char *name)
+static void on_log_store_file(void *context, const char *name)
 {
-    struct used_lines *lines = context;
+    struct log_store_scan *lines = context;
     struct err_note note = {{0}};
     const char *dot = strrchr(name, '.');
     struct part_file file = {.is_sealed = dot != NULL && strcmp(dot, ".part") == 0};
@@ -206,65 +208,67 @@ static void on_used_file(void *context, const char *name)
     if (disk_open(lines->disk, name, &file.file, &note) != ERR_OK ||
         disk_size(file.file, &file.size, &note) != ERR_OK ||
         part_scan(lines->reader, &file, &lines->scan, &note) != ERR_OK) {
-        lines->use = surer_use(lines->use, UNREADABLE);
+        lines->use = more_certain_user_data(lines->use, UNREADABLE);
     }
     disk_close(file.file);
 }
 
-static const char *use_of_lines(struct disk *disk)
+static const char *user_data_in_log_store(struct disk *disk)
 {
-    struct used_lines lines = {
-        .scan = {.from = INT64_MIN, .to = INT64_MAX, .stream = on_used_stream},
+    struct log_store_scan lines = {
+        .scan = {.from = INT64_MIN, .to = INT64_MAX, .stream = on_log_stream},
         .disk = disk,
         .reader = part_reader_new()};
     struct err_note note = {{0}};
-    enum err err = disk_list(disk, on_used_file, &lines, &note);
+    enum err err = disk_list(disk, on_log_store_file, &lines, &note);
     part_reader_free(lines.reader);
-    return surer_use(lines.use, err == ERR_OK ? NULL : UNREADABLE);
+    return more_certain_user_data(lines.use, err == ERR_OK ? NULL : UNREADABLE);
 }
 
 /* ---- the complete check ---------------------------------------------------------------------- */
 
-static const char *use_in(const char *path, const char *(*use_of)(struct disk *disk))
+static const char *find_user_data_at(const char *path, const char *(*use_of)(struct disk *disk))
 {
     struct disk_loop *disk = NULL;
     struct err_note note = {{0}};
     long holder = 0;
     enum err err = disk_look_open(path, &disk, &holder, &note);
-    const char *use = err == ERR_OK          ? use_of(disk_loop_base(disk))
-                      : err == ERR_NOT_FOUND ? NULL
-                                             : UNREADABLE;
+    const char *user_data = err == ERR_OK          ? use_of(disk_loop_base(disk))
+                            : err == ERR_NOT_FOUND ? NULL
+                                                   : UNREADABLE;
     disk_loop_close(disk);
-    return use;
+    return user_data;
 }
 
-static const char *use_of_directory(const char *data, const char *(*of_log)(struct disk *disk))
+static const char *user_data_in_data_dir(const char *data, const char *(*of_log)(struct disk *disk))
 {
     char path[PATH_MAX];
-    struct stat soft;
-    const char *use = use_in(data, of_log);
+    struct stat ap_file;
+    const char *user_data = find_user_data_at(data, of_log);
     (void)snprintf(path, sizeof(path), "%s/" GOSSIP_FILE, data);
-    if (stat(path, &soft) == 0 && soft.st_size > SOFT_HEAD_BYTES) {
-        use = surer_use(use, "services");
+    if (stat(path, &ap_file) == 0 && ap_file.st_size > AP_FILE_HEADER_BYTES) {
+        user_data = more_certain_user_data(user_data, "services");
     }
     (void)snprintf(path, sizeof(path), "%s/logs", data);
-    if (use == NULL || strcmp(use, UNREADABLE) == 0) {
-        use = surer_use(use, use_in(path, use_of_lines));
+    if (user_data == NULL || strcmp(user_data, UNREADABLE) == 0) {
+        user_data =
+            more_certain_user_data(user_data, find_user_data_at(path, user_data_in_log_store));
     }
-    return use;
+    return user_data;
 }
 
-const char *local_node_member_use(const char *data)
+const char *local_node_member_user_data(const char *data)
 {
-    return use_of_directory(data, use_of_member_log);
+    return user_data_in_data_dir(data, user_data_in_member_wal);
 }
 
-const char *local_node_use(const struct local_node *site)
+const char *local_node_user_data(const struct local_node *node)
 {
-    local_node_act_as_owner(site, true);
-    const char *use = use_of_directory(site->config.cluster.data, use_of_log);
-    local_node_act_as_owner(site, false);
-    long holder = local_node_holder(site);
+    local_node_act_as_owner(node, true);
+    const char *user_data = user_data_in_data_dir(node->config.cluster.data, user_data_in_wal);
+    local_node_act_as_owner(node, false);
+    long holder = local_node_server_pid(node);
     bool is_changing = holder != 0 && holder != getpid();
-    return is_changing && use != NULL && strcmp(use, UNREADABLE) == 0 ? NULL : use;
+    return is_changing && user_data != NULL && strcmp(user_data, UNREADABLE) == 0 ? NULL
+                                                                                  : user_data;
 }

@@ -113,7 +113,7 @@ static void a_node_that_was_used_at_the_last_moment_is_kept_with_its_secret(void
     assert_int_equal(local_node_open(text, &site, &note), ERR_OK);
     put_file(dir, "wal-00000001", "no log", 0600);
     /* which holds while a server writes, too */
-    assert_string_equal(local_node_use(site), "services");
+    assert_string_equal(local_node_user_data(site), "services");
     assert_int_equal(local_node_clear(site, false, kept, &note), ERR_OK);
     local_node_free(site);
     (void)snprintf(text, sizeof(text), "%s/soft", kept);
