@@ -6,7 +6,7 @@
  * files and DNS, are therefore used. Source: nsswitch.conf(5), <nss.h>. */
 #include <nss.h>
 
-__attribute__((constructor)) static void look_names_up_without_modules(void)
+__attribute__((constructor)) static void use_builtin_nss_modules(void)
 {
     (void)__nss_configure_lookup("passwd", "files");
     (void)__nss_configure_lookup("group", "files");
