@@ -19,7 +19,7 @@ static const struct component *component_at(const struct components *all, size_t
     return all->rows.at[i].row;
 }
 
-static void *self_at(struct components *all, size_t i)
+static void *component_state_at(struct components *all, size_t i)
 {
     return subsystem_member(&all->state, all->rows.at[i].of->self);
 }
@@ -65,7 +65,7 @@ enum err components_start(const struct components_cfg *cfg, struct components **
     subsystem_rank(CONFIG_SUBSYSTEMS, SUBSYSTEM_COMPONENTS, &all->rows);
     for (; all->started < all->rows.count; all->started++) {
         const struct component *component = component_at(all, all->started);
-        enum err err = component->start(self_at(all, all->started), note);
+        enum err err = component->start(component_state_at(all, all->started), note);
         if (err != ERR_OK) {
             if (note->text[0] == '\0') {
                 err = err_note_set(note, err, "%s: %s", component->name, err_text(err));
@@ -82,7 +82,7 @@ void components_reload(struct components *all)
 {
     for (size_t i = 0; i < all->started; i++) {
         if (component_at(all, i)->reload != NULL) {
-            component_at(all, i)->reload(self_at(all, i));
+            component_at(all, i)->reload(component_state_at(all, i));
         }
     }
 }
@@ -92,18 +92,18 @@ void components_drain(struct components *all, void (*on_empty)(void *self), void
     queue_server_drain(&all->state.queue, on_empty, self);
 }
 
-static void prepare_stop(struct components *all)
+static void prepare_components_stop(struct components *all)
 {
     for (size_t i = all->started; i-- > 0;) {
         if (component_at(all, i)->prepare_stop != NULL) {
-            component_at(all, i)->prepare_stop(self_at(all, i));
+            component_at(all, i)->prepare_stop(component_state_at(all, i));
         }
     }
 }
 
 /* Stops the components that still run. With `let_go`, those that can run without the data directory
  * only let go of it. */
-static void stop_stages(struct components *all, bool let_go)
+static void stop_components_by_stage(struct components *all, bool let_go)
 {
     for (enum component_stage stage = COMPONENT_FRONTEND; stage <= COMPONENT_BASE; stage++) {
         for (size_t i = all->started; i-- > 0;) {
@@ -111,7 +111,7 @@ static void stop_stages(struct components *all, bool let_go)
             void (*end)(void *) = let_go && it->let_go != NULL ? it->let_go : it->stop;
             bool has_stopped = all->let_go && it->let_go == NULL;
             if (it->stage == stage && end != NULL && !has_stopped) {
-                end(self_at(all, i));
+                end(component_state_at(all, i));
             }
         }
     }
@@ -119,20 +119,20 @@ static void stop_stages(struct components *all, bool let_go)
 
 void components_let_go(struct components *all)
 {
-    prepare_stop(all);
-    stop_stages(all, true);
+    prepare_components_stop(all);
+    stop_components_by_stage(all, true);
     all->let_go = true;
 }
 
 void components_stop(struct components *all, bool failed)
 {
     if (!failed && !all->let_go) {
-        prepare_stop(all);
+        prepare_components_stop(all);
     }
-    stop_stages(all, false);
+    stop_components_by_stage(all, false);
     for (size_t i = all->started; i-- > 0;) {
         if (component_at(all, i)->release != NULL) {
-            component_at(all, i)->release(self_at(all, i));
+            component_at(all, i)->release(component_state_at(all, i));
         }
     }
     (void)sem_destroy(&all->state.cluster.done);

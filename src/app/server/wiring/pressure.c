@@ -15,32 +15,33 @@
 
 /* Returns how much the counter has grown since the last log event and records a new event, or
  * returns 0 if no event is due. */
-static unsigned long long take_due(struct pressure_report *report, uint64_t count, clk_ns now)
+static unsigned long long count_due_for_logging(struct pressure_log_state *report, uint64_t count,
+                                                clk_ns now)
 {
     if (count == report->count || now < report->quiet_until) {
         return 0;
     }
     uint64_t grown = count - report->count;
-    *report = (struct pressure_report){.count = count, .quiet_until = now + LOG_EVERY};
+    *report = (struct pressure_log_state){.count = count, .quiet_until = now + LOG_EVERY};
     return grown;
 }
 
 /* Logs an event if the process has run out of file descriptors. Listeners pause and storage retries
  * in that state, but neither logs it. */
-static void check_descriptors(struct pressure *pressure, uint64_t limit)
+static void log_if_out_of_descriptors(struct pressure *pressure, uint64_t limit)
 {
     int fd = eventfd(0, EFD_CLOEXEC);
     int cause = errno;
     if (fd >= 0) {
         (void)close(fd);
-    } else if (take_due(&pressure->exhausted, pressure->exhausted.count + 1,
-                        loop_now(pressure->loop)) > 0) {
+    } else if (count_due_for_logging(&pressure->exhausted, pressure->exhausted.count + 1,
+                                     loop_now(pressure->loop)) > 0) {
         log_event(LOG_DESCRIPTORS_EXHAUSTED, "limit=%llu detail=%s", (unsigned long long)limit,
                   strerrordesc_np(cause));
     }
 }
 
-static void on_check(struct loop_timer *timer)
+static void on_pressure_timer(struct loop_timer *timer)
 {
     struct pressure *pressure = CONTAINER_OF(timer, struct pressure, timer);
     clk_ns now = loop_now(pressure->loop);
@@ -48,26 +49,28 @@ static void on_check(struct loop_timer *timer)
     struct fd_share_stats shares[FD_SHARES_MAX];
     size_t count = fd_shares_stats(shares);
     for (size_t i = 0; i < count; i++) {
-        unsigned long long rejected = take_due(&pressure->rejected[i], shares[i].rejected, now);
+        unsigned long long rejected =
+            count_due_for_logging(&pressure->rejected[i], shares[i].rejected, now);
         if (rejected > 0) {
             log_event(LOG_CONNECTIONS_REJECTED, "listener=%s count=%llu open=%llu limit=%llu",
                       shares[i].name, rejected, (unsigned long long)shares[i].open,
                       (unsigned long long)limit);
         }
     }
-    unsigned long long evicted = take_due(&pressure->evicted, inflow_stats().evicted, now);
+    unsigned long long evicted =
+        count_due_for_logging(&pressure->evicted, inflow_stats().evicted, now);
     if (evicted > 0) {
         log_event(LOG_REQUESTS_EVICTED, "count=%llu", evicted);
     }
-    check_descriptors(pressure, limit);
-    loop_timer_set(pressure->loop, timer, now + CHECK_EVERY, on_check);
+    log_if_out_of_descriptors(pressure, limit);
+    loop_timer_set(pressure->loop, timer, now + CHECK_EVERY, on_pressure_timer);
 }
 
 void pressure_start(struct pressure *pressure, struct loop *loop, uint32_t per_connection)
 {
     *pressure = (struct pressure){.loop = loop, .per_connection = per_connection};
     (void)fd_shares_enforce(per_connection);
-    loop_timer_after(loop, &pressure->timer, CHECK_EVERY, on_check);
+    loop_timer_after(loop, &pressure->timer, CHECK_EVERY, on_pressure_timer);
 }
 
 void pressure_stop(struct pressure *pressure)

@@ -44,7 +44,7 @@ static const struct {
     /* clang-format on */
 };
 
-static enum err check_minimums(enum rlimits_role role, struct err_note *note)
+static enum err check_minimum_limits(enum rlimits_role role, struct err_note *note)
 {
     for (size_t i = 0; i < COUNT_OF(MINIMUMS); i++) {
         struct rlimit limit;
@@ -67,7 +67,7 @@ void rlimits_require_stack(void)
         return;
     }
     stack.rlim_cur = stack.rlim_max < THREAD_STACK_BYTES ? stack.rlim_max : THREAD_STACK_BYTES;
-    (void)setrlimit(RLIMIT_STACK, &stack); /* a server checks the result in check_minimums */
+    (void)setrlimit(RLIMIT_STACK, &stack); /* a server checks the result in check_minimum_limits */
     if (stack.rlim_cur < 64 * KIB) {
         /* Avoid fprintf, which on an unbuffered stream may need more stack than is available. */
         (void)fputs("flotilla: cannot start: the stack is limited to less than 64 KiB: raise "
@@ -77,7 +77,7 @@ void rlimits_require_stack(void)
     }
 }
 
-static void fix_thread_stacks(void)
+static void set_thread_stack_size(void)
 {
     pthread_attr_t attributes;
     check_resource(pthread_attr_init(&attributes), "set the stack size");
@@ -87,7 +87,7 @@ static void fix_thread_stacks(void)
     (void)pthread_attr_destroy(&attributes);
 }
 
-static void *wait_at_gate(void *gate)
+static void *probe_thread_main(void *gate)
 {
     mutex_lock(gate);
     mutex_unlock(gate);
@@ -95,14 +95,14 @@ static void *wait_at_gate(void *gate)
 }
 
 /* Tries to create `count` threads at the same time, and returns how many could be created. */
-static size_t try_threads(size_t count, int *ret_errno)
+static size_t probe_thread_limit(size_t count, int *ret_errno)
 {
     pthread_t threads[SERVER_THREADS + NODE_EDGES_MAX];
     pthread_mutex_t gate = PTHREAD_MUTEX_INITIALIZER;
     size_t started = 0;
     mutex_lock(&gate);
     while (started < count &&
-           (*ret_errno = pthread_create(&threads[started], NULL, wait_at_gate, &gate)) == 0) {
+           (*ret_errno = pthread_create(&threads[started], NULL, probe_thread_main, &gate)) == 0) {
         started++;
     }
     mutex_unlock(&gate);
@@ -114,7 +114,7 @@ static size_t try_threads(size_t count, int *ret_errno)
 
 /* Tests that `bytes` of memory can be reserved. A server can use only half of a limited address
  * space, because the store's memory map takes up to the other half. */
-static enum err try_memory(enum rlimits_role role, size_t bytes, struct err_note *note)
+static enum err probe_memory_limit(enum rlimits_role role, size_t bytes, struct err_note *note)
 {
     struct rlimit space = {.rlim_cur = RLIM_INFINITY};
     (void)getrlimit(RLIMIT_AS, &space);
@@ -137,7 +137,7 @@ static enum err try_memory(enum rlimits_role role, size_t bytes, struct err_note
     return ERR_OK;
 }
 
-static size_t threads_of(enum rlimits_role role)
+static size_t threads_needed(enum rlimits_role role)
 {
     long cores = sysconf(_SC_NPROCESSORS_ONLN);
     if (role == RLIMITS_AGENT) {
@@ -148,18 +148,18 @@ static size_t threads_of(enum rlimits_role role)
 
 enum err rlimits_prepare(enum rlimits_role role, struct err_note *note)
 {
-    size_t threads = threads_of(role);
+    size_t threads = threads_needed(role);
     size_t heap = role == RLIMITS_SERVER ? SERVER_HEAP_BYTES : AGENT_HEAP_BYTES;
     int cause = 0;
     (void)signal(SIGXFSZ, SIG_IGN); /* a write beyond ulimit -f fails with EFBIG instead */
     process_lift_files();
     (void)fd_shares_enforce(1);
-    fix_thread_stacks();
-    enum err err = check_minimums(role, note);
+    set_thread_stack_size();
+    enum err err = check_minimum_limits(role, note);
     if (err == ERR_OK) {
-        err = try_memory(role, heap + threads * THREAD_STACK_BYTES, note);
+        err = probe_memory_limit(role, heap + threads * THREAD_STACK_BYTES, note);
     }
-    size_t started = err == ERR_OK ? try_threads(threads, &cause) : threads;
+    size_t started = err == ERR_OK ? probe_thread_limit(threads, &cause) : threads;
     if (started < threads) {
         return err_note_set(note, ERR_FULL,
                             "only %zu of %zu threads could be created (%s): raise ulimit -u, "
