@@ -9,12 +9,12 @@
 
 /* Zigzag-encodes a signed difference: 0, -1, 1, -2 ... (modulo 2^64) become 0, 1, 2, 3 ..., so that
  * a small difference gives a short varint. */
-static inline uint64_t zigzag_of(uint64_t difference)
+static inline uint64_t zigzag_encode(uint64_t difference)
 {
     return difference << 1 ^ (0 - (difference >> 63));
 }
 
-static inline uint64_t zigzag_undo(uint64_t value)
+static inline uint64_t zigzag_decode(uint64_t value)
 {
     return value >> 1 ^ (0 - (value & 1));
 }

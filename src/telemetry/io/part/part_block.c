@@ -76,7 +76,7 @@ void part_write_times(const int64_t *times, uint32_t count, struct buf *column, 
     struct writer deltas = writer_of(column);
     int64_t before = block.oldest;
     for (uint32_t i = 0; i < count; i++) {
-        write_varint(&deltas, zigzag_of((uint64_t)((times[i] - before) / block.unit_ns)));
+        write_varint(&deltas, zigzag_encode((uint64_t)((times[i] - before) / block.unit_ns)));
         before = times[i];
     }
     struct writer row = writer_of(table);
@@ -121,7 +121,7 @@ void part_blocks_add(struct part_block_writer *blocks, const struct log_entry *l
     struct writer lengths = writer_of(&blocks->columns[PART_LENGTHS]);
     struct writer text = writer_of(&blocks->columns[PART_TEXT]);
     struct writer metadata = writer_of(&blocks->columns[PART_METADATA]);
-    write_varint(&batches, zigzag_of((uint64_t)batch - blocks->batch));
+    write_varint(&batches, zigzag_encode((uint64_t)batch - blocks->batch));
     write_varint(&lengths, line->text.len);
     write_raw(&text, line->text);
     write_blob(&metadata, line->metadata);
@@ -177,8 +177,8 @@ static inline uint64_t read_column_varint(struct reader *column)
 bool part_cursor_next(struct part_block_cursor *cursor, struct log_entry *ret_line)
 {
     struct reader *columns = cursor->columns;
-    cursor->time += zigzag_undo(read_column_varint(&columns[PART_TIMES])) * cursor->block.unit_ns;
-    cursor->batch += zigzag_undo(read_column_varint(&columns[PART_BATCHES]));
+    cursor->time += zigzag_decode(read_column_varint(&columns[PART_TIMES])) * cursor->block.unit_ns;
+    cursor->batch += zigzag_decode(read_column_varint(&columns[PART_BATCHES]));
     const uint64_t text_bytes = read_column_varint(&columns[PART_LENGTHS]);
     const uint64_t metadata_bytes =
         cursor->has_metadata ? read_column_varint(&columns[PART_METADATA]) : 0;

@@ -83,7 +83,7 @@ static enum err read_sample_times(struct sample_read_state *self)
     TRY(open_chunk(self, PART_SAMPLE_TIMES, &from));
     uint64_t time = 0;
     for (uint32_t i = 0; i < block->lines; i++) {
-        time += zigzag_undo(read_varint(&from)) * block->unit_ns;
+        time += zigzag_decode(read_varint(&from)) * block->unit_ns;
         if (time > (uint64_t)(block->newest - block->oldest)) {
             return corrupt_samples_error(self);
         }
@@ -103,7 +103,7 @@ static enum err read_batch_numbers(struct sample_read_state *self)
     TRY(open_chunk(self, PART_SAMPLE_BATCHES, &from));
     uint64_t batch = 0;
     for (uint32_t i = 0; i < self->block.lines; i++) {
-        batch += zigzag_undo(read_varint(&from));
+        batch += zigzag_decode(read_varint(&from));
         if (batch >= reader->ids.len / BATCH_ID_BYTES) {
             return corrupt_samples_error(self);
         }
@@ -124,7 +124,7 @@ static enum err read_sample_values(struct sample_read_state *self)
                 last ^= read_u64(&from);
                 self->values[i] = sample_from_bits(last);
             } else {
-                last += zigzag_undo(read_varint(&from));
+                last += zigzag_decode(read_varint(&from));
                 self->values[i] = part_decimal_to_double((int64_t)last, row.digits);
             }
         }

@@ -137,7 +137,7 @@ static void write_values(struct writer *to, const double *values, size_t count, 
             before = sample_bits(values[i]);
         } else {
             CHECK(to_exact_decimal(values[i], digits, &whole));
-            write_varint(to, zigzag_of((uint64_t)whole - before));
+            write_varint(to, zigzag_encode((uint64_t)whole - before));
             before = (uint64_t)whole;
         }
     }
@@ -178,7 +178,7 @@ static uint32_t write_series(struct part_sample_writer *samples, struct bytes la
     size_t count = 0;
     while (next != NO_SAMPLE && samples->count < PART_BLOCK_LINES_MAX) {
         const struct buffered_sample *sample = &samples->held[next];
-        write_varint(&batches, zigzag_of((uint64_t)sample->batch - samples->last_batch));
+        write_varint(&batches, zigzag_encode((uint64_t)sample->batch - samples->last_batch));
         samples->last_batch = sample->batch;
         samples->times[samples->count++] = sample->time;
         samples->values[count++] = sample->value;

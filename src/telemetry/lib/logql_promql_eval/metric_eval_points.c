@@ -29,7 +29,7 @@ static void update_predictor(struct linear_predictor *predictor, uint64_t deviat
 static void pack_integer(struct writer *to, struct linear_predictor *predictor, int64_t number)
 {
     uint64_t deviation = (uint64_t)number - predictor->last - predictor->stride;
-    write_varint(to, 2 * zigzag_of(deviation));
+    write_varint(to, 2 * zigzag_encode(deviation));
     update_predictor(predictor, deviation);
 }
 
@@ -48,7 +48,7 @@ static bool unpack_number(struct reader *from, struct linear_predictor *predicto
         put_u64(raw, read_u64(from));
         return false;
     }
-    update_predictor(predictor, zigzag_undo(head / 2));
+    update_predictor(predictor, zigzag_decode(head / 2));
     return true;
 }
 
