@@ -26,7 +26,7 @@ static inline clk_ns clk_after(clk_ns time, clk_ns span)
  * multiple of `period`. Tasks of all threads and nodes then run at the same moments, so that one
  * wake-up serves many of them (ADR 0104). A round that runs slightly early gets a whole period
  * instead, so that it is not repeated at once. */
-static inline clk_ns clk_until_round(clk_ms now_ms, clk_ns period)
+static inline clk_ns clk_until_next_period(clk_ms now_ms, clk_ns period)
 {
     const clk_ns left = period - CLK_MS(now_ms % (period / CLK_MS(1)));
     return left < period / 16 ? period : left;

@@ -16,7 +16,7 @@ static struct {
     _Atomic clk_ms meta_lead_ms;
 } shared;
 
-void clk_publish(const struct clk_agreed *agreed)
+void clk_publish_agreed(const struct clk_cluster_bases *agreed)
 {
     atomic_store(&shared.wall_base, agreed->wall_base);
     atomic_store(&shared.cluster_base, agreed->cluster_base);
@@ -25,7 +25,7 @@ void clk_publish(const struct clk_agreed *agreed)
     atomic_store(&shared.is_published, true);
 }
 
-static int64_t read_us(clockid_t id)
+static int64_t read_clock_us(clockid_t id)
 {
     struct timespec now;
     CHECK(clock_gettime(id, &now) == 0); /* fails only for an unknown clock ID */
@@ -34,15 +34,15 @@ static int64_t read_us(clockid_t id)
 
 int64_t clk_uptime_us(void)
 {
-    return read_us(CLOCK_BOOTTIME);
+    return read_clock_us(CLOCK_BOOTTIME);
 }
 
 int64_t clk_machine_us(void)
 {
-    return read_us(CLOCK_REALTIME);
+    return read_clock_us(CLOCK_REALTIME);
 }
 
-static clk_ms read_agreed(const _Atomic int64_t *base)
+static clk_ms read_agreed_clock_ms(const _Atomic int64_t *base)
 {
     const int64_t now_us =
         atomic_load(&shared.is_published) ? clk_uptime_us() + atomic_load(base) : clk_machine_us();
@@ -51,12 +51,12 @@ static clk_ms read_agreed(const _Atomic int64_t *base)
 
 clk_ms clk_wall_ms(void)
 {
-    return read_agreed(&shared.wall_base);
+    return read_agreed_clock_ms(&shared.wall_base);
 }
 
 clk_ms clk_cluster_ms(void)
 {
-    return read_agreed(&shared.cluster_base);
+    return read_agreed_clock_ms(&shared.cluster_base);
 }
 
 clk_ms clk_meta_ms(void)

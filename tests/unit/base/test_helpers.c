@@ -42,16 +42,16 @@ static void truncation_does_not_split_a_character(void **state)
 static void rounds_fall_on_multiples_of_their_period(void **state)
 {
     (void)state;
-    assert_int_equal(clk_until_round(7000, CLK_MS(250)), CLK_MS(250));
-    assert_int_equal(clk_until_round(7003, CLK_MS(250)), CLK_MS(247));
-    assert_int_equal(clk_until_round(7200, CLK_MS(250)), CLK_MS(50));
-    assert_int_equal(clk_until_round(7200, CLK_S(1)), CLK_MS(800));
+    assert_int_equal(clk_until_next_period(7000, CLK_MS(250)), CLK_MS(250));
+    assert_int_equal(clk_until_next_period(7003, CLK_MS(250)), CLK_MS(247));
+    assert_int_equal(clk_until_next_period(7200, CLK_MS(250)), CLK_MS(50));
+    assert_int_equal(clk_until_next_period(7200, CLK_S(1)), CLK_MS(800));
 }
 
 static void a_slightly_early_round_is_not_repeated(void **state)
 {
     (void)state;
-    assert_int_equal(clk_until_round(7249, CLK_MS(250)), CLK_MS(250));
+    assert_int_equal(clk_until_next_period(7249, CLK_MS(250)), CLK_MS(250));
 }
 
 int main(void)

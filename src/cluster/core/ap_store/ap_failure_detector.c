@@ -220,7 +220,7 @@ static void send_beats(struct soft *soft)
     /* Below feature level 3, heartbeats keep the timing of the released versions. */
     soft->beat_at =
         soft->now +
-        (soft->has_short_beats ? clk_until_round(soft_clock(soft), SOFT_ROUND) : SOFT_ROUND);
+        (soft->has_short_beats ? clk_until_next_period(soft_clock(soft), SOFT_ROUND) : SOFT_ROUND);
     soft->pulses[soft->cfg.node] = (struct soft_pulse){soft_clock(soft), soft->now};
     const uint64_t summary = soft->has_short_beats ? summarize(soft) : 0;
     struct writer w =

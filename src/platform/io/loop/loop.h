@@ -127,11 +127,11 @@ static inline void loop_timer_after(struct loop *loop, struct loop_timer *timer,
 }
 
 /* Like loop_timer_after, for the next round of a task that repeats every `period`, which is a whole
- * number of milliseconds. The delay is at most `period`; see clk_until_round. */
+ * number of milliseconds. The delay is at most `period`; see clk_until_next_period. */
 static inline void loop_timer_round(struct loop *loop, struct loop_timer *timer, clk_ns period,
                                     void (*on_fire)(struct loop_timer *timer))
 {
-    loop_timer_after(loop, timer, clk_until_round(loop_wall_ms(loop), period), on_fire);
+    loop_timer_after(loop, timer, clk_until_next_period(loop_wall_ms(loop), period), on_fire);
 }
 
 /* Cancels the timer, so that on_fire is not called. Does nothing if the timer is not set. */

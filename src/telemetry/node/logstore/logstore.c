@@ -188,8 +188,8 @@ clk_ns logstore_process(struct logstore *store)
     update_store_clock(store);
     const bool is_round = store->now >= store->round_at;
     if (is_round) {
-        store->round_at =
-            store->now + clk_until_round(store->env.cluster_ms(store->env.self), LOGSTORE_ROUND);
+        store->round_at = store->now + clk_until_next_period(store->env.cluster_ms(store->env.self),
+                                                             LOGSTORE_ROUND);
         update_retention_horizon(store);
         buf_recycle(&store->message, MESSAGE_BYTES_KEPT);
     } else if (store->view.self.horizon != 0 &&
