@@ -24,25 +24,25 @@ void json_scan_fail(struct json_scan *scan)
 }
 
 /* Returns the byte at the current position, or 0 at the end of the text. */
-static inline uint8_t scan_byte(const struct json_scan *scan)
+static inline uint8_t current_byte(const struct json_scan *scan)
 {
     return scan->at < scan->text.len ? scan->text.data[scan->at] : 0;
 }
 
 /* Skips white space and returns the next byte without consuming it. */
-static inline uint8_t scan_look(struct json_scan *scan)
+static inline uint8_t peek_after_space(struct json_scan *scan)
 {
-    uint8_t byte = scan_byte(scan);
+    uint8_t byte = current_byte(scan);
     while (byte <= ' ' && (byte == ' ' || byte == '\n' || byte == '\r' || byte == '\t')) {
         scan->at++;
-        byte = scan_byte(scan);
+        byte = current_byte(scan);
     }
     return byte;
 }
 
-static inline bool scan_expect(struct json_scan *scan, uint8_t byte)
+static inline bool expect_byte(struct json_scan *scan, uint8_t byte)
 {
-    if (scan_look(scan) != byte) {
+    if (peek_after_space(scan) != byte) {
         json_scan_fail(scan);
         return false;
     }
@@ -52,7 +52,7 @@ static inline bool scan_expect(struct json_scan *scan, uint8_t byte)
 
 enum json_scan_kind json_scan_peek(struct json_scan *scan)
 {
-    uint8_t byte = scan_look(scan);
+    uint8_t byte = peek_after_space(scan);
     switch (byte) {
     case '"':
         return JSON_SCAN_STRING;
@@ -74,7 +74,7 @@ enum json_scan_kind json_scan_peek(struct json_scan *scan)
 
 /* Finds the first quote or backslash among the 8 bytes of `word`: the lowest set bit of the result
  * is in that byte. Returns 0 if there is neither. */
-static inline uint64_t scan_stops(uint64_t word)
+static inline uint64_t find_quote_or_backslash(uint64_t word)
 {
     uint64_t quotes = word ^ EACH_BYTE('"');
     uint64_t slashes = word ^ EACH_BYTE('\\');
@@ -83,8 +83,8 @@ static inline uint64_t scan_stops(uint64_t word)
 
 /* Returns the number of bytes from `at` up to the next quote or backslash, or the end of the text.
  * Unless `to` is NULL, copies these bytes there, possibly followed by a few more. */
-static inline __attribute__((always_inline)) size_t scan_plain(struct bytes text, size_t at,
-                                                               uint8_t *to)
+static inline __attribute__((always_inline)) size_t copy_unescaped_run(struct bytes text, size_t at,
+                                                                       uint8_t *to)
 {
     size_t run = 0;
     for (; at + run + SCAN_WORD <= text.len; run += SCAN_WORD) {
@@ -92,7 +92,7 @@ static inline __attribute__((always_inline)) size_t scan_plain(struct bytes text
         if (to != NULL) {
             put_u64(to + run, word);
         }
-        uint64_t stops = scan_stops(word);
+        uint64_t stops = find_quote_or_backslash(word);
         if (stops != 0) {
             return run + (size_t)__builtin_ctzll(stops) / 8;
         }
@@ -110,7 +110,7 @@ static inline __attribute__((always_inline)) size_t scan_plain(struct bytes text
 }
 
 /* Returns the value of the \uXXXX escape at offset `at`, or -1 if there is no valid one. */
-static int32_t scan_unit(struct bytes text, size_t at)
+static int32_t parse_utf16_escape(struct bytes text, size_t at)
 {
     if (at + SCAN_UNIT_BYTES > text.len || text.data[at] != '\\' || text.data[at + 1] != 'u') {
         return -1;
@@ -128,37 +128,38 @@ static int32_t scan_unit(struct bytes text, size_t at)
 
 /* Decodes a \uXXXX escape or a surrogate pair into the scratch space as UTF-8 (RFC 8259 section 7).
  * Returns false if no such escape follows. */
-static bool scan_letter(struct json_scan *scan)
+static bool decode_unicode_escape(struct json_scan *scan)
 {
-    int32_t letter = scan_unit(scan->text, scan->at);
-    if (letter < 0) {
+    int32_t code_point = parse_utf16_escape(scan->text, scan->at);
+    if (code_point < 0) {
         return false;
     }
     scan->at += SCAN_UNIT_BYTES;
-    if (letter >= 0xd800 && letter < 0xe000) {
-        int32_t low = scan_unit(scan->text, scan->at);
-        bool is_pair = letter < 0xdc00 && low >= 0xdc00 && low < 0xe000;
-        letter = is_pair ? 0x10000 + (letter - 0xd800) * 0x400 + low - 0xdc00 : SCAN_REPLACEMENT;
+    if (code_point >= 0xd800 && code_point < 0xe000) {
+        int32_t low = parse_utf16_escape(scan->text, scan->at);
+        bool is_pair = code_point < 0xdc00 && low >= 0xdc00 && low < 0xe000;
+        code_point =
+            is_pair ? 0x10000 + (code_point - 0xd800) * 0x400 + low - 0xdc00 : SCAN_REPLACEMENT;
         scan->at += is_pair ? SCAN_UNIT_BYTES : 0;
     }
-    struct buf room = {.data = scan->room, .cap = SCAN_UNIT_BYTES, .max = SCAN_UNIT_BYTES};
-    enum err err = text_put_letter((uint32_t)letter, &room);
-    scan->room += room.len;
+    struct buf scratch = {.data = scan->scratch, .cap = SCAN_UNIT_BYTES, .max = SCAN_UNIT_BYTES};
+    enum err err = text_put_letter((uint32_t)code_point, &scratch);
+    scan->scratch += scratch.len;
     return err == ERR_OK;
 }
 
 /* Unescapes the string into the scratch space, stopping at its closing quote or at the first
  * error. */
-static void scan_unescape(struct json_scan *scan)
+static void unescape_string(struct json_scan *scan)
 {
     static const uint8_t named[256] = {['"'] = '"',  ['\\'] = '\\', ['/'] = '/',  ['b'] = '\b',
                                        ['f'] = '\f', ['n'] = '\n',  ['r'] = '\r', ['t'] = '\t'};
     const struct bytes text = scan->text;
     do {
         size_t at = scan->at;
-        uint8_t *to = scan->room;
+        uint8_t *to = scan->scratch;
         for (;;) {
-            size_t run = scan_plain(text, at, to);
+            size_t run = copy_unescaped_run(text, at, to);
             at += run;
             to += run;
             if (at + 1 >= text.len || text.data[at] == '"' || named[text.data[at + 1]] == 0) {
@@ -168,13 +169,13 @@ static void scan_unescape(struct json_scan *scan)
             at += 2;
         }
         scan->at = at;
-        scan->room = to;
-    } while (scan_letter(scan));
+        scan->scratch = to;
+    } while (decode_unicode_escape(scan));
 }
 
-static inline bool scan_close_string(struct json_scan *scan)
+static inline bool expect_closing_quote(struct json_scan *scan)
 {
-    if (scan_byte(scan) != '"') {
+    if (current_byte(scan) != '"') {
         json_scan_fail(scan);
         return false;
     }
@@ -184,41 +185,42 @@ static inline bool scan_close_string(struct json_scan *scan)
 
 struct bytes json_scan_string(struct json_scan *scan)
 {
-    if (!scan_expect(scan, '"')) {
+    if (!expect_byte(scan, '"')) {
         return (struct bytes){0};
     }
-    struct bytes string = {scan->text.data + scan->at, scan_plain(scan->text, scan->at, NULL)};
+    struct bytes string = {scan->text.data + scan->at,
+                           copy_unescaped_run(scan->text, scan->at, NULL)};
     scan->at += string.len;
-    if (scan_byte(scan) == '\\') {
-        string.data = memcpy(scan->room, string.data, string.len);
-        scan->room += string.len;
-        scan_unescape(scan);
-        string.len = (size_t)(scan->room - string.data);
+    if (current_byte(scan) == '\\') {
+        string.data = memcpy(scan->scratch, string.data, string.len);
+        scan->scratch += string.len;
+        unescape_string(scan);
+        string.len = (size_t)(scan->scratch - string.data);
     }
-    return scan_close_string(scan) ? string : (struct bytes){0};
+    return expect_closing_quote(scan) ? string : (struct bytes){0};
 }
 
-static void scan_pass_string(struct json_scan *scan)
+static void skip_string(struct json_scan *scan)
 {
-    if (!scan_expect(scan, '"')) {
+    if (!expect_byte(scan, '"')) {
         return;
     }
     const struct bytes text = scan->text;
-    size_t at = scan->at + scan_plain(text, scan->at, NULL);
+    size_t at = scan->at + copy_unescaped_run(text, scan->at, NULL);
     while (at + 1 < text.len && text.data[at] == '\\') {
-        at += 2 + scan_plain(text, at + 2, NULL);
+        at += 2 + copy_unescaped_run(text, at + 2, NULL);
     }
     scan->at = at;
-    (void)scan_close_string(scan);
+    (void)expect_closing_quote(scan);
 }
 
 /* ---- objects and arrays ---------------------------------------------------------------------- */
 
-static void scan_enter(struct json_scan *scan, uint8_t opening)
+static void enter_container(struct json_scan *scan, uint8_t opening)
 {
     if (scan->depth == JSON_SCAN_DEPTH_MAX) {
         json_scan_fail(scan);
-    } else if (scan_expect(scan, opening)) {
+    } else if (expect_byte(scan, opening)) {
         scan->depth++;
         scan->is_first = true;
     }
@@ -226,33 +228,33 @@ static void scan_enter(struct json_scan *scan, uint8_t opening)
 
 void json_scan_object(struct json_scan *scan)
 {
-    scan_enter(scan, '{');
+    enter_container(scan, '{');
 }
 
 void json_scan_array(struct json_scan *scan)
 {
-    scan_enter(scan, '[');
+    enter_container(scan, '[');
 }
 
-static inline bool scan_goes_on(struct json_scan *scan, uint8_t closing)
+static inline bool has_next_element(struct json_scan *scan, uint8_t closing)
 {
     bool is_first = scan->is_first;
     scan->is_first = false;
-    if (scan_look(scan) == closing) {
+    if (peek_after_space(scan) == closing) {
         scan->at++;
         scan->depth--;
         return false;
     }
-    return is_first ? !scan->failed : scan_expect(scan, ',');
+    return is_first ? !scan->failed : expect_byte(scan, ',');
 }
 
 bool json_scan_key(struct json_scan *scan, struct bytes *ret_key)
 {
-    if (!scan_goes_on(scan, '}')) {
+    if (!has_next_element(scan, '}')) {
         return false;
     }
     struct bytes key = json_scan_string(scan);
-    if (!scan_expect(scan, ':')) {
+    if (!expect_byte(scan, ':')) {
         return false;
     }
     *ret_key = key;
@@ -261,19 +263,19 @@ bool json_scan_key(struct json_scan *scan, struct bytes *ret_key)
 
 bool json_scan_item(struct json_scan *scan)
 {
-    return scan_goes_on(scan, ']');
+    return has_next_element(scan, ']');
 }
 
 /* ---- values of any kind ---------------------------------------------------------------------- */
 
-static inline bool scan_takes(struct json_scan *scan, uint8_t byte)
+static inline bool accept_byte(struct json_scan *scan, uint8_t byte)
 {
-    bool is_there = scan_byte(scan) == byte;
+    bool is_there = current_byte(scan) == byte;
     scan->at += is_there;
     return is_there;
 }
 
-static inline void scan_pass_digits(struct json_scan *scan)
+static inline void skip_digits(struct json_scan *scan)
 {
     size_t at = scan->at;
     while (at < scan->text.len && scan->text.data[at] >= '0' && scan->text.data[at] <= '9') {
@@ -285,22 +287,22 @@ static inline void scan_pass_digits(struct json_scan *scan)
     scan->at = at;
 }
 
-static void scan_pass_number(struct json_scan *scan)
+static void skip_number(struct json_scan *scan)
 {
-    (void)scan_takes(scan, '-');
-    if (!scan_takes(scan, '0')) {
-        scan_pass_digits(scan);
+    (void)accept_byte(scan, '-');
+    if (!accept_byte(scan, '0')) {
+        skip_digits(scan);
     }
-    if (scan_takes(scan, '.')) {
-        scan_pass_digits(scan);
+    if (accept_byte(scan, '.')) {
+        skip_digits(scan);
     }
-    if (scan_takes(scan, 'e') || scan_takes(scan, 'E')) {
-        (void)(scan_takes(scan, '+') || scan_takes(scan, '-'));
-        scan_pass_digits(scan);
+    if (accept_byte(scan, 'e') || accept_byte(scan, 'E')) {
+        (void)(accept_byte(scan, '+') || accept_byte(scan, '-'));
+        skip_digits(scan);
     }
 }
 
-static void scan_pass_word(struct json_scan *scan, struct bytes word)
+static void skip_literal(struct json_scan *scan, struct bytes word)
 {
     if (bytes_has_prefix(bytes_from(scan->text, scan->at), word)) {
         scan->at += word.len;
@@ -310,22 +312,23 @@ static void scan_pass_word(struct json_scan *scan, struct bytes word)
 }
 
 /* Skips the next value if it is a scalar, or enters it if it is an object or array. */
-static inline void scan_step(struct json_scan *scan, bool is_object[JSON_SCAN_DEPTH_MAX + 1])
+static inline void skip_or_enter_value(struct json_scan *scan,
+                                       bool is_object[JSON_SCAN_DEPTH_MAX + 1])
 {
-    uint8_t byte = scan_look(scan);
+    uint8_t byte = peek_after_space(scan);
     if (byte == '"') {
-        scan_pass_string(scan);
+        skip_string(scan);
     } else if (byte == '{' || byte == '[') {
-        scan_enter(scan, byte);
+        enter_container(scan, byte);
         is_object[scan->depth] = byte == '{';
     } else if (byte == 't') {
-        scan_pass_word(scan, BYTES_LITERAL("true"));
+        skip_literal(scan, BYTES_LITERAL("true"));
     } else if (byte == 'f') {
-        scan_pass_word(scan, BYTES_LITERAL("false"));
+        skip_literal(scan, BYTES_LITERAL("false"));
     } else if (byte == 'n') {
-        scan_pass_word(scan, BYTES_LITERAL("null"));
+        skip_literal(scan, BYTES_LITERAL("null"));
     } else {
-        scan_pass_number(scan);
+        skip_number(scan);
     }
 }
 
@@ -333,26 +336,26 @@ struct bytes json_scan_skip(struct json_scan *scan)
 {
     bool is_object[JSON_SCAN_DEPTH_MAX + 1];
     uint8_t depth = scan->depth;
-    (void)scan_look(scan);
+    (void)peek_after_space(scan);
     size_t start = scan->at;
-    scan_step(scan, is_object);
+    skip_or_enter_value(scan, is_object);
     while (scan->depth > depth && !scan->failed) {
         bool has_keys = is_object[scan->depth];
-        if (!scan_goes_on(scan, has_keys ? '}' : ']')) {
+        if (!has_next_element(scan, has_keys ? '}' : ']')) {
             continue;
         }
         if (has_keys) {
-            scan_pass_string(scan);
-            (void)scan_expect(scan, ':');
+            skip_string(scan);
+            (void)expect_byte(scan, ':');
         }
-        scan_step(scan, is_object);
+        skip_or_enter_value(scan, is_object);
     }
     return scan->failed ? (struct bytes){0} : bytes_of(scan->text.data + start, scan->at - start);
 }
 
 struct bytes json_scan_text(struct json_scan *scan)
 {
-    uint8_t first = scan_look(scan);
+    uint8_t first = peek_after_space(scan);
     if (first == '"') {
         return json_scan_string(scan);
     }
@@ -362,7 +365,7 @@ struct bytes json_scan_text(struct json_scan *scan)
 
 bool json_scan_end(struct json_scan *scan)
 {
-    (void)scan_look(scan);
+    (void)peek_after_space(scan);
     if (scan->at < scan->text.len) {
         json_scan_fail(scan);
     }

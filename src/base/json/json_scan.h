@@ -37,7 +37,7 @@ struct json_scan {
     /* Scratch space where the next string with escapes is decoded. A caller that no longer needs
      * the strings decoded since some point may reset this pointer to its value at that point, so
      * that less memory is touched. */
-    uint8_t *room;
+    uint8_t *scratch;
     uint8_t depth;
     bool is_first; /* the next value is the first in its object or array */
     bool failed;
@@ -45,9 +45,9 @@ struct json_scan {
 
 /* Returns a scanner for `text`. `scratch` must be as large as the text. Scanned
  * strings point into either `text` or `scratch`. */
-static inline struct json_scan json_scan_of(struct bytes text, uint8_t *room)
+static inline struct json_scan json_scan_of(struct bytes text, uint8_t *scratch)
 {
-    return (struct json_scan){.text = text, .room = room};
+    return (struct json_scan){.text = text, .scratch = scratch};
 }
 
 /* Returns the kind of the next value, judged by its first character, without consuming the

@@ -65,7 +65,7 @@ static struct bytes read_required_array_item(struct json_scan *scan)
 static void read_json_line(struct json_push_decoder *push)
 {
     struct json_scan *scan = &push->scan;
-    uint8_t *scratch = scan->room;
+    uint8_t *scratch = scan->scratch;
     json_scan_array(scan);
     const struct bytes digits = read_required_array_item(scan);
     const struct bytes text = read_required_array_item(scan);
@@ -87,7 +87,7 @@ static void read_json_line(struct json_push_decoder *push)
     } else {
         batch_reject_lines(push->to, 1, &BAD_JSON_TIME);
     }
-    scan->room = scratch;
+    scan->scratch = scratch;
 }
 
 /* Finds the labels of the stream object that was just entered, and starts the stream in the batch.

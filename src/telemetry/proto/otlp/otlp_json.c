@@ -282,11 +282,11 @@ static void translate_value(struct otlp_json_translator *translator,
 {
     translator->member = member->name;
     if (member->type >= AS_TEXT) {
-        uint8_t *scratch = translator->scan.room;
+        uint8_t *scratch = translator->scan.scratch;
         if (!translate_scalar(&translator->out, member, json_scan_text(&translator->scan))) {
             json_scan_fail(&translator->scan);
         }
-        translator->scan.room = scratch;
+        translator->scan.scratch = scratch;
         return;
     }
     struct buf *to = translator->out.to;

@@ -208,9 +208,9 @@ static void rescan_nested_member(struct json_scan *scan, struct bytes member, st
                                                struct parsed_zipkin_span *))
 {
     if (member.len > 0) {
-        struct json_scan inner = json_scan_of(member, scan->room);
+        struct json_scan inner = json_scan_of(member, scan->scratch);
         write(&inner, out, parsed);
-        scan->room = inner.room;
+        scan->scratch = inner.scratch;
         if (inner.failed) {
             json_scan_fail(scan);
         }
@@ -265,7 +265,7 @@ static void read_zipkin_span(struct json_scan *scan, int64_t now_ns, struct buf 
         span_begin_stream(to, parsed.service, NULL, 0);
         span_write(to, &parsed.span);
     }
-    scan->room = before.room;
+    scan->scratch = before.scratch;
 }
 
 enum err zipkin_read(struct bytes body, int64_t now_ns, struct batch_writer *to,
