@@ -12,7 +12,7 @@ struct tapped_line {
     char text[LOG_LINE_MAX];
 };
 
-static _Atomic int tapped_least = LOG_LEVEL_COUNT;
+static _Atomic int min_tap_level = LOG_LEVEL_COUNT;
 
 static struct {
     pthread_mutex_t lock;
@@ -24,30 +24,30 @@ static struct {
     void *follower_self;
 } taps = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
-static void note_least_tapped(void)
+static void update_min_tap_level(void)
 {
     int least = 0;
     while (least < LOG_LEVEL_COUNT && taps.by_level[least] == 0) {
         least++;
     }
-    atomic_store_explicit(&tapped_least, least, memory_order_relaxed);
+    atomic_store_explicit(&min_tap_level, least, memory_order_relaxed);
 }
 
 enum err log_tap_open(struct log_tap *tap, enum log_level least)
 {
     CHECK((unsigned)least < LOG_LEVEL_COUNT);
     (void)pthread_mutex_lock(&taps.lock);
-    bool has_room = taps.open < LOG_TAPS_MAX;
-    if (has_room) {
+    bool has_free_slot = taps.open < LOG_TAPS_MAX;
+    if (has_free_slot) {
         if (taps.open++ == 0) {
             taps.lines = mem_alloc_array(LOG_TAP_LINES, sizeof(*taps.lines));
         }
         taps.by_level[least]++;
-        note_least_tapped();
+        update_min_tap_level();
         *tap = (struct log_tap){.least = least, .next = taps.given};
     }
     (void)pthread_mutex_unlock(&taps.lock);
-    return has_room ? ERR_OK : ERR_FULL;
+    return has_free_slot ? ERR_OK : ERR_FULL;
 }
 
 void log_tap_close(struct log_tap *tap)
@@ -55,7 +55,7 @@ void log_tap_close(struct log_tap *tap)
     (void)pthread_mutex_lock(&taps.lock);
     CHECK(taps.by_level[tap->least] > 0);
     taps.by_level[tap->least]--;
-    note_least_tapped();
+    update_min_tap_level();
     if (--taps.open == 0) {
         mem_free(taps.lines);
         taps.lines = NULL;
@@ -63,7 +63,7 @@ void log_tap_close(struct log_tap *tap)
     (void)pthread_mutex_unlock(&taps.lock);
 }
 
-struct bytes log_tap_take(struct log_tap *tap, char dest[LOG_LINE_MAX])
+struct bytes log_tap_read_line(struct log_tap *tap, char dest[LOG_LINE_MAX])
 {
     size_t len = 0;
     (void)pthread_mutex_lock(&taps.lock);
@@ -82,7 +82,7 @@ struct bytes log_tap_take(struct log_tap *tap, char dest[LOG_LINE_MAX])
 
 bool log_tap_wants(enum log_level level)
 {
-    return (int)level >= atomic_load_explicit(&tapped_least, memory_order_relaxed);
+    return (int)level >= atomic_load_explicit(&min_tap_level, memory_order_relaxed);
 }
 
 void log_tap_give(enum log_level level, struct bytes line)
@@ -98,7 +98,7 @@ void log_tap_give(enum log_level level, struct bytes line)
     (void)pthread_mutex_unlock(&taps.lock);
 }
 
-void log_follow(void (*follower)(void *self, struct bytes line), void *self)
+void log_set_line_callback(void (*follower)(void *self, struct bytes line), void *self)
 {
     (void)pthread_mutex_lock(&taps.lock);
     taps.follower = follower;

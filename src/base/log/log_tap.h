@@ -26,15 +26,15 @@ ERR_CHECKED enum err log_tap_open(struct log_tap *tap, enum log_level least);
 void log_tap_close(struct log_tap *tap);
 /* Copies the tap's next line, including its line feed, into `dest` and returns it. Returns an empty
  * slice if no line is available. */
-struct bytes log_tap_take(struct log_tap *tap, char dest[LOG_LINE_MAX]);
+struct bytes log_tap_read_line(struct log_tap *tap, char dest[LOG_LINE_MAX]);
 
 /* Sets a callback that receives each line written to the log file, including its line feed. The
  * callback runs on the logging thread with a lock held, so it must not log. Pass NULL to remove the
- * callback; no call to it is in progress once log_follow returns. */
-void log_follow(void (*follower)(void *self, struct bytes line), void *self);
+ * callback; no call to it is in progress once log_set_line_callback returns. */
+void log_set_line_callback(void (*follower)(void *self, struct bytes line), void *self);
 
-/* Internal functions through which log.c passes lines to the log_follow callback and to the
- * taps. */
+/* Internal functions through which log.c passes lines to the log_set_line_callback callback and to
+ * the taps. */
 void log_tell_follower(struct bytes line);
 bool log_tap_wants(enum log_level level);
 void log_tap_give(enum log_level level, struct bytes line);

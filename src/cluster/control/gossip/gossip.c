@@ -80,7 +80,7 @@ static void on_soft_message(struct lanes_handler *handler, struct lanes_at from,
     soft_set_busy(gossip->soft, soft_queue_is_behind(gossip->queue));
     if (soft_receive(gossip->soft, gossip_now(gossip), from.node, body) != ERR_OK &&
         may_complain(gossip)) {
-        log_event(LOG_SOFT_MESSAGE_REFUSED, "peer=%u bytes=%zu", from.node, body.len);
+        log_event(LOG_AP_MESSAGE_REFUSED, "peer=%u bytes=%zu", from.node, body.len);
     }
 }
 
@@ -172,7 +172,7 @@ static void on_gossip_round(struct loop_timer *timer)
     if ((counts.refused > gossip->told.refused ||
          counts.forgotten_early > gossip->told.forgotten_early) &&
         may_complain(gossip)) {
-        log_event(LOG_SOFT_FULL, "records=%llu bytes=%llu refused=%llu forgotten_early=%llu",
+        log_event(LOG_AP_FULL, "records=%llu bytes=%llu refused=%llu forgotten_early=%llu",
                   (unsigned long long)counts.records, (unsigned long long)counts.bytes,
                   (unsigned long long)counts.refused, (unsigned long long)counts.forgotten_early);
     }

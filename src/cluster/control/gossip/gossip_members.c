@@ -128,7 +128,7 @@ static void tell_sights(struct gossip *gossip)
         uint8_t was = gossip->sights[node];
         uint8_t is = sights[node] = (uint8_t)sight_to_tell(gossip, node);
         if (is != was && is != SOFT_UNKNOWN && (is != SOFT_HEARD || was != SOFT_UNKNOWN)) {
-            log_event(LOG_SOFT_SIGHT, "peer=%u is=%s was=%s", node, SIGHT_NAMES[is],
+            log_event(LOG_AP_REACHABILITY, "peer=%u is=%s was=%s", node, SIGHT_NAMES[is],
                       SIGHT_NAMES[was]);
         }
     }

@@ -52,7 +52,7 @@ static void agent_complain(struct agent *agent, const struct http_fetch *fetch)
                        fetch->answer.len > 0 ? (const char *)fetch->answer.data : "",
                        fetch->status == 403 ? " (the agent's token is acl.tokens.agent)" : "");
     if (strcmp(note.text, agent->complaint.text) != 0) {
-        log_event(LOG_SERVER_UNHEARD, "addr=%s detail=%s", net_addr_format(&fetch->addr, addr),
+        log_event(LOG_SERVER_UNREACHABLE, "addr=%s detail=%s", net_addr_format(&fetch->addr, addr),
                   note.text);
     }
     agent->complaint = note;
@@ -78,7 +78,7 @@ static void agent_on_beaten(struct agent_ask *ask, enum err err)
         agent_complain(agent, &ask->fetch);
         pause = BEAT_EVERY;
     } else if (err == ERR_REFUSED && agent->is_known && !agent->was_alone) {
-        log_event(LOG_SERVER_UNHEARD, "detail=%s", "no server accepted the heartbeat");
+        log_event(LOG_SERVER_UNREACHABLE, "detail=%s", "no server accepted the heartbeat");
     } else if (done && agent->step != AGENT_BEATS) {
         agent_adopt(agent, ask->fetch.answer);
         agent->step = agent->step == AGENT_REGISTERS && agent->store.is_complete ? AGENT_BEGINS_BEAT

@@ -208,7 +208,7 @@ static clk_ns agent_sync_round(struct agent_sync *syncer, bool reloads, bool ser
     bool knows_more = agent_sync_greet(syncer, &trouble);
     bool soon = syncer->cfg.on_round(syncer->cfg.self);
     if (soon && trouble.text[0] != '\0' && strcmp(trouble.text, syncer->trouble.text) != 0) {
-        log_event(LOG_SERVER_UNHEARD, "detail=%s", trouble.text);
+        log_event(LOG_SERVER_UNREACHABLE, "detail=%s", trouble.text);
     }
     syncer->trouble = soon ? trouble : (struct err_note){{0}};
     if (!soon && (settled || note.text[0] != '\0')) {

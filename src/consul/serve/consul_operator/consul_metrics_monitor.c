@@ -269,7 +269,7 @@ static bool fetch_log_line(struct monitor *monitor)
         monitor->tap.missed = 0;
         line = bytes_of_str(text);
     } else {
-        line = log_tap_take(&monitor->tap, text);
+        line = log_tap_read_line(&monitor->tap, text);
     }
     CHECK_OK(monitor->as_json && line.len > 0 ? put_line_as_json(line, &monitor->line)
                                               : buf_append(&monitor->line, line));

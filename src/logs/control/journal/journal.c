@@ -264,13 +264,13 @@ struct journal *journal_new(void)
     /* Events have their own buffer, so that a flood of requests cannot crowd them out. */
     buf_init(&journal->lines[JOURNAL_EVENTS], JOURNAL_BYTES_MAX / 4);
     buf_init(&journal->lines[JOURNAL_REQUESTS], JOURNAL_BYTES_MAX - JOURNAL_BYTES_MAX / 4);
-    log_follow(buffer_event_line, journal);
+    log_set_line_callback(buffer_event_line, journal);
     return journal;
 }
 
 void journal_free(struct journal *journal)
 {
-    log_follow(NULL, NULL);
+    log_set_line_callback(NULL, NULL);
     for (size_t i = 0; i < JOURNAL_SOURCES; i++) {
         buf_done(&journal->lines[i]);
     }
