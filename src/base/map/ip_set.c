@@ -24,18 +24,19 @@ struct ip_range ip_range_of(struct bytes address, size_t bits)
 }
 
 /* Of two networks that begin at the same address, the larger one comes first. */
-static bool is_before(const struct ip_range *a, const struct ip_range *b)
+static bool range_sorts_before(const struct ip_range *a, const struct ip_range *b)
 {
     const int order = memcmp(a->first, b->first, IP_KEY_BYTES);
     return order != 0 ? order < 0 : memcmp(a->last, b->last, IP_KEY_BYTES) > 0;
 }
 
 /* Stores `range` in the subtree at `root` of a max-heap, whose root is vacant. */
-static void sift_down(struct ip_range *heap, size_t count, size_t root, struct ip_range range)
+static void restore_heap_order(struct ip_range *heap, size_t count, size_t root,
+                               struct ip_range range)
 {
     for (size_t child = 2 * root + 1; child < count; child = 2 * root + 1) {
-        child += child + 1 < count && is_before(&heap[child], &heap[child + 1]) ? 1 : 0;
-        if (!is_before(&range, &heap[child])) {
+        child += child + 1 < count && range_sorts_before(&heap[child], &heap[child + 1]) ? 1 : 0;
+        if (!range_sorts_before(&range, &heap[child])) {
             break;
         }
         heap[root] = heap[child];
@@ -48,12 +49,12 @@ struct ip_set ip_set_of(struct ip_range *ranges, size_t count)
 {
     /* This is heapsort, because the core layer cannot call qsort. */
     for (size_t i = count / 2; i > 0; i--) {
-        sift_down(ranges, count, i - 1, ranges[i - 1]);
+        restore_heap_order(ranges, count, i - 1, ranges[i - 1]);
     }
     for (size_t left = count; left > 1; left--) {
         const struct ip_range last = ranges[left - 1];
         ranges[left - 1] = ranges[0];
-        sift_down(ranges, left - 1, 0, last);
+        restore_heap_order(ranges, left - 1, 0, last);
     }
     size_t kept = 0;
     for (size_t i = 0; i < count; i++) {

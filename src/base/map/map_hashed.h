@@ -5,7 +5,7 @@
 
 #include "map/map.h"
 
-static inline bool map_hash_says_all(const struct map_node *node, const void *key)
+static inline bool map_match_any_key(const struct map_node *node, const void *key)
 {
     (void)node;
     (void)key;
@@ -15,7 +15,7 @@ static inline bool map_hash_says_all(const struct map_node *node, const void *ke
 /* Returns the node with this hash, or NULL. */
 static inline struct map_node *map_find_hashed(const struct map *map, uint64_t hash)
 {
-    return map_find(map, hash, map_hash_says_all, NULL);
+    return map_find(map, hash, map_match_any_key, NULL);
 }
 
 #endif
