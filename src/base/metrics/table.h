@@ -96,7 +96,7 @@
       "service, status",                                                                           \
       "Instances by health status; a status without instances is omitted. A service with no "      \
       "passing or warning instance is down: see flotilla changes.")                                \
-    X(METRIC_SERVICES_CUT, GAUGE, "flotilla_services_not_shown",                                   \
+    X(METRIC_SERVICES_NOT_SHOWN, GAUGE, "flotilla_services_not_shown",                                   \
       "",                                                                                          \
       "Services omitted from flotilla_service_instances, which is limited to 5000 services or "    \
       "the first 20000 instances.")                                                                \
@@ -113,54 +113,54 @@
       "service, id, release",                                                                      \
       "Restarts of an instance. If the value keeps growing, run flotilla why.")                    \
     G("AP store")                                                                                  \
-    X(METRIC_SOFT_RECORDS, GAUGE, "flotilla_soft_records",                                         \
+    X(METRIC_AP_RECORDS, GAUGE, "flotilla_soft_records",                                         \
       "",                                                                                          \
       "Records in this node's AP store. The node accepts writes up to 500000 records.")            \
-    X(METRIC_SOFT_BYTES, GAUGE, "flotilla_soft_bytes",                                             \
+    X(METRIC_AP_BYTES, GAUGE, "flotilla_soft_bytes",                                             \
       "",                                                                                          \
       "Size of the keys and values in the AP store. The node accepts writes up to 256 MiB.")       \
-    X(METRIC_SOFT_REMOVALS, GAUGE, "flotilla_soft_removals",                                       \
+    X(METRIC_AP_TOMBSTONES, GAUGE, "flotilla_soft_removals",                                       \
       "",                                                                                          \
       "Tombstones of deleted records, kept until every member has had them for a minute.")         \
-    X(METRIC_SOFT_LEASES, GAUGE, "flotilla_soft_leases",                                           \
+    X(METRIC_AP_LEASES, GAUGE, "flotilla_soft_leases",                                           \
       "",                                                                                          \
       "Leases that this node monitors.")                                                           \
-    X(METRIC_SOFT_HEARD, GAUGE, "flotilla_soft_members_heard",                                     \
+    X(METRIC_AP_REACHABLE, GAUGE, "flotilla_soft_members_heard",                                     \
       "",                                                                                          \
       "Members reachable from this node, including itself.")                                       \
-    X(METRIC_SOFT_UNEQUAL, GAUGE, "flotilla_soft_members_unequal",                                 \
+    X(METRIC_AP_UNEQUAL, GAUGE, "flotilla_soft_members_unequal",                                 \
       "",                                                                                          \
       "Reachable members whose AP store differed at their last heartbeat. Alert if the value "     \
       "stays above 0 for a minute.")                                                               \
-    X(METRIC_SOFT_WRITES, COUNTER, "flotilla_soft_writes_total",                                   \
+    X(METRIC_AP_WRITES, COUNTER, "flotilla_soft_writes_total",                                   \
       "",                                                                                          \
       "Records written by this node, for clients and as the owner of a record.")                   \
-    X(METRIC_SOFT_RENEWALS, COUNTER, "flotilla_soft_renewals_total",                               \
+    X(METRIC_AP_RENEWALS, COUNTER, "flotilla_soft_renewals_total",                               \
       "",                                                                                          \
       "Lease renewals received by this node.")                                                     \
-    X(METRIC_SOFT_LAPSES, COUNTER, "flotilla_soft_lapses_total",                                   \
+    X(METRIC_AP_EXPIRED_LEASES, COUNTER, "flotilla_soft_lapses_total",                                   \
       "",                                                                                          \
       "Leases that expired on this node.")                                                         \
-    X(METRIC_SOFT_TAKE_OVERS, COUNTER, "flotilla_soft_take_overs_total",                           \
+    X(METRIC_AP_TAKE_OVERS, COUNTER, "flotilla_soft_take_overs_total",                           \
       "",                                                                                          \
       "Records that this node took over from a dead node, or from itself before a restart.")       \
-    X(METRIC_SOFT_PULLS, COUNTER, "flotilla_soft_pulls_total",                                     \
+    X(METRIC_AP_PULLS, COUNTER, "flotilla_soft_pulls_total",                                     \
       "",                                                                                          \
       "Requests to other nodes for missed records.")                                               \
-    X(METRIC_SOFT_AUDITS, COUNTER, "flotilla_soft_audits_total",                                   \
+    X(METRIC_AP_AUDITS, COUNTER, "flotilla_soft_audits_total",                                   \
       "",                                                                                          \
       "Record-by-record comparisons with another node.")                                           \
-    X(METRIC_SOFT_FORGOTTEN_EARLY, COUNTER, "flotilla_soft_forgotten_early_total",                 \
+    X(METRIC_AP_FORGOTTEN_EARLY, COUNTER, "flotilla_soft_forgotten_early_total",                 \
       "",                                                                                          \
       "Tombstones discarded early because the AP store was full.")                                 \
-    X(METRIC_SOFT_REFUSED, COUNTER, "flotilla_soft_refused_total",                                 \
+    X(METRIC_AP_REFUSED, COUNTER, "flotilla_soft_refused_total",                                 \
       "",                                                                                          \
       "Records of other nodes rejected because the AP store was full.")                            \
-    X(METRIC_SOFT_UNSENT, COUNTER, "flotilla_soft_unsent_total",                                   \
+    X(METRIC_AP_UNSENT, COUNTER, "flotilla_soft_unsent_total",                                   \
       "",                                                                                          \
       "Messages not sent because the peer connection's queue was full. The peer pulls the "        \
       "records later.")                                                                            \
-    X(METRIC_SOFT_LATE_WAITS, COUNTER, "flotilla_soft_late_members_total",                         \
+    X(METRIC_AP_LATE_WAITS, COUNTER, "flotilla_soft_late_members_total",                         \
       "",                                                                                          \
       "Times that the node stopped waiting for a member that took over half a second to confirm "  \
       "a write.")                                                                                  \
@@ -223,7 +223,7 @@
     X(METRIC_BLOCKS_FETCHED, COUNTER, "flotilla_blocks_fetched_bytes_total",                       \
       "",                                                                                          \
       "Bytes of missing or corrupt messages fetched from other replicas.")                         \
-    X(METRIC_BLOCKS_DOUBTS, GAUGE, "flotilla_blocks_incomplete_replicas",                          \
+    X(METRIC_BLOCKS_INCOMPLETE, GAUGE, "flotilla_blocks_incomplete_replicas",                          \
       "",                                                                                          \
       "Replicas that lack messages, or have not been verified since a restart or a snapshot. "     \
       "Wait for 0 before you wipe another node.")                                                  \
@@ -395,7 +395,7 @@
     X(METRIC_LOGS_UNITS, GAUGE, "flotilla_logs_units",                                             \
       "",                                                                                          \
       "Number of segments and parts on this disk. Above 200000, the oldest are deleted.")          \
-    X(METRIC_LOGS_ALONE, GAUGE, "flotilla_logs_alone_bytes",                                       \
+    X(METRIC_LOGS_UNREPLICATED, GAUGE, "flotilla_logs_alone_bytes",                                       \
       "",                                                                                          \
       "Bytes with no known replica on another node. They are lost if this disk fails.")            \
     X(METRIC_LOGS_DAMAGED, GAUGE, "flotilla_logs_damaged_units",                                   \
@@ -412,13 +412,13 @@
       "",                                                                                          \
       "Synced writes to this node's own segments. Each write covers all entries that arrived "     \
       "during the previous one.")                                                                  \
-    X(METRIC_LOGS_ALONE_PUTS, COUNTER, "flotilla_logs_alone_batches_total",                        \
+    X(METRIC_LOGS_UNREPLICATED_PUTS, COUNTER, "flotilla_logs_alone_batches_total",                        \
       "",                                                                                          \
       "Batches acknowledged while only this node had stored them.")                                \
     X(METRIC_LOGS_SENT, COUNTER, "flotilla_logs_sent_bytes_total",                                 \
       "",                                                                                          \
       "Bytes of segments and parts sent to other nodes.")                                          \
-    X(METRIC_LOGS_TOLD, COUNTER, "flotilla_logs_inventory_bytes_total",                            \
+    X(METRIC_LOGS_INVENTORY_BYTES, COUNTER, "flotilla_logs_inventory_bytes_total",                            \
       "",                                                                                          \
       "Bytes sent to tell other nodes which segments and parts this node has.")                    \
     X(METRIC_LOGS_SEALS, COUNTER, "flotilla_logs_seals_total",                                     \

@@ -125,22 +125,22 @@ static void count_for_metrics(struct gossip *gossip, const struct soft_counts *c
         enum metric_id id;
         uint64_t value;
     } rows[GOSSIP_METRICS] = {
-        {METRIC_SOFT_RECORDS, counts->records},
-        {METRIC_SOFT_BYTES, counts->bytes},
-        {METRIC_SOFT_REMOVALS, counts->removals},
-        {METRIC_SOFT_LEASES, counts->leases},
-        {METRIC_SOFT_HEARD, heard},
-        {METRIC_SOFT_UNEQUAL, unequal},
-        {METRIC_SOFT_WRITES, counts->writes},
-        {METRIC_SOFT_RENEWALS, counts->renewals},
-        {METRIC_SOFT_LAPSES, counts->lapses},
-        {METRIC_SOFT_TAKE_OVERS, counts->take_overs},
-        {METRIC_SOFT_PULLS, counts->pulls},
-        {METRIC_SOFT_AUDITS, counts->audits},
-        {METRIC_SOFT_FORGOTTEN_EARLY, counts->forgotten_early},
-        {METRIC_SOFT_REFUSED, counts->refused},
-        {METRIC_SOFT_UNSENT, gossip->unsent},
-        {METRIC_SOFT_LATE_WAITS, gossip->late_waits},
+        {METRIC_AP_RECORDS, counts->records},
+        {METRIC_AP_BYTES, counts->bytes},
+        {METRIC_AP_TOMBSTONES, counts->removals},
+        {METRIC_AP_LEASES, counts->leases},
+        {METRIC_AP_REACHABLE, heard},
+        {METRIC_AP_UNEQUAL, unequal},
+        {METRIC_AP_WRITES, counts->writes},
+        {METRIC_AP_RENEWALS, counts->renewals},
+        {METRIC_AP_EXPIRED_LEASES, counts->lapses},
+        {METRIC_AP_TAKE_OVERS, counts->take_overs},
+        {METRIC_AP_PULLS, counts->pulls},
+        {METRIC_AP_AUDITS, counts->audits},
+        {METRIC_AP_FORGOTTEN_EARLY, counts->forgotten_early},
+        {METRIC_AP_REFUSED, counts->refused},
+        {METRIC_AP_UNSENT, gossip->unsent},
+        {METRIC_AP_LATE_WAITS, gossip->late_waits},
     };
 
     for (size_t i = 0; i < GOSSIP_METRICS; i++) {

@@ -69,7 +69,7 @@ static enum err put_service(void *context, const struct registry_service *servic
 enum err catalog_print_metrics(struct table_txn *txn, struct buf *to)
 {
     const struct metric_entry instances = metric_of(METRIC_SERVICE_INSTANCES);
-    const struct metric_entry cut = metric_of(METRIC_SERVICES_CUT);
+    const struct metric_entry cut = metric_of(METRIC_SERVICES_NOT_SHOWN);
     struct services services = {.out = to, .txn = txn};
     TRY(metrics_print_head(&instances, to));
     TRY(registry_services(txn, put_service, &services));

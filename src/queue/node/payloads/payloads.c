@@ -34,8 +34,8 @@ void payloads_set_disk_low(struct payloads *payloads, bool is_disk_low)
 /* ---- metrics --------------------------------------------------------------------------------- */
 
 static const enum metric_id payloads_metrics[PAYLOADS_METRICS] = {
-    METRIC_BLOCKS_BYTES, METRIC_BLOCKS_FILES,   METRIC_BLOCKS_WRITTEN, METRIC_BLOCKS_SYNCS,
-    METRIC_BLOCKS_TAIL,  METRIC_BLOCKS_FETCHED, METRIC_BLOCKS_DOUBTS,  METRIC_BLOCKS_UNREADABLE};
+    METRIC_BLOCKS_BYTES, METRIC_BLOCKS_FILES,   METRIC_BLOCKS_WRITTEN,    METRIC_BLOCKS_SYNCS,
+    METRIC_BLOCKS_TAIL,  METRIC_BLOCKS_FETCHED, METRIC_BLOCKS_INCOMPLETE, METRIC_BLOCKS_UNREADABLE};
 
 void payloads_update_metrics(struct payloads *payloads)
 {

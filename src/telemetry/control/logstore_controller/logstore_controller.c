@@ -93,14 +93,14 @@ static void publish_status(struct logstore_controller *logs)
     logs->published_alone_puts = counts.alone_puts;
     publish_metric(logs, METRIC_LOGS_DISK, status.disk_bytes);
     publish_metric(logs, METRIC_LOGS_UNITS, status.units);
-    publish_metric(logs, METRIC_LOGS_ALONE, status.alone_bytes);
+    publish_metric(logs, METRIC_LOGS_UNREPLICATED, status.alone_bytes);
     publish_metric(logs, METRIC_LOGS_DAMAGED, status.damaged);
     publish_metric(logs, METRIC_LOGS_WHOLE, logstore_is_complete(logs->store));
     publish_metric(logs, METRIC_LOGS_FOLLOWER, status.follower);
     publish_metric(logs, METRIC_LOGS_SYNCS, counts.syncs);
-    publish_metric(logs, METRIC_LOGS_ALONE_PUTS, counts.alone_puts);
+    publish_metric(logs, METRIC_LOGS_UNREPLICATED_PUTS, counts.alone_puts);
     publish_metric(logs, METRIC_LOGS_SENT, counts.sent_bytes);
-    publish_metric(logs, METRIC_LOGS_TOLD, counts.inventory_bytes);
+    publish_metric(logs, METRIC_LOGS_INVENTORY_BYTES, counts.inventory_bytes);
     publish_metric(logs, METRIC_LOGS_SEALS, counts.seals);
     publish_metric(logs, METRIC_LOGS_EVICTIONS, counts.evictions);
     publish_metric(logs, METRIC_LOGS_FAILURES, counts.failures);
