@@ -9,7 +9,7 @@ enum {
     RECORD_HEAD = 8
 };
 
-static const uint32_t GO_TO_BEGINNING = UINT32_MAX;
+static const uint32_t WRAP_MARKER = UINT32_MAX;
 
 void ring_init(struct ring *ring, size_t capacity)
 {
@@ -28,55 +28,55 @@ size_t ring_record_max(const struct ring *ring)
     return (ring->mask + 1) / 2 - RECORD_HEAD;
 }
 
-static size_t size_of(size_t len)
+static size_t padded_record_size(size_t len)
 {
     return RECORD_HEAD + (len + 7) / 8 * 8;
 }
 
-static bool has_room(const struct ring *ring, size_t need)
+static bool has_free_bytes(const struct ring *ring, size_t need)
 {
     return ring->write + need - ring->head_copy <= ring->mask + 1;
 }
 
-void ring_refuse(struct ring *ring)
+void ring_mark_blocked(struct ring *ring)
 {
-    atomic_store(&ring->refused, true);
+    atomic_store(&ring->producer_blocked, true);
 }
 
-bool ring_is_refused(const struct ring *ring)
+bool ring_is_blocked(const struct ring *ring)
 {
-    return atomic_load(&ring->refused);
+    return atomic_load(&ring->producer_blocked);
 }
 
 /* Returns whether `need` bytes are free, and sets the `producer_blocked` flag if not. The final
  * check and the consumer's ring_release use sequentially consistent atomics, so either the producer
  * sees the freed space or the consumer sees the flag. */
-static bool find_room(struct ring *ring, size_t need)
+static bool check_free_space(struct ring *ring, size_t need)
 {
-    if (has_room(ring, need)) {
+    if (has_free_bytes(ring, need)) {
         return true;
     }
     ring->head_copy = atomic_load_explicit(&ring->head, memory_order_acquire);
-    if (has_room(ring, need)) {
+    if (has_free_bytes(ring, need)) {
         return true;
     }
-    ring_refuse(ring);
+    ring_mark_blocked(ring);
     ring->head_copy = atomic_load(&ring->head);
-    return has_room(ring, need);
+    return has_free_bytes(ring, need);
 }
 
-uint8_t *ring_put(struct ring *ring, size_t len)
+uint8_t *ring_reserve(struct ring *ring, size_t len)
 {
     CHECK(len <= ring_record_max(ring));
-    size_t need = size_of(len);
+    size_t need = padded_record_size(len);
     size_t at = ring->write & ring->mask;
     size_t rest = ring->mask + 1 - at;
     size_t skipped = rest < need ? rest : 0;
-    if (!find_room(ring, need + skipped)) {
+    if (!check_free_space(ring, need + skipped)) {
         return NULL;
     }
     if (skipped > 0) {
-        put_u32(ring->data + at, GO_TO_BEGINNING);
+        put_u32(ring->data + at, WRAP_MARKER);
         at = 0;
     }
     put_u32(ring->data + at, (uint32_t)len);
@@ -103,12 +103,12 @@ bool ring_next(struct ring *ring, struct bytes *ret_record)
     }
     size_t at = ring->read & ring->mask;
     uint32_t len = get_u32(ring->data + at);
-    if (len == GO_TO_BEGINNING) {
+    if (len == WRAP_MARKER) {
         ring->read += ring->mask + 1 - at;
         at = 0;
         len = get_u32(ring->data);
     }
-    ring->read += size_of(len);
+    ring->read += padded_record_size(len);
     *ret_record = bytes_of(ring->data + at + RECORD_HEAD, len);
     return true;
 }
@@ -119,5 +119,5 @@ bool ring_release(struct ring *ring)
         return false;
     }
     atomic_store(&ring->head, ring->read);
-    return atomic_load(&ring->refused) && atomic_exchange(&ring->refused, false);
+    return atomic_load(&ring->producer_blocked) && atomic_exchange(&ring->producer_blocked, false);
 }

@@ -28,7 +28,7 @@ struct ring {
     _Alignas(64) _Atomic size_t head; /* end of the released space, which the producer may reuse */
     size_t read;                      /* consumer's read position; at or ahead of `head` */
     size_t tail_copy;                 /* consumer's cached copy of `tail` */
-    _Alignas(64) _Atomic bool refused;
+    _Alignas(64) _Atomic bool producer_blocked;
 };
 
 /* Initializes a ring of `capacity` bytes, which must be a power of two and at least 64. A
@@ -43,15 +43,15 @@ size_t ring_record_max(const struct ring *ring);
 /* Reserves space for a record of `len` bytes, aligned to 8, which the producer must fill before
  * ring_publish. Returns NULL if the ring is full; the next ring_release that frees space then
  * returns true. Producer only. */
-uint8_t *ring_put(struct ring *ring, size_t len);
-/* Marks the producer as waiting for space, as if ring_put had failed. Use it when some other limit
- * has been reached, and check that limit again afterwards. Producer only. */
-void ring_refuse(struct ring *ring);
-/* True if the producer has been marked as waiting for space (by ring_put or ring_refuse) and the
- * consumer has released nothing since. Producer only. */
-bool ring_is_refused(const struct ring *ring);
-/* Makes the records added by ring_put visible to the consumer. Returns false if there were no new
- * records. Producer only. */
+uint8_t *ring_reserve(struct ring *ring, size_t len);
+/* Marks the producer as waiting for space, as if ring_reserve had failed. Use it when some other
+ * limit has been reached, and check that limit again afterwards. Producer only. */
+void ring_mark_blocked(struct ring *ring);
+/* True if the producer has been marked as waiting for space (by ring_reserve or ring_mark_blocked)
+ * and the consumer has released nothing since. Producer only. */
+bool ring_is_blocked(const struct ring *ring);
+/* Makes the records added by ring_reserve visible to the consumer. Returns false if there were no
+ * new records. Producer only. */
 bool ring_publish(struct ring *ring);
 
 /* Gets the next record, which stays valid until ring_release. Returns false if there is none.

@@ -18,7 +18,7 @@ static size_t length_of(uint32_t number)
 
 static bool put(struct ring *ring, uint32_t number)
 {
-    uint8_t *at = ring_put(ring, length_of(number));
+    uint8_t *at = ring_reserve(ring, length_of(number));
     if (at != NULL) {
         assert_int_equal((uintptr_t)at % 8, 0);
         memset(at, (int)(number & 0xff), length_of(number));
@@ -80,7 +80,7 @@ static void the_longest_record_fits_wherever_the_end_is(void **state)
     ring_init(&ring, 128);
     for (int round = 0; round < 100; round++) {
         size_t len = round % 2 == 0 ? ring_record_max(&ring) : (size_t)round % 24;
-        assert_non_null(ring_put(&ring, len));
+        assert_non_null(ring_reserve(&ring, len));
         assert_true(ring_publish(&ring));
         assert_true(ring_next(&ring, &record));
         assert_int_equal(record.len, len);
@@ -95,16 +95,16 @@ static void what_was_read_is_used_again_after_its_release_only(void **state)
     struct ring ring;
     struct bytes record;
     ring_init(&ring, 64);
-    assert_non_null(ring_put(&ring, 24));
-    assert_non_null(ring_put(&ring, 24));
-    assert_null(ring_put(&ring, 0));
+    assert_non_null(ring_reserve(&ring, 24));
+    assert_non_null(ring_reserve(&ring, 24));
+    assert_null(ring_reserve(&ring, 0));
     assert_true(ring_publish(&ring));
     assert_true(ring_next(&ring, &record));
-    assert_null(ring_put(&ring, 0));
+    assert_null(ring_reserve(&ring, 0));
     assert_true(ring_release(&ring));
     assert_false(ring_release(&ring));
-    assert_non_null(ring_put(&ring, 24));
-    assert_null(ring_put(&ring, 0));
+    assert_non_null(ring_reserve(&ring, 24));
+    assert_null(ring_reserve(&ring, 0));
     ring_done(&ring);
 }
 

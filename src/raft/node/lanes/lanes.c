@@ -91,7 +91,7 @@ static struct lanes_ring *ring_to(struct lanes *lanes, uint32_t edge)
  * bytes of the body, or NULL if the ring is full. */
 static uint8_t *put(struct lanes *lanes, uint32_t edge, const struct lanes_head *head, size_t len)
 {
-    uint8_t *at = ring_put(&ring_to(lanes, edge)->ring, sizeof(*head) + len);
+    uint8_t *at = ring_reserve(&ring_to(lanes, edge)->ring, sizeof(*head) + len);
     if (at == NULL) {
         return NULL;
     }
@@ -107,7 +107,7 @@ static enum err put_beside(struct lanes *lanes, uint32_t edge, struct lanes_head
 {
     struct lanes_ring *to = ring_to(lanes, edge);
     if (atomic_load(&to->beside) > LANES_BESIDE_MAX) {
-        ring_refuse(&to->ring);
+        ring_mark_blocked(&to->ring);
         if (atomic_load(&to->beside) > LANES_BESIDE_MAX) {
             return ERR_FULL;
         }
@@ -306,7 +306,7 @@ void lanes_tell_found(struct lanes *lanes, raft_node_id node)
 static void look_for_room(struct lanes *lanes, uint32_t edge)
 {
     uint32_t kinds = lanes->refused[edge];
-    if (kinds != 0 && !ring_is_refused(&ring_to(lanes, edge)->ring)) {
+    if (kinds != 0 && !ring_is_blocked(&ring_to(lanes, edge)->ring)) {
         lanes->refused[edge] = 0;
         lanes_tell_room(lanes, lanes->cfg.node, kinds);
     }
