@@ -143,7 +143,7 @@ static bool decode_unicode_escape(struct json_scan *scan)
         scan->at += is_pair ? SCAN_UNIT_BYTES : 0;
     }
     struct buf scratch = {.data = scan->scratch, .cap = SCAN_UNIT_BYTES, .max = SCAN_UNIT_BYTES};
-    enum err err = text_put_letter((uint32_t)code_point, &scratch);
+    enum err err = text_append_utf8((uint32_t)code_point, &scratch);
     scan->scratch += scratch.len;
     return err == ERR_OK;
 }

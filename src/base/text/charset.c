@@ -28,7 +28,7 @@ size_t text_letter_len(struct bytes text)
     return bad ? 0 : len;
 }
 
-static enum err check(struct bytes text, struct text_place *ret_bad)
+static enum err validate_utf8(struct bytes text, struct text_place *ret_bad)
 {
     struct text_place place = {1, 1};
     while (text.len > 0) {
@@ -46,22 +46,22 @@ static enum err check(struct bytes text, struct text_place *ret_bad)
     return ERR_OK;
 }
 
-enum err text_put_letter(uint32_t letter, struct buf *to)
+enum err text_append_utf8(uint32_t code_point, struct buf *to)
 {
     uint8_t out[4];
-    size_t len = letter < 0x80 ? 1 : letter < 0x800 ? 2 : letter < 0x10000 ? 3 : 4;
+    size_t len = code_point < 0x80 ? 1 : code_point < 0x800 ? 2 : code_point < 0x10000 ? 3 : 4;
     static const uint8_t first[] = {0, 0, 0xc0, 0xe0, 0xf0};
     for (size_t i = len; i-- > 1;) {
-        out[i] = (uint8_t)(0x80 | (letter & 0x3f));
-        letter >>= 6;
+        out[i] = (uint8_t)(0x80 | (code_point & 0x3f));
+        code_point >>= 6;
     }
-    out[0] = (uint8_t)(first[len] | letter);
+    out[0] = (uint8_t)(first[len] | code_point);
     return buf_append(to, bytes_of(out, len));
 }
 
 /* Converts UTF-16 to UTF-8. An unpaired surrogate becomes the invalid byte 0xff, so that
  * validate_utf8() later reports its position. */
-static enum err from_utf16(struct bytes text, bool big, struct buf *to)
+static enum err convert_utf16_to_utf8(struct bytes text, bool big, struct buf *to)
 {
     enum err err = ERR_OK;
     uint32_t high = 0;
@@ -76,7 +76,7 @@ static enum err from_utf16(struct bytes text, bool big, struct buf *to)
         }
         high = (unit & 0xfffffc00) == 0xd800 ? unit : 0;
         if (err == ERR_OK && high == 0 && !(low && unit < 0x10000)) {
-            err = text_put_letter(unit, to);
+            err = text_append_utf8(unit, to);
         }
     }
     TRY(err);
@@ -99,12 +99,12 @@ enum err text_to_utf8(struct bytes file, struct buf *scratch, struct bytes *ret_
     if (wide) {
         bool big = marked ? at[0] == 0xfe : at[0] == 0;
         buf_clear(scratch);
-        TRY(from_utf16(bytes_from(file, marked ? 2 : 0), big, scratch));
+        TRY(convert_utf16_to_utf8(bytes_from(file, marked ? 2 : 0), big, scratch));
         text = buf_bytes(scratch);
     } else if (bytes_has_prefix(file, BYTES_LITERAL("\xef\xbb\xbf"))) {
         text = bytes_from(file, 3);
     }
-    TRY(check(text, ret_bad));
+    TRY(validate_utf8(text, ret_bad));
     *ret_text = text;
     return ERR_OK;
 }
@@ -112,7 +112,7 @@ enum err text_to_utf8(struct bytes file, struct buf *scratch, struct bytes *ret_
 enum err text_from_latin1(struct bytes text, struct buf *to)
 {
     for (size_t i = 0; i < text.len; i++) {
-        TRY(text_put_letter(text.data[i], to));
+        TRY(text_append_utf8(text.data[i], to));
     }
     return ERR_OK;
 }
@@ -125,12 +125,12 @@ size_t text_shown_len(struct bytes text)
         len == 1 ? at[0] < 0x20 || at[0] == 0x7f : len == 2 && at[0] == 0xc2 && at[1] < 0xa0;
     /* These characters change the text direction or separate lines: U+200E, U+200F, U+2028 to
      * U+202E, U+2066 to U+2069, and U+061C. */
-    bool turns = len == 3 && at[0] == 0xe2 &&
-                 ((at[1] == 0x80 && at[2] >= 0xa8 && at[2] <= 0xae) ||
-                  (at[1] == 0x80 && (at[2] == 0x8e || at[2] == 0x8f)) ||
-                  (at[1] == 0x81 && at[2] >= 0xa6 && at[2] <= 0xa9));
-    turns = turns || (len == 2 && at[0] == 0xd8 && at[1] == 0x9c);
-    return is_control || turns ? 0 : len;
+    bool is_directional = len == 3 && at[0] == 0xe2 &&
+                          ((at[1] == 0x80 && at[2] >= 0xa8 && at[2] <= 0xae) ||
+                           (at[1] == 0x80 && (at[2] == 0x8e || at[2] == 0x8f)) ||
+                           (at[1] == 0x81 && at[2] >= 0xa6 && at[2] <= 0xa9));
+    is_directional = is_directional || (len == 2 && at[0] == 0xd8 && at[1] == 0x9c);
+    return is_control || is_directional ? 0 : len;
 }
 
 void text_hide_controls(uint8_t *text, size_t len)

@@ -21,7 +21,7 @@ enum err real_parse(struct bytes text, double *ret_value)
     return ERR_OK;
 }
 
-struct bytes real_text(double value, char dest[REAL_TEXT_MAX])
+struct bytes real_format(double value, char dest[REAL_TEXT_MAX])
 {
     if (!isfinite(value)) {
         return bytes_of_str(isnan(value) ? "NaN" : value > 0 ? "+Inf" : "-Inf");

@@ -14,6 +14,6 @@ enum {
 ERR_CHECKED enum err real_parse(struct bytes text, double *ret_value);
 /* Formats `value` with no more digits than are needed to parse back to the same value: "0.1",
  * "1e+21", or "NaN", "+Inf", "-Inf". The result points into `dest` or is a static string. */
-struct bytes real_text(double value, char dest[REAL_TEXT_MAX]);
+struct bytes real_format(double value, char dest[REAL_TEXT_MAX]);
 
 #endif

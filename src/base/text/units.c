@@ -46,9 +46,9 @@ static const struct text_unit share_units[] = {{"%", SHARE_ALL / 100}, {"", SHAR
 
 enum err text_read_flag(struct bytes text, bool *ret_on)
 {
-    static const char *const words[] = {"false", "true", "no", "yes", "off", "on"};
-    for (size_t i = 0; i < COUNT_OF(words); i++) {
-        if (bytes_eq_nocase(text, bytes_of_str(words[i]))) {
+    static const char *const spellings[] = {"false", "true", "no", "yes", "off", "on"};
+    for (size_t i = 0; i < COUNT_OF(spellings); i++) {
+        if (bytes_eq_nocase(text, bytes_of_str(spellings[i]))) {
             *ret_on = i % 2 == 1;
             return ERR_OK;
         }

@@ -20,7 +20,7 @@ bool text_url_split(struct bytes text, struct text_url *ret_url)
     }
     *ret_url = (struct text_url){
         .tls = tls,
-        .login = bytes_of(rest.data, host_at > 0 ? host_at - 1 : 0),
+        .userinfo = bytes_of(rest.data, host_at > 0 ? host_at - 1 : 0),
         .authority = bytes_of(rest.data + host_at, path_at - host_at),
         .path = bytes_from(rest, path_at),
     };

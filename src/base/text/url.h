@@ -7,7 +7,7 @@
 
 struct text_url {
     bool tls;
-    struct bytes login; /* "user[:password]"; empty if the URL has none */
+    struct bytes userinfo; /* "user[:password]"; empty if the URL has none */
     struct bytes authority;
     struct bytes path; /* includes the query; the leading slash may be missing */
 };

@@ -87,7 +87,7 @@ static size_t put_escaped(struct bytes rest, struct buf *to)
         return code <= UINT8_MAX ? len : 0;
     }
     bool is_valid = code <= LETTER_MAX && (code < 0xd800 || code > 0xdfff);
-    return is_valid && text_put_letter((uint32_t)code, to) == ERR_OK ? len : 0;
+    return is_valid && text_append_utf8((uint32_t)code, to) == ERR_OK ? len : 0;
 }
 
 bool filter_unescape(struct bytes text, uint8_t *dest, struct bytes *ret_text)

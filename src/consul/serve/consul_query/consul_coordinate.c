@@ -13,7 +13,7 @@ enum {
 static void write_seconds(struct json_out *out, double value)
 {
     char text[REAL_TEXT_MAX];
-    json_out_raw(out, real_text(value, text));
+    json_out_raw(out, real_format(value, text));
 }
 
 static void write_coordinate(struct json_out *out, const struct coordinate *c)

@@ -79,7 +79,7 @@ struct bytes registry_url_shown(struct bytes text, struct buf *to)
         return text;
     }
     size_t query_at = bytes_find(url.path, '?');
-    if (url.login.len == 0 && query_at == url.path.len) {
+    if (url.userinfo.len == 0 && query_at == url.path.len) {
         return text;
     }
     size_t query_begins = query_at < url.path.len ? query_at + 1 : query_at;

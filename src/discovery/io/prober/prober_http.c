@@ -139,7 +139,7 @@ static void ask_page(struct probe *probe)
     buf_init(&page->login, LOGIN_MAX);
     buf_init(&page->moved_host, REGISTRY_URL_MAX);
     if (set_path(page, 0, url.path) != ERR_OK ||
-        take_fields(page, def->headers, url.login) != ERR_OK) {
+        take_fields(page, def->headers, url.userinfo) != ERR_OK) {
         forget_page(page);
         probe_fail(probe, "the credentials in the URL are malformed");
         return;
@@ -155,7 +155,7 @@ static bool move_to_url(struct page_asking *page, const struct text_url *url)
 {
     char host[PROBE_HOST_MAX];
     uint16_t port;
-    if (url->login.len > 0 || !probe_split_authority(url, host, &port)) {
+    if (url->userinfo.len > 0 || !probe_split_authority(url, host, &port)) {
         return false;
     }
     if (url->tls != page->tls || !bytes_eq(url->authority, page->host_field)) {

@@ -161,11 +161,11 @@ static enum err decode_letter(struct bytes *name, struct buf *to)
     uint32_t second = unit == 0 ? 0 : coded_unit(bytes_from(*name, 6));
     if ((unit & 0xfc00) == 0xd800 && (second & 0xfc00) == 0xdc00) {
         *name = bytes_from(*name, 12);
-        return text_put_letter(0x10000 + ((unit & 0x3ff) << 10 | (second & 0x3ff)), to);
+        return text_append_utf8(0x10000 + ((unit & 0x3ff) << 10 | (second & 0x3ff)), to);
     }
     if (unit != 0 && (unit & 0xf800) != 0xd800) {
         *name = bytes_from(*name, 6);
-        return text_put_letter(unit, to);
+        return text_append_utf8(unit, to);
     }
     bool dollar = bytes_has_prefix(*name, BYTES_LITERAL("_-"));
     struct bytes letter = dollar ? BYTES_LITERAL("$") : bytes_of(name->data, 1);

@@ -56,7 +56,7 @@ enum err eureka_server_parse(struct bytes url, struct eureka_server *ret_server,
                    server.authority, server.path);
     struct buf basic;
     buf_init(&basic, sizeof(server.authorization) - 1);
-    enum err err = parts.login.len > 0 ? http_basic_of(parts.login, &basic) : ERR_OK;
+    enum err err = parts.userinfo.len > 0 ? http_basic_of(parts.userinfo, &basic) : ERR_OK;
     if (err == ERR_OK) {
         err = bytes_to_cstr(buf_bytes(&basic), server.authorization, sizeof(server.authorization));
     }

@@ -108,7 +108,7 @@ static enum err hcl_unescape(struct hcl *hcl, struct bytes raw)
         }
         uint32_t letter = hcl_escape(&r);
         err = letter == 0 ? hcl_fault(hcl, "a string has a malformed escape:", raw)
-                          : text_put_letter(letter, &plain);
+                          : text_append_utf8(letter, &plain);
     }
     hcl->word = err == ERR_OK ? buf_bytes(&plain) : raw;
     return err;

@@ -36,7 +36,7 @@ static const char *url_fault(struct bytes text)
 {
     struct text_url url;
     bool ok = word_fault(text) == NULL && text_url_split(text, &url) && url.authority.len > 0 &&
-              url.login.len == 0;
+              url.userinfo.len == 0;
     return ok ? NULL : "expected an http or https URL without a user name or password";
 }
 

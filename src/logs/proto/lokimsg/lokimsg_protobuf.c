@@ -79,7 +79,7 @@ static size_t unquote_escape(struct bytes text, struct writer *to)
     const size_t digits = kind == 'u' ? 4 : 8;
     const int64_t code_point = (kind | 0x20) == 'u' ? parse_escape_digits(text, 2, digits, 16) : -1;
     if (code_point >= 0 && code_point <= 0x10ffff &&
-        text_put_letter((uint32_t)code_point, to->to) == ERR_OK) {
+        text_append_utf8((uint32_t)code_point, to->to) == ERR_OK) {
         return 2 + digits;
     }
     write_u8(to, '\\');

@@ -51,7 +51,7 @@ static bool split_visited(struct bytes text, struct text_url *url, char host[RES
             return false;
         }
     }
-    if (text.len > URL_FETCH_URL_MAX || !text_url_split(text, url) || url->login.len > 0) {
+    if (text.len > URL_FETCH_URL_MAX || !text_url_split(text, url) || url->userinfo.len > 0) {
         return false;
     }
     struct bytes bare = url->authority;

@@ -142,7 +142,7 @@ static void read_template_escape(struct template_parser *source, struct buf *to)
     }
     uint8_t byte = (uint8_t)letter;
     if (is_sound &&
-        (len > 3 ? text_put_letter(letter, to) : buf_append(to, bytes_of(&byte, 1))) == ERR_OK) {
+        (len > 3 ? text_append_utf8(letter, to) : buf_append(to, bytes_of(&byte, 1))) == ERR_OK) {
         source->rest = bytes_from(rest, len);
     } else {
         template_fail_expected(source, "an escape");

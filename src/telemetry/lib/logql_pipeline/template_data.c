@@ -106,7 +106,7 @@ int64_t datum_to_integer(const struct template_value *datum)
 static struct bytes format_double(double real, int verb, int decimals, char text[NUMBER_TEXT_MAX])
 {
     if (!isfinite(real) || (verb != 'f' && verb != 'e' && decimals < 0)) {
-        return real_text(real, text);
+        return real_format(real, text);
     }
     decimals = decimals < DECIMALS_MAX ? decimals : DECIMALS_MAX;
     if (verb == 'f') {

@@ -533,5 +533,5 @@ enum err metric_eval_finish(struct metric_evaluation *evaluation, struct progres
 struct bytes metric_eval_format_number(double value, char dest[METRIC_EVAL_NUMBER_MAX])
 {
     bool is_count = !signbit(value) && value < 0x1p64 && metric_eval_equal(value, trunc(value));
-    return is_count ? text_u64((uint64_t)value, dest) : real_text(value, dest);
+    return is_count ? text_u64((uint64_t)value, dest) : real_format(value, dest);
 }

@@ -131,7 +131,7 @@ enum {
     METRIC_EVAL_NUMBER_MAX = REAL_TEXT_MAX
 };
 
-/* Formats a number like real_text, but non-negative integers take a fast path and never get an
+/* Formats a number like real_format, but non-negative integers take a fast path and never get an
  * exponent. */
 struct bytes metric_eval_format_number(double value, char dest[METRIC_EVAL_NUMBER_MAX]);
 

@@ -197,7 +197,7 @@ static size_t aggregate_group(enum ql_aggregation aggregation, struct instant_ve
 static struct bytes format_plain_decimal(double value, char dest[DECIMAL_TEXT_MAX])
 {
     char scratch[REAL_TEXT_MAX];
-    const struct bytes text = real_text(value, scratch);
+    const struct bytes text = real_format(value, scratch);
     const size_t exponent_at = bytes_find(text, 'e');
     if (exponent_at == text.len) {
         return bytes_of(memcpy(dest, text.data, text.len), text.len);

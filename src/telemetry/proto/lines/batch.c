@@ -331,7 +331,7 @@ void batch_add_sample(struct batch_writer *writer, int64_t time, double value)
         batch_add_line(writer, time, sample_encode(value, binary), NULL, 0);
     } else if (!sample_is_stale(value)) {
         char text[REAL_TEXT_MAX];
-        batch_add_line(writer, time, real_text(value, text), NULL, 0);
+        batch_add_line(writer, time, real_format(value, text), NULL, 0);
     }
 }
 

@@ -270,7 +270,7 @@ static bool decode_string_escape(struct reader *from, struct buf *to)
     } else if (c == 'u' || c == 'U') {
         number = read_escape_digits(from, c == 'u' ? 4 : 8, 16);
         return number <= 0x10ffff && (number < 0xd800 || number > 0xdfff) &&
-               text_put_letter(number, to) == ERR_OK;
+               text_append_utf8(number, to) == ERR_OK;
     } else if (c == 'x') {
         number = read_escape_digits(from, 2, 16);
     } else if (text_is_digit(c)) {

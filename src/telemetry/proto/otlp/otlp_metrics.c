@@ -189,7 +189,7 @@ static struct bytes format_bucket_bound(struct bucket_bound_text *cache, uint64_
     }
     const double bound = sample_from_bits(bits);
     char scratch[REAL_TEXT_MAX];
-    const struct bytes shortest = real_text(bound, scratch);
+    const struct bytes shortest = real_format(bound, scratch);
     struct buf text = {(uint8_t *)cache->text, 0, sizeof(cache->text), sizeof(cache->text)};
     const size_t e = bytes_find(shortest, 'e');
     uint64_t exponent = 0;

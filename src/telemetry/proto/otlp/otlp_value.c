@@ -45,9 +45,9 @@ static void write_otlp_double(struct json_out *out, uint64_t bits)
     char text[REAL_TEXT_MAX];
     memcpy(&value, &bits, sizeof(value));
     if (__builtin_isfinite(value) || out->depth == 0) {
-        json_out_raw(out, real_text(value, text));
+        json_out_raw(out, real_format(value, text));
     } else {
-        json_out_bytes(out, real_text(value, text));
+        json_out_bytes(out, real_format(value, text));
     }
 }
 
