@@ -105,7 +105,7 @@ static void decide(const struct rules *rules, struct bytes text)
     const struct access_object first = {.kind = ACCESS_TOKEN, .id = {{1}}, .secret = {1}};
     const struct access_object policy = {
         .kind = ACCESS_POLICY, .id = {{2}}, .name = BYTES_LITERAL("p"), .rules = text};
-    const struct access_grant grant = {ACCESS_GRANT_POLICY_CALLED, policy.name};
+    const struct access_grant grant = {ACCESS_GRANT_POLICY_BY_NAME, policy.name};
     struct access_object anonymous = {.kind = ACCESS_TOKEN, .id = ACCESS_ANONYMOUS};
     buf_init(&body, MACHINE_COMMAND_MAX);
     buf_init(&grants, 64);

@@ -58,8 +58,8 @@ SIZES: list[tuple[str, str, Callable[[int], dict[str, object]]]] = [
     ("ACCESS_TEXT_MAX", "token", lambda n: {"Description": "d" * n}),
     ("ACCESS_RULES_MAX", "policy", lambda n: {"Name": f"rules-{n}", "Rules": rules(n)}),
     ("ACCESS_GRANTS_MAX", "token", lambda n: {"ServiceIdentities": identities(n)}),
-    ("ACCESS_PLACE_MAX", "policy", lambda n: {"Name": f"dc-{n}", "Datacenters": ["d" * n]}),
-    ("ACCESS_PLACES_MAX", "policy", lambda n: {"Name": f"dcs-{n}", "Datacenters": [f"dc{k}" for k in range(n)]}),
+    ("ACCESS_DATACENTER_MAX", "policy", lambda n: {"Name": f"dc-{n}", "Datacenters": ["d" * n]}),
+    ("ACCESS_DATACENTERS_MAX", "policy", lambda n: {"Name": f"dcs-{n}", "Datacenters": [f"dc{k}" for k in range(n)]}),
 ]
 
 

@@ -81,7 +81,7 @@ static void ask_in_a_while(struct token_cache *c)
 static void meet_demand(struct token_cache *c)
 {
     if ((c->demand.has_first && !c->has_tokens) || owes_denial(c)) {
-        c->table = access_table_shut(c->table);
+        c->table = access_table_lock_down(c->table);
     }
     if (c->has_tokens && owes_denial(c)) {
         ask_in_a_while(c);

@@ -47,7 +47,7 @@ bool access_grant_next(struct bytes *grants, struct access_grant *ret_grant)
     return reader_ok(&r);
 }
 
-bool access_place_next(struct bytes *grants, struct bytes *ret_place)
+bool access_datacenter_next(struct bytes *grants, struct bytes *ret_datacenter)
 {
     struct bytes left = *grants;
     struct access_grant grant;
@@ -55,13 +55,13 @@ bool access_place_next(struct bytes *grants, struct bytes *ret_place)
         return false;
     }
     *grants = left;
-    *ret_place = grant.text;
+    *ret_datacenter = grant.text;
     return true;
 }
 
 /* True if `place` names this data center. Consul lowercases its own data center name and then
  * compares exactly, so "DC1" does not match dc1. */
-static bool place_names(struct bytes place, const char *datacenter)
+static bool datacenter_matches(struct bytes place, const char *datacenter)
 {
     bool has_capital = false;
     for (size_t i = 0; i < place.len; i++) {
@@ -71,11 +71,11 @@ static bool place_names(struct bytes place, const char *datacenter)
                        : bytes_eq_nocase(place, bytes_of_str(datacenter));
 }
 
-bool access_holds_in(struct bytes grants, const char *datacenter)
+bool access_applies_in_datacenter(struct bytes grants, const char *datacenter)
 {
     bool is_limited = false;
-    for (struct bytes place; access_place_next(&grants, &place); is_limited = true) {
-        if (place_names(place, datacenter)) {
+    for (struct bytes place; access_datacenter_next(&grants, &place); is_limited = true) {
+        if (datacenter_matches(place, datacenter)) {
             return true;
         }
     }
@@ -147,7 +147,7 @@ bool access_name_ok(struct bytes name)
     return name.len > 0 && name.len <= ACCESS_NAME_MAX;
 }
 
-static const char *grants_fault(struct bytes grants, uint32_t level)
+static const char *validate_grants(struct bytes grants, uint32_t level)
 {
     struct access_grant grant;
     uint32_t count = 0;
@@ -160,7 +160,7 @@ static const char *grants_fault(struct bytes grants, uint32_t level)
         }
         if (grant.kind != ACCESS_GRANT_ONLY_IN) {
             count++;
-        } else if (++places > ACCESS_PLACES_MAX || grant.text.len > ACCESS_PLACE_MAX) {
+        } else if (++places > ACCESS_DATACENTERS_MAX || grant.text.len > ACCESS_DATACENTER_MAX) {
             return "at most 256 data centers are named in all, each by at most 64 bytes";
         }
     }
@@ -172,12 +172,12 @@ static const char *grants_fault(struct bytes grants, uint32_t level)
                : "at most 64 policies, roles and identities each";
 }
 
-const char *access_fault(const struct access_object *object)
+const char *access_validate(const struct access_object *object)
 {
-    return access_fault_at(object, LEVEL_NEWEST);
+    return access_validate_at_level(object, LEVEL_NEWEST);
 }
 
-const char *access_fault_at(const struct access_object *object, uint32_t level)
+const char *access_validate_at_level(const struct access_object *object, uint32_t level)
 {
     if (object->description.len > ACCESS_TEXT_MAX) {
         return "the description is too long: the limit is 1024 bytes";
@@ -185,7 +185,7 @@ const char *access_fault_at(const struct access_object *object, uint32_t level)
     if (object->kind == ACCESS_TOKEN) {
         return object->name.len > ACCESS_NAME_MAX
                    ? "the auth method's name is too long: the limit is 256 bytes"
-                   : grants_fault(object->grants, level);
+                   : validate_grants(object->grants, level);
     }
     if (!access_is_kind(object->kind)) {
         return "there is no such kind of object";
@@ -196,7 +196,7 @@ const char *access_fault_at(const struct access_object *object, uint32_t level)
     if (object->rules.len > rules_max(level)) {
         return "the rules are too long: the limit is 524288 bytes";
     }
-    return grants_fault(object->grants, level);
+    return validate_grants(object->grants, level);
 }
 
 /* ---- cluster-wide access state --------------------------------------------------------------- */
@@ -252,7 +252,7 @@ enum err access_row_decode(struct bytes key, struct bytes row, struct access_obj
     memcpy(object.id.bytes, key.data + 1, sizeof(object.id.bytes));
     object.create_index = read_u64(&r);
     object.modify_index = read_u64(&r);
-    if (!access_read_fields(&r, LEVEL_NEWEST, &object) || access_fault(&object) != NULL) {
+    if (!access_read_fields(&r, LEVEL_NEWEST, &object) || access_validate(&object) != NULL) {
         return ERR_CORRUPT;
     }
     *ret_object = object;
@@ -277,14 +277,14 @@ enum err access_get(struct table_txn *txn, enum access_kind kind, const struct a
     return access_row_decode(key, row, ret_object);
 }
 
-struct object_walk {
+struct object_visitor {
     access_visit_fn *visit;
     void *context;
 };
 
 static enum err visit_object_row(void *context, struct bytes key, struct bytes row)
 {
-    const struct object_walk *walk = context;
+    const struct object_visitor *walk = context;
     struct access_object object;
     TRY(access_row_decode(key, row, &object));
     return walk->visit(walk->context, &object);
@@ -294,32 +294,32 @@ enum err access_each(struct table_txn *txn, enum access_kind kind, access_visit_
                      void *context)
 {
     uint8_t prefix = (uint8_t)kind;
-    struct object_walk walk = {visit, context};
+    struct object_visitor walk = {visit, context};
     return table_each(txn, TABLE_ACCESS, bytes_of(&prefix, 1), visit_object_row, &walk);
 }
 
-struct finding {
+struct name_search {
     struct bytes name;
     struct access_id id;
 };
 
-static enum err has_name(void *context, const struct access_object *object)
+static enum err match_object_name(void *context, const struct access_object *object)
 {
-    struct finding *finding = context;
-    if (!bytes_eq_nocase(object->name, finding->name)) {
+    struct name_search *search = context;
+    if (!bytes_eq_nocase(object->name, search->name)) {
         return ERR_OK;
     }
-    finding->id = object->id;
+    search->id = object->id;
     return ERR_EXISTS;
 }
 
 enum err access_find(struct table_txn *txn, enum access_kind kind, struct bytes name,
                      struct access_object *ret_object)
 {
-    struct finding finding = {.name = name};
-    enum err err = access_each(txn, kind, has_name, &finding);
+    struct name_search search = {.name = name};
+    enum err err = access_each(txn, kind, match_object_name, &search);
     if (err == ERR_EXISTS) {
-        return access_get(txn, kind, &finding.id, ret_object);
+        return access_get(txn, kind, &search.id, ret_object);
     }
     return err == ERR_OK ? ERR_NOT_FOUND : err;
 }

@@ -43,11 +43,11 @@ enum {
     /* Limit (count): The policies, roles and identities of one ACL token or role. */
     ACCESS_GRANTS_MAX = 1024,
     /* Limit (count): The data centers that one ACL token, policy or role names. */
-    ACCESS_PLACES_MAX = 256,
+    ACCESS_DATACENTERS_MAX = 256,
     /* Limit (bytes): The name of a data center in an ACL token, policy or role. */
-    ACCESS_PLACE_MAX = 64,
-    ACCESS_GRANTS_BYTES_MAX =
-        ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3) + ACCESS_PLACES_MAX * (ACCESS_PLACE_MAX + 2),
+    ACCESS_DATACENTER_MAX = 64,
+    ACCESS_GRANTS_BYTES_MAX = ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3) +
+                              ACCESS_DATACENTERS_MAX * (ACCESS_DATACENTER_MAX + 2),
     /* Limit (count): The ACL tokens of a cluster. */
     ACCESS_TOKENS_MAX = 16384,
     /* Limit (count): The ACL policies of a cluster. */
@@ -92,12 +92,12 @@ bool access_id_eq(const struct access_id *a, const struct access_id *b);
 /* The kinds of grant that a token or role can hold. The meaning of a grant's `text` depends on the
  * kind. */
 enum access_grant_kind {
-    ACCESS_GRANT_POLICY = 1,        /* `text` is the policy's id */
-    ACCESS_GRANT_ROLE = 2,          /* `text` is the role's id */
-    ACCESS_GRANT_SERVICE = 3,       /* service identity; `text` is the service's name */
-    ACCESS_GRANT_NODE = 4,          /* node identity, for agents; `text` is the machine's name */
-    ACCESS_GRANT_POLICY_CALLED = 5, /* `text` is the policy's name; used in commands only */
-    ACCESS_GRANT_ROLE_CALLED = 6,
+    ACCESS_GRANT_POLICY = 1,         /* `text` is the policy's id */
+    ACCESS_GRANT_ROLE = 2,           /* `text` is the role's id */
+    ACCESS_GRANT_SERVICE = 3,        /* service identity; `text` is the service's name */
+    ACCESS_GRANT_NODE = 4,           /* node identity, for agents; `text` is the machine's name */
+    ACCESS_GRANT_POLICY_BY_NAME = 5, /* `text` is the policy's name; used in commands only */
+    ACCESS_GRANT_ROLE_BY_NAME = 6,
     /* `text` is template number u8 | name to fill in; see access_template.h */
     ACCESS_GRANT_TEMPLATE = 7,
     /* `text` is a data center. A run of these grants restricts the preceding identity or template
@@ -118,11 +118,11 @@ ERR_CHECKED enum err access_grant_add(struct buf *grants, const struct access_gr
 bool access_grant_next(struct bytes *grants, struct access_grant *ret_grant);
 
 /* If the list's first grant is ACCESS_GRANT_ONLY_IN, removes it, stores its data center in
- * *ret_place and returns true. */
-bool access_place_next(struct bytes *grants, struct bytes *ret_place);
+ * *ret_datacenter and returns true. */
+bool access_datacenter_next(struct bytes *grants, struct bytes *ret_datacenter);
 /* True if the list does not start with ACCESS_GRANT_ONLY_IN grants, or if one of those leading
  * grants names `datacenter`. */
-bool access_holds_in(struct bytes grants, const char *datacenter);
+bool access_applies_in_datacenter(struct bytes grants, const char *datacenter);
 
 /* A token, policy, role, auth method or binding rule. Slices are borrowed. */
 struct access_object {
@@ -146,7 +146,7 @@ struct access_object {
 bool access_name_ok(struct bytes name);
 /* Validates the object. Returns a sentence that says why it cannot be stored, or NULL if it is
  * valid. */
-const char *access_fault(const struct access_object *object);
+const char *access_validate(const struct access_object *object);
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
@@ -171,7 +171,7 @@ ERR_CHECKED enum err access_command_at_level(struct buf *body, uint32_t level,
 uint32_t access_count_max(enum access_kind kind, uint32_t level);
 /* Encodes a login, which creates a token as ACCESS_CREATE does. The command succeeds only if the
  * auth method still has the modify index `method_index` (else ERR_CONFLICT) and there are fewer
- * than ACCESS_LOGINS_UP_TO tokens. `token` must be valid according to access_fault. */
+ * than ACCESS_LOGINS_UP_TO tokens. `token` must be valid according to access_validate. */
 ERR_CHECKED enum err access_login_encode(const struct access_object *token, uint64_t method_index,
                                          struct buf *to);
 /* Encodes a command that removes an object. Removing an auth method also removes its binding rules
@@ -206,8 +206,9 @@ ERR_CHECKED enum err access_set_encode(const struct access_state *state, struct 
  * policies and roles so far, and starts with zeros. Sets *ret_kind to 0 if no
  * command is needed because the row is derived from another row. Errors: ERR_CORRUPT, ERR_FULL
  * (buffer). */
-ERR_CHECKED enum err access_again_encode(struct bytes key, struct bytes row, uint32_t named[2],
-                                         struct buf *to, uint16_t *ret_kind);
+ERR_CHECKED enum err access_restore_row_encode(struct bytes key, struct bytes row,
+                                               uint32_t named[2], struct buf *to,
+                                               uint16_t *ret_kind);
 /* Reports whether a restore must keep the current access control rows. This is the case if access
  * control is enabled now but disabled in the backup, so that restoring an old backup does not open
  * the cluster. */

@@ -34,10 +34,10 @@ static struct access_id read_id(struct reader *r)
 }
 
 /* Returns the lowest version of a command that can store this valid object. */
-static uint8_t version_for(const struct access_object *object)
+static uint8_t command_version_for(const struct access_object *object)
 {
     const bool fits = object->rules.len <= ACCESS_RELEASED_RULES_MAX &&
-                      access_fault_at(object, LEVEL_THIRD) == NULL;
+                      access_validate_at_level(object, LEVEL_THIRD) == NULL;
     return fits ? APPLY_BODY_VERSION : LEVEL_FOURTH;
 }
 
@@ -60,10 +60,10 @@ enum err access_put_encode(enum access_mode mode, const struct access_object *ob
                            struct buf *to)
 {
     struct writer w = writer_of(to);
-    if (access_fault(object) != NULL) {
+    if (access_validate(object) != NULL) {
         return ERR_BAD_INPUT;
     }
-    write_u8(&w, version_for(object));
+    write_u8(&w, command_version_for(object));
     write_u8(&w, (uint8_t)mode);
     write_u8(&w, (uint8_t)object->kind);
     write_id(&w, &object->id);
@@ -75,8 +75,8 @@ enum err access_login_encode(const struct access_object *token, uint64_t method_
                              struct buf *to)
 {
     struct writer w = writer_of(to);
-    CHECK(token->kind == ACCESS_TOKEN && access_fault(token) == NULL);
-    write_u8(&w, version_for(token));
+    CHECK(token->kind == ACCESS_TOKEN && access_validate(token) == NULL);
+    write_u8(&w, command_version_for(token));
     write_u64(&w, method_index);
     write_id(&w, &token->id);
     access_write_fields(&w, token);
@@ -95,7 +95,7 @@ enum err access_begin_encode(const struct access_object *token, bool allow, uint
                              struct buf *to)
 {
     struct writer w = writer_of(to);
-    CHECK(token->kind == ACCESS_TOKEN && access_fault(token) == NULL);
+    CHECK(token->kind == ACCESS_TOKEN && access_validate(token) == NULL);
     write_u8(&w, APPLY_BODY_VERSION);
     write_id(&w, &token->id);
     write_u8(&w, allow ? 1 : 0);
@@ -111,8 +111,8 @@ enum err access_set_encode(const struct access_state *state, struct buf *to)
     return w.err;
 }
 
-enum err access_again_encode(struct bytes key, struct bytes row, uint32_t named[2], struct buf *to,
-                             uint16_t *ret_kind)
+enum err access_restore_row_encode(struct bytes key, struct bytes row, uint32_t named[2],
+                                   struct buf *to, uint16_t *ret_kind)
 {
     struct access_object object;
     struct access_state state;
@@ -171,7 +171,7 @@ uint32_t access_count_max(enum access_kind kind, uint32_t level)
 
 /* Returns the counter in `state` for objects of this kind, or NULL if the state does not count
  * them. */
-static uint32_t *count_of(struct access_state *state, enum access_kind kind)
+static uint32_t *object_counter(struct access_state *state, enum access_kind kind)
 {
     return kind == ACCESS_TOKEN    ? &state->tokens
            : kind == ACCESS_POLICY ? &state->policies
@@ -186,13 +186,13 @@ static enum err count_object(void *context, const struct access_object *object)
     return ERR_OK;
 }
 
-static bool has_method(const struct access_object *object)
+static bool belongs_to_auth_method(const struct access_object *object)
 {
     return object->kind == ACCESS_BINDING || (object->kind == ACCESS_TOKEN && object->name.len > 0);
 }
 
-static struct bytes hash_key(const uint8_t secret[ACCESS_HASH_BYTES],
-                             uint8_t dest[ACCESS_HASH_KEY_BYTES])
+static struct bytes secret_index_key(const uint8_t secret[ACCESS_HASH_BYTES],
+                                     uint8_t dest[ACCESS_HASH_KEY_BYTES])
 {
     dest[0] = 'h';
     memcpy(dest + 1, secret, ACCESS_HASH_BYTES);
@@ -217,7 +217,7 @@ static enum err object_put(struct apply *a, const struct access_object *object)
     access_write_fields(&w, object);
     TRY(w.err);
     if (has_secret(object)) {
-        TRY(table_put(a->txn, TABLE_ACCESS, hash_key(object->secret, hash),
+        TRY(table_put(a->txn, TABLE_ACCESS, secret_index_key(object->secret, hash),
                       bytes_of(object->id.bytes, sizeof(object->id.bytes))));
     }
     TRY(apply_area_bump(a, APPLY_AREA_ACCESS));
@@ -227,7 +227,7 @@ static enum err object_put(struct apply *a, const struct access_object *object)
 
 /* Writes the command's reply: the object's key, followed by the row that object_put left in
  * a->record. */
-static enum err reply(struct apply *a, const struct access_object *object)
+static enum err write_object_reply(struct apply *a, const struct access_object *object)
 {
     uint8_t key[ACCESS_KEY_BYTES];
     struct writer w = writer_of(a->reply);
@@ -238,27 +238,27 @@ static enum err reply(struct apply *a, const struct access_object *object)
 
 /* ---- put ------------------------------------------------------------------------------------- */
 
-struct putting {
+struct put_command {
     struct apply *a;
     uint8_t version; /* of the command */
     enum access_mode mode;
     struct access_object *object;
     struct access_object old; /* the stored object, borrowed from the transaction */
-    bool is_there;
+    bool exists;
     struct access_state state;
 };
 
 /* Copies the object's grants to `to`, replacing policy and role names with ids. If a name is
  * unknown, rejects the command and sets *ret_ok to false. */
-static enum err resolve(struct putting *put, struct buf *to, bool *ret_ok)
+static enum err resolve_grant_names(struct put_command *put, struct buf *to, bool *ret_ok)
 {
     struct bytes left = put->object->grants;
     struct access_grant grant;
     struct access_object found;
     *ret_ok = true;
     while (access_grant_next(&left, &grant)) {
-        bool of_role = grant.kind == ACCESS_GRANT_ROLE_CALLED;
-        if (of_role || grant.kind == ACCESS_GRANT_POLICY_CALLED) {
+        bool of_role = grant.kind == ACCESS_GRANT_ROLE_BY_NAME;
+        if (of_role || grant.kind == ACCESS_GRANT_POLICY_BY_NAME) {
             enum err err =
                 access_find(put->a->txn, of_role ? ACCESS_ROLE : ACCESS_POLICY, grant.text, &found);
             if (err == ERR_NOT_FOUND) {
@@ -278,15 +278,15 @@ static enum err resolve(struct putting *put, struct buf *to, bool *ret_ok)
 
 /* Checks whether another object has the same name or secret. Sets *ret_fault to the reason for
  * rejection, or to NULL. */
-static enum err look_for_twin(const struct putting *put, const char **ret_fault)
+static enum err check_duplicate(const struct put_command *put, const char **ret_fault)
 {
     const struct access_object *object = put->object;
-    struct access_object twin;
+    struct access_object duplicate;
     struct bytes id = {NULL, 0};
     uint8_t hash[ACCESS_HASH_KEY_BYTES];
     if (object->kind == ACCESS_TOKEN) {
         enum err err = has_secret(object) ? table_get(put->a->txn, TABLE_ACCESS,
-                                                      hash_key(object->secret, hash), &id)
+                                                      secret_index_key(object->secret, hash), &id)
                                           : ERR_NOT_FOUND;
         bool other = err == ERR_OK && !bytes_eq(id, bytes_of(object->id.bytes, ACCESS_ID_BYTES));
         *ret_fault = other ? "a token with this secret is there already" : NULL;
@@ -294,8 +294,8 @@ static enum err look_for_twin(const struct putting *put, const char **ret_fault)
     }
     enum err err = object->kind == ACCESS_BINDING
                        ? ERR_NOT_FOUND
-                       : access_find(put->a->txn, object->kind, object->name, &twin);
-    *ret_fault = err == ERR_OK && !access_id_eq(&twin.id, &object->id)
+                       : access_find(put->a->txn, object->kind, object->name, &duplicate);
+    *ret_fault = err == ERR_OK && !access_id_eq(&duplicate.id, &object->id)
                      ? "one of this name is there already"
                      : NULL;
     return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -303,7 +303,7 @@ static enum err look_for_twin(const struct putting *put, const char **ret_fault)
 
 /* Returns the reason to reject the put, with its error code in *ret_why, or NULL if the put is
  * allowed. */
-static const char *judge(const struct putting *put, enum err *ret_why)
+static const char *put_rejection_reason(const struct put_command *put, enum err *ret_why)
 {
     const struct access_object *object = put->object;
     bool builtin = object->kind == ACCESS_POLICY && access_id_eq(&object->id, &ACCESS_MANAGEMENT);
@@ -312,23 +312,23 @@ static const char *judge(const struct putting *put, enum err *ret_why)
         return "the policy global-management cannot be changed";
     }
     *ret_why = ERR_EXISTS;
-    if (put->mode == ACCESS_CREATE && put->is_there) {
+    if (put->mode == ACCESS_CREATE && put->exists) {
         return "one with this ID is there already";
     }
     *ret_why = ERR_NOT_FOUND;
-    return put->mode == ACCESS_UPDATE && !put->is_there ? "there is none with this ID" : NULL;
+    return put->mode == ACCESS_UPDATE && !put->exists ? "there is none with this ID" : NULL;
 }
 
 /* Sets the object's indices and creation time, and copies from the stored object the fields that an
  * update cannot change. */
-static void keep_old(struct putting *put)
+static void keep_immutable_fields(struct put_command *put)
 {
     put->object->create_index = put->a->index;
     put->object->modify_index = put->a->index;
     if (put->mode == ACCESS_CREATE) {
         put->object->created_ms = put->a->time_ms;
     }
-    if (put->is_there) {
+    if (put->exists) {
         put->object->create_index = put->old.create_index;
     }
     if (put->mode == ACCESS_UPDATE) {
@@ -341,42 +341,42 @@ static void keep_old(struct putting *put)
     }
 }
 
-static enum err store(struct putting *put)
+static enum err store_object(struct put_command *put)
 {
     struct apply *a = put->a;
-    uint32_t *count = count_of(&put->state, put->object->kind);
+    uint32_t *count = object_counter(&put->state, put->object->kind);
     uint32_t counted = 0;
     if (count == NULL) {
         count = &counted;
         TRY(access_each(a->txn, put->object->kind, count_object, count));
     }
-    if (!put->is_there && *count >= access_count_max(put->object->kind, put->version)) {
+    if (!put->exists && *count >= access_count_max(put->object->kind, put->version)) {
         return apply_refuse(a, ERR_FULL, "there are as many as there can be: remove some first");
     }
     a->result->value = 1;
     TRY(object_put(a, put->object));
     if (put->mode != ACCESS_AGAIN) {
-        TRY(reply(a, put->object));
+        TRY(write_object_reply(a, put->object));
     }
-    if (!put->is_there) {
+    if (!put->exists) {
         (*count)++;
         TRY(state_put(a, &put->state));
     }
     return ERR_OK;
 }
 
-static enum err put_resolved(struct putting *put)
+static enum err check_and_store_object(struct put_command *put)
 {
     const char *fault = NULL;
     enum err why = ERR_EXISTS;
     enum err err = access_get(put->a->txn, put->object->kind, &put->object->id, &put->old);
-    put->is_there = err == ERR_OK;
+    put->exists = err == ERR_OK;
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    fault = judge(put, &why);
+    fault = put_rejection_reason(put, &why);
     if (fault != NULL) {
         return apply_refuse(put->a, why, fault);
     }
-    if (put->mode == ACCESS_CREATE && has_method(put->object)) {
+    if (put->mode == ACCESS_CREATE && belongs_to_auth_method(put->object)) {
         struct access_object method;
         err = access_find(put->a->txn, ACCESS_METHOD, put->object->name, &method);
         if (err == ERR_NOT_FOUND) {
@@ -384,26 +384,26 @@ static enum err put_resolved(struct putting *put)
         }
         TRY(err);
     }
-    keep_old(put);
-    TRY(look_for_twin(put, &fault));
+    keep_immutable_fields(put);
+    TRY(check_duplicate(put, &fault));
     if (fault != NULL) {
         return apply_refuse(put->a, ERR_EXISTS, fault);
     }
     TRY(access_state_get(put->a->txn, &put->state));
-    return store(put);
+    return store_object(put);
 }
 
 static enum err put_object(struct apply *a, uint8_t version, enum access_mode mode,
                            struct access_object *object)
 {
-    struct putting put = {.a = a, .version = version, .mode = mode, .object = object};
+    struct put_command put = {.a = a, .version = version, .mode = mode, .object = object};
     struct buf grants;
     bool ok = false;
     buf_init(&grants, ACCESS_GRANTS_BYTES_MAX);
-    enum err err = resolve(&put, &grants, &ok);
+    enum err err = resolve_grant_names(&put, &grants, &ok);
     object->grants = buf_bytes(&grants);
     if (err == ERR_OK && ok) {
-        err = put_resolved(&put);
+        err = check_and_store_object(&put);
     }
     buf_done(&grants);
     return err;
@@ -411,7 +411,7 @@ static enum err put_object(struct apply *a, uint8_t version, enum access_mode mo
 
 /* ---- login, remove, begin and set ------------------------------------------------------------ */
 
-static enum err log_in(struct apply *a, struct access_object *token, uint64_t method_index)
+static enum err apply_login(struct apply *a, struct access_object *token, uint64_t method_index)
 {
     struct access_object method;
     struct access_state state;
@@ -432,39 +432,39 @@ static enum err log_in(struct apply *a, struct access_object *token, uint64_t me
 
 /* State of the scan that removes an auth method's binding rules and tokens. They are removed in the
  * same command, since no token may outlive its method. */
-struct following {
+struct method_cascade {
     struct table_txn *txn;
     uint8_t name[ACCESS_NAME_MAX];
     size_t name_len;
     uint32_t tokens; /* number of tokens that remain */
 };
 
-static enum err follow_method(void *context, const struct access_object *object)
+static enum err remove_if_of_method(void *context, const struct access_object *object)
 {
-    struct following *following = context;
+    struct method_cascade *cascade = context;
     uint8_t key[ACCESS_KEY_BYTES];
     uint8_t hash[ACCESS_HASH_KEY_BYTES];
-    if (!bytes_eq_nocase(object->name, bytes_of(following->name, following->name_len))) {
-        following->tokens += object->kind == ACCESS_TOKEN ? 1 : 0;
+    if (!bytes_eq_nocase(object->name, bytes_of(cascade->name, cascade->name_len))) {
+        cascade->tokens += object->kind == ACCESS_TOKEN ? 1 : 0;
         return ERR_OK;
     }
-    TRY(table_delete(following->txn, TABLE_ACCESS, access_key(object->kind, &object->id, key)));
+    TRY(table_delete(cascade->txn, TABLE_ACCESS, access_key(object->kind, &object->id, key)));
     return has_secret(object)
-               ? table_delete(following->txn, TABLE_ACCESS, hash_key(object->secret, hash))
+               ? table_delete(cascade->txn, TABLE_ACCESS, secret_index_key(object->secret, hash))
                : ERR_OK;
 }
 
-static enum err remove_what_follows(struct apply *a, struct bytes method,
-                                    struct access_state *state)
+static enum err remove_method_dependents(struct apply *a, struct bytes method,
+                                         struct access_state *state)
 {
     static const uint8_t kinds[] = {ACCESS_BINDING, ACCESS_TOKEN};
-    struct following following = {.txn = a->txn, .name_len = method.len};
-    memcpy(following.name, method.data, method.len);
-    enum err err = access_each(a->txn, ACCESS_BINDING, follow_method, &following);
+    struct method_cascade cascade = {.txn = a->txn, .name_len = method.len};
+    memcpy(cascade.name, method.data, method.len);
+    enum err err = access_each(a->txn, ACCESS_BINDING, remove_if_of_method, &cascade);
     if (err == ERR_OK) {
-        err = access_each(a->txn, ACCESS_TOKEN, follow_method, &following);
+        err = access_each(a->txn, ACCESS_TOKEN, remove_if_of_method, &cascade);
     }
-    state->tokens = following.tokens;
+    state->tokens = cascade.tokens;
     for (size_t i = 0; i < sizeof(kinds); i++) {
         apply_report(a, &(struct apply_change){
                             .table = TABLE_ACCESS, .below = true, .key = bytes_of(&kinds[i], 1)});
@@ -489,15 +489,15 @@ static enum err remove_object(struct apply *a, enum access_kind kind, const stru
     TRY(err);
     TRY(access_state_get(a->txn, &state));
     if (kind == ACCESS_METHOD) {
-        TRY(remove_what_follows(a, old.name, &state));
+        TRY(remove_method_dependents(a, old.name, &state));
     }
     if (has_secret(&old)) {
-        TRY(table_delete(a->txn, TABLE_ACCESS, hash_key(old.secret, hash)));
+        TRY(table_delete(a->txn, TABLE_ACCESS, secret_index_key(old.secret, hash)));
     }
     TRY(apply_delete(a, TABLE_ACCESS, access_key(kind, id, key)));
     TRY(apply_area_bump(a, APPLY_AREA_ACCESS));
     a->result->value = 1;
-    uint32_t *count = count_of(&state, kind);
+    uint32_t *count = object_counter(&state, kind);
     if (count != NULL && *count > 0) {
         (*count)--;
     }
@@ -507,7 +507,7 @@ static enum err remove_object(struct apply *a, enum access_kind kind, const stru
 /* Stores the built-in management policy and, if it is missing, the anonymous token. */
 static enum err put_builtins(struct apply *a)
 {
-    struct access_object there;
+    struct access_object existing;
     struct access_object management = {.kind = ACCESS_POLICY,
                                        .id = ACCESS_MANAGEMENT,
                                        .name = BYTES_LITERAL(ACCESS_MANAGEMENT_NAME),
@@ -521,32 +521,33 @@ static enum err put_builtins(struct apply *a)
     if (a->result->err != ERR_OK) {
         return ERR_OK;
     }
-    enum err err = access_get(a->txn, ACCESS_TOKEN, &ACCESS_ANONYMOUS, &there);
+    enum err err = access_get(a->txn, ACCESS_TOKEN, &ACCESS_ANONYMOUS, &existing);
     if (err != ERR_NOT_FOUND) {
         return err;
     }
     return put_object(a, APPLY_BODY_VERSION, ACCESS_AGAIN, &anonymous);
 }
 
-static enum err begin(struct apply *a, struct access_object *token, bool allow, uint64_t proof)
+static enum err apply_bootstrap(struct apply *a, struct access_object *token, bool allow,
+                                uint64_t proof)
 {
     /* The first token has a single grant: the management policy, which allows everything. */
     uint8_t grant[2 + ACCESS_ID_BYTES] = {ACCESS_GRANT_POLICY, ACCESS_ID_BYTES};
     struct access_state state;
-    struct access_object there;
+    struct access_object existing;
     struct bytes id = {NULL, 0};
     uint8_t hash[ACCESS_HASH_KEY_BYTES];
     TRY(access_state_get(a->txn, &state));
     if (state.on && proof <= state.proof) {
         return apply_refuse(a, ERR_DENIED, "ACL bootstrap no longer allowed");
     }
-    if (has_method(token) || access_id_eq(&token->id, &ACCESS_ANONYMOUS)) {
+    if (belongs_to_auth_method(token) || access_id_eq(&token->id, &ACCESS_ANONYMOUS)) {
         return apply_refuse(a, ERR_BAD_INPUT,
                             "the bootstrap token cannot be a login token or the anonymous token");
     }
-    enum err err = access_get(a->txn, ACCESS_TOKEN, &token->id, &there);
+    enum err err = access_get(a->txn, ACCESS_TOKEN, &token->id, &existing);
     if (err == ERR_NOT_FOUND) {
-        err = table_get(a->txn, TABLE_ACCESS, hash_key(token->secret, hash), &id);
+        err = table_get(a->txn, TABLE_ACCESS, secret_index_key(token->secret, hash), &id);
     }
     if (err == ERR_OK) {
         return apply_refuse(a, ERR_EXISTS, "a token with this ID or secret already exists");
@@ -573,7 +574,7 @@ static enum err begin(struct apply *a, struct access_object *token, bool allow, 
     return put_object(a, APPLY_BODY_VERSION, ACCESS_CREATE, token);
 }
 
-static enum err set(struct apply *a, const struct access_state *wanted)
+static enum err apply_set_state(struct apply *a, const struct access_state *wanted)
 {
     struct access_state state;
     TRY(access_state_get(a->txn, &state));
@@ -604,7 +605,8 @@ static enum err refuse_malformed(struct apply *a)
     return apply_refuse(a, ERR_BAD_INPUT, "the access command is malformed");
 }
 
-static enum err apply_object(struct apply *a, uint16_t kind, uint8_t version, struct reader *r)
+static enum err apply_object_command(struct apply *a, uint16_t kind, uint8_t version,
+                                     struct reader *r)
 {
     struct access_object object = {.kind = ACCESS_TOKEN};
     enum access_mode mode = ACCESS_CREATE;
@@ -619,15 +621,15 @@ static enum err apply_object(struct apply *a, uint16_t kind, uint8_t version, st
     if (!access_read_fields(r, version, &object) || mode < ACCESS_CREATE || mode > ACCESS_AGAIN) {
         return refuse_malformed(a);
     }
-    const char *fault = access_fault_at(&object, version);
+    const char *fault = access_validate_at_level(&object, version);
     if (fault != NULL) {
         return apply_refuse(a, ERR_BAD_INPUT, fault);
     }
     if (kind == ACCESS_CMD_LOGIN) {
-        return log_in(a, &object, method_index);
+        return apply_login(a, &object, method_index);
     }
     return kind == ACCESS_CMD_PUT ? put_object(a, version, mode, &object)
-                                  : begin(a, &object, allow, proof);
+                                  : apply_bootstrap(a, &object, allow, proof);
 }
 
 enum err access_apply(struct apply *a, uint16_t kind, struct bytes body)
@@ -645,9 +647,9 @@ enum err access_apply(struct apply *a, uint16_t kind, struct bytes body)
     case ACCESS_CMD_BEGIN:
     case ACCESS_CMD_PUT:
     case ACCESS_CMD_LOGIN:
-        return apply_object(a, kind, version, &r);
+        return apply_object_command(a, kind, version, &r);
     case ACCESS_CMD_SET:
-        return access_read_state(&r, &state) && apply_body_whole(&r) ? set(a, &state)
+        return access_read_state(&r, &state) && apply_body_whole(&r) ? apply_set_state(a, &state)
                                                                      : refuse_malformed(a);
     case ACCESS_CMD_REMOVE: {
         enum access_kind what = (enum access_kind)read_u8(&r);

@@ -26,8 +26,8 @@ void access_write_fields(struct writer *w, const struct access_object *object);
 /* Reads the fields written by access_write_fields. Returns false if they are malformed, or too long
  * for the feature level. */
 bool access_read_fields(struct reader *r, uint32_t level, struct access_object *object);
-/* Like access_fault, with the limits of a feature level. */
-const char *access_fault_at(const struct access_object *object, uint32_t level);
+/* Like access_validate, with the limits of a feature level. */
+const char *access_validate_at_level(const struct access_object *object, uint32_t level);
 void access_write_state(struct writer *w, const struct access_state *state);
 bool access_read_state(struct reader *r, struct access_state *state);
 

@@ -73,36 +73,36 @@ bool access_has_no_case(enum access_resource resource)
 /* ---- parser state and lexical tokens --------------------------------------------------------- */
 
 /* An open object or list, with the number of names that the path had when it was opened. */
-struct level {
+struct nesting_level {
     bool is_list;
     uint8_t names;
 };
 
-struct parser {
+struct rules_parser {
     struct hcl hcl;
     struct err_note *note;
     enum err unknown; /* ERR_UNSUPPORTED once a resource unknown to this version was seen */
     struct bytes path[PATH_MAX_NAMES];
     size_t names;
     bool has_level; /* the open block has set its `policy` */
-    struct level open[DEPTH_MAX];
+    struct nesting_level open[DEPTH_MAX];
     size_t depth;
     access_rule_fn *visit;
     void *context;
 };
 
-static enum err fail(struct parser *p, const char *why, struct bytes what)
+static enum err syntax_error(struct rules_parser *p, const char *why, struct bytes what)
 {
     return err_note_set(p->note, ERR_BAD_INPUT, "line %u: %s%s%.*s%s", p->hcl.place.line, why,
                         what.len > 0 ? " \"" : "", BYTES_PRINT(what), what.len > 0 ? "\"" : "");
 }
 
 /* Advances to the next lexical token. */
-static enum err next(struct parser *p)
+static enum err next_token(struct rules_parser *p)
 {
     enum err err = hcl_next(&p->hcl);
     if (err == ERR_BAD_INPUT) {
-        return fail(p, p->hcl.why, p->hcl.word);
+        return syntax_error(p, p->hcl.why, p->hcl.word);
     }
     return err;
 }
@@ -128,8 +128,8 @@ static bool find_resource(struct bytes word, enum access_resource *ret_resource,
     return false;
 }
 
-static enum err level_of(struct parser *p, enum access_resource resource, struct bytes word,
-                         enum access_level *ret_level)
+static enum err parse_access_level(struct rules_parser *p, enum access_resource resource,
+                                   struct bytes word, enum access_level *ret_level)
 {
     for (unsigned i = ACCESS_READ; i <= ACCESS_DENY; i++) {
         bool fits = i != ACCESS_LIST || resource == ACCESS_KEY;
@@ -138,153 +138,154 @@ static enum err level_of(struct parser *p, enum access_resource resource, struct
             return ERR_OK;
         }
     }
-    return fail(p, "policy must be read, write or deny (or list, for keys), not", word);
+    return syntax_error(p, "policy must be read, write or deny (or list, for keys), not", word);
 }
 
 /* Records that a rule names an unknown resource, and lets parsing continue: the other rules still
  * apply, and a newer version may know the resource. Workload identities belong to Consul's service
  * mesh, so their rules are ignored without an error. */
-static enum err note_unknown(struct parser *p)
+static enum err note_unknown_resource(struct rules_parser *p)
 {
     bool is_ignored =
         bytes_eq_str(p->path[0], "identity") || bytes_eq_str(p->path[0], "identity_prefix");
     if (p->unknown == ERR_OK && !is_ignored) {
         p->unknown = ERR_UNSUPPORTED;
-        (void)fail(p, "unknown resource", p->path[0]);
+        (void)syntax_error(p, "unknown resource", p->path[0]);
     }
     return ERR_OK;
 }
 
 /* Handles the string value `word` at the current path, and passes the resulting rule to the
  * visitor. */
-static enum err take(struct parser *p, struct bytes word)
+static enum err emit_rule(struct rules_parser *p, struct bytes word)
 {
     struct access_rule rule = {.resource = ACCESS_ACL};
     if (!find_resource(p->path[0], &rule.resource, &rule.is_prefix)) {
-        return note_unknown(p);
+        return note_unknown_resource(p);
     }
     if (!resources[rule.resource].has_names) {
         /* A resource without names may also be written as a block: operator { policy = "read" } */
         if (p->names > 2 || (p->names == 2 && !bytes_eq_str(p->path[1], "policy"))) {
-            return fail(p, "this resource does not take a name:", p->path[0]);
+            return syntax_error(p, "this resource does not take a name:", p->path[0]);
         }
     } else if (p->names != 3) {
-        return fail(p,
-                    p->names < 3 ? "this resource requires a name and a block with a policy:"
-                                 : "too many nested blocks in",
-                    p->path[0]);
+        return syntax_error(p,
+                            p->names < 3
+                                ? "this resource requires a name and a block with a policy:"
+                                : "too many nested blocks in",
+                            p->path[0]);
     } else if (bytes_eq_str(p->path[2], "intentions")) {
         return ERR_OK;
     } else if (!bytes_eq_str(p->path[2], "policy")) {
-        return fail(p, "expected policy in this block, found", p->path[2]);
+        return syntax_error(p, "expected policy in this block, found", p->path[2]);
     }
     rule.name = p->names == 3 ? p->path[1] : NOTHING;
     p->has_level = true;
-    TRY(level_of(p, rule.resource, word, &rule.level));
+    TRY(parse_access_level(p, rule.resource, word, &rule.level));
     return p->visit(p->context, &rule);
 }
 
 /* ---- the grammar ----------------------------------------------------------------------------- */
 
-static enum err open_level(struct parser *p, bool is_list)
+static enum err open_bracket(struct rules_parser *p, bool is_list)
 {
     if (p->depth == DEPTH_MAX) {
-        return fail(p, "brackets are nested too deeply", NOTHING);
+        return syntax_error(p, "brackets are nested too deeply", NOTHING);
     }
-    p->open[p->depth++] = (struct level){is_list, (uint8_t)p->names};
+    p->open[p->depth++] = (struct nesting_level){is_list, (uint8_t)p->names};
     p->has_level = p->has_level && p->names != 2;
-    return next(p);
+    return next_token(p);
 }
 
 /* Resets the path to that of the enclosing object or list, after a value has ended. */
-static void end_value(struct parser *p)
+static void end_value(struct rules_parser *p)
 {
-    const struct level *level = p->depth == 0 ? NULL : &p->open[p->depth - 1];
+    const struct nesting_level *level = p->depth == 0 ? NULL : &p->open[p->depth - 1];
     p->names = level == NULL ? 0 : level->names;
 }
 
-static enum err close_level(struct parser *p)
+static enum err close_bracket(struct rules_parser *p)
 {
     CHECK(p->depth > 0);
     enum access_resource resource = ACCESS_ACL;
     bool is_prefix = false;
-    const struct level *level = &p->open[--p->depth];
+    const struct nesting_level *level = &p->open[--p->depth];
     bool is_block = !level->is_list && level->names == 2;
     if (is_block && !p->has_level) {
         if (find_resource(p->path[0], &resource, &is_prefix)) {
-            return fail(p, "this block has no policy:", p->path[1]);
+            return syntax_error(p, "this block has no policy:", p->path[1]);
         }
-        TRY(note_unknown(p));
+        TRY(note_unknown_resource(p));
     }
     end_value(p);
-    return next(p);
+    return next_token(p);
 }
 
-static enum err read_value(struct parser *p)
+static enum err parse_value(struct rules_parser *p)
 {
     struct bytes word = p->hcl.word;
     if (p->hcl.sign == HCL_OPEN || p->hcl.sign == HCL_LIST) {
-        return open_level(p, p->hcl.sign == HCL_LIST);
+        return open_bracket(p, p->hcl.sign == HCL_LIST);
     }
     if (!hcl_is_text(&p->hcl)) {
-        return fail(p, "expected a value after", p->path[p->names - 1]);
+        return syntax_error(p, "expected a value after", p->path[p->names - 1]);
     }
-    enum err err = take(p, word);
+    enum err err = emit_rule(p, word);
     end_value(p);
     TRY(err);
-    return next(p);
+    return next_token(p);
 }
 
 /* Appends names to the path until the first token of the value is reached. */
-static enum err read_names(struct parser *p)
+static enum err parse_path_names(struct rules_parser *p)
 {
     while (hcl_is_text(&p->hcl)) {
         if (p->names == PATH_MAX_NAMES) {
-            return fail(p, "too many nested blocks in", p->path[0]);
+            return syntax_error(p, "too many nested blocks in", p->path[0]);
         }
         p->path[p->names++] = p->hcl.word;
-        TRY(next(p));
+        TRY(next_token(p));
     }
     if (p->hcl.sign == HCL_IS) {
-        return next(p);
+        return next_token(p);
     }
     return ERR_OK;
 }
 
-static enum err step(struct parser *p)
+static enum err parse_next_item(struct rules_parser *p)
 {
     bool in_list = p->depth > 0 && p->open[p->depth - 1].is_list;
     if (p->hcl.sign == HCL_COMMA) {
-        return next(p);
+        return next_token(p);
     }
     if (p->depth > 0 && p->hcl.sign == (in_list ? HCL_LIST_END : HCL_CLOSE)) {
-        return close_level(p);
+        return close_bracket(p);
     }
     if (in_list) {
-        return read_value(p);
+        return parse_value(p);
     }
     if (!hcl_is_text(&p->hcl)) {
-        return fail(p, "expected a name", p->hcl.word);
+        return syntax_error(p, "expected a name", p->hcl.word);
     }
-    TRY(read_names(p));
-    return read_value(p);
+    TRY(parse_path_names(p));
+    return parse_value(p);
 }
 
 enum err access_rules_read(struct bytes text, struct arena *arena, access_rule_fn *visit,
                            void *context, struct err_note *note)
 {
-    struct parser p = {
+    struct rules_parser p = {
         .hcl = hcl_of(text, arena), .note = note, .visit = visit, .context = context};
-    enum err err = next(&p);
+    enum err err = next_token(&p);
     bool is_json = err == ERR_OK && p.hcl.sign == HCL_OPEN;
     if (is_json) {
-        err = open_level(&p, false);
+        err = open_bracket(&p, false);
     }
     while (err == ERR_OK && !(p.hcl.sign == HCL_END && p.depth == 0)) {
         if (is_json && p.depth == 0) {
-            return fail(&p, "unexpected text after the closing brace", NOTHING);
+            return syntax_error(&p, "unexpected text after the closing brace", NOTHING);
         }
-        err = step(&p);
+        err = parse_next_item(&p);
     }
     TRY(err);
     return p.unknown;

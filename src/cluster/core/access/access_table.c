@@ -30,7 +30,7 @@ enum {
 
 #define NOTHING UINT32_MAX
 
-struct entry {
+struct compiled_rule {
     uint8_t resource; /* enum access_resource */
     uint8_t level;    /* enum access_level */
     bool is_prefix;
@@ -39,25 +39,25 @@ struct entry {
 };
 
 /* The map entry of a policy or role, keyed by id. */
-struct known {
+struct id_map_entry {
     struct map_node by_id;
     struct access_id id;
 };
 
 struct access_policy {
-    struct known known;
-    struct entry *entries;
+    struct id_map_entry known;
+    struct compiled_rule *entries;
     uint32_t count;
-    uint32_t room;
+    uint32_t capacity;
 };
 
-struct role {
-    struct known known;
+struct compiled_role {
+    struct id_map_entry known;
     /* the role's policies, compiled once for all tokens that have the role */
-    struct access_holder gives;
+    struct access_holder holder;
 };
 
-struct token {
+struct compiled_token {
     struct map_node by_secret;
     struct map_node by_id;
     uint8_t secret[ACCESS_HASH_BYTES];
@@ -80,7 +80,7 @@ const struct access_table ACCESS_OFF = {.state = {.on = false}};
 
 /* ---- ids as text ----------------------------------------------------------------------------- */
 
-static bool dash_before(size_t byte)
+static bool uuid_has_dash_before(size_t byte)
 {
     return byte == 4 || byte == 6 || byte == 8 || byte == 10;
 }
@@ -90,7 +90,7 @@ void access_id_text(const struct access_id *id, char dest[ACCESS_ID_TEXT])
     static const char digits[] = "0123456789abcdef";
     char *at = dest;
     for (size_t i = 0; i < sizeof(id->bytes); i++) {
-        if (dash_before(i)) {
+        if (uuid_has_dash_before(i)) {
             *at++ = '-';
         }
         *at++ = digits[id->bytes[i] >> 4];
@@ -107,7 +107,7 @@ bool access_id_parse(struct bytes text, struct access_id *ret_id)
         return false;
     }
     for (size_t i = 0; i < sizeof(id.bytes); i++) {
-        if (dash_before(i) && *at++ != '-') {
+        if (uuid_has_dash_before(i) && *at++ != '-') {
             return false;
         }
         int high = text_hex_digit(*at++);
@@ -150,7 +150,7 @@ static bool begins_with(struct bytes name, struct bytes prefix, bool no_case)
            name_cmp(bytes_of(name.data, prefix.len), prefix, no_case) == 0;
 }
 
-static int entry_cmp(const struct entry *entry, const struct access_rule *rule)
+static int entry_cmp(const struct compiled_rule *entry, const struct access_rule *rule)
 {
     if (entry->resource != rule->resource) {
         return (int)entry->resource - (int)rule->resource;
@@ -162,7 +162,7 @@ static int entry_cmp(const struct entry *entry, const struct access_rule *rule)
 }
 
 /* Returns the number of the policy's entries that sort at or before `rule`. */
-static uint32_t place_of(const struct access_policy *policy, const struct access_rule *rule)
+static uint32_t rule_upper_bound(const struct access_policy *policy, const struct access_rule *rule)
 {
     uint32_t low = 0;
     uint32_t high = policy->count;
@@ -177,19 +177,19 @@ static uint32_t place_of(const struct access_policy *policy, const struct access
     return low;
 }
 
-struct compiling {
+struct policy_builder {
     struct access_table *table;
     struct access_policy *policy;
 };
 
 static enum err add_rule(void *context, const struct access_rule *rule)
 {
-    const struct compiling *c = context;
+    const struct policy_builder *c = context;
     struct access_policy *policy = c->policy;
     struct arena *arena = &c->table->arena;
-    if (policy->count == policy->room) {
-        uint32_t room = policy->room == 0 ? 8 : policy->room * 2;
-        struct entry *larger = arena_alloc(arena, room * sizeof(*larger));
+    if (policy->count == policy->capacity) {
+        uint32_t capacity = policy->capacity == 0 ? 8 : policy->capacity * 2;
+        struct compiled_rule *larger = arena_alloc(arena, capacity * sizeof(*larger));
         if (larger == NULL) {
             return ERR_FULL;
         }
@@ -197,24 +197,24 @@ static enum err add_rule(void *context, const struct access_rule *rule)
             memcpy(larger, policy->entries, policy->count * sizeof(*larger));
         }
         policy->entries = larger;
-        policy->room = room;
+        policy->capacity = capacity;
     }
     const uint8_t *name = arena_dup(arena, rule->name);
     if (name == NULL) {
         return ERR_FULL;
     }
-    policy->entries[policy->count] = (struct entry){.resource = (uint8_t)rule->resource,
-                                                    .level = (uint8_t)rule->level,
-                                                    .is_prefix = rule->is_prefix,
-                                                    .name = bytes_of(name, rule->name.len)};
+    policy->entries[policy->count] = (struct compiled_rule){.resource = (uint8_t)rule->resource,
+                                                            .level = (uint8_t)rule->level,
+                                                            .is_prefix = rule->is_prefix,
+                                                            .name = bytes_of(name, rule->name.len)};
     policy->count++;
     return ERR_OK;
 }
 
 /* Follows the `above` links from entry `from` and returns the first entry that is a prefix of
  * `name`, or NOTHING. */
-static uint32_t climb(const struct access_policy *policy, uint32_t from,
-                      enum access_resource resource, struct bytes name)
+static uint32_t find_longest_prefix(const struct access_policy *policy, uint32_t from,
+                                    enum access_resource resource, struct bytes name)
 {
     bool no_case = access_has_no_case(resource);
     while (from != NOTHING && !begins_with(name, policy->entries[from].name, no_case)) {
@@ -225,7 +225,7 @@ static uint32_t climb(const struct access_policy *policy, uint32_t from,
 
 static int compare_entries(const void *a, const void *b)
 {
-    const struct entry *other = b;
+    const struct compiled_rule *other = b;
     const struct access_rule rule = {.resource = (enum access_resource)other->resource,
                                      .is_prefix = other->is_prefix,
                                      .name = other->name};
@@ -239,9 +239,9 @@ static void sort_rules(struct access_policy *policy)
         return;
     }
     qsort(policy->entries, policy->count, sizeof(*policy->entries), compare_entries);
-    struct entry *last = policy->entries;
+    struct compiled_rule *last = policy->entries;
     for (uint32_t i = 1; i < policy->count; i++) {
-        const struct entry *entry = &policy->entries[i];
+        const struct compiled_rule *entry = &policy->entries[i];
         if (compare_entries(last, entry) != 0) {
             *++last = *entry;
         } else if (entry->level > last->level) {
@@ -256,13 +256,14 @@ static void finish_policy(struct access_policy *policy)
 {
     sort_rules(policy);
     for (uint32_t i = 0; i < policy->count; i++) {
-        struct entry *entry = &policy->entries[i];
-        const struct entry *before = i == 0 ? NULL : entry - 1;
+        struct compiled_rule *entry = &policy->entries[i];
+        const struct compiled_rule *before = i == 0 ? NULL : entry - 1;
         bool follows = before != NULL && before->is_prefix && entry->is_prefix &&
                        before->resource == entry->resource;
-        entry->above =
-            follows ? climb(policy, i - 1, (enum access_resource)entry->resource, entry->name)
-                    : NOTHING;
+        entry->above = follows
+                           ? find_longest_prefix(policy, i - 1,
+                                                 (enum access_resource)entry->resource, entry->name)
+                           : NOTHING;
     }
 }
 
@@ -270,27 +271,28 @@ static void finish_policy(struct access_policy *policy)
 
 /* Hashes an id or a secret's hash. A simple XOR is enough: these values are effectively random, and
  * only callers with permission to write tokens can choose them. */
-static uint64_t hash_of(const uint8_t *bytes)
+static uint64_t hash_id(const uint8_t *bytes)
 {
     return get_u64(bytes) ^ get_u64(bytes + 8);
 }
 
-static void make_known(struct map *map, struct known *known, const struct access_id *id)
+static void insert_by_id(struct map *map, struct id_map_entry *known, const struct access_id *id)
 {
     known->id = *id;
-    map_insert(map, &known->by_id, hash_of(id->bytes));
+    map_insert(map, &known->by_id, hash_id(id->bytes));
 }
 
-static bool is_known_as(const struct map_node *node, const void *key)
+static bool entry_has_id(const struct map_node *node, const void *key)
 {
-    return memcmp(CONTAINER_OF_CONST(node, struct known, by_id)->id.bytes, key, ACCESS_ID_BYTES) ==
-           0;
+    return memcmp(CONTAINER_OF_CONST(node, struct id_map_entry, by_id)->id.bytes, key,
+                  ACCESS_ID_BYTES) == 0;
 }
 
 /* Finds a policy or role by id. Returns NULL if it has been removed. */
-static const struct map_node *find_known(const struct map *map, struct bytes id)
+static const struct map_node *find_by_id(const struct map *map, struct bytes id)
 {
-    return id.len == ACCESS_ID_BYTES ? map_find(map, hash_of(id.data), is_known_as, id.data) : NULL;
+    return id.len == ACCESS_ID_BYTES ? map_find(map, hash_id(id.data), entry_has_id, id.data)
+                                     : NULL;
 }
 
 static struct access_policy *policy_new(struct access_table *table)
@@ -304,7 +306,7 @@ static struct access_policy *policy_new(struct access_table *table)
 
 /* Adds the rules of the management policy: write access to every resource. As in Consul, these are
  * ordinary rules, so another policy of the same token can restrict them. */
-static enum err add_management_rules(struct compiling *c)
+static enum err add_management_rules(struct policy_builder *c)
 {
     for (int i = 0; i < ACCESS_RESOURCES; i++) {
         const struct access_rule rule = {.resource = (enum access_resource)i,
@@ -319,10 +321,10 @@ static enum err add_management_rules(struct compiling *c)
 static enum err add_policy(void *context, const struct access_object *object)
 {
     struct access_table *table = context;
-    if (!access_holds_in(object->grants, table->datacenter)) {
+    if (!access_applies_in_datacenter(object->grants, table->datacenter)) {
         return ERR_OK;
     }
-    struct compiling c = {.table = table, .policy = policy_new(table)};
+    struct policy_builder c = {.table = table, .policy = policy_new(table)};
     struct err_note note = {{0}};
     if (c.policy == NULL) {
         return ERR_FULL;
@@ -338,16 +340,16 @@ static enum err add_policy(void *context, const struct access_object *object)
         c.policy->count = 0;
     }
     finish_policy(c.policy);
-    make_known(&table->policies, &c.policy->known, &object->id);
+    insert_by_id(&table->policies, &c.policy->known, &object->id);
     return ERR_OK;
 }
 
-static struct access_policy *fill_in(struct access_table *table, enum access_template template,
-                                     struct bytes name)
+static struct access_policy *compile_template(struct access_table *table,
+                                              enum access_template template, struct bytes name)
 {
     struct access_rule rules[ACCESS_TEMPLATE_RULES_MAX];
     size_t count = access_template_rules(template, name, rules);
-    struct compiling c = {.table = table, .policy = policy_new(table)};
+    struct policy_builder c = {.table = table, .policy = policy_new(table)};
     for (size_t i = 0; i < count; i++) {
         if (c.policy == NULL || add_rule(&c, &rules[i]) != ERR_OK) {
             return NULL;
@@ -359,28 +361,29 @@ static struct access_policy *fill_in(struct access_table *table, enum access_tem
 
 /* Returns the policies of the role that `grant` refers to. The result is empty for other kinds of
  * grant, and if `object` is itself a role, since roles cannot contain roles. */
-static const struct access_holder *role_given(const struct access_table *table,
-                                              const struct access_object *object,
-                                              const struct access_grant *grant)
+static const struct access_holder *granted_role(const struct access_table *table,
+                                                const struct access_object *object,
+                                                const struct access_grant *grant)
 {
     static const struct access_holder nothing = {.policy_count = 0};
     const struct map_node *node = grant->kind == ACCESS_GRANT_ROLE && object->kind == ACCESS_TOKEN
-                                      ? find_known(&table->roles, grant->text)
+                                      ? find_by_id(&table->roles, grant->text)
                                       : NULL;
-    return node == NULL ? &nothing : &CONTAINER_OF_CONST(node, struct role, known.by_id)->gives;
+    return node == NULL ? &nothing
+                        : &CONTAINER_OF_CONST(node, struct compiled_role, known.by_id)->holder;
 }
 
-static enum err hold(struct access_table *table, struct access_holder *holder,
-                     const struct access_grant *grant)
+static enum err add_granted_policy(struct access_table *table, struct access_holder *holder,
+                                   const struct access_grant *grant)
 {
     const struct access_policy *policy = NULL;
     struct bytes name;
     enum access_template template = access_template_of(grant, &name);
     if (grant->kind == ACCESS_GRANT_POLICY) {
-        const struct map_node *node = find_known(&table->policies, grant->text);
+        const struct map_node *node = find_by_id(&table->policies, grant->text);
         policy = node == NULL ? NULL : CONTAINER_OF_CONST(node, struct access_policy, known.by_id);
     } else if (template != ACCESS_TEMPLATE_NONE) {
-        policy = fill_in(table, template, name);
+        policy = compile_template(table, template, name);
         if (policy == NULL) {
             return ERR_FULL;
         }
@@ -391,22 +394,24 @@ static enum err hold(struct access_table *table, struct access_holder *holder,
     return ERR_OK;
 }
 
-static enum err hold_all(struct access_table *table, struct access_holder *holder,
-                         const struct access_object *object)
+static enum err add_granted_policies(struct access_table *table, struct access_holder *holder,
+                                     const struct access_object *object)
 {
     struct access_grant grant;
     size_t count = 0;
     for (struct bytes left = object->grants; access_grant_next(&left, &grant);) {
-        count += 1 + (size_t)role_given(table, object, &grant)->policy_count;
+        count += 1 + (size_t)granted_role(table, object, &grant)->policy_count;
     }
     holder->policies = arena_alloc(&table->arena, (count + 1) * sizeof(void *));
     enum err err = holder->policies == NULL ? ERR_FULL : ERR_OK;
     for (struct bytes left = object->grants; err == ERR_OK && access_grant_next(&left, &grant);) {
-        const struct access_holder *role = role_given(table, object, &grant);
+        const struct access_holder *role = granted_role(table, object, &grant);
         for (uint32_t i = 0; i < role->policy_count; i++) {
             holder->policies[holder->policy_count++] = role->policies[i];
         }
-        err = access_holds_in(left, table->datacenter) ? hold(table, holder, &grant) : ERR_OK;
+        err = access_applies_in_datacenter(left, table->datacenter)
+                  ? add_granted_policy(table, holder, &grant)
+                  : ERR_OK;
     }
     return err;
 }
@@ -414,32 +419,32 @@ static enum err hold_all(struct access_table *table, struct access_holder *holde
 static enum err add_role(void *context, const struct access_object *object)
 {
     struct access_table *table = context;
-    struct role *role = arena_alloc(&table->arena, sizeof(*role));
+    struct compiled_role *role = arena_alloc(&table->arena, sizeof(*role));
     if (role == NULL) {
         return ERR_FULL;
     }
-    *role = (struct role){.gives = {.table = table}};
-    make_known(&table->roles, &role->known, &object->id);
-    return hold_all(table, &role->gives, object);
+    *role = (struct compiled_role){.holder = {.table = table}};
+    insert_by_id(&table->roles, &role->known, &object->id);
+    return add_granted_policies(table, &role->holder, object);
 }
 
 static enum err add_token(void *context, const struct access_object *object)
 {
     struct access_table *table = context;
-    struct token *token = arena_alloc(&table->arena, sizeof(*token));
+    struct compiled_token *token = arena_alloc(&table->arena, sizeof(*token));
     if (token == NULL) {
         return ERR_FULL;
     }
-    *token = (struct token){
+    *token = (struct compiled_token){
         .holder = {.table = table, .id = object->id, .expires_ms = object->expires_ms}};
     access_id_text(&object->id, token->holder.text);
     memcpy(token->secret, object->secret, sizeof(token->secret));
-    map_insert(&table->by_secret, &token->by_secret, hash_of(token->secret));
-    map_insert(&table->by_id, &token->by_id, hash_of(token->holder.id.bytes));
+    map_insert(&table->by_secret, &token->by_secret, hash_id(token->secret));
+    map_insert(&table->by_id, &token->by_id, hash_id(token->holder.id.bytes));
     if (access_id_eq(&object->id, &ACCESS_ANONYMOUS)) {
         table->anonymous = &token->holder;
     }
-    return hold_all(table, &token->holder, object);
+    return add_granted_policies(table, &token->holder, object);
 }
 
 enum err access_table_build(struct table_txn *txn, const char *datacenter,
@@ -470,7 +475,7 @@ enum err access_table_build(struct table_txn *txn, const char *datacenter,
     return ERR_OK;
 }
 
-struct access_table *access_table_shut(struct access_table *table)
+struct access_table *access_table_lock_down(struct access_table *table)
 {
     const struct access_object nobody = {.kind = ACCESS_TOKEN, .id = ACCESS_ANONYMOUS};
     if (table == NULL) {
@@ -512,16 +517,17 @@ bool access_allows_rest(const struct access_holder *who)
 
 static bool has_secret(const struct map_node *node, const void *key)
 {
-    return memcmp(CONTAINER_OF_CONST(node, struct token, by_secret)->secret, key,
+    return memcmp(CONTAINER_OF_CONST(node, struct compiled_token, by_secret)->secret, key,
                   ACCESS_HASH_BYTES) == 0;
 }
 
 static bool has_id(const struct map_node *node, const void *key)
 {
-    return access_id_eq(&CONTAINER_OF_CONST(node, struct token, by_id)->holder.id, key);
+    return access_id_eq(&CONTAINER_OF_CONST(node, struct compiled_token, by_id)->holder.id, key);
 }
 
-static const struct access_holder *unexpired(const struct token *token, clk_ms now_ms)
+static const struct access_holder *holder_if_unexpired(const struct compiled_token *token,
+                                                       clk_ms now_ms)
 {
     bool expired = token->holder.expires_ms > 0 && token->holder.expires_ms <= now_ms;
     return expired ? NULL : &token->holder;
@@ -530,16 +536,19 @@ static const struct access_holder *unexpired(const struct token *token, clk_ms n
 const struct access_holder *access_by_secret(const struct access_table *table,
                                              const uint8_t hash[ACCESS_HASH_BYTES], clk_ms now_ms)
 {
-    const struct map_node *node = map_find(&table->by_secret, hash_of(hash), has_secret, hash);
+    const struct map_node *node = map_find(&table->by_secret, hash_id(hash), has_secret, hash);
     return node == NULL ? NULL
-                        : unexpired(CONTAINER_OF_CONST(node, struct token, by_secret), now_ms);
+                        : holder_if_unexpired(
+                              CONTAINER_OF_CONST(node, struct compiled_token, by_secret), now_ms);
 }
 
 const struct access_holder *access_by_id(const struct access_table *table,
                                          const struct access_id *id, clk_ms now_ms)
 {
-    const struct map_node *node = map_find(&table->by_id, hash_of(id->bytes), has_id, id);
-    return node == NULL ? NULL : unexpired(CONTAINER_OF_CONST(node, struct token, by_id), now_ms);
+    const struct map_node *node = map_find(&table->by_id, hash_id(id->bytes), has_id, id);
+    return node == NULL ? NULL
+                        : holder_if_unexpired(
+                              CONTAINER_OF_CONST(node, struct compiled_token, by_id), now_ms);
 }
 
 const struct access_holder *access_anonymous(const struct access_table *table)
@@ -550,40 +559,41 @@ const struct access_holder *access_anonymous(const struct access_table *table)
 /* ---- permission checks ----------------------------------------------------------------------- */
 
 /* The best match for a name across several policies: an exact rule, else the longest prefix. */
-struct best {
+struct best_rule_match {
     size_t len; /* length of the rule's name; SIZE_MAX for an exact rule */
     enum access_level level;
 };
 
 /* Updates `best` with the policy's best rule for about->name. If about->is_prefix is set, the check
  * concerns all names under that prefix, so exact rules are ignored. */
-static void look_at_policy(const struct access_policy *policy, const struct access_rule *about,
-                           struct best *best)
+static void update_best_match(const struct access_policy *policy, const struct access_rule *about,
+                              struct best_rule_match *best)
 {
     struct access_rule rule = *about;
     rule.is_prefix = false;
-    uint32_t place = about->is_prefix ? 0 : place_of(policy, &rule);
-    const struct entry *found = NULL;
+    uint32_t place = about->is_prefix ? 0 : rule_upper_bound(policy, &rule);
+    const struct compiled_rule *found = NULL;
     size_t len = SIZE_MAX;
     if (place > 0 && entry_cmp(&policy->entries[place - 1], &rule) == 0) {
         found = &policy->entries[place - 1];
     } else {
         rule.is_prefix = true;
-        place = place_of(policy, &rule);
+        place = rule_upper_bound(policy, &rule);
         bool any = place > 0 && policy->entries[place - 1].is_prefix &&
                    policy->entries[place - 1].resource == rule.resource;
-        uint32_t at = any ? climb(policy, place - 1, rule.resource, rule.name) : NOTHING;
+        uint32_t at =
+            any ? find_longest_prefix(policy, place - 1, rule.resource, rule.name) : NOTHING;
         found = at == NOTHING ? NULL : &policy->entries[at];
         len = found == NULL ? 0 : found->name.len;
     }
     if (found != NULL && (best->level == ACCESS_NONE || len > best->len ||
                           (len == best->len && found->level > best->level))) {
-        *best = (struct best){len, (enum access_level)found->level};
+        *best = (struct best_rule_match){len, (enum access_level)found->level};
     }
 }
 
-static bool is_enough(const struct access_holder *who, enum access_resource resource,
-                      enum access_level need, enum access_level has)
+static bool level_suffices(const struct access_holder *who, enum access_resource resource,
+                           enum access_level need, enum access_level has)
 {
     if (has == ACCESS_NONE) {
         return who->table->state.allow && resource != ACCESS_ACL &&
@@ -596,9 +606,9 @@ static enum access_level level_by_rules(const struct access_holder *who,
                                         enum access_resource resource, struct bytes name)
 {
     const struct access_rule about = {.resource = resource, .name = name};
-    struct best best = {0, ACCESS_NONE};
+    struct best_rule_match best = {0, ACCESS_NONE};
     for (uint32_t i = 0; i < who->policy_count; i++) {
-        look_at_policy(who->policies[i], &about, &best);
+        update_best_match(who->policies[i], &about, &best);
     }
     return best.level;
 }
@@ -606,7 +616,7 @@ static enum access_level level_by_rules(const struct access_holder *who,
 bool access_may(const struct access_holder *who, enum access_resource resource,
                 enum access_level need, struct bytes name)
 {
-    return is_enough(who, resource, need, level_by_rules(who, resource, name));
+    return level_suffices(who, resource, need, level_by_rules(who, resource, name));
 }
 
 bool access_denies(const struct access_holder *who, enum access_resource resource,
@@ -616,12 +626,14 @@ bool access_denies(const struct access_holder *who, enum access_resource resourc
 }
 
 /* True if every rule of `policy` for names under `prefix` gives the caller the access `need`. */
-static bool lets_below(const struct access_holder *who, const struct access_policy *policy,
-                       enum access_resource resource, enum access_level need, struct bytes prefix)
+static bool allows_all_under_prefix(const struct access_holder *who,
+                                    const struct access_policy *policy,
+                                    enum access_resource resource, enum access_level need,
+                                    struct bytes prefix)
 {
     bool no_case = access_has_no_case(resource);
     for (uint32_t i = 0; i < policy->count; i++) {
-        const struct entry *entry = &policy->entries[i];
+        const struct compiled_rule *entry = &policy->entries[i];
         if (entry->resource != resource || !begins_with(entry->name, prefix, no_case)) {
             continue;
         }
@@ -630,13 +642,13 @@ static bool lets_below(const struct access_holder *who, const struct access_poli
         const struct access_rule same = {resource, ACCESS_NONE, entry->is_prefix, entry->name};
         for (uint32_t j = 0; j < who->policy_count; j++) {
             const struct access_policy *other = who->policies[j];
-            uint32_t place = place_of(other, &same);
+            uint32_t place = rule_upper_bound(other, &same);
             if (place > 0 && entry_cmp(&other->entries[place - 1], &same) == 0 &&
                 other->entries[place - 1].level > level) {
                 level = (enum access_level)other->entries[place - 1].level;
             }
         }
-        if (!is_enough(who, resource, need, level)) {
+        if (!level_suffices(who, resource, need, level)) {
             return false;
         }
     }
@@ -647,14 +659,14 @@ bool access_may_all(const struct access_holder *who, enum access_resource resour
                     enum access_level need, struct bytes prefix)
 {
     const struct access_rule about = {.resource = resource, .is_prefix = true, .name = prefix};
-    struct best best = {0, ACCESS_NONE};
+    struct best_rule_match best = {0, ACCESS_NONE};
     for (uint32_t i = 0; i < who->policy_count; i++) {
-        look_at_policy(who->policies[i], &about, &best);
-        if (!lets_below(who, who->policies[i], resource, need, prefix)) {
+        update_best_match(who->policies[i], &about, &best);
+        if (!allows_all_under_prefix(who, who->policies[i], resource, need, prefix)) {
             return false;
         }
     }
-    return is_enough(who, resource, need, best.level);
+    return level_suffices(who, resource, need, best.level);
 }
 
 bool access_may_some(const struct access_holder *who, enum access_resource resource)
@@ -668,5 +680,5 @@ bool access_may_some(const struct access_holder *who, enum access_resource resou
             }
         }
     }
-    return is_enough(who, resource, ACCESS_READ, ACCESS_NONE);
+    return level_suffices(who, resource, ACCESS_READ, ACCESS_NONE);
 }

@@ -77,6 +77,6 @@ bool access_may_some(const struct access_holder *who, enum access_resource resou
 /* Locks the table down: enables access control and denies everything that no rule allows. Only the
  * table's owner may call this, before the table is used for checks. If `table` is NULL, creates a
  * table without tokens. Returns the table. */
-struct access_table *access_table_shut(struct access_table *table);
+struct access_table *access_table_lock_down(struct access_table *table);
 
 #endif

@@ -3,7 +3,7 @@
 
 #include "check/check.h"
 
-enum scope {
+enum rule_scope {
     OF_NAME = 1, /* the rule applies to the name given to the template */
     OF_ALL
 };
@@ -12,7 +12,7 @@ enum scope {
 static const struct {
     struct access_template_info info;
     struct {
-        enum scope scope;
+        enum rule_scope scope;
         enum access_resource resource;
         enum access_level level;
     } rules[ACCESS_TEMPLATE_RULES_MAX];
@@ -46,7 +46,7 @@ const struct access_template_info *access_template_info(enum access_template tem
     return &templates[template].info;
 }
 
-enum access_template access_template_called(struct bytes name)
+enum access_template access_template_by_name(struct bytes name)
 {
     for (size_t i = ACCESS_TEMPLATE_SERVICE; i < ACCESS_TEMPLATES_END; i++) {
         if (bytes_eq_str(name, templates[i].info.name)) {

@@ -31,7 +31,7 @@ struct access_template_info {
 
 /* Returns the static description of a template, which must not be ACCESS_TEMPLATE_NONE. */
 const struct access_template_info *access_template_info(enum access_template template);
-enum access_template access_template_called(struct bytes name);
+enum access_template access_template_by_name(struct bytes name);
 /* Writes the template's rules to `dest` and returns their number. The rules borrow `name`. */
 size_t access_template_rules(enum access_template template, struct bytes name,
                              struct access_rule dest[ACCESS_TEMPLATE_RULES_MAX]);

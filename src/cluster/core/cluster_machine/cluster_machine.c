@@ -75,7 +75,7 @@ static enum err encode_cluster_row(struct restore_rows *rows, enum table_id tabl
         return setting_again_encode(key, value, &rows->body);
     }
     return table == TABLE_ACCESS
-               ? access_again_encode(key, value, rows->acl_named, &rows->body, ret_kind)
+               ? access_restore_row_encode(key, value, rows->acl_named, &rows->body, ret_kind)
                : ERR_OK;
 }
 

@@ -65,7 +65,7 @@ static void write_links(struct json_out *out, struct table_txn *txn, struct byte
 static void write_places(struct json_out *out, struct bytes grants, bool is_one)
 {
     struct bytes place;
-    if (!access_place_next(&grants, &place)) {
+    if (!access_datacenter_next(&grants, &place)) {
         return;
     }
     if (is_one) {
@@ -75,7 +75,7 @@ static void write_places(struct json_out *out, struct bytes grants, bool is_one)
     json_out_field_array(out, "Datacenters");
     do {
         json_out_bytes(out, place);
-    } while (access_place_next(&grants, &place));
+    } while (access_datacenter_next(&grants, &place));
     json_out_array_end(out);
 }
 

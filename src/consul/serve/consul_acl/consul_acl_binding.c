@@ -212,7 +212,7 @@ static enum err grant_named(struct binding_run *run, const struct binding *rule,
         return err_note_set(note, ERR_BAD_INPUT, "unknown BindType \"%.*s\"",
                             BYTES_PRINT(rule->type));
     }
-    enum access_template template = access_template_called(rule->name);
+    enum access_template template = access_template_by_name(rule->name);
     if (template == ACCESS_TEMPLATE_NONE) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "invalid BindName: there is no such templated policy");

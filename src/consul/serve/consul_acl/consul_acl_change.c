@@ -172,7 +172,7 @@ static enum err take_link(struct acl_body *body, const json_t *link, bool is_rol
     }
     name = id_text.len > 0 ? id_text : name;
     return name.len > 0
-               ? add_grant(body, is_role ? ACCESS_GRANT_ROLE_CALLED : ACCESS_GRANT_POLICY_CALLED,
+               ? add_grant(body, is_role ? ACCESS_GRANT_ROLE_BY_NAME : ACCESS_GRANT_POLICY_BY_NAME,
                            name)
                : err_note_set(&body->note, ERR_BAD_INPUT,
                               "a policy or role link requires an ID or a Name");
@@ -228,7 +228,7 @@ static enum err take_template(struct acl_body *body, const json_t *object)
     if (variables != NULL) {
         TRY(web_json_fields(variables, &variable, 1, &body->note));
     }
-    enum access_template template = access_template_called(called);
+    enum access_template template = access_template_by_name(called);
     if (template == ACCESS_TEMPLATE_NONE) {
         return err_note_set(&body->note, ERR_BAD_INPUT,
                             "no such ACL templated policy with Name \"%.*s\"", BYTES_PRINT(called));
@@ -372,8 +372,8 @@ enum err consul_acl_restored(const json_t *root, enum access_kind kind, struct a
     if (body.secret.len > 0 && !access_id_eq(&object->id, &ACCESS_ANONYMOUS)) {
         token_cache_hash(body.secret, object->secret);
     }
-    if (err == ERR_OK && access_fault(object) != NULL) {
-        err = err_note_set(&body.note, ERR_BAD_INPUT, "%s", access_fault(object));
+    if (err == ERR_OK && access_validate(object) != NULL) {
+        err = err_note_set(&body.note, ERR_BAD_INPUT, "%s", access_validate(object));
     }
     if (err == ERR_OK) {
         err = access_put_encode(ACCESS_AGAIN, object, to);
@@ -402,7 +402,7 @@ static void propose(struct acl_write *write, enum access_mode mode,
     enum err err = access_put_encode(mode, object, &command);
     if (err == ERR_BAD_INPUT) {
         web_refuse(write->write.op.frontend, write->write.op.request, err, "%s",
-                   access_fault(object));
+                   access_validate(object));
     } else {
         write->kind = object->kind;
         write->write.refused = refuse_put;

@@ -165,8 +165,8 @@ static void make_login_token(const struct login *login, const struct consul_meth
         web_refuse(ask->frontend, ask->http, ERR_DENIED, "Permission denied");
     } else if (state.tokens >= ACCESS_LOGINS_UP_TO) {
         web_refuse(ask->frontend, ask->http, ERR_FULL, ACCESS_LOGINS_FULL);
-    } else if (access_fault(&token) != NULL) {
-        refuse_login(login, "binding rules failed", access_fault(&token));
+    } else if (access_validate(&token) != NULL) {
+        refuse_login(login, "binding rules failed", access_validate(&token));
     } else {
         consul_acl_log_in(ask, &token, login->method_index);
     }

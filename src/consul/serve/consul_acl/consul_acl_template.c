@@ -54,7 +54,7 @@ static void write_template(struct json_out *out, enum access_template template)
  * rejected. */
 static enum access_template template_asked(const struct web_ask *ask)
 {
-    enum access_template template = access_template_called(ask->rest);
+    enum access_template template = access_template_by_name(ask->rest);
     if (consul_acl_is_off(ask)) {
         return ACCESS_TEMPLATE_NONE;
     }

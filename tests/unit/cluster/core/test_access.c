@@ -209,8 +209,8 @@ static void the_exact_rule_counts_else_the_longest_prefix_and_deny_before_write(
                                 "operator=\"read\" key_prefix \"shop/public\" {policy=\"read\"} "
                                 "key \"shop/both\" {policy=\"deny\"}"),
                      ERR_OK);
-    const struct access_grant grants[] = {{ACCESS_GRANT_POLICY_CALLED, BYTES_LITERAL("one")},
-                                          {ACCESS_GRANT_POLICY_CALLED, BYTES_LITERAL("TWO")}};
+    const struct access_grant grants[] = {{ACCESS_GRANT_POLICY_BY_NAME, BYTES_LITERAL("one")},
+                                          {ACCESS_GRANT_POLICY_BY_NAME, BYTES_LITERAL("TWO")}};
     const struct access_object token = token_of(9);
     assert_int_equal(put_with(w, &token, grants, 2), ERR_OK);
     struct access_table *table = build(w);
@@ -235,7 +235,7 @@ static void a_whole_subtree_needs_that_no_rule_below_says_less(void **state)
                                 "key_prefix \"a/\" {policy=\"write\"} key \"a/b/c\" "
                                 "{policy=\"read\"} key_prefix \"a/w\" {policy=\"write\"}"),
                      ERR_OK);
-    const struct access_grant grant = {ACCESS_GRANT_POLICY_CALLED, BYTES_LITERAL("one")};
+    const struct access_grant grant = {ACCESS_GRANT_POLICY_BY_NAME, BYTES_LITERAL("one")};
     const struct access_object token = token_of(9);
     assert_int_equal(put_with(w, &token, &grant, 1), ERR_OK);
     struct access_table *table = build(w);
@@ -254,8 +254,8 @@ static void roles_and_identities_give_what_they_stand_for(void **state)
     struct world *w = *state;
     const struct access_object role = {
         .kind = ACCESS_ROLE, .id = id_of(30), .name = BYTES_LITERAL("ops")};
-    const struct access_grant of_role = {ACCESS_GRANT_POLICY_CALLED, BYTES_LITERAL("one")};
-    const struct access_grant of_token[] = {{ACCESS_GRANT_ROLE_CALLED, BYTES_LITERAL("ops")},
+    const struct access_grant of_role = {ACCESS_GRANT_POLICY_BY_NAME, BYTES_LITERAL("one")};
+    const struct access_grant of_token[] = {{ACCESS_GRANT_ROLE_BY_NAME, BYTES_LITERAL("ops")},
                                             {ACCESS_GRANT_SERVICE, BYTES_LITERAL("web")},
                                             {ACCESS_GRANT_NODE, BYTES_LITERAL("m1")}};
     const struct access_object token = token_of(9);
@@ -292,8 +292,8 @@ static void holders_of_a_role_share_what_it_gives(void **state)
         .kind = ACCESS_ROLE, .id = id_of(2), .name = BYTES_LITERAL("ops")};
     const struct access_grant of_inner = {ACCESS_GRANT_SERVICE, BYTES_LITERAL("db")};
     const struct access_grant of_role[] = {{ACCESS_GRANT_SERVICE, BYTES_LITERAL("web")},
-                                           {ACCESS_GRANT_ROLE_CALLED, inner.name}};
-    const struct access_grant of_token = {ACCESS_GRANT_ROLE_CALLED, role.name};
+                                           {ACCESS_GRANT_ROLE_BY_NAME, inner.name}};
+    const struct access_grant of_token = {ACCESS_GRANT_ROLE_BY_NAME, role.name};
     const struct access_object tokens[] = {token_of(8), token_of(9)};
     assert_int_equal(begin(w, SECRET, 0), ERR_OK);
     assert_int_equal(put_with(w, &inner, &of_inner, 1), ERR_OK);
@@ -551,7 +551,8 @@ static void a_backup_with_many_policies_needs_the_fourth_level(void **state)
     for (uint32_t n = 1; n <= ACCESS_RELEASED_NAMED_MAX + 1; n++) {
         buf_clear(&w->body);
         assert_int_equal(
-            access_again_encode(bytes_of(key, sizeof(key)), row, named, &w->body, &kind), ERR_OK);
+            access_restore_row_encode(bytes_of(key, sizeof(key)), row, named, &w->body, &kind),
+            ERR_OK);
         assert_int_equal(w->body.data[0],
                          n <= ACCESS_RELEASED_NAMED_MAX ? APPLY_BODY_VERSION : LEVEL_FOURTH);
     }
