@@ -25,14 +25,14 @@ enum err admit_has_fleet(const struct machine_table *machine, struct table_txn *
     return ERR_OK;
 }
 
-static bool is_restores_commit(uint16_t kind)
+static bool is_restore_commit(uint16_t kind)
 {
     return kind == RESTORE_CMD_COMMIT || kind == RESTORE_CMD_COMMIT_SPARING ||
            kind == RESTORE_CMD_MERGE;
 }
 
-static enum err judge_admitted(struct apply *a, uint16_t kind, uint8_t who, struct bytes body,
-                               machine_apply_fn *apply)
+static enum err recheck_admission(struct apply *a, uint16_t kind, uint8_t who, struct bytes body,
+                                  machine_apply_fn *apply)
 {
     struct access_state access;
     struct restore restore;
@@ -43,7 +43,7 @@ static enum err judge_admitted(struct apply *a, uint16_t kind, uint8_t who, stru
     /* A second token bootstrap and a repeated restore commit are passed through, since their own
      * modules produce the right response. */
     if ((kind == ACCESS_CMD_BEGIN && access.on) ||
-        (is_restores_commit(kind) && !restore_awaits(&restore, body))) {
+        (is_restore_commit(kind) && !restore_awaits(&restore, body))) {
         return apply(a, kind, body);
     }
     if (access.on && (who == ADMIT_STRANGER || !has_fleet)) {
@@ -65,8 +65,8 @@ enum err admit_apply(struct apply *a, uint16_t kind, struct bytes body, machine_
     struct reader r = reader_of(body);
     const uint8_t version = read_u8(&r);
     const uint8_t who = read_u8(&r);
-    const bool is_judged =
+    const bool needs_recheck =
         version == ADMITTED_VERSION && (who == ADMIT_OWNER || who == ADMIT_STRANGER);
-    return is_judged ? judge_admitted(a, kind, who, bytes_from(body, ADMITTED_HEAD), apply)
-                     : apply(a, kind, body);
+    return needs_recheck ? recheck_admission(a, kind, who, bytes_from(body, ADMITTED_HEAD), apply)
+                         : apply(a, kind, body);
 }
