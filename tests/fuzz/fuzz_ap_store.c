@@ -26,7 +26,7 @@ enum {
 
 struct member {
     uint32_t id;
-    struct soft *soft;
+    struct ap_store *soft;
     struct buf sent; /* to the other one of 1 and 3; node 2 is the input */
     uint64_t shown;
 };
@@ -54,70 +54,70 @@ static uint64_t grant_by_key(void *self, const struct soft_record *record)
     return record->key.len % 3 == 0 ? SOFT_FOR_EVER : record->lapsed ? 0 : record->key.len % 3 - 1;
 }
 
-static void open_member(struct member *member, uint32_t id, struct soft_now now)
+static void open_member(struct member *member, uint32_t id, struct ap_time now)
 {
     static const uint32_t all[] = {1, 2, 3};
-    const struct soft_cfg cfg = {.node = id, .records_max = 6, .bytes_max = 400};
-    const struct soft_env env = {member, keep_message, count_shown, grant_by_key};
-    *member = (struct member){.id = id, .soft = soft_new(&cfg, &env, now)};
+    const struct ap_cfg cfg = {.node = id, .records_max = 6, .bytes_max = 400};
+    const struct ap_env env = {member, keep_message, count_shown, grant_by_key};
+    *member = (struct member){.id = id, .soft = ap_store_new(&cfg, &env, now)};
     buf_init(&member->sent, SIZE_MAX);
-    soft_set_members(member->soft, now, all, 3);
-    soft_allow_short_beats(member->soft);
+    ap_store_set_members(member->soft, now, all, 3);
+    ap_store_allow_short_heartbeats(member->soft);
 }
 
 /* Returns its digest. */
 static uint64_t close_member(struct member *member)
 {
-    struct soft_counts counts;
-    soft_count(member->soft, &counts);
+    struct ap_counts counts;
+    ap_store_get_counts(member->soft, &counts);
     CHECK(counts.records == member->shown && counts.records <= 12 && counts.removals <= 6);
-    soft_free(member->soft);
+    ap_store_free(member->soft);
     buf_done(&member->sent);
     return counts.digest;
 }
 
-static void take_turn(struct member *from, struct member *to, struct soft_now now)
+static void take_turn(struct member *from, struct member *to, struct ap_time now)
 {
-    CHECK(soft_turn(from->soft, now) <= now.ns + SOFT_ROUND);
+    CHECK(ap_store_run_due_work(from->soft, now) <= now.ns + AP_ROUND);
     for (struct reader r = reader_of(buf_bytes(&from->sent)); reader_left(&r) > 0;) {
-        enum err err = soft_receive(to->soft, now, from->id, read_blob(&r, SOFT_MESSAGE_MAX));
+        enum err err = ap_store_receive(to->soft, now, from->id, read_blob(&r, AP_MESSAGE_MAX));
         CHECK(err == ERR_OK);
     }
     buf_clear(&from->sent);
 }
 
-static enum err do_step(struct soft *soft, struct soft_now now, uint8_t step, struct bytes blob)
+static enum err do_step(struct ap_store *soft, struct ap_time now, uint8_t step, struct bytes blob)
 {
-    const struct soft_write write = {bytes_of(blob.data, blob.len < 2 ? blob.len : 2), blob,
-                                     step / STEPS == 31 ? UINT64_MAX : step / STEPS * 100u};
+    const struct ap_write write = {bytes_of(blob.data, blob.len < 2 ? blob.len : 2), blob,
+                                   step / STEPS == 31 ? UINT64_MAX : step / STEPS * 100u};
     switch (step % STEPS) {
     case STEP_RECEIVE:
-        return soft_receive(soft, now, 2, blob);
+        return ap_store_receive(soft, now, 2, blob);
     case STEP_PUT:
-        return soft_put(soft, now, &write);
+        return ap_store_put(soft, now, &write);
     case STEP_REMOVE:
-        return soft_remove(soft, now, write.key);
+        return ap_store_remove(soft, now, write.key);
     case STEP_AMEND:
-        return soft_amend(soft, now, &write);
+        return ap_store_amend(soft, now, &write);
     case STEP_RETIRE:
-        soft_retire(soft, now, write.key);
+        ap_store_retire(soft, now, write.key);
         return ERR_OK;
     case STEP_RENEW:
-        return soft_renew(soft, now, write.key);
+        return ap_store_renew_lease(soft, now, write.key);
     default:
         return ERR_OK;
     }
 }
 
-static void load_own_file(struct member *member, struct soft_now now)
+static void load_own_file(struct member *member, struct ap_time now)
 {
     struct member again;
     struct buf piece;
     open_member(&again, 1, now);
-    buf_init(&piece, SOFT_MESSAGE_MAX);
+    buf_init(&piece, AP_MESSAGE_MAX);
     for (bool is_all = false; !is_all; buf_clear(&piece)) {
-        is_all = soft_save(member->soft, &piece);
-        enum err err = soft_load(again.soft, now, buf_bytes(&piece), false);
+        is_all = ap_store_save_piece(member->soft, &piece);
+        enum err err = ap_store_load_piece(again.soft, now, buf_bytes(&piece), false);
         CHECK(err == ERR_OK);
     }
     buf_done(&piece);
@@ -127,7 +127,7 @@ static void load_own_file(struct member *member, struct soft_now now)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct soft_now now = {CLK_S(1), 1000};
+    struct ap_time now = {CLK_S(1), 1000};
     struct reader r = reader_of(bytes_of(data, size));
     struct member fuzzed;
     struct member honest;
@@ -136,7 +136,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     open_member(&honest, 3, now);
     while (reader_left(&r) > 0 && *r.at == STEP_LOAD) {
         (void)read_u8(&r);
-        enum err err = soft_load(fuzzed.soft, now, read_blob(&r, size), false);
+        enum err err = ap_store_load_piece(fuzzed.soft, now, read_blob(&r, size), false);
         CHECK(err == ERR_OK || err == ERR_BAD_INPUT);
     }
     while (reader_left(&r) > 0) {
@@ -145,7 +145,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         CHECK(err == ERR_OK || err == ERR_BAD_INPUT || err == ERR_FULL || err == ERR_NOT_FOUND);
         uint32_t left = step % STEPS == STEP_WAIT ? 1u + step : 1;
         for (; left > 0 && rounds < ROUNDS_MAX; left--, rounds++) {
-            now.ns += step % STEPS == STEP_WAIT ? SOFT_ROUND : 1;
+            now.ns += step % STEPS == STEP_WAIT ? AP_ROUND : 1;
             take_turn(&fuzzed, &honest, now);
             take_turn(&honest, &fuzzed, now);
         }

@@ -13,8 +13,8 @@ static bool is_within_lease(const struct world *world, clk_ns since, uint64_t le
 static void check_return(const struct host *host, const struct soft_record *is)
 {
     const struct world *world = host->world;
-    const struct soft_dot removal = world->versions[value_version(is->value)].removed_by;
-    if (removal.counter != 0 && !host->is_loading && soft_covers(host->soft, removal)) {
+    const struct ap_dot removal = world->versions[value_version(is->value)].removed_by;
+    if (removal.counter != 0 && !host->is_loading && ap_store_has_write(host->soft, removal)) {
         world_fail(world, "version %u comes back on n%u, which has heard of its removal",
                    value_version(is->value), host->id);
     }
@@ -24,11 +24,11 @@ static void check_return(const struct host *host, const struct soft_record *is)
 void forget_lost_removals(struct world *world)
 {
     for (uint32_t version = 1; version <= world->version_count; version++) {
-        struct soft_dot *removal = &world->versions[version].removed_by;
+        struct ap_dot *removal = &world->versions[version].removed_by;
         bool is_known = removal->counter == 0;
         for (uint32_t id = 1; id <= HOSTS && !is_known; id++) {
-            const struct soft *soft = world->hosts[id].soft;
-            is_known = soft != NULL && soft_covers(soft, *removal);
+            const struct ap_store *soft = world->hosts[id].soft;
+            is_known = soft != NULL && ap_store_has_write(soft, *removal);
         }
         removal->counter = is_known ? removal->counter : 0;
     }
@@ -90,7 +90,7 @@ uint64_t check_due(void *self, const struct soft_record *record)
 
 void check_host(struct host *host)
 {
-    const struct soft_dot last = soft_last(host->soft);
+    const struct ap_dot last = ap_store_last_write(host->soft);
     if (last.counter == host->counter && last.incarnation == host->incarnation) {
         return;
     }
@@ -114,9 +114,9 @@ static bool is_sound(const struct world *world, uint32_t from, uint32_t to)
 {
     const struct link *link = &world->links[from][to];
     const struct host *host = &world->hosts[to];
-    return host_runs(host) && soft_is_member(host->soft, from) && world->now >= host->busy_until &&
-           !link->is_cut && link->loss_ppm == 0 && link->delay_max == HOP_MAX &&
-           world->now >= link->stalled_until;
+    return host_runs(host) && ap_store_is_member(host->soft, from) &&
+           world->now >= host->busy_until && !link->is_cut && link->loss_ppm == 0 &&
+           link->delay_max == HOP_MAX && world->now >= link->stalled_until;
 }
 
 /* A side: nodes between which there is a way of links that are sound in both directions. */

@@ -25,7 +25,7 @@ static struct bytes name_of(const struct key *key)
 
 const struct soft_record *host_get(const struct host *host, uint32_t key)
 {
-    return soft_get(host->soft, name_of(&host->world->keys[key]));
+    return ap_store_get(host->soft, name_of(&host->world->keys[key]));
 }
 
 /* NULL: the one that was tried does not answer. */
@@ -50,11 +50,11 @@ static bool write_version(struct host *host, struct key *key)
     CHECK(version < VERSIONS_MAX && world->value_bytes_max + sizeof(version) <= sizeof(value));
     put_u32(value, version);
     size_t len = sizeof(version) + rnd_range(&world->rnd, 0, world->value_bytes_max);
-    const struct soft_write write = {name_of(key), bytes_of(value, len), key->lease_ms};
+    const struct ap_write write = {name_of(key), bytes_of(value, len), key->lease_ms};
     world_trace(world, "client at n%u: key %u is version %u", host->id, key->number, version);
     enum err err = key->number < INSTANCES + PLAIN_KEYS
-                       ? soft_put(host->soft, host_now(host), &write)
-                       : soft_amend(host->soft, host_now(host), &write);
+                       ? ap_store_put(host->soft, host_now(host), &write)
+                       : ap_store_amend(host->soft, host_now(host), &write);
     if (err != ERR_OK && (err != ERR_FULL || world->records_max == 0)) {
         world_fail(world, "n%u refuses a write: %s", host->id, err_name(err));
     }
@@ -70,11 +70,11 @@ static void remove_key(struct host *host, struct key *key)
     const uint32_t version = host->views[key->number].version;
     world_trace(world, "client at n%u: key %u is removed", host->id, key->number);
     if (key->number >= INSTANCES + PLAIN_KEYS) {
-        soft_retire(host->soft, host_now(host), name_of(key));
-    } else if (soft_remove(host->soft, host_now(host), name_of(key)) != ERR_OK) {
+        ap_store_retire(host->soft, host_now(host), name_of(key));
+    } else if (ap_store_remove(host->soft, host_now(host), name_of(key)) != ERR_OK) {
         world_fail(world, "n%u refuses a removal", host->id);
     } else if (version != 0) {
-        world->versions[version].removed_by = soft_last(host->soft);
+        world->versions[version].removed_by = ap_store_last_write(host->soft);
     }
     note_write(world, key, 0);
 }
@@ -85,7 +85,7 @@ static void renew_instance(struct host *host, struct key *key, bool is_new)
     if (world->verbose > 1) {
         world_trace(world, "client at n%u: key %u is renewed", host->id, key->number);
     }
-    if ((!is_new && soft_renew(host->soft, host_now(host), name_of(key)) == ERR_OK) ||
+    if ((!is_new && ap_store_renew_lease(host->soft, host_now(host), name_of(key)) == ERR_OK) ||
         write_version(host, key)) {
         key->touched = host->views[key->number].renewed = world->now;
         key->version = host->views[key->number].version; /* a removal may have died with its node */

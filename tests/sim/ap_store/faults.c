@@ -156,7 +156,7 @@ static void crash_host(struct world *world, struct host *host, enum fault fault)
     } else if (fault == FAULT_OLD_FILE) {
         copy_file(&host->file, &host->old_file);
     } else if (fault == FAULT_CRASH_LOOP) {
-        host->crashes_left = 2 * SOFT_INCARNATIONS;
+        host->crashes_left = 2 * AP_INCARNATIONS;
     }
     bool is_quick = fault == FAULT_CRASH_LOOP || rnd_below(&world->rnd, 2) == 0;
     world_plan(world, &host->life, world_ms_between(world, 10, is_quick ? 500 : 20000));

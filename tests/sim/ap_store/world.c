@@ -134,9 +134,9 @@ static void deliver(struct world *world, struct event *event)
         world_trace(world, "n%u <- n%u type %u, %zu bytes", link->to, link->from, message->data[0],
                     message->len);
     }
-    soft_set_busy(to->soft, world->now < to->busy_until);
-    if (soft_receive(to->soft, host_now(to), link->from, bytes_of(message->data, message->len)) !=
-        ERR_OK) {
+    ap_store_set_busy(to->soft, world->now < to->busy_until);
+    if (ap_store_receive(to->soft, host_now(to), link->from,
+                         bytes_of(message->data, message->len)) != ERR_OK) {
         world_fail(world, "n%u refuses a message of n%u", link->to, link->from);
     }
     mem_free(message);
@@ -164,15 +164,15 @@ static void save_piece(struct world *world, struct event *event)
     if (waits_for_pause(host, event)) {
         return;
     }
-    if (soft_is_unsaved(host->soft, &anew)) {
+    if (ap_store_is_unsaved(host->soft, &anew)) {
         if (!host->is_rewriting && (anew || !host->has_file || host->file.len > FILE_MAX / 16)) {
-            soft_save_anew(host->soft);
+            ap_store_restart_save(host->soft);
             buf_clear(&host->new_file);
             host->is_rewriting = true;
         }
         struct buf piece;
-        buf_init(&piece, SOFT_MESSAGE_MAX);
-        is_all = soft_save(host->soft, &piece);
+        buf_init(&piece, AP_MESSAGE_MAX);
+        is_all = ap_store_save_piece(host->soft, &piece);
         struct writer w = writer_of(host->is_rewriting ? &host->new_file : &host->file);
         write_blob(&w, buf_bytes(&piece));
         CHECK(w.err == ERR_OK);
@@ -194,10 +194,10 @@ static void load_file(struct host *host)
     struct reader r = reader_of(buf_bytes(&host->file));
     host->is_loading = true;
     for (uint32_t number = 1; reader_left(&r) > 0; number++) {
-        struct bytes piece = read_blob(&r, SOFT_MESSAGE_MAX);
+        struct bytes piece = read_blob(&r, AP_MESSAGE_MAX);
         bool after_gap = host->damaged_piece != 0 && number > host->damaged_piece;
         if (number != host->damaged_piece &&
-            soft_load(host->soft, host_now(host), piece, after_gap) != ERR_OK) {
+            ap_store_load_piece(host->soft, host_now(host), piece, after_gap) != ERR_OK) {
             world_fail(host->world, "n%u refuses its own file", host->id);
         }
     }
@@ -207,11 +207,11 @@ static void load_file(struct host *host)
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
 
-struct soft_now host_now(const struct host *host)
+struct ap_time host_now(const struct host *host)
 {
     const clk_ns now = host->world->now;
-    return (struct soft_now){now + CLK_S(host->id), /* each has its own beginning */
-                             WALL_AT_START + now / CLK_MS(1) + (uint64_t)host->skew_ms};
+    return (struct ap_time){now + CLK_S(host->id), /* each has its own beginning */
+                            WALL_AT_START + now / CLK_MS(1) + (uint64_t)host->skew_ms};
 }
 
 bool host_runs(const struct host *host)
@@ -221,13 +221,13 @@ bool host_runs(const struct host *host)
 
 void host_turn(struct host *host)
 {
-    const struct soft_now now = host_now(host);
+    const struct ap_time now = host_now(host);
     if (host->world->now - host->turned > CLK_S(2)) {
         host->resumed = host->world->now;
     }
     host->turned = host->world->now;
-    clk_ns at = soft_turn(host->soft, now);
-    if (at < now.ns || at > now.ns + SOFT_ROUND) {
+    clk_ns at = ap_store_run_due_work(host->soft, now);
+    if (at < now.ns || at > now.ns + AP_ROUND) {
         world_fail(host->world, "n%u wants its next turn in the past, or after a round", host->id);
     }
     world_plan(host->world, &host->turn, at - now.ns);
@@ -256,21 +256,22 @@ static void learn_members(struct world *world, struct event *event)
             members[count++] = id;
         }
     }
-    soft_set_members(host->soft, host_now(host), members, count);
+    ap_store_set_members(host->soft, host_now(host), members, count);
     host_turn(host);
 }
 
 void host_start(struct host *host)
 {
     struct world *world = host->world;
-    const struct soft_cfg cfg = {.node = host->id,
-                                 .seed = {rnd_u64(&world->rnd), rnd_u64(&world->rnd)},
-                                 .records_max = world->records_max};
-    const struct soft_env env = {host, send_message, check_change, check_due};
+    const struct ap_cfg cfg = {.node = host->id,
+                               .seed = {rnd_u64(&world->rnd), rnd_u64(&world->rnd)},
+                               .records_max = world->records_max};
+    const struct ap_env env = {host, send_message, check_change, check_due};
     world_trace(world, "n%u starts", host->id);
-    host->soft = soft_new(&cfg, &env, host_now(host));
-    if (soft_last(host->soft).incarnation % 8 != 0) { /* else it beats like a released version */
-        soft_allow_short_beats(host->soft);
+    host->soft = ap_store_new(&cfg, &env, host_now(host));
+    /* else it beats like a released version */
+    if (ap_store_last_write(host->soft).incarnation % 8 != 0) {
+        ap_store_allow_short_heartbeats(host->soft);
     }
     host->turned = world->now;
     host->resumed = 0;
@@ -283,11 +284,11 @@ void host_crash(struct host *host)
 {
     struct world *world = host->world;
     struct sim_coverage *c = world->coverage;
-    struct soft_counts counts;
+    struct ap_counts counts;
     if (host->soft == NULL) {
         return;
     }
-    soft_count(host->soft, &counts);
+    ap_store_get_counts(host->soft, &counts);
     c->writes += counts.writes;
     c->renewals += counts.renewals;
     c->lapses += counts.lapses;
@@ -298,7 +299,7 @@ void host_crash(struct host *host)
     c->forgotten_early += counts.forgotten_early;
     c->refused += counts.refused;
     world->fingerprint += counts.digest;
-    soft_free(host->soft);
+    ap_store_free(host->soft);
     host->soft = NULL;
     forget_lost_removals(world);
     host->paused_until = host->busy_until = 0;
@@ -360,14 +361,14 @@ static void await_equal_maps(struct world *world)
     const clk_ns healed = world->now;
     world->clients_rest = true;
     do {
-        if (world->now - healed >= ROUNDS_EQUAL * SOFT_ROUND) {
+        if (world->now - healed >= ROUNDS_EQUAL * AP_ROUND) {
             world_fail(world, "the maps differ %d rounds after healing", ROUNDS_EQUAL);
         }
-        world_run_for(world, SOFT_ROUND / 10);
+        world_run_for(world, AP_ROUND / 10);
     } while (!maps_are_equal(world));
     world_trace(world, "the maps are equal");
     world->coverage->healings++;
-    world->coverage->equal_after[(world->now - healed + SOFT_ROUND - 1) / SOFT_ROUND]++;
+    world->coverage->equal_after[(world->now - healed + AP_ROUND - 1) / AP_ROUND]++;
     check_healed(world);
     world->clients_rest = false;
 }

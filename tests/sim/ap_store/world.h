@@ -106,7 +106,7 @@ struct view {
 struct host {
     struct world *world;
     uint32_t id;
-    struct soft *soft; /* NULL: down */
+    struct ap_store *soft; /* NULL: down */
     bool is_member;
     bool is_loading;
     clk_ns paused_until;
@@ -145,7 +145,7 @@ struct key {
 
 /* A value, each written once. */
 struct version {
-    struct soft_dot removed_by; /* counter 0: no client has removed it */
+    struct ap_dot removed_by; /* counter 0: no client has removed it */
 };
 
 struct world {
@@ -185,7 +185,7 @@ void world_trace(const struct world *world, const char *format, ...)
 void world_plan(struct world *world, struct event *event, clk_ns after);
 clk_ns world_ms_between(struct world *world, uint64_t low_ms, uint64_t high_ms);
 void world_run_for(struct world *world, clk_ns time);
-struct soft_now host_now(const struct host *host);
+struct ap_time host_now(const struct host *host);
 bool host_runs(const struct host *host);
 /* After calls of its map. */
 void host_turn(struct host *host);

@@ -14,16 +14,16 @@
 #define CATALOG_PATIENCE CLK_S(5)
 #define COMPLAINT_PAUSE  CLK_S(60)
 
-static_assert((int)NODE_ID_MAX == (int)SOFT_NODE_MAX, "each node can own records");
+static_assert((int)NODE_ID_MAX == (int)AP_NODE_MAX, "each node can own records");
 
-struct soft *gossip_map(struct gossip *gossip)
+struct ap_store *gossip_map(struct gossip *gossip)
 {
     return gossip->soft;
 }
 
-struct soft_now gossip_now(const struct gossip *gossip)
+struct ap_time gossip_now(const struct gossip *gossip)
 {
-    return (struct soft_now){loop_now(gossip->controller.loop), clk_cluster_ms()};
+    return (struct ap_time){loop_now(gossip->controller.loop), clk_cluster_ms()};
 }
 
 void gossip_keep(struct gossip *gossip, struct gossip_keeper *keeper)
@@ -34,7 +34,7 @@ void gossip_keep(struct gossip *gossip, struct gossip_keeper *keeper)
 void gossip_show(struct gossip *gossip, struct bytes key)
 {
     const struct soft_record none = {.key = key, .gone = true};
-    const struct soft_record *record = soft_get(gossip->soft, key);
+    const struct soft_record *record = ap_store_get(gossip->soft, key);
     soft_queue_show(gossip->queue, record != NULL ? record : &none);
 }
 
@@ -77,8 +77,8 @@ static bool may_complain(struct gossip *gossip)
 static void on_soft_message(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
 {
     struct gossip *gossip = CONTAINER_OF(handler, struct gossip, messages);
-    soft_set_busy(gossip->soft, soft_queue_is_behind(gossip->queue));
-    if (soft_receive(gossip->soft, gossip_now(gossip), from.node, body) != ERR_OK &&
+    ap_store_set_busy(gossip->soft, soft_queue_is_behind(gossip->queue));
+    if (ap_store_receive(gossip->soft, gossip_now(gossip), from.node, body) != ERR_OK &&
         may_complain(gossip)) {
         log_event(LOG_AP_MESSAGE_REFUSED, "peer=%u bytes=%zu", from.node, body.len);
     }
@@ -98,7 +98,7 @@ static void on_gossip_turn(struct loop_hook *hook)
     uint64_t given = soft_queue_given(gossip->queue);
     /* runs first, because a completed wait's callback may write again */
     gossip_waits_turn(gossip, false);
-    clk_ns at = soft_turn(gossip->soft, gossip_now(gossip));
+    clk_ns at = ap_store_run_due_work(gossip->soft, gossip_now(gossip));
     gossip_members_look(gossip);
     if (soft_queue_given(gossip->queue) != given) {
         /* run again: the catalog's end-of-iteration hook may have run already */
@@ -110,15 +110,15 @@ static void on_gossip_turn(struct loop_hook *hook)
     }
 }
 
-static void count_for_metrics(struct gossip *gossip, const struct soft_counts *counts)
+static void count_for_metrics(struct gossip *gossip, const struct ap_counts *counts)
 {
     uint64_t heard = 0;
     uint64_t unequal = 0;
     for (uint32_t i = 0; i < gossip->member_count; i++) {
         uint32_t node = gossip->members[i];
-        bool is_heard = soft_sight(gossip->soft, node) == SOFT_HEARD;
+        bool is_heard = ap_store_reachability(gossip->soft, node) == AP_REACHABLE;
         heard += is_heard;
-        unequal += is_heard && soft_digest_at(gossip->soft, node) != counts->digest;
+        unequal += is_heard && ap_store_member_digest(gossip->soft, node) != counts->digest;
     }
 
     const struct {
@@ -163,8 +163,8 @@ static void count_for_metrics(struct gossip *gossip, const struct soft_counts *c
 static void on_gossip_round(struct loop_timer *timer)
 {
     struct gossip *gossip = CONTAINER_OF(timer, struct gossip, round);
-    struct soft_counts counts;
-    soft_count(gossip->soft, &counts);
+    struct ap_counts counts;
+    ap_store_get_counts(gossip->soft, &counts);
     gossip_members_round(gossip, &counts);
     gossip_waits_turn(gossip, true);
     gossip_file_save(gossip);
@@ -177,7 +177,7 @@ static void on_gossip_round(struct loop_timer *timer)
                   (unsigned long long)counts.refused, (unsigned long long)counts.forgotten_early);
     }
     gossip->told = counts;
-    loop_timer_round(gossip->controller.loop, timer, SOFT_ROUND, on_gossip_round);
+    loop_timer_round(gossip->controller.loop, timer, AP_ROUND, on_gossip_round);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
@@ -232,10 +232,10 @@ static void open_gossip(struct controller *controller)
 {
     struct gossip *gossip = CONTAINER_OF(controller, struct gossip, controller);
     struct rnd *rnd = loop_rnd(gossip->controller.loop);
-    const struct soft_cfg cfg = {.node = node_config(gossip->controller.node)->id,
-                                 .seed = {rnd_u64(rnd), rnd_u64(rnd)}};
-    const struct soft_env env = {gossip, send_by_lane, on_record_changed, on_record_due};
-    gossip->soft = soft_new(&cfg, &env, gossip_now(gossip));
+    const struct ap_cfg cfg = {.node = node_config(gossip->controller.node)->id,
+                               .seed = {rnd_u64(rnd), rnd_u64(rnd)}};
+    const struct ap_env env = {gossip, send_by_lane, on_record_changed, on_record_due};
+    gossip->soft = ap_store_new(&cfg, &env, gossip_now(gossip));
     gossip->listener.event = on_catalog_event;
     node_listen(gossip->controller.edge, &gossip->listener);
     gossip_file_open(gossip);
@@ -245,7 +245,7 @@ static void open_gossip(struct controller *controller)
 void gossip_end(struct gossip *gossip)
 {
     gossip_file_close(&gossip->file);
-    soft_free(gossip->soft);
+    ap_store_free(gossip->soft);
     controller_end(gossip);
 }
 
@@ -254,7 +254,7 @@ static void close_gossip(struct controller *controller)
     struct gossip *gossip = CONTAINER_OF(controller, struct gossip, controller);
     gossip->is_stopping = true;
     gossip_waits_stop(gossip);
-    (void)soft_turn(gossip->soft, gossip_now(gossip));
+    (void)ap_store_run_due_work(gossip->soft, gossip_now(gossip));
     lanes_handle(node_lanes(gossip->controller.edge), LANES_SOFT, NULL);
     loop_hook_remove(&gossip->hook);
     loop_timer_cancel(gossip->controller.loop, &gossip->timer);

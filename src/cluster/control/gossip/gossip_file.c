@@ -105,7 +105,7 @@ void gossip_file_open(struct gossip *gossip)
     struct gossip_file *file = &gossip->file;
     uint8_t head[HEAD_BYTES] = {0};
     uint8_t sound[HEAD_BYTES];
-    buf_init(&file->pieces, HEAD_BYTES + BATCH_BYTES + FRAME_BYTES + SOFT_MESSAGE_MAX);
+    buf_init(&file->pieces, HEAD_BYTES + BATCH_BYTES + FRAME_BYTES + AP_MESSAGE_MAX);
     learn_cluster_id(gossip);
     enum err err =
         disk_open(node_disk(gossip->controller.node), GOSSIP_FILE, &file->file, &file->note);
@@ -149,7 +149,7 @@ static bool load_piece(struct gossip *gossip)
         return false;
     }
     if (get_u32(frame + 4) != crc32c(0, piece.data, len) ||
-        soft_load(gossip->soft, gossip_now(gossip), piece, file->after_gap) != ERR_OK) {
+        ap_store_load_piece(gossip->soft, gossip_now(gossip), piece, file->after_gap) != ERR_OK) {
         complain_of_file(file, "the chunk that ends here is corrupt and is skipped");
         file->after_gap = true;
     }
@@ -232,8 +232,8 @@ static void on_pieces_written(struct job *job)
 static bool is_time_for_a_new_file(const struct gossip *gossip, bool has_lost_records)
 {
     const struct gossip_file *file = &gossip->file;
-    struct soft_counts counts;
-    soft_count(gossip->soft, &counts);
+    struct ap_counts counts;
+    ap_store_get_counts(gossip->soft, &counts);
     uint64_t map_bytes =
         counts.bytes + counts.removal_bytes + (counts.records + counts.removals) * RECORD_OVERHEAD;
     if (file->file == NULL || file->err != ERR_OK) {
@@ -249,7 +249,7 @@ static void encode_pieces(struct gossip *gossip, bool anew)
     struct writer w = writer_of(&file->pieces);
     buf_clear(&file->pieces);
     if (anew) {
-        soft_save_anew(gossip->soft);
+        ap_store_restart_save(gossip->soft);
         file->is_new = true;
         file->size = 0;
         file->cluster_id = gossip->cluster_id;
@@ -259,7 +259,7 @@ static void encode_pieces(struct gossip *gossip, bool anew)
         size_t at = file->pieces.len;
         (void)writer_take(&w, FRAME_BYTES);
         CHECK(w.err == ERR_OK);
-        file->is_all = soft_save(gossip->soft, &file->pieces);
+        file->is_all = ap_store_save_piece(gossip->soft, &file->pieces);
         uint8_t *frame = file->pieces.data + at;
         size_t len = file->pieces.len - at - FRAME_BYTES;
         put_u32(frame, (uint32_t)len);
@@ -277,7 +277,7 @@ void gossip_file_save(struct gossip *gossip)
         return;
     }
     learn_cluster_id(gossip);
-    if (!soft_is_unsaved(gossip->soft, &has_lost_records) && file->err == ERR_OK &&
+    if (!ap_store_is_unsaved(gossip->soft, &has_lost_records) && file->err == ERR_OK &&
         (file->file == NULL || file->cluster_id == gossip->cluster_id)) {
         if (gossip->is_stopping) {
             gossip_end(gossip);

@@ -58,7 +58,7 @@ static void read_who_belongs(struct gossip *gossip)
             gossip->members[gossip->member_count++] = node;
         }
     }
-    soft_set_members(gossip->soft, gossip_now(gossip), gossip->members, gossip->member_count);
+    ap_store_set_members(gossip->soft, gossip_now(gossip), gossip->members, gossip->member_count);
 }
 
 static void on_member_changed(struct controller *controller, const struct apply_change *change)
@@ -73,29 +73,29 @@ void gossip_members_start(struct gossip *gossip)
 }
 
 /* Returns a node's reachability at feature level 1, where nodes of the released version send
- * nothing over the lanes. While there can be a leader, returns SOFT_UNKNOWN so that the leader's
+ * nothing over the lanes. While there can be a leader, returns AP_UNKNOWN so that the leader's
  * verdict applies. Otherwise goes by the Raft peer connections. */
-static enum soft_sight sight_at_level_1(const struct gossip *gossip, uint32_t node)
+static enum ap_reachability sight_at_level_1(const struct gossip *gossip, uint32_t node)
 {
     if (!node_is_cut_off(gossip->controller.node)) {
-        return SOFT_UNKNOWN;
+        return AP_UNKNOWN;
     }
     return node == node_config(gossip->controller.node)->id ||
                    node_peer_silence_ms(gossip->controller.node, node) < NODE_SILENT_MS
-               ? SOFT_HEARD
-               : SOFT_DEAD;
+               ? AP_REACHABLE
+               : AP_DEAD;
 }
 
-static enum soft_sight sight_to_tell(const struct gossip *gossip, uint32_t node)
+static enum ap_reachability sight_to_tell(const struct gossip *gossip, uint32_t node)
 {
     if (node_level(gossip->controller.node) == LEVEL_FIRST) {
         return sight_at_level_1(gossip, node);
     }
-    enum soft_sight sight = soft_sight(gossip->soft, node);
+    enum ap_reachability sight = ap_store_reachability(gossip->soft, node);
     /* Just after feature level 1, a missing member is not yet reported as unreachable: the last
      * member may have been upgraded a moment ago and not have connected its lanes. */
-    return sight != SOFT_HEARD && loop_now(gossip->controller.loop) < gossip->level_1_until
-               ? SOFT_UNKNOWN
+    return sight != AP_REACHABLE && loop_now(gossip->controller.loop) < gossip->level_1_until
+               ? AP_UNKNOWN
                : sight;
 }
 
@@ -106,9 +106,9 @@ static void note_own_side(struct gossip *gossip)
     clk_ns whole_until = CLK_NEVER;
     for (uint32_t i = 0; i < gossip->member_count; i++) {
         uint32_t node = gossip->members[i];
-        clk_ns at = soft_heard_at(gossip->soft, node);
-        bool is_heard = soft_sight(gossip->soft, node) == SOFT_HEARD;
-        if (!is_heard && gossip->sights[node] != SOFT_SILENT && now < gossip->level_1_until) {
+        clk_ns at = ap_store_last_contact(gossip->soft, node);
+        bool is_heard = ap_store_reachability(gossip->soft, node) == AP_REACHABLE;
+        if (!is_heard && gossip->sights[node] != AP_SILENT && now < gossip->level_1_until) {
             uint64_t silence_ms = node_peer_silence_ms(gossip->controller.node, node);
             is_heard = silence_ms < NODE_SILENT_MS;
             at = silence_ms < now / CLK_MS(1) ? now - CLK_MS(silence_ms) : at;
@@ -127,7 +127,7 @@ static void tell_sights(struct gossip *gossip)
         uint32_t node = gossip->members[i];
         uint8_t was = gossip->sights[node];
         uint8_t is = sights[node] = (uint8_t)sight_to_tell(gossip, node);
-        if (is != was && is != SOFT_UNKNOWN && (is != SOFT_HEARD || was != SOFT_UNKNOWN)) {
+        if (is != was && is != AP_UNKNOWN && (is != AP_REACHABLE || was != AP_UNKNOWN)) {
             log_event(LOG_AP_REACHABILITY, "peer=%u is=%s was=%s", node, SIGHT_NAMES[is],
                       SIGHT_NAMES[was]);
         }
@@ -139,7 +139,7 @@ static void tell_sights(struct gossip *gossip)
     note_own_side(gossip);
 }
 
-static void note_for_status(struct gossip *gossip, const struct soft_counts *counts)
+static void note_for_status(struct gossip *gossip, const struct ap_counts *counts)
 {
     struct node_soft_status status = {.records = counts->records,
                                       .bytes = counts->bytes,
@@ -153,23 +153,24 @@ static void note_for_status(struct gossip *gossip, const struct soft_counts *cou
         struct node_soft_member *member = &status.members[i];
         member->id = gossip->members[i];
         member->sight = SIGHT_NAMES[gossip->sights[member->id]];
-        member->is_equal = soft_sight(gossip->soft, member->id) == SOFT_HEARD &&
-                           soft_digest_at(gossip->soft, member->id) == counts->digest;
+        member->is_equal = ap_store_reachability(gossip->soft, member->id) == AP_REACHABLE &&
+                           ap_store_member_digest(gossip->soft, member->id) == counts->digest;
         for (uint32_t j = 0; j < status.member_count; j++) {
-            member->hears |= (uint64_t)soft_hears(gossip->soft, member->id, gossip->members[j])
-                             << j;
+            member->hears |=
+                (uint64_t)ap_store_member_reaches(gossip->soft, member->id, gossip->members[j])
+                << j;
         }
     }
     node_note_soft(gossip->controller.edge, &status);
 }
 
-void gossip_members_round(struct gossip *gossip, const struct soft_counts *counts)
+void gossip_members_round(struct gossip *gossip, const struct ap_counts *counts)
 {
     if (node_level(gossip->controller.node) == LEVEL_FIRST) {
-        gossip->level_1_until = loop_now(gossip->controller.loop) + SOFT_SILENCE + SOFT_ROUND;
+        gossip->level_1_until = loop_now(gossip->controller.loop) + AP_SILENCE + AP_ROUND;
     }
     if (node_level(gossip->controller.node) >= LEVEL_THIRD) {
-        soft_allow_short_beats(gossip->soft);
+        ap_store_allow_short_heartbeats(gossip->soft);
     }
     if (loop_now(gossip->controller.loop) >= gossip->members_at) {
         read_who_belongs(gossip);

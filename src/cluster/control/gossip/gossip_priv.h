@@ -44,11 +44,11 @@ struct gossip_peer {
     clk_ns behind_since;
 
     /* The peer's writes that this node has to acknowledge. */
-    struct soft_dot wanted; /* a write that has not arrived here yet; counter 0 if none */
+    struct ap_dot wanted; /* a write that has not arrived here yet; counter 0 if none */
     uint32_t owed_count;
 
     struct gossip_owed {
-        struct soft_dot dot;
+        struct ap_dot dot;
         uint64_t given; /* the write is in the catalog once soft_queue_shown reaches this count */
     } owed[GOSSIP_OWED_MAX];
 };
@@ -74,7 +74,7 @@ struct gossip_file {
 /* The gossip controller. It owns the node's AP store. */
 struct gossip {
     struct controller controller;
-    struct soft *soft;
+    struct ap_store *soft;
     struct soft_queue *queue; /* to the catalog */
     struct gossip_keeper *keeper;
     struct lanes_handler messages;
@@ -103,7 +103,7 @@ struct gossip {
     struct gossip_file file;
     uint64_t cluster_id;
 
-    struct soft_counts told; /* the store's counters at the last round */
+    struct ap_counts told; /* the store's counters at the last round */
     clk_ns complain_at;
     uint64_t late_waits;
     uint64_t unsent;
@@ -121,8 +121,9 @@ void gossip_end(struct gossip *gossip);
 
 /* Defined in gossip_members.c. */
 void gossip_members_start(struct gossip *gossip);
-void gossip_members_round(struct gossip *gossip, const struct soft_counts *counts);
-/* Reports changes in the members' reachability to the catalog. Called after each soft_turn. */
+void gossip_members_round(struct gossip *gossip, const struct ap_counts *counts);
+/* Reports changes in the members' reachability to the catalog. Called after each
+ * ap_store_run_due_work. */
 void gossip_members_look(struct gossip *gossip);
 
 /* Defined in gossip_wait.c. */

@@ -24,7 +24,7 @@ static struct gossip_peer *peer_of_waits(struct gossip *gossip, uint32_t node)
     return gossip->peers[node];
 }
 
-static bool name_write(struct gossip *gossip, uint32_t to, uint8_t type, struct soft_dot dot)
+static bool name_write(struct gossip *gossip, uint32_t to, uint8_t type, struct ap_dot dot)
 {
     uint8_t message[WAIT_MESSAGE_BYTES] = {type};
     put_u64(message + 1, dot.incarnation);
@@ -38,7 +38,7 @@ static bool name_write(struct gossip *gossip, uint32_t to, uint8_t type, struct 
 
 static void answer_peer(struct gossip *gossip, uint32_t node, struct gossip_peer *peer)
 {
-    if (peer->wanted.counter != 0 && soft_covers(gossip->soft, peer->wanted)) {
+    if (peer->wanted.counter != 0 && ap_store_has_write(gossip->soft, peer->wanted)) {
         /* if the array is full, the newer write replaces the last entry */
         peer->owed_count += peer->owed_count < GOSSIP_OWED_MAX;
         peer->owed[peer->owed_count - 1] =
@@ -82,11 +82,11 @@ static void take_shown(struct gossip *gossip, struct gossip_peer *peer, uint64_t
 static void on_wait_message(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
 {
     struct gossip *gossip = CONTAINER_OF(handler, struct gossip, waits_handler);
-    if (body.len != WAIT_MESSAGE_BYTES || !soft_is_member(gossip->soft, from.node)) {
+    if (body.len != WAIT_MESSAGE_BYTES || !ap_store_is_member(gossip->soft, from.node)) {
         return;
     }
     struct gossip_peer *peer = peer_of_waits(gossip, from.node);
-    const struct soft_dot dot = {from.node, get_u64(body.data + 1), get_u64(body.data + 9)};
+    const struct ap_dot dot = {from.node, get_u64(body.data + 1), get_u64(body.data + 9)};
     if (body.data[0] == WAIT_ASK) {
         /* the previously requested write may have arrived by now */
         answer_peer(gossip, from.node, peer);
@@ -109,7 +109,7 @@ static void on_lane_ended(struct lanes_handler *handler, raft_node_id node)
  * then rewritten all its records, and its write counter has restarted. */
 static void follow_incarnation(struct gossip *gossip)
 {
-    const struct soft_dot last = soft_last(gossip->soft);
+    const struct ap_dot last = ap_store_last_write(gossip->soft);
     if (last.incarnation == gossip->incarnation) {
         return;
     }
@@ -127,7 +127,7 @@ static void follow_incarnation(struct gossip *gossip)
 
 static void ask_peer(struct gossip *gossip, uint32_t node, struct gossip_peer *peer, bool again)
 {
-    struct soft_dot dot = {0, gossip->incarnation, peer->asked};
+    struct ap_dot dot = {0, gossip->incarnation, peer->asked};
     if (!list_empty(&gossip->waits)) {
         dot.counter = CONTAINER_OF(gossip->waits.prev, struct gossip_wait, link)->number;
     }
@@ -144,7 +144,7 @@ static bool peers_have_shown(struct gossip *gossip, const struct gossip_wait *wa
     for (uint32_t i = 0; i < gossip->member_count; i++) {
         struct gossip_peer *peer = gossip->peers[gossip->members[i]];
         if (peer == NULL || peer->acknowledged >= wait->number || peer->behind_at != 0 ||
-            soft_sight(gossip->soft, gossip->members[i]) != SOFT_HEARD) {
+            ap_store_reachability(gossip->soft, gossip->members[i]) != AP_REACHABLE) {
             continue;
         }
         if (loop_now(gossip->controller.loop) < wait->deadline) {
@@ -199,7 +199,7 @@ void gossip_waits_turn(struct gossip *gossip, bool again)
 void gossip_wait(struct gossip *gossip, struct gossip_wait *wait)
 {
     follow_incarnation(gossip);
-    wait->number = soft_last(gossip->soft).counter;
+    wait->number = ap_store_last_write(gossip->soft).counter;
     wait->given = soft_queue_given(gossip->queue);
     wait->deadline = loop_now(gossip->controller.loop) + WAIT_FOR_PEERS;
     list_push_back(&gossip->waits, &wait->link);

@@ -10,87 +10,89 @@
 enum {
     /* Consecutive mismatches before an audit, since digests differ briefly while writes are in
      * flight. */
-    DOUBTS_MAX = 4
+    MISMATCHES_MAX = 4
 };
 
-static void send_audit(struct soft *soft, struct soft_peer *peer)
+static void send_audit(struct ap_store *store, struct ap_peer *peer)
 {
-    struct writer w = soft_begin(soft, &soft->message, SOFT_AUDIT);
-    const struct soft_entry *entry;
-    for (uint32_t looks = 0; looks < SOFT_PAGE_LOOKS && w.to->len < SOFT_PAGE_BYTES &&
-                             (entry = soft_after(soft, &peer->audit_cursor)) != NULL;
-         looks++) {
+    struct writer w = ap_message_begin(store, &store->message, AP_MSG_AUDIT);
+    const struct ap_entry *entry;
+    for (uint32_t examined = 0; examined < AP_PAGE_SCAN_MAX && w.to->len < AP_PAGE_BYTES &&
+                                (entry = ap_index_next(store, &peer->audit_cursor)) != NULL;
+         examined++) {
         const struct soft_record *record = &entry->record;
-        if (!record->gone && soft_set_has(&peer->audited, record->dot.owner)) {
-            soft_dot_write(&w, record->dot);
+        if (!record->gone && ap_node_set_has(&peer->audited, record->dot.owner)) {
+            ap_dot_write(&w, record->dot);
             write_blob(&w, record->key);
         }
     }
     write_u8(&w, 0);
     write_varint(&w, peer->audit_cursor);
-    soft_send(soft, peer, &w);
-    peer->audit_after = soft->now + SOFT_ASK_FOR;
+    ap_message_send(store, peer, &w);
+    peer->audit_after = store->now + AP_REQUEST_TIMEOUT;
 }
 
-void soft_audit_if_odd(struct soft *soft, struct soft_peer *peer, const struct soft_set *odd)
+void ap_audit_if_digests_differ(struct ap_store *store, struct ap_peer *peer,
+                                const struct ap_node_set *differing)
 {
-    if (!soft_vector_covers(&soft->vector, &peer->vector)) {
+    if (!ap_vector_covers(&store->vector, &peer->vector)) {
         return;
     }
-    struct soft_set doubted = {{0}};
+    struct ap_node_set mismatched = {{0}};
     bool again = false;
-    for (uint32_t i = 0; i < soft->vector.count; i++) {
-        const struct soft_line *line = &soft->vector.lines[i];
-        if (!soft_set_has(odd, line->owner)) {
-            soft_set_add(&peer->agreed, line->owner);
-        } else if (soft_line_covers(soft_vector_line(&peer->vector, line->owner), line)) {
-            soft_set_add(&doubted, line->owner);
-            again |= soft_set_has(&peer->doubted, line->owner);
+    for (uint32_t i = 0; i < store->vector.count; i++) {
+        const struct ap_vector_line *line = &store->vector.lines[i];
+        if (!ap_node_set_has(differing, line->owner)) {
+            ap_node_set_add(&peer->agreed, line->owner);
+        } else if (ap_line_covers(ap_vector_line(&peer->vector, line->owner), line)) {
+            ap_node_set_add(&mismatched, line->owner);
+            again |= ap_node_set_has(&peer->mismatched, line->owner);
         }
     }
-    peer->doubted = doubted;
-    peer->doubts = again ? peer->doubts + 1 : 1;
-    if (soft_set_is_empty(&doubted) || soft->now < peer->audit_after ||
-        (peer->doubts < DOUBTS_MAX && !soft_vector_covers(&peer->vector, &soft->vector))) {
+    peer->mismatched = mismatched;
+    peer->mismatch_count = again ? peer->mismatch_count + 1 : 1;
+    if (ap_node_set_is_empty(&mismatched) || store->now < peer->audit_after ||
+        (peer->mismatch_count < MISMATCHES_MAX &&
+         !ap_vector_covers(&peer->vector, &store->vector))) {
         return;
     }
-    soft->counts.audits++;
-    peer->audited = doubted;
+    store->counts.audits++;
+    peer->audited = mismatched;
     peer->audit_cursor = 0;
-    peer->audit_end = soft->store.arrival;
-    send_audit(soft, peer);
+    peer->audit_end = store->index.arrival;
+    send_audit(store, peer);
 }
 
 /* Reads the next (dot, key) pair of an audit message. Returns false at the end of the list, or if
  * the reader has failed. */
-static bool read_named(struct reader *r, struct soft_dot *ret_dot, struct bytes *ret_key)
+static bool read_audit_item(struct reader *r, struct ap_dot *ret_dot, struct bytes *ret_key)
 {
     if (reader_left(r) == 0 || *r->at == 0) {
         (void)read_u8(r);
         return false;
     }
-    if (!soft_dot_read(r, ret_dot)) {
+    if (!ap_dot_read(r, ret_dot)) {
         (void)reader_take(r, SIZE_MAX);
     }
-    *ret_key = read_blob(r, SOFT_KEY_MAX);
+    *ret_key = read_blob(r, AP_KEY_MAX);
     return reader_ok(r);
 }
 
-bool soft_take_audit(struct soft *soft, struct soft_peer *peer, struct reader *r)
+bool ap_receive_audit(struct ap_store *store, struct ap_peer *peer, struct reader *r)
 {
-    struct soft_dot dot;
+    struct ap_dot dot;
     struct bytes key;
-    if (reader_left(r) > (size_t)2 * SOFT_PAGE_BYTES) {
+    if (reader_left(r) > (size_t)2 * AP_PAGE_BYTES) {
         return false;
     }
-    struct writer w = soft_begin(soft, &soft->message, SOFT_VERDICT);
-    while (read_named(r, &dot, &key)) {
-        const struct soft_entry *entry = soft_find(soft, key);
-        if (soft_vector_has(&soft->vector, dot) &&
-            (entry == NULL || !soft_dot_eq(entry->record.dot, dot))) {
-            soft_dot_write(&w, dot);
+    struct writer w = ap_message_begin(store, &store->message, AP_MSG_AUDIT_REPLY);
+    while (read_audit_item(r, &dot, &key)) {
+        const struct ap_entry *entry = ap_index_find(store, key);
+        if (ap_vector_has(&store->vector, dot) &&
+            (entry == NULL || !ap_dot_eq(entry->record.dot, dot))) {
+            ap_dot_write(&w, dot);
             write_blob(&w, key);
-            soft_dot_write(&w, entry != NULL ? entry->record.dot : dot);
+            ap_dot_write(&w, entry != NULL ? entry->record.dot : dot);
         }
     }
     write_u8(&w, 0);
@@ -98,42 +100,42 @@ bool soft_take_audit(struct soft *soft, struct soft_peer *peer, struct reader *r
     if (!reader_ok(r) || reader_left(r) > 0) {
         return false;
     }
-    soft_send(soft, peer, &w);
+    ap_message_send(store, peer, &w);
     return true;
 }
 
-bool soft_take_verdict(struct soft *soft, struct soft_peer *peer, struct reader *r)
+bool ap_receive_audit_reply(struct ap_store *store, struct ap_peer *peer, struct reader *r)
 {
-    struct soft_dot dot;
-    struct soft_dot instead;
+    struct ap_dot dot;
+    struct ap_dot instead;
     struct bytes key;
-    while (read_named(r, &dot, &key)) {
-        if (!soft_dot_read(r, &instead)) {
+    while (read_audit_item(r, &dot, &key)) {
+        if (!ap_dot_read(r, &instead)) {
             return false;
         }
-        struct soft_entry *entry = soft_find(soft, key);
+        struct ap_entry *entry = ap_index_find(store, key);
         /* If this node has not seen the write that the peer holds instead, the record is kept: a
          * pull will deliver that write. */
-        if (entry != NULL && soft_dot_eq(entry->record.dot, dot) &&
-            soft_vector_has(&soft->vector, instead)) {
-            soft->counts.dropped++;
-            soft_drop(soft, entry);
+        if (entry != NULL && ap_dot_eq(entry->record.dot, dot) &&
+            ap_vector_has(&store->vector, instead)) {
+            store->counts.dropped++;
+            ap_index_drop(store, entry);
         }
     }
     uint64_t cursor = read_varint(r);
     if (!reader_ok(r) || reader_left(r) > 0) {
         return false;
     }
-    if (cursor != peer->audit_cursor || soft_set_is_empty(&peer->audited)) {
+    if (cursor != peer->audit_cursor || ap_node_set_is_empty(&peer->audited)) {
         return true;
     }
     if (cursor < peer->audit_end) {
-        send_audit(soft, peer);
+        send_audit(store, peer);
         return true;
     }
-    for (size_t i = 0; i < COUNT_OF(peer->agreed.words); i++) {
-        peer->agreed.words[i] |= peer->audited.words[i];
+    for (size_t i = 0; i < COUNT_OF(peer->agreed.bits); i++) {
+        peer->agreed.bits[i] |= peer->audited.bits[i];
     }
-    peer->audited = (struct soft_set){{0}};
+    peer->audited = (struct ap_node_set){{0}};
     return true;
 }

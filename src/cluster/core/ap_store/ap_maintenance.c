@@ -5,67 +5,67 @@
  * event loop nor the connections to other nodes. */
 #include "ap_store/ap_store_priv.h"
 
-#define STEP_REST CLK_MS(2)
+#define STEP_PAUSE CLK_MS(2)
 /* how long a starting node waits at most to catch up with reachable members */
 #define CATCH_UP_FOR   CLK_S(10)
 #define REMEMBERED_FOR CLK_S(60)
 
 enum {
-    STEP_WORK = SOFT_PAGE_LOOKS, /* work units per step; examining a record costs 1 */
+    STEP_WORK = AP_PAGE_SCAN_MAX, /* work units per step; examining a record costs 1 */
     WRITE_WORK = 32,
     BYTES_PER_WORK = 32
 };
 
-struct soft_step {
-    struct soft *soft;
+struct maintenance_step {
+    struct ap_store *store;
     uint64_t work;
 };
 
-static bool step_goes_on(struct soft_step *step)
+static bool step_has_budget(struct maintenance_step *step)
 {
     return step->work++ < STEP_WORK;
 }
 
-static void step_writes(struct soft_step *step, const struct soft_entry *entry)
+static void step_charge_write(struct maintenance_step *step, const struct ap_entry *entry)
 {
     step->work += WRITE_WORK + entry->record.value.len / BYTES_PER_WORK;
 }
 
 /* ---- leases ---------------------------------------------------------------------------------- */
 
-static void end_lease(struct soft *soft, struct soft_entry *entry)
+static void expire_lease(struct ap_store *store, struct ap_entry *entry)
 {
     struct soft_record record = entry->record;
-    uint64_t grant_ms = soft->env.due(soft->env.self, &entry->record);
-    clk_ns until = grant_ms == SOFT_FOR_EVER ? CLK_NEVER : soft->now + soft_lease_ns(grant_ms);
+    uint64_t grant_ms = store->env.due(store->env.self, &entry->record);
+    clk_ns until = grant_ms == SOFT_FOR_EVER ? CLK_NEVER : store->now + ap_lease_ns(grant_ms);
     if (grant_ms == 0 || !record.lapsed) {
-        soft->counts.lapses += !record.lapsed;
+        store->counts.lapses += !record.lapsed;
         record.lapsed = true;
         record.gone = grant_ms == 0;
-        soft_write_kept(soft, entry, record, until);
+        ap_write_maintenance(store, entry, record, until);
     } else if (until == CLK_NEVER) {
-        heap_remove(&soft->store.timers, &entry->timer);
+        heap_remove(&store->index.timers, &entry->timer);
     } else {
         entry->until = until;
     }
 }
 
 /* Expires the leases that are due. Returns when the next lease may expire. */
-static clk_ns end_leases(struct soft_step *step)
+static clk_ns expire_due_leases(struct maintenance_step *step)
 {
-    struct soft *soft = step->soft;
+    struct ap_store *store = step->store;
     struct heap_node *timer;
-    if (soft->now < soft->keeping.leases_held_until) {
-        return soft->keeping.leases_held_until;
+    if (store->now < store->maintenance.leases_held_until) {
+        return store->maintenance.leases_held_until;
     }
-    while ((timer = heap_min(&soft->store.timers)) != NULL && timer->key <= soft->now &&
-           step_goes_on(step)) {
-        struct soft_entry *entry = CONTAINER_OF(timer, struct soft_entry, timer);
-        if (entry->until > soft->now) {
-            heap_set(&soft->store.timers, timer, entry->until);
+    while ((timer = heap_min(&store->index.timers)) != NULL && timer->key <= store->now &&
+           step_has_budget(step)) {
+        struct ap_entry *entry = CONTAINER_OF(timer, struct ap_entry, timer);
+        if (entry->until > store->now) {
+            heap_set(&store->index.timers, timer, entry->until);
         } else {
-            step_writes(step, entry);
-            end_lease(soft, entry);
+            step_charge_write(step, entry);
+            expire_lease(store, entry);
         }
     }
     return timer != NULL ? timer->key : CLK_NEVER;
@@ -74,17 +74,17 @@ static clk_ns end_leases(struct soft_step *step)
 /* Confirms this node's confirmed records again after a member became unreachable (rule 3). Skips
  * records whose lease still runs here only because the process was paused, since that lease has
  * expired for all other nodes. */
-static void confirm_again(struct soft_step *step)
+static void reconfirm_own_records(struct maintenance_step *step)
 {
-    struct soft *soft = step->soft;
-    struct soft_keeping *keeping = &soft->keeping;
-    while (keeping->confirmed < keeping->confirm_end && step_goes_on(step)) {
-        struct soft_entry *entry = soft_after(soft, &keeping->confirmed);
-        if (entry != NULL && entry->arrival <= keeping->confirm_end && entry->record.term == 0 &&
-            soft_owns(soft, &entry->record) &&
-            soft_alive_until(soft, entry, entry->record.lease_ms) != 0) {
-            step_writes(step, entry);
-            soft_write_confirmed(soft, entry, entry->record, entry->until);
+    struct ap_store *store = step->store;
+    struct ap_maintenance *maintenance = &store->maintenance;
+    while (maintenance->confirmed < maintenance->confirm_end && step_has_budget(step)) {
+        struct ap_entry *entry = ap_index_next(store, &maintenance->confirmed);
+        if (entry != NULL && entry->arrival <= maintenance->confirm_end &&
+            entry->record.term == 0 && ap_owns_record(store, &entry->record) &&
+            ap_alive_until(store, entry, entry->record.lease_ms) != 0) {
+            step_charge_write(step, entry);
+            ap_write_confirmed(store, entry, entry->record, entry->until);
         }
     }
 }
@@ -93,64 +93,68 @@ static void confirm_again(struct soft_step *step)
 
 /* True once a starting node may take over records. The loaded file may be old, so the node must
  * first find out which of its records the other nodes have removed. */
-static bool has_caught_up(const struct soft *soft)
+static bool has_caught_up(const struct ap_store *store)
 {
-    if (soft->now - soft->started < SOFT_SILENCE || soft->now - soft->started >= CATCH_UP_FOR) {
-        return soft->now - soft->started >= CATCH_UP_FOR;
+    if (store->now - store->started < AP_SILENCE || store->now - store->started >= CATCH_UP_FOR) {
+        return store->now - store->started >= CATCH_UP_FOR;
     }
-    for (uint32_t i = 0; i < soft->member_count; i++) {
-        const struct soft_peer *peer = soft->peers[soft->members[i]];
-        for (uint32_t j = 0; j < soft->vector.count && soft->sights[peer->node] == SOFT_HEARD;
-             j++) {
-            if (!soft_set_has(&peer->agreed, soft->vector.lines[j].owner)) {
+    for (uint32_t i = 0; i < store->member_count; i++) {
+        const struct ap_peer *peer = store->peers[store->members[i]];
+        for (uint32_t j = 0;
+             j < store->vector.count && store->reachability[peer->node] == AP_REACHABLE; j++) {
+            if (!ap_node_set_has(&peer->agreed, store->vector.lines[j].owner)) {
                 return false;
             }
         }
     }
-    return soft_set_is_empty(&soft->unsure);
+    return ap_node_set_is_empty(&store->unsure);
 }
 
-static void take_record_over(struct soft_step *step, struct soft_entry *entry)
+static void take_record_over(struct maintenance_step *step, struct ap_entry *entry)
 {
-    struct soft *soft = step->soft;
-    step_writes(step, entry);
-    soft->counts.take_overs++;
-    soft_write_kept(soft, entry, entry->record, soft->now + soft_lease_ns(entry->record.lease_ms));
+    struct ap_store *store = step->store;
+    step_charge_write(step, entry);
+    store->counts.take_overs++;
+    ap_write_maintenance(store, entry, entry->record,
+                         store->now + ap_lease_ns(entry->record.lease_ms));
 }
 
 /* True if this node must take over the record from a dead owner or an earlier incarnation. A record
  * without a lease needs no monitoring. It only needs a new dot before its incarnation is evicted
  * from the vector, at which point every node would rewrite it. */
-static bool is_orphan(const struct soft *soft, const struct soft_record *record)
+static bool is_orphan(const struct ap_store *store, const struct soft_record *record)
 {
-    const struct soft_dot *dot = &record->dot;
-    if (record->gone || soft_owns(soft, record) ||
-        (dot->owner != soft->cfg.node && !soft_set_has(&soft->keeping.wards, dot->owner))) {
+    const struct ap_dot *dot = &record->dot;
+    if (record->gone || ap_owns_record(store, record) ||
+        (dot->owner != store->cfg.node &&
+         !ap_node_set_has(&store->maintenance.dead_owners, dot->owner))) {
         return false;
     }
-    const struct soft_line *line = soft_vector_line(&soft->vector, dot->owner);
+    const struct ap_vector_line *line = ap_vector_line(&store->vector, dot->owner);
     return record->lease_ms != 0 || dot->incarnation <= line->floor ||
-           (line->count > SOFT_INCARNATIONS / 2 &&
-            dot->incarnation < line->spans[line->count - SOFT_INCARNATIONS / 2].incarnation);
+           (line->count > AP_INCARNATIONS / 2 &&
+            dot->incarnation < line->spans[line->count - AP_INCARNATIONS / 2].incarnation);
 }
 
-static void take_orphans_over(struct soft_step *step)
+static void take_orphans_over(struct maintenance_step *step)
 {
-    struct soft *soft = step->soft;
-    struct soft_entry *entry;
-    while (step_goes_on(step) && (entry = soft_after(soft, &soft->keeping.orphans)) != NULL) {
-        if (is_orphan(soft, &entry->record)) {
+    struct ap_store *store = step->store;
+    struct ap_entry *entry;
+    while (step_has_budget(step) &&
+           (entry = ap_index_next(store, &store->maintenance.orphans)) != NULL) {
+        if (is_orphan(store, &entry->record)) {
             take_record_over(step, entry);
         }
     }
 }
 
-static bool can_be_pulled(const struct soft *soft, struct soft_dot dot)
+static bool can_be_pulled(const struct ap_store *store, struct ap_dot dot)
 {
-    for (uint32_t i = 0; i < soft->member_count; i++) {
-        const struct soft_peer *peer = soft->peers[soft->members[i]];
-        if (soft->sights[peer->node] == SOFT_HEARD && soft_set_has(&peer->hears, soft->cfg.node) &&
-            soft_vector_has(&peer->vector, dot)) {
+    for (uint32_t i = 0; i < store->member_count; i++) {
+        const struct ap_peer *peer = store->peers[store->members[i]];
+        if (store->reachability[peer->node] == AP_REACHABLE &&
+            ap_node_set_has(&peer->reachable, store->cfg.node) &&
+            ap_vector_has(&peer->vector, dot)) {
             return true;
         }
     }
@@ -160,38 +164,38 @@ static bool can_be_pulled(const struct soft *soft, struct soft_dot dot)
 /* Takes over strays: records whose dot this node's vector does not cover. If the writes before a
  * stray were lost with their owner, or the owner receives no pull requests, no vector will ever
  * cover the stray and no node would pull it from here. */
-static void adopt_strays(struct soft_step *step)
+static void adopt_uncovered_records(struct maintenance_step *step)
 {
-    struct soft *soft = step->soft;
-    struct soft_keeping *keeping = &soft->keeping;
-    uint64_t cursor = keeping->strays;
-    struct soft_entry *entry;
-    while (step_goes_on(step) && (entry = soft_after(soft, &cursor)) != NULL) {
-        if (!soft_vector_has(&soft->vector, entry->record.dot)) {
-            if (cursor > keeping->stray_end) {
-                keeping->stray_end = soft->store.arrival;
-                keeping->stray_since = soft->now;
+    struct ap_store *store = step->store;
+    struct ap_maintenance *maintenance = &store->maintenance;
+    uint64_t cursor = maintenance->strays;
+    struct ap_entry *entry;
+    while (step_has_budget(step) && (entry = ap_index_next(store, &cursor)) != NULL) {
+        if (!ap_vector_has(&store->vector, entry->record.dot)) {
+            if (cursor > maintenance->stray_end) {
+                maintenance->stray_end = store->index.arrival;
+                maintenance->stray_since = store->now;
             }
-            if (soft->now - keeping->stray_since < SOFT_SILENCE ||
-                can_be_pulled(soft, entry->record.dot)) {
-                keeping->strays = cursor - 1;
+            if (store->now - maintenance->stray_since < AP_SILENCE ||
+                can_be_pulled(store, entry->record.dot)) {
+                maintenance->strays = cursor - 1;
                 return;
             }
             take_record_over(step, entry);
         }
     }
-    keeping->strays = cursor;
+    maintenance->strays = cursor;
 }
 
 /* ---- forgetting removals --------------------------------------------------------------------- */
 
-static bool all_have_removals(const struct soft *soft)
+static bool all_have_removals(const struct ap_store *store)
 {
-    for (uint32_t i = 0; i < soft->member_count; i++) {
-        const struct soft_peer *peer = soft->peers[soft->members[i]];
-        if (soft->sights[peer->node] != SOFT_HEARD ||
-            (soft->keeping.forget_at == 0 &&
-             !soft_vector_covers(&peer->vector, &soft->keeping.forget_vector))) {
+    for (uint32_t i = 0; i < store->member_count; i++) {
+        const struct ap_peer *peer = store->peers[store->members[i]];
+        if (store->reachability[peer->node] != AP_REACHABLE ||
+            (store->maintenance.forget_at == 0 &&
+             !ap_vector_covers(&peer->vector, &store->maintenance.forget_vector))) {
             return false;
         }
     }
@@ -200,14 +204,15 @@ static bool all_have_removals(const struct soft *soft)
 
 /* True if this node has every write that any member has from the owner's incarnations before
  * `incarnation`. */
-static bool has_all_before(const struct soft *soft, uint32_t owner, uint64_t incarnation)
+static bool has_all_before(const struct ap_store *store, uint32_t owner, uint64_t incarnation)
 {
-    for (uint32_t i = 0; i < soft->member_count; i++) {
-        struct soft_line line = *soft_vector_line(&soft->peers[soft->members[i]]->vector, owner);
+    for (uint32_t i = 0; i < store->member_count; i++) {
+        struct ap_vector_line line =
+            *ap_vector_line(&store->peers[store->members[i]]->vector, owner);
         while (line.count > 0 && line.spans[line.count - 1].incarnation >= incarnation) {
             line.count--;
         }
-        if (!soft_line_covers(soft_vector_line(&soft->vector, owner), &line)) {
+        if (!ap_line_covers(ap_vector_line(&store->vector, owner), &line)) {
             return false;
         }
     }
@@ -218,102 +223,102 @@ static bool has_all_before(const struct soft *soft, uint32_t owner, uint64_t inc
  * by the vector covering its origin, but the owner of a stray may have left a permanent gap before
  * that origin. All members have been in contact for a long time, so no more writes from earlier
  * incarnations can arrive. */
-static void seal_earlier_starts(struct soft *soft)
+static void seal_old_incarnations(struct ap_store *store)
 {
-    for (uint32_t i = 0; i <= soft->member_count; i++) {
-        const struct soft_peer *peer = i > 0 ? soft->peers[soft->members[i - 1]] : NULL;
-        const uint32_t owner = peer != NULL ? peer->node : soft->last.owner;
-        const uint64_t incarnation = peer != NULL ? peer->incarnation : soft->last.incarnation;
-        if (has_all_before(soft, owner, incarnation)) {
-            soft->vector_unsaved |= soft_vector_seal(&soft->vector, owner, incarnation);
+    for (uint32_t i = 0; i <= store->member_count; i++) {
+        const struct ap_peer *peer = i > 0 ? store->peers[store->members[i - 1]] : NULL;
+        const uint32_t owner = peer != NULL ? peer->node : store->last.owner;
+        const uint64_t incarnation = peer != NULL ? peer->incarnation : store->last.incarnation;
+        if (has_all_before(store, owner, incarnation)) {
+            store->vector_unsaved |= ap_vector_seal(&store->vector, owner, incarnation);
         }
     }
 }
 
-/* Marks the writes of nodes that have left the cluster as covered, as seal_earlier_starts does for
- * members. The last incarnation of such a node is covered only as far as the members had seen it
- * when the wait to forget began, because the node may still be running and may be readmitted. */
-static void seal_former_members(struct soft *soft)
+/* Marks the writes of nodes that have left the cluster as covered, as seal_old_incarnations does
+ * for members. The last incarnation of such a node is covered only as far as the members had seen
+ * it when the wait to forget began, because the node may still be running and may be readmitted. */
+static void seal_former_members(struct ap_store *store)
 {
-    const struct soft_vector *known = &soft->keeping.forget_vector;
+    const struct ap_version_vector *known = &store->maintenance.forget_vector;
     for (uint32_t i = 0; i < known->count; i++) {
-        const struct soft_dot last = soft_line_newest(&known->lines[i]);
-        if (last.incarnation == 0 || soft_is_member(soft, last.owner) ||
-            !has_all_before(soft, last.owner, last.incarnation + 1)) {
+        const struct ap_dot last = ap_line_newest(&known->lines[i]);
+        if (last.incarnation == 0 || ap_store_is_member(store, last.owner) ||
+            !has_all_before(store, last.owner, last.incarnation + 1)) {
             continue;
         }
-        soft->vector_unsaved |= soft_vector_seal(&soft->vector, last.owner, last.incarnation) ||
-                                !soft_vector_has(&soft->vector, last);
-        (void)soft_vector_raise(&soft->vector, last);
+        store->vector_unsaved |= ap_vector_seal(&store->vector, last.owner, last.incarnation) ||
+                                 !ap_vector_has(&store->vector, last);
+        (void)ap_vector_extend(&store->vector, last);
     }
 }
 
-static void forget_removals(struct soft_step *step)
+static void forget_removals(struct maintenance_step *step)
 {
-    struct soft *soft = step->soft;
-    struct soft_keeping *keeping = &soft->keeping;
-    struct list *removals = &soft->store.removals;
-    while (!list_empty(removals) && step_goes_on(step)) {
-        struct soft_entry *oldest = CONTAINER_OF(removals->next, struct soft_entry, removal);
-        if (oldest->arrival > keeping->forget_end) {
-            keeping->forget_at = 0;
-            if (oldest->arrival > keeping->strays) {
+    struct ap_store *store = step->store;
+    struct ap_maintenance *maintenance = &store->maintenance;
+    struct list *removals = &store->index.removals;
+    while (!list_empty(removals) && step_has_budget(step)) {
+        struct ap_entry *oldest = CONTAINER_OF(removals->next, struct ap_entry, removal);
+        if (oldest->arrival > maintenance->forget_end) {
+            maintenance->forget_at = 0;
+            if (oldest->arrival > maintenance->strays) {
                 return;
             }
             /* the vector covers every record up to this arrival number */
-            keeping->forget_end = keeping->strays;
-            soft_vector_clear(&keeping->forget_vector);
-            (void)soft_vector_join(&keeping->forget_vector, &soft->vector);
+            maintenance->forget_end = maintenance->strays;
+            ap_vector_clear(&maintenance->forget_vector);
+            (void)ap_vector_merge(&maintenance->forget_vector, &store->vector);
         }
-        if (!all_have_removals(soft)) {
-            keeping->forget_at = 0;
+        if (!all_have_removals(store)) {
+            maintenance->forget_at = 0;
             return;
         }
-        if (keeping->forget_at == 0) {
-            keeping->forget_at = soft->now + REMEMBERED_FOR;
-            keeping->is_sealed = false;
-            (void)soft_vector_join_names(&keeping->forget_vector, &soft->vector);
+        if (maintenance->forget_at == 0) {
+            maintenance->forget_at = store->now + REMEMBERED_FOR;
+            maintenance->is_sealed = false;
+            (void)ap_vector_merge_past_gap(&maintenance->forget_vector, &store->vector);
         }
         /* Seal halfway through the wait, so that every member covers the origins before any member
          * forgets the removals. */
-        if (!keeping->is_sealed && soft->now >= keeping->forget_at - REMEMBERED_FOR / 2) {
-            seal_earlier_starts(soft);
-            seal_former_members(soft);
-            keeping->is_sealed = true;
+        if (!maintenance->is_sealed && store->now >= maintenance->forget_at - REMEMBERED_FOR / 2) {
+            seal_old_incarnations(store);
+            seal_former_members(store);
+            maintenance->is_sealed = true;
         }
-        if (soft->now < keeping->forget_at) {
+        if (store->now < maintenance->forget_at) {
             return;
         }
         step->work += WRITE_WORK / 4;
-        soft_drop(soft, oldest);
+        ap_index_drop(store, oldest);
     }
 }
 
-void soft_keep_look_again(struct soft *soft)
+void ap_restart_takeover_scans(struct ap_store *store)
 {
-    soft->keeping.orphans = 0;
-    soft->keeping.strays = 0;
+    store->maintenance.orphans = 0;
+    store->maintenance.strays = 0;
 }
 
-clk_ns soft_keep_turn(struct soft *soft)
+clk_ns ap_run_maintenance(struct ap_store *store)
 {
-    struct soft_keeping *keeping = &soft->keeping;
-    if (soft->now < keeping->step_at) {
-        return keeping->step_at;
+    struct ap_maintenance *maintenance = &store->maintenance;
+    if (store->now < maintenance->step_at) {
+        return maintenance->step_at;
     }
-    struct soft_step step = {soft, 0};
-    confirm_again(&step);
-    keeping->may_take_over = keeping->may_take_over || has_caught_up(soft);
-    if (keeping->may_take_over) {
+    struct maintenance_step step = {store, 0};
+    reconfirm_own_records(&step);
+    maintenance->may_take_over = maintenance->may_take_over || has_caught_up(store);
+    if (maintenance->may_take_over) {
         take_orphans_over(&step);
-        adopt_strays(&step);
+        adopt_uncovered_records(&step);
     }
     forget_removals(&step);
     /* Leases get their own work budget, so that they expire on time even during a long scan. */
-    struct soft_step leases = {soft, 0};
-    clk_ns next = end_leases(&leases);
+    struct maintenance_step leases = {store, 0};
+    clk_ns next = expire_due_leases(&leases);
     if (step.work >= STEP_WORK || leases.work >= STEP_WORK) {
-        next = keeping->step_at = soft->now + STEP_REST;
+        next = maintenance->step_at = store->now + STEP_PAUSE;
     }
     return next;
 }

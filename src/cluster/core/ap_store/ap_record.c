@@ -10,12 +10,12 @@ enum {
     RECORD_CHOICES = RECORD_LAPSED | RECORD_GONE | RECORD_HAS_ORIGIN
 };
 
-bool soft_dot_eq(struct soft_dot a, struct soft_dot b)
+bool ap_dot_eq(struct ap_dot a, struct ap_dot b)
 {
     return a.owner == b.owner && a.incarnation == b.incarnation && a.counter == b.counter;
 }
 
-bool soft_record_beats(const struct soft_record *a, const struct soft_record *b)
+bool ap_record_supersedes(const struct soft_record *a, const struct soft_record *b)
 {
     const uint64_t pairs[][2] = {{a->stamp, b->stamp},
                                  {a->seen, b->seen},
@@ -31,30 +31,30 @@ bool soft_record_beats(const struct soft_record *a, const struct soft_record *b)
     return false;
 }
 
-void soft_dot_write(struct writer *w, struct soft_dot dot)
+void ap_dot_write(struct writer *w, struct ap_dot dot)
 {
     write_u8(w, (uint8_t)dot.owner);
     write_u64(w, dot.incarnation);
     write_varint(w, dot.counter);
 }
 
-bool soft_dot_read(struct reader *r, struct soft_dot *ret_dot)
+bool ap_dot_read(struct reader *r, struct ap_dot *ret_dot)
 {
     ret_dot->owner = read_u8(r);
     ret_dot->incarnation = read_u64(r);
     ret_dot->counter = read_varint(r);
     return ret_dot->owner != 0 && ret_dot->incarnation != 0 && ret_dot->counter != 0 &&
-           (ret_dot->incarnation | ret_dot->counter) < SOFT_NUMBER_LIMIT;
+           (ret_dot->incarnation | ret_dot->counter) < AP_NUMBER_LIMIT;
 }
 
-void soft_record_write(struct writer *w, const struct soft_record *record)
+void ap_record_write(struct writer *w, const struct soft_record *record)
 {
-    const bool has_origin = !soft_dot_eq(record->origin, record->dot);
+    const bool has_origin = !ap_dot_eq(record->origin, record->dot);
     write_u8(w, (uint8_t)(RECORD_IS_ONE | (has_origin ? RECORD_HAS_ORIGIN : 0) |
                           (record->lapsed ? RECORD_LAPSED : 0) | (record->gone ? RECORD_GONE : 0)));
-    soft_dot_write(w, record->dot);
+    ap_dot_write(w, record->dot);
     if (has_origin) {
-        soft_dot_write(w, record->origin);
+        ap_dot_write(w, record->origin);
     }
     write_varint(w, record->stamp);
     write_varint(w, record->seen);
@@ -64,22 +64,22 @@ void soft_record_write(struct writer *w, const struct soft_record *record)
     write_blob(w, record->value);
 }
 
-bool soft_record_read(struct reader *r, struct soft_record *ret_record)
+bool ap_record_read(struct reader *r, struct soft_record *ret_record)
 {
     uint8_t flags = read_u8(r);
     struct soft_record record = {.lapsed = (flags & RECORD_LAPSED) != 0,
                                  .gone = (flags & RECORD_GONE) != 0};
-    bool has_dot = soft_dot_read(r, &record.dot);
+    bool has_dot = ap_dot_read(r, &record.dot);
     record.origin = record.dot;
-    has_dot = has_dot && ((flags & RECORD_HAS_ORIGIN) == 0 || soft_dot_read(r, &record.origin));
+    has_dot = has_dot && ((flags & RECORD_HAS_ORIGIN) == 0 || ap_dot_read(r, &record.origin));
     record.stamp = read_varint(r);
     record.seen = read_varint(r);
     uint64_t term = read_varint(r);
     record.term = (uint32_t)term;
     record.lease_ms = read_varint(r);
-    record.key = read_blob(r, SOFT_KEY_MAX);
-    record.value = read_blob(r, record.gone && !record.lapsed ? 0 : SOFT_VALUE_MAX);
+    record.key = read_blob(r, AP_KEY_MAX);
+    record.value = read_blob(r, record.gone && !record.lapsed ? 0 : AP_VALUE_MAX);
     *ret_record = record;
     return reader_ok(r) && has_dot && (flags & ~RECORD_CHOICES) == RECORD_IS_ONE &&
-           term <= UINT32_MAX && (record.stamp | record.seen) < SOFT_NUMBER_LIMIT;
+           term <= UINT32_MAX && (record.stamp | record.seen) < AP_NUMBER_LIMIT;
 }

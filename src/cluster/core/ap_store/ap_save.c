@@ -5,58 +5,59 @@
  * the file is valid wherever it is truncated. */
 #include "ap_store/ap_store_priv.h"
 
-bool soft_is_unsaved(const struct soft *soft, bool *ret_anew)
+bool ap_store_is_unsaved(const struct ap_store *store, bool *ret_rewrite)
 {
-    *ret_anew = soft->must_save_anew;
-    return soft->must_save_anew || soft->vector_unsaved || soft->saved < soft->store.arrival;
+    *ret_rewrite = store->must_rewrite;
+    return store->must_rewrite || store->vector_unsaved || store->saved < store->index.arrival;
 }
 
-void soft_save_anew(struct soft *soft)
+void ap_store_restart_save(struct ap_store *store)
 {
-    soft->saved = 0;
-    soft->must_save_anew = false;
+    store->saved = 0;
+    store->must_rewrite = false;
 }
 
-bool soft_save(struct soft *soft, struct buf *to)
+bool ap_store_save_piece(struct ap_store *store, struct buf *to)
 {
-    static const struct soft_vector nothing;
+    static const struct ap_version_vector nothing;
     struct writer w = writer_of(to);
-    write_varint(&w, soft_clock(soft));
-    bool is_last = soft_page_write(soft, &w, &nothing, &soft->saved);
+    write_varint(&w, ap_stamp_clock(store));
+    bool is_last = ap_page_write(store, &w, &nothing, &store->saved);
     CHECK(w.err == ERR_OK);
-    soft->vector_unsaved = !is_last;
+    store->vector_unsaved = !is_last;
     return is_last;
 }
 
-enum err soft_load(struct soft *soft, struct soft_now now, struct bytes piece, bool after_gap)
+enum err ap_store_load_piece(struct ap_store *store, struct ap_time now, struct bytes piece,
+                             bool after_gap)
 {
     struct reader r = reader_of(piece);
     struct soft_record record;
-    CHECK(soft->last.counter == 0);
-    soft_tick(soft, now);
-    soft->started = soft->now;
-    soft->load_refused |= after_gap;
-    soft_clock_meet(soft, read_varint(&r));
-    while (soft_page_next(&r, &record)) {
-        soft_outlive_dot(soft, record.dot);
+    CHECK(store->last.counter == 0);
+    ap_advance_clocks(store, now);
+    store->started = store->now;
+    store->load_refused |= after_gap;
+    ap_stamp_clock_raise(store, read_varint(&r));
+    while (ap_page_read_record(&r, &record)) {
+        ap_reincarnate_above_dot(store, record.dot);
         /* The record that is later in the file wins, even if it compares lower, because a removal
          * between the two may have been forgotten. */
-        struct soft_entry *old = soft_find(soft, record.key);
-        if (soft_has_room(soft, old, &record, 2)) {
-            soft_install(soft, old, &record, CLK_NEVER);
+        struct ap_entry *old = ap_index_find(store, record.key);
+        if (ap_index_has_capacity(store, old, &record, 2)) {
+            ap_index_install(store, old, &record, CLK_NEVER);
         } else {
-            soft->counts.refused++;
-            soft->load_refused = true;
+            store->counts.refused++;
+            store->load_refused = true;
         }
     }
     uint64_t cursor;
     bool is_last;
-    if (!soft_page_end(soft, &r, &cursor, &is_last)) {
-        soft->load_refused = true;
+    if (!ap_page_read_trailer(store, &r, &cursor, &is_last)) {
+        store->load_refused = true;
         return ERR_BAD_INPUT;
     }
-    if (is_last && !soft->load_refused) {
-        soft_join_said(soft);
+    if (is_last && !store->load_refused) {
+        ap_merge_received_vector(store);
     }
     return ERR_OK;
 }

@@ -1,7 +1,7 @@
 /* The AP store: records that every node may write, with or without a quorum, and that
  * converge on all nodes soon after a partition heals.
  *
- * The code is pure: each call passes the time, and struct soft_env sends messages and reports
+ * The code is pure: each call passes the time, and struct ap_env sends messages and reports
  * changes. The gossip controller runs it on a node, and tests/sim/ap_store on a virtual network.
  *
  * It is a delta-state CRDT (Almeida, Shoker, Baquero: "Delta State Replicated Data Types", 2018).
@@ -35,7 +35,7 @@
  *      record lapse, it confirms the received record for the rest of that lease. If a node has
  *      retired a record and learns that another node still keeps it as lapsed, it retires the
  *      record again if `due` says so.
- *   6. A member is dead when this node has received nothing from it for SOFT_SILENCE and all
+ *   6. A member is dead when this node has received nothing from it for AP_SILENCE and all
  *      reachable members report the same. So at least two nodes agree, unless this node is
  *      isolated.
  *   7. A removal is remembered until every member has had it for longer than a save takes, or
@@ -54,29 +54,29 @@
 #include "map/map.h"
 
 enum {
-    SOFT_NODE_MAX = 255,
-    SOFT_KEY_MAX = 4096, /* nodes that do not support feature level 4 decode at most 2048 */
-    SOFT_VALUE_MAX = 2 * 1024 * 1024,
-    SOFT_MESSAGE_MAX = 3 * 1024 * 1024,
-    SOFT_RECORDS_MAX = 500000, /* this and SOFT_BYTES_MAX are the defaults for struct soft_cfg */
-    SOFT_BYTES_MAX = 256 * 1024 * 1024, /* total size of keys and values */
+    AP_NODE_MAX = 255,
+    AP_KEY_MAX = 4096, /* nodes that do not support feature level 4 decode at most 2048 */
+    AP_VALUE_MAX = 2 * 1024 * 1024,
+    AP_MESSAGE_MAX = 3 * 1024 * 1024,
+    AP_RECORDS_MAX = 500000,          /* this and AP_BYTES_MAX are the defaults for struct ap_cfg */
+    AP_BYTES_MAX = 256 * 1024 * 1024, /* total size of keys and values */
     /* Incarnations that a version vector tracks per owner, not counting those that it covers
      * completely. */
-    SOFT_INCARNATIONS = 8
+    AP_INCARNATIONS = 8
 };
 
-#define SOFT_ROUND    CLK_MS(250) /* interval between heartbeats to each member */
-#define SOFT_SILENCE  CLK_S(2)
+#define AP_ROUND      CLK_MS(250) /* interval between heartbeats to each member */
+#define AP_SILENCE    CLK_S(2)
 #define SOFT_FOR_EVER UINT64_MAX
 
-struct soft;
+struct ap_store;
 
-struct soft_now {
+struct ap_time {
     clk_ns ns;
     clk_ms wall;
 };
 
-struct soft_dot {
+struct ap_dot {
     uint32_t owner;
     uint64_t incarnation;
     uint64_t counter;
@@ -86,8 +86,8 @@ struct soft_dot {
 struct soft_record {
     struct bytes key;
     struct bytes value; /* empty for a removed record, unless the record has lapsed */
-    struct soft_dot dot;
-    struct soft_dot origin; /* id of the write that set the value (rule 7 in ap_store.h) */
+    struct ap_dot dot;
+    struct ap_dot origin; /* id of the write that set the value (rule 7 in ap_store.h) */
     uint64_t stamp;
     uint64_t seen;
     uint32_t term;
@@ -98,14 +98,14 @@ struct soft_record {
 };
 
 /* The key, value and lease of a write. */
-struct soft_write {
+struct ap_write {
     struct bytes key;
     struct bytes value;
     uint64_t lease_ms;
 };
 
 /* Callbacks from the AP store to its host. They must not change the store. */
-struct soft_env {
+struct ap_env {
     void *self;
     /* Sends a message to node `to`. Messages to one node arrive in order, but some may be lost.
      * Returns false if the message cannot be accepted now. */
@@ -121,7 +121,7 @@ struct soft_env {
     uint64_t (*due)(void *self, const struct soft_record *record);
 };
 
-struct soft_cfg {
+struct ap_cfg {
     uint32_t node;
     struct hash_seed seed; /* must be random */
     uint32_t records_max;  /* 0 selects the default, here and in `bytes_max` */
@@ -132,96 +132,99 @@ struct soft_cfg {
  * any incarnation of this node that the store later loads or receives. The store accepts local
  * writes up to the configured limits, and records from other nodes up to twice the limits. Removals
  * have a separate limit. */
-struct soft *soft_new(const struct soft_cfg *cfg, const struct soft_env *env, struct soft_now now);
+struct ap_store *ap_store_new(const struct ap_cfg *cfg, const struct ap_env *env,
+                              struct ap_time now);
 /* Accepts NULL. */
-void soft_free(struct soft *soft);
+void ap_store_free(struct ap_store *store);
 
 /* ---- records --------------------------------------------------------------------------------- */
 
 /* Returns the record for `key`, or NULL if the key does not exist or was removed. */
-const struct soft_record *soft_get(const struct soft *soft, struct bytes key);
+const struct soft_record *ap_store_get(const struct ap_store *store, struct bytes key);
 /* Iterates over the records in order of arrival, skipping removed records. Returns the first record
  * after *cursor (start with 0), or NULL at the end. The store may change between calls. */
-const struct soft_record *soft_next(struct soft *soft, uint64_t *cursor);
+const struct soft_record *ap_store_next_record(struct ap_store *store, uint64_t *cursor);
 /* Returns the cursor position after all records that have arrived so far. */
-uint64_t soft_end(const struct soft *soft);
+uint64_t ap_store_end_cursor(const struct ap_store *store);
 
 /* Writes a record on behalf of a client. Errors: ERR_TOO_LARGE, ERR_FULL. */
-ERR_CHECKED enum err soft_put(struct soft *soft, struct soft_now now,
-                              const struct soft_write *write);
+ERR_CHECKED enum err ap_store_put(struct ap_store *store, struct ap_time now,
+                                  const struct ap_write *write);
 /* Removes a key on behalf of a client, even if this node does not know the key. Error:
  * ERR_TOO_LARGE. */
-ERR_CHECKED enum err soft_remove(struct soft *soft, struct soft_now now, struct bytes key);
+ERR_CHECKED enum err ap_store_remove(struct ap_store *store, struct ap_time now, struct bytes key);
 /* Writes a record on the node's own initiative, so that any newer client write overrides it. The
  * record is no longer lapsed and starts a full lease. An unknown key gets stamp 0. Errors:
  * ERR_TOO_LARGE, ERR_FULL. */
-ERR_CHECKED enum err soft_amend(struct soft *soft, struct soft_now now,
-                                const struct soft_write *write);
+ERR_CHECKED enum err ap_store_amend(struct ap_store *store, struct ap_time now,
+                                    const struct ap_write *write);
 /* Removes a record on the node's own initiative; does nothing if the key does not exist. A recent
  * renewal on another node can undo the removal (rule 5) only if the record had lapsed. */
-void soft_retire(struct soft *soft, struct soft_now now, struct bytes key);
+void ap_store_retire(struct ap_store *store, struct ap_time now, struct bytes key);
 /* Renews a record: restarts its lease, if it has one, and clears `lapsed`. Error: ERR_NOT_FOUND. */
-ERR_CHECKED enum err soft_renew(struct soft *soft, struct soft_now now, struct bytes key);
+ERR_CHECKED enum err ap_store_renew_lease(struct ap_store *store, struct ap_time now,
+                                          struct bytes key);
 
 /* ---- members --------------------------------------------------------------------------------- */
 
-enum soft_sight {
-    SOFT_UNKNOWN, /* not a member, or this node has only just started */
-    SOFT_HEARD,   /* reachable from this node; also this node itself */
-    SOFT_SILENT,  /* unreachable from this node, but reachable from another */
-    SOFT_DEAD
+enum ap_reachability {
+    AP_UNKNOWN,   /* not a member, or this node has only just started */
+    AP_REACHABLE, /* reachable from this node; also this node itself */
+    AP_SILENT,    /* unreachable from this node, but reachable from another */
+    AP_DEAD
 };
 
 /* Sets the list of cluster members. This node is always a member, even if it is not listed. */
-void soft_set_members(struct soft *soft, struct soft_now now, const uint32_t *nodes, size_t count);
+void ap_store_set_members(struct ap_store *store, struct ap_time now, const uint32_t *nodes,
+                          size_t count);
 /* Lets this node send short heartbeats to the members that are in the same state. Call it only when
  * all members understand them (feature level 3). Every node accepts them without this call. */
-void soft_allow_short_beats(struct soft *soft);
-/* Returns the reachability of `node` as of the last soft_turn. */
-enum soft_sight soft_sight(const struct soft *soft, uint32_t node);
+void ap_store_allow_short_heartbeats(struct ap_store *store);
+/* Returns the reachability of `node` as of the last ap_store_run_due_work. */
+enum ap_reachability ap_store_reachability(const struct ap_store *store, uint32_t node);
 /* Records this node's position in a sequence that all members go through, such as a log. A mark
  * that is not higher than the previous mark is ignored. */
-void soft_mark(struct soft *soft, uint64_t mark);
+void ap_store_set_mark(struct ap_store *store, uint64_t mark);
 /* Returns another member whose records, as of the time when that member reached `mark`, may not all
  * have arrived here. Returns 0 if there is no such member. */
-uint32_t soft_lacks_before(const struct soft *soft, uint64_t mark);
+uint32_t ap_store_member_behind_mark(const struct ap_store *store, uint64_t mark);
 /* Sets the busy flag. While it is set, records from other nodes are ignored; they are pulled
  * afterwards. */
-void soft_set_busy(struct soft *soft, bool is_busy);
+void ap_store_set_busy(struct ap_store *store, bool is_busy);
 /* Processes a message from node `from`. Messages from non-members are ignored. Returns
  * ERR_BAD_INPUT if the message is malformed. */
-ERR_CHECKED enum err soft_receive(struct soft *soft, struct soft_now now, uint32_t from,
-                                  struct bytes message);
+ERR_CHECKED enum err ap_store_receive(struct ap_store *store, struct ap_time now, uint32_t from,
+                                      struct bytes message);
 /* Sends buffered messages and runs the work that is due. Call it after each batch of other calls to
  * the store. Returns the time at which it must be called next. */
-clk_ns soft_turn(struct soft *soft, struct soft_now now);
+clk_ns ap_store_run_due_work(struct ap_store *store, struct ap_time now);
 
 /* ---- saving and loading ---------------------------------------------------------------------- */
 
-/* True if there are changes that soft_save has not written yet. Sets `*ret_anew` if records were
- * dropped without a removal marker, which can only be saved by rewriting the file from the
- * start. */
-bool soft_is_unsaved(const struct soft *soft, bool *ret_anew);
-/* Restarts saving, so that the next soft_save begins with the first record. */
-void soft_save_anew(struct soft *soft);
+/* True if there are changes that ap_store_save_piece has not written yet. Sets `*ret_rewrite` if
+ * records were dropped without a removal marker, which can only be saved by rewriting the file from
+ * the start. */
+bool ap_store_is_unsaved(const struct ap_store *store, bool *ret_rewrite);
+/* Restarts saving, so that the next ap_store_save_piece begins with the first record. */
+void ap_store_restart_save(struct ap_store *store);
 /* Appends one piece of the file to `to`, with the changes since the previous piece. The buffer must
- * have space for SOFT_MESSAGE_MAX bytes, the maximum size of a piece. Returns true if everything
+ * have space for AP_MESSAGE_MAX bytes, the maximum size of a piece. Returns true if everything
  * has now been saved. The store may change between calls. */
-bool soft_save(struct soft *soft, struct buf *to);
+bool ap_store_save_piece(struct ap_store *store, struct buf *to);
 /* Loads one saved piece. Load the pieces in order, before anything is written or received.
  * `after_gap` means that an earlier piece is missing. Error: ERR_BAD_INPUT. */
-ERR_CHECKED enum err soft_load(struct soft *soft, struct soft_now now, struct bytes piece,
-                               bool after_gap);
+ERR_CHECKED enum err ap_store_load_piece(struct ap_store *store, struct ap_time now,
+                                         struct bytes piece, bool after_gap);
 
 /* ---- inspection ------------------------------------------------------------------------------ */
 
 /* Returns the id (dot) of this node's last write. Its counter is 0 before the first write. */
-struct soft_dot soft_last(const struct soft *soft);
+struct ap_dot ap_store_last_write(const struct ap_store *store);
 /* True if this node has received the write `dot` and all earlier writes of the same owner and
  * incarnation. */
-bool soft_covers(const struct soft *soft, struct soft_dot dot);
+bool ap_store_has_write(const struct ap_store *store, struct ap_dot dot);
 
-struct soft_counts {
+struct ap_counts {
     uint64_t records; /* records that are not removed */
     uint64_t bytes;
     uint64_t removals; /* removals that are still remembered */
@@ -241,14 +244,14 @@ struct soft_counts {
     uint64_t pauses;
 };
 
-void soft_count(const struct soft *soft, struct soft_counts *ret_counts);
-bool soft_is_member(const struct soft *soft, uint32_t node);
+void ap_store_get_counts(const struct ap_store *store, struct ap_counts *ret_counts);
+bool ap_store_is_member(const struct ap_store *store, uint32_t node);
 /* Return what `node` (which may be this node) reported in its last heartbeat: whether it can reach
  * `other`, and the digest of its records. They return false and 0 if no heartbeat has arrived. */
-bool soft_hears(const struct soft *soft, uint32_t node, uint32_t other);
-uint64_t soft_digest_at(const struct soft *soft, uint32_t node);
+bool ap_store_member_reaches(const struct ap_store *store, uint32_t node, uint32_t other);
+uint64_t ap_store_member_digest(const struct ap_store *store, uint32_t node);
 /* Returns when the last message from a member arrived or, if none has, when the node became a
  * member. */
-clk_ns soft_heard_at(const struct soft *soft, uint32_t node);
+clk_ns ap_store_last_contact(const struct ap_store *store, uint32_t node);
 
 #endif

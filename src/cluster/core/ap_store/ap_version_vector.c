@@ -4,41 +4,41 @@
 #include "mem/mem.h"
 
 enum {
-    LINE_HAS_NAME = 0x80 /* flag in a line's count byte: the `named` write follows the spans */
+    LINE_HAS_PAST_GAP = 0x80 /* flag in a line's count byte: the `named` write follows the spans */
 };
 
-bool soft_set_is_empty(const struct soft_set *set)
+bool ap_node_set_is_empty(const struct ap_node_set *set)
 {
-    const struct soft_set none = {{0}};
+    const struct ap_node_set none = {{0}};
     return memcmp(set, &none, sizeof(none)) == 0;
 }
 
-void soft_set_write(struct writer *w, const struct soft_set *set)
+void ap_node_set_write(struct writer *w, const struct ap_node_set *set)
 {
-    const uint8_t *bits = (const uint8_t *)set->words;
-    size_t len = sizeof(set->words);
+    const uint8_t *bits = (const uint8_t *)set->bits;
+    size_t len = sizeof(set->bits);
     while (len > 0 && bits[len - 1] == 0) {
         len--;
     }
     write_blob(w, bytes_of(bits, len));
 }
 
-void soft_set_read(struct reader *r, struct soft_set *ret_set)
+void ap_node_set_read(struct reader *r, struct ap_node_set *ret_set)
 {
-    struct bytes bits = read_blob(r, sizeof(ret_set->words));
-    *ret_set = (struct soft_set){{0}};
-    bytes_copy(ret_set->words, bits);
+    struct bytes bits = read_blob(r, sizeof(ret_set->bits));
+    *ret_set = (struct ap_node_set){{0}};
+    bytes_copy(ret_set->bits, bits);
 }
 
-void soft_vector_clear(struct soft_vector *vector)
+void ap_vector_clear(struct ap_version_vector *vector)
 {
     mem_free(vector->lines);
-    *vector = (struct soft_vector){0};
+    *vector = (struct ap_version_vector){0};
 }
 
-void soft_vector_copy(struct soft_vector *vector, const struct soft_vector *other)
+void ap_vector_copy(struct ap_version_vector *vector, const struct ap_version_vector *other)
 {
-    soft_vector_clear(vector);
+    ap_vector_clear(vector);
     if (other->count > 0) {
         const size_t size = other->count * sizeof(*other->lines);
         *vector = *other;
@@ -46,24 +46,24 @@ void soft_vector_copy(struct soft_vector *vector, const struct soft_vector *othe
     }
 }
 
-const struct soft_line *soft_vector_line(const struct soft_vector *vector, uint32_t owner)
+const struct ap_vector_line *ap_vector_line(const struct ap_version_vector *vector, uint32_t owner)
 {
-    static const struct soft_line empty;
+    static const struct ap_vector_line empty;
     return vector->place[owner] != 0 ? &vector->lines[vector->place[owner] - 1] : &empty;
 }
 
-static struct soft_line *line_to_change(struct soft_vector *vector, uint32_t owner)
+static struct ap_vector_line *get_or_add_line(struct ap_version_vector *vector, uint32_t owner)
 {
-    CHECK(owner >= 1 && owner <= SOFT_NODE_MAX);
+    CHECK(owner >= 1 && owner <= AP_NODE_MAX);
     if (vector->place[owner] == 0) {
         vector->lines = mem_resize(vector->lines, (vector->count + 1) * sizeof(*vector->lines));
-        vector->lines[vector->count++] = (struct soft_line){.owner = owner};
+        vector->lines[vector->count++] = (struct ap_vector_line){.owner = owner};
         vector->place[owner] = (uint8_t)vector->count;
     }
     return &vector->lines[vector->place[owner] - 1];
 }
 
-uint64_t soft_line_counter(const struct soft_line *line, uint64_t incarnation)
+uint64_t ap_line_counter(const struct ap_vector_line *line, uint64_t incarnation)
 {
     for (uint32_t i = line->count; i > 0; i--) {
         if (line->spans[i - 1].incarnation == incarnation) {
@@ -76,44 +76,44 @@ uint64_t soft_line_counter(const struct soft_line *line, uint64_t incarnation)
 /* Returns the index of the span to evict from a full line. The incarnation just above the floor is
  * kept: it was running when removals were last forgotten, and nothing else shows that its writes
  * were seen. */
-static uint32_t span_to_drop(const struct soft_line *line)
+static uint32_t span_to_drop(const struct ap_vector_line *line)
 {
     return line->spans[0].incarnation == line->floor + 1 ? 1 : 0;
 }
 
-static bool has_no_room_for(const struct soft_line *line, uint64_t incarnation)
+static bool is_too_old_for_line(const struct ap_vector_line *line, uint64_t incarnation)
 {
-    return line->count == SOFT_INCARNATIONS && incarnation != line->floor + 1 &&
+    return line->count == AP_INCARNATIONS && incarnation != line->floor + 1 &&
            incarnation < line->spans[span_to_drop(line)].incarnation;
 }
 
-bool soft_line_covers(const struct soft_line *line, const struct soft_line *other)
+bool ap_line_covers(const struct ap_vector_line *line, const struct ap_vector_line *other)
 {
     for (uint32_t i = 0; i < other->count; i++) {
-        if (soft_line_counter(line, other->spans[i].incarnation) < other->spans[i].counter &&
-            !has_no_room_for(line, other->spans[i].incarnation)) {
+        if (ap_line_counter(line, other->spans[i].incarnation) < other->spans[i].counter &&
+            !is_too_old_for_line(line, other->spans[i].incarnation)) {
             return false;
         }
     }
     return line->floor >= other->floor;
 }
 
-bool soft_vector_has(const struct soft_vector *vector, struct soft_dot dot)
+bool ap_vector_has(const struct ap_version_vector *vector, struct ap_dot dot)
 {
-    return soft_line_counter(soft_vector_line(vector, dot.owner), dot.incarnation) >= dot.counter;
+    return ap_line_counter(ap_vector_line(vector, dot.owner), dot.incarnation) >= dot.counter;
 }
 
-bool soft_vector_covers(const struct soft_vector *vector, const struct soft_vector *other)
+bool ap_vector_covers(const struct ap_version_vector *vector, const struct ap_version_vector *other)
 {
     for (uint32_t i = 0; i < other->count; i++) {
-        if (!soft_line_covers(soft_vector_line(vector, other->lines[i].owner), &other->lines[i])) {
+        if (!ap_line_covers(ap_vector_line(vector, other->lines[i].owner), &other->lines[i])) {
             return false;
         }
     }
     return true;
 }
 
-static void raise_line_floor(struct soft_line *line, uint64_t floor)
+static void raise_line_floor(struct ap_vector_line *line, uint64_t floor)
 {
     if (floor <= line->floor) {
         return;
@@ -127,21 +127,21 @@ static void raise_line_floor(struct soft_line *line, uint64_t floor)
     memmove(line->spans, line->spans + below, line->count * sizeof(line->spans[0]));
 }
 
-bool soft_vector_seal(struct soft_vector *vector, uint32_t owner, uint64_t incarnation)
+bool ap_vector_seal(struct ap_version_vector *vector, uint32_t owner, uint64_t incarnation)
 {
-    struct soft_line *line = line_to_change(vector, owner);
+    struct ap_vector_line *line = get_or_add_line(vector, owner);
     const bool grows = line->floor < incarnation - 1;
     raise_line_floor(line, incarnation - 1);
     return grows;
 }
 
-bool soft_vector_raise(struct soft_vector *vector, struct soft_dot dot)
+bool ap_vector_extend(struct ap_version_vector *vector, struct ap_dot dot)
 {
-    if (soft_vector_has(vector, dot) ||
-        has_no_room_for(soft_vector_line(vector, dot.owner), dot.incarnation)) {
+    if (ap_vector_has(vector, dot) ||
+        is_too_old_for_line(ap_vector_line(vector, dot.owner), dot.incarnation)) {
         return false;
     }
-    struct soft_line *line = line_to_change(vector, dot.owner);
+    struct ap_vector_line *line = get_or_add_line(vector, dot.owner);
     uint32_t at = line->count;
     while (at > 0 && line->spans[at - 1].incarnation > dot.incarnation) {
         at--;
@@ -150,7 +150,7 @@ bool soft_vector_raise(struct soft_vector *vector, struct soft_dot dot)
         line->spans[at - 1].counter = dot.counter;
         return false;
     }
-    if (line->count == SOFT_INCARNATIONS) {
+    if (line->count == AP_INCARNATIONS) {
         const uint32_t drop = span_to_drop(line);
         line->count--;
         memmove(line->spans + drop, line->spans + drop + 1,
@@ -158,138 +158,142 @@ bool soft_vector_raise(struct soft_vector *vector, struct soft_dot dot)
         at -= at > drop ? 1 : 0;
     }
     memmove(line->spans + at + 1, line->spans + at, (line->count - at) * sizeof(line->spans[0]));
-    line->spans[at] = (struct soft_span){dot.incarnation, dot.counter};
+    line->spans[at] = (struct ap_incarnation_span){dot.incarnation, dot.counter};
     line->count++;
     return true;
 }
 
-static struct soft_dot dot_of_span(const struct soft_line *line, struct soft_span span)
+static struct ap_dot dot_of_span(const struct ap_vector_line *line, struct ap_incarnation_span span)
 {
-    return (struct soft_dot){line->owner, span.incarnation, span.counter};
+    return (struct ap_dot){line->owner, span.incarnation, span.counter};
 }
 
-static bool is_later_span(struct soft_span a, struct soft_span b)
+static bool is_later_span(struct ap_incarnation_span a, struct ap_incarnation_span b)
 {
     return a.incarnation != b.incarnation ? a.incarnation > b.incarnation : a.counter > b.counter;
 }
 
-static bool line_has_name(const struct soft_line *line)
+static bool line_has_write_past_gap(const struct ap_vector_line *line)
 {
-    return soft_line_counter(line, line->named.incarnation) < line->named.counter;
+    return ap_line_counter(line, line->past_gap.incarnation) < line->past_gap.counter;
 }
 
-static uint64_t hash_span(uint64_t hash, struct soft_span span)
+static uint64_t hash_span(uint64_t hash, struct ap_incarnation_span span)
 {
     return hash_u64(hash_u64(hash ^ span.incarnation) ^ span.counter);
 }
 
-uint64_t soft_line_hash(const struct soft_line *line)
+uint64_t ap_line_hash(const struct ap_vector_line *line)
 {
     uint64_t hash = hash_u64(hash_u64(line->owner | line->count << 8) ^ line->floor);
     for (uint32_t i = 0; i < line->count; i++) {
         hash = hash_span(hash, line->spans[i]);
     }
-    return line_has_name(line) ? hash_span(hash, line->named) : hash;
+    return line_has_write_past_gap(line) ? hash_span(hash, line->past_gap) : hash;
 }
 
-bool soft_vector_name(struct soft_vector *vector, struct soft_dot dot)
+bool ap_vector_note_past_gap(struct ap_version_vector *vector, struct ap_dot dot)
 {
-    const struct soft_span span = {dot.incarnation, dot.counter};
-    if (soft_vector_has(vector, dot) ||
-        !is_later_span(span, soft_vector_line(vector, dot.owner)->named)) {
+    const struct ap_incarnation_span span = {dot.incarnation, dot.counter};
+    if (ap_vector_has(vector, dot) ||
+        !is_later_span(span, ap_vector_line(vector, dot.owner)->past_gap)) {
         return false;
     }
-    line_to_change(vector, dot.owner)->named = span;
+    get_or_add_line(vector, dot.owner)->past_gap = span;
     return true;
 }
 
-bool soft_vector_join_names(struct soft_vector *vector, const struct soft_vector *other)
+bool ap_vector_merge_past_gap(struct ap_version_vector *vector,
+                              const struct ap_version_vector *other)
 {
     bool grew = false;
     for (uint32_t i = 0; i < other->count; i++) {
-        grew |= soft_vector_name(vector, dot_of_span(&other->lines[i], other->lines[i].named));
+        grew |= ap_vector_note_past_gap(vector,
+                                        dot_of_span(&other->lines[i], other->lines[i].past_gap));
     }
     return grew;
 }
 
-struct soft_dot soft_line_newest(const struct soft_line *line)
+struct ap_dot ap_line_newest(const struct ap_vector_line *line)
 {
-    const struct soft_span covered = line->count > 0 ? line->spans[line->count - 1]
-                                                     : (struct soft_span){line->floor, UINT64_MAX};
-    return dot_of_span(line, is_later_span(line->named, covered) ? line->named : covered);
+    const struct ap_incarnation_span covered =
+        line->count > 0 ? line->spans[line->count - 1]
+                        : (struct ap_incarnation_span){line->floor, UINT64_MAX};
+    return dot_of_span(line, is_later_span(line->past_gap, covered) ? line->past_gap : covered);
 }
 
-bool soft_vector_join(struct soft_vector *vector, const struct soft_vector *other)
+bool ap_vector_merge(struct ap_version_vector *vector, const struct ap_version_vector *other)
 {
     bool grew = false;
     for (uint32_t i = 0; i < other->count; i++) {
-        const struct soft_line *line = &other->lines[i];
-        raise_line_floor(line_to_change(vector, line->owner), line->floor);
+        const struct ap_vector_line *line = &other->lines[i];
+        raise_line_floor(get_or_add_line(vector, line->owner), line->floor);
         for (uint32_t j = 0; j < line->count; j++) {
-            grew |= soft_vector_raise(vector, dot_of_span(line, line->spans[j]));
+            grew |= ap_vector_extend(vector, dot_of_span(line, line->spans[j]));
         }
     }
-    (void)soft_vector_join_names(vector, other);
+    (void)ap_vector_merge_past_gap(vector, other);
     return grew;
 }
 
-static void write_vector_span(struct writer *w, struct soft_span span)
+static void write_vector_span(struct writer *w, struct ap_incarnation_span span)
 {
     write_u64(w, span.incarnation);
     write_varint(w, span.counter);
 }
 
-void soft_vector_write(struct writer *w, const struct soft_vector *vector)
+void ap_vector_write(struct writer *w, const struct ap_version_vector *vector)
 {
     write_u8(w, (uint8_t)vector->count);
     for (uint32_t i = 0; i < vector->count; i++) {
-        const struct soft_line *line = &vector->lines[i];
+        const struct ap_vector_line *line = &vector->lines[i];
         write_u8(w, (uint8_t)line->owner);
         write_varint(w, line->floor);
-        write_u8(w, (uint8_t)(line->count | (line_has_name(line) ? LINE_HAS_NAME : 0)));
+        write_u8(w,
+                 (uint8_t)(line->count | (line_has_write_past_gap(line) ? LINE_HAS_PAST_GAP : 0)));
         for (uint32_t j = 0; j < line->count; j++) {
             write_vector_span(w, line->spans[j]);
         }
-        if (line_has_name(line)) {
-            write_vector_span(w, line->named);
+        if (line_has_write_past_gap(line)) {
+            write_vector_span(w, line->past_gap);
         }
     }
 }
 
-static bool read_vector_span(struct reader *r, uint64_t above, struct soft_span *span)
+static bool read_vector_span(struct reader *r, uint64_t above, struct ap_incarnation_span *span)
 {
     span->incarnation = read_u64(r);
     span->counter = read_varint(r);
     return span->incarnation > above && span->counter != 0 &&
-           (span->incarnation | span->counter) < SOFT_NUMBER_LIMIT;
+           (span->incarnation | span->counter) < AP_NUMBER_LIMIT;
 }
 
-static bool read_vector_line(struct reader *r, struct soft_line *line)
+static bool read_vector_line(struct reader *r, struct ap_vector_line *line)
 {
     uint64_t before = line->floor = read_varint(r);
     const uint32_t byte = read_u8(r);
-    const uint32_t count = byte & ~(uint32_t)LINE_HAS_NAME;
-    if (count > SOFT_INCARNATIONS) {
+    const uint32_t count = byte & ~(uint32_t)LINE_HAS_PAST_GAP;
+    if (count > AP_INCARNATIONS) {
         return false;
     }
     for (line->count = 0; line->count < count; line->count++) {
-        struct soft_span *span = &line->spans[line->count];
+        struct ap_incarnation_span *span = &line->spans[line->count];
         if (!read_vector_span(r, before, span)) {
             return false;
         }
         before = span->incarnation;
     }
-    return before < SOFT_NUMBER_LIMIT &&
-           (byte == count || read_vector_span(r, line->floor, &line->named));
+    return before < AP_NUMBER_LIMIT &&
+           (byte == count || read_vector_span(r, line->floor, &line->past_gap));
 }
 
-bool soft_vector_read(struct reader *r, struct soft_vector *vector)
+bool ap_vector_read(struct reader *r, struct ap_version_vector *vector)
 {
-    soft_vector_clear(vector);
+    ap_vector_clear(vector);
     for (uint32_t left = read_u8(r); left > 0; left--) {
         uint32_t owner = read_u8(r);
         if (owner == 0 || vector->place[owner] != 0 ||
-            !read_vector_line(r, line_to_change(vector, owner))) {
+            !read_vector_line(r, get_or_add_line(vector, owner))) {
             return false;
         }
     }

@@ -51,9 +51,9 @@ void soft_queue_see(struct soft_queue *queue, const uint8_t sights[MEMBER_COUNT_
 {
     struct writer w = open_item(queue, SOFT_ITEM_SIGHTS);
     for (size_t i = 0; i <= MEMBER_COUNT_MAX; i++) {
-        write_u8(&w, sights[i] == SOFT_UNKNOWN ? CATALOG_AS_STORED
-                     : sights[i] == SOFT_DEAD  ? CATALOG_DEAD
-                                               : CATALOG_ALIVE);
+        write_u8(&w, sights[i] == AP_UNKNOWN ? CATALOG_AS_STORED
+                     : sights[i] == AP_DEAD  ? CATALOG_DEAD
+                                             : CATALOG_ALIVE);
     }
     CHECK(w.err == ERR_OK);
 }
@@ -112,8 +112,8 @@ static enum err take_item(const struct catalog_hooks *hooks, struct catalog *cat
     struct catalog_soft record = {.lapsed = read_u8(r) != 0};
     record.gone = read_u8(r) != 0;
     record.time_ms = read_u64(r);
-    record.key = read_blob(r, SOFT_KEY_MAX);
-    record.value = read_blob(r, SOFT_VALUE_MAX);
+    record.key = read_blob(r, AP_KEY_MAX);
+    record.value = read_blob(r, AP_VALUE_MAX);
     CHECK(reader_ok(r));
     return hooks->take(catalog, work, &record);
 }

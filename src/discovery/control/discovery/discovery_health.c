@@ -7,14 +7,14 @@
 struct health_record {
     uint8_t key[CATALOG_KEY_MAX];
     uint8_t value[CATALOG_VERDICT_MAX];
-    struct soft_write write;
+    struct ap_write write;
 };
 
 static void make_health_record(const struct registry_check *check, struct health_record *record)
 {
     const struct catalog_about about = catalog_about_health(check);
     const struct catalog_verdict verdict = {check->status, check->output};
-    record->write = (struct soft_write){
+    record->write = (struct ap_write){
         .key = catalog_key(&about, record->key),
         .value = catalog_verdict_value(&verdict, record->value),
         .lease_ms = check->type == REGISTRY_CHECK_TTL ? check->def.ttl_ms : 0,
@@ -31,18 +31,18 @@ static struct bytes key_of_instance(const struct registry_check *check,
     return catalog_key(&about, dest);
 }
 
-static bool says_so(const struct soft_record *record, const struct soft_write *write)
+static bool says_so(const struct soft_record *record, const struct ap_write *write)
 {
     return record != NULL && record->lease_ms == write->lease_ms &&
            bytes_eq(record->value, write->value);
 }
 
-enum err discovery_say(struct discovery *d, const struct soft_write *write)
+enum err discovery_say(struct discovery *d, const struct ap_write *write)
 {
-    struct soft *map = gossip_map(d->gossip);
-    return says_so(soft_get(map, write->key), write)
-               ? soft_renew(map, gossip_now(d->gossip), write->key)
-               : soft_put(map, gossip_now(d->gossip), write);
+    struct ap_store *map = gossip_map(d->gossip);
+    return says_so(ap_store_get(map, write->key), write)
+               ? ap_store_renew_lease(map, gossip_now(d->gossip), write->key)
+               : ap_store_put(map, gossip_now(d->gossip), write);
 }
 
 enum err discovery_judge(struct node *node, const struct registry_check *check)
@@ -53,12 +53,13 @@ enum err discovery_judge(struct node *node, const struct registry_check *check)
     if (d == NULL || soft_queue_is_behind(node_soft_queue(node))) {
         return d == NULL ? ERR_STOPPING : ERR_FULL;
     }
-    struct soft *map = gossip_map(d->gossip);
+    struct ap_store *map = gossip_map(d->gossip);
     make_health_record(check, &record);
     if (check->status != REGISTRY_CRITICAL && check->instance_id.len > 0) {
         /* Renew the instance's record, so that the other side of a partition, which cannot reach
          * the instance, cannot remove it for this side too. */
-        enum err renewed = soft_renew(map, gossip_now(d->gossip), key_of_instance(check, key));
+        enum err renewed =
+            ap_store_renew_lease(map, gossip_now(d->gossip), key_of_instance(check, key));
         (void)renewed; /* fails for a CP instance, which has no record */
     }
     if (check->type == REGISTRY_CHECK_TTL || check->node == node_config(node)->id ||
@@ -67,9 +68,9 @@ enum err discovery_judge(struct node *node, const struct registry_check *check)
     }
     /* This node runs the check on behalf of another node. Its result counts only until that node is
      * reachable again. */
-    return says_so(soft_get(map, record.write.key), &record.write)
+    return says_so(ap_store_get(map, record.write.key), &record.write)
                ? ERR_OK
-               : soft_amend(map, gossip_now(d->gossip), &record.write);
+               : ap_store_amend(map, gossip_now(d->gossip), &record.write);
 }
 
 enum err discovery_begin_ttl(struct node *node, const struct registry_check *check)
@@ -80,7 +81,7 @@ enum err discovery_begin_ttl(struct node *node, const struct registry_check *che
         return ERR_STOPPING;
     }
     make_health_record(check, &record);
-    const struct soft_record *old = soft_get(gossip_map(d->gossip), record.write.key);
+    const struct soft_record *old = ap_store_get(gossip_map(d->gossip), record.write.key);
     if (old != NULL && (old->lapsed || old->lease_ms == record.write.lease_ms)) {
         return ERR_OK;
     }
@@ -88,7 +89,7 @@ enum err discovery_begin_ttl(struct node *node, const struct registry_check *che
         memcpy(record.value, old->value.data, old->value.len);
         record.write.value.len = old->value.len;
     }
-    return soft_amend(gossip_map(d->gossip), gossip_now(d->gossip), &record.write);
+    return ap_store_amend(gossip_map(d->gossip), gossip_now(d->gossip), &record.write);
 }
 
 void discovery_unjudge(struct node *node, const struct registry_check *check)
@@ -97,7 +98,7 @@ void discovery_unjudge(struct node *node, const struct registry_check *check)
     struct discovery *d = node_discovery(node);
     const struct catalog_about about = catalog_about_health(check);
     if (d != NULL) {
-        soft_retire(gossip_map(d->gossip), gossip_now(d->gossip), catalog_key(&about, key));
+        ap_store_retire(gossip_map(d->gossip), gossip_now(d->gossip), catalog_key(&about, key));
     }
 }
 
@@ -106,10 +107,10 @@ bool discovery_reap(struct node *node, const struct registry_check *check)
     uint8_t room[CATALOG_KEY_MAX];
     struct discovery *d = node_discovery(node);
     const struct bytes key = key_of_instance(check, room);
-    if (d == NULL || soft_get(gossip_map(d->gossip), key) == NULL) {
+    if (d == NULL || ap_store_get(gossip_map(d->gossip), key) == NULL) {
         return false;
     }
-    soft_retire(gossip_map(d->gossip), gossip_now(d->gossip), key);
+    ap_store_retire(gossip_map(d->gossip), gossip_now(d->gossip), key);
     return true;
 }
 

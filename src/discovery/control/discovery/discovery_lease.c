@@ -1,7 +1,8 @@
 /* Manages the leases of Eureka instances. An AP instance uses the lease of its own record in the AP
  * store; a CP instance has a separate lease record.
  *
- *   heartbeat --> soft_renew      lease expires --> too few others? -yes-> kept for KEPT_MS more
+ *   heartbeat --> ap_store_renew_lease      lease expires --> too few others? -yes-> kept for
+ *   KEPT_MS more
  *                                                        | no <----------------------+
  *                                 AP: retired; CP: marked as ended, and its removal proposed
  *
@@ -210,19 +211,19 @@ static enum err propose_removal(void *context, struct table_txn *txn)
 static void end_leases(struct loop_call *call)
 {
     struct discovery *d = CONTAINER_OF(call, struct discovery, end_them);
-    struct soft *map = gossip_map(d->gossip);
+    struct ap_store *map = gossip_map(d->gossip);
     for (struct reader r = reader_of(buf_bytes(&d->ended)); reader_left(&r) > 0;) {
-        const struct soft_write ended = {read_blob(&r, CATALOG_KEY_MAX), BYTES_LITERAL("ended"),
-                                         REMOVE_AGAIN_MS};
-        const struct soft_record *record = soft_get(map, ended.key);
+        const struct ap_write ended = {read_blob(&r, CATALOG_KEY_MAX), BYTES_LITERAL("ended"),
+                                       REMOVE_AGAIN_MS};
+        const struct soft_record *record = ap_store_get(map, ended.key);
         struct removal removal = {.discovery = d};
         if (record == NULL || !record->lapsed || !catalog_key_parse(ended.key, &removal.about)) {
             continue; /* A heartbeat has arrived in the meantime. */
         }
         if (removal.about.kind == CATALOG_RECORD_INSTANCE ||
             node_peek(d->edge, CATALOG_GROUP, propose_removal, &removal) == ERR_NOT_FOUND) {
-            soft_retire(map, gossip_now(d->gossip), ended.key);
-        } else if (soft_amend(map, gossip_now(d->gossip), &ended) != ERR_OK) {
+            ap_store_retire(map, gossip_now(d->gossip), ended.key);
+        } else if (ap_store_amend(map, gossip_now(d->gossip), &ended) != ERR_OK) {
             break; /* The AP store is full; the remaining leases become due again. */
         }
     }
@@ -321,22 +322,22 @@ static void on_heartbeat(struct lanes_handler *handler, struct lanes_at from, st
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct discovery *d = CONTAINER_OF(handler, struct discovery, renewals);
-    struct soft *map = gossip_map(d->gossip);
+    struct ap_store *map = gossip_map(d->gossip);
     struct reader r = reader_of(body);
     struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE, .node = read_u32(&r)};
     about.life = read_u64(&r);
-    struct soft_write lease = {.lease_ms = read_u64(&r)};
+    struct ap_write lease = {.lease_ms = read_u64(&r)};
     about.service = read_blob(&r, REGISTRY_NAME_MAX);
     about.id = read_raw(&r, reader_left(&r));
     if (from.node != node_config(d->node)->id ||
-        soft_renew(map, gossip_now(d->gossip), catalog_key(&about, key)) == ERR_OK) {
+        ap_store_renew_lease(map, gossip_now(d->gossip), catalog_key(&about, key)) == ERR_OK) {
         return;
     }
     about.kind = CATALOG_RECORD_LEASE;
     lease.key = catalog_key(&about, key);
     /* Write a lease record only for a CP instance. The renewal also fails for an AP instance that
      * was just removed. */
-    if (soft_get(map, lease.key) != NULL ||
+    if (ap_store_get(map, lease.key) != NULL ||
         node_peek(d->edge, CATALOG_GROUP, discovery_find_subject, &about) == ERR_OK) {
         enum err err = discovery_say(d, &lease);
         (void)err; /* If the AP store is full, the next heartbeat or the leader retries. */
@@ -353,7 +354,7 @@ void discovery_leases_open(struct discovery *d)
     list_init(&d->end_them.link);
     d->renewals.message = on_heartbeat;
     lanes_handle(node_lanes(d->edge), LANES_RENEW, &d->renewals);
-    while ((record = soft_next(gossip_map(d->gossip), &cursor)) != NULL) {
+    while ((record = ap_store_next_record(gossip_map(d->gossip), &cursor)) != NULL) {
         struct catalog_about about;
         if (catalog_key_parse(record->key, &about) &&
             (about.kind == CATALOG_RECORD_INSTANCE || about.kind == CATALOG_RECORD_LEASE)) {

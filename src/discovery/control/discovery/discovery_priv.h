@@ -144,7 +144,7 @@ struct discovery_part *discovery_part_new(const struct discovery_command *comman
 
 /* Writes a record to the AP store, or only renews it if the stored record is the same. Defined in
  * discovery_health.c. */
-ERR_CHECKED enum err discovery_say(struct discovery *d, const struct soft_write *write);
+ERR_CHECKED enum err discovery_say(struct discovery *d, const struct ap_write *write);
 
 /* Defined in discovery_lease.c. */
 void discovery_leases_open(struct discovery *d);

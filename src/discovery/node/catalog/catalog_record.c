@@ -8,7 +8,7 @@
 #include <assert.h>
 
 static_assert(CATALOG_KEY_MAX >= 1 + 4 + 8 + REGISTRY_CHECK_ID_MAX, "the key of health fits, too");
-static_assert((int)CATALOG_KEY_MAX <= (int)SOFT_KEY_MAX, "the AP store accepts every key");
+static_assert((int)CATALOG_KEY_MAX <= (int)AP_KEY_MAX, "the AP store accepts every key");
 
 static bool has_life(enum catalog_record_kind kind)
 {

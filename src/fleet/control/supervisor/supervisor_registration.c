@@ -19,7 +19,7 @@
 #define WRITE_PAUSE CLK_MS(100)
 
 enum {
-    /* starts when the other nodes consider this node dead, that is, after SOFT_SILENCE */
+    /* starts when the other nodes consider this node dead, that is, after AP_SILENCE */
     REGISTRATION_TTL_MS = 3000,
     REGISTRATION_REAP_MS = 60000,
     REGISTRATION_BYTES_MAX = 2 * SHAPE_BYTES_MAX

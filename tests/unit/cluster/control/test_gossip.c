@@ -27,7 +27,7 @@ struct call {
     uint32_t first; /* keys */
     uint32_t count;
     struct gossip_wait wait;
-    struct soft_counts counts;
+    struct ap_counts counts;
     uint32_t heard;
     sem_t *release;
     sem_t done;
@@ -63,8 +63,8 @@ static void do_write(struct call *call)
     for (uint32_t key = call->first; key < call->first + call->count; key++) {
         char name[32];
         (void)snprintf(name, sizeof(name), "~%u", key);
-        const struct soft_write write = {bytes_of_str(name), bytes_of(value, sizeof(value)), 0};
-        enum err err = soft_put(gossip_map(call->gossip), gossip_now(call->gossip), &write);
+        const struct ap_write write = {bytes_of_str(name), bytes_of(value, sizeof(value)), 0};
+        enum err err = ap_store_put(gossip_map(call->gossip), gossip_now(call->gossip), &write);
         CHECK(err == ERR_OK);
     }
     call->wait.done = on_waited;
@@ -78,9 +78,9 @@ static void write_and_wait(uint32_t node, uint32_t first, uint32_t count)
 
 static void do_look(struct call *call)
 {
-    soft_count(gossip_map(call->gossip), &call->counts);
+    ap_store_get_counts(gossip_map(call->gossip), &call->counts);
     for (uint32_t id = 1; id <= NODES; id++) {
-        call->heard += soft_sight(gossip_map(call->gossip), id) == SOFT_HEARD;
+        call->heard += ap_store_reachability(gossip_map(call->gossip), id) == AP_REACHABLE;
     }
     post(&call->done);
 }

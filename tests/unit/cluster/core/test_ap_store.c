@@ -15,7 +15,7 @@ enum {
 
 struct host {
     uint32_t id;
-    struct soft *soft; /* NULL: down */
+    struct ap_store *soft; /* NULL: down */
     bool paused;
     bool is_released; /* sends only the heartbeats of the released versions */
     int64_t skew_ms;
@@ -42,15 +42,15 @@ static struct {
     } samples[MESSAGE_TYPES + 1]; /* the longest short one of each type */
 } net;
 
-static struct soft *at(uint32_t id)
+static struct ap_store *at(uint32_t id)
 {
     return net.hosts[id].soft;
 }
 
-static struct soft_now now_at(uint32_t id)
+static struct ap_time now_at(uint32_t id)
 {
-    return (struct soft_now){net.now,
-                             WALL_AT_START + net.now / CLK_MS(1) + (uint64_t)net.hosts[id].skew_ms};
+    return (struct ap_time){net.now,
+                            WALL_AT_START + net.now / CLK_MS(1) + (uint64_t)net.hosts[id].skew_ms};
 }
 
 static bool on_send(void *self, uint32_t to, struct bytes message)
@@ -89,21 +89,22 @@ static void tell_members(uint32_t id)
     for (uint32_t i = 0; i < NODES_MAX; i++) {
         all[i] = i + 1;
     }
-    soft_set_members(at(id), now_at(id), all + net.left, net.count - net.left);
+    ap_store_set_members(at(id), now_at(id), all + net.left, net.count - net.left);
 }
 
 static void start(uint32_t id)
 {
     struct host *host = &net.hosts[id];
-    const struct soft_cfg cfg = {id, {++net.starts, 7}, net.records_max, 0};
-    const struct soft_env env = {host, on_send, on_changed, on_due};
-    host->soft = soft_new(&cfg, &env, now_at(id));
+    const struct ap_cfg cfg = {id, {++net.starts, 7}, net.records_max, 0};
+    const struct ap_env env = {host, on_send, on_changed, on_due};
+    host->soft = ap_store_new(&cfg, &env, now_at(id));
     struct reader r = reader_of(buf_bytes(&host->file));
     while (reader_left(&r) > 0) {
-        assert_int_equal(soft_load(host->soft, now_at(id), read_blob(&r, SIZE_MAX), false), ERR_OK);
+        assert_int_equal(
+            ap_store_load_piece(host->soft, now_at(id), read_blob(&r, SIZE_MAX), false), ERR_OK);
     }
     if (!host->is_released) {
-        soft_allow_short_beats(host->soft);
+        ap_store_allow_short_heartbeats(host->soft);
     }
     tell_members(id);
 }
@@ -111,12 +112,12 @@ static void start(uint32_t id)
 static void save(uint32_t id)
 {
     struct buf piece;
-    buf_init(&piece, SOFT_MESSAGE_MAX);
+    buf_init(&piece, AP_MESSAGE_MAX);
     buf_clear(&net.hosts[id].file);
     struct writer w = writer_of(&net.hosts[id].file);
-    soft_save_anew(at(id));
+    ap_store_restart_save(at(id));
     for (bool is_all = false; !is_all; buf_clear(&piece)) {
-        is_all = soft_save(at(id), &piece);
+        is_all = ap_store_save_piece(at(id), &piece);
         write_blob(&w, buf_bytes(&piece));
     }
     buf_done(&piece);
@@ -124,7 +125,7 @@ static void save(uint32_t id)
 
 static void crash(uint32_t id)
 {
-    soft_free(at(id));
+    ap_store_free(at(id));
     net.hosts[id].soft = NULL;
     buf_clear(&net.hosts[id].inbox);
 }
@@ -136,12 +137,12 @@ static void take_turns(void)
         if (host->soft == NULL || host->paused) {
             continue;
         }
-        (void)soft_turn(host->soft, now_at(id));
+        (void)ap_store_run_due_work(host->soft, now_at(id));
         struct reader r = reader_of(buf_bytes(&host->inbox));
         while (reader_left(&r) > 0) {
             uint32_t from = read_u8(&r);
-            assert_int_equal(soft_receive(host->soft, now_at(id), from, read_blob(&r, SIZE_MAX)),
-                             ERR_OK);
+            assert_int_equal(
+                ap_store_receive(host->soft, now_at(id), from, read_blob(&r, SIZE_MAX)), ERR_OK);
         }
         buf_clear(&host->inbox);
     }
@@ -206,8 +207,8 @@ static void set_left(uint32_t left)
 
 static enum err try_put(uint32_t id, const char *key, const char *value, uint64_t lease_ms)
 {
-    const struct soft_write write = {bytes_of_str(key), bytes_of_str(value), lease_ms};
-    return soft_put(at(id), now_at(id), &write);
+    const struct ap_write write = {bytes_of_str(key), bytes_of_str(value), lease_ms};
+    return ap_store_put(at(id), now_at(id), &write);
 }
 
 static void put(uint32_t id, const char *key, const char *value, uint64_t lease_ms)
@@ -217,29 +218,29 @@ static void put(uint32_t id, const char *key, const char *value, uint64_t lease_
 
 static void amend(uint32_t id, const char *key, const char *value)
 {
-    const struct soft_write write = {bytes_of_str(key), bytes_of_str(value), 0};
-    assert_int_equal(soft_amend(at(id), now_at(id), &write), ERR_OK);
+    const struct ap_write write = {bytes_of_str(key), bytes_of_str(value), 0};
+    assert_int_equal(ap_store_amend(at(id), now_at(id), &write), ERR_OK);
 }
 
 static void take_away(uint32_t id, const char *key)
 {
-    assert_int_equal(soft_remove(at(id), now_at(id), bytes_of_str(key)), ERR_OK);
+    assert_int_equal(ap_store_remove(at(id), now_at(id), bytes_of_str(key)), ERR_OK);
 }
 
 static void renew(uint32_t id, const char *key)
 {
-    assert_int_equal(soft_renew(at(id), now_at(id), bytes_of_str(key)), ERR_OK);
+    assert_int_equal(ap_store_renew_lease(at(id), now_at(id), bytes_of_str(key)), ERR_OK);
 }
 
 static const struct soft_record *get(uint32_t id, const char *key)
 {
-    return soft_get(at(id), bytes_of_str(key));
+    return ap_store_get(at(id), bytes_of_str(key));
 }
 
-static struct soft_counts counts_at(uint32_t id)
+static struct ap_counts counts_at(uint32_t id)
 {
-    struct soft_counts counts;
-    soft_count(at(id), &counts);
+    struct ap_counts counts;
+    ap_store_get_counts(at(id), &counts);
     return counts;
 }
 
@@ -266,7 +267,7 @@ static void a_write_is_everywhere_after_one_hop(void **state)
     put(1, "a", "1", 0);
     run(1);
     assert_true(all_have("a", "1"));
-    assert_true(soft_covers(at(3), soft_last(at(1))));
+    assert_true(ap_store_has_write(at(3), ap_store_last_write(at(1))));
     take_away(2, "a");
     run(2);
     assert_true(all_have("a", NULL));
@@ -311,7 +312,7 @@ static void records_travel_through_a_third_node(void **state)
     put(1, "a", "1", LEASE_MS);
     run(300);
     assert_true(all_have("a", "1"));
-    assert_int_equal(soft_sight(at(3), 1), SOFT_SILENT);
+    assert_int_equal(ap_store_reachability(at(3), 1), AP_SILENT);
 }
 
 static void what_its_owner_does_not_get_through_is_pulled_from_another(void **state)
@@ -321,7 +322,7 @@ static void what_its_owner_does_not_get_through_is_pulled_from_another(void **st
     net.cut[1][3] = true;
     put(1, "a", "1", 0);
     run(600);
-    assert_int_equal(soft_sight(at(3), 1), SOFT_HEARD);
+    assert_int_equal(ap_store_reachability(at(3), 1), AP_REACHABLE);
     assert_true(all_have("a", "1"));
 }
 
@@ -364,20 +365,20 @@ static void a_mark_counts_when_all_that_was_written_before_it_has_come(void **st
 {
     (void)state;
     begin(3);
-    soft_mark(at(2), 7);
-    soft_mark(at(3), 6);
+    ap_store_set_mark(at(2), 7);
+    ap_store_set_mark(at(3), 6);
     run(300);
-    assert_int_equal(soft_lacks_before(at(1), 6), 0);
-    assert_int_equal(soft_lacks_before(at(1), 7), 3);
-    soft_set_busy(at(1), true);
+    assert_int_equal(ap_store_member_behind_mark(at(1), 6), 0);
+    assert_int_equal(ap_store_member_behind_mark(at(1), 7), 3);
+    ap_store_set_busy(at(1), true);
     put(3, "a", "1", 0);
-    soft_mark(at(3), 7);
+    ap_store_set_mark(at(3), 7);
     run(1000);
-    assert_int_equal(soft_lacks_before(at(1), 7), 3);
-    soft_set_busy(at(1), false);
+    assert_int_equal(ap_store_member_behind_mark(at(1), 7), 3);
+    ap_store_set_busy(at(1), false);
     run(1600);
     assert_non_null(get(1, "a"));
-    assert_int_equal(soft_lacks_before(at(1), 7), 0);
+    assert_int_equal(ap_store_member_behind_mark(at(1), 7), 0);
 }
 
 /* ---- leases ---------------------------------------------------------------------------------- */
@@ -399,7 +400,7 @@ static void a_lease_ends_when_it_says_and_renewals_write_nothing(void **state)
     assert_true(get(3, "a")->lapsed);
     run(500);
     assert_true(all_have("a", NULL));
-    assert_int_equal(soft_renew(at(2), now_at(2), BYTES_LITERAL("a")), ERR_NOT_FOUND);
+    assert_int_equal(ap_store_renew_lease(at(2), now_at(2), BYTES_LITERAL("a")), ERR_NOT_FOUND);
 }
 
 static void the_next_living_member_takes_over_with_a_full_lease(void **state)
@@ -411,7 +412,7 @@ static void the_next_living_member_takes_over_with_a_full_lease(void **state)
     crash(1);
     crash(2);
     run(2500);
-    assert_int_equal(soft_sight(at(4), 1), SOFT_DEAD);
+    assert_int_equal(ap_store_reachability(at(4), 1), AP_DEAD);
     assert_int_equal(get(4, "a")->dot.owner, 3);
     assert_int_equal(net.hosts[4].changes, 1);
     run(LEASE_MS - 1000);
@@ -480,7 +481,7 @@ static void what_a_keeper_retires_no_renewal_brings_back(void **state)
     begin(3);
     put(1, "a", "1", LEASE_MS);
     run(10);
-    soft_retire(at(2), now_at(2), BYTES_LITERAL("a"));
+    ap_store_retire(at(2), now_at(2), BYTES_LITERAL("a"));
     run(600);
     assert_true(all_have("a", NULL));
 }
@@ -496,7 +497,7 @@ static void a_pause_ends_no_lease_and_kills_nobody(void **state)
     net.hosts[1].paused = false;
     run(1000);
     assert_true(all_have("a", "1"));
-    assert_int_equal(soft_sight(at(1), 2), SOFT_HEARD);
+    assert_int_equal(ap_store_reachability(at(1), 2), AP_REACHABLE);
 }
 
 static void nothing_is_taken_over_from_the_far_end_of_a_chain(void **state)
@@ -507,7 +508,7 @@ static void nothing_is_taken_over_from_the_far_end_of_a_chain(void **state)
     cut(1, 4);
     cut(2, 4);
     run(3000);
-    assert_int_equal(soft_sight(at(1), 4), SOFT_DEAD);
+    assert_int_equal(ap_store_reachability(at(1), 4), AP_DEAD);
     put(4, "a", "1", LEASE_MS);
     run(LEASE_MS + 1000);
     assert_true(all_have("a", NULL));
@@ -664,7 +665,7 @@ static void a_member_that_is_taken_back_brings_what_is_new_and_nothing_removed(v
 
 static void start_again_and_again(uint32_t id)
 {
-    for (int i = 0; i < SOFT_INCARNATIONS + 2; i++) {
+    for (int i = 0; i < AP_INCARNATIONS + 2; i++) {
         crash(id);
         start(id);
         put(id, "again", "1", 0);
@@ -719,12 +720,12 @@ static void nor_on_a_node_that_remembers_the_removal_longer(void **state)
     run(3000);
     renew(3, "a");
     run(1);
-    soft_set_busy(at(2), true);
+    ap_store_set_busy(at(2), true);
     net.cut[2][3] = net.cut[3][2] = false;
     run(1000);
     const uint32_t changes = net.hosts[1].changes;
     heal();
-    soft_set_busy(at(2), false);
+    ap_store_set_busy(at(2), false);
     run(3000);
     assert_true(all_have("a", NULL));
     assert_int_equal(net.hosts[1].changes, changes);
@@ -776,7 +777,7 @@ static void a_node_without_its_file_and_with_a_slow_clock_is_heard(void **state)
     (void)state;
     begin(3);
     put(1, "kept", "0", 0);
-    for (int i = 0; i < SOFT_INCARNATIONS + 2; i++) {
+    for (int i = 0; i < AP_INCARNATIONS + 2; i++) {
         put(1, "a", "old", 0);
         run(3000);
         crash(1);
@@ -811,23 +812,23 @@ static void a_large_map_comes_in_pages_and_from_one_node_only(void **state)
     assert_in_range(net.sent_bytes, 3000000, 4500000);
     uint64_t cursor = 0;
     size_t count = 0;
-    while (soft_next(at(5), &cursor) != NULL) {
+    while (ap_store_next_record(at(5), &cursor) != NULL) {
         count++;
     }
     assert_int_equal(count, 3000);
-    assert_int_equal(cursor, soft_end(at(5)));
+    assert_int_equal(cursor, ap_store_end_cursor(at(5)));
 }
 
 static void a_busy_node_pulls_afterwards_what_it_has_passed_over(void **state)
 {
     (void)state;
     begin(2);
-    soft_set_busy(at(2), true);
+    ap_store_set_busy(at(2), true);
     put(1, "a", "1", 0);
     run(3000);
     assert_null(get(2, "a"));
-    assert_int_equal(soft_sight(at(2), 1), SOFT_HEARD);
-    soft_set_busy(at(2), false);
+    assert_int_equal(ap_store_reachability(at(2), 1), AP_REACHABLE);
+    ap_store_set_busy(at(2), false);
     run(1300);
     assert_true(all_have("a", "1"));
 }
@@ -874,7 +875,7 @@ static void idle_heartbeats_do_not_grow_with_the_cluster(void **state)
     assert_in_range(settled_beat_bytes(NODES_MAX), 20, 40);
     crash(NODES_MAX);
     assert_in_range(settled_beat_bytes(NODES_MAX - 1), 20, 80); /* with full ones to the dead */
-    assert_int_equal(soft_sight(at(1), NODES_MAX), SOFT_DEAD);
+    assert_int_equal(ap_store_reachability(at(1), NODES_MAX), AP_DEAD);
 }
 
 static void short_heartbeats_carry_marks_and_stand_for_the_vector(void **state)
@@ -883,11 +884,11 @@ static void short_heartbeats_carry_marks_and_stand_for_the_vector(void **state)
     begin(3);
     put(1, "a", "1", 0);
     assert_in_range(settled_beat_bytes(3), 15, 25);
-    soft_mark(at(1), 7);
-    soft_mark(at(2), 7);
+    ap_store_set_mark(at(1), 7);
+    ap_store_set_mark(at(2), 7);
     run(260);
-    assert_int_equal(soft_lacks_before(at(3), 7), 0);
-    assert_int_equal(soft_digest_at(at(3), 2), counts_at(2).digest);
+    assert_int_equal(ap_store_member_behind_mark(at(3), 7), 0);
+    assert_int_equal(ap_store_member_digest(at(3), 2), counts_at(2).digest);
 }
 
 static void a_node_without_short_heartbeats_gets_full_ones(void **state)
@@ -899,7 +900,7 @@ static void a_node_without_short_heartbeats_gets_full_ones(void **state)
     put(1, "a", "1", 0);
     run(600);
     assert_true(all_have("a", "1"));
-    assert_int_equal(soft_sight(at(3), 2), SOFT_HEARD);
+    assert_int_equal(ap_store_reachability(at(3), 2), AP_REACHABLE);
 }
 
 /* ---- bytes ----------------------------------------------------------------------------------- */
@@ -959,7 +960,7 @@ static void messages_and_pieces_keep_their_bytes(void **state)
     run(1000);
     assert_true(all_have("a", NULL));
     assert_hex(buf_bytes(&net.hosts[1].file), golden[0]);
-    soft_allow_short_beats(at(1));
+    ap_store_allow_short_heartbeats(at(1));
     run(250);
     for (size_t type = 1; type <= MESSAGE_TYPES; type++) {
         assert_hex(bytes_of(net.samples[type].data, net.samples[type].len), golden[type]);

@@ -33,7 +33,7 @@ static void updates_reach_the_hooks_in_order_and_count_as_shown_once_published(v
 {
     (void)state;
     static const struct catalog_hooks hooks = {.take = take, .see = see};
-    const uint8_t sights[MEMBER_COUNT_MAX + 1] = {SOFT_UNKNOWN, SOFT_SILENT, SOFT_DEAD};
+    const uint8_t sights[MEMBER_COUNT_MAX + 1] = {AP_UNKNOWN, AP_SILENT, AP_DEAD};
     const uint8_t seen[] = {CATALOG_AS_STORED, CATALOG_ALIVE, CATALOG_DEAD};
     struct soft_record record = {.key = BYTES_LITERAL("key")};
     struct catalog catalog = {0};
