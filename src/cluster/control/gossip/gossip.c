@@ -35,7 +35,7 @@ void gossip_show(struct gossip *gossip, struct bytes key)
 {
     const struct soft_record none = {.key = key, .gone = true};
     const struct soft_record *record = ap_store_get(gossip->soft, key);
-    soft_queue_show(gossip->queue, record != NULL ? record : &none);
+    ap_queue_add_record(gossip->queue, record != NULL ? record : &none);
 }
 
 /* ---- callbacks of the AP store --------------------------------------------------------------- */
@@ -54,7 +54,7 @@ static void on_record_changed(void *self, const struct soft_record *is,
 {
     struct gossip *gossip = self;
     if (gossip->keeper == NULL || gossip->keeper->changed(gossip->keeper, is, was)) {
-        soft_queue_show(gossip->queue, is);
+        ap_queue_add_record(gossip->queue, is);
     }
 }
 
@@ -77,7 +77,7 @@ static bool may_complain(struct gossip *gossip)
 static void on_soft_message(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
 {
     struct gossip *gossip = CONTAINER_OF(handler, struct gossip, messages);
-    ap_store_set_busy(gossip->soft, soft_queue_is_behind(gossip->queue));
+    ap_store_set_busy(gossip->soft, ap_queue_is_behind(gossip->queue));
     if (ap_store_receive(gossip->soft, gossip_now(gossip), from.node, body) != ERR_OK &&
         may_complain(gossip)) {
         log_event(LOG_AP_MESSAGE_REFUSED, "peer=%u bytes=%zu", from.node, body.len);
@@ -95,12 +95,12 @@ static void on_map_wanted(struct loop_timer *timer)
 static void on_gossip_turn(struct loop_hook *hook)
 {
     struct gossip *gossip = CONTAINER_OF(hook, struct gossip, hook);
-    uint64_t given = soft_queue_given(gossip->queue);
+    uint64_t given = ap_queue_added_count(gossip->queue);
     /* runs first, because a completed wait's callback may write again */
     gossip_waits_turn(gossip, false);
     clk_ns at = ap_store_run_due_work(gossip->soft, gossip_now(gossip));
     gossip_members_look(gossip);
-    if (soft_queue_given(gossip->queue) != given) {
+    if (ap_queue_added_count(gossip->queue) != given) {
         /* run again: the catalog's end-of-iteration hook may have run already */
         at = loop_now(gossip->controller.loop);
     }
@@ -202,7 +202,7 @@ static void load_on(struct gossip *gossip)
 {
     loop_timer_cancel(gossip->controller.loop, &gossip->timer);
     while (gossip->is_impatient ||
-           soft_queue_shown(gossip->queue) >= soft_queue_given(gossip->queue)) {
+           ap_queue_visible_count(gossip->queue) >= ap_queue_added_count(gossip->queue)) {
         if (gossip->is_loaded) {
             begin_to_gossip(gossip);
             return;

@@ -1,8 +1,8 @@
 /* The gossip controller runs this node's AP store (ap_store.h).
  *
  * It carries the store's messages over the lanes, passes changed records to the catalog
- * (soft_queue_show), reports to the catalog which members are reachable, and saves the store in the
- * file GOSSIP_FILE.
+ * (ap_queue_add_record), reports to the catalog which members are reachable, and saves the store in
+ * the file GOSSIP_FILE.
  *
  * All functions except the first three must be called on the controller thread. */
 #ifndef GOSSIP_GOSSIP_H
@@ -58,7 +58,7 @@ struct gossip_wait {
     /* The remaining fields are private. */
     struct list link;
     uint64_t number; /* counter of the last write before the wait began */
-    uint64_t given;  /* soft_queue_given when the wait began */
+    uint64_t given;  /* ap_queue_added_count when the wait began */
     clk_ns deadline;
 };
 

@@ -134,7 +134,7 @@ static void tell_sights(struct gossip *gossip)
     }
     if (memcmp(sights, gossip->sights, sizeof(sights)) != 0) {
         memcpy(gossip->sights, sights, sizeof(sights));
-        soft_queue_see(gossip->queue, sights);
+        ap_queue_add_reachability(gossip->queue, sights);
     }
     note_own_side(gossip);
 }

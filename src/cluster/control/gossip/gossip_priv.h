@@ -49,7 +49,8 @@ struct gossip_peer {
 
     struct gossip_owed {
         struct ap_dot dot;
-        uint64_t given; /* the write is in the catalog once soft_queue_shown reaches this count */
+        /* the write is in the catalog once ap_queue_visible_count reaches this count */
+        uint64_t given;
     } owed[GOSSIP_OWED_MAX];
 };
 

@@ -42,11 +42,12 @@ static void answer_peer(struct gossip *gossip, uint32_t node, struct gossip_peer
         /* if the array is full, the newer write replaces the last entry */
         peer->owed_count += peer->owed_count < GOSSIP_OWED_MAX;
         peer->owed[peer->owed_count - 1] =
-            (struct gossip_owed){peer->wanted, soft_queue_given(gossip->queue)};
+            (struct gossip_owed){peer->wanted, ap_queue_added_count(gossip->queue)};
         peer->wanted.counter = 0;
     }
     uint32_t shown = 0;
-    while (shown < peer->owed_count && peer->owed[shown].given <= soft_queue_shown(gossip->queue)) {
+    while (shown < peer->owed_count &&
+           peer->owed[shown].given <= ap_queue_visible_count(gossip->queue)) {
         shown++;
     }
     if (shown > 0) {
@@ -187,7 +188,7 @@ void gossip_waits_turn(struct gossip *gossip, bool again)
             wake_for_waits(gossip, wait->deadline);
             return;
         }
-        if (soft_queue_shown(gossip->queue) < wait->given) {
+        if (ap_queue_visible_count(gossip->queue) < wait->given) {
             return;
         }
         more = &wait->link != last;
@@ -200,7 +201,7 @@ void gossip_wait(struct gossip *gossip, struct gossip_wait *wait)
 {
     follow_incarnation(gossip);
     wait->number = ap_store_last_write(gossip->soft).counter;
-    wait->given = soft_queue_given(gossip->queue);
+    wait->given = ap_queue_added_count(gossip->queue);
     wait->deadline = loop_now(gossip->controller.loop) + WAIT_FOR_PEERS;
     list_push_back(&gossip->waits, &wait->link);
     /* gossip_waits_turn may already have run in this loop iteration */

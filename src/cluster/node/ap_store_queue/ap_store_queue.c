@@ -9,36 +9,36 @@
 #include "mem/mem.h"
 
 enum {
-    SOFT_ITEM_RECORD = 1,
-    SOFT_ITEM_SIGHTS = 2,
-    SOFT_BATCHES = 4,
-    SOFT_BEHIND_BYTES = 16 * 1024 * 1024,
-    SOFT_ITEMS_PER_TXN = 500 /* about 20 ms of work */
+    AP_ITEM_RECORD = 1,
+    AP_ITEM_REACHABILITY = 2,
+    AP_BATCHES = 4,
+    AP_BEHIND_BYTES = 16 * 1024 * 1024,
+    AP_ITEMS_PER_TXN = 500 /* about 20 ms of work */
 };
 
-struct soft_batch {
+struct ap_update_batch {
     struct buf items;
     size_t taken; /* bytes of `items` already consumed */
 };
 
 /* ---- on the controller thread ---------------------------------------------------------------- */
 
-static struct writer open_item(struct soft_queue *queue, uint8_t kind)
+static struct writer begin_queue_item(struct soft_queue *queue, uint8_t kind)
 {
     if (queue->open == NULL) {
         queue->open = mem_alloc(sizeof(*queue->open));
-        /* no limit here; soft_queue_is_behind provides back-pressure */
+        /* no limit here; ap_queue_is_behind provides back-pressure */
         buf_init(&queue->open->items, SIZE_MAX);
     }
     struct writer w = writer_of(&queue->open->items);
     write_u8(&w, kind);
-    queue->given++;
+    queue->added++;
     return w;
 }
 
-void soft_queue_show(struct soft_queue *queue, const struct soft_record *record)
+void ap_queue_add_record(struct soft_queue *queue, const struct soft_record *record)
 {
-    struct writer w = open_item(queue, SOFT_ITEM_RECORD);
+    struct writer w = begin_queue_item(queue, AP_ITEM_RECORD);
     write_u8(&w, record->lapsed ? 1 : 0);
     write_u8(&w, record->gone ? 1 : 0);
     write_u64(&w, record->term == 0 && record->seen == 0 ? record->stamp : 0);
@@ -47,35 +47,36 @@ void soft_queue_show(struct soft_queue *queue, const struct soft_record *record)
     CHECK(w.err == ERR_OK);
 }
 
-void soft_queue_see(struct soft_queue *queue, const uint8_t sights[MEMBER_COUNT_MAX + 1])
+void ap_queue_add_reachability(struct soft_queue *queue,
+                               const uint8_t reachability[MEMBER_COUNT_MAX + 1])
 {
-    struct writer w = open_item(queue, SOFT_ITEM_SIGHTS);
+    struct writer w = begin_queue_item(queue, AP_ITEM_REACHABILITY);
     for (size_t i = 0; i <= MEMBER_COUNT_MAX; i++) {
-        write_u8(&w, sights[i] == AP_UNKNOWN ? CATALOG_AS_STORED
-                     : sights[i] == AP_DEAD  ? CATALOG_DEAD
-                                             : CATALOG_ALIVE);
+        write_u8(&w, reachability[i] == AP_UNKNOWN ? CATALOG_AS_STORED
+                     : reachability[i] == AP_DEAD  ? CATALOG_DEAD
+                                                   : CATALOG_ALIVE);
     }
     CHECK(w.err == ERR_OK);
 }
 
-uint64_t soft_queue_given(const struct soft_queue *queue)
+uint64_t ap_queue_added_count(const struct soft_queue *queue)
 {
-    return queue->given;
+    return queue->added;
 }
 
-uint64_t soft_queue_shown(const struct soft_queue *queue)
+uint64_t ap_queue_visible_count(const struct soft_queue *queue)
 {
-    return atomic_load_explicit(&queue->shown, memory_order_acquire);
+    return atomic_load_explicit(&queue->visible, memory_order_acquire);
 }
 
-bool soft_queue_is_behind(const struct soft_queue *queue)
+bool ap_queue_is_behind(const struct soft_queue *queue)
 {
-    return queue->open != NULL && queue->open->items.len > SOFT_BEHIND_BYTES;
+    return queue->open != NULL && queue->open->items.len > AP_BEHIND_BYTES;
 }
 
 /* No retry timer is needed if the inbox is full: the apply thread then has work, and wakes the
  * controller thread when that is done. */
-void soft_queue_send(struct soft_queue *queue)
+void ap_queue_send(struct soft_queue *queue)
 {
     if (queue->open != NULL && inbox_push(&queue->to_apply, queue->open) == ERR_OK) {
         queue->open = NULL;
@@ -85,7 +86,7 @@ void soft_queue_send(struct soft_queue *queue)
 
 /* ---- on the apply thread --------------------------------------------------------------------- */
 
-static void free_soft_batch(struct soft_batch *batch)
+static void free_update_batch(struct ap_update_batch *batch)
 {
     if (batch != NULL) {
         buf_done(&batch->items);
@@ -96,16 +97,16 @@ static void free_soft_batch(struct soft_batch *batch)
 bool soft_queue_waits(struct soft_queue *queue)
 {
     if (queue->taking == NULL || queue->taking->taken == queue->taking->items.len) {
-        free_soft_batch(queue->taking);
+        free_update_batch(queue->taking);
         queue->taking = inbox_pop(&queue->to_apply);
     }
     return queue->taking != NULL;
 }
 
-static enum err take_item(const struct catalog_hooks *hooks, struct catalog *catalog,
-                          const struct catalog_work *work, struct reader *r)
+static enum err apply_queue_item(const struct catalog_hooks *hooks, struct catalog *catalog,
+                                 const struct catalog_work *work, struct reader *r)
 {
-    if (read_u8(r) == SOFT_ITEM_SIGHTS) {
+    if (read_u8(r) == AP_ITEM_REACHABILITY) {
         hooks->see(catalog, read_raw(r, MEMBER_COUNT_MAX + 1).data);
         return ERR_OK;
     }
@@ -122,10 +123,10 @@ enum err soft_queue_take(struct soft_queue *queue, const struct catalog_hooks *h
                          struct catalog *catalog, const struct catalog_work *work)
 {
     enum err err = ERR_OK;
-    for (size_t i = 0; i < SOFT_ITEMS_PER_TXN && err == ERR_OK && soft_queue_waits(queue); i++) {
-        struct soft_batch *batch = queue->taking;
+    for (size_t i = 0; i < AP_ITEMS_PER_TXN && err == ERR_OK && soft_queue_waits(queue); i++) {
+        struct ap_update_batch *batch = queue->taking;
         struct reader r = reader_of(bytes_from(buf_bytes(&batch->items), batch->taken));
-        err = take_item(hooks, catalog, work, &r);
+        err = apply_queue_item(hooks, catalog, work, &r);
         batch->taken = batch->items.len - reader_left(&r);
         queue->taken++;
     }
@@ -134,9 +135,9 @@ enum err soft_queue_take(struct soft_queue *queue, const struct catalog_hooks *h
 
 bool soft_queue_publish(struct soft_queue *queue)
 {
-    bool rises = queue->taken != atomic_load_explicit(&queue->shown, memory_order_relaxed);
+    bool rises = queue->taken != atomic_load_explicit(&queue->visible, memory_order_relaxed);
     if (rises) {
-        atomic_store_explicit(&queue->shown, queue->taken, memory_order_release);
+        atomic_store_explicit(&queue->visible, queue->taken, memory_order_release);
     }
     return rises;
 }
@@ -144,7 +145,7 @@ bool soft_queue_publish(struct soft_queue *queue)
 void soft_queue_init(struct soft_queue *queue, struct loop *loop,
                      void (*on_items)(struct loop_inbox *inbox))
 {
-    inbox_init(&queue->to_apply, loop, SOFT_BATCHES, on_items);
+    inbox_init(&queue->to_apply, loop, AP_BATCHES, on_items);
 }
 
 void soft_queue_discard(struct soft_queue *queue)
@@ -157,7 +158,7 @@ void soft_queue_discard(struct soft_queue *queue)
 void soft_queue_done(struct soft_queue *queue)
 {
     soft_queue_discard(queue);
-    free_soft_batch(queue->open);
+    free_update_batch(queue->open);
     queue->open = NULL;
     inbox_done(&queue->to_apply);
 }

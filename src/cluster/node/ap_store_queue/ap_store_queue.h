@@ -1,8 +1,9 @@
 /* The queue that passes AP store updates from the controller thread to the apply thread,
  * which writes them to the catalog.
  *
- *   soft_queue_show, soft_queue_see --soft_queue_send--> soft_queue_take --> catalog_hooks
- *   soft_queue_shown <-----------soft_queue_publish----- the transaction has been committed */
+ *   ap_queue_add_record, ap_queue_add_reachability --ap_queue_send--> soft_queue_take -->
+ *   catalog_hooks ap_queue_visible_count <-----------soft_queue_publish----- the transaction has
+ *   been committed */
 #ifndef AP_STORE_QUEUE_AP_STORE_QUEUE_H
 #define AP_STORE_QUEUE_AP_STORE_QUEUE_H
 
@@ -15,11 +16,11 @@
  * and made visible only rise, and each is at most the previous one. */
 struct soft_queue {
     struct loop_inbox to_apply;
-    struct soft_batch *open; /* this and the next field belong to the controller thread */
-    uint64_t given;
-    struct soft_batch *taking; /* this and the next field belong to the apply thread */
+    struct ap_update_batch *open; /* this and the next field belong to the controller thread */
+    uint64_t added;
+    struct ap_update_batch *taking; /* this and the next field belong to the apply thread */
     uint64_t taken;
-    _Atomic uint64_t shown;
+    _Atomic uint64_t visible;
 };
 
 /* Initializes a zeroed queue. `loop` belongs to the apply thread, and runs `on_items`. */
@@ -31,17 +32,18 @@ void soft_queue_done(struct soft_queue *queue);
 /* ---- on the controller thread ---------------------------------------------------------------- */
 
 /* Queues a copy of a changed AP store record. */
-void soft_queue_show(struct soft_queue *queue, const struct soft_record *record);
+void ap_queue_add_record(struct soft_queue *queue, const struct soft_record *record);
 /* Queues the current reachability of all nodes: one enum soft_sight per node id. */
-void soft_queue_see(struct soft_queue *queue, const uint8_t sights[MEMBER_COUNT_MAX + 1]);
+void ap_queue_add_reachability(struct soft_queue *queue,
+                               const uint8_t reachability[MEMBER_COUNT_MAX + 1]);
 /* Sends the queued updates to the apply thread. The node calls it after each loop iteration. */
-void soft_queue_send(struct soft_queue *queue);
-/* Returns the total number of calls to soft_queue_show and soft_queue_see. */
-uint64_t soft_queue_given(const struct soft_queue *queue);
-/* Returns how many of the updates counted by soft_queue_given are visible in the catalog. */
-uint64_t soft_queue_shown(const struct soft_queue *queue);
+void ap_queue_send(struct soft_queue *queue);
+/* Returns the total number of calls to ap_queue_add_record and ap_queue_add_reachability. */
+uint64_t ap_queue_added_count(const struct soft_queue *queue);
+/* Returns how many of the updates counted by ap_queue_added_count are visible in the catalog. */
+uint64_t ap_queue_visible_count(const struct soft_queue *queue);
 /* True if so many updates are waiting that the AP store should accept no more for now. */
-bool soft_queue_is_behind(const struct soft_queue *queue);
+bool ap_queue_is_behind(const struct soft_queue *queue);
 
 /* ---- on the apply thread --------------------------------------------------------------------- */
 
@@ -50,7 +52,8 @@ bool soft_queue_waits(struct soft_queue *queue);
 /* Passes some of the pending updates to the catalog. Returns the errors of hooks->take. */
 ERR_CHECKED enum err soft_queue_take(struct soft_queue *queue, const struct catalog_hooks *hooks,
                                      struct catalog *catalog, const struct catalog_work *work);
-/* Reports that the updates taken so far are committed. Returns true if soft_queue_shown rose. */
+/* Reports that the updates taken so far are committed. Returns true if ap_queue_visible_count
+ * rose. */
 bool soft_queue_publish(struct soft_queue *queue);
 /* Discards the pending updates, after the apply thread has failed. */
 void soft_queue_discard(struct soft_queue *queue);

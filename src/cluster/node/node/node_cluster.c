@@ -123,12 +123,12 @@ struct soft_queue *node_soft_queue(struct node *node)
 
 void node_soft_turn(struct node *node)
 {
-    uint64_t shown = soft_queue_shown(&node->soft);
+    uint64_t shown = ap_queue_visible_count(&node->soft);
     if (shown != node->soft_told) {
         node->soft_told = shown;
         node_edge_event(node_duties(node), NODE_EVENT_SOFT);
     }
-    soft_queue_send(&node->soft);
+    ap_queue_send(&node->soft);
 }
 
 void node_note_side(struct node *node, uint32_t heard, uint32_t members, clk_ns whole_until)

@@ -441,7 +441,7 @@ struct node {
     struct health *_Atomic health;
     struct discovery *_Atomic discovery;
     struct soft_queue soft;
-    uint64_t soft_told;    /* soft_queue_shown at the last NODE_EVENT_SOFT */
+    uint64_t soft_told;    /* ap_queue_visible_count at the last NODE_EVENT_SOFT */
     _Atomic uint64_t side; /* node_side.heard in the high 32 bits, node_side.members in the low */
     _Atomic uint64_t whole_until;
     void (*on_fatal)(void *self, enum err why, const char *text);

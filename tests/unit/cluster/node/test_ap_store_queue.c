@@ -44,22 +44,22 @@ static void updates_reach_the_hooks_in_order_and_count_as_shown_once_published(v
                      ERR_OK);
     soft_queue_init(&queue, loop, ignore_items);
 
-    soft_queue_show(&queue, &record);
-    soft_queue_see(&queue, sights);
+    ap_queue_add_record(&queue, &record);
+    ap_queue_add_reachability(&queue, sights);
     record.gone = true;
-    soft_queue_show(&queue, &record);
-    assert_int_equal(soft_queue_given(&queue), 3);
+    ap_queue_add_record(&queue, &record);
+    assert_int_equal(ap_queue_added_count(&queue), 3);
     assert_false(soft_queue_waits(&queue));
 
-    soft_queue_send(&queue);
+    ap_queue_send(&queue);
     assert_int_equal(soft_queue_take(&queue, &hooks, &catalog, NULL), ERR_OK);
     assert_int_equal(catalog.records, 2);
     assert_true(catalog.gone);
     assert_memory_equal(catalog.sights, seen, sizeof(seen));
-    assert_int_equal(soft_queue_shown(&queue), 0);
+    assert_int_equal(ap_queue_visible_count(&queue), 0);
 
     assert_true(soft_queue_publish(&queue));
-    assert_int_equal(soft_queue_shown(&queue), 3);
+    assert_int_equal(ap_queue_visible_count(&queue), 3);
     assert_false(soft_queue_publish(&queue));
     soft_queue_done(&queue);
     loop_free(loop);
