@@ -24,9 +24,9 @@ struct api {
 
     /* A higher subsystem sets each of these hooks for a route of a lower subsystem. */
     /* Set by kv: handles a key-value request for a data group. `ask->rest` is the key. */
-    void (*group_kv)(const struct web_ask *ask, raft_group_id group);
+    void (*group_kv)(const struct web_ask *request, raft_group_id group);
     /* Set by app: responds with the changes of `service`, or with all changes if it is empty. */
-    void (*answer_changes)(const struct web_ask *ask, struct bytes service, uint64_t since_ms);
+    void (*answer_changes)(const struct web_ask *request, struct bytes service, uint64_t since_ms);
     /* Set by app: returns the summary of all services, which the change history maintains. */
     struct service_summary *(*summary)(struct node *node);
 

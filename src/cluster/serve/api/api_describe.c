@@ -34,7 +34,8 @@ enum raft_member_role api_member_role(const struct member *member, const struct 
 }
 
 /* The releases that call themselves 0.1.0 report no commit, but each has its own feature level. */
-static struct bytes commit_of(const struct member *member, const struct node_status *status)
+static struct bytes member_build_commit(const struct member *member,
+                                        const struct node_status *status)
 {
     static const char *const RELEASED[] = {
         "", [LEVEL_FIRST] = "c1cb34ee", [LEVEL_SECOND] = "8efb36d0", [LEVEL_THIRD] = "472fc8fa"};
@@ -64,7 +65,7 @@ void api_write_member(struct json_out *out, const struct member *member,
     json_out_field_bytes(out, "http_address", member->http_address);
     json_out_field_bytes(out, "gateway_address", member->gateway_address);
     json_out_field_bytes(out, "version", member_version_number(member->version));
-    json_out_field_bytes(out, "commit", commit_of(member, status));
+    json_out_field_bytes(out, "commit", member_build_commit(member, status));
     json_out_field_u64(out, "boot_count", member->boot_count);
     api_write_hex(out, "storage_id", member->storage_id);
 }
@@ -81,7 +82,7 @@ void api_write_level(struct json_out *out, const struct node *node,
 }
 
 /* The state of the data groups, computed from the group table and the member table. */
-struct survey {
+struct group_summary {
     struct json_out *out;
     size_t disk_count;
     struct group_disk disks[MEMBER_COUNT_MAX]; /* one for each member of the cluster */
@@ -92,13 +93,13 @@ struct survey {
     uint64_t fewest_voters; /* minimum over the founded groups; 0 if there are none */
 };
 
-static enum err take_disk(void *context, const struct member *member)
+static enum err collect_member_disk(void *context, const struct member *member)
 {
-    struct survey *survey = context;
+    struct group_summary *summary = context;
     /* Skip the members that a recovery has removed, because they cannot rejoin. */
     bool out = member->role == RAFT_NOT_A_MEMBER && member->state != MEMBER_ALIVE;
-    if (!out && survey->disk_count < MEMBER_COUNT_MAX) {
-        survey->disks[survey->disk_count++] =
+    if (!out && summary->disk_count < MEMBER_COUNT_MAX) {
+        summary->disks[summary->disk_count++] =
             (struct group_disk){.node = member->node,
                                 .storage_id = member->storage_id,
                                 .alive = member->state == MEMBER_ALIVE};
@@ -106,20 +107,21 @@ static enum err take_disk(void *context, const struct member *member)
     return ERR_OK;
 }
 
-static enum group_fate fate_of(const struct survey *survey, const struct group *group)
+static enum group_fate group_availability(const struct group_summary *summary,
+                                          const struct group *group)
 {
-    return group->state == GROUP_SERVING ? group_fate(group, survey->disks, survey->disk_count)
+    return group->state == GROUP_SERVING ? group_fate(group, summary->disks, summary->disk_count)
                                          : GROUP_LIVES;
 }
 
-static enum err write_row(void *context, const struct group *group)
+static enum err write_group_json(void *context, const struct group *group)
 {
-    const struct survey *survey = context;
-    struct json_out *out = survey->out;
-    enum group_fate fate = fate_of(survey, group);
-    const char *state = fate == GROUP_LOST    ? "lost"
-                        : fate == GROUP_WAITS ? "waiting"
-                                              : group_state_name(group->state);
+    const struct group_summary *summary = context;
+    struct json_out *out = summary->out;
+    enum group_fate availability = group_availability(summary, group);
+    const char *state = availability == GROUP_LOST    ? "lost"
+                        : availability == GROUP_WAITS ? "waiting"
+                                                      : group_state_name(group->state);
     json_out_object(out);
     json_out_field_u64(out, "id", group->id);
     json_out_field_str(out, "state", state);
@@ -150,17 +152,17 @@ enum err api_render_groups(struct api_read *read, struct json_out *out,
 {
     (void)read;
     uint64_t wanted = 0;
-    struct survey survey = {.out = out};
+    struct group_summary summary = {.out = out};
     enum err err = setting_u64(snapshot->txn, SETTING_GROUPS, &wanted);
     if (err == ERR_OK) {
-        err = member_each(snapshot->txn, take_disk, &survey);
+        err = member_each(snapshot->txn, collect_member_disk, &summary);
     }
     json_out_object(out);
     json_out_field_u64(out, "index", index);
     json_out_field_u64(out, "wanted", wanted);
     json_out_field_array(out, "groups");
     if (err == ERR_OK) {
-        err = group_each(snapshot->txn, write_row, &survey);
+        err = group_each(snapshot->txn, write_group_json, &summary);
     }
     json_out_array_end(out);
     json_out_object_end(out);
@@ -168,44 +170,45 @@ enum err api_render_groups(struct api_read *read, struct json_out *out,
 }
 
 /* True if the group's last reported leader is alive. A successor reports itself once elected. */
-static bool is_led(const struct survey *survey, const struct group *group)
+static bool has_live_leader(const struct group_summary *summary, const struct group *group)
 {
-    for (size_t i = 0; i < survey->disk_count; i++) {
-        if (survey->disks[i].node == group->seen.leader) {
-            return survey->disks[i].alive;
+    for (size_t i = 0; i < summary->disk_count; i++) {
+        if (summary->disks[i].node == group->seen.leader) {
+            return summary->disks[i].alive;
         }
     }
     return false;
 }
 
-static enum err count_row(void *context, const struct group *group)
+static enum err add_group_to_summary(void *context, const struct group *group)
 {
-    struct survey *survey = context;
-    enum group_fate fate = fate_of(survey, group);
-    bool serves = group->state == GROUP_SERVING && fate == GROUP_LIVES && is_led(survey, group);
-    survey->serving += serves ? 1 : 0;
-    survey->settled += group_is_settled(group) ? 1 : 0;
-    survey->waiting += fate == GROUP_WAITS ? 1 : 0;
-    survey->lost += fate == GROUP_LOST ? 1 : 0;
+    struct group_summary *summary = context;
+    enum group_fate availability = group_availability(summary, group);
+    bool serves = group->state == GROUP_SERVING && availability == GROUP_LIVES &&
+                  has_live_leader(summary, group);
+    summary->serving += serves ? 1 : 0;
+    summary->settled += group_is_settled(group) ? 1 : 0;
+    summary->waiting += availability == GROUP_WAITS ? 1 : 0;
+    summary->lost += availability == GROUP_LOST ? 1 : 0;
     uint64_t voters = 0;
     for (uint32_t i = 0; group->state == GROUP_SERVING && i < group->seen.member_count; i++) {
         voters += group->seen.members[i].role == RAFT_VOTER ? 1 : 0;
     }
-    if (voters > 0 && (survey->fewest_voters == 0 || voters < survey->fewest_voters)) {
-        survey->fewest_voters = voters;
+    if (voters > 0 && (summary->fewest_voters == 0 || voters < summary->fewest_voters)) {
+        summary->fewest_voters = voters;
     }
     return ERR_OK;
 }
 
 enum err api_write_group_summary(struct json_out *out, struct table_txn *txn)
 {
-    struct survey survey = {0};
+    struct group_summary summary = {0};
     uint64_t wanted = 0;
     raft_group_id next = 0;
     uint32_t count = 0;
-    enum err err = member_each(txn, take_disk, &survey);
+    enum err err = member_each(txn, collect_member_disk, &summary);
     if (err == ERR_OK) {
-        err = group_each(txn, count_row, &survey);
+        err = group_each(txn, add_group_to_summary, &summary);
     }
     if (err == ERR_OK) {
         err = setting_u64(txn, SETTING_GROUPS, &wanted);
@@ -216,11 +219,11 @@ enum err api_write_group_summary(struct json_out *out, struct table_txn *txn)
     json_out_field_object(out, "groups");
     json_out_field_u64(out, "wanted", wanted);
     json_out_field_u64(out, "count", count);
-    json_out_field_u64(out, "serving", survey.serving);
-    json_out_field_u64(out, "settled", survey.settled);
-    json_out_field_u64(out, "waiting", survey.waiting);
-    json_out_field_u64(out, "lost", survey.lost);
-    json_out_field_u64(out, "fewest_voters", survey.fewest_voters);
+    json_out_field_u64(out, "serving", summary.serving);
+    json_out_field_u64(out, "settled", summary.settled);
+    json_out_field_u64(out, "waiting", summary.waiting);
+    json_out_field_u64(out, "lost", summary.lost);
+    json_out_field_u64(out, "fewest_voters", summary.fewest_voters);
     json_out_object_end(out);
     return err;
 }

@@ -12,11 +12,11 @@ struct api_group_place {
 };
 
 /* Finds a node that can serve the data group. Returns false after sending an error response. */
-bool api_group_find(const struct web_ask *ask, raft_group_id group,
+bool api_group_find(const struct web_ask *request, raft_group_id group,
                     struct api_group_place *ret_place);
 /* Forwards a read to the node in `place`. `read` holds the parsed read options. If it is NULL, the
  * request is forwarded unchanged and may take minutes. */
-void api_group_read_far(const struct web_read *read, const struct web_ask *ask,
+void api_group_read_far(const struct web_read *read, const struct web_ask *request,
                         const struct api_group_place *place);
 /* Appends the caller's token ID to the target of a request that is relayed to another node, so that
  * the other node knows on whose behalf it runs. Appends nothing if the request has no caller

@@ -7,8 +7,8 @@
 #include "text/text.h"
 #include "web/web_access.h"
 
-#define WAIT_MAX CLK_S(10)
-#define LONG     CLK_S(600)
+#define WAIT_MAX         CLK_S(10)
+#define VERBATIM_TIMEOUT CLK_S(600)
 
 enum err api_add_caller(const struct http_request *request, struct buf *target)
 {
@@ -17,29 +17,30 @@ enum err api_add_caller(const struct http_request *request, struct buf *target)
 }
 
 /* State of one read that is forwarded to another node. Allocated by web_op_new. */
-struct far_read {
+struct forwarded_read {
     struct web_op op; /* must be the first member */
-    struct node_ask ask;
+    struct node_ask remote;
     struct api_group_place place;
-    bool as_it_is;
+    bool is_verbatim;
     bool stale;
     uint64_t min_index;
     clk_ns until; /* deadline of a blocking read */
 };
 
-static void on_cancel(struct web_op *op)
+static void cancel_forwarded_read(struct web_op *op)
 {
-    node_ask_cancel(&CONTAINER_OF(op, struct far_read, op)->ask);
+    node_ask_cancel(&CONTAINER_OF(op, struct forwarded_read, op)->remote);
 }
 
 /* Returns whether a blocking read should be reissued: nothing has changed, and the client's wait
  * time has not expired. */
-static bool waits_on(const struct far_read *read, const struct node_ask *ask, uint16_t status)
+static bool should_keep_waiting(const struct forwarded_read *read, const struct node_ask *remote,
+                                uint16_t status)
 {
     uint64_t index = 0;
-    for (size_t i = 0; i < ask->field_count; i++) {
-        if (bytes_eq_str(ask->fields[i].name, "X-Flotilla-Index") &&
-            text_parse_u64(ask->fields[i].value, &index) != ERR_OK) {
+    for (size_t i = 0; i < remote->field_count; i++) {
+        if (bytes_eq_str(remote->fields[i].name, "X-Flotilla-Index") &&
+            text_parse_u64(remote->fields[i].value, &index) != ERR_OK) {
             return false;
         }
     }
@@ -47,37 +48,38 @@ static bool waits_on(const struct far_read *read, const struct node_ask *ask, ui
            loop_now(read->op.frontend->web->loop) < read->until;
 }
 
-static void pass_on(struct http_request *http, const struct node_ask *ask, uint16_t status,
-                    struct bytes body)
+static void relay_response(struct http_request *http, const struct node_ask *remote,
+                           uint16_t status, struct bytes body)
 {
     struct http_field fields[NODE_ASK_FIELDS_MAX];
     struct http_answer answer = {.status = status, .fields = fields, .body = body};
-    for (size_t i = 0; i < ask->field_count; i++) {
-        if (bytes_eq_str(ask->fields[i].name, "Content-Type")) {
-            answer.content_type = ask->fields[i].value;
+    for (size_t i = 0; i < remote->field_count; i++) {
+        if (bytes_eq_str(remote->fields[i].name, "Content-Type")) {
+            answer.content_type = remote->fields[i].value;
         } else {
-            fields[answer.field_count++] = ask->fields[i];
+            fields[answer.field_count++] = remote->fields[i];
         }
     }
     http_respond(http, &answer);
 }
 
-static void start(struct far_read *read);
+static void send_forwarded_read(struct forwarded_read *read);
 
-static void on_answer(struct node_ask *ask, enum err err, uint16_t status, struct bytes body)
+static void on_remote_response(struct node_ask *remote, enum err err, uint16_t status,
+                               struct bytes body)
 {
-    struct far_read *read = CONTAINER_OF(ask, struct far_read, ask);
+    struct forwarded_read *read = CONTAINER_OF(remote, struct forwarded_read, remote);
     struct web_frontend *frontend = read->op.frontend;
     struct http_request *http = read->op.request;
     web_op_end(&read->op);
     if (err == ERR_OK && status > 0) {
-        if (!read->as_it_is && !read->stale && (status == 200 || status == 404)) {
+        if (!read->is_verbatim && !read->stale && (status == 200 || status == 404)) {
             node_group_seen(frontend->web->edge, read->place.group, read->place.via);
         }
-        if (waits_on(read, ask, status)) {
-            start(read);
+        if (should_keep_waiting(read, remote, status)) {
+            send_forwarded_read(read);
         } else {
-            pass_on(http, ask, status, body);
+            relay_response(http, remote, status, body);
         }
     } else if (err == ERR_OK) {
         web_refuse(frontend, http, ERR_FULL,
@@ -92,11 +94,11 @@ static void on_answer(struct node_ask *ask, enum err err, uint16_t status, struc
 
 /* Builds the target of the forwarded request: the path, the query, and the caller's identity, which
  * the other node authorizes again. */
-static enum err make_target(const struct far_read *read, clk_ns wait, struct buf *to)
+static enum err build_forward_target(const struct forwarded_read *read, clk_ns wait, struct buf *to)
 {
     const struct http_request *http = read->op.request;
     enum err err = buf_printf(to, "%.*s?", BYTES_PRINT(http->path));
-    if (err == ERR_OK && read->as_it_is) {
+    if (err == ERR_OK && read->is_verbatim) {
         err = buf_append(to, http->query.text);
     } else if (err == ERR_OK && wait > 0) {
         err = buf_printf(to, "index=%llu&wait=%llums", (unsigned long long)read->min_index,
@@ -111,7 +113,7 @@ static enum err make_target(const struct far_read *read, clk_ns wait, struct buf
     return err == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
 }
 
-static void start(struct far_read *read)
+static void send_forwarded_read(struct forwarded_read *read)
 {
     struct web *web = read->op.frontend->web;
     struct http_request *http = read->op.request;
@@ -120,11 +122,11 @@ static void start(struct far_read *read)
     wait = wait > WAIT_MAX ? WAIT_MAX : wait;
     struct buf target;
     buf_init(&target, NODE_ASK_TARGET_MAX);
-    enum err err = make_target(read, wait, &target);
-    read->ask.done = on_answer;
-    read->ask.time = read->as_it_is ? LONG : NODE_ASK_TIME + wait;
+    enum err err = build_forward_target(read, wait, &target);
+    read->remote.done = on_remote_response;
+    read->remote.time = read->is_verbatim ? VERBATIM_TIMEOUT : NODE_ASK_TIME + wait;
     if (err == ERR_OK) {
-        err = node_ask_start(web->edge, read->place.via, buf_bytes(&target), &read->ask);
+        err = node_ask_start(web->edge, read->place.via, buf_bytes(&target), &read->remote);
     }
     buf_done(&target);
     if (err == ERR_OK) {
@@ -138,24 +140,25 @@ static void start(struct far_read *read)
     }
 }
 
-void api_group_read_far(const struct web_read *read, const struct web_ask *ask,
+void api_group_read_far(const struct web_read *read, const struct web_ask *request,
                         const struct api_group_place *place)
 {
-    struct far_read *far = web_op_new(ask->frontend, ask->http, sizeof(*far));
-    if (far != NULL) {
-        far->op.cancel = on_cancel;
-        far->op.for_client_only = true;
-        far->place = *place;
-        far->as_it_is = read == NULL;
+    struct forwarded_read *forwarded =
+        web_op_new(request->frontend, request->http, sizeof(*forwarded));
+    if (forwarded != NULL) {
+        forwarded->op.cancel = cancel_forwarded_read;
+        forwarded->op.for_client_only = true;
+        forwarded->place = *place;
+        forwarded->is_verbatim = read == NULL;
         if (read != NULL) {
             /* A stale read must not return older data than this edge thread has already seen. If
              * the target node differs from the last one, the read is therefore made consistent. */
-            far->stale = read->consistency == NODE_STALE && !place->other;
-            far->min_index = read->min_index;
+            forwarded->stale = read->consistency == NODE_STALE && !place->other;
+            forwarded->min_index = read->min_index;
         }
         if (read != NULL && read->min_index > 0) {
-            far->until = loop_now(ask->frontend->web->loop) + CLK_MS(read->wait_ms);
+            forwarded->until = loop_now(request->frontend->web->loop) + CLK_MS(read->wait_ms);
         }
-        start(far);
+        send_forwarded_read(forwarded);
     }
 }

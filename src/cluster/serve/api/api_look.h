@@ -14,11 +14,11 @@ struct api_look {
     struct web_ask ask;
     enum node_consistency consistency;
     /* Does the work, on the worker thread. The result is stored in `err`. */
-    enum err (*work)(struct api_look *look, struct table_txn *txn);
+    enum err (*work)(struct api_look *scan, struct table_txn *txn);
     /* Sends the response and ends the request. */
-    void (*answer)(struct api_look *look);
+    void (*answer)(struct api_look *scan);
     /* Frees what `work` has allocated; called even if the client has disconnected. May be NULL. */
-    void (*done)(struct api_look *look);
+    void (*done)(struct api_look *scan);
     bool lasts; /* run even if the client disconnects while queued; set for requests that write */
     enum err err;
     struct err_note note;
