@@ -26,8 +26,8 @@ enum {
 
 /* Starts the relay on the controller thread. `http` is the address of this node's HTTP API. */
 ERR_CHECKED enum err api_relay_start(struct node *node, const struct net_addr *http,
-                                     struct api_relay **ret_answers);
+                                     struct api_relay **ret_relay);
 /* Stops and frees the relay, then calls `on_stopped` on the controller thread. */
-void api_relay_stop(struct api_relay *answers, void (*on_stopped)(void *self), void *self);
+void api_relay_stop(struct api_relay *relay, void (*on_stopped)(void *self), void *self);
 
 #endif
