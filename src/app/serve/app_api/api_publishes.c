@@ -91,7 +91,7 @@ void api_write_rejected_publishes(struct json_out *out, struct node_edge *edge,
         write_rejection_cause(out, "state_full", "the state has reached its limit on most voters",
                               "delete data or raise --state-limit");
     }
-    news_each(edge, NEWS_STREAM_FULL, on_full_stream, &causes);
+    news_each(edge, BROADCAST_STREAM_FULL, on_full_stream, &causes);
     if (causes.full_age != CLK_NEVER) {
         write_rejection_cause(out, "stream_full", causes.full,
                               "consume or purge its messages, or raise its limit");

@@ -41,10 +41,10 @@ enum news_topic {
     NEWS_LEAVING = 5,
     /* A stream's limit recently rejected a publish. Sent by JetStream. The key is the stream, and
      * the value is the error description. */
-    NEWS_STREAM_FULL = 6,
+    BROADCAST_STREAM_FULL = 6,
     /* The progress of log deletion. Sent by the log store's controller while deletions exist. No
      * key; the value is the result of logstore_purged_until (u64). */
-    NEWS_PURGED = 7,
+    BROADCAST_PURGED = 7,
     /* An alerting rule is firing. Sent by the nodes that evaluate it. The key is the rule's name,
      * and there is no value. */
     NEWS_ALERTS = 20,

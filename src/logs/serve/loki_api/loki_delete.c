@@ -51,7 +51,7 @@ static clk_ms purged_everywhere_until(struct node_edge *edge)
     clk_ms until = ap_status.member_count > 0 ? UINT64_MAX : 0;
     for (uint32_t i = 0; i < ap_status.member_count; i++) {
         struct purge_report report = {.node = ap_status.members[i].id};
-        news_each_told(edge, NEWS_PURGED, read_purge_report, &report);
+        news_each_told(edge, BROADCAST_PURGED, read_purge_report, &report);
         until = min_u64(until, report.until);
     }
     return until;

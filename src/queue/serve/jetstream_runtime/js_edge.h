@@ -145,7 +145,7 @@ struct js_edge {
     struct hash_seed seed;
     struct js_counters counts;
 
-    /* The last stream whose limit rejected a publish, as reported in NEWS_STREAM_FULL. */
+    /* The last stream whose limit rejected a publish, as reported in BROADCAST_STREAM_FULL. */
     struct {
         uint8_t name[STREAM_NAME_MAX];
         size_t name_len;

@@ -37,7 +37,8 @@ struct pending_publish {
 void js_publish_close(struct js_edge *edge)
 {
     loop_timer_cancel(edge->loop, &edge->full.expiry);
-    news_drop(edge->node_edge, NEWS_STREAM_FULL, bytes_of(edge->full.name, edge->full.name_len));
+    news_drop(edge->node_edge, BROADCAST_STREAM_FULL,
+              bytes_of(edge->full.name, edge->full.name_len));
 }
 
 static void on_full_report_expired(struct loop_timer *timer)
@@ -58,7 +59,7 @@ static void report_full_stream(struct js_edge *edge, struct bytes name,
     memcpy(edge->full.name, name.data, name.len);
     edge->full.name_len = name.len;
     edge->full.quiet_until = now + CLK_S(1);
-    if (news_put(edge->node_edge, NEWS_STREAM_FULL, name, result->more) == ERR_OK) {
+    if (news_put(edge->node_edge, BROADCAST_STREAM_FULL, name, result->more) == ERR_OK) {
         loop_timer_set(edge->loop, &edge->full.expiry, now + FULL_SHOWN_FOR,
                        on_full_report_expired);
     }

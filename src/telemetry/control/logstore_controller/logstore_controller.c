@@ -318,13 +318,13 @@ static void update_store_deletions(struct logstore_controller *logs)
     const struct bytes list = logstore_controller_deletions(logs);
     logstore_set_deletions(logs->store, list);
     if (list.len == 0) {
-        news_drop(logs->controller.edge, NEWS_PURGED, no_key);
+        news_drop(logs->controller.edge, BROADCAST_PURGED, no_key);
         return;
     }
     uint8_t value[8];
     put_u64(value, logstore_purged_until(logs->store));
     CHECK_OK(err_ignore(
-        news_put(logs->controller.edge, NEWS_PURGED, no_key, bytes_of(value, sizeof(value))),
+        news_put(logs->controller.edge, BROADCAST_PURGED, no_key, bytes_of(value, sizeof(value))),
         ERR_FULL));
 }
 
