@@ -15,7 +15,7 @@ struct rule_runtime *rule_runtime_find(struct alert_rules *rules, const char *na
 void alert_rules_unlock_and_publish(struct alert_rules *rules)
 {
     mutex_unlock(&rules->lock);
-    change_notify_tell(rules->controller.node, TOPIC_RULES);
+    change_notify_publish(rules->controller.node, TOPIC_RULES);
 }
 
 static const char *rule_state_name(const struct rule_runtime *runtime, const struct rule *rule)

@@ -32,7 +32,7 @@ static void notify_feed_topics(struct changes *c)
 {
     if (c->notified_entry != c->store.next) {
         c->notified_entry = c->store.next;
-        change_notify_tell(c->controller.node, TOPIC_CHANGES);
+        change_notify_publish(c->controller.node, TOPIC_CHANGES);
     }
 }
 

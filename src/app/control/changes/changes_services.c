@@ -559,7 +559,7 @@ static void update_service_summaries(struct changes *c)
                   differs;
     }
     if (differs) {
-        change_notify_tell(c->controller.node, TOPIC_SERVICES);
+        change_notify_publish(c->controller.node, TOPIC_SERVICES);
     }
 }
 

@@ -223,7 +223,7 @@ static bool respond_if_changed(struct feed_poll *poll, bool in_any_case)
 {
     topic_set changed = 0;
     poll->wait.wanted = allowed_topics(poll);
-    enum err err = change_notify_take(poll->request.frontend->web->edge, poll->wait.wanted,
+    enum err err = change_notify_poll(poll->request.frontend->web->edge, poll->wait.wanted,
                                       &poll->cursor, &changed);
     if (err != ERR_OK) {
         reject_poll(poll, err);

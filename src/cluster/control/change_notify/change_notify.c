@@ -10,7 +10,7 @@
 
 /* How long an edge keeps watching a topic after the last request. It exceeds the usual wait time,
  * so that a client that moves between edge threads finds each still watching. */
-#define FOLLOW_FOR CLK_S(120)
+#define WATCH_IDLE_TIME CLK_S(120)
 
 struct topic_watch {
     struct node_watch watch;
@@ -23,32 +23,32 @@ struct topics {
     struct node_edge *edge;
     const struct change_notify_table *table;
     struct loop *loop;
-    topic_set followed;
-    topic_set touched; /* topics that changed in this event loop iteration */
+    topic_set watched;
+    topic_set changed_now; /* topics that changed in this event loop iteration */
 
     struct {
         clk_ns changed;
-        clk_ns asked;
+        clk_ns requested_at;
         uint32_t waits;
     } of[TOPIC_COUNT];
 
     struct list waits;
     uint32_t wait_count;
     struct node_listener events;
-    struct news_listener news;
+    struct news_listener broadcasts;
     uint64_t digest; /* the last result of table->digest */
-    struct loop_call note;
-    struct loop_timer tidy;
+    struct loop_call record_changes;
+    struct loop_timer idle_timer;
     struct topic_watch watches[]; /* one for each source */
 };
 
-/* The number of edge threads that watch each topic. While it is 0, change_notify_tell wakes no
+/* The number of edge threads that watch each topic. While it is 0, change_notify_publish wakes no
  * edge. */
-static _Atomic uint32_t topic_followers[TOPIC_COUNT];
+static _Atomic uint32_t topic_watchers[TOPIC_COUNT];
 
 /* ---- waits ----------------------------------------------------------------------------------- */
 
-static void count_wait(struct topics *t, const struct change_notify_wait *wait, int by)
+static void adjust_wait_counts(struct topics *t, const struct change_notify_wait *wait, int by)
 {
     t->wait_count += (uint32_t)by;
     for (int i = 0; i < TOPIC_COUNT; i++) {
@@ -59,35 +59,35 @@ static void count_wait(struct topics *t, const struct change_notify_wait *wait, 
 enum err change_notify_wait(struct node_edge *edge, struct change_notify_wait *wait)
 {
     struct topics *t = node_topics(edge);
-    CHECK((wait->wanted & ~t->followed) == 0);
+    CHECK((wait->wanted & ~t->watched) == 0);
     if (t->wait_count == CHANGE_NOTIFY_WAITS_MAX) {
         return ERR_FULL;
     }
-    count_wait(t, wait, 1);
+    adjust_wait_counts(t, wait, 1);
     list_push_back(&t->waits, &wait->link);
     return ERR_OK;
 }
 
 void change_notify_cancel(struct node_edge *edge, struct change_notify_wait *wait)
 {
-    count_wait(node_topics(edge), wait, -1);
+    adjust_wait_counts(node_topics(edge), wait, -1);
     list_remove(&wait->link);
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-static void note_touched(struct loop_call *call)
+static void wake_topic_waiters(struct loop_call *call)
 {
-    struct topics *t = CONTAINER_OF(call, struct topics, note);
+    struct topics *t = CONTAINER_OF(call, struct topics, record_changes);
     const clk_ns now = loop_clock();
     topic_set awaited = 0;
     for (int i = 0; i < TOPIC_COUNT; i++) {
-        if ((t->touched & TOPIC_BIT(i)) != 0) {
+        if ((t->changed_now & TOPIC_BIT(i)) != 0) {
             t->of[i].changed = now;
             awaited |= t->of[i].waits > 0 ? TOPIC_BIT(i) : 0;
         }
     }
-    t->touched = 0;
+    t->changed_now = 0;
     if (awaited == 0) {
         return;
     }
@@ -106,93 +106,93 @@ static void note_touched(struct loop_call *call)
     }
 }
 
-static void touch_topics(struct topics *t, topic_set topics)
+static void mark_topics_changed(struct topics *t, topic_set topics)
 {
-    if ((topics & t->followed & ~t->touched) != 0) {
-        t->touched |= topics;
-        loop_defer(t->loop, &t->note, note_touched);
+    if ((topics & t->watched & ~t->changed_now) != 0) {
+        t->changed_now |= topics;
+        loop_defer(t->loop, &t->record_changes, wake_topic_waiters);
     }
 }
 
-static void on_topic_row(struct node_watch *watch, const struct apply_change *change)
+static void on_topic_row_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    const struct topic_watch *mine = CONTAINER_OF(watch, struct topic_watch, watch);
+    const struct topic_watch *topic_watch = CONTAINER_OF(watch, struct topic_watch, watch);
     (void)change;
-    touch_topics(mine->topics, mine->topic);
+    mark_topics_changed(topic_watch->topics, topic_watch->topic);
 }
 
-static void on_topics_event(struct node_listener *listener, enum node_event event)
+static void on_node_event(struct node_listener *listener, enum node_event event)
 {
     struct topics *t = CONTAINER_OF(listener, struct topics, events);
-    touch_topics(t, event == NODE_EVENT_LEADER ? TOPIC_BIT(TOPIC_CLUSTER) : t->followed);
+    mark_topics_changed(t, event == NODE_EVENT_LEADER ? TOPIC_BIT(TOPIC_CLUSTER) : t->watched);
 }
 
-static void on_topics_news(struct news_listener *listener)
+static void on_broadcast_changed(struct news_listener *listener)
 {
-    struct topics *t = CONTAINER_OF(listener, struct topics, news);
-    if ((t->followed & TOPIC_BIT(t->table->digest_topic)) != 0) {
+    struct topics *t = CONTAINER_OF(listener, struct topics, broadcasts);
+    if ((t->watched & TOPIC_BIT(t->table->digest_topic)) != 0) {
         const uint64_t before = t->digest;
         t->digest = t->table->digest(t->edge);
-        touch_topics(t, t->digest != before ? TOPIC_BIT(t->table->digest_topic) : 0);
+        mark_topics_changed(t, t->digest != before ? TOPIC_BIT(t->table->digest_topic) : 0);
     }
 }
 
-struct topic_telling {
+struct topic_notification {
     struct node_edge *edge;
     enum topic topic;
 };
 
-static void on_topic_told(void *self)
+static void on_topic_notification(void *self)
 {
-    struct topic_telling *telling = self;
-    struct topics *t = node_topics(telling->edge);
+    struct topic_notification *notification = self;
+    struct topics *t = node_topics(notification->edge);
     if (t != NULL) {
-        touch_topics(t, TOPIC_BIT(telling->topic));
+        mark_topics_changed(t, TOPIC_BIT(notification->topic));
     }
-    mem_free(telling);
+    mem_free(notification);
 }
 
-void change_notify_tell(struct node *node, enum topic topic)
+void change_notify_publish(struct node *node, enum topic topic)
 {
-    if (atomic_load(&topic_followers[topic]) == 0) {
+    if (atomic_load(&topic_watchers[topic]) == 0) {
         return;
     }
     for (uint32_t i = 0; i < node_edge_count(node); i++) {
-        struct topic_telling *telling = mem_alloc(sizeof(*telling));
-        *telling = (struct topic_telling){node_edge_at(node, i), topic};
-        NODE_EDGE_MUST_POST(telling->edge, on_topic_told, telling);
+        struct topic_notification *notification = mem_alloc(sizeof(*notification));
+        *notification = (struct topic_notification){node_edge_at(node, i), topic};
+        NODE_EDGE_MUST_POST(notification->edge, on_topic_notification, notification);
     }
 }
 
 /* ---- watching topics ------------------------------------------------------------------------- */
 
-static void leave_topic(struct topics *t, enum topic topic)
+static void unwatch_topic(struct topics *t, enum topic topic)
 {
     for (size_t i = 0; i < t->table->source_count; i++) {
         if (t->table->sources[i].topic == topic) {
             node_watch_remove(t->edge, &t->watches[i].watch);
         }
     }
-    t->followed &= ~TOPIC_BIT(topic);
-    (void)atomic_fetch_sub(&topic_followers[topic], 1);
+    t->watched &= ~TOPIC_BIT(topic);
+    (void)atomic_fetch_sub(&topic_watchers[topic], 1);
 }
 
-static enum err follow_topic(struct topics *t, enum topic topic)
+static enum err watch_topic(struct topics *t, enum topic topic)
 {
     enum err err = ERR_OK;
-    t->followed |= TOPIC_BIT(topic);
-    (void)atomic_fetch_add(&topic_followers[topic], 1);
+    t->watched |= TOPIC_BIT(topic);
+    (void)atomic_fetch_add(&topic_watchers[topic], 1);
     for (size_t i = 0; i < t->table->source_count && err == ERR_OK; i++) {
         const struct topic_source *source = &t->table->sources[i];
         if (source->topic == topic) {
             t->watches[i] = (struct topic_watch){
-                {.changed = on_topic_row, .group = source->group}, t, TOPIC_BIT(topic)};
+                {.changed = on_topic_row_changed, .group = source->group}, t, TOPIC_BIT(topic)};
             err = node_watch_add(t->edge, &t->watches[i].watch, source->table,
                                  bytes_of_str(source->prefix != NULL ? source->prefix : ""), true);
         }
     }
     if (err != ERR_OK) {
-        leave_topic(t, topic);
+        unwatch_topic(t, topic);
         return err;
     }
     t->digest = topic == t->table->digest_topic ? t->table->digest(t->edge) : t->digest;
@@ -200,31 +200,32 @@ static enum err follow_topic(struct topics *t, enum topic topic)
     return ERR_OK;
 }
 
-static void leave_idle_topics(struct loop_timer *timer)
+static void unwatch_idle_topics(struct loop_timer *timer)
 {
-    struct topics *t = CONTAINER_OF(timer, struct topics, tidy);
+    struct topics *t = CONTAINER_OF(timer, struct topics, idle_timer);
     const clk_ns now = loop_now(t->loop);
     for (int i = 0; i < TOPIC_COUNT; i++) {
-        if ((t->followed & TOPIC_BIT(i)) != 0 && t->of[i].waits == 0 &&
-            now - t->of[i].asked >= FOLLOW_FOR) {
-            leave_topic(t, (enum topic)i);
+        if ((t->watched & TOPIC_BIT(i)) != 0 && t->of[i].waits == 0 &&
+            now - t->of[i].requested_at >= WATCH_IDLE_TIME) {
+            unwatch_topic(t, (enum topic)i);
         }
     }
-    if (t->followed != 0) {
-        loop_timer_set(t->loop, timer, now + FOLLOW_FOR / 4, leave_idle_topics);
+    if (t->watched != 0) {
+        loop_timer_set(t->loop, timer, now + WATCH_IDLE_TIME / 4, unwatch_idle_topics);
     }
 }
 
-enum err change_notify_take(struct node_edge *edge, topic_set wanted,
+enum err change_notify_poll(struct node_edge *edge, topic_set wanted,
                             struct change_notify_cursor *cursor, topic_set *ret_changed)
 {
     struct topics *t = node_topics(edge);
-    loop_timer_ensure(t->loop, &t->tidy, FOLLOW_FOR, leave_idle_topics);
+    loop_timer_ensure(t->loop, &t->idle_timer, WATCH_IDLE_TIME, unwatch_idle_topics);
     for (int i = 0; i < TOPIC_COUNT; i++) {
-        if ((wanted & ~t->followed & TOPIC_BIT(i)) != 0) {
-            TRY(follow_topic(t, (enum topic)i));
+        if ((wanted & ~t->watched & TOPIC_BIT(i)) != 0) {
+            TRY(watch_topic(t, (enum topic)i));
         }
-        t->of[i].asked = (wanted & TOPIC_BIT(i)) != 0 ? loop_now(t->loop) : t->of[i].asked;
+        t->of[i].requested_at =
+            (wanted & TOPIC_BIT(i)) != 0 ? loop_now(t->loop) : t->of[i].requested_at;
     }
     const clk_ns now = loop_clock();
     *ret_changed = 0;
@@ -248,11 +249,11 @@ void change_notify_open(struct node_edge *edge, const struct change_notify_table
     t->table = table;
     t->edge = edge;
     t->loop = node_edge_loop(edge);
-    t->events.event = on_topics_event;
-    t->news.changed = on_topics_news;
+    t->events.event = on_node_event;
+    t->broadcasts.changed = on_broadcast_changed;
     list_init(&t->waits);
     node_listen(edge, &t->events);
-    news_listen(edge, &t->news);
+    news_listen(edge, &t->broadcasts);
     node_topics_set(edge, t);
 }
 
@@ -261,14 +262,14 @@ void change_notify_close(struct node_edge *edge)
     struct topics *t = node_topics(edge);
     CHECK(t->wait_count == 0);
     for (int i = 0; i < TOPIC_COUNT; i++) {
-        if ((t->followed & TOPIC_BIT(i)) != 0) {
-            leave_topic(t, (enum topic)i);
+        if ((t->watched & TOPIC_BIT(i)) != 0) {
+            unwatch_topic(t, (enum topic)i);
         }
     }
     node_topics_set(edge, NULL);
-    news_unlisten(edge, &t->news);
+    news_unlisten(edge, &t->broadcasts);
     node_unlisten(edge, &t->events);
-    loop_call_cancel(&t->note);
-    loop_timer_cancel(t->loop, &t->tidy);
+    loop_call_cancel(&t->record_changes);
+    loop_timer_cancel(t->loop, &t->idle_timer);
     mem_free(t);
 }

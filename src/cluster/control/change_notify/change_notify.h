@@ -16,7 +16,7 @@
  *      a change.
  *   3. A topic that is not watched adds no cost to a write. A watched topic adds one function call.
  *
- * Call all functions except change_notify_tell on the edge's thread. */
+ * Call all functions except change_notify_publish on the edge's thread. */
 #ifndef CHANGE_NOTIFY_CHANGE_NOTIFY_H
 #define CHANGE_NOTIFY_CHANGE_NOTIFY_H
 
@@ -74,7 +74,7 @@ void change_notify_close(struct node_edge *edge);
 /* Starts watching the topics in `wanted`, and returns in `*ret_changed` the topics that have
  * changed since `cursor`. Advances the cursor for the changed topics only. Returns ERR_FULL if the
  * edge has too many watches. */
-ERR_CHECKED enum err change_notify_take(struct node_edge *edge, topic_set wanted,
+ERR_CHECKED enum err change_notify_poll(struct node_edge *edge, topic_set wanted,
                                         struct change_notify_cursor *cursor,
                                         topic_set *ret_changed);
 
@@ -86,7 +86,7 @@ struct change_notify_wait {
     struct list link; /* private */
 };
 
-/* Starts waiting for a change. Call immediately after change_notify_take found none of the wanted
+/* Starts waiting for a change. Call immediately after change_notify_poll found none of the wanted
  * topics changed. Returns ERR_FULL if the edge already has CHANGE_NOTIFY_WAITS_MAX waits. */
 ERR_CHECKED enum err change_notify_wait(struct node_edge *edge, struct change_notify_wait *wait);
 /* Cancels a wait that has not ended yet. */
@@ -94,6 +94,6 @@ void change_notify_cancel(struct node_edge *edge, struct change_notify_wait *wai
 
 /* Reports a change of a topic whose data a controller keeps in memory. The change must already be
  * visible to readers. May be called from any thread. */
-void change_notify_tell(struct node *node, enum topic topic);
+void change_notify_publish(struct node *node, enum topic topic);
 
 #endif
