@@ -48,7 +48,7 @@ static void write_topic_summary(struct writer *w, const struct cli_topic *area)
         last = word;
     }
     (void)snprintf(left, sizeof(left), "%-*s%s", TITLE_COLUMN - 2, area->name, area->title);
-    cli_write_row(w, left, SUMMARY_COLUMN, names);
+    cli_write_help_row(w, left, SUMMARY_COLUMN, names);
 }
 
 static void write_overview(struct writer *w)
@@ -74,7 +74,7 @@ static void write_topic_commands(struct writer *w, const struct cli_topic *area)
     struct cli_command_list list;
     cli_list_commands(area, &list);
     for (size_t i = 0; i < list.count; i++) {
-        cli_write_row(w, list.at[i]->name, COMMAND_COLUMN, list.at[i]->about);
+        cli_write_help_row(w, list.at[i]->name, COMMAND_COLUMN, list.at[i]->about);
     }
 }
 
@@ -97,7 +97,7 @@ static void write_subcommand_list(struct writer *w, const char *family)
     CLI_WRITE(w, "Commands:\n");
     for (size_t i = 0; (command = cli_command_at(i)) != NULL; i++) {
         if (cli_word_after(command, family).len > 0) {
-            cli_write_row(w, command->name, COMMAND_COLUMN, command->about);
+            cli_write_help_row(w, command->name, COMMAND_COLUMN, command->about);
         }
     }
     CLI_WRITE(w,
@@ -117,7 +117,7 @@ static void write_command_help(struct writer *w, const struct cli_command *comma
         char left[FLAGS_SHOWN_MAX];
         if (flags.flags[i].kind != FLAG_HIDDEN) {
             flags_show(&flags.flags[i], left);
-            cli_write_row(w, left, FLAG_HELP_COLUMN, flags.flags[i].help);
+            cli_write_help_row(w, left, FLAG_HELP_COLUMN, flags.flags[i].help);
         }
     }
     CLI_WRITE(w, "\nExamples:\n%s", command->examples);
@@ -194,8 +194,8 @@ static bool write_reason_help(struct writer *w, const char *code)
               "Reason code %s\n"
               "\n",
               remedy.code);
-    cli_write_row(w, "Cause:", 10, remedy.means);
-    cli_write_row(w, "Next:", 10, remedy.next);
+    cli_write_help_row(w, "Cause:", 10, remedy.means);
+    cli_write_help_row(w, "Next:", 10, remedy.next);
     return true;
 }
 

@@ -59,7 +59,7 @@ static void write_ports_table(struct writer *w)
             (void)snprintf(left, sizeof(left), "%.*s  --%s", (int)strspn(port, "0123456789"), port,
                            flag->name);
             (void)snprintf(text, sizeof(text), "%.*s", (int)(preset - flag->help), flag->help);
-            cli_write_row(w, left, 24, text);
+            cli_write_help_row(w, left, 24, text);
         }
     }
 }
@@ -95,7 +95,7 @@ static void write_environment_table(struct writer *w)
     };
     /* clang-format on */
     for (size_t i = 0; i < COUNT_OF(VARIABLES); i++) {
-        cli_write_row(w, VARIABLES[i][0], 28, VARIABLES[i][1]);
+        cli_write_help_row(w, VARIABLES[i][0], 28, VARIABLES[i][1]);
     }
 }
 
@@ -132,7 +132,7 @@ static void write_reasons_table(struct writer *w)
                 (void)snprintf(codes + len, sizeof(codes) - len, "%s ", remedy.code);
             }
         }
-        cli_write_row(w, KINDS[kind], 18, codes);
+        cli_write_help_row(w, KINDS[kind], 18, codes);
     }
 }
 

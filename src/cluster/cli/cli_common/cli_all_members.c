@@ -10,40 +10,41 @@
 #include <string.h>
 
 enum {
-    OTHER_TIMEOUT_S = 2,
-    THROUGH_TIMEOUT_S = 3 /* must exceed the node's relay timeout, NODE_ASK_TIME */
+    DIRECT_TIMEOUT_S = 2,
+    RELAYED_TIMEOUT_S = 3 /* must exceed the node's relay timeout, NODE_ASK_TIME */
 };
 
-struct asking {
+struct member_queries {
     const json_t *members;
     size_t count;
     struct http_call *calls; /* one per member; a call with timeout 0 is skipped */
-    json_t *answers;
+    json_t *responses;
 };
 
 /* Runs all calls that have a non-zero timeout concurrently. `read` converts each result to the
  * member's element of `asking->answers`. */
-static void ask(struct asking *asking,
-                json_t *(*read)(const json_t *member, const struct http_result *result))
+static void run_member_queries(struct member_queries *queries,
+                               json_t *(*read)(const json_t *member,
+                                               const struct http_result *result))
 {
-    struct http_call *calls = mem_alloc_array(asking->count, sizeof(*calls));
-    struct http_result *results = mem_alloc_array(asking->count, sizeof(*results));
-    size_t asked = 0;
-    for (size_t i = 0; i < asking->count; i++) {
-        if (asking->calls[i].timeout > 0) {
-            calls[asked++] = asking->calls[i];
+    struct http_call *calls = mem_alloc_array(queries->count, sizeof(*calls));
+    struct http_result *results = mem_alloc_array(queries->count, sizeof(*results));
+    size_t call_count = 0;
+    for (size_t i = 0; i < queries->count; i++) {
+        if (queries->calls[i].timeout > 0) {
+            calls[call_count++] = queries->calls[i];
         }
     }
-    http_call_all(calls, asked, results);
+    http_call_all(calls, call_count, results);
     const struct http_result *next = results;
-    for (size_t i = 0; i < asking->count; i++) {
-        if (asking->calls[i].timeout > 0) {
-            (void)json_array_set_new(asking->answers, i,
-                                     read(json_array_get(asking->members, i), next++));
-            asking->calls[i].timeout = 0;
+    for (size_t i = 0; i < queries->count; i++) {
+        if (queries->calls[i].timeout > 0) {
+            (void)json_array_set_new(queries->responses, i,
+                                     read(json_array_get(queries->members, i), next++));
+            queries->calls[i].timeout = 0;
         }
     }
-    for (size_t i = 0; i < asked; i++) {
+    for (size_t i = 0; i < call_count; i++) {
         http_reply_done(&results[i].reply);
     }
     mem_free(results);
@@ -55,7 +56,7 @@ static void ask(struct asking *asking,
 /* Converts the result of a relayed request. Returns JSON null if the member should be queried
  * directly instead. A timeout is not retried, because a hung member would also time out on a direct
  * request. */
-static json_t *read_through(const json_t *member, const struct http_result *result)
+static json_t *read_relayed_response(const json_t *member, const struct http_result *result)
 {
     json_t *answer = NULL;
     (void)member;
@@ -69,25 +70,26 @@ static json_t *read_through(const json_t *member, const struct http_result *resu
     return answer;
 }
 
-static void ask_through(struct asking *asking, const struct client *client, const char *target)
+static void query_members_by_relay(struct member_queries *queries, const struct client *client,
+                                   const char *target)
 {
-    char(*targets)[CLIENT_TARGET_MAX] = mem_alloc_array(asking->count, sizeof(*targets));
-    for (size_t i = 0; i < asking->count; i++) {
-        const json_t *member = json_array_get(asking->members, i);
+    char(*targets)[CLIENT_TARGET_MAX] = mem_alloc_array(queries->count, sizeof(*targets));
+    for (size_t i = 0; i < queries->count; i++) {
+        const json_t *member = json_array_get(queries->members, i);
         (void)snprintf(targets[i], sizeof(targets[i]), "/v1/flotilla/nodes/%llu%s",
                        (unsigned long long)client_number(member, "id"), target);
         if (json_is_object(member)) {
-            asking->calls[i] = client_call(client, HTTP1_METHOD_GET, bytes_of_str(targets[i]));
-            asking->calls[i].timeout = CLK_S(THROUGH_TIMEOUT_S);
+            queries->calls[i] = client_call(client, HTTP1_METHOD_GET, bytes_of_str(targets[i]));
+            queries->calls[i].timeout = CLK_S(RELAYED_TIMEOUT_S);
         }
     }
-    ask(asking, read_through);
+    run_member_queries(queries, read_relayed_response);
     mem_free(targets);
 }
 
 /* ---- direct requests to members -------------------------------------------------------------- */
 
-static json_t *read_direct(const json_t *member, const struct http_result *result)
+static json_t *read_direct_response(const json_t *member, const struct http_result *result)
 {
     json_t *answer = NULL;
     if (result->err != ERR_OK) {
@@ -107,38 +109,38 @@ static json_t *read_direct(const json_t *member, const struct http_result *resul
     return answer;
 }
 
-static void ask_directly(struct asking *asking, const char *target)
+static void query_members_directly(struct member_queries *queries, const char *target)
 {
-    for (size_t i = 0; i < asking->count; i++) {
-        const json_t *member = json_array_get(asking->members, i);
+    for (size_t i = 0; i < queries->count; i++) {
+        const json_t *member = json_array_get(queries->members, i);
         const char *addr = client_text(member, "http_address");
         struct http_call call = {.method = HTTP1_METHOD_GET, .target = bytes_of_str(target)};
-        if (!json_is_object(member) || !json_is_null(json_array_get(asking->answers, i))) {
+        if (!json_is_object(member) || !json_is_null(json_array_get(queries->responses, i))) {
             continue;
         }
         if (net_addr_parse(bytes_of_str(addr), &call.addr) == ERR_OK) {
-            call.timeout = CLK_S(OTHER_TIMEOUT_S);
-            asking->calls[i] = call;
+            call.timeout = CLK_S(DIRECT_TIMEOUT_S);
+            queries->calls[i] = call;
         } else {
-            (void)json_array_set_new(asking->answers, i,
+            (void)json_array_set_new(queries->responses, i,
                                      addr[0] == '\0'
                                          ? json_string("the node has no HTTP listener")
                                          : json_sprintf("invalid HTTP address \"%s\"", addr));
         }
     }
-    ask(asking, read_direct);
+    run_member_queries(queries, read_direct_response);
 }
 
 json_t *cli_ask_members(const struct client *client, const json_t *members, const char *target)
 {
-    struct asking asking = {
-        .members = members, .count = json_array_size(members), .answers = json_array()};
-    asking.calls = mem_alloc_array(asking.count, sizeof(*asking.calls));
-    for (size_t i = 0; i < asking.count; i++) {
-        (void)json_array_append_new(asking.answers, json_null());
+    struct member_queries queries = {
+        .members = members, .count = json_array_size(members), .responses = json_array()};
+    queries.calls = mem_alloc_array(queries.count, sizeof(*queries.calls));
+    for (size_t i = 0; i < queries.count; i++) {
+        (void)json_array_append_new(queries.responses, json_null());
     }
-    ask_through(&asking, client, target);
-    ask_directly(&asking, target);
-    mem_free(asking.calls);
-    return asking.answers;
+    query_members_by_relay(&queries, client, target);
+    query_members_directly(&queries, target);
+    mem_free(queries.calls);
+    return queries.responses;
 }

@@ -27,25 +27,25 @@ bool cli_is_archive(const char *path)
     return is;
 }
 
-static enum err unpack_errno(struct err_note *note)
+static enum err note_errno(struct err_note *note)
 {
     int cause = errno;
     return err_note_set(note, err_from_errno(cause), "%s", strerrordesc_np(cause));
 }
 
-enum err cli_unpack(const char *path, enum err (*take)(void *context, struct bytes piece),
-                    void *context, struct err_note *note)
+enum err cli_unpack_archive(const char *path, enum err (*take)(void *context, struct bytes piece),
+                            void *context, struct err_note *note)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        return unpack_errno(note);
+        return note_errno(note);
     }
     struct archive_reader *reader = archive_reader_new();
     uint8_t *packed = mem_alloc(UNPACK_BYTES);
     enum err err = ERR_INCOMPLETE;
     for (ssize_t len = 1; err == ERR_INCOMPLETE && len > 0;) {
         len = read(fd, packed, UNPACK_BYTES);
-        err = len < 0 ? unpack_errno(note) : ERR_OK;
+        err = len < 0 ? note_errno(note) : ERR_OK;
         archive_feed(reader, bytes_of(packed, len < 0 ? 0 : (size_t)len));
         for (struct bytes state;
              err == ERR_OK && (err = archive_read(reader, &state, note)) == ERR_OK;) {
@@ -78,7 +78,8 @@ int cli_with_bare_file(const struct cli_call *call, const char *path,
     }
     (void)snprintf(bare, sizeof(bare), "%s/state.bin-XXXXXX", folder != NULL ? folder : "/tmp");
     int fd = mkostemp(bare, O_CLOEXEC);
-    enum err err = fd < 0 ? unpack_errno(&note) : cli_unpack(path, unpack_to_file, &fd, &note);
+    enum err err =
+        fd < 0 ? note_errno(&note) : cli_unpack_archive(path, unpack_to_file, &fd, &note);
     if (err == ERR_OK && (pread(fd, magic, sizeof(magic), 0) < 0 ||
                           !bytes_eq(bytes_of(magic, sizeof(magic)), SNAPSHOT_MAGIC))) {
         err = err_note_set(&note, ERR_MISMATCH,

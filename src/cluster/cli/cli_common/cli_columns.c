@@ -26,7 +26,7 @@ int cli_print_columns(const struct cli_work *work, const struct cli_column *colu
     return cli_print_grid(work, &grid);
 }
 
-void cli_write_row(struct writer *w, const char *left, size_t column, const char *text)
+void cli_write_help_row(struct writer *w, const char *left, size_t column, const char *text)
 {
     size_t at = strlen(left) + 2;
     CLI_WRITE(w, "  %s", left);

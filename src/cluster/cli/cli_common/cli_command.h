@@ -123,6 +123,6 @@ int cli_usage(const struct cli_call *call, const char *format, ...)
 
 /* Writes one row of a two-column table: `left`, and then `text`, which starts at `column` and is
  * wrapped to fit a terminal. */
-void cli_write_row(struct writer *w, const char *left, size_t column, const char *text);
+void cli_write_help_row(struct writer *w, const char *left, size_t column, const char *text);
 
 #endif

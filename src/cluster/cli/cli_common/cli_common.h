@@ -139,9 +139,9 @@ bool cli_is_archive(const char *path);
 /* Unpacks a Consul-format snapshot archive and passes the state in it to `take` in chunks. The data
  * is verified only once this function has returned ERR_OK. An error from `take` stops unpacking and
  * is returned. ERR_CORRUPT and file errors are described in `note`. */
-ERR_CHECKED enum err cli_unpack(const char *path,
-                                enum err (*take)(void *context, struct bytes piece), void *context,
-                                struct err_note *note);
+ERR_CHECKED enum err cli_unpack_archive(const char *path,
+                                        enum err (*take)(void *context, struct bytes piece),
+                                        void *context, struct err_note *note);
 /* Calls `run` with the path of a plain snapshot file. If `path` is a Consul-format archive, its
  * Flotilla state is first unpacked into a temporary file, and `run` gets that file. Otherwise `run`
  * gets `path`. */

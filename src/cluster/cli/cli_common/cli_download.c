@@ -3,14 +3,14 @@
 #include "file/file.h"
 
 /* The file that receives the response body. */
-struct sink {
+struct download_file {
     int fd;
     enum err err; /* result of the last write to `fd` */
 };
 
-static enum err take_piece(void *context, struct bytes piece)
+static enum err write_downloaded_piece(void *context, struct bytes piece)
 {
-    struct sink *sink = context;
+    struct download_file *sink = context;
     sink->err = file_write_fd(sink->fd, piece);
     return sink->err;
 }
@@ -26,11 +26,11 @@ int cli_snapshot_download(const struct client *client, bool stale, int fd)
 {
     struct http_reply reply = {0};
     struct err_note note = {{0}};
-    struct sink sink = {.fd = fd, .err = ERR_OK};
+    struct download_file sink = {.fd = fd, .err = ERR_OK};
     struct http_call call = client_call(client, HTTP1_METHOD_GET,
                                         bytes_of_str(stale ? "/v1/snapshot?format=flotilla&stale"
                                                            : "/v1/snapshot?format=flotilla"));
-    call.take = take_piece;
+    call.take = write_downloaded_piece;
     call.take_context = &sink;
     enum err err = http_call(&call, &reply, &note);
     if (sink.err != ERR_OK) {

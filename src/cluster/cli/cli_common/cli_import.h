@@ -16,18 +16,19 @@
 
 struct cli_import {
     struct cli_work work;
-    const char *counted;  /* name of the items in the summary, such as "instances" */
-    const char *json_key; /* key of their count in the JSON summary */
+    const char *item_name; /* name of the items in the summary, such as "instances" */
+    const char *json_key;  /* key of their count in the JSON summary */
     /* Runs one import round and stores its results in `round`. On failure, `note` describes the
      * error. */
-    enum err (*once)(struct cli_import *import, struct err_note *note);
+    enum err (*run_round)(struct cli_import *import, struct err_note *note);
 
     struct cli_import_round {
-        size_t there;
+        size_t found;
         size_t copied;
         size_t removed;
-        size_t left_out;
-        bool hurries;      /* skip the pause: an item is known to be missing at the destination */
+        size_t skipped;
+        /* skip the pause: an item is known to be missing at the destination */
+        bool skips_pause;
         uint64_t pause_ms; /* delay before the next round */
     } round;
 };
@@ -36,6 +37,6 @@ struct cli_import {
 int cli_import_run(struct cli_import *import);
 /* Reports that the item `what` was not imported, and counts it as skipped. `what` and `why` may
  * contain arbitrary bytes; they are escaped for display. */
-void cli_import_left_out(struct cli_import *import, struct bytes what, struct bytes why);
+void cli_import_report_skipped(struct cli_import *import, struct bytes what, struct bytes why);
 
 #endif

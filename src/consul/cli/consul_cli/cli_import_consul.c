@@ -40,8 +40,8 @@ static void import_on_left_out(struct migration_report *report, const char *what
 {
     char text[LEFT_OUT_NAME_MAX];
     (void)snprintf(text, sizeof(text), "%s %.*s", what, BYTES_PRINT(name));
-    cli_import_left_out(&CONTAINER_OF(report, struct consul_import, report)->import,
-                        bytes_of_str(text), why);
+    cli_import_report_skipped(&CONTAINER_OF(report, struct consul_import, report)->import,
+                              bytes_of_str(text), why);
 }
 
 static void import_tell_sessions(struct consul_import *self, size_t count)
@@ -58,7 +58,8 @@ static void import_tell_gap(struct consul_import *self, enum migration_area area
                                                        "part of the ACL data",
                                                        "part of the prepared queries"};
     if (gap->text[0] != '\0' && strcmp(gap->text, self->gaps[area].text) != 0) {
-        cli_import_left_out(&self->import, bytes_of_str(PARTS[area]), bytes_of_str(gap->text));
+        cli_import_report_skipped(&self->import, bytes_of_str(PARTS[area]),
+                                  bytes_of_str(gap->text));
     }
     self->gaps[area] = *gap;
 }
@@ -97,7 +98,7 @@ static enum err import_area(struct consul_import *self, enum migration_area area
     if (err == ERR_OK && !self->import.work.options.follow) {
         err = migration_verify(&here, area, &self->copied, &self->report, note);
     }
-    self->import.round.there += migration_count(wanted, area) - self->there[area];
+    self->import.round.found += migration_count(wanted, area) - self->there[area];
     self->there[area] = migration_count(wanted, area);
     self->import.round.copied = self->report.copied;
     self->import.round.removed = self->report.removed;
@@ -116,7 +117,7 @@ static enum err import_living(struct cli_import *import, struct err_note *note)
     size_t sessions = 0;
     enum err err = ERR_OK;
     import->round =
-        (struct cli_import_round){.there = import->round.there, .pause_ms = FOLLOW_PAUSE_MS};
+        (struct cli_import_round){.found = import->round.found, .pause_ms = FOLLOW_PAUSE_MS};
     self->report = (struct migration_report){.left_out = import_on_left_out};
     char marks[MIGRATION_AREAS][MIGRATION_MARK_MAX];
     for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
@@ -208,7 +209,7 @@ static enum err import_saved(struct cli_import *import, struct err_note *note)
     saved.reader = migration_reader_new(&saved.sink);
     migration_init(&saved.wanted);
     self->report.left_out = import_on_left_out;
-    enum err err = cli_unpack(self->source, import_read_state, &saved, note);
+    enum err err = cli_unpack_archive(self->source, import_read_state, &saved, note);
     if (err == ERR_OK) {
         err = migration_reader_end(saved.reader, &self->report, note);
     }
@@ -229,7 +230,7 @@ static enum err import_saved(struct cli_import *import, struct err_note *note)
 int cli_import_consul(const struct cli_work *work)
 {
     struct consul_import self = {
-        .import = {.work = *work, .counted = "objects", .json_key = "things"}};
+        .import = {.work = *work, .item_name = "objects", .json_key = "things"}};
     const char *token = getenv("CONSUL_HTTP_TOKEN");
     self.source = work->words.at[0];
     bool saved = access(self.source, F_OK) == 0 || strchr(self.source, ':') == NULL;
@@ -255,7 +256,7 @@ int cli_import_consul(const struct cli_work *work)
         migration_source_init(&self.live, &theirs);
     }
     self.is_saved = saved;
-    self.import.once = saved ? import_saved : import_living;
+    self.import.run_round = saved ? import_saved : import_living;
     migration_init(&self.copied);
     migration_init(&self.told);
     int code = cli_import_run(&self.import);

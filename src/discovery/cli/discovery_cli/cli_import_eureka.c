@@ -156,7 +156,7 @@ static void tell_refused(struct eureka_import *self, const char *app, const char
 {
     char name[CLI_SHOWN_MAX];
     (void)snprintf(name, sizeof(name), "%s/%s", app, id);
-    cli_import_left_out(&self->import, bytes_of_str(name), bytes_of_str(why));
+    cli_import_report_skipped(&self->import, bytes_of_str(name), bytes_of_str(why));
 }
 
 static json_t *name_of_instance(const char *app, const char *id)
@@ -184,7 +184,7 @@ static void plan_instance(struct eureka_import *self, json_t *info, json_t *seen
     uint64_t pause_ms = (uint64_t)instance.lease_s * 1000 / 3;
     self->import.round.pause_ms =
         pause_ms < self->import.round.pause_ms ? pause_ms : self->import.round.pause_ms;
-    self->import.round.there++;
+    self->import.round.found++;
     if (before != NULL &&
         client_number(before, "registered") == client_number(about, "registered")) {
         self->has_continuity = true;
@@ -217,8 +217,8 @@ static void check_count(struct eureka_import *self, const json_t *applications, 
                        "apps__hashcode counts %llu, but only %zu are listed; check for a proxy "
                        "that filters the list",
                        counted, listed);
-        cli_import_left_out(&self->import, BYTES_LITERAL("part of the instance list"),
-                            bytes_of_str(why));
+        cli_import_report_skipped(&self->import, BYTES_LITERAL("part of the instance list"),
+                                  bytes_of_str(why));
     }
     self->is_short = listed < counted;
 }
@@ -291,7 +291,7 @@ static void take_result(struct eureka_import *self, const json_t *change, const 
         return;
     }
     if (status == 404) {
-        self->import.round.hurries = true;
+        self->import.round.skips_pause = true;
     } else {
         tell_refused(self, client_text(change, "appName"), client_text(change, "id"),
                      client_text(result, "error"));
@@ -371,9 +371,10 @@ static enum err import_once(struct cli_import *import, struct err_note *note)
 
 int cli_import_eureka(const struct cli_work *work)
 {
-    struct eureka_import self = {
-        .import = {
-            .work = *work, .counted = "instances", .json_key = "instances", .once = import_once}};
+    struct eureka_import self = {.import = {.work = *work,
+                                            .item_name = "instances",
+                                            .json_key = "instances",
+                                            .run_round = import_once}};
     struct err_note note = {{0}};
     if (eureka_server_parse(bytes_of_str(work->words.at[0]), &self.server, &note) != ERR_OK) {
         return cli_usage(work->call, "%s", note.text);

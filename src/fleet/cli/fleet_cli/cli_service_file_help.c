@@ -195,7 +195,7 @@ static void write_key(struct writer *w, const char *key, const struct shape_fiel
     }
     (void)snprintf(text, sizeof(text), value[0] == '\0' ? "%s%s" : "%s (default %s)",
                    description_of_key(key), value);
-    cli_write_row(w, left, KEY_COLUMN, text);
+    cli_write_help_row(w, left, KEY_COLUMN, text);
 }
 
 static void write_nested_keys(struct writer *w, const char *above, const struct shape *shape,
@@ -223,13 +223,13 @@ static void write_keys(struct writer *w)
     (void)json_object_set(of_service, "job", json_object_get(of_job, "job"));
     write_nested_keys(w, "", &MANIFEST_SHAPE, of_service);
     /* keys that the CLI resolves, and that the schema therefore does not have */
-    cli_write_row(w, "env_file: [FILE, ...]", KEY_COLUMN,
-                  "Files with NAME=VALUE lines to add to env; env takes precedence");
-    cli_write_row(w, "services: {NAME: {...}, ...}", KEY_COLUMN,
-                  "Several services in one file; must be the only top-level key");
-    cli_write_row(w, "after: [NAME, ...]", KEY_COLUMN,
-                  "Services of the file that must be ready first; a job named here is run and "
-                  "must succeed");
+    cli_write_help_row(w, "env_file: [FILE, ...]", KEY_COLUMN,
+                       "Files with NAME=VALUE lines to add to env; env takes precedence");
+    cli_write_help_row(w, "services: {NAME: {...}, ...}", KEY_COLUMN,
+                       "Several services in one file; must be the only top-level key");
+    cli_write_help_row(w, "after: [NAME, ...]", KEY_COLUMN,
+                       "Services of the file that must be ready first; a job named here is run and "
+                       "must succeed");
     json_decref(of_job);
     json_decref(of_service);
 }

@@ -514,7 +514,7 @@ static enum err try_import_stream(struct nats_import *self, const char *name, js
         err = nats_import_verify_count(self, source, note);
     }
     if (err == ERR_OK) {
-        self->import.round.there += 1 + stream_state_number(source, "messages") + consumers.durable;
+        self->import.round.found += 1 + stream_state_number(source, "messages") + consumers.durable;
         print_stream_summary(self, source, consumers.durable);
     }
     json_decref(list);
@@ -667,9 +667,10 @@ static int parse_source_url(const struct cli_work *work, struct nats_client_cfg 
 
 int cli_import_nats(const struct cli_work *work)
 {
-    struct nats_import self = {
-        .import = {
-            .work = *work, .counted = "objects", .json_key = "things", .once = run_import_round}};
+    struct nats_import self = {.import = {.work = *work,
+                                          .item_name = "objects",
+                                          .json_key = "things",
+                                          .run_round = run_import_round}};
     struct nats_client_cfg cfg = {.count = 0};
     CLIENT_TRY(parse_source_url(work, &cfg));
     CLIENT_TRY(cli_queue_new_client(work, &self.destination));

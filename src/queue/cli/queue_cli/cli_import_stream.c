@@ -108,10 +108,10 @@ void nats_import_report_skipped(struct nats_import *self, const char *kind, cons
     (void)snprintf(what, sizeof(what), "%s %s", kind, name);
     if (json_object_get(self->reported, what) == NULL) {
         (void)json_object_set_new(self->reported, what, json_true());
-        cli_import_left_out(&self->import, bytes_of_str(what), bytes_of_str(why));
-        self->import.round.left_out--;
+        cli_import_report_skipped(&self->import, bytes_of_str(what), bytes_of_str(why));
+        self->import.round.skipped--;
     }
-    self->import.round.left_out += is_loss;
+    self->import.round.skipped += is_loss;
 }
 
 json_t *nats_import_copy_config(const json_t *info)
