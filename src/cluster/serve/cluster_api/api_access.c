@@ -11,8 +11,8 @@
 
 #include <limits.h>
 
-static enum err render(struct api_read *read, struct json_out *out,
-                       const struct node_snapshot *snapshot, uint64_t index)
+static enum err render_acl_state(struct api_read *read, struct json_out *out,
+                                 const struct node_snapshot *snapshot, uint64_t index)
 {
     struct access_state state;
     enum err err = access_state_get(snapshot->txn, &state);
@@ -31,62 +31,65 @@ static enum err render(struct api_read *read, struct json_out *out,
 
 /* State of a request to set the default ACL policy, while the current state is read. Allocated by
  * web_op_new. */
-struct changing {
+struct default_policy_change {
     struct web_read read; /* must be the first member */
-    struct web_ask ask;
+    struct web_ask request;
     bool allow;
 };
 
 /* State of the write that sets the default ACL policy. Allocated by web_op_new. */
-struct default_write {
+struct default_policy_write {
     struct web_write write; /* must be the first member */
     bool allow;
 };
 
-static void on_default_set(struct web_write *write, const struct node_result *result)
+static void on_default_policy_set(struct web_write *write, const struct node_result *result)
 {
     char from[NET_IP_TEXT_MAX] = "";
     const struct node_call call = web_call(write->op.request);
     struct net_addr peer = http_request_peer(write->op.request);
     log_event(LOG_ACCESS_CHANGED, "change=default_%s who=%.*s from=%s",
-              CONTAINER_OF(write, struct default_write, write)->allow ? "allow" : "deny",
+              CONTAINER_OF(write, struct default_policy_write, write)->allow ? "allow" : "deny",
               BYTES_PRINT(call.principal), peer.len > 0 ? net_ip_format(&peer, from) : "");
     web_answer_index(write, result);
 }
 
-static void on_state(struct web_read *read, const struct node_snapshot *snapshot, uint64_t index)
+static void on_acl_state_read(struct web_read *read, const struct node_snapshot *snapshot,
+                              uint64_t index)
 {
-    struct changing *changing = CONTAINER_OF(read, struct changing, read);
+    struct default_policy_change *policy_change =
+        CONTAINER_OF(read, struct default_policy_change, read);
     struct access_state state;
     struct buf body;
     (void)index;
     enum err err = access_state_get(snapshot->txn, &state);
     if (err != ERR_OK || !state.on) {
-        web_refuse(changing->ask.frontend, changing->ask.http, err == ERR_OK ? ERR_CONFLICT : err,
+        web_refuse(policy_change->request.frontend, policy_change->request.http,
+                   err == ERR_OK ? ERR_CONFLICT : err,
                    err == ERR_OK ? "ACLs are not enabled yet: run flotilla access init" : NULL);
         return;
     }
-    struct default_write *write =
-        web_op_new(changing->ask.frontend, changing->ask.http, sizeof(*write));
+    struct default_policy_write *write =
+        web_op_new(policy_change->request.frontend, policy_change->request.http, sizeof(*write));
     if (write == NULL) {
         return;
     }
-    write->write.done = on_default_set;
-    write->allow = changing->allow;
-    state.allow = changing->allow;
+    write->write.done = on_default_policy_set;
+    write->allow = policy_change->allow;
+    state.allow = policy_change->allow;
     buf_init(&body, 64);
     err = access_set_encode(&state, &body);
     web_write_start(&write->write, err, ACCESS_CMD_SET, buf_bytes(&body));
     buf_done(&body);
 }
 
-static void change(const struct web_ask *ask)
+static void set_default_policy(const struct web_ask *request)
 {
     json_t *root = NULL;
     struct err_note note = {{0}};
     struct bytes word = {NULL, 0};
     const struct web_field field = {"default", WEB_STRING, &word};
-    enum err err = web_json_parse(ask->http->body, &root, &note);
+    enum err err = web_json_parse(request->http->body, &root, &note);
     if (err == ERR_OK) {
         err = web_json_fields_only(root, &field, 1, &note);
     }
@@ -96,24 +99,25 @@ static void change(const struct web_ask *ask)
     }
     json_decref(root);
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, "%s", note.text);
+        web_refuse(request->frontend, request->http, err, "%s", note.text);
         return;
     }
-    struct changing *changing = web_op_new(ask->frontend, ask->http, sizeof(*changing));
-    if (changing != NULL) {
-        changing->ask = *ask;
-        changing->allow = allow;
-        changing->read.consistency = NODE_CONSISTENT;
-        changing->read.answer = on_state;
-        web_read_start(&changing->read);
+    struct default_policy_change *policy_change =
+        web_op_new(request->frontend, request->http, sizeof(*policy_change));
+    if (policy_change != NULL) {
+        policy_change->request = *request;
+        policy_change->allow = allow;
+        policy_change->read.consistency = NODE_CONSISTENT;
+        policy_change->read.answer = on_acl_state_read;
+        web_read_start(&policy_change->read);
     }
 }
 
-void api_access(const struct web_ask *ask)
+void api_access(const struct web_ask *request)
 {
-    if (ask->http->method == HTTP1_METHOD_PUT) {
-        change(ask);
+    if (request->http->method == HTTP1_METHOD_PUT) {
+        set_default_policy(request);
         return;
     }
-    api_read_render(ask, render);
+    api_read_render(request, render_acl_state);
 }

@@ -13,7 +13,7 @@
 #include "text/text.h"
 
 /* State of one request for a piece of a snapshot file. Allocated by web_op_new. */
-struct piece {
+struct snapshot_piece_request {
     struct web_op op; /* must be the first member */
     struct node_reading reading;
     struct node_backup backup;
@@ -21,7 +21,7 @@ struct piece {
     bool started;
 };
 
-static void leave(struct piece *piece)
+static void cancel_node_calls(struct snapshot_piece_request *piece)
 {
     struct node_edge *edge = piece->op.frontend->web->edge;
     if (piece->reads) {
@@ -32,14 +32,14 @@ static void leave(struct piece *piece)
     }
 }
 
-static void on_cancel(struct web_op *op)
+static void cancel_piece_request(struct web_op *op)
 {
-    leave(CONTAINER_OF(op, struct piece, op));
+    cancel_node_calls(CONTAINER_OF(op, struct snapshot_piece_request, op));
 }
 
-static void refuse(struct piece *piece, enum err err)
+static void reject_piece_request(struct snapshot_piece_request *piece, enum err err)
 {
-    leave(piece);
+    cancel_node_calls(piece);
     web_op_end(&piece->op);
     if (err == ERR_INCOMPLETE) {
         web_refuse(piece->op.frontend, piece->op.request, ERR_FULL,
@@ -50,11 +50,12 @@ static void refuse(struct piece *piece, enum err err)
     }
 }
 
-static void on_piece(struct node_backup *backup, enum err err, struct bytes bytes)
+static void on_snapshot_piece(struct node_backup *backup, enum err err, struct bytes bytes)
 {
-    struct piece *piece = CONTAINER_OF(backup, struct piece, backup);
+    struct snapshot_piece_request *piece =
+        CONTAINER_OF(backup, struct snapshot_piece_request, backup);
     if (err != ERR_OK) {
-        refuse(piece, err);
+        reject_piece_request(piece, err);
         return;
     }
     char digits[TEXT_U64_MAX];
@@ -62,7 +63,7 @@ static void on_piece(struct node_backup *backup, enum err err, struct bytes byte
     const struct http_field fields[] = {
         {BYTES_LITERAL("X-Flotilla-Index"), text_u64(backup->index, digits)},
         {BYTES_LITERAL("X-Flotilla-Size"), text_u64(backup->size, size)}};
-    leave(piece);
+    cancel_node_calls(piece);
     web_op_end(&piece->op);
     http_respond(piece->op.request,
                  &(struct http_answer){.status = 200,
@@ -72,76 +73,81 @@ static void on_piece(struct node_backup *backup, enum err err, struct bytes byte
                                        .body = bytes});
 }
 
-static void start(struct piece *piece, uint64_t at_least)
+static void start_group_backup(struct snapshot_piece_request *piece, uint64_t at_least)
 {
     enum err err = node_backup_start(piece->op.frontend->web->edge, at_least, &piece->backup);
     piece->started = err == ERR_OK;
     if (err != ERR_OK) {
-        refuse(piece, err);
+        reject_piece_request(piece, err);
     }
 }
 
-static void on_read(struct node_reading *reading, enum err err,
-                    const struct node_snapshot *snapshot)
+static void on_group_read(struct node_reading *reading, enum err err,
+                          const struct node_snapshot *snapshot)
 {
-    struct piece *piece = CONTAINER_OF(reading, struct piece, reading);
+    struct snapshot_piece_request *piece =
+        CONTAINER_OF(reading, struct snapshot_piece_request, reading);
     piece->reads = false;
     if (err != ERR_OK) {
-        refuse(piece, err == ERR_NOT_FOUND ? ERR_NO_LEADER : err);
+        reject_piece_request(piece, err == ERR_NOT_FOUND ? ERR_NO_LEADER : err);
         return;
     }
-    start(piece, snapshot->index);
+    start_group_backup(piece, snapshot->index);
 }
 
-static bool parse(const struct web_ask *ask, const char *name, uint64_t *ret_number)
+static bool parse_number_param(const struct web_ask *request, const char *name,
+                               uint64_t *ret_number)
 {
     struct bytes value;
-    if (web_param(ask, name, &value) && text_parse_u64(value, ret_number) != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "%s must be a whole number", name);
+    if (web_param(request, name, &value) && text_parse_u64(value, ret_number) != ERR_OK) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "%s must be a whole number",
+                   name);
         return false;
     }
     return true;
 }
 
-void api_group_snapshot(const struct web_ask *ask, raft_group_id group)
+void api_group_snapshot(const struct web_ask *request, raft_group_id group)
 {
     struct api_group_place place;
     uint64_t file = 0;
     uint64_t offset = 0;
-    if (ask->http->method != HTTP1_METHOD_GET) {
-        web_refuse_method(ask->frontend, ask->http, "GET");
+    if (request->http->method != HTTP1_METHOD_GET) {
+        web_refuse_method(request->frontend, request->http, "GET");
         return;
     }
-    if (!parse(ask, "file", &file) || !parse(ask, "offset", &offset) ||
-        !api_group_find(ask, group, &place)) {
+    if (!parse_number_param(request, "file", &file) ||
+        !parse_number_param(request, "offset", &offset) ||
+        !api_group_find(request, group, &place)) {
         return;
     }
     if (place.via != 0) {
-        api_group_read_far(NULL, ask, &place);
+        api_group_read_far(NULL, request, &place);
         return;
     }
-    struct piece *piece = web_op_new(ask->frontend, ask->http, sizeof(*piece));
+    struct snapshot_piece_request *piece =
+        web_op_new(request->frontend, request->http, sizeof(*piece));
     if (piece == NULL) {
         return;
     }
-    piece->op.cancel = on_cancel;
+    piece->op.cancel = cancel_piece_request;
     piece->op.for_client_only = true;
-    piece->reading.done = on_read;
-    piece->backup =
-        (struct node_backup){.piece = on_piece, .group = group, .index = file, .offset = offset};
+    piece->reading.done = on_group_read;
+    piece->backup = (struct node_backup){
+        .piece = on_snapshot_piece, .group = group, .index = file, .offset = offset};
     web_op_begin(&piece->op);
     if (file != 0) {
-        start(piece, 0);
+        start_group_backup(piece, 0);
         return;
     }
-    struct node_call call = web_call(ask->http);
+    struct node_call call = web_call(request->http);
     call.group = group;
     piece->reads = true;
     enum err err =
-        node_read(ask->frontend->web->edge, &call,
-                  web_flag(ask, "stale") ? NODE_STALE : NODE_CONSISTENT, &piece->reading);
+        node_read(request->frontend->web->edge, &call,
+                  web_flag(request, "stale") ? NODE_STALE : NODE_CONSISTENT, &piece->reading);
     if (err != ERR_OK) {
         piece->reads = false;
-        refuse(piece, err);
+        reject_piece_request(piece, err);
     }
 }

@@ -14,38 +14,39 @@ enum {
     COMMAND_MAX = 256
 };
 
-static struct node_status *status_of(const struct web_ask *ask)
+static struct node_status *get_node_status(const struct web_ask *request)
 {
-    struct node_status *status = arena_alloc(ask->http->arena, sizeof(*status));
+    struct node_status *status = arena_alloc(request->http->arena, sizeof(*status));
     if (status == NULL) {
-        web_refuse(ask->frontend, ask->http, ERR_FULL, NULL);
+        web_refuse(request->frontend, request->http, ERR_FULL, NULL);
     } else {
-        node_status_get(ask->frontend->web->edge, status);
+        node_status_get(request->frontend->web->edge, status);
     }
     return status;
 }
 
-static void show(const struct web_ask *ask)
+static void respond_feature_level(const struct web_ask *request)
 {
-    const struct node_status *status = status_of(ask);
+    const struct node_status *status = get_node_status(request);
     struct json_out out;
     if (status != NULL) {
-        web_object_begin(ask, &out);
-        api_write_level(&out, ask->frontend->web->node, status);
-        web_answer_object(ask, &out);
+        web_object_begin(request, &out);
+        api_write_level(&out, request->frontend->web->node, status);
+        web_answer_object(request, &out);
     }
 }
 
 /* Parses the body of PUT level. `*ret_keep` receives the JSON value of "keep", and stays NULL if
  * that field is absent. */
-static enum err read_wish(const struct web_ask *ask, bool *ret_raise, const json_t **ret_keep,
-                          json_t **ret_root, struct err_note *note)
+static enum err parse_level_request(const struct web_ask *request, bool *ret_raise,
+                                    const json_t **ret_keep, json_t **ret_root,
+                                    struct err_note *note)
 {
     const struct web_field fields[] = {
         {"raise", WEB_BOOL, ret_raise},
         {"keep", WEB_ANY, ret_keep},
     };
-    TRY(web_json_parse(ask->http->body, ret_root, note));
+    TRY(web_json_parse(request->http->body, ret_root, note));
     TRY(web_json_fields_only(*ret_root, fields, COUNT_OF(fields), note));
     if (*ret_raise ? *ret_keep != NULL : !json_is_boolean(*ret_keep)) {
         return err_note_set(
@@ -55,27 +56,27 @@ static enum err read_wish(const struct web_ask *ask, bool *ret_raise, const json
     return ERR_OK;
 }
 
-static void rise(const struct web_ask *ask, struct buf *body)
+static void raise_feature_level(const struct web_ask *request, struct buf *body)
 {
-    const struct node_status *status = status_of(ask);
+    const struct node_status *status = get_node_status(request);
     if (status == NULL) {
         return;
     }
-    uint32_t level = node_level(ask->frontend->web->node);
+    uint32_t level = node_level(request->frontend->web->node);
     uint32_t known = level < LEVEL_NEWEST ? status->rise.known : level;
     if (known < LEVEL_NEWEST && known <= level) {
-        web_refuse(ask->frontend, ask->http, ERR_CONFLICT, "%s",
+        web_refuse(request->frontend, request->http, ERR_CONFLICT, "%s",
                    status->rise.wait[0] != '\0' ? status->rise.wait
                                                 : "this node has only just started: try again");
         return;
     }
-    web_propose(ask, SETTING_CMD_PUT, level_raise_encode(known, body), body);
+    web_propose(request, SETTING_CMD_PUT, level_raise_encode(known, body), body);
 }
 
-void api_level(const struct web_ask *ask)
+void api_level(const struct web_ask *request)
 {
-    if (ask->http->method != HTTP1_METHOD_PUT) {
-        show(ask);
+    if (request->http->method != HTTP1_METHOD_PUT) {
+        respond_feature_level(request);
         return;
     }
     json_t *root = NULL;
@@ -84,14 +85,14 @@ void api_level(const struct web_ask *ask)
     bool raises = false;
     const json_t *keep = NULL;
     buf_init(&body, COMMAND_MAX);
-    enum err err = read_wish(ask, &raises, &keep, &root, &note);
+    enum err err = parse_level_request(request, &raises, &keep, &root, &note);
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, "%s", note.text);
+        web_refuse(request->frontend, request->http, err, "%s", note.text);
     } else if (raises) {
-        rise(ask, &body);
+        raise_feature_level(request, &body);
     } else {
-        uint32_t at = json_is_true(keep) ? node_level(ask->frontend->web->node) : 0;
-        web_propose(ask, SETTING_CMD_PUT, level_keep_encode(at, &body), &body);
+        uint32_t at = json_is_true(keep) ? node_level(request->frontend->web->node) : 0;
+        web_propose(request, SETTING_CMD_PUT, level_keep_encode(at, &body), &body);
     }
     json_decref(root);
     buf_done(&body);

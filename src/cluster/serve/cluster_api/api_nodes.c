@@ -11,22 +11,23 @@
 #include <string.h>
 
 /* State of one request that is relayed to another node. Allocated by web_op_new. */
-struct asking {
+struct relayed_read {
     struct web_op op; /* must be the first member */
-    struct node_ask ask;
+    struct node_ask remote;
 };
 
-static void on_cancel(struct web_op *op)
+static void cancel_relayed_read(struct web_op *op)
 {
-    node_ask_cancel(&CONTAINER_OF(op, struct asking, op)->ask);
+    node_ask_cancel(&CONTAINER_OF(op, struct relayed_read, op)->remote);
 }
 
-static void on_answer(struct node_ask *ask, enum err err, uint16_t status, struct bytes body)
+static void on_remote_response(struct node_ask *remote, enum err err, uint16_t status,
+                               struct bytes body)
 {
-    struct asking *asking = CONTAINER_OF(ask, struct asking, ask);
-    struct web_frontend *frontend = asking->op.frontend;
-    struct http_request *http = asking->op.request;
-    web_op_end(&asking->op);
+    struct relayed_read *relayed = CONTAINER_OF(remote, struct relayed_read, remote);
+    struct web_frontend *frontend = relayed->op.frontend;
+    struct http_request *http = relayed->op.request;
+    web_op_end(&relayed->op);
     if (err != ERR_OK) {
         const char *why = err == ERR_NOT_FOUND ? "there is no such node"
                           : err == ERR_CLOSED  ? "that node is unreachable"
@@ -43,12 +44,12 @@ static void on_answer(struct node_ask *ask, enum err err, uint16_t status, struc
     }
 }
 
-void api_node(const struct web_ask *ask)
+void api_relay_to_node(const struct web_ask *request)
 {
     static const char PREFIX[] = "/v1/flotilla/nodes/";
     static const char BEGIN[] = "v1/flotilla/";
     /* Use the path as it was sent, because the other node decodes it. */
-    struct bytes rest = bytes_from(ask->http->path, sizeof(PREFIX) - 1);
+    struct bytes rest = bytes_from(request->http->path, sizeof(PREFIX) - 1);
     const uint8_t *slash = memchr(rest.data, '/', rest.len);
     size_t digits = slash != NULL ? (size_t)(slash - rest.data) : rest.len;
     struct bytes path = bytes_from(rest, digits < rest.len ? digits + 1 : digits);
@@ -56,36 +57,36 @@ void api_node(const struct web_ask *ask)
     if (text_parse_u64(bytes_of(rest.data, digits), &id) != ERR_OK || id == 0 || id > NODE_ID_MAX ||
         !bytes_has_prefix(path, bytes_of_str(BEGIN)) ||
         bytes_has_prefix(path, BYTES_LITERAL("v1/flotilla/nodes/"))) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "the path must have the form nodes/ID/%s...", BEGIN);
         return;
     }
     struct buf target;
     buf_init(&target, NODE_ASK_TARGET_MAX);
-    struct bytes query = ask->http->query.text;
+    struct bytes query = request->http->query.text;
     enum err err = buf_printf(&target, "/%.*s%s%.*s", BYTES_PRINT(path), query.len > 0 ? "?" : "",
                               BYTES_PRINT(query));
     if (err == ERR_OK) {
-        err = api_add_caller(ask->http, &target);
+        err = api_add_caller(request->http, &target);
     }
-    struct asking *asking = NULL;
+    struct relayed_read *relayed = NULL;
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, ERR_TOO_LARGE,
+        web_refuse(request->frontend, request->http, ERR_TOO_LARGE,
                    "the path is too long: the limit is %d bytes, including the query and the "
                    "parameters that the node adds",
                    NODE_ASK_TARGET_MAX);
     } else {
-        asking = web_op_new(ask->frontend, ask->http, sizeof(*asking));
+        relayed = web_op_new(request->frontend, request->http, sizeof(*relayed));
     }
-    if (asking != NULL) {
-        asking->op.cancel = on_cancel;
-        asking->ask.done = on_answer;
-        err = node_ask_start(ask->frontend->web->edge, (raft_node_id)id, buf_bytes(&target),
-                             &asking->ask);
+    if (relayed != NULL) {
+        relayed->op.cancel = cancel_relayed_read;
+        relayed->remote.done = on_remote_response;
+        err = node_ask_start(request->frontend->web->edge, (raft_node_id)id, buf_bytes(&target),
+                             &relayed->remote);
         if (err == ERR_OK) {
-            web_op_begin(&asking->op);
+            web_op_begin(&relayed->op);
         } else {
-            web_refuse(ask->frontend, ask->http, err, NULL);
+            web_refuse(request->frontend, request->http, err, NULL);
         }
     }
     buf_done(&target);

@@ -9,7 +9,7 @@ static const struct web_route ROUTES[] = {
     {"/v1/flotilla/members/*", WEB_PUT | WEB_DELETE, ACCESS_OPERATOR, WEB_WRITES, api_member},
     {"/v1/flotilla/leader", WEB_PUT, ACCESS_OPERATOR, WEB_WRITES, api_leader},
     {"/v1/flotilla/level", WEB_GET | WEB_PUT, ACCESS_OPERATOR, WEB_BY_METHOD, api_level},
-    {"/v1/flotilla/nodes/*", WEB_GET, ACCESS_OPERATOR, WEB_ASKS, api_node},
+    {"/v1/flotilla/nodes/*", WEB_GET, ACCESS_OPERATOR, WEB_ASKS, api_relay_to_node},
     {"/v1/flotilla/groups", WEB_GET | WEB_PUT, ACCESS_OPERATOR, WEB_BY_METHOD, api_groups},
     {"/v1/flotilla/groups/*", WEB_GET | WEB_PUT | WEB_DELETE, ACCESS_OPERATOR, WEB_ASKS, api_group},
     {"/v1/flotilla/settings", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_settings},

@@ -9,17 +9,17 @@
 void cluster_api_mount(struct web *web);
 
 /* The handlers of the routes. */
-void api_access(const struct web_ask *ask);
+void api_access(const struct web_ask *request);
 void api_members(const struct web_ask *ask);
 void api_member(const struct web_ask *ask);
 void api_leader(const struct web_ask *ask);
-void api_level(const struct web_ask *ask);
-void api_node(const struct web_ask *ask);
+void api_level(const struct web_ask *request);
+void api_relay_to_node(const struct web_ask *request);
 void api_groups(const struct web_ask *ask);
 void api_group(const struct web_ask *ask);
 void api_settings(const struct web_ask *ask);
 void api_setting(const struct web_ask *ask);
 /* Handles groups/ID/snapshot. */
-void api_group_snapshot(const struct web_ask *ask, raft_group_id group);
+void api_group_snapshot(const struct web_ask *request, raft_group_id group);
 
 #endif
