@@ -22,7 +22,7 @@ enum {
 
 /* Prints a newly created token, and prints or saves its secret. This is the only time that the
  * secret is shown. */
-static int tell_token(const struct cli_work *work, const json_t *token)
+static int print_new_token(const struct cli_work *work, const json_t *token)
 {
     const char *secret = client_text(token, "SecretID");
     const char *path = cluster_options(work)->file;
@@ -59,7 +59,7 @@ static int tell_token(const struct cli_work *work, const json_t *token)
 
 /* Validates --save before a token is created, so that no token is created whose secret cannot be
  * saved. */
-static int check_saving(const struct cli_work *work)
+static int check_save_flag(const struct cli_work *work)
 {
     const char *path = cluster_options(work)->file;
     if (path != NULL && cluster_options(work)->certificate != NULL) {
@@ -75,13 +75,13 @@ static int check_saving(const struct cli_work *work)
 
 /* ---- init ------------------------------------------------------------------------------------ */
 
-static int init_with(const struct cli_work *work, const char *target)
+static int bootstrap_acls(const struct cli_work *work, const char *target)
 {
     json_t *token = NULL;
     int code = client_ask_json(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target),
                                bytes_of(NULL, 0), &token);
     if (code == CLIENT_OK) {
-        code = tell_token(work, token);
+        code = print_new_token(work, token);
     }
     json_decref(token);
     return code;
@@ -89,9 +89,9 @@ static int init_with(const struct cli_work *work, const char *target)
 
 int cli_access_init(const struct cli_work *work)
 {
-    CLIENT_TRY(check_saving(work));
-    return init_with(work, cluster_options(work)->allow ? "/v1/acl/bootstrap?default=allow"
-                                                        : "/v1/acl/bootstrap");
+    CLIENT_TRY(check_save_flag(work));
+    return bootstrap_acls(work, cluster_options(work)->allow ? "/v1/acl/bootstrap?default=allow"
+                                                             : "/v1/acl/bootstrap");
 }
 
 int cli_access_default(const struct cli_work *work)
@@ -110,7 +110,7 @@ int cli_access_default(const struct cli_work *work)
 
 /* Adds a table cell that lists the object's policies, roles, service identities and node
  * identities, separated by commas. */
-static void names_cell(struct grid *grid, const json_t *object, const char *key)
+static void grants_cell(struct grid *grid, const json_t *object, const char *key)
 {
     (void)key;
     static const char *const lists[][2] = {{"Policies", "Name"},
@@ -134,7 +134,7 @@ static void names_cell(struct grid *grid, const json_t *object, const char *key)
 static int print_tokens(const struct cli_work *work, const json_t *rows)
 {
     static const struct cli_column COLUMNS[] = {{"ID", "AccessorID", cli_text_cell},
-                                                {"GRANTS", NULL, names_cell},
+                                                {"GRANTS", NULL, grants_cell},
                                                 {"EXPIRES", "ExpirationTime", cli_field_cell},
                                                 {"DESCRIPTION", "Description", cli_field_cell}};
     return cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), rows);
@@ -162,7 +162,7 @@ static int print_roles(const struct cli_work *work, const json_t *rows)
 {
     static const struct cli_column COLUMNS[] = {{"ID", "ID", cli_text_cell},
                                                 {"NAME", "Name", cli_field_cell},
-                                                {"GRANTS", NULL, names_cell},
+                                                {"GRANTS", NULL, grants_cell},
                                                 {"DESCRIPTION", "Description", cli_field_cell}};
     return cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), rows);
 }
@@ -174,8 +174,8 @@ int cli_access_roles(const struct cli_work *work)
 
 /* ---- granting permissions -------------------------------------------------------------------- */
 
-static void write_names(struct json_out *out, const char *key, const char *name,
-                        const struct flag_texts *texts)
+static void write_named_objects(struct json_out *out, const char *key, const char *name,
+                                const struct flag_texts *texts)
 {
     json_out_field_array(out, key);
     for (size_t i = 0; i < texts->count; i++) {
@@ -188,10 +188,10 @@ static void write_names(struct json_out *out, const char *key, const char *name,
 
 static void write_grants(struct json_out *out, const struct cluster_cli_options *options)
 {
-    write_names(out, "Policies", "Name", &options->policies);
-    write_names(out, "Roles", "Name", &options->roles);
-    write_names(out, "ServiceIdentities", "ServiceName", &options->services);
-    write_names(out, "NodeIdentities", "NodeName", &options->nodes);
+    write_named_objects(out, "Policies", "Name", &options->policies);
+    write_named_objects(out, "Roles", "Name", &options->roles);
+    write_named_objects(out, "ServiceIdentities", "ServiceName", &options->services);
+    write_named_objects(out, "NodeIdentities", "NodeName", &options->nodes);
     if (options->note != NULL) {
         json_out_field_str(out, "Description", options->note);
     }
@@ -215,7 +215,7 @@ int cli_access_token_add(const struct cli_work *work)
     struct json_out out;
     struct buf body;
     json_t *token = NULL;
-    int code = check_saving(work);
+    int code = check_save_flag(work);
     buf_init(&body, SIZE_MAX);
     json_out_init(&out, &body, false);
     json_out_object(&out);
@@ -232,7 +232,7 @@ int cli_access_token_add(const struct cli_work *work)
                                buf_bytes(&body), &token);
     }
     if (code == CLIENT_OK) {
-        code = tell_token(work, token);
+        code = print_new_token(work, token);
     }
     json_decref(token);
     buf_done(&body);
@@ -241,7 +241,7 @@ int cli_access_token_add(const struct cli_work *work)
 
 /* Looks up the ID of the policy or role (`what`) named by the first argument. Sets `id` to "" if it
  * does not exist. */
-static int find_id(const struct cli_work *work, const char *what, char id[ACCESS_ID_TEXT])
+static int find_object_id(const struct cli_work *work, const char *what, char id[ACCESS_ID_TEXT])
 {
     char prefix[64];
     char target[CLIENT_TARGET_MAX];
@@ -266,7 +266,7 @@ static int find_id(const struct cli_work *work, const char *what, char id[ACCESS
 }
 
 /* Creates or updates the policy or role named by the first argument. */
-static int put_named(const struct cli_work *work, const char *what, bool has_rules)
+static int put_policy_or_role(const struct cli_work *work, const char *what, bool has_rules)
 {
     struct json_out out;
     struct buf body;
@@ -275,7 +275,7 @@ static int put_named(const struct cli_work *work, const char *what, bool has_rul
     char target[CLIENT_TARGET_MAX];
     buf_init(&body, SIZE_MAX);
     buf_init(&rules, ACCESS_RULES_MAX);
-    int code = find_id(work, what, id);
+    int code = find_object_id(work, what, id);
     if (code == CLIENT_OK && has_rules) {
         code = cli_read_value(work, work->words.at[1], &rules);
     }
@@ -298,12 +298,12 @@ static int put_named(const struct cli_work *work, const char *what, bool has_rul
 
 int cli_access_policy_put(const struct cli_work *work)
 {
-    return put_named(work, "policy", true);
+    return put_policy_or_role(work, "policy", true);
 }
 
 int cli_access_role_put(const struct cli_work *work)
 {
-    return put_named(work, "role", false);
+    return put_policy_or_role(work, "role", false);
 }
 
 int cli_access_policy_show(const struct cli_work *work)
@@ -325,7 +325,7 @@ int cli_access_policy_show(const struct cli_work *work)
 
 /* ---- removing -------------------------------------------------------------------------------- */
 
-static int remove_one(const struct cli_work *work, const char *what)
+static int remove_acl_object(const struct cli_work *work, const char *what)
 {
     char id[ACCESS_ID_TEXT] = "";
     char target[CLIENT_TARGET_MAX];
@@ -338,7 +338,7 @@ static int remove_one(const struct cli_work *work, const char *what)
                          "\"%s\" is not a token ID; \"flotilla access token ls\" lists the IDs",
                          work->words.at[0]);
     } else {
-        code = find_id(work, what, id);
+        code = find_object_id(work, what, id);
     }
     if (code == CLIENT_OK && id[0] == '\0') {
         (void)client_fail(&work->client, CLIENT_FAILED, "there is no %s \"%s\"", what,
@@ -357,15 +357,15 @@ static int remove_one(const struct cli_work *work, const char *what)
 
 int cli_access_token_rm(const struct cli_work *work)
 {
-    return remove_one(work, "token");
+    return remove_acl_object(work, "token");
 }
 
 int cli_access_policy_rm(const struct cli_work *work)
 {
-    return remove_one(work, "policy");
+    return remove_acl_object(work, "policy");
 }
 
 int cli_access_role_rm(const struct cli_work *work)
 {
-    return remove_one(work, "role");
+    return remove_acl_object(work, "role");
 }

@@ -17,7 +17,7 @@ enum err cli_add_level(const json_t *level, struct buf *to)
                       (unsigned long long)client_number(level, "newest"), wait);
 }
 
-static int print_level(const struct cli_work *work, const json_t *level)
+static int print_feature_level(const struct cli_work *work, const json_t *level)
 {
     const char *wait = client_text(level, "wait");
     (void)work;
@@ -41,5 +41,5 @@ int cli_members_level(const struct cli_work *work)
         CLIENT_TRY(
             client_do(&work->client, HTTP1_METHOD_PUT, bytes_of_str(TARGET), bytes_of_str(body)));
     }
-    return cli_show(work, TARGET, NULL, print_level);
+    return cli_show(work, TARGET, NULL, print_feature_level);
 }
