@@ -75,7 +75,7 @@ struct cluster_clock {
 
 /* Reads the machine's uptime and wall clock together. If the thread is preempted between the two
  * reads, it retries to get a closer pair. */
-static struct clocks_reading read_machine(void)
+static struct clocks_reading read_machine_clocks(void)
 {
     struct clocks_reading now = {0};
     for (int tries = 0; tries < READ_TRIES; tries++) {
@@ -176,7 +176,7 @@ static void publish_clocks(struct cluster_clock *self)
     atomic_store(&self->is_usable, clocks_are_usable(clocks));
 }
 
-static void set_lead(struct cluster_clock *self, raft_group_id group, clk_ms lead_ms)
+static void set_group_time_lead(struct cluster_clock *self, raft_group_id group, clk_ms lead_ms)
 {
     mutex_lock(&self->lock);
     clocks_lead_set(&self->clocks, group, lead_ms);
@@ -255,10 +255,10 @@ static void update_clocks(struct cluster_clock *self, struct clocks_reading now)
     }
 }
 
-static void ask_for_clocks(struct cluster_clock *self, raft_node_id peer)
+static void request_peer_clocks(struct cluster_clock *self, raft_node_id peer)
 {
     uint8_t request[CLOCKS_MESSAGE_BYTES];
-    clocks_request(read_machine(), request);
+    clocks_request(read_machine_clocks(), request);
     /* if sending fails, the next tick retries */
     (void)peers_send(self->env.peers, peer, PEERS_LOG, PEERS_FRAME_CLOCK,
                      bytes_of(request, sizeof(request)));
@@ -271,14 +271,14 @@ static void on_clock_tick(struct loop_timer *timer)
     if (*self->env.stopping) {
         return;
     }
-    const struct clocks_reading now = read_machine();
+    const struct clocks_reading now = read_machine_clocks();
     update_clocks(self, now);
     report_clocks(self);
     save_if_due(self, now);
-    const bool asks_all = self->ticks++ % CLOCKS_CALM_TICKS == 0;
+    const bool samples_all = self->ticks++ % CLOCKS_CALM_TICKS == 0;
     for (raft_node_id id = 1; id < CLOCKS_NODES; id++) {
-        if (self->is_connected[id] && (asks_all || clocks_need_sample(&self->clocks, id))) {
-            ask_for_clocks(self, id);
+        if (self->is_connected[id] && (samples_all || clocks_need_sample(&self->clocks, id))) {
+            request_peer_clocks(self, id);
         }
     }
     const clk_ms pause_ms = clocks_are_usable(&self->clocks) ? CLOCKS_TICK_MS : CLOCKS_HURRY_MS;
@@ -291,7 +291,7 @@ struct cluster_clock *cluster_clock_open(raft_node_id id, struct loop *loop, str
                                          struct metrics_set *metrics)
 {
     struct cluster_clock *self = mem_alloc(sizeof(*self));
-    const struct clocks_reading now = read_machine();
+    const struct clocks_reading now = read_machine_clocks();
     self->loop = loop;
     self->disk = disk;
     self->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
@@ -322,7 +322,7 @@ void cluster_clock_start(struct cluster_clock *self, const struct cluster_clock_
         self->reported_offset_ms = offset_ms;
     }
     engine_each_group(self->env.engine, note_applied_time, self);
-    update_clocks(self, read_machine());
+    update_clocks(self, read_machine_clocks());
     loop_timer_set(self->loop, &self->timer, loop_now(self->loop), on_clock_tick);
 }
 
@@ -332,7 +332,7 @@ void cluster_clock_close(struct cluster_clock *self)
         return;
     }
     loop_timer_cancel(self->loop, &self->timer);
-    if (self->env.engine != NULL && encode_clock_file(self, read_machine())) {
+    if (self->env.engine != NULL && encode_clock_file(self, read_machine_clocks())) {
         write_clock_file(&self->job);
         on_clock_saved(&self->job);
     }
@@ -361,7 +361,7 @@ void cluster_clock_peer_down(struct cluster_clock *self, raft_node_id peer)
 
 enum err cluster_clock_frame(struct cluster_clock *self, raft_node_id from, struct bytes body)
 {
-    const struct clocks_reading now = read_machine();
+    const struct clocks_reading now = read_machine_clocks();
     uint8_t response[CLOCKS_MESSAGE_BYTES];
     bool responds = false;
     mutex_lock(&self->lock);
@@ -390,7 +390,7 @@ clk_ms cluster_clock_lead_ms(struct cluster_clock *self, raft_group_id group, cl
     if (lead_ms != clocks_lead_ms(&self->clocks, group)) {
         log_event(LOG_CLOCK_GROUP_AHEAD, "group=%u lead_ms=%llu", group,
                   (unsigned long long)lead_ms);
-        set_lead(self, group, lead_ms);
+        set_group_time_lead(self, group, lead_ms);
     }
     return lead_ms;
 }
@@ -398,13 +398,13 @@ clk_ms cluster_clock_lead_ms(struct cluster_clock *self, raft_group_id group, cl
 void cluster_clock_group_closed(struct cluster_clock *self, raft_group_id group)
 {
     if (clocks_lead_ms(&self->clocks, group) > 0) {
-        set_lead(self, group, 0);
+        set_group_time_lead(self, group, 0);
     }
 }
 
 /* ---- for any thread -------------------------------------------------------------------------- */
 
-static clk_ms lead_of_group(struct cluster_clock *self, raft_group_id group)
+static clk_ms group_time_lead(struct cluster_clock *self, raft_group_id group)
 {
     if (!atomic_load(&self->has_leads)) {
         return 0;
@@ -422,12 +422,12 @@ bool cluster_clock_is_usable(struct cluster_clock *self)
 
 clk_ms cluster_clock_now_ms(struct cluster_clock *self, raft_group_id group)
 {
-    return clk_cluster_ms() + lead_of_group(self, group);
+    return clk_cluster_ms() + group_time_lead(self, group);
 }
 
 int64_t cluster_clock_offset_ms(struct cluster_clock *self, raft_group_id group)
 {
-    return clk_cluster_offset_ms() - (int64_t)lead_of_group(self, group);
+    return clk_cluster_offset_ms() - (int64_t)group_time_lead(self, group);
 }
 
 struct node_skew cluster_clock_skew(struct cluster_clock *self, raft_node_id id)
