@@ -14,12 +14,12 @@
 #include "setting/setting.h"
 #include "tombstone/tomb.h"
 
-static enum err admit_commit(struct apply *a, uint16_t kind, struct bytes body)
+static enum err apply_admitted_restore(struct apply *a, uint16_t kind, struct bytes body)
 {
     return admit_apply(a, kind, body, restore_apply);
 }
 
-static enum err admit_first_token(struct apply *a, uint16_t kind, struct bytes body)
+static enum err apply_admitted_bootstrap(struct apply *a, uint16_t kind, struct bytes body)
 {
     return admit_apply(a, kind, body, access_apply);
 }
@@ -47,12 +47,12 @@ static const struct machine_kind GROUPS[] = {
 static const struct machine_kind RESTORES[] = {
     {RESTORE_CMD_BEGIN, 1, "restore_begin", restore_apply, NULL},
     {RESTORE_CMD_ROWS, 1, "restore_rows", restore_apply, NULL},
-    {RESTORE_CMD_COMMIT, 1, "restore_commit", admit_commit, NULL},
+    {RESTORE_CMD_COMMIT, 1, "restore_commit", apply_admitted_restore, NULL},
     {RESTORE_CMD_GIVE_UP, 1, "restore_give_up", restore_apply, NULL},
     {RESTORE_CMD_CLEAR, 1, "restore_clear", restore_apply, NULL},
     {RESTORE_CMD_ANEW, 2, "restore_anew", restore_apply, NULL},
-    {RESTORE_CMD_COMMIT_SPARING, 2, "restore_commit_sparing", admit_commit, NULL},
-    {RESTORE_CMD_MERGE, 2, "restore_merge", admit_commit, NULL},
+    {RESTORE_CMD_COMMIT_SPARING, 2, "restore_commit_sparing", apply_admitted_restore, NULL},
+    {RESTORE_CMD_MERGE, 2, "restore_merge", apply_admitted_restore, NULL},
 };
 
 static const struct machine_kind GC_STEPS[] = {
@@ -60,7 +60,7 @@ static const struct machine_kind GC_STEPS[] = {
 };
 
 static const struct machine_kind ACCESS[] = {
-    {ACCESS_CMD_BEGIN, 2, "access_begin", admit_first_token, NULL},
+    {ACCESS_CMD_BEGIN, 2, "access_begin", apply_admitted_bootstrap, NULL},
     {ACCESS_CMD_SET, 2, "access_set", access_apply, access_apply},
     {ACCESS_CMD_PUT, 2, "access_put", access_apply, access_apply},
     {ACCESS_CMD_REMOVE, 2, "access_remove", access_apply, NULL},
