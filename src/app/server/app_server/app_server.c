@@ -10,13 +10,13 @@
 static void open_broadcast_hub(void *cluster)
 {
     news_open(node_duties(((struct cluster_server *)cluster)->node));
-    cluster_server_done(cluster);
+    cluster_server_signal_done(cluster);
 }
 
 static void close_broadcast_hub(void *cluster)
 {
     news_close(node_duties(((struct cluster_server *)cluster)->node));
-    cluster_server_done(cluster);
+    cluster_server_signal_done(cluster);
 }
 
 /* Waiting for the broadcast hub also ensures that the change history is open before any frontend
@@ -26,8 +26,8 @@ static enum err start_feeds(void *state, struct err_note *note)
     struct app_server *self = state;
     (void)note;
     TRY(changes_start(self->cluster->node, &self->changes));
-    cluster_server_run(self->cluster, node_duties(self->cluster->node), open_broadcast_hub,
-                       self->cluster);
+    cluster_server_run_on_edge(self->cluster, node_duties(self->cluster->node), open_broadcast_hub,
+                               self->cluster);
     return ERR_OK;
 }
 

@@ -13,13 +13,13 @@ static void free_contexts(struct tls_context **contexts, uint32_t count)
 
 void certificates_free(struct certificates *certificates)
 {
-    free_contexts(certificates->shown, NODE_EDGES_MAX);
+    free_contexts(certificates->serving, NODE_EDGES_MAX);
     free_contexts(certificates->gateway, NODE_EDGES_MAX);
-    free_contexts(certificates->believed, NODE_EDGES_MAX + 1);
+    free_contexts(certificates->outgoing, NODE_EDGES_MAX + 1);
 }
 
-static enum err open_shown(const struct tls_files *files, uint32_t count,
-                           struct tls_context **ret_contexts, struct err_note *note)
+static enum err open_server_contexts(const struct tls_files *files, uint32_t count,
+                                     struct tls_context **ret_contexts, struct err_note *note)
 {
     for (uint32_t i = 0; i < count && files != NULL; i++) {
         TRY(tls_context_open(files, &ret_contexts[i], note));
@@ -32,13 +32,13 @@ enum err certificates_open(struct certificates *certificates, struct err_note *n
     uint32_t count = node_edge_count(certificates->node);
     enum err err = ERR_OK;
     for (uint32_t i = 0; i <= count && err == ERR_OK; i++) {
-        err = tls_context_trust(&certificates->trust, &certificates->believed[i], note);
+        err = tls_context_trust(&certificates->trust, &certificates->outgoing[i], note);
     }
     if (err == ERR_OK) {
-        err = open_shown(certificates->files, count, certificates->shown, note);
+        err = open_server_contexts(certificates->files, count, certificates->serving, note);
     }
     if (err == ERR_OK) {
-        err = open_shown(certificates->gateway_files, count, certificates->gateway, note);
+        err = open_server_contexts(certificates->gateway_files, count, certificates->gateway, note);
     }
     if (err != ERR_OK) {
         certificates_free(certificates);
@@ -51,7 +51,7 @@ struct renewal {
     struct tls_context *by;
 };
 
-static void renew(void *self)
+static void apply_renewed_context(void *self)
 {
     struct renewal *renewal = self;
     tls_context_renew(renewal->context, renewal->by);
@@ -69,22 +69,22 @@ static void post_renewal(struct node_edge *edge, struct tls_context *context,
     struct renewal *renewal = mem_alloc(sizeof(*renewal));
     *renewal = (struct renewal){context, by};
     /* The queue of posts is unbounded, since only the node itself posts, and rarely. */
-    NODE_EDGE_MUST_POST(edge, renew, renewal);
+    NODE_EDGE_MUST_POST(edge, apply_renewed_context, renewal);
 }
 
-enum err certificates_read(struct certificates *certificates, struct err_note *note)
+enum err certificates_reload(struct certificates *certificates, struct err_note *note)
 {
     struct node *node = certificates->node;
     struct certificates fresh = *certificates;
-    memset(fresh.shown, 0, sizeof(fresh.shown));
+    memset(fresh.serving, 0, sizeof(fresh.serving));
     memset(fresh.gateway, 0, sizeof(fresh.gateway));
-    memset(fresh.believed, 0, sizeof(fresh.believed));
+    memset(fresh.outgoing, 0, sizeof(fresh.outgoing));
     TRY(certificates_open(&fresh, note));
     for (uint32_t i = 0; i <= node_edge_count(node); i++) {
-        post_renewal(node_edge_at(node, i), certificates->believed[i], fresh.believed[i]);
+        post_renewal(node_edge_at(node, i), certificates->outgoing[i], fresh.outgoing[i]);
     }
     for (uint32_t i = 0; i < node_edge_count(node); i++) {
-        post_renewal(node_edge_at(node, i), certificates->shown[i], fresh.shown[i]);
+        post_renewal(node_edge_at(node, i), certificates->serving[i], fresh.serving[i]);
         post_renewal(node_edge_at(node, i), certificates->gateway[i], fresh.gateway[i]);
     }
     return ERR_OK;

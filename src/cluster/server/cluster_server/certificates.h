@@ -16,11 +16,12 @@ struct certificates {
     struct tls_trust trust;
     struct node *node;
     /* TLS contexts, indexed by edge thread number. */
-    struct tls_context *shown[NODE_EDGES_MAX]; /* for incoming connections; NULL without `files` */
+    /* for incoming connections; NULL without `files` */
+    struct tls_context *serving[NODE_EDGES_MAX];
     /* for gateway connections; NULL without `gateway_files` */
     struct tls_context *gateway[NODE_EDGES_MAX];
     /* for outgoing connections; one extra for the controller thread */
-    struct tls_context *believed[NODE_EDGES_MAX + 1];
+    struct tls_context *outgoing[NODE_EDGES_MAX + 1];
 };
 
 /* Creates the TLS contexts from the fields `files`, `trust` and `node`, which the caller must have
@@ -28,7 +29,7 @@ struct certificates {
 ERR_CHECKED enum err certificates_open(struct certificates *certificates, struct err_note *note);
 /* Reloads the certificate files while the edge threads are running. Only new connections are
  * affected. On failure nothing changes. */
-ERR_CHECKED enum err certificates_read(struct certificates *certificates, struct err_note *note);
+ERR_CHECKED enum err certificates_reload(struct certificates *certificates, struct err_note *note);
 /* Frees the TLS contexts. Call it after the listeners have closed. Safe to call without
  * certificates_open. */
 void certificates_free(struct certificates *certificates);

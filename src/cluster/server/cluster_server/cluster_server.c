@@ -19,7 +19,7 @@
 #define CATCH_UP_LIMIT CLK_S(5)
 #define PLAN(field)    offsetof(struct cluster_plan, field)
 
-void cluster_server_done(void *server)
+void cluster_server_signal_done(void *server)
 {
     CHECK(sem_post(&((struct cluster_server *)server)->done) == 0);
 }
@@ -31,8 +31,8 @@ void cluster_server_wait(struct cluster_server *server)
     }
 }
 
-void cluster_server_run(struct cluster_server *server, struct node_edge *edge,
-                        void (*fn)(void *self), void *self)
+void cluster_server_run_on_edge(struct cluster_server *server, struct node_edge *edge,
+                                void (*fn)(void *self), void *self)
 {
     NODE_EDGE_MUST_POST(edge, fn, self);
     cluster_server_wait(server);
@@ -40,7 +40,7 @@ void cluster_server_run(struct cluster_server *server, struct node_edge *edge,
 
 /* ---- the node -------------------------------------------------------------------------------- */
 
-struct catch_up {
+struct startup_read {
     struct node_reading reading;
     struct cluster_server *server;
 };
@@ -50,18 +50,18 @@ static void on_caught_up(struct node_reading *reading, enum err err,
 {
     (void)err;
     (void)snapshot;
-    cluster_server_done(CONTAINER_OF(reading, struct catch_up, reading)->server);
+    cluster_server_signal_done(CONTAINER_OF(reading, struct startup_read, reading)->server);
 }
 
 /* Everything that the previous process applied was committed, so a consistent read includes it. */
-static void catch_up(void *self)
+static void start_catch_up_read(void *self)
 {
-    struct catch_up *wait = self;
+    struct startup_read *wait = self;
     struct node_edge *edge = node_duties(wait->server->node);
     const struct node_call call = {.principal = BYTES_LITERAL("system:start"),
                                    .deadline = loop_now(node_edge_loop(edge)) + CATCH_UP_LIMIT};
     if (node_read(edge, &call, NODE_CONSISTENT, &wait->reading) != ERR_OK) {
-        cluster_server_done(wait->server);
+        cluster_server_signal_done(wait->server);
     }
 }
 
@@ -82,8 +82,8 @@ static enum err start_node(void *state, struct err_note *note)
     }
     node_on_fatal(self->node, self->on_fatal, self->on_fatal_self);
     if (self->inherited > 0) {
-        struct catch_up wait = {.reading = {.done = on_caught_up}, .server = self};
-        cluster_server_run(self, node_duties(self->node), catch_up, &wait);
+        struct startup_read wait = {.reading = {.done = on_caught_up}, .server = self};
+        cluster_server_run_on_edge(self, node_duties(self->node), start_catch_up_read, &wait);
     }
     return ERR_OK;
 }
@@ -110,12 +110,12 @@ static void reload_secret(void *state)
     secret_forget(&ring);
 }
 
-static void hand_over_node(void *state)
+static void transfer_leadership(void *state)
 {
     node_hand_over(((struct cluster_server *)state)->node);
 }
 
-static void let_go_node(void *state)
+static void release_data_directory(void *state)
 {
     node_let_go(((struct cluster_server *)state)->node);
 }
@@ -147,7 +147,7 @@ static void reload_certificates(void *state)
     if (!plan->serves_tls && plan->tls_servers == NULL && plan->gateway_files.clients == NULL) {
         return;
     }
-    if (certificates_read(&self->certificates, &note) == ERR_OK) {
+    if (certificates_reload(&self->certificates, &note) == ERR_OK) {
         log_event(LOG_TLS_RELOADED, "certificate=%s",
                   plan->serves_tls ? plan->tls.certificate : "");
     } else {
@@ -180,7 +180,7 @@ static void open_web(const struct frontend_edge *at)
 }
 
 /* Completes the HTTP server once the early frontends are mounted. */
-static void complete_web(const struct frontend_edge *at)
+static void finish_web_setup(const struct frontend_edge *at)
 {
     const struct cluster_server *self = at->self;
     web_metrics(at->web, node_metrics(self->node));
@@ -189,9 +189,9 @@ static void complete_web(const struct frontend_edge *at)
     }
 }
 
-static void close_guest(const struct frontend_edge *at)
+static void close_extension(const struct frontend_edge *at)
 {
-    struct server_guest *guest = ((const struct cluster_server *)at->self)->plan->guest;
+    struct server_extension *guest = ((const struct cluster_server *)at->self)->plan->guest;
     if (guest != NULL) {
         guest->close(guest, at->web);
     }
@@ -222,7 +222,7 @@ static const struct listener LISTENERS[] = {
 
 static const struct component COMPONENTS[] = {
     {100, "node", COMPONENT_BASE, start_node, .stop = stop_node, .reload = reload_secret,
-     .prepare_stop = hand_over_node, .let_go = let_go_node},
+     .prepare_stop = transfer_leadership, .let_go = release_data_directory},
     {110, "certificates", COMPONENT_BASE, open_certificates, .release = release_certificates, .reload = reload_certificates},
     {130, "gossip", COMPONENT_BASE, start_gossip, .stop = stop_gossip},
     {310, "edges", COMPONENT_FRONTEND, frontends_open, frontends_close, .release = frontends_release},
@@ -239,7 +239,7 @@ static const struct frontend FRONTENDS[] = {
     {30, open_token_cache, .close = close_token_cache},
     {100, .open = open_web}, /* frontends that mount paths have higher ranks */
     {110, mount_api, .state_size = sizeof(struct api)},
-    {190, complete_web, .close = close_guest},
+    {190, finish_web_setup, .close = close_extension},
 };
 /* clang-format on */
 

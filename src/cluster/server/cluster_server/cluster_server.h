@@ -45,12 +45,12 @@ struct cluster_server {
 extern const struct subsystem CLUSTER_SUBSYSTEM;
 
 /* Ends one cluster_server_wait. `server` is a struct cluster_server. Call it on any thread. */
-void cluster_server_done(void *server);
-/* Blocks until cluster_server_done has been called once. */
+void cluster_server_signal_done(void *server);
+/* Blocks until cluster_server_signal_done has been called once. */
 void cluster_server_wait(struct cluster_server *server);
-/* Runs `fn` on the thread of `edge`, and waits until cluster_server_done is called. */
-void cluster_server_run(struct cluster_server *server, struct node_edge *edge,
-                        void (*fn)(void *self), void *self);
+/* Runs `fn` on the thread of `edge`, and waits until cluster_server_signal_done is called. */
+void cluster_server_run_on_edge(struct cluster_server *server, struct node_edge *edge,
+                                void (*fn)(void *self), void *self);
 
 /* The following macros define the callbacks of a struct component. `self` is a `struct TYPE *`, its
  * field NAME holds the component, and its field `cluster` points to the struct cluster_server. */
@@ -61,7 +61,7 @@ void cluster_server_run(struct cluster_server *server, struct node_edge *edge,
     {                                                                                              \
         struct TYPE *self = state;                                                                 \
         if (self->NAME != NULL) {                                                                  \
-            NAME##_stop(self->NAME, cluster_server_done, self->cluster);                           \
+            NAME##_stop(self->NAME, cluster_server_signal_done, self->cluster);                    \
             cluster_server_wait(self->cluster);                                                    \
         }                                                                                          \
     }

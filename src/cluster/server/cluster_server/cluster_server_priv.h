@@ -31,8 +31,8 @@ ERR_CHECKED enum err config_plan_node_address(const struct cluster_settings *con
 bool config_split_name(const char *text, char host[NODE_HOST_PORT_MAX], uint16_t *ret_port);
 /* Sets config->id and config->peer_listen where they depend on a name lookup or on the data
  * directory. peer_listen may point into `own` afterwards. */
-ERR_CHECKED enum err config_settle_self(struct cluster_settings *config,
-                                        char own[NODE_HOST_PORT_MAX], struct err_note *note);
+ERR_CHECKED enum err config_resolve_self(struct cluster_settings *config,
+                                         char own[NODE_HOST_PORT_MAX], struct err_note *note);
 ERR_CHECKED enum err config_plan_peers(const struct cluster_settings *config, struct node_cfg *cfg,
                                        struct err_note *note);
 

@@ -149,7 +149,7 @@ enum err planner_listen_tls_api(struct planner *p, const char *flag, const char 
                               ret_addr);
 }
 
-enum err planner_networks(struct planner *p, const char *flag, const char *text)
+enum err planner_check_networks(struct planner *p, const char *flag, const char *text)
 {
     struct ip_set set;
     const enum err err = net_set_parse(text, &set, p->note);
@@ -213,8 +213,8 @@ static enum err plan_peer_address(struct planner *p)
     return config_plan_node_address(given, "peer-listen", PEER_LISTEN_DEFAULT, addr, p->note);
 }
 
-static enum err plan_text(const char *flag, const char *text, char *dest, size_t size,
-                          struct err_note *note)
+static enum err copy_flag_text(const char *flag, const char *text, char *dest, size_t size,
+                               struct err_note *note)
 {
     if (text[0] == '\0') {
         return err_note_set(note, ERR_BAD_INPUT, "--%s is empty", flag);
@@ -242,12 +242,12 @@ enum err planner_advertise(struct planner *p, const char *flag, const char *text
         return PLANNER_REJECT(p, "--%s: clients on other machines cannot reach this node at %s",
                               flag, text);
     }
-    return plan_text(flag, text, dest, NODE_HOST_PORT_MAX, p->note);
+    return copy_flag_text(flag, text, dest, NODE_HOST_PORT_MAX, p->note);
 }
 
 /* ---- the node -------------------------------------------------------------------------------- */
 
-static enum err check_numbers(const struct cluster_settings *config, struct planner *p)
+static enum err check_number_ranges(const struct cluster_settings *config, struct planner *p)
 {
     bool has_id = config->id != CONFIG_ID_UNSET;
     if (has_id && (config->id == 0 || config->id > NODE_ID_MAX)) {
@@ -277,9 +277,9 @@ static enum err check_numbers(const struct cluster_settings *config, struct plan
 }
 
 /* Names appear in DNS, which limits their characters. */
-static enum err plan_name(const char *flag, const char *text, char *dest, struct planner *p)
+static enum err copy_dns_name(const char *flag, const char *text, char *dest, struct planner *p)
 {
-    TRY(plan_text(flag, text, dest, NODE_NAME_MAX, p->note));
+    TRY(copy_flag_text(flag, text, dest, NODE_NAME_MAX, p->note));
     if (text[strspn(text, NAME_CHARS)] != '\0') {
         return PLANNER_REJECT(p, "--%s: \"%s\": only letters, digits, - _ and . are allowed", flag,
                               text);
@@ -293,13 +293,13 @@ static enum err plan_names(const struct cluster_settings *given, struct node_cfg
     if (given->data == NULL) {
         return PLANNER_REJECT(p, "--data DIR is required: the node's data directory");
     }
-    TRY(plan_text("data", given->data, node->data_dir, sizeof(node->data_dir) - 32, p->note));
+    TRY(copy_flag_text("data", given->data, node->data_dir, sizeof(node->data_dir) - 32, p->note));
     if (given->name != NULL) {
-        TRY(plan_name("name", given->name, node->name, p));
+        TRY(copy_dns_name("name", given->name, node->name, p));
     } else if (node->id != 0) {
         (void)snprintf(node->name, sizeof(node->name), "n%u", node->id);
     }
-    return plan_name("datacenter", given->datacenter, node->datacenter, p);
+    return copy_dns_name("datacenter", given->datacenter, node->datacenter, p);
 }
 
 static enum err plan_tuning(const struct cluster_settings *given, struct cluster_plan *plan,
@@ -327,7 +327,7 @@ static enum err plan_tuning(const struct cluster_settings *given, struct cluster
 }
 
 /* Validates --advertise, the host at which other machines reach the services on this one. */
-static enum err plan_host(const char *text, struct node_cfg *node, struct planner *p)
+static enum err plan_advertised_host(const char *text, struct node_cfg *node, struct planner *p)
 {
     struct net_addr addr;
     if (net_addr_make(bytes_of_str(text), 1, &addr) != ERR_OK &&
@@ -342,16 +342,16 @@ static enum err plan_host(const char *text, struct node_cfg *node, struct planne
         return PLANNER_REJECT(p, "--advertise: other machines cannot reach this machine at %s",
                               text);
     }
-    return plan_text("advertise", text, node->advertised, sizeof(node->advertised), p->note);
+    return copy_flag_text("advertise", text, node->advertised, sizeof(node->advertised), p->note);
 }
 
-static enum err check_node(const void *settings, void *dest, struct planner *p)
+static enum err check_node_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct cluster_settings *given = &p->given;
     struct cluster_plan *plan = dest;
     struct node_cfg *node = &plan->node;
-    TRY(check_numbers(settings, p));
-    TRY(config_settle_self(&p->given, p->own, p->note));
+    TRY(check_number_ranges(settings, p));
+    TRY(config_resolve_self(&p->given, p->own, p->note));
     node->id = given->id != CONFIG_ID_UNSET ? (raft_node_id)given->id : 0;
     node->cuts_file = given->dev_cuts;
     node->edge_count = (uint32_t)given->edges;
@@ -380,7 +380,7 @@ static enum err check_node(const void *settings, void *dest, struct planner *p)
                               "consul.example.com,flotilla.example.com",
                               names);
     }
-    return given->advertise != NULL ? plan_host(given->advertise, node, p) : ERR_OK;
+    return given->advertise != NULL ? plan_advertised_host(given->advertise, node, p) : ERR_OK;
 }
 
 static enum err check_http_tls(const void *settings, void *plan, struct planner *p)
@@ -396,7 +396,7 @@ static enum err check_listeners(const void *settings, void *plan, struct planner
     (void)settings;
     (void)plan;
     TRY(plan_peer_address(p));
-    return listeners_separate(p);
+    return listeners_resolve_conflicts(p);
 }
 
 static enum err check_peers(const void *settings, void *dest, struct planner *p)
@@ -411,7 +411,7 @@ static enum err check_peers(const void *settings, void *dest, struct planner *p)
 }
 
 const struct settings_section CLUSTER_SECTIONS[] = {
-    {100, check_node, FLAG_TABLE(NODE_FLAGS)},
+    {100, check_node_settings, FLAG_TABLE(NODE_FLAGS)},
     {400, .check = check_http_tls},
     {900, check_listeners, FLAG_TABLE(TUNING_FLAGS)},
     {990, check_peers, FLAG_TABLE(PROCESS_FLAGS)},

@@ -68,17 +68,17 @@ struct cluster_settings {
 
 /* Hooks and data with which a command such as `flotilla consul agent` extends the server that it
  * runs. */
-struct server_guest {
+struct server_extension {
     /* Called on each edge thread before any listener is opened. */
-    void (*prepare)(struct server_guest *guest, struct web *web);
+    void (*prepare)(struct server_extension *guest, struct web *web);
     /* Called on each edge thread once its HTTP port is listening, to add more frontends and
      * listeners. An error aborts the server's start. */
-    enum err (*open)(struct server_guest *guest, struct web *web, struct err_note *note);
+    enum err (*open)(struct server_extension *guest, struct web *web, struct err_note *note);
     /* Called on each edge thread after its HTTP port is closed, even if the port was never
      * opened. */
-    void (*close)(struct server_guest *guest, struct web *web);
-    void (*hang_up)(struct server_guest *guest); /* called on the main thread after SIGHUP */
-    struct bytes meta;                           /* metadata for this node's member record */
+    void (*close)(struct server_extension *guest, struct web *web);
+    void (*hang_up)(struct server_extension *guest); /* called on the main thread after SIGHUP */
+    struct bytes meta;                               /* metadata for this node's member record */
     struct bytes settings; /* JSON for "DebugConfig" of /v1/agent/self (see struct consul) */
 };
 
@@ -101,7 +101,7 @@ struct cluster_plan {
     enum log_level log_level;
     bool take_over; /* replace the server that is running on the data directory, if any */
     clk_ns drain;   /* how long connections may last when another process has taken over */
-    struct server_guest *guest; /* hooks that extend the server, or NULL; borrowed */
+    struct server_extension *guest; /* hooks that extend the server, or NULL; borrowed */
 };
 
 /* What the validation steps of all subsystems share. */
@@ -144,7 +144,7 @@ ERR_CHECKED enum err planner_need_certificate(struct planner *p, const char *fla
 ERR_CHECKED enum err planner_advertise(struct planner *p, const char *flag, const char *text,
                                        char dest[NODE_HOST_PORT_MAX]);
 /* Validates a list of networks for net_set_parse. `text` is NULL for an empty list. */
-ERR_CHECKED enum err planner_networks(struct planner *p, const char *flag, const char *text);
+ERR_CHECKED enum err planner_check_networks(struct planner *p, const char *flag, const char *text);
 
 /* Returns whether the name or address `host` may be advertised to clients for a node whose peer
  * address is `peer`. False if `host` is the unspecified address, or is loopback while `peer` is

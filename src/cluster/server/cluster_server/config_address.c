@@ -28,7 +28,7 @@ enum {
 /* Returns the node ID stored in the directory `data`, or 0 if it belongs to no cluster. Also reads
  * the known peers into `stored` unless that is NULL; the list is empty if the file `peers` is
  * missing or corrupt. */
-static uint32_t read_member(const char *data, struct node_peers *stored)
+static uint32_t read_stored_node_id(const char *data, struct node_peers *stored)
 {
     struct disk_loop *disk = NULL;
     struct identity identity = {0};
@@ -47,7 +47,7 @@ static uint32_t read_member(const char *data, struct node_peers *stored)
 
 uint32_t config_member_id(const char *data)
 {
-    return read_member(data, NULL);
+    return read_stored_node_id(data, NULL);
 }
 
 /* ---- this machine ---------------------------------------------------------------------------- */
@@ -100,7 +100,7 @@ static bool find_interface(const struct net_addr *former, struct net_addr *ret_a
 
 /* Finds the local address on the route to the first entry of `others` ("[ID=]HOST:PORT,...") that
  * is on another machine. */
-static bool route_to_others(const char *others, struct net_addr *ret_addr)
+static bool local_address_to_peers(const char *others, struct net_addr *ret_addr)
 {
     struct bytes rest = bytes_of_str(others != NULL ? others : "");
     enum err err = ERR_OK;
@@ -125,8 +125,8 @@ static bool route_to_others(const char *others, struct net_addr *ret_addr)
     return false;
 }
 
-static bool route_to_stored(const struct node_peers *stored, const struct net_addr *former,
-                            struct net_addr *ret_addr)
+static bool local_address_to_stored(const struct node_peers *stored, const struct net_addr *former,
+                                    struct net_addr *ret_addr)
 {
     for (uint32_t i = 0; i < stored->count; i++) {
         struct net_addr addr;
@@ -144,7 +144,7 @@ bool config_member_address(const char *data, const char *others, uint16_t port,
     struct node_peers *stored = mem_alloc(sizeof(*stored));
     struct net_addr former = {.len = 0};
     struct net_addr addr = {.len = 0};
-    uint32_t id = read_member(data, stored);
+    uint32_t id = read_stored_node_id(data, stored);
     for (uint32_t i = 0; i < stored->count; i++) {
         if (stored->list[i].id == id &&
             net_addr_parse(bytes_of_str(stored->list[i].peer_addr), &addr) == ERR_OK) {
@@ -153,11 +153,11 @@ bool config_member_address(const char *data, const char *others, uint16_t port,
     }
     bool has_former = reach_is_local(&former);
     bool found = id != 0 && !(has_former && !net_addr_is_loopback(&former)) &&
-                 route_to_others(others, &addr) && reach_may_replace(&former, &addr);
+                 local_address_to_peers(others, &addr) && reach_may_replace(&former, &addr);
     if (!found && id != 0) {
         addr = former;
-        found =
-            has_former || route_to_stored(stored, &former, &addr) || find_interface(&former, &addr);
+        found = has_former || local_address_to_stored(stored, &former, &addr) ||
+                find_interface(&former, &addr);
     }
     mem_free(stored);
     if (found) {
@@ -249,7 +249,7 @@ bool config_split_name(const char *text, char host[NODE_HOST_PORT_MAX], uint16_t
            net_addr_make(bytes_of_str(host), *ret_port, &addr) != ERR_OK;
 }
 
-static const char *other_nodes(const struct cluster_settings *config)
+static const char *configured_peer_list(const struct cluster_settings *config)
 {
     return config->peers != NULL ? config->peers : config->join;
 }
@@ -258,7 +258,7 @@ static bool replace_address(const struct cluster_settings *config, const char *t
                             struct net_addr *ret_addr)
 {
     char found[NET_ADDR_TEXT_MAX];
-    if (!config_member_address(config->data, other_nodes(config), port, ret_addr)) {
+    if (!config_member_address(config->data, configured_peer_list(config), port, ret_addr)) {
         return false;
     }
     if (config->starts_server) {
@@ -287,7 +287,7 @@ static enum err resolve_own_name(const struct cluster_settings *config, const ch
     /* Debian maps the machine's own name to 127.0.1.1, which other nodes cannot reach, so look for
      * a routable address. */
     if (err == ERR_OK && net_addr_is_loopback(ret_addr) && config->secret_file != NULL &&
-        (route_to_others(other_nodes(config), &routed) ||
+        (local_address_to_peers(configured_peer_list(config), &routed) ||
          config_member_address(config->data, NULL, port, &routed)) &&
         !net_addr_is_loopback(&routed)) {
         *ret_addr = net_addr_with_port(&routed, port);
@@ -326,8 +326,8 @@ static void note_lost_address(struct cluster_settings *config, const struct net_
     }
 }
 
-enum err config_settle_self(struct cluster_settings *config, char own[NODE_HOST_PORT_MAX],
-                            struct err_note *note)
+enum err config_resolve_self(struct cluster_settings *config, char own[NODE_HOST_PORT_MAX],
+                             struct err_note *note)
 {
     char host[NODE_HOST_PORT_MAX];
     struct err_note why = {{0}};

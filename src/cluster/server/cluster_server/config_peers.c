@@ -10,8 +10,8 @@
 
 /* Validates another node's address in `text` and normalizes it in place. A host name is not
  * resolved here; the node resolves it later. */
-static enum err plan_other_node(const struct cluster_settings *config, const char *flag,
-                                char text[NODE_HOST_PORT_MAX], struct err_note *note)
+static enum err check_peer_address(const struct cluster_settings *config, const char *flag,
+                                   char text[NODE_HOST_PORT_MAX], struct err_note *note)
 {
     char host[NODE_HOST_PORT_MAX];
     struct net_addr addr;
@@ -25,7 +25,7 @@ static enum err plan_other_node(const struct cluster_settings *config, const cha
     return ERR_OK;
 }
 
-static enum err plan_one_peer(const struct cluster_settings *config, struct bytes text,
+static enum err parse_founder(const struct cluster_settings *config, struct bytes text,
                               struct node_cfg *cfg, struct err_note *note)
 {
     size_t equals = bytes_find(text, '=');
@@ -38,7 +38,7 @@ static enum err plan_one_peer(const struct cluster_settings *config, struct byte
                             "--peers: \"%.*s\" is not an entry like 1=127.0.0.1:8300",
                             BYTES_PRINT(text));
     }
-    TRY(plan_other_node(config, "peers", peer, note));
+    TRY(check_peer_address(config, "peers", peer, note));
     if (cfg->peer_count == NODE_PEERS_MAX) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "--peers: a new cluster must have 1, 3 or 5 nodes");
@@ -73,7 +73,7 @@ static enum err plan_own_id(struct node_cfg *cfg, struct err_note *note)
 
 /* Checks this node's own entry in --peers against its peer address. The entry may differ if it is a
  * host name, or the former address of an existing member. */
-static enum err plan_own_peer(struct node_cfg *cfg, struct err_note *note)
+static enum err check_own_peer_entry(struct node_cfg *cfg, struct err_note *note)
 {
     for (uint32_t i = 0; i < cfg->peer_count; i++) {
         if (cfg->peers[i].id != cfg->id) {
@@ -96,8 +96,8 @@ static enum err plan_own_peer(struct node_cfg *cfg, struct err_note *note)
     return err_note_set(note, ERR_BAD_INPUT, "--peers does not list this node (--id %u)", cfg->id);
 }
 
-static enum err plan_joins(const struct cluster_settings *config, struct node_cfg *cfg,
-                           struct err_note *note)
+static enum err parse_join_addresses(const struct cluster_settings *config, struct node_cfg *cfg,
+                                     struct err_note *note)
 {
     if (config->peers != NULL) {
         return err_note_set(note, ERR_BAD_INPUT,
@@ -113,7 +113,7 @@ static enum err plan_joins(const struct cluster_settings *config, struct node_cf
                                 "--join: an address is too long: the limit is %zu bytes",
                                 sizeof(text) - 1);
         }
-        TRY(plan_other_node(config, "join", text, note));
+        TRY(check_peer_address(config, "join", text, note));
         if (strcmp(text, cfg->peer_addr) == 0 && config_member_id(cfg->data_dir) == 0) {
             return err_note_set(note, ERR_BAD_INPUT,
                                 "--join: %s is this node's own peer address: set a different one "
@@ -139,7 +139,7 @@ enum err config_plan_peers(const struct cluster_settings *config, struct node_cf
 {
     cfg->seeds = config->seeds;
     if (config->join != NULL) {
-        return plan_joins(config, cfg, note);
+        return parse_join_addresses(config, cfg, note);
     }
     if (config->worker) {
         return err_note_set(note, ERR_BAD_INPUT, "--non-voter requires --join HOST:PORT");
@@ -152,12 +152,12 @@ enum err config_plan_peers(const struct cluster_settings *config, struct node_cf
     }
     struct bytes rest = bytes_of_str(config->peers);
     for (struct bytes one; text_next_item(&rest, &one);) {
-        TRY(plan_one_peer(config, one, cfg, note));
+        TRY(parse_founder(config, one, cfg, note));
     }
     if (cfg->peer_count != 1 && cfg->peer_count != 3 && cfg->peer_count != 5) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "--peers: a new cluster must have 1, 3 or 5 nodes, not %u",
                             cfg->peer_count);
     }
-    return cfg->id == 0 ? plan_own_id(cfg, note) : plan_own_peer(cfg, note);
+    return cfg->id == 0 ? plan_own_id(cfg, note) : check_own_peer_entry(cfg, note);
 }

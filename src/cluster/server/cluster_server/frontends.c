@@ -26,7 +26,7 @@ struct frontends {
     struct err_note note;
 };
 
-static void open_below(struct edge_frontends *edge, uint32_t rank)
+static void open_frontends_below(struct edge_frontends *edge, uint32_t rank)
 {
     const struct subsystem_merge *rows = &edge->server->frontends->rows;
     for (; edge->opened < rows->count; edge->opened++) {
@@ -45,8 +45,8 @@ static void open_below(struct edge_frontends *edge, uint32_t rank)
 static void on_edge_open(void *self)
 {
     struct edge_frontends *edge = self;
-    open_below(edge, FRONTEND_RANK_LATE);
-    cluster_server_done(edge->server);
+    open_frontends_below(edge, FRONTEND_RANK_LATE);
+    cluster_server_signal_done(edge->server);
 }
 
 enum err frontends_open(void *state, struct err_note *note)
@@ -60,15 +60,15 @@ enum err frontends_open(void *state, struct err_note *note)
         edge->server = server;
         edge->edge = node_edge_at(server->node, i);
         server->frontends->edges[i] = edge;
-        cluster_server_run(server, edge->edge, on_edge_open, edge);
+        cluster_server_run_on_edge(server, edge->edge, on_edge_open, edge);
     }
     return ERR_OK;
 }
 
-static enum err listen_on(struct edge_frontends *edge, struct err_note *note)
+static enum err open_http_listeners(struct edge_frontends *edge, struct err_note *note)
 {
     const struct cluster_plan *plan = edge->server->plan;
-    struct tls_context *tls = edge->server->certificates.shown[node_edge_number(edge->edge)];
+    struct tls_context *tls = edge->server->certificates.serving[node_edge_number(edge->edge)];
     if (plan->http.len > 0) {
         TRY(http_server_listen(&edge->web.server, &plan->http, NULL, true, note));
     }
@@ -81,9 +81,9 @@ static enum err listen_on(struct edge_frontends *edge, struct err_note *note)
 static void on_edge_listen(void *self)
 {
     struct edge_frontends *edge = self;
-    open_below(edge, UINT32_MAX);
-    edge->server->frontends->err = listen_on(edge, &edge->server->frontends->note);
-    cluster_server_done(edge->server);
+    open_frontends_below(edge, UINT32_MAX);
+    edge->server->frontends->err = open_http_listeners(edge, &edge->server->frontends->note);
+    cluster_server_signal_done(edge->server);
 }
 
 enum err frontends_listen(void *state, struct err_note *note)
@@ -91,7 +91,7 @@ enum err frontends_listen(void *state, struct err_note *note)
     struct cluster_server *server = state;
     struct frontends *all = server->frontends;
     for (uint32_t i = 0; i < node_edge_count(server->node); i++) {
-        cluster_server_run(server, all->edges[i]->edge, on_edge_listen, all->edges[i]);
+        cluster_server_run_on_edge(server, all->edges[i]->edge, on_edge_listen, all->edges[i]);
         if (all->err != ERR_OK) {
             *note = all->note;
             return all->err;
@@ -104,7 +104,7 @@ enum err frontends_listen(void *state, struct err_note *note)
 
 static void on_drained(struct web *web)
 {
-    cluster_server_done(CONTAINER_OF(web, struct edge_frontends, web)->server);
+    cluster_server_signal_done(CONTAINER_OF(web, struct edge_frontends, web)->server);
 }
 
 static void on_edge_drain(void *self)
@@ -121,7 +121,7 @@ static void on_edge_close(void *self)
             frontend->close(&edge->at[i]);
         }
     }
-    cluster_server_done(edge->server);
+    cluster_server_signal_done(edge->server);
 }
 
 void frontends_close(void *state)
@@ -137,7 +137,7 @@ void frontends_close(void *state)
     }
     /* Until now, a request on any edge thread could read the metrics of all edge threads. */
     for (uint32_t i = 0; i < count; i++) {
-        cluster_server_run(server, edges[i]->edge, on_edge_close, edges[i]);
+        cluster_server_run_on_edge(server, edges[i]->edge, on_edge_close, edges[i]);
     }
 }
 

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-static bool is_set(void *plan, size_t offset)
+static bool is_plan_flag_set(void *plan, size_t offset)
 {
     return offset != 0 && *(const bool *)subsystem_member(plan, offset);
 }
@@ -16,12 +16,12 @@ struct planned_listener listeners_get(struct subsystem_row row, void *plans)
 {
     const struct listener *it = row.row;
     void *plan = subsystem_member(plans, row.of->plan);
-    return (struct planned_listener){it, plan, subsystem_member(plan, it->addr),
-                                     is_set(plan, it->unnamed),
-                                     (it->traits & LISTENER_TLS) != 0 || is_set(plan, it->has_tls)};
+    return (struct planned_listener){
+        it, plan, subsystem_member(plan, it->addr), is_plan_flag_set(plan, it->unnamed),
+        (it->traits & LISTENER_TLS) != 0 || is_plan_flag_set(plan, it->has_tls)};
 }
 
-enum err listeners_separate(struct planner *p)
+enum err listeners_resolve_conflicts(struct planner *p)
 {
     struct subsystem_merge rows;
     subsystem_rank(p->subsystems, SUBSYSTEM_LISTENERS, &rows);
@@ -74,7 +74,7 @@ static enum err probe_listener(const struct planned_listener *it, struct node_cf
     return ERR_OK;
 }
 
-static enum err probe_peers(struct cluster_plan *plan, struct err_note *note)
+static enum err probe_peer_port(struct cluster_plan *plan, struct err_note *note)
 {
     struct node_cfg *node = &plan->node;
     struct net_addr addr;
@@ -112,7 +112,7 @@ enum err listeners_probe(const struct subsystem_entry *subsystems, void *plans,
             it.row->probed(it.plan, &cluster->node);
         }
     }
-    return probe_peers(cluster, note);
+    return probe_peer_port(cluster, note);
 }
 
 uint32_t listeners_inherited(const struct subsystem_entry *subsystems, void *plans)

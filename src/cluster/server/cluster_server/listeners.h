@@ -22,7 +22,7 @@ struct planned_listener {
 struct planned_listener listeners_get(struct subsystem_row row, void *plans);
 /* Disables the listeners that yield their default port to another listener, and publishes the
  * addresses of the rest. Fails with ERR_BAD_INPUT if two listeners have the same address. */
-ERR_CHECKED enum err listeners_separate(struct planner *p);
+ERR_CHECKED enum err listeners_resolve_conflicts(struct planner *p);
 /* Probes the ports and updates the plans for default ports that are in use. Fails with ERR_IN_USE
  * and a note that names the setting and the process if a configured port is in use, or with an
  * error of net_settle. */

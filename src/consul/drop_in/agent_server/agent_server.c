@@ -45,7 +45,7 @@ struct host_edge {
  *
  * A server whose data directory already belongs to a cluster starts as running. */
 struct host {
-    struct server_guest guest;
+    struct server_extension guest;
     struct health_files files;
     struct agent_conf *conf;
     const struct agent_conf_plan *plan;
@@ -413,7 +413,7 @@ static const struct web_route HOST_ROUTES[] = {
      WEB_BY_METHOD, host_on_keyring},
 };
 
-static void host_prepare(struct server_guest *guest, struct web *web)
+static void host_prepare(struct server_extension *guest, struct web *web)
 {
     struct host *host = CONTAINER_OF(guest, struct host, guest);
     const struct agent_conf *conf = host->conf;
@@ -429,7 +429,7 @@ static void host_prepare(struct server_guest *guest, struct web *web)
     }
 }
 
-static enum err host_open(struct server_guest *guest, struct web *web, struct err_note *note)
+static enum err host_open(struct server_extension *guest, struct web *web, struct err_note *note)
 {
     struct host *host = CONTAINER_OF(guest, struct host, guest);
     const struct agent_conf_plan *plan = host->plan;
@@ -462,14 +462,14 @@ static enum err host_open(struct server_guest *guest, struct web *web, struct er
     return err;
 }
 
-static void host_close(struct server_guest *guest, struct web *web)
+static void host_close(struct server_extension *guest, struct web *web)
 {
     struct host_edge *edge =
         &CONTAINER_OF(guest, struct host, guest)->edges[node_edge_number(web->edge)];
     host_keys_close(&edge->keys);
 }
 
-static void host_hang_up(struct server_guest *guest)
+static void host_hang_up(struct server_extension *guest)
 {
     agent_sync_reload(CONTAINER_OF(guest, struct host, guest)->syncer);
 }
@@ -585,12 +585,12 @@ int host_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int ar
     struct buf settings;
     buf_init(&settings, AGENT_SYNC_SETTINGS_MAX);
     agent_sync_settings(conf, plan, &settings);
-    host->guest = (struct server_guest){.prepare = host_prepare,
-                                        .open = host_open,
-                                        .close = host_close,
-                                        .hang_up = host_hang_up,
-                                        .meta = conf->member_meta,
-                                        .settings = buf_bytes(&settings)};
+    host->guest = (struct server_extension){.prepare = host_prepare,
+                                            .open = host_open,
+                                            .close = host_close,
+                                            .hang_up = host_hang_up,
+                                            .meta = conf->member_meta,
+                                            .settings = buf_bytes(&settings)};
     host->files = (struct health_files){host_has_script};
     host->conf = conf;
     host->plan = plan;

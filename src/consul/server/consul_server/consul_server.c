@@ -8,7 +8,7 @@ COMPONENT_START_STOP(consul_server, lock_expiry, &self->lock_expiry)
 
 static void open_consul(const struct frontend_edge *at)
 {
-    const struct server_guest *guest = ((struct consul_server *)at->self)->cluster->plan->guest;
+    const struct server_extension *guest = ((struct consul_server *)at->self)->cluster->plan->guest;
     struct consul *consul = at->state;
     consul_mount(consul, at->web);
     consul_former_ids_open(&consul->former_ids, at->edge);

@@ -85,7 +85,7 @@ static enum err plan_dns_lists(const struct dns_settings *given, struct dns_cfg 
         return err_note_wrap(p->note, ERR_BAD_INPUT, "--dns-service-ttl");
     }
     cfg->clients = given->clients;
-    return planner_networks(p, "dns-clients", given->clients);
+    return planner_check_networks(p, "dns-clients", given->clients);
 }
 
 static enum err check_dns(const void *settings, void *dest, struct planner *p)
@@ -112,7 +112,7 @@ static enum err check_dns(const void *settings, void *dest, struct planner *p)
 COMPONENT_START_STOP(discovery_server, discovery, self->cluster->gossip, &self->discovery)
 COMPONENT_START_STOP(discovery_server, coordinate_controller, &self->coordinate_controller)
 COMPONENT_START_STOP(discovery_server, health,
-                     self->cluster->certificates.believed[node_edge_count(self->cluster->node)],
+                     self->cluster->certificates.outgoing[node_edge_count(self->cluster->node)],
                      self->plan->check_files, &self->health)
 COMPONENT_START_STOP(discovery_server, curator_mirror, &self->curator_mirror)
 COMPONENT_START_STOP(discovery_server, config_release, &self->config_release)
@@ -125,8 +125,8 @@ static enum err start_eureka(void *state, struct err_note *note)
 {
     struct discovery_server *self = state;
     struct eureka_cfg cfg = self->plan->eureka;
-    cfg.tls = self->cluster->certificates.shown;
-    cfg.trust = self->cluster->certificates.believed;
+    cfg.tls = self->cluster->certificates.serving;
+    cfg.trust = self->cluster->certificates.outgoing;
     TRY(eureka_start(self->cluster->node, &cfg, &self->eureka, note));
     listeners_log("eureka", &cfg.addr);
     listeners_log("eureka-tls", &cfg.secure);

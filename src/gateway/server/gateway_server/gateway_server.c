@@ -52,10 +52,10 @@ static enum err check_gateway(const void *settings, void *dest, struct planner *
     struct gateway_plan *plan = dest;
     plan->unnamed = given->addr == NULL;
     plan->access_log = text_is_off(bytes_of_str(given->access_log)) ? NULL : given->access_log;
-    TRY(planner_networks(p, "gateway-proxies", given->proxies));
-    TRY(planner_networks(p, "gateway-trusted-proxies", given->trusted_proxies));
-    TRY(planner_networks(p, "gateway-tls-proxies", given->tls_proxies));
-    TRY(planner_networks(p, "gateway-callers", given->callers));
+    TRY(planner_check_networks(p, "gateway-proxies", given->proxies));
+    TRY(planner_check_networks(p, "gateway-trusted-proxies", given->trusted_proxies));
+    TRY(planner_check_networks(p, "gateway-tls-proxies", given->tls_proxies));
+    TRY(planner_check_networks(p, "gateway-callers", given->callers));
     plan->cfg.peers = (struct gateway_peers){.proxies = given->proxies,
                                              .tls_proxies = given->tls_proxies,
                                              .trusted = given->trusted_proxies,
@@ -150,7 +150,7 @@ static enum err start_gateway(void *state, struct err_note *note)
     struct gateway_server *self = state;
     self->cfg.tls = self->cluster->certificates.gateway;
     self->cfg.keys = self->certificate_keys;
-    self->cfg.trust = self->cluster->certificates.believed;
+    self->cfg.trust = self->cluster->certificates.outgoing;
     self->cfg.naming_path = make_naming_path(self);
     TRY(gateway_start(self->cluster->node, &self->cfg, &self->gateway, note));
     listeners_log("gateway", &self->cfg.addr);
@@ -173,9 +173,9 @@ static void stop_gateway(void *state)
 {
     struct gateway_server *self = state;
     if (self->patience > 0) {
-        gateway_retire(self->gateway, self->patience, cluster_server_done, self->cluster);
+        gateway_retire(self->gateway, self->patience, cluster_server_signal_done, self->cluster);
     } else {
-        gateway_stop(self->gateway, cluster_server_done, self->cluster);
+        gateway_stop(self->gateway, cluster_server_signal_done, self->cluster);
     }
     cluster_server_wait(self->cluster);
 }

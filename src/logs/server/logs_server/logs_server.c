@@ -172,7 +172,7 @@ static enum err start_loki(void *state, struct err_note *note)
     struct logs_server *self = state;
     struct telemetry_http_cfg cfg = {.addr = self->plan->loki,
                                      .secure = self->plan->loki_tls,
-                                     .tls = self->cluster->certificates.shown,
+                                     .tls = self->cluster->certificates.serving,
                                      .ingest = self->ingest,
                                      .searches = self->searches,
                                      .tails = self->tails};
@@ -191,7 +191,7 @@ static enum err start_syslog(void *state, struct err_note *note)
     struct logs_server *self = state;
     const struct syslog_cfg cfg = {.addr = self->plan->syslog,
                                    .secure = self->plan->syslog_tls,
-                                   .tls = self->cluster->certificates.shown,
+                                   .tls = self->cluster->certificates.serving,
                                    .ingest = self->ingest,
                                    .retention_ms = self->plan->store.retention_ms,
                                    .timezone = self->plan->syslog_timezone};

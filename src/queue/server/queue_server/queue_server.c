@@ -231,7 +231,7 @@ static void log_client_ports(const struct nats_cfg *cfg)
 static enum err start_nats(void *state, struct err_note *note)
 {
     struct queue_server *self = state;
-    const struct nats_dependencies extras = {.tls = self->cluster->certificates.shown,
+    const struct nats_dependencies extras = {.tls = self->cluster->certificates.serving,
                                              .mount = mount_jetstream,
                                              .self = self->jetstream};
     if (self->cfg->addr.len == 0) {

@@ -74,7 +74,7 @@ static enum err start_zookeeper(void *state, struct err_note *note)
     if (cfg.addr.len == 0) {
         return ERR_OK;
     }
-    cfg.tls = self->cluster->certificates.shown;
+    cfg.tls = self->cluster->certificates.serving;
     cfg.sessions = sessions_held(self->kv->sessions);
     cfg.limits = &self->plan->limits;
     TRY(zookeeper_start(self->cluster->node, &cfg, &self->zookeeper, note));
