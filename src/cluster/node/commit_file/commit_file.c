@@ -25,15 +25,16 @@ struct commit_file {
     uint8_t content[COMMIT_BYTES]; /* owned by the write job while it runs */
 };
 
-static struct raft_position decode(const uint8_t content[COMMIT_BYTES], uint64_t cluster_id)
+static struct raft_position decode_commit_file(const uint8_t content[COMMIT_BYTES],
+                                               uint64_t cluster_id)
 {
     struct reader r = reader_of(bytes_of(content, COMMIT_BYTES));
-    bool is_ours = read_u64(&r) == cluster_id;
+    bool is_same_cluster = read_u64(&r) == cluster_id;
     struct raft_position committed;
     committed.index = read_u64(&r);
     committed.term = read_u64(&r);
     bool is_whole = read_u32(&r) == crc32c(0, content, COMMIT_FIELDS_BYTES);
-    return is_ours && is_whole ? committed : (struct raft_position){0};
+    return is_same_cluster && is_whole ? committed : (struct raft_position){0};
 }
 
 struct raft_position commit_file_open(struct disk *disk, uint64_t cluster_id,
@@ -54,11 +55,11 @@ struct raft_position commit_file_open(struct disk *disk, uint64_t cluster_id,
     commit->file = file;
     *ret_commit = commit;
     err = disk_read(file, 0, commit->content, COMMIT_BYTES, &got, &note);
-    return err == ERR_OK && got == COMMIT_BYTES ? decode(commit->content, cluster_id)
+    return err == ERR_OK && got == COMMIT_BYTES ? decode_commit_file(commit->content, cluster_id)
                                                 : (struct raft_position){0};
 }
 
-static void write_out(struct job *job)
+static void write_commit_file(struct job *job)
 {
     struct commit_file *commit = CONTAINER_OF(job, struct commit_file, job);
     struct err_note note;
@@ -66,7 +67,7 @@ static void write_out(struct job *job)
     (void)err; /* a failing disk is reported by the WAL */
 }
 
-static void on_written(struct job *job)
+static void on_commit_file_written(struct job *job)
 {
     CONTAINER_OF(job, struct commit_file, job)->writing = false;
 }
@@ -81,7 +82,7 @@ void commit_file_turn(struct commit_file *commit, struct jobs *jobs, struct engi
     put_u64(commit->content + 8, index);
     put_u64(commit->content + 16, raft_term_at(engine_raft(engine), META_GROUP, index));
     put_u32(commit->content + COMMIT_FIELDS_BYTES, crc32c(0, commit->content, COMMIT_FIELDS_BYTES));
-    commit->job = (struct job){.work = write_out, .done = on_written};
+    commit->job = (struct job){.work = write_commit_file, .done = on_commit_file_written};
     commit->writing = jobs_run(jobs, &commit->job) == ERR_OK;
     commit->written = commit->writing ? index : commit->written;
     commit->write_at = now + COMMIT_EVERY;
