@@ -118,8 +118,8 @@ static void on_rule_evaluated(struct search *search, enum err err,
 /* Updates `rules->sender`. Returns whether this node is one of those that evaluate the rules. */
 static bool elect_sender(struct alert_rules *rules)
 {
-    struct controller_heard reachable;
-    controller_heard_get(&rules->controller, &reachable);
+    struct controller_live_nodes reachable;
+    controller_live_nodes_get(&rules->controller, &reachable);
     rules->self = reachable.self;
     mutex_lock(&rules->lock);
     rules->sender = reachable.ids[0];

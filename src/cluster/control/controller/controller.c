@@ -8,9 +8,9 @@
 static void on_controller_event(struct node_listener *listener, enum node_event event)
 {
     struct controller *controller = CONTAINER_OF(listener, struct controller, listener);
-    if (controller->kind->upset != NULL &&
+    if (controller->kind->resync != NULL &&
         (event == NODE_EVENT_LAGGED || event == NODE_EVENT_LEADER)) {
-        controller->kind->upset(controller, event);
+        controller->kind->resync(controller, event);
     }
 }
 
@@ -31,8 +31,8 @@ void controller_watch(struct controller *controller, raft_group_id group, enum t
     CHECK_OK(node_watch_add(controller->edge, &of->watch, table, prefix, true));
 }
 
-static void on_proposed(struct node_proposal *proposal, enum err err,
-                        const struct node_result *result)
+static void on_proposal_done(struct node_proposal *proposal, enum err err,
+                             const struct node_result *result)
 {
     struct controller *controller = CONTAINER_OF(proposal, struct controller, proposal);
     controller->is_proposing = false;
@@ -43,7 +43,7 @@ enum err controller_propose(struct controller *controller, const struct node_cal
                             uint16_t kind, struct bytes body, controller_proposed_fn *done)
 {
     CHECK(!controller->is_proposing);
-    controller->proposal.done = on_proposed;
+    controller->proposal.done = on_proposal_done;
     controller->proposed = done;
     TRY(node_propose(controller->edge, call, kind, body, &controller->proposal));
     controller->is_proposing = true;
@@ -103,22 +103,24 @@ bool controller_peer_has_logs(const struct node_peer_status *peer)
     return peer == NULL || peer->level != LEVEL_FIRST;
 }
 
-void controller_heard_get(const struct controller *controller, struct controller_heard *ret_heard)
+void controller_live_nodes_get(const struct controller *controller,
+                               struct controller_live_nodes *ret_nodes)
 {
     struct node_status *status = mem_alloc(sizeof(*status));
     node_status_get(controller->edge, status);
-    *ret_heard = (struct controller_heard){.self = status->self, .count = 1, .ids = {status->self}};
+    *ret_nodes =
+        (struct controller_live_nodes){.self = status->self, .count = 1, .ids = {status->self}};
     for (uint32_t i = 0; i < status->peer_count; i++) {
         const struct node_peer_status *peer = &status->peers[i];
         if (peer->id == status->self || !peer->connected || !controller_peer_has_logs(peer) ||
             peer->last_heard_ms >= NODE_SILENT_MS) {
             continue;
         }
-        size_t at = ret_heard->count++;
-        for (; at > 0 && ret_heard->ids[at - 1] > peer->id; at--) {
-            ret_heard->ids[at] = ret_heard->ids[at - 1];
+        size_t at = ret_nodes->count++;
+        for (; at > 0 && ret_nodes->ids[at - 1] > peer->id; at--) {
+            ret_nodes->ids[at] = ret_nodes->ids[at - 1];
         }
-        ret_heard->ids[at] = peer->id;
+        ret_nodes->ids[at] = peer->id;
     }
     mem_free(status);
 }

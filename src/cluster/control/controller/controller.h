@@ -27,7 +27,7 @@ struct controller_kind {
     void (*open)(struct controller *controller);
     /* Called when change notifications were lost or the leader has changed, so that the controller
      * must rescan everything. NULL if the controller watches no table or rescans periodically. */
-    void (*upset)(struct controller *controller, enum node_event event);
+    void (*resync)(struct controller *controller, enum node_event event);
     /* Shuts the controller down; it gets no further notifications. Must call controller_end,
      * immediately or later. */
     void (*close)(struct controller *controller);
@@ -80,13 +80,14 @@ bool controller_peer_has_logs(const struct node_peer_status *peer);
 
 /* The reachable nodes that support lanes and log storage, including this node, in ascending order
  * of ID. Work that needs no leader is divided among these nodes. */
-struct controller_heard {
+struct controller_live_nodes {
     raft_node_id self;
     size_t count;
     raft_node_id ids[RAFT_PEERS_MAX + 1];
 };
 
-void controller_heard_get(const struct controller *controller, struct controller_heard *ret_heard);
+void controller_live_nodes_get(const struct controller *controller,
+                               struct controller_live_nodes *ret_nodes);
 /* Frees the controller and calls the `on_stopped` callback given to controller_stop. `controller`
  * points to a `struct controller`. */
 void controller_end(void *controller);

@@ -50,7 +50,7 @@ static void send_empty_message(struct artifact_sync *artifacts, struct lanes_at 
 
 raft_node_id artifact_sync_source_node(const struct artifact_sync_operation *op)
 {
-    const struct controller_heard *live_nodes = &op->sources;
+    const struct controller_live_nodes *live_nodes = &op->sources;
     size_t own = 0;
     while (live_nodes->ids[own] != live_nodes->self) {
         own++;

@@ -199,7 +199,7 @@ static void on_verified(struct artifact_sync_operation *op)
                       artifact_format_name(&item->hash, name), "damaged");
         }
         item->has[ARTIFACT_PACKED] = false;
-        controller_heard_get(&item->artifacts->controller, &op->sources);
+        controller_live_nodes_get(&item->artifacts->controller, &op->sources);
         artifact_sync_fetch_piece(op);
         return;
     }

@@ -114,7 +114,7 @@ struct artifact_sync_operation {
     enum artifact_form form; /* the form to unpack, or ARTIFACT_LAYER if a layer is to be removed */
     int spawner; /* copy of the spawner's socket while a layer is changed; otherwise -1 */
     /* State for fetching the artifact from other nodes: */
-    struct controller_heard sources;
+    struct controller_live_nodes sources;
     size_t tried; /* number of nodes in `sources` that were tried without success */
     uint64_t offset;
     uint64_t size; /* total size as reported by the source node; 0 if no source has responded */

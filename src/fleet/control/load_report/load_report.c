@@ -135,7 +135,7 @@ static void close_load_report(struct controller *controller)
 enum err load_report_start(struct node *node, struct load_report **ret_reporter)
 {
     static const struct controller_kind kind = {
-        .open = open_load_report, .upset = on_node_event, .close = close_load_report};
+        .open = open_load_report, .resync = on_node_event, .close = close_load_report};
     struct load_report *reporter = mem_alloc(sizeof(*reporter));
     reporter->handler.message = on_load_report_message;
     list_init(&reporter->completed);

@@ -89,7 +89,7 @@ void load_report_drain_on_poll(struct load_report *reporter, raft_node_id from, 
 /* ---- polling the nodes ----------------------------------------------------------------------- */
 
 static bool is_unused_on_all_nodes(const struct load_report_drain_wait *wait,
-                                   const struct controller_heard *live_nodes)
+                                   const struct controller_live_nodes *live_nodes)
 {
     for (size_t i = 0; i < live_nodes->count; i++) {
         if (!wait->unused[live_nodes->ids[i]]) {
@@ -102,7 +102,7 @@ static bool is_unused_on_all_nodes(const struct load_report_drain_wait *wait,
 /* Completes the waits whose instance is unused on every reachable node. The waits are collected
  * first, because each done() callback may start or cancel other waits. */
 static void complete_drain_waits(struct load_report *reporter,
-                                 const struct controller_heard *live_nodes)
+                                 const struct controller_live_nodes *live_nodes)
 {
     LIST_FOREACH_ENTRY (struct load_report_drain_wait, wait, &reporter->waits.entries,
                         request.link) {
@@ -120,7 +120,7 @@ static void complete_drain_waits(struct load_report *reporter,
 
 void load_report_drain_on_unused(struct load_report *reporter, raft_node_id from, struct reader *r)
 {
-    struct controller_heard live_nodes;
+    struct controller_live_nodes live_nodes;
     while (reader_left(r) > 0 && reader_ok(r)) {
         struct pending_request *request =
             request_table_find(&reporter->waits, from, read_varint(r));
@@ -128,7 +128,7 @@ void load_report_drain_on_unused(struct load_report *reporter, raft_node_id from
             CONTAINER_OF(request, struct load_report_drain_wait, request)->unused[from] = true;
         }
     }
-    controller_heard_get(&reporter->controller, &live_nodes);
+    controller_live_nodes_get(&reporter->controller, &live_nodes);
     complete_drain_waits(reporter, &live_nodes);
 }
 
@@ -155,8 +155,8 @@ static void on_drain_poll_due(struct loop_timer *timer)
 {
     struct load_report *reporter = CONTAINER_OF(timer, struct load_report, poll_timer);
     struct loop *loop = reporter->controller.loop;
-    struct controller_heard live_nodes;
-    controller_heard_get(&reporter->controller, &live_nodes);
+    struct controller_live_nodes live_nodes;
+    controller_live_nodes_get(&reporter->controller, &live_nodes);
     for (size_t i = 0; i < live_nodes.count; i++) {
         send_drain_poll(reporter, live_nodes.ids[i]);
     }

@@ -86,7 +86,7 @@ static void write_machine_usage(struct load_report *reporter, struct writer *w)
 void load_report_usage_publish(struct load_report *reporter, const struct instance_usage *instances,
                                size_t count)
 {
-    struct controller_heard live_nodes;
+    struct controller_live_nodes live_nodes;
     struct buf body;
     buf_init(&body, lanes_row(LANES_GAUGES)->max);
     struct writer w = writer_of(&body);
@@ -101,7 +101,7 @@ void load_report_usage_publish(struct load_report *reporter, const struct instan
         write_varint(&w, instances[i].cpu);
         write_varint(&w, instances[i].memory);
     }
-    controller_heard_get(&reporter->controller, &live_nodes);
+    controller_live_nodes_get(&reporter->controller, &live_nodes);
     for (size_t i = 0; i < live_nodes.count; i++) {
         if (live_nodes.ids[i] == live_nodes.self ||
             node_level(reporter->controller.node) >= LEVEL_THIRD) {

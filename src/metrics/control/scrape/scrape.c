@@ -63,7 +63,7 @@ struct scrape_controller {
     bool is_storing_markers;
 
     /* State of the current scrape round. */
-    struct controller_heard reachable;
+    struct controller_live_nodes reachable;
     struct node_look catalog_read;
     enum err found; /* result of searching the catalog for targets */
     struct buf targets;
@@ -309,7 +309,7 @@ static void start_series_lookup(struct scrape_controller *scrape)
 static enum err list_other_node_targets(void *context, struct table_txn *txn)
 {
     struct scrape_controller *scrape = context;
-    const struct controller_heard *reachable = &scrape->reachable;
+    const struct controller_live_nodes *reachable = &scrape->reachable;
     for (size_t i = 0; i < reachable->count; i++) {
         struct member member;
         if (reachable->ids[i] != reachable->self &&
@@ -343,7 +343,7 @@ static void begin_scrape_round(struct loop_timer *timer)
 {
     struct scrape_controller *scrape = CONTAINER_OF(timer, struct scrape_controller, timer);
     scrape->next_round = loop_now(scrape->controller.loop) + scrape->every;
-    controller_heard_get(&scrape->controller, &scrape->reachable);
+    controller_live_nodes_get(&scrape->controller, &scrape->reachable);
     node_look_start(scrape->controller.edge, &scrape->catalog_read);
 }
 

@@ -168,7 +168,7 @@ void scrape_series_list_target(struct scrape_series_tracker *tracker,
 }
 
 void scrape_series_end_target_list(struct scrape_series_tracker *tracker,
-                                   const struct controller_heard *reachable)
+                                   const struct controller_live_nodes *reachable)
 {
     for (struct tracked_target *at = next_target(tracker, NULL); at != NULL;
          at = next_target(tracker, at)) {

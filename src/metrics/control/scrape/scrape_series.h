@@ -39,7 +39,7 @@ void scrape_series_list_target(struct scrape_series_tracker *tracker,
                                const struct scrape_target *target, raft_node_id self);
 /* Declares that the list is complete, so that all targets that are not in it have gone. */
 void scrape_series_end_target_list(struct scrape_series_tracker *tracker,
-                                   const struct controller_heard *reachable);
+                                   const struct controller_live_nodes *reachable);
 
 /* Copies the samples of a scrape at `time` from `batch` to `to`. Skips a sample if its series
  * already has a sample with that timestamp, or if it has its own timestamp and is out of order. */

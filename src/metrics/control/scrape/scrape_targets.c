@@ -27,7 +27,7 @@ static const char *const OPTION_KEYS[OPTION_COUNT][2] = {
 
 struct target_search {
     struct table_txn *txn;
-    const struct controller_heard *reachable;
+    const struct controller_live_nodes *reachable;
     struct buf *to;
 };
 
@@ -64,8 +64,8 @@ static bool read_scrape_options(const struct registry_instance *instance,
 /* Returns the node that scrapes `address`: `home` if it is reachable, or else the
  * reachable node with the highest hash of node id and address (rendezvous hashing). When a node is
  * down, only its own targets move. */
-static raft_node_id choose_scraper_node(const struct controller_heard *reachable, uint32_t home,
-                                        struct bytes address)
+static raft_node_id choose_scraper_node(const struct controller_live_nodes *reachable,
+                                        uint32_t home, struct bytes address)
 {
     const uint64_t hash = crc32c(0, address.data, address.len);
     raft_node_id best = reachable->ids[0];
@@ -120,8 +120,8 @@ static enum err add_instance_target(void *context, const struct registry_instanc
     return to.err;
 }
 
-enum err scrape_targets_find(struct table_txn *catalog, const struct controller_heard *reachable,
-                             struct buf *to)
+enum err scrape_targets_find(struct table_txn *catalog,
+                             const struct controller_live_nodes *reachable, struct buf *to)
 {
     struct target_search search = {catalog, reachable, to};
     return registry_definitions(catalog, add_instance_target, &search);

@@ -17,7 +17,8 @@ struct scrape_target {
 /* Appends to `to` the targets of all nodes. On ERR_FULL the buffer holds the targets that fit.
  * Other errors: ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err scrape_targets_find(struct table_txn *catalog,
-                                         const struct controller_heard *reachable, struct buf *to);
+                                         const struct controller_live_nodes *reachable,
+                                         struct buf *to);
 /* Reads the next target from the output of scrape_targets_find; the target borrows those bytes.
  * Returns false at the end. */
 bool scrape_target_next(struct reader *from, struct scrape_target *ret_target);

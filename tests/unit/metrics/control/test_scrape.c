@@ -83,7 +83,7 @@ static const char *run_round(raft_node_id asker, const char *page)
     if (asker != NOBODY) {
         scrape_series_list_target(&all, &target, SELF);
     }
-    scrape_series_end_target_list(&all, &(struct controller_heard){SELF, 2, {SELF, OTHER}});
+    scrape_series_end_target_list(&all, &(struct controller_live_nodes){SELF, 2, {SELF, OTHER}});
     if (page != NULL) {
         assert_int_equal(promtext_read(bytes_of_str(page),
                                        &(struct promtext_target){labels, 2, time}, &writers[0],
