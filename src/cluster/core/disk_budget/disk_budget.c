@@ -11,27 +11,27 @@ enum {
 static const uint8_t MORE_QUARTERS[BUDGET_USES] = {
     [BUDGET_LOGS] = 4, [BUDGET_RELEASES] = 2, [BUDGET_STREAMS] = 1, [BUDGET_STATE] = 0};
 
-static uint64_t floor_of(enum budget_use use, uint64_t reserve_bytes)
+static uint64_t min_free_bytes(enum budget_use use, uint64_t reserve_bytes)
 {
     return reserve_bytes + (reserve_bytes / 4 * MORE_QUARTERS[use]);
 }
 
 uint64_t budget_resume_floor(enum budget_use use, uint64_t reserve_bytes)
 {
-    return floor_of(use, reserve_bytes) + (reserve_bytes / ENOUGH_PART);
+    return min_free_bytes(use, reserve_bytes) + (reserve_bytes / ENOUGH_PART);
 }
 
 void budget_see(struct budget *budget, uint64_t free_bytes, uint64_t reserve_bytes)
 {
     for (enum budget_use use = 0; use < BUDGET_USES; use++) {
         uint64_t floor = budget->owes[use] > 0 ? budget_resume_floor(use, reserve_bytes)
-                                               : floor_of(use, reserve_bytes);
+                                               : min_free_bytes(use, reserve_bytes);
         budget->owes[use] = free_bytes < floor ? floor - free_bytes : 0;
     }
 }
 
 /* Returns the bytes that stay free after taking up to `allowance` without going below `least`. */
-static uint64_t left_after(uint64_t free_bytes, uint64_t allowance, uint64_t least)
+static uint64_t free_after_allowance(uint64_t free_bytes, uint64_t allowance, uint64_t least)
 {
     return free_bytes > least + allowance ? free_bytes - allowance : least;
 }
@@ -41,8 +41,8 @@ uint64_t budget_release_floor(uint64_t free_bytes, uint64_t reserve_bytes)
     uint64_t small_bytes = reserve_bytes / SMALL_RELEASE_PART;
     small_bytes = small_bytes > SMALL_RELEASE_MIN ? small_bytes : SMALL_RELEASE_MIN;
     uint64_t large = budget_resume_floor(BUDGET_STREAMS, reserve_bytes);
-    uint64_t medium = left_after(free_bytes, reserve_bytes / 4, reserve_bytes);
-    uint64_t small = left_after(free_bytes, small_bytes, reserve_bytes / 4);
+    uint64_t medium = free_after_allowance(free_bytes, reserve_bytes / 4, reserve_bytes);
+    uint64_t small = free_after_allowance(free_bytes, small_bytes, reserve_bytes / 4);
     uint64_t floor = medium < large ? medium : large;
     return small < floor ? small : floor;
 }
