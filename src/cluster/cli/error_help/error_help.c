@@ -3,7 +3,8 @@
 
 #include "http1/http1.h"
 
-#define DAMAGE "run flotilla wal dump --data DIR --limit 0 on that node to locate the corruption"
+#define CORRUPTION_ADVICE                                                                          \
+    "run flotilla wal dump --data DIR --limit 0 on that node to locate the corruption"
 
 /* clang-format off */
 static const char *const NEXT_OF_NODE[ERR_COUNT] = {
@@ -19,8 +20,8 @@ static const char *const NEXT_OF_NODE[ERR_COUNT] = {
         ("provide a token with the required permission in FLOTILLA_TOKEN or --token-file FILE; "
         "see flotilla help tokens"),
     [ERR_UNSUPPORTED] = "run flotilla members level to see whether the cluster needs an upgrade",
-    [ERR_CORRUPT] = DAMAGE,
-    [ERR_TORN] = DAMAGE,
+    [ERR_CORRUPT] = CORRUPTION_ADVICE,
+    [ERR_TORN] = CORRUPTION_ADVICE,
     [ERR_IO] = ERROR_HELP_OWN_LOG,
     [ERR_NO_SPACE] =
         "run flotilla status to find the node, then free disk space on it or delete data",
@@ -45,31 +46,31 @@ static const char *const NEXT_OF_NODE[ERR_COUNT] = {
 
 /* clang-format on */
 
-bool error_help_at(size_t number, struct error_help *ret_remedy)
+bool error_help_at(size_t number, struct error_help *ret_help)
 {
     /* Skip the first value of each enum of codes, which means success. */
     if (number + 1 < ERR_COUNT) {
         const enum err err = (enum err)(number + 1);
-        *ret_remedy = (struct error_help){ERROR_HELP_OF_NODE, err_name(err), err_text(err),
-                                          NEXT_OF_NODE[err]};
+        *ret_help = (struct error_help){ERROR_HELP_OF_NODE, err_name(err), err_text(err),
+                                        NEXT_OF_NODE[err]};
         return true;
     }
     number -= ERR_COUNT - 1;
     if (number + 1 < HTTP1_REASON_COUNT) {
         const enum http1_reason reason = (enum http1_reason)(number + 1);
-        *ret_remedy = (struct error_help){ERROR_HELP_OF_HTTP, http1_reason_name(reason),
-                                          http1_reason_text(reason), ERROR_HELP_THE_REQUEST};
+        *ret_help = (struct error_help){ERROR_HELP_OF_HTTP, http1_reason_name(reason),
+                                        http1_reason_text(reason), ERROR_HELP_THE_REQUEST};
         return true;
     }
     return false;
 }
 
-bool error_help_find(struct bytes code, struct error_help *ret_remedy)
+bool error_help_find(struct bytes code, struct error_help *ret_help)
 {
-    struct error_help remedy;
-    for (size_t i = 0; error_help_at(i, &remedy); i++) {
-        if (bytes_eq_str(code, remedy.code)) {
-            *ret_remedy = remedy;
+    struct error_help help;
+    for (size_t i = 0; error_help_at(i, &help); i++) {
+        if (bytes_eq_str(code, help.code)) {
+            *ret_help = help;
             return true;
         }
     }

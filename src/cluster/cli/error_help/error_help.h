@@ -34,8 +34,8 @@ struct error_help {
 
 /* Gets the explanation at position `number`, with all explanations ordered by kind. Returns false
  * past the last one. */
-bool error_help_at(size_t number, struct error_help *ret_remedy);
+bool error_help_at(size_t number, struct error_help *ret_help);
 /* Looks up the explanation of a reason code. Returns false if the code is unknown. */
-bool error_help_find(struct bytes code, struct error_help *ret_remedy);
+bool error_help_find(struct bytes code, struct error_help *ret_help);
 
 #endif
