@@ -11,14 +11,14 @@
 #include <assert.h>
 
 /* how long loading waits for the catalog; the apply thread may have stopped */
-#define CATALOG_PATIENCE CLK_S(5)
-#define COMPLAINT_PAUSE  CLK_S(60)
+#define CATALOG_TIMEOUT  CLK_S(5)
+#define WARNING_INTERVAL CLK_S(60)
 
 static_assert((int)NODE_ID_MAX == (int)AP_NODE_MAX, "each node can own records");
 
-struct ap_store *gossip_map(struct gossip *gossip)
+struct ap_store *gossip_ap_store(struct gossip *gossip)
 {
-    return gossip->soft;
+    return gossip->store;
 }
 
 struct ap_time gossip_now(const struct gossip *gossip)
@@ -26,15 +26,15 @@ struct ap_time gossip_now(const struct gossip *gossip)
     return (struct ap_time){loop_now(gossip->controller.loop), clk_cluster_ms()};
 }
 
-void gossip_keep(struct gossip *gossip, struct gossip_keeper *keeper)
+void gossip_keep(struct gossip *gossip, struct gossip_keeper *hooks)
 {
-    gossip->keeper = keeper;
+    gossip->hooks = hooks;
 }
 
-void gossip_show(struct gossip *gossip, struct bytes key)
+void gossip_publish_record(struct gossip *gossip, struct bytes key)
 {
     const struct soft_record none = {.key = key, .gone = true};
-    const struct soft_record *record = ap_store_get(gossip->soft, key);
+    const struct soft_record *record = ap_store_get(gossip->store, key);
     ap_queue_add_record(gossip->queue, record != NULL ? record : &none);
 }
 
@@ -53,43 +53,43 @@ static void on_record_changed(void *self, const struct soft_record *is,
                               const struct soft_record *was)
 {
     struct gossip *gossip = self;
-    if (gossip->keeper == NULL || gossip->keeper->changed(gossip->keeper, is, was)) {
+    if (gossip->hooks == NULL || gossip->hooks->changed(gossip->hooks, is, was)) {
         ap_queue_add_record(gossip->queue, is);
     }
 }
 
-static uint64_t on_record_due(void *self, const struct soft_record *record)
+static uint64_t on_lease_expired(void *self, const struct soft_record *record)
 {
     struct gossip *gossip = self;
-    return gossip->keeper != NULL ? gossip->keeper->due(gossip->keeper, record) : 1000;
+    return gossip->hooks != NULL ? gossip->hooks->due(gossip->hooks, record) : 1000;
 }
 
-static bool may_complain(struct gossip *gossip)
+static bool may_log_warning(struct gossip *gossip)
 {
     clk_ns now = loop_now(gossip->controller.loop);
-    if (now < gossip->complain_at) {
+    if (now < gossip->next_warning_at) {
         return false;
     }
-    gossip->complain_at = now + COMPLAINT_PAUSE;
+    gossip->next_warning_at = now + WARNING_INTERVAL;
     return true;
 }
 
-static void on_soft_message(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_ap_message(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
 {
     struct gossip *gossip = CONTAINER_OF(handler, struct gossip, messages);
-    ap_store_set_busy(gossip->soft, ap_queue_is_behind(gossip->queue));
-    if (ap_store_receive(gossip->soft, gossip_now(gossip), from.node, body) != ERR_OK &&
-        may_complain(gossip)) {
+    ap_store_set_busy(gossip->store, ap_queue_is_behind(gossip->queue));
+    if (ap_store_receive(gossip->store, gossip_now(gossip), from.node, body) != ERR_OK &&
+        may_log_warning(gossip)) {
         log_event(LOG_AP_MESSAGE_REFUSED, "peer=%u bytes=%zu", from.node, body.len);
     }
 }
 
 /* ---- work per loop iteration and per round --------------------------------------------------- */
 
-static void on_map_wanted(struct loop_timer *timer)
+static void on_store_timer(struct loop_timer *timer)
 {
     /* on_gossip_turn does the work at the end of this loop iteration */
-    CONTAINER_OF(timer, struct gossip, timer)->wanted_at = 0;
+    CONTAINER_OF(timer, struct gossip, timer)->timer_at = 0;
 }
 
 static void on_gossip_turn(struct loop_hook *hook)
@@ -98,27 +98,27 @@ static void on_gossip_turn(struct loop_hook *hook)
     uint64_t given = ap_queue_added_count(gossip->queue);
     /* runs first, because a completed wait's callback may write again */
     gossip_waits_turn(gossip, false);
-    clk_ns at = ap_store_run_due_work(gossip->soft, gossip_now(gossip));
-    gossip_members_look(gossip);
+    clk_ns at = ap_store_run_due_work(gossip->store, gossip_now(gossip));
+    gossip_members_refresh(gossip);
     if (ap_queue_added_count(gossip->queue) != given) {
         /* run again: the catalog's end-of-iteration hook may have run already */
         at = loop_now(gossip->controller.loop);
     }
-    if (at != gossip->wanted_at) {
-        gossip->wanted_at = at;
-        loop_timer_set(gossip->controller.loop, &gossip->timer, at, on_map_wanted);
+    if (at != gossip->timer_at) {
+        gossip->timer_at = at;
+        loop_timer_set(gossip->controller.loop, &gossip->timer, at, on_store_timer);
     }
 }
 
-static void count_for_metrics(struct gossip *gossip, const struct ap_counts *counts)
+static void update_gossip_metrics(struct gossip *gossip, const struct ap_counts *counts)
 {
-    uint64_t heard = 0;
+    uint64_t reachable = 0;
     uint64_t unequal = 0;
     for (uint32_t i = 0; i < gossip->member_count; i++) {
         uint32_t node = gossip->members[i];
-        bool is_heard = ap_store_reachability(gossip->soft, node) == AP_REACHABLE;
-        heard += is_heard;
-        unequal += is_heard && ap_store_member_digest(gossip->soft, node) != counts->digest;
+        bool is_reachable = ap_store_reachability(gossip->store, node) == AP_REACHABLE;
+        reachable += is_reachable;
+        unequal += is_reachable && ap_store_member_digest(gossip->store, node) != counts->digest;
     }
 
     const struct {
@@ -129,7 +129,7 @@ static void count_for_metrics(struct gossip *gossip, const struct ap_counts *cou
         {METRIC_AP_BYTES, counts->bytes},
         {METRIC_AP_TOMBSTONES, counts->removals},
         {METRIC_AP_LEASES, counts->leases},
-        {METRIC_AP_REACHABLE, heard},
+        {METRIC_AP_REACHABLE, reachable},
         {METRIC_AP_UNEQUAL, unequal},
         {METRIC_AP_WRITES, counts->writes},
         {METRIC_AP_RENEWALS, counts->renewals},
@@ -164,28 +164,28 @@ static void on_gossip_round(struct loop_timer *timer)
 {
     struct gossip *gossip = CONTAINER_OF(timer, struct gossip, round);
     struct ap_counts counts;
-    ap_store_get_counts(gossip->soft, &counts);
+    ap_store_get_counts(gossip->store, &counts);
     gossip_members_round(gossip, &counts);
     gossip_waits_turn(gossip, true);
     gossip_file_save(gossip);
-    count_for_metrics(gossip, &counts);
-    if ((counts.refused > gossip->told.refused ||
-         counts.forgotten_early > gossip->told.forgotten_early) &&
-        may_complain(gossip)) {
+    update_gossip_metrics(gossip, &counts);
+    if ((counts.refused > gossip->last_counts.refused ||
+         counts.forgotten_early > gossip->last_counts.forgotten_early) &&
+        may_log_warning(gossip)) {
         log_event(LOG_AP_FULL, "records=%llu bytes=%llu refused=%llu forgotten_early=%llu",
                   (unsigned long long)counts.records, (unsigned long long)counts.bytes,
                   (unsigned long long)counts.refused, (unsigned long long)counts.forgotten_early);
     }
-    gossip->told = counts;
+    gossip->last_counts = counts;
     loop_timer_round(gossip->controller.loop, timer, AP_ROUND, on_gossip_round);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
-static void begin_to_gossip(struct gossip *gossip)
+static void start_gossip_rounds(struct gossip *gossip)
 {
     node_unlisten(gossip->controller.edge, &gossip->listener);
-    gossip->messages.message = on_soft_message;
+    gossip->messages.message = on_ap_message;
     lanes_handle(node_lanes(gossip->controller.edge), LANES_SOFT, &gossip->messages);
     gossip_members_start(gossip);
     gossip_waits_start(gossip);
@@ -194,37 +194,37 @@ static void begin_to_gossip(struct gossip *gossip)
     CHECK(sem_post(&gossip->started) == 0);
 }
 
-static void on_catalog_late(struct loop_timer *timer);
+static void on_catalog_timeout(struct loop_timer *timer);
 
 /* Continues loading the AP store's file, no faster than the catalog consumes the records, so that
  * the whole store is never in memory twice. */
-static void load_on(struct gossip *gossip)
+static void continue_loading(struct gossip *gossip)
 {
     loop_timer_cancel(gossip->controller.loop, &gossip->timer);
-    while (gossip->is_impatient ||
+    while (gossip->skips_catalog_wait ||
            ap_queue_visible_count(gossip->queue) >= ap_queue_added_count(gossip->queue)) {
         if (gossip->is_loaded) {
-            begin_to_gossip(gossip);
+            start_gossip_rounds(gossip);
             return;
         }
         gossip->is_loaded = gossip_file_load(gossip);
     }
-    loop_timer_set(gossip->controller.loop, &gossip->timer, loop_clock() + CATALOG_PATIENCE,
-                   on_catalog_late);
+    loop_timer_set(gossip->controller.loop, &gossip->timer, loop_clock() + CATALOG_TIMEOUT,
+                   on_catalog_timeout);
 }
 
-static void on_catalog_late(struct loop_timer *timer)
+static void on_catalog_timeout(struct loop_timer *timer)
 {
     struct gossip *gossip = CONTAINER_OF(timer, struct gossip, timer);
-    gossip->is_impatient = true;
-    load_on(gossip);
+    gossip->skips_catalog_wait = true;
+    continue_loading(gossip);
 }
 
 static void on_catalog_event(struct node_listener *listener, enum node_event event)
 {
     struct gossip *gossip = CONTAINER_OF(listener, struct gossip, listener);
     if (event == NODE_EVENT_SOFT) {
-        load_on(gossip);
+        continue_loading(gossip);
     }
 }
 
@@ -234,18 +234,18 @@ static void open_gossip(struct controller *controller)
     struct rnd *rnd = loop_rnd(gossip->controller.loop);
     const struct ap_cfg cfg = {.node = node_config(gossip->controller.node)->id,
                                .seed = {rnd_u64(rnd), rnd_u64(rnd)}};
-    const struct ap_env env = {gossip, send_by_lane, on_record_changed, on_record_due};
-    gossip->soft = ap_store_new(&cfg, &env, gossip_now(gossip));
+    const struct ap_env env = {gossip, send_by_lane, on_record_changed, on_lease_expired};
+    gossip->store = ap_store_new(&cfg, &env, gossip_now(gossip));
     gossip->listener.event = on_catalog_event;
     node_listen(gossip->controller.edge, &gossip->listener);
     gossip_file_open(gossip);
-    load_on(gossip);
+    continue_loading(gossip);
 }
 
-void gossip_end(struct gossip *gossip)
+void gossip_finish_stop(struct gossip *gossip)
 {
     gossip_file_close(&gossip->file);
-    ap_store_free(gossip->soft);
+    ap_store_free(gossip->store);
     controller_end(gossip);
 }
 
@@ -254,7 +254,7 @@ static void close_gossip(struct controller *controller)
     struct gossip *gossip = CONTAINER_OF(controller, struct gossip, controller);
     gossip->is_stopping = true;
     gossip_waits_stop(gossip);
-    (void)ap_store_run_due_work(gossip->soft, gossip_now(gossip));
+    (void)ap_store_run_due_work(gossip->store, gossip_now(gossip));
     lanes_handle(node_lanes(gossip->controller.edge), LANES_SOFT, NULL);
     loop_hook_remove(&gossip->hook);
     loop_timer_cancel(gossip->controller.loop, &gossip->timer);

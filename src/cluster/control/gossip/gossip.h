@@ -31,23 +31,23 @@ void gossip_stop(struct gossip *gossip, void (*on_stopped)(void *self), void *se
 
 /* Returns the AP store for reading and writing. Writes made during an event loop iteration are sent
  * to the other nodes at its end. */
-struct ap_store *gossip_map(struct gossip *gossip);
+struct ap_store *gossip_ap_store(struct gossip *gossip);
 struct ap_time gossip_now(const struct gossip *gossip);
 
 /* Callbacks of the module that interprets the AP store's records; they correspond to those of
  * struct ap_env. If none are set, every lease that expires is extended by one second. */
 struct gossip_keeper {
     /* Called when a record has changed. Returns false if the catalog does not need the change now;
-     * gossip_show can pass it on later. */
-    bool (*changed)(struct gossip_keeper *keeper, const struct soft_record *is,
+     * gossip_publish_record can pass it on later. */
+    bool (*changed)(struct gossip_keeper *hooks, const struct soft_record *is,
                     const struct soft_record *was);
-    uint64_t (*due)(struct gossip_keeper *keeper, const struct soft_record *record);
+    uint64_t (*due)(struct gossip_keeper *hooks, const struct soft_record *record);
 };
 
 /* Sets the callbacks for the AP store's records. NULL removes them. */
-void gossip_keep(struct gossip *gossip, struct gossip_keeper *keeper);
+void gossip_keep(struct gossip *gossip, struct gossip_keeper *hooks);
 /* Passes the current value of the record with this key to the catalog. */
-void gossip_show(struct gossip *gossip, struct bytes key);
+void gossip_publish_record(struct gossip *gossip, struct bytes key);
 
 /* A wait until all of this node's writes so far are visible in its own catalog and in the catalog
  * of every reachable member. A member that takes longer than half a second is skipped, by this wait
@@ -58,7 +58,7 @@ struct gossip_wait {
     /* The remaining fields are private. */
     struct list link;
     uint64_t number; /* counter of the last write before the wait began */
-    uint64_t given;  /* ap_queue_added_count when the wait began */
+    uint64_t queued; /* ap_queue_added_count when the wait began */
     clk_ns deadline;
 };
 

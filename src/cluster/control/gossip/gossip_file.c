@@ -25,7 +25,7 @@ enum {
     SLACK_BYTES = 64 * 1024 /* keeps a small store's file from being rewritten constantly */
 };
 
-static void make_file_head(uint8_t head[HEAD_BYTES], uint64_t cluster_id)
+static void encode_file_header(uint8_t head[HEAD_BYTES], uint64_t cluster_id)
 {
     memcpy(head, MAGIC, sizeof(MAGIC) - 1);
     put_u32(head + 8, FORMAT);
@@ -44,7 +44,7 @@ static void learn_cluster_id(struct gossip *gossip)
     }
 }
 
-static void close_soft_file(struct gossip_file *file)
+static void close_store_file(struct gossip_file *file)
 {
     disk_close(file->file);
     file->file = NULL;
@@ -52,25 +52,25 @@ static void close_soft_file(struct gossip_file *file)
 
 void gossip_file_close(struct gossip_file *file)
 {
-    close_soft_file(file);
+    close_store_file(file);
     buf_done(&file->pieces);
 }
 
 enum err gossip_file_bequeath(struct disk *disk, uint64_t cluster_id, struct err_note *note)
 {
     uint8_t head[HEAD_BYTES] = {0};
-    uint8_t sound[HEAD_BYTES];
+    uint8_t expected[HEAD_BYTES];
     struct disk_file *file = NULL;
     size_t got = 0;
     enum err err = disk_open(disk, GOSSIP_FILE, &file, note);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    make_file_head(sound, cluster_id);
+    encode_file_header(expected, cluster_id);
     /* An unreadable header is ignored here; the node reports it at startup. */
     if (disk_read(file, 0, head, sizeof(head), &got, note) == ERR_OK &&
-        memcmp(head, sound, sizeof(head)) == 0) {
-        make_file_head(head, 0);
+        memcmp(head, expected, sizeof(head)) == 0) {
+        encode_file_header(head, 0);
         err = disk_write(file, 0, bytes_of(head, sizeof(head)), note);
         if (err == ERR_OK) {
             err = disk_sync(file, note);
@@ -82,7 +82,7 @@ enum err gossip_file_bequeath(struct disk *disk, uint64_t cluster_id, struct err
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
-static void complain_of_file(const struct gossip_file *file, const char *detail)
+static void log_file_corruption(const struct gossip_file *file, const char *detail)
 {
     log_event(LOG_AP_FILE_CORRUPT, "offset=%llu detail=%s", (unsigned long long)file->size, detail);
 }
@@ -93,7 +93,7 @@ static bool read_from_file(struct gossip_file *file, void *dest, size_t size)
 {
     size_t got = 0;
     if (disk_read(file->file, file->size, dest, size, &got, &file->note) != ERR_OK) {
-        complain_of_file(file, file->note.text);
+        log_file_corruption(file, file->note.text);
         return false;
     }
     file->size += got;
@@ -104,32 +104,32 @@ void gossip_file_open(struct gossip *gossip)
 {
     struct gossip_file *file = &gossip->file;
     uint8_t head[HEAD_BYTES] = {0};
-    uint8_t sound[HEAD_BYTES];
+    uint8_t expected[HEAD_BYTES];
     buf_init(&file->pieces, HEAD_BYTES + BATCH_BYTES + FRAME_BYTES + AP_MESSAGE_MAX);
     learn_cluster_id(gossip);
     enum err err =
         disk_open(node_disk(gossip->controller.node), GOSSIP_FILE, &file->file, &file->note);
     if (err != ERR_OK) {
         if (err != ERR_NOT_FOUND) {
-            complain_of_file(file, file->note.text);
+            log_file_corruption(file, file->note.text);
         }
         return;
     }
     bool has_head = read_from_file(file, head, sizeof(head));
     uint64_t cluster_id = get_u64(head + 12);
-    make_file_head(sound, cluster_id);
-    if (!has_head || memcmp(head, sound, sizeof(head)) != 0) {
-        complain_of_file(file, "the header is corrupt or from another version");
-        close_soft_file(file);
+    encode_file_header(expected, cluster_id);
+    if (!has_head || memcmp(head, expected, sizeof(head)) != 0) {
+        log_file_corruption(file, "the header is corrupt or from another version");
+        close_store_file(file);
     } else if (cluster_id != 0 && cluster_id != gossip->cluster_id) {
-        complain_of_file(file, "the file belongs to another cluster");
-        close_soft_file(file);
+        log_file_corruption(file, "the file belongs to another cluster");
+        close_store_file(file);
     }
 }
 
 /* Loads the next piece of the file into the AP store. Returns false if no further piece can be
  * read. */
-static bool load_piece(struct gossip *gossip)
+static bool load_next_piece(struct gossip *gossip)
 {
     static const uint8_t zeros[FRAME_BYTES];
     struct gossip_file *file = &gossip->file;
@@ -141,7 +141,8 @@ static bool load_piece(struct gossip *gossip)
     buf_clear(&file->pieces);
     if (get_u32(frame + 8) != crc32c(0, frame, 8) || len == 0 ||
         buf_reserve(&file->pieces, len) != ERR_OK) {
-        complain_of_file(file, "the length of a chunk is corrupt: the rest of the file is skipped");
+        log_file_corruption(file,
+                            "the length of a chunk is corrupt: the rest of the file is skipped");
         return false;
     }
     const struct bytes piece = bytes_of(file->pieces.data, len);
@@ -149,8 +150,8 @@ static bool load_piece(struct gossip *gossip)
         return false;
     }
     if (get_u32(frame + 4) != crc32c(0, piece.data, len) ||
-        ap_store_load_piece(gossip->soft, gossip_now(gossip), piece, file->after_gap) != ERR_OK) {
-        complain_of_file(file, "the chunk that ends here is corrupt and is skipped");
+        ap_store_load_piece(gossip->store, gossip_now(gossip), piece, file->after_gap) != ERR_OK) {
+        log_file_corruption(file, "the chunk that ends here is corrupt and is skipped");
         file->after_gap = true;
     }
     return true;
@@ -161,8 +162,8 @@ bool gossip_file_load(struct gossip *gossip)
     struct gossip_file *file = &gossip->file;
     const uint64_t end = file->size + BATCH_BYTES;
     while (file->file != NULL && file->size < end) {
-        if (!load_piece(gossip)) {
-            close_soft_file(file);
+        if (!load_next_piece(gossip)) {
+            close_store_file(file);
         }
     }
     return file->file == NULL;
@@ -170,26 +171,26 @@ bool gossip_file_load(struct gossip *gossip)
 
 /* ---- saving ---------------------------------------------------------------------------------- */
 
-static enum err begin_soft_file(struct disk *disk, struct gossip_file *file)
+static enum err create_temporary_file(struct disk *disk, struct gossip_file *file)
 {
-    close_soft_file(file);
+    close_store_file(file);
     TRY(err_ignore(disk_remove(disk, NEW_NAME, &file->note), ERR_NOT_FOUND));
     return disk_create(disk, NEW_NAME, &file->file, &file->note);
 }
 
-static void write_pieces(struct job *job)
+static void write_file_pieces(struct job *job)
 {
     struct gossip *gossip = CONTAINER_OF(job, struct gossip, file.job);
     struct gossip_file *file = &gossip->file;
     struct disk *disk = node_disk(gossip->controller.node);
-    enum err err = file->size == 0 ? begin_soft_file(disk, file) : ERR_OK;
+    enum err err = file->size == 0 ? create_temporary_file(disk, file) : ERR_OK;
     if (err == ERR_OK) {
         err = disk_write(file->file, file->size, buf_bytes(&file->pieces), &file->note);
     }
     if (err == ERR_OK) {
         err = disk_sync(file->file, &file->note);
     }
-    if (err == ERR_OK && file->is_new && file->is_all) {
+    if (err == ERR_OK && file->is_new && file->is_complete) {
         err = disk_rename(file->file, GOSSIP_FILE, &file->note);
         if (err == ERR_OK) {
             err = disk_sync_dir(disk, &file->note);
@@ -200,7 +201,7 @@ static void write_pieces(struct job *job)
         /* frees space, as the disk may be full */
         enum err removed = disk_remove(disk, NEW_NAME, &unused);
         (void)removed;
-        close_soft_file(file);
+        close_store_file(file);
     }
     file->err = err;
 }
@@ -211,9 +212,9 @@ static void on_pieces_written(struct job *job)
     struct gossip_file *file = &gossip->file;
     file->is_busy = false;
     file->size += file->pieces.len;
-    file->is_new = file->is_new && !file->is_all;
-    file->save_at = file->is_all ? loop_now(gossip->controller.loop) + SAVE_PAUSE : 0;
-    buf_recycle(&file->pieces, file->is_all ? SLACK_BYTES : file->pieces.max);
+    file->is_new = file->is_new && !file->is_complete;
+    file->save_at = file->is_complete ? loop_now(gossip->controller.loop) + SAVE_PAUSE : 0;
+    buf_recycle(&file->pieces, file->is_complete ? SLACK_BYTES : file->pieces.max);
     if (file->err != ERR_OK) {
         if (!file->has_failed) {
             log_event(LOG_AP_SAVE_FAILED, "error=%s detail=%s", err_name(file->err),
@@ -223,17 +224,17 @@ static void on_pieces_written(struct job *job)
     }
     file->has_failed = file->err != ERR_OK || (file->has_failed && file->is_new);
     if (file->err != ERR_OK && gossip->is_stopping) {
-        gossip_end(gossip);
+        gossip_finish_stop(gossip);
     } else {
         gossip_file_save(gossip);
     }
 }
 
-static bool is_time_for_a_new_file(const struct gossip *gossip, bool has_lost_records)
+static bool needs_file_rewrite(const struct gossip *gossip, bool has_lost_records)
 {
     const struct gossip_file *file = &gossip->file;
     struct ap_counts counts;
-    ap_store_get_counts(gossip->soft, &counts);
+    ap_store_get_counts(gossip->store, &counts);
     uint64_t map_bytes =
         counts.bytes + counts.removal_bytes + (counts.records + counts.removals) * RECORD_OVERHEAD;
     if (file->file == NULL || file->err != ERR_OK) {
@@ -243,29 +244,29 @@ static bool is_time_for_a_new_file(const struct gossip *gossip, bool has_lost_re
                              (file->size > 2 * map_bytes + SLACK_BYTES && !gossip->is_stopping));
 }
 
-static void encode_pieces(struct gossip *gossip, bool anew)
+static void encode_file_pieces(struct gossip *gossip, bool rewrite)
 {
     struct gossip_file *file = &gossip->file;
     struct writer w = writer_of(&file->pieces);
     buf_clear(&file->pieces);
-    if (anew) {
-        ap_store_restart_save(gossip->soft);
+    if (rewrite) {
+        ap_store_restart_save(gossip->store);
         file->is_new = true;
         file->size = 0;
         file->cluster_id = gossip->cluster_id;
-        make_file_head(writer_take(&w, HEAD_BYTES), file->cluster_id);
+        encode_file_header(writer_take(&w, HEAD_BYTES), file->cluster_id);
     }
     do {
         size_t at = file->pieces.len;
         (void)writer_take(&w, FRAME_BYTES);
         CHECK(w.err == ERR_OK);
-        file->is_all = ap_store_save_piece(gossip->soft, &file->pieces);
+        file->is_complete = ap_store_save_piece(gossip->store, &file->pieces);
         uint8_t *frame = file->pieces.data + at;
         size_t len = file->pieces.len - at - FRAME_BYTES;
         put_u32(frame, (uint32_t)len);
         put_u32(frame + 4, crc32c(0, frame + FRAME_BYTES, len));
         put_u32(frame + 8, crc32c(0, frame, 8));
-    } while (!file->is_all && file->pieces.len < BATCH_BYTES);
+    } while (!file->is_complete && file->pieces.len < BATCH_BYTES);
 }
 
 void gossip_file_save(struct gossip *gossip)
@@ -277,15 +278,16 @@ void gossip_file_save(struct gossip *gossip)
         return;
     }
     learn_cluster_id(gossip);
-    if (!ap_store_is_unsaved(gossip->soft, &has_lost_records) && file->err == ERR_OK &&
+    if (!ap_store_is_unsaved(gossip->store, &has_lost_records) && file->err == ERR_OK &&
         (file->file == NULL || file->cluster_id == gossip->cluster_id)) {
         if (gossip->is_stopping) {
-            gossip_end(gossip);
+            gossip_finish_stop(gossip);
         }
         return;
     }
-    encode_pieces(gossip, is_time_for_a_new_file(gossip, has_lost_records));
-    file->job = (struct job){.work = write_pieces, .done = on_pieces_written, .rank = JOB_SHORT};
+    encode_file_pieces(gossip, needs_file_rewrite(gossip, has_lost_records));
+    file->job =
+        (struct job){.work = write_file_pieces, .done = on_pieces_written, .rank = JOB_SHORT};
     file->is_busy = true;
     enum err err = jobs_run(node_jobs(gossip->controller.edge), &file->job);
     if (err != ERR_OK) {

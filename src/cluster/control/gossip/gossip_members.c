@@ -14,35 +14,35 @@
 /* polling interval; Raft configuration changes send no notification */
 #define MEMBERS_PAUSE CLK_S(1)
 
-static const char *const SIGHT_NAMES[] = {"unknown", "heard", "silent", "dead"};
+static const char *const REACHABILITY_NAMES[] = {"unknown", "heard", "silent", "dead"};
 
 static_assert(RAFT_PEERS_MAX <= 64, "node_soft_member.hears has a bit for each");
 
-struct roll_call {
+struct member_table_read {
     struct node_reading reading;
     bool belongs[NODE_ID_MAX + 1];
     bool is_whole;
 };
 
-static enum err call_member(void *context, const struct member *member)
+static enum err collect_member(void *context, const struct member *member)
 {
-    struct roll_call *call = context;
+    struct member_table_read *call = context;
     if (member->node <= NODE_ID_MAX) {
         call->belongs[member->node] = true;
     }
     return ERR_OK;
 }
 
-static void on_member_table(struct node_reading *reading, enum err err,
-                            const struct node_snapshot *snapshot)
+static void on_member_table_read(struct node_reading *reading, enum err err,
+                                 const struct node_snapshot *snapshot)
 {
-    struct roll_call *call = CONTAINER_OF(reading, struct roll_call, reading);
-    call->is_whole = err == ERR_OK && member_each(snapshot->txn, call_member, call) == ERR_OK;
+    struct member_table_read *call = CONTAINER_OF(reading, struct member_table_read, reading);
+    call->is_whole = err == ERR_OK && member_each(snapshot->txn, collect_member, call) == ERR_OK;
 }
 
-static void read_who_belongs(struct gossip *gossip)
+static void refresh_member_list(struct gossip *gossip)
 {
-    struct roll_call call = {.reading = {.done = on_member_table}};
+    struct member_table_read call = {.reading = {.done = on_member_table_read}};
     const struct node_call who = {.principal = BYTES_LITERAL("system:gossip")};
     if (node_read(gossip->controller.edge, &who, NODE_STALE, &call.reading) != ERR_OK ||
         !call.is_whole) {
@@ -58,7 +58,7 @@ static void read_who_belongs(struct gossip *gossip)
             gossip->members[gossip->member_count++] = node;
         }
     }
-    ap_store_set_members(gossip->soft, gossip_now(gossip), gossip->members, gossip->member_count);
+    ap_store_set_members(gossip->store, gossip_now(gossip), gossip->members, gossip->member_count);
 }
 
 static void on_member_changed(struct controller *controller, const struct apply_change *change)
@@ -75,7 +75,7 @@ void gossip_members_start(struct gossip *gossip)
 /* Returns a node's reachability at feature level 1, where nodes of the released version send
  * nothing over the lanes. While there can be a leader, returns AP_UNKNOWN so that the leader's
  * verdict applies. Otherwise goes by the Raft peer connections. */
-static enum ap_reachability sight_at_level_1(const struct gossip *gossip, uint32_t node)
+static enum ap_reachability reachability_at_level_1(const struct gossip *gossip, uint32_t node)
 {
     if (!node_is_cut_off(gossip->controller.node)) {
         return AP_UNKNOWN;
@@ -86,60 +86,61 @@ static enum ap_reachability sight_at_level_1(const struct gossip *gossip, uint32
                : AP_DEAD;
 }
 
-static enum ap_reachability sight_to_tell(const struct gossip *gossip, uint32_t node)
+static enum ap_reachability reported_reachability(const struct gossip *gossip, uint32_t node)
 {
     if (node_level(gossip->controller.node) == LEVEL_FIRST) {
-        return sight_at_level_1(gossip, node);
+        return reachability_at_level_1(gossip, node);
     }
-    enum ap_reachability sight = ap_store_reachability(gossip->soft, node);
+    enum ap_reachability reachability = ap_store_reachability(gossip->store, node);
     /* Just after feature level 1, a missing member is not yet reported as unreachable: the last
      * member may have been upgraded a moment ago and not have connected its lanes. */
-    return sight != AP_REACHABLE && loop_now(gossip->controller.loop) < gossip->level_1_until
+    return reachability != AP_REACHABLE && loop_now(gossip->controller.loop) < gossip->level_1_until
                ? AP_UNKNOWN
-               : sight;
+               : reachability;
 }
 
-static void note_own_side(struct gossip *gossip)
+static void publish_reachable_count(struct gossip *gossip)
 {
     const clk_ns now = loop_now(gossip->controller.loop);
-    uint32_t heard = 0;
+    uint32_t reachable = 0;
     clk_ns whole_until = CLK_NEVER;
     for (uint32_t i = 0; i < gossip->member_count; i++) {
         uint32_t node = gossip->members[i];
-        clk_ns at = ap_store_last_contact(gossip->soft, node);
-        bool is_heard = ap_store_reachability(gossip->soft, node) == AP_REACHABLE;
-        if (!is_heard && gossip->sights[node] != AP_SILENT && now < gossip->level_1_until) {
+        clk_ns at = ap_store_last_contact(gossip->store, node);
+        bool is_reachable = ap_store_reachability(gossip->store, node) == AP_REACHABLE;
+        if (!is_reachable && gossip->reachability[node] != AP_SILENT &&
+            now < gossip->level_1_until) {
             uint64_t silence_ms = node_peer_silence_ms(gossip->controller.node, node);
-            is_heard = silence_ms < NODE_SILENT_MS;
+            is_reachable = silence_ms < NODE_SILENT_MS;
             at = silence_ms < now / CLK_MS(1) ? now - CLK_MS(silence_ms) : at;
         }
-        heard += is_heard;
-        whole_until = !is_heard && at < whole_until ? at : whole_until;
+        reachable += is_reachable;
+        whole_until = !is_reachable && at < whole_until ? at : whole_until;
     }
-    node_note_side(gossip->controller.node, heard, gossip->member_count,
+    node_note_side(gossip->controller.node, reachable, gossip->member_count,
                    whole_until != CLK_NEVER ? whole_until : 0);
 }
 
-static void tell_sights(struct gossip *gossip)
+static void publish_reachability(struct gossip *gossip)
 {
-    uint8_t sights[NODE_ID_MAX + 1] = {0};
+    uint8_t reachability[NODE_ID_MAX + 1] = {0};
     for (uint32_t i = 0; i < gossip->member_count; i++) {
         uint32_t node = gossip->members[i];
-        uint8_t was = gossip->sights[node];
-        uint8_t is = sights[node] = (uint8_t)sight_to_tell(gossip, node);
+        uint8_t was = gossip->reachability[node];
+        uint8_t is = reachability[node] = (uint8_t)reported_reachability(gossip, node);
         if (is != was && is != AP_UNKNOWN && (is != AP_REACHABLE || was != AP_UNKNOWN)) {
-            log_event(LOG_AP_REACHABILITY, "peer=%u is=%s was=%s", node, SIGHT_NAMES[is],
-                      SIGHT_NAMES[was]);
+            log_event(LOG_AP_REACHABILITY, "peer=%u is=%s was=%s", node, REACHABILITY_NAMES[is],
+                      REACHABILITY_NAMES[was]);
         }
     }
-    if (memcmp(sights, gossip->sights, sizeof(sights)) != 0) {
-        memcpy(gossip->sights, sights, sizeof(sights));
-        ap_queue_add_reachability(gossip->queue, sights);
+    if (memcmp(reachability, gossip->reachability, sizeof(reachability)) != 0) {
+        memcpy(gossip->reachability, reachability, sizeof(reachability));
+        ap_queue_add_reachability(gossip->queue, reachability);
     }
-    note_own_side(gossip);
+    publish_reachable_count(gossip);
 }
 
-static void note_for_status(struct gossip *gossip, const struct ap_counts *counts)
+static void publish_ap_status(struct gossip *gossip, const struct ap_counts *counts)
 {
     struct node_soft_status status = {.records = counts->records,
                                       .bytes = counts->bytes,
@@ -152,12 +153,12 @@ static void note_for_status(struct gossip *gossip, const struct ap_counts *count
     for (uint32_t i = 0; i < status.member_count; i++) {
         struct node_soft_member *member = &status.members[i];
         member->id = gossip->members[i];
-        member->sight = SIGHT_NAMES[gossip->sights[member->id]];
-        member->is_equal = ap_store_reachability(gossip->soft, member->id) == AP_REACHABLE &&
-                           ap_store_member_digest(gossip->soft, member->id) == counts->digest;
+        member->sight = REACHABILITY_NAMES[gossip->reachability[member->id]];
+        member->is_equal = ap_store_reachability(gossip->store, member->id) == AP_REACHABLE &&
+                           ap_store_member_digest(gossip->store, member->id) == counts->digest;
         for (uint32_t j = 0; j < status.member_count; j++) {
             member->hears |=
-                (uint64_t)ap_store_member_reaches(gossip->soft, member->id, gossip->members[j])
+                (uint64_t)ap_store_member_reaches(gossip->store, member->id, gossip->members[j])
                 << j;
         }
     }
@@ -170,24 +171,25 @@ void gossip_members_round(struct gossip *gossip, const struct ap_counts *counts)
         gossip->level_1_until = loop_now(gossip->controller.loop) + AP_SILENCE + AP_ROUND;
     }
     if (node_level(gossip->controller.node) >= LEVEL_THIRD) {
-        ap_store_allow_short_heartbeats(gossip->soft);
+        ap_store_allow_short_heartbeats(gossip->store);
     }
     if (loop_now(gossip->controller.loop) >= gossip->members_at) {
-        read_who_belongs(gossip);
+        refresh_member_list(gossip);
     }
-    tell_sights(gossip);
-    note_for_status(gossip, counts);
+    publish_reachability(gossip);
+    publish_ap_status(gossip, counts);
 }
 
-void gossip_members_look(struct gossip *gossip)
+void gossip_members_refresh(struct gossip *gossip)
 {
     if (gossip->members_at == 0) {
         gossip->members_at = 1; /* if the read fails, the next round retries */
-        read_who_belongs(gossip);
+        refresh_member_list(gossip);
     }
     for (uint32_t i = 0; i < gossip->member_count; i++) {
-        if (sight_to_tell(gossip, gossip->members[i]) != gossip->sights[gossip->members[i]]) {
-            tell_sights(gossip);
+        if (reported_reachability(gossip, gossip->members[i]) !=
+            gossip->reachability[gossip->members[i]]) {
+            publish_reachability(gossip);
             return;
         }
     }

@@ -29,7 +29,7 @@
 #include <semaphore.h>
 
 enum {
-    GOSSIP_OWED_MAX = 16,
+    GOSSIP_PENDING_ACKS_MAX = 16,
     GOSSIP_METRICS = 16
 };
 
@@ -37,7 +37,7 @@ enum {
 struct gossip_peer {
     /* Counters of this node's writes: the last that the peer was requested to acknowledge, and the
      * last that it did acknowledge. */
-    uint64_t asked;
+    uint64_t requested;
     uint64_t acknowledged;
     /* if not 0: waits skip this peer until it acknowledges this counter in time */
     uint64_t behind_at;
@@ -45,13 +45,13 @@ struct gossip_peer {
 
     /* The peer's writes that this node has to acknowledge. */
     struct ap_dot wanted; /* a write that has not arrived here yet; counter 0 if none */
-    uint32_t owed_count;
+    uint32_t pending_ack_count;
 
-    struct gossip_owed {
+    struct gossip_pending_ack {
         struct ap_dot dot;
         /* the write is in the catalog once ap_queue_visible_count reaches this count */
-        uint64_t given;
-    } owed[GOSSIP_OWED_MAX];
+        uint64_t queued;
+    } pending_acks[GOSSIP_PENDING_ACKS_MAX];
 };
 
 /* The state of loading and saving the AP store's file. */
@@ -65,7 +65,7 @@ struct gossip_file {
     clk_ns save_at;
     /* While `is_busy` is set, the write job owns the fields below, and also `file` and `size`. */
     bool is_busy;
-    bool is_all;
+    bool is_complete;
     struct job job;
     struct buf pieces;
     enum err err;
@@ -75,18 +75,18 @@ struct gossip_file {
 /* The gossip controller. It owns the node's AP store. */
 struct gossip {
     struct controller controller;
-    struct ap_store *soft;
+    struct ap_store *store;
     struct soft_queue *queue; /* to the catalog */
-    struct gossip_keeper *keeper;
+    struct gossip_keeper *hooks;
     struct lanes_handler messages;
     struct lanes_handler waits_handler;
     struct node_listener listener;
     struct loop_hook hook;
     struct loop_timer timer; /* the AP store's timer; during loading, the timeout for the catalog */
     struct loop_timer round;
-    clk_ns wanted_at;
+    clk_ns timer_at;
     bool is_loaded;
-    bool is_impatient; /* loading no longer waits for the catalog */
+    bool skips_catalog_wait; /* loading no longer waits for the catalog */
     bool is_stopping;
     sem_t started;
 
@@ -94,7 +94,7 @@ struct gossip {
     uint32_t members[NODE_ID_MAX];
     uint32_t member_count;
     clk_ns level_1_until; /* until this time, ignore the AP store's reports of dead members */
-    uint8_t sights[NODE_ID_MAX + 1];
+    uint8_t reachability[NODE_ID_MAX + 1];
 
     struct gossip_peer *peers[NODE_ID_MAX + 1];
     struct list waits;
@@ -104,8 +104,8 @@ struct gossip {
     struct gossip_file file;
     uint64_t cluster_id;
 
-    struct ap_counts told; /* the store's counters at the last round */
-    clk_ns complain_at;
+    struct ap_counts last_counts; /* the store's counters at the last round */
+    clk_ns next_warning_at;
     uint64_t late_waits;
     uint64_t unsent;
     struct metric_entry entries[GOSSIP_METRICS];
@@ -118,14 +118,14 @@ struct gossip {
 
 /* Defined in gossip.c. */
 /* Frees the controller and calls `on_stopped`. Called when the final save has finished. */
-void gossip_end(struct gossip *gossip);
+void gossip_finish_stop(struct gossip *gossip);
 
 /* Defined in gossip_members.c. */
 void gossip_members_start(struct gossip *gossip);
 void gossip_members_round(struct gossip *gossip, const struct ap_counts *counts);
 /* Reports changes in the members' reachability to the catalog. Called after each
  * ap_store_run_due_work. */
-void gossip_members_look(struct gossip *gossip);
+void gossip_members_refresh(struct gossip *gossip);
 
 /* Defined in gossip_wait.c. */
 void gossip_waits_start(struct gossip *gossip);
@@ -140,7 +140,7 @@ void gossip_file_open(struct gossip *gossip);
  * load. */
 bool gossip_file_load(struct gossip *gossip);
 /* Saves the AP store's changes if a save is due. While gossip is stopping, saves everything and
- * then calls gossip_end. */
+ * then calls gossip_finish_stop. */
 void gossip_file_save(struct gossip *gossip);
 void gossip_file_close(struct gossip_file *file);
 

@@ -4,19 +4,19 @@
  * each member. The member echoes the ID when its store contains that write and its catalog has
  * applied everything that the store had passed to it by then.
  *
- * Message format: type u8 (WAIT_ASK or WAIT_SHOWN) | incarnation u64 | counter u64. */
+ * Message format: type u8 (WAIT_ACK_REQUEST or WAIT_ACK) | incarnation u64 | counter u64. */
 #include "gossip/gossip_priv.h"
 #include "mem/mem.h"
 
 #define WAIT_FOR_PEERS CLK_MS(500)
 
 enum {
-    WAIT_ASK = 1,
-    WAIT_SHOWN = 2,
+    WAIT_ACK_REQUEST = 1,
+    WAIT_ACK = 2,
     WAIT_MESSAGE_BYTES = 17
 };
 
-static struct gossip_peer *peer_of_waits(struct gossip *gossip, uint32_t node)
+static struct gossip_peer *get_or_create_peer(struct gossip *gossip, uint32_t node)
 {
     if (gossip->peers[node] == NULL) {
         gossip->peers[node] = mem_alloc(sizeof(struct gossip_peer));
@@ -24,7 +24,7 @@ static struct gossip_peer *peer_of_waits(struct gossip *gossip, uint32_t node)
     return gossip->peers[node];
 }
 
-static bool name_write(struct gossip *gossip, uint32_t to, uint8_t type, struct ap_dot dot)
+static bool send_wait_message(struct gossip *gossip, uint32_t to, uint8_t type, struct ap_dot dot)
 {
     uint8_t message[WAIT_MESSAGE_BYTES] = {type};
     put_u64(message + 1, dot.incarnation);
@@ -36,81 +36,82 @@ static bool name_write(struct gossip *gossip, uint32_t to, uint8_t type, struct 
 
 /* ---- acknowledging the writes of peers ------------------------------------------------------- */
 
-static void answer_peer(struct gossip *gossip, uint32_t node, struct gossip_peer *peer)
+static void acknowledge_peer_writes(struct gossip *gossip, uint32_t node, struct gossip_peer *peer)
 {
-    if (peer->wanted.counter != 0 && ap_store_has_write(gossip->soft, peer->wanted)) {
+    if (peer->wanted.counter != 0 && ap_store_has_write(gossip->store, peer->wanted)) {
         /* if the array is full, the newer write replaces the last entry */
-        peer->owed_count += peer->owed_count < GOSSIP_OWED_MAX;
-        peer->owed[peer->owed_count - 1] =
-            (struct gossip_owed){peer->wanted, ap_queue_added_count(gossip->queue)};
+        peer->pending_ack_count += peer->pending_ack_count < GOSSIP_PENDING_ACKS_MAX;
+        peer->pending_acks[peer->pending_ack_count - 1] =
+            (struct gossip_pending_ack){peer->wanted, ap_queue_added_count(gossip->queue)};
         peer->wanted.counter = 0;
     }
     uint32_t shown = 0;
-    while (shown < peer->owed_count &&
-           peer->owed[shown].given <= ap_queue_visible_count(gossip->queue)) {
+    while (shown < peer->pending_ack_count &&
+           peer->pending_acks[shown].queued <= ap_queue_visible_count(gossip->queue)) {
         shown++;
     }
     if (shown > 0) {
         /* if this is lost, the peer repeats its request */
-        (void)name_write(gossip, node, WAIT_SHOWN, peer->owed[shown - 1].dot);
-        peer->owed_count -= shown;
-        memmove(peer->owed, peer->owed + shown, peer->owed_count * sizeof(peer->owed[0]));
+        (void)send_wait_message(gossip, node, WAIT_ACK, peer->pending_acks[shown - 1].dot);
+        peer->pending_ack_count -= shown;
+        memmove(peer->pending_acks, peer->pending_acks + shown,
+                peer->pending_ack_count * sizeof(peer->pending_acks[0]));
     }
 }
 
 /* ---- waiting for this node's writes ---------------------------------------------------------- */
 
-static void fall_behind(struct gossip *gossip, struct gossip_peer *peer)
+static void mark_peer_behind(struct gossip *gossip, struct gossip_peer *peer)
 {
-    peer->behind_at = peer->asked;
+    peer->behind_at = peer->requested;
     peer->behind_since = loop_now(gossip->controller.loop);
 }
 
-static void take_shown(struct gossip *gossip, struct gossip_peer *peer, uint64_t counter)
+static void record_peer_ack(struct gossip *gossip, struct gossip_peer *peer, uint64_t counter)
 {
     peer->acknowledged = counter > peer->acknowledged ? counter : peer->acknowledged;
     if (peer->behind_at == 0 || counter < peer->behind_at) {
         return;
     }
-    if (counter >= peer->asked ||
+    if (counter >= peer->requested ||
         loop_now(gossip->controller.loop) - peer->behind_since < WAIT_FOR_PEERS) {
         peer->behind_at = 0;
     } else {
-        fall_behind(gossip, peer);
+        mark_peer_behind(gossip, peer);
     }
 }
 
 static void on_wait_message(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
 {
     struct gossip *gossip = CONTAINER_OF(handler, struct gossip, waits_handler);
-    if (body.len != WAIT_MESSAGE_BYTES || !ap_store_is_member(gossip->soft, from.node)) {
+    if (body.len != WAIT_MESSAGE_BYTES || !ap_store_is_member(gossip->store, from.node)) {
         return;
     }
-    struct gossip_peer *peer = peer_of_waits(gossip, from.node);
+    struct gossip_peer *peer = get_or_create_peer(gossip, from.node);
     const struct ap_dot dot = {from.node, get_u64(body.data + 1), get_u64(body.data + 9)};
-    if (body.data[0] == WAIT_ASK) {
+    if (body.data[0] == WAIT_ACK_REQUEST) {
         /* the previously requested write may have arrived by now */
-        answer_peer(gossip, from.node, peer);
+        acknowledge_peer_writes(gossip, from.node, peer);
         peer->wanted = dot;
-    } else if (body.data[0] == WAIT_SHOWN && dot.incarnation == gossip->incarnation) {
-        take_shown(gossip, peer, dot.counter);
+    } else if (body.data[0] == WAIT_ACK && dot.incarnation == gossip->incarnation) {
+        record_peer_ack(gossip, peer, dot.counter);
     }
 }
 
-static void on_lane_ended(struct lanes_handler *handler, raft_node_id node)
+static void on_lane_lost(struct lanes_handler *handler, raft_node_id node)
 {
     struct gossip *gossip = CONTAINER_OF(handler, struct gossip, waits_handler);
     struct gossip_peer *peer = node <= NODE_ID_MAX ? gossip->peers[node] : NULL;
-    if (peer != NULL && peer->acknowledged < peer->asked) {
-        fall_behind(gossip, peer);
+    if (peer != NULL && peer->acknowledged < peer->requested) {
+        mark_peer_behind(gossip, peer);
     }
 }
 
 /* Resets the counters of all peers and waits if the AP store has a new incarnation. The store has
  * then rewritten all its records, and its write counter has restarted. */
-static void follow_incarnation(struct gossip *gossip)
+static void reset_on_new_incarnation(struct gossip *gossip)
 {
-    const struct ap_dot last = ap_store_last_write(gossip->soft);
+    const struct ap_dot last = ap_store_last_write(gossip->store);
     if (last.incarnation == gossip->incarnation) {
         return;
     }
@@ -118,7 +119,7 @@ static void follow_incarnation(struct gossip *gossip)
     for (uint32_t node = 1; node <= NODE_ID_MAX; node++) {
         struct gossip_peer *peer = gossip->peers[node];
         if (peer != NULL) {
-            peer->asked = peer->acknowledged = peer->behind_at = 0;
+            peer->requested = peer->acknowledged = peer->behind_at = 0;
         }
     }
     LIST_FOREACH (link, &gossip->waits) {
@@ -126,57 +127,58 @@ static void follow_incarnation(struct gossip *gossip)
     }
 }
 
-static void ask_peer(struct gossip *gossip, uint32_t node, struct gossip_peer *peer, bool again)
+static void request_peer_ack(struct gossip *gossip, uint32_t node, struct gossip_peer *peer,
+                             bool again)
 {
-    struct ap_dot dot = {0, gossip->incarnation, peer->asked};
+    struct ap_dot dot = {0, gossip->incarnation, peer->requested};
     if (!list_empty(&gossip->waits)) {
         dot.counter = CONTAINER_OF(gossip->waits.prev, struct gossip_wait, link)->number;
     }
-    if (dot.counter > peer->asked || (again && dot.counter > peer->acknowledged)) {
-        peer->asked = dot.counter;
-        if (!name_write(gossip, node, WAIT_ASK, dot)) {
-            fall_behind(gossip, peer);
+    if (dot.counter > peer->requested || (again && dot.counter > peer->acknowledged)) {
+        peer->requested = dot.counter;
+        if (!send_wait_message(gossip, node, WAIT_ACK_REQUEST, dot)) {
+            mark_peer_behind(gossip, peer);
         }
     }
 }
 
-static bool peers_have_shown(struct gossip *gossip, const struct gossip_wait *wait)
+static bool peers_have_acknowledged(struct gossip *gossip, const struct gossip_wait *wait)
 {
     for (uint32_t i = 0; i < gossip->member_count; i++) {
         struct gossip_peer *peer = gossip->peers[gossip->members[i]];
         if (peer == NULL || peer->acknowledged >= wait->number || peer->behind_at != 0 ||
-            ap_store_reachability(gossip->soft, gossip->members[i]) != AP_REACHABLE) {
+            ap_store_reachability(gossip->store, gossip->members[i]) != AP_REACHABLE) {
             continue;
         }
         if (loop_now(gossip->controller.loop) < wait->deadline) {
             return false;
         }
         gossip->late_waits++;
-        fall_behind(gossip, peer);
+        mark_peer_behind(gossip, peer);
     }
     return true;
 }
 
-static void on_wait_late(struct loop_timer *timer)
+static void on_wait_timer(struct loop_timer *timer)
 {
     (void)timer; /* the timer only wakes the loop, which then calls gossip_waits_turn */
 }
 
-static void wake_for_waits(struct gossip *gossip, clk_ns at)
+static void arm_wait_timer(struct gossip *gossip, clk_ns at)
 {
     if (!loop_timer_is_set(&gossip->wait_timer) || at < gossip->wait_timer.node.key) {
-        loop_timer_set(gossip->controller.loop, &gossip->wait_timer, at, on_wait_late);
+        loop_timer_set(gossip->controller.loop, &gossip->wait_timer, at, on_wait_timer);
     }
 }
 
 void gossip_waits_turn(struct gossip *gossip, bool again)
 {
-    follow_incarnation(gossip);
+    reset_on_new_incarnation(gossip);
     for (uint32_t i = 0; i < gossip->member_count; i++) {
         uint32_t node = gossip->members[i];
         if (node != node_config(gossip->controller.node)->id) {
-            answer_peer(gossip, node, peer_of_waits(gossip, node));
-            ask_peer(gossip, node, gossip->peers[node], again);
+            acknowledge_peer_writes(gossip, node, get_or_create_peer(gossip, node));
+            request_peer_ack(gossip, node, gossip->peers[node], again);
         }
     }
     /* Stop at the current last wait. For waits that a done() callback adds, no request has been
@@ -184,11 +186,11 @@ void gossip_waits_turn(struct gossip *gossip, bool again)
     const struct list *last = gossip->waits.prev;
     for (bool more = !list_empty(&gossip->waits); more;) {
         struct gossip_wait *wait = CONTAINER_OF(gossip->waits.next, struct gossip_wait, link);
-        if (!peers_have_shown(gossip, wait)) {
-            wake_for_waits(gossip, wait->deadline);
+        if (!peers_have_acknowledged(gossip, wait)) {
+            arm_wait_timer(gossip, wait->deadline);
             return;
         }
-        if (ap_queue_visible_count(gossip->queue) < wait->given) {
+        if (ap_queue_visible_count(gossip->queue) < wait->queued) {
             return;
         }
         more = &wait->link != last;
@@ -199,20 +201,20 @@ void gossip_waits_turn(struct gossip *gossip, bool again)
 
 void gossip_wait(struct gossip *gossip, struct gossip_wait *wait)
 {
-    follow_incarnation(gossip);
-    wait->number = ap_store_last_write(gossip->soft).counter;
-    wait->given = ap_queue_added_count(gossip->queue);
+    reset_on_new_incarnation(gossip);
+    wait->number = ap_store_last_write(gossip->store).counter;
+    wait->queued = ap_queue_added_count(gossip->queue);
     wait->deadline = loop_now(gossip->controller.loop) + WAIT_FOR_PEERS;
     list_push_back(&gossip->waits, &wait->link);
     /* gossip_waits_turn may already have run in this loop iteration */
-    wake_for_waits(gossip, loop_now(gossip->controller.loop));
+    arm_wait_timer(gossip, loop_now(gossip->controller.loop));
 }
 
 void gossip_waits_start(struct gossip *gossip)
 {
     list_init(&gossip->waits);
     gossip->waits_handler =
-        (struct lanes_handler){.message = on_wait_message, .lost = on_lane_ended};
+        (struct lanes_handler){.message = on_wait_message, .lost = on_lane_lost};
     lanes_handle(node_lanes(gossip->controller.edge), LANES_SOFT_WAIT, &gossip->waits_handler);
 }
 

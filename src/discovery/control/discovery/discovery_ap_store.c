@@ -46,7 +46,7 @@ static enum err load_health(struct scratch *s, struct registry_entry *entry)
         struct catalog_verdict verdict;
         const struct catalog_about about = catalog_about_health(&check);
         const struct soft_record *record =
-            ap_store_get(gossip_map(s->discovery->gossip), catalog_key(&about, key));
+            ap_store_get(gossip_ap_store(s->discovery->gossip), catalog_key(&about, key));
         if (record != NULL && catalog_verdict_parse(record->value, &verdict)) {
             check.status = record->lapsed ? REGISTRY_CRITICAL : verdict.status;
             check.output = verdict.output;
@@ -64,7 +64,7 @@ static enum err load_instance(struct scratch *s, uint32_t node)
     uint8_t key[CATALOG_KEY_MAX];
     struct registry_entry entry;
     const struct soft_record *record =
-        ap_store_get(gossip_map(s->discovery->gossip), instance_key(node, s->command, key));
+        ap_store_get(gossip_ap_store(s->discovery->gossip), instance_key(node, s->command, key));
     struct bytes held = record != NULL ? catalog_held_parse(record->value).entry : bytes_of("", 0);
     bool is_there = registry_entry_open(held, &entry) == ERR_OK;
     if (is_there || node == s->command->node) {
@@ -136,8 +136,8 @@ static enum err save_instance(struct scratch *s, uint32_t node)
         return err == ERR_FULL ? ERR_TOO_LARGE : err;
     }
     write.value = buf_bytes(&s->record);
-    err = ap_store_put(gossip_map(gossip), gossip_now(gossip), &write);
-    return goes ? ap_store_remove(gossip_map(gossip), gossip_now(gossip), write.key) : err;
+    err = ap_store_put(gossip_ap_store(gossip), gossip_now(gossip), &write);
+    return goes ? ap_store_remove(gossip_ap_store(gossip), gossip_now(gossip), write.key) : err;
 }
 
 static enum err apply_to_scratch(struct scratch *s)
@@ -247,8 +247,8 @@ void discovery_unremark(struct node *node, const struct discovery_remark *remark
     uint8_t key[CATALOG_KEY_MAX];
     struct discovery *d = node_discovery(node);
     if (d != NULL) {
-        enum err err =
-            ap_store_remove(gossip_map(d->gossip), gossip_now(d->gossip), remark_key(remark, key));
+        enum err err = ap_store_remove(gossip_ap_store(d->gossip), gossip_now(d->gossip),
+                                       remark_key(remark, key));
         CHECK(err != ERR_TOO_LARGE);
     }
 }

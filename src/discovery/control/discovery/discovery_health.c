@@ -39,7 +39,7 @@ static bool says_so(const struct soft_record *record, const struct ap_write *wri
 
 enum err discovery_say(struct discovery *d, const struct ap_write *write)
 {
-    struct ap_store *map = gossip_map(d->gossip);
+    struct ap_store *map = gossip_ap_store(d->gossip);
     return says_so(ap_store_get(map, write->key), write)
                ? ap_store_renew_lease(map, gossip_now(d->gossip), write->key)
                : ap_store_put(map, gossip_now(d->gossip), write);
@@ -53,7 +53,7 @@ enum err discovery_judge(struct node *node, const struct registry_check *check)
     if (d == NULL || ap_queue_is_behind(node_soft_queue(node))) {
         return d == NULL ? ERR_STOPPING : ERR_FULL;
     }
-    struct ap_store *map = gossip_map(d->gossip);
+    struct ap_store *map = gossip_ap_store(d->gossip);
     make_health_record(check, &record);
     if (check->status != REGISTRY_CRITICAL && check->instance_id.len > 0) {
         /* Renew the instance's record, so that the other side of a partition, which cannot reach
@@ -81,7 +81,7 @@ enum err discovery_begin_ttl(struct node *node, const struct registry_check *che
         return ERR_STOPPING;
     }
     make_health_record(check, &record);
-    const struct soft_record *old = ap_store_get(gossip_map(d->gossip), record.write.key);
+    const struct soft_record *old = ap_store_get(gossip_ap_store(d->gossip), record.write.key);
     if (old != NULL && (old->lapsed || old->lease_ms == record.write.lease_ms)) {
         return ERR_OK;
     }
@@ -89,7 +89,7 @@ enum err discovery_begin_ttl(struct node *node, const struct registry_check *che
         memcpy(record.value, old->value.data, old->value.len);
         record.write.value.len = old->value.len;
     }
-    return ap_store_amend(gossip_map(d->gossip), gossip_now(d->gossip), &record.write);
+    return ap_store_amend(gossip_ap_store(d->gossip), gossip_now(d->gossip), &record.write);
 }
 
 void discovery_unjudge(struct node *node, const struct registry_check *check)
@@ -98,7 +98,8 @@ void discovery_unjudge(struct node *node, const struct registry_check *check)
     struct discovery *d = node_discovery(node);
     const struct catalog_about about = catalog_about_health(check);
     if (d != NULL) {
-        ap_store_retire(gossip_map(d->gossip), gossip_now(d->gossip), catalog_key(&about, key));
+        ap_store_retire(gossip_ap_store(d->gossip), gossip_now(d->gossip),
+                        catalog_key(&about, key));
     }
 }
 
@@ -107,10 +108,10 @@ bool discovery_reap(struct node *node, const struct registry_check *check)
     uint8_t room[CATALOG_KEY_MAX];
     struct discovery *d = node_discovery(node);
     const struct bytes key = key_of_instance(check, room);
-    if (d == NULL || ap_store_get(gossip_map(d->gossip), key) == NULL) {
+    if (d == NULL || ap_store_get(gossip_ap_store(d->gossip), key) == NULL) {
         return false;
     }
-    ap_store_retire(gossip_map(d->gossip), gossip_now(d->gossip), key);
+    ap_store_retire(gossip_ap_store(d->gossip), gossip_now(d->gossip), key);
     return true;
 }
 

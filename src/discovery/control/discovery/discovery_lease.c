@@ -211,7 +211,7 @@ static enum err propose_removal(void *context, struct table_txn *txn)
 static void end_leases(struct loop_call *call)
 {
     struct discovery *d = CONTAINER_OF(call, struct discovery, end_them);
-    struct ap_store *map = gossip_map(d->gossip);
+    struct ap_store *map = gossip_ap_store(d->gossip);
     for (struct reader r = reader_of(buf_bytes(&d->ended)); reader_left(&r) > 0;) {
         const struct ap_write ended = {read_blob(&r, CATALOG_KEY_MAX), BYTES_LITERAL("ended"),
                                        REMOVE_AGAIN_MS};
@@ -322,7 +322,7 @@ static void on_heartbeat(struct lanes_handler *handler, struct lanes_at from, st
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct discovery *d = CONTAINER_OF(handler, struct discovery, renewals);
-    struct ap_store *map = gossip_map(d->gossip);
+    struct ap_store *map = gossip_ap_store(d->gossip);
     struct reader r = reader_of(body);
     struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE, .node = read_u32(&r)};
     about.life = read_u64(&r);
@@ -354,7 +354,7 @@ void discovery_leases_open(struct discovery *d)
     list_init(&d->end_them.link);
     d->renewals.message = on_heartbeat;
     lanes_handle(node_lanes(d->edge), LANES_RENEW, &d->renewals);
-    while ((record = ap_store_next_record(gossip_map(d->gossip), &cursor)) != NULL) {
+    while ((record = ap_store_next_record(gossip_ap_store(d->gossip), &cursor)) != NULL) {
         struct catalog_about about;
         if (catalog_key_parse(record->key, &about) &&
             (about.kind == CATALOG_RECORD_INSTANCE || about.kind == CATALOG_RECORD_LEASE)) {

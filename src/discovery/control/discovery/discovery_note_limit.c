@@ -59,7 +59,7 @@ void discovery_calm_tick(struct discovery *d, clk_ns now)
             continue;
         }
         if (calm->waits && now != CLK_NEVER) {
-            gossip_show(d->gossip, bytes_of(calm->key, calm->len));
+            gossip_publish_record(d->gossip, bytes_of(calm->key, calm->len));
             calm->waits = false;
             calm->until = now + calm->pause;
         } else {

@@ -67,24 +67,24 @@ static uint64_t applied_index(const struct discovery *d)
 
 void discovery_tend_tick(struct discovery *d)
 {
-    ap_store_set_mark(gossip_map(d->gossip), applied_index(d));
+    ap_store_set_mark(gossip_ap_store(d->gossip), applied_index(d));
     if (loop_now(d->loop) >= d->ageing_at) {
         d->ageing_at = loop_now(d->loop) + RECORD_GRACE;
         d->aged = d->ageing;
-        d->ageing = ap_store_end_cursor(gossip_map(d->gossip));
+        d->ageing = ap_store_end_cursor(gossip_ap_store(d->gossip));
     }
 }
 
 static bool all_know_the_modes(const struct discovery *d)
 {
     return d->modes_index != 0 &&
-           ap_store_member_behind_mark(gossip_map(d->gossip), d->modes_index) == 0;
+           ap_store_member_behind_mark(gossip_ap_store(d->gossip), d->modes_index) == 0;
 }
 
 static void on_hold(struct loop_timer *timer)
 {
     struct discovery *d = CONTAINER_OF(timer, struct discovery, hold);
-    const struct ap_store *map = gossip_map(d->gossip);
+    const struct ap_store *map = gossip_ap_store(d->gossip);
     const uint32_t member = ap_store_member_behind_mark(map, d->modes_index);
     if (member == 0 || !node_is_leader(d->node)) {
         d->has_said_hold = false;
@@ -149,12 +149,12 @@ static enum err find_successor(void *context, const struct registry_instance *ot
 static enum err copy_to_strong(struct tending *t)
 {
     struct discovery *d = t->discovery;
-    const struct soft_record *record = ap_store_get(gossip_map(d->gossip), t->key);
+    const struct soft_record *record = ap_store_get(gossip_ap_store(d->gossip), t->key);
     if (record == NULL) {
         return ERR_NOT_FOUND;
     }
     if (catalog_doubles(t->txn, t->instance, find_successor, t) == ERR_EXISTS) {
-        return ap_store_remove(gossip_map(d->gossip), gossip_now(d->gossip), t->key);
+        return ap_store_remove(gossip_ap_store(d->gossip), gossip_now(d->gossip), t->key);
     }
     if (!all_know_the_modes(d)) {
         loop_timer_after(d->loop, &d->hold, HOLD_EVERY, on_hold);
@@ -169,19 +169,19 @@ static enum err copy_to_soft(void *context, struct table_txn *strong)
 {
     struct tending *t = context;
     struct gossip *gossip = t->discovery->gossip;
-    if (ap_store_get(gossip_map(gossip), t->key) != NULL) {
+    if (ap_store_get(gossip_ap_store(gossip), t->key) != NULL) {
         return ERR_OK; /* The catalog is behind, and the existing record may be a client's write. */
     }
     TRY(registry_entry_get(strong, t->instance->node, t->instance->id, &t->entry));
     const struct catalog_held held = {MOVER, buf_bytes(&t->entry)};
     TRY(catalog_held_value(&held, &t->value));
     const struct ap_write write = {t->key, buf_bytes(&t->value), t->instance->lease_ms};
-    return ap_store_amend(gossip_map(gossip), gossip_now(gossip), &write);
+    return ap_store_amend(gossip_ap_store(gossip), gossip_now(gossip), &write);
 }
 
 static enum err drop_from_strong(struct tending *t)
 {
-    if (ap_store_get(gossip_map(t->discovery->gossip), t->key) == NULL) {
+    if (ap_store_get(gossip_ap_store(t->discovery->gossip), t->key) == NULL) {
         return ERR_OK; /* The catalog is behind; decide in the next round. */
     }
     buf_clear(&t->value);
@@ -199,8 +199,8 @@ static enum err ensure_lease(struct tending *t)
     const struct catalog_about about = catalog_about_instance(CATALOG_RECORD_LEASE, t->instance);
     const struct ap_write lease = {.key = catalog_key(&about, key),
                                    .lease_ms = t->instance->lease_ms};
-    return ap_store_get(gossip_map(gossip), lease.key) == NULL
-               ? ap_store_amend(gossip_map(gossip), gossip_now(gossip), &lease)
+    return ap_store_get(gossip_ap_store(gossip), lease.key) == NULL
+               ? ap_store_amend(gossip_ap_store(gossip), gossip_now(gossip), &lease)
                : ERR_OK;
 }
 
@@ -210,7 +210,7 @@ static enum err move_instance(struct tending *t, struct catalog_where where)
     if (where.source == CATALOG_SOFT) {
         return where.in_both ? drop_from_strong(t) : copy_to_strong(t);
     }
-    return where.in_both ? ap_store_remove(gossip_map(gossip), gossip_now(gossip), t->key)
+    return where.in_both ? ap_store_remove(gossip_ap_store(gossip), gossip_now(gossip), t->key)
                          : node_peek(t->discovery->edge, 0, copy_to_soft, t);
 }
 
@@ -283,7 +283,7 @@ enum err discovery_find_subject(void *context, struct table_txn *txn)
 static enum err tend_records(void *context, struct table_txn *txn)
 {
     struct discovery *d = context;
-    struct ap_store *map = gossip_map(d->gossip);
+    struct ap_store *map = gossip_ap_store(d->gossip);
     for (size_t i = 0; i < STEP_RECORDS; i++) {
         uint8_t key[CATALOG_KEY_MAX];
         struct catalog_about about;
@@ -374,7 +374,7 @@ static void on_mode(struct node_watch *watch, const struct apply_change *change)
 {
     struct discovery *d = CONTAINER_OF(watch, struct discovery, modes);
     d->modes_index = change->index;
-    ap_store_set_mark(gossip_map(d->gossip), change->index);
+    ap_store_set_mark(gossip_ap_store(d->gossip), change->index);
     tend_soon(d);
 }
 

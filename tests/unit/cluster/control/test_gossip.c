@@ -64,7 +64,8 @@ static void do_write(struct call *call)
         char name[32];
         (void)snprintf(name, sizeof(name), "~%u", key);
         const struct ap_write write = {bytes_of_str(name), bytes_of(value, sizeof(value)), 0};
-        enum err err = ap_store_put(gossip_map(call->gossip), gossip_now(call->gossip), &write);
+        enum err err =
+            ap_store_put(gossip_ap_store(call->gossip), gossip_now(call->gossip), &write);
         CHECK(err == ERR_OK);
     }
     call->wait.done = on_waited;
@@ -78,9 +79,9 @@ static void write_and_wait(uint32_t node, uint32_t first, uint32_t count)
 
 static void do_look(struct call *call)
 {
-    ap_store_get_counts(gossip_map(call->gossip), &call->counts);
+    ap_store_get_counts(gossip_ap_store(call->gossip), &call->counts);
     for (uint32_t id = 1; id <= NODES; id++) {
-        call->heard += ap_store_reachability(gossip_map(call->gossip), id) == AP_REACHABLE;
+        call->heard += ap_store_reachability(gossip_ap_store(call->gossip), id) == AP_REACHABLE;
     }
     post(&call->done);
 }
