@@ -14,7 +14,7 @@
 
 enum {
     MEMBER_CMD_PILOT = 0x0308,
-    MEMBER_PILOT_TAG_MAX = 256
+    MEMBER_AUTOPILOT_TAG_MAX = 256
 };
 
 struct member_pilot {
@@ -38,11 +38,11 @@ struct member_pilot {
 /* Encodes a command that stores the autopilot settings. If `compares` is true, the command takes
  * effect only if pilot->modify_index equals the stored index (compare-and-set). The result's value
  * says whether it took effect. Errors: ERR_TOO_LARGE (a tag is too long), ERR_FULL (buffer). */
-ERR_CHECKED enum err member_pilot_encode(const struct member_pilot *pilot, bool compares,
-                                         struct buf *to);
+ERR_CHECKED enum err member_autopilot_encode(const struct member_pilot *autopilot, bool compares,
+                                             struct buf *to);
 /* Applies MEMBER_CMD_PILOT. Rejects a malformed command with ERR_BAD_INPUT. */
 ERR_CHECKED enum err member_pilot_apply(struct apply *a, struct reader *r);
 /* Reads the autopilot settings that are in effect. */
-ERR_CHECKED enum err member_pilot_get(struct table_txn *txn, struct member_pilot *ret_pilot);
+ERR_CHECKED enum err member_pilot_get(struct table_txn *txn, struct member_pilot *ret_autopilot);
 
 #endif

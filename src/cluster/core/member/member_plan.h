@@ -50,7 +50,7 @@ enum member_plan_verdict {
  * configuration, a change is already in progress and the result is MEMBER_PLAN_DONE. With
  * MEMBER_PLAN_WAITS, `ret_note` says in a sentence what the plan is waiting for. */
 enum member_plan_verdict member_plan(const struct raft_config *present,
-                                     const struct member_seat *catalog_watch, size_t count,
+                                     const struct member_seat *seats, size_t count,
                                      struct raft_config *ret_target, struct err_note *ret_note);
 
 #endif

@@ -4,9 +4,9 @@
 
 #include "member/member.h"
 
-static inline bool member_wish_ok(uint8_t wish)
+static inline bool member_wish_ok(uint8_t desired_role)
 {
-    return wish == MEMBER_VOTER || wish == MEMBER_WORKER;
+    return desired_role == MEMBER_VOTER || desired_role == MEMBER_WORKER;
 }
 
 static inline bool member_role_ok(uint8_t role)

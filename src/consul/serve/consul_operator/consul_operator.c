@@ -291,7 +291,7 @@ static void set_autopilot(const struct web_ask *ask)
         err = web_json_fields(root, fields, COUNT_OF(fields), &note);
     }
     if (err == ERR_OK) {
-        err = member_pilot_encode(&pilot, compares, &body);
+        err = member_autopilot_encode(&pilot, compares, &body);
     }
     json_decref(root);
     struct web_write *write = NULL;
