@@ -16,7 +16,7 @@ bool members_owns_checks(const struct members *members, struct table_txn *txn, u
     return false;
 }
 
-static void note(struct members *members, const struct judged *judged)
+static void queue_member_action(struct members *members, const struct judged *judged)
 {
     if (members->found_count < MEMBERS_JUDGED_MAX) {
         members->found[members->found_count++] = *judged;
@@ -33,7 +33,7 @@ void members_checks_look(struct members *members, struct table_txn *txn)
             if (member_get(txn, owner, &member) == ERR_NOT_FOUND) {
                 /* This owner was never a member of this cluster: its checks came from a restored
                  * backup. */
-                note(members, &(struct judged){.node = owner, .reassign = true});
+                queue_member_action(members, &(struct judged){.node = owner, .reassign = true});
             }
         }
     }
@@ -51,8 +51,8 @@ static bool is_same_machine(struct bytes host, struct bytes other)
 
 /* Returns the live member with the next higher ID after `dead`, wrapping around, or 0 if there is
  * none. If `host` is not NULL, only members on that machine are considered. */
-static uint32_t next_after(const struct members *members, struct table_txn *txn, uint32_t dead,
-                           const struct bytes *host)
+static uint32_t next_live_member(const struct members *members, struct table_txn *txn,
+                                 uint32_t dead, const struct bytes *host)
 {
     uint32_t best = 0;
     for (uint32_t i = 0; i < members->alive_count; i++) {
@@ -74,18 +74,18 @@ static uint32_t next_after(const struct members *members, struct table_txn *txn,
 enum err members_reassign_encode(const struct members *members, struct table_txn *txn,
                                  uint32_t dead, struct buf *to, uint16_t *ret_kind)
 {
-    uint32_t heir = 0;
+    uint32_t new_owner = 0;
     struct member member;
     enum err err = member_get(txn, dead, &member);
     if (err == ERR_OK) { /* prefer a new owner on the same machine */
         struct bytes host = member_host(&member);
-        heir = next_after(members, txn, dead, &host);
+        new_owner = next_live_member(members, txn, dead, &host);
     } else if (err != ERR_NOT_FOUND) {
         return err;
     }
-    heir = heir != 0 ? heir : next_after(members, txn, dead, NULL);
+    new_owner = new_owner != 0 ? new_owner : next_live_member(members, txn, dead, NULL);
     MACHINE_HOOKS_FOREACH (hooks, node_config(members->node)->machine, encode_reassign) {
-        return hooks->encode_reassign(dead, heir, to, ret_kind);
+        return hooks->encode_reassign(dead, new_owner, to, ret_kind);
     }
     return ERR_UNSUPPORTED;
 }

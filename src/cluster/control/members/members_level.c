@@ -7,9 +7,9 @@
 
 #include <stdio.h>
 
-#define YOUTH_MAX CLK_S(2)
+#define STARTUP_WAIT_MAX CLK_S(2)
 
-struct looking {
+struct level_scan {
     struct node_reading reading;
     struct members *members;
     struct level_view view;
@@ -21,20 +21,20 @@ struct looking {
     enum err err;
 };
 
-static void on_raised(struct node_proposal *proposal, enum err err,
-                      const struct node_result *result)
+static void on_level_raised(struct node_proposal *proposal, enum err err,
+                            const struct node_result *result)
 {
     (void)err;
     (void)result;
     CONTAINER_OF(proposal, struct members, raise)->raising = false;
 }
 
-static void propose(struct members *members, uint32_t level)
+static void propose_level_raise(struct members *members, uint32_t level)
 {
     struct node_call call = members_call(members);
     struct buf body;
     buf_init(&body, MEMBERS_BODY_MAX);
-    members->raise.done = on_raised;
+    members->raise.done = on_level_raised;
     members->raising = level_raise_encode(level, &body) == ERR_OK &&
                        node_propose(members->edge, &call, SETTING_CMD_PUT, buf_bytes(&body),
                                     &members->raise) == ERR_OK;
@@ -43,67 +43,67 @@ static void propose(struct members *members, uint32_t level)
 
 /* ---- collecting the feature levels that members support -------------------------------------- */
 
-static void count_in(struct looking *looking, raft_node_id id, struct bytes name)
+static void add_node_to_scan(struct level_scan *scan, raft_node_id id, struct bytes name)
 {
-    const struct node_status *status = &looking->members->status;
+    const struct node_status *status = &scan->members->status;
     const struct node_peer_status *peer = node_status_peer(status, id);
     bool self = id == status->self;
     uint32_t lowest = self ? status->lowest_level : peer != NULL ? peer->lowest_level : 0;
     uint32_t knows = self ? LEVEL_NEWEST : peer != NULL ? peer->level : 0;
-    looking->lowest = lowest < looking->lowest ? lowest : looking->lowest;
-    if (knows < looking->view.known) {
-        looking->view.known = knows;
-        looking->behind = id;
-        (void)snprintf(looking->name, sizeof(looking->name), "%.*s", BYTES_PRINT(name));
+    scan->lowest = lowest < scan->lowest ? lowest : scan->lowest;
+    if (knows < scan->view.known) {
+        scan->view.known = knows;
+        scan->behind = id;
+        (void)snprintf(scan->name, sizeof(scan->name), "%.*s", BYTES_PRINT(name));
     }
 }
 
 /* Includes a member in the feature level check. A member without storage is skipped: it must join
  * again, and is checked then. */
-static enum err count_member(void *context, const struct member *member)
+static enum err add_member_to_scan(void *context, const struct member *member)
 {
     if (!member_is_gone(member) && member->storage_id != 0) {
-        count_in(context, member->node, member->name);
+        add_node_to_scan(context, member->node, member->name);
     }
     return ERR_OK;
 }
 
-static void on_look(struct node_reading *reading, enum err err,
-                    const struct node_snapshot *snapshot)
+static void on_level_snapshot(struct node_reading *reading, enum err err,
+                              const struct node_snapshot *snapshot)
 {
-    struct looking *looking = CONTAINER_OF(reading, struct looking, reading);
-    const struct raft_view *meta = &looking->members->status.meta;
+    struct level_scan *scan = CONTAINER_OF(reading, struct level_scan, reading);
+    const struct raft_view *meta = &scan->members->status.meta;
     if (err == ERR_OK) {
-        err = level_view_read(snapshot->txn, &looking->view);
+        err = level_view_read(snapshot->txn, &scan->view);
     }
-    looking->err = err;
-    looking->view.known = LEVEL_NEWEST;
-    looking->lowest = LEVEL_NEWEST;
+    scan->err = err;
+    scan->view.known = LEVEL_NEWEST;
+    scan->lowest = LEVEL_NEWEST;
     for (uint32_t i = 0; i < meta->config.count; i++) {
-        count_in(looking, meta->config.members[i].node, BYTES_LITERAL(""));
+        add_node_to_scan(scan, meta->config.members[i].node, BYTES_LITERAL(""));
     }
-    if (looking->err == ERR_OK) {
-        looking->err = member_each_row(snapshot->txn, count_member, looking);
+    if (scan->err == ERR_OK) {
+        scan->err = member_each_row(snapshot->txn, add_member_to_scan, scan);
     }
     /* A cluster counts as new only while it has just its founding members, because later members
      * may have replaced nodes that ran an older version. */
     bool only_founders = meta->config.count == 1 || meta->config_index <= 1;
-    looking->view.is_new = only_founders && looking->lowest >= looking->view.known;
+    scan->view.is_new = only_founders && scan->lowest >= scan->view.known;
 }
 
 /* ---- reporting and raising the feature level ------------------------------------------------- */
 
-static void note(struct members *members, const struct looking *looking, clk_ns now)
+static void publish_level_wait(struct members *members, const struct level_scan *scan, clk_ns now)
 {
-    struct node_rise rise = {.known = looking->view.known};
-    const struct level_view *view = &looking->view;
+    struct node_rise rise = {.known = scan->view.known};
+    const struct level_view *view = &scan->view;
     if (view->known == 0) {
         (void)snprintf(rise.wait, sizeof(rise.wait),
                        "node %u has not reported its feature version: start or remove it",
-                       looking->behind);
+                       scan->behind);
     } else if (view->known <= view->in_force) {
         (void)snprintf(rise.wait, sizeof(rise.wait), "node %u supports no higher feature version",
-                       looking->behind);
+                       scan->behind);
     } else if (view->kept) {
         (void)snprintf(rise.wait, sizeof(rise.wait), "it is pinned until you raise it");
     } else if (view->is_new) {
@@ -118,15 +118,15 @@ static void note(struct members *members, const struct looking *looking, clk_ns 
     node_note_rise(members->edge, &rise);
 }
 
-/* Ends the startup wait YOUTH_MAX after a leader became known. Client writes wait for a new cluster
- * to raise its feature level, but must not keep waiting if it cannot be raised now. */
-static void look_at_youth(struct members *members, clk_ns now)
+/* Ends the startup wait STARTUP_WAIT_MAX after a leader became known. Client writes wait for a new
+ * cluster to raise its feature level, but must not keep waiting if it cannot be raised now. */
+static void end_startup_wait_if_due(struct members *members, clk_ns now)
 {
     if (members->status.meta.leader == 0) {
         members->led_since = 0;
     } else if (members->led_since == 0) {
         members->led_since = now;
-    } else if (now - members->led_since >= YOUTH_MAX) {
+    } else if (now - members->led_since >= STARTUP_WAIT_MAX) {
         node_grow_up(members->node);
     }
 }
@@ -134,23 +134,23 @@ static void look_at_youth(struct members *members, clk_ns now)
 void members_level_tick(struct members *members)
 {
     clk_ns now = loop_now(members->loop);
-    struct looking looking = {.reading = {.done = on_look}, .members = members};
+    struct level_scan scan = {.reading = {.done = on_level_snapshot}, .members = members};
     if (node_level(members->node) == LEVEL_NEWEST) {
         return;
     }
     node_status_get(members->edge, &members->status);
     if (node_is_young(members->node)) {
-        look_at_youth(members, now);
+        end_startup_wait_if_due(members, now);
     }
     struct node_call call = members_call(members);
-    enum err err = node_read(members->edge, &call, NODE_STALE, &looking.reading);
-    if (err != ERR_OK || looking.err != ERR_OK) {
+    enum err err = node_read(members->edge, &call, NODE_STALE, &scan.reading);
+    if (err != ERR_OK || scan.err != ERR_OK) {
         return;
     }
-    level_known_update(&members->all_know, looking.view.known, now);
-    looking.view.known_since = members->all_know.since;
-    note(members, &looking, now);
-    if (!members->raising && node_is_leader(members->node) && level_is_due(&looking.view, now)) {
-        propose(members, looking.view.known);
+    level_known_update(&members->all_know, scan.view.known, now);
+    scan.view.known_since = members->all_know.since;
+    publish_level_wait(members, &scan, now);
+    if (!members->raising && node_is_leader(members->node) && level_is_due(&scan.view, now)) {
+        propose_level_raise(members, scan.view.known);
     }
 }
