@@ -17,7 +17,7 @@ enum {
     LABELS_MAX = 1024
 };
 
-struct page {
+struct metrics_page {
     struct node_reading reading;
     struct node_edge *edge;
     struct buf *out;
@@ -26,7 +26,7 @@ struct page {
 
 /* ---- writing values -------------------------------------------------------------------------- */
 
-static void put_head(struct page *page, enum metric_id id)
+static void write_metric_header(struct metrics_page *page, enum metric_id id)
 {
     const struct metric_entry entry = metric_of(id);
     if (page->err == ERR_OK) {
@@ -34,8 +34,9 @@ static void put_head(struct page *page, enum metric_id id)
     }
 }
 
-/* Writes one sample of a metric whose header put_head has written. */
-static void put_one(struct page *page, enum metric_id id, const char *labels, uint64_t value)
+/* Writes one sample of a metric whose header write_metric_header has written. */
+static void write_metric_sample(struct metrics_page *page, enum metric_id id, const char *labels,
+                                uint64_t value)
 {
     const struct metric_gauge gauge = {(int64_t)value};
     struct metric_entry entry = metric_of(id);
@@ -47,15 +48,15 @@ static void put_one(struct page *page, enum metric_id id, const char *labels, ui
     }
 }
 
-static void put(struct page *page, enum metric_id id, uint64_t value)
+static void write_metric(struct metrics_page *page, enum metric_id id, uint64_t value)
 {
-    put_head(page, id);
-    put_one(page, id, "", value);
+    write_metric_header(page, id);
+    write_metric_sample(page, id, "", value);
 }
 
-static void put_seconds(struct page *page, enum metric_id id, uint64_t ms)
+static void write_seconds_metric(struct metrics_page *page, enum metric_id id, uint64_t ms)
 {
-    put_head(page, id);
+    write_metric_header(page, id);
     if (page->err == ERR_OK) {
         page->err = buf_printf(page->out, "%s %llu.%03llu\n", metric_of(id).name,
                                (unsigned long long)(ms / 1000), (unsigned long long)(ms % 1000));
@@ -64,70 +65,71 @@ static void put_seconds(struct page *page, enum metric_id id, uint64_t ms)
 
 /* ---- process, Raft and member metrics -------------------------------------------------------- */
 
-static void put_process(struct page *page)
+static void write_process_metrics(struct metrics_page *page)
 {
     struct process_usage usage;
     process_usage_get(&usage);
-    put_seconds(page, METRIC_NODE_START, usage.start_ms);
-    put_seconds(page, METRIC_NODE_CPU, usage.cpu_ms);
-    put(page, METRIC_NODE_MEMORY, usage.resident_bytes);
-    put(page, METRIC_NODE_MEMORY_OWN, usage.private_bytes);
+    write_seconds_metric(page, METRIC_NODE_START, usage.start_ms);
+    write_seconds_metric(page, METRIC_NODE_CPU, usage.cpu_ms);
+    write_metric(page, METRIC_NODE_MEMORY, usage.resident_bytes);
+    write_metric(page, METRIC_NODE_MEMORY_OWN, usage.private_bytes);
 }
 
-static void put_machine(struct page *page)
+static void write_machine_metrics(struct metrics_page *page)
 {
     struct process_machine machine;
     process_machine_get("/", &machine);
-    put_seconds(page, METRIC_MACHINE_CPU, machine.cpu_ms);
-    put(page, METRIC_MACHINE_CORES, machine.processors);
-    put(page, METRIC_MACHINE_MEMORY_USED, machine.memory_used_bytes);
-    put(page, METRIC_MACHINE_MEMORY, machine.memory_bytes);
+    write_seconds_metric(page, METRIC_MACHINE_CPU, machine.cpu_ms);
+    write_metric(page, METRIC_MACHINE_CORES, machine.processors);
+    write_metric(page, METRIC_MACHINE_MEMORY_USED, machine.memory_used_bytes);
+    write_metric(page, METRIC_MACHINE_MEMORY, machine.memory_bytes);
 }
 
-static void put_pressure(struct page *page)
+static void write_overload_metrics(struct metrics_page *page)
 {
     struct fd_share_stats shares[FD_SHARES_MAX];
     char labels[FD_SHARES_MAX][sizeof("listener=\"\"") + NET_ADDR_TEXT_MAX];
     size_t count = fd_shares_stats(shares);
-    put_head(page, METRIC_LISTENER_OPEN);
+    write_metric_header(page, METRIC_LISTENER_OPEN);
     for (size_t i = 0; i < count; i++) {
         (void)snprintf(labels[i], sizeof(labels[i]), "listener=\"%s\"", shares[i].name);
-        put_one(page, METRIC_LISTENER_OPEN, labels[i], shares[i].open);
+        write_metric_sample(page, METRIC_LISTENER_OPEN, labels[i], shares[i].open);
     }
-    put_head(page, METRIC_LISTENER_REJECTED);
+    write_metric_header(page, METRIC_LISTENER_REJECTED);
     for (size_t i = 0; i < count; i++) {
-        put_one(page, METRIC_LISTENER_REJECTED, labels[i], shares[i].rejected);
+        write_metric_sample(page, METRIC_LISTENER_REJECTED, labels[i], shares[i].rejected);
     }
     const struct inflow_stats inflow = inflow_stats();
-    put(page, METRIC_UNFINISHED_BYTES, inflow.held_bytes);
-    put(page, METRIC_UNFINISHED_EVICTED, inflow.evicted);
+    write_metric(page, METRIC_UNFINISHED_BYTES, inflow.held_bytes);
+    write_metric(page, METRIC_UNFINISHED_EVICTED, inflow.evicted);
 }
 
-static void put_raft(struct page *page, const struct node_status *status,
-                     const struct node_snapshot *snapshot)
+static void write_raft_metrics(struct metrics_page *page, const struct node_status *status,
+                               const struct node_snapshot *snapshot)
 {
     const struct raft_view *meta = &status->meta;
-    put(page, METRIC_RAFT_LEADS, meta->role == RAFT_LEADER ? 1 : 0);
-    put(page, METRIC_RAFT_LEADER, meta->leader);
-    put(page, METRIC_RAFT_TERM, meta->term);
-    put(page, METRIC_RAFT_COMMIT, meta->commit);
-    put(page, METRIC_RAFT_APPLIED, status->applied);
-    put(page, METRIC_RAFT_LAG, meta->commit > status->applied ? meta->commit - status->applied : 0);
-    put(page, METRIC_WAL_SYNCS, status->wal_syncs);
-    put(page, METRIC_WAL_BYTES, status->wal_bytes);
+    write_metric(page, METRIC_RAFT_LEADS, meta->role == RAFT_LEADER ? 1 : 0);
+    write_metric(page, METRIC_RAFT_LEADER, meta->leader);
+    write_metric(page, METRIC_RAFT_TERM, meta->term);
+    write_metric(page, METRIC_RAFT_COMMIT, meta->commit);
+    write_metric(page, METRIC_RAFT_APPLIED, status->applied);
+    write_metric(page, METRIC_RAFT_LAG,
+                 meta->commit > status->applied ? meta->commit - status->applied : 0);
+    write_metric(page, METRIC_WAL_SYNCS, status->wal_syncs);
+    write_metric(page, METRIC_WAL_BYTES, status->wal_bytes);
     if (snapshot->had_leader) {
-        put_seconds(page, METRIC_RAFT_CONTACT, snapshot->last_contact_ms);
+        write_seconds_metric(page, METRIC_RAFT_CONTACT, snapshot->last_contact_ms);
     }
 }
 
-static enum err count_member(void *context, const struct member *member)
+static enum err count_member_by_state(void *context, const struct member *member)
 {
     uint32_t *counts = context;
     counts[member->state]++;
     return ERR_OK;
 }
 
-static void put_members(struct page *page, struct table_txn *txn)
+static void write_member_metrics(struct metrics_page *page, struct table_txn *txn)
 {
     const struct node_cfg *cfg = node_config(node_edge_node(page->edge));
     uint32_t counts[MEMBER_LEFT + 1] = {0};
@@ -137,38 +139,38 @@ static void put_members(struct page *page, struct table_txn *txn)
         member_get(txn, cfg->id, &self) == ERR_OK ? self.version : (struct bytes){NULL, 0};
     (void)snprintf(labels, sizeof(labels), "name=\"%s\",version=\"%.*s\"", cfg->name,
                    BYTES_PRINT(member_version_number(version)));
-    put_head(page, METRIC_NODE_INFO);
-    put_one(page, METRIC_NODE_INFO, labels, 1);
+    write_metric_header(page, METRIC_NODE_INFO);
+    write_metric_sample(page, METRIC_NODE_INFO, labels, 1);
     if (page->err == ERR_OK) {
-        page->err = member_each(txn, count_member, counts);
+        page->err = member_each(txn, count_member_by_state, counts);
     }
-    put_head(page, METRIC_MEMBERS);
+    write_metric_header(page, METRIC_MEMBERS);
     for (enum member_state state = MEMBER_ALIVE; state <= MEMBER_LEFT; state++) {
         (void)snprintf(labels, sizeof(labels), "state=\"%s\"", member_state_name(state));
-        put_one(page, METRIC_MEMBERS, labels, counts[state]);
+        write_metric_sample(page, METRIC_MEMBERS, labels, counts[state]);
     }
 }
 
 /* ---- the complete metrics page --------------------------------------------------------------- */
 
-static void on_snapshot(struct node_reading *reading, enum err err,
-                        const struct node_snapshot *snapshot)
+static void on_state_snapshot(struct node_reading *reading, enum err err,
+                              const struct node_snapshot *snapshot)
 {
-    struct page *page = CONTAINER_OF(reading, struct page, reading);
+    struct metrics_page *page = CONTAINER_OF(reading, struct metrics_page, reading);
     if (err != ERR_OK || page->err != ERR_OK) {
         return; /* the other metrics are still useful */
     }
     struct node_status *status = mem_alloc(sizeof(*status));
     node_status_get(page->edge, status);
-    put_raft(page, status, snapshot);
+    write_raft_metrics(page, status, snapshot);
     mem_free(status);
-    put_members(page, snapshot->txn);
+    write_member_metrics(page, snapshot->txn);
 }
 
-static void put_services(struct node_reading *reading, enum err err,
-                         const struct node_snapshot *snapshot)
+static void write_service_metrics(struct node_reading *reading, enum err err,
+                                  const struct node_snapshot *snapshot)
 {
-    struct page *page = CONTAINER_OF(reading, struct page, reading);
+    struct metrics_page *page = CONTAINER_OF(reading, struct metrics_page, reading);
     if (err == ERR_OK && page->err == ERR_OK) {
         page->err = node_config(node_edge_node(page->edge))
                         ->catalog->print_metrics(snapshot->txn, page->out);
@@ -177,18 +179,18 @@ static void put_services(struct node_reading *reading, enum err err,
 
 enum err metrics_export_print(struct node_edge *edge, struct buf *to)
 {
-    struct page page = {.edge = edge, .out = to};
+    struct metrics_page page = {.edge = edge, .out = to};
     struct node_call call = {.principal = BYTES_LITERAL("system:metrics")};
-    page.reading.done = on_snapshot;
+    page.reading.done = on_state_snapshot;
     page.err = metrics_print(node_metrics(node_edge_node(edge)), page.out);
-    put_process(&page);
-    put_machine(&page);
-    put_pressure(&page);
+    write_process_metrics(&page);
+    write_machine_metrics(&page);
+    write_overload_metrics(&page);
     /* A stale read invokes its callback before node_read returns. */
     enum err err = node_read(edge, &call, NODE_STALE, &page.reading);
     if (err == ERR_OK) {
         call.group = CATALOG_GROUP;
-        page.reading.done = put_services;
+        page.reading.done = write_service_metrics;
         err = node_read(edge, &call, NODE_STALE, &page.reading);
     }
     (void)err; /* if the state cannot be read now, its metrics are omitted */
