@@ -157,7 +157,7 @@ REQUESTS: list[tuple[str, Callable[[int], tuple[str, str, str | None]]]] = [
     ("WEB_REQUEST_BODY_MAX", lambda n: ("PUT", "/v1/flotilla/settings/zookeeper.instances", '{"value": "/a"}'.ljust(n))),
     ("SETTING_VALUE_MAX", lambda n: ("PUT", "/v1/flotilla/settings/zookeeper.instances", json.dumps({"value": "/".ljust(n, "a")}))),
     ("WEB_JSON_DEPTH_MAX", lambda n: ("PUT", "/v1/agent/service/register", nested(n))),
-    ("NODE_ASK_TARGET_MAX", lambda n: ("GET", RELAY + "/v1/flotilla/members?all=".ljust(n, "1"), None)),
+    ("NODE_RELAY_TARGET_MAX", lambda n: ("GET", RELAY + "/v1/flotilla/members?all=".ljust(n, "1"), None)),
 ]
 
 
@@ -172,7 +172,7 @@ def each_request_is_accepted_at_its_limit_and_refused_with_the_value_past_it() -
 
 
 def a_relayed_response_past_its_limit_is_refused_and_not_cut_off() -> None:
-    limit, routes = limits.value("NODE_ASK_ANSWER_MAX"), "/v1/flotilla/routes"
+    limit, routes = limits.value("NODE_RELAY_RESPONSE_MAX"), "/v1/flotilla/routes"
     with rig.Cluster(PROGRAM, 1) as cluster:
         (node,) = cluster.nodes
 

@@ -142,7 +142,7 @@ def relayed_reads_are_refused_past_their_limits() -> None:
         host, (far, _) = shrink_group(cluster)
         put(host, "A", "old A")
         answer = rig.ask(far.http, "GET", f"{GROUP}/kv/{'%41' * 1400}")
-        check(answer.status == 413 and str(limits.value("NODE_ASK_TARGET_MAX")) in answer.text(), answer.text())
+        check(answer.status == 413 and str(limits.value("NODE_RELAY_TARGET_MAX")) in answer.text(), answer.text())
         wait = f"{GROUP}/kv/A?index={rig.ask(host.http, 'GET', f'{GROUP}/kv/A').headers['X-Flotilla-Index']}&wait=60s"
         check_one_read_too_many(far, f"/v1/flotilla/nodes/{host.number}{wait}", limits.value("API_RELAY_MAX"))
         check_one_read_too_many(far, wait, limits.value("API_RELAY_WAITING_MAX"))

@@ -21,7 +21,7 @@ struct relayed_request {
     bool is_blocking;
     raft_node_id from;
     uint64_t tag;
-    char target[NODE_ASK_TARGET_MAX];
+    char target[NODE_RELAY_TARGET_MAX];
     char vouched[TOKEN_CACHE_VOUCHED_MAX];
     struct http_field field;
 };
@@ -47,7 +47,7 @@ enum {
     FIELDS_MAX = FORWARDED_HEADER_COUNT * 256 /* total bytes of the forwarded headers */
 };
 
-_Static_assert((int)FORWARDED_HEADER_COUNT <= (int)NODE_ASK_FIELDS_MAX, "others take so many");
+_Static_assert((int)FORWARDED_HEADER_COUNT <= (int)NODE_RELAY_FIELDS_MAX, "others take so many");
 
 static void send_response_frame(struct api_relay *relay, raft_node_id to, const struct buf *body)
 {
@@ -124,7 +124,7 @@ static void on_local_api_response(struct http_fetch *fetch, enum err err)
         (void)err_note_set(&note, err,
                            "the response exceeds the limit of %d bytes between nodes: send the "
                            "request to that node directly",
-                           NODE_ASK_ANSWER_MAX);
+                           NODE_RELAY_RESPONSE_MAX);
         send_relay_failure(relay, relayed->from, relayed->tag, bytes_of_str(note.text));
     } else if (!relay->stopping) {
         send_relay_failure(relay, relayed->from, relayed->tag, bytes_of_str(err_text(err)));
@@ -145,7 +145,7 @@ static void on_relay_request(struct node_frame_handler *handler, raft_node_id fr
     clk_ns time = CLK_MS(read_u32(&r));
     bool waits = time > NODE_ASK_TIME;
     struct bytes target = read_raw(&r, reader_left(&r));
-    if (!reader_ok(&r) || time == 0 || target.len == 0 || target.len > NODE_ASK_TARGET_MAX) {
+    if (!reader_ok(&r) || time == 0 || target.len == 0 || target.len > NODE_RELAY_TARGET_MAX) {
         return;
     }
     bool full = waits ? relay->waiting == API_RELAY_WAITING_MAX
@@ -181,7 +181,7 @@ static void on_relay_request(struct node_frame_handler *handler, raft_node_id fr
                                          .fields = &relayed->field,
                                          .field_count = who.len > 0 ? 1 : 0,
                                          .timeout = time,
-                                         .body_max = NODE_ASK_ANSWER_MAX,
+                                         .body_max = NODE_RELAY_RESPONSE_MAX,
                                          .on_done = on_local_api_response};
     list_push_back(&relay->requests, &relayed->link);
     relay->count++;

@@ -266,7 +266,7 @@ enum err gossip_start(struct node *node, struct gossip **ret_gossip)
 {
     static const struct controller_kind kind = {open_gossip, NULL, close_gossip};
     struct gossip *gossip = mem_alloc(sizeof(*gossip));
-    gossip->queue = node_soft_queue(node);
+    gossip->queue = node_ap_queue(node);
     CHECK(sem_init(&gossip->started, 0, 0) == 0);
     TRY(controller_start(&gossip->controller, node, &kind));
     semaphore_wait(&gossip->started);

@@ -127,7 +127,7 @@ static void end_startup_wait_if_due(struct members *members, clk_ns now)
     } else if (members->led_since == 0) {
         members->led_since = now;
     } else if (now - members->led_since >= STARTUP_WAIT_MAX) {
-        node_grow_up(members->node);
+        node_end_startup_wait(members->node);
     }
 }
 

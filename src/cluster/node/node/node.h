@@ -337,7 +337,7 @@ void node_propose_cancel(struct node_edge *edge, struct node_proposal *proposal)
 raft_node_id node_group_via(struct node_edge *edge, const struct group *group, bool *ret_other);
 /* Reports that a consistent read of `group` through the node `via` has completed, so that
  * node_group_via stops setting *ret_other. */
-void node_group_seen(struct node_edge *edge, raft_group_id group, raft_node_id via);
+void node_group_via_confirmed(struct node_edge *edge, raft_group_id group, raft_node_id via);
 
 /* ---- read ------------------------------------------------------------------------------------ */
 
@@ -405,10 +405,10 @@ struct node_look {
     raft_group_id group; /* 0 for the replicated state, or CATALOG_GROUP */
     /* Runs on the other thread, with a snapshot that includes every change that the edge has been
      * notified of. */
-    void (*look)(struct node_look *look, struct table_txn *txn);
+    void (*look)(struct node_look *scan, struct table_txn *txn);
     /* Runs on the edge thread. With ERR_OK, `look` has run. With ERR_FULL (the state is being
      * replaced, or there are too many such reads) or ERR_IO, it has not. */
-    void (*done)(struct node_look *look, enum err err);
+    void (*done)(struct node_look *scan, enum err err);
     /* private: */
     struct node_look_run *run;
 };
@@ -585,10 +585,10 @@ void node_transfer_cancel(struct node_edge *edge, struct node_transfer *transfer
 
 enum {
     /* Limit (bytes): The path and query of an API read that a node relays to another node. */
-    NODE_ASK_TARGET_MAX = 4096,
+    NODE_RELAY_TARGET_MAX = 4096,
     /* Limit (bytes): The response to an API read that a node relays to another node. */
-    NODE_ASK_ANSWER_MAX = 4 * 1024 * 1024,
-    NODE_ASK_FIELDS_MAX = 8
+    NODE_RELAY_RESPONSE_MAX = 4 * 1024 * 1024,
+    NODE_RELAY_FIELDS_MAX = 8
 };
 
 #define NODE_ASK_TIME CLK_S(2)
@@ -599,7 +599,7 @@ struct node_ask {
      * API did not respond, and `body` says why. Errors: ERR_NOT_FOUND (no such node), ERR_CLOSED
      * (no connection to the node), ERR_UNSUPPORTED (the node's binary supports only feature level
      * 1), ERR_TIMEOUT, ERR_FULL. */
-    void (*done)(struct node_ask *ask, enum err err, uint16_t status, struct bytes body);
+    void (*done)(struct node_ask *request, enum err err, uint16_t status, struct bytes body);
     clk_ns time; /* timeout; 0 means NODE_ASK_TIME */
     /* The relevant header fields of the response. Borrowed, and valid only inside `done`. */
     const struct http_field *fields;
@@ -614,9 +614,9 @@ struct node_ask {
 /* Sends a GET request to the node `to`. `target` is the path and query, and is copied. If this
  * returns ERR_TOO_LARGE or ERR_FULL, nothing was sent. */
 ERR_CHECKED enum err node_ask_start(struct node_edge *edge, raft_node_id to, struct bytes target,
-                                    struct node_ask *ask);
+                                    struct node_ask *request);
 /* Cancels the request's callback. */
-void node_ask_cancel(struct node_ask *ask);
+void node_remote_cancel(struct node_ask *request);
 
 /* ---- status ---------------------------------------------------------------------------------- */
 

@@ -34,7 +34,7 @@ enum err node_level_look(struct node *node, struct err_note *note)
     }
     /* a new cluster raises its level once, to the level that all founders support */
     if (level > LEVEL_FIRST) {
-        node_grow_up(node);
+        node_end_startup_wait(node);
     }
     return err;
 }
@@ -44,7 +44,7 @@ bool node_is_young(const struct node *node)
     return atomic_load_explicit(&node->young, memory_order_acquire);
 }
 
-void node_grow_up(struct node *node)
+void node_end_startup_wait(struct node *node)
 {
     atomic_store_explicit(&node->young, false, memory_order_release);
 }
@@ -116,7 +116,7 @@ struct cluster_clock *node_clock(const struct node *node)
 
 /* ---- AP store -------------------------------------------------------------------------------- */
 
-struct soft_queue *node_soft_queue(struct node *node)
+struct soft_queue *node_ap_queue(struct node *node)
 {
     return &node->soft;
 }
@@ -124,16 +124,16 @@ struct soft_queue *node_soft_queue(struct node *node)
 void node_soft_turn(struct node *node)
 {
     uint64_t shown = ap_queue_visible_count(&node->soft);
-    if (shown != node->soft_told) {
-        node->soft_told = shown;
+    if (shown != node->ap_notified_count) {
+        node->ap_notified_count = shown;
         node_edge_event(node_duties(node), NODE_EVENT_SOFT);
     }
     ap_queue_send(&node->soft);
 }
 
-void node_note_side(struct node *node, uint32_t heard, uint32_t members, clk_ns whole_until)
+void node_note_side(struct node *node, uint32_t reachable, uint32_t members, clk_ns whole_until)
 {
-    atomic_store_explicit(&node->side, (uint64_t)heard << 32 | members, memory_order_relaxed);
+    atomic_store_explicit(&node->side, (uint64_t)reachable << 32 | members, memory_order_relaxed);
     atomic_store_explicit(&node->whole_until, whole_until, memory_order_relaxed);
 }
 

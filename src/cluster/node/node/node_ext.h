@@ -85,7 +85,8 @@ uint64_t node_groups_version(const struct node *node);
  * including group 1. */
 struct node_groups_ask {
     /* Called with the list of groups, which is unordered and borrowed during the call. */
-    void (*done)(struct node_groups_ask *ask, const struct node_group_status *list, uint32_t count);
+    void (*done)(struct node_groups_ask *request, const struct node_group_status *list,
+                 uint32_t count);
     /* private: */
     struct pending_request request;
 };
@@ -105,21 +106,21 @@ void node_note_rise(struct node_edge *edge, const struct node_rise *rise);
 void node_note_soft(struct node_edge *edge, const struct node_soft_status *status);
 /* Makes node_is_young return false. Call it when the feature level has been raised, or will not be
  * raised soon. */
-void node_grow_up(struct node *node);
+void node_end_startup_wait(struct node *node);
 
 /* Measures the free disk space and the state's size for node_status.room and the metrics. Returns
  * the resource that this node is short of, or NODE_LACKS_NOTHING. The controller thread calls it a
  * few times a second. */
 enum node_lack node_room_look(struct node_edge *edge);
 
-enum node_room_at {
+enum node_space_status {
     NODE_ROOM_UNKNOWN, /* the node is unreachable */
     NODE_ROOM_SHORT,   /* the node reports NODE_LACKS_DISK */
     NODE_ROOM_ENOUGH,
     NODE_ROOM_FULL /* the node reports NODE_LACKS_STATE */
 };
 
-/* Sets the free-space status of all nodes for node_lacks_room: one enum node_room_at per node
+/* Sets the free-space status of all nodes for node_lacks_room: one enum node_space_status per node
  * id. */
 void node_note_rooms(struct node_edge *edge, const uint8_t rooms[NODE_ID_MAX + 1]);
 /* Sets, for each node id, whether that node must free disk space for BUDGET_STREAMS.
@@ -164,9 +165,9 @@ const uint8_t *node_key(const struct node *node);
 /* Returns the queue that passes AP store records to the catalog (ap_store_queue.h). When more of
  * them have become visible, the controller thread gets NODE_EVENT_SOFT. */
 struct soft_queue;
-struct soft_queue *node_soft_queue(struct node *node);
+struct soft_queue *node_ap_queue(struct node *node);
 /* Sets the values that node_side returns. */
-void node_note_side(struct node *node, uint32_t heard, uint32_t members, clk_ns whole_until);
+void node_note_side(struct node *node, uint32_t reachable, uint32_t members, clk_ns whole_until);
 
 /* ---- per-edge components --------------------------------------------------------------------- */
 

@@ -2,7 +2,7 @@
  * writes to it.
  *
  *   edge: node_propose with call.via --PROPOSE--> that node's controller thread: node_propose
- *   edge: proposal.done <--------------ANSWER---- on_proposed
+ *   edge: proposal.done <--------------ANSWER---- on_incoming_write_done
  *
  * A forwarded write completes when its response arrives, when the connection to the other node
  * closes, or at its deadline. Without a response, the outcome is unknown. Writes from one edge to
@@ -22,7 +22,7 @@ enum {
     HEAD_MAX = 64 + MACHINE_TRACE_BYTES + MACHINE_PRINCIPAL_MAX
 };
 
-#define PASS_TIME CLK_S(10)
+#define FORWARD_TIMEOUT CLK_S(10)
 
 /* ---- choosing a node ------------------------------------------------------------------------- */
 
@@ -34,31 +34,33 @@ struct group_via {
     bool other;
 };
 
-static bool is_via_of(const struct map_node *node, const void *key)
+static bool via_has_group(const struct map_node *node, const void *key)
 {
     return CONTAINER_OF_CONST(node, struct group_via, by_id)->group == *(const raft_group_id *)key;
 }
 
 static struct group_via *find_via(const struct node_edge *edge, raft_group_id group)
 {
-    struct map_node *node = map_find(&edge->group_vias, hash_u64(group), is_via_of, &group);
+    struct map_node *node = map_find(&edge->group_vias, hash_u64(group), via_has_group, &group);
     return node == NULL ? NULL : CONTAINER_OF(node, struct group_via, by_id);
 }
 
-static bool can_be_asked(const struct node_edge *edge, const struct group *group, raft_node_id node)
+static bool is_reachable_voter(const struct node_edge *edge, const struct group *group,
+                               raft_node_id node)
 {
-    clk_ns heard = atomic_load_explicit(&edge->node->peer_heard[node], memory_order_relaxed);
-    return group_role_seen(group, node) == RAFT_VOTER && heard > edge->down_at[node] &&
+    clk_ns last_contact = atomic_load_explicit(&edge->node->peer_heard[node], memory_order_relaxed);
+    return group_role_seen(group, node) == RAFT_VOTER && last_contact > edge->down_at[node] &&
            node_peer_silence_ms(edge->node, node) < NODE_SILENT_MS;
 }
 
 /* Returns the group's leader if it is reachable, else any other reachable replica, else 0. */
-static raft_node_id choose(const struct node_edge *edge, const struct group *group)
+static raft_node_id choose_replica_node(const struct node_edge *edge, const struct group *group)
 {
-    raft_node_id best = can_be_asked(edge, group, group->seen.leader) ? group->seen.leader : 0;
+    raft_node_id best =
+        is_reachable_voter(edge, group, group->seen.leader) ? group->seen.leader : 0;
     for (uint32_t i = 0; best == 0 && i < group->seen.member_count; i++) {
         raft_node_id node = group->seen.members[i].node;
-        best = can_be_asked(edge, group, node) ? node : 0;
+        best = is_reachable_voter(edge, group, node) ? node : 0;
     }
     return best;
 }
@@ -66,8 +68,8 @@ static raft_node_id choose(const struct node_edge *edge, const struct group *gro
 raft_node_id node_group_via(struct node_edge *edge, const struct group *group, bool *ret_other)
 {
     struct group_via *via = find_via(edge, group->id);
-    if (via == NULL || !can_be_asked(edge, group, via->via)) {
-        raft_node_id best = choose(edge, group);
+    if (via == NULL || !is_reachable_voter(edge, group, via->via)) {
+        raft_node_id best = choose_replica_node(edge, group);
         if (best == 0) {
             return 0;
         }
@@ -83,7 +85,7 @@ raft_node_id node_group_via(struct node_edge *edge, const struct group *group, b
     return via->via;
 }
 
-void node_group_seen(struct node_edge *edge, raft_group_id group, raft_node_id via)
+void node_group_via_confirmed(struct node_edge *edge, raft_group_id group, raft_node_id via)
 {
     struct group_via *found = find_via(edge, group);
     if (found != NULL && found->via == via) {
@@ -91,7 +93,7 @@ void node_group_seen(struct node_edge *edge, raft_group_id group, raft_node_id v
     }
 }
 
-struct placing {
+struct replica_lookup {
     struct node_reading reading;
     struct node_edge *edge;
     raft_group_id group;
@@ -99,40 +101,42 @@ struct placing {
     enum err err;
 };
 
-static void on_row(struct node_reading *reading, enum err err, const struct node_snapshot *snapshot)
+static void on_group_row_read(struct node_reading *reading, enum err err,
+                              const struct node_snapshot *snapshot)
 {
-    struct placing *placing = CONTAINER_OF(reading, struct placing, reading);
+    struct replica_lookup *lookup = CONTAINER_OF(reading, struct replica_lookup, reading);
     struct group group;
     bool other = false;
     if (err == ERR_OK) {
-        err = group_get(snapshot->txn, placing->group, &group);
+        err = group_get(snapshot->txn, lookup->group, &group);
     }
-    placing->err = err;
-    if (placing->err == ERR_OK &&
-        group_role_seen(&group, placing->edge->node->cfg.id) != RAFT_VOTER) {
-        placing->via = node_group_via(placing->edge, &group, &other);
-        placing->err = placing->via == 0 ? ERR_NO_LEADER : ERR_OK;
+    lookup->err = err;
+    if (lookup->err == ERR_OK &&
+        group_role_seen(&group, lookup->edge->node->cfg.id) != RAFT_VOTER) {
+        lookup->via = node_group_via(lookup->edge, &group, &other);
+        lookup->err = lookup->via == 0 ? ERR_NO_LEADER : ERR_OK;
     }
 }
 
 enum err node_group_place(struct node_edge *edge, raft_group_id group, raft_node_id *ret_via)
 {
-    struct placing placing = {.reading = {.done = on_row}, .edge = edge, .group = group};
-    enum err err = node_read(edge, &(struct node_call){.group = 0}, NODE_STALE, &placing.reading);
-    *ret_via = placing.via;
+    struct replica_lookup lookup = {
+        .reading = {.done = on_group_row_read}, .edge = edge, .group = group};
+    enum err err = node_read(edge, &(struct node_call){.group = 0}, NODE_STALE, &lookup.reading);
+    *ret_via = lookup.via;
     TRY(err);
-    return placing.err;
+    return lookup.err;
 }
 
 /* ---- forwarding writes ----------------------------------------------------------------------- */
 
-struct pass {
+struct outgoing_write {
     struct list link; /* in edge->passes */
-    struct node_ask ask;
+    struct node_ask request;
     uint64_t id; /* id of the proposal */
 };
 
-static bool read_answer(struct bytes body, struct node_result *ret_result)
+static bool decode_write_result(struct bytes body, struct node_result *ret_result)
 {
     struct reader r = reader_of(body);
     *ret_result = (struct node_result){.index = read_u64(&r)};
@@ -145,20 +149,21 @@ static bool read_answer(struct bytes body, struct node_result *ret_result)
            bytes_to_cstr(reason, ret_result->verdict.reason, APPLY_REASON_MAX) == ERR_OK;
 }
 
-static void on_answer(struct node_ask *ask, enum err err, uint16_t status, struct bytes body)
+static void on_forward_response(struct node_ask *request, enum err err, uint16_t status,
+                                struct bytes body)
 {
-    struct pass *pass = CONTAINER_OF(ask, struct pass, ask);
-    struct node_edge *edge = ask->edge;
-    uint64_t id = pass->id;
+    struct outgoing_write *outgoing = CONTAINER_OF(request, struct outgoing_write, request);
+    struct node_edge *edge = request->edge;
+    uint64_t id = outgoing->id;
     struct node_result result;
     bool sent = err != ERR_NOT_FOUND && err != ERR_UNSUPPORTED && err != ERR_FULL;
-    list_remove(&pass->link);
-    mem_free(pass);
+    list_remove(&outgoing->link);
+    mem_free(outgoing);
     if (err != ERR_OK) {
         node_proposal_end(edge, id, sent ? ERR_UNKNOWN : err, NULL);
     } else if (status != ERR_OK) {
         node_proposal_end(edge, id, status < ERR_COUNT ? (enum err)status : ERR_UNKNOWN, NULL);
-    } else if (read_answer(body, &result)) {
+    } else if (decode_write_result(body, &result)) {
         node_proposal_end(edge, id, ERR_OK, &result);
     } else {
         node_proposal_end(edge, id, ERR_UNKNOWN, NULL);
@@ -169,36 +174,36 @@ enum err node_pass(struct node_edge *edge, const struct node_call *call, uint16_
                    struct bytes body, uint64_t id)
 {
     clk_ns now = loop_now(edge->loop);
-    struct buf question;
-    buf_init(&question, HEAD_MAX + body.len);
-    struct pass *pass = mem_alloc(sizeof(*pass));
-    list_init(&pass->link);
-    pass->id = id;
-    pass->ask.done = on_answer;
-    pass->ask.to = call->via;
-    pass->ask.time = call->deadline > now ? call->deadline - now : PASS_TIME;
-    struct writer w = writer_of(&question);
+    struct buf frame;
+    buf_init(&frame, HEAD_MAX + body.len);
+    struct outgoing_write *outgoing = mem_alloc(sizeof(*outgoing));
+    list_init(&outgoing->link);
+    outgoing->id = id;
+    outgoing->request.done = on_forward_response;
+    outgoing->request.to = call->via;
+    outgoing->request.time = call->deadline > now ? call->deadline - now : FORWARD_TIMEOUT;
+    struct writer w = writer_of(&frame);
     write_u32(&w, node_group_of(call));
     write_u16(&w, kind);
-    write_u32(&w, (uint32_t)(pass->ask.time / CLK_MS(1)));
+    write_u32(&w, (uint32_t)(outgoing->request.time / CLK_MS(1)));
     write_u8(&w, call->leaves_room ? 1 : 0);
     write_raw(&w, bytes_of(call->trace_id, sizeof(call->trace_id)));
     write_blob(&w, call->principal);
     write_raw(&w, body);
     CHECK(w.err == ERR_OK);
-    enum err err = node_ask_send(&pass->ask, edge, PEERS_FRAME_PROPOSE, &question);
-    buf_done(&question);
+    enum err err = node_remote_send(&outgoing->request, edge, PEERS_FRAME_PROPOSE, &frame);
+    buf_done(&frame);
     if (err != ERR_OK) {
-        mem_free(pass);
+        mem_free(outgoing);
         return err;
     }
-    list_push_back(&edge->passes, &pass->link);
+    list_push_back(&edge->passes, &outgoing->link);
     return ERR_OK;
 }
 
 /* ---- handling writes forwarded by other nodes ------------------------------------------------ */
 
-struct guest {
+struct incoming_write {
     struct list link; /* in the controller thread's `guests` list */
     struct node_edge *edge;
     struct node_proposal proposal;
@@ -206,8 +211,8 @@ struct guest {
     uint64_t tag;
 };
 
-static void answer(struct node_edge *edge, raft_node_id to, uint64_t tag, enum err err,
-                   const struct node_result *result)
+static void send_write_result(struct node_edge *edge, raft_node_id to, uint64_t tag, enum err err,
+                              const struct node_result *result)
 {
     struct buf body;
     buf_init(&body, HEAD_MAX + APPLY_REASON_MAX + (result != NULL ? result->reply.len : 0));
@@ -230,16 +235,17 @@ static void answer(struct node_edge *edge, raft_node_id to, uint64_t tag, enum e
     buf_done(&body);
 }
 
-static void on_proposed(struct node_proposal *proposal, enum err err,
-                        const struct node_result *result)
+static void on_incoming_write_done(struct node_proposal *proposal, enum err err,
+                                   const struct node_result *result)
 {
-    struct guest *guest = CONTAINER_OF(proposal, struct guest, proposal);
-    answer(guest->edge, guest->from, guest->tag, err, result);
-    list_remove(&guest->link);
-    mem_free(guest);
+    struct incoming_write *incoming = CONTAINER_OF(proposal, struct incoming_write, proposal);
+    send_write_result(incoming->edge, incoming->from, incoming->tag, err, result);
+    list_remove(&incoming->link);
+    mem_free(incoming);
 }
 
-static void on_question(struct node_frame_handler *handler, raft_node_id from, struct bytes body)
+static void on_incoming_write(struct node_frame_handler *handler, raft_node_id from,
+                              struct bytes body)
 {
     struct node *node = CONTAINER_OF(handler, struct node, pass_handler);
     struct node_edge *edge = node_duties(node);
@@ -256,15 +262,15 @@ static void on_question(struct node_frame_handler *handler, raft_node_id from, s
         return;
     }
     memcpy(call.trace_id, trace.data, trace.len);
-    struct guest *guest = mem_alloc(sizeof(*guest));
-    guest->edge = edge;
-    guest->proposal.done = on_proposed;
-    guest->from = from;
-    guest->tag = tag;
-    list_push_back(&edge->guests, &guest->link);
-    enum err err = node_propose(edge, &call, kind, command, &guest->proposal);
+    struct incoming_write *incoming = mem_alloc(sizeof(*incoming));
+    incoming->edge = edge;
+    incoming->proposal.done = on_incoming_write_done;
+    incoming->from = from;
+    incoming->tag = tag;
+    list_push_back(&edge->guests, &incoming->link);
+    enum err err = node_propose(edge, &call, kind, command, &incoming->proposal);
     if (err != ERR_OK) {
-        on_proposed(&guest->proposal, err, NULL);
+        on_incoming_write_done(&incoming->proposal, err, NULL);
     }
 }
 
@@ -272,19 +278,19 @@ static void on_question(struct node_frame_handler *handler, raft_node_id from, s
 
 void node_pass_start(struct node *node)
 {
-    node->pass_handler.frame = on_question;
+    node->pass_handler.frame = on_incoming_write;
     node_frame_handler_set(node, PEERS_FRAME_PROPOSE, &node->pass_handler);
 }
 
 void node_pass_done(struct node_edge *edge)
 {
-    LIST_DRAIN (struct pass, pass, &edge->passes, link) {
-        node_ask_cancel(&pass->ask);
-        mem_free(pass);
+    LIST_DRAIN (struct outgoing_write, outgoing, &edge->passes, link) {
+        node_remote_cancel(&outgoing->request);
+        mem_free(outgoing);
     }
-    LIST_DRAIN (struct guest, guest, &edge->guests, link) {
-        node_propose_cancel(edge, &guest->proposal);
-        mem_free(guest);
+    LIST_DRAIN (struct incoming_write, incoming, &edge->guests, link) {
+        node_propose_cancel(edge, &incoming->proposal);
+        mem_free(incoming);
     }
     struct map_node *node = NULL;
     while ((node = map_next(&edge->group_vias, NULL)) != NULL) {

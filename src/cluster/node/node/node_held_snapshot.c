@@ -22,7 +22,7 @@ struct node_held {
 };
 
 /* Returns the edge's view that owns `txn`, or NULL if `txn` belongs to a held snapshot. */
-static struct edge_view *view_of(struct node_edge *edge, const struct table_txn *txn)
+static struct edge_view *find_view_of_txn(struct node_edge *edge, const struct table_txn *txn)
 {
     for (uint32_t i = 0; i < EDGE_READERS; i++) {
         if (&edge->views[i].txn == txn) {
@@ -34,20 +34,21 @@ static struct edge_view *view_of(struct node_edge *edge, const struct table_txn 
 
 /* True if `txn` uses the reader of `held`: it is either the held snapshot's own transaction or that
  * of the view from which the reader was taken. */
-static bool is_shown_by(const struct table_txn *txn, const struct node_held *held)
+static bool uses_held_reader(const struct table_txn *txn, const struct node_held *held)
 {
     return txn->self == held->txn.self;
 }
 
 /* Returns the held snapshot that already shows the same state as `txn`, or NULL. */
-static struct node_held *find_held(const struct node_edge *edge, const struct table_txn *txn,
-                                   const struct edge_view *view)
+static struct node_held *find_held_snapshot(const struct node_edge *edge,
+                                            const struct table_txn *txn,
+                                            const struct edge_view *view)
 {
     bool has_reader = view != NULL && view->open;
     uint64_t number = has_reader ? store_read_number(view->reader) : 0;
     /* NOLINTNEXTLINE(clang-analyzer-core.NullDereference): no link of a ring is NULL */
     LIST_FOREACH_ENTRY (struct node_held, held, &edge->held, link) {
-        if (is_shown_by(txn, held) ||
+        if (uses_held_reader(txn, held) ||
             (has_reader && held->number == number && held->group == view->group)) {
             return held;
         }
@@ -57,8 +58,9 @@ static struct node_held *find_held(const struct node_edge *edge, const struct ta
 
 /* Creates a held snapshot by taking the view's reader and giving the view `fresh`. The caller's
  * snapshot stays valid until its callback returns, because it shows the held state. */
-static struct node_held *take(struct node_edge *edge, const struct node_snapshot *snapshot,
-                              struct edge_view *view, struct store_reader *fresh)
+static struct node_held *hold_view_reader(struct node_edge *edge,
+                                          const struct node_snapshot *snapshot,
+                                          struct edge_view *view, struct store_reader *fresh)
 {
     struct node_held *held = mem_alloc(sizeof(*held));
     held->reader = view->reader;
@@ -78,8 +80,8 @@ static struct node_held *take(struct node_edge *edge, const struct node_snapshot
 enum err node_hold(struct node_edge *edge, const struct node_snapshot *snapshot,
                    struct node_held **ret_held)
 {
-    struct edge_view *view = view_of(edge, snapshot->txn);
-    struct node_held *held = find_held(edge, snapshot->txn, view);
+    struct edge_view *view = find_view_of_txn(edge, snapshot->txn);
+    struct node_held *held = find_held_snapshot(edge, snapshot->txn, view);
     if (held == NULL) {
         CHECK(view != NULL && view->open);
         struct store_reader *fresh = NULL;
@@ -87,7 +89,7 @@ enum err node_hold(struct node_edge *edge, const struct node_snapshot *snapshot,
             return ERR_FULL;
         }
         TRY(store_reader_new(edge->node->store, &fresh));
-        held = take(edge, snapshot, view, fresh);
+        held = hold_view_reader(edge, snapshot, view, fresh);
     }
     held->holders++;
     *ret_held = held;
@@ -102,12 +104,12 @@ const struct node_snapshot *node_held_snapshot(const struct node_held *held)
 /* Frees the held snapshot's reader. If the callback that held the snapshot is still running, its
  * snapshot still needs that reader, so the view gets the reader back and the view's replacement is
  * freed instead. */
-static void give_back(struct node_edge *edge, struct node_held *held)
+static void release_held_reader(struct node_edge *edge, struct node_held *held)
 {
     struct store_reader *unused = held->reader;
     for (uint32_t i = 0; i < edge->view_depth; i++) {
         struct edge_view *view = &edge->views[i];
-        if (is_shown_by(&view->txn, held)) {
+        if (uses_held_reader(&view->txn, held)) {
             unused = view->reader;
             view->reader = held->reader;
             view->open = true;
@@ -123,7 +125,7 @@ void node_unhold(struct node_edge *edge, struct node_held *held)
     if (--held->holders == 0) {
         list_remove(&held->link);
         edge->held_count--;
-        give_back(edge, held);
+        release_held_reader(edge, held);
         mem_free(held);
     }
 }

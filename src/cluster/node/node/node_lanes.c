@@ -31,7 +31,7 @@ void node_lanes_down(struct node *node, raft_node_id peer)
 
 /* ---- on an edge thread ----------------------------------------------------------------------- */
 
-static struct peers_lane lane_of(const struct edge_msg *msg)
+static struct peers_lane decode_lane_message(const struct edge_msg *msg)
 {
     struct peers_lane lane;
     CHECK(msg->kind == EDGE_LANE);
@@ -45,7 +45,7 @@ void node_lanes_on_msg(struct node_edge *edge, const struct edge_msg *msg)
     if (msg->kind == EDGE_LANES_DOWN) {
         lanes_drop(edge->lanes, msg->from);
     } else {
-        struct peers_lane lane = lane_of(msg);
+        struct peers_lane lane = decode_lane_message(msg);
         lanes_take(edge->lanes, &lane);
     }
 }
@@ -53,7 +53,7 @@ void node_lanes_on_msg(struct node_edge *edge, const struct edge_msg *msg)
 void node_lanes_refuse(const struct edge_msg *msg)
 {
     if (msg->kind == EDGE_LANE) {
-        struct peers_lane lane = lane_of(msg);
+        struct peers_lane lane = decode_lane_message(msg);
         peers_lane_free(&lane);
     }
 }
@@ -82,26 +82,26 @@ static const uint8_t FRAMES[LANES_KINDS] = {[LANES_NEWS] = PEERS_FRAME_NEWS,
 
 /* Returns the destination edge of a frame. A response goes to the edge that sent the request, and
  * all other frames go to the controller thread. */
-static uint32_t edge_for(uint8_t kind, struct bytes body)
+static uint32_t destination_edge(uint8_t kind, struct bytes body)
 {
     uint64_t edge = kind == PEERS_FRAME_ANSWER ? get_u64(body.data) >> TAG_EDGE_SHIFT : 0;
     return edge == 0 ? LANES_CONTROLLER_THREAD : (uint32_t)edge - 1;
 }
 
-enum err node_frame_by_lane(struct node_edge *edge, raft_node_id to, uint8_t kind,
-                            struct bytes body)
+enum err node_frame_send_by_lane(struct node_edge *edge, raft_node_id to, uint8_t kind,
+                                 struct bytes body)
 {
     for (uint32_t lane = LANES_OWN + 1; lane < LANES_KINDS; lane++) {
         if (FRAMES[lane] == kind) {
-            const struct lanes_at at = {to, edge_for(kind, body)};
+            const struct lanes_at at = {to, destination_edge(kind, body)};
             return lanes_send(edge->lanes, at, (enum lanes_kind)lane, body);
         }
     }
     return ERR_CLOSED;
 }
 
-static enum err send_by_core(struct node_edge *edge, raft_node_id to, uint8_t kind,
-                             struct bytes body)
+static enum err send_frame_by_core(struct node_edge *edge, raft_node_id to, uint8_t kind,
+                                   struct bytes body)
 {
     struct core_msg *msg = node_core_msg_new(CORE_FRAME, body.len);
     msg->to = to;
@@ -117,9 +117,9 @@ static enum err send_by_core(struct node_edge *edge, raft_node_id to, uint8_t ki
 
 enum err node_frame_send(struct node_edge *edge, raft_node_id to, uint8_t kind, struct bytes body)
 {
-    enum err err = node_frame_by_lane(edge, to, kind, body);
+    enum err err = node_frame_send_by_lane(edge, to, kind, body);
     if (err == ERR_CLOSED) {
-        return send_by_core(edge, to, kind, body);
+        return send_frame_by_core(edge, to, kind, body);
     }
     return err;
 }
@@ -137,11 +137,11 @@ void node_frame_told(struct node *node, raft_node_id from, uint8_t kind, struct 
     if (handler != NULL) {
         handler->frame(handler, from, body);
     } else if (kind == PEERS_FRAME_ASK) {
-        node_ask_unheard(node_duties(node), from, body);
+        node_remote_reply_busy(node_duties(node), from, body);
     }
 }
 
-static void on_message(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_lane_frame(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
 {
     struct node_frame_lane *lane = CONTAINER_OF(handler, struct node_frame_lane, handler);
     if (lane->frame != PEERS_FRAME_ANSWER) {
@@ -152,7 +152,7 @@ static void on_message(struct lanes_handler *handler, struct lanes_at from, stru
     }
 }
 
-static void on_lost(struct lanes_handler *handler, raft_node_id peer)
+static void on_lane_lost(struct lanes_handler *handler, raft_node_id peer)
 {
     node_ask_lost(CONTAINER_OF(handler, struct node_frame_lane, handler)->edge, peer);
 }
@@ -164,7 +164,7 @@ void node_frames_init(struct node_edge *edge)
         struct node_frame_lane *lane = &edge->frame_lanes[i];
         bool answers = FRAMES[i] == PEERS_FRAME_ANSWER;
         *lane = (struct node_frame_lane){
-            .handler = {.message = on_message, .lost = answers ? on_lost : NULL},
+            .handler = {.message = on_lane_frame, .lost = answers ? on_lane_lost : NULL},
             .edge = edge,
             .frame = FRAMES[i]};
         /* Every edge handles responses; all other frames are handled only on the controller

@@ -353,13 +353,13 @@ struct node_disk_room {
 /* node_remote_request.c */
 /* Sends a request frame of any kind to another node. ask->to and ask->time must be set. Error:
  * ERR_FULL. */
-ERR_CHECKED enum err node_ask_send(struct node_ask *ask, struct node_edge *edge, uint8_t frame_kind,
-                                   const struct buf *question);
+ERR_CHECKED enum err node_remote_send(struct node_ask *request, struct node_edge *edge,
+                                      uint8_t frame_kind, const struct buf *question);
 /* Fails all pending requests to `peer` after the connection to it has closed. */
 void node_ask_lost(struct node_edge *edge, raft_node_id peer);
 /* Responds "busy" to a request that arrives while no handler is registered. Runs on the controller
  * thread. */
-void node_ask_unheard(struct node_edge *edge, raft_node_id from, struct bytes question);
+void node_remote_reply_busy(struct node_edge *edge, raft_node_id from, struct bytes question);
 /* Responds "busy" to a request because the controller thread is overloaded. Runs on the core
  * thread. */
 void node_ask_refuse(struct node *node, raft_node_id from, struct bytes question);
@@ -400,7 +400,7 @@ struct node_aside {
 };
 
 /* Bit flags that say which part of the node's state has diverged. */
-enum node_wrong {
+enum node_divergence {
     WRONG_META = 1, /* the meta group's rows; installing a snapshot of that group repairs them */
     WRONG_UNTIL_START = 2 /* any other part; only a restart repairs it */
 };
@@ -441,7 +441,7 @@ struct node {
     struct health *_Atomic health;
     struct discovery *_Atomic discovery;
     struct soft_queue soft;
-    uint64_t soft_told;    /* ap_queue_visible_count at the last NODE_EVENT_SOFT */
+    uint64_t ap_notified_count; /* ap_queue_visible_count at the last NODE_EVENT_SOFT */
     _Atomic uint64_t side; /* node_side.heard in the high 32 bits, node_side.members in the low */
     _Atomic uint64_t whole_until;
     void (*on_fatal)(void *self, enum err why, const char *text);
@@ -459,7 +459,7 @@ struct node {
     struct list backups;      /* list of struct node_backup_job; used by the core thread */
     /* pending for a short time after writing a snapshot has failed */
     struct loop_timer snapshot_retry;
-    atomic_uint diverged; /* enum node_wrong bits; while any is set, no reads are served */
+    atomic_uint diverged; /* enum node_divergence bits; while any is set, no reads are served */
     /* the apply thread is replacing the store's rows from a snapshot file */
     atomic_bool installing;
     _Atomic uint64_t committed; /* the meta group's index that is visible in the store */
@@ -482,7 +482,7 @@ struct node {
     struct node_soft_status soft_status; /* protected by status_lock */
     struct node_disk_room disk_room;
     _Atomic uint8_t refuses_data;           /* enum node_lack */
-    _Atomic uint8_t rooms[NODE_ID_MAX + 1]; /* enum node_room_at, by node id */
+    _Atomic uint8_t rooms[NODE_ID_MAX + 1]; /* enum node_space_status, by node id */
     atomic_bool crowded[NODE_ID_MAX + 1];   /* see node_note_crowded */
     struct secret_ring new_secret;          /* protected by status_lock */
     atomic_bool has_new_secret;             /* set until the core thread has taken `new_secret` */
@@ -601,8 +601,8 @@ void node_frames_init(struct node_edge *edge);
 void node_frame_told(struct node *node, raft_node_id from, uint8_t kind, struct bytes body);
 /* Sends a frame like node_frame_send, but only over a lane. Returns ERR_CLOSED if there is no
  * suitable lane. */
-ERR_CHECKED enum err node_frame_by_lane(struct node_edge *edge, raft_node_id to, uint8_t kind,
-                                        struct bytes body);
+ERR_CHECKED enum err node_frame_send_by_lane(struct node_edge *edge, raft_node_id to, uint8_t kind,
+                                             struct bytes body);
 /* Implements lanes_cfg.lost: reports a closed lane to the core thread. Returns false if the call
  * must be repeated later. */
 bool node_lane_lost(void *edge, raft_node_id peer, uint64_t ticket);

@@ -20,35 +20,37 @@ enum {
     ANSWER_HEAD = TAG_BYTES + 3,
     ANSWER_BUSY = UINT16_MAX,
     /* minimum feature level; older versions close the connection on an unknown frame */
-    LEVEL_OF_ASK = 2
+    LEVEL_OF_RELAY = 2
 };
 
 /* ---- on an edge thread ----------------------------------------------------------------------- */
 
-static void end(struct node_ask *ask, enum err err, uint16_t status, struct bytes body)
+static void complete_remote_request(struct node_ask *request, enum err err, uint16_t status,
+                                    struct bytes body)
 {
-    node_ask_cancel(ask);
-    ask->done(ask, err, status, body);
+    node_remote_cancel(request);
+    request->done(request, err, status, body);
 }
 
-static void on_timeout(struct loop_timer *timer)
+static void on_request_timeout(struct loop_timer *timer)
 {
-    end(CONTAINER_OF(timer, struct node_ask, timer), ERR_TIMEOUT, 0, (struct bytes){NULL, 0});
+    complete_remote_request(CONTAINER_OF(timer, struct node_ask, timer), ERR_TIMEOUT, 0,
+                            (struct bytes){NULL, 0});
 }
 
-enum err node_ask_send(struct node_ask *ask, struct node_edge *edge, uint8_t frame_kind,
-                       const struct buf *question)
+enum err node_remote_send(struct node_ask *request, struct node_edge *edge, uint8_t frame_kind,
+                          const struct buf *question)
 {
     struct core_msg *msg = node_core_msg_new(CORE_ASK, TAG_BYTES + question->len);
-    msg->to = ask->to;
+    msg->to = request->to;
     msg->frame_kind = frame_kind;
-    msg->tag = request_table_add(&edge->asks, &ask->request, ask->to);
+    msg->tag = request_table_add(&edge->asks, &request->request, request->to);
     msg->body_len = (uint32_t)(TAG_BYTES + question->len);
     put_u64(msg->bytes, msg->tag);
     memcpy(msg->bytes + TAG_BYTES, question->data, question->len);
-    ask->edge = edge;
+    request->edge = edge;
     enum err err =
-        node_frame_by_lane(edge, ask->to, frame_kind, bytes_of(msg->bytes, msg->body_len));
+        node_frame_send_by_lane(edge, request->to, frame_kind, bytes_of(msg->bytes, msg->body_len));
     /* without a lane, fall back to the core thread, which knows why */
     bool by_core = err == ERR_CLOSED;
     if (by_core) {
@@ -58,56 +60,56 @@ enum err node_ask_send(struct node_ask *ask, struct node_edge *edge, uint8_t fra
         mem_free(msg);
     }
     if (err != ERR_OK) {
-        request_table_remove(&edge->asks, &ask->request);
+        request_table_remove(&edge->asks, &request->request);
         return err;
     }
-    loop_timer_after(edge->loop, &ask->timer, ask->time, on_timeout);
+    loop_timer_after(edge->loop, &request->timer, request->time, on_request_timeout);
     return ERR_OK;
 }
 
 enum err node_ask_start(struct node_edge *edge, raft_node_id to, struct bytes target,
-                        struct node_ask *ask)
+                        struct node_ask *request)
 {
-    CHECK(ask->done != NULL);
-    if (target.len == 0 || target.len > NODE_ASK_TARGET_MAX) {
+    CHECK(request->done != NULL);
+    if (target.len == 0 || target.len > NODE_RELAY_TARGET_MAX) {
         return ERR_TOO_LARGE;
     }
     struct buf question;
-    buf_init(&question, sizeof(uint32_t) + NODE_ASK_TARGET_MAX);
+    buf_init(&question, sizeof(uint32_t) + NODE_RELAY_TARGET_MAX);
     struct writer w = writer_of(&question);
-    ask->to = to;
-    ask->time = ask->time == 0 ? NODE_ASK_TIME : ask->time;
-    write_u32(&w, (uint32_t)(ask->time / CLK_MS(1)));
+    request->to = to;
+    request->time = request->time == 0 ? NODE_ASK_TIME : request->time;
+    write_u32(&w, (uint32_t)(request->time / CLK_MS(1)));
     write_raw(&w, target);
     CHECK(w.err == ERR_OK);
-    enum err err = node_ask_send(ask, edge, PEERS_FRAME_ASK, &question);
+    enum err err = node_remote_send(request, edge, PEERS_FRAME_ASK, &question);
     buf_done(&question);
     return err;
 }
 
-static void write_busy(struct bytes question, uint8_t dest[ANSWER_HEAD])
+static void encode_busy_response(struct bytes question, uint8_t dest[ANSWER_HEAD])
 {
     memset(dest, 0, ANSWER_HEAD);
     memcpy(dest, question.data, TAG_BYTES);
     put_u16(dest + TAG_BYTES, ANSWER_BUSY);
 }
 
-void node_ask_unheard(struct node_edge *edge, raft_node_id from, struct bytes question)
+void node_remote_reply_busy(struct node_edge *edge, raft_node_id from, struct bytes question)
 {
     uint8_t busy[ANSWER_HEAD];
     if (question.len < TAG_BYTES || edge->resting) {
         return;
     }
-    write_busy(question, busy);
+    encode_busy_response(question, busy);
     enum err err = node_frame_send(edge, from, PEERS_FRAME_ANSWER, bytes_of(busy, sizeof(busy)));
     /* on ERR_FULL the requester waits until its deadline */
     CHECK(err == ERR_OK || err == ERR_FULL);
 }
 
-void node_ask_cancel(struct node_ask *ask)
+void node_remote_cancel(struct node_ask *request)
 {
-    loop_timer_cancel(ask->edge->loop, &ask->timer);
-    request_table_remove(&ask->edge->asks, &ask->request);
+    loop_timer_cancel(request->edge->loop, &request->timer);
+    request_table_remove(&request->edge->asks, &request->request);
 }
 
 void node_ask_told(struct node_edge *edge, raft_node_id from, uint64_t tag, enum err err,
@@ -117,28 +119,29 @@ void node_ask_told(struct node_edge *edge, raft_node_id from, uint64_t tag, enum
     if (request == NULL) {
         return;
     }
-    struct node_ask *ask = CONTAINER_OF(request, struct node_ask, request);
+    struct node_ask *web_request = CONTAINER_OF(request, struct node_ask, request);
     if (err != ERR_OK) {
-        end(ask, err, 0, (struct bytes){NULL, 0});
+        complete_remote_request(web_request, err, 0, (struct bytes){NULL, 0});
         return;
     }
-    struct http_field fields[NODE_ASK_FIELDS_MAX];
+    struct http_field fields[NODE_RELAY_FIELDS_MAX];
     struct reader r = reader_of(answer);
     uint16_t status = read_u16(&r);
-    ask->field_count = read_u8(&r);
-    for (size_t i = 0; i < ask->field_count && i < NODE_ASK_FIELDS_MAX; i++) {
+    web_request->field_count = read_u8(&r);
+    for (size_t i = 0; i < web_request->field_count && i < NODE_RELAY_FIELDS_MAX; i++) {
         fields[i].name = read_blob(&r, reader_left(&r));
         fields[i].value = read_blob(&r, reader_left(&r));
     }
-    ask->fields = fields;
-    bool ok = reader_ok(&r) && ask->field_count <= NODE_ASK_FIELDS_MAX;
+    web_request->fields = fields;
+    bool ok = reader_ok(&r) && web_request->field_count <= NODE_RELAY_FIELDS_MAX;
     err = status == ANSWER_BUSY ? ERR_FULL : ok ? ERR_OK : ERR_BAD_INPUT;
-    end(ask, err, status, read_raw(&r, reader_left(&r)));
+    complete_remote_request(web_request, err, status, read_raw(&r, reader_left(&r)));
 }
 
 static void on_connection_lost(struct pending_request *request)
 {
-    end(CONTAINER_OF(request, struct node_ask, request), ERR_CLOSED, 0, (struct bytes){NULL, 0});
+    complete_remote_request(CONTAINER_OF(request, struct node_ask, request), ERR_CLOSED, 0,
+                            (struct bytes){NULL, 0});
 }
 
 void node_ask_lost(struct node_edge *edge, raft_node_id peer)
@@ -170,7 +173,7 @@ void node_ask_on_msg(struct node *node, const struct core_msg *msg)
     enum err err = peers_status_get(node->peers, msg->to, &peer);
     if (err == ERR_OK && !peer.connected) {
         err = ERR_CLOSED;
-    } else if (err == ERR_OK && peer.level < LEVEL_OF_ASK) {
+    } else if (err == ERR_OK && peer.level < LEVEL_OF_RELAY) {
         err = ERR_UNSUPPORTED;
     } else if (err == ERR_OK && !peers_send(node->peers, msg->to, PEERS_LOG, msg->frame_kind,
                                             bytes_of(msg->bytes, msg->body_len))) {
@@ -185,7 +188,7 @@ void node_ask_refuse(struct node *node, raft_node_id from, struct bytes question
 {
     uint8_t busy[ANSWER_HEAD];
     if (question.len >= TAG_BYTES && from != node->cfg.id) {
-        write_busy(question, busy);
+        encode_busy_response(question, busy);
         (void)peers_send(node->peers, from, PEERS_LOG, PEERS_FRAME_ANSWER,
                          bytes_of(busy, sizeof(busy)));
     }

@@ -29,7 +29,7 @@ struct forwarded_read {
 
 static void cancel_forwarded_read(struct web_op *op)
 {
-    node_ask_cancel(&CONTAINER_OF(op, struct forwarded_read, op)->remote);
+    node_remote_cancel(&CONTAINER_OF(op, struct forwarded_read, op)->remote);
 }
 
 /* Returns whether a blocking read should be reissued: nothing has changed, and the client's wait
@@ -51,7 +51,7 @@ static bool should_keep_waiting(const struct forwarded_read *read, const struct 
 static void relay_response(struct http_request *http, const struct node_ask *remote,
                            uint16_t status, struct bytes body)
 {
-    struct http_field fields[NODE_ASK_FIELDS_MAX];
+    struct http_field fields[NODE_RELAY_FIELDS_MAX];
     struct http_answer answer = {.status = status, .fields = fields, .body = body};
     for (size_t i = 0; i < remote->field_count; i++) {
         if (bytes_eq_str(remote->fields[i].name, "Content-Type")) {
@@ -74,7 +74,7 @@ static void on_remote_response(struct node_ask *remote, enum err err, uint16_t s
     web_op_end(&read->op);
     if (err == ERR_OK && status > 0) {
         if (!read->is_verbatim && !read->stale && (status == 200 || status == 404)) {
-            node_group_seen(frontend->web->edge, read->place.group, read->place.via);
+            node_group_via_confirmed(frontend->web->edge, read->place.group, read->place.via);
         }
         if (should_keep_waiting(read, remote, status)) {
             send_forwarded_read(read);
@@ -121,7 +121,7 @@ static void send_forwarded_read(struct forwarded_read *read)
     clk_ns wait = read->until > now ? read->until - now : 0;
     wait = wait > WAIT_MAX ? WAIT_MAX : wait;
     struct buf target;
-    buf_init(&target, NODE_ASK_TARGET_MAX);
+    buf_init(&target, NODE_RELAY_TARGET_MAX);
     enum err err = build_forward_target(read, wait, &target);
     read->remote.done = on_remote_response;
     read->remote.time = read->is_verbatim ? VERBATIM_TIMEOUT : NODE_ASK_TIME + wait;
@@ -134,7 +134,7 @@ static void send_forwarded_read(struct forwarded_read *read)
     } else if (err == ERR_TOO_LARGE) {
         web_refuse(read->op.frontend, http, err,
                    "the path is too long to be forwarded to node %u: the limit is %d bytes",
-                   read->place.via, NODE_ASK_TARGET_MAX);
+                   read->place.via, NODE_RELAY_TARGET_MAX);
     } else {
         web_refuse(read->op.frontend, http, err, NULL);
     }

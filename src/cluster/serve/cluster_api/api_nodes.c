@@ -18,7 +18,7 @@ struct relayed_read {
 
 static void cancel_relayed_read(struct web_op *op)
 {
-    node_ask_cancel(&CONTAINER_OF(op, struct relayed_read, op)->remote);
+    node_remote_cancel(&CONTAINER_OF(op, struct relayed_read, op)->remote);
 }
 
 static void on_remote_response(struct node_ask *remote, enum err err, uint16_t status,
@@ -62,7 +62,7 @@ void api_relay_to_node(const struct web_ask *request)
         return;
     }
     struct buf target;
-    buf_init(&target, NODE_ASK_TARGET_MAX);
+    buf_init(&target, NODE_RELAY_TARGET_MAX);
     struct bytes query = request->http->query.text;
     enum err err = buf_printf(&target, "/%.*s%s%.*s", BYTES_PRINT(path), query.len > 0 ? "?" : "",
                               BYTES_PRINT(query));
@@ -74,7 +74,7 @@ void api_relay_to_node(const struct web_ask *request)
         web_refuse(request->frontend, request->http, ERR_TOO_LARGE,
                    "the path is too long: the limit is %d bytes, including the query and the "
                    "parameters that the node adds",
-                   NODE_ASK_TARGET_MAX);
+                   NODE_RELAY_TARGET_MAX);
     } else {
         relayed = web_op_new(request->frontend, request->http, sizeof(*relayed));
     }

@@ -190,7 +190,7 @@ enum err discovery_apply_softly(struct discovery *d, const struct discovery_comm
     clk_ms now_ms = clk_meta_ms();
     d->last_index = now_ms > d->last_index ? now_ms : d->last_index + 1;
     *ret_result = (struct node_result){.index = d->last_index};
-    if (ap_queue_is_behind(node_soft_queue(d->node))) {
+    if (ap_queue_is_behind(node_ap_queue(d->node))) {
         return ERR_FULL;
     }
     if (command->node == CATALOG_ZOOKEEPER_NODE) {

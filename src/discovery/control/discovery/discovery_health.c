@@ -50,7 +50,7 @@ enum err discovery_judge(struct node *node, const struct registry_check *check)
     uint8_t key[CATALOG_KEY_MAX];
     struct health_record record;
     struct discovery *d = node_discovery(node);
-    if (d == NULL || ap_queue_is_behind(node_soft_queue(node))) {
+    if (d == NULL || ap_queue_is_behind(node_ap_queue(node))) {
         return d == NULL ? ERR_STOPPING : ERR_FULL;
     }
     struct ap_store *map = gossip_ap_store(d->gossip);
