@@ -107,16 +107,16 @@ static enum err apply_queue_item(const struct catalog_hooks *hooks, struct catal
                                  const struct catalog_work *work, struct reader *r)
 {
     if (read_u8(r) == AP_ITEM_REACHABILITY) {
-        hooks->see(catalog, read_raw(r, MEMBER_COUNT_MAX + 1).data);
+        hooks->set_liveness(catalog, read_raw(r, MEMBER_COUNT_MAX + 1).data);
         return ERR_OK;
     }
-    struct catalog_soft record = {.lapsed = read_u8(r) != 0};
+    struct catalog_ap_record record = {.lapsed = read_u8(r) != 0};
     record.gone = read_u8(r) != 0;
     record.time_ms = read_u64(r);
     record.key = read_blob(r, AP_KEY_MAX);
     record.value = read_blob(r, AP_VALUE_MAX);
     CHECK(reader_ok(r));
-    return hooks->take(catalog, work, &record);
+    return hooks->apply_ap_record(catalog, work, &record);
 }
 
 enum err soft_queue_take(struct soft_queue *queue, const struct catalog_hooks *hooks,

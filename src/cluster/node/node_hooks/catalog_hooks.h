@@ -21,7 +21,7 @@ struct catalog_work {
 };
 
 /* A record of the AP store. */
-struct catalog_soft {
+struct catalog_ap_record {
     struct bytes key;
     struct bytes value;
     clk_ms time_ms; /* time of the record's change, the same on all nodes; 0 means now */
@@ -29,7 +29,7 @@ struct catalog_soft {
     bool gone;
 };
 
-enum catalog_sight {
+enum catalog_liveness {
     CATALOG_AS_STORED, /* use the state in the member table */
     CATALOG_ALIVE,
     CATALOG_DEAD
@@ -44,9 +44,9 @@ struct catalog_hooks {
     /* Called on the apply thread. */
     void (*note)(struct catalog *catalog, const struct apply_change *change, clk_ms time_ms);
     void (*note_all)(struct catalog *catalog);
-    enum err (*take)(struct catalog *catalog, const struct catalog_work *work,
-                     const struct catalog_soft *record);
-    void (*see)(struct catalog *catalog, const uint8_t *sights);
+    enum err (*apply_ap_record)(struct catalog *catalog, const struct catalog_work *work,
+                                const struct catalog_ap_record *record);
+    void (*set_liveness)(struct catalog *catalog, const uint8_t *reachability);
     bool (*is_behind)(const struct catalog *catalog);
     enum err (*settle)(struct catalog *catalog, const struct catalog_work *work);
 

@@ -396,7 +396,7 @@ void catalog_note_all(struct catalog *c)
 }
 
 enum err catalog_take(struct catalog *c, const struct catalog_work *work,
-                      const struct catalog_soft *record)
+                      const struct catalog_ap_record *record)
 {
     struct catalog_about about;
     struct apply_change change = {.key = record->key};

@@ -29,9 +29,9 @@ void catalog_note_all(struct catalog *catalog);
 /* Stores a record of the AP store as a source, and queues it for the next catalog_settle. Ignores
  * keys that do not belong to the registry. Returns only errors of the store. */
 ERR_CHECKED enum err catalog_take(struct catalog *catalog, const struct catalog_work *work,
-                                  const struct catalog_soft *record);
-/* Sets this node's view of which members are alive. `liveness` holds an enum catalog_sight for each
- * node id. */
+                                  const struct catalog_ap_record *record);
+/* Sets this node's view of which members are alive. `liveness` holds an enum catalog_liveness for
+ * each node id. */
 void catalog_see(struct catalog *catalog, const uint8_t sights[MEMBER_COUNT_MAX + 1]);
 
 /* True if catalog_settle has work to do. */

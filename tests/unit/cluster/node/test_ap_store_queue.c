@@ -9,7 +9,7 @@ struct catalog {
 };
 
 static enum err take(struct catalog *catalog, const struct catalog_work *work,
-                     const struct catalog_soft *record)
+                     const struct catalog_ap_record *record)
 {
     (void)work;
     assert_true(bytes_eq_str(record->key, "key"));
@@ -32,7 +32,7 @@ static void ignore_items(struct loop_inbox *inbox)
 static void updates_reach_the_hooks_in_order_and_count_as_shown_once_published(void **state)
 {
     (void)state;
-    static const struct catalog_hooks hooks = {.take = take, .see = see};
+    static const struct catalog_hooks hooks = {.apply_ap_record = take, .set_liveness = see};
     const uint8_t sights[MEMBER_COUNT_MAX + 1] = {AP_UNKNOWN, AP_SILENT, AP_DEAD};
     const uint8_t seen[] = {CATALOG_AS_STORED, CATALOG_ALIVE, CATALOG_DEAD};
     struct soft_record record = {.key = BYTES_LITERAL("key")};

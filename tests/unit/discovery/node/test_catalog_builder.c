@@ -100,10 +100,10 @@ static void run(struct bed *bed, uint16_t kind, enum err encoded)
 static void give_record(struct bed *bed, struct made *made, const struct kept_record *kept)
 {
     const struct catalog_work work = work_of(bed, made);
-    const struct catalog_soft record = {.key = buf_bytes(&kept->key),
-                                        .value = buf_bytes(&kept->value),
-                                        .lapsed = kept->lapsed,
-                                        .gone = kept->gone};
+    const struct catalog_ap_record record = {.key = buf_bytes(&kept->key),
+                                             .value = buf_bytes(&kept->value),
+                                             .lapsed = kept->lapsed,
+                                             .gone = kept->gone};
     assert_int_equal(catalog_take(made->catalog, &work, &record), ERR_OK);
 }
 
