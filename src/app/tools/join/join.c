@@ -222,7 +222,7 @@ static int replace_node(struct join_context *ctx, const char *member, uint64_t s
     CLIENT_TRY(check_server_is_stoppable(ctx));
     (void)printf("%s is reachable and has the same cluster secret. This machine joins as %s.\n",
                  member, ctx->own_text);
-    if (ctx->node->has_unit && systemd_unit_do("stop", &note) != ERR_OK) {
+    if (ctx->node->has_unit && systemd_unit_control("stop", &note) != ERR_OK) {
         return join_fail(ctx, CLIENT_FAILED, "%s", note.text);
     }
     int code = clear_stopped_node(ctx, storage_id);
@@ -230,7 +230,7 @@ static int replace_node(struct join_context *ctx, const char *member, uint64_t s
         code = join_write_files(ctx);
     }
     if (code != CLIENT_OK && ctx->node->unit_pid != 0 &&
-        systemd_unit_do("start", &note) != ERR_OK) {
+        systemd_unit_control("start", &note) != ERR_OK) {
         return join_fail(ctx, code, "%s", note.text);
     }
     return code;

@@ -160,7 +160,7 @@ int join_start_server(const struct join_context *ctx, bool *ret_runs)
         return CLIENT_OK;
     }
     if (ctx->node->has_unit) {
-        return systemd_unit_do("start", &note) == ERR_OK
+        return systemd_unit_control("start", &note) == ERR_OK
                    ? CLIENT_OK
                    : join_fail(ctx, CLIENT_FAILED, "%s", note.text);
     }

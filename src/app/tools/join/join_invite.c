@@ -126,7 +126,7 @@ static int reload_running_server(const struct join_context *ctx)
 {
     struct err_note note = {{0}};
     enum err err = ctx->node->unit_pid != 0
-                       ? systemd_unit_do("reload", &note)
+                       ? systemd_unit_control("reload", &note)
                        : upgrade_to_self(ctx->node->config.cluster.data, &note);
     if (err != ERR_OK) {
         return join_fail(ctx, CLIENT_FAILED, "the server did not apply the new configuration: %s",

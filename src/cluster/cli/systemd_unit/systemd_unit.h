@@ -12,6 +12,6 @@
 bool systemd_unit_find(struct buf *ret_properties);
 /* Runs `systemctl VERB` on the node's unit. Fails with ERR_IO; systemctl prints its own error
  * messages. */
-ERR_CHECKED enum err systemd_unit_do(const char *verb, struct err_note *note);
+ERR_CHECKED enum err systemd_unit_control(const char *verb, struct err_note *note);
 
 #endif
