@@ -11,13 +11,13 @@
 #include "token_cache/token_cache_local.h"
 
 /* a change notification can arrive just before a snapshot shows the change */
-#define RETRY   CLK_MS(1)
-#define ATTEMPT CLK_S(1) /* timeout of one attempt to reach the leader */
+#define REFRESH_RETRY   CLK_MS(1)
+#define ATTEMPT_TIMEOUT CLK_S(1) /* timeout of one attempt to reach the leader */
 /* retry delay after the rows failed to compile; each attempt reads all rows */
-#define REBUILD CLK_S(1)
-#define PAUSE   CLK_MS(50)
+#define REBUILD_RETRY CLK_S(1)
+#define ATTEMPT_PAUSE CLK_MS(50)
 /* After this time, waiting requests fail with a "no leader" error, like any other request. */
-#define PATIENCE CLK_S(10)
+#define CATCH_UP_TIMEOUT CLK_S(10)
 
 enum {
     DENIAL_MAX = 64
@@ -29,9 +29,9 @@ enum {
 struct token_cache {
     struct node_edge *edge;
     struct access_table *table; /* the last compiled ACL table; NULL before the first read */
-    bool believed;   /* `table` is confirmed not to be outdated state from before startup */
-    bool was_alone;  /* `table` was used unconfirmed while this node had no quorum */
-    bool has_tokens; /* the replicated state has tokens, regardless of what `table` says */
+    bool is_confirmed; /* `table` is confirmed not to be outdated state from before startup */
+    bool was_alone;    /* `table` was used unconfirmed while this node had no quorum */
+    bool has_tokens;   /* the replicated state has tokens, regardless of what `table` says */
     /* the replicated default policy was deny at some time since `believed` was set */
     bool has_denied;
     struct token_cache_demand demand;
@@ -39,20 +39,20 @@ struct token_cache {
     struct node_proposal denial;
     bool proposes;
     /* Index of the last change notification; 0 if `table` includes all notified changes. */
-    uint64_t told;
+    uint64_t notified_index;
     uint64_t generation;
     struct node_watch watch;
     struct node_listener listener;
     bool is_outdated; /* the rows changed after `table` was last compiled or attempted */
     struct loop_call refresh;
     struct loop_hook turn_end;
-    struct loop_timer again;
-    struct node_reading looking;
+    struct loop_timer refresh_timer;
+    struct node_reading local_read;
     /* State for catching up with the leader. */
-    struct node_reading asking;
+    struct node_reading leader_read;
     struct loop_timer next_attempt;
     clk_ns since; /* time of the first attempt; 0 if no attempt has failed */
-    bool asks;
+    bool is_catching_up;
     struct list waits; /* struct token_cache_wait entries served by the read in progress */
     struct list later; /* struct token_cache_wait entries that need the next read */
 };
@@ -65,31 +65,31 @@ static void on_next_attempt(struct loop_timer *timer);
 
 /* True if the configuration requires default deny and the replicated state has not had it yet. Once
  * the state has had it, an operator may switch back to "allow". */
-static bool owes_denial(const struct token_cache *c)
+static bool needs_default_deny(const struct token_cache *c)
 {
     return c->demand.denies && !c->has_denied;
 }
 
-static void ask_in_a_while(struct token_cache *c)
+static void schedule_catch_up(struct token_cache *c)
 {
     struct loop *loop = node_edge_loop(c->edge);
-    if (!c->asks && !loop_timer_is_set(&c->next_attempt)) {
-        loop_timer_after(loop, &c->next_attempt, PAUSE, on_next_attempt);
+    if (!c->is_catching_up && !loop_timer_is_set(&c->next_attempt)) {
+        loop_timer_after(loop, &c->next_attempt, ATTEMPT_PAUSE, on_next_attempt);
     }
 }
 
-static void meet_demand(struct token_cache *c)
+static void enforce_acl_requirements(struct token_cache *c)
 {
-    if ((c->demand.has_first && !c->has_tokens) || owes_denial(c)) {
+    if ((c->demand.has_first && !c->has_tokens) || needs_default_deny(c)) {
         c->table = access_table_lock_down(c->table);
     }
-    if (c->has_tokens && owes_denial(c)) {
-        ask_in_a_while(c);
+    if (c->has_tokens && needs_default_deny(c)) {
+        schedule_catch_up(c);
     }
 }
 
 /* Rebuilds the ACL table from a snapshot. Returns false if the rows cannot be compiled. */
-static bool take_snapshot(struct token_cache *c, const struct node_snapshot *snapshot)
+static bool rebuild_acl_table(struct token_cache *c, const struct node_snapshot *snapshot)
 {
     struct access_table *table = NULL;
     enum err err =
@@ -102,46 +102,47 @@ static bool take_snapshot(struct token_cache *c, const struct node_snapshot *sna
     access_table_free(c->table);
     c->table = table;
     c->has_tokens = access_is_on(table);
-    c->has_denied = c->has_denied ||
-                    (c->believed && c->has_tokens && !access_allows_rest(access_anonymous(table)));
-    meet_demand(c);
+    c->has_denied = c->has_denied || (c->is_confirmed && c->has_tokens &&
+                                      !access_allows_rest(access_anonymous(table)));
+    enforce_acl_requirements(c);
     c->generation++;
-    c->told = snapshot->index >= c->told ? 0 : c->told;
+    c->notified_index = snapshot->index >= c->notified_index ? 0 : c->notified_index;
     return true;
 }
 
-static void refresh(struct token_cache *c);
+static void refresh_acl_table(struct token_cache *c);
 
-static void on_again(struct loop_timer *timer)
+static void on_refresh_timer(struct loop_timer *timer)
 {
-    refresh(CONTAINER_OF(timer, struct token_cache, again));
+    refresh_acl_table(CONTAINER_OF(timer, struct token_cache, refresh_timer));
 }
 
-static void on_look(struct node_reading *reading, enum err err,
-                    const struct node_snapshot *snapshot)
+static void on_local_read(struct node_reading *reading, enum err err,
+                          const struct node_snapshot *snapshot)
 {
-    struct token_cache *c = CONTAINER_OF(reading, struct token_cache, looking);
-    bool built = err != ERR_OK || take_snapshot(c, snapshot);
-    if (err != ERR_OK || c->told > 0) {
+    struct token_cache *c = CONTAINER_OF(reading, struct token_cache, local_read);
+    bool built = err != ERR_OK || rebuild_acl_table(c, snapshot);
+    if (err != ERR_OK || c->notified_index > 0) {
         struct loop *loop = node_edge_loop(c->edge);
-        loop_timer_after(loop, &c->again, built ? RETRY : REBUILD, on_again);
+        loop_timer_after(loop, &c->refresh_timer, built ? REFRESH_RETRY : REBUILD_RETRY,
+                         on_refresh_timer);
     }
 }
 
-static void refresh(struct token_cache *c)
+static void refresh_acl_table(struct token_cache *c)
 {
     c->is_outdated = false;
-    enum err err = node_read(c->edge, &who, NODE_STALE, &c->looking);
+    enum err err = node_read(c->edge, &who, NODE_STALE, &c->local_read);
     if (err != ERR_OK && err != ERR_STOPPING) {
-        on_look(&c->looking, err, NULL);
+        on_local_read(&c->local_read, err, NULL);
     }
 }
 
-static void on_deferred(struct loop_call *call)
+static void refresh_if_outdated(struct loop_call *call)
 {
     struct token_cache *c = CONTAINER_OF(call, struct token_cache, refresh);
     if (c->is_outdated) {
-        refresh(c);
+        refresh_acl_table(c);
     }
 }
 
@@ -149,23 +150,23 @@ static void on_deferred(struct loop_call *call)
  * deferred refresh alone would run after the next iteration's requests had been authorized. */
 static void on_turn_end(struct loop_hook *hook)
 {
-    on_deferred(&CONTAINER_OF(hook, struct token_cache, turn_end)->refresh);
+    refresh_if_outdated(&CONTAINER_OF(hook, struct token_cache, turn_end)->refresh);
 }
 
 static void mark_outdated(struct token_cache *c)
 {
     c->is_outdated = true;
-    loop_defer(node_edge_loop(c->edge), &c->refresh, on_deferred);
+    loop_defer(node_edge_loop(c->edge), &c->refresh, refresh_if_outdated);
 }
 
-static void on_change(struct node_watch *watch, const struct apply_change *change)
+static void on_acl_row_changed(struct node_watch *watch, const struct apply_change *change)
 {
     struct token_cache *c = CONTAINER_OF(watch, struct token_cache, watch);
-    c->told = change->index;
+    c->notified_index = change->index;
     mark_outdated(c);
 }
 
-static void on_event(struct node_listener *listener, enum node_event event)
+static void on_node_event(struct node_listener *listener, enum node_event event)
 {
     struct token_cache *c = CONTAINER_OF(listener, struct token_cache, listener);
     if (event == NODE_EVENT_LAGGED) {
@@ -175,9 +176,9 @@ static void on_event(struct node_listener *listener, enum node_event event)
 
 /* ---- catching up with the leader ------------------------------------------------------------- */
 
-static void ask(struct token_cache *c);
+static void start_leader_read(struct token_cache *c);
 
-static void tell(struct token_cache *c, enum err err)
+static void complete_waits(struct token_cache *c, enum err err)
 {
     struct list now;
     struct list *link;
@@ -192,11 +193,11 @@ static void tell(struct token_cache *c, enum err err)
 
 static void on_next_attempt(struct loop_timer *timer)
 {
-    ask(CONTAINER_OF(timer, struct token_cache, next_attempt));
+    start_leader_read(CONTAINER_OF(timer, struct token_cache, next_attempt));
 }
 
-static void on_denied(struct node_proposal *proposal, enum err err,
-                      const struct node_result *result)
+static void on_default_deny_applied(struct node_proposal *proposal, enum err err,
+                                    const struct node_result *result)
 {
     if (err == ERR_OK && result->verdict.err == ERR_OK) {
         log_event(LOG_ACCESS_CHANGED, "change=default_deny who=%.*s", BYTES_PRINT(who.principal));
@@ -206,7 +207,7 @@ static void on_denied(struct node_proposal *proposal, enum err err,
 
 /* Proposes changing the cluster's default policy from allow to deny, as this node's configuration
  * requires. `txn` must be as current as the leader's state. */
-static void propose_denial(struct token_cache *c, struct table_txn *txn)
+static void propose_default_deny(struct token_cache *c, struct table_txn *txn)
 {
     struct access_state state;
     struct buf body;
@@ -214,7 +215,7 @@ static void propose_denial(struct token_cache *c, struct table_txn *txn)
         return;
     }
     state.allow = false;
-    c->denial.done = on_denied;
+    c->denial.done = on_default_deny_applied;
     buf_init(&body, DENIAL_MAX);
     c->proposes =
         access_set_encode(&state, &body) == ERR_OK &&
@@ -222,48 +223,50 @@ static void propose_denial(struct token_cache *c, struct table_txn *txn)
     buf_done(&body);
 }
 
-static void on_answer(struct node_reading *reading, enum err err,
-                      const struct node_snapshot *snapshot)
+static void on_leader_read(struct node_reading *reading, enum err err,
+                           const struct node_snapshot *snapshot)
 {
-    struct token_cache *c = CONTAINER_OF(reading, struct token_cache, asking);
+    struct token_cache *c = CONTAINER_OF(reading, struct token_cache, leader_read);
     struct loop *loop = node_edge_loop(c->edge);
     bool alone = err != ERR_OK && node_is_cut_off(node_edge_node(c->edge));
-    bool is_news = err == ERR_OK && (c->told > 0 || !c->believed);
-    c->believed = c->believed || err == ERR_OK;
+    bool needs_rebuild = err == ERR_OK && (c->notified_index > 0 || !c->is_confirmed);
+    c->is_confirmed = c->is_confirmed || err == ERR_OK;
     c->was_alone = c->was_alone || alone;
-    if (is_news) {
-        (void)take_snapshot(c, snapshot);
+    if (needs_rebuild) {
+        (void)rebuild_acl_table(c, snapshot);
     }
-    c->asks = false;
-    if (err == ERR_OK && owes_denial(c)) {
-        propose_denial(c, snapshot->txn);
+    c->is_catching_up = false;
+    if (err == ERR_OK && needs_default_deny(c)) {
+        propose_default_deny(c, snapshot->txn);
     }
     c->since = c->since == 0 ? loop_now(loop) : c->since;
-    if (err != ERR_OK && err != ERR_STOPPING && !alone && loop_now(loop) - c->since < PATIENCE) {
-        loop_timer_after(loop, &c->next_attempt, PAUSE, on_next_attempt);
+    if (err != ERR_OK && err != ERR_STOPPING && !alone &&
+        loop_now(loop) - c->since < CATCH_UP_TIMEOUT) {
+        loop_timer_after(loop, &c->next_attempt, ATTEMPT_PAUSE, on_next_attempt);
         return;
     }
     c->since = 0;
-    tell(c, alone ? ERR_OK : err);
+    complete_waits(c, alone ? ERR_OK : err);
     struct list *link;
     while ((link = list_pop_front(&c->later)) != NULL) {
         list_push_back(&c->waits, link);
     }
-    if (!list_empty(&c->waits) || (!c->believed && err != ERR_STOPPING)) {
-        loop_timer_after(loop, &c->next_attempt, err == ERR_OK ? 0 : PAUSE, on_next_attempt);
-    } else if (c->has_tokens && owes_denial(c) && err != ERR_STOPPING) {
-        ask_in_a_while(c);
+    if (!list_empty(&c->waits) || (!c->is_confirmed && err != ERR_STOPPING)) {
+        loop_timer_after(loop, &c->next_attempt, err == ERR_OK ? 0 : ATTEMPT_PAUSE,
+                         on_next_attempt);
+    } else if (c->has_tokens && needs_default_deny(c) && err != ERR_STOPPING) {
+        schedule_catch_up(c);
     }
 }
 
-static void ask(struct token_cache *c)
+static void start_leader_read(struct token_cache *c)
 {
     struct node_call call = who;
-    call.deadline = loop_now(node_edge_loop(c->edge)) + ATTEMPT;
-    c->asks = true;
-    enum err err = node_read(c->edge, &call, NODE_CONSISTENT, &c->asking);
+    call.deadline = loop_now(node_edge_loop(c->edge)) + ATTEMPT_TIMEOUT;
+    c->is_catching_up = true;
+    enum err err = node_read(c->edge, &call, NODE_CONSISTENT, &c->leader_read);
     if (err != ERR_OK) {
-        on_answer(&c->asking, err, NULL);
+        on_leader_read(&c->leader_read, err, NULL);
     }
 }
 
@@ -272,8 +275,8 @@ void token_cache_catch_up(struct node_edge *edge, struct token_cache_wait *wait)
     struct token_cache *c = node_callers(edge);
     struct loop *loop = node_edge_loop(edge);
     CHECK(c != NULL && wait->done != NULL);
-    list_push_back(c->asks ? &c->later : &c->waits, &wait->link);
-    if (!c->asks && !loop_timer_is_set(&c->next_attempt)) {
+    list_push_back(c->is_catching_up ? &c->later : &c->waits, &wait->link);
+    if (!c->is_catching_up && !loop_timer_is_set(&c->next_attempt)) {
         loop_timer_set(loop, &c->next_attempt, loop_now(loop), on_next_attempt);
     }
 }
@@ -292,7 +295,7 @@ const struct access_table *token_cache_table(struct node_edge *edge)
     if (c->demand.has_first && !c->has_tokens) {
         return NULL;
     }
-    if (c->has_tokens || c->believed) {
+    if (c->has_tokens || c->is_confirmed) {
         return c->table;
     }
     bool is_alone = node_is_cut_off(node_edge_node(edge));
@@ -300,19 +303,19 @@ const struct access_table *token_cache_table(struct node_edge *edge)
     return is_alone ? c->table : NULL;
 }
 
-const struct access_table *token_cache_table_meanwhile(struct node_edge *edge)
+const struct access_table *token_cache_table_nowait(struct node_edge *edge)
 {
     const struct access_table *table = token_cache_table(edge);
     const struct token_cache *c = node_callers(edge);
     return table == NULL && c->was_alone && !c->demand.has_first ? c->table : table;
 }
 
-void token_cache_demand(struct node_edge *edge, const struct token_cache_demand *demand)
+void token_cache_require(struct node_edge *edge, const struct token_cache_demand *demand)
 {
     struct token_cache *c = node_callers(edge);
     c->demand = *demand;
     c->generation++;
-    meet_demand(c);
+    enforce_acl_requirements(c);
 }
 
 const struct token_cache_demand *token_cache_unmet(struct node_edge *edge)
@@ -362,7 +365,7 @@ uint64_t token_cache_generation(struct node_edge *edge)
     return c == NULL ? 0 : c->generation;
 }
 
-const struct access_table *token_cache_table_here(struct node_edge *edge)
+const struct access_table *token_cache_table_unconfirmed(struct node_edge *edge)
 {
     const struct token_cache *c = node_callers(edge);
     return c == NULL || c->table == NULL ? &ACCESS_OFF : c->table;
@@ -375,10 +378,10 @@ void token_cache_open(struct node_edge *edge)
     struct token_cache *c = mem_alloc(sizeof(*c));
     struct loop *loop = node_edge_loop(edge);
     c->edge = edge;
-    c->watch.changed = on_change;
-    c->listener.event = on_event;
-    c->looking.done = on_look;
-    c->asking.done = on_answer;
+    c->watch.changed = on_acl_row_changed;
+    c->listener.event = on_node_event;
+    c->local_read.done = on_local_read;
+    c->leader_read.done = on_leader_read;
     list_init(&c->refresh.link);
     list_init(&c->waits);
     list_init(&c->later);
@@ -387,7 +390,7 @@ void token_cache_open(struct node_edge *edge)
     /* cannot hit the watch limit: the frontends are not open yet */
     CHECK_OK(node_watch_add(edge, &c->watch, TABLE_ACCESS, (struct bytes){NULL, 0}, true));
     loop_hook_add(loop, &c->turn_end, on_turn_end);
-    refresh(c);
+    refresh_acl_table(c);
     loop_timer_set(loop, &c->next_attempt, loop_now(loop), on_next_attempt);
 }
 
@@ -402,10 +405,10 @@ void token_cache_close(struct node_edge *edge)
     node_callers_set(edge, NULL);
     loop_call_cancel(&c->refresh);
     loop_hook_remove(&c->turn_end);
-    loop_timer_cancel(loop, &c->again);
+    loop_timer_cancel(loop, &c->refresh_timer);
     loop_timer_cancel(loop, &c->next_attempt);
-    if (c->asks) {
-        node_read_cancel(edge, &c->asking);
+    if (c->is_catching_up) {
+        node_read_cancel(edge, &c->leader_read);
     }
     if (c->proposes) {
         node_propose_cancel(edge, &c->denial);

@@ -39,11 +39,11 @@ const struct access_table *token_cache_table(struct node_edge *edge);
  * request or a DNS query. A node that started without a quorum uses its local state. When it
  * reconnects, token_cache_table returns NULL again until the leader responds, whereas this function
  * keeps returning the local table. */
-const struct access_table *token_cache_table_meanwhile(struct node_edge *edge);
+const struct access_table *token_cache_table_nowait(struct node_edge *edge);
 
 /* Returns the ACL table of this node's local state, even if the leader has not confirmed it. For a
  * frontend that has already waited for a log entry of its own client. Never returns NULL. */
-const struct access_table *token_cache_table_here(struct node_edge *edge);
+const struct access_table *token_cache_table_unconfirmed(struct node_edge *edge);
 
 /* The ACL requirements of this node's own configuration. They are enforced locally until the
  * replicated state matches them, so no frontend serves requests as if ACLs were disabled before the
@@ -59,7 +59,7 @@ struct token_cache_demand {
 
 /* Sets the ACL requirements of this node's configuration; `demand` is copied. Call after
  * token_cache_open, before the frontends start listening. */
-void token_cache_demand(struct node_edge *edge, const struct token_cache_demand *demand);
+void token_cache_require(struct node_edge *edge, const struct token_cache_demand *demand);
 /* Returns the configured ACL requirements while the replicated state has no tokens yet, and
  * otherwise NULL. */
 const struct token_cache_demand *token_cache_unmet(struct node_edge *edge);
@@ -119,7 +119,7 @@ void token_cache_prove(const struct secret *secret, clk_ms now_ms,
                        char dest[TOKEN_CACHE_PROOF_MAX]);
 /* Verifies a TOKEN_CACHE_PROOF header value. Returns the proof's time in ms, or 0 if the proof is
  * not valid for this node. Reads the cluster secret's file. */
-uint64_t token_cache_proved(const struct node *node, struct bytes field, clk_ms now_ms);
+uint64_t token_cache_verify_proof(const struct node *node, struct bytes field, clk_ms now_ms);
 
 /* ---- proving read access to this node's files ------------------------------------------------ */
 
@@ -130,9 +130,9 @@ uint64_t token_cache_proved(const struct node *node, struct bytes field, clk_ms 
 #define TOKEN_CACHE_KEY_FILE "fleet.key"
 
 /* Creates TOKEN_CACHE_KEY_FILE if it does not exist. Returns the same errors as secret_file_new. */
-ERR_CHECKED enum err token_cache_key_make(const struct node *node, struct err_note *note);
+ERR_CHECKED enum err token_cache_key_create(const struct node *node, struct err_note *note);
 /* True if the header value `field` matches the key in TOKEN_CACHE_KEY_FILE. Reads the file on each
  * call. */
-bool token_cache_key_fits(const struct node *node, struct bytes field);
+bool token_cache_key_matches(const struct node *node, struct bytes field);
 
 #endif

@@ -1,15 +1,15 @@
 /* Finds the ACL token that belongs to a name in a TLS client certificate. */
 #include "token_cache/token_cache_certificate.h"
 
-struct certified {
+struct certificate_search {
     const struct access_table *table;
     clk_ms now_ms;
     const struct access_holder *found;
 };
 
-static void on_certified_name(void *self, enum tls_name kind, struct bytes name)
+static void match_certificate_name(void *self, enum tls_name kind, struct bytes name)
 {
-    struct certified *names = self;
+    struct certificate_search *names = self;
     uint8_t hash[ACCESS_HASH_BYTES];
     (void)kind;
     if (names->found == NULL && name.len <= ACCESS_NAME_MAX) {
@@ -21,9 +21,9 @@ static void on_certified_name(void *self, enum tls_name kind, struct bytes name)
 const struct access_holder *token_cache_by_certificate(const struct access_table *table,
                                                        const struct tls *tls, clk_ms now_ms)
 {
-    struct certified names = {.table = table, .now_ms = now_ms};
+    struct certificate_search names = {.table = table, .now_ms = now_ms};
     if (tls != NULL) {
-        tls_names(tls, on_certified_name, &names);
+        tls_names(tls, match_certificate_name, &names);
     }
     return names.found;
 }

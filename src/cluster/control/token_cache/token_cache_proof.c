@@ -50,7 +50,7 @@ static void write_hex(const uint8_t *bytes, size_t count, char *dest)
 }
 
 /* Compares `field` with `text` in constant time. */
-static bool is_same(struct bytes field, const char *text)
+static bool equals_constant_time(struct bytes field, const char *text)
 {
     size_t len = strlen(text);
     return field.len == len && CRYPTO_memcmp(field.data, text, len) == 0;
@@ -69,14 +69,15 @@ bool token_cache_vouched(const struct node *node, struct bytes field, struct acc
 {
     char key[2 * NODE_KEY_BYTES + 1];
     write_hex(node_key(node), NODE_KEY_BYTES, key);
-    return field.len > sizeof(key) && is_same(bytes_of(field.data, sizeof(key) - 1), key) &&
+    return field.len > sizeof(key) &&
+           equals_constant_time(bytes_of(field.data, sizeof(key) - 1), key) &&
            access_id_parse(bytes_from(field, sizeof(key)), ret_id);
 }
 
 /* ---- proofs of the cluster secret ------------------------------------------------------------ */
 
-static void make_proof(const struct secret *secret, uint64_t time_ms,
-                       char dest[TOKEN_CACHE_PROOF_MAX])
+static void compute_secret_proof(const struct secret *secret, uint64_t time_ms,
+                                 char dest[TOKEN_CACHE_PROOF_MAX])
 {
     uint8_t key[KEY_BYTES];
     uint8_t code[SHA256_DIGEST_LENGTH];
@@ -94,15 +95,15 @@ static void make_proof(const struct secret *secret, uint64_t time_ms,
 
 void token_cache_prove(const struct secret *secret, clk_ms now_ms, char dest[TOKEN_CACHE_PROOF_MAX])
 {
-    make_proof(secret, now_ms, dest);
+    compute_secret_proof(secret, now_ms, dest);
 }
 
-static bool is_recent(uint64_t time_ms, clk_ms now_ms)
+static bool is_proof_recent(uint64_t time_ms, clk_ms now_ms)
 {
     return time_ms + PROOF_AGE_MS > now_ms && time_ms < now_ms + PROOF_AGE_MS;
 }
 
-uint64_t token_cache_proved(const struct node *node, struct bytes field, clk_ms now_ms)
+uint64_t token_cache_verify_proof(const struct node *node, struct bytes field, clk_ms now_ms)
 {
     const char *path = node_config(node)->secret_file;
     struct secret_ring ring = {0};
@@ -112,14 +113,14 @@ uint64_t token_cache_proved(const struct node *node, struct bytes field, clk_ms 
      * wrong. */
     const clk_ms machine_ms = (clk_ms)(clk_machine_us() / 1000);
     bool fresh = text_parse_u64(bytes_of(field.data, bytes_find(field, '-')), &time_ms) == ERR_OK &&
-                 (is_recent(time_ms, now_ms) || is_recent(time_ms, machine_ms));
+                 (is_proof_recent(time_ms, now_ms) || is_proof_recent(time_ms, machine_ms));
     if (path == NULL || !fresh || secret_file_read(path, &ring, NULL) != ERR_OK) {
         return 0;
     }
     for (uint32_t i = 0; i < ring.count; i++) {
         char wanted[TOKEN_CACHE_PROOF_MAX];
-        make_proof(&ring.at[i], time_ms, wanted);
-        proved = is_same(field, wanted) || proved;
+        compute_secret_proof(&ring.at[i], time_ms, wanted);
+        proved = equals_constant_time(field, wanted) || proved;
     }
     secret_forget(&ring);
     return proved ? time_ms : 0;
@@ -127,16 +128,16 @@ uint64_t token_cache_proved(const struct node *node, struct bytes field, clk_ms 
 
 /* ---- the node's key -------------------------------------------------------------------------- */
 
-static void name_key_file(const struct node *node, char dest[KEY_PATH_MAX])
+static void format_key_path(const struct node *node, char dest[KEY_PATH_MAX])
 {
     (void)snprintf(dest, KEY_PATH_MAX, "%s/" TOKEN_CACHE_KEY_FILE, node_config(node)->data_dir);
 }
 
-enum err token_cache_key_make(const struct node *node, struct err_note *note)
+enum err token_cache_key_create(const struct node *node, struct err_note *note)
 {
     char path[KEY_PATH_MAX];
     struct secret_ring ring = {0};
-    name_key_file(node, path);
+    format_key_path(node, path);
     enum err err = secret_file_read(path, &ring, note);
     if (err == ERR_NOT_FOUND) {
         ring.count = 1;
@@ -147,17 +148,17 @@ enum err token_cache_key_make(const struct node *node, struct err_note *note)
     return err == ERR_EXISTS ? ERR_OK : err; /* another edge thread created the file first */
 }
 
-bool token_cache_key_fits(const struct node *node, struct bytes field)
+bool token_cache_key_matches(const struct node *node, struct bytes field)
 {
     char path[KEY_PATH_MAX];
     char key[SECRET_TEXT_MAX];
     struct secret_ring ring = {0};
-    name_key_file(node, path);
+    format_key_path(node, path);
     if (field.len == 0 || secret_file_read(path, &ring, NULL) != ERR_OK) {
         return false;
     }
     secret_format(&ring.at[0], key);
-    bool fits = is_same(field, key);
+    bool fits = equals_constant_time(field, key);
     OPENSSL_cleanse(key, sizeof(key));
     secret_forget(&ring);
     return fits;
@@ -175,7 +176,7 @@ static enum err derive_sender_key(const struct node *node, struct bytes service,
     if (service.len > SENDER_NAME_MAX) {
         return ERR_TOO_LARGE;
     }
-    name_key_file(node, path);
+    format_key_path(node, path);
     TRY(secret_file_read(path, &ring, NULL));
     (void)snprintf(label, sizeof(label), "flotilla sender %.*s", BYTES_PRINT(service));
     secret_derive(&ring.at[0], label, code, sizeof(code));
@@ -188,7 +189,7 @@ static enum err derive_sender_key(const struct node *node, struct bytes service,
 enum err token_cache_sender_key(const struct node *node, struct bytes service,
                                 char dest[TOKEN_CACHE_SENDER_MAX])
 {
-    TRY(token_cache_key_make(node, NULL));
+    TRY(token_cache_key_create(node, NULL));
     return derive_sender_key(node, service, dest);
 }
 
@@ -197,6 +198,6 @@ struct bytes token_cache_sender_of(const struct node *node, struct bytes key)
     const struct bytes service = bytes_of(key.data, bytes_find(key, '.'));
     char wanted[TOKEN_CACHE_SENDER_MAX];
     const bool fits = service.len > 0 && derive_sender_key(node, service, wanted) == ERR_OK &&
-                      is_same(key, wanted);
+                      equals_constant_time(key, wanted);
     return fits ? service : bytes_of(NULL, 0);
 }

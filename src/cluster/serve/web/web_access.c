@@ -143,7 +143,7 @@ static const struct access_holder *find_caller(const struct access_table *table,
 const struct access_holder *web_caller(const struct http_request *request)
 {
     struct web *web = CONTAINER_OF(request->server, struct web, server);
-    const struct access_table *table = token_cache_table_meanwhile(web->edge);
+    const struct access_table *table = token_cache_table_nowait(web->edge);
     if (table == NULL || !access_is_on(table)) {
         return NULL;
     }
@@ -161,7 +161,7 @@ const struct access_holder *web_caller(const struct http_request *request)
 
 static bool is_asked(const struct web *web)
 {
-    const struct access_table *table = token_cache_table_meanwhile(web->edge);
+    const struct access_table *table = token_cache_table_nowait(web->edge);
     return table == NULL || access_is_on(table);
 }
 
@@ -197,7 +197,7 @@ bool web_ask_password(const struct web_ask *ask)
     const struct web *web = ask->frontend->web;
     const struct access_holder *who = web_caller(ask->http);
     if (!web->config.passwords || who == NULL ||
-        who != access_anonymous(token_cache_table_meanwhile(web->edge)) ||
+        who != access_anonymous(token_cache_table_nowait(web->edge)) ||
         web_secret(ask->http).len > 0) {
         return false;
     }

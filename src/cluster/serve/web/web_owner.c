@@ -38,13 +38,13 @@ bool web_has_cluster_secret(const struct web_ask *ask)
 {
     const struct web *web = ask->frontend->web;
     struct bytes proof = http_request_header(ask->http, BYTES_LITERAL(TOKEN_CACHE_PROOF));
-    return token_cache_proved(web->node, proof, loop_wall_ms(web->loop)) > 0;
+    return token_cache_verify_proof(web->node, proof, loop_wall_ms(web->loop)) > 0;
 }
 
 static bool has_node_key(const struct web_ask *ask)
 {
     struct bytes key = http_request_header(ask->http, BYTES_LITERAL(TOKEN_CACHE_KEY));
-    return token_cache_key_fits(ask->frontend->web->node, key);
+    return token_cache_key_matches(ask->frontend->web->node, key);
 }
 
 bool web_is_owner(const struct web_ask *ask)

@@ -425,7 +425,7 @@ static void host_prepare(struct server_extension *guest, struct web *web)
         token_cache_hash(bytes_of_str(conf->first_token), demand.first);
     }
     if (conf->acl == AGENT_CONF_YES) {
-        token_cache_demand(web->edge, &demand);
+        token_cache_require(web->edge, &demand);
     }
 }
 

@@ -166,8 +166,8 @@ void consul_acl_bootstrap(const struct web_ask *ask)
         consul_acl_set_secret(write, given, &token);
         write->write.refused = refuse_second;
         struct bytes proof = http_request_header(ask->http, BYTES_LITERAL(TOKEN_CACHE_PROOF));
-        uint64_t proved = token_cache_proved(ask->frontend->web->node, proof,
-                                             loop_wall_ms(ask->frontend->web->loop));
+        uint64_t proved = token_cache_verify_proof(ask->frontend->web->node, proof,
+                                                   loop_wall_ms(ask->frontend->web->loop));
         proved = proved > 0 || initial.len > 0 ? proved : proof_of_reset_file(ask);
         const bool allows = bytes_eq_str(word, "allow");
         err = admit_encode(maker_of_first(ask), &command);

@@ -94,7 +94,7 @@ static enum err find_legacy(const struct web_ask *ask, struct table_txn *txn, st
     uint8_t hash[ACCESS_HASH_BYTES];
     token_cache_hash(secret, hash);
     const struct access_holder *who =
-        access_by_secret(token_cache_table_here(web->edge), hash, clk_cluster_ms());
+        access_by_secret(token_cache_table_unconfirmed(web->edge), hash, clk_cluster_ms());
     const struct access_id *id = bytes_eq_str(secret, "anonymous") ? &ACCESS_ANONYMOUS
                                  : who != NULL                     ? &who->id
                                                                    : NULL;

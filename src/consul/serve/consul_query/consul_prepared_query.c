@@ -305,7 +305,7 @@ static enum err choose_query_row(void *context, const struct catalog_healthy *he
 static bool take_query_rights(struct execution *run)
 {
     const struct web *web = run->ask->frontend->web;
-    const struct access_table *table = token_cache_table_here(web->edge);
+    const struct access_table *table = token_cache_table_unconfirmed(web->edge);
     bool has_own = run->query.has_token && access_is_on(table);
     run->who = has_own ? access_by_secret(table, run->query.token, clk_cluster_ms())
                        : web_caller(run->ask->http);

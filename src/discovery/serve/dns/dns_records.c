@@ -297,8 +297,8 @@ static enum err offer_as_prepared(struct offer *offer)
     struct bytes near = dns_set_text(offer->set, query->near);
     char ip[NET_IP_TEXT_MAX];
     if (offer->who != NULL && query->has_token) {
-        offer->who =
-            access_by_secret(token_cache_table_here(edge->node), query->token, clk_cluster_ms());
+        offer->who = access_by_secret(token_cache_table_unconfirmed(edge->node), query->token,
+                                      clk_cluster_ms());
         if (offer->who == NULL) {
             return ERR_DENIED;
         }

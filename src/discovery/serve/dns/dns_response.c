@@ -136,7 +136,7 @@ void dns_answer_foreign(struct dns_ask *ask, struct bytes message, uint32_t age_
 static enum dns_outcome admit_ask(const struct dns_ask *ask, const struct access_holder **ret_who)
 {
     struct dns_edge *edge = ask->edge;
-    const struct access_table *table = token_cache_table_meanwhile(edge->node);
+    const struct access_table *table = token_cache_table_nowait(edge->node);
     if (table == NULL) {
         return DNS_NOT_READY;
     }
@@ -175,7 +175,7 @@ static enum dns_outcome hindrance_of(const struct dns_reply *reply,
     const struct dns_edge *edge = reply->ask->edge;
     const char *own = node_config(node_edge_node(edge->node))->datacenter;
     if (edge->token != NULL && reply->who == NULL &&
-        access_is_on(token_cache_table_meanwhile(edge->node))) {
+        access_is_on(token_cache_table_nowait(edge->node))) {
         return DNS_UNKNOWN_TOKEN;
     }
     bool is_elsewhere = subject->datacenter.len > 0 && subject->about != DNS_ADDRESS &&

@@ -52,7 +52,7 @@ void syslog_count_dropped(struct syslog *frontend, enum syslog_counter reason, u
 
 enum err syslog_authorize(struct syslog *frontend, const struct tls *tls)
 {
-    const struct access_table *table = token_cache_table_meanwhile(frontend->edge);
+    const struct access_table *table = token_cache_table_nowait(frontend->edge);
     if (table == NULL) {
         return ERR_NO_LEADER;
     }

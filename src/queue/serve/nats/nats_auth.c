@@ -123,7 +123,7 @@ static const struct access_holder *find_token_holder(const struct nats_conn *con
 static bool authenticate_by_token(struct nats_conn *conn)
 {
     const struct nats_edge *edge = conn->edge;
-    const struct access_table *table = token_cache_table_here(edge->node);
+    const struct access_table *table = token_cache_table_unconfirmed(edge->node);
     bool is_on = access_is_on(table);
     const struct access_holder *holder = is_on ? find_token_holder(conn, table) : NULL;
     if ((!is_on || token_cache_unmet(edge->node) != NULL) && is_forbidden_remote_client(conn)) {
@@ -143,7 +143,7 @@ static bool authenticate_by_token(struct nats_conn *conn)
 const struct access_holder *nats_token_holder(const struct nats_conn *conn)
 {
     const struct nats_edge *edge = conn->edge;
-    return conn->identity.has_token ? access_by_id(token_cache_table_here(edge->node),
+    return conn->identity.has_token ? access_by_id(token_cache_table_unconfirmed(edge->node),
                                                    &conn->identity.token, clk_cluster_ms())
                                     : NULL;
 }
@@ -161,7 +161,7 @@ struct bytes nats_principal(const struct nats_conn *conn)
 
 bool nats_requires_auth(const struct nats_edge *edge)
 {
-    return edge->users != NULL || access_is_on(token_cache_table_here(edge->node));
+    return edge->users != NULL || access_is_on(token_cache_table_unconfirmed(edge->node));
 }
 
 bool nats_has_users(const struct nats_frontend *nats, uint32_t edge)
@@ -249,7 +249,7 @@ static void suspend_login(struct nats_conn *conn)
 void nats_login(struct nats_conn *conn, const struct nats_credentials *credentials)
 {
     const struct nats_users *users = conn->edge->users;
-    const struct access_table *table = token_cache_table_here(conn->edge->node);
+    const struct access_table *table = token_cache_table_unconfirmed(conn->edge->node);
     struct nats_identity *identity = &conn->identity;
     struct bytes secret = credentials->token.len > 0 ? credentials->token : credentials->password;
     bool is_slow = false;

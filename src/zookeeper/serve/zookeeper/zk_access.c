@@ -14,7 +14,7 @@
  * If none has matched, the first credential is kept, because its token may be created later. */
 static void keep(struct zk_conn *conn, const uint8_t hash[ACCESS_HASH_BYTES])
 {
-    const struct access_table *table = token_cache_table_here(conn->edge->node);
+    const struct access_table *table = token_cache_table_unconfirmed(conn->edge->node);
     clk_ms now_ms = clk_cluster_ms();
     struct zk_ids *ids = conn->ids;
     if (ids != NULL && (!ids->has_token || access_by_secret(table, hash, now_ms) != NULL)) {
@@ -45,7 +45,7 @@ void zk_token_named(struct zk_conn *conn, struct bytes name)
  * are disabled. */
 static const struct access_holder *caller(const struct zk_conn *conn)
 {
-    const struct access_table *table = token_cache_table_here(conn->edge->node);
+    const struct access_table *table = token_cache_table_unconfirmed(conn->edge->node);
     const struct access_holder *who = NULL;
     if (!access_is_on(table)) {
         return NULL;

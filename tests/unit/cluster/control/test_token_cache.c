@@ -29,7 +29,7 @@ static void on_turn_end(struct loop_hook *hook)
 {
     struct bootstrap *bootstrap = CONTAINER_OF(hook, struct bootstrap, hook);
     if (bootstrap->has_result) {
-        bootstrap->acls_were_on = access_is_on(token_cache_table_here(bootstrap->edge));
+        bootstrap->acls_were_on = access_is_on(token_cache_table_unconfirmed(bootstrap->edge));
         loop_hook_remove(hook);
         token_cache_close(bootstrap->edge);
         (void)sem_post(&bootstrap->finished);
