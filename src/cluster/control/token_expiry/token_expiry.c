@@ -15,11 +15,11 @@
 
 enum {
     /* removals per batch; each edge thread recompiles its ACL table once per batch */
-    AT_ONCE = 256,
+    REMOVALS_MAX = 256,
     COMMAND_MAX = 64
 };
 
-struct removal {
+struct token_removal {
     struct node_proposal proposal;
     struct expiry *expiry; /* NULL if this removal is not in progress */
     struct access_id id;
@@ -30,43 +30,44 @@ struct expiry {
     struct controller controller;
     struct node_reading reading;
     struct loop_timer timer;
-    bool is_soon;  /* the timer is set for SOON_MS */
-    uint64_t told; /* index of the last change notification */
+    bool is_soon;            /* the timer is set for SOON_MS */
+    uint64_t notified_index; /* index of the last change notification */
 
     /* The time and the results of the last scan. */
     clk_ms now_ms;
-    clk_ms first_end_ms;      /* earliest expiry time; UINT64_MAX if no token expires */
-    struct removal *removals; /* array of AT_ONCE entries; NULL while no removal is in progress */
+    clk_ms next_expiry_ms; /* earliest expiry time; UINT64_MAX if no token expires */
+    /* array of REMOVALS_MAX entries; NULL while no removal is in progress */
+    struct token_removal *removals;
     uint32_t found;
-    uint32_t under_way;
+    uint32_t in_flight;
 };
 
 static const struct node_call who = {
     .principal = {(const uint8_t *)PRINCIPAL, sizeof(PRINCIPAL) - 1}};
 
-static void look_for_ended(struct loop_timer *timer);
+static void scan_expired_tokens(struct loop_timer *timer);
 
-static void look_in(struct expiry *expiry, uint64_t ms)
+static void schedule_scan(struct expiry *expiry, uint64_t ms)
 {
     ms = ms < SOON_MS ? SOON_MS : ms < LATEST_MS ? ms : LATEST_MS;
     expiry->is_soon = ms == SOON_MS;
-    loop_timer_after(expiry->controller.loop, &expiry->timer, CLK_MS(ms), look_for_ended);
+    loop_timer_after(expiry->controller.loop, &expiry->timer, CLK_MS(ms), scan_expired_tokens);
 }
 
 /* ---- removing tokens ------------------------------------------------------------------------- */
 
-static void free_when_done(struct expiry *expiry)
+static void free_removals_if_idle(struct expiry *expiry)
 {
-    if (expiry->under_way == 0) {
+    if (expiry->in_flight == 0) {
         mem_free(expiry->removals);
         expiry->removals = NULL;
     }
 }
 
-static void on_removed(struct node_proposal *proposal, enum err err,
-                       const struct node_result *result)
+static void on_token_removed(struct node_proposal *proposal, enum err err,
+                             const struct node_result *result)
 {
-    struct removal *removal = CONTAINER_OF(proposal, struct removal, proposal);
+    struct token_removal *removal = CONTAINER_OF(proposal, struct token_removal, proposal);
     struct expiry *expiry = removal->expiry;
     if (err == ERR_OK && !result->duplicate && result->verdict.err == ERR_OK) {
         char id[ACCESS_ID_TEXT];
@@ -74,8 +75,8 @@ static void on_removed(struct node_proposal *proposal, enum err err,
         log_event(LOG_ACCESS_CHANGED, "change=token_expired id=%s who=%s", id, PRINCIPAL);
     }
     removal->expiry = NULL;
-    expiry->under_way--;
-    free_when_done(expiry);
+    expiry->in_flight--;
+    free_removals_if_idle(expiry);
 }
 
 static void propose_removals(struct expiry *expiry)
@@ -83,8 +84,8 @@ static void propose_removals(struct expiry *expiry)
     struct buf command;
     buf_init(&command, COMMAND_MAX);
     for (uint32_t i = 0; i < expiry->found; i++) {
-        struct removal *removal = &expiry->removals[i];
-        removal->proposal.done = on_removed;
+        struct token_removal *removal = &expiry->removals[i];
+        removal->proposal.done = on_token_removed;
         buf_clear(&command);
         if (access_remove_encode(ACCESS_TOKEN, &removal->id, &command) != ERR_OK ||
             node_propose(expiry->controller.edge, &who, ACCESS_CMD_REMOVE, buf_bytes(&command),
@@ -92,88 +93,89 @@ static void propose_removals(struct expiry *expiry)
             break; /* the next scan finds the remaining tokens again */
         }
         removal->expiry = expiry;
-        expiry->under_way++;
+        expiry->in_flight++;
     }
     buf_done(&command);
 }
 
 /* ---- scanning for expired tokens ------------------------------------------------------------- */
 
-static enum err note_end(void *context, const struct access_object *token)
+static enum err collect_expired_token(void *context, const struct access_object *token)
 {
     struct expiry *expiry = context;
     if (token->expires_ms == 0) {
         return ERR_OK;
     }
-    if (token->expires_ms < expiry->first_end_ms) {
-        expiry->first_end_ms = token->expires_ms;
+    if (token->expires_ms < expiry->next_expiry_ms) {
+        expiry->next_expiry_ms = token->expires_ms;
     }
-    if (token->expires_ms <= expiry->now_ms && expiry->found < AT_ONCE) {
+    if (token->expires_ms <= expiry->now_ms && expiry->found < REMOVALS_MAX) {
         if (expiry->removals == NULL) {
-            expiry->removals = mem_alloc_array(AT_ONCE, sizeof(*expiry->removals));
+            expiry->removals = mem_alloc_array(REMOVALS_MAX, sizeof(*expiry->removals));
         }
         expiry->removals[expiry->found++].id = token->id;
     }
     return ERR_OK;
 }
 
-static void on_tokens(struct node_reading *reading, enum err err,
-                      const struct node_snapshot *snapshot)
+static void on_tokens_read(struct node_reading *reading, enum err err,
+                           const struct node_snapshot *snapshot)
 {
     struct expiry *expiry = CONTAINER_OF(reading, struct expiry, reading);
     /* A change notification can arrive just before a snapshot shows the change. In that case, or on
      * an error, scan again soon. */
-    if (err != ERR_OK || snapshot->index < expiry->told ||
-        access_each(snapshot->txn, ACCESS_TOKEN, note_end, expiry) != ERR_OK) {
-        expiry->first_end_ms = 0;
+    if (err != ERR_OK || snapshot->index < expiry->notified_index ||
+        access_each(snapshot->txn, ACCESS_TOKEN, collect_expired_token, expiry) != ERR_OK) {
+        expiry->next_expiry_ms = 0;
     }
 }
 
-static void look_for_ended(struct loop_timer *timer)
+static void scan_expired_tokens(struct loop_timer *timer)
 {
     struct expiry *expiry = CONTAINER_OF(timer, struct expiry, timer);
     expiry->is_soon = false;
-    if (expiry->under_way > 0) {
-        look_in(expiry, SOON_MS);
+    if (expiry->in_flight > 0) {
+        schedule_scan(expiry, SOON_MS);
         return;
     }
     expiry->now_ms = clk_cluster_ms();
-    expiry->first_end_ms = UINT64_MAX;
+    expiry->next_expiry_ms = UINT64_MAX;
     expiry->found = 0;
     if (node_read(expiry->controller.edge, &who, NODE_STALE, &expiry->reading) != ERR_OK) {
-        expiry->first_end_ms = 0;
+        expiry->next_expiry_ms = 0;
     }
     if (node_is_leader(expiry->controller.node)) {
         propose_removals(expiry);
     }
-    free_when_done(expiry);
+    free_removals_if_idle(expiry);
     /* Followers also rescan while an expired token exists, since they may become leader. */
-    if (expiry->first_end_ms != UINT64_MAX) {
-        look_in(expiry,
-                expiry->first_end_ms > expiry->now_ms ? expiry->first_end_ms - expiry->now_ms : 0);
+    if (expiry->next_expiry_ms != UINT64_MAX) {
+        schedule_scan(expiry, expiry->next_expiry_ms > expiry->now_ms
+                                  ? expiry->next_expiry_ms - expiry->now_ms
+                                  : 0);
     }
 }
 
 /* Schedules a scan in SOON_MS. A scan that is already scheduled that soon is not postponed, so
  * continuous changes cannot delay it forever. */
-static void look_soon(struct expiry *expiry)
+static void schedule_scan_soon(struct expiry *expiry)
 {
     if (!expiry->is_soon) {
-        look_in(expiry, SOON_MS);
+        schedule_scan(expiry, SOON_MS);
     }
 }
 
 static void on_token_change(struct controller *controller, const struct apply_change *change)
 {
     struct expiry *expiry = CONTAINER_OF(controller, struct expiry, controller);
-    expiry->told = change->index;
-    look_soon(expiry);
+    expiry->notified_index = change->index;
+    schedule_scan_soon(expiry);
 }
 
-static void on_expiry_upset(struct controller *controller, enum node_event event)
+static void on_expiry_resync(struct controller *controller, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
-        look_soon(CONTAINER_OF(controller, struct expiry, controller));
+        schedule_scan_soon(CONTAINER_OF(controller, struct expiry, controller));
     }
 }
 
@@ -182,9 +184,9 @@ static void on_expiry_upset(struct controller *controller, enum node_event event
 static void open_expiry(struct controller *controller)
 {
     struct expiry *expiry = CONTAINER_OF(controller, struct expiry, controller);
-    expiry->reading.done = on_tokens;
+    expiry->reading.done = on_tokens_read;
     controller_watch(controller, 0, TABLE_ACCESS, (struct bytes){NULL, 0}, on_token_change);
-    look_soon(expiry);
+    schedule_scan_soon(expiry);
 }
 
 static void close_expiry(struct controller *controller)
@@ -202,7 +204,7 @@ static void close_expiry(struct controller *controller)
 
 enum err expiry_start(struct node *node, struct expiry **ret_expiry)
 {
-    static const struct controller_kind kind = {open_expiry, on_expiry_upset, close_expiry};
+    static const struct controller_kind kind = {open_expiry, on_expiry_resync, close_expiry};
     struct expiry *expiry = mem_alloc(sizeof(*expiry));
     enum err err = controller_start(&expiry->controller, node, &kind);
     *ret_expiry = err == ERR_OK ? expiry : NULL;
