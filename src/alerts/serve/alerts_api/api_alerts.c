@@ -123,7 +123,7 @@ void alerts_api_change_silence(const struct web_ask *request)
 /* ---- test notifications ---------------------------------------------------------------------- */
 
 struct test_notification {
-    struct web_visit visit; /* must be the first member, because it begins with struct web_op */
+    struct web_fetch visit; /* must be the first member, because it begins with struct web_op */
     struct web_ask request;
     enum receiver_format format;
 };
@@ -172,7 +172,7 @@ static enum err write_test_request(void *context, struct table_txn *txn)
     return err;
 }
 
-static void on_test_notification_done(struct web_visit *visit, enum err err, struct bytes response,
+static void on_test_notification_done(struct web_fetch *visit, enum err err, struct bytes response,
                                       struct err_note *note)
 {
     const struct test_notification *test = CONTAINER_OF(visit, struct test_notification, visit);
@@ -220,7 +220,7 @@ void alerts_api_test_notification(const struct web_ask *request)
         test->request = *request;
         test->format = target.format;
         test->visit.done = on_test_notification_done;
-        web_visit_start(&test->visit,
+        web_fetch_start(&test->visit,
                         &(struct web_fetch_request){.url = buf_bytes(&target.request.url),
                                                     .body = buf_bytes(&target.request.body)});
     }

@@ -66,7 +66,7 @@ struct web_frontend {
     const char *(*word_refusal)(struct http_request *request, uint16_t status, const char *text);
     /* An optional check that runs before authentication. Returns true if it has ended the request
      * or will end it. */
-    bool (*refuses)(const struct web_ask *ask);
+    bool (*refuses)(const struct web_ask *request);
     struct web *web; /* set by web_mount */
 };
 
@@ -147,7 +147,7 @@ struct web {
     const struct http_request *caller_of;
     struct access_id caller;
 
-    struct web_visits *visits; /* state of web_url_cache.c; NULL before the first URL fetch */
+    struct web_url_cache *url_cache; /* state of web_url_cache.c; NULL before the first URL fetch */
 
     struct loop_call look;
     struct loop_timer look_later;

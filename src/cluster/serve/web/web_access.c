@@ -20,7 +20,7 @@ enum {
 
 /* Returns what follows `scheme` in the Authorization header, or an empty slice if the header uses
  * another scheme. */
-static struct bytes credentials(const struct http_request *request, struct bytes scheme)
+static struct bytes authorization_value(const struct http_request *request, struct bytes scheme)
 {
     struct bytes field = http_request_header(request, BYTES_LITERAL("Authorization"));
     bool fits = field.len > scheme.len && bytes_eq_nocase(bytes_of(field.data, scheme.len), scheme);
@@ -28,9 +28,9 @@ static struct bytes credentials(const struct http_request *request, struct bytes
 }
 
 /* Returns the password of Basic authentication (RFC 7617 section 2). The user name is ignored. */
-static struct bytes password_of(const struct http_request *request)
+static struct bytes basic_auth_password(const struct http_request *request)
 {
-    struct bytes coded = credentials(request, BYTES_LITERAL("Basic "));
+    struct bytes coded = authorization_value(request, BYTES_LITERAL("Basic "));
     struct bytes password = {NULL, 0};
     if (coded.len == 0) {
         return password;
@@ -68,7 +68,7 @@ static struct bytes token_of_websocket(const struct http_request *request)
     return secret;
 }
 
-struct bytes web_token_shown(const struct http_request *request, bool in_query)
+struct bytes web_presented_token(const struct http_request *request, bool in_query)
 {
     struct bytes secret = {NULL, 0};
     if (in_query && http_query_may_have(request->query, "token") &&
@@ -80,34 +80,35 @@ struct bytes web_token_shown(const struct http_request *request, bool in_query)
     if (secret.len == 0 && request->head->upgrade == HTTP1_UPGRADE_WEBSOCKET) {
         secret = token_of_websocket(request);
     }
-    return secret.len > 0 ? secret : credentials(request, BYTES_LITERAL("Bearer "));
+    return secret.len > 0 ? secret : authorization_value(request, BYTES_LITERAL("Bearer "));
 }
 
-struct bytes web_secret(const struct http_request *request)
+struct bytes web_token_secret(const struct http_request *request)
 {
     const struct web *web = CONTAINER_OF_CONST(request->server, struct web, server);
-    struct bytes secret = web_token_shown(request, !web->config.passwords);
-    return secret.len == 0 && web->config.passwords ? password_of(request) : secret;
+    struct bytes secret = web_presented_token(request, !web->config.passwords);
+    return secret.len == 0 && web->config.passwords ? basic_auth_password(request) : secret;
 }
 
 /* True if the server's default token applies to this request. It applies only to the server's
  * direct clients of the Consul API, because an agent has its own default token. */
-static bool may_have_default(const struct token_cache_local *local,
-                             const struct http_request *request)
+static bool default_token_applies(const struct token_cache_local *local,
+                                  const struct http_request *request)
 {
     const struct tls *tls = http_request_tls(request);
     return bytes_has_prefix(request->path, BYTES_LITERAL("/v1/")) &&
            !bytes_has_prefix(request->path, BYTES_LITERAL("/v1/flotilla/")) &&
            !bytes_has_prefix(request->path, BYTES_LITERAL("/v1/fleet/")) &&
            (tls == NULL ? local->has_http : tls_key_id(tls) == NULL) &&
-           web_secret(request).len == 0 &&
+           web_token_secret(request).len == 0 &&
            http_request_header(request, BYTES_LITERAL(WEB_BY_AGENT)).len == 0;
 }
 
 /* Identifies a caller that sent no token secret. Tries in order: the token for which another node
  * vouches, the client certificate's token, the default token, and the anonymous token. */
-static const struct access_holder *without_secret(const struct access_table *table,
-                                                  const struct http_request *request, clk_ms now_ms)
+static const struct access_holder *find_caller_without_secret(const struct access_table *table,
+                                                              const struct http_request *request,
+                                                              clk_ms now_ms)
 {
     const struct web *web = CONTAINER_OF_CONST(request->server, struct web, server);
     struct bytes vouched = http_request_header(request, BYTES_LITERAL(TOKEN_CACHE_VOUCHED));
@@ -119,7 +120,8 @@ static const struct access_holder *without_secret(const struct access_table *tab
         token_cache_by_certificate(table, http_request_tls(request), now_ms);
     uint8_t hash[ACCESS_HASH_BYTES];
     struct token_cache_local *local = token_cache_local(web->edge);
-    if (named == NULL && token_cache_default_get(local, hash) && may_have_default(local, request)) {
+    if (named == NULL && token_cache_default_get(local, hash) &&
+        default_token_applies(local, request)) {
         return access_by_secret(table, hash, now_ms);
     }
     return named != NULL ? named : access_anonymous(table);
@@ -128,10 +130,10 @@ static const struct access_holder *without_secret(const struct access_table *tab
 static const struct access_holder *find_caller(const struct access_table *table,
                                                const struct http_request *request, clk_ms now_ms)
 {
-    struct bytes secret = web_secret(request);
+    struct bytes secret = web_token_secret(request);
     uint8_t hash[ACCESS_HASH_BYTES];
     if (secret.len == 0 || bytes_eq_str(secret, "anonymous")) {
-        return without_secret(table, request, now_ms);
+        return find_caller_without_secret(table, request, now_ms);
     }
     if (secret.data[0] == 0) {
         return NULL; /* a leading zero byte is reserved for token_cache_hash_name */
@@ -159,102 +161,103 @@ const struct access_holder *web_caller(const struct http_request *request)
     return who;
 }
 
-static bool is_asked(const struct web *web)
+static bool requires_tokens(const struct web *web)
 {
     const struct access_table *table = token_cache_table_nowait(web->edge);
     return table == NULL || access_is_on(table);
 }
 
-bool web_asks(const struct web_ask *ask)
+bool web_asks(const struct web_ask *request)
 {
-    return is_asked(ask->frontend->web);
+    return requires_tokens(request->frontend->web);
 }
 
 /* ---- permission checks ----------------------------------------------------------------------- */
 
-bool web_may(const struct web_ask *ask, enum access_resource resource, enum access_level need,
+bool web_may(const struct web_ask *request, enum access_resource resource, enum access_level need,
              struct bytes name)
 {
-    if (!is_asked(ask->frontend->web)) {
-        return resource != ACCESS_FLEET || need < ACCESS_WRITE || web_is_owner(ask);
+    if (!requires_tokens(request->frontend->web)) {
+        return resource != ACCESS_FLEET || need < ACCESS_WRITE || web_is_owner(request);
     }
-    const struct access_holder *who = web_caller(ask->http);
+    const struct access_holder *who = web_caller(request->http);
     return who != NULL && access_may(who, resource, need, name);
 }
 
-bool web_may_all(const struct web_ask *ask, enum access_resource resource, enum access_level need,
-                 struct bytes prefix)
+bool web_may_all(const struct web_ask *request, enum access_resource resource,
+                 enum access_level need, struct bytes prefix)
 {
-    if (!is_asked(ask->frontend->web)) {
+    if (!requires_tokens(request->frontend->web)) {
         return true;
     }
-    const struct access_holder *who = web_caller(ask->http);
+    const struct access_holder *who = web_caller(request->http);
     return who != NULL && access_may_all(who, resource, need, prefix);
 }
 
-bool web_ask_password(const struct web_ask *ask)
+bool web_challenge_password(const struct web_ask *request)
 {
-    const struct web *web = ask->frontend->web;
-    const struct access_holder *who = web_caller(ask->http);
+    const struct web *web = request->frontend->web;
+    const struct access_holder *who = web_caller(request->http);
     if (!web->config.passwords || who == NULL ||
         who != access_anonymous(token_cache_table_nowait(web->edge)) ||
-        web_secret(ask->http).len > 0) {
+        web_token_secret(request->http).len > 0) {
         return false;
     }
-    web_refuse_status(ask->frontend, ask->http, 401, "password_needed",
+    web_refuse_status(request->frontend, request->http, 401, "password_needed",
                       "log in with any user name and a token's secret as the password");
     return true;
 }
 
 /* Rejects a request for lack of permission. The message has Consul's wording, because clients match
  * on its beginning. */
-static void refuse(const struct web_ask *ask, enum access_resource resource, enum access_level need,
-                   struct bytes name)
+static void deny_permission(const struct web_ask *request, enum access_resource resource,
+                            enum access_level need, struct bytes name)
 {
-    if (!web_asks(ask)) {
-        web_refuse_status(ask->frontend, ask->http, 403, "may_not_deploy",
+    if (!web_asks(request)) {
+        web_refuse_status(request->frontend, request->http, 403, "may_not_deploy",
                           "this operation runs code on the nodes: " WEB_AS_OWNER
                           ", or with a token that has fleet = write");
         return;
     }
-    if (web_ask_password(ask)) {
+    if (web_challenge_password(request)) {
         return;
     }
-    const struct access_holder *who = web_caller(ask->http);
+    const struct access_holder *who = web_caller(request->http);
     const char *quote = name.len > 0 ? "\"" : "";
-    web_refuse(ask->frontend, ask->http, ERR_DENIED,
+    web_refuse(request->frontend, request->http, ERR_DENIED,
                "Permission denied: token with AccessorID '%s' lacks permission '%s:%s'%s%s%.*s%s",
                who == NULL ? "" : who->text, access_resource_name(resource),
                access_level_name(need), name.len > 0 ? " on " : "", quote, (int)name.len,
                name.len > 0 ? (const char *)name.data : "", quote);
 }
 
-bool web_refuse_access(const struct web_ask *ask, enum access_resource resource,
+bool web_refuse_access(const struct web_ask *request, enum access_resource resource,
                        enum access_level need, struct bytes name)
 {
-    if (web_may(ask, resource, need, name) || web_is_own_backup(ask)) {
+    if (web_may(request, resource, need, name) || web_is_backup_with_node_key(request)) {
         return false;
     }
-    refuse(ask, resource, need, name);
+    deny_permission(request, resource, need, name);
     return true;
 }
 
-bool web_refuse_access_below(const struct web_ask *ask, enum access_resource resource,
+bool web_refuse_access_below(const struct web_ask *request, enum access_resource resource,
                              enum access_level need, struct bytes prefix)
 {
-    if (web_may_all(ask, resource, need, prefix)) {
+    if (web_may_all(request, resource, need, prefix)) {
         return false;
     }
-    refuse(ask, resource, need, prefix);
+    deny_permission(request, resource, need, prefix);
     return true;
 }
 
 /* ---- the permission that a route requires ---------------------------------------------------- */
 
-static bool refuse_by_route(const struct web_ask *ask)
+static bool refuse_by_route(const struct web_ask *request)
 {
-    const struct web_route *route = ask->route;
-    bool reads = ask->http->method == HTTP1_METHOD_GET || ask->http->method == HTTP1_METHOD_HEAD;
+    const struct web_route *route = request->route;
+    bool reads =
+        request->http->method == HTTP1_METHOD_GET || request->http->method == HTTP1_METHOD_HEAD;
     enum access_level need = route->verb == WEB_READS || (route->verb == WEB_BY_METHOD && reads)
                                  ? ACCESS_READ
                                  : ACCESS_WRITE;
@@ -262,57 +265,58 @@ static bool refuse_by_route(const struct web_ask *ask)
         return false;
     }
     if (route->resource == ACCESS_AGENT || route->resource == ACCESS_NODE) {
-        const char *self = node_config(ask->frontend->web->node)->name;
-        return web_refuse_access(ask, route->resource, need, bytes_of_str(self));
+        const char *self = node_config(request->frontend->web->node)->name;
+        return web_refuse_access(request, route->resource, need, bytes_of_str(self));
     }
     return access_has_names(route->resource)
-               ? web_refuse_access_below(ask, route->resource, need, ask->rest)
-               : web_refuse_access(ask, route->resource, need, bytes_of(NULL, 0));
+               ? web_refuse_access_below(request, route->resource, need, request->rest)
+               : web_refuse_access(request, route->resource, need, bytes_of(NULL, 0));
 }
 
 /* ---- admitting requests ---------------------------------------------------------------------- */
 
 /* A request that waits until this edge thread has caught up with the leader. Allocated by
  * web_op_new. */
-struct waiting {
+struct catch_up_request {
     struct web_op op; /* must be the first member */
     struct token_cache_wait wait;
-    struct web_ask ask;
+    struct web_ask request;
 };
 
-static void cancel(struct web_op *op)
+static void cancel_catch_up(struct web_op *op)
 {
-    token_cache_cancel(&CONTAINER_OF(op, struct waiting, op)->wait);
+    token_cache_cancel(&CONTAINER_OF(op, struct catch_up_request, op)->wait);
 }
 
 static void on_caught_up(struct token_cache_wait *wait, enum err err)
 {
-    struct waiting *waiting = CONTAINER_OF(wait, struct waiting, wait);
-    struct web_ask ask = waiting->ask;
-    ask.caught_up = true;
+    struct catch_up_request *waiting = CONTAINER_OF(wait, struct catch_up_request, wait);
+    struct web_ask request = waiting->request;
+    request.caught_up = true;
     web_op_end(&waiting->op);
     if (err != ERR_OK) {
-        web_refuse(ask.frontend, ask.http, err, NULL);
+        web_refuse(request.frontend, request.http, err, NULL);
     } else {
-        web_admit(&ask);
+        web_admit(&request);
     }
 }
 
-void web_catch_up(const struct web_ask *ask)
+void web_catch_up(const struct web_ask *request)
 {
-    struct waiting *waiting = web_op_new(ask->frontend, ask->http, sizeof(*waiting));
+    struct catch_up_request *waiting =
+        web_op_new(request->frontend, request->http, sizeof(*waiting));
     if (waiting == NULL) {
         return;
     }
-    waiting->ask = *ask;
+    waiting->request = *request;
     waiting->wait.done = on_caught_up;
-    waiting->op.cancel = cancel;
+    waiting->op.cancel = cancel_catch_up;
     waiting->op.for_client_only = true;
     web_op_begin(&waiting->op);
-    token_cache_catch_up(ask->frontend->web->edge, &waiting->wait);
+    token_cache_catch_up(request->frontend->web->edge, &waiting->wait);
 }
 
-static void note_name(void *self, enum tls_name kind, struct bytes name)
+static void flag_certificate_name(void *self, enum tls_name kind, struct bytes name)
 {
     (void)kind;
     (void)name;
@@ -321,58 +325,60 @@ static void note_name(void *self, enum tls_name kind, struct bytes name)
 
 /* True if the caller is on another machine and presented no certificate or key, and such callers
  * are not served until ACLs are enabled. */
-static bool is_stranger(const struct web_ask *ask)
+static bool is_unauthenticated_remote(const struct web_ask *request)
 {
-    const struct tls *tls = http_request_tls(ask->http);
+    const struct tls *tls = http_request_tls(request->http);
     bool has_certificate = false;
-    if (http_request_header(ask->http, BYTES_LITERAL(WEB_FROM_AFAR)).len > 0) {
+    if (http_request_header(request->http, BYTES_LITERAL(WEB_REMOTE_CALLER)).len > 0) {
         return true;
     }
-    if (!node_config(ask->frontend->web->node)->http_closed) {
+    if (!node_config(request->frontend->web->node)->http_closed) {
         return false;
     }
     if (tls != NULL) {
-        tls_names(tls, note_name, &has_certificate);
+        tls_names(tls, flag_certificate_name, &has_certificate);
     }
     if (has_certificate || (tls != NULL && tls_key_id(tls) != NULL)) {
         return false;
     }
-    return http_request_is_from_afar(ask->http);
+    return http_request_is_from_afar(request->http);
 }
 
-bool web_refuse_stranger(const struct web_ask *ask)
+bool web_refuse_remote_caller(const struct web_ask *request)
 {
-    const struct web *web = ask->frontend->web;
-    if (!is_stranger(ask) || (web_asks(ask) && token_cache_unmet(web->edge) == NULL)) {
+    const struct web *web = request->frontend->web;
+    if (!is_unauthenticated_remote(request) ||
+        (web_asks(request) && token_cache_unmet(web->edge) == NULL)) {
         return false;
     }
-    if (web_has_cluster_secret(ask)) {
+    if (web_has_cluster_secret(request)) {
         return false;
     }
-    web_refuse_status(ask->frontend, ask->http, 403, "no_tokens_yet",
+    web_refuse_status(request->frontend, request->http, 403, "no_tokens_yet",
                       "remote clients are denied until ACLs are enabled: run \"flotilla access "
                       "init\" on this machine (or anywhere with --secret-file FILE and the cluster "
                       "secret), or start the server with --insecure-clients");
     return true;
 }
 
-static void refuse_unknown(const struct web_ask *ask)
+static void refuse_unknown_token(const struct web_ask *request)
 {
-    web_refuse_status(ask->frontend, ask->http, ask->frontend->web->config.passwords ? 401 : 403,
-                      "unknown_token", "ACL not found");
+    web_refuse_status(request->frontend, request->http,
+                      request->frontend->web->config.passwords ? 401 : 403, "unknown_token",
+                      "ACL not found");
 }
 
-bool web_refuse_anew(const struct web_ask *ask)
+bool web_refuse_anew(const struct web_ask *request)
 {
-    const struct access_table *table = token_cache_table(ask->frontend->web->edge);
-    if (table == NULL || !access_is_on(table) || ask->route->verb == WEB_OPEN) {
+    const struct access_table *table = token_cache_table(request->frontend->web->edge);
+    if (table == NULL || !access_is_on(table) || request->route->verb == WEB_OPEN) {
         return false;
     }
-    if (web_caller(ask->http) == NULL) {
-        refuse_unknown(ask);
+    if (web_caller(request->http) == NULL) {
+        refuse_unknown_token(request);
         return true;
     }
-    return refuse_by_route(ask);
+    return refuse_by_route(request);
 }
 
 static bool has_any_permission(const struct access_holder *who)
@@ -389,72 +395,72 @@ static bool has_any_permission(const struct access_holder *who)
  * outcome. The handler of such a route normally checks access once it has the body. Two cases are
  * rejected early: a forbidden write to the key in the path, and a large body from a caller without
  * any permission. A small body is still read, so that the error can name the resource. */
-static bool refuse_by_head(const struct web_ask *ask)
+static bool refuse_before_body(const struct web_ask *request)
 {
-    const struct http1_head *head = ask->http->head;
-    const struct access_holder *who = web_caller(ask->http);
-    if (ask->route->verb != WEB_ASKS || who == NULL || ask->http->method == HTTP1_METHOD_GET ||
-        ask->http->method == HTTP1_METHOD_HEAD) {
+    const struct http1_head *head = request->http->head;
+    const struct access_holder *who = web_caller(request->http);
+    if (request->route->verb != WEB_ASKS || who == NULL ||
+        request->http->method == HTTP1_METHOD_GET || request->http->method == HTTP1_METHOD_HEAD) {
         return false;
     }
-    if (ask->route->resource == ACCESS_KEY && ask->rest.len > 0) {
-        return web_refuse_access(ask, ACCESS_KEY, ACCESS_WRITE, ask->rest);
+    if (request->route->resource == ACCESS_KEY && request->rest.len > 0) {
+        return web_refuse_access(request, ACCESS_KEY, ACCESS_WRITE, request->rest);
     }
     if ((head->framing == HTTP1_FRAMING_LENGTH && head->content_length <= SMALL_BODY_BYTES) ||
         has_any_permission(who)) {
         return false;
     }
-    refuse(ask, ask->route->resource, ACCESS_WRITE, bytes_of(NULL, 0));
+    deny_permission(request, request->route->resource, ACCESS_WRITE, bytes_of(NULL, 0));
     return true;
 }
 
-static void run_handler(const struct web_ask *ask)
+static void run_handler(const struct web_ask *request)
 {
-    if (!ask->http->head_only) {
-        ask->route->handle(ask);
-    } else if (!refuse_by_head(ask)) {
-        http_request_read_body(ask->http);
+    if (!request->http->head_only) {
+        request->route->handle(request);
+    } else if (!refuse_before_body(request)) {
+        http_request_read_body(request->http);
     }
 }
 
 /* True if a deployed service of this node sends telemetry with its sender key. */
-static bool is_own_sender(const struct web_ask *ask)
+static bool has_valid_sender_key(const struct web_ask *request)
 {
-    if (ask->route->resource != ACCESS_LOGS_INTAKE) {
+    if (request->route->resource != ACCESS_LOGS_INTAKE) {
         return false;
     }
-    const struct bytes key = http_request_header(ask->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
-    return token_cache_sender_of(ask->frontend->web->node, key).len > 0;
+    const struct bytes key = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
+    return token_cache_sender_of(request->frontend->web->node, key).len > 0;
 }
 
-void web_admit(const struct web_ask *ask)
+void web_admit(const struct web_ask *request)
 {
-    const struct access_table *table = token_cache_table(ask->frontend->web->edge);
-    bool is_open = ask->route->verb == WEB_OPEN;
-    if (ask->frontend->refuses != NULL && ask->frontend->refuses(ask)) {
+    const struct access_table *table = token_cache_table(request->frontend->web->edge);
+    bool is_open = request->route->verb == WEB_OPEN;
+    if (request->frontend->refuses != NULL && request->frontend->refuses(request)) {
         return;
     }
-    if (is_own_sender(ask)) {
-        run_handler(ask);
+    if (has_valid_sender_key(request)) {
+        run_handler(request);
         return;
     }
     if (table != NULL && (!access_is_on(table) ||
-                          (is_open && token_cache_unmet(ask->frontend->web->edge) != NULL))) {
-        if (!web_refuse_stranger(ask) &&
-            (ask->route->resource != ACCESS_FLEET || !refuse_by_route(ask))) {
-            run_handler(ask);
+                          (is_open && token_cache_unmet(request->frontend->web->edge) != NULL))) {
+        if (!web_refuse_remote_caller(request) &&
+            (request->route->resource != ACCESS_FLEET || !refuse_by_route(request))) {
+            run_handler(request);
         }
-    } else if (is_open && (table != NULL || !is_stranger(ask))) {
-        run_handler(ask);
-    } else if (table == NULL || web_caller(ask->http) == NULL) {
-        if (!ask->caught_up) {
-            web_catch_up(ask); /* another node may have created the token a moment ago */
+    } else if (is_open && (table != NULL || !is_unauthenticated_remote(request))) {
+        run_handler(request);
+    } else if (table == NULL || web_caller(request->http) == NULL) {
+        if (!request->caught_up) {
+            web_catch_up(request); /* another node may have created the token a moment ago */
         } else if (table == NULL) {
-            web_refuse(ask->frontend, ask->http, ERR_NO_LEADER, NULL);
+            web_refuse(request->frontend, request->http, ERR_NO_LEADER, NULL);
         } else {
-            refuse_unknown(ask);
+            refuse_unknown_token(request);
         }
-    } else if (!refuse_by_route(ask)) {
-        run_handler(ask);
+    } else if (!refuse_by_route(request)) {
+        run_handler(request);
     }
 }

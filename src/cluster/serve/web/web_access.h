@@ -20,60 +20,60 @@
 #include "web/web_route.h"
 
 /* An agent sets this header when its caller is on another machine and presented no credentials. */
-#define WEB_FROM_AFAR "X-Flotilla-From-Afar"
+#define WEB_REMOTE_CALLER "X-Flotilla-From-Afar"
 /* An agent sends its own name in this header. */
 #define WEB_BY_AGENT "X-Flotilla-Agent"
 
 /* Authorizes the request, then runs the route's handler or rejects the request. Either may happen
  * after the call returns. `ask` is copied. */
-void web_admit(const struct web_ask *ask);
+void web_admit(const struct web_ask *request);
 /* Authorizes a request again after it has waited. Rejects it and returns true if its token no
  * longer exists or no longer permits the route. */
-bool web_refuse_anew(const struct web_ask *ask);
+bool web_refuse_anew(const struct web_ask *request);
 /* Catches up with the leader and then runs the handler once more. For a handler that cannot find
  * the object it must authorize, which may not have reached this node yet. */
-void web_catch_up(const struct web_ask *ask);
+void web_catch_up(const struct web_ask *request);
 
 /* Returns false if ACLs are disabled, so that callers need no token. */
-bool web_asks(const struct web_ask *ask);
+bool web_asks(const struct web_ask *request);
 /* True if the caller has permission `need` on the named resource. Use it to filter the rows of a
  * response. */
-bool web_may(const struct web_ask *ask, enum access_resource resource, enum access_level need,
+bool web_may(const struct web_ask *request, enum access_resource resource, enum access_level need,
              struct bytes name);
 
-static inline bool web_may_deploy(const struct web_ask *ask)
+static inline bool web_may_deploy(const struct web_ask *request)
 {
-    return web_may(ask, ACCESS_FLEET, ACCESS_WRITE, bytes_of(NULL, 0));
+    return web_may(request, ACCESS_FLEET, ACCESS_WRITE, bytes_of(NULL, 0));
 }
 
 /* Like web_may, but requires the permission for every name that begins with `prefix`. */
-bool web_may_all(const struct web_ask *ask, enum access_resource resource, enum access_level need,
-                 struct bytes prefix);
+bool web_may_all(const struct web_ask *request, enum access_resource resource,
+                 enum access_level need, struct bytes prefix);
 /* Responds with a 401 challenge and returns true if the port accepts passwords and the caller
  * presented no credentials. Some clients send their password only after a challenge. */
-bool web_ask_password(const struct web_ask *ask);
+bool web_challenge_password(const struct web_ask *request);
 /* Checks a permission like web_may. If the caller lacks it, rejects the request with a message that
  * names the permission, and returns true. */
-bool web_refuse_access(const struct web_ask *ask, enum access_resource resource,
+bool web_refuse_access(const struct web_ask *request, enum access_resource resource,
                        enum access_level need, struct bytes name);
 /* Like web_refuse_access, but requires the permission for every name that begins with `prefix`. */
-bool web_refuse_access_below(const struct web_ask *ask, enum access_resource resource,
+bool web_refuse_access_below(const struct web_ask *request, enum access_resource resource,
                              enum access_level need, struct bytes prefix);
 
 /* Rejects a caller from another machine, and returns true, if this node serves no remote callers
  * until ACLs are bootstrapped. A caller that proves possession of the cluster secret is not
  * rejected. */
-bool web_refuse_stranger(const struct web_ask *ask);
+bool web_refuse_remote_caller(const struct web_ask *request);
 
 /* Returns the caller's token holder, or NULL if ACLs are disabled or the token is unknown. The
  * result is valid until the end of this event loop iteration. */
 const struct access_holder *web_caller(const struct http_request *request);
 /* Returns the token secret as the client sent it, or an empty slice if there is none. The result is
  * borrowed from the request. */
-struct bytes web_secret(const struct http_request *request);
+struct bytes web_token_secret(const struct http_request *request);
 
-/* Like web_secret, but ignores Basic passwords and also works on ports that have no struct web.
- * Accepts ?token= only if `in_query` is true. */
-struct bytes web_token_shown(const struct http_request *request, bool in_query);
+/* Like web_token_secret, but ignores Basic passwords and also works on ports that have no struct
+ * web. Accepts ?token= only if `in_query` is true. */
+struct bytes web_presented_token(const struct http_request *request, bool in_query);
 
 #endif

@@ -22,7 +22,7 @@ static bool ends_with(struct bytes name, const char *end)
 
 /* True if `name` is an IP address, or a host name that only the local network or machine can have
  * assigned. */
-static bool is_private(struct bytes name)
+static bool is_private_host(struct bytes name)
 {
     struct net_addr addr;
     bool in_brackets = name.len > 2 && name.data[0] == '[';
@@ -34,7 +34,7 @@ static bool is_private(struct bytes name)
 
 /* Converts "https://name:port" to "name:port", dropping the scheme's default port. Returns an empty
  * slice unless the scheme is http or https. */
-static struct bytes authority_of(struct bytes origin)
+static struct bytes origin_authority(struct bytes origin)
 {
     struct http_origin parts = http_origin_of(origin);
     bool is_secure = bytes_eq_str(parts.scheme, "https");
@@ -45,12 +45,12 @@ static struct bytes authority_of(struct bytes origin)
 
 /* True if `name` matches an entry of the `http_names` setting. An entry may be a URL, since
  * operators may copy it from a browser's address bar. */
-static bool is_listed(const struct web *web, struct bytes name)
+static bool is_in_http_names(const struct web *web, struct bytes name)
 {
     const char *names = node_config(web->node)->http_names;
     struct bytes rest = bytes_of_str(names == NULL ? "" : names);
     for (struct bytes one; names != NULL && text_next_item(&rest, &one);) {
-        struct bytes authority = authority_of(one);
+        struct bytes authority = origin_authority(one);
         if (bytes_eq_str(one, "*") ||
             bytes_eq_nocase(http_authority_name(authority.len > 0 ? authority : one), name)) {
             return true;
@@ -61,14 +61,14 @@ static bool is_listed(const struct web *web, struct bytes name)
 
 /* True if, according to the browser's headers, the request comes from a page of this API or from
  * the user's own navigation. */
-static bool is_own_page(const struct web *web, const struct http_request *request,
-                        struct bytes origin, struct bytes site)
+static bool is_same_origin(const struct web *web, const struct http_request *request,
+                           struct bytes origin, struct bytes site)
 {
     if (origin.len > 0) {
         struct bytes host = http1_span_bytes(request->head->host, request->head_data);
-        struct bytes authority = authority_of(origin);
-        return authority.len > 0 &&
-               (bytes_eq_nocase(authority, host) || is_listed(web, http_authority_name(authority)));
+        struct bytes authority = origin_authority(origin);
+        return authority.len > 0 && (bytes_eq_nocase(authority, host) ||
+                                     is_in_http_names(web, http_authority_name(authority)));
     }
     if (site.len == 0 || bytes_eq_str(site, "same-origin") || bytes_eq_str(site, "none")) {
         return true;
@@ -90,14 +90,14 @@ bool web_refuse_browser(struct web_frontend *frontend, struct http_request *requ
         return false;
     }
     struct bytes name = http1_span_bytes(request->head->host_name, request->head_data);
-    if (!is_private(name) && !is_listed(web, name)) {
+    if (!is_private_host(name) && !is_in_http_names(web, name)) {
         web_refuse_status(frontend, request, 403, "foreign_host",
                           "browser requests for the host name \"%.*s\" are not allowed: if the "
                           "name is yours, start the server with --http-names %.*s",
                           BYTES_PRINT(name), BYTES_PRINT(name));
         return true;
     }
-    if (!is_own_page(web, request, origin, site)) {
+    if (!is_same_origin(web, request, origin, site)) {
         web_refuse_status(frontend, request, 403, "foreign_origin",
                           "cross-origin requests from %.*s are not allowed: if the site is yours, "
                           "add its name to the server's --http-names",

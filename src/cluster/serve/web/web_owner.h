@@ -20,19 +20,19 @@
     "run it on a node's machine over loopback as root (sudo flotilla ...) or the node's user, or " \
     "with --secret-file FILE and the cluster secret"
 
-bool web_has_cluster_secret(const struct web_ask *ask);
-bool web_is_owner(const struct web_ask *ask);
+bool web_has_cluster_secret(const struct web_ask *request);
+bool web_is_owner(const struct web_ask *request);
 /* True if the request downloads a backup and presents this node's key. Such a caller can read the
  * node's files anyway, so it needs no token. */
-bool web_is_own_backup(const struct web_ask *ask);
+bool web_is_backup_with_node_key(const struct web_ask *request);
 /* Returns how the caller was authorized: by a token, as the cluster's owner, or neither. Call right
  * after the route has admitted the request. */
-enum admit_who web_admitted_as(const struct web_ask *ask);
+enum admit_who web_admitted_as(const struct web_ask *request);
 /* True if the caller, already admitted by the route, may deploy services. Only the owner may deploy
  * the first service (rule 1 above). Goes by this node's state. */
-bool web_may_bring_services(const struct web_ask *ask);
+bool web_may_bring_services(const struct web_ask *request);
 /* Enforces rule 2 above: while ACLs are disabled and a service has been deployed, rejects every
  * caller except the owner. Returns true if the request was rejected. */
-bool web_refuse_takeover(const struct web_ask *ask);
+bool web_refuse_takeover(const struct web_ask *request);
 
 #endif

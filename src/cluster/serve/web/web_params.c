@@ -3,28 +3,30 @@
 
 #include "text/text.h"
 
-bool web_params_text(const struct web_ask *ask, const char *name, size_t max, struct bytes *value)
+bool web_params_text(const struct web_ask *request, const char *name, size_t max,
+                     struct bytes *value)
 {
-    if (http_query_has(ask->http->query, name) && !web_param(ask, name, value)) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+    if (http_query_has(request->http->query, name) && !web_param(request, name, value)) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "%s has a malformed escape: write %% as %%25", name);
         return false;
     }
     if (value->len > max) {
-        web_refuse(ask->frontend, ask->http, ERR_TOO_LARGE, "%s must not be longer than %zu bytes",
-                   name, max);
+        web_refuse(request->frontend, request->http, ERR_TOO_LARGE,
+                   "%s must not be longer than %zu bytes", name, max);
         return false;
     }
     return true;
 }
 
-bool web_params_count(const struct web_ask *ask, const char *name, uint64_t max, uint64_t *value)
+bool web_params_count(const struct web_ask *request, const char *name, uint64_t max,
+                      uint64_t *value)
 {
     struct bytes text;
-    if (http_query_has(ask->http->query, name) &&
-        (!web_param(ask, name, &text) || text_parse_u64(text, value) != ERR_OK || *value == 0 ||
+    if (http_query_has(request->http->query, name) &&
+        (!web_param(request, name, &text) || text_parse_u64(text, value) != ERR_OK || *value == 0 ||
          *value > max)) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "%s must be a whole number from 1 to %llu", name, (unsigned long long)max);
         return false;
     }

@@ -51,7 +51,7 @@ struct web_route {
      * node. */
     enum access_resource resource;
     enum web_verb verb;
-    void (*handle)(const struct web_ask *ask);
+    void (*handle)(const struct web_ask *request);
 };
 
 /* Looks the request up in the frontend's route table, and calls the handler if the caller is
@@ -64,9 +64,10 @@ bool web_route_streams(const struct web_frontend *frontend, const struct http_re
 /* Gets the decoded value of a query parameter, which is "" if the parameter has no value. Returns
  * false and leaves `*ret_value` unchanged if the parameter is absent, has a malformed escape, or
  * does not fit in the arena. */
-static inline bool web_param(const struct web_ask *ask, const char *name, struct bytes *ret_value)
+static inline bool web_param(const struct web_ask *request, const char *name,
+                             struct bytes *ret_value)
 {
-    const struct http_request *http = ask->http;
+    const struct http_request *http = request->http;
     return http_query_may_have(http->query, name) &&
            http_query_get(http->query, name, http->arena, ret_value) == ERR_OK;
 }
@@ -84,17 +85,17 @@ void web_answer_json(const struct web_ask *ask, const struct json_out *out,
 void web_json_begin(const struct web_ask *ask, struct json_out *ret_out);
 
 /* Calls web_json_begin and opens the top-level object. */
-static inline void web_object_begin(const struct web_ask *ask, struct json_out *ret_out)
+static inline void web_object_begin(const struct web_ask *request, struct json_out *ret_out)
 {
-    web_json_begin(ask, ret_out);
+    web_json_begin(request, ret_out);
     json_out_object(ret_out);
 }
 
 /* Closes the top-level object and sends it with web_answer_json, without extra headers. */
-static inline void web_answer_object(const struct web_ask *ask, struct json_out *out)
+static inline void web_answer_object(const struct web_ask *request, struct json_out *out)
 {
     json_out_object_end(out);
-    web_answer_json(ask, out, NULL, 0);
+    web_answer_json(request, out, NULL, 0);
 }
 
 /* Ends the request with this status and text body. If `content_type` is NULL, no Content-Type is

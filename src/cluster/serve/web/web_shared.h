@@ -14,9 +14,9 @@
  * that the frontend supplies.
  *
  * Invariants:
- *   1. A body has at most WEB_BODY_MAX bytes. All cached bodies total at most WEB_KEPT_MAX, or four
- *      times that including the bodies being built or sent. Beyond these limits the frontend gets
- *      an error and streams its response instead.
+ *   1. A body has at most WEB_BODY_MAX bytes. All cached bodies total at most WEB_CACHE_BYTES_MAX,
+ *      or four times that including the bodies being built or sent. Beyond these limits the
+ *      frontend gets an error and streams its response instead.
  *   2. A body that has not been requested for half a minute is evicted. */
 #ifndef WEB_WEB_SHARED_H
 #define WEB_WEB_SHARED_H
@@ -27,11 +27,11 @@
 
 enum {
     WEB_BODY_MAX = 16 * 1024 * 1024,
-    WEB_KEPT_MAX = 16 * 1024 * 1024,
+    WEB_CACHE_BYTES_MAX = 16 * 1024 * 1024,
     WEB_SHARED_FIELDS_MAX = 12
 };
 
-struct web_body;
+struct web_cached_body;
 
 /* One request's use of a shared response body. Allocate it zeroed in the request's arena. */
 struct web_shared {
@@ -52,14 +52,14 @@ struct web_shared {
     /* The remaining fields are private. */
     struct web_op op;
     struct list link; /* link in the list of requests that wait for the body */
-    struct web_body *body;
+    struct web_cached_body *body;
     struct http_loan loan;
     struct iovec piece;
 };
 
 /* Responds with the shared body, building it if necessary, or calls failed(). Either may happen
  * after the call returns. Call from a node_reading callback, with that callback's snapshot. */
-void web_shared_answer(struct web_shared *shared, const struct web_ask *ask,
+void web_shared_answer(struct web_shared *shared, const struct web_ask *request,
                        const struct node_snapshot *snapshot);
 /* Sets the sort rank of the array item that was just written; `from` is the buffer length before
  * the item. The finished body lists its items in order of rank. Call from write() after each item,

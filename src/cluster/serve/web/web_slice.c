@@ -8,7 +8,7 @@ enum {
 };
 
 /* True if this event loop iteration has time left for sliced work. */
-static bool has_time(struct web *web)
+static bool has_time_budget(struct web *web)
 {
     clk_ns now = loop_clock();
     if (web->turn != loop_now(web->loop)) {
@@ -18,27 +18,27 @@ static bool has_time(struct web *web)
     return now < web->turn_until;
 }
 
-static enum err do_parts(struct web_slice *slice, const struct node_snapshot *snapshot)
+static enum err run_slice_parts(struct web_slice *slice, const struct node_snapshot *snapshot)
 {
     enum err err = ERR_INCOMPLETE;
     do {
         err = slice->part(slice, snapshot);
-    } while (err == ERR_INCOMPLETE && list_linked(&slice->link) && has_time(slice->web));
+    } while (err == ERR_INCOMPLETE && list_linked(&slice->link) && has_time_budget(slice->web));
     return err;
 }
 
-static void on_turn(struct loop_timer *timer);
+static void run_ready_slices(struct loop_timer *timer);
 
 /* Schedules more work if any slice is ready. A timer that is set from a timer callback fires in the
  * next event loop iteration. */
-static void arm(struct web *web)
+static void schedule_slices(struct web *web)
 {
     if (!list_empty(&web->slices) && !loop_timer_is_set(&web->next_slice)) {
-        loop_timer_set(web->loop, &web->next_slice, loop_now(web->loop), on_turn);
+        loop_timer_set(web->loop, &web->next_slice, loop_now(web->loop), run_ready_slices);
     }
 }
 
-static void end(struct web_slice *slice, enum err err)
+static void finish_slice(struct web_slice *slice, enum err err)
 {
     struct web *web = slice->web;
     struct node_held *held = slice->held;
@@ -52,27 +52,27 @@ static void end(struct web_slice *slice, enum err err)
 
 /* Ends a slice that has held its snapshot for too long. This also applies while it is paused for a
  * slow client. */
-static void on_limit(struct loop_timer *timer)
+static void on_hold_timeout(struct loop_timer *timer)
 {
-    end(CONTAINER_OF(timer, struct web_slice, limit), ERR_TIMEOUT);
+    finish_slice(CONTAINER_OF(timer, struct web_slice, limit), ERR_TIMEOUT);
 }
 
-static void on_turn(struct loop_timer *timer)
+static void run_ready_slices(struct loop_timer *timer)
 {
     struct web *web = CONTAINER_OF(timer, struct web, next_slice);
     bool more = true;
     while (more && !list_empty(&web->slices)) { /* slices may have been cancelled meanwhile */
         struct web_slice *slice = CONTAINER_OF(web->slices.next, struct web_slice, link);
-        enum err err = do_parts(slice, node_held_snapshot(slice->held));
+        enum err err = run_slice_parts(slice, node_held_snapshot(slice->held));
         if (err != ERR_INCOMPLETE) {
-            end(slice, err);
+            finish_slice(slice, err);
         } else if (list_linked(&slice->link)) {
             list_remove(&slice->link); /* move to the back, so that the other slices run first */
             list_push_back(&web->slices, &slice->link);
         }
-        more = has_time(web);
+        more = has_time_budget(web);
     }
-    arm(web);
+    schedule_slices(web);
 }
 
 enum err web_slice_start(struct web *web, struct web_slice *slice,
@@ -85,7 +85,7 @@ enum err web_slice_start(struct web *web, struct web_slice *slice,
     slice->web = web;
     list_init(&slice->link);
     list_push_back(&web->slices, &slice->link);
-    enum err err = do_parts(slice, snapshot);
+    enum err err = run_slice_parts(slice, snapshot);
     if (err == ERR_INCOMPLETE) {
         err = web->long_count == LONG_MAX ? ERR_FULL : node_hold(web->edge, snapshot, &slice->held);
         if (err == ERR_OK) {
@@ -94,8 +94,8 @@ enum err web_slice_start(struct web *web, struct web_slice *slice,
     }
     if (err == ERR_INCOMPLETE) {
         web->long_count++;
-        loop_timer_after(web->loop, &slice->limit, web->config.held_max, on_limit);
-        arm(web);
+        loop_timer_after(web->loop, &slice->limit, web->config.held_max, on_hold_timeout);
+        schedule_slices(web);
     } else {
         list_remove(&slice->link);
     }
@@ -111,7 +111,7 @@ void web_slice_resume(struct web_slice *slice)
 {
     CHECK(slice->held != NULL && !list_linked(&slice->link));
     list_push_back(&slice->web->slices, &slice->link);
-    arm(slice->web);
+    schedule_slices(slice->web);
 }
 
 void web_slice_cancel(struct web_slice *slice)

@@ -48,7 +48,7 @@ void web_stream_scans(struct web_stream *stream, struct arena *arena, enum table
 /* Starts the response. Call from a node_reading callback, with that callback's snapshot. `fields`
  * are borrowed until the response has started. ERR_OK means that the response has been or will be
  * sent. Otherwise returns the error from write() or ERR_FULL, and the caller must still respond. */
-ERR_CHECKED enum err web_stream_start(struct web_stream *stream, const struct web_ask *ask,
+ERR_CHECKED enum err web_stream_start(struct web_stream *stream, const struct web_ask *request,
                                       const struct node_snapshot *snapshot,
                                       const struct http_field *fields, size_t field_count);
 

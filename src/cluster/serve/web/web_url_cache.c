@@ -3,128 +3,133 @@
 
 #include "mem/mem.h"
 
-#define VISIT_TIMEOUT CLK_S(10)
+#define FETCH_TIMEOUT CLK_S(10)
 
-struct web_visits {
-    struct url_fetcher *visitor;
+struct web_url_cache {
+    struct url_fetcher *fetcher;
 
-    struct kept_answer {
+    struct cached_response {
         struct buf text; /* URL, CA certificates and response body, concatenated */
         size_t url_len;
         size_t authorities_len;
-        clk_ns asked_at;
-    } kept[WEB_VISITS_KEPT];
+        clk_ns requested_at;
+    } entries[WEB_URL_CACHE_ENTRIES];
 };
 
 /* Returns the cache entry for this URL and these CA certificates, regardless of its age, or NULL if
  * there is none. */
-static struct kept_answer *kept_for(struct web_visits *visits, struct bytes url,
-                                    struct bytes authorities)
+static struct cached_response *find_cached_response(struct web_url_cache *cache, struct bytes url,
+                                                    struct bytes authorities)
 {
-    for (struct kept_answer *kept = visits->kept; kept < visits->kept + WEB_VISITS_KEPT; kept++) {
-        if (kept->text.len > 0 && bytes_eq(bytes_of(kept->text.data, kept->url_len), url) &&
-            bytes_eq(bytes_of(kept->text.data + kept->url_len, kept->authorities_len),
+    for (struct cached_response *cached = cache->entries;
+         cached < cache->entries + WEB_URL_CACHE_ENTRIES; cached++) {
+        if (cached->text.len > 0 && bytes_eq(bytes_of(cached->text.data, cached->url_len), url) &&
+            bytes_eq(bytes_of(cached->text.data + cached->url_len, cached->authorities_len),
                      authorities)) {
-            return kept;
+            return cached;
         }
     }
     return NULL;
 }
 
-static void keep_answer(const struct web_visit *visit, struct bytes answer)
+static void cache_response(const struct web_fetch *fetch, struct bytes answer)
 {
-    struct web_visits *visits = visit->op.frontend->web->visits;
-    const struct url_fetch_request *request = visit->away.request;
-    struct kept_answer *all = visits->kept;
-    struct kept_answer *kept = kept_for(visits, request->url, request->authorities);
-    if (kept == NULL) {
-        kept = all;
-        for (size_t i = 1; i < WEB_VISITS_KEPT; i++) {
-            kept = all[i].asked_at < kept->asked_at ? &all[i] : kept;
+    struct web_url_cache *cache = fetch->op.frontend->web->url_cache;
+    const struct url_fetch_request *request = fetch->outgoing.request;
+    struct cached_response *all = cache->entries;
+    struct cached_response *cached =
+        find_cached_response(cache, request->url, request->authorities);
+    if (cached == NULL) {
+        cached = all;
+        for (size_t i = 1; i < WEB_URL_CACHE_ENTRIES; i++) {
+            cached = all[i].requested_at < cached->requested_at ? &all[i] : cached;
         }
     }
-    buf_done(&kept->text);
-    buf_init(&kept->text, URL_FETCH_REQUEST_MAX + WEB_VISIT_ANSWER_MAX);
-    struct writer w = writer_of(&kept->text);
+    buf_done(&cached->text);
+    buf_init(&cached->text, URL_FETCH_REQUEST_MAX + WEB_FETCH_RESPONSE_MAX);
+    struct writer w = writer_of(&cached->text);
     write_raw(&w, request->url);
     write_raw(&w, request->authorities);
     write_raw(&w, answer);
     CHECK(w.err == ERR_OK);
-    kept->url_len = request->url.len;
-    kept->authorities_len = request->authorities.len;
-    kept->asked_at = visit->asked_at;
+    cached->url_len = request->url.len;
+    cached->authorities_len = request->authorities.len;
+    cached->requested_at = fetch->requested_at;
 }
 
-static void free_visits(void *self)
+static void free_url_cache(void *self)
 {
     struct web *web = self;
-    for (size_t i = 0; i < WEB_VISITS_KEPT; i++) {
-        buf_done(&web->visits->kept[i].text);
+    for (size_t i = 0; i < WEB_URL_CACHE_ENTRIES; i++) {
+        buf_done(&web->url_cache->entries[i].text);
     }
-    mem_free(web->visits);
-    web->visits = NULL;
+    mem_free(web->url_cache);
+    web->url_cache = NULL;
     web->on_closed(web);
 }
 
 void web_visits_close(struct web *web)
 {
-    if (web->visits == NULL) {
+    if (web->url_cache == NULL) {
         web->on_closed(web);
     } else {
-        url_fetcher_close(web->visits->visitor, free_visits, web);
+        url_fetcher_close(web->url_cache->fetcher, free_url_cache, web);
     }
 }
 
-static void cancel_visit(struct web_op *op)
+static void cancel_fetch(struct web_op *op)
 {
-    url_fetch_cancel(&CONTAINER_OF(op, struct web_visit, op)->away);
+    url_fetch_cancel(&CONTAINER_OF(op, struct web_fetch, op)->outgoing);
 }
 
-static void on_back_from_visit(struct url_fetch *away, enum err err, struct bytes answer,
-                               struct err_note *note)
+static void on_fetch_done(struct url_fetch *outgoing, enum err err, struct bytes answer,
+                          struct err_note *note)
 {
-    struct web_visit *visit = CONTAINER_OF(away, struct web_visit, away);
-    if (err == ERR_OK && visit->keeps) {
-        keep_answer(visit, answer);
+    struct web_fetch *fetch = CONTAINER_OF(outgoing, struct web_fetch, outgoing);
+    if (err == ERR_OK && fetch->is_cacheable) {
+        cache_response(fetch, answer);
     }
-    web_op_end(&visit->op);
-    visit->done(visit, err, answer, note);
+    web_op_end(&fetch->op);
+    fetch->done(fetch, err, answer, note);
 }
 
-bool web_visit_is_kept(const struct web *web, const struct web_fetch_request *request)
+bool web_fetch_is_cached(const struct web *web, const struct web_fetch_request *request)
 {
-    const struct kept_answer *kept =
-        web->visits != NULL ? kept_for(web->visits, request->url, request->authorities) : NULL;
-    return kept != NULL && loop_now(web->loop) - kept->asked_at < request->age_max;
+    const struct cached_response *cached =
+        web->url_cache != NULL
+            ? find_cached_response(web->url_cache, request->url, request->authorities)
+            : NULL;
+    return cached != NULL && loop_now(web->loop) - cached->requested_at < request->age_max;
 }
 
-void web_visit_start(struct web_visit *visit, const struct web_fetch_request *request)
+void web_fetch_start(struct web_fetch *fetch, const struct web_fetch_request *request)
 {
-    struct web *web = visit->op.frontend->web;
-    if (web->visits == NULL) {
-        web->visits = mem_alloc(sizeof(*web->visits));
-        web->visits->visitor = url_fetcher_new(web->loop);
+    struct web *web = fetch->op.frontend->web;
+    if (web->url_cache == NULL) {
+        web->url_cache = mem_alloc(sizeof(*web->url_cache));
+        web->url_cache->fetcher = url_fetcher_new(web->loop);
     }
-    visit->was_kept = web_visit_is_kept(web, request);
-    if (visit->was_kept) {
-        const struct kept_answer *kept = kept_for(web->visits, request->url, request->authorities);
-        visit->done(visit, ERR_OK,
-                    bytes_from(buf_bytes(&kept->text), kept->url_len + kept->authorities_len),
+    fetch->was_cached = web_fetch_is_cached(web, request);
+    if (fetch->was_cached) {
+        const struct cached_response *cached =
+            find_cached_response(web->url_cache, request->url, request->authorities);
+        fetch->done(fetch, ERR_OK,
+                    bytes_from(buf_bytes(&cached->text), cached->url_len + cached->authorities_len),
                     &(struct err_note){""});
         return;
     }
-    visit->keeps = request->age_max > 0;
-    visit->asked_at = loop_now(web->loop);
-    visit->away.done = on_back_from_visit;
-    visit->op.cancel = cancel_visit;
-    visit->op.for_client_only = true;
-    web_op_begin(&visit->op);
-    url_fetch_start(web->visits->visitor, &visit->away,
+    fetch->is_cacheable = request->age_max > 0;
+    fetch->requested_at = loop_now(web->loop);
+    fetch->outgoing.done = on_fetch_done;
+    fetch->op.cancel = cancel_fetch;
+    fetch->op.for_client_only = true;
+    web_op_begin(&fetch->op);
+    url_fetch_start(web->url_cache->fetcher, &fetch->outgoing,
                     &(struct url_fetch_request){.url = request->url,
                                                 .authorities = request->authorities,
                                                 .bearer = request->bearer,
                                                 .accept = BYTES_LITERAL("application/json, */*"),
                                                 .body = request->body,
-                                                .answer_max = WEB_VISIT_ANSWER_MAX,
-                                                .timeout = VISIT_TIMEOUT});
+                                                .answer_max = WEB_FETCH_RESPONSE_MAX,
+                                                .timeout = FETCH_TIMEOUT});
 }

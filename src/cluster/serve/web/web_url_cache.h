@@ -1,6 +1,6 @@
 /* Fetches JSON from a URL on another server while an HTTP request waits for the result.
  *
- * An edge thread opens its URL fetcher (url_fetch.h) on first use. The last WEB_VISITS_KEPT
+ * An edge thread opens its URL fetcher (url_fetch.h) on first use. The last WEB_URL_CACHE_ENTRIES
  * cacheable responses are cached, keyed by URL and CA certificates. */
 #ifndef WEB_WEB_URL_CACHE_H
 #define WEB_WEB_URL_CACHE_H
@@ -9,11 +9,11 @@
 #include "web/web.h"
 
 enum {
-    WEB_VISITS_KEPT = 16,
-    WEB_VISIT_ANSWER_MAX = 128 * 1024
+    WEB_URL_CACHE_ENTRIES = 16,
+    WEB_FETCH_RESPONSE_MAX = 128 * 1024
 };
 
-/* Describes an outgoing request. The byte slices are borrowed only during web_visit_start. */
+/* Describes an outgoing request. The byte slices are borrowed only during web_fetch_start. */
 struct web_fetch_request {
     struct bytes url;
     struct bytes authorities; /* CA certificates in PEM format; empty to use the system's */
@@ -24,25 +24,25 @@ struct web_fetch_request {
 
 /* A URL fetch on behalf of an HTTP request. Allocate it in the request's arena, and set
  * `op.frontend` and `op.request`. */
-struct web_visit {
+struct web_fetch {
     struct web_op op;
     /* Called with the result. With ERR_OK, `answer` is the body of a 2xx response, borrowed during
      * the call. ERR_FULL means that too many fetches are in progress. Other errors come with a
      * note, which contains nothing from the outgoing request or the response body. */
-    void (*done)(struct web_visit *visit, enum err err, struct bytes answer, struct err_note *note);
-    bool was_kept; /* the response came from the cache */
+    void (*done)(struct web_fetch *fetch, enum err err, struct bytes answer, struct err_note *note);
+    bool was_cached; /* the response came from the cache */
 
     /* The remaining fields are private. */
-    struct url_fetch away;
-    bool keeps;
-    clk_ns asked_at;
+    struct url_fetch outgoing;
+    bool is_cacheable;
+    clk_ns requested_at;
 };
 
 /* True if this request could be served from the cache, without contacting the server. */
-bool web_visit_is_kept(const struct web *web, const struct web_fetch_request *request);
+bool web_fetch_is_cached(const struct web *web, const struct web_fetch_request *request);
 /* Starts the fetch. done() is called once, possibly before this function returns, unless the HTTP
  * request is cancelled. */
-void web_visit_start(struct web_visit *visit, const struct web_fetch_request *request);
+void web_fetch_start(struct web_fetch *fetch, const struct web_fetch_request *request);
 
 /* Closes the URL fetcher and then calls `web->on_closed`. Call after all operations are cancelled.
  * Private to the web module. */

@@ -123,7 +123,7 @@ static void question_send(struct question *question, struct bytes message)
         message.data = memcpy(question->message, message.data, message.len);
     }
     question->fields[0] = agent->own_fields[0];
-    question->fields[1] = (struct http_field){BYTES_LITERAL(WEB_FROM_AFAR), BYTES_LITERAL("1")};
+    question->fields[1] = (struct http_field){BYTES_LITERAL(WEB_REMOTE_CALLER), BYTES_LITERAL("1")};
     question->ask = (struct agent_ask){
         .fetch = {.method = HTTP1_METHOD_GET,
                   .target = bytes_of_str(question->by_tcp ? RELAY_PATH "?tcp" : RELAY_PATH),

@@ -53,7 +53,7 @@ static size_t pass_fields(const struct http1_head *head, const uint8_t *data, st
         if (!pass_is_one_of(name,
                             "Connection,Content-Length,Date,Expect,Host,Keep-Alive,TE,Trailer,"
                             "Transfer-Encoding,Upgrade,Proxy-Connection," CONSUL_AGENT_NAME
-                            "," CONSUL_AGENT_SCRIPTS "," WEB_FROM_AFAR)) {
+                            "," CONSUL_AGENT_SCRIPTS "," WEB_REMOTE_CALLER)) {
             to[count++] = (struct http_field){name, http1_span_bytes(head->fields[i].value, data)};
         }
     }
@@ -296,7 +296,7 @@ static size_t pass_own_fields(const struct agent *agent, struct http_request *re
     }
     if (!conf->config.cluster.insecure_clients && !has_certificate &&
         http_request_is_from_afar(request)) {
-        to[count++] = (struct http_field){BYTES_LITERAL(WEB_FROM_AFAR), BYTES_LITERAL("1")};
+        to[count++] = (struct http_field){BYTES_LITERAL(WEB_REMOTE_CALLER), BYTES_LITERAL("1")};
     }
     return count;
 }

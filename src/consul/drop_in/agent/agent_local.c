@@ -51,13 +51,13 @@ static bool local_admits(const struct agent *agent, struct http_request *request
                    (text_is_localhost(host) || net_addr_make(host, 1, &addr) == ERR_OK);
     return http_request_header(request, BYTES_LITERAL("Origin")).len == 0 &&
            (is_near || agent->conf->config.cluster.insecure_clients ||
-            (agent_uses_acls(agent) && web_token_shown(request, true).len > 0));
+            (agent_uses_acls(agent) && web_presented_token(request, true).len > 0));
 }
 
 bool agent_local_may_use(const struct agent *agent, struct http_request *request,
                          const json_t *entry)
 {
-    struct bytes tokens[] = {web_token_shown(request, true), agent_entry_text(entry, "token")};
+    struct bytes tokens[] = {web_presented_token(request, true), agent_entry_text(entry, "token")};
     uint8_t hashes[2][ACCESS_HASH_BYTES];
     if (!agent_uses_acls(agent) && tokens[1].len == 0) {
         return true;
@@ -256,7 +256,7 @@ static void local_apply(struct agent *agent, struct http_request *request,
             agent_store_remove(agent, key, from_catalog);
         }
     }
-    agent_store_put(agent, change->entries, web_token_shown(request, true),
+    agent_store_put(agent, change->entries, web_presented_token(request, true),
                     in_catalog ? NULL : "dirty");
     agent->all_of_files = false;
     agent->known[0] = '\0';

@@ -470,7 +470,7 @@ static bool agent_sync_is_secret(struct bytes shown, const char *secret)
 
 bool agent_sync_admits(const struct agent_conf *conf, const struct http_request *request)
 {
-    struct bytes shown = web_token_shown(request, true);
+    struct bytes shown = web_presented_token(request, true);
     return conf->acl != AGENT_CONF_YES || agent_sync_is_secret(shown, conf->recovery_token) ||
            agent_sync_is_secret(shown, conf->first_token);
 }

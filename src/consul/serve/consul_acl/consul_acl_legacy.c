@@ -150,7 +150,7 @@ static enum err write_legacy_row(void *context, const struct access_object *toke
         bool is_own = who != NULL && access_id_eq(&who->id, &token->id);
         write_legacy(rows->view->out, &found,
                      is_anonymous ? BYTES_LITERAL("anonymous")
-                     : is_own     ? web_secret(request)
+                     : is_own     ? web_token_secret(request)
                                   : BYTES_LITERAL("<hidden>"));
     }
     return err;

@@ -44,7 +44,7 @@ enum {
 /* A login in progress. Allocated by web_op_new. */
 struct login {
     struct web_read read; /* must be the first member */
-    struct web_visit visit;
+    struct web_fetch visit;
     struct web_ask ask;
     struct bytes bearer;
     struct bytes description; /* description for the new token */
@@ -236,14 +236,14 @@ static clk_ns age_that_does(const struct login *login)
     return login->asks_again ? KEYS_AGE_MIN : KEYS_AGE_MAX;
 }
 
-static void on_login_visit(struct web_visit *visit, enum err err, struct bytes answer,
+static void on_login_visit(struct web_fetch *visit, enum err err, struct bytes answer,
                            struct err_note *note)
 {
     struct login *login = CONTAINER_OF(visit, struct login, visit);
     struct consul_method method = {.root = NULL};
     json_t *root = NULL;
     charge_login(&login->ask, answer.len * COST_OF_BYTE);
-    login->used_kept = login->used_kept || visit->was_kept;
+    login->used_kept = login->used_kept || visit->was_cached;
     if (err == ERR_FULL) {
         refuse_busy(&login->ask);
     } else if (method_of_login(login, &method)) {
@@ -261,15 +261,15 @@ static void on_login_visit(struct web_visit *visit, enum err err, struct bytes a
 
 static void visit_for_login(struct login *login, const struct web_fetch_request *request)
 {
-    /* Charge the cost first, because the request may already be finished when web_visit_start
+    /* Charge the cost first, because the request may already be finished when web_fetch_start
      * returns. */
-    if (!web_visit_is_kept(login->ask.frontend->web, request)) {
+    if (!web_fetch_is_cached(login->ask.frontend->web, request)) {
         charge_login(&login->ask, COST_OF_VISIT);
     }
     login->visit =
-        (struct web_visit){.op = {.frontend = login->ask.frontend, .request = login->ask.http},
+        (struct web_fetch){.op = {.frontend = login->ask.frontend, .request = login->ask.http},
                            .done = on_login_visit};
-    web_visit_start(&login->visit, request);
+    web_fetch_start(&login->visit, request);
 }
 
 /* Sends a request to `path` below the auth method's URL. */

@@ -125,7 +125,7 @@ void consul_acl_self(const struct web_ask *ask)
         struct bytes id = bytes_of_str(who->text);
         const uint8_t *copy = arena_dup(ask->http->arena, id);
         read->ask.rest = bytes_of(copy, copy == NULL ? 0 : id.len);
-        read->secret = web_secret(ask->http);
+        read->secret = web_token_secret(ask->http);
         read->acl_kind = ACCESS_TOKEN;
         read->render = render_one;
         read->missing = "ACL not found: there is no token ";

@@ -209,7 +209,7 @@ void eureka_batch(const struct web_ask *ask)
     struct bytes body;
     json_t *tree = NULL;
     if ((!web_may_all(ask, ACCESS_SERVICE, ACCESS_WRITE, bytes_of(NULL, 0)) &&
-         web_ask_password(ask)) ||
+         web_challenge_password(ask)) ||
         !eureka_request_body(ask, &body)) {
         return;
     }

@@ -595,7 +595,7 @@ void eureka_list(const struct web_ask *ask, enum eureka_wish wish, struct bytes 
     /* Request a password rather than send a filtered list: a client that authenticates only after a
      * challenge would take the partial list for the complete list. */
     if (app.len > 0 ? web_refuse_access(ask, ACCESS_SERVICE, ACCESS_READ, app)
-                    : !may_all && web_ask_password(ask)) {
+                    : !may_all && web_challenge_password(ask)) {
         return;
     }
     struct list_reader *reader = web_op_new(ask->frontend, ask->http, sizeof(*reader));
