@@ -4,22 +4,22 @@
 #include "json/json_out.h"
 
 /* A leadership transfer in progress for a request. Allocated by web_op_new. */
-struct lead {
+struct leader_transfer_op {
     struct web_op op; /* must be the first member */
     struct node_transfer transfer;
     raft_node_id to;
     const char *word;
 };
 
-static void on_lead_cancel(struct web_op *op)
+static void cancel_leader_transfer(struct web_op *op)
 {
-    struct lead *lead = CONTAINER_OF(op, struct lead, op);
+    struct leader_transfer_op *lead = CONTAINER_OF(op, struct leader_transfer_op, op);
     node_transfer_cancel(op->frontend->web->edge, &lead->transfer);
 }
 
 /* Returns the error message for a failed leadership transfer. `to` is the requested leader, or 0
  * for any voter. `self` is this node. */
-static const char *why_not(enum err err, raft_node_id to, raft_node_id self)
+static const char *transfer_error_text(enum err err, raft_node_id to, raft_node_id self)
 {
     if (err == ERR_CONFLICT && to == 0) {
         return "no other voter is healthy and up to date";
@@ -49,37 +49,37 @@ static const char *why_not(enum err err, raft_node_id to, raft_node_id self)
     return err_text(err);
 }
 
-static void on_lead(struct node_transfer *transfer, enum err err)
+static void on_transfer_started(struct node_transfer *transfer, enum err err)
 {
-    struct lead *lead = CONTAINER_OF(transfer, struct lead, transfer);
-    struct web_ask ask = {.frontend = lead->op.frontend, .http = lead->op.request};
+    struct leader_transfer_op *lead = CONTAINER_OF(transfer, struct leader_transfer_op, transfer);
+    struct web_ask request = {.frontend = lead->op.frontend, .http = lead->op.request};
     raft_node_id to = lead->to;
     web_op_end(&lead->op);
     if (err != ERR_OK) {
-        web_refuse(ask.frontend, ask.http, err, "%s",
-                   why_not(err, to, node_config(ask.frontend->web->node)->id));
+        web_refuse(request.frontend, request.http, err, "%s",
+                   transfer_error_text(err, to, node_config(request.frontend->web->node)->id));
         return;
     }
     struct json_out out;
-    web_object_begin(&ask, &out);
+    web_object_begin(&request, &out);
     json_out_field_bool(&out, lead->word, true);
-    web_answer_object(&ask, &out);
+    web_answer_object(&request, &out);
 }
 
-void web_lead(const struct web_ask *ask, raft_node_id to, const char *word)
+void web_lead(const struct web_ask *request, raft_node_id to, const char *field_name)
 {
-    struct lead *lead = web_op_new(ask->frontend, ask->http, sizeof(*lead));
+    struct leader_transfer_op *lead = web_op_new(request->frontend, request->http, sizeof(*lead));
     if (lead == NULL) {
         return;
     }
-    lead->op.cancel = on_lead_cancel;
+    lead->op.cancel = cancel_leader_transfer;
     web_op_begin(&lead->op);
-    lead->transfer.done = on_lead;
+    lead->transfer.done = on_transfer_started;
     lead->to = to;
-    lead->word = word;
-    enum err err = node_transfer_start(ask->frontend->web->edge, 1, to, &lead->transfer);
+    lead->word = field_name;
+    enum err err = node_transfer_start(request->frontend->web->edge, 1, to, &lead->transfer);
     if (err != ERR_OK) {
         web_op_end(&lead->op);
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
     }
 }

@@ -3,17 +3,17 @@
 
 #include "metrics_export/metrics_export.h"
 
-void web_answer_numbers(const struct web_ask *ask)
+void web_answer_metrics(const struct web_ask *request)
 {
-    enum err err = metrics_export_print(ask->frontend->web->edge, ask->http->out);
+    enum err err = metrics_export_print(request->frontend->web->edge, request->http->out);
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
         return;
     }
     const struct http_answer answer = {
         .status = 200,
         .content_type = BYTES_LITERAL("text/plain; version=0.0.4; charset=utf-8"),
-        .body = buf_bytes(ask->http->out),
+        .body = buf_bytes(request->http->out),
     };
-    http_respond(ask->http, &answer);
+    http_respond(request->http, &answer);
 }

@@ -200,7 +200,7 @@ void consul_agent_metrics(const struct web_ask *ask)
     if (bytes_eq_str(format, "prometheus") || accepts(ask, "application/openmetrics-text") ||
         accepts(ask, "version=0.0.4")) {
         put_consuls_numbers(ask, NULL);
-        web_answer_numbers(ask);
+        web_answer_metrics(ask);
         return;
     }
     struct buf text;
