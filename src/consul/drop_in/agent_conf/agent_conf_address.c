@@ -10,7 +10,8 @@
 enum err agent_conf_expand(struct bytes text, struct buf *to, struct err_note *note)
 {
     bool is_template = text.len > 0 && memmem(text.data, text.len, "{{", 2) != NULL;
-    struct addr_list all = is_template ? addr_template_machine() : (struct addr_list){.count = 0};
+    struct addr_list all =
+        is_template ? addr_template_local_addresses() : (struct addr_list){.count = 0};
     enum err err = addr_template_render(text, all, to, note);
     mem_free(all.at);
     return err;

@@ -19,24 +19,24 @@ enum {
     BUDGET_STEPS = 500 * 1000 * 1000
 };
 
-struct variable {
+struct template_variable {
     struct bytes name;
     struct addr_value value;
 };
 
-struct run {
+struct template_interpreter {
     struct addr_env env;
     struct bytes rest; /* the unread part of the template */
     struct buf *out;
     bool active;
     unsigned depth;
     struct addr_value dot;
-    struct variable variables[VARIABLES_MAX];
+    struct template_variable variables[VARIABLES_MAX];
     size_t variable_count;
 };
 
 /* The reason why a block of text and actions ended. */
-enum stop {
+enum block_terminator {
     STOP_TEXT,
     STOP_ELSE,
     STOP_END
@@ -44,65 +44,67 @@ enum stop {
 
 /* ---- tokens ---------------------------------------------------------------------------------- */
 
-static enum err expected(const struct run *run, const char *what)
+static enum err fail_expected(const struct template_interpreter *run, const char *what)
 {
     return err_note_set(run->env.note, ERR_BAD_INPUT, "the template needs %s at \"%.*s\"", what,
                         BYTES_PRINT(text_truncate(run->rest, SHOWN_MAX)));
 }
 
-static void skip_spaces(struct run *run)
+static void skip_spaces(struct template_interpreter *run)
 {
     while (run->rest.len > 0 && isspace(run->rest.data[0])) {
         run->rest = bytes_from(run->rest, 1);
     }
 }
 
-static bool is_next(struct run *run, const char *sign)
+static bool next_token_is(struct template_interpreter *run, const char *sign)
 {
     skip_spaces(run);
     return bytes_has_prefix(run->rest, bytes_of_str(sign));
 }
 
-static bool take(struct run *run, const char *sign)
+static bool consume_token(struct template_interpreter *run, const char *sign)
 {
-    bool found = is_next(run, sign);
+    bool found = next_token_is(run, sign);
     run->rest = bytes_from(run->rest, found ? strlen(sign) : 0);
     return found;
 }
 
 /* Returns the next name, number or variable without consuming it. Is empty if none follows. */
-static struct bytes peek_word(struct run *run)
+static struct bytes peek_word(struct template_interpreter *run)
 {
-    size_t len = is_next(run, "$") || is_next(run, "+") || is_next(run, "-") ? 1 : 0;
+    size_t len =
+        next_token_is(run, "$") || next_token_is(run, "+") || next_token_is(run, "-") ? 1 : 0;
     while (len < run->rest.len && (isalnum(run->rest.data[len]) || run->rest.data[len] == '_')) {
         len++;
     }
     return bytes_of(run->rest.data, len);
 }
 
-static struct bytes take_word(struct run *run)
+static struct bytes consume_word(struct template_interpreter *run)
 {
     struct bytes word = peek_word(run);
     run->rest = bytes_from(run->rest, word.len);
     return word;
 }
 
-static bool take_keyword(struct run *run, const char *keyword)
+static bool consume_keyword(struct template_interpreter *run, const char *keyword)
 {
-    return bytes_eq_str(peek_word(run), keyword) && take(run, keyword);
+    return bytes_eq_str(peek_word(run), keyword) && consume_token(run, keyword);
 }
 
-static enum err close_action(struct run *run)
+static enum err close_action(struct template_interpreter *run)
 {
-    if (take(run, "-}}")) {
+    if (consume_token(run, "-}}")) {
         skip_spaces(run);
         return ERR_OK;
     }
-    return take(run, "}}") ? ERR_OK : expected(run, "}}");
+    return consume_token(run, "}}") ? ERR_OK : fail_expected(run, "}}");
 }
 
 /* Reads a string after its opening quote. In double quotes, \\ and \" are escapes. */
-static enum err read_string(struct run *run, uint8_t quote, struct addr_value *ret_value)
+static enum err read_string(struct template_interpreter *run, uint8_t quote,
+                            struct addr_value *ret_value)
 {
     struct bytes text = run->rest;
     size_t end = 0;
@@ -110,7 +112,7 @@ static enum err read_string(struct run *run, uint8_t quote, struct addr_value *r
         end += quote == '"' && text.data[end] == '\\' ? 2 : 1;
     }
     if (end >= text.len) {
-        return expected(run, "a closing quote");
+        return fail_expected(run, "a closing quote");
     }
     uint8_t *copy = arena_alloc(&run->env.arena, end + 1);
     size_t len = 0;
@@ -129,7 +131,8 @@ static enum err read_string(struct run *run, uint8_t quote, struct addr_value *r
 
 /* ---- variables ------------------------------------------------------------------------------- */
 
-static enum err find_variable(struct run *run, struct bytes name, size_t *ret_index)
+static enum err find_variable(struct template_interpreter *run, struct bytes name,
+                              size_t *ret_index)
 {
     for (size_t i = run->variable_count; i > 0; i--) {
         if (bytes_eq(run->variables[i - 1].name, name)) {
@@ -142,23 +145,25 @@ static enum err find_variable(struct run *run, struct bytes name, size_t *ret_in
 }
 
 /* Declares a variable, unless `name` is empty. */
-static enum err declare(struct run *run, struct bytes name, struct addr_value value)
+static enum err declare_variable(struct template_interpreter *run, struct bytes name,
+                                 struct addr_value value)
 {
     if (name.len > 0 && run->variable_count == VARIABLES_MAX) {
         return ERR_FULL;
     }
     if (name.len > 0) {
-        run->variables[run->variable_count++] = (struct variable){.name = name, .value = value};
+        run->variables[run->variable_count++] =
+            (struct template_variable){.name = name, .value = value};
     }
     return ERR_OK;
 }
 
 /* Consumes "$NAME" and `sign` if both follow, and returns the name. Otherwise the name is empty. */
-static struct bytes take_target(struct run *run, const char *sign)
+static struct bytes consume_assignment_target(struct template_interpreter *run, const char *sign)
 {
     struct bytes before = run->rest;
-    struct bytes name = is_next(run, "$") ? take_word(run) : BYTES_LITERAL("");
-    if (name.len > 0 && take(run, sign)) {
+    struct bytes name = next_token_is(run, "$") ? consume_word(run) : BYTES_LITERAL("");
+    if (name.len > 0 && consume_token(run, sign)) {
         return name;
     }
     run->rest = before;
@@ -167,40 +172,40 @@ static struct bytes take_target(struct run *run, const char *sign)
 
 /* ---- pipelines ------------------------------------------------------------------------------- */
 
-static enum err read_pipeline(struct run *run, struct addr_value *value);
+static enum err read_pipeline(struct template_interpreter *run, struct addr_value *value);
 
 static bool is_function(struct bytes word)
 {
     return word.len > 0 && isalpha(word.data[0]);
 }
 
-static enum err read_operand(struct run *run, struct addr_value *value)
+static enum err read_operand(struct template_interpreter *run, struct addr_value *value)
 {
     *value = (struct addr_value){.kind = ADDR_TEXT, .text = BYTES_LITERAL("")};
-    TRY(addr_spend(&run->env, 1));
-    if (take(run, "(")) {
+    TRY(addr_charge_budget(&run->env, 1));
+    if (consume_token(run, "(")) {
         TRY(read_pipeline(run, value));
-        return take(run, ")") ? ERR_OK : expected(run, ")");
+        return consume_token(run, ")") ? ERR_OK : fail_expected(run, ")");
     }
-    if (take(run, "\"")) {
+    if (consume_token(run, "\"")) {
         return read_string(run, '"', value);
     }
-    if (take(run, "`")) {
+    if (consume_token(run, "`")) {
         return read_string(run, '`', value);
     }
-    if (take(run, ".")) {
+    if (consume_token(run, ".")) {
         *value = run->dot;
         return run->rest.len > 0 && isalpha(run->rest.data[0])
-                   ? expected(run, "attr \"NAME\" instead of a field")
+                   ? fail_expected(run, "attr \"NAME\" instead of a field")
                    : ERR_OK;
     }
-    struct bytes word = take_word(run);
+    struct bytes word = consume_word(run);
     size_t index = 0;
     if (word.len == 0) {
-        return expected(run, "a function or a value");
+        return fail_expected(run, "a function or a value");
     }
     if (is_function(word)) {
-        return run->active ? addr_call(&run->env, word, value, 0, value) : ERR_OK;
+        return run->active ? addr_call_function(&run->env, word, value, 0, value) : ERR_OK;
     }
     if (word.data[0] != '$') {
         *value = (struct addr_value){.kind = ADDR_NUMBER, .text = word};
@@ -212,27 +217,27 @@ static enum err read_operand(struct run *run, struct addr_value *value)
 }
 
 /* Reads a function call. If `is_piped`, `*value` is passed as the last argument. */
-static enum err read_call(struct run *run, bool is_piped, struct addr_value *value)
+static enum err read_call(struct template_interpreter *run, bool is_piped, struct addr_value *value)
 {
     struct addr_value args[ADDR_ARGS_MAX + 1];
     size_t count = 0;
     if (!is_function(peek_word(run))) {
-        return expected(run, "a function");
+        return fail_expected(run, "a function");
     }
-    struct bytes name = take_word(run);
-    while (!is_next(run, "|") && !is_next(run, ")") && !is_next(run, "}}") &&
-           !is_next(run, "-}}") && run->rest.len > 0) {
+    struct bytes name = consume_word(run);
+    while (!next_token_is(run, "|") && !next_token_is(run, ")") && !next_token_is(run, "}}") &&
+           !next_token_is(run, "-}}") && run->rest.len > 0) {
         if (count == ADDR_ARGS_MAX) {
-            return expected(run, "fewer arguments");
+            return fail_expected(run, "fewer arguments");
         }
         TRY(read_operand(run, &args[count++]));
     }
     args[count] = *value;
     count += is_piped ? 1 : 0;
-    return run->active ? addr_call(&run->env, name, args, count, value) : ERR_OK;
+    return run->active ? addr_call_function(&run->env, name, args, count, value) : ERR_OK;
 }
 
-static enum err read_pipeline(struct run *run, struct addr_value *value)
+static enum err read_pipeline(struct template_interpreter *run, struct addr_value *value)
 {
     *value = (struct addr_value){.kind = ADDR_TEXT, .text = BYTES_LITERAL("")};
     if (++run->depth > DEPTH_MAX) {
@@ -243,7 +248,7 @@ static enum err read_pipeline(struct run *run, struct addr_value *value)
     } else {
         TRY(read_operand(run, value));
     }
-    while (take(run, "|")) {
+    while (consume_token(run, "|")) {
         TRY(read_call(run, true, value));
     }
     run->depth--;
@@ -252,12 +257,12 @@ static enum err read_pipeline(struct run *run, struct addr_value *value)
 
 /* ---- actions --------------------------------------------------------------------------------- */
 
-static enum err read_block(struct run *run, enum stop *ret_stop);
-static enum err read_control(struct run *run, struct bytes keyword);
+static enum err read_block(struct template_interpreter *run, enum block_terminator *ret_stop);
+static enum err read_control_action(struct template_interpreter *run, struct bytes keyword);
 
 /* Reads a block with its own variables and `dot`, and evaluates the block if `is_taken`. */
-static enum err read_branch(struct run *run, bool is_taken, struct addr_value dot,
-                            enum stop *ret_stop)
+static enum err read_branch(struct template_interpreter *run, bool is_taken, struct addr_value dot,
+                            enum block_terminator *ret_stop)
 {
     bool was_active = run->active;
     struct addr_value outer_dot = run->dot;
@@ -272,14 +277,14 @@ static enum err read_branch(struct run *run, bool is_taken, struct addr_value do
 }
 
 /* Reads the body of a range. `index` and `item` name its variables, and may be empty. */
-static enum err read_range(struct run *run, struct bytes index, struct bytes item,
-                           struct addr_value over, enum stop *ret_stop)
+static enum err read_range(struct template_interpreter *run, struct bytes index, struct bytes item,
+                           struct addr_value over, enum block_terminator *ret_stop)
 {
     struct bytes body = run->rest;
     size_t outer_count = run->variable_count;
     size_t count = run->active ? over.list.count : 0;
     if (run->active && over.kind != ADDR_LIST) {
-        return expected(run, "a list of addresses for range");
+        return fail_expected(run, "a list of addresses for range");
     }
     for (size_t i = 0; i == 0 || i < count; i++) {
         char digits[TEXT_U64_MAX];
@@ -290,23 +295,24 @@ static enum err read_range(struct run *run, struct bytes index, struct bytes ite
         if (number.text.data == NULL) {
             return ERR_FULL;
         }
-        TRY(declare(run, index, number));
-        TRY(declare(run, item, one));
+        TRY(declare_variable(run, index, number));
+        TRY(declare_variable(run, item, one));
         run->rest = body;
         TRY(read_branch(run, i < count, one, ret_stop));
-        TRY(addr_spend(&run->env, (body.len - run->rest.len) / 8));
+        TRY(addr_charge_budget(&run->env, (body.len - run->rest.len) / 8));
         run->variable_count = outer_count;
     }
     return ERR_OK;
 }
 
 /* Reads from after the word "else" to the end of the control action. */
-static enum err read_else(struct run *run, bool is_taken, enum stop *ret_stop)
+static enum err read_else(struct template_interpreter *run, bool is_taken,
+                          enum block_terminator *ret_stop)
 {
     if (bytes_eq_str(peek_word(run), "if") || bytes_eq_str(peek_word(run), "with")) {
         bool was_active = run->active;
         run->active = was_active && is_taken;
-        TRY(read_control(run, take_word(run)));
+        TRY(read_control_action(run, consume_word(run)));
         run->active = was_active;
         *ret_stop = STOP_END;
         return ERR_OK;
@@ -316,21 +322,21 @@ static enum err read_else(struct run *run, bool is_taken, enum stop *ret_stop)
 }
 
 /* Reads from after the word "if", "with" or "range" to the matching {{ end }}. */
-static enum err read_control(struct run *run, struct bytes keyword)
+static enum err read_control_action(struct template_interpreter *run, struct bytes keyword)
 {
     bool is_range = bytes_eq_str(keyword, "range");
-    struct bytes index = is_range ? take_target(run, ",") : BYTES_LITERAL("");
-    struct bytes name = take_target(run, ":=");
+    struct bytes index = is_range ? consume_assignment_target(run, ",") : BYTES_LITERAL("");
+    struct bytes name = consume_assignment_target(run, ":=");
     size_t outer_count = run->variable_count;
     struct addr_value value;
-    enum stop stop = STOP_TEXT;
+    enum block_terminator stop = STOP_TEXT;
     run->depth++;
     TRY(read_pipeline(run, &value));
     TRY(close_action(run));
     if (is_range) {
         TRY(read_range(run, index, name, value, &stop));
     } else {
-        TRY(declare(run, name, value));
+        TRY(declare_variable(run, name, value));
         TRY(read_branch(run, addr_is_true(&value), bytes_eq_str(keyword, "with") ? value : run->dot,
                         &stop));
     }
@@ -339,29 +345,30 @@ static enum err read_control(struct run *run, struct bytes keyword)
     }
     run->depth--;
     run->variable_count = outer_count;
-    return stop == STOP_END ? ERR_OK : expected(run, "{{ end }}");
+    return stop == STOP_END ? ERR_OK : fail_expected(run, "{{ end }}");
 }
 
 /* Reads an action other than "else" and "end", after its opening braces. */
-static enum err read_action(struct run *run)
+static enum err read_action(struct template_interpreter *run)
 {
     struct bytes word = peek_word(run);
     if (bytes_eq_str(word, "if") || bytes_eq_str(word, "with") || bytes_eq_str(word, "range")) {
-        return read_control(run, take_word(run));
+        return read_control_action(run, consume_word(run));
     }
-    if (take(run, "/*")) {
-        while (run->rest.len > 0 && !take(run, "*/")) {
+    if (consume_token(run, "/*")) {
+        while (run->rest.len > 0 && !consume_token(run, "*/")) {
             run->rest = bytes_from(run->rest, min_u64(run->rest.len, 1));
         }
         return close_action(run);
     }
-    struct bytes declared = take_target(run, ":=");
-    struct bytes assigned = declared.len == 0 ? take_target(run, "=") : BYTES_LITERAL("");
+    struct bytes declared = consume_assignment_target(run, ":=");
+    struct bytes assigned =
+        declared.len == 0 ? consume_assignment_target(run, "=") : BYTES_LITERAL("");
     struct addr_value value;
     size_t index = 0;
     TRY(read_pipeline(run, &value));
     TRY(close_action(run));
-    TRY(declare(run, declared, value));
+    TRY(declare_variable(run, declared, value));
     if (assigned.len > 0) {
         TRY(find_variable(run, assigned, &index));
         run->variables[index].value = run->active ? value : run->variables[index].value;
@@ -370,7 +377,7 @@ static enum err read_action(struct run *run)
     return prints ? addr_print(&run->env, &value, run->out) : ERR_OK;
 }
 
-static enum err read_block(struct run *run, enum stop *ret_stop)
+static enum err read_block(struct template_interpreter *run, enum block_terminator *ret_stop)
 {
     for (;;) {
         const uint8_t *open =
@@ -386,11 +393,11 @@ static enum err read_block(struct run *run, enum stop *ret_stop)
         if (run->active) {
             TRY(buf_append(run->out, text));
         }
-        if (open == NULL || take_keyword(run, "else")) {
+        if (open == NULL || consume_keyword(run, "else")) {
             *ret_stop = open == NULL ? STOP_TEXT : STOP_ELSE;
             return ERR_OK;
         }
-        if (take_keyword(run, "end")) {
+        if (consume_keyword(run, "end")) {
             *ret_stop = STOP_END;
             return close_action(run);
         }
@@ -402,14 +409,14 @@ enum err addr_template_render(struct bytes text, struct addr_list all, struct bu
                               struct err_note *note)
 {
     struct addr_value root = {.kind = ADDR_LIST, .text = BYTES_LITERAL(""), .list = all};
-    struct run run = {.env = {.all = all, .budget = BUDGET_STEPS, .note = note},
-                      .rest = text,
-                      .out = to,
-                      .active = true,
-                      .dot = root,
-                      .variables = {{.name = BYTES_LITERAL("$"), .value = root}},
-                      .variable_count = 1};
-    enum stop stop = STOP_TEXT;
+    struct template_interpreter run = {.env = {.all = all, .budget = BUDGET_STEPS, .note = note},
+                                       .rest = text,
+                                       .out = to,
+                                       .active = true,
+                                       .dot = root,
+                                       .variables = {{.name = BYTES_LITERAL("$"), .value = root}},
+                                       .variable_count = 1};
+    enum block_terminator stop = STOP_TEXT;
     arena_init(&run.env.arena, 16 * 1024, ARENA_MAX);
     enum err err = read_block(&run, &stop);
     arena_done(&run.env.arena);

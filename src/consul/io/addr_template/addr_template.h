@@ -33,7 +33,7 @@ struct addr_list {
 
 /* Returns this machine's addresses in the order of their interfaces, with IPv4 first on each
  * interface. The list is empty if the system does not report them. The caller frees `at`. */
-struct addr_list addr_template_machine(void);
+struct addr_list addr_template_local_addresses(void);
 
 /* Appends the result of the template `text` for a machine with the addresses `all`. Fails with
  * ERR_BAD_INPUT and a note, also if the template needs too much time or memory or fills `to`. */

@@ -8,7 +8,7 @@ enum {
     RESULT_MAX = 64 * 1024
 };
 
-struct call {
+struct function_call {
     struct addr_env *env;
     struct bytes name;
     const struct addr_value *args;
@@ -24,8 +24,9 @@ bool addr_is_true(const struct addr_value *value)
                                         : value->text.len > 0;
 }
 
-static enum err join(struct addr_env *env, struct addr_list list, struct bytes attribute,
-                     struct bytes separator, struct buf *to)
+static enum err join_attribute_values(struct addr_env *env, struct addr_list list,
+                                      struct bytes attribute, struct bytes separator,
+                                      struct buf *to)
 {
     for (size_t i = 0; i < list.count; i++) {
         char text[ADDR_TEXT_MAX];
@@ -39,12 +40,14 @@ static enum err join(struct addr_env *env, struct addr_list list, struct bytes a
 enum err addr_print(struct addr_env *env, const struct addr_value *value, struct buf *to)
 {
     return value->kind == ADDR_LIST
-               ? join(env, value->list, BYTES_LITERAL("address"), BYTES_LITERAL(" "), to)
+               ? join_attribute_values(env, value->list, BYTES_LITERAL("address"),
+                                       BYTES_LITERAL(" "), to)
                : buf_append(to, value->text);
 }
 
 /* Parses the argument at `index` as an integer with an optional sign. */
-static enum err number_of(const struct call *call, size_t index, int64_t *ret_number)
+static enum err parse_integer_argument(const struct function_call *call, size_t index,
+                                       int64_t *ret_number)
 {
     struct bytes text = call->args[index].text;
     bool is_negative = bytes_has_prefix(text, BYTES_LITERAL("-"));
@@ -61,19 +64,20 @@ static enum err number_of(const struct call *call, size_t index, int64_t *ret_nu
 
 /* ---- sources of addresses -------------------------------------------------------------------- */
 
-static enum err keep(struct call *call, const char *selector, const char *wanted, bool include)
+static enum err filter_addresses(struct function_call *call, const char *selector,
+                                 const char *wanted, bool include)
 {
     return addr_select(call->env, bytes_of_str(selector), bytes_of_str(wanted), include,
                        &call->list);
 }
 
-static enum err call_all(struct call *call)
+static enum err call_all_interfaces(struct function_call *call)
 {
     (void)call;
     return ERR_OK;
 }
 
-static enum err call_default(struct call *call)
+static enum err call_default_interfaces(struct function_call *call)
 {
     TRY(addr_sort(call->env, BYTES_LITERAL("default"), &call->list));
     while (call->list.count > 0 && !call->list.at[call->list.count - 1].is_default) {
@@ -83,59 +87,61 @@ static enum err call_default(struct call *call)
 }
 
 /* Ends a function whose name ends in "IP" or "IPs": prints the first address, or all addresses. */
-static enum err print_ips(struct call *call)
+static enum err print_ips(struct function_call *call)
 {
     bool is_single = call->name.data[call->name.len - 1] == 'P';
     call->list.count = is_single ? min_u64(call->list.count, 1) : call->list.count;
-    return join(call->env, call->list, BYTES_LITERAL("address"), BYTES_LITERAL(" "), &call->text);
+    return join_attribute_values(call->env, call->list, BYTES_LITERAL("address"),
+                                 BYTES_LITERAL(" "), &call->text);
 }
 
-static enum err keep_scope(struct call *call, const char *order)
+static enum err filter_private_or_public(struct function_call *call, const char *order)
 {
-    TRY(keep(call, "flag", "forwardable", true));
-    TRY(keep(call, "flag", "up", true));
+    TRY(filter_addresses(call, "flag", "forwardable", true));
+    TRY(filter_addresses(call, "flag", "up", true));
     TRY(addr_sort(call->env, bytes_of_str(order), &call->list));
-    return keep(call, "rfc", "6890", bytes_has_prefix(call->name, BYTES_LITERAL("GetPrivate")));
+    return filter_addresses(call, "rfc", "6890",
+                            bytes_has_prefix(call->name, BYTES_LITERAL("GetPrivate")));
 }
 
-static enum err call_scope(struct call *call)
+static enum err call_private_or_public(struct function_call *call)
 {
-    return keep_scope(call, "default,type,size");
+    return filter_private_or_public(call, "default,type,size");
 }
 
-static enum err call_scope_ip(struct call *call)
+static enum err call_private_or_public_ip(struct function_call *call)
 {
-    TRY(call_scope(call));
+    TRY(call_private_or_public(call));
     return print_ips(call);
 }
 
-static enum err call_scope_ips(struct call *call)
+static enum err call_private_or_public_ips(struct function_call *call)
 {
-    TRY(keep_scope(call, "type,size"));
+    TRY(filter_private_or_public(call, "type,size"));
     return print_ips(call);
 }
 
 /* Link-local IPv6 addresses are left out, because a listener cannot bind them without a zone. */
-static enum err keep_interface(struct call *call)
+static enum err filter_by_interface(struct function_call *call)
 {
     TRY(addr_select(call->env, BYTES_LITERAL("name"), call->args[0].text, true, &call->list));
-    TRY(keep(call, "network", "fe80::/10", false));
+    TRY(filter_addresses(call, "network", "fe80::/10", false));
     return addr_sort(call->env, BYTES_LITERAL("type,size"), &call->list);
 }
 
-static enum err call_interface_ips(struct call *call)
+static enum err call_interface_ips(struct function_call *call)
 {
-    TRY(keep_interface(call));
+    TRY(filter_by_interface(call));
     return print_ips(call);
 }
 
 /* Prefers an exact name, since the pattern "eth0" also matches "veth0a". Where go-sockaddr finds no
  * forwardable address, as on "lo", the function returns another address of the interface. */
-static enum err call_interface_ip(struct call *call)
+static enum err call_interface_ip(struct function_call *call)
 {
-    TRY(keep_interface(call));
+    TRY(filter_by_interface(call));
     struct addr_list named = call->list;
-    TRY(keep(call, "flag", "forwardable", true));
+    TRY(filter_addresses(call, "flag", "forwardable", true));
     call->list = call->list.count > 0 ? call->list : named;
     for (size_t i = 0; i < call->list.count; i++) {
         if (bytes_eq_str(call->args[0].text, call->list.at[i].name)) {
@@ -147,26 +153,26 @@ static enum err call_interface_ip(struct call *call)
 
 /* ---- functions of a list --------------------------------------------------------------------- */
 
-static enum err call_select(struct call *call)
+static enum err call_include_or_exclude(struct function_call *call)
 {
     return addr_select(call->env, call->args[0].text, call->args[1].text,
                        bytes_eq_str(call->name, "include"), &call->list);
 }
 
-static enum err call_sort(struct call *call)
+static enum err call_sort(struct function_call *call)
 {
     return addr_sort(call->env, call->args[0].text, &call->list);
 }
 
-static enum err call_limit(struct call *call)
+static enum err call_limit(struct function_call *call)
 {
     int64_t most = 0;
-    TRY(number_of(call, 0, &most));
+    TRY(parse_integer_argument(call, 0, &most));
     call->list.count = min_u64(call->list.count, (uint64_t)most);
     return ERR_OK;
 }
 
-static enum err past_the_end(const struct call *call, int64_t position)
+static enum err fail_out_of_range(const struct function_call *call, int64_t position)
 {
     return err_note_set(call->env->note, ERR_BAD_INPUT,
                         "position %lld is outside a list of %zu addresses", (long long)position,
@@ -174,37 +180,37 @@ static enum err past_the_end(const struct call *call, int64_t position)
 }
 
 /* A negative offset counts from the end. */
-static enum err call_offset(struct call *call)
+static enum err call_offset(struct function_call *call)
 {
     int64_t offset = 0;
-    TRY(number_of(call, 0, &offset));
+    TRY(parse_integer_argument(call, 0, &offset));
     size_t skipped = (size_t)offset + (offset < 0 ? call->list.count : 0);
     if (skipped > call->list.count) {
-        return past_the_end(call, offset);
+        return fail_out_of_range(call, offset);
     }
     call->list.at = skipped > 0 ? call->list.at + skipped : call->list.at;
     call->list.count -= skipped;
     return ERR_OK;
 }
 
-static enum err call_index(struct call *call)
+static enum err call_index(struct function_call *call)
 {
     int64_t index = 0;
-    TRY(number_of(call, 1, &index));
+    TRY(parse_integer_argument(call, 1, &index));
     if ((uint64_t)index >= call->list.count) {
-        return past_the_end(call, index);
+        return fail_out_of_range(call, index);
     }
     call->list = (struct addr_list){.at = &call->list.at[index], .count = 1};
     return ERR_OK;
 }
 
 /* Removes each address whose attribute equals that of the address before it. */
-static enum err call_unique(struct call *call)
+static enum err call_unique(struct function_call *call)
 {
     struct bytes attribute = call->args[0].text;
     char before[ADDR_TEXT_MAX] = "";
     size_t kept = 0;
-    TRY(addr_copy(call->env, &call->list));
+    TRY(addr_copy_list(call->env, &call->list));
     for (size_t i = 0; i < call->list.count; i++) {
         char text[ADDR_TEXT_MAX] = "";
         TRY(addr_attribute(call->env, &call->list.at[i], attribute, text));
@@ -217,7 +223,7 @@ static enum err call_unique(struct call *call)
 }
 
 /* Adds `number` to an address, wrapping around at the ends of the address space. */
-static void add_to(struct addr_entry *entry, int64_t number)
+static void add_to_address(struct addr_entry *entry, int64_t number)
 {
     unsigned carry = 0;
     for (size_t i = 0; i < entry->len; i++) {
@@ -231,10 +237,10 @@ static void add_to(struct addr_entry *entry, int64_t number)
 }
 
 /* Replaces the host part of an address with `number`, which counts from the end if negative. */
-static void set_host(struct addr_entry *entry, int64_t number)
+static void set_host_part(struct addr_entry *entry, int64_t number)
 {
     struct addr_entry host = {.len = entry->len};
-    add_to(&host, number);
+    add_to_address(&host, number);
     struct addr_entry overflow = host;
     addr_mask(&overflow, entry->bits);
     addr_mask(entry, entry->bits);
@@ -243,18 +249,18 @@ static void set_host(struct addr_entry *entry, int64_t number)
     }
 }
 
-static enum err call_math(struct call *call)
+static enum err call_math(struct function_call *call)
 {
     struct bytes operation = call->args[0].text;
     int64_t number = 0;
-    TRY(number_of(call, 1, &number));
-    TRY(addr_copy(call->env, &call->list));
+    TRY(parse_integer_argument(call, 1, &number));
+    TRY(addr_copy_list(call->env, &call->list));
     for (size_t i = 0; i < call->list.count; i++) {
         struct addr_entry *entry = &call->list.at[i];
         if (bytes_eq_nocase(operation, BYTES_LITERAL("address"))) {
-            add_to(entry, number);
+            add_to_address(entry, number);
         } else if (bytes_eq_nocase(operation, BYTES_LITERAL("network"))) {
-            set_host(entry, number);
+            set_host_part(entry, number);
         } else if (bytes_eq_nocase(operation, BYTES_LITERAL("mask")) &&
                    (uint64_t)number <= entry->len * UINT64_C(8)) {
             addr_mask(entry, (unsigned)number);
@@ -267,48 +273,50 @@ static enum err call_math(struct call *call)
     return ERR_OK;
 }
 
-static enum err call_attr(struct call *call)
+static enum err call_attr(struct function_call *call)
 {
     call->list.count = min_u64(call->list.count, 1);
-    return join(call->env, call->list, call->args[0].text, BYTES_LITERAL(""), &call->text);
+    return join_attribute_values(call->env, call->list, call->args[0].text, BYTES_LITERAL(""),
+                                 &call->text);
 }
 
-static enum err call_join(struct call *call)
+static enum err call_join(struct function_call *call)
 {
-    return join(call->env, call->list, call->args[0].text, call->args[1].text, &call->text);
+    return join_attribute_values(call->env, call->list, call->args[0].text, call->args[1].text,
+                                 &call->text);
 }
 
 /* ---- built-in functions of Go ---------------------------------------------------------------- */
 
-static enum err call_len(struct call *call)
+static enum err call_len(struct function_call *call)
 {
     const struct addr_value *value = &call->args[0];
     return buf_printf(&call->text, "%zu",
                       value->kind == ADDR_LIST ? value->list.count : value->text.len);
 }
 
-static enum err call_not(struct call *call)
+static enum err call_not(struct function_call *call)
 {
     return buf_printf(&call->text, "%d", !addr_is_true(&call->args[0]));
 }
 
-static enum err call_equal(struct call *call)
+static enum err call_equal(struct function_call *call)
 {
     bool is_equal = bytes_eq(call->args[0].text, call->args[1].text);
     return buf_printf(&call->text, "%d", is_equal == bytes_eq_str(call->name, "eq"));
 }
 
-static enum err call_order(struct call *call)
+static enum err call_compare_numbers(struct function_call *call)
 {
     int64_t a = 0;
     int64_t b = 0;
-    TRY(number_of(call, 0, &a));
-    TRY(number_of(call, 1, &b));
+    TRY(parse_integer_argument(call, 0, &a));
+    TRY(parse_integer_argument(call, 1, &b));
     bool holds = a == b ? call->name.data[1] == 'e' : (a < b) == (call->name.data[0] == 'l');
     return buf_printf(&call->text, "%d", holds);
 }
 
-static enum err call_print(struct call *call)
+static enum err call_print(struct function_call *call)
 {
     for (size_t i = 0; i < call->count; i++) {
         TRY(addr_print(call->env, &call->args[i], &call->text));
@@ -316,7 +324,7 @@ static enum err call_print(struct call *call)
     return ERR_OK;
 }
 
-static enum err call_printf(struct call *call)
+static enum err call_printf(struct function_call *call)
 {
     struct bytes format = call->args[0].text;
     for (size_t next = 1;; next++) {
@@ -337,29 +345,29 @@ static enum err call_printf(struct call *call)
 
 /* ---- dispatch -------------------------------------------------------------------------------- */
 
-struct function {
+struct template_function {
     const char *name;
     /* A letter for each argument: t for a text or number, l for a list, a for any value. A final *
      * allows more arguments. */
     const char *arguments;
     enum addr_kind result;
-    enum err (*run)(struct call *call);
+    enum err (*run)(struct function_call *call);
 };
 
 /* clang-format off */
-static const struct function FUNCTIONS[] = {
-    {"GetAllInterfaces",     "",    ADDR_LIST,   call_all},
-    {"GetDefaultInterfaces", "",    ADDR_LIST,   call_default},
-    {"GetPrivateInterfaces", "",    ADDR_LIST,   call_scope},
-    {"GetPublicInterfaces",  "",    ADDR_LIST,   call_scope},
-    {"GetPrivateIP",         "",    ADDR_TEXT,   call_scope_ip},
-    {"GetPublicIP",          "",    ADDR_TEXT,   call_scope_ip},
-    {"GetPrivateIPs",        "",    ADDR_TEXT,   call_scope_ips},
-    {"GetPublicIPs",         "",    ADDR_TEXT,   call_scope_ips},
+static const struct template_function FUNCTIONS[] = {
+    {"GetAllInterfaces",     "",    ADDR_LIST,   call_all_interfaces},
+    {"GetDefaultInterfaces", "",    ADDR_LIST,   call_default_interfaces},
+    {"GetPrivateInterfaces", "",    ADDR_LIST,   call_private_or_public},
+    {"GetPublicInterfaces",  "",    ADDR_LIST,   call_private_or_public},
+    {"GetPrivateIP",         "",    ADDR_TEXT,   call_private_or_public_ip},
+    {"GetPublicIP",          "",    ADDR_TEXT,   call_private_or_public_ip},
+    {"GetPrivateIPs",        "",    ADDR_TEXT,   call_private_or_public_ips},
+    {"GetPublicIPs",         "",    ADDR_TEXT,   call_private_or_public_ips},
     {"GetInterfaceIP",       "t",   ADDR_TEXT,   call_interface_ip},
     {"GetInterfaceIPs",      "t",   ADDR_TEXT,   call_interface_ips},
-    {"include",              "ttl", ADDR_LIST,   call_select},
-    {"exclude",              "ttl", ADDR_LIST,   call_select},
+    {"include",              "ttl", ADDR_LIST,   call_include_or_exclude},
+    {"exclude",              "ttl", ADDR_LIST,   call_include_or_exclude},
     {"sort",                 "tl",  ADDR_LIST,   call_sort},
     {"limit",                "tl",  ADDR_LIST,   call_limit},
     {"offset",               "tl",  ADDR_LIST,   call_offset},
@@ -372,10 +380,10 @@ static const struct function FUNCTIONS[] = {
     {"not",                  "a",   ADDR_NUMBER, call_not},
     {"eq",                   "tt",  ADDR_NUMBER, call_equal},
     {"ne",                   "tt",  ADDR_NUMBER, call_equal},
-    {"lt",                   "tt",  ADDR_NUMBER, call_order},
-    {"le",                   "tt",  ADDR_NUMBER, call_order},
-    {"gt",                   "tt",  ADDR_NUMBER, call_order},
-    {"ge",                   "tt",  ADDR_NUMBER, call_order},
+    {"lt",                   "tt",  ADDR_NUMBER, call_compare_numbers},
+    {"le",                   "tt",  ADDR_NUMBER, call_compare_numbers},
+    {"gt",                   "tt",  ADDR_NUMBER, call_compare_numbers},
+    {"ge",                   "tt",  ADDR_NUMBER, call_compare_numbers},
     {"print",                "*",   ADDR_TEXT,   call_print},
     {"printf",               "t*",  ADDR_TEXT,   call_printf},
 };
@@ -383,7 +391,7 @@ static const struct function FUNCTIONS[] = {
 /* clang-format on */
 
 /* Checks the arguments against the function's signature, and sets call->list. */
-static enum err bind_arguments(struct call *call, const char *letters)
+static enum err bind_arguments(struct function_call *call, const char *letters)
 {
     size_t needed = strcspn(letters, "*");
     if (call->count < needed || (call->count > needed && letters[needed] != '*')) {
@@ -402,7 +410,7 @@ static enum err bind_arguments(struct call *call, const char *letters)
     return ERR_OK;
 }
 
-static enum err run_function(struct call *call, const struct function *function,
+static enum err run_function(struct function_call *call, const struct template_function *function,
                              struct addr_value *ret_value)
 {
     TRY(bind_arguments(call, function->arguments));
@@ -417,8 +425,8 @@ static enum err run_function(struct call *call, const struct function *function,
     return ERR_OK;
 }
 
-enum err addr_call(struct addr_env *env, struct bytes name, const struct addr_value *args,
-                   size_t count, struct addr_value *ret_value)
+enum err addr_call_function(struct addr_env *env, struct bytes name, const struct addr_value *args,
+                            size_t count, struct addr_value *ret_value)
 {
     bool is_or = bytes_eq_str(name, "or");
     if ((is_or || bytes_eq_str(name, "and")) && count > 0) {
@@ -431,7 +439,7 @@ enum err addr_call(struct addr_env *env, struct bytes name, const struct addr_va
     }
     for (size_t i = 0; i < COUNT_OF(FUNCTIONS); i++) {
         if (bytes_eq_str(name, FUNCTIONS[i].name)) {
-            struct call call = {
+            struct function_call call = {
                 .env = env, .name = name, .args = args, .count = count, .list = env->all};
             buf_init(&call.text, RESULT_MAX);
             enum err err = run_function(&call, &FUNCTIONS[i], ret_value);

@@ -19,7 +19,7 @@ enum {
     ROUTE_MASK = 7
 };
 
-struct found {
+struct interface_address {
     struct addr_entry entry;
     unsigned interface; /* the interface's index */
     size_t position;    /* in the result of getifaddrs */
@@ -56,7 +56,7 @@ static struct bytes default_interface(struct bytes routes)
     return direct;
 }
 
-static struct addr_entry entry_of(const struct ifaddrs *one, struct bytes default_name)
+static struct addr_entry entry_from_ifaddr(const struct ifaddrs *one, struct bytes default_name)
 {
     bool is_v4 = one->ifa_addr->sa_family == AF_INET;
     size_t offset =
@@ -75,17 +75,17 @@ static struct addr_entry entry_of(const struct ifaddrs *one, struct bytes defaul
 }
 
 /* getifaddrs lists all IPv4 addresses first, so the position also orders the two families. */
-static int by_interface(const void *left, const void *right)
+static int compare_by_interface(const void *left, const void *right)
 {
-    const struct found *a = left;
-    const struct found *b = right;
+    const struct interface_address *a = left;
+    const struct interface_address *b = right;
     if (a->interface != b->interface) {
         return a->interface < b->interface ? -1 : 1;
     }
     return (a->position > b->position) - (a->position < b->position);
 }
 
-struct addr_list addr_template_machine(void)
+struct addr_list addr_template_local_addresses(void)
 {
     struct ifaddrs *all = NULL;
     struct buf routes;
@@ -101,18 +101,19 @@ struct addr_list addr_template_machine(void)
     struct bytes default_name = file_read("/proc/net/route", &routes, &note) == ERR_OK
                                     ? default_interface(buf_bytes(&routes))
                                     : BYTES_LITERAL("");
-    struct found *found = mem_alloc_array(count + 1, sizeof(*found));
+    struct interface_address *found = mem_alloc_array(count + 1, sizeof(*found));
     struct addr_list list = {.at = mem_alloc_array(count + 1, sizeof(*list.at))};
     for (const struct ifaddrs *one = all; one != NULL; one = one->ifa_next) {
         int family = one->ifa_addr != NULL ? one->ifa_addr->sa_family : AF_UNSPEC;
         if (family == AF_INET || family == AF_INET6) {
-            found[list.count] = (struct found){.entry = entry_of(one, default_name),
-                                               .interface = if_nametoindex(one->ifa_name),
-                                               .position = list.count};
+            found[list.count] =
+                (struct interface_address){.entry = entry_from_ifaddr(one, default_name),
+                                           .interface = if_nametoindex(one->ifa_name),
+                                           .position = list.count};
             list.count++;
         }
     }
-    qsort(found, list.count, sizeof(*found), by_interface);
+    qsort(found, list.count, sizeof(*found), compare_by_interface);
     for (size_t i = 0; i < list.count; i++) {
         list.at[i] = found[i].entry;
     }

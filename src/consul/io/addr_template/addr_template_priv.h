@@ -33,11 +33,11 @@ struct addr_env {
 };
 
 /* Subtracts the cost of `count` operations on addresses from the budget. */
-ERR_CHECKED enum err addr_spend(struct addr_env *env, uint64_t count);
+ERR_CHECKED enum err addr_charge_budget(struct addr_env *env, uint64_t count);
 /* Calls the template function `name`. */
-ERR_CHECKED enum err addr_call(struct addr_env *env, struct bytes name,
-                               const struct addr_value *args, size_t count,
-                               struct addr_value *ret_value);
+ERR_CHECKED enum err addr_call_function(struct addr_env *env, struct bytes name,
+                                        const struct addr_value *args, size_t count,
+                                        struct addr_value *ret_value);
 /* Returns whether a value counts as true: any value that is not empty or zero. */
 bool addr_is_true(const struct addr_value *value);
 /* Appends a value as text. A list becomes its addresses, separated by spaces. */
@@ -50,7 +50,7 @@ ERR_CHECKED enum err addr_attribute(struct addr_env *env, const struct addr_entr
 /* Clears all but the first `bits` bits of an address. */
 void addr_mask(struct addr_entry *entry, unsigned bits);
 /* Replaces `*list` with a copy in the arena, which the caller may change. */
-ERR_CHECKED enum err addr_copy(struct addr_env *env, struct addr_list *list);
+ERR_CHECKED enum err addr_copy_list(struct addr_env *env, struct addr_list *list);
 /* Replaces `*list` with the addresses that match, or if `include` is false, that do not match. */
 ERR_CHECKED enum err addr_select(struct addr_env *env, struct bytes selector, struct bytes wanted,
                                  bool include, struct addr_list *list);

@@ -67,7 +67,7 @@ static const struct addr_class CLASSES[] = {
 
 /* clang-format on */
 
-enum err addr_spend(struct addr_env *env, uint64_t count)
+enum err addr_charge_budget(struct addr_env *env, uint64_t count)
 {
     if (env->budget < count * OPERATION_STEPS) {
         return ERR_FULL;
@@ -76,7 +76,7 @@ enum err addr_spend(struct addr_env *env, uint64_t count)
     return ERR_OK;
 }
 
-enum err addr_copy(struct addr_env *env, struct addr_list *list)
+enum err addr_copy_list(struct addr_env *env, struct addr_list *list)
 {
     size_t size = list->count * sizeof(*list->at);
     struct addr_entry *copy = arena_alloc(&env->arena, size + 1);
@@ -85,10 +85,10 @@ enum err addr_copy(struct addr_env *env, struct addr_list *list)
     }
     bytes_copy(copy, bytes_of(list->at, size));
     list->at = copy;
-    return addr_spend(env, list->count);
+    return addr_charge_budget(env, list->count);
 }
 
-static bool is_word(struct bytes text, const char *word)
+static bool equals_ignoring_case(struct bytes text, const char *word)
 {
     return bytes_eq_nocase(text, bytes_of_str(word));
 }
@@ -108,18 +108,18 @@ enum err addr_attribute(struct addr_env *env, const struct addr_entry *entry, st
     char ip[INET6_ADDRSTRLEN];
     struct addr_entry shown = *entry;
     bool is_v4 = entry->len == ADDR_IPV4_BYTES;
-    addr_mask(&shown, is_word(name, "network") ? entry->bits : entry->len * 8u);
+    addr_mask(&shown, equals_ignoring_case(name, "network") ? entry->bits : entry->len * 8u);
     (void)inet_ntop(is_v4 ? AF_INET : AF_INET6, shown.ip, ip, sizeof(ip));
-    if (is_word(name, "string") && entry->bits < entry->len * 8) {
+    if (equals_ignoring_case(name, "string") && entry->bits < entry->len * 8) {
         (void)snprintf(dest, ADDR_TEXT_MAX, "%s/%u", ip, entry->bits);
-    } else if (is_word(name, "address") || is_word(name, "host") || is_word(name, "network") ||
-               is_word(name, "string")) {
+    } else if (equals_ignoring_case(name, "address") || equals_ignoring_case(name, "host") ||
+               equals_ignoring_case(name, "network") || equals_ignoring_case(name, "string")) {
         (void)snprintf(dest, ADDR_TEXT_MAX, "%s", ip);
-    } else if (is_word(name, "name")) {
+    } else if (equals_ignoring_case(name, "name")) {
         (void)snprintf(dest, ADDR_TEXT_MAX, "%s", entry->name);
-    } else if (is_word(name, "type")) {
+    } else if (equals_ignoring_case(name, "type")) {
         (void)snprintf(dest, ADDR_TEXT_MAX, "IPv%d", is_v4 ? 4 : 6);
-    } else if (is_word(name, "mask_bits")) {
+    } else if (equals_ignoring_case(name, "mask_bits")) {
         (void)snprintf(dest, ADDR_TEXT_MAX, "%u", entry->bits);
     } else {
         return err_note_set(env->note, ERR_BAD_INPUT,
@@ -127,7 +127,7 @@ enum err addr_attribute(struct addr_env *env, const struct addr_entry *entry, st
                             "name, type or mask_bits",
                             BYTES_PRINT(name));
     }
-    return addr_spend(env, 1);
+    return addr_charge_budget(env, 1);
 }
 
 /* ---- include and exclude --------------------------------------------------------------------- */
@@ -153,7 +153,7 @@ static bool parse_network(struct bytes text, struct addr_entry *ret_network)
     return true;
 }
 
-static bool is_within(const struct addr_entry *entry, struct bytes networks)
+static bool is_in_networks(const struct addr_entry *entry, struct bytes networks)
 {
     struct addr_entry network;
     for (struct bytes one; text_next_item(&networks, &one) && parse_network(one, &network);) {
@@ -167,7 +167,7 @@ static bool is_within(const struct addr_entry *entry, struct bytes networks)
 }
 
 /* One alternative in the value of an include or exclude. */
-struct test {
+struct address_matcher {
     struct regex *regex; /* if set, is matched against `attribute` */
     struct bytes attribute;
     struct bytes networks;
@@ -182,7 +182,8 @@ struct test {
 static const struct addr_class *find_class(const char *selector, struct bytes name)
 {
     for (size_t i = 0; i < COUNT_OF(CLASSES); i++) {
-        if (strcmp(CLASSES[i].selector, selector) == 0 && is_word(name, CLASSES[i].name)) {
+        if (strcmp(CLASSES[i].selector, selector) == 0 &&
+            equals_ignoring_case(name, CLASSES[i].name)) {
             return &CLASSES[i];
         }
     }
@@ -212,9 +213,9 @@ static const char *find_selector(struct bytes name)
 {
     static const char *const SELECTORS[] = {"address", "name", "network", "size",
                                             "type",    "flag", "rfc"};
-    name.len -= is_word(name, "flags") || is_word(name, "rfcs") ? 1 : 0;
+    name.len -= equals_ignoring_case(name, "flags") || equals_ignoring_case(name, "rfcs") ? 1 : 0;
     for (size_t i = 0; i < COUNT_OF(SELECTORS); i++) {
-        if (is_word(name, SELECTORS[i])) {
+        if (equals_ignoring_case(name, SELECTORS[i])) {
             return SELECTORS[i];
         }
     }
@@ -222,14 +223,14 @@ static const char *find_selector(struct bytes name)
 }
 
 /* Prepares the test for the next alternative of `*wanted`, and removes that alternative. */
-static enum err next_test(struct addr_env *env, const char *selector, struct bytes *wanted,
-                          struct test *test)
+static enum err parse_next_matcher(struct addr_env *env, const char *selector, struct bytes *wanted,
+                                   struct address_matcher *test)
 {
     if (strcmp(selector, "name") == 0 || strcmp(selector, "address") == 0) {
         struct bytes pattern = *wanted;
         *wanted = bytes_of(NULL, 0);
         test->attribute = bytes_of_str(selector[0] == 'n' ? "name" : "string");
-        TRY(addr_spend(env, pattern.len));
+        TRY(addr_charge_budget(env, pattern.len));
         return regex_compile(pattern, &env->arena, &test->regex, env->note);
     }
     struct bytes item = next_alternative(wanted);
@@ -238,7 +239,7 @@ static enum err next_test(struct addr_env *env, const char *selector, struct byt
     if (named != NULL) {
         test->networks = bytes_of_str(named->networks != NULL ? named->networks : "");
         test->is_outside = named->is_outside;
-    } else if (strcmp(selector, "flag") == 0 && is_word(item, "down")) {
+    } else if (strcmp(selector, "flag") == 0 && equals_ignoring_case(item, "down")) {
         test->is_down = true;
     } else if (strcmp(selector, "network") == 0 && parse_network(item, &network)) {
         test->networks = item;
@@ -251,8 +252,8 @@ static enum err next_test(struct addr_env *env, const char *selector, struct byt
     return ERR_OK;
 }
 
-static enum err run_test(struct addr_env *env, const struct test *test,
-                         const struct addr_entry *entry, bool *ret_matches)
+static enum err match_address(struct addr_env *env, const struct address_matcher *test,
+                              const struct addr_entry *entry, bool *ret_matches)
 {
     char text[ADDR_TEXT_MAX];
     if (test->regex != NULL) {
@@ -263,8 +264,8 @@ static enum err run_test(struct addr_env *env, const struct test *test,
     *ret_matches = (test->flags != 0 && (entry->flags & test->flags) == test->flags) ||
                    (test->is_down && (entry->flags & IFF_UP) == 0) ||
                    (test->has_bits && entry->bits == test->bits) ||
-                   is_within(entry, test->networks) != test->is_outside;
-    return addr_spend(env, 1 + test->networks.len / 8);
+                   is_in_networks(entry, test->networks) != test->is_outside;
+    return addr_charge_budget(env, 1 + test->networks.len / 8);
 }
 
 /* As in go-sockaddr, networks and RFCs order the result: the matches of the first alternative come
@@ -286,17 +287,17 @@ enum err addr_select(struct addr_env *env, struct bytes selector, struct bytes w
     if (matched == NULL) {
         return ERR_FULL;
     }
-    TRY(addr_copy(env, &kept));
+    TRY(addr_copy_list(env, &kept));
     memset(matched, 0, list->count);
     kept.count = 0;
     do {
-        struct test test = {.flags = flags, .networks = BYTES_LITERAL("")};
-        TRY(next_test(env, known, &wanted, &test));
+        struct address_matcher test = {.flags = flags, .networks = BYTES_LITERAL("")};
+        TRY(parse_next_matcher(env, known, &wanted, &test));
         for (size_t i = 0; i < list->count; i++) {
             if (matched[i]) {
                 continue;
             }
-            TRY(run_test(env, &test, &list->at[i], &matched[i]));
+            TRY(match_address(env, &test, &list->at[i], &matched[i]));
             if (matched[i] && is_ordered) {
                 kept.at[kept.count++] = list->at[i];
             }
@@ -315,40 +316,40 @@ enum err addr_select(struct addr_env *env, struct bytes selector, struct bytes w
 
 /* Compares two addresses by one key. As in go-sockaddr, the keys "address" and "size" do not order
  * an IPv4 against an IPv6 address. Returns false if the key is unknown. */
-static bool compare_by(struct bytes key, const struct addr_entry *a, const struct addr_entry *b,
-                       int *ret_order)
+static bool compare_by_sort_key(struct bytes key, const struct addr_entry *a,
+                                const struct addr_entry *b, int *ret_order)
 {
-    if (is_word(key, "address")) {
+    if (equals_ignoring_case(key, "address")) {
         *ret_order = a->len == b->len ? memcmp(a->ip, b->ip, a->len) : 0;
-    } else if (is_word(key, "size")) {
+    } else if (equals_ignoring_case(key, "size")) {
         *ret_order = a->len == b->len ? a->bits - b->bits : 0;
-    } else if (is_word(key, "type")) {
+    } else if (equals_ignoring_case(key, "type")) {
         *ret_order = a->len - b->len;
-    } else if (is_word(key, "name")) {
+    } else if (equals_ignoring_case(key, "name")) {
         *ret_order = strcmp(a->name, b->name);
-    } else if (is_word(key, "default")) {
+    } else if (equals_ignoring_case(key, "default")) {
         *ret_order = (int)b->is_default - (int)a->is_default;
-    } else if (is_word(key, "private")) {
-        *ret_order = (int)is_within(b, BYTES_LITERAL(SPECIAL_PURPOSE)) -
-                     (int)is_within(a, BYTES_LITERAL(SPECIAL_PURPOSE));
+    } else if (equals_ignoring_case(key, "private")) {
+        *ret_order = (int)is_in_networks(b, BYTES_LITERAL(SPECIAL_PURPOSE)) -
+                     (int)is_in_networks(a, BYTES_LITERAL(SPECIAL_PURPOSE));
     } else {
         *ret_order = 0;
-        return is_word(key, "port"); /* the address of an interface has no port */
+        return equals_ignoring_case(key, "port"); /* the address of an interface has no port */
     }
     return true;
 }
 
-static enum err is_before(struct addr_env *env, struct bytes keys, const struct addr_entry *a,
-                          const struct addr_entry *b, bool *ret_before)
+static enum err sorts_before(struct addr_env *env, struct bytes keys, const struct addr_entry *a,
+                             const struct addr_entry *b, bool *ret_before)
 {
     int decided = 0;
-    TRY(addr_spend(env, 1 + keys.len / 8));
+    TRY(addr_charge_budget(env, 1 + keys.len / 8));
     for (struct bytes key; text_next_item(&keys, &key);) {
         bool descends = bytes_has_prefix(key, BYTES_LITERAL("-"));
         bool has_sign = descends || bytes_has_prefix(key, BYTES_LITERAL("+"));
         int order = 0;
-        if (!compare_by(bytes_from(key, has_sign ? 1 : 0), descends ? b : a, descends ? a : b,
-                        &order)) {
+        if (!compare_by_sort_key(bytes_from(key, has_sign ? 1 : 0), descends ? b : a,
+                                 descends ? a : b, &order)) {
             return err_note_set(env->note, ERR_BAD_INPUT,
                                 "unsupported sort key \"%.*s\": use address, default, name, "
                                 "private, size or type",
@@ -365,13 +366,14 @@ enum err addr_sort(struct addr_env *env, struct bytes keys, struct addr_list *li
 {
     const struct addr_entry any = {.len = ADDR_IPV4_BYTES};
     bool before = false;
-    TRY(is_before(env, keys, &any, &any, &before)); /* validates the keys, also for a short list */
-    TRY(addr_copy(env, list));
+    /* validates the keys, also for a short list */
+    TRY(sorts_before(env, keys, &any, &any, &before));
+    TRY(addr_copy_list(env, list));
     for (size_t i = 1; i < list->count; i++) {
         struct addr_entry entry = list->at[i];
         size_t at = i;
         for (; at > 0; at--) {
-            TRY(is_before(env, keys, &entry, &list->at[at - 1], &before));
+            TRY(sorts_before(env, keys, &entry, &list->at[at - 1], &before));
             if (!before) {
                 break;
             }
