@@ -13,8 +13,8 @@ static void use_entry(const char *key, json_t *entry, struct bytes output)
     arena_init(&arena, 4096, AGENT_DECODED_MAX);
     CHECK(agent_key_id(key).len > 0);
     if (!agent_key_is_check(key)) {
-        CHECK(!agent_entry_service(entry, &arena, &instance) || instance.service.len > 0);
-    } else if (agent_entry_check(entry, &arena, &check)) {
+        CHECK(!agent_entry_decode_service(entry, &arena, &instance) || instance.service.len > 0);
+    } else if (agent_entry_decode_check(entry, &arena, &check)) {
         agent_entry_set_status(entry, check.status, output);
     }
     arena_done(&arena);

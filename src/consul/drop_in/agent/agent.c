@@ -12,9 +12,9 @@
 #include <signal.h>
 #include <stdio.h>
 
-#define BEAT_EVERY CLK_S(2)
-#define JOIN_AGAIN CLK_MS(500)
-#define BEAT_TTL   "8s" /* long enough for one server to hang and the next server to respond */
+#define HEARTBEAT_INTERVAL CLK_S(2)
+#define JOIN_RETRY         CLK_MS(500)
+#define HEARTBEAT_TTL      "8s" /* long enough for one server to hang and the next server to respond */
 
 enum {
     CALL_BYTES_MAX = 1024 * 1024,
@@ -24,14 +24,14 @@ enum {
 
 /* ---- node registration and heartbeat --------------------------------------------------------- */
 
-static void agent_on_beat_time(struct loop_timer *timer);
+static void on_heartbeat_timer(struct loop_timer *timer);
 
 /* Sends a PUT with the body `json` to a server, or a GET if `json` is NULL. Takes over the
  * reference to `json`. */
-static void agent_say(struct agent *agent, const char *target, json_t *json,
-                      void (*on_done)(struct agent_ask *ask, enum err err))
+static void send_node_request(struct agent *agent, const char *target, json_t *json,
+                              void (*on_done)(struct agent_rpc *rpc, enum err err))
 {
-    struct buf *text = &agent->beat.text;
+    struct buf *text = &agent->heartbeat.text;
     buf_clear(text);
     enum err err = buf_append(text, bytes_of_str(target));
     if (err == ERR_OK && json != NULL) {
@@ -39,134 +39,138 @@ static void agent_say(struct agent *agent, const char *target, json_t *json,
     }
     /* On error send an empty body, which the server rejects. */
     text->len = err == ERR_OK ? text->len : strlen(target);
-    agent_call_start(agent, &agent->beat, json != NULL ? HTTP1_METHOD_PUT : HTTP1_METHOD_GET,
-                     strlen(target), on_done);
+    agent_own_rpc_start(agent, &agent->heartbeat,
+                        json != NULL ? HTTP1_METHOD_PUT : HTTP1_METHOD_GET, strlen(target),
+                        on_done);
     json_decref(json);
 }
 
-static void agent_complain(struct agent *agent, const struct http_fetch *fetch)
+static void log_server_rejection(struct agent *agent, const struct http_fetch *fetch)
 {
     char addr[NET_ADDR_TEXT_MAX];
     struct err_note note = {{0}};
     (void)err_note_set(&note, ERR_DENIED, "%.*s%s", (int)fetch->answer.len,
                        fetch->answer.len > 0 ? (const char *)fetch->answer.data : "",
                        fetch->status == 403 ? " (the agent's token is acl.tokens.agent)" : "");
-    if (strcmp(note.text, agent->complaint.text) != 0) {
+    if (strcmp(note.text, agent->last_error.text) != 0) {
         log_event(LOG_SERVER_UNREACHABLE, "addr=%s detail=%s", net_addr_format(&fetch->addr, addr),
                   note.text);
     }
-    agent->complaint = note;
+    agent->last_error = note;
 }
 
-static void agent_on_beaten(struct agent_ask *ask, enum err err)
+static void on_heartbeat_response(struct agent_rpc *rpc, enum err err)
 {
-    struct agent *agent = CONTAINER_OF(ask, struct agent, beat.ask);
-    bool done = err == ERR_OK && ask->fetch.status == 200;
-    clk_ns pause = !done ? JOIN_AGAIN : agent->step == AGENT_BEATS ? BEAT_EVERY : 0;
+    struct agent *agent = CONTAINER_OF(rpc, struct agent, heartbeat.rpc);
+    bool done = err == ERR_OK && rpc->fetch.status == 200;
+    clk_ns pause = !done ? JOIN_RETRY : agent->step == AGENT_JOINED ? HEARTBEAT_INTERVAL : 0;
     char addr[NET_ADDR_TEXT_MAX];
     if (agent->stopping) {
         return;
     }
     bool is_unknown =
         err == ERR_OK && !done &&
-        bytes_eq_str(http_fetch_header(&ask->fetch, BYTES_LITERAL("X-Flotilla-Reason")),
+        bytes_eq_str(http_fetch_header(&rpc->fetch, BYTES_LITERAL("X-Flotilla-Reason")),
                      CONSUL_AGENT_UNKNOWN);
-    if (err == ERR_CANCELED || is_unknown || (err == ERR_OK && ask->fetch.status == 404)) {
-        agent->step = AGENT_ASKS_NAME;
+    if (err == ERR_CANCELED || is_unknown || (err == ERR_OK && rpc->fetch.status == 404)) {
+        agent->step = AGENT_CLAIMS_NAME;
         agent->is_known = false;
     } else if (!done && err == ERR_OK) {
-        agent_complain(agent, &ask->fetch);
-        pause = BEAT_EVERY;
-    } else if (err == ERR_REFUSED && agent->is_known && !agent->was_alone) {
+        log_server_rejection(agent, &rpc->fetch);
+        pause = HEARTBEAT_INTERVAL;
+    } else if (err == ERR_REFUSED && agent->is_known && !agent->is_disconnected) {
         log_event(LOG_SERVER_UNREACHABLE, "detail=%s", "no server accepted the heartbeat");
-    } else if (done && agent->step != AGENT_BEATS) {
-        agent_adopt(agent, ask->fetch.answer);
-        agent->step = agent->step == AGENT_REGISTERS && agent->store.is_complete ? AGENT_BEGINS_BEAT
-                                                                                 : agent->step + 1;
+    } else if (done && agent->step != AGENT_JOINED) {
+        agent_adopt_registrations(agent, rpc->fetch.answer);
+        agent->step = agent->step == AGENT_REGISTERS && agent->store.is_complete
+                          ? AGENT_ADDS_HEARTBEAT
+                          : agent->step + 1;
     } else if (done && !agent->is_known) {
         log_event(LOG_AGENT_JOINED, "name=%s addr=%s", agent->conf->config.cluster.name,
-                  net_addr_format(&ask->fetch.addr, addr));
+                  net_addr_format(&rpc->fetch.addr, addr));
         agent->is_known = true;
-        agent->complaint.text[0] = '\0';
+        agent->last_error.text[0] = '\0';
         agent_sync_serve(agent->syncer, "");
-        agent_catalog_rejoined(agent);
-    } else if (done && agent->was_alone) {
+        agent_catalog_resync_all(agent);
+    } else if (done && agent->is_disconnected) {
         agent_sync_serve(agent->syncer, ""); /* the servers may have been restored from a backup */
-        agent_catalog_rejoined(agent);
+        agent_catalog_resync_all(agent);
     }
-    agent->was_alone = err == ERR_REFUSED || (agent->was_alone && !done);
-    agent_checks_look(agent);
-    agent_store_step(agent);
-    loop_timer_after(agent->loop, &agent->beat_timer, pause, agent_on_beat_time);
+    agent->is_disconnected = err == ERR_REFUSED || (agent->is_disconnected && !done);
+    agent_checks_fetch(agent);
+    agent_store_run_next_op(agent);
+    loop_timer_after(agent->loop, &agent->heartbeat_timer, pause, on_heartbeat_timer);
 }
 
-static void agent_on_beat_time(struct loop_timer *timer)
+static void on_heartbeat_timer(struct loop_timer *timer)
 {
-    struct agent *agent = CONTAINER_OF(timer, struct agent, beat_timer);
+    struct agent *agent = CONTAINER_OF(timer, struct agent, heartbeat_timer);
     char ip[NET_IP_TEXT_MAX];
     char target[sizeof(CONSUL_AGENT_CLAIM) + NET_IP_TEXT_MAX];
     (void)net_ip_format(&agent->plan->own, ip);
     (void)snprintf(target, sizeof(target), "%s%s", CONSUL_AGENT_CLAIM, ip);
     switch (agent->step) {
-    case AGENT_ASKS_NAME:
-        agent_say(agent, target, NULL, agent_on_beaten);
+    case AGENT_CLAIMS_NAME:
+        send_node_request(agent, target, NULL, on_heartbeat_response);
         break;
     case AGENT_REGISTERS:
-        agent_say(agent, "/v1/catalog/register",
-                  json_pack("{sssssos{ssss}}", "Node", agent->conf->config.cluster.name, "Address",
-                            ip, "NodeMeta", json_deep_copy(agent->conf->meta), "TaggedAddresses",
-                            "lan", ip, "wan", ip),
-                  agent_on_beaten);
+        send_node_request(agent, "/v1/catalog/register",
+                          json_pack("{sssssos{ssss}}", "Node", agent->conf->config.cluster.name,
+                                    "Address", ip, "NodeMeta", json_deep_copy(agent->conf->meta),
+                                    "TaggedAddresses", "lan", ip, "wan", ip),
+                          on_heartbeat_response);
         break;
     case AGENT_ADOPTS_SERVICES:
-        agent_say(agent, "/v1/agent/services", NULL, agent_on_beaten);
+        send_node_request(agent, "/v1/agent/services", NULL, on_heartbeat_response);
         break;
     case AGENT_ADOPTS_CHECKS:
-        agent_say(agent, "/v1/agent/checks", NULL, agent_on_beaten);
+        send_node_request(agent, "/v1/agent/checks", NULL, on_heartbeat_response);
         break;
     case AGENT_ADOPTS_REST:
-        agent_say(agent, CONSUL_AGENT_CHECKS, NULL, agent_on_beaten);
+        send_node_request(agent, CONSUL_AGENT_CHECKS, NULL, on_heartbeat_response);
         break;
-    case AGENT_BEGINS_BEAT:
-        agent_say(agent, "/v1/agent/check/register",
-                  json_pack("{ssssssss}", "ID", CONSUL_AGENT_BEAT, "Name", "Serf Health Status",
-                            "TTL", BEAT_TTL, "Status", "passing"),
-                  agent_on_beaten);
+    case AGENT_ADDS_HEARTBEAT:
+        send_node_request(agent, "/v1/agent/check/register",
+                          json_pack("{ssssssss}", "ID", CONSUL_AGENT_BEAT, "Name",
+                                    "Serf Health Status", "TTL", HEARTBEAT_TTL, "Status",
+                                    "passing"),
+                          on_heartbeat_response);
         break;
-    case AGENT_BEATS:
-        agent_call_report(agent, &agent->beat, BYTES_LITERAL(CONSUL_AGENT_BEAT), REGISTRY_PASSING,
-                          BYTES_LITERAL("Agent alive and reachable"), agent_on_beaten);
+    case AGENT_JOINED:
+        agent_report_check_status(agent, &agent->heartbeat, BYTES_LITERAL(CONSUL_AGENT_BEAT),
+                                  REGISTRY_PASSING, BYTES_LITERAL("Agent alive and reachable"),
+                                  on_heartbeat_response);
         break;
     }
 }
 
 void agent_rejoin(struct agent *agent)
 {
-    if (agent->step != AGENT_BEATS || agent->stopping) {
+    if (agent->step != AGENT_JOINED || agent->stopping) {
         return;
     }
-    agent->step = AGENT_ASKS_NAME;
+    agent->step = AGENT_CLAIMS_NAME;
     agent->is_known = false;
-    if (agent_ask_is_on(&agent->beat.ask)) {
-        agent_ask_cancel(&agent->beat.ask);
+    if (agent_rpc_in_flight(&agent->heartbeat.rpc)) {
+        agent_rpc_cancel(&agent->heartbeat.rpc);
     } else {
-        loop_timer_set(agent->loop, &agent->beat_timer, 0, agent_on_beat_time);
+        loop_timer_set(agent->loop, &agent->heartbeat_timer, 0, on_heartbeat_timer);
     }
 }
 
 /* ---- the syncer ------------------------------------------------------------------------------ */
 
-static bool agent_on_round(void *self)
+static bool on_sync_round(void *self)
 {
     struct agent *agent = self;
-    struct net_addr doors[ROSTER_SERVERS_MAX];
-    atomic_store(&agent->told, true);
+    struct net_addr addresses[ROSTER_SERVERS_MAX];
+    atomic_store(&agent->sync_round_done, true);
     loop_wake(agent->loop);
-    bool has_server = roster_frontends(&agent->roster, true, doors) > 0;
+    bool has_server = roster_frontends(&agent->servers, true, addresses) > 0;
     if (has_server && agent->conf->data_dir != NULL) {
-        roster_file_write(&agent->roster, agent->conf->data_dir, &agent->saved_servers);
+        roster_file_write(&agent->servers, agent->conf->data_dir, &agent->saved_servers);
     }
-    return !has_server || roster_lacks_spare(&agent->roster);
+    return !has_server || roster_lacks_spare(&agent->servers);
 }
 
 /* Refetches the checks after each round of the syncer, which may have registered something or
@@ -174,10 +178,10 @@ static bool agent_on_round(void *self)
 static void agent_on_turn_end(struct loop_hook *hook)
 {
     struct agent *agent = CONTAINER_OF(hook, struct agent, hook);
-    if (atomic_exchange(&agent->told, false)) {
-        agent_link_spread(agent);
-        agent->known[0] = '\0';
-        agent_checks_look(agent);
+    if (atomic_exchange(&agent->sync_round_done, false)) {
+        agent_rpc_rebalance(agent);
+        agent->listing_etag[0] = '\0';
+        agent_checks_fetch(agent);
     }
 }
 
@@ -227,16 +231,16 @@ static enum err agent_listen(struct agent *agent, struct err_note *note)
     return agent_dns_open(agent, note);
 }
 
-static void agent_on_parted(struct agent_ask *ask, enum err err)
+static void on_leave_response(struct agent_rpc *rpc, enum err err)
 {
-    if (err == ERR_OK && ask->fetch.status != 200) {
-        agent_complain(CONTAINER_OF(ask, struct agent, beat.ask), &ask->fetch);
+    if (err == ERR_OK && rpc->fetch.status != 200) {
+        log_server_rejection(CONTAINER_OF(rpc, struct agent, heartbeat.rpc), &rpc->fetch);
     }
 }
 
-static void agent_settle(struct agent *agent)
+static void wait_for_pending_rpcs(struct agent *agent)
 {
-    while (!list_empty(&agent->asks)) {
+    while (!list_empty(&agent->rpcs)) {
         loop_turn(agent->loop, CLK_NEVER);
     }
 }
@@ -245,53 +249,55 @@ static void agent_settle(struct agent *agent)
  * node critical. In the second case the cluster keeps the services that applications registered,
  * and shows them as failing until the agent returns. A leaving agent also keeps its node if the
  * agent could not register those services again. */
-static void agent_part(struct agent *agent)
+static void disconnect_from_cluster(struct agent *agent)
 {
-    loop_timer_cancel(agent->loop, &agent->beat_timer);
-    agent_checks_end(agent);
+    loop_timer_cancel(agent->loop, &agent->heartbeat_timer);
+    agent_checks_stop(agent);
     agent_dns_close(agent);
-    LIST_FOREACH (link, &agent->asks) {
-        agent_ask_cancel(CONTAINER_OF(link, struct agent_ask, link));
+    LIST_FOREACH (link, &agent->rpcs) {
+        agent_rpc_cancel(CONTAINER_OF(link, struct agent_rpc, link));
     }
-    agent_settle(agent);
+    wait_for_pending_rpcs(agent);
     agent_sync_rest(agent->syncer);
     if (agent->step > AGENT_REGISTERS && agent->leaves && agent_store_can_restore(agent)) {
-        agent_say(agent, "/v1/catalog/deregister",
-                  json_pack("{ss}", "Node", agent->conf->config.cluster.name), agent_on_parted);
-    } else if (agent->step == AGENT_BEATS) {
-        agent_call_report(agent, &agent->beat, BYTES_LITERAL(CONSUL_AGENT_BEAT), REGISTRY_CRITICAL,
-                          BYTES_LITERAL("The agent was stopped"), agent_on_parted);
+        send_node_request(agent, "/v1/catalog/deregister",
+                          json_pack("{ss}", "Node", agent->conf->config.cluster.name),
+                          on_leave_response);
+    } else if (agent->step == AGENT_JOINED) {
+        agent_report_check_status(agent, &agent->heartbeat, BYTES_LITERAL(CONSUL_AGENT_BEAT),
+                                  REGISTRY_CRITICAL, BYTES_LITERAL("The agent was stopped"),
+                                  on_leave_response);
     }
-    agent_settle(agent);
+    wait_for_pending_rpcs(agent);
     agent_store_close(agent);
-    if (agent->farewell != NULL) {
-        http_respond(agent->farewell, &(struct http_answer){.status = 200});
+    if (agent->leave_request != NULL) {
+        http_respond(agent->leave_request, &(struct http_answer){.status = 200});
         loop_turn(agent->loop, 0); /* one more loop turn sends the response */
     }
 }
 
-static void agent_on_closed(void *self)
+static void on_handle_closed(void *self)
 {
     ((struct agent *)self)->open--;
 }
 
 static void agent_on_http_closed(struct http_server *server)
 {
-    agent_on_closed(CONTAINER_OF(server, struct agent, http));
+    on_handle_closed(CONTAINER_OF(server, struct agent, http));
 }
 
 static void agent_on_client_closed(struct http_client *client)
 {
-    agent_on_closed(CONTAINER_OF(client, struct agent, client));
+    on_handle_closed(CONTAINER_OF(client, struct agent, client));
 }
 
-static void agent_on_deaf(struct process_signals *signals)
+static void on_signals_stopped(struct process_signals *signals)
 {
-    agent_on_closed(CONTAINER_OF(signals, struct agent, signals));
+    on_handle_closed(CONTAINER_OF(signals, struct agent, signals));
 }
 
-static enum err agent_live(struct agent *agent, const struct agent_sync_cfg *cfg,
-                           struct err_note *note)
+static enum err run_until_stopped(struct agent *agent, const struct agent_sync_cfg *cfg,
+                                  struct err_note *note)
 {
     const struct http_client_limits limits = {
         .fetches_max = FETCHES_MAX, .kept_max = KEPT_MAX, .kept_timeout = CLK_S(60)};
@@ -306,19 +312,19 @@ static enum err agent_live(struct agent *agent, const struct agent_sync_cfg *cfg
     agent_store_open(agent);
     if (err == ERR_OK) {
         loop_hook_add(agent->loop, &agent->hook, agent_on_turn_end);
-        loop_timer_set(agent->loop, &agent->beat_timer, 0, agent_on_beat_time);
+        loop_timer_set(agent->loop, &agent->heartbeat_timer, 0, on_heartbeat_timer);
         check_note_started();
         loop_run(agent->loop);
         loop_hook_remove(&agent->hook);
     }
     pressure_stop(&pressure);
     agent->stopping = true;
-    agent_part(agent);
+    disconnect_from_cluster(agent);
     agent->open += 4;
     http_server_close(&agent->http, agent_on_http_closed);
     http_client_close(&agent->client, agent_on_client_closed);
-    prober_close(agent->prober, agent_on_closed, agent);
-    process_signals_stop(&agent->signals, agent_on_deaf);
+    prober_close(agent->prober, on_handle_closed, agent);
+    process_signals_stop(&agent->signals, on_signals_stopped);
     while (agent->open > 0) {
         loop_turn(agent->loop, CLK_NEVER);
     }
@@ -331,17 +337,17 @@ static void agent_init(struct agent *agent)
     const struct agent_conf *conf = agent->conf;
     const char *token = conf->agent_token != NULL ? conf->agent_token : conf->default_token;
     const struct roster_server nobody = {.expects = 0};
-    roster_init(&agent->roster, &nobody, conf->config.cluster.datacenter);
+    roster_init(&agent->servers, &nobody, conf->config.cluster.datacenter);
     buf_init(&agent->saved_servers, ROSTER_FILE_MAX);
     /* Use the saved servers only if a -retry-join name does not resolve, because -retry-join may
      * now point to a different cluster. */
     if (agent->plan->has_unresolved_join && conf->data_dir != NULL) {
-        roster_file_read(&agent->roster, conf->data_dir, &agent->saved_servers);
+        roster_file_read(&agent->servers, conf->data_dir, &agent->saved_servers);
     }
-    list_init(&agent->asks);
+    list_init(&agent->rpcs);
     list_init(&agent->checks);
-    buf_init(&agent->beat.text, CALL_BYTES_MAX);
-    buf_init(&agent->look.text, CALL_BYTES_MAX);
+    buf_init(&agent->heartbeat.text, CALL_BYTES_MAX);
+    buf_init(&agent->listing.text, CALL_BYTES_MAX);
     buf_init(&agent->report.text, CALL_BYTES_MAX);
     agent->default_token = bytes_of_str(conf->default_token != NULL ? conf->default_token : "");
     agent->keys = agent->plan->keys.count > 0 ? tls_context_new(&agent->plan->keys, 0) : NULL;
@@ -361,10 +367,10 @@ int agent_run(const struct agent_conf *conf, const struct agent_conf_plan *plan,
     const struct tls_trust trust = {.authorities = settings->cluster.tls_servers};
     struct agent_sync_cfg cfg = {.conf = conf,
                                  .plan = plan,
-                                 .roster = &agent->roster,
+                                 .roster = &agent->servers,
                                  .argc = argc,
                                  .argv = argv,
-                                 .on_round = agent_on_round,
+                                 .on_round = on_sync_round,
                                  .self = agent};
     struct err_note note = {{0}};
     agent->conf = conf;
@@ -387,7 +393,7 @@ int agent_run(const struct agent_conf *conf, const struct agent_conf_plan *plan,
         err = process_signals_start(&agent->signals, agent->loop, agent_on_signal);
     }
     if (err == ERR_OK) {
-        err = agent_live(agent, &cfg, &note);
+        err = run_until_stopped(agent, &cfg, &note);
     }
     if (err != ERR_OK) {
         (void)fprintf(stderr, "flotilla consul agent: cannot start: %s\n",
@@ -398,11 +404,11 @@ int agent_run(const struct agent_conf *conf, const struct agent_conf_plan *plan,
     tls_context_free(agent->trust);
     tls_context_free(agent->keys);
     tls_context_free(agent->certificate);
-    buf_done(&agent->beat.text);
-    buf_done(&agent->look.text);
+    buf_done(&agent->heartbeat.text);
+    buf_done(&agent->listing.text);
     buf_done(&agent->report.text);
     buf_done(&agent->saved_servers);
-    roster_done(&agent->roster);
+    roster_done(&agent->servers);
     keyring_close(agent->keyring);
     mem_free(agent);
     return err == ERR_OK ? 0 : 1;

@@ -18,7 +18,7 @@ static void adopt_entries(struct agent *agent, json_t *entries)
         const json_t *parent = agent_store_find(agent, false, service);
         /* The files define all checks of their services, except for maintenance. */
         bool is_orphan =
-            service.len > 0 && (parent == NULL || (agent_entry_is(parent, "file") &&
+            service.len > 0 && (parent == NULL || (agent_entry_has_flag(parent, "file") &&
                                                    !agent_is_maintenance(agent_key_id(key))));
         if (is_orphan || agent_key_id(key).len == 0 ||
             json_object_get(agent->store.entries, key) != NULL ||
@@ -51,7 +51,7 @@ static void adopt_check(json_t *to, json_t *row)
     }
 }
 
-static void adopt_rows(struct agent *agent, struct bytes answer, bool of_checks)
+static void adopt_services_or_checks(struct agent *agent, struct bytes answer, bool of_checks)
 {
     struct err_note note = {{0}};
     json_t *rows = NULL;
@@ -80,7 +80,7 @@ static void adopt_listing(struct agent *agent, struct bytes listing)
     json_t *names = json_object();
     json_t *checks = json_object();
     for (struct bytes name; (name = read_blob(&r, reader_left(&r))).len > 0;) {
-        (void)json_object_set_new(names, agent_key_of_listed(name, key), json_object());
+        (void)json_object_set_new(names, agent_key_from_listing(name, key), json_object());
     }
     while (reader_left(&r) > 0 &&
            registry_entry_take_check(&r, REGISTRY_OUTSIDE_FIRST, &row) == ERR_OK) {
@@ -93,11 +93,11 @@ static void adopt_listing(struct agent *agent, struct bytes listing)
     agent->store.save_due = true;
 }
 
-void agent_adopt(struct agent *agent, struct bytes answer)
+void agent_adopt_registrations(struct agent *agent, struct bytes answer)
 {
     if (agent->step == AGENT_ADOPTS_REST) {
         adopt_listing(agent, answer);
     } else if (agent->step == AGENT_ADOPTS_SERVICES || agent->step == AGENT_ADOPTS_CHECKS) {
-        adopt_rows(agent, answer, agent->step == AGENT_ADOPTS_CHECKS);
+        adopt_services_or_checks(agent, answer, agent->step == AGENT_ADOPTS_CHECKS);
     }
 }

@@ -15,14 +15,15 @@ enum {
 
 /* ---- comparing ------------------------------------------------------------------------------- */
 
-void agent_catalog_restore(json_t *entry)
+void agent_catalog_mark_lost(json_t *entry)
 {
-    agent_entry_mark(entry, "dirty", true);
-    agent_entry_mark(entry, "seen", false);
-    agent_entry_mark(entry, "tell", json_object_get(json_object_get(entry, "body"), "TTL") != NULL);
+    agent_entry_set_flag(entry, "dirty", true);
+    agent_entry_set_flag(entry, "seen", false);
+    agent_entry_set_flag(entry, "tell",
+                         json_object_get(json_object_get(entry, "body"), "TTL") != NULL);
 }
 
-void agent_catalog_rejoined(struct agent *agent)
+void agent_catalog_resync_all(struct agent *agent)
 {
     struct arena arena;
     arena_init(&arena, 4096, AGENT_DECODED_MAX);
@@ -33,47 +34,47 @@ void agent_catalog_rejoined(struct agent *agent)
             agent_store_remove(agent, key, false); /* the files no longer define its service */
             continue;
         }
-        (void)(!agent_key_is_check(key) && agent_entry_service(entry, &arena, &instance));
+        (void)(!agent_key_is_check(key) && agent_entry_decode_service(entry, &arena, &instance));
         /* The syncer registers the definitions of the files. Adopted entries, and services whose
          * tags others may change, are registered only if the catalog lacks them. */
-        if (!agent_entry_is(entry, "file") && !agent_entry_is(entry, "adopted") &&
+        if (!agent_entry_has_flag(entry, "file") && !agent_entry_has_flag(entry, "adopted") &&
             !instance.enable_tag_override) {
-            agent_entry_mark(entry, "dirty", true);
+            agent_entry_set_flag(entry, "dirty", true);
         }
-        agent_entry_mark(entry, "seen", false);
+        agent_entry_set_flag(entry, "seen", false);
         agent_entry_set_ms(entry, "retry_ms", 0);
         arena_reset(&arena);
     }
     arena_done(&arena);
     agent->store.sweep_ms = 0;
     agent->store.is_compared = false;
-    agent->known[0] = '\0';
+    agent->listing_etag[0] = '\0';
 }
 
 /* Returns the keys in a listing as a JSON object. The value is true for services and node checks.
  * It is false for the checks of services, which the agent never sweeps: they are listed only if
  * probed, or for maintenance mode, which an operator can also start at a server. */
-static json_t *catalog_keys(struct bytes listing)
+static json_t *parse_listed_keys(struct bytes listing)
 {
     struct reader r = reader_of(listing);
     struct registry_check row;
     char key[AGENT_KEY_MAX];
     json_t *keys = json_object();
     for (struct bytes name; (name = read_blob(&r, reader_left(&r))).len > 0;) {
-        (void)agent_key_of_listed(name, key);
+        (void)agent_key_from_listing(name, key);
         bool is_of_service = agent_key_is_check(key) && registry_is_maintenance(agent_key_id(key));
         (void)json_object_set_new(keys, key, json_boolean(!is_of_service));
     }
     while (reader_left(&r) > 0 &&
            registry_entry_take_check(&r, REGISTRY_OUTSIDE_FIRST, &row) == ERR_OK) {
-        agent_entry_mark(keys, agent_key(true, row.id, key), row.instance_id.len == 0);
+        agent_entry_set_flag(keys, agent_store_key(true, row.id, key), row.instance_id.len == 0);
     }
     return keys;
 }
 
 /* True if the catalog has the entry. A listing omits the TTL and alias checks of services, so those
  * checks count as present together with their service. */
-static bool catalog_has(const json_t *listed, const char *key, const json_t *entry)
+static bool catalog_has_entry(const json_t *listed, const char *key, const json_t *entry)
 {
     const json_t *body = json_object_get(entry, "body");
     struct bytes service = agent_entry_text(entry, "service");
@@ -81,18 +82,19 @@ static bool catalog_has(const json_t *listed, const char *key, const json_t *ent
     bool is_probed =
         json_object_get(body, "Interval") != NULL && json_object_get(body, "TTL") == NULL;
     bool is_omitted = service.len > 0 && !is_probed && !agent_is_maintenance(agent_key_id(key));
-    return json_object_get(listed, is_omitted ? agent_key(false, service, parent) : key) != NULL;
+    return json_object_get(listed, is_omitted ? agent_store_key(false, service, parent) : key) !=
+           NULL;
 }
 
 /* True if the servers have removed the service `id` because of DeregisterCriticalServiceAfter. The
  * servers time that period; its half only rules out a listing from a server that lags. */
-static bool catalog_has_reaped(const struct agent *agent, struct bytes id, struct arena *arena)
+static bool was_service_reaped(const struct agent *agent, struct bytes id, struct arena *arena)
 {
     const json_t *service = agent_store_find(agent, false, id);
-    uint64_t age_ms = agent_now_ms(agent) - agent_entry_ms(service, "since_ms");
+    uint64_t age_ms = agent_now_ms(agent) - agent_entry_get_ms(service, "since_ms");
     AGENT_STORE_FOREACH (&agent->store, key, entry) {
         struct registry_check check;
-        if (agent_entry_is_check_of(entry, id) && agent_entry_check(entry, arena, &check) &&
+        if (agent_entry_is_check_of(entry, id) && agent_entry_decode_check(entry, arena, &check) &&
             check.status == REGISTRY_CRITICAL && check.def.deregister_critical_after_ms > 0 &&
             age_ms >= check.def.deregister_critical_after_ms / 2) {
             return true;
@@ -102,35 +104,35 @@ static bool catalog_has_reaped(const struct agent *agent, struct bytes id, struc
 }
 
 /* Handles an entry that the catalog lacks. */
-static void catalog_miss(struct agent *agent, const char *key, struct arena *arena)
+static void handle_missing_entry(struct agent *agent, const char *key, struct arena *arena)
 {
     json_t *entry = agent_store_find(agent, agent_key_is_check(key), agent_key_id(key));
     if (entry == NULL) {
         return;
     }
     if (json_object_get(entry, "body") == NULL ||
-        (!agent_key_is_check(key) && agent_entry_is(entry, "seen") &&
-         catalog_has_reaped(agent, agent_key_id(key), arena))) {
+        (!agent_key_is_check(key) && agent_entry_has_flag(entry, "seen") &&
+         was_service_reaped(agent, agent_key_id(key), arena))) {
         agent_store_remove(agent, key, false);
         agent->store.save_due = true;
     } else {
-        agent_catalog_restore(entry);
+        agent_catalog_mark_lost(entry);
     }
 }
 
 /* True if `entry` is the maintenance mode of a service, and an operator has ended it at a
  * server. */
-static bool catalog_has_ended(const json_t *listed, const char *key, const json_t *entry)
+static bool has_maintenance_ended(const json_t *listed, const char *key, const json_t *entry)
 {
     char parent[AGENT_KEY_MAX];
     return agent_key_is_check(key) && registry_is_maintenance(agent_key_id(key)) &&
-           agent_entry_is(entry, "seen") && !agent_entry_is(entry, "dirty") &&
-           json_object_get(listed, agent_key(false, agent_entry_text(entry, "service"), parent)) !=
-               NULL;
+           agent_entry_has_flag(entry, "seen") && !agent_entry_has_flag(entry, "dirty") &&
+           json_object_get(
+               listed, agent_store_key(false, agent_entry_text(entry, "service"), parent)) != NULL;
 }
 
 /* Deregisters what the catalog has on this node and the agent does not know. */
-static void catalog_sweep(struct agent *agent, json_t *listed)
+static void deregister_unknown_entries(struct agent *agent, json_t *listed)
 {
     const char *key = NULL;
     json_t *value = NULL;
@@ -146,16 +148,17 @@ static void catalog_sweep(struct agent *agent, json_t *listed)
 
 void agent_catalog_compare(struct agent *agent, struct bytes listing)
 {
-    json_t *listed = catalog_keys(listing);
+    json_t *listed = parse_listed_keys(listing);
     json_t *missing = json_array();
     struct arena arena;
     arena_init(&arena, 4096, AGENT_DECODED_MAX);
-    agent_store_follow_files(agent);
+    agent_store_load_definitions(agent);
     AGENT_STORE_FOREACH (&agent->store, key, entry) {
-        bool is_left_to_syncer = agent_entry_is(entry, "file") && !agent_entry_is(entry, "seen");
-        if (catalog_has(listed, key, entry)) {
-            agent_entry_mark(entry, "seen", true);
-        } else if (catalog_has_ended(listed, key, entry)) {
+        bool is_left_to_syncer =
+            agent_entry_has_flag(entry, "file") && !agent_entry_has_flag(entry, "seen");
+        if (catalog_has_entry(listed, key, entry)) {
+            agent_entry_set_flag(entry, "seen", true);
+        } else if (has_maintenance_ended(listed, key, entry)) {
             agent_store_remove(agent, key, false);
             agent->store.save_due = true;
         } else if (!is_left_to_syncer) {
@@ -163,72 +166,73 @@ void agent_catalog_compare(struct agent *agent, struct bytes listing)
         }
     }
     JSON_IN_FOREACH (name, missing) {
-        catalog_miss(agent, json_string_value(name), &arena);
+        handle_missing_entry(agent, json_string_value(name), &arena);
         arena_reset(&arena);
     }
     if (agent->store.is_complete && agent_now_ms(agent) >= agent->store.sweep_ms) {
-        catalog_sweep(agent, listed);
+        deregister_unknown_entries(agent, listed);
     }
     agent->store.is_compared = true;
     arena_done(&arena);
     json_decref(missing);
     json_decref(listed);
-    agent_store_step(agent);
+    agent_store_run_next_op(agent);
 }
 
 /* ---- updating -------------------------------------------------------------------------------- */
 
-static bool catalog_needs(const json_t *entry)
+static bool entry_needs_update(const json_t *entry)
 {
-    return agent_entry_is(entry, "dirty") || agent_entry_is(entry, "tell");
+    return agent_entry_has_flag(entry, "dirty") || agent_entry_has_flag(entry, "tell");
 }
 
 bool agent_catalog_is_behind(const struct agent *agent)
 {
     AGENT_STORE_FOREACH (&agent->store, key, entry) {
-        if (catalog_needs(entry) && !agent_entry_is(entry, "refused")) {
+        if (entry_needs_update(entry) && !agent_entry_has_flag(entry, "refused")) {
             return true;
         }
     }
     return false;
 }
 
-static void catalog_on_accepted(struct agent *agent)
+static void mark_sent_entries_synced(struct agent *agent)
 {
     struct agent_store *store = &agent->store;
     for (size_t i = 0; i < json_array_size(store->sent); i++) {
         json_t *entry = json_array_get(store->sent, i);
-        agent_entry_mark(entry, "dirty", false);
-        agent_entry_mark(entry, "refused", false);
+        agent_entry_set_flag(entry, "dirty", false);
+        agent_entry_set_flag(entry, "refused", false);
         agent_entry_set_ms(entry, "since_ms", agent_now_ms(agent));
     }
-    if (agent_entry_is(json_object_get(store->entries, store->sent_key), "gone") &&
+    if (agent_entry_has_flag(json_object_get(store->entries, store->sent_key), "gone") &&
         json_object_get(store->entries, store->sent_key) == json_array_get(store->sent, 0)) {
         (void)json_object_del(store->entries, store->sent_key);
     }
     store->is_unsaved = true;
-    agent->known[0] = '\0';
+    agent->listing_etag[0] = '\0';
 }
 
-static void catalog_on_updated(struct agent_ask *ask, enum err err)
+static void on_catalog_update_response(struct agent_rpc *rpc, enum err err)
 {
-    struct agent *agent = CONTAINER_OF(ask, struct agent, store.update.ask);
+    struct agent *agent = CONTAINER_OF(rpc, struct agent, store.update.rpc);
     struct agent_store *store = &agent->store;
     json_t *entry = json_array_get(store->sent, 0);
-    uint16_t status = err == ERR_OK ? ask->fetch.status : 0;
+    uint16_t status = err == ERR_OK ? rpc->fetch.status : 0;
     bool is_refused = status >= 400 && status < 500 && status != 429;
     if (status == 200 && !store->sent_status) {
-        catalog_on_accepted(agent);
+        mark_sent_entries_synced(agent);
     } else if (store->sent_status && status == 404) {
-        agent_catalog_restore(entry);
+        agent_catalog_mark_lost(entry);
     } else if (status != 200) {
-        if (is_refused && !agent_entry_is(entry, "refused")) {
+        if (is_refused && !agent_entry_has_flag(entry, "refused")) {
             log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%.*s", store->sent_key,
-                      BYTES_PRINT(ask->fetch.answer));
+                      BYTES_PRINT(rpc->fetch.answer));
         }
-        agent_entry_mark(entry, "tell", store->sent_status || agent_entry_is(entry, "tell"));
+        agent_entry_set_flag(entry, "tell",
+                             store->sent_status || agent_entry_has_flag(entry, "tell"));
         for (size_t i = 0; i < json_array_size(store->sent); i++) {
-            agent_entry_mark(json_array_get(store->sent, i), "refused", is_refused);
+            agent_entry_set_flag(json_array_get(store->sent, i), "refused", is_refused);
         }
     }
     if (status != 200) {
@@ -237,10 +241,10 @@ static void catalog_on_updated(struct agent_ask *ask, enum err err)
     }
     /* After a temporary failure, the next heartbeat resumes the updates. */
     if (status == 200 || is_refused || !list_empty(&store->writes)) {
-        agent_store_step(agent);
+        agent_store_run_next_op(agent);
     }
-    if (status == 200 && !agent_ask_is_on(ask)) {
-        agent_checks_look(agent);
+    if (status == 200 && !agent_rpc_in_flight(rpc)) {
+        agent_checks_fetch(agent);
     }
 }
 
@@ -272,18 +276,19 @@ static enum err catalog_maintenance_target(const json_t *entry, struct buf *to)
 }
 
 /* Sends a registration with the token of its entry, so that the servers' ACLs apply to it. */
-static void catalog_use_token_of(struct agent *agent, const json_t *entry)
+static void set_update_token(struct agent *agent, const json_t *entry)
 {
     struct agent_store *store = &agent->store;
     struct bytes token = agent_entry_text(entry, "token");
     token = token.len > 0 ? token : agent->default_token;
-    token = token.len == 0 && agent_entry_is(entry, "adopted") ? agent->own_fields[1].value : token;
+    token = token.len == 0 && agent_entry_has_flag(entry, "adopted") ? agent->own_fields[1].value
+                                                                     : token;
     store->fields[0] = agent->own_fields[0];
     /* The agent checks its script settings again before it runs a script. */
     store->fields[1] = (struct http_field){BYTES_LITERAL(CONSUL_AGENT_SCRIPTS), BYTES_LITERAL("1")};
     store->fields[2] = (struct http_field){BYTES_LITERAL("X-Consul-Token"), token};
-    store->update.ask.fetch.fields = store->fields;
-    store->update.ask.fetch.field_count = token.len > 0 ? 3 : 2;
+    store->update.rpc.fetch.fields = store->fields;
+    store->update.rpc.fetch.field_count = token.len > 0 ? 3 : 2;
 }
 
 static void catalog_send_entry(struct agent *agent, const char *key, json_t *entry)
@@ -291,7 +296,7 @@ static void catalog_send_entry(struct agent *agent, const char *key, json_t *ent
     struct agent_store *store = &agent->store;
     struct buf *text = &store->update.text;
     bool is_check = agent_key_is_check(key);
-    bool is_gone = agent_entry_is(entry, "gone");
+    bool is_gone = agent_entry_has_flag(entry, "gone");
     json_t *body = NULL;
     buf_clear(text);
     if (is_gone) {
@@ -309,9 +314,10 @@ static void catalog_send_entry(struct agent *agent, const char *key, json_t *ent
     /* On error send an empty body, which the server rejects. */
     text->len = body != NULL && json_in_write(body, text) == ERR_OK ? text->len : target_len;
     json_decref(body);
-    agent_call_start(agent, &store->update, HTTP1_METHOD_PUT, target_len, catalog_on_updated);
+    agent_own_rpc_start(agent, &store->update, HTTP1_METHOD_PUT, target_len,
+                        on_catalog_update_response);
     if (!is_gone) {
-        catalog_use_token_of(agent, entry);
+        set_update_token(agent, entry);
     }
 }
 
@@ -320,26 +326,26 @@ static void catalog_send_status(struct agent *agent, const char *key, json_t *en
     struct registry_check check = {.status = REGISTRY_CRITICAL};
     struct arena arena;
     arena_init(&arena, 4096, AGENT_DECODED_MAX);
-    (void)agent_entry_check(entry, &arena, &check);
-    agent_entry_mark(entry, "tell", false);
-    agent_call_report(agent, &agent->store.update, agent_key_id(key), check.status, check.output,
-                      catalog_on_updated);
+    (void)agent_entry_decode_check(entry, &arena, &check);
+    agent_entry_set_flag(entry, "tell", false);
+    agent_report_check_status(agent, &agent->store.update, agent_key_id(key), check.status,
+                              check.output, on_catalog_update_response);
     arena_done(&arena);
 }
 
 /* Returns the rank of an entry's update; the highest rank goes first. Checks go before other
  * services, because maintenance and node checks keep traffic away. 0 means that the update must
  * wait. */
-static int catalog_rank(const struct agent *agent, const char *key, const json_t *entry)
+static int update_priority(const struct agent *agent, const char *key, const json_t *entry)
 {
-    if (!catalog_needs(entry) || agent_entry_ms(entry, "retry_ms") > agent_now_ms(agent)) {
+    if (!entry_needs_update(entry) || agent_entry_get_ms(entry, "retry_ms") > agent_now_ms(agent)) {
         return 0;
     }
     if (!agent_key_is_check(key)) {
         return 1;
     }
     const json_t *service = agent_store_find(agent, false, agent_entry_text(entry, "service"));
-    return agent_entry_is(service, "dirty") ? 0 : 2;
+    return agent_entry_has_flag(service, "dirty") ? 0 : 2;
 }
 
 void agent_catalog_update(struct agent *agent)
@@ -348,7 +354,7 @@ void agent_catalog_update(struct agent *agent)
     const char *next = NULL;
     int highest = 0;
     AGENT_STORE_FOREACH (store, key, entry) {
-        int rank = catalog_rank(agent, key, entry);
+        int rank = update_priority(agent, key, entry);
         next = rank > highest ? key : next;
         highest = rank > highest ? rank : highest;
     }
@@ -360,7 +366,7 @@ void agent_catalog_update(struct agent *agent)
     CHECK_OK(bytes_to_cstr(bytes_of_str(next), store->sent_key, sizeof(store->sent_key)));
     (void)json_array_clear(store->sent);
     (void)json_array_append(store->sent, entry);
-    store->sent_status = !agent_entry_is(entry, "dirty");
+    store->sent_status = !agent_entry_has_flag(entry, "dirty");
     if (store->sent_status) {
         catalog_send_status(agent, next, entry);
     } else {

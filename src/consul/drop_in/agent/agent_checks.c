@@ -12,16 +12,17 @@ struct agent_check {
     struct agent *agent;
     struct probe *probe;
     char *id;
-    uint64_t life; /* the check's create index, which changes if it is recreated; 0 if unknown */
+    /* the check's create index, which changes if it is recreated; 0 if unknown */
+    uint64_t create_index;
     bool may_run_script;
-    enum registry_status shown; /* last known status on the servers */
-    enum registry_status found; /* result of the latest probe; 0 before the first result */
+    enum registry_status server_status; /* last known status on the servers */
+    enum registry_status probe_status;  /* result of the latest probe; 0 before the first result */
     struct buf output;
     bool output_is_new;
     clk_ns reported_at;
 };
 
-static void checks_drop(struct agent_check *check)
+static void free_check(struct agent_check *check)
 {
     list_remove(&check->link);
     probe_stop(check->probe);
@@ -30,73 +31,76 @@ static void checks_drop(struct agent_check *check)
     mem_free(check);
 }
 
-static void checks_drop_all(struct list *checks)
+static void free_all_checks(struct list *checks)
 {
     while (!list_empty(checks)) {
-        checks_drop(CONTAINER_OF(checks->next, struct agent_check, link));
+        free_check(CONTAINER_OF(checks->next, struct agent_check, link));
     }
 }
 
-void agent_checks_end(struct agent *agent)
+void agent_checks_stop(struct agent *agent)
 {
-    checks_drop_all(&agent->checks);
+    free_all_checks(&agent->checks);
 }
 
 /* ---- reports --------------------------------------------------------------------------------- */
 
-static void checks_report(struct agent *agent);
+static void report_next_check_result(struct agent *agent);
 
 /* Handles the result of a status report. After a failed report, the next fetch of the checks
  * retrieves the status that the servers really have. */
-static void checks_on_reported(struct agent_ask *ask, enum err err)
+static void on_report_response(struct agent_rpc *rpc, enum err err)
 {
-    struct agent *agent = CONTAINER_OF(ask, struct agent, report.ask);
-    if (err != ERR_OK || ask->fetch.status != 200) {
-        agent->known[0] = '\0';
+    struct agent *agent = CONTAINER_OF(rpc, struct agent, report.rpc);
+    if (err != ERR_OK || rpc->fetch.status != 200) {
+        agent->listing_etag[0] = '\0';
     }
     if (err == ERR_OK) {
-        checks_report(agent);
+        report_next_check_result(agent);
     }
 }
 
-static void checks_report(struct agent *agent)
+static void report_next_check_result(struct agent *agent)
 {
     clk_ns now = loop_now(agent->loop);
-    if (agent_ask_is_on(&agent->report.ask) || agent->stopping) {
+    if (agent_rpc_in_flight(&agent->report.rpc) || agent->stopping) {
         return;
     }
     LIST_FOREACH_ENTRY (struct agent_check, check, &agent->checks, link) {
-        bool tells_output = check->output_is_new &&
-                            (check->reported_at == 0 ||
-                             now >= check->reported_at + discovery_output_pause(check->found));
-        if (check->found != 0 && (check->found != check->shown || tells_output)) {
-            check->shown = check->found;
+        bool reports_output =
+            check->output_is_new &&
+            (check->reported_at == 0 ||
+             now >= check->reported_at + discovery_output_pause(check->probe_status));
+        if (check->probe_status != 0 &&
+            (check->probe_status != check->server_status || reports_output)) {
+            check->server_status = check->probe_status;
             check->output_is_new = false;
             check->reported_at = now;
             /* Force a full fetch, or a status that changed and changed back would look
              * unchanged. */
-            agent->known[0] = '\0';
-            agent_call_report(agent, &agent->report, bytes_of_str(check->id), check->found,
-                              buf_bytes(&check->output), checks_on_reported);
+            agent->listing_etag[0] = '\0';
+            agent_report_check_status(agent, &agent->report, bytes_of_str(check->id),
+                                      check->probe_status, buf_bytes(&check->output),
+                                      on_report_response);
             return;
         }
     }
 }
 
-static void checks_on_verdict(void *self, enum registry_status status, struct bytes output)
+static void on_probe_result(void *self, enum registry_status status, struct bytes output)
 {
     struct agent_check *check = self;
     char text[REGISTRY_OUTPUT_MAX + 1];
     if (output.len > REGISTRY_OUTPUT_MAX) {
         output = registry_output_shorten(output, PROBER_OUTPUT_KEPT, text);
     }
-    check->found = status;
-    agent_store_note_status(check->agent, bytes_of_str(check->id), status, output);
+    check->probe_status = status;
+    agent_store_set_check_status(check->agent, bytes_of_str(check->id), status, output);
     check->output_is_new = check->output_is_new || !bytes_eq(output, buf_bytes(&check->output));
     buf_clear(&check->output);
     CHECK_OK(buf_append(&check->output, output));
-    if (status != check->shown || check->output_is_new) {
-        checks_report(check->agent);
+    if (status != check->server_status || check->output_is_new) {
+        report_next_check_result(check->agent);
     }
 }
 
@@ -104,7 +108,7 @@ static void checks_on_verdict(void *self, enum registry_status status, struct by
 
 /* Returns whether `row` is a script check that may run here. Regardless of what the servers send,
  * this machine's own settings must allow either all scripts or this exact command. */
-static bool checks_may_run(struct agent *agent, const struct registry_check *row)
+static bool may_run_script_check(struct agent *agent, const struct registry_check *row)
 {
     const struct agent_conf *conf = agent->conf;
     if (row->type != REGISTRY_CHECK_SCRIPT || conf->config.cluster.enable_script_checks ||
@@ -117,15 +121,16 @@ static bool checks_may_run(struct agent *agent, const struct registry_check *row
 /* Adds the check `row` to the agent's list, reusing the matching running check from `before` if
  * possible. Checks arrive in the same order each time, so the match is usually the first entry of
  * `before`. */
-static void checks_take(struct agent *agent, struct list *before, const struct registry_check *row)
+static void start_or_reuse_check(struct agent *agent, struct list *before,
+                                 const struct registry_check *row)
 {
     struct agent_check *check = NULL;
-    bool may_run_script = checks_may_run(agent, row);
+    bool may_run_script = may_run_script_check(agent, row);
     for (struct list *link = before->next; link != before && check == NULL; link = link->next) {
         struct agent_check *old = CONTAINER_OF(link, struct agent_check, link);
         check = bytes_eq_str(row->id, old->id) ? old : NULL;
     }
-    if (check != NULL && (check->life == row->create_index || row->create_index == 0) &&
+    if (check != NULL && (check->create_index == row->create_index || row->create_index == 0) &&
         check->may_run_script == may_run_script && probe_is_like(check->probe, row)) {
         list_remove(&check->link);
         probe_adjust(check->probe, row);
@@ -133,16 +138,16 @@ static void checks_take(struct agent *agent, struct list *before, const struct r
         check = mem_alloc(sizeof(*check));
         *check = (struct agent_check){.agent = agent,
                                       .id = mem_dup_bytes(row->id),
-                                      .life = row->create_index,
+                                      .create_index = row->create_index,
                                       .may_run_script = may_run_script};
         buf_init(&check->output, REGISTRY_OUTPUT_MAX);
         const struct probe_cfg cfg = {.check = row,
                                       .may_run_script = may_run_script,
-                                      .on_verdict = checks_on_verdict,
+                                      .on_verdict = on_probe_result,
                                       .self = check};
         check->probe = probe_start(agent->prober, &cfg);
     }
-    check->shown = row->status;
+    check->server_status = row->status;
     list_push_back(&agent->checks, &check->link);
 }
 
@@ -162,17 +167,17 @@ void agent_checks_run_stored(struct agent *agent)
     arena_init(&arena, 4096, AGENT_DECODED_MAX);
     AGENT_STORE_FOREACH (&agent->store, key, entry) {
         struct registry_check row;
-        if (agent_key_is_check(key) && agent_entry_check(entry, &arena, &row) &&
+        if (agent_key_is_check(key) && agent_entry_decode_check(entry, &arena, &row) &&
             prober_runs(row.type)) {
-            checks_take(agent, &before, &row);
+            start_or_reuse_check(agent, &before, &row);
         }
         arena_reset(&arena);
     }
     arena_done(&arena);
-    checks_drop_all(&before);
+    free_all_checks(&before);
 }
 
-static enum err checks_follow(struct agent *agent, struct bytes answer)
+static enum err apply_check_listing(struct agent *agent, struct bytes answer)
 {
     struct reader r = reader_of(answer);
     struct registry_check row;
@@ -187,46 +192,47 @@ static enum err checks_follow(struct agent *agent, struct bytes answer)
             return ERR_CORRUPT;
         }
     }
-    agent->all_of_files = all_of_files && !agent->look_due;
+    agent->all_of_files = all_of_files && !agent->listing_due;
     checks_move_all(agent, &before);
     while (reader_left(&r) > 0 &&
            registry_entry_take_check(&r, REGISTRY_OUTSIDE_FIRST, &row) == ERR_OK) {
-        checks_take(agent, &before, &row);
+        start_or_reuse_check(agent, &before, &row);
     }
-    checks_drop_all(&before);
+    free_all_checks(&before);
     agent_catalog_compare(agent, answer);
     return ERR_OK;
 }
 
-static void checks_on_looked(struct agent_ask *ask, enum err err)
+static void on_listing_response(struct agent_rpc *rpc, enum err err)
 {
-    struct agent *agent = CONTAINER_OF(ask, struct agent, look.ask);
+    struct agent *agent = CONTAINER_OF(rpc, struct agent, listing.rpc);
     if (agent->stopping) {
         return;
     }
-    if (err == ERR_OK && ask->fetch.status == 200) {
-        struct bytes hash = http_fetch_header(&ask->fetch, BYTES_LITERAL("ETag"));
-        if (checks_follow(agent, ask->fetch.answer) != ERR_OK) {
+    if (err == ERR_OK && rpc->fetch.status == 200) {
+        struct bytes hash = http_fetch_header(&rpc->fetch, BYTES_LITERAL("ETag"));
+        if (apply_check_listing(agent, rpc->fetch.answer) != ERR_OK) {
             log_event(LOG_CHECK_NOT_RUN, "check=%s reason=%s", "all", "servers_are_newer");
         }
-        if (agent->look_due || bytes_to_cstr(hash, agent->known, sizeof(agent->known)) != ERR_OK) {
-            agent->known[0] = '\0';
+        if (agent->listing_due ||
+            bytes_to_cstr(hash, agent->listing_etag, sizeof(agent->listing_etag)) != ERR_OK) {
+            agent->listing_etag[0] = '\0';
         }
     }
-    checks_report(agent);
-    if (agent->look_due) {
-        agent_checks_look(agent);
+    report_next_check_result(agent);
+    if (agent->listing_due) {
+        agent_checks_fetch(agent);
     }
 }
 
-void agent_checks_look(struct agent *agent)
+void agent_checks_fetch(struct agent *agent)
 {
-    struct buf *text = &agent->look.text;
-    agent->look_due = agent_ask_is_on(&agent->look.ask);
-    if (agent->look_due || agent->stopping || !agent->is_known) {
+    struct buf *text = &agent->listing.text;
+    agent->listing_due = agent_rpc_in_flight(&agent->listing.rpc);
+    if (agent->listing_due || agent->stopping || !agent->is_known) {
         return;
     }
     buf_clear(text);
-    CHECK_OK(buf_printf(text, "%s?known=%s", CONSUL_AGENT_CHECKS, agent->known));
-    agent_call_start(agent, &agent->look, HTTP1_METHOD_GET, text->len, checks_on_looked);
+    CHECK_OK(buf_printf(text, "%s?known=%s", CONSUL_AGENT_CHECKS, agent->listing_etag));
+    agent_own_rpc_start(agent, &agent->listing, HTTP1_METHOD_GET, text->len, on_listing_response);
 }

@@ -10,18 +10,18 @@ enum {
     FILE_DEPTH_MAX = WEB_JSON_DEPTH_MAX + 4
 };
 
-const char *agent_key(bool is_check, struct bytes id, char key[AGENT_KEY_MAX])
+const char *agent_store_key(bool is_check, struct bytes id, char key[AGENT_KEY_MAX])
 {
     id = registry_id_ok(id, REGISTRY_CHECK_ID_MAX) ? id : BYTES_LITERAL("");
     (void)snprintf(key, AGENT_KEY_MAX, "%s/%.*s", is_check ? "check" : "service", BYTES_PRINT(id));
     return key;
 }
 
-const char *agent_key_of_listed(struct bytes name, char key[AGENT_KEY_MAX])
+const char *agent_key_from_listing(struct bytes name, char key[AGENT_KEY_MAX])
 {
     size_t slash = bytes_find(name, '/');
-    return agent_key(name.data[0] == 'c', bytes_from(name, slash < name.len ? slash + 1 : slash),
-                     key);
+    return agent_store_key(name.data[0] == 'c',
+                           bytes_from(name, slash < name.len ? slash + 1 : slash), key);
 }
 
 json_t *agent_json_text(struct bytes text)
@@ -91,7 +91,7 @@ static void entry_add_target(json_t *body, const struct registry_check *check)
     struct registry_check_def def = check->def;
     if (FIELDS[check->type][0] != NULL) {
         entry_add_text(body, FIELDS[check->type][0], def.tcp.len > 0 ? def.tcp : def.target);
-        agent_entry_mark(body, FIELDS[check->type][1], def.tcp_tls);
+        agent_entry_set_flag(body, FIELDS[check->type][1], def.tcp_tls);
     }
     if (check->type == REGISTRY_CHECK_HTTP) {
         json_t *headers = json_object();
@@ -102,7 +102,7 @@ static void entry_add_target(json_t *body, const struct registry_check *check)
         entry_add_text(body, "HTTP", def.http);
         entry_add_text(body, "Method", def.method);
         entry_add_text(body, "Body", def.body);
-        agent_entry_mark(body, "DisableRedirects", def.stays);
+        agent_entry_set_flag(body, "DisableRedirects", def.stays);
     }
     for (struct bytes arg; registry_tag_next(&def.args, &arg);) {
         entry_append(body, BYTES_LITERAL("Args"), arg);
@@ -110,7 +110,7 @@ static void entry_add_target(json_t *body, const struct registry_check *check)
     entry_add_text(body, "AliasNode", def.alias_node);
     entry_add_text(body, "AliasService", def.alias_service);
     entry_add_text(body, "TLSServerName", def.tls_name);
-    agent_entry_mark(body, "TLSSkipVerify", def.tls_any);
+    agent_entry_set_flag(body, "TLSSkipVerify", def.tls_any);
 }
 
 void agent_entries_add_check(json_t *to, const struct registry_check *check)
@@ -138,7 +138,7 @@ void agent_entries_add_check(json_t *to, const struct registry_check *check)
         json_pack("{so so ss*}", "body", body, "service", agent_json_text(check->instance_id),
                   "name", check->instance_id.len == 0 ? "" : NULL);
     agent_entry_set_status(entry, check->status, BYTES_LITERAL(""));
-    (void)json_object_set_new(to, agent_key(true, check->id, key), entry);
+    (void)json_object_set_new(to, agent_store_key(true, check->id, key), entry);
 }
 
 static enum err entries_decode_check(json_t *to, const json_t *body, struct arena *arena,
@@ -177,7 +177,7 @@ static enum err entries_decode_service(json_t *to, const json_t *body, struct ar
         }
     }
     (void)json_object_set_new(
-        to, agent_key(false, found.instance.id, key),
+        to, agent_store_key(false, found.instance.id, key),
         json_pack("{so so}", "body", bare, "name", agent_json_text(found.instance.service)));
     for (uint32_t i = 0; i < found.check_count; i++) {
         struct registry_check check = found.checks[i];
@@ -209,7 +209,7 @@ static bool entry_key_is_valid(const char *key)
 {
     char valid[AGENT_KEY_MAX];
     return strchr(key, '/') != NULL && agent_key_id(key).len > 0 &&
-           strcmp(key, agent_key(agent_key_is_check(key), agent_key_id(key), valid)) == 0;
+           strcmp(key, agent_store_key(agent_key_is_check(key), agent_key_id(key), valid)) == 0;
 }
 
 enum err agent_entries_parse(json_t *to, struct bytes text, bool *ret_complete,
@@ -236,14 +236,14 @@ enum err agent_entries_parse(json_t *to, struct bytes text, bool *ret_complete,
         }
     }
     if (err == ERR_OK) {
-        *ret_complete = agent_entry_is(root, "complete");
+        *ret_complete = agent_entry_has_flag(root, "complete");
     }
     json_decref(root);
     return err;
 }
 
-bool agent_entry_service(const json_t *entry, struct arena *arena,
-                         struct registry_instance *ret_instance)
+bool agent_entry_decode_service(const json_t *entry, struct arena *arena,
+                                struct registry_instance *ret_instance)
 {
     struct consul_registration found = {.arena = arena, .level = LEVEL_NEWEST};
     struct err_note note = {{0}};
@@ -256,7 +256,8 @@ bool agent_entry_service(const json_t *entry, struct arena *arena,
     return true;
 }
 
-bool agent_entry_check(const json_t *entry, struct arena *arena, struct registry_check *ret_check)
+bool agent_entry_decode_check(const json_t *entry, struct arena *arena,
+                              struct registry_check *ret_check)
 {
     struct registry_check check;
     struct err_note note = {{0}};
@@ -273,7 +274,7 @@ bool agent_entry_check(const json_t *entry, struct arena *arena, struct registry
     (void)registry_status_parse(agent_entry_text(entry, "status"), &check.status);
     check.output = agent_entry_text(entry, "output");
     if (check.type == REGISTRY_CHECK_TTL &&
-        entry_wall_ms() > agent_entry_ms(entry, "status_ms") + check.def.ttl_ms) {
+        entry_wall_ms() > agent_entry_get_ms(entry, "status_ms") + check.def.ttl_ms) {
         check.status = REGISTRY_CRITICAL;
         check.output = BYTES_LITERAL("TTL expired");
     }

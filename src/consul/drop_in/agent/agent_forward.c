@@ -9,13 +9,13 @@
 
 #include <stdio.h>
 
-#define PASS_PATIENCE    CLK_S(7) /* as long as Consul lets a request wait for a leader */
-#define WRITE_PATIENCE   CLK_S(3)
-#define PASS_TIMEOUT     CLK_S(30)
-#define SNAPSHOT_TIMEOUT CLK_S(600)
-#define TOKEN_PATH       BYTES_LITERAL("/v1/agent/token/")
-#define RELOAD_PATH      BYTES_LITERAL("/v1/agent/reload")
-#define JOIN_PATH        BYTES_LITERAL("/v1/agent/join/")
+#define FORWARD_RETRY_TIMEOUT CLK_S(7) /* as long as Consul lets a request wait for a leader */
+#define WRITE_RETRY_TIMEOUT   CLK_S(3)
+#define FORWARD_TIMEOUT       CLK_S(30)
+#define SNAPSHOT_TIMEOUT      CLK_S(600)
+#define TOKEN_PATH            BYTES_LITERAL("/v1/agent/token/")
+#define RELOAD_PATH           BYTES_LITERAL("/v1/agent/reload")
+#define JOIN_PATH             BYTES_LITERAL("/v1/agent/join/")
 
 enum {
     WAIT_DEFAULT_MS = 5 * 60 * 1000,
@@ -25,14 +25,14 @@ enum {
 };
 
 /* State of one forwarded request, allocated in the request's arena. */
-struct agent_pass {
-    struct agent_ask ask;
+struct forwarded_request {
+    struct agent_rpc rpc;
     struct agent *agent;
     struct http_request *request;
     char *target; /* request target, with space to add a `wait` parameter */
 };
 
-static bool pass_is_one_of(struct bytes name, const char *names)
+static bool is_name_in_list(struct bytes name, const char *names)
 {
     struct bytes rest = bytes_of_str(names);
     for (struct bytes one; text_next_item(&rest, &one);) {
@@ -45,29 +45,30 @@ static bool pass_is_one_of(struct bytes name, const char *names)
 
 /* Copies the headers to forward into `to` and returns their count. Skips hop-by-hop headers (RFC
  * 9110 section 7.6.1) and headers that only the agent may set. */
-static size_t pass_fields(const struct http1_head *head, const uint8_t *data, struct http_field *to)
+static size_t copy_end_to_end_headers(const struct http1_head *head, const uint8_t *data,
+                                      struct http_field *to)
 {
     size_t count = 0;
     for (size_t i = 0; i < head->field_count; i++) {
         struct bytes name = http1_span_bytes(head->fields[i].name, data);
-        if (!pass_is_one_of(name,
-                            "Connection,Content-Length,Date,Expect,Host,Keep-Alive,TE,Trailer,"
-                            "Transfer-Encoding,Upgrade,Proxy-Connection," CONSUL_AGENT_NAME
-                            "," CONSUL_AGENT_SCRIPTS "," WEB_REMOTE_CALLER)) {
+        if (!is_name_in_list(name,
+                             "Connection,Content-Length,Date,Expect,Host,Keep-Alive,TE,Trailer,"
+                             "Transfer-Encoding,Upgrade,Proxy-Connection," CONSUL_AGENT_NAME
+                             "," CONSUL_AGENT_SCRIPTS "," WEB_REMOTE_CALLER)) {
             to[count++] = (struct http_field){name, http1_span_bytes(head->fields[i].value, data)};
         }
     }
     return count;
 }
 
-static bool pass_is_below(const struct http_request *request, const char *path)
+static bool path_has_prefix(const struct http_request *request, const char *path)
 {
     return bytes_has_prefix(request->path, bytes_of_str(path));
 }
 
 /* ---- requests that the agent executes locally ------------------------------------------------ */
 
-static bool pass_is_own(const struct http_request *request)
+static bool is_local_command(const struct http_request *request)
 {
     return request->method == HTTP1_METHOD_PUT &&
            (bytes_has_prefix(request->path, JOIN_PATH) ||
@@ -77,16 +78,16 @@ static bool pass_is_own(const struct http_request *request)
 
 /* Sets the agent token or the default token, for the lifetime of the process. The default token
  * also serves as the agent token if no agent token is set. */
-static enum err pass_set_token(struct agent *agent, const struct http_request *request)
+static enum err set_agent_token(struct agent *agent, const struct http_request *request)
 {
     struct bytes which = bytes_from(request->path, TOKEN_PATH.len);
-    bool is_default = pass_is_one_of(which, "default,acl_token");
+    bool is_default = is_name_in_list(which, "default,acl_token");
     struct bytes secret = BYTES_LITERAL("");
     const struct web_field field = {"token", WEB_STRING, &secret};
     struct err_note note = {{0}};
     char *kept = agent->tokens_set[is_default ? 1 : 0];
     json_t *root = NULL;
-    if (!is_default && !pass_is_one_of(which, "agent,acl_agent_token")) {
+    if (!is_default && !is_name_in_list(which, "agent,acl_agent_token")) {
         return ERR_UNSUPPORTED;
     }
     enum err err = web_json_parse(request->body, &root, &note);
@@ -112,21 +113,21 @@ static enum err pass_set_token(struct agent *agent, const struct http_request *r
 
 /* Returns whether a join request can be answered. Waits for the node's registration, so that the
  * client finds the agent in the member list afterwards. */
-static bool pass_has_joined(void *self)
+static bool has_agent_joined(void *self)
 {
     const struct agent *agent = self;
-    return agent->step == AGENT_BEATS || agent->stopping;
+    return agent->step == AGENT_JOINED || agent->stopping;
 }
 
-static enum err pass_join(struct agent *agent, struct http_request *request)
+static enum err handle_join_request(struct agent *agent, struct http_request *request)
 {
     struct bytes address = {NULL, 0};
     TRY(http_percent_decode(bytes_from(request->path, JOIN_PATH.len), HTTP_PLUS_IS_PLUS,
                             request->arena, &address));
-    return agent_sync_join_for(agent->syncer, request, address, pass_has_joined);
+    return agent_sync_join_for(agent->syncer, request, address, has_agent_joined);
 }
 
-static void pass_do_own(struct agent *agent, struct http_request *request)
+static void run_local_command(struct agent *agent, struct http_request *request)
 {
     enum err err = ERR_OK;
     if (bytes_eq(request->path, RELOAD_PATH)) {
@@ -134,16 +135,16 @@ static void pass_do_own(struct agent *agent, struct http_request *request)
         return;
     }
     if (bytes_has_prefix(request->path, JOIN_PATH)) {
-        err = pass_join(agent, request);
+        err = handle_join_request(agent, request);
         if (err == ERR_OK) {
             return;
         }
     } else if (bytes_has_prefix(request->path, TOKEN_PATH)) {
-        err = pass_set_token(agent, request);
+        err = set_agent_token(agent, request);
     } else {
         agent_stop(agent, true);
-        if (agent->farewell == NULL) {
-            agent->farewell = request;
+        if (agent->leave_request == NULL) {
+            agent->leave_request = request;
             return;
         }
     }
@@ -156,7 +157,7 @@ static void pass_do_own(struct agent *agent, struct http_request *request)
 
 /* ---- the response ---------------------------------------------------------------------------- */
 
-static void pass_refuse(struct http_request *request, enum err err)
+static void respond_with_forward_error(struct http_request *request, enum err err)
 {
     if (err == ERR_CANCELED) {
         http_request_cancel(request);
@@ -176,45 +177,45 @@ static void pass_refuse(struct http_request *request, enum err err)
 
 /* Returns the server's response `response` with "DebugConfig" replaced by the agent's own settings,
  * which the server does not know. */
-static struct bytes pass_own_settings(const struct agent *agent, struct http_request *request,
-                                      struct bytes said)
+static struct bytes replace_debug_config(const struct agent *agent, struct http_request *request,
+                                         struct bytes response)
 {
     size_t form = http_query_has(request->query, "pretty") ? JSON_INDENT(4) : JSON_COMPACT;
-    json_t *root = json_loadb((const char *)said.data, said.len, 0, NULL);
+    json_t *root = json_loadb((const char *)response.data, response.len, 0, NULL);
     json_t *settings = agent_sync_settings_json(agent->conf, agent->plan);
     size_t len = json_object_set_new(root, "DebugConfig", settings) == 0
                      ? json_dumpb(root, NULL, 0, form)
                      : 0;
     char *text = len > 0 ? arena_alloc(request->arena, len) : NULL;
-    struct bytes own = text != NULL ? bytes_of(text, json_dumpb(root, text, len, form)) : said;
+    struct bytes own = text != NULL ? bytes_of(text, json_dumpb(root, text, len, form)) : response;
     json_decref(root);
     return own;
 }
 
-static void pass_on_done(struct agent_ask *ask, enum err err)
+static void on_forward_response(struct agent_rpc *rpc, enum err err)
 {
-    struct agent_pass *pass = CONTAINER_OF(ask, struct agent_pass, ask);
-    struct http_request *request = pass->request;
+    struct forwarded_request *forward = CONTAINER_OF(rpc, struct forwarded_request, rpc);
+    struct http_request *request = forward->request;
     struct http_field fields[HTTP1_OWN_COUNT_MAX];
     request->on_gone = NULL;
-    if (agent_local_finish(pass->agent, request, err == ERR_OK ? ask->fetch.status : 0)) {
+    if (agent_local_after_forward(forward->agent, request, err == ERR_OK ? rpc->fetch.status : 0)) {
         return;
     }
     if (err != ERR_OK) {
-        pass_refuse(request, err);
+        respond_with_forward_error(request, err);
         return;
     }
-    if (ask->fetch.status == 200 && pass_is_own(request)) {
-        pass_do_own(pass->agent, request);
+    if (rpc->fetch.status == 200 && is_local_command(request)) {
+        run_local_command(forward->agent, request);
         return;
     }
-    bool is_self = ask->fetch.status == 200 && bytes_eq_str(request->path, "/v1/agent/self");
+    bool is_self = rpc->fetch.status == 200 && bytes_eq_str(request->path, "/v1/agent/self");
     const struct http_answer answer = {
-        .status = ask->fetch.status,
+        .status = rpc->fetch.status,
         .fields = fields,
-        .field_count = pass_fields(ask->fetch.head, ask->fetch.head_data, fields),
-        .body = is_self ? pass_own_settings(pass->agent, request, ask->fetch.answer)
-                        : ask->fetch.answer};
+        .field_count = copy_end_to_end_headers(rpc->fetch.head, rpc->fetch.head_data, fields),
+        .body = is_self ? replace_debug_config(forward->agent, request, rpc->fetch.answer)
+                        : rpc->fetch.answer};
     http_respond(request, &answer);
 }
 
@@ -223,30 +224,30 @@ static void pass_on_done(struct agent_ask *ask, enum err err)
 /* Prepares the retry of a blocking query so that the next server waits only for the remaining time.
  * The new `wait` parameter is put first, because the first of two duplicate parameters takes
  * effect. */
-static void pass_on_again(struct agent_ask *ask)
+static void on_blocking_query_retry(struct agent_rpc *rpc)
 {
-    struct agent_pass *pass = CONTAINER_OF(ask, struct agent_pass, ask);
-    const struct http_request *request = pass->request;
-    clk_ns now = loop_now(pass->agent->loop);
-    clk_ns left = pass->ask.waits_until > now ? pass->ask.waits_until - now : 0;
+    struct forwarded_request *forward = CONTAINER_OF(rpc, struct forwarded_request, rpc);
+    const struct http_request *request = forward->request;
+    clk_ns now = loop_now(forward->agent->loop);
+    clk_ns left = forward->rpc.waits_until > now ? forward->rpc.waits_until - now : 0;
     int len =
-        snprintf(pass->target, request->path.len + request->query.text.len + WAIT_TEXT_MAX,
+        snprintf(forward->target, request->path.len + request->query.text.len + WAIT_TEXT_MAX,
                  "%.*s?wait=%llums&%.*s", BYTES_PRINT(request->path),
                  (unsigned long long)(left / CLK_MS(1)) + 1, BYTES_PRINT(request->query.text));
-    ask->fetch.target = bytes_of(pass->target, (size_t)len);
+    rpc->fetch.target = bytes_of(forward->target, (size_t)len);
 }
 
-static void pass_on_gone(struct http_request *request)
+static void on_client_disconnected(struct http_request *request)
 {
-    struct agent_pass *pass = request->user;
-    if (pass->ask.waits_until != 0) {
-        agent_ask_cancel(&pass->ask);
+    struct forwarded_request *forward = request->user;
+    if (forward->rpc.waits_until != 0) {
+        agent_rpc_cancel(&forward->rpc);
     }
 }
 
 /* Returns how long a blocking query may wait for a change, or 0 if the request is not a blocking
  * query. */
-static clk_ns pass_wait(const struct http_request *request)
+static clk_ns blocking_query_wait(const struct http_request *request)
 {
     struct bytes text = {NULL, 0};
     uint64_t ms = 0;
@@ -264,22 +265,22 @@ static clk_ns pass_wait(const struct http_request *request)
 }
 
 /* Returns whether the request is idempotent and can therefore be retried. */
-static bool pass_is_repeatable(const struct http_request *request)
+static bool is_idempotent_request(const struct http_request *request)
 {
     static const char *const PATHS[] = {"/v1/agent/service/register", "/v1/agent/check/register",
                                         "/v1/agent/check/pass/",      "/v1/agent/check/warn/",
                                         "/v1/agent/check/fail/",      "/v1/agent/check/update/",
                                         "/v1/session/renew/"};
     bool is = request->method == HTTP1_METHOD_GET || request->method == HTTP1_METHOD_HEAD ||
-              pass_is_own(request);
+              is_local_command(request);
     for (size_t i = 0; i < COUNT_OF(PATHS); i++) {
-        is = is || pass_is_below(request, PATHS[i]);
+        is = is || path_has_prefix(request, PATHS[i]);
     }
     return is;
 }
 
-static size_t pass_own_fields(const struct agent *agent, struct http_request *request,
-                              struct http_field *to)
+static size_t add_agent_headers(const struct agent *agent, struct http_request *request,
+                                struct http_field *to)
 {
     const struct agent_conf *conf = agent->conf;
     size_t count = 0;
@@ -304,50 +305,51 @@ static size_t pass_own_fields(const struct agent *agent, struct http_request *re
 void agent_forward(struct agent *agent, struct http_request *request)
 {
     const struct http1_head *head = request->head;
-    size_t room = request->path.len + request->query.text.len + WAIT_TEXT_MAX;
-    struct agent_pass *pass = arena_alloc(request->arena, sizeof(*pass));
+    size_t capacity = request->path.len + request->query.text.len + WAIT_TEXT_MAX;
+    struct forwarded_request *forward = arena_alloc(request->arena, sizeof(*forward));
     struct http_field *fields =
         arena_alloc(request->arena, ((size_t)head->field_count + OWN_FIELDS_MAX) * sizeof(*fields));
-    char *target = arena_alloc(request->arena, room);
-    if (pass == NULL || fields == NULL || target == NULL) {
-        if (!agent_local_finish(agent, request, 429)) {
-            pass_refuse(request, ERR_FULL);
+    char *target = arena_alloc(request->arena, capacity);
+    if (forward == NULL || fields == NULL || target == NULL) {
+        if (!agent_local_after_forward(agent, request, 429)) {
+            respond_with_forward_error(request, ERR_FULL);
         }
         return;
     }
-    clk_ns wait = pass_wait(request);
-    size_t count = pass_own_fields(agent, request, fields);
+    clk_ns wait = blocking_query_wait(request);
+    size_t count = add_agent_headers(agent, request, fields);
     /* Setting a token requires the same permission as a reload, so the server is sent a reload
      * request to authorize. */
     struct bytes path = bytes_has_prefix(request->path, TOKEN_PATH) ? RELOAD_PATH : request->path;
-    int len = snprintf(target, room, "%.*s%s%.*s", BYTES_PRINT(path), head->has_query ? "?" : "",
-                       (int)request->query.text.len,
+    int len = snprintf(target, capacity, "%.*s%s%.*s", BYTES_PRINT(path),
+                       head->has_query ? "?" : "", (int)request->query.text.len,
                        head->has_query ? (const char *)request->query.text.data : "");
-    *pass = (struct agent_pass){.agent = agent, .request = request, .target = target};
-    pass->ask.waits_until = wait > 0 ? loop_now(agent->loop) + wait : 0;
-    pass->ask.fetch = (struct http_fetch){
+    *forward = (struct forwarded_request){.agent = agent, .request = request, .target = target};
+    forward->rpc.waits_until = wait > 0 ? loop_now(agent->loop) + wait : 0;
+    forward->rpc.fetch = (struct http_fetch){
         .method = request->method == HTTP1_METHOD_HEAD ? HTTP1_METHOD_GET : request->method,
         .target = bytes_of(target, (size_t)len),
         .host = http1_span_bytes(head->host, request->head_data),
         .fields = fields,
-        .field_count = count + pass_fields(head, request->head_data, fields + count),
+        .field_count = count + copy_end_to_end_headers(head, request->head_data, fields + count),
         .body = request->body,
-        .timeout = pass_is_below(request, "/v1/snapshot") ? SNAPSHOT_TIMEOUT
-                                                          : wait + wait / 16 + PASS_TIMEOUT,
+        .timeout = path_has_prefix(request, "/v1/snapshot") ? SNAPSHOT_TIMEOUT
+                                                            : wait + wait / 16 + FORWARD_TIMEOUT,
         .body_max = HTTP_LIMITS_DEFAULT.answer_max_bytes};
-    pass->ask.repeatable = pass_is_repeatable(request);
-    pass->ask.patience = PASS_PATIENCE;
+    forward->rpc.idempotent = is_idempotent_request(request);
+    forward->rpc.retry_timeout = FORWARD_RETRY_TIMEOUT;
     if (request == agent->store.writer) {
         /* Writes to the store run one at a time, so the time in their queue counts too. */
         clk_ns waited = loop_now(agent->loop) - request->since;
-        pass->ask.patience = waited < WRITE_PATIENCE ? WRITE_PATIENCE - waited : 0;
-        pass->ask.fetch.timeout = PASS_PATIENCE;
+        forward->rpc.retry_timeout =
+            waited < WRITE_RETRY_TIMEOUT ? WRITE_RETRY_TIMEOUT - waited : 0;
+        forward->rpc.fetch.timeout = FORWARD_RETRY_TIMEOUT;
     }
-    pass->ask.on_again = wait > 0 ? pass_on_again : NULL;
-    pass->ask.on_done = pass_on_done;
-    request->user = pass;
-    request->on_gone = pass_on_gone;
-    agent_ask_start(agent, &pass->ask);
+    forward->rpc.on_retry = wait > 0 ? on_blocking_query_retry : NULL;
+    forward->rpc.on_done = on_forward_response;
+    request->user = forward;
+    request->on_gone = on_client_disconnected;
+    agent_rpc_start(agent, &forward->rpc);
 }
 
 void agent_on_request(struct http_request *request)
@@ -366,17 +368,18 @@ void agent_on_request(struct http_request *request)
     } else if (memmem(request->path.data, request->path.len, "/agent/flotilla/", 16) != NULL) {
         agent_sync_refuse(request, 404, "not_found",
                           "this endpoint is reserved for the agent's own requests");
-    } else if (pass_is_below(request, "/v1/agent/monitor")) {
+    } else if (path_has_prefix(request, "/v1/agent/monitor")) {
         agent_sync_refuse(request, 404, "not_built", "an agent logs only to its standard error");
-    } else if (is_plain && !agent->has_met && agent_sync_is_about_self(request)) {
+    } else if (is_plain && !agent->reached_server && agent_sync_is_about_self(request)) {
         agent_sync_describe_alone(agent->conf, agent->plan, request);
-    } else if (is_plain && pass_is_own(request) && agent_sync_admits(agent->conf, request) &&
-               (!agent->has_met || agent->conf->acl == AGENT_CONF_YES)) {
+    } else if (is_plain && is_local_command(request) && agent_sync_admits(agent->conf, request) &&
+               (!agent->reached_server || agent->conf->acl == AGENT_CONF_YES)) {
         /* no server is known yet, or the local token check is sufficient */
-        pass_do_own(agent, request);
-    } else if (!agent->has_met && pass_is_own(request) && agent->conf->acl == AGENT_CONF_YES) {
+        run_local_command(agent, request);
+    } else if (!agent->reached_server && is_local_command(request) &&
+               agent->conf->acl == AGENT_CONF_YES) {
         agent_sync_refuse(request, 403, err_name(ERR_DENIED), AGENT_SYNC_NOT_ADMITTED);
-    } else if (!agent_local_take(agent, request)) {
+    } else if (!agent_local_before_forward(agent, request)) {
         agent_forward(agent, request);
     }
 }

@@ -19,14 +19,15 @@ struct local_change {
     struct bytes replaces;   /* the ID of a service whose other checks are removed, or empty */
 };
 
-bool agent_local_path(struct http_request *request, const char *prefix, struct bytes *ret_rest)
+bool agent_match_path_prefix(struct http_request *request, const char *prefix,
+                             struct bytes *ret_rest)
 {
     return bytes_has_prefix(request->path, bytes_of_str(prefix)) &&
            http_percent_decode(bytes_from(request->path, strlen(prefix)), HTTP_PLUS_IS_PLUS,
                                request->arena, ret_rest) == ERR_OK;
 }
 
-static struct bytes local_param(struct http_request *request, const char *name)
+static struct bytes query_param(struct http_request *request, const char *name)
 {
     struct bytes value = {NULL, 0};
     return http_query_get(request->query, name, request->arena, &value) == ERR_OK
@@ -34,7 +35,7 @@ static struct bytes local_param(struct http_request *request, const char *name)
                : BYTES_LITERAL("");
 }
 
-static bool local_is_false(struct bytes value)
+static bool is_false_value(struct bytes value)
 {
     return bytes_eq_str(value, "0") || bytes_eq_nocase(value, BYTES_LITERAL("false"));
 }
@@ -43,7 +44,7 @@ static bool local_is_false(struct bytes value)
 
 /* True if the agent may serve this client on its own. As on a server, web pages are excluded, and
  * other machines need ACLs or -insecure-clients. */
-static bool local_admits(const struct agent *agent, struct http_request *request)
+static bool may_serve_client_locally(const struct agent *agent, struct http_request *request)
 {
     struct bytes host = text_host_of(http1_span_bytes(request->head->host, request->head_data));
     struct net_addr addr;
@@ -54,8 +55,8 @@ static bool local_admits(const struct agent *agent, struct http_request *request
             (agent_uses_acls(agent) && web_presented_token(request, true).len > 0));
 }
 
-bool agent_local_may_use(const struct agent *agent, struct http_request *request,
-                         const json_t *entry)
+bool agent_request_may_use_entry(const struct agent *agent, struct http_request *request,
+                                 const json_t *entry)
 {
     struct bytes tokens[] = {web_presented_token(request, true), agent_entry_text(entry, "token")};
     uint8_t hashes[2][ACCESS_HASH_BYTES];
@@ -66,26 +67,27 @@ bool agent_local_may_use(const struct agent *agent, struct http_request *request
     for (size_t i = 0; i < COUNT_OF(tokens); i++) {
         token_cache_hash(tokens[i].len > 0 ? tokens[i] : agent->default_token, hashes[i]);
     }
-    return !agent_entry_is(entry, "adopted") &&
+    return !agent_entry_has_flag(entry, "adopted") &&
            memcmp(hashes[0], hashes[1], sizeof(hashes[0])) == 0;
 }
 
 /* True if the request's token has registered a service of this name, or a node check if `name` is
  * empty. */
-static bool local_may_add(const struct agent *agent, struct http_request *request,
-                          const json_t *name)
+static bool may_register_name(const struct agent *agent, struct http_request *request,
+                              const json_t *name)
 {
     AGENT_STORE_FOREACH (&agent->store, key, entry) {
-        if (json_equal(json_object_get(entry, "name"), name) && !agent_entry_is(entry, "refused") &&
-            agent_local_may_use(agent, request, entry)) {
+        if (json_equal(json_object_get(entry, "name"), name) &&
+            !agent_entry_has_flag(entry, "refused") &&
+            agent_request_may_use_entry(agent, request, entry)) {
             return true;
         }
     }
     return !agent_uses_acls(agent);
 }
 
-static bool local_may_store(const struct agent *agent, struct http_request *request,
-                            json_t *entries)
+static bool may_store_entries(const struct agent *agent, struct http_request *request,
+                              json_t *entries)
 {
     const char *key = NULL;
     json_t *entry = NULL;
@@ -95,8 +97,8 @@ static bool local_may_store(const struct agent *agent, struct http_request *requ
         const json_t *name = json_object_get(entry, "name");
         bool is_script = agent_key_is_check(key) &&
                          json_object_get(json_object_get(entry, "body"), "Args") != NULL;
-        if ((old != NULL && !agent_local_may_use(agent, request, old)) ||
-            (name != NULL && !local_may_add(agent, request, name)) ||
+        if ((old != NULL && !agent_request_may_use_entry(agent, request, old)) ||
+            (name != NULL && !may_register_name(agent, request, name)) ||
             (is_script && !agent->conf->config.cluster.enable_script_checks)) {
             return false;
         }
@@ -106,12 +108,12 @@ static bool local_may_store(const struct agent *agent, struct http_request *requ
 
 /* Returns ERR_OK if the request may use the service or check `id`, ERR_NOT_FOUND if the agent
  * certainly has no such ID, and ERR_DENIED if only the servers can decide. */
-static enum err local_judge_id(const struct agent *agent, struct http_request *request,
-                               bool is_check, struct bytes id, struct err_note *note)
+static enum err authorize_id(const struct agent *agent, struct http_request *request, bool is_check,
+                             struct bytes id, struct err_note *note)
 {
     const json_t *entry = agent_store_find(agent, is_check, id);
     if (entry != NULL) {
-        return agent_local_may_use(agent, request, entry) ? ERR_OK : ERR_DENIED;
+        return agent_request_may_use_entry(agent, request, entry) ? ERR_OK : ERR_DENIED;
     }
     if (!agent->store.is_complete || agent_uses_acls(agent)) {
         return ERR_DENIED;
@@ -121,22 +123,23 @@ static enum err local_judge_id(const struct agent *agent, struct http_request *r
                     : err_note_set(note, ERR_NOT_FOUND, CONSUL_UNKNOWN_SERVICE, BYTES_PRINT(id));
 }
 
-static enum err local_judge(const struct agent *agent, struct http_request *request,
-                            const struct local_change *change, struct err_note *note)
+static enum err authorize_change(const struct agent *agent, struct http_request *request,
+                                 const struct local_change *change, struct err_note *note)
 {
     if (change->service.len > 0) {
-        TRY(local_judge_id(agent, request, false, change->service, note));
+        TRY(authorize_id(agent, request, false, change->service, note));
     }
     if (change->key[0] != '\0') {
-        enum err err = local_judge_id(agent, request, agent_key_is_check(change->key),
-                                      agent_key_id(change->key), note);
+        enum err err = authorize_id(agent, request, agent_key_is_check(change->key),
+                                    agent_key_id(change->key), note);
         return err == ERR_NOT_FOUND && change->may_be_absent ? ERR_OK : err;
     }
-    return local_may_store(agent, request, change->entries) ? ERR_OK : ERR_DENIED;
+    return may_store_entries(agent, request, change->entries) ? ERR_OK : ERR_DENIED;
 }
 
 /* Responds with an error and returns true, unless `err` is ERR_DENIED. */
-static bool local_refuse(struct http_request *request, enum err err, const struct err_note *note)
+static bool respond_unless_denied(struct http_request *request, enum err err,
+                                  const struct err_note *note)
 {
     if (err != ERR_DENIED) {
         uint16_t status = err == ERR_NOT_FOUND ? 404 : err == ERR_TOO_LARGE ? 413 : 400;
@@ -158,7 +161,7 @@ static bool local_is_registration(const struct http_request *request)
  * both nodes. */
 static bool local_is_for_other_node(const struct agent *agent, struct http_request *request)
 {
-    struct bytes node = local_param(request, "node");
+    struct bytes node = query_param(request, "node");
     return node.len > 0 && !local_is_registration(request) &&
            !bytes_eq_str(request->path, "/v1/agent/maintenance") &&
            !bytes_eq_nocase(node, bytes_of_str(agent->conf->config.cluster.name));
@@ -170,9 +173,9 @@ static bool local_is_write(struct http_request *request)
     return request->method == HTTP1_METHOD_PUT &&
            (local_is_registration(request) ||
             bytes_eq_str(request->path, "/v1/agent/maintenance") ||
-            ((agent_local_path(request, SERVICE_PATH "deregister/", &id) ||
-              agent_local_path(request, SERVICE_PATH "maintenance/", &id) ||
-              agent_local_path(request, CHECK_PATH "deregister/", &id)) &&
+            ((agent_match_path_prefix(request, SERVICE_PATH "deregister/", &id) ||
+              agent_match_path_prefix(request, SERVICE_PATH "maintenance/", &id) ||
+              agent_match_path_prefix(request, CHECK_PATH "deregister/", &id)) &&
              registry_id_ok(id, REGISTRY_CHECK_ID_MAX)));
 }
 
@@ -191,7 +194,7 @@ static enum err local_parse_registration(struct http_request *request, struct lo
     if (first != NULL && is_check) {
         change->service = agent_entry_text(json_object_iter_value(first), "service");
     } else if (first != NULL && http_query_has(request->query, "replace-existing-checks") &&
-               !local_is_false(local_param(request, "replace-existing-checks"))) {
+               !is_false_value(query_param(request, "replace-existing-checks"))) {
         change->replaces = agent_key_id(json_object_iter_key(first));
     }
     return err;
@@ -200,19 +203,19 @@ static enum err local_parse_registration(struct http_request *request, struct lo
 static enum err local_parse_maintenance(const struct agent *agent, struct http_request *request,
                                         struct local_change *change, struct err_note *note)
 {
-    struct bytes enable = local_param(request, "enable");
-    struct bytes reason = local_param(request, "reason");
+    struct bytes enable = query_param(request, "enable");
+    struct bytes reason = query_param(request, "reason");
     struct registry_check check = {.node = REGISTRY_OUTSIDE_FIRST};
     uint8_t id[REGISTRY_CHECK_ID_MAX];
-    (void)agent_local_path(request, SERVICE_PATH "maintenance/", &change->service);
+    (void)agent_match_path_prefix(request, SERVICE_PATH "maintenance/", &change->service);
     if (change->service.len > REGISTRY_ID_MAX || reason.len > REGISTRY_NOTES_MAX) {
         return err_note_set(note, ERR_TOO_LARGE,
                             "the service ID exceeds %d bytes or the reason exceeds %d bytes",
                             REGISTRY_ID_MAX, REGISTRY_NOTES_MAX);
     }
     registry_maintenance_check(&check, change->service, reason, id);
-    if (local_is_false(enable)) {
-        (void)agent_key(true, check.id, change->key);
+    if (is_false_value(enable)) {
+        (void)agent_store_key(true, check.id, change->key);
         change->may_be_absent = true;
         return ERR_OK;
     }
@@ -228,21 +231,21 @@ static enum err local_parse_maintenance(const struct agent *agent, struct http_r
     return ERR_OK;
 }
 
-static enum err local_parse(const struct agent *agent, struct http_request *request,
-                            struct local_change *change, struct err_note *note)
+static enum err parse_local_change(const struct agent *agent, struct http_request *request,
+                                   struct local_change *change, struct err_note *note)
 {
     struct bytes id = {NULL, 0};
-    bool is_check = agent_local_path(request, CHECK_PATH "deregister/", &id);
-    if (is_check || agent_local_path(request, SERVICE_PATH "deregister/", &id)) {
-        (void)agent_key(is_check, id, change->key);
+    bool is_check = agent_match_path_prefix(request, CHECK_PATH "deregister/", &id);
+    if (is_check || agent_match_path_prefix(request, SERVICE_PATH "deregister/", &id)) {
+        (void)agent_store_key(is_check, id, change->key);
         return ERR_OK;
     }
     return local_is_registration(request) ? local_parse_registration(request, change, note)
                                           : local_parse_maintenance(agent, request, change, note);
 }
 
-static void local_apply(struct agent *agent, struct http_request *request,
-                        const struct local_change *change, bool in_catalog)
+static void apply_local_change(struct agent *agent, struct http_request *request,
+                               const struct local_change *change, bool in_catalog)
 {
     /* Until adoption has ended, a "gone" entry also keeps the old registration from returning. */
     bool from_catalog = !in_catalog || !agent->store.is_complete;
@@ -259,46 +262,46 @@ static void local_apply(struct agent *agent, struct http_request *request,
     agent_store_put(agent, change->entries, web_presented_token(request, true),
                     in_catalog ? NULL : "dirty");
     agent->all_of_files = false;
-    agent->known[0] = '\0';
-    agent_checks_look(agent);
+    agent->listing_etag[0] = '\0';
+    agent_checks_fetch(agent);
 }
 
 /* Applies a write to the store, and responds when the store is saved. `in_catalog` is true if a
  * server has executed the write. Returns false if only the servers can decide. */
-static bool local_commit(struct agent *agent, struct http_request *request, bool in_catalog)
+static bool commit_local_write(struct agent *agent, struct http_request *request, bool in_catalog)
 {
     struct local_change change = {.entries = json_object()};
     struct err_note note = {{0}};
-    enum err err = in_catalog || local_admits(agent, request)
-                       ? local_parse(agent, request, &change, &note)
+    enum err err = in_catalog || may_serve_client_locally(agent, request)
+                       ? parse_local_change(agent, request, &change, &note)
                        : ERR_DENIED;
     if (err == ERR_OK && !in_catalog) {
-        err = local_judge(agent, request, &change, &note);
+        err = authorize_change(agent, request, &change, &note);
     }
     if (err == ERR_OK) {
-        local_apply(agent, request, &change, in_catalog);
+        apply_local_change(agent, request, &change, in_catalog);
         agent->store.writer = request;
         agent_store_save(agent);
     }
     json_decref(change.entries);
-    return err == ERR_OK || local_refuse(request, err, &note);
+    return err == ERR_OK || respond_unless_denied(request, err, &note);
 }
 
 /* True if the agent should not wait for a server. An agent that has yet to adopt its registrations
  * tries the servers until a heartbeat has failed. */
-static bool local_is_alone(const struct agent *agent)
+static bool has_no_server(const struct agent *agent)
 {
-    return agent->was_alone ||
+    return agent->is_disconnected ||
            (agent->store.is_complete && (!agent->is_known || agent->server.len == 0));
 }
 
 void agent_local_write(struct agent *agent, struct http_request *request)
 {
-    if (local_is_registration(request) && !agent_store_has_room(agent, request->body.len)) {
+    if (local_is_registration(request) && !agent_store_has_capacity(agent, request->body.len)) {
         agent_sync_refuse(request, 429, err_name(ERR_FULL),
                           "an agent stores at most 16,384 services and checks, and 16 MiB: "
                           "deregister the services that no longer run");
-    } else if (!local_is_alone(agent) || !local_commit(agent, request, false)) {
+    } else if (!has_no_server(agent) || !commit_local_write(agent, request, false)) {
         agent->store.writer = request;
         agent_forward(agent, request);
     }
@@ -306,14 +309,14 @@ void agent_local_write(struct agent *agent, struct http_request *request)
 
 /* ---- TTL updates ----------------------------------------------------------------------------- */
 
-struct local_update {
+struct ttl_update {
     struct bytes id;
     enum registry_status status;
     struct bytes output;
 };
 
 /* Returns false unless the request is a valid update of a TTL check. */
-static bool local_parse_update(struct http_request *request, struct local_update *update)
+static bool parse_ttl_update(struct http_request *request, struct ttl_update *update)
 {
     static const char *const PATHS[] = {[REGISTRY_PASSING] = CHECK_PATH "pass/",
                                         [REGISTRY_WARNING] = CHECK_PATH "warn/",
@@ -325,13 +328,13 @@ static bool local_parse_update(struct http_request *request, struct local_update
     struct err_note note = {{0}};
     json_t *body = NULL;
     for (size_t status = REGISTRY_PASSING; status < COUNT_OF(PATHS); status++) {
-        if (agent_local_path(request, PATHS[status], &update->id)) {
+        if (agent_match_path_prefix(request, PATHS[status], &update->id)) {
             update->status = (enum registry_status)status;
-            update->output = local_param(request, "note");
+            update->output = query_param(request, "note");
             return true;
         }
     }
-    bool is_valid = agent_local_path(request, CHECK_PATH "update/", &update->id) &&
+    bool is_valid = agent_match_path_prefix(request, CHECK_PATH "update/", &update->id) &&
                     web_json_parse(request->body, &body, &note) == ERR_OK &&
                     web_json_fields(body, fields, COUNT_OF(fields), &note) == ERR_OK &&
                     registry_status_parse(word, &update->status);
@@ -343,79 +346,80 @@ static bool local_parse_update(struct http_request *request, struct local_update
 
 /* Responds to a TTL update that no server has executed. `is_lost` is true if the catalog lacks the
  * check. Returns false if only the servers can decide. */
-static bool local_update(struct agent *agent, struct http_request *request, bool is_lost)
+static bool apply_ttl_update_locally(struct agent *agent, struct http_request *request,
+                                     bool is_lost)
 {
-    struct local_update update = {.status = REGISTRY_CRITICAL};
+    struct ttl_update update = {.status = REGISTRY_CRITICAL};
     struct err_note note = {{0}};
-    if (!local_admits(agent, request) || !local_parse_update(request, &update)) {
+    if (!may_serve_client_locally(agent, request) || !parse_ttl_update(request, &update)) {
         return false;
     }
-    enum err err = local_judge_id(agent, request, true, update.id, &note);
+    enum err err = authorize_id(agent, request, true, update.id, &note);
     if (err != ERR_OK) {
-        return local_refuse(request, err, &note);
+        return respond_unless_denied(request, err, &note);
     }
     json_t *entry = agent_store_find(agent, true, update.id);
     if (json_object_get(json_object_get(entry, "body"), "TTL") == NULL) {
         return false;
     }
-    agent_store_note_status(agent, update.id, update.status, update.output);
-    agent_entry_mark(entry, "tell", true);
+    agent_store_set_check_status(agent, update.id, update.status, update.output);
+    agent_entry_set_flag(entry, "tell", true);
     if (is_lost) {
-        agent_catalog_restore(entry);
+        agent_catalog_mark_lost(entry);
     }
     http_respond(request, &(struct http_answer){.status = 200});
-    agent_store_step(agent);
+    agent_store_run_next_op(agent);
     return true;
 }
 
 /* ---- before and after forwarding ------------------------------------------------------------- */
 
-bool agent_local_take(struct agent *agent, struct http_request *request)
+bool agent_local_before_forward(struct agent *agent, struct http_request *request)
 {
     if (!bytes_has_prefix(request->path, BYTES_LITERAL("/v1/agent/")) ||
         local_is_for_other_node(agent, request)) {
         return false;
     }
     if (local_is_write(request)) {
-        struct agent_write *write = arena_alloc(request->arena, sizeof(*write));
+        struct agent_queued_write *write = arena_alloc(request->arena, sizeof(*write));
         if (write == NULL) {
             agent_sync_refuse(request, 429, err_name(ERR_FULL), err_text(ERR_FULL));
             return true;
         }
-        *write = (struct agent_write){.request = request};
+        *write = (struct agent_queued_write){.request = request};
         list_push_back(&agent->store.writes, &write->link);
-        agent_store_step(agent);
+        agent_store_run_next_op(agent);
         return true;
     }
     if (request->method == HTTP1_METHOD_PUT) {
-        return local_is_alone(agent) && local_update(agent, request, false);
+        return has_no_server(agent) && apply_ttl_update_locally(agent, request, false);
     }
     /* A blocking query waits at a server. With ACLs, the servers know best what a token may see. */
     return !http_query_has(request->query, "hash") &&
-           (local_is_alone(agent) || (!agent_uses_acls(agent) && agent_catalog_is_behind(agent))) &&
-           local_admits(agent, request) && agent_local_read(agent, request);
+           (has_no_server(agent) || (!agent_uses_acls(agent) && agent_catalog_is_behind(agent))) &&
+           may_serve_client_locally(agent, request) && agent_local_read(agent, request);
 }
 
-bool agent_local_finish(struct agent *agent, struct http_request *request, uint16_t status)
+bool agent_local_after_forward(struct agent *agent, struct http_request *request, uint16_t status)
 {
     bool is_undecided = !agent->stopping && (status == 0 || status == 404 || status >= 500);
-    struct local_update update = {.status = REGISTRY_CRITICAL};
+    struct ttl_update update = {.status = REGISTRY_CRITICAL};
     if (request == agent->store.writer) {
         agent->store.writer = NULL;
         bool is_taken =
-            (status == 200 || is_undecided) && local_commit(agent, request, status == 200);
-        agent_store_step(agent);
+            (status == 200 || is_undecided) && commit_local_write(agent, request, status == 200);
+        agent_store_run_next_op(agent);
         return is_taken;
     }
     if (local_is_for_other_node(agent, request)) {
         return false;
     }
     if (request->method != HTTP1_METHOD_PUT) {
-        return is_undecided && status == 0 && local_admits(agent, request) &&
+        return is_undecided && status == 0 && may_serve_client_locally(agent, request) &&
                agent_local_read(agent, request);
     }
-    if (status == 200 && local_parse_update(request, &update)) {
-        agent_store_note_status(agent, update.id, update.status, update.output);
+    if (status == 200 && parse_ttl_update(request, &update)) {
+        agent_store_set_check_status(agent, update.id, update.status, update.output);
     }
-    return is_undecided && local_update(agent, request, status == 404);
+    return is_undecided && apply_ttl_update_locally(agent, request, status == 404);
 }

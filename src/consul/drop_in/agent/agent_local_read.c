@@ -20,19 +20,19 @@ struct local_read {
     const char *word;           /* the name of `worst`, or "maintenance" */
 };
 
-static bool read_may_see(struct local_read *read, const json_t *entry)
+static bool may_read_entry(struct local_read *read, const json_t *entry)
 {
     bool may = json_object_get(entry, "body") != NULL &&
-               agent_local_may_use(read->agent, read->request, entry);
+               agent_request_may_use_entry(read->agent, read->request, entry);
     read->usable += may ? 1 : 0;
     return may;
 }
 
-static void read_write_check(struct local_read *read, struct registry_check *check)
+static void write_check_json(struct local_read *read, struct registry_check *check)
 {
     struct registry_instance instance = {.node = 0};
-    bool has_service = agent_entry_service(agent_store_find(read->agent, false, check->instance_id),
-                                           &read->arena, &instance);
+    bool has_service = agent_entry_decode_service(
+        agent_store_find(read->agent, false, check->instance_id), &read->arena, &instance);
     check->service = instance.service;
     consul_write_check_on(&read->view, check, read->agent->own_fields[0].value,
                           has_service ? &instance : NULL);
@@ -40,15 +40,15 @@ static void read_write_check(struct local_read *read, struct registry_check *che
 
 /* ---- lists ----------------------------------------------------------------------------------- */
 
-static bool read_write_row(struct local_read *read, const char *key, const json_t *entry)
+static bool write_entry_json(struct local_read *read, const char *key, const json_t *entry)
 {
     struct registry_instance instance;
     struct registry_check check;
-    if (agent_key_is_check(key) && agent_entry_check(entry, &read->arena, &check)) {
-        read_write_check(read, &check);
+    if (agent_key_is_check(key) && agent_entry_decode_check(entry, &read->arena, &check)) {
+        write_check_json(read, &check);
         return true;
     }
-    if (!agent_key_is_check(key) && agent_entry_service(entry, &read->arena, &instance)) {
+    if (!agent_key_is_check(key) && agent_entry_decode_service(entry, &read->arena, &instance)) {
         consul_write_agent_service(&read->view, &instance);
         json_out_object_end(&read->out);
         return true;
@@ -57,7 +57,7 @@ static bool read_write_row(struct local_read *read, const char *key, const json_
 }
 
 /* Returns the status of the response, or 0 if the filter is invalid or too expensive. */
-static uint16_t read_list(struct local_read *read, bool of_checks)
+static uint16_t render_entry_list(struct local_read *read, bool of_checks)
 {
     static const struct filter_patterns PATTERNS = {regex_compile, regex_search};
     struct http_request *request = read->request;
@@ -75,12 +75,12 @@ static uint16_t read_list(struct local_read *read, bool of_checks)
     }
     json_out_object(&read->out);
     AGENT_STORE_FOREACH (&read->agent->store, key, entry) {
-        if (agent_key_is_check(key) != of_checks || !read_may_see(read, entry)) {
+        if (agent_key_is_check(key) != of_checks || !may_read_entry(read, entry)) {
             continue;
         }
         const struct bytes id = agent_key_id(key);
         const struct consul_row row = consul_row_begin(&read->view, &id);
-        bool fits = read_write_row(read, key, entry);
+        bool fits = write_entry_json(read, key, entry);
         struct bytes value = bytes_from(buf_bytes(request->out), row.value_from);
         if (read->out.err != ERR_OK ||
             (fits && filter != NULL && filter_judge(filter, value, &steps, &fits) != ERR_OK)) {
@@ -96,12 +96,13 @@ static uint16_t read_list(struct local_read *read, bool of_checks)
     return 200;
 }
 
-static uint16_t read_service(struct local_read *read, struct bytes id)
+static uint16_t render_service(struct local_read *read, struct bytes id)
 {
     const json_t *entry = agent_store_find(read->agent, false, id);
     struct registry_instance instance;
     char hash[CONSUL_AGENT_HASH_MAX];
-    if (!read_may_see(read, entry) || !agent_entry_service(entry, &read->arena, &instance)) {
+    if (!may_read_entry(read, entry) ||
+        !agent_entry_decode_service(entry, &read->arena, &instance)) {
         return 404;
     }
     consul_write_agent_service(&read->view, &instance);
@@ -113,7 +114,7 @@ static uint16_t read_service(struct local_read *read, struct bytes id)
 
 /* ---- health ---------------------------------------------------------------------------------- */
 
-static void read_write_health(struct local_read *read, const struct registry_instance *instance)
+static void write_service_health(struct local_read *read, const struct registry_instance *instance)
 {
     enum registry_status status = REGISTRY_PASSING;
     bool in_maintenance = false;
@@ -126,10 +127,10 @@ static void read_write_health(struct local_read *read, const struct registry_ins
         struct registry_check check;
         if ((agent_entry_is_check_of(entry, instance->id) ||
              agent_entry_is_check_of(entry, BYTES_LITERAL(""))) &&
-            agent_entry_check(entry, &read->arena, &check)) {
+            agent_entry_decode_check(entry, &read->arena, &check)) {
             status = check.status > status ? check.status : status;
             in_maintenance = in_maintenance || agent_is_maintenance(check.id);
-            read_write_check(read, &check);
+            write_check_json(read, &check);
         }
     }
     json_out_array_end(&read->out);
@@ -142,7 +143,7 @@ static void read_write_health(struct local_read *read, const struct registry_ins
     }
 }
 
-static uint16_t read_health(struct local_read *read, struct bytes wanted, bool by_id)
+static uint16_t render_health(struct local_read *read, struct bytes wanted, bool by_id)
 {
     static const uint16_t STATUSES[] = {
         [0] = 404, [REGISTRY_PASSING] = 200, [REGISTRY_WARNING] = 429, [REGISTRY_CRITICAL] = 503};
@@ -153,9 +154,9 @@ static uint16_t read_health(struct local_read *read, struct bytes wanted, bool b
         struct registry_instance instance;
         bool fits = by_id ? bytes_eq(agent_key_id(key), wanted)
                           : bytes_eq_nocase(agent_entry_text(entry, "name"), wanted);
-        if (fits && !agent_key_is_check(key) && read_may_see(read, entry) &&
-            agent_entry_service(entry, &read->arena, &instance)) {
-            read_write_health(read, &instance);
+        if (fits && !agent_key_is_check(key) && may_read_entry(read, entry) &&
+            agent_entry_decode_service(entry, &read->arena, &instance)) {
+            write_service_health(read, &instance);
             arena_reset(&read->arena);
         }
     }
@@ -168,22 +169,24 @@ static uint16_t read_health(struct local_read *read, struct bytes wanted, bool b
 /* ---- the response ---------------------------------------------------------------------------- */
 
 /* Writes the response and returns its status. Returns 0 if the store cannot answer the request. */
-static uint16_t read_render(struct local_read *read)
+static uint16_t render_local_response(struct local_read *read)
 {
     struct http_request *request = read->request;
     struct bytes rest = {NULL, 0};
     bool of_checks = bytes_eq_str(request->path, "/v1/agent/checks");
-    bool by_id = agent_local_path(request, "/v1/agent/health/service/id/", &rest);
+    bool by_id = agent_match_path_prefix(request, "/v1/agent/health/service/id/", &rest);
     if (of_checks || bytes_eq_str(request->path, "/v1/agent/services")) {
-        return read_list(read, of_checks);
+        return render_entry_list(read, of_checks);
     }
-    if (by_id || agent_local_path(request, "/v1/agent/health/service/name/", &rest)) {
-        return read_health(read, rest, by_id);
+    if (by_id || agent_match_path_prefix(request, "/v1/agent/health/service/name/", &rest)) {
+        return render_health(read, rest, by_id);
     }
-    return agent_local_path(request, "/v1/agent/service/", &rest) ? read_service(read, rest) : 0;
+    return agent_match_path_prefix(request, "/v1/agent/service/", &rest)
+               ? render_service(read, rest)
+               : 0;
 }
 
-static void read_respond(const struct local_read *read, uint16_t status)
+static void send_local_response(const struct local_read *read, uint16_t status)
 {
     struct http_request *request = read->request;
     struct bytes format = http_request_header(request, BYTES_LITERAL("Accept"));
@@ -216,17 +219,17 @@ bool agent_local_read(struct agent *agent, struct http_request *request)
     if (request->method != HTTP1_METHOD_GET && request->method != HTTP1_METHOD_HEAD) {
         return false;
     }
-    agent_store_follow_files(agent);
+    agent_store_load_definitions(agent);
     read.view.out = &read.out;
     json_out_init(&read.out, request->out, http_query_has(request->query, "pretty"));
     arena_init(&read.arena, 4096, AGENT_DECODED_MAX);
-    uint16_t status = read_render(&read);
+    uint16_t status = render_local_response(&read);
     arena_done(&read.arena);
     if (status == 0 || read.out.err != ERR_OK || (status == 404 && !agent->store.is_complete) ||
         (agent_uses_acls(agent) && read.usable == 0)) {
         buf_clear(request->out);
         return false;
     }
-    read_respond(&read, status);
+    send_local_response(&read, status);
     return true;
 }

@@ -29,17 +29,17 @@ enum {
 
 /* A request that is tried on one server after another, until a server responds or the deadline
  * passes. */
-struct agent_ask {
+struct agent_rpc {
     struct http_fetch fetch; /* the caller sets method, target, host, fields, body, limits */
-    bool repeatable;         /* true if the request is idempotent */
-    clk_ns patience;         /* time limit for finding a server that accepts the request */
+    bool idempotent;         /* true if the request is idempotent */
+    clk_ns retry_timeout;    /* time limit for finding a server that accepts the request */
     clk_ns waits_until;      /* deadline of a blocking query; 0 for other requests */
     /* Called before each retry to update the request. May be NULL. */
-    void (*on_again)(struct agent_ask *ask);
+    void (*on_retry)(struct agent_rpc *rpc);
     /* Called once with the result. ERR_OK means that `fetch` holds a response, ERR_REFUSED that no
      * server accepted the request, and ERR_UNKNOWN that a server may have executed it. Otherwise
      * `err` is ERR_CANCELED or an error of the fetch. */
-    void (*on_done)(struct agent_ask *ask, enum err err);
+    void (*on_done)(struct agent_rpc *rpc, enum err err);
 
     /* The remaining members are private. */
     struct agent *agent;
@@ -47,51 +47,51 @@ struct agent_ask {
     struct loop_timer pause;
     clk_ns began; /* start time of the current attempt */
     clk_ns until;
-    bool is_out;
+    bool is_sent;
     bool canceled;
 };
 
 /* Starts the request. Its on_done callback is called later, never from within this call. */
-void agent_ask_start(struct agent *agent, struct agent_ask *ask);
+void agent_rpc_start(struct agent *agent, struct agent_rpc *rpc);
 /* Cancels the request; its on_done callback is called soon afterwards. Does nothing if the request
  * is not in progress. */
-void agent_ask_cancel(struct agent_ask *ask);
+void agent_rpc_cancel(struct agent_rpc *rpc);
 /* Chooses a server again if more have become available. Otherwise all agents would stay with the
  * server that they joined, or with the first server that returned after an outage. */
-void agent_link_spread(struct agent *agent);
+void agent_rpc_rebalance(struct agent *agent);
 
-static inline bool agent_ask_is_on(const struct agent_ask *ask)
+static inline bool agent_rpc_in_flight(const struct agent_rpc *rpc)
 {
-    return ask->agent != NULL;
+    return rpc->agent != NULL;
 }
 
 /* A request that the agent sends on its own behalf, with its own token. `text` holds the target and
  * the body. */
-struct agent_call {
-    struct agent_ask ask;
+struct agent_own_rpc {
+    struct agent_rpc rpc;
     struct buf text;
 };
 
 /* Starts one of the agent's own requests. The first `target_len` bytes of `call->text` are the
  * request target, and the rest is the body. */
-void agent_call_start(struct agent *agent, struct agent_call *call, enum http1_method method,
-                      size_t target_len, void (*on_done)(struct agent_ask *ask, enum err err));
+void agent_own_rpc_start(struct agent *agent, struct agent_own_rpc *call, enum http1_method method,
+                         size_t target_len, void (*on_done)(struct agent_rpc *rpc, enum err err));
 /* Sends the status and output of the check `id` to a server. Also used for the agent's
  * heartbeat. */
-void agent_call_report(struct agent *agent, struct agent_call *call, struct bytes id,
-                       enum registry_status status, struct bytes output,
-                       void (*on_done)(struct agent_ask *ask, enum err err));
+void agent_report_check_status(struct agent *agent, struct agent_own_rpc *call, struct bytes id,
+                               enum registry_status status, struct bytes output,
+                               void (*on_done)(struct agent_rpc *rpc, enum err err));
 
 /* The steps of joining, in order. Each successful request advances one step. The agent returns to
  * the first step when the servers do not know its node. */
-enum agent_step {
-    AGENT_ASKS_NAME,
+enum agent_join_step {
+    AGENT_CLAIMS_NAME,
     AGENT_REGISTERS,
     AGENT_ADOPTS_SERVICES, /* the three adoption steps are skipped if the store is complete */
     AGENT_ADOPTS_CHECKS,
     AGENT_ADOPTS_REST,
-    AGENT_BEGINS_BEAT,
-    AGENT_BEATS
+    AGENT_ADDS_HEARTBEAT,
+    AGENT_JOINED
 };
 
 /* The agent's services and checks; see agent_store.h. */
@@ -114,7 +114,7 @@ struct agent_store {
     enum err save_err;
     struct err_note save_note;
 
-    struct agent_call update; /* the catalog update in progress */
+    struct agent_own_rpc update; /* the catalog update in progress */
     struct http_field fields[3];
     char sent_key[AGENT_KEY_MAX];
     json_t *sent;      /* array of the entries in the update; the first has `sent_key` */
@@ -132,15 +132,15 @@ struct agent {
     struct process_signals signals;
     /* contents of the file `doors` (known servers); used only by the syncer thread */
     struct buf saved_servers;
-    struct roster roster;
+    struct roster servers;
     struct agent_sync *syncer;
-    atomic_bool told; /* set by the syncer thread after each round */
+    atomic_bool sync_round_done; /* set by the syncer thread after each round */
     struct loop_hook hook;
     unsigned open; /* number of objects that still have to finish closing */
     bool stopping;
     bool leaves;
     /* the client's leave request, which is answered once the agent has left */
-    struct http_request *farewell;
+    struct http_request *leave_request;
 
     /* The connection to the servers. */
     struct http_client client;
@@ -148,20 +148,20 @@ struct agent {
     struct tls_context *keys; /* NULL if connections are unencrypted */
     struct net_addr server;   /* the current server; len is 0 if none is chosen */
     size_t choices;           /* the number of available servers when last counted */
-    struct list asks;
+    struct list rpcs;
     struct http_field own_fields[2]; /* headers with the agent's name and token */
     struct bytes default_token;      /* used for clients that send no token */
     /* storage for the agent token and the default token, if set through the API */
     char tokens_set[2][AGENT_TOKEN_MAX];
 
     /* Registration and heartbeat of the agent's Consul node. */
-    enum agent_step step;
-    struct agent_call beat;
-    struct loop_timer beat_timer;
-    bool has_met;              /* true once any server has responded */
-    bool is_known;             /* true while the servers are believed to know this agent's node */
-    bool was_alone;            /* true if no server accepted the last heartbeat */
-    struct err_note complaint; /* the error that was logged last */
+    enum agent_join_step step;
+    struct agent_own_rpc heartbeat;
+    struct loop_timer heartbeat_timer;
+    bool reached_server;        /* true once any server has responded */
+    bool is_known;              /* true while the servers are believed to know this agent's node */
+    bool is_disconnected;       /* true if no server accepted the last heartbeat */
+    struct err_note last_error; /* the error that was logged last */
 
     /* Listeners for the agent's clients. */
     struct http_server http;
@@ -173,9 +173,9 @@ struct agent {
         struct ip_set private_networks;
         struct ip_set clients;           /* from -dns-clients */
         struct dns_forwarder *forwarder; /* NULL if the agent has no recursors */
-        struct list askers;
-        size_t asker_count;
-        size_t question_count;
+        struct list conns;
+        size_t conn_count;
+        size_t lookup_count;
         bool is_open;
     } dns;
 
@@ -185,10 +185,10 @@ struct agent {
     struct tls_context *trust;
     struct prober *prober;
     struct list checks;
-    struct agent_call look;
-    struct agent_call report;
-    char known[CONSUL_AGENT_HASH_MAX];
-    bool look_due;
+    struct agent_own_rpc listing;
+    struct agent_own_rpc report;
+    char listing_etag[CONSUL_AGENT_HASH_MAX];
+    bool listing_due;
     /* True if all of the node's services and checks come from configuration files, so removing the
      * node loses nothing. */
     bool all_of_files;
@@ -202,31 +202,32 @@ void agent_stop(struct agent *agent, bool leaves);
 /* Handles a client's HTTP request, usually by forwarding it to a server. Defined in
  * agent_forward.c. */
 void agent_on_request(struct http_request *request);
-/* Forwards a request to a server, and calls agent_local_finish before it relays the response. */
+/* Forwards a request to a server, and calls agent_local_after_forward before it relays the
+ * response. */
 void agent_forward(struct agent *agent, struct http_request *request);
 
 /* These functions return true if the store takes over responding to the request. The first is
  * called before a request is forwarded. The second is called afterwards, with the server's status,
  * or with 0 if no server responded. Defined in agent_local.c. */
-bool agent_local_take(struct agent *agent, struct http_request *request);
-bool agent_local_finish(struct agent *agent, struct http_request *request, uint16_t status);
+bool agent_local_before_forward(struct agent *agent, struct http_request *request);
+bool agent_local_after_forward(struct agent *agent, struct http_request *request, uint16_t status);
 
 /* Loads the store; a file that cannot be read is logged. Defined in agent_store.c. */
 void agent_store_open(struct agent *agent);
 /* Saves and frees the store. No request to a server may be in progress. */
 void agent_store_close(struct agent *agent);
 /* Starts the next client write, save or catalog update, unless one is in progress. */
-void agent_store_step(struct agent *agent);
+void agent_store_run_next_op(struct agent *agent);
 /* Records the latest result of the check `id`, if the store has that check. */
-void agent_store_note_status(struct agent *agent, struct bytes id, enum registry_status status,
-                             struct bytes output);
+void agent_store_set_check_status(struct agent *agent, struct bytes id, enum registry_status status,
+                                  struct bytes output);
 /* True if the agent could register all of its node's services and checks again. */
 bool agent_store_can_restore(const struct agent *agent);
 /* Takes the server's response in an adoption step; does nothing in other steps. Defined in
  * agent_adopt.c. */
-void agent_adopt(struct agent *agent, struct bytes answer);
+void agent_adopt_registrations(struct agent *agent, struct bytes answer);
 /* Schedules the registration of the whole store. Defined in agent_anti_entropy.c. */
-void agent_catalog_rejoined(struct agent *agent);
+void agent_catalog_resync_all(struct agent *agent);
 /* Schedules the updates that a valid response to CONSUL_AGENT_CHECKS shows to be necessary. */
 void agent_catalog_compare(struct agent *agent, struct bytes listing);
 
@@ -237,10 +238,10 @@ void agent_dns_close(struct agent *agent);
 
 /* Fetches the list of the node's checks from a server. If a fetch is in progress, the new fetch
  * starts after its response. Defined in agent_checks.c. */
-void agent_checks_look(struct agent *agent);
+void agent_checks_fetch(struct agent *agent);
 /* Runs the checks in the store, for as long as no server lists the node's checks. */
 void agent_checks_run_stored(struct agent *agent);
 /* Stops all of the agent's health checks. */
-void agent_checks_end(struct agent *agent);
+void agent_checks_stop(struct agent *agent);
 
 #endif

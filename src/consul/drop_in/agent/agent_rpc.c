@@ -6,77 +6,79 @@
 
 #define CONNECT_TIMEOUT CLK_S(2)
 #define CALL_TIMEOUT    CLK_MS(2500)
-#define ASK_PAUSE       CLK_MS(100)
+#define RETRY_PAUSE     CLK_MS(100)
 
 /* Chooses a server at random, so that agents spread across the servers. Avoids the current server
  * if there is an alternative. */
-static void link_choose(struct agent *agent)
+static void choose_server(struct agent *agent)
 {
-    struct net_addr doors[ROSTER_SERVERS_MAX];
-    size_t count = roster_frontends(&agent->roster, true, doors);
+    struct net_addr addresses[ROSTER_SERVERS_MAX];
+    size_t count = roster_frontends(&agent->servers, true, addresses);
     size_t at = count > 0 ? rnd_below(loop_rnd(agent->loop), count) : 0;
-    if (count > 1 && net_addr_eq(&doors[at], &agent->server)) {
+    if (count > 1 && net_addr_eq(&addresses[at], &agent->server)) {
         at = (at + 1) % count;
     }
-    agent->server = count > 0 ? doors[at] : (struct net_addr){.len = 0};
+    agent->server = count > 0 ? addresses[at] : (struct net_addr){.len = 0};
     agent->choices = count;
 }
 
 /* Retries the idempotent requests that are pending at a server which the agent no longer uses.
  * Blocking queries would otherwise not notice that the machine is gone. Other requests finish at
  * that server unless it has failed. */
-static void link_leave(struct agent *agent, const struct net_addr *frontend, bool has_failed)
+static void retry_rpcs_of_server(struct agent *agent, const struct net_addr *frontend,
+                                 bool has_failed)
 {
-    LIST_FOREACH_ENTRY (struct agent_ask, ask, &agent->asks, link) {
-        if (ask->is_out && ask->repeatable && net_addr_eq(&ask->fetch.addr, frontend) &&
-            (has_failed || ask->began < ask->waits_until)) {
-            http_fetch_cancel(&ask->fetch);
+    LIST_FOREACH_ENTRY (struct agent_rpc, rpc, &agent->rpcs, link) {
+        if (rpc->is_sent && rpc->idempotent && net_addr_eq(&rpc->fetch.addr, frontend) &&
+            (has_failed || rpc->began < rpc->waits_until)) {
+            http_fetch_cancel(&rpc->fetch);
         }
     }
 }
 
 /* Marks the current server as failed, and moves to another. */
-static void link_lose(struct agent *agent, const struct net_addr *frontend)
+static void fail_over_from_server(struct agent *agent, const struct net_addr *frontend)
 {
     if (!net_addr_eq(frontend, &agent->server)) {
         return;
     }
-    CHECK_OK(roster_hear(&agent->roster, frontend, BYTES_LITERAL(""), loop_now(agent->loop), NULL));
-    link_choose(agent);
+    CHECK_OK(
+        roster_hear(&agent->servers, frontend, BYTES_LITERAL(""), loop_now(agent->loop), NULL));
+    choose_server(agent);
     /* Wake the syncer only if no server is left, so that slow servers are not flooded with
      * greetings from all agents. */
     if (agent->server.len == 0) {
         agent_sync_wake(agent->syncer);
     }
-    link_leave(agent, frontend, true);
+    retry_rpcs_of_server(agent, frontend, true);
 }
 
-void agent_link_spread(struct agent *agent)
+void agent_rpc_rebalance(struct agent *agent)
 {
-    struct net_addr doors[ROSTER_SERVERS_MAX];
-    const size_t count = roster_frontends(&agent->roster, true, doors);
+    struct net_addr addresses[ROSTER_SERVERS_MAX];
+    const size_t count = roster_frontends(&agent->servers, true, addresses);
     if (count > agent->choices && agent->server.len > 0) {
         const struct net_addr old = agent->server;
-        agent->server = doors[rnd_below(loop_rnd(agent->loop), count)];
+        agent->server = addresses[rnd_below(loop_rnd(agent->loop), count)];
         if (!net_addr_eq(&old, &agent->server)) {
-            link_leave(agent, &old, false);
+            retry_rpcs_of_server(agent, &old, false);
         }
     }
     agent->choices = count;
 }
 
-static void link_end(struct agent_ask *ask, enum err err)
+static void finish_rpc(struct agent_rpc *rpc, enum err err)
 {
-    list_remove(&ask->link);
-    ask->agent = NULL;
-    ask->on_done(ask, err);
+    list_remove(&rpc->link);
+    rpc->agent = NULL;
+    rpc->on_done(rpc, err);
 }
 
-static void link_try(struct loop_timer *timer);
+static void attempt_rpc(struct loop_timer *timer);
 
 /* Returns whether the server rejected the request without executing it, so that it can be retried.
  * May also switch to another server or register the agent's node again. */
-static bool link_is_turned_away(struct agent *agent, const struct http_fetch *fetch)
+static bool is_retryable_rejection(struct agent *agent, const struct http_fetch *fetch)
 {
     struct bytes reason = http_fetch_header(fetch, BYTES_LITERAL("X-Flotilla-Reason"));
     bool away = bytes_eq_str(reason, err_name(ERR_NO_LEADER)) ||
@@ -84,7 +86,7 @@ static bool link_is_turned_away(struct agent *agent, const struct http_fetch *fe
     bool alone =
         bytes_eq_str(http_fetch_header(fetch, BYTES_LITERAL("X-Consul-KnownLeader")), "false");
     if ((away || alone) && net_addr_eq(&fetch->addr, &agent->server)) {
-        link_choose(agent);
+        choose_server(agent);
     }
     if (bytes_eq_str(reason, CONSUL_AGENT_UNKNOWN)) {
         agent_rejoin(agent);
@@ -93,113 +95,114 @@ static bool link_is_turned_away(struct agent *agent, const struct http_fetch *fe
     return away;
 }
 
-static void link_on_done(struct http_fetch *fetch, enum err err)
+static void on_attempt_done(struct http_fetch *fetch, enum err err)
 {
-    struct agent_ask *ask = CONTAINER_OF(fetch, struct agent_ask, fetch);
-    struct agent *agent = ask->agent;
+    struct agent_rpc *rpc = CONTAINER_OF(fetch, struct agent_rpc, fetch);
+    struct agent *agent = rpc->agent;
     clk_ns now = loop_now(agent->loop);
     bool own_fault =
         err == ERR_TOO_LARGE || err == ERR_FULL ||
         (err == ERR_BAD_INPUT && fetch->reason == HTTP1_REASON_NONE && fetch->refusal[0] == '\0');
-    ask->is_out = false;
-    agent->has_met = agent->has_met || err == ERR_OK;
-    if (ask->canceled || own_fault) {
-        link_end(ask, ask->canceled ? ERR_CANCELED : err);
+    rpc->is_sent = false;
+    agent->reached_server = agent->reached_server || err == ERR_OK;
+    if (rpc->canceled || own_fault) {
+        finish_rpc(rpc, rpc->canceled ? ERR_CANCELED : err);
         return;
     }
-    struct net_addr doors[ROSTER_SERVERS_MAX];
+    struct net_addr addresses[ROSTER_SERVERS_MAX];
     bool is_slow_and_last = err == ERR_TIMEOUT && fetch->connected &&
-                            roster_frontends(&agent->roster, true, doors) == 1;
+                            roster_frontends(&agent->servers, true, addresses) == 1;
     if (err != ERR_OK && err != ERR_CANCELED && !is_slow_and_last) {
-        link_lose(agent, &fetch->addr);
+        fail_over_from_server(agent, &fetch->addr);
     }
-    if (fetch->connected && ask->began < ask->waits_until) {
+    if (fetch->connected && rpc->began < rpc->waits_until) {
         /* time spent in a blocking query does not count toward the retry deadline */
-        ask->until += now - ask->began;
+        rpc->until += now - rpc->began;
     }
-    bool doubt = err != ERR_OK && fetch->connected && !ask->repeatable;
-    if (doubt || (err == ERR_OK && !link_is_turned_away(agent, fetch)) || now >= ask->until) {
-        link_end(ask, err == ERR_OK ? err : doubt ? ERR_UNKNOWN : ERR_REFUSED);
+    bool outcome_unknown = err != ERR_OK && fetch->connected && !rpc->idempotent;
+    if (outcome_unknown || (err == ERR_OK && !is_retryable_rejection(agent, fetch)) ||
+        now >= rpc->until) {
+        finish_rpc(rpc, err == ERR_OK ? err : outcome_unknown ? ERR_UNKNOWN : ERR_REFUSED);
         return;
     }
-    if (ask->on_again != NULL) {
-        ask->on_again(ask);
+    if (rpc->on_retry != NULL) {
+        rpc->on_retry(rpc);
     }
-    loop_timer_set(agent->loop, &ask->pause, now + (err == ERR_OK ? ASK_PAUSE : 0), link_try);
+    loop_timer_set(agent->loop, &rpc->pause, now + (err == ERR_OK ? RETRY_PAUSE : 0), attempt_rpc);
 }
 
-static void link_try(struct loop_timer *timer)
+static void attempt_rpc(struct loop_timer *timer)
 {
-    struct agent_ask *ask = CONTAINER_OF(timer, struct agent_ask, pause);
-    struct agent *agent = ask->agent;
+    struct agent_rpc *rpc = CONTAINER_OF(timer, struct agent_rpc, pause);
+    struct agent *agent = rpc->agent;
     clk_ns now = loop_now(agent->loop);
     if (agent->server.len == 0) {
-        link_choose(agent);
+        choose_server(agent);
     }
-    if (ask->canceled || (agent->server.len == 0 && now >= ask->until)) {
-        link_end(ask, ask->canceled ? ERR_CANCELED : ERR_REFUSED);
+    if (rpc->canceled || (agent->server.len == 0 && now >= rpc->until)) {
+        finish_rpc(rpc, rpc->canceled ? ERR_CANCELED : ERR_REFUSED);
     } else if (agent->server.len == 0) {
-        loop_timer_set(agent->loop, timer, now + ASK_PAUSE, link_try);
+        loop_timer_set(agent->loop, timer, now + RETRY_PAUSE, attempt_rpc);
     } else {
-        ask->fetch.addr = agent->server;
-        ask->began = now;
-        ask->is_out = true;
-        http_fetch_start(&agent->client, &ask->fetch);
+        rpc->fetch.addr = agent->server;
+        rpc->began = now;
+        rpc->is_sent = true;
+        http_fetch_start(&agent->client, &rpc->fetch);
     }
 }
 
-void agent_ask_start(struct agent *agent, struct agent_ask *ask)
+void agent_rpc_start(struct agent *agent, struct agent_rpc *rpc)
 {
-    CHECK(!agent_ask_is_on(ask));
-    ask->agent = agent;
-    ask->canceled = false;
-    ask->until = loop_now(agent->loop) + ask->patience;
+    CHECK(!agent_rpc_in_flight(rpc));
+    rpc->agent = agent;
+    rpc->canceled = false;
+    rpc->until = loop_now(agent->loop) + rpc->retry_timeout;
     if (agent->keys != NULL) {
         const struct tls_keys keys = keyring_keys(agent->keyring);
         tls_context_set_keys(agent->keys, &keys);
     }
-    ask->fetch.tls = agent->keys;
-    ask->fetch.keyed = agent->keys != NULL;
-    ask->fetch.once = !ask->repeatable;
-    ask->fetch.connect_timeout = CONNECT_TIMEOUT;
-    ask->fetch.on_done = link_on_done;
-    list_push_back(&agent->asks, &ask->link);
-    loop_timer_set(agent->loop, &ask->pause, 0, link_try);
+    rpc->fetch.tls = agent->keys;
+    rpc->fetch.keyed = agent->keys != NULL;
+    rpc->fetch.once = !rpc->idempotent;
+    rpc->fetch.connect_timeout = CONNECT_TIMEOUT;
+    rpc->fetch.on_done = on_attempt_done;
+    list_push_back(&agent->rpcs, &rpc->link);
+    loop_timer_set(agent->loop, &rpc->pause, 0, attempt_rpc);
 }
 
-void agent_ask_cancel(struct agent_ask *ask)
+void agent_rpc_cancel(struct agent_rpc *rpc)
 {
-    if (!agent_ask_is_on(ask) || ask->canceled) {
+    if (!agent_rpc_in_flight(rpc) || rpc->canceled) {
         return;
     }
-    ask->canceled = true;
-    if (ask->is_out) {
-        http_fetch_cancel(&ask->fetch);
+    rpc->canceled = true;
+    if (rpc->is_sent) {
+        http_fetch_cancel(&rpc->fetch);
     } else {
-        loop_timer_set(ask->agent->loop, &ask->pause, 0, link_try);
+        loop_timer_set(rpc->agent->loop, &rpc->pause, 0, attempt_rpc);
     }
 }
 
-void agent_call_start(struct agent *agent, struct agent_call *call, enum http1_method method,
-                      size_t target_len, void (*on_done)(struct agent_ask *ask, enum err err))
+void agent_own_rpc_start(struct agent *agent, struct agent_own_rpc *call, enum http1_method method,
+                         size_t target_len, void (*on_done)(struct agent_rpc *rpc, enum err err))
 {
-    call->ask =
-        (struct agent_ask){.fetch = {.method = method,
+    call->rpc =
+        (struct agent_rpc){.fetch = {.method = method,
                                      .target = bytes_of(call->text.data, target_len),
                                      .body = bytes_from(buf_bytes(&call->text), target_len),
                                      .fields = agent->own_fields,
                                      .field_count = agent->own_fields[1].value.len > 0 ? 2 : 1,
                                      .timeout = CALL_TIMEOUT,
                                      .body_max = CONSUL_AGENT_CHECKS_BYTES_MAX},
-                           .repeatable = true,
-                           .patience = CALL_TIMEOUT + CLK_MS(500),
+                           .idempotent = true,
+                           .retry_timeout = CALL_TIMEOUT + CLK_MS(500),
                            .on_done = on_done};
-    agent_ask_start(agent, &call->ask);
+    agent_rpc_start(agent, &call->rpc);
 }
 
-void agent_call_report(struct agent *agent, struct agent_call *call, struct bytes id,
-                       enum registry_status status, struct bytes output,
-                       void (*on_done)(struct agent_ask *ask, enum err err))
+void agent_report_check_status(struct agent *agent, struct agent_own_rpc *call, struct bytes id,
+                               enum registry_status status, struct bytes output,
+                               void (*on_done)(struct agent_rpc *rpc, enum err err))
 {
     struct buf *text = &call->text;
     buf_clear(text);
@@ -215,5 +218,5 @@ void agent_call_report(struct agent *agent, struct agent_call *call, struct byte
         err = buf_append(text, output);
     }
     CHECK(err == ERR_OK);
-    agent_call_start(agent, call, HTTP1_METHOD_PUT, target_len, on_done);
+    agent_own_rpc_start(agent, call, HTTP1_METHOD_PUT, target_len, on_done);
 }

@@ -24,11 +24,11 @@ enum {
 json_t *agent_store_find(const struct agent *agent, bool is_check, struct bytes id)
 {
     char key[AGENT_KEY_MAX];
-    json_t *entry = json_object_get(agent->store.entries, agent_key(is_check, id, key));
-    return agent_entry_is(entry, "gone") ? NULL : entry;
+    json_t *entry = json_object_get(agent->store.entries, agent_store_key(is_check, id, key));
+    return agent_entry_has_flag(entry, "gone") ? NULL : entry;
 }
 
-bool agent_store_has_room(const struct agent *agent, size_t body_len)
+bool agent_store_has_capacity(const struct agent *agent, size_t body_len)
 {
     return json_object_size(agent->store.entries) < AGENT_STORE_ENTRIES_MAX &&
            agent->store.text.len + body_len <= AGENT_STORE_BYTES_MAX;
@@ -48,7 +48,7 @@ void agent_store_put(struct agent *agent, json_t *entries, struct bytes token, c
         (void)json_object_set_new(entry, "token", agent_json_text(token));
         agent_entry_set_ms(entry, "since_ms", agent_now_ms(agent));
         if (flag != NULL) {
-            agent_entry_mark(entry, flag, true);
+            agent_entry_set_flag(entry, flag, true);
         }
         (void)json_object_set(agent->store.entries, key, entry);
     }
@@ -84,8 +84,8 @@ void agent_store_remove(struct agent *agent, const char *key, bool from_catalog)
     agent->store.probes_due = true;
 }
 
-void agent_store_note_status(struct agent *agent, struct bytes id, enum registry_status status,
-                             struct bytes output)
+void agent_store_set_check_status(struct agent *agent, struct bytes id, enum registry_status status,
+                                  struct bytes output)
 {
     json_t *entry = agent_store_find(agent, true, id);
     if (entry != NULL) {
@@ -94,7 +94,7 @@ void agent_store_note_status(struct agent *agent, struct bytes id, enum registry
     }
 }
 
-void agent_store_follow_files(struct agent *agent)
+void agent_store_load_definitions(struct agent *agent)
 {
     json_t *defined = agent_sync_definitions(agent->syncer, &agent->store.files_version);
     if (defined == NULL) {
@@ -102,7 +102,7 @@ void agent_store_follow_files(struct agent *agent)
     }
     json_t *obsolete = json_object();
     AGENT_STORE_FOREACH (&agent->store, key, entry) {
-        if (agent_entry_is(entry, "file")) {
+        if (agent_entry_has_flag(entry, "file")) {
             (void)json_object_set(obsolete, key, entry);
         }
     }
@@ -129,7 +129,7 @@ void agent_store_follow_files(struct agent *agent)
 bool agent_store_can_restore(const struct agent *agent)
 {
     AGENT_STORE_FOREACH (&agent->store, key, entry) {
-        if (agent_entry_is(entry, "adopted") && !agent_entry_is(entry, "gone") &&
+        if (agent_entry_has_flag(entry, "adopted") && !agent_entry_has_flag(entry, "gone") &&
             (agent_uses_acls(agent) || json_object_get(entry, "body") == NULL)) {
             return false;
         }
@@ -151,7 +151,7 @@ static void store_encode(struct agent_store *store)
 {
     json_t *saved = json_object();
     AGENT_STORE_FOREACH (store, key, entry) {
-        if (!agent_entry_is(entry, "file")) {
+        if (!agent_entry_has_flag(entry, "file")) {
             (void)json_object_set(saved, key, entry);
         }
     }
@@ -191,7 +191,7 @@ static void store_on_written(struct job *job)
     } else if (request != NULL) {
         http_respond(request, &(struct http_answer){.status = 200});
     }
-    agent_store_step(agent);
+    agent_store_run_next_op(agent);
 }
 
 void agent_store_save(struct agent *agent)
@@ -216,27 +216,27 @@ static enum err store_read(struct agent_store *store, const char *path, struct e
 
 static bool store_is_busy(const struct agent_store *store)
 {
-    return store->is_saving || store->writer != NULL || agent_ask_is_on(&store->update.ask);
+    return store->is_saving || store->writer != NULL || agent_rpc_in_flight(&store->update.rpc);
 }
 
-void agent_store_step(struct agent *agent)
+void agent_store_run_next_op(struct agent *agent)
 {
     struct agent_store *store = &agent->store;
     if (agent->stopping) {
         return;
     }
-    agent_store_follow_files(agent);
+    agent_store_load_definitions(agent);
     while (!store_is_busy(store) && !list_empty(&store->writes)) {
         struct list *first = list_pop_front(&store->writes);
-        agent_local_write(agent, CONTAINER_OF(first, struct agent_write, link)->request);
+        agent_local_write(agent, CONTAINER_OF(first, struct agent_queued_write, link)->request);
     }
-    if (agent->was_alone && store->probes_due) {
+    if (agent->is_disconnected && store->probes_due) {
         store->probes_due = false;
         agent_checks_run_stored(agent);
     }
     if (!store_is_busy(store) && store->save_due) {
         agent_store_save(agent);
-    } else if (!store_is_busy(store) && agent->is_known && !agent->was_alone) {
+    } else if (!store_is_busy(store) && agent->is_known && !agent->is_disconnected) {
         agent_catalog_update(agent);
     }
 }
@@ -258,7 +258,7 @@ void agent_store_open(struct agent *agent)
         (void)err_note_wrap(&note, err, "flotilla.registered is rebuilt from the catalog");
         log_event(LOG_FILES_REFUSED, "detail=%s", note.text);
     }
-    agent_store_follow_files(agent);
+    agent_store_load_definitions(agent);
 }
 
 void agent_store_close(struct agent *agent)
@@ -266,7 +266,7 @@ void agent_store_close(struct agent *agent)
     struct agent_store *store = &agent->store;
     while (!list_empty(&store->writes)) {
         struct list *first = list_pop_front(&store->writes);
-        agent_sync_refuse(CONTAINER_OF(first, struct agent_write, link)->request, 503,
+        agent_sync_refuse(CONTAINER_OF(first, struct agent_queued_write, link)->request, 503,
                           err_name(ERR_STOPPING), "the agent is stopping");
     }
     while (store->is_saving) {

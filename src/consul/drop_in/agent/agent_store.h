@@ -38,7 +38,7 @@ enum {
 };
 
 /* A client's write that waits for its turn, allocated in the request's arena. */
-struct agent_write {
+struct agent_queued_write {
     struct list link;
     struct http_request *request;
 };
@@ -50,12 +50,12 @@ struct agent_write {
     void *entry##_next = NULL;                                                                     \
     json_object_foreach_safe((store)->entries, entry##_next, key, entry)
 
-static inline bool agent_entry_is(const json_t *entry, const char *flag)
+static inline bool agent_entry_has_flag(const json_t *entry, const char *flag)
 {
     return json_is_true(json_object_get(entry, flag));
 }
 
-static inline void agent_entry_mark(json_t *entry, const char *flag, bool value)
+static inline void agent_entry_set_flag(json_t *entry, const char *flag, bool value)
 {
     (void)json_object_set_new(entry, flag, json_boolean(value));
 }
@@ -65,7 +65,7 @@ static inline struct bytes agent_entry_text(const json_t *entry, const char *mem
     return json_in_text(json_object_get(entry, member));
 }
 
-static inline uint64_t agent_entry_ms(const json_t *entry, const char *member)
+static inline uint64_t agent_entry_get_ms(const json_t *entry, const char *member)
 {
     return (uint64_t)json_integer_value(json_object_get(entry, member));
 }
@@ -78,7 +78,7 @@ static inline void agent_entry_set_ms(json_t *entry, const char *member, uint64_
 /* True if `entry` is a registered check of the service `id`, or of the node if `id` is empty. */
 static inline bool agent_entry_is_check_of(const json_t *entry, struct bytes id)
 {
-    return json_object_get(entry, "service") != NULL && !agent_entry_is(entry, "gone") &&
+    return json_object_get(entry, "service") != NULL && !agent_entry_has_flag(entry, "gone") &&
            bytes_eq(agent_entry_text(entry, "service"), id);
 }
 
@@ -111,9 +111,9 @@ static inline bool agent_uses_acls(const struct agent *agent)
 /* ---- entries: agent_entry.c ------------------------------------------------------------------ */
 
 /* Formats the key of a service or check. An invalid ID gives a key that no entry has. */
-const char *agent_key(bool is_check, struct bytes id, char key[AGENT_KEY_MAX]);
-/* Like agent_key, for a non-empty name in a listing (CONSUL_AGENT_CHECKS). */
-const char *agent_key_of_listed(struct bytes name, char key[AGENT_KEY_MAX]);
+const char *agent_store_key(bool is_check, struct bytes id, char key[AGENT_KEY_MAX]);
+/* Like agent_store_key, for a non-empty name in a listing (CONSUL_AGENT_CHECKS). */
+const char *agent_key_from_listing(struct bytes name, char key[AGENT_KEY_MAX]);
 /* These functions add entries to the JSON object `to`. A service brings its checks. The decoding
  * function fails like consul_decode_service. */
 void agent_entries_add_check(json_t *to, const struct registry_check *check);
@@ -125,9 +125,10 @@ ERR_CHECKED enum err agent_entries_parse(json_t *to, struct bytes text, bool *re
                                          struct err_note *note);
 /* These functions decode an entry, which may be NULL. They return false if the entry has no valid
  * body. The result borrows from the entry and `arena`. A check has its current status. */
-bool agent_entry_service(const json_t *entry, struct arena *arena,
-                         struct registry_instance *ret_instance);
-bool agent_entry_check(const json_t *entry, struct arena *arena, struct registry_check *ret_check);
+bool agent_entry_decode_service(const json_t *entry, struct arena *arena,
+                                struct registry_instance *ret_instance);
+bool agent_entry_decode_check(const json_t *entry, struct arena *arena,
+                              struct registry_check *ret_check);
 /* Records the latest result of a check. */
 void agent_entry_set_status(json_t *entry, enum registry_status status, struct bytes output);
 /* Returns a new JSON string with `text` up to its first zero byte. The string is empty if that text
@@ -139,7 +140,7 @@ json_t *agent_json_text(struct bytes text);
 /* Returns the entry of a registered service or check, or NULL. */
 json_t *agent_store_find(const struct agent *agent, bool is_check, struct bytes id);
 /* True if the store can take a registration of this size. */
-bool agent_store_has_room(const struct agent *agent, size_t body_len);
+bool agent_store_has_capacity(const struct agent *agent, size_t body_len);
 /* Stores `entries` with `token`. Sets `flag` on each entry, unless `flag` is NULL. A check that is
  * registered again keeps its status. */
 void agent_store_put(struct agent *agent, json_t *entries, struct bytes token, const char *flag);
@@ -147,7 +148,7 @@ void agent_store_put(struct agent *agent, json_t *entries, struct bytes token, c
  * "gone" until the catalog has removed them too. */
 void agent_store_remove(struct agent *agent, const char *key, bool from_catalog);
 /* Updates the entries that the configuration files define, if the files were reloaded. */
-void agent_store_follow_files(struct agent *agent);
+void agent_store_load_definitions(struct agent *agent);
 /* Starts writing the file, and then responds to `store.writer`. No save may be in progress. */
 void agent_store_save(struct agent *agent);
 
@@ -156,10 +157,11 @@ void agent_store_save(struct agent *agent);
 /* Starts a write that has waited for its turn. */
 void agent_local_write(struct agent *agent, struct http_request *request);
 /* True if the request may use `entry` without a decision by the servers. */
-bool agent_local_may_use(const struct agent *agent, struct http_request *request,
-                         const json_t *entry);
+bool agent_request_may_use_entry(const struct agent *agent, struct http_request *request,
+                                 const json_t *entry);
 /* Returns whether the path begins with `prefix`, and decodes the rest of the path. */
-bool agent_local_path(struct http_request *request, const char *prefix, struct bytes *ret_rest);
+bool agent_match_path_prefix(struct http_request *request, const char *prefix,
+                             struct bytes *ret_rest);
 /* Responds to a GET from the store. Returns false if the servers must respond. */
 bool agent_local_read(struct agent *agent, struct http_request *request);
 
@@ -170,6 +172,6 @@ void agent_catalog_update(struct agent *agent);
 /* True if the catalog lacks a change that the servers have not rejected. */
 bool agent_catalog_is_behind(const struct agent *agent);
 /* Schedules the registration of an entry that the catalog has lost. */
-void agent_catalog_restore(json_t *entry);
+void agent_catalog_mark_lost(json_t *entry);
 
 #endif
