@@ -162,8 +162,8 @@ static void print_validated_config(const struct agent_conf *conf,
                          JSON_SORT_KEYS);
         (void)putchar('\n');
     }
-    if (conf->passed.len > 0) {
-        (void)printf("ignored: %.*s\n", BYTES_PRINT(buf_bytes(&conf->passed)));
+    if (conf->ignored.len > 0) {
+        (void)printf("ignored: %.*s\n", BYTES_PRINT(buf_bytes(&conf->ignored)));
     }
     for (size_t i = 0; i < json_array_size(conf->warnings); i++) {
         (void)printf("warning: %s\n", json_string_value(json_array_get(conf->warnings, i)));

@@ -27,7 +27,7 @@ void agent_conf_init(struct agent_conf *conf)
                                 .watches = json_array(),
                                 .defined = json_object()};
     config_init(&conf->config);
-    buf_init(&conf->passed, SIZE_MAX);
+    buf_init(&conf->ignored, SIZE_MAX);
 }
 
 void agent_conf_done(struct agent_conf *conf)
@@ -39,23 +39,23 @@ void agent_conf_done(struct agent_conf *conf)
     json_decref(conf->meta);
     json_decref(conf->watches);
     json_decref(conf->defined);
-    buf_done(&conf->passed);
+    buf_done(&conf->ignored);
 }
 
-const char *agent_conf_keep(struct agent_conf *conf, struct bytes text)
+const char *agent_conf_copy_string(struct agent_conf *conf, struct bytes text)
 {
     char *copy = arena_alloc(&conf->config.texts, text.len + 1);
     return copy != NULL && bytes_to_cstr(text, copy, text.len + 1) == ERR_OK ? copy : NULL;
 }
 
-void agent_conf_pass(struct agent_conf *conf, struct bytes name, const char *why)
+void agent_conf_note_ignored(struct agent_conf *conf, struct bytes name, const char *why)
 {
-    struct buf *passed = &conf->passed;
-    struct bytes said = buf_bytes(passed);
+    struct buf *passed = &conf->ignored;
+    struct bytes listed = buf_bytes(passed);
     char line[PASSED_LINE_MAX];
     (void)snprintf(line, sizeof(line), "%.*s%s%s%s", BYTES_PRINT(name), why == NULL ? "" : " (",
                    why == NULL ? "" : why, why == NULL ? "" : ")");
-    for (struct bytes one; said.len > 0 && text_next_item(&said, &one);) {
+    for (struct bytes one; listed.len > 0 && text_next_item(&listed, &one);) {
         if (bytes_eq_str(one, line)) {
             return;
         }

@@ -32,8 +32,8 @@ struct agent_conf_list {
     size_t count;
 };
 
-enum agent_conf_said {
-    AGENT_CONF_UNSAID,
+enum agent_conf_tristate {
+    AGENT_CONF_UNSET,
     AGENT_CONF_NO,
     AGENT_CONF_YES
 };
@@ -75,22 +75,22 @@ struct agent_conf {
     const char *dns_token;
     const char *encrypt;
     const char *pid_file;
-    const char *authorities;
+    const char *ca_file;
     bool verifies;
     bool verifies_https;
 
     struct {
         const char *certificate;
         const char *key;
-        const char *authorities;
-        enum agent_conf_said verifies;
+        const char *ca_file;
+        enum agent_conf_tristate verifies;
         /* The tls.https settings, which override the general TLS settings regardless of order. */
     } https;
 
-    bool checks_believe; /* true if health checks trust the configured CA file */
+    bool checks_trust_ca; /* true if health checks trust the configured CA file */
     bool local_scripts;
     bool leaves; /* leave the cluster when stopped by a signal */
-    enum agent_conf_said acl;
+    enum agent_conf_tristate acl;
     const char *acl_datacenter; /* legacy setting that enables ACLs */
     const char *acl_default;
     const char *first_token;
@@ -107,7 +107,7 @@ struct agent_conf {
     /* The validated watches, with the keys of the files. "target" is added: the path and query to
      * request, ending in "?" or "&". So are "method" and "timeout_ms" in "http_handler_config". */
     json_t *watches;
-    struct buf passed; /* ignored settings, as "NAME, NAME (why)" */
+    struct buf ignored; /* ignored settings, as "NAME, NAME (why)" */
 };
 
 /* The addresses and keys that agent_conf_plan derives in addition to the node's settings. */
@@ -148,7 +148,8 @@ ERR_CHECKED enum err agent_conf_gossip_key(struct bytes text, struct tls_key *re
                                            struct err_note *note);
 /* Resolves `join`, an entry of conf->joins, to addresses. Blocks if it is a host name. Fails with
  * ERR_BAD_INPUT or an error of net_resolve. */
-ERR_CHECKED enum err agent_conf_resolve(const char *join, uint16_t port, struct net_addr *ret_addrs,
-                                        size_t max, size_t *ret_count, struct err_note *note);
+ERR_CHECKED enum err agent_conf_resolve_join(const char *join, uint16_t port,
+                                             struct net_addr *ret_addrs, size_t max,
+                                             size_t *ret_count, struct err_note *note);
 
 #endif

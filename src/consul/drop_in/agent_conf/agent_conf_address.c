@@ -7,7 +7,7 @@
 
 #include <ctype.h>
 
-enum err agent_conf_expand(struct bytes text, struct buf *to, struct err_note *note)
+enum err agent_conf_expand_template(struct bytes text, struct buf *to, struct err_note *note)
 {
     bool is_template = text.len > 0 && memmem(text.data, text.len, "{{", 2) != NULL;
     struct addr_list all =
@@ -64,13 +64,13 @@ static enum err add_address(struct bytes word, struct net_addr *addrs, size_t ma
     return ERR_OK;
 }
 
-enum err agent_conf_addresses(const char *text, struct net_addr *ret_addrs, size_t max,
-                              size_t *ret_count, struct err_note *note)
+enum err agent_conf_parse_addresses(const char *text, struct net_addr *ret_addrs, size_t max,
+                                    size_t *ret_count, struct err_note *note)
 {
     struct buf expanded;
     size_t count = 0;
     buf_init(&expanded, AGENT_CONF_EXPANDED_MAX);
-    enum err err = agent_conf_expand(bytes_of_str(text), &expanded, note);
+    enum err err = agent_conf_expand_template(bytes_of_str(text), &expanded, note);
     struct bytes rest = buf_bytes(&expanded);
     for (struct bytes word; err == ERR_OK && agent_conf_next_address(&rest, &word);) {
         err = add_address(word, ret_addrs, max, &count, note);

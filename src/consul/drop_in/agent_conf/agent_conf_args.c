@@ -26,14 +26,14 @@ enum argument_pass {
     PASS_FLAGS
 };
 
-struct arguments {
+struct argument_parser {
     struct agent_conf *conf;
     /* set by -config-format: read all files in a directory, regardless of extension */
     bool any_name;
     struct err_note *note;
 };
 
-static enum err read_config_file(struct arguments *args, const char *path)
+static enum err read_config_file(struct argument_parser *args, const char *path)
 {
     struct buf text;
     buf_init(&text, AGENT_CONF_FILE_MAX);
@@ -44,8 +44,8 @@ static enum err read_config_file(struct arguments *args, const char *path)
     if (err == ERR_OK && end != NULL && strcmp(end, ".json") == 0 &&
         text_trim(buf_bytes(&text)).len == 0) {
         const char *slash = strrchr(path, '/');
-        agent_conf_pass(args->conf, bytes_of_str(slash != NULL ? slash + 1 : path),
-                        "the file is empty");
+        agent_conf_note_ignored(args->conf, bytes_of_str(slash != NULL ? slash + 1 : path),
+                                "the file is empty");
     }
     if (err == ERR_OK) {
         const char *outer = args->conf->source;
@@ -60,17 +60,17 @@ static enum err read_config_file(struct arguments *args, const char *path)
     return ERR_OK;
 }
 
-static int by_bytes_of_name(const struct dirent **a, const struct dirent **b)
+static int compare_file_names(const struct dirent **a, const struct dirent **b)
 {
     return strcmp((*a)->d_name, (*b)->d_name);
 }
 
 /* Reads a configuration file, or the files of a directory sorted by name. Subdirectories are
  * skipped. */
-static enum err read_config_path(struct arguments *args, const char *path)
+static enum err read_config_path(struct argument_parser *args, const char *path)
 {
     struct dirent **entries = NULL;
-    int count = scandir(path, &entries, NULL, by_bytes_of_name);
+    int count = scandir(path, &entries, NULL, compare_file_names);
     if (count < 0) {
         int cause = errno;
         return cause == ENOTDIR ? read_config_file(args, path)
@@ -102,7 +102,7 @@ static enum argument_pass pass_of_flag(const char *name)
                                                                                  : PASS_FLAGS;
 }
 
-static enum err take_argument(struct arguments *args, const char *name, const char *value)
+static enum err apply_flag(struct argument_parser *args, const char *name, const char *value)
 {
     enum argument_pass pass = pass_of_flag(name);
     if (pass == PASS_FORMAT) {
@@ -124,7 +124,8 @@ static enum err take_argument(struct arguments *args, const char *name, const ch
 
 /* Applies the arguments that belong to `pass`. As in Consul, a boolean flag may be followed by
  * "true" or "false". */
-static enum err read_pass(struct arguments *args, enum argument_pass pass, int argc, char **argv)
+static enum err run_argument_pass(struct argument_parser *args, enum argument_pass pass, int argc,
+                                  char **argv)
 {
     enum err err = ERR_OK;
     for (int next = 0; next < argc && err == ERR_OK;) {
@@ -153,7 +154,7 @@ static enum err read_pass(struct arguments *args, enum argument_pass pass, int a
             (next < argc && (strcmp(argv[next], "true") == 0 || strcmp(argv[next], "false") == 0));
         err = flags_go_value(&flag, !follows, argc, argv, &next, args->note);
         if (err == ERR_OK && pass_of_flag(name) == pass) {
-            err = take_argument(args, name, flag.value);
+            err = apply_flag(args, name, flag.value);
         }
     }
     return err;
@@ -161,14 +162,14 @@ static enum err read_pass(struct arguments *args, enum argument_pass pass, int a
 
 enum err agent_conf_read(struct agent_conf *conf, int argc, char **argv, struct err_note *note)
 {
-    struct arguments args = {.conf = conf, .note = note};
+    struct argument_parser args = {.conf = conf, .note = note};
     enum err err = ERR_OK;
     for (int i = 0; i < argc; i++) {
         conf->help = conf->help || strcmp(argv[i], "-h") == 0 || strcmp(argv[i], "-help") == 0 ||
                      strcmp(argv[i], "--help") == 0;
     }
     for (int pass = PASS_FORMAT; pass <= PASS_FLAGS && err == ERR_OK && !conf->help; pass++) {
-        err = read_pass(&args, (enum argument_pass)pass, argc, argv);
+        err = run_argument_pass(&args, (enum argument_pass)pass, argc, argv);
     }
     const char *level = conf->config.cluster.log_level;
     conf->config.cluster.log_level = strcasecmp(level, "trace") == 0 ? "debug"

@@ -15,7 +15,7 @@ enum {
 enum setting_kind {
     AS_TEXT,
     AS_SWITCH,
-    AS_SAID, /* a boolean with a third state for "not set" */
+    AS_TRISTATE, /* a boolean with a third state for "not set" */
     AS_NUMBER,
     AS_SECONDS,
     AS_PORT,
@@ -24,11 +24,11 @@ enum setting_kind {
     AS_SERVICE,
     AS_CHECK,
     AS_WATCH,
-    AS_NOTHING, /* ignored, and listed in the warning together with `why` */
+    AS_IGNORED, /* ignored, and listed in the warning together with `why` */
     AS_REFUSED  /* rejected with the message `why` if any value is given */
 };
 
-struct setting_row {
+struct setting_spec {
     const char *key;  /* dotted key in configuration files; NULL for a flag-only setting */
     const char *flag; /* NULL for a setting that exists only in files */
     enum setting_kind kind;
@@ -40,7 +40,7 @@ struct setting_row {
 #define WHY(text) 0, text
 
 /* clang-format off */
-static const struct setting_row SETTINGS[] = {
+static const struct setting_spec SETTINGS[] = {
     {NULL,                         "dev",                 AS_SWITCH, AT(dev)},
     {"server",                     "server",              AS_SWITCH, AT(server)},
     {"bootstrap",                  "bootstrap",           AS_SWITCH, AT(bootstrap)},
@@ -93,16 +93,16 @@ static const struct setting_row SETTINGS[] = {
     {"key_file",                   NULL,                  AS_TEXT,   AT(config.cluster.tls_key)},
     {"tls.defaults.key_file",      NULL,                  AS_TEXT,   AT(config.cluster.tls_key)},
     {"tls.https.key_file",         NULL,                  AS_TEXT,   AT(https.key)},
-    {"ca_file",                    NULL,                  AS_TEXT,   AT(authorities)},
-    {"tls.defaults.ca_file",       NULL,                  AS_TEXT,   AT(authorities)},
-    {"tls.https.ca_file",          NULL,                  AS_TEXT,   AT(https.authorities)},
+    {"ca_file",                    NULL,                  AS_TEXT,   AT(ca_file)},
+    {"tls.defaults.ca_file",       NULL,                  AS_TEXT,   AT(ca_file)},
+    {"tls.https.ca_file",          NULL,                  AS_TEXT,   AT(https.ca_file)},
     {"verify_incoming",            NULL,                  AS_SWITCH, AT(verifies)},
     {"verify_incoming_https",      NULL,                  AS_SWITCH, AT(verifies_https)},
     {"tls.defaults.verify_incoming", NULL,                AS_SWITCH, AT(verifies)},
-    {"tls.https.verify_incoming",  NULL,                  AS_SAID,   AT(https.verifies)},
-    {"enable_agent_tls_for_checks", NULL,                 AS_SWITCH, AT(checks_believe)},
+    {"tls.https.verify_incoming",  NULL,                  AS_TRISTATE,   AT(https.verifies)},
+    {"enable_agent_tls_for_checks", NULL,                 AS_SWITCH, AT(checks_trust_ca)},
 
-    {"acl.enabled",                NULL,                  AS_SAID,   AT(acl)},
+    {"acl.enabled",                NULL,                  AS_TRISTATE,   AT(acl)},
     {"acl_datacenter",             NULL,                  AS_TEXT,   AT(acl_datacenter)},
     {"acl.default_policy",         NULL,                  AS_TEXT,   AT(acl_default)},
     {"acl_default_policy",         NULL,                  AS_TEXT,   AT(acl_default)},
@@ -121,15 +121,15 @@ static const struct setting_row SETTINGS[] = {
     {"http_config.block_endpoints", NULL, AS_REFUSED, WHY("the blocked endpoints would be served")},
     {"http_config.allow_write_http_from", "allow-write-http-from", AS_REFUSED,
                                           WHY("other clients could still write; use tokens")},
-    {"log_file",         "log-file",       AS_NOTHING, WHY("logs go to standard error")},
-    {"retry_join_wan",   "retry-join-wan", AS_NOTHING, WHY("only one datacenter is supported")},
-    {"start_join_wan",   "join-wan",       AS_NOTHING, WHY("only one datacenter is supported")},
-    {"ports.serf_wan",   "serf-wan-port",  AS_NOTHING, 0, NULL},
+    {"log_file",         "log-file",       AS_IGNORED, WHY("logs go to standard error")},
+    {"retry_join_wan",   "retry-join-wan", AS_IGNORED, WHY("only one datacenter is supported")},
+    {"start_join_wan",   "join-wan",       AS_IGNORED, WHY("only one datacenter is supported")},
+    {"ports.serf_wan",   "serf-wan-port",  AS_IGNORED, 0, NULL},
 };
 
 /* Consul flags that are accepted but have no effect. A trailing "=" marks a flag that takes a
  * value. */
-static const char *const IDLE_FLAGS[] = {
+static const char *const IGNORED_FLAGS[] = {
     "advertise-wan=", "auto-reload-config", "check_output_max_size=",
     "default-query-time=", "disable-host-node-id", "disable-keyring-file", "grpc-port=",
     "grpc-tls-port=", "log-json", "log-rotate-bytes=", "log-rotate-duration=",
@@ -145,7 +145,7 @@ static const char *const IDLE_FLAGS[] = {
 
 /* ---- parsing a single value ------------------------------------------------------------------ */
 
-static enum err setting_port(struct bytes text, int32_t *ret_port, struct err_note *note)
+static enum err parse_port(struct bytes text, int32_t *ret_port, struct err_note *note)
 {
     uint64_t port = 0;
     bool off = text.len > 0 && text.data[0] == '-';
@@ -157,7 +157,7 @@ static enum err setting_port(struct bytes text, int32_t *ret_port, struct err_no
     return ERR_OK;
 }
 
-static enum err setting_switch(struct bytes text, bool *ret_on, struct err_note *note)
+static enum err parse_boolean(struct bytes text, bool *ret_on, struct err_note *note)
 {
     *ret_on = bytes_eq_str(text, "1");
     return *ret_on || bytes_eq_str(text, "0") || text_read_flag(text, ret_on) == ERR_OK
@@ -165,16 +165,16 @@ static enum err setting_switch(struct bytes text, bool *ret_on, struct err_note 
                : err_note_set(note, ERR_BAD_INPUT, "expected true or false");
 }
 
-static enum err setting_said(struct bytes text, enum agent_conf_said *ret_said,
-                             struct err_note *note)
+static enum err parse_tristate(struct bytes text, enum agent_conf_tristate *ret_value,
+                               struct err_note *note)
 {
     bool on = false;
-    enum err err = setting_switch(text, &on, note);
-    *ret_said = on ? AGENT_CONF_YES : AGENT_CONF_NO;
+    enum err err = parse_boolean(text, &on, note);
+    *ret_value = on ? AGENT_CONF_YES : AGENT_CONF_NO;
     return err;
 }
 
-static enum err setting_seconds(struct bytes text, uint64_t *ret_seconds, struct err_note *note)
+static enum err parse_seconds(struct bytes text, uint64_t *ret_seconds, struct err_note *note)
 {
     uint64_t ms = 0;
     if (text_read_time_ms(text, &ms) != ERR_OK) {
@@ -184,8 +184,8 @@ static enum err setting_seconds(struct bytes text, uint64_t *ret_seconds, struct
     return ERR_OK;
 }
 
-static enum err setting_text(struct agent_conf *conf, const struct setting_row *row,
-                             struct bytes text, struct err_note *note)
+static enum err store_string_setting(struct agent_conf *conf, const struct setting_spec *row,
+                                     struct bytes text, struct err_note *note)
 {
     void *field = (uint8_t *)conf + row->offset;
     if (text.len == 0) {
@@ -194,7 +194,7 @@ static enum err setting_text(struct agent_conf *conf, const struct setting_row *
     if (row->kind == AS_LIST) {
         return agent_conf_add_addresses(conf, row->key, text, field, note);
     }
-    const char *copy = agent_conf_keep(conf, text);
+    const char *copy = agent_conf_copy_string(conf, text);
     if (copy == NULL) {
         return err_note_set(note, ERR_BAD_INPUT, "the value is too large");
     }
@@ -203,7 +203,7 @@ static enum err setting_text(struct agent_conf *conf, const struct setting_row *
 }
 
 /* Adds a "KEY:VALUE" pair from the -node-meta flag to the node metadata. */
-static enum err setting_meta(struct agent_conf *conf, struct bytes text, struct err_note *note)
+static enum err add_node_meta(struct agent_conf *conf, struct bytes text, struct err_note *note)
 {
     size_t colon = bytes_find(text, ':');
     struct bytes value = bytes_from(text, colon < text.len ? colon + 1 : colon);
@@ -213,47 +213,47 @@ static enum err setting_meta(struct agent_conf *conf, struct bytes text, struct 
                : err_note_set(note, ERR_BAD_INPUT, "the value is not valid UTF-8");
 }
 
-static enum err setting_take(struct agent_conf *conf, const struct setting_row *row,
-                             struct bytes text, struct err_note *note)
+static enum err parse_setting_value(struct agent_conf *conf, const struct setting_spec *row,
+                                    struct bytes text, struct err_note *note)
 {
     void *field = (uint8_t *)conf + row->offset;
     switch ((int)row->kind) {
     case AS_SWITCH:
-        return setting_switch(text, field, note);
-    case AS_SAID:
-        return setting_said(text, field, note);
+        return parse_boolean(text, field, note);
+    case AS_TRISTATE:
+        return parse_tristate(text, field, note);
     case AS_NUMBER:
         return text_read_count(text, field) == ERR_OK
                    ? ERR_OK
                    : err_note_set(note, ERR_BAD_INPUT, "expected a whole number");
     case AS_PORT:
-        return setting_port(text, field, note);
+        return parse_port(text, field, note);
     case AS_SECONDS:
-        return setting_seconds(text, field, note);
+        return parse_seconds(text, field, note);
     case AS_PAIRS:
-        return setting_meta(conf, text, note);
+        return add_node_meta(conf, text, note);
     case AS_REFUSED:
         return err_note_set(note, ERR_BAD_INPUT, "not supported: %s", row->why);
     default:
-        return setting_text(conf, row, text, note);
+        return store_string_setting(conf, row, text, note);
     }
 }
 
 /* Applies a single value from `line` of the current file, or from a flag if `line` is 0. */
-static enum err setting_apply(struct agent_conf *conf, const struct setting_row *row,
+static enum err setting_apply(struct agent_conf *conf, const struct setting_spec *row,
                               struct bytes text, uint32_t line, struct err_note *note)
 {
     const char *key = row->key != NULL ? row->key : row->flag;
-    agent_conf_locate(conf, key, line);
-    TRY(setting_take(conf, row, text, note));
-    agent_conf_cap(conf, key);
+    agent_conf_record_location(conf, key, line);
+    TRY(parse_setting_value(conf, row, text, note));
+    agent_conf_clamp_value(conf, key);
     return ERR_OK;
 }
 
-static enum err setting_of_ours(struct agent_conf *conf, const char *name, struct bytes text,
-                                struct err_note *note)
+static enum err apply_flotilla_setting(struct agent_conf *conf, const char *name, struct bytes text,
+                                       struct err_note *note)
 {
-    const char *copy = agent_conf_keep(conf, text);
+    const char *copy = agent_conf_copy_string(conf, text);
     if (strcmp(name, "config") == 0 || strcmp(name, "peers") == 0 || strcmp(name, "join") == 0 ||
         strcmp(name, "http") == 0 || strcmp(name, "peer-listen") == 0) {
         return err_note_set(note, ERR_BAD_INPUT, "use the corresponding Consul setting instead");
@@ -264,7 +264,7 @@ static enum err setting_of_ours(struct agent_conf *conf, const char *name, struc
 
 /* ---- flags ----------------------------------------------------------------------------------- */
 
-static const struct setting_row *setting_of_flag(const char *name)
+static const struct setting_spec *find_setting_by_flag(const char *name)
 {
     for (size_t i = 0; i < SETTING_COUNT; i++) {
         if (SETTINGS[i].flag != NULL && strcmp(SETTINGS[i].flag, name) == 0) {
@@ -274,14 +274,14 @@ static const struct setting_row *setting_of_flag(const char *name)
     return NULL;
 }
 
-/* Looks up `name` in IDLE_FLAGS. Returns "=" if the flag takes a value, "" if it does not, and NULL
- * if it is not listed. */
-static const char *idle_flag(const char *name)
+/* Looks up `name` in IGNORED_FLAGS. Returns "=" if the flag takes a value, "" if it does not, and
+ * NULL if it is not listed. */
+static const char *find_ignored_flag(const char *name)
 {
     size_t len = strlen(name);
-    for (size_t i = 0; i < COUNT_OF(IDLE_FLAGS); i++) {
-        if (strcspn(IDLE_FLAGS[i], "=") == len && strncmp(IDLE_FLAGS[i], name, len) == 0) {
-            return IDLE_FLAGS[i] + len;
+    for (size_t i = 0; i < COUNT_OF(IGNORED_FLAGS); i++) {
+        if (strcspn(IGNORED_FLAGS[i], "=") == len && strncmp(IGNORED_FLAGS[i], name, len) == 0) {
+            return IGNORED_FLAGS[i] + len;
         }
     }
     return NULL;
@@ -289,13 +289,13 @@ static const char *idle_flag(const char *name)
 
 enum err agent_conf_flag_find(const char *name, bool *ret_has_value, struct err_note *note)
 {
-    const struct setting_row *row = setting_of_flag(name);
-    const char *idle = idle_flag(name);
-    const struct flag *ours = flags_find(CONFIG_FLAGS, name, NULL);
-    if (row != NULL || idle != NULL || ours != NULL) {
+    const struct setting_spec *row = find_setting_by_flag(name);
+    const char *idle = find_ignored_flag(name);
+    const struct flag *native_flag = flags_find(CONFIG_FLAGS, name, NULL);
+    if (row != NULL || idle != NULL || native_flag != NULL) {
         *ret_has_value = row != NULL    ? row->kind != AS_SWITCH
                          : idle != NULL ? idle[0] == '='
-                                        : ours->kind != FLAG_SWITCH;
+                                        : native_flag->kind != FLAG_SWITCH;
         return ERR_OK;
     }
     for (size_t i = 0; i < SETTING_COUNT; i++) {
@@ -311,15 +311,15 @@ enum err agent_conf_flag_find(const char *name, bool *ret_has_value, struct err_
 enum err agent_conf_flag_set(struct agent_conf *conf, const char *name, const char *value,
                              struct err_note *note)
 {
-    const struct setting_row *row = setting_of_flag(name);
+    const struct setting_spec *row = find_setting_by_flag(name);
     enum err err = ERR_OK;
-    if (row != NULL ? row->kind == AS_NOTHING : idle_flag(name) != NULL) {
+    if (row != NULL ? row->kind == AS_IGNORED : find_ignored_flag(name) != NULL) {
         char shown[KEY_PATH_MAX];
         (void)snprintf(shown, sizeof(shown), "-%s", name);
-        agent_conf_pass(conf, bytes_of_str(shown), row != NULL ? row->why : NULL);
+        agent_conf_note_ignored(conf, bytes_of_str(shown), row != NULL ? row->why : NULL);
     } else {
         err = row != NULL ? setting_apply(conf, row, bytes_of_str(value), 0, note)
-                          : setting_of_ours(conf, name, bytes_of_str(value), note);
+                          : apply_flotilla_setting(conf, name, bytes_of_str(value), note);
     }
     if (err != ERR_OK) {
         return err_note_wrap(note, ERR_BAD_INPUT, "-%s", name);
@@ -329,17 +329,17 @@ enum err agent_conf_flag_set(struct agent_conf *conf, const char *name, const ch
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
-static enum err setting_refuse(const struct doc *at, const char *path, struct err_note *note)
+static enum err fail_at_key(const struct doc *at, const char *path, struct err_note *note)
 {
     (void)err_note_wrap(note, ERR_BAD_INPUT, "%s", path);
     return doc_refuse(at, note);
 }
 
-static enum err setting_from_doc(struct agent_conf *conf, const struct setting_row *row,
-                                 const struct doc *value, struct err_note *note)
+static enum err apply_file_setting(struct agent_conf *conf, const struct setting_spec *row,
+                                   const struct doc *value, struct err_note *note)
 {
     if (row->kind == AS_SERVICE || row->kind == AS_CHECK) {
-        return agent_conf_define(conf, value, row->kind == AS_CHECK, note);
+        return agent_conf_add_definitions(conf, value, row->kind == AS_CHECK, note);
     }
     if (row->kind == AS_WATCH) {
         agent_conf_define_watches(conf, value);
@@ -350,13 +350,13 @@ static enum err setting_from_doc(struct agent_conf *conf, const struct setting_r
     }
     if (row->kind == AS_PAIRS) {
         void *field = (uint8_t *)conf + row->offset;
-        agent_conf_locate(conf, row->key, value->line);
-        TRY(agent_conf_pairs(value, *(json_t **)field, note));
-        agent_conf_cap(conf, row->key);
+        agent_conf_record_location(conf, row->key, value->line);
+        TRY(agent_conf_read_string_map(value, *(json_t **)field, note));
+        agent_conf_clamp_value(conf, row->key);
         return ERR_OK;
     }
-    if (row->kind == AS_NOTHING) {
-        agent_conf_pass(conf, bytes_of_str(row->key), row->why);
+    if (row->kind == AS_IGNORED) {
+        agent_conf_note_ignored(conf, bytes_of_str(row->key), row->why);
         return ERR_OK;
     }
     bool several = value->kind == DOC_LIST && (row->kind == AS_LIST || row->kind == AS_REFUSED);
@@ -366,14 +366,14 @@ static enum err setting_from_doc(struct agent_conf *conf, const struct setting_r
                            ? setting_apply(conf, row, one->text, one->line, note)
                            : err_note_set(note, ERR_BAD_INPUT, "expected a single value");
         if (err != ERR_OK) {
-            return setting_refuse(one, row->key, note);
+            return fail_at_key(one, row->key, note);
         }
     }
     return ERR_OK;
 }
 
-static enum err setting_block_of_ours(struct agent_conf *conf, const struct doc *block,
-                                      struct err_note *note)
+static enum err apply_flotilla_block(struct agent_conf *conf, const struct doc *block,
+                                     struct err_note *note)
 {
     for (const struct doc *value = block->first; value != NULL; value = value->next) {
         char name[KEY_PATH_MAX];
@@ -382,10 +382,10 @@ static enum err setting_block_of_ours(struct agent_conf *conf, const struct doc 
         enum err err =
             flag == NULL ? ERR_BAD_INPUT
             : value->kind == DOC_TEXT
-                ? setting_of_ours(conf, flag->name, value->text, note)
+                ? apply_flotilla_setting(conf, flag->name, value->text, note)
                 : err_note_set(note, ERR_BAD_INPUT, "write the list as one comma-separated string");
         if (err != ERR_OK) {
-            return setting_refuse(value->name, "flotilla", note);
+            return fail_at_key(value->name, "flotilla", note);
         }
     }
     return ERR_OK;
@@ -393,23 +393,23 @@ static enum err setting_block_of_ours(struct agent_conf *conf, const struct doc 
 
 /* Handles an unknown key. Consul has hundreds of keys and adds more in each version, so the key is
  * ignored with a warning, unless it is one typo away from a supported key. */
-static enum err setting_unknown(struct agent_conf *conf, const struct doc *value, const char *path,
-                                struct err_note *note)
+static enum err handle_unknown_key(struct agent_conf *conf, const struct doc *value,
+                                   const char *path, struct err_note *note)
 {
     for (size_t i = 0; i < SETTING_COUNT; i++) {
         const char *known = SETTINGS[i].key;
         if (known != NULL && text_distance(bytes_of_str(path), bytes_of_str(known)) == 1) {
             (void)err_note_set(note, ERR_BAD_INPUT, "unknown key: did you mean \"%s\"?", known);
-            return setting_refuse(value->name, path, note);
+            return fail_at_key(value->name, path, note);
         }
     }
-    agent_conf_pass(conf, bytes_of_str(path), NULL);
+    agent_conf_note_ignored(conf, bytes_of_str(path), NULL);
     return ERR_OK;
 }
 
 /* Returns the table row for the key `path`, or NULL. If there is no row, `*ret_block` says whether
  * `path` is a block that contains supported keys. */
-static const struct setting_row *setting_of_key(const char *path, bool *ret_block)
+static const struct setting_spec *find_setting_by_key(const char *path, bool *ret_block)
 {
     size_t len = strlen(path);
     *ret_block = strcmp(path, "flotilla") == 0;
@@ -426,15 +426,15 @@ static const struct setting_row *setting_of_key(const char *path, bool *ret_bloc
 
 /* Applies the settings in a block, or in a list of blocks as tools generate for JSON. `above` is
  * the block's dotted key. Recursion goes only as deep as the keys in SETTINGS. */
-static enum err setting_block(struct agent_conf *conf, const struct doc *block, const char *above,
-                              struct err_note *note)
+static enum err apply_settings_block(struct agent_conf *conf, const struct doc *block,
+                                     const char *above, struct err_note *note)
 {
     if (block->kind == DOC_TEXT) {
         (void)err_note_set(note, ERR_BAD_INPUT, "expected a block { ... }");
-        return setting_refuse(block, above, note);
+        return fail_at_key(block, above, note);
     }
     if (block->kind == DOC_MAP && strcmp(above, "flotilla") == 0) {
-        return setting_block_of_ours(conf, block, note);
+        return apply_flotilla_block(conf, block, note);
     }
     enum err err = ERR_OK;
     for (const struct doc *value = block->first; value != NULL && err == ERR_OK;
@@ -442,16 +442,16 @@ static enum err setting_block(struct agent_conf *conf, const struct doc *block, 
         char path[KEY_PATH_MAX];
         bool is_block = false;
         if (block->kind == DOC_LIST) {
-            err = setting_block(conf, value, above, note);
+            err = apply_settings_block(conf, value, above, note);
             continue;
         }
         (void)snprintf(path, sizeof(path), "%s%s%.*s", above, above[0] == '\0' ? "" : ".",
                        BYTES_PRINT(value->name->text));
-        const struct setting_row *row = setting_of_key(path, &is_block);
+        const struct setting_spec *row = find_setting_by_key(path, &is_block);
         err = value->null.len > 0 ? ERR_OK
-              : row != NULL       ? setting_from_doc(conf, row, value, note)
-              : is_block          ? setting_block(conf, value, path, note)
-                                  : setting_unknown(conf, value, path, note);
+              : row != NULL       ? apply_file_setting(conf, row, value, note)
+              : is_block          ? apply_settings_block(conf, value, path, note)
+                                  : handle_unknown_key(conf, value, path, note);
     }
     return err;
 }
@@ -463,7 +463,7 @@ enum err agent_conf_read_text(struct agent_conf *conf, struct bytes text, struct
     arena_init(&arena, 16 * 1024, FILE_TREE_MAX);
     enum err err = doc_parse_hcl(text, &arena, &root, note);
     if (err == ERR_OK) {
-        err = setting_block(conf, root, "", note);
+        err = apply_settings_block(conf, root, "", note);
     }
     arena_done(&arena);
     return err;

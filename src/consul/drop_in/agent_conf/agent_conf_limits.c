@@ -22,7 +22,7 @@ enum {
 
 #define NAME_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
 
-void agent_conf_locate(struct agent_conf *conf, const char *key, uint32_t line)
+void agent_conf_record_location(struct agent_conf *conf, const char *key, uint32_t line)
 {
     json_t *place = line > 0 ? json_sprintf("%s:%u", conf->source, line) : json_string("flags");
     /* A path that is not UTF-8 cannot be stored, but the line still can. */
@@ -50,7 +50,7 @@ void agent_conf_warn(struct agent_conf *conf, const char *key, const char *forma
 
 void agent_conf_log_warnings(const struct agent_conf *conf)
 {
-    for (struct bytes rest = buf_bytes(&conf->passed); rest.len > 0;) {
+    for (struct bytes rest = buf_bytes(&conf->ignored); rest.len > 0;) {
         size_t len = rest.len < LOGGED_NAMES_MAX ? rest.len : LOGGED_NAMES_MAX;
         len += bytes_find(bytes_from(rest, len), ',');
         log_event(LOG_SETTINGS_IGNORED, "names=%.*s", BYTES_PRINT(bytes_of(rest.data, len)));
@@ -64,8 +64,8 @@ void agent_conf_log_warnings(const struct agent_conf *conf)
 
 /* ---- values that are capped as they are read ------------------------------------------------- */
 
-static void cap_number(struct agent_conf *conf, const char *key, uint64_t *value, uint64_t least,
-                       uint64_t most)
+static void clamp_number(struct agent_conf *conf, const char *key, uint64_t *value, uint64_t least,
+                         uint64_t most)
 {
     uint64_t capped = min_u64(max_u64(*value, least), most);
     if (capped != *value) {
@@ -75,7 +75,7 @@ static void cap_number(struct agent_conf *conf, const char *key, uint64_t *value
     }
 }
 
-static void cap_domain(struct agent_conf *conf, const char *key, const char **domain)
+static void drop_overlong_domain(struct agent_conf *conf, const char *key, const char **domain)
 {
     if (*domain != NULL && strlen(*domain) > DNS_DOMAIN_MAX) {
         agent_conf_warn(conf, key, "ignored, because it is longer than %d bytes", DNS_DOMAIN_MAX);
@@ -83,7 +83,7 @@ static void cap_domain(struct agent_conf *conf, const char *key, const char **do
     }
 }
 
-static void cap_service_ttls(struct agent_conf *conf, const char *key)
+static void clamp_service_ttls(struct agent_conf *conf, const char *key)
 {
     for (void *at = json_object_iter(conf->service_ttls); at != NULL;
          at = json_object_iter_next(conf->service_ttls, at)) {
@@ -97,21 +97,21 @@ static void cap_service_ttls(struct agent_conf *conf, const char *key)
     }
 }
 
-void agent_conf_cap(struct agent_conf *conf, const char *key)
+void agent_conf_clamp_value(struct agent_conf *conf, const char *key)
 {
     struct dns_settings *dns = &conf->config.discovery.dns;
     if (strcmp(key, "bootstrap_expect") == 0) {
-        cap_number(conf, key, &conf->expects, 0, SERVERS_MAX);
+        clamp_number(conf, key, &conf->expects, 0, SERVERS_MAX);
     } else if (strcmp(key, "dns_config.node_ttl") == 0) {
-        cap_number(conf, key, &dns->node_ttl, 0, DNS_TTL_MAX_S);
+        clamp_number(conf, key, &dns->node_ttl, 0, DNS_TTL_MAX_S);
     } else if (strcmp(key, "dns_config.a_record_limit") == 0) {
-        cap_number(conf, key, &dns->addresses, 0, UINT16_MAX);
+        clamp_number(conf, key, &dns->addresses, 0, UINT16_MAX);
     } else if (strcmp(key, "dns_config.udp_answer_limit") == 0) {
-        cap_number(conf, key, &dns->udp_answers, 1, UINT16_MAX);
+        clamp_number(conf, key, &dns->udp_answers, 1, UINT16_MAX);
     } else if (strcmp(key, "dns_config.service_ttl") == 0) {
-        cap_service_ttls(conf, key);
+        clamp_service_ttls(conf, key);
     } else if (strcmp(key, "domain") == 0 || strcmp(key, "alt_domain") == 0) {
-        cap_domain(conf, key, key[0] == 'd' ? &conf->domain : &conf->alt_domain);
+        drop_overlong_domain(conf, key, key[0] == 'd' ? &conf->domain : &conf->alt_domain);
     }
 }
 
@@ -121,7 +121,7 @@ enum err agent_conf_add_addresses(struct agent_conf *conf, const char *key, stru
     size_t most = list == &conf->recursors ? DNS_RECURSORS_MAX : AGENT_CONF_LIST_MAX;
     struct buf expanded;
     buf_init(&expanded, AGENT_CONF_EXPANDED_MAX);
-    enum err err = agent_conf_expand(text, &expanded, note);
+    enum err err = agent_conf_expand_template(text, &expanded, note);
     struct bytes rest = buf_bytes(&expanded);
     bool is_template = !bytes_eq(rest, text);
     for (struct bytes word; err == ERR_OK && agent_conf_next_address(&rest, &word);) {
@@ -129,7 +129,7 @@ enum err agent_conf_add_addresses(struct agent_conf *conf, const char *key, stru
             agent_conf_warn(conf, key, "only the first %zu addresses are used", most);
             break;
         }
-        const char *copy = agent_conf_keep(conf, is_template ? word : text);
+        const char *copy = agent_conf_copy_string(conf, is_template ? word : text);
         err = copy != NULL ? ERR_OK : err_note_set(note, ERR_BAD_INPUT, "the value is too large");
         list->at[list->count] = copy;
         list->count += copy != NULL ? 1 : 0;
@@ -143,8 +143,8 @@ enum err agent_conf_add_addresses(struct agent_conf *conf, const char *key, stru
 
 /* Shortens a name to `most` bytes. The result ends in a hash of the whole name, so that different
  * names stay different and every start gives the same result. */
-static enum err cap_name(struct agent_conf *conf, const char *key, const char **name, int most,
-                         struct err_note *note)
+static enum err shorten_name(struct agent_conf *conf, const char *key, const char **name, int most,
+                             struct err_note *note)
 {
     char text[EXTERNAL_NODE_NAME_MAX + 1];
     struct bytes whole = bytes_of_str(*name != NULL ? *name : "");
@@ -160,15 +160,15 @@ static enum err cap_name(struct agent_conf *conf, const char *key, const char **
     (void)snprintf(text + kept, HASH_SUFFIX_LEN + 1, "-%08x",
                    (uint32_t)hash_bytes((struct hash_seed){0, 0}, whole));
     agent_conf_warn(conf, key, "the name is longer than %d bytes; using \"%s\"", most, text);
-    *name = agent_conf_keep(conf, bytes_of_str(text));
+    *name = agent_conf_copy_string(conf, bytes_of_str(text));
     return *name != NULL ? ERR_OK
                          : err_note_set(note, ERR_BAD_INPUT, "the configuration is too large");
 }
 
-enum err agent_conf_cap_names(struct agent_conf *conf, struct err_note *note)
+enum err agent_conf_shorten_names(struct agent_conf *conf, struct err_note *note)
 {
     struct cluster_settings *cluster = &conf->config.cluster;
-    TRY(cap_name(conf, "datacenter", &cluster->datacenter, MEMBER_NAME_MAX, note));
-    return cap_name(conf, "node_name", &cluster->name,
-                    conf->server ? MEMBER_NAME_MAX : EXTERNAL_NODE_NAME_MAX, note);
+    TRY(shorten_name(conf, "datacenter", &cluster->datacenter, MEMBER_NAME_MAX, note));
+    return shorten_name(conf, "node_name", &cluster->name,
+                        conf->server ? MEMBER_NAME_MAX : EXTERNAL_NODE_NAME_MAX, note);
 }

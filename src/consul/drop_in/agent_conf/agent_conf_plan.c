@@ -27,14 +27,14 @@ static const char *agent_conf_address_text(struct agent_conf *conf, const struct
 {
     char text[NET_ADDR_TEXT_MAX];
     struct net_addr whole = net_addr_with_port(addr, (uint16_t)port);
-    return agent_conf_keep(conf, bytes_of_str(net_addr_format(&whole, text)));
+    return agent_conf_copy_string(conf, bytes_of_str(net_addr_format(&whole, text)));
 }
 
-static enum err agent_conf_one_address(const char *flag, const char *text,
-                                       struct net_addr *ret_addr, struct err_note *note)
+static enum err parse_single_address(const char *flag, const char *text, struct net_addr *ret_addr,
+                                     struct err_note *note)
 {
     size_t count = 0;
-    enum err err = agent_conf_addresses(text, ret_addr, 1, &count, note);
+    enum err err = agent_conf_parse_addresses(text, ret_addr, 1, &count, note);
     if (err == ERR_OK && count > 1) {
         err =
             err_note_set(note, ERR_BAD_INPUT, "expected one address, but %s yields several", text);
@@ -45,8 +45,8 @@ static enum err agent_conf_one_address(const char *flag, const char *text,
     return ERR_OK;
 }
 
-enum err agent_conf_resolve(const char *join, uint16_t port, struct net_addr *ret_addrs, size_t max,
-                            size_t *ret_count, struct err_note *note)
+enum err agent_conf_resolve_join(const char *join, uint16_t port, struct net_addr *ret_addrs,
+                                 size_t max, size_t *ret_count, struct err_note *note)
 {
     char host[JOIN_HOST_MAX];
     struct bytes text = text_trim(bytes_of_str(join));
@@ -98,16 +98,16 @@ static enum err agent_conf_plan_role(struct agent_conf *conf, struct err_note *n
     conf->expects = conf->bootstrap || conf->dev ? 1 : conf->expects;
     conf->expects = conf->config.cluster.worker ? 0 : conf->expects;
     if (conf->config.cluster.name == NULL && gethostname(host, sizeof(host) - 1) == 0) {
-        conf->config.cluster.name = agent_conf_keep(conf, bytes_of_str(host));
+        conf->config.cluster.name = agent_conf_copy_string(conf, bytes_of_str(host));
     }
-    return agent_conf_cap_names(conf, note);
+    return agent_conf_shorten_names(conf, note);
 }
 
 /* Validates the ACL settings. The initial management token is checked here because, if the cluster
  * rejected it later, the cluster would stay open to all clients. */
 static enum err agent_conf_plan_acl(struct agent_conf *conf, struct err_note *note)
 {
-    if (conf->acl == AGENT_CONF_UNSAID && conf->acl_datacenter != NULL) {
+    if (conf->acl == AGENT_CONF_UNSET && conf->acl_datacenter != NULL) {
         conf->acl = AGENT_CONF_YES;
     }
     if (conf->acl_default != NULL && strcmp(conf->acl_default, "allow") != 0 &&
@@ -148,16 +148,16 @@ static enum err agent_conf_plan_meta(struct agent_conf *conf, struct err_note *n
 
 /* Returns the path of the file `name` in the data directory, or NULL if no data directory is
  * set. */
-static const char *agent_conf_file(struct agent_conf *conf, const char *name)
+static const char *data_dir_path(struct agent_conf *conf, const char *name)
 {
     char path[PATH_MAX];
     (void)snprintf(path, sizeof(path), "%s/%s", conf->data_dir != NULL ? conf->data_dir : "", name);
-    return conf->data_dir == NULL ? NULL : agent_conf_keep(conf, bytes_of_str(path));
+    return conf->data_dir == NULL ? NULL : agent_conf_copy_string(conf, bytes_of_str(path));
 }
 
 /* ---- the key of the agent port --------------------------------------------------------------- */
 
-static void agent_conf_derive(const struct secret *secret, struct tls_key *ret_key)
+static void derive_tls_key(const struct secret *secret, struct tls_key *ret_key)
 {
     secret_derive(secret, "flotilla 1 agents tls key", ret_key->key, TLS_KEY_BYTES);
     secret_derive(secret, "flotilla 1 agents tls id", ret_key->id, TLS_ID_BYTES);
@@ -190,7 +190,7 @@ enum err agent_conf_gossip_key(struct bytes text, struct tls_key *ret_key, struc
     bool is_key = agent_conf_decode_key(text_trim(text), &key) == ERR_OK &&
                   key.len >= GOSSIP_KEY_MIN && key.len % 8 == 0;
     if (is_key) {
-        agent_conf_derive(&ring.at[0], ret_key);
+        derive_tls_key(&ring.at[0], ret_key);
     }
     secret_forget(&ring);
     return is_key ? ERR_OK
@@ -204,9 +204,10 @@ static enum err agent_conf_plan_keys(struct agent_conf *conf, struct tls_keys *k
 {
     struct secret_ring ring = {.count = 0};
     struct config *config = &conf->config;
-    const char *beside = agent_conf_file(conf, "flotilla.secret");
-    if (config->cluster.secret_file == NULL && beside != NULL && access(beside, F_OK) == 0) {
-        config->cluster.secret_file = beside;
+    const char *default_file = data_dir_path(conf, "flotilla.secret");
+    if (config->cluster.secret_file == NULL && default_file != NULL &&
+        access(default_file, F_OK) == 0) {
+        config->cluster.secret_file = default_file;
     }
     if (conf->encrypt != NULL) {
         keys->count = 1;
@@ -219,14 +220,14 @@ static enum err agent_conf_plan_keys(struct agent_conf *conf, struct tls_keys *k
                        : ERR_OK;
     keys->count = ring.count;
     for (uint32_t i = 0; i < ring.count; i++) {
-        agent_conf_derive(&ring.at[i], &keys->at[i]);
+        derive_tls_key(&ring.at[i], &keys->at[i]);
     }
     secret_forget(&ring);
     return err;
 }
 
-static enum err agent_conf_needs_secret(const struct agent_conf *conf, const char *flag,
-                                        const struct net_addr *addr, struct err_note *note)
+static enum err fail_missing_secret(const struct agent_conf *conf, const char *flag,
+                                    const struct net_addr *addr, struct err_note *note)
 {
     char ip[NET_IP_TEXT_MAX];
     if (!conf->server) {
@@ -253,8 +254,8 @@ static enum err agent_conf_plan_joins(const struct agent_conf *conf, struct agen
     for (size_t i = 0; i < conf->joins.count; i++) {
         struct net_addr addr;
         size_t count = 0;
-        enum err err = agent_conf_resolve(conf->joins.at[i], (uint16_t)conf->serf_port, &addr, 1,
-                                          &count, note);
+        enum err err = agent_conf_resolve_join(conf->joins.at[i], (uint16_t)conf->serf_port, &addr,
+                                               1, &count, note);
         if (err == ERR_BAD_INPUT) {
             return err_note_wrap(note, err, "-retry-join");
         }
@@ -283,15 +284,16 @@ static void agent_conf_plan_seeds(struct agent_conf *conf)
         write_raw(&w, bytes_of_str(i > 0 ? "," : ""));
         write_raw(&w, net_addr_make(text, 0, &addr) == ERR_OK ? text : text_host_of(text));
     }
-    conf->config.cluster.seeds = list.len > 0 ? agent_conf_keep(conf, buf_bytes(&list)) : NULL;
+    conf->config.cluster.seeds =
+        list.len > 0 ? agent_conf_copy_string(conf, buf_bytes(&list)) : NULL;
     buf_done(&list);
 }
 
 /* Chooses this machine's address when none is configured. Prefers the local address on the route to
  * `far`. Otherwise a process that may listen on non-loopback addresses (`guarded`) uses its stored
  * member address or, like Consul, the machine's private address. The fallback is 127.0.0.1. */
-static enum err agent_conf_guess_own(struct agent_conf *conf, const struct net_addr *far,
-                                     bool guarded, struct net_addr *ret_own, struct err_note *note)
+static enum err detect_own_address(struct agent_conf *conf, const struct net_addr *far,
+                                   bool guarded, struct net_addr *ret_own, struct err_note *note)
 {
     if (far->len > 0 && net_addr_toward(far, ret_own) == ERR_OK) {
         return ERR_OK;
@@ -302,41 +304,41 @@ static enum err agent_conf_guess_own(struct agent_conf *conf, const struct net_a
         return ERR_OK;
     }
     if (guarded && !conf->dev &&
-        agent_conf_one_address("bind", "{{ GetPrivateIP }}", ret_own, NULL) == ERR_OK) {
+        parse_single_address("bind", "{{ GetPrivateIP }}", ret_own, NULL) == ERR_OK) {
         return ERR_OK;
     }
     if (conf->bind != NULL && !guarded) {
-        agent_conf_pass(conf, BYTES_LITERAL("bind_addr"),
-                        "127.0.0.1 is used without a cluster secret");
+        agent_conf_note_ignored(conf, BYTES_LITERAL("bind_addr"),
+                                "127.0.0.1 is used without a cluster secret");
     }
-    return agent_conf_one_address("bind", "127.0.0.1", ret_own, note);
+    return parse_single_address("bind", "127.0.0.1", ret_own, note);
 }
 
-static enum err agent_conf_plan_own(struct agent_conf *conf, struct agent_conf_plan *plan,
-                                    struct err_note *note)
+static enum err plan_bind_and_advertise(struct agent_conf *conf, struct agent_conf_plan *plan,
+                                        struct err_note *note)
 {
     struct net_addr far;
     bool guarded = conf->server ? conf->config.cluster.secret_file != NULL : plan->keys.count > 0;
     TRY(agent_conf_plan_joins(conf, plan, &far, note));
-    TRY(agent_conf_one_address("bind", conf->bind != NULL ? conf->bind : "0.0.0.0", &plan->frontend,
-                               note));
+    TRY(parse_single_address("bind", conf->bind != NULL ? conf->bind : "0.0.0.0", &plan->frontend,
+                             note));
     if (far.len > 0 && !guarded) {
-        return agent_conf_needs_secret(conf, "retry-join", &far, note);
+        return fail_missing_secret(conf, "retry-join", &far, note);
     }
     plan->own = plan->frontend;
     enum err err = ERR_OK;
     if (conf->advertise != NULL) {
-        err = agent_conf_one_address("advertise", conf->advertise, &plan->own, note);
+        err = parse_single_address("advertise", conf->advertise, &plan->own, note);
     } else if (net_addr_is_any(&plan->frontend)) {
-        err = agent_conf_guess_own(conf, &far, guarded, &plan->own, note);
+        err = detect_own_address(conf, &far, guarded, &plan->own, note);
     }
     if (err == ERR_OK && net_addr_is_any(&plan->own)) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "-advertise: other machines cannot reach this address");
     }
     if (err == ERR_OK && conf->server && !guarded && !net_addr_is_loopback(&plan->own)) {
-        return agent_conf_needs_secret(conf, conf->advertise != NULL ? "advertise" : "bind",
-                                       &plan->own, note);
+        return fail_missing_secret(conf, conf->advertise != NULL ? "advertise" : "bind", &plan->own,
+                                   note);
     }
     plan->frontend = net_addr_is_loopback(&plan->own) ? plan->own : plan->frontend;
     conf->config.cluster.peer_everywhere = !net_addr_eq(&plan->frontend, &plan->own);
@@ -353,7 +355,8 @@ static enum err agent_conf_client_addresses(struct agent_conf *conf, const char 
                                             struct err_note *note)
 {
     const char *text = host != NULL ? host : conf->client != NULL ? conf->client : "127.0.0.1";
-    enum err err = agent_conf_addresses(text, ret_addrs, AGENT_CONF_HTTP_MAX, ret_count, note);
+    enum err err =
+        agent_conf_parse_addresses(text, ret_addrs, AGENT_CONF_HTTP_MAX, ret_count, note);
     if (err == ERR_OK && *ret_count > AGENT_CONF_HTTP_MAX) {
         const char *key = host == NULL               ? "client_addr"
                           : host == conf->http_host  ? "addresses.http"
@@ -397,8 +400,8 @@ static enum err agent_conf_plan_http(struct agent_conf *conf, struct agent_conf_
 
 /* Sets `*ret_text` to the address of a listener that supports only one address (HTTPS or DNS).
  * Leaves it unchanged if the port is disabled. */
-static enum err agent_conf_plan_frontend(struct agent_conf *conf, const char *host, int32_t port,
-                                         const char **ret_text, struct err_note *note)
+static enum err plan_single_listener(struct agent_conf *conf, const char *host, int32_t port,
+                                     const char **ret_text, struct err_note *note)
 {
     struct net_addr addrs[AGENT_CONF_HTTP_MAX];
     size_t count = 0;
@@ -407,13 +410,13 @@ static enum err agent_conf_plan_frontend(struct agent_conf *conf, const char *ho
         *ret_text = agent_conf_address_text(conf, &addrs[0], port);
     }
     if (count > 1) {
-        agent_conf_pass(conf, BYTES_LITERAL("client_addr"),
-                        "HTTPS and DNS listen on the first address only");
+        agent_conf_note_ignored(conf, BYTES_LITERAL("client_addr"),
+                                "HTTPS and DNS listen on the first address only");
     }
     return err;
 }
 
-static const char *agent_conf_either(const char *first, const char *second)
+static const char *first_non_null(const char *first, const char *second)
 {
     return first != NULL ? first : second;
 }
@@ -422,18 +425,18 @@ static enum err agent_conf_plan_tls(struct agent_conf *conf, struct err_note *no
 {
     struct config *config = &conf->config;
     bool wanted = conf->https_port > 0;
-    bool verifies = conf->https.verifies == AGENT_CONF_UNSAID
+    bool verifies = conf->https.verifies == AGENT_CONF_UNSET
                         ? conf->verifies || conf->verifies_https
                         : conf->https.verifies == AGENT_CONF_YES;
-    const char *clients = agent_conf_either(conf->https.authorities, conf->authorities);
+    const char *clients = first_non_null(conf->https.ca_file, conf->ca_file);
     config->cluster.tls_certificate =
-        agent_conf_either(conf->https.certificate, config->cluster.tls_certificate);
-    config->cluster.tls_key = agent_conf_either(conf->https.key, config->cluster.tls_key);
+        first_non_null(conf->https.certificate, config->cluster.tls_certificate);
+    config->cluster.tls_key = first_non_null(conf->https.key, config->cluster.tls_key);
     /* Consul's own test server sets an HTTPS port without a certificate. Such a port is unusable in
      * Consul too, so disable it instead of failing. */
     if (wanted && !verifies && config->cluster.tls_certificate == NULL &&
         config->cluster.tls_key == NULL) {
-        agent_conf_pass(conf, BYTES_LITERAL("ports.https"), "disabled without cert_file");
+        agent_conf_note_ignored(conf, BYTES_LITERAL("ports.https"), "disabled without cert_file");
         conf->https_port = AGENT_CONF_PORT_OFF;
         wanted = false;
     }
@@ -444,22 +447,23 @@ static enum err agent_conf_plan_tls(struct agent_conf *conf, struct err_note *no
         return err_note_set(note, ERR_BAD_INPUT, "verify_incoming requires ca_file");
     }
     if (!wanted && (verifies || config->cluster.tls_certificate != NULL)) {
-        agent_conf_pass(conf, BYTES_LITERAL("certificates"),
-                        "used only for ports.https: nodes authenticate each other with their keys");
+        agent_conf_note_ignored(
+            conf, BYTES_LITERAL("certificates"),
+            "used only for ports.https: nodes authenticate each other with their keys");
     }
     config->cluster.tls_clients = wanted && verifies ? clients : config->cluster.tls_clients;
-    config->cluster.tls_servers = conf->checks_believe
-                                      ? agent_conf_either(conf->authorities, clients)
-                                      : config->cluster.tls_servers;
-    return agent_conf_plan_frontend(conf, conf->https_host, conf->https_port,
-                                    &config->cluster.http_tls, note);
+    config->cluster.tls_servers = conf->checks_trust_ca ? first_non_null(conf->ca_file, clients)
+                                                        : config->cluster.tls_servers;
+    return plan_single_listener(conf, conf->https_host, conf->https_port, &config->cluster.http_tls,
+                                note);
 }
 
 /* Copies the contents of `list`, without the leading comma, to `*ret_text` and clears `list`. An
  * empty list leaves `*ret_text` unchanged. */
-static void agent_conf_take_list(struct agent_conf *conf, struct buf *list, const char **ret_text)
+static void move_list_to_setting(struct agent_conf *conf, struct buf *list, const char **ret_text)
 {
-    *ret_text = list->len > 0 ? agent_conf_keep(conf, bytes_from(buf_bytes(list), 1)) : *ret_text;
+    *ret_text =
+        list->len > 0 ? agent_conf_copy_string(conf, bytes_from(buf_bytes(list), 1)) : *ret_text;
     buf_clear(list);
 }
 
@@ -474,17 +478,17 @@ static enum err agent_conf_plan_dns(struct agent_conf *conf, struct err_note *no
                          conf->alt_domain != NULL ? "," : "",
                          conf->alt_domain != NULL ? conf->alt_domain : "");
     }
-    agent_conf_take_list(conf, &list, &dns->domains);
+    move_list_to_setting(conf, &list, &dns->domains);
     for (size_t i = 0; i < conf->recursors.count && err == ERR_OK; i++) {
         err = buf_printf(&list, ",%s", conf->recursors.at[i]);
     }
-    agent_conf_take_list(conf, &list, &dns->recursors);
+    move_list_to_setting(conf, &list, &dns->recursors);
     for (void *at = json_object_iter(conf->service_ttls); at != NULL && err == ERR_OK;
          at = json_object_iter_next(conf->service_ttls, at)) {
         err = buf_printf(&list, ",%s=%s", json_object_iter_key(at),
                          json_string_value(json_object_iter_value(at)));
     }
-    agent_conf_take_list(conf, &list, &dns->service_ttls);
+    move_list_to_setting(conf, &list, &dns->service_ttls);
     buf_done(&list);
     conf->has_dns_settings = conf->has_dns_settings || conf->domain != NULL ||
                              conf->alt_domain != NULL || dns->recursors != NULL ||
@@ -499,15 +503,15 @@ static enum err agent_conf_plan_dns(struct agent_conf *conf, struct err_note *no
                             "the DNS settings are too long: the limit is %d bytes for each list",
                             DNS_LIST_MAX);
     }
-    return agent_conf_plan_frontend(conf, conf->dns_host, conf->dns_port, &dns->addr, note);
+    return plan_single_listener(conf, conf->dns_host, conf->dns_port, &dns->addr, note);
 }
 
 /* Warns about settings that apply only to the other role (server or client agent). */
-static void agent_conf_say_idle(struct agent_conf *conf)
+static void warn_unused_role_settings(struct agent_conf *conf)
 {
     if (conf->server && conf->leaves) {
-        agent_conf_pass(conf, BYTES_LITERAL("leave_on_terminate"),
-                        "a server stays a member until flotilla members remove");
+        agent_conf_note_ignored(conf, BYTES_LITERAL("leave_on_terminate"),
+                                "a server stays a member until flotilla members remove");
     }
 }
 
@@ -518,12 +522,12 @@ enum err agent_conf_plan(struct agent_conf *conf, struct agent_conf_plan *ret_pl
     struct config *config = &conf->config;
     enum err err = agent_conf_plan_role(conf, note);
     config->cluster.data =
-        config->cluster.data != NULL ? config->cluster.data : agent_conf_file(conf, "flotilla");
+        config->cluster.data != NULL ? config->cluster.data : data_dir_path(conf, "flotilla");
     TRY(err);
     TRY(agent_conf_plan_acl(conf, note));
     TRY(agent_conf_plan_meta(conf, note));
     TRY(agent_conf_plan_keys(conf, &plan.keys, note));
-    TRY(agent_conf_plan_own(conf, &plan, note));
+    TRY(plan_bind_and_advertise(conf, &plan, note));
     TRY(agent_conf_plan_http(conf, &plan, note));
     TRY(agent_conf_plan_tls(conf, note));
     TRY(agent_conf_plan_dns(conf, note));
@@ -533,7 +537,7 @@ enum err agent_conf_plan(struct agent_conf *conf, struct agent_conf_plan *ret_pl
     config->queue.addr = config->queue.addr != NULL ? config->queue.addr : "off";
     config->logs.loki = config->logs.loki != NULL ? config->logs.loki : "off";
     config->logs.syslog = config->logs.syslog != NULL ? config->logs.syslog : "off";
-    agent_conf_say_idle(conf);
+    warn_unused_role_settings(conf);
     *ret_plan = plan;
     return ERR_OK;
 }

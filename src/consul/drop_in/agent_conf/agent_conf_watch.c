@@ -35,7 +35,7 @@ static const struct watch_type {
 
 /* clang-format on */
 
-static struct bytes watch_text(const json_t *watch, const char *key)
+static struct bytes watch_string_field(const json_t *watch, const char *key)
 {
     return json_in_text(json_object_get(watch, key));
 }
@@ -62,11 +62,12 @@ static enum err watch_check_keys(json_t *watch, const struct watch_type *type,
                                 type->name, BYTES_PRINT(key));
         }
     }
-    if (type->subject != NULL && watch_text(watch, type->subject).len == 0) {
+    if (type->subject != NULL && watch_string_field(watch, type->subject).len == 0) {
         return err_note_set(note, ERR_BAD_INPUT, "a watch of type %s requires \"%s\"", type->name,
                             type->subject);
     }
-    return watch_text(watch, "service").len > 0 && watch_text(watch, "state").len > 0
+    return watch_string_field(watch, "service").len > 0 &&
+                   watch_string_field(watch, "state").len > 0
                ? err_note_set(note, ERR_BAD_INPUT, "set \"service\" or \"state\", but not both")
                : ERR_OK;
 }
@@ -74,18 +75,18 @@ static enum err watch_check_keys(json_t *watch, const struct watch_type *type,
 /* Validates an http_handler_config block, and adds its "method" and "timeout_ms". */
 static enum err watch_check_http(json_t *http, struct err_note *note)
 {
-    struct bytes timeout = watch_text(http, "timeout");
+    struct bytes timeout = watch_string_field(http, "timeout");
     uint64_t ms = HANDLER_TIMEOUT_MS;
-    if (!url_fetch_takes(watch_text(http, "path"))) {
+    if (!url_fetch_takes(watch_string_field(http, "path"))) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "http_handler_config.path must be an http or https URL of at most %d "
                             "bytes without a password; put credentials in \"header\"",
                             URL_FETCH_URL_MAX);
     }
-    if (watch_text(http, "method").len == 0) {
+    if (watch_string_field(http, "method").len == 0) {
         (void)json_object_set_new(http, "method", json_string("POST"));
     }
-    enum http1_method method = http1_method_of(watch_text(http, "method"));
+    enum http1_method method = http1_method_of(watch_string_field(http, "method"));
     if (method == HTTP1_METHOD_OTHER || method == HTTP1_METHOD_CONNECT) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "http_handler_config.method must be a method such as POST or PUT");
@@ -102,10 +103,10 @@ static enum err watch_check_http(json_t *http, struct err_note *note)
 
 static enum err watch_check_handler(json_t *watch, struct err_note *note)
 {
-    struct bytes kind = watch_text(watch, "handler_type");
+    struct bytes kind = watch_string_field(watch, "handler_type");
     json_t *http = json_object_get(watch, "http_handler_config");
     bool is_http = bytes_eq_str(kind, "http");
-    int handlers = (watch_text(watch, "handler").len > 0) +
+    int handlers = (watch_string_field(watch, "handler").len > 0) +
                    (json_array_size(json_object_get(watch, "args")) > 0) + is_http;
     if (kind.len > 0 && !is_http && !bytes_eq_str(kind, "script")) {
         return err_note_set(note, ERR_BAD_INPUT, "handler_type must be \"script\" or \"http\"");
@@ -125,12 +126,12 @@ static enum err watch_check_handler(json_t *watch, struct err_note *note)
 static enum err watch_write_path(const json_t *watch, const struct watch_type *type, struct buf *to)
 {
     struct bytes last =
-        type->subject != NULL ? watch_text(watch, type->subject) : BYTES_LITERAL("");
+        type->subject != NULL ? watch_string_field(watch, type->subject) : BYTES_LITERAL("");
     const char *middle = "";
     if (strcmp(type->name, "checks") == 0) {
-        bool of_service = watch_text(watch, "service").len > 0;
+        bool of_service = watch_string_field(watch, "service").len > 0;
         middle = of_service ? "checks/" : "state/";
-        last = watch_text(watch, of_service ? "service" : "state");
+        last = watch_string_field(watch, of_service ? "service" : "state");
         last = last.len > 0 ? last : BYTES_LITERAL("any");
     }
     TRY(buf_printf(to, "%s%s", type->path, middle));
@@ -159,17 +160,17 @@ static enum err watch_write_target(const json_t *watch, const struct watch_type 
     JSON_IN_FOREACH (tag, json_object_get(watch, "tag")) {
         TRY(watch_write_parameter("tag", json_in_text(tag), to));
     }
-    TRY(watch_write_parameter("dc", watch_text(watch, "datacenter"), to));
-    TRY(watch_write_parameter("filter", watch_text(watch, "filter"), to));
-    return watch_write_parameter("name", watch_text(watch, "name"), to);
+    TRY(watch_write_parameter("dc", watch_string_field(watch, "datacenter"), to));
+    TRY(watch_write_parameter("filter", watch_string_field(watch, "filter"), to));
+    return watch_write_parameter("name", watch_string_field(watch, "name"), to);
 }
 
 enum err agent_conf_watch_add(struct agent_conf *conf, json_t *watch, struct err_note *note)
 {
-    struct bytes name = watch_text(watch, "type");
+    struct bytes name = watch_string_field(watch, "type");
     size_t row = 0;
     if (watch_list_has("connect_roots,connect_leaf,agent_service", name)) {
-        agent_conf_pass(conf, name, "this type of watch is not supported");
+        agent_conf_note_ignored(conf, name, "this type of watch is not supported");
         return ERR_OK;
     }
     while (row < COUNT_OF(WATCH_TYPES) && !bytes_eq_str(name, WATCH_TYPES[row].name)) {

@@ -64,8 +64,8 @@ static void agent_sync_look_up(struct agent_sync *syncer, struct err_note *note)
         const char *join = json_string_value(json_array_get(joins, i));
         struct net_addr addrs[JOIN_ADDRS_MAX];
         size_t count = 0;
-        enum err err = agent_conf_resolve(join, net_addr_port(&syncer->cfg.plan->own), addrs,
-                                          JOIN_ADDRS_MAX, &count, note);
+        enum err err = agent_conf_resolve_join(join, net_addr_port(&syncer->cfg.plan->own), addrs,
+                                               JOIN_ADDRS_MAX, &count, note);
         for (size_t k = 0; err == ERR_OK && k < count; k++) {
             roster_add(syncer->cfg.roster, &addrs[k], loop_clock());
             agent_sync_note_named(syncer, &addrs[k], join);

@@ -129,7 +129,7 @@ static void flags_win_over_files_and_lists_grow(void **state)
     assert_string_equal(conf.config.cluster.data, "/nowhere/flotilla");
     assert_string_equal(conf.config.cluster.log_level, "debug");
     assert_int_equal(conf.config.cluster.edges, 3);
-    assert_true(bytes_eq_str(buf_bytes(&conf.passed), "telemetry, ports.grpc, -ui"));
+    assert_true(bytes_eq_str(buf_bytes(&conf.ignored), "telemetry, ports.grpc, -ui"));
 }
 
 static void a_template_picks_an_address_of_this_machine(void **state)
@@ -155,7 +155,7 @@ static void the_files_of_consuls_own_test_server_are_taken(void **state)
                                "acl_master_token = \"root\""),
                      ERR_OK);
     assert_null(conf.config.cluster.http_tls);
-    assert_true(bytes_has_prefix(buf_bytes(&conf.passed), BYTES_LITERAL("ports.https (")));
+    assert_true(bytes_has_prefix(buf_bytes(&conf.ignored), BYTES_LITERAL("ports.https (")));
 }
 
 static void what_guards_a_door_is_not_lost_by_order_or_age(void **state)
