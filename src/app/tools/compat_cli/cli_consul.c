@@ -109,7 +109,7 @@ static int run_server_or_agent(const struct cli_call *call, struct agent_conf *c
         return CLIENT_FAILED;
     }
     process_signals_block();
-    int code = conf->server ? host_run(conf, plan, call->argc, call->argv)
+    int code = conf->server ? agent_server_run(conf, plan, call->argc, call->argv)
                             : agent_run(conf, plan, settings, call->argc, call->argv);
     cli_pid_file_remove(conf->pid_file);
     return code;

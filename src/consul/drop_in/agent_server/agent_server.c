@@ -33,10 +33,10 @@
 #define JOIN_PATH "/v1/agent/join/"
 
 /* The routes and TLS keys of the agent port on one edge thread. */
-struct host_edge {
+struct agent_server_edge {
     struct web_frontend frontend;
-    struct host *host;
-    struct host_keys keys;
+    struct agent_server *server;
+    struct listener_keys keys;
 };
 
 /* A server in agent mode, from its start until the process exits:
@@ -44,28 +44,29 @@ struct host_edge {
  *   waiting (temporary listeners) --the syncer sets `runs`--> running (the node serves)
  *
  * A server whose data directory already belongs to a cluster starts as running. */
-struct host {
+struct agent_server {
     struct server_extension guest;
     struct health_files files;
     struct agent_conf *conf;
     const struct agent_conf_plan *plan;
-    struct roster roster;
+    struct roster servers;
     struct token_cache_local local;
     struct keyring *keyring;
     /* True if the cluster has just been created, so no agent can be known only to other servers. */
-    bool founds;
+    bool bootstraps;
     clk_ns serves_since;
     struct agent_sync *syncer;
     struct loop *syncer_loop;
     struct roster_cluster cluster; /* owned by the syncer thread until `runs` is set */
     atomic_bool runs;
-    struct buf doors; /* contents of the file `doors` (known servers); owned by the syncer thread */
+    /* contents of the file `doors` (known servers); owned by the syncer thread */
+    struct buf saved_servers;
     struct net_addr dns;
-    struct host_edge edges[NODE_EDGES_MAX];
+    struct agent_server_edge edges[NODE_EDGES_MAX];
 
     /* State used only while the server waits for its cluster. */
     struct loop *loop;
-    struct http_server lobby;
+    struct http_server startup_http;
     struct process_signals signals;
     unsigned open; /* how many of `startup_http` and `signals` are still open */
     bool stopped;
@@ -73,32 +74,32 @@ struct host {
 
 /* ---- requests handled both while waiting and while running ----------------------------------- */
 
-static bool host_is_kin(const struct host *host, struct http_request *request)
+static bool is_trusted_peer(const struct agent_server *self, struct http_request *request)
 {
     const struct tls *tls = http_request_tls(request);
-    return host->plan->keys.count > 0
+    return self->plan->keys.count > 0
                ? tls != NULL && tls_key_id(tls) != NULL
                : !http_request_is_from_afar(request) &&
                      http_request_header(request, BYTES_LITERAL("Origin")).len == 0;
 }
 
-static void host_meet(struct host *host, struct http_request *request,
-                      const struct raft_config *members)
+static void serve_discovery_request(struct agent_server *self, struct http_request *request,
+                                    const struct raft_config *members)
 {
     struct err_note note = {{0}};
-    if (!host_is_kin(host, request) || consul_agent_of(request).len > 0) {
+    if (!is_trusted_peer(self, request) || consul_agent_of(request).len > 0) {
         agent_sync_refuse(request, 403, "no_key",
                           "this endpoint is only for servers and agents, on their own port");
         return;
     }
     enum err err =
-        roster_answer(&host->roster, request->body, members, loop_clock(), request->out, &note);
+        roster_answer(&self->servers, request->body, members, loop_clock(), request->out, &note);
     if (err != ERR_OK) {
         agent_sync_refuse(request, 400, err_name(err), note.text);
         return;
     }
     char ring[KEYRING_TEXT_MAX];
-    keyring_answer(host->keyring, request, ring);
+    keyring_answer(self->keyring, request, ring);
     const struct http_field field = {BYTES_LITERAL(KEYRING_FIELD), bytes_of_str(ring)};
     http_respond(request, &(struct http_answer){.status = 200,
                                                 .fields = &field,
@@ -110,11 +111,12 @@ static void host_meet(struct host *host, struct http_request *request,
 
 /* Handles a join request. A server that is still waiting for its cluster responds immediately,
  * because its temporary listener closes once the cluster is found. */
-static void host_join(struct host *host, struct http_request *request, struct bytes address)
+static void handle_join_request(struct agent_server *self, struct http_request *request,
+                                struct bytes address)
 {
-    bool waits = request->server == &host->lobby;
-    enum err err = waits ? agent_sync_join(host->syncer, address)
-                         : agent_sync_join_for(host->syncer, request, address, NULL);
+    bool waits = request->server == &self->startup_http;
+    enum err err = waits ? agent_sync_join(self->syncer, address)
+                         : agent_sync_join_for(self->syncer, request, address, NULL);
     if (err != ERR_OK) {
         agent_sync_refuse(request, err == ERR_FULL ? 429 : 400, err_name(err), err_text(err));
     } else if (waits) {
@@ -126,29 +128,29 @@ static void host_join(struct host *host, struct http_request *request, struct by
 
 /* Handles a request while the server waits for its cluster. No tokens exist yet, so the agent API
  * is served only to local clients, unless insecure-clients is set. */
-static void lobby_on_request(struct http_request *request)
+static void on_startup_request(struct http_request *request)
 {
-    struct host *host = CONTAINER_OF(request->server, struct host, lobby);
+    struct agent_server *self = CONTAINER_OF(request->server, struct agent_server, startup_http);
     struct bytes path = request->path;
     struct bytes address = {NULL, 0};
     bool leader = bytes_eq_str(path, "/v1/status/leader");
-    bool near = !http_request_is_from_afar(request) || host->conf->config.cluster.insecure_clients;
+    bool near = !http_request_is_from_afar(request) || self->conf->config.cluster.insecure_clients;
     if (bytes_eq_str(path, ROSTER_PATH)) {
-        host_meet(host, request, NULL);
+        serve_discovery_request(self, request, NULL);
     } else if (leader || bytes_eq_str(path, "/v1/status/peers")) {
         http_respond(request,
                      &(struct http_answer){.status = 200,
                                            .content_type = BYTES_LITERAL("application/json"),
                                            .body = bytes_of_str(leader ? "\"\"" : "[]")});
     } else if (near && agent_sync_is_about_self(request)) {
-        agent_sync_describe_alone(host->conf, host->plan, request);
+        agent_sync_describe_alone(self->conf, self->plan, request);
     } else if (near && request->method == HTTP1_METHOD_PUT &&
                bytes_has_prefix(path, BYTES_LITERAL(JOIN_PATH)) &&
                http_request_header(request, BYTES_LITERAL("Origin")).len == 0 &&
                http_percent_decode(bytes_from(path, strlen(JOIN_PATH)), HTTP_PLUS_IS_PLUS,
                                    request->arena, &address) == ERR_OK) {
-        if (agent_sync_admits(host->conf, request)) {
-            host_join(host, request, address);
+        if (agent_sync_admits(self->conf, request)) {
+            handle_join_request(self, request, address);
         } else {
             agent_sync_refuse(request, 403, err_name(ERR_DENIED), AGENT_SYNC_NOT_ADMITTED);
         }
@@ -158,101 +160,105 @@ static void lobby_on_request(struct http_request *request)
     }
 }
 
-static void lobby_on_signal(struct process_signals *signals, int signal)
+static void on_startup_signal(struct process_signals *signals, int signal)
 {
-    struct host *host = CONTAINER_OF(signals, struct host, signals);
+    struct agent_server *self = CONTAINER_OF(signals, struct agent_server, signals);
     if (signal == SIGHUP || signal == SIGUSR1) {
-        agent_sync_reload(host->syncer);
+        agent_sync_reload(self->syncer);
     } else {
-        host->stopped = true;
-        loop_stop(host->loop);
+        self->stopped = true;
+        loop_stop(self->loop);
     }
 }
 
-static void lobby_on_closed(struct http_server *server)
+static void on_startup_http_closed(struct http_server *server)
 {
-    CONTAINER_OF(server, struct host, lobby)->open--;
+    CONTAINER_OF(server, struct agent_server, startup_http)->open--;
 }
 
-static void lobby_on_deaf(struct process_signals *signals)
+static void on_signals_stopped(struct process_signals *signals)
 {
-    CONTAINER_OF(signals, struct host, signals)->open--;
+    CONTAINER_OF(signals, struct agent_server, signals)->open--;
 }
 
 /* Serves requests on temporary listeners until the syncer has found the cluster or a signal
  * arrives. */
-static enum err lobby_run(struct host *host, struct err_note *note)
+static enum err wait_for_cluster(struct agent_server *self, struct err_note *note)
 {
-    const struct agent_conf_plan *plan = host->plan;
-    struct host_keys keys;
-    http_server_init(&host->lobby, host->loop, &HTTP_LIMITS_DEFAULT, lobby_on_request);
-    host_keys_open(&keys, host->keyring, &host->lobby, host->conf->encrypt != NULL);
-    enum err err = process_signals_start(&host->signals, host->loop, lobby_on_signal);
-    host->open = err == ERR_OK ? 2 : 1;
+    const struct agent_conf_plan *plan = self->plan;
+    struct listener_keys keys;
+    http_server_init(&self->startup_http, self->loop, &HTTP_LIMITS_DEFAULT, on_startup_request);
+    listener_keys_open(&keys, self->keyring, &self->startup_http, self->conf->encrypt != NULL);
+    enum err err = process_signals_start(&self->signals, self->loop, on_startup_signal);
+    self->open = err == ERR_OK ? 2 : 1;
     if (err == ERR_OK) {
-        err = http_server_listen(&host->lobby, &plan->frontend, keys.tls, false, note);
+        err = http_server_listen(&self->startup_http, &plan->frontend, keys.tls, false, note);
     }
     for (size_t i = 0; i < plan->http_count && err == ERR_OK; i++) {
-        err = http_server_listen(&host->lobby, &plan->http[i], NULL, false, note);
+        err = http_server_listen(&self->startup_http, &plan->http[i], NULL, false, note);
     }
     if (err == ERR_OK) {
         log_event(LOG_SERVERS_AWAITED, "expects=%llu joins=%zu",
-                  (unsigned long long)host->conf->expects, host->conf->joins.count);
-        loop_run(host->loop);
+                  (unsigned long long)self->conf->expects, self->conf->joins.count);
+        loop_run(self->loop);
     }
-    if (host->open == 2) {
-        process_signals_stop(&host->signals, lobby_on_deaf);
+    if (self->open == 2) {
+        process_signals_stop(&self->signals, on_signals_stopped);
     }
-    http_server_close(&host->lobby, lobby_on_closed);
-    while (host->open > 0) {
-        loop_turn(host->loop, CLK_NEVER);
+    http_server_close(&self->startup_http, on_startup_http_closed);
+    while (self->open > 0) {
+        loop_turn(self->loop, CLK_NEVER);
     }
-    host_keys_close(&keys);
+    listener_keys_close(&keys);
     return err;
 }
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
-static const char *founding_path(const struct host *host, const char *name, char path[PATH_MAX])
+static const char *node_file_path(const struct agent_server *self, const char *name,
+                                  char path[PATH_MAX])
 {
-    (void)snprintf(path, PATH_MAX, "%s/%s", host->conf->config.cluster.data, name);
+    (void)snprintf(path, PATH_MAX, "%s/%s", self->conf->config.cluster.data, name);
     return path;
 }
 
-static bool host_on_round(void *self)
+static bool on_sync_round(void *self)
 {
-    struct host *host = self;
-    if (!atomic_load(&host->runs) && roster_decide(&host->roster, loop_clock(), &host->cluster)) {
-        atomic_store(&host->runs, true);
-        loop_stop(host->loop);
+    struct agent_server *server = self;
+    if (!atomic_load(&server->runs) &&
+        roster_decide(&server->servers, loop_clock(), &server->cluster)) {
+        atomic_store(&server->runs, true);
+        loop_stop(server->loop);
     }
-    if (atomic_load(&host->runs)) {
-        roster_file_write(&host->roster, host->conf->config.cluster.data, &host->doors);
+    if (atomic_load(&server->runs)) {
+        roster_file_write(&server->servers, server->conf->config.cluster.data,
+                          &server->saved_servers);
     }
-    return !atomic_load(&host->runs);
+    return !atomic_load(&server->runs);
 }
 
-static enum err founding_write(const struct host *host, struct err_note *note)
+static enum err write_bootstrap_file(const struct agent_server *self, struct err_note *note)
 {
     char path[PATH_MAX];
-    char text[sizeof(host->cluster) + NET_ADDR_TEXT_MAX + 4];
-    (void)snprintf(text, sizeof(text), "%s\n%s\n%s\n", host->cluster.founders, host->cluster.joins,
-                   host->conf->config.cluster.peer_listen);
+    char text[sizeof(self->cluster) + NET_ADDR_TEXT_MAX + 4];
+    (void)snprintf(text, sizeof(text), "%s\n%s\n%s\n", self->cluster.founders, self->cluster.joins,
+                   self->conf->config.cluster.peer_listen);
     /* if this fails, writing the file reports the error */
-    (void)mkdir(host->conf->config.cluster.data, 0700);
-    return agent_sync_write_file(founding_path(host, "founding", path), bytes_of_str(text), note);
+    (void)mkdir(self->conf->config.cluster.data, 0700);
+    return agent_sync_write_file(node_file_path(self, "founding", path), bytes_of_str(text), note);
 }
 
 /* Reads the file "founding", and sets self->runs if the data directory already belongs to a
  * cluster. Sets `*ret_moved` if the node's address has changed since the file was written. */
-static enum err founding_read(struct host *host, bool *ret_moved, struct err_note *note)
+static enum err read_bootstrap_file(struct agent_server *self, bool *ret_moved,
+                                    struct err_note *note)
 {
     char path[PATH_MAX];
     char own[NET_ADDR_TEXT_MAX] = "";
-    char *const lines[] = {host->cluster.founders, host->cluster.joins, own};
+    char *const lines[] = {self->cluster.founders, self->cluster.joins, own};
     struct buf text;
-    buf_init(&text, sizeof(host->cluster) + sizeof(own) + 4);
-    enum err err = file_read(founding_path(host, "founding", path), &text, note);
+    buf_init(&text, sizeof(self->cluster) + sizeof(own) + 4);
+    enum err err = file_read(node_file_path(self, "founding", path), &text, note);
     struct reader r = reader_of(buf_bytes(&text));
     for (size_t i = 0; i < 3 && err == ERR_OK; i++) {
         struct bytes line = read_raw(&r, bytes_find(bytes_of(r.at, reader_left(&r)), '\n'));
@@ -264,12 +270,12 @@ static enum err founding_read(struct host *host, bool *ret_moved, struct err_not
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         return err_note_wrap(note, err, "%s", path);
     }
-    bool has_node = access(founding_path(host, "identity", path), F_OK) == 0;
-    *ret_moved = has_node && strcmp(own, host->conf->config.cluster.peer_listen) != 0;
+    bool has_node = access(node_file_path(self, "identity", path), F_OK) == 0;
+    *ret_moved = has_node && strcmp(own, self->conf->config.cluster.peer_listen) != 0;
     if (err == ERR_OK || has_node) {
-        roster_recall(&host->roster, &host->cluster);
-        roster_file_read(&host->roster, host->conf->config.cluster.data, &host->doors);
-        atomic_store(&host->runs, true);
+        roster_recall(&self->servers, &self->cluster);
+        roster_file_read(&self->servers, self->conf->config.cluster.data, &self->saved_servers);
+        atomic_store(&self->runs, true);
     }
     *note = (struct err_note){{0}};
     return ERR_OK;
@@ -277,12 +283,12 @@ static enum err founding_read(struct host *host, bool *ret_moved, struct err_not
 
 /* ---- running --------------------------------------------------------------------------------- */
 
-static struct host *host_of(const struct web_ask *ask)
+static struct agent_server *server_of_request(const struct web_ask *request)
 {
-    return CONTAINER_OF(ask->frontend, struct host_edge, frontend)->host;
+    return CONTAINER_OF(request->frontend, struct agent_server_edge, frontend)->server;
 }
 
-struct founders_view {
+struct founder_filter {
     const char *founders;
     struct raft_config *members;
 };
@@ -291,7 +297,7 @@ struct founders_view {
  * removed, so that a new server at a founder's former address cannot take its identity. */
 static enum err drop_moved_founders(void *context, struct table_txn *txn)
 {
-    const struct founders_view *view = context;
+    const struct founder_filter *view = context;
     struct raft_config *members = view->members;
     for (uint32_t i = 0; i < members->count; i++) {
         struct member row;
@@ -306,23 +312,25 @@ static enum err drop_moved_founders(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
-static void host_on_meeting(const struct web_ask *ask)
+static void on_discovery_request(const struct web_ask *request)
 {
     struct node_status *status = mem_alloc(sizeof(*status));
-    node_status_get(ask->frontend->web->edge, status);
-    struct founders_view view = {host_of(ask)->cluster.founders, &status->meta.config};
-    bool is_known = status->meta.commit > 0 &&
-                    node_peek(ask->frontend->web->edge, 0, drop_moved_founders, &view) == ERR_OK;
-    host_meet(host_of(ask), ask->http, is_known ? &status->meta.config : NULL);
+    node_status_get(request->frontend->web->edge, status);
+    struct founder_filter view = {server_of_request(request)->cluster.founders,
+                                  &status->meta.config};
+    bool is_known = status->meta.commit > 0 && node_peek(request->frontend->web->edge, 0,
+                                                         drop_moved_founders, &view) == ERR_OK;
+    serve_discovery_request(server_of_request(request), request->http,
+                            is_known ? &status->meta.config : NULL);
     mem_free(status);
 }
 
-static void host_on_dns(const struct web_ask *ask)
+static void on_dns_relay_request(const struct web_ask *request)
 {
-    if (host_is_kin(host_of(ask), ask->http)) {
-        relay_start(ask, &host_of(ask)->dns);
+    if (is_trusted_peer(server_of_request(request), request->http)) {
+        relay_start(request, &server_of_request(request)->dns);
     } else {
-        web_refuse_status(ask->frontend, ask->http, 403, "no_key",
+        web_refuse_status(request->frontend, request->http, 403, "no_key",
                           "this endpoint is only for agents, on their own port");
     }
 }
@@ -330,94 +338,96 @@ static void host_on_dns(const struct web_ask *ask)
 /* Authorizes an agent API request and returns whether this server must execute it. Returns false
  * after responding: either access was denied, or a client agent forwarded the request only to check
  * its caller's permission. */
-static bool host_is_meant(const struct web_ask *ask)
+static bool authorize_agent_command(const struct web_ask *request)
 {
-    if (web_refuse_access(ask, ACCESS_AGENT, ACCESS_WRITE, consul_self_name(ask))) {
+    if (web_refuse_access(request, ACCESS_AGENT, ACCESS_WRITE, consul_self_name(request))) {
         return false;
     }
-    bool is_meant = consul_agent_of(ask->http).len == 0;
+    bool is_meant = consul_agent_of(request->http).len == 0;
     if (!is_meant) {
-        web_answer_text(ask, 200, NULL, "");
+        web_answer_text(request, 200, NULL, "");
     }
     return is_meant;
 }
 
-static void host_on_join(const struct web_ask *ask)
+static void on_join_request(const struct web_ask *request)
 {
-    if (host_is_meant(ask)) {
-        host_join(host_of(ask), ask->http, ask->rest);
+    if (authorize_agent_command(request)) {
+        handle_join_request(server_of_request(request), request->http, request->rest);
     }
 }
 
-static void host_on_reload(const struct web_ask *ask)
+static void on_reload_request(const struct web_ask *request)
 {
-    if (host_is_meant(ask)) {
-        agent_sync_reload_for(host_of(ask)->syncer, ask->http);
+    if (authorize_agent_command(request)) {
+        agent_sync_reload_for(server_of_request(request)->syncer, request->http);
     }
 }
 
-static void host_on_leave(const struct web_ask *ask)
+static void on_leave_request(const struct web_ask *request)
 {
-    if (host_is_meant(ask)) {
-        web_answer_text(ask, 200, NULL, "");
+    if (authorize_agent_command(request)) {
+        web_answer_text(request, 200, NULL, "");
         process_tell_stop();
     }
 }
 
 /* Handles a request to set the default token. The token lasts until the process exits. */
-static void host_on_default_token(const struct web_ask *ask)
+static void on_set_default_token(const struct web_ask *request)
 {
     struct bytes secret = BYTES_LITERAL("");
     const struct web_field field = {"token", WEB_STRING, &secret};
     struct err_note note = {{0}};
     json_t *root = NULL;
-    if (!web_asks(ask)) {
-        web_refuse_status(ask->frontend, ask->http, 401, "acl_disabled", "ACL support disabled");
+    if (!web_asks(request)) {
+        web_refuse_status(request->frontend, request->http, 401, "acl_disabled",
+                          "ACL support disabled");
         return;
     }
-    if (!host_is_meant(ask)) {
+    if (!authorize_agent_command(request)) {
         return;
     }
-    enum err err = web_json_parse(ask->http->body, &root, &note);
+    enum err err = web_json_parse(request->http->body, &root, &note);
     if (err == ERR_OK) {
         err = web_json_fields(root, &field, 1, &note);
     }
     if (err == ERR_OK) {
-        const struct node_call call = web_call(ask->http);
+        const struct node_call call = web_call(request->http);
         log_event(LOG_ACCESS_CHANGED, "change=default_token who=%.*s", BYTES_PRINT(call.principal));
-        token_cache_default_set(&host_of(ask)->local, secret);
-        web_answer_text(ask, 200, NULL, "");
+        token_cache_default_set(&server_of_request(request)->local, secret);
+        web_answer_text(request, 200, NULL, "");
     } else {
-        web_refuse(ask->frontend, ask->http, err, "Request decode failed: %s", note.text);
+        web_refuse(request->frontend, request->http, err, "Request decode failed: %s", note.text);
     }
     json_decref(root);
 }
 
-static void host_on_keyring(const struct web_ask *ask)
+static void on_keyring_request(const struct web_ask *request)
 {
-    const struct host *host = host_of(ask);
-    host_keyring_serve(ask, host->keyring,
-                       host->serves_since + (host->founds ? CLK_S(1) : KEYRING_LATELY));
+    const struct agent_server *self = server_of_request(request);
+    agent_server_handle_keyring(request, self->keyring,
+                                self->serves_since +
+                                    (self->bootstraps ? CLK_S(1) : KEYRING_LATELY));
 }
 
 /* The routes that server mode adds. The last route is only for a server with an `encrypt` key. */
-static const struct web_route HOST_ROUTES[] = {
-    {ROSTER_PATH, WEB_GET, ACCESS_AGENT, WEB_OPEN, host_on_meeting},
-    {RELAY_PATH, WEB_GET, ACCESS_AGENT, WEB_OPEN, host_on_dns},
-    {JOIN_PATH "*", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_join},
-    {"/v1/agent/reload", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_reload},
-    {"/v1/agent/leave", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_leave},
-    {"/v1/agent/token/default", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_default_token},
-    {"/v1/agent/token/acl_token", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_default_token},
+static const struct web_route SERVER_ROUTES[] = {
+    {ROSTER_PATH, WEB_GET, ACCESS_AGENT, WEB_OPEN, on_discovery_request},
+    {RELAY_PATH, WEB_GET, ACCESS_AGENT, WEB_OPEN, on_dns_relay_request},
+    {JOIN_PATH "*", WEB_PUT, ACCESS_AGENT, WEB_ASKS, on_join_request},
+    {"/v1/agent/reload", WEB_PUT, ACCESS_AGENT, WEB_ASKS, on_reload_request},
+    {"/v1/agent/leave", WEB_PUT, ACCESS_AGENT, WEB_ASKS, on_leave_request},
+    {"/v1/agent/token/default", WEB_PUT, ACCESS_AGENT, WEB_ASKS, on_set_default_token},
+    {"/v1/agent/token/acl_token", WEB_PUT, ACCESS_AGENT, WEB_ASKS, on_set_default_token},
     {"/v1/operator/keyring", WEB_GET | WEB_PUT | WEB_POST | WEB_DELETE, ACCESS_KEYRING,
-     WEB_BY_METHOD, host_on_keyring},
+     WEB_BY_METHOD, on_keyring_request},
 };
 
-static void host_prepare(struct server_extension *guest, struct web *web)
+static void configure_acl_defaults(struct server_extension *guest, struct web *web)
 {
-    struct host *host = CONTAINER_OF(guest, struct host, guest);
-    const struct agent_conf *conf = host->conf;
-    token_cache_local_attach(web->edge, &host->local);
+    struct agent_server *self = CONTAINER_OF(guest, struct agent_server, guest);
+    const struct agent_conf *conf = self->conf;
+    token_cache_local_attach(web->edge, &self->local);
     bool denies = conf->acl_default != NULL && strcmp(conf->acl_default, "deny") == 0;
     struct token_cache_demand demand = {
         .denies = denies, .allows = !denies, .has_first = conf->first_token != NULL};
@@ -429,20 +439,21 @@ static void host_prepare(struct server_extension *guest, struct web *web)
     }
 }
 
-static enum err host_open(struct server_extension *guest, struct web *web, struct err_note *note)
+static enum err open_agent_listeners(struct server_extension *guest, struct web *web,
+                                     struct err_note *note)
 {
-    struct host *host = CONTAINER_OF(guest, struct host, guest);
-    const struct agent_conf_plan *plan = host->plan;
-    struct host_edge *edge = &host->edges[node_edge_number(web->edge)];
-    bool rotates = host->conf->encrypt != NULL;
-    *edge =
-        (struct host_edge){.frontend = {.errors = WEB_ERRORS_PLAIN,
-                                        .routes = HOST_ROUTES,
-                                        .route_count = COUNT_OF(HOST_ROUTES) - (rotates ? 0 : 1)},
-                           .host = host};
-    host_keys_open(&edge->keys, host->keyring, &web->server, rotates);
+    struct agent_server *self = CONTAINER_OF(guest, struct agent_server, guest);
+    const struct agent_conf_plan *plan = self->plan;
+    struct agent_server_edge *edge = &self->edges[node_edge_number(web->edge)];
+    bool rotates = self->conf->encrypt != NULL;
+    *edge = (struct agent_server_edge){
+        .frontend = {.errors = WEB_ERRORS_PLAIN,
+                     .routes = SERVER_ROUTES,
+                     .route_count = COUNT_OF(SERVER_ROUTES) - (rotates ? 0 : 1)},
+        .server = self};
+    listener_keys_open(&edge->keys, self->keyring, &web->server, rotates);
     for (size_t i = 0; i < edge->frontend.route_count; i++) {
-        const char *path = HOST_ROUTES[i].path;
+        const char *path = SERVER_ROUTES[i].path;
         web_mount(web, bytes_of(path, strcspn(path, "*")), &edge->frontend);
     }
     enum err err = http_server_listen(&web->server, &plan->frontend, edge->keys.tls, true, note);
@@ -457,56 +468,56 @@ static enum err host_open(struct server_extension *guest, struct web *web, struc
         char vouched[TOKEN_CACHE_VOUCHED_MAX];
         access_id_text(&ACCESS_ANONYMOUS, anonymous);
         token_cache_vouch(web->node, bytes_of_str(anonymous), vouched);
-        agent_sync_serve(host->syncer, vouched);
+        agent_sync_serve(self->syncer, vouched);
     }
     return err;
 }
 
-static void host_close(struct server_extension *guest, struct web *web)
+static void close_listener_keys(struct server_extension *guest, struct web *web)
 {
-    struct host_edge *edge =
-        &CONTAINER_OF(guest, struct host, guest)->edges[node_edge_number(web->edge)];
-    host_keys_close(&edge->keys);
+    struct agent_server_edge *edge =
+        &CONTAINER_OF(guest, struct agent_server, guest)->edges[node_edge_number(web->edge)];
+    listener_keys_close(&edge->keys);
 }
 
-static void host_hang_up(struct server_extension *guest)
+static void on_reload_signal(struct server_extension *guest)
 {
-    agent_sync_reload(CONTAINER_OF(guest, struct host, guest)->syncer);
+    agent_sync_reload(CONTAINER_OF(guest, struct agent_server, guest)->syncer);
 }
 
-static bool host_has_script(struct health_files *files, struct registry_list args)
+static bool is_script_in_config(struct health_files *files, struct registry_list args)
 {
-    return agent_sync_defines_script(CONTAINER_OF(files, struct host, files)->syncer, args);
+    return agent_sync_defines_script(CONTAINER_OF(files, struct agent_server, files)->syncer, args);
 }
 
 /* Runs the server once its cluster is known. A node whose address has changed (`moved`) gets
  * neither --peers nor --join: it already knows its cluster, and the founders' list would give it
  * the wrong identity. */
-static enum err host_serve(struct host *host, bool moved, int argc, char **argv, int *ret_code,
-                           struct err_note *note)
+static enum err run_node(struct agent_server *self, bool moved, int argc, char **argv,
+                         int *ret_code, struct err_note *note)
 {
-    struct config *config = &host->conf->config;
+    struct config *config = &self->conf->config;
     struct server_plan *plan = mem_alloc(sizeof(*plan));
-    bool joins = host->cluster.joins[0] != '\0';
-    config->cluster.join = joins && !moved ? host->cluster.joins : NULL;
-    config->cluster.peers = !joins && !moved ? host->cluster.founders : NULL;
+    bool joins = self->cluster.joins[0] != '\0';
+    config->cluster.join = joins && !moved ? self->cluster.joins : NULL;
+    config->cluster.peers = !joins && !moved ? self->cluster.founders : NULL;
     char token_file[PATH_MAX];
     enum err err = ERR_OK;
-    if (host->conf->dns_token != NULL && config->discovery.dns.token_file == NULL) {
-        config->discovery.dns.token_file = founding_path(host, "dns-token", token_file);
-        err = agent_sync_write_file(token_file, bytes_of_str(host->conf->dns_token), note);
+    if (self->conf->dns_token != NULL && config->discovery.dns.token_file == NULL) {
+        config->discovery.dns.token_file = node_file_path(self, "dns-token", token_file);
+        err = agent_sync_write_file(token_file, bytes_of_str(self->conf->dns_token), note);
     }
     if (err == ERR_OK) {
-        err = agent_conf_server_plan(host->conf, plan, note);
+        err = agent_conf_server_plan(self->conf, plan, note);
     }
     config->discovery.dns.token_file = NULL;
     config->cluster.join = NULL;
     config->cluster.peers = NULL;
     if (err == ERR_OK) {
-        host->dns = plan->discovery.dns.addr;
-        host->serves_since = loop_clock();
-        plan->cluster.guest = &host->guest;
-        plan->discovery.check_files = &host->files;
+        self->dns = plan->discovery.dns.addr;
+        self->serves_since = loop_clock();
+        plan->cluster.guest = &self->guest;
+        plan->discovery.check_files = &self->files;
         plan->again.command = "consul";
         plan->again.word = "agent";
         plan->again.take_over = "-take-over";
@@ -520,17 +531,17 @@ static enum err host_serve(struct host *host, bool moved, int argc, char **argv,
 
 /* Checks that the agent port and the HTTP ports are free. The edge threads open them as shared
  * ports, so binding would not fail if another server had them open. */
-static enum err host_probe(const struct host *host, struct err_note *note)
+static enum err check_ports_are_free(const struct agent_server *self, struct err_note *note)
 {
-    if (host->conf->config.cluster.take_over) {
+    if (self->conf->config.cluster.take_over) {
         return ERR_OK;
     }
-    enum err err = ports_probe(&host->plan->frontend, note);
+    enum err err = ports_probe(&self->plan->frontend, note);
     if (err != ERR_OK) {
         return err_note_wrap(note, err, "ports.serf_lan");
     }
-    for (size_t i = 0; i < host->plan->http_count && err == ERR_OK; i++) {
-        err = ports_probe(&host->plan->http[i], note);
+    for (size_t i = 0; i < self->plan->http_count && err == ERR_OK; i++) {
+        err = ports_probe(&self->plan->http[i], note);
     }
     if (err != ERR_OK) {
         return err_note_wrap(note, err, "ports.http");
@@ -538,43 +549,44 @@ static enum err host_probe(const struct host *host, struct err_note *note)
     return ERR_OK;
 }
 
-static enum err host_live(struct host *host, int argc, char **argv, int *ret_code,
-                          struct err_note *note)
+static enum err find_cluster_and_run(struct agent_server *self, int argc, char **argv,
+                                     int *ret_code, struct err_note *note)
 {
     bool moved = false;
-    TRY(host_probe(host, note));
-    TRY(keyring_open(host->conf, host->plan, &host->keyring, note));
-    TRY(founding_read(host, &moved, note));
-    bool waits = !atomic_load(&host->runs);
-    const struct agent_sync_cfg cfg = {.conf = host->conf,
-                                       .plan = host->plan,
-                                       .loop = host->syncer_loop,
-                                       .roster = &host->roster,
-                                       .keyring = host->keyring,
+    TRY(check_ports_are_free(self, note));
+    TRY(keyring_open(self->conf, self->plan, &self->keyring, note));
+    TRY(read_bootstrap_file(self, &moved, note));
+    bool waits = !atomic_load(&self->runs);
+    const struct agent_sync_cfg cfg = {.conf = self->conf,
+                                       .plan = self->plan,
+                                       .loop = self->syncer_loop,
+                                       .roster = &self->servers,
+                                       .keyring = self->keyring,
                                        .argc = argc,
                                        .argv = argv,
-                                       .on_round = host_on_round,
-                                       .self = host};
-    host->syncer = agent_sync_start(&cfg);
+                                       .on_round = on_sync_round,
+                                       .self = self};
+    self->syncer = agent_sync_start(&cfg);
     enum err err = ERR_OK;
     if (waits) {
-        err = lobby_run(host, note);
+        err = wait_for_cluster(self, note);
     }
-    bool runs = err == ERR_OK && atomic_load(&host->runs);
+    bool runs = err == ERR_OK && atomic_load(&self->runs);
     if (runs && waits) {
-        host->founds = host->cluster.joins[0] == '\0';
-        err = founding_write(host, note);
+        self->bootstraps = self->cluster.joins[0] == '\0';
+        err = write_bootstrap_file(self, note);
     }
-    if (runs && err == ERR_OK && !host->stopped) {
-        err = host_serve(host, moved, argc, argv, ret_code, note);
+    if (runs && err == ERR_OK && !self->stopped) {
+        err = run_node(self, moved, argc, argv, ret_code, note);
     }
-    agent_sync_stop(host->syncer);
+    agent_sync_stop(self->syncer);
     return err;
 }
 
-int host_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int argc, char **argv)
+int agent_server_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int argc,
+                     char **argv)
 {
-    struct host *host = mem_alloc(sizeof(*host));
+    struct agent_server *server = mem_alloc(sizeof(*server));
     struct roster_server self = {.frontend = plan->own,
                                  .expects = (uint32_t)conf->expects,
                                  .never_votes = conf->config.cluster.worker};
@@ -585,39 +597,39 @@ int host_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int ar
     struct buf settings;
     buf_init(&settings, AGENT_SYNC_SETTINGS_MAX);
     agent_sync_settings(conf, plan, &settings);
-    host->guest = (struct server_extension){.prepare = host_prepare,
-                                            .open = host_open,
-                                            .close = host_close,
-                                            .hang_up = host_hang_up,
-                                            .meta = conf->member_meta,
-                                            .settings = buf_bytes(&settings)};
-    host->files = (struct health_files){host_has_script};
-    host->conf = conf;
-    host->plan = plan;
-    host->local = (struct token_cache_local){.directory = conf->is_scratch ? "." : conf->data_dir,
-                                             .has_http = plan->http_count > 0,
-                                             .lock = PTHREAD_MUTEX_INITIALIZER};
-    token_cache_default_set(&host->local,
+    server->guest = (struct server_extension){.prepare = configure_acl_defaults,
+                                              .open = open_agent_listeners,
+                                              .close = close_listener_keys,
+                                              .hang_up = on_reload_signal,
+                                              .meta = conf->member_meta,
+                                              .settings = buf_bytes(&settings)};
+    server->files = (struct health_files){is_script_in_config};
+    server->conf = conf;
+    server->plan = plan;
+    server->local = (struct token_cache_local){.directory = conf->is_scratch ? "." : conf->data_dir,
+                                               .has_http = plan->http_count > 0,
+                                               .lock = PTHREAD_MUTEX_INITIALIZER};
+    token_cache_default_set(&server->local,
                             bytes_of_str(conf->default_token != NULL ? conf->default_token : ""));
-    buf_init(&host->doors, ROSTER_FILE_MAX);
-    roster_init(&host->roster, &self, conf->config.cluster.datacenter);
-    enum err err = loop_new(&loop, &host->loop, &note);
+    buf_init(&server->saved_servers, ROSTER_FILE_MAX);
+    roster_init(&server->servers, &self, conf->config.cluster.datacenter);
+    enum err err = loop_new(&loop, &server->loop, &note);
     if (err == ERR_OK) {
-        err = loop_new(&loop, &host->syncer_loop, &note);
+        err = loop_new(&loop, &server->syncer_loop, &note);
     }
     if (err == ERR_OK) {
-        err = host_live(host, argc, argv, &code, &note);
+        err = find_cluster_and_run(server, argc, argv, &code, &note);
     }
     if (err != ERR_OK) {
         (void)fprintf(stderr, "flotilla consul agent: cannot start: %s\n",
                       note.text[0] == '\0' ? err_text(err) : note.text);
     }
-    loop_free(host->syncer_loop);
-    loop_free(host->loop);
+    loop_free(server->syncer_loop);
+    loop_free(server->loop);
     buf_done(&settings);
-    buf_done(&host->doors);
-    roster_done(&host->roster);
-    keyring_close(host->keyring);
-    mem_free(host);
+    buf_done(&server->saved_servers);
+    roster_done(&server->servers);
+    keyring_close(server->keyring);
+    mem_free(server);
     return err == ERR_OK ? code : 1;
 }

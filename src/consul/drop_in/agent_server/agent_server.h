@@ -9,6 +9,7 @@
 /* Runs the server and returns the exit code, like server_run. `conf` must have been read from
  * `argv` and passed through agent_conf_plan; this function completes conf->config. Signals must be
  * blocked, and no other thread may be running yet. */
-int host_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int argc, char **argv);
+int agent_server_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int argc,
+                     char **argv);
 
 #endif

@@ -7,46 +7,47 @@
 #include "text/text.h"
 #include "web/web_json.h"
 
-#define KEYS_LOOK CLK_MS(250)
+#define KEYS_POLL_INTERVAL CLK_MS(250)
 /* shorter than the 30 s that a client agent waits for a response */
-#define CHANGE_PATIENCE CLK_S(28)
+#define CHANGE_TIMEOUT CLK_S(28)
 /* Delay before closing connections that use a removed key, since the removal request may have
  * arrived on such a connection. */
-#define CUT_AFTER CLK_S(30)
+#define DISCONNECT_AFTER CLK_S(30)
 
 /* ---- the listener ---------------------------------------------------------------------------- */
 
-static void host_keys_look(struct loop_timer *timer)
+static void poll_keyring(struct loop_timer *timer)
 {
-    struct host_keys *keys = CONTAINER_OF(timer, struct host_keys, look);
+    struct listener_keys *keys = CONTAINER_OF(timer, struct listener_keys, poll_timer);
     const struct tls_keys ring = keyring_keys(keys->keyring);
     clk_ns now = loop_now(keys->server->loop);
     if (memcmp(&ring, &keys->keys, sizeof(ring)) != 0) {
         keys->keys = ring;
-        keys->cuts_at = now + CUT_AFTER;
+        keys->disconnect_at = now + DISCONNECT_AFTER;
         tls_context_set_keys(keys->tls, &ring);
         http_server_keep_keys(keys->server, &ring, false);
-    } else if (keys->cuts_at != 0 && now >= keys->cuts_at) {
-        keys->cuts_at = 0;
+    } else if (keys->disconnect_at != 0 && now >= keys->disconnect_at) {
+        keys->disconnect_at = 0;
         http_server_keep_keys(keys->server, &ring, true);
     }
-    loop_timer_set(keys->server->loop, timer, now + KEYS_LOOK, host_keys_look);
+    loop_timer_set(keys->server->loop, timer, now + KEYS_POLL_INTERVAL, poll_keyring);
 }
 
-void host_keys_open(struct host_keys *keys, struct keyring *keyring, struct http_server *server,
-                    bool rotates)
+void listener_keys_open(struct listener_keys *keys, struct keyring *keyring,
+                        struct http_server *server, bool rotates)
 {
-    *keys = (struct host_keys){.keyring = keyring, .server = server, .keys = keyring_keys(keyring)};
+    *keys =
+        (struct listener_keys){.keyring = keyring, .server = server, .keys = keyring_keys(keyring)};
     keys->tls = keys->keys.count > 0 ? tls_context_new(&keys->keys, 0) : NULL;
     if (rotates) {
-        host_keys_look(&keys->look);
+        poll_keyring(&keys->poll_timer);
     }
 }
 
-void host_keys_close(struct host_keys *keys)
+void listener_keys_close(struct listener_keys *keys)
 {
-    if (loop_timer_is_set(&keys->look)) {
-        loop_timer_cancel(keys->server->loop, &keys->look);
+    if (loop_timer_is_set(&keys->poll_timer)) {
+        loop_timer_cancel(keys->server->loop, &keys->poll_timer);
     }
     tls_context_free(keys->tls);
     keys->tls = NULL;
@@ -69,14 +70,14 @@ struct key_change {
     unsigned agreed;
 };
 
-static void key_change_on_gone(struct http_request *request)
+static void on_client_disconnected(struct http_request *request)
 {
     struct key_change *change = request->user;
     loop_timer_cancel(request->server->loop, &change->timer);
     http_request_cancel(request);
 }
 
-static void key_change_look(struct loop_timer *timer)
+static void poll_key_change(struct loop_timer *timer)
 {
     struct key_change *change = CONTAINER_OF(timer, struct key_change, timer);
     struct loop *loop = change->request->server->loop;
@@ -100,13 +101,14 @@ static void key_change_look(struct loop_timer *timer)
     if (err != ERR_OK) {
         agent_sync_refuse(change->request, 500, err_name(err), note.text);
     } else {
-        loop_timer_after(loop, timer, KEYS_LOOK, key_change_look);
+        loop_timer_after(loop, timer, KEYS_POLL_INTERVAL, poll_key_change);
     }
 }
 
-static void key_change_start(const struct web_ask *ask, struct keyring *keyring, clk_ns known_from)
+static void key_change_start(const struct web_ask *web_request, struct keyring *keyring,
+                             clk_ns known_from)
 {
-    struct http_request *request = ask->http;
+    struct http_request *request = web_request->http;
     struct key_change *change = arena_alloc(request->arena, sizeof(*change));
     struct bytes text = BYTES_LITERAL("");
     const struct web_field field = {"key", WEB_STRING, &text};
@@ -114,7 +116,7 @@ static void key_change_start(const struct web_ask *ask, struct keyring *keyring,
     struct tls_key key;
     json_t *root = NULL;
     if (change == NULL) {
-        web_refuse(ask->frontend, request, ERR_FULL, NULL);
+        web_refuse(web_request->frontend, request, ERR_FULL, NULL);
         return;
     }
     *change = (struct key_change){.keyring = keyring,
@@ -123,7 +125,7 @@ static void key_change_start(const struct web_ask *ask, struct keyring *keyring,
                                           : request->method == HTTP1_METHOD_PUT ? KEYRING_USE
                                                                                 : KEYRING_REMOVE,
                                   .from = known_from,
-                                  .until = request->since + CHANGE_PATIENCE};
+                                  .until = request->since + CHANGE_TIMEOUT};
     enum err err = web_json_parse(request->body, &root, &note);
     if (err == ERR_OK) {
         err = web_json_fields(root, &field, 1, &note);
@@ -141,27 +143,28 @@ static void key_change_start(const struct web_ask *ask, struct keyring *keyring,
         return;
     }
     request->user = change;
-    request->on_gone = key_change_on_gone;
-    key_change_look(&change->timer);
+    request->on_gone = on_client_disconnected;
+    poll_key_change(&change->timer);
 }
 
-void host_keyring_serve(const struct web_ask *ask, struct keyring *keyring, clk_ns known_from)
+void agent_server_handle_keyring(const struct web_ask *request, struct keyring *keyring,
+                                 clk_ns known_from)
 {
     bool is_local = false;
     struct json_out out;
-    if (consul_refuse_keyring_call(ask, &is_local)) {
+    if (consul_refuse_keyring_call(request, &is_local)) {
         return;
     }
-    if (ask->http->method != HTTP1_METHOD_GET && ask->http->method != HTTP1_METHOD_HEAD) {
-        key_change_start(ask, keyring, known_from);
+    if (request->http->method != HTTP1_METHOD_GET && request->http->method != HTTP1_METHOD_HEAD) {
+        key_change_start(request, keyring, known_from);
         return;
     }
-    web_json_begin(ask, &out);
+    web_json_begin(request, &out);
     json_out_array(&out);
     if (!is_local) {
         keyring_write(keyring, true, &out);
     }
     keyring_write(keyring, false, &out);
     json_out_array_end(&out);
-    web_answer_json(ask, &out, NULL, 0);
+    web_answer_json(request, &out, NULL, 0);
 }
