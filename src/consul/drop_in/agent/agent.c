@@ -14,7 +14,8 @@
 
 #define HEARTBEAT_INTERVAL CLK_S(2)
 #define JOIN_RETRY         CLK_MS(500)
-#define HEARTBEAT_TTL      "8s" /* long enough for one server to hang and the next server to respond */
+/* long enough for one server to hang and the next server to respond */
+#define HEARTBEAT_TTL "8s"
 
 enum {
     CALL_BYTES_MAX = 1024 * 1024,
@@ -90,10 +91,11 @@ static void on_heartbeat_response(struct agent_rpc *rpc, enum err err)
                   net_addr_format(&rpc->fetch.addr, addr));
         agent->is_known = true;
         agent->last_error.text[0] = '\0';
-        agent_sync_serve(agent->syncer, "");
+        agent_sync_start_registering(agent->syncer, "");
         agent_catalog_resync_all(agent);
     } else if (done && agent->is_disconnected) {
-        agent_sync_serve(agent->syncer, ""); /* the servers may have been restored from a backup */
+        /* the servers may have been restored from a backup */
+        agent_sync_start_registering(agent->syncer, "");
         agent_catalog_resync_all(agent);
     }
     agent->is_disconnected = err == ERR_REFUSED || (agent->is_disconnected && !done);
@@ -163,14 +165,14 @@ void agent_rejoin(struct agent *agent)
 static bool on_sync_round(void *self)
 {
     struct agent *agent = self;
-    struct net_addr addresses[ROSTER_SERVERS_MAX];
+    struct net_addr addresses[SERVER_LIST_MAX];
     atomic_store(&agent->sync_round_done, true);
     loop_wake(agent->loop);
-    bool has_server = roster_frontends(&agent->servers, true, addresses) > 0;
+    bool has_server = server_list_addresses(&agent->servers, true, addresses) > 0;
     if (has_server && agent->conf->data_dir != NULL) {
-        roster_file_write(&agent->servers, agent->conf->data_dir, &agent->saved_servers);
+        server_list_save(&agent->servers, agent->conf->data_dir, &agent->saved_servers);
     }
-    return !has_server || roster_lacks_spare(&agent->servers);
+    return !has_server || server_list_is_incomplete(&agent->servers);
 }
 
 /* Refetches the checks after each round of the syncer, which may have registered something or
@@ -258,7 +260,7 @@ static void disconnect_from_cluster(struct agent *agent)
         agent_rpc_cancel(CONTAINER_OF(link, struct agent_rpc, link));
     }
     wait_for_pending_rpcs(agent);
-    agent_sync_rest(agent->syncer);
+    agent_sync_stop_registering(agent->syncer);
     if (agent->step > AGENT_REGISTERS && agent->leaves && agent_store_can_restore(agent)) {
         send_node_request(agent, "/v1/catalog/deregister",
                           json_pack("{ss}", "Node", agent->conf->config.cluster.name),
@@ -336,13 +338,13 @@ static void agent_init(struct agent *agent)
 {
     const struct agent_conf *conf = agent->conf;
     const char *token = conf->agent_token != NULL ? conf->agent_token : conf->default_token;
-    const struct roster_server nobody = {.expects = 0};
-    roster_init(&agent->servers, &nobody, conf->config.cluster.datacenter);
-    buf_init(&agent->saved_servers, ROSTER_FILE_MAX);
+    const struct known_server nobody = {.expects = 0};
+    server_list_init(&agent->servers, &nobody, conf->config.cluster.datacenter);
+    buf_init(&agent->saved_servers, SERVER_LIST_FILE_MAX);
     /* Use the saved servers only if a -retry-join name does not resolve, because -retry-join may
      * now point to a different cluster. */
     if (agent->plan->has_unresolved_join && conf->data_dir != NULL) {
-        roster_file_read(&agent->servers, conf->data_dir, &agent->saved_servers);
+        server_list_load(&agent->servers, conf->data_dir, &agent->saved_servers);
     }
     list_init(&agent->rpcs);
     list_init(&agent->checks);
@@ -367,7 +369,7 @@ int agent_run(const struct agent_conf *conf, const struct agent_conf_plan *plan,
     const struct tls_trust trust = {.authorities = settings->cluster.tls_servers};
     struct agent_sync_cfg cfg = {.conf = conf,
                                  .plan = plan,
-                                 .roster = &agent->servers,
+                                 .servers = &agent->servers,
                                  .argc = argc,
                                  .argv = argv,
                                  .on_round = on_sync_round,
@@ -408,7 +410,7 @@ int agent_run(const struct agent_conf *conf, const struct agent_conf_plan *plan,
     buf_done(&agent->listing.text);
     buf_done(&agent->report.text);
     buf_done(&agent->saved_servers);
-    roster_done(&agent->servers);
+    server_list_done(&agent->servers);
     keyring_close(agent->keyring);
     mem_free(agent);
     return err == ERR_OK ? 0 : 1;

@@ -78,7 +78,7 @@ static void finish_lookup_with_code(struct dns_lookup *lookup, enum dnsmsg_code 
                                     uint16_t flags)
 {
     uint8_t message[DNSMSG_PLAIN_MAX];
-    finish_lookup(lookup, relay_bare_answer(&lookup->query, code, flags, message));
+    finish_lookup(lookup, dns_relay_empty_response(&lookup->query, code, flags, message));
 }
 
 static void on_recursor_response(struct dns_forward *forward, struct bytes response)
@@ -128,7 +128,7 @@ static void forward_lookup(struct dns_lookup *lookup, struct bytes message)
     lookup->fields[1] = (struct http_field){BYTES_LITERAL(WEB_REMOTE_CALLER), BYTES_LITERAL("1")};
     lookup->rpc = (struct agent_rpc){
         .fetch = {.method = HTTP1_METHOD_GET,
-                  .target = bytes_of_str(lookup->by_tcp ? RELAY_PATH "?tcp" : RELAY_PATH),
+                  .target = bytes_of_str(lookup->by_tcp ? DNS_RELAY_PATH "?tcp" : DNS_RELAY_PATH),
                   .fields = lookup->fields,
                   .field_count = lookup->is_admitted ? 1 : 2,
                   .body = message,
@@ -255,7 +255,7 @@ static void tcp_client_on_sent(struct tcp_send_req *req, enum err err)
 static void tcp_client_send_response(struct dns_tcp_client *client, struct bytes answer)
 {
     client->lookup = NULL;
-    relay_frame(answer, &client->out);
+    dns_relay_frame_for_tcp(answer, &client->out);
     client->iov = (struct iovec){client->out.data, client->out.len};
     conn_send(&client->net, &client->send, &client->iov, 1, tcp_client_on_sent);
 }

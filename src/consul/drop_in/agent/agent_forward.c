@@ -124,14 +124,14 @@ static enum err handle_join_request(struct agent *agent, struct http_request *re
     struct bytes address = {NULL, 0};
     TRY(http_percent_decode(bytes_from(request->path, JOIN_PATH.len), HTTP_PLUS_IS_PLUS,
                             request->arena, &address));
-    return agent_sync_join_for(agent->syncer, request, address, has_agent_joined);
+    return agent_sync_handle_join(agent->syncer, request, address, has_agent_joined);
 }
 
 static void run_local_command(struct agent *agent, struct http_request *request)
 {
     enum err err = ERR_OK;
     if (bytes_eq(request->path, RELOAD_PATH)) {
-        agent_sync_reload_for(agent->syncer, request);
+        agent_sync_handle_reload(agent->syncer, request);
         return;
     }
     if (bytes_has_prefix(request->path, JOIN_PATH)) {
@@ -149,7 +149,8 @@ static void run_local_command(struct agent *agent, struct http_request *request)
         }
     }
     if (err != ERR_OK) {
-        agent_sync_refuse(request, err == ERR_FULL ? 429 : 400, err_name(err), err_text(err));
+        agent_sync_respond_error(request, err == ERR_FULL ? 429 : 400, err_name(err),
+                                 err_text(err));
     } else {
         http_respond(request, &(struct http_answer){.status = 200});
     }
@@ -162,16 +163,17 @@ static void respond_with_forward_error(struct http_request *request, enum err er
     if (err == ERR_CANCELED) {
         http_request_cancel(request);
     } else if (err == ERR_REFUSED) {
-        agent_sync_refuse(request, 500, "no_server", "No known Consul servers");
+        agent_sync_respond_error(request, 500, "no_server", "No known Consul servers");
     } else if (err == ERR_UNKNOWN) {
-        agent_sync_refuse(
+        agent_sync_respond_error(
             request, 500, err_name(err),
             "the outcome is unknown: the connection to the server was lost before it responded");
     } else if (err == ERR_TOO_LARGE) {
-        agent_sync_refuse(request, 500, err_name(err),
-                          "the response is too large for an agent: query a server directly");
+        agent_sync_respond_error(request, 500, err_name(err),
+                                 "the response is too large for an agent: query a server directly");
     } else {
-        agent_sync_refuse(request, err == ERR_FULL ? 429 : 400, err_name(err), err_text(err));
+        agent_sync_respond_error(request, err == ERR_FULL ? 429 : 400, err_name(err),
+                                 err_text(err));
     }
 }
 
@@ -182,7 +184,7 @@ static struct bytes replace_debug_config(const struct agent *agent, struct http_
 {
     size_t form = http_query_has(request->query, "pretty") ? JSON_INDENT(4) : JSON_COMPACT;
     json_t *root = json_loadb((const char *)response.data, response.len, 0, NULL);
-    json_t *settings = agent_sync_settings_json(agent->conf, agent->plan);
+    json_t *settings = agent_sync_debug_config_json(agent->conf, agent->plan);
     size_t len = json_object_set_new(root, "DebugConfig", settings) == 0
                      ? json_dumpb(root, NULL, 0, form)
                      : 0;
@@ -361,24 +363,26 @@ void agent_on_request(struct http_request *request)
         request->path = bytes_from(request->path, 1); /* as a server does */
     }
     if (request->method == HTTP1_METHOD_OTHER || request->method == HTTP1_METHOD_CONNECT) {
-        agent_sync_refuse(request, 405, "method_not_allowed",
-                          "an agent does not forward this method");
+        agent_sync_respond_error(request, 405, "method_not_allowed",
+                                 "an agent does not forward this method");
     } else if (agent->stopping) {
-        agent_sync_refuse(request, 503, err_name(ERR_STOPPING), "the agent is stopping");
+        agent_sync_respond_error(request, 503, err_name(ERR_STOPPING), "the agent is stopping");
     } else if (memmem(request->path.data, request->path.len, "/agent/flotilla/", 16) != NULL) {
-        agent_sync_refuse(request, 404, "not_found",
-                          "this endpoint is reserved for the agent's own requests");
+        agent_sync_respond_error(request, 404, "not_found",
+                                 "this endpoint is reserved for the agent's own requests");
     } else if (path_has_prefix(request, "/v1/agent/monitor")) {
-        agent_sync_refuse(request, 404, "not_built", "an agent logs only to its standard error");
-    } else if (is_plain && !agent->reached_server && agent_sync_is_about_self(request)) {
-        agent_sync_describe_alone(agent->conf, agent->plan, request);
-    } else if (is_plain && is_local_command(request) && agent_sync_admits(agent->conf, request) &&
+        agent_sync_respond_error(request, 404, "not_built",
+                                 "an agent logs only to its standard error");
+    } else if (is_plain && !agent->reached_server && agent_sync_is_self_request(request)) {
+        agent_sync_describe_self(agent->conf, agent->plan, request);
+    } else if (is_plain && is_local_command(request) &&
+               agent_sync_authorize_locally(agent->conf, request) &&
                (!agent->reached_server || agent->conf->acl == AGENT_CONF_YES)) {
         /* no server is known yet, or the local token check is sufficient */
         run_local_command(agent, request);
     } else if (!agent->reached_server && is_local_command(request) &&
                agent->conf->acl == AGENT_CONF_YES) {
-        agent_sync_refuse(request, 403, err_name(ERR_DENIED), AGENT_SYNC_NOT_ADMITTED);
+        agent_sync_respond_error(request, 403, err_name(ERR_DENIED), AGENT_SYNC_NOT_ADMITTED);
     } else if (!agent_local_before_forward(agent, request)) {
         agent_forward(agent, request);
     }

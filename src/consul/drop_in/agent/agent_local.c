@@ -143,8 +143,8 @@ static bool respond_unless_denied(struct http_request *request, enum err err,
 {
     if (err != ERR_DENIED) {
         uint16_t status = err == ERR_NOT_FOUND ? 404 : err == ERR_TOO_LARGE ? 413 : 400;
-        agent_sync_refuse(request, status, err_name(err),
-                          note->text[0] != '\0' ? note->text : err_text(err));
+        agent_sync_respond_error(request, status, err_name(err),
+                                 note->text[0] != '\0' ? note->text : err_text(err));
     }
     return err != ERR_DENIED;
 }
@@ -298,9 +298,9 @@ static bool has_no_server(const struct agent *agent)
 void agent_local_write(struct agent *agent, struct http_request *request)
 {
     if (local_is_registration(request) && !agent_store_has_capacity(agent, request->body.len)) {
-        agent_sync_refuse(request, 429, err_name(ERR_FULL),
-                          "an agent stores at most 16,384 services and checks, and 16 MiB: "
-                          "deregister the services that no longer run");
+        agent_sync_respond_error(request, 429, err_name(ERR_FULL),
+                                 "an agent stores at most 16,384 services and checks, and 16 MiB: "
+                                 "deregister the services that no longer run");
     } else if (!has_no_server(agent) || !commit_local_write(agent, request, false)) {
         agent->store.writer = request;
         agent_forward(agent, request);
@@ -383,7 +383,7 @@ bool agent_local_before_forward(struct agent *agent, struct http_request *reques
     if (local_is_write(request)) {
         struct agent_queued_write *write = arena_alloc(request->arena, sizeof(*write));
         if (write == NULL) {
-            agent_sync_refuse(request, 429, err_name(ERR_FULL), err_text(ERR_FULL));
+            agent_sync_respond_error(request, 429, err_name(ERR_FULL), err_text(ERR_FULL));
             return true;
         }
         *write = (struct agent_queued_write){.request = request};

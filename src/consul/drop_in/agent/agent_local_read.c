@@ -200,7 +200,8 @@ static void send_local_response(const struct local_read *read, uint16_t status)
     }
     if (status == 404) {
         buf_clear(request->out);
-        agent_sync_refuse(request, status, err_name(ERR_NOT_FOUND), "unknown service ID or name");
+        agent_sync_respond_error(request, status, err_name(ERR_NOT_FOUND),
+                                 "unknown service ID or name");
     } else if (read->word != NULL && (bytes_eq_str(format, "text") ||
                                       bytes_has_prefix(format, BYTES_LITERAL("text/plain")))) {
         buf_clear(request->out);

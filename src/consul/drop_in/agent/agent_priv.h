@@ -98,7 +98,7 @@ enum agent_join_step {
 struct agent_store {
     json_t *entries;
     bool is_complete;       /* the registrations in the catalog have been adopted */
-    uint64_t files_version; /* see agent_sync_definitions */
+    uint64_t files_version; /* see agent_sync_copy_definitions */
     bool probes_due;        /* the checks have changed since agent_checks_run_stored */
 
     struct list writes;          /* struct agent_write */
@@ -132,7 +132,7 @@ struct agent {
     struct process_signals signals;
     /* contents of the file `doors` (known servers); used only by the syncer thread */
     struct buf saved_servers;
-    struct roster servers;
+    struct server_list servers;
     struct agent_sync *syncer;
     atomic_bool sync_round_done; /* set by the syncer thread after each round */
     struct loop_hook hook;

@@ -12,8 +12,8 @@
  * if there is an alternative. */
 static void choose_server(struct agent *agent)
 {
-    struct net_addr addresses[ROSTER_SERVERS_MAX];
-    size_t count = roster_frontends(&agent->servers, true, addresses);
+    struct net_addr addresses[SERVER_LIST_MAX];
+    size_t count = server_list_addresses(&agent->servers, true, addresses);
     size_t at = count > 0 ? rnd_below(loop_rnd(agent->loop), count) : 0;
     if (count > 1 && net_addr_eq(&addresses[at], &agent->server)) {
         at = (at + 1) % count;
@@ -42,8 +42,8 @@ static void fail_over_from_server(struct agent *agent, const struct net_addr *fr
     if (!net_addr_eq(frontend, &agent->server)) {
         return;
     }
-    CHECK_OK(
-        roster_hear(&agent->servers, frontend, BYTES_LITERAL(""), loop_now(agent->loop), NULL));
+    CHECK_OK(server_list_handle_response(&agent->servers, frontend, BYTES_LITERAL(""),
+                                         loop_now(agent->loop), NULL));
     choose_server(agent);
     /* Wake the syncer only if no server is left, so that slow servers are not flooded with
      * greetings from all agents. */
@@ -55,8 +55,8 @@ static void fail_over_from_server(struct agent *agent, const struct net_addr *fr
 
 void agent_rpc_rebalance(struct agent *agent)
 {
-    struct net_addr addresses[ROSTER_SERVERS_MAX];
-    const size_t count = roster_frontends(&agent->servers, true, addresses);
+    struct net_addr addresses[SERVER_LIST_MAX];
+    const size_t count = server_list_addresses(&agent->servers, true, addresses);
     if (count > agent->choices && agent->server.len > 0) {
         const struct net_addr old = agent->server;
         agent->server = addresses[rnd_below(loop_rnd(agent->loop), count)];
@@ -109,9 +109,9 @@ static void on_attempt_done(struct http_fetch *fetch, enum err err)
         finish_rpc(rpc, rpc->canceled ? ERR_CANCELED : err);
         return;
     }
-    struct net_addr addresses[ROSTER_SERVERS_MAX];
+    struct net_addr addresses[SERVER_LIST_MAX];
     bool is_slow_and_last = err == ERR_TIMEOUT && fetch->connected &&
-                            roster_frontends(&agent->servers, true, addresses) == 1;
+                            server_list_addresses(&agent->servers, true, addresses) == 1;
     if (err != ERR_OK && err != ERR_CANCELED && !is_slow_and_last) {
         fail_over_from_server(agent, &fetch->addr);
     }

@@ -96,7 +96,7 @@ void agent_store_set_check_status(struct agent *agent, struct bytes id, enum reg
 
 void agent_store_load_definitions(struct agent *agent)
 {
-    json_t *defined = agent_sync_definitions(agent->syncer, &agent->store.files_version);
+    json_t *defined = agent_sync_copy_definitions(agent->syncer, &agent->store.files_version);
     if (defined == NULL) {
         return;
     }
@@ -266,8 +266,8 @@ void agent_store_close(struct agent *agent)
     struct agent_store *store = &agent->store;
     while (!list_empty(&store->writes)) {
         struct list *first = list_pop_front(&store->writes);
-        agent_sync_refuse(CONTAINER_OF(first, struct agent_queued_write, link)->request, 503,
-                          err_name(ERR_STOPPING), "the agent is stopping");
+        agent_sync_respond_error(CONTAINER_OF(first, struct agent_queued_write, link)->request, 503,
+                                 err_name(ERR_STOPPING), "the agent is stopping");
     }
     while (store->is_saving) {
         loop_turn(agent->loop, CLK_NEVER);

@@ -49,7 +49,7 @@ struct agent_server {
     struct health_files files;
     struct agent_conf *conf;
     const struct agent_conf_plan *plan;
-    struct roster servers;
+    struct server_list servers;
     struct token_cache_local local;
     struct keyring *keyring;
     /* True if the cluster has just been created, so no agent can be known only to other servers. */
@@ -57,7 +57,7 @@ struct agent_server {
     clk_ns serves_since;
     struct agent_sync *syncer;
     struct loop *syncer_loop;
-    struct roster_cluster cluster; /* owned by the syncer thread until `runs` is set */
+    struct cluster_bootstrap cluster; /* owned by the syncer thread until `runs` is set */
     atomic_bool runs;
     /* contents of the file `doors` (known servers); owned by the syncer thread */
     struct buf saved_servers;
@@ -88,18 +88,18 @@ static void serve_discovery_request(struct agent_server *self, struct http_reque
 {
     struct err_note note = {{0}};
     if (!is_trusted_peer(self, request) || consul_agent_of(request).len > 0) {
-        agent_sync_refuse(request, 403, "no_key",
-                          "this endpoint is only for servers and agents, on their own port");
+        agent_sync_respond_error(request, 403, "no_key",
+                                 "this endpoint is only for servers and agents, on their own port");
         return;
     }
-    enum err err =
-        roster_answer(&self->servers, request->body, members, loop_clock(), request->out, &note);
+    enum err err = server_list_handle_request(&self->servers, request->body, members, loop_clock(),
+                                              request->out, &note);
     if (err != ERR_OK) {
-        agent_sync_refuse(request, 400, err_name(err), note.text);
+        agent_sync_respond_error(request, 400, err_name(err), note.text);
         return;
     }
     char ring[KEYRING_TEXT_MAX];
-    keyring_answer(self->keyring, request, ring);
+    keyring_handle_request(self->keyring, request, ring);
     const struct http_field field = {BYTES_LITERAL(KEYRING_FIELD), bytes_of_str(ring)};
     http_respond(request, &(struct http_answer){.status = 200,
                                                 .fields = &field,
@@ -116,9 +116,10 @@ static void handle_join_request(struct agent_server *self, struct http_request *
 {
     bool waits = request->server == &self->startup_http;
     enum err err = waits ? agent_sync_join(self->syncer, address)
-                         : agent_sync_join_for(self->syncer, request, address, NULL);
+                         : agent_sync_handle_join(self->syncer, request, address, NULL);
     if (err != ERR_OK) {
-        agent_sync_refuse(request, err == ERR_FULL ? 429 : 400, err_name(err), err_text(err));
+        agent_sync_respond_error(request, err == ERR_FULL ? 429 : 400, err_name(err),
+                                 err_text(err));
     } else if (waits) {
         http_respond(request, &(struct http_answer){.status = 200});
     }
@@ -135,28 +136,28 @@ static void on_startup_request(struct http_request *request)
     struct bytes address = {NULL, 0};
     bool leader = bytes_eq_str(path, "/v1/status/leader");
     bool near = !http_request_is_from_afar(request) || self->conf->config.cluster.insecure_clients;
-    if (bytes_eq_str(path, ROSTER_PATH)) {
+    if (bytes_eq_str(path, SERVER_DISCOVERY_PATH)) {
         serve_discovery_request(self, request, NULL);
     } else if (leader || bytes_eq_str(path, "/v1/status/peers")) {
         http_respond(request,
                      &(struct http_answer){.status = 200,
                                            .content_type = BYTES_LITERAL("application/json"),
                                            .body = bytes_of_str(leader ? "\"\"" : "[]")});
-    } else if (near && agent_sync_is_about_self(request)) {
-        agent_sync_describe_alone(self->conf, self->plan, request);
+    } else if (near && agent_sync_is_self_request(request)) {
+        agent_sync_describe_self(self->conf, self->plan, request);
     } else if (near && request->method == HTTP1_METHOD_PUT &&
                bytes_has_prefix(path, BYTES_LITERAL(JOIN_PATH)) &&
                http_request_header(request, BYTES_LITERAL("Origin")).len == 0 &&
                http_percent_decode(bytes_from(path, strlen(JOIN_PATH)), HTTP_PLUS_IS_PLUS,
                                    request->arena, &address) == ERR_OK) {
-        if (agent_sync_admits(self->conf, request)) {
+        if (agent_sync_authorize_locally(self->conf, request)) {
             handle_join_request(self, request, address);
         } else {
-            agent_sync_refuse(request, 403, err_name(ERR_DENIED), AGENT_SYNC_NOT_ADMITTED);
+            agent_sync_respond_error(request, 403, err_name(ERR_DENIED), AGENT_SYNC_NOT_ADMITTED);
         }
     } else {
-        agent_sync_refuse(request, 500, err_name(ERR_NO_LEADER),
-                          "No cluster leader: this server is waiting for the other servers");
+        agent_sync_respond_error(request, 500, err_name(ERR_NO_LEADER),
+                                 "No cluster leader: this server is waiting for the other servers");
     }
 }
 
@@ -226,13 +227,13 @@ static bool on_sync_round(void *self)
 {
     struct agent_server *server = self;
     if (!atomic_load(&server->runs) &&
-        roster_decide(&server->servers, loop_clock(), &server->cluster)) {
+        server_list_choose_cluster(&server->servers, loop_clock(), &server->cluster)) {
         atomic_store(&server->runs, true);
         loop_stop(server->loop);
     }
     if (atomic_load(&server->runs)) {
-        roster_file_write(&server->servers, server->conf->config.cluster.data,
-                          &server->saved_servers);
+        server_list_save(&server->servers, server->conf->config.cluster.data,
+                         &server->saved_servers);
     }
     return !atomic_load(&server->runs);
 }
@@ -263,7 +264,7 @@ static enum err read_bootstrap_file(struct agent_server *self, bool *ret_moved,
     for (size_t i = 0; i < 3 && err == ERR_OK; i++) {
         struct bytes line = read_raw(&r, bytes_find(bytes_of(r.at, reader_left(&r)), '\n'));
         err = read_u8(&r) == '\n'
-                  ? bytes_to_cstr(line, lines[i], i < 2 ? ROSTER_LIST_MAX : sizeof(own))
+                  ? bytes_to_cstr(line, lines[i], i < 2 ? SERVER_LIST_TEXT_MAX : sizeof(own))
                   : ERR_CORRUPT;
     }
     buf_done(&text);
@@ -273,8 +274,8 @@ static enum err read_bootstrap_file(struct agent_server *self, bool *ret_moved,
     bool has_node = access(node_file_path(self, "identity", path), F_OK) == 0;
     *ret_moved = has_node && strcmp(own, self->conf->config.cluster.peer_listen) != 0;
     if (err == ERR_OK || has_node) {
-        roster_recall(&self->servers, &self->cluster);
-        roster_file_read(&self->servers, self->conf->config.cluster.data, &self->saved_servers);
+        server_list_restore_cluster(&self->servers, &self->cluster);
+        server_list_load(&self->servers, self->conf->config.cluster.data, &self->saved_servers);
         atomic_store(&self->runs, true);
     }
     *note = (struct err_note){{0}};
@@ -304,7 +305,7 @@ static enum err drop_moved_founders(void *context, struct table_txn *txn)
         struct net_addr addr;
         bool moved = member_get(txn, members->members[i].node, &row) == ERR_OK &&
                      net_addr_parse(row.peer_address, &addr) == ERR_OK &&
-                     roster_founder(bytes_of_str(view->founders), &addr) != row.node;
+                     server_list_founder_id(bytes_of_str(view->founders), &addr) != row.node;
         if (moved) {
             members->members[i].node = 0; /* no node has this id */
         }
@@ -328,7 +329,7 @@ static void on_discovery_request(const struct web_ask *request)
 static void on_dns_relay_request(const struct web_ask *request)
 {
     if (is_trusted_peer(server_of_request(request), request->http)) {
-        relay_start(request, &server_of_request(request)->dns);
+        dns_relay_start(request, &server_of_request(request)->dns);
     } else {
         web_refuse_status(request->frontend, request->http, 403, "no_key",
                           "this endpoint is only for agents, on their own port");
@@ -360,7 +361,7 @@ static void on_join_request(const struct web_ask *request)
 static void on_reload_request(const struct web_ask *request)
 {
     if (authorize_agent_command(request)) {
-        agent_sync_reload_for(server_of_request(request)->syncer, request->http);
+        agent_sync_handle_reload(server_of_request(request)->syncer, request->http);
     }
 }
 
@@ -407,13 +408,13 @@ static void on_keyring_request(const struct web_ask *request)
     const struct agent_server *self = server_of_request(request);
     agent_server_handle_keyring(request, self->keyring,
                                 self->serves_since +
-                                    (self->bootstraps ? CLK_S(1) : KEYRING_LATELY));
+                                    (self->bootstraps ? CLK_S(1) : KEYRING_CONTACT_PERIOD));
 }
 
 /* The routes that server mode adds. The last route is only for a server with an `encrypt` key. */
 static const struct web_route SERVER_ROUTES[] = {
-    {ROSTER_PATH, WEB_GET, ACCESS_AGENT, WEB_OPEN, on_discovery_request},
-    {RELAY_PATH, WEB_GET, ACCESS_AGENT, WEB_OPEN, on_dns_relay_request},
+    {SERVER_DISCOVERY_PATH, WEB_GET, ACCESS_AGENT, WEB_OPEN, on_discovery_request},
+    {DNS_RELAY_PATH, WEB_GET, ACCESS_AGENT, WEB_OPEN, on_dns_relay_request},
     {JOIN_PATH "*", WEB_PUT, ACCESS_AGENT, WEB_ASKS, on_join_request},
     {"/v1/agent/reload", WEB_PUT, ACCESS_AGENT, WEB_ASKS, on_reload_request},
     {"/v1/agent/leave", WEB_PUT, ACCESS_AGENT, WEB_ASKS, on_leave_request},
@@ -468,7 +469,7 @@ static enum err open_agent_listeners(struct server_extension *guest, struct web 
         char vouched[TOKEN_CACHE_VOUCHED_MAX];
         access_id_text(&ACCESS_ANONYMOUS, anonymous);
         token_cache_vouch(web->node, bytes_of_str(anonymous), vouched);
-        agent_sync_serve(self->syncer, vouched);
+        agent_sync_start_registering(self->syncer, vouched);
     }
     return err;
 }
@@ -560,7 +561,7 @@ static enum err find_cluster_and_run(struct agent_server *self, int argc, char *
     const struct agent_sync_cfg cfg = {.conf = self->conf,
                                        .plan = self->plan,
                                        .loop = self->syncer_loop,
-                                       .roster = &self->servers,
+                                       .servers = &self->servers,
                                        .keyring = self->keyring,
                                        .argc = argc,
                                        .argv = argv,
@@ -587,16 +588,16 @@ int agent_server_run(struct agent_conf *conf, const struct agent_conf_plan *plan
                      char **argv)
 {
     struct agent_server *server = mem_alloc(sizeof(*server));
-    struct roster_server self = {.frontend = plan->own,
-                                 .expects = (uint32_t)conf->expects,
-                                 .never_votes = conf->config.cluster.worker};
+    struct known_server self = {.frontend = plan->own,
+                                .expects = (uint32_t)conf->expects,
+                                .never_votes = conf->config.cluster.worker};
     const struct loop_config loop = {.backend = LOOP_BACKEND_EPOLL, .recv_chunks = 8};
     struct err_note note = {{0}};
     int code = 0;
     self.peer = net_addr_with_port(&plan->own, (uint16_t)conf->server_port);
     struct buf settings;
     buf_init(&settings, AGENT_SYNC_SETTINGS_MAX);
-    agent_sync_settings(conf, plan, &settings);
+    agent_sync_write_debug_config(conf, plan, &settings);
     server->guest = (struct server_extension){.prepare = configure_acl_defaults,
                                               .open = open_agent_listeners,
                                               .close = close_listener_keys,
@@ -611,8 +612,8 @@ int agent_server_run(struct agent_conf *conf, const struct agent_conf_plan *plan
                                                .lock = PTHREAD_MUTEX_INITIALIZER};
     token_cache_default_set(&server->local,
                             bytes_of_str(conf->default_token != NULL ? conf->default_token : ""));
-    buf_init(&server->saved_servers, ROSTER_FILE_MAX);
-    roster_init(&server->servers, &self, conf->config.cluster.datacenter);
+    buf_init(&server->saved_servers, SERVER_LIST_FILE_MAX);
+    server_list_init(&server->servers, &self, conf->config.cluster.datacenter);
     enum err err = loop_new(&loop, &server->loop, &note);
     if (err == ERR_OK) {
         err = loop_new(&loop, &server->syncer_loop, &note);
@@ -628,7 +629,7 @@ int agent_server_run(struct agent_conf *conf, const struct agent_conf_plan *plan
     loop_free(server->loop);
     buf_done(&settings);
     buf_done(&server->saved_servers);
-    roster_done(&server->servers);
+    server_list_done(&server->servers);
     keyring_close(server->keyring);
     mem_free(server);
     return err == ERR_OK ? code : 1;

@@ -60,7 +60,7 @@ struct key_change {
     struct loop_timer timer;
     struct keyring *keyring;
     struct http_request *request;
-    enum keyring_step step;
+    enum keyring_operation step;
     char key[KEYRING_TEXT_MAX];
     clk_ns from;
     clk_ns until;
@@ -82,10 +82,11 @@ static void poll_key_change(struct loop_timer *timer)
     struct key_change *change = CONTAINER_OF(timer, struct key_change, timer);
     struct loop *loop = change->request->server->loop;
     struct err_note note = {.text = "not all members have responded yet"};
-    bool is_agreed = loop_now(loop) >= change->from && keyring_is_agreed(change->keyring, &note);
+    bool is_agreed =
+        loop_now(loop) >= change->from && keyring_peers_in_sync(change->keyring, &note);
     enum err err = ERR_OK;
     change->agreed = is_agreed && change->is_made ? change->agreed + 1 : 0;
-    if (change->is_made && !keyring_shows(change->keyring, change->step, change->key)) {
+    if (change->is_made && !keyring_reflects_change(change->keyring, change->step, change->key)) {
         err = err_note_set(&note, ERR_CONFLICT, "another change was made at the same time");
     } else if (change->agreed > 2) {
         http_respond(change->request, &(struct http_answer){.status = 200});
@@ -99,7 +100,7 @@ static void poll_key_change(struct loop_timer *timer)
         change->is_made = true;
     }
     if (err != ERR_OK) {
-        agent_sync_refuse(change->request, 500, err_name(err), note.text);
+        agent_sync_respond_error(change->request, 500, err_name(err), note.text);
     } else {
         loop_timer_after(loop, timer, KEYS_POLL_INTERVAL, poll_key_change);
     }
@@ -139,7 +140,7 @@ static void key_change_start(const struct web_ask *web_request, struct keyring *
     }
     json_decref(root);
     if (err != ERR_OK) {
-        agent_sync_refuse(request, status, err_name(err), note.text);
+        agent_sync_respond_error(request, status, err_name(err), note.text);
         return;
     }
     request->user = change;
@@ -162,9 +163,9 @@ void agent_server_handle_keyring(const struct web_ask *request, struct keyring *
     web_json_begin(request, &out);
     json_out_array(&out);
     if (!is_local) {
-        keyring_write(keyring, true, &out);
+        keyring_write_json(keyring, true, &out);
     }
-    keyring_write(keyring, false, &out);
+    keyring_write_json(keyring, false, &out);
     json_out_array_end(&out);
     web_answer_json(request, &out, NULL, 0);
 }

@@ -10,14 +10,14 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define GREETING_TIMEOUT CLK_S(2)
-#define PAUSE_SHORT      CLK_MS(250)
-#define PAUSE_TURNING    CLK_S(1)
-#define PAUSE_GROWN      CLK_S(2)
-#define PAUSE_LONG       CLK_S(10)
-#define RELOAD_LOOK      CLK_MS(20)
-#define JOIN_LOOK        CLK_MS(20)
-#define JOIN_PATIENCE    CLK_S(7)
+#define GREETING_TIMEOUT     CLK_S(2)
+#define PAUSE_SHORT          CLK_MS(250)
+#define PAUSE_KEY_ROTATION   CLK_S(1)
+#define PAUSE_GROWN          CLK_S(2)
+#define PAUSE_LONG           CLK_S(10)
+#define RELOAD_POLL_INTERVAL CLK_MS(20)
+#define JOIN_POLL_INTERVAL   CLK_MS(20)
+#define JOIN_TIMEOUT         CLK_S(7)
 
 enum {
     JOIN_ADDRS_MAX = 16, /* maximum addresses per host name */
@@ -26,7 +26,7 @@ enum {
 
 /* ---- contacting the servers ------------------------------------------------------------------ */
 
-static void agent_sync_note_joined(struct agent_sync *syncer, const char *frontend)
+static void record_successful_join(struct agent_sync *syncer, const char *frontend)
 {
     json_t *joins = json_object_get(syncer->joins_at, frontend);
     (void)pthread_mutex_lock(&syncer->lock);
@@ -39,8 +39,8 @@ static void agent_sync_note_joined(struct agent_sync *syncer, const char *fronte
 
 /* Records that the join address `join` resolved to `frontend`. A server does not contact itself, so
  * its own address counts as joined immediately. */
-static void agent_sync_note_named(struct agent_sync *syncer, const struct net_addr *frontend,
-                                  const char *join)
+static void record_resolved_join(struct agent_sync *syncer, const struct net_addr *frontend,
+                                 const char *join)
 {
     char text[NET_ADDR_TEXT_MAX];
     if (json_object_get(syncer->joins_at, net_addr_format(frontend, text)) == NULL) {
@@ -48,13 +48,13 @@ static void agent_sync_note_named(struct agent_sync *syncer, const struct net_ad
     }
     (void)json_object_set_new(json_object_get(syncer->joins_at, text), join, json_true());
     if (syncer->cfg.conf->server && net_addr_eq(frontend, &syncer->cfg.plan->own)) {
-        agent_sync_note_joined(syncer, text);
+        record_successful_join(syncer, text);
     }
 }
 
 /* Resolves the join addresses and adds the results to the server list. Names are resolved in every
  * round, so that servers are found after their addresses change. */
-static void agent_sync_look_up(struct agent_sync *syncer, struct err_note *note)
+static void resolve_join_addresses(struct agent_sync *syncer, struct err_note *note)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     json_t *joins = json_deep_copy(syncer->joins);
@@ -67,25 +67,25 @@ static void agent_sync_look_up(struct agent_sync *syncer, struct err_note *note)
         enum err err = agent_conf_resolve_join(join, net_addr_port(&syncer->cfg.plan->own), addrs,
                                                JOIN_ADDRS_MAX, &count, note);
         for (size_t k = 0; err == ERR_OK && k < count; k++) {
-            roster_add(syncer->cfg.roster, &addrs[k], loop_clock());
-            agent_sync_note_named(syncer, &addrs[k], join);
+            server_list_add(syncer->cfg.servers, &addrs[k], loop_clock());
+            record_resolved_join(syncer, &addrs[k], join);
         }
     }
     json_decref(joins);
 }
 
-static void agent_sync_hear(struct agent_sync *syncer, const struct net_addr *frontend,
-                            const struct http_result *result, struct err_note *note)
+static void handle_discovery_result(struct agent_sync *syncer, const struct net_addr *frontend,
+                                    const struct http_result *result, struct err_note *note)
 {
     char text[NET_ADDR_TEXT_MAX];
     struct bytes body = result->err == ERR_OK ? buf_bytes(&result->reply.body) : BYTES_LITERAL("");
     bool answered = result->err == ERR_OK && result->reply.status == 200;
-    enum err err = roster_hear(syncer->cfg.roster, frontend, answered ? body : BYTES_LITERAL(""),
-                               loop_clock(), note);
+    enum err err = server_list_handle_response(
+        syncer->cfg.servers, frontend, answered ? body : BYTES_LITERAL(""), loop_clock(), note);
     (void)net_addr_format(frontend, text);
     if (answered) {
-        keyring_hear(syncer->cfg.keyring,
-                     http_reply_header(&result->reply, BYTES_LITERAL(KEYRING_FIELD)));
+        keyring_handle_response(syncer->cfg.keyring,
+                                http_reply_header(&result->reply, BYTES_LITERAL(KEYRING_FIELD)));
     }
     if (result->err == ERR_DENIED || result->err == ERR_MISMATCH || result->err == ERR_BAD_INPUT) {
         (void)err_note_set(note, result->err,
@@ -99,13 +99,14 @@ static void agent_sync_hear(struct agent_sync *syncer, const struct net_addr *fr
     } else if (err != ERR_OK) {
         (void)err_note_wrap(note, err, "%s", text);
     } else if (answered) {
-        agent_sync_note_joined(syncer, text);
+        record_successful_join(syncer, text);
     }
 }
 
 /* Returns the caller whose connections use `keys`. Connections are kept between rounds, because a
  * TLS handshake costs far more than a greeting, and every agent greets every server. */
-static struct http_caller *agent_sync_caller(struct agent_sync *syncer, const struct tls_keys *keys)
+static struct http_caller *http_caller_for_keys(struct agent_sync *syncer,
+                                                const struct tls_keys *keys)
 {
     if (syncer->caller == NULL || memcmp(keys, &syncer->caller_keys, sizeof(*keys)) != 0) {
         http_caller_free(syncer->caller);
@@ -117,21 +118,21 @@ static struct http_caller *agent_sync_caller(struct agent_sync *syncer, const st
 
 /* Sends a greeting (discovery request) to every known server. Returns true if the responses
  * revealed more servers. If a server did not respond, `note` says why. */
-static bool agent_sync_greet(struct agent_sync *syncer, struct err_note *note)
+static bool discover_servers(struct agent_sync *syncer, struct err_note *note)
 {
-    struct net_addr doors[ROSTER_SERVERS_MAX];
+    struct net_addr addresses[SERVER_LIST_MAX];
     const struct tls_keys keys = keyring_keys(syncer->cfg.keyring);
     char ring[KEYRING_TEXT_MAX];
-    keyring_greet(syncer->cfg.keyring, ring);
+    keyring_write_request_header(syncer->cfg.keyring, ring);
     const struct http_field field = {BYTES_LITERAL(KEYRING_FIELD), bytes_of_str(ring)};
     struct buf greeting;
-    agent_sync_look_up(syncer, note);
-    size_t count = roster_frontends(syncer->cfg.roster, false, doors);
+    resolve_join_addresses(syncer, note);
+    size_t count = server_list_addresses(syncer->cfg.servers, false, addresses);
     if (count == 0) {
         return false;
     }
-    buf_init(&greeting, ROSTER_MESSAGE_MAX);
-    CHECK_OK(roster_greet(syncer->cfg.roster, loop_clock(), &greeting));
+    buf_init(&greeting, SERVER_LIST_MESSAGE_MAX);
+    CHECK_OK(server_list_write_request(syncer->cfg.servers, loop_clock(), &greeting));
     struct http_call *calls = mem_alloc_array(count, sizeof(*calls));
     struct http_result *results = mem_alloc_array(count, sizeof(*results));
     size_t called = 0;
@@ -139,34 +140,34 @@ static bool agent_sync_greet(struct agent_sync *syncer, struct err_note *note)
         const struct http_result refused = {
             .err = ERR_REFUSED,
             .note = {"connecting to a server on another machine requires a key: set -encrypt"}};
-        if (keys.count == 0 && !net_addr_is_loopback(&doors[i])) {
-            agent_sync_hear(syncer, &doors[i], &refused, note);
+        if (keys.count == 0 && !net_addr_is_loopback(&addresses[i])) {
+            handle_discovery_result(syncer, &addresses[i], &refused, note);
             continue;
         }
-        calls[called++] = (struct http_call){.addr = doors[i],
+        calls[called++] = (struct http_call){.addr = addresses[i],
                                              .method = HTTP1_METHOD_GET,
-                                             .target = BYTES_LITERAL(ROSTER_PATH),
+                                             .target = BYTES_LITERAL(SERVER_DISCOVERY_PATH),
                                              .body = buf_bytes(&greeting),
                                              .fields = &field,
                                              .field_count = 1,
                                              .keys = keys.count > 0 ? &keys : NULL,
                                              .timeout = GREETING_TIMEOUT,
-                                             .body_max = ROSTER_MESSAGE_MAX};
+                                             .body_max = SERVER_LIST_MESSAGE_MAX};
     }
-    http_caller_run(agent_sync_caller(syncer, &keys), calls, called, results);
+    http_caller_run(http_caller_for_keys(syncer, &keys), calls, called, results);
     for (size_t i = 0; i < called; i++) {
-        agent_sync_hear(syncer, &calls[i].addr, &results[i], note);
+        handle_discovery_result(syncer, &calls[i].addr, &results[i], note);
         http_reply_done(&results[i].reply);
     }
     mem_free(results);
     mem_free(calls);
     buf_done(&greeting);
-    return roster_frontends(syncer->cfg.roster, false, doors) > count;
+    return server_list_addresses(syncer->cfg.servers, false, addresses) > count;
 }
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
-static enum err agent_sync_read_again(struct agent_sync *syncer, struct err_note *note)
+static enum err reload_config_files(struct agent_sync *syncer, struct err_note *note)
 {
     struct agent_conf *conf = mem_alloc(sizeof(*conf));
     enum log_level level = LOG_LEVEL_INFO;
@@ -179,7 +180,7 @@ static enum err agent_sync_read_again(struct agent_sync *syncer, struct err_note
     if (err == ERR_OK) {
         log_init(STDERR_FILENO, level);
         agent_watches_reload(syncer->watches, conf);
-        agent_sync_definitions_take(syncer, conf);
+        agent_sync_set_definitions(syncer, conf);
         agent_conf_log_warnings(conf);
         log_event(LOG_FILES_READ, "definitions=%zu", json_object_size(conf->defined));
     } else {
@@ -192,12 +193,12 @@ static enum err agent_sync_read_again(struct agent_sync *syncer, struct err_note
 
 /* Runs one round of the syncer (reload, register definitions, contact the servers) and returns the
  * delay until the next round. */
-static clk_ns agent_sync_round(struct agent_sync *syncer, bool reloads, bool serves)
+static clk_ns run_sync_round(struct agent_sync *syncer, bool reloads, bool serves)
 {
     struct err_note note = {{0}};
     struct err_note trouble = {{0}};
-    bool read = !reloads || agent_sync_read_again(syncer, &note) == ERR_OK;
-    bool settled = !serves || agent_sync_definitions_settle(syncer, read ? &note : &trouble);
+    bool read = !reloads || reload_config_files(syncer, &note) == ERR_OK;
+    bool settled = !serves || agent_sync_apply_definitions(syncer, read ? &note : &trouble);
     if (reloads) {
         (void)pthread_mutex_lock(&syncer->lock);
         syncer->reloads_ended++;
@@ -205,17 +206,17 @@ static clk_ns agent_sync_round(struct agent_sync *syncer, bool reloads, bool ser
         (void)pthread_mutex_unlock(&syncer->lock);
     }
     trouble.text[0] = '\0';
-    bool knows_more = agent_sync_greet(syncer, &trouble);
+    bool knows_more = discover_servers(syncer, &trouble);
     bool soon = syncer->cfg.on_round(syncer->cfg.self);
-    if (soon && trouble.text[0] != '\0' && strcmp(trouble.text, syncer->trouble.text) != 0) {
+    if (soon && trouble.text[0] != '\0' && strcmp(trouble.text, syncer->last_error.text) != 0) {
         log_event(LOG_SERVER_UNREACHABLE, "detail=%s", trouble.text);
     }
-    syncer->trouble = soon ? trouble : (struct err_note){{0}};
+    syncer->last_error = soon ? trouble : (struct err_note){{0}};
     if (!soon && (settled || note.text[0] != '\0')) {
         syncer->pause = 0;
-        return knows_more                                ? PAUSE_SHORT
-               : keyring_is_turning(syncer->cfg.keyring) ? PAUSE_TURNING
-                                                         : PAUSE_LONG;
+        return knows_more                                 ? PAUSE_SHORT
+               : keyring_is_rotating(syncer->cfg.keyring) ? PAUSE_KEY_ROTATION
+                                                          : PAUSE_LONG;
     }
     /* Client agents back off exponentially, with jitter, because hundreds of them can lose their
      * servers at the same moment. */
@@ -226,7 +227,7 @@ static clk_ns agent_sync_round(struct agent_sync *syncer, bool reloads, bool ser
     return syncer->pause + loop_clock() % (syncer->pause / 2);
 }
 
-static void *agent_sync_run(void *self)
+static void *sync_thread_main(void *self)
 {
     struct agent_sync *syncer = self;
     (void)pthread_mutex_lock(&syncer->lock);
@@ -237,7 +238,7 @@ static void *agent_sync_run(void *self)
         syncer->reload_due = false;
         syncer->due = false;
         (void)pthread_mutex_unlock(&syncer->lock);
-        clk_ns pause = agent_sync_round(syncer, reloads, serves);
+        clk_ns pause = run_sync_round(syncer, reloads, serves);
         clk_ns until = loop_clock() + pause;
         (void)pthread_mutex_lock(&syncer->lock);
         for (clk_ns now = loop_clock(); !syncer->due && now < until; now = loop_clock()) {
@@ -264,13 +265,13 @@ struct agent_sync *agent_sync_start(const struct agent_sync_cfg *cfg)
     }
     agent_sync_definitions_open(syncer);
     syncer->watches = agent_watches_new(cfg->conf, cfg->plan);
-    check_resource(pthread_create(&syncer->thread, NULL, agent_sync_run, syncer),
+    check_resource(pthread_create(&syncer->thread, NULL, sync_thread_main, syncer),
                    "create a thread");
     return syncer;
 }
 
 /* Sets `*flag`, a member guarded by the syncer's lock, and wakes the syncer for a new round. */
-static void agent_sync_tell(struct agent_sync *syncer, bool *flag)
+static void set_flag_and_wake(struct agent_sync *syncer, bool *flag)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     *flag = true;
@@ -281,7 +282,7 @@ static void agent_sync_tell(struct agent_sync *syncer, bool *flag)
 
 void agent_sync_stop(struct agent_sync *syncer)
 {
-    agent_sync_tell(syncer, &syncer->stopping);
+    set_flag_and_wake(syncer, &syncer->stopping);
     (void)pthread_join(syncer->thread, NULL);
     agent_watches_free(syncer->watches);
     json_decref(syncer->joins);
@@ -296,20 +297,20 @@ void agent_sync_stop(struct agent_sync *syncer)
 
 void agent_sync_wake(struct agent_sync *syncer)
 {
-    agent_sync_tell(syncer, &syncer->due);
+    set_flag_and_wake(syncer, &syncer->due);
 }
 
-void agent_sync_serve(struct agent_sync *syncer, const char *vouched)
+void agent_sync_start_registering(struct agent_sync *syncer, const char *vouched)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     (void)snprintf(syncer->vouched, sizeof(syncer->vouched), "%s", vouched);
     (void)pthread_mutex_unlock(&syncer->lock);
-    agent_sync_tell(syncer, &syncer->anew);
-    agent_sync_tell(syncer, &syncer->serves);
+    set_flag_and_wake(syncer, &syncer->register_all);
+    set_flag_and_wake(syncer, &syncer->serves);
     agent_watches_start(syncer->watches);
 }
 
-void agent_sync_rest(struct agent_sync *syncer)
+void agent_sync_stop_registering(struct agent_sync *syncer)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     syncer->serves = false;
@@ -318,7 +319,7 @@ void agent_sync_rest(struct agent_sync *syncer)
 
 void agent_sync_reload(struct agent_sync *syncer)
 {
-    agent_sync_tell(syncer, &syncer->reload_due);
+    set_flag_and_wake(syncer, &syncer->reload_due);
 }
 
 enum err agent_sync_join(struct agent_sync *syncer, struct bytes address)
@@ -331,10 +332,10 @@ enum err agent_sync_join(struct agent_sync *syncer, struct bytes address)
     for (size_t i = 0; i < json_array_size(syncer->joins); i++) {
         known = known || json_equal(json_array_get(syncer->joins, i), text);
     }
-    enum err err = known                                                  ? ERR_OK
-                   : json_array_size(syncer->joins) == ROSTER_SERVERS_MAX ? ERR_FULL
-                   : json_array_append(syncer->joins, text) == 0          ? ERR_OK
-                                                                          : ERR_BAD_INPUT;
+    enum err err = known                                               ? ERR_OK
+                   : json_array_size(syncer->joins) == SERVER_LIST_MAX ? ERR_FULL
+                   : json_array_append(syncer->joins, text) == 0       ? ERR_OK
+                                                                       : ERR_BAD_INPUT;
     json_decref(text);
     (void)pthread_mutex_unlock(&syncer->lock);
     agent_sync_wake(syncer);
@@ -354,14 +355,14 @@ struct join_wait {
     clk_ns began;
 };
 
-static void join_wait_on_gone(struct http_request *request)
+static void on_join_client_gone(struct http_request *request)
 {
     struct join_wait *wait = request->user;
     loop_timer_cancel(request->server->loop, &wait->timer);
     http_request_cancel(request);
 }
 
-static void join_wait_look(struct loop_timer *timer)
+static void poll_join_result(struct loop_timer *timer)
 {
     struct join_wait *wait = CONTAINER_OF(timer, struct join_wait, timer);
     struct agent_sync *syncer = wait->syncer;
@@ -372,19 +373,19 @@ static void join_wait_look(struct loop_timer *timer)
             syncer->joined, (const char *)wait->address.data, wait->address.len)) >= wait->began;
     (void)pthread_mutex_unlock(&syncer->lock);
     bool is_done = answered && (wait->is_member == NULL || wait->is_member(syncer->cfg.self));
-    if (!is_done && loop_clock() < wait->began + JOIN_PATIENCE) {
-        loop_timer_after(loop, timer, JOIN_LOOK, join_wait_look);
+    if (!is_done && loop_clock() < wait->began + JOIN_TIMEOUT) {
+        loop_timer_after(loop, timer, JOIN_POLL_INTERVAL, poll_join_result);
     } else if (answered) {
         http_respond(wait->request, &(struct http_answer){.status = 200});
     } else {
-        agent_sync_refuse(
+        agent_sync_respond_error(
             wait->request, 500, "no_server",
             "Failed to join: no server has responded at that address yet; the agent keeps trying");
     }
 }
 
-enum err agent_sync_join_for(struct agent_sync *syncer, struct http_request *request,
-                             struct bytes address, bool (*is_member)(void *self))
+enum err agent_sync_handle_join(struct agent_sync *syncer, struct http_request *request,
+                                struct bytes address, bool (*is_member)(void *self))
 {
     struct join_wait *wait = arena_alloc(request->arena, sizeof(*wait));
     clk_ns began = loop_clock();
@@ -398,8 +399,8 @@ enum err agent_sync_join_for(struct agent_sync *syncer, struct http_request *req
                                .is_member = is_member,
                                .began = began};
     request->user = wait;
-    request->on_gone = join_wait_on_gone;
-    join_wait_look(&wait->timer);
+    request->on_gone = on_join_client_gone;
+    poll_join_result(&wait->timer);
     return ERR_OK;
 }
 
@@ -414,14 +415,14 @@ struct reload_wait {
     uint64_t number; /* sequence number of the awaited reload */
 };
 
-static void reload_on_gone(struct http_request *request)
+static void on_reload_client_gone(struct http_request *request)
 {
     struct reload_wait *wait = request->user;
     loop_timer_cancel(request->server->loop, &wait->timer);
     http_request_cancel(request);
 }
 
-static void reload_look(struct loop_timer *timer)
+static void poll_reload_result(struct loop_timer *timer)
 {
     struct reload_wait *wait = CONTAINER_OF(timer, struct reload_wait, timer);
     struct loop *loop = wait->request->server->loop;
@@ -430,19 +431,19 @@ static void reload_look(struct loop_timer *timer)
     struct err_note note = wait->syncer->reload_note;
     (void)pthread_mutex_unlock(&wait->syncer->lock);
     if (!ended) {
-        loop_timer_after(loop, timer, RELOAD_LOOK, reload_look);
+        loop_timer_after(loop, timer, RELOAD_POLL_INTERVAL, poll_reload_result);
     } else if (note.text[0] == '\0') {
         http_respond(wait->request, &(struct http_answer){.status = 200});
     } else {
-        agent_sync_refuse(wait->request, 500, "reload_failed", note.text);
+        agent_sync_respond_error(wait->request, 500, "reload_failed", note.text);
     }
 }
 
-void agent_sync_reload_for(struct agent_sync *syncer, struct http_request *request)
+void agent_sync_handle_reload(struct agent_sync *syncer, struct http_request *request)
 {
     struct reload_wait *wait = arena_alloc(request->arena, sizeof(*wait));
     if (wait == NULL) {
-        agent_sync_refuse(request, 429, err_name(ERR_FULL), err_text(ERR_FULL));
+        agent_sync_respond_error(request, 429, err_name(ERR_FULL), err_text(ERR_FULL));
         return;
     }
     (void)pthread_mutex_lock(&syncer->lock);
@@ -450,14 +451,14 @@ void agent_sync_reload_for(struct agent_sync *syncer, struct http_request *reque
         .syncer = syncer, .request = request, .number = syncer->reloads_begun + 1};
     (void)pthread_mutex_unlock(&syncer->lock);
     request->user = wait;
-    request->on_gone = reload_on_gone;
+    request->on_gone = on_reload_client_gone;
     process_tell_reload();
-    reload_look(&wait->timer);
+    poll_reload_result(&wait->timer);
 }
 
 /* Returns whether the token `shown` equals `secret`. Compares hashes, so that timing reveals
  * nothing about the secret. */
-static bool agent_sync_is_secret(struct bytes shown, const char *secret)
+static bool token_matches_secret(struct bytes shown, const char *secret)
 {
     uint8_t hashes[2][ACCESS_HASH_BYTES];
     if (shown.len == 0 || secret == NULL) {
@@ -468,15 +469,15 @@ static bool agent_sync_is_secret(struct bytes shown, const char *secret)
     return memcmp(hashes[0], hashes[1], sizeof(hashes[0])) == 0;
 }
 
-bool agent_sync_admits(const struct agent_conf *conf, const struct http_request *request)
+bool agent_sync_authorize_locally(const struct agent_conf *conf, const struct http_request *request)
 {
     struct bytes shown = web_presented_token(request, true);
-    return conf->acl != AGENT_CONF_YES || agent_sync_is_secret(shown, conf->recovery_token) ||
-           agent_sync_is_secret(shown, conf->first_token);
+    return conf->acl != AGENT_CONF_YES || token_matches_secret(shown, conf->recovery_token) ||
+           token_matches_secret(shown, conf->first_token);
 }
 
-void agent_sync_refuse(struct http_request *request, uint16_t status, const char *reason,
-                       const char *text)
+void agent_sync_respond_error(struct http_request *request, uint16_t status, const char *reason,
+                              const char *text)
 {
     request->also = (struct http_field){BYTES_LITERAL("X-Flotilla-Reason"), bytes_of_str(reason)};
     http_respond_text(request, status, "%s", text);

@@ -19,7 +19,7 @@ struct agent_sync_cfg {
     const struct agent_conf *conf; /* must have passed agent_conf_plan */
     const struct agent_conf_plan *plan;
     struct loop *loop; /* a new loop, which only the syncer thread runs */
-    struct roster *roster;
+    struct server_list *servers;
     struct keyring *keyring;
     int argc; /* the arguments from which the configuration was read */
     char **argv;
@@ -38,9 +38,9 @@ void agent_sync_wake(struct agent_sync *syncer);
 /* Tells the syncer that the cluster accepts requests. The syncer then registers all services and
  * checks from the files, including those it has registered before. `vouched` is the value by which
  * a server recognizes requests from its own syncer (see token_cache_vouch); it is copied. */
-void agent_sync_serve(struct agent_sync *syncer, const char *vouched);
+void agent_sync_start_registering(struct agent_sync *syncer, const char *vouched);
 /* Stops the syncer from registering or deregistering anything more. Does not wait. */
-void agent_sync_rest(struct agent_sync *syncer);
+void agent_sync_stop_registering(struct agent_sync *syncer);
 /* Adds `address` ("HOST" or "HOST:PORT") to the servers to contact, like an entry of -retry-join.
  * Fails with ERR_FULL or ERR_BAD_INPUT. */
 ERR_CHECKED enum err agent_sync_join(struct agent_sync *syncer, struct bytes address);
@@ -48,14 +48,14 @@ ERR_CHECKED enum err agent_sync_join(struct agent_sync *syncer, struct bytes add
  * response is sent once a server has responded at that address and `is_member` (if not NULL)
  * returns true for cfg.self, or after a timeout of a few seconds. Call it on the thread of the
  * request's loop. `address` is borrowed until the response is sent. */
-ERR_CHECKED enum err agent_sync_join_for(struct agent_sync *syncer, struct http_request *request,
-                                         struct bytes address, bool (*is_member)(void *self));
+ERR_CHECKED enum err agent_sync_handle_join(struct agent_sync *syncer, struct http_request *request,
+                                            struct bytes address, bool (*is_member)(void *self));
 
 /* Makes the syncer reload the configuration files. If they contain an error, nothing changes. */
 void agent_sync_reload(struct agent_sync *syncer);
 /* Sends SIGHUP to this process, whose handler must call agent_sync_reload, and responds to
  * `request` when the reload has finished. Call it on the thread of the request's loop. */
-void agent_sync_reload_for(struct agent_sync *syncer, struct http_request *request);
+void agent_sync_handle_reload(struct agent_sync *syncer, struct http_request *request);
 
 /* Returns whether the configuration files define `name`, which is "service/ID" or "check/ID". */
 bool agent_sync_defines(struct agent_sync *syncer, struct bytes name);
@@ -63,7 +63,7 @@ bool agent_sync_defines(struct agent_sync *syncer, struct bytes name);
 bool agent_sync_defined_at_start(const struct agent_sync *syncer, const char *name);
 /* Returns a copy of the files' definitions (agent_conf.defined, with all tokens filled in), which
  * the caller owns, and updates `*version`. Returns NULL if `*version` is current; start with 0. */
-json_t *agent_sync_definitions(struct agent_sync *syncer, uint64_t *version);
+json_t *agent_sync_copy_definitions(struct agent_sync *syncer, uint64_t *version);
 /* Returns whether the configuration files define a script check with exactly this command. */
 bool agent_sync_defines_script(struct agent_sync *syncer, struct registry_list command);
 
@@ -74,14 +74,15 @@ bool agent_sync_defines_script(struct agent_sync *syncer, struct registry_list c
 /* Authorizes a request locally, for use while no cluster is available. Returns true if the
  * configuration does not enable ACLs, or the request carries the configured agent recovery token or
  * initial management token. */
-bool agent_sync_admits(const struct agent_conf *conf, const struct http_request *request);
+bool agent_sync_authorize_locally(const struct agent_conf *conf,
+                                  const struct http_request *request);
 /* Returns whether the request is a GET of /v1/agent/self or /v1/agent/members, which applications
  * poll to wait for an agent to start. */
-bool agent_sync_is_about_self(const struct http_request *request);
+bool agent_sync_is_self_request(const struct http_request *request);
 /* Responds to a request for /v1/agent/self or /v1/agent/members while no cluster is known, showing
  * this process as the only member. */
-void agent_sync_describe_alone(const struct agent_conf *conf, const struct agent_conf_plan *plan,
-                               struct http_request *request);
+void agent_sync_describe_self(const struct agent_conf *conf, const struct agent_conf_plan *plan,
+                              struct http_request *request);
 
 enum {
     AGENT_SYNC_SETTINGS_MAX = 64 * 1024
@@ -89,14 +90,15 @@ enum {
 
 /* Appends the "DebugConfig" object of /v1/agent/self as JSON to `to`, whose size limit must be
  * AGENT_SYNC_SETTINGS_MAX. */
-void agent_sync_settings(const struct agent_conf *conf, const struct agent_conf_plan *plan,
-                         struct buf *to);
+void agent_sync_write_debug_config(const struct agent_conf *conf,
+                                   const struct agent_conf_plan *plan, struct buf *to);
 /* Returns the "DebugConfig" object of /v1/agent/self as a JSON value that the caller owns. */
-json_t *agent_sync_settings_json(const struct agent_conf *conf, const struct agent_conf_plan *plan);
+json_t *agent_sync_debug_config_json(const struct agent_conf *conf,
+                                     const struct agent_conf_plan *plan);
 /* Sends an error response on a port that has no running node behind it. `reason` is a reason code,
  * as for web_refuse_status. */
-void agent_sync_refuse(struct http_request *request, uint16_t status, const char *reason,
-                       const char *text);
+void agent_sync_respond_error(struct http_request *request, uint16_t status, const char *reason,
+                              const char *text);
 
 /* Replaces a small file atomically and durably, making it readable only by its owner. Errors are
  * derived from errno, with a note that names the file. */

@@ -14,12 +14,12 @@
 #include <limits.h>
 #include <stdio.h>
 
-#define ASK_TIMEOUT CLK_S(5)
+#define REQUEST_TIMEOUT CLK_S(5)
 
 enum {
     REGISTERED_FILE_MAX = 8 * 1024 * 1024,
     AGENT_LIST_DEPTH_MAX = 16,
-    ASK_TARGET_MAX = 8192
+    REQUEST_TARGET_MAX = 8192
 };
 
 /* Writes the path of the file that lists the registered definitions. Returns false if the process
@@ -31,7 +31,7 @@ static bool definitions_path(const struct agent_sync *syncer, char path[PATH_MAX
     return dir != NULL;
 }
 
-static void definitions_remember(const struct agent_sync *syncer)
+static void save_registered_definitions(const struct agent_sync *syncer)
 {
     char path[PATH_MAX];
     struct err_note note = {{0}};
@@ -44,7 +44,7 @@ static void definitions_remember(const struct agent_sync *syncer)
     buf_done(&text);
 }
 
-static void definitions_all_pending(struct agent_sync *syncer)
+static void mark_all_pending(struct agent_sync *syncer)
 {
     (void)json_object_clear(syncer->pending);
     for (void *at = json_object_iter(syncer->wanted); at != NULL;
@@ -53,7 +53,7 @@ static void definitions_all_pending(struct agent_sync *syncer)
     }
 }
 
-void agent_sync_definitions_take(struct agent_sync *syncer, const struct agent_conf *conf)
+void agent_sync_set_definitions(struct agent_sync *syncer, const struct agent_conf *conf)
 {
     const char *token = conf->files_token != NULL     ? conf->files_token
                         : conf->default_token != NULL ? conf->default_token
@@ -70,7 +70,7 @@ void agent_sync_definitions_take(struct agent_sync *syncer, const struct agent_c
                                   json_deep_copy(json_object_get(entry, "token")));
     }
     if (!json_equal(before, syncer->registered)) {
-        definitions_remember(syncer);
+        save_registered_definitions(syncer);
     }
     json_decref(before);
     (void)pthread_mutex_lock(&syncer->lock);
@@ -78,7 +78,7 @@ void agent_sync_definitions_take(struct agent_sync *syncer, const struct agent_c
     syncer->wanted = wanted;
     syncer->wanted_version++;
     (void)pthread_mutex_unlock(&syncer->lock);
-    definitions_all_pending(syncer);
+    mark_all_pending(syncer);
 }
 
 void agent_sync_definitions_open(struct agent_sync *syncer)
@@ -86,8 +86,8 @@ void agent_sync_definitions_open(struct agent_sync *syncer)
     char path[PATH_MAX];
     struct buf text;
     buf_init(&text, REGISTERED_FILE_MAX);
-    if (!definitions_path(syncer, path) || file_read(path, &text, &syncer->trouble) != ERR_OK ||
-        json_in_parse(buf_bytes(&text), 1, &syncer->registered, &syncer->trouble) != ERR_OK ||
+    if (!definitions_path(syncer, path) || file_read(path, &text, &syncer->last_error) != ERR_OK ||
+        json_in_parse(buf_bytes(&text), 1, &syncer->registered, &syncer->last_error) != ERR_OK ||
         !json_is_object(syncer->registered)) {
         json_decref(syncer->registered);
         syncer->registered = json_object();
@@ -96,7 +96,7 @@ void agent_sync_definitions_open(struct agent_sync *syncer)
     syncer->pending = json_object();
     syncer->first_token_due = syncer->cfg.conf->server && syncer->cfg.conf->acl == AGENT_CONF_YES &&
                               syncer->cfg.conf->first_token != NULL;
-    agent_sync_definitions_take(syncer, syncer->cfg.conf);
+    agent_sync_set_definitions(syncer, syncer->cfg.conf);
     syncer->defined_at_start = json_deep_copy(syncer->registered);
 }
 
@@ -105,7 +105,7 @@ bool agent_sync_defined_at_start(const struct agent_sync *syncer, const char *na
     return json_object_get(syncer->defined_at_start, name) != NULL;
 }
 
-json_t *agent_sync_definitions(struct agent_sync *syncer, uint64_t *version)
+json_t *agent_sync_copy_definitions(struct agent_sync *syncer, uint64_t *version)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     json_t *copy = *version != syncer->wanted_version ? json_deep_copy(syncer->wanted) : NULL;
@@ -122,7 +122,7 @@ bool agent_sync_defines(struct agent_sync *syncer, struct bytes name)
     return defines;
 }
 
-static bool definitions_run(const json_t *check, const json_t *args)
+static bool check_runs_command(const json_t *check, const json_t *args)
 {
     return json_equal(json_object_get(check, "args"), args) ||
            json_equal(json_object_get(check, "script_args"), args);
@@ -142,9 +142,9 @@ bool agent_sync_defines_script(struct agent_sync *syncer, struct registry_list c
          at = json_object_iter_next(syncer->wanted, at)) {
         const json_t *body = json_object_get(json_object_iter_value(at), "body");
         const json_t *checks = json_object_get(body, "checks");
-        defines = definitions_run(body, args);
+        defines = check_runs_command(body, args);
         for (size_t i = 0; i < json_array_size(checks); i++) {
-            defines = defines || definitions_run(json_array_get(checks, i), args);
+            defines = defines || check_runs_command(json_array_get(checks, i), args);
         }
     }
     (void)pthread_mutex_unlock(&syncer->lock);
@@ -154,7 +154,7 @@ bool agent_sync_defines_script(struct agent_sync *syncer, struct registry_list c
 
 /* ---- API requests ---------------------------------------------------------------------------- */
 
-struct definitions_ask {
+struct api_request {
     enum http1_method method;
     const char *path;
     const char *rest; /* appended to `path`, percent-encoded; may be NULL */
@@ -162,7 +162,7 @@ struct definitions_ask {
     const json_t *body; /* NULL for a request without a body */
 };
 
-static bool definitions_may_ask(struct agent_sync *syncer)
+static bool may_send_requests(struct agent_sync *syncer)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     bool may = syncer->serves && !syncer->stopping;
@@ -172,24 +172,24 @@ static bool definitions_may_ask(struct agent_sync *syncer)
 
 /* Chooses the address to send an API request to: a server uses its own agent port, and a client
  * agent any running server. Returns false if no server is available. */
-static bool definitions_frontend(struct agent_sync *syncer, struct net_addr *ret_frontend)
+static bool choose_api_address(struct agent_sync *syncer, struct net_addr *ret_frontend)
 {
-    struct net_addr doors[ROSTER_SERVERS_MAX];
+    struct net_addr addresses[SERVER_LIST_MAX];
     *ret_frontend = syncer->cfg.plan->frontend;
     if (syncer->cfg.conf->server) {
         return !net_addr_is_any(ret_frontend) ||
                net_addr_make(BYTES_LITERAL("127.0.0.1"), net_addr_port(ret_frontend),
                              ret_frontend) == ERR_OK;
     }
-    size_t count = roster_frontends(syncer->cfg.roster, true, doors);
-    *ret_frontend = count > 0 ? doors[loop_clock() / CLK_MS(1) % count] : *ret_frontend;
+    size_t count = server_list_addresses(syncer->cfg.servers, true, addresses);
+    *ret_frontend = count > 0 ? addresses[loop_clock() / CLK_MS(1) % count] : *ret_frontend;
     return count > 0;
 }
 
 /* Sends an API request. Returns ERR_OK for status 200, and ERR_DENIED, with the reason in `note`,
  * if the cluster rejects the request. Other errors may be temporary. The caller must free `reply`
  * in all cases. */
-static enum err definitions_call(struct agent_sync *syncer, const struct definitions_ask *ask,
+static enum err send_api_request(struct agent_sync *syncer, const struct api_request *request,
                                  struct http_reply *reply, struct err_note *note)
 {
     const struct tls_keys keys = keyring_keys(syncer->cfg.keyring);
@@ -200,31 +200,31 @@ static enum err definitions_call(struct agent_sync *syncer, const struct definit
     const struct agent_conf *conf = syncer->cfg.conf;
     bool scripts = conf->local_scripts || conf->config.cluster.enable_script_checks;
     const struct http_field fields[] = {
-        {BYTES_LITERAL("X-Consul-Token"), json_in_text(ask->token)},
+        {BYTES_LITERAL("X-Consul-Token"), json_in_text(request->token)},
         {BYTES_LITERAL(TOKEN_CACHE_VOUCHED), bytes_of_str(vouched)},
         {BYTES_LITERAL(CONSUL_AGENT_NAME),
          bytes_of_str(conf->server ? "" : conf->config.cluster.name)},
         {BYTES_LITERAL(CONSUL_AGENT_SCRIPTS), bytes_of_str(scripts ? "1" : "")}};
-    struct http_call call = {.method = ask->method,
+    struct http_call call = {.method = request->method,
                              .fields = fields,
                              .field_count = COUNT_OF(fields),
                              .keys = keys.count > 0 ? &keys : NULL,
-                             .timeout = ASK_TIMEOUT};
+                             .timeout = REQUEST_TIMEOUT};
     struct buf target;
     struct buf body;
-    buf_init(&target, ASK_TARGET_MAX);
+    buf_init(&target, REQUEST_TARGET_MAX);
     buf_init(&body, REGISTERED_FILE_MAX);
-    enum err err = buf_append(&target, bytes_of_str(ask->path));
-    if (err == ERR_OK && ask->rest != NULL) {
-        err = text_percent_encode(bytes_of_str(ask->rest), "", &target);
+    enum err err = buf_append(&target, bytes_of_str(request->path));
+    if (err == ERR_OK && request->rest != NULL) {
+        err = text_percent_encode(bytes_of_str(request->rest), "", &target);
     }
-    if (err == ERR_OK && ask->body != NULL) {
-        err = json_in_write(ask->body, &body);
+    if (err == ERR_OK && request->body != NULL) {
+        err = json_in_write(request->body, &body);
     }
     call.target = buf_bytes(&target);
     call.body = buf_bytes(&body);
     if (err == ERR_OK) {
-        bool can = definitions_frontend(syncer, &call.addr) && definitions_may_ask(syncer);
+        bool can = choose_api_address(syncer, &call.addr) && may_send_requests(syncer);
         err = can ? http_call(&call, reply, NULL) : ERR_REFUSED;
     }
     buf_done(&target);
@@ -241,18 +241,18 @@ static enum err definitions_call(struct agent_sync *syncer, const struct definit
 
 /* Bootstraps ACLs with the configured initial management token. A cluster that already has tokens
  * rejects the request, which is not treated as an error. */
-static enum err definitions_first_token(struct agent_sync *syncer)
+static enum err bootstrap_initial_token(struct agent_sync *syncer)
 {
     const struct agent_conf *conf = syncer->cfg.conf;
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
     bool denies = conf->acl_default != NULL && strcmp(conf->acl_default, "deny") == 0;
     json_t *body = json_pack("{ss}", "InitialManagement", conf->first_token);
-    const struct definitions_ask ask = {.method = HTTP1_METHOD_PUT,
+    const struct api_request request = {.method = HTTP1_METHOD_PUT,
                                         .path = denies ? "/v1/acl/bootstrap"
                                                        : "/v1/acl/bootstrap?default=allow",
                                         .body = body};
-    enum err err = definitions_call(syncer, &ask, &reply, &note);
+    enum err err = send_api_request(syncer, &request, &reply, &note);
     if (err == ERR_DENIED && reply.status != 403) {
         log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%s", "initial_management", note.text);
     }
@@ -264,26 +264,26 @@ static enum err definitions_first_token(struct agent_sync *syncer)
 
 /* Deregisters the service or check `key`. First checks that this node has the ID, because
  * deregistering it could otherwise remove another node's entry. */
-static enum err definitions_remove(struct agent_sync *syncer, const char *key, const json_t *token,
-                                   struct err_note *note)
+static enum err deregister_definition(struct agent_sync *syncer, const char *key,
+                                      const json_t *token, struct err_note *note)
 {
     bool is_check = key[0] == 'c';
     const char *id = strchr(key, '/') != NULL ? strchr(key, '/') + 1 : "";
     struct http_reply reply = {.status = 0};
-    struct definitions_ask ask = {.method = HTTP1_METHOD_GET,
+    struct api_request request = {.method = HTTP1_METHOD_GET,
                                   .path = is_check ? "/v1/agent/checks" : "/v1/agent/services",
                                   .token = token};
     json_t *own = NULL;
-    enum err err = definitions_call(syncer, &ask, &reply, note);
+    enum err err = send_api_request(syncer, &request, &reply, note);
     if (err == ERR_OK) {
         err = json_in_parse(buf_bytes(&reply.body), AGENT_LIST_DEPTH_MAX, &own, NULL);
     }
     http_reply_done(&reply);
     if (err == ERR_OK && json_object_get(own, id) != NULL) {
-        ask.method = HTTP1_METHOD_PUT;
-        ask.path = is_check ? "/v1/agent/check/deregister/" : "/v1/agent/service/deregister/";
-        ask.rest = id;
-        err = definitions_call(syncer, &ask, &reply, note);
+        request.method = HTTP1_METHOD_PUT;
+        request.path = is_check ? "/v1/agent/check/deregister/" : "/v1/agent/service/deregister/";
+        request.rest = id;
+        err = send_api_request(syncer, &request, &reply, note);
         http_reply_done(&reply);
     }
     json_decref(own);
@@ -295,13 +295,13 @@ static enum err definitions_register(struct agent_sync *syncer, const char *key,
 {
     const json_t *entry = json_object_get(syncer->wanted, key);
     struct http_reply reply = {.status = 0};
-    const struct definitions_ask ask = {
+    const struct api_request request = {
         .method = HTTP1_METHOD_PUT,
         .path = key[0] == 'c' ? "/v1/agent/check/register"
                               : "/v1/agent/service/register?replace-existing-checks",
         .token = json_object_get(entry, "token"),
         .body = json_object_get(entry, "body")};
-    enum err err = definitions_call(syncer, &ask, &reply, note);
+    enum err err = send_api_request(syncer, &request, &reply, note);
     http_reply_done(&reply);
     return err;
 }
@@ -335,7 +335,7 @@ static enum err definitions_register_all(struct agent_sync *syncer, char first,
 
 /* Deregisters the definitions that are no longer in the files. If the cluster rejects a removal, it
  * is logged and not retried. */
-static enum err definitions_remove_all(struct agent_sync *syncer, struct err_note *note)
+static enum err deregister_obsolete(struct agent_sync *syncer, struct err_note *note)
 {
     size_t before = json_object_size(syncer->registered);
     enum err err = ERR_OK;
@@ -343,7 +343,7 @@ static enum err definitions_remove_all(struct agent_sync *syncer, struct err_not
         void *next = json_object_iter_next(syncer->registered, at);
         const char *key = json_object_iter_key(at);
         if (json_object_get(syncer->wanted, key) == NULL) {
-            err = definitions_remove(syncer, key, json_object_iter_value(at), note);
+            err = deregister_definition(syncer, key, json_object_iter_value(at), note);
             if (err == ERR_DENIED) {
                 log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%s", key, note->text);
                 err = ERR_OK;
@@ -355,21 +355,21 @@ static enum err definitions_remove_all(struct agent_sync *syncer, struct err_not
         at = next;
     }
     if (json_object_size(syncer->registered) != before) {
-        definitions_remember(syncer);
+        save_registered_definitions(syncer);
     }
     return err;
 }
 
-bool agent_sync_definitions_settle(struct agent_sync *syncer, struct err_note *note)
+bool agent_sync_apply_definitions(struct agent_sync *syncer, struct err_note *note)
 {
     (void)pthread_mutex_lock(&syncer->lock);
-    bool anew = syncer->anew;
-    syncer->anew = false;
+    bool register_all = syncer->register_all;
+    syncer->register_all = false;
     (void)pthread_mutex_unlock(&syncer->lock);
-    if (anew) {
-        definitions_all_pending(syncer);
+    if (register_all) {
+        mark_all_pending(syncer);
     }
-    enum err err = syncer->first_token_due ? definitions_first_token(syncer) : ERR_OK;
+    enum err err = syncer->first_token_due ? bootstrap_initial_token(syncer) : ERR_OK;
     if (err == ERR_OK) {
         err = definitions_register_all(syncer, 's', note);
     }
@@ -377,7 +377,7 @@ bool agent_sync_definitions_settle(struct agent_sync *syncer, struct err_note *n
         err = definitions_register_all(syncer, 'c', note);
     }
     if (err == ERR_OK) {
-        err = definitions_remove_all(syncer, note);
+        err = deregister_obsolete(syncer, note);
     }
     return err == ERR_OK && json_object_size(syncer->pending) == 0;
 }

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-static bool agent_sync_sync_and_close(int fd)
+static bool fsync_and_close(int fd)
 {
     bool synced = fd >= 0 && fsync(fd) == 0;
     int cause = errno;
@@ -26,8 +26,8 @@ enum err agent_sync_write_file(const char *path, struct bytes text, struct err_n
     int fd = open(fresh, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
     errno = fd >= 0 ? ENOSPC : errno; /* A short write sets no errno, so preset ENOSPC. */
     bool written = fd >= 0 && write(fd, text.data, text.len) == (ssize_t)text.len;
-    if (agent_sync_sync_and_close(fd) && written && rename(fresh, path) == 0 &&
-        agent_sync_sync_and_close(open(dirname(fresh), O_RDONLY | O_DIRECTORY | O_CLOEXEC))) {
+    if (fsync_and_close(fd) && written && rename(fresh, path) == 0 &&
+        fsync_and_close(open(dirname(fresh), O_RDONLY | O_DIRECTORY | O_CLOEXEC))) {
         return ERR_OK;
     }
     int cause = errno;

@@ -12,7 +12,7 @@ enum {
     SERF_PROTOCOL = 2
 };
 
-bool agent_sync_is_about_self(const struct http_request *request)
+bool agent_sync_is_self_request(const struct http_request *request)
 {
     /* Accept only localhost or an IP address as Host, to block DNS rebinding by web pages. */
     struct bytes host = text_host_of(http1_span_bytes(request->head->host, request->head_data));
@@ -24,7 +24,7 @@ bool agent_sync_is_about_self(const struct http_request *request)
             bytes_eq_str(request->path, "/v1/agent/members"));
 }
 
-static json_t *alone_as_member(const struct agent_conf *conf, const struct agent_conf_plan *plan)
+static json_t *build_member_json(const struct agent_conf *conf, const struct agent_conf_plan *plan)
 {
     char ip[NET_IP_TEXT_MAX];
     return json_pack("{ss ss si si si s{ss ss ss ss}}", "Name", conf->config.cluster.name, "Addr",
@@ -35,34 +35,34 @@ static json_t *alone_as_member(const struct agent_conf *conf, const struct agent
 }
 
 /* Builds the response of /v1/agent/self. Takes over the reference to `member`. */
-static json_t *alone_as_self(const struct agent_conf *conf, const struct agent_conf_plan *plan,
-                             json_t *member)
+static json_t *build_self_json(const struct agent_conf *conf, const struct agent_conf_plan *plan,
+                               json_t *member)
 {
     const struct config *config = &conf->config;
     return json_pack("{s{ss ss ss ss sb ss ss} so sn so s{s{ss ss}} so}", "Config", "Datacenter",
                      config->cluster.datacenter, "PrimaryDatacenter", config->cluster.datacenter,
                      "NodeName", config->cluster.name, "NodeID", "", "Server", conf->server,
                      "Revision", "", "Version", CONSUL_API_VERSION "+flotilla", "DebugConfig",
-                     agent_sync_settings_json(conf, plan), "Coord", "Member", member, "Stats",
+                     agent_sync_debug_config_json(conf, plan), "Coord", "Member", member, "Stats",
                      "consul", "server", conf->server ? "true" : "false", "known_servers", "0",
                      "Meta", json_deep_copy(conf->meta));
 }
 
-void agent_sync_describe_alone(const struct agent_conf *conf, const struct agent_conf_plan *plan,
-                               struct http_request *request)
+void agent_sync_describe_self(const struct agent_conf *conf, const struct agent_conf_plan *plan,
+                              struct http_request *request)
 {
-    if (!agent_sync_admits(conf, request)) {
-        agent_sync_refuse(request, 403, err_name(ERR_DENIED), AGENT_SYNC_NOT_ADMITTED);
+    if (!agent_sync_authorize_locally(conf, request)) {
+        agent_sync_respond_error(request, 403, err_name(ERR_DENIED), AGENT_SYNC_NOT_ADMITTED);
         return;
     }
-    json_t *member = alone_as_member(conf, plan);
-    json_t *root = bytes_eq_str(request->path, SELF_PATH) ? alone_as_self(conf, plan, member)
+    json_t *member = build_member_json(conf, plan);
+    json_t *root = bytes_eq_str(request->path, SELF_PATH) ? build_self_json(conf, plan, member)
                                                           : json_pack("[o]", member);
     size_t len = json_dumpb(root, NULL, 0, JSON_COMPACT);
     char *text = len > 0 ? arena_alloc(request->arena, len) : NULL;
     if (text == NULL) {
-        agent_sync_refuse(request, 500, err_name(ERR_TOO_LARGE),
-                          "the agent's name or node_meta cannot be encoded");
+        agent_sync_respond_error(request, 500, err_name(ERR_TOO_LARGE),
+                                 "the agent's name or node_meta cannot be encoded");
     } else {
         const struct http_answer answer = {
             .status = 200,

@@ -19,7 +19,7 @@ struct agent_sync {
     bool due;
     bool stopping;
     bool serves;
-    bool anew; /* true if all definitions must be registered again */
+    bool register_all; /* true if all definitions must be registered again */
     char vouched[TOKEN_CACHE_VOUCHED_MAX];
     bool reload_due;
     uint64_t reloads_begun;
@@ -43,17 +43,17 @@ struct agent_sync {
     struct http_caller *caller; /* the connections to the servers; NULL before the first greeting */
     struct tls_keys caller_keys;
     bool first_token_due;
-    clk_ns pause;            /* current retry delay; 0 if the last round left no work */
-    struct err_note trouble; /* the last logged error from contacting the servers */
+    clk_ns pause;               /* current retry delay; 0 if the last round left no work */
+    struct err_note last_error; /* the last logged error from contacting the servers */
 };
 
 /* Loads the list of services and checks that a previous run of the process registered. Defined in
  * agent_sync_define.c. */
 void agent_sync_definitions_open(struct agent_sync *syncer);
 /* Makes the services and checks in `conf` the desired set of definitions. */
-void agent_sync_definitions_take(struct agent_sync *syncer, const struct agent_conf *conf);
+void agent_sync_set_definitions(struct agent_sync *syncer, const struct agent_conf *conf);
 /* Registers pending definitions and deregisters obsolete definitions. Returns false if work
  * remains; if the cluster rejected a definition, `note` says why. */
-bool agent_sync_definitions_settle(struct agent_sync *syncer, struct err_note *note);
+bool agent_sync_apply_definitions(struct agent_sync *syncer, struct err_note *note);
 
 #endif

@@ -9,7 +9,7 @@
 #include <limits.h>
 #include <stdio.h>
 
-static void settings_url(struct json_out *out, const char *scheme, const struct net_addr *addr)
+static void write_address_url(struct json_out *out, const char *scheme, const struct net_addr *addr)
 {
     char text[NET_ADDR_TEXT_MAX];
     char url[sizeof("tcp://") + NET_ADDR_TEXT_MAX];
@@ -19,21 +19,21 @@ static void settings_url(struct json_out *out, const char *scheme, const struct 
 
 /* Writes the field `key` as a tcp:// URL with the host of `addr` and `port` (the agent port or the
  * server port). */
-static void settings_place(struct json_out *out, const char *key, const struct net_addr *addr,
-                           int32_t port)
+static void write_address_field(struct json_out *out, const char *key, const struct net_addr *addr,
+                                int32_t port)
 {
     const struct net_addr whole = net_addr_with_port(addr, (uint16_t)port);
     json_out_key(out, key);
-    settings_url(out, "tcp", &whole);
+    write_address_url(out, "tcp", &whole);
 }
 
-static void settings_port(struct json_out *out, const char *key, int32_t port)
+static void write_port_field(struct json_out *out, const char *key, int32_t port)
 {
     json_out_field_i64(out, key, port);
 }
 
-static void settings_of_clients(struct json_out *out, const struct agent_conf *conf,
-                                const struct agent_conf_plan *plan)
+static void write_client_settings(struct json_out *out, const struct agent_conf *conf,
+                                  const struct agent_conf_plan *plan)
 {
     const char *dns_text = conf->config.discovery.dns.addr;
     const char *https_text = conf->config.cluster.http_tls;
@@ -44,41 +44,41 @@ static void settings_of_clients(struct json_out *out, const struct agent_conf *c
         https_text != NULL && net_addr_parse(bytes_of_str(https_text), &https) == ERR_OK;
     json_out_field_array(out, "HTTPAddrs");
     for (size_t i = 0; i < plan->http_count; i++) {
-        settings_url(out, "tcp", &plan->http[i]);
+        write_address_url(out, "tcp", &plan->http[i]);
     }
     json_out_array_end(out);
     json_out_field_array(out, "HTTPSAddrs");
     if (has_https) {
-        settings_url(out, "tcp", &https);
+        write_address_url(out, "tcp", &https);
     }
     json_out_array_end(out);
     json_out_field_array(out, "DNSAddrs");
     if (has_dns) {
-        settings_url(out, "tcp", &dns);
-        settings_url(out, "udp", &dns);
+        write_address_url(out, "tcp", &dns);
+        write_address_url(out, "udp", &dns);
     }
     json_out_array_end(out);
-    settings_port(out, "HTTPPort", conf->http_port);
-    settings_port(out, "HTTPSPort", has_https ? net_addr_port(&https) : AGENT_CONF_PORT_OFF);
-    settings_port(out, "DNSPort", has_dns ? net_addr_port(&dns) : AGENT_CONF_PORT_OFF);
-    settings_port(out, "GRPCPort", AGENT_CONF_PORT_OFF);
-    settings_port(out, "GRPCTLSPort", AGENT_CONF_PORT_OFF);
+    write_port_field(out, "HTTPPort", conf->http_port);
+    write_port_field(out, "HTTPSPort", has_https ? net_addr_port(&https) : AGENT_CONF_PORT_OFF);
+    write_port_field(out, "DNSPort", has_dns ? net_addr_port(&dns) : AGENT_CONF_PORT_OFF);
+    write_port_field(out, "GRPCPort", AGENT_CONF_PORT_OFF);
+    write_port_field(out, "GRPCTLSPort", AGENT_CONF_PORT_OFF);
 }
 
-static void settings_of_cluster(struct json_out *out, const struct agent_conf *conf,
-                                const struct agent_conf_plan *plan)
+static void write_cluster_settings(struct json_out *out, const struct agent_conf *conf,
+                                   const struct agent_conf_plan *plan)
 {
     char ip[NET_IP_TEXT_MAX];
     json_out_field_str(out, "BindAddr", net_ip_format(&plan->frontend, ip));
     json_out_field_str(out, "AdvertiseAddrLAN", net_ip_format(&plan->own, ip));
     json_out_field_str(out, "AdvertiseAddrWAN", ip);
-    settings_place(out, "SerfBindAddrLAN", &plan->frontend, conf->serf_port);
-    settings_place(out, "SerfAdvertiseAddrLAN", &plan->own, conf->serf_port);
-    settings_place(out, "RPCBindAddr", &plan->frontend, conf->server_port);
-    settings_place(out, "RPCAdvertiseAddr", &plan->own, conf->server_port);
-    settings_port(out, "SerfPortLAN", conf->serf_port);
-    settings_port(out, "SerfPortWAN", AGENT_CONF_PORT_OFF);
-    settings_port(out, "ServerPort", conf->server_port);
+    write_address_field(out, "SerfBindAddrLAN", &plan->frontend, conf->serf_port);
+    write_address_field(out, "SerfAdvertiseAddrLAN", &plan->own, conf->serf_port);
+    write_address_field(out, "RPCBindAddr", &plan->frontend, conf->server_port);
+    write_address_field(out, "RPCAdvertiseAddr", &plan->own, conf->server_port);
+    write_port_field(out, "SerfPortLAN", conf->serf_port);
+    write_port_field(out, "SerfPortWAN", AGENT_CONF_PORT_OFF);
+    write_port_field(out, "ServerPort", conf->server_port);
     json_out_field_bool(out, "ServerMode", conf->server);
     json_out_field_bool(out, "DevMode", conf->dev);
     /* Consul reports -bootstrap-expect 1 as -bootstrap. */
@@ -86,8 +86,8 @@ static void settings_of_cluster(struct json_out *out, const struct agent_conf *c
     json_out_field_u64(out, "BootstrapExpect", conf->expects > 1 ? conf->expects : 0);
 }
 
-void agent_sync_settings(const struct agent_conf *conf, const struct agent_conf_plan *plan,
-                         struct buf *to)
+void agent_sync_write_debug_config(const struct agent_conf *conf,
+                                   const struct agent_conf_plan *plan, struct buf *to)
 {
     const struct config *config = &conf->config;
     struct json_out out;
@@ -111,16 +111,17 @@ void agent_sync_settings(const struct agent_conf *conf, const struct agent_conf_
                         config->cluster.enable_script_checks || conf->local_scripts);
     json_out_field_bool(&out, "EnableDebug", false);
     json_out_field_bool(&out, "ConnectEnabled", false);
-    settings_of_clients(&out, conf, plan);
-    settings_of_cluster(&out, conf, plan);
+    write_client_settings(&out, conf, plan);
+    write_cluster_settings(&out, conf, plan);
     json_out_object_end(&out);
 }
 
-json_t *agent_sync_settings_json(const struct agent_conf *conf, const struct agent_conf_plan *plan)
+json_t *agent_sync_debug_config_json(const struct agent_conf *conf,
+                                     const struct agent_conf_plan *plan)
 {
     struct buf text;
     buf_init(&text, AGENT_SYNC_SETTINGS_MAX);
-    agent_sync_settings(conf, plan, &text);
+    agent_sync_write_debug_config(conf, plan, &text);
     json_t *json = json_loadb((const char *)text.data, text.len, 0, NULL);
     buf_done(&text);
     return json;

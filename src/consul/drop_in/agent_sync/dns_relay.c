@@ -6,15 +6,15 @@
 
 #define RELAY_TIMEOUT CLK_MS(4500)
 
-struct relay_op {
+struct dns_relay_op {
     struct web_op op; /* must be the first member */
-    struct relay *relay;
+    struct dns_relay *relay;
 };
 
 /* One relayed query, owned by the loop of its request. `op` is NULL once the request has ended;
  * the struct is freed when its socket has closed. */
-struct relay {
-    struct relay_op *op;
+struct dns_relay {
+    struct dns_relay_op *op;
     struct loop *loop;
     struct dnsmsg_query query;
     bool by_tcp;
@@ -27,8 +27,8 @@ struct relay {
     struct loop_timer timer;
 };
 
-struct bytes relay_bare_answer(const struct dnsmsg_query *query, enum dnsmsg_code code,
-                               uint16_t flags, uint8_t dest[DNSMSG_PLAIN_MAX])
+struct bytes dns_relay_empty_response(const struct dnsmsg_query *query, enum dnsmsg_code code,
+                                      uint16_t flags, uint8_t dest[DNSMSG_PLAIN_MAX])
 {
     struct dnsmsg_writer w;
     const struct dnsmsg_end end = {.code = code, .flags = flags};
@@ -36,7 +36,7 @@ struct bytes relay_bare_answer(const struct dnsmsg_query *query, enum dnsmsg_cod
     return bytes_of(dest, dnsmsg_write_end(&w, &end));
 }
 
-void relay_frame(struct bytes message, struct buf *to)
+void dns_relay_frame_for_tcp(struct bytes message, struct buf *to)
 {
     struct writer w = writer_of(to);
     write_u8(&w, (uint8_t)(message.len >> 8));
@@ -47,12 +47,12 @@ void relay_frame(struct bytes message, struct buf *to)
 
 static void relay_on_udp_closed(struct udp_socket *socket)
 {
-    mem_free(CONTAINER_OF(socket, struct relay, udp));
+    mem_free(CONTAINER_OF(socket, struct dns_relay, udp));
 }
 
 static void relay_on_tcp_closed(struct conn *conn)
 {
-    struct relay *relay = CONTAINER_OF(conn, struct relay, tcp);
+    struct dns_relay *relay = CONTAINER_OF(conn, struct dns_relay, tcp);
     buf_done(&relay->out);
     buf_done(&relay->in);
     mem_free(relay);
@@ -60,7 +60,7 @@ static void relay_on_tcp_closed(struct conn *conn)
 
 static void relay_cancel(struct web_op *op)
 {
-    struct relay *relay = CONTAINER_OF(op, struct relay_op, op)->relay;
+    struct dns_relay *relay = CONTAINER_OF(op, struct dns_relay_op, op)->relay;
     relay->op = NULL;
     loop_timer_cancel(relay->loop, &relay->timer);
     if (relay->by_tcp) {
@@ -70,7 +70,7 @@ static void relay_cancel(struct web_op *op)
     }
 }
 
-static void relay_end(struct relay *relay, enum err err, struct bytes answer)
+static void relay_end(struct dns_relay *relay, enum err err, struct bytes answer)
 {
     if (relay->op == NULL) {
         return;
@@ -90,7 +90,7 @@ static void relay_end(struct relay *relay, enum err err, struct bytes answer)
 
 static void relay_on_timeout(struct loop_timer *timer)
 {
-    relay_end(CONTAINER_OF(timer, struct relay, timer), ERR_TIMEOUT, BYTES_LITERAL(""));
+    relay_end(CONTAINER_OF(timer, struct dns_relay, timer), ERR_TIMEOUT, BYTES_LITERAL(""));
 }
 
 /* Handles the UDP response. A datagram that fills the receive buffer may be truncated, so the
@@ -98,18 +98,18 @@ static void relay_on_timeout(struct loop_timer *timer)
 static void relay_on_datagram(struct udp_socket *socket, enum err err,
                               const struct udp_datagram *datagrams, size_t count)
 {
-    struct relay *relay = CONTAINER_OF(socket, struct relay, udp);
+    struct dns_relay *relay = CONTAINER_OF(socket, struct dns_relay, udp);
     uint8_t bare[DNSMSG_PLAIN_MAX];
     struct bytes answer = count > 0 ? datagrams[0].data : BYTES_LITERAL("");
     relay_end(relay, err,
               answer.len < UDP_RECV_MAX
                   ? answer
-                  : relay_bare_answer(&relay->query, DNSMSG_NOERROR, DNSMSG_TC, bare));
+                  : dns_relay_empty_response(&relay->query, DNSMSG_NOERROR, DNSMSG_TC, bare));
 }
 
 static void relay_on_recv(struct conn *conn, enum err err, struct bytes data)
 {
-    struct relay *relay = CONTAINER_OF(conn, struct relay, tcp);
+    struct dns_relay *relay = CONTAINER_OF(conn, struct dns_relay, tcp);
     if (err == ERR_OK) {
         err = data.len == 0 ? ERR_CLOSED : buf_append(&relay->in, data);
     }
@@ -123,13 +123,13 @@ static void relay_on_recv(struct conn *conn, enum err err, struct bytes data)
 static void relay_on_sent(struct tcp_send_req *req, enum err err)
 {
     if (err != ERR_OK) {
-        relay_end(CONTAINER_OF(req, struct relay, send), err, BYTES_LITERAL(""));
+        relay_end(CONTAINER_OF(req, struct dns_relay, send), err, BYTES_LITERAL(""));
     }
 }
 
 static void relay_on_connect(struct conn *conn, enum err err)
 {
-    struct relay *relay = CONTAINER_OF(conn, struct relay, tcp);
+    struct dns_relay *relay = CONTAINER_OF(conn, struct dns_relay, tcp);
     if (err != ERR_OK || relay->op == NULL) {
         relay_end(relay, err, BYTES_LITERAL(""));
         return;
@@ -139,7 +139,7 @@ static void relay_on_connect(struct conn *conn, enum err err)
     conn_send(conn, &relay->send, &relay->iov, 1, relay_on_sent);
 }
 
-static enum err relay_send(struct relay *relay, struct net_addr frontend, struct bytes question)
+static enum err relay_send(struct dns_relay *relay, struct net_addr frontend, struct bytes question)
 {
     enum dnsmsg_code code = DNSMSG_NOERROR;
     if (question.len > UDP_RECV_MAX || !dnsmsg_read_query(question, &relay->query, &code)) {
@@ -153,7 +153,7 @@ static enum err relay_send(struct relay *relay, struct net_addr frontend, struct
     if (relay->by_tcp) {
         buf_init(&relay->out, 2 + DNSMSG_MESSAGE_MAX);
         buf_init(&relay->in, 2 + DNSMSG_MESSAGE_MAX);
-        relay_frame(question, &relay->out);
+        dns_relay_frame_for_tcp(question, &relay->out);
         conn_connect(&relay->tcp, relay->loop, &frontend, NULL, RELAY_TIMEOUT, relay_on_connect);
         return ERR_OK;
     }
@@ -164,20 +164,20 @@ static enum err relay_send(struct relay *relay, struct net_addr frontend, struct
     return ERR_OK;
 }
 
-void relay_start(const struct web_ask *ask, const struct net_addr *frontend)
+void dns_relay_start(const struct web_ask *request, const struct net_addr *frontend)
 {
-    struct relay_op *op = web_op_new(ask->frontend, ask->http, sizeof(*op));
+    struct dns_relay_op *op = web_op_new(request->frontend, request->http, sizeof(*op));
     if (op == NULL) {
         return;
     }
-    struct relay *relay = mem_alloc(sizeof(*relay));
+    struct dns_relay *relay = mem_alloc(sizeof(*relay));
     relay->op = op;
-    relay->loop = ask->frontend->web->loop;
-    relay->by_tcp = web_flag(ask, "tcp");
-    enum err err = relay_send(relay, *frontend, ask->http->body);
+    relay->loop = request->frontend->web->loop;
+    relay->by_tcp = web_flag(request, "tcp");
+    enum err err = relay_send(relay, *frontend, request->http->body);
     if (err != ERR_OK) {
         mem_free(relay);
-        web_refuse(ask->frontend, ask->http, err,
+        web_refuse(request->frontend, request->http, err,
                    err == ERR_UNSUPPORTED ? "this server's ports.dns is off" : NULL);
         return;
     }

@@ -9,16 +9,16 @@
 #include "dnsmsg/dnsmsg.h"
 #include "web/web_route.h"
 
-#define RELAY_PATH "/v1/flotilla/dns"
+#define DNS_RELAY_PATH "/v1/flotilla/dns"
 
 /* Relays the DNS query in the request, and responds immediately or later. `frontend` is the address
  * of this node's DNS listener, with len 0 if DNS is disabled. */
-void relay_start(const struct web_ask *ask, const struct net_addr *frontend);
+void dns_relay_start(const struct web_ask *request, const struct net_addr *frontend);
 /* Builds a DNS response without records in `dest`, and returns its bytes. */
-struct bytes relay_bare_answer(const struct dnsmsg_query *query, enum dnsmsg_code code,
-                               uint16_t flags, uint8_t dest[DNSMSG_PLAIN_MAX]);
+struct bytes dns_relay_empty_response(const struct dnsmsg_query *query, enum dnsmsg_code code,
+                                      uint16_t flags, uint8_t dest[DNSMSG_PLAIN_MAX]);
 /* Appends a DNS message with its length prefix for TCP. `to` must have space for a message of the
  * maximum size. */
-void relay_frame(struct bytes message, struct buf *to);
+void dns_relay_frame_for_tcp(struct bytes message, struct buf *to);
 
 #endif

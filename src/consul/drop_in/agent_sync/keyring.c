@@ -17,12 +17,12 @@
 
 enum {
     KEY_TEXT_MAX = 48,
-    MARK_LEN = 16,
-    MARKS_LEN = TLS_KEYS_MAX * MARK_LEN,
-    HEARD_MAX = 16384
+    FINGERPRINT_LEN = 16,
+    FINGERPRINTS_LEN = TLS_KEYS_MAX * FINGERPRINT_LEN,
+    PEERS_MAX = 16384
 };
 
-struct gossip_ring {
+struct versioned_keys {
     uint64_t version;
     struct tls_keys keys;
     char texts[TLS_KEYS_MAX][KEY_TEXT_MAX];
@@ -33,15 +33,15 @@ struct keyring {
     const struct agent_conf *conf;
     char path[PATH_MAX];  /* the keyring file; "" if the keyring is not saved */
     pthread_mutex_t lock; /* guards the members below */
-    struct gossip_ring ring;
-    clk_ns turns_until;
-    json_t *heard; /* maps a node name to [time last seen, role and key fingerprints] */
+    struct versioned_keys ring;
+    clk_ns rotating_until;
+    json_t *peers; /* maps a node name to [time last seen, role and key fingerprints] */
 };
 
 /* ---- keyring contents ------------------------------------------------------------------------ */
 
 /* Returns the index of the key with this ID, or keys->count if there is no such key. */
-static uint32_t keyring_place(const struct tls_keys *keys, const uint8_t id[TLS_ID_BYTES])
+static uint32_t find_key_index(const struct tls_keys *keys, const uint8_t id[TLS_ID_BYTES])
 {
     uint32_t place = 0;
     while (place < keys->count && memcmp(keys->at[place].id, id, TLS_ID_BYTES) != 0) {
@@ -50,12 +50,12 @@ static uint32_t keyring_place(const struct tls_keys *keys, const uint8_t id[TLS_
     return place;
 }
 
-static enum err keyring_add(struct gossip_ring *ring, struct bytes text, struct err_note *note)
+static enum err keyring_add(struct versioned_keys *ring, struct bytes text, struct err_note *note)
 {
     struct tls_key key;
     uint32_t count = ring->keys.count;
     enum err err = agent_conf_gossip_key(text, &key, note);
-    if (err != ERR_OK || keyring_place(&ring->keys, key.id) < count) {
+    if (err != ERR_OK || find_key_index(&ring->keys, key.id) < count) {
         return err;
     }
     if (count == TLS_KEYS_MAX) {
@@ -66,9 +66,9 @@ static enum err keyring_add(struct gossip_ring *ring, struct bytes text, struct 
     return bytes_to_cstr(text_trim(text), ring->texts[count], KEY_TEXT_MAX);
 }
 
-static bool keyring_parse(struct bytes text, struct gossip_ring *ret_ring)
+static bool keyring_parse(struct bytes text, struct versioned_keys *ret_ring)
 {
-    struct gossip_ring ring = {.version = 0};
+    struct versioned_keys ring = {.version = 0};
     struct err_note note = {{0}};
     struct bytes item = {NULL, 0};
     bool is_sound = text_next_item(&text, &item) && text_parse_u64(item, &ring.version) == ERR_OK;
@@ -82,7 +82,7 @@ static bool keyring_parse(struct bytes text, struct gossip_ring *ret_ring)
     return is_sound;
 }
 
-static void keyring_format(const struct gossip_ring *ring, char dest[KEYRING_TEXT_MAX])
+static void keyring_format(const struct versioned_keys *ring, char dest[KEYRING_TEXT_MAX])
 {
     int len = snprintf(dest, KEYRING_TEXT_MAX, "%llu", (unsigned long long)ring->version);
     for (uint32_t i = 0; i < ring->keys.count; i++) {
@@ -92,16 +92,16 @@ static void keyring_format(const struct gossip_ring *ring, char dest[KEYRING_TEX
 
 /* Writes a hexadecimal fingerprint for each key slot. The fingerprints come from the key IDs, which
  * are public. */
-static void keyring_marks(const struct tls_keys *keys, char dest[MARKS_LEN + 1])
+static void format_fingerprints(const struct tls_keys *keys, char dest[FINGERPRINTS_LEN + 1])
 {
     for (size_t i = 0; i < TLS_KEYS_MAX; i++) {
-        text_hex64(i < keys->count ? get_u64(keys->at[i].id) : 0, dest + i * MARK_LEN);
+        text_hex64(i < keys->count ? get_u64(keys->at[i].id) : 0, dest + i * FINGERPRINT_LEN);
     }
 }
 
 /* Saves `ring` to the file and then makes it the current keyring. The caller must hold the lock. */
-static enum err keyring_take(struct keyring *keyring, const struct gossip_ring *ring,
-                             struct err_note *note)
+static enum err save_and_activate_keys(struct keyring *keyring, const struct versioned_keys *ring,
+                                       struct err_note *note)
 {
     char text[KEYRING_TEXT_MAX];
     keyring_format(ring, text);
@@ -111,7 +111,7 @@ static enum err keyring_take(struct keyring *keyring, const struct gossip_ring *
         TRY(agent_sync_write_file(keyring->path, bytes_of_str(text), note));
     }
     keyring->ring = *ring;
-    keyring->turns_until = loop_clock() + KEYRING_LATELY;
+    keyring->rotating_until = loop_clock() + KEYRING_CONTACT_PERIOD;
     log_event(LOG_ACCESS_CHANGED, "change=keyring version=%llu keys=%u detail=%s",
               (unsigned long long)ring->version, ring->keys.count,
               "applies to ports.serf_lan only: the cluster secret is unchanged");
@@ -145,7 +145,7 @@ enum err keyring_open(const struct agent_conf *conf, const struct agent_conf_pla
 {
     struct keyring *keyring = mem_alloc(sizeof(*keyring));
     *keyring =
-        (struct keyring){.conf = conf, .lock = PTHREAD_MUTEX_INITIALIZER, .heard = json_object()};
+        (struct keyring){.conf = conf, .lock = PTHREAD_MUTEX_INITIALIZER, .peers = json_object()};
     enum err err = ERR_OK;
     if (conf->encrypt == NULL) {
         keyring->ring.keys = plan->keys;
@@ -167,7 +167,7 @@ enum err keyring_open(const struct agent_conf *conf, const struct agent_conf_pla
 void keyring_close(struct keyring *keyring)
 {
     if (keyring != NULL) {
-        json_decref(keyring->heard);
+        json_decref(keyring->peers);
         mem_free(keyring);
     }
 }
@@ -180,38 +180,39 @@ struct tls_keys keyring_keys(struct keyring *keyring)
     return keys;
 }
 
-bool keyring_is_turning(struct keyring *keyring)
+bool keyring_is_rotating(struct keyring *keyring)
 {
     (void)pthread_mutex_lock(&keyring->lock);
-    bool turns = loop_clock() < keyring->turns_until;
+    bool turns = loop_clock() < keyring->rotating_until;
     (void)pthread_mutex_unlock(&keyring->lock);
     return turns;
 }
 
 /* ---- exchanging keyrings --------------------------------------------------------------------- */
 
-void keyring_greet(struct keyring *keyring, char dest[KEYRING_TEXT_MAX])
+void keyring_write_request_header(struct keyring *keyring, char dest[KEYRING_TEXT_MAX])
 {
-    char marks[MARKS_LEN + 1];
+    char fingerprints[FINGERPRINTS_LEN + 1];
     const struct agent_conf *conf = keyring->conf;
     const struct tls_keys keys = keyring_keys(keyring);
-    keyring_marks(&keys, marks);
+    format_fingerprints(&keys, fingerprints);
     dest[0] = '\0';
     if (conf->encrypt != NULL) {
-        (void)snprintf(dest, KEYRING_TEXT_MAX, "%c%s%s", conf->server ? 's' : 'a', marks,
+        (void)snprintf(dest, KEYRING_TEXT_MAX, "%c%s%s", conf->server ? 's' : 'a', fingerprints,
                        conf->config.cluster.name);
     }
 }
 
-/* Forgets the nodes that have not been seen for KEYRING_LATELY. The caller must hold the lock. */
-static void keyring_forget_silent(struct keyring *keyring)
+/* Forgets the nodes that have not been seen for KEYRING_CONTACT_PERIOD. The caller must hold the
+ * lock. */
+static void expire_silent_peers(struct keyring *keyring)
 {
     clk_ns now = loop_clock();
-    for (void *at = json_object_iter(keyring->heard); at != NULL;) {
-        void *next = json_object_iter_next(keyring->heard, at);
+    for (void *at = json_object_iter(keyring->peers); at != NULL;) {
+        void *next = json_object_iter_next(keyring->peers, at);
         clk_ns when = (clk_ns)json_integer_value(json_array_get(json_object_iter_value(at), 0));
-        if (when + KEYRING_LATELY < now) {
-            (void)json_object_del(keyring->heard, json_object_iter_key(at));
+        if (when + KEYRING_CONTACT_PERIOD < now) {
+            (void)json_object_del(keyring->peers, json_object_iter_key(at));
         }
         at = next;
     }
@@ -219,34 +220,34 @@ static void keyring_forget_silent(struct keyring *keyring)
 
 /* Records the role and key fingerprints that another node reported in `reported`. The caller must
  * hold the lock. */
-static void keyring_note(struct keyring *keyring, struct bytes said)
+static void record_peer_keys(struct keyring *keyring, struct bytes reported)
 {
     char name[KEYRING_TEXT_MAX];
-    if (said.len <= 1 + MARKS_LEN ||
-        bytes_to_cstr(bytes_from(said, 1 + MARKS_LEN), name, sizeof(name)) != ERR_OK ||
+    if (reported.len <= 1 + FINGERPRINTS_LEN ||
+        bytes_to_cstr(bytes_from(reported, 1 + FINGERPRINTS_LEN), name, sizeof(name)) != ERR_OK ||
         strcmp(name, keyring->conf->config.cluster.name) == 0) {
         return;
     }
-    if (json_object_size(keyring->heard) == HEARD_MAX) {
-        keyring_forget_silent(keyring);
+    if (json_object_size(keyring->peers) == PEERS_MAX) {
+        expire_silent_peers(keyring);
     }
-    if (json_object_size(keyring->heard) < HEARD_MAX) {
+    if (json_object_size(keyring->peers) < PEERS_MAX) {
         (void)json_object_set_new(
-            keyring->heard, name,
-            json_pack("[Is#]", (json_int_t)loop_clock(), said.data, 1 + MARKS_LEN));
+            keyring->peers, name,
+            json_pack("[Is#]", (json_int_t)loop_clock(), reported.data, 1 + FINGERPRINTS_LEN));
     }
 }
 
-void keyring_answer(struct keyring *keyring, const struct http_request *greeting,
-                    char dest[KEYRING_TEXT_MAX])
+void keyring_handle_request(struct keyring *keyring, const struct http_request *greeting,
+                            char dest[KEYRING_TEXT_MAX])
 {
     const struct tls *tls = http_request_tls(greeting);
     const uint8_t *id = tls == NULL ? NULL : tls_key_id(tls);
     const struct tls_keys *keys = &keyring->ring.keys;
     dest[0] = '\0';
     (void)pthread_mutex_lock(&keyring->lock);
-    if (keyring->conf->encrypt != NULL && id != NULL && keyring_place(keys, id) < keys->count) {
-        keyring_note(keyring, http_request_header(greeting, BYTES_LITERAL(KEYRING_FIELD)));
+    if (keyring->conf->encrypt != NULL && id != NULL && find_key_index(keys, id) < keys->count) {
+        record_peer_keys(keyring, http_request_header(greeting, BYTES_LITERAL(KEYRING_FIELD)));
         keyring_format(&keyring->ring, dest);
     }
     (void)pthread_mutex_unlock(&keyring->lock);
@@ -254,10 +255,10 @@ void keyring_answer(struct keyring *keyring, const struct http_request *greeting
 
 /* Adopts the server's keyring if it is newer. Equal versions from concurrent changes are ordered by
  * their text, so that all nodes choose the same keyring. */
-void keyring_hear(struct keyring *keyring, struct bytes answer)
+void keyring_handle_response(struct keyring *keyring, struct bytes answer)
 {
     char own[KEYRING_TEXT_MAX];
-    struct gossip_ring ring;
+    struct versioned_keys ring;
     struct err_note note = {{0}};
     if (keyring->conf->encrypt == NULL || !keyring_parse(answer, &ring)) {
         return;
@@ -266,7 +267,7 @@ void keyring_hear(struct keyring *keyring, struct bytes answer)
     keyring_format(&keyring->ring, own);
     bool is_newer = ring.version == keyring->ring.version ? bytes_cmp(answer, bytes_of_str(own)) > 0
                                                           : ring.version > keyring->ring.version;
-    if (is_newer && keyring_take(keyring, &ring, &note) != ERR_OK) {
+    if (is_newer && save_and_activate_keys(keyring, &ring, &note) != ERR_OK) {
         log_event(LOG_FILES_REFUSED, "detail=%s", note.text);
     }
     (void)pthread_mutex_unlock(&keyring->lock);
@@ -274,20 +275,20 @@ void keyring_hear(struct keyring *keyring, struct bytes answer)
 
 /* ---- operator commands ----------------------------------------------------------------------- */
 
-static const char *keyring_said(void *at)
+static const char *peer_fingerprints(void *at)
 {
     return json_string_value(json_array_get(json_object_iter_value(at), 1));
 }
 
-bool keyring_is_agreed(struct keyring *keyring, struct err_note *note)
+bool keyring_peers_in_sync(struct keyring *keyring, struct err_note *note)
 {
-    char marks[MARKS_LEN + 1];
+    char fingerprints[FINGERPRINTS_LEN + 1];
     (void)pthread_mutex_lock(&keyring->lock);
-    keyring_marks(&keyring->ring.keys, marks);
-    keyring_forget_silent(keyring);
-    void *at = json_object_iter(keyring->heard);
-    while (at != NULL && strcmp(keyring_said(at) + 1, marks) == 0) {
-        at = json_object_iter_next(keyring->heard, at);
+    format_fingerprints(&keyring->ring.keys, fingerprints);
+    expire_silent_peers(keyring);
+    void *at = json_object_iter(keyring->peers);
+    while (at != NULL && strcmp(peer_fingerprints(at) + 1, fingerprints) == 0) {
+        at = json_object_iter_next(keyring->peers, at);
     }
     if (at != NULL) {
         (void)err_note_set(note, ERR_TIMEOUT, "%s has different keys in its keyring",
@@ -298,13 +299,13 @@ bool keyring_is_agreed(struct keyring *keyring, struct err_note *note)
 }
 
 /* Applies `step` for the key `text` to `ring`, and increments the version if anything changes. */
-static enum err keyring_step(struct gossip_ring *ring, enum keyring_step step, const char *text,
-                             struct err_note *note)
+static enum err apply_key_operation(struct versioned_keys *ring, enum keyring_operation step,
+                                    const char *text, struct err_note *note)
 {
-    const struct gossip_ring old = *ring;
+    const struct versioned_keys old = *ring;
     struct tls_key key;
     TRY(agent_conf_gossip_key(bytes_of_str(text), &key, note));
-    uint32_t place = keyring_place(&old.keys, key.id);
+    uint32_t place = find_key_index(&old.keys, key.id);
     bool is_there = place < old.keys.count;
     if (step == KEYRING_USE && !is_there) {
         return err_note_set(note, ERR_NOT_FOUND, "Requested key is not in the keyring");
@@ -315,7 +316,7 @@ static enum err keyring_step(struct gossip_ring *ring, enum keyring_step step, c
     if (step == KEYRING_INSTALL ? is_there : !is_there || place == 0) {
         return ERR_OK;
     }
-    *ring = (struct gossip_ring){.version = old.version + 1};
+    *ring = (struct versioned_keys){.version = old.version + 1};
     enum err err = step == KEYRING_USE ? keyring_add(ring, bytes_of_str(text), note) : ERR_OK;
     for (uint32_t i = 0; i < old.keys.count && err == ERR_OK; i++) {
         err = i != place ? keyring_add(ring, bytes_of_str(old.texts[i]), note) : ERR_OK;
@@ -326,54 +327,54 @@ static enum err keyring_step(struct gossip_ring *ring, enum keyring_step step, c
     return err;
 }
 
-enum err keyring_change(struct keyring *keyring, enum keyring_step step, const char *key,
+enum err keyring_change(struct keyring *keyring, enum keyring_operation step, const char *key,
                         struct err_note *note)
 {
     (void)pthread_mutex_lock(&keyring->lock);
-    struct gossip_ring ring = keyring->ring;
-    enum err err = keyring_step(&ring, step, key, note);
+    struct versioned_keys ring = keyring->ring;
+    enum err err = apply_key_operation(&ring, step, key, note);
     if (err == ERR_OK && ring.version > keyring->ring.version) {
-        err = keyring_take(keyring, &ring, note);
+        err = save_and_activate_keys(keyring, &ring, note);
     }
     (void)pthread_mutex_unlock(&keyring->lock);
     return err;
 }
 
-bool keyring_shows(struct keyring *keyring, enum keyring_step step, const char *key)
+bool keyring_reflects_change(struct keyring *keyring, enum keyring_operation step, const char *key)
 {
     struct err_note note = {{0}};
     (void)pthread_mutex_lock(&keyring->lock);
-    struct gossip_ring ring = keyring->ring;
+    struct versioned_keys ring = keyring->ring;
     (void)pthread_mutex_unlock(&keyring->lock);
     uint64_t version = ring.version;
-    return keyring_step(&ring, step, key, &note) == ERR_OK && ring.version == version;
+    return apply_key_operation(&ring, step, key, &note) == ERR_OK && ring.version == version;
 }
 
 /* Counts this process plus the other nodes that have the key fingerprint `mark` in one of their
  * first `places` slots. If `mark` is NULL, counts all nodes. The caller must hold the lock. */
-static uint64_t keyring_count(struct keyring *keyring, bool of_servers, const char *mark,
-                              size_t places)
+static uint64_t count_nodes_with_key(struct keyring *keyring, bool of_servers, const char *mark,
+                                     size_t places)
 {
     uint64_t count = 1;
-    for (void *at = json_object_iter(keyring->heard); at != NULL;
-         at = json_object_iter_next(keyring->heard, at)) {
-        const char *said = keyring_said(at);
+    for (void *at = json_object_iter(keyring->peers); at != NULL;
+         at = json_object_iter_next(keyring->peers, at)) {
+        const char *reported = peer_fingerprints(at);
         bool has = mark == NULL;
         for (size_t i = 0; i < places && !has; i++) {
-            has = memcmp(said + 1 + i * MARK_LEN, mark, MARK_LEN) == 0;
+            has = memcmp(reported + 1 + i * FINGERPRINT_LEN, mark, FINGERPRINT_LEN) == 0;
         }
-        count += has && (!of_servers || said[0] == 's') ? 1 : 0;
+        count += has && (!of_servers || reported[0] == 's') ? 1 : 0;
     }
     return count;
 }
 
-void keyring_write(struct keyring *keyring, bool of_servers, struct json_out *out)
+void keyring_write_json(struct keyring *keyring, bool of_servers, struct json_out *out)
 {
-    char marks[MARKS_LEN + 1];
-    const struct gossip_ring *ring = &keyring->ring;
+    char fingerprints[FINGERPRINTS_LEN + 1];
+    const struct versioned_keys *ring = &keyring->ring;
     (void)pthread_mutex_lock(&keyring->lock);
-    keyring_marks(&ring->keys, marks);
-    keyring_forget_silent(keyring);
+    format_fingerprints(&ring->keys, fingerprints);
+    expire_silent_peers(keyring);
     json_out_object(out);
     json_out_field_bool(out, "WAN", of_servers);
     json_out_field_str(out, "Datacenter", keyring->conf->config.cluster.datacenter);
@@ -381,13 +382,15 @@ void keyring_write(struct keyring *keyring, bool of_servers, struct json_out *ou
     json_out_field_object(out, "Keys");
     for (size_t i = 0; i < ring->keys.count; i++) {
         json_out_field_u64(out, ring->texts[i],
-                           keyring_count(keyring, of_servers, marks + i * MARK_LEN, TLS_KEYS_MAX));
+                           count_nodes_with_key(keyring, of_servers,
+                                                fingerprints + i * FINGERPRINT_LEN, TLS_KEYS_MAX));
     }
     json_out_object_end(out);
     json_out_field_object(out, "PrimaryKeys");
-    json_out_field_u64(out, ring->texts[0], keyring_count(keyring, of_servers, marks, 1));
+    json_out_field_u64(out, ring->texts[0],
+                       count_nodes_with_key(keyring, of_servers, fingerprints, 1));
     json_out_object_end(out);
-    json_out_field_u64(out, "NumNodes", keyring_count(keyring, of_servers, NULL, 0));
+    json_out_field_u64(out, "NumNodes", count_nodes_with_key(keyring, of_servers, NULL, 0));
     json_out_object_end(out);
     (void)pthread_mutex_unlock(&keyring->lock);
 }

@@ -21,7 +21,7 @@
 
 #define KEYRING_FIELD "X-Flotilla-Keyring"
 /* every live server and agent contacts each server within this period */
-#define KEYRING_LATELY CLK_S(15)
+#define KEYRING_CONTACT_PERIOD CLK_S(15)
 
 enum {
     KEYRING_TEXT_MAX = 400
@@ -40,17 +40,17 @@ void keyring_close(struct keyring *keyring);
 struct tls_keys keyring_keys(struct keyring *keyring);
 /* Returns whether the keyring changed recently. The next step of a key rotation may then follow, so
  * the servers should be contacted more often. */
-bool keyring_is_turning(struct keyring *keyring);
+bool keyring_is_rotating(struct keyring *keyring);
 
-/* Exchange keyring state through the KEYRING_FIELD header. keyring_greet writes the value for a
- * request to a server, keyring_answer writes the value for the server's response, and keyring_hear
- * processes that response value. */
-void keyring_greet(struct keyring *keyring, char dest[KEYRING_TEXT_MAX]);
-void keyring_answer(struct keyring *keyring, const struct http_request *greeting,
-                    char dest[KEYRING_TEXT_MAX]);
-void keyring_hear(struct keyring *keyring, struct bytes answer);
+/* Exchange keyring state through the KEYRING_FIELD header. keyring_write_request_header writes the
+ * value for a request to a server, keyring_handle_request writes the value for the server's
+ * response, and keyring_handle_response processes that response value. */
+void keyring_write_request_header(struct keyring *keyring, char dest[KEYRING_TEXT_MAX]);
+void keyring_handle_request(struct keyring *keyring, const struct http_request *greeting,
+                            char dest[KEYRING_TEXT_MAX]);
+void keyring_handle_response(struct keyring *keyring, struct bytes answer);
 
-enum keyring_step {
+enum keyring_operation {
     KEYRING_INSTALL,
     KEYRING_USE,
     KEYRING_REMOVE
@@ -58,16 +58,16 @@ enum keyring_step {
 
 /* Returns whether all recently seen servers and agents have the current keyring. If not, `note`
  * names a node that lacks it. */
-bool keyring_is_agreed(struct keyring *keyring, struct err_note *note);
+bool keyring_peers_in_sync(struct keyring *keyring, struct err_note *note);
 /* Installs a key, makes it the primary key, or removes it, according to `step`. A step that is
  * already in effect succeeds. Fails with ERR_BAD_INPUT, ERR_FULL, ERR_NOT_FOUND, ERR_CONFLICT or an
  * error from writing the file, with a note. */
-ERR_CHECKED enum err keyring_change(struct keyring *keyring, enum keyring_step step,
+ERR_CHECKED enum err keyring_change(struct keyring *keyring, enum keyring_operation step,
                                     const char *key, struct err_note *note);
 /* Returns whether the keyring reflects the result of applying `step` to `key`. */
-bool keyring_shows(struct keyring *keyring, enum keyring_step step, const char *key);
+bool keyring_reflects_change(struct keyring *keyring, enum keyring_operation step, const char *key);
 /* Writes one element of Consul's keyring list: how many nodes have each key. Counts only servers if
  * `of_servers` is set, and otherwise all nodes. */
-void keyring_write(struct keyring *keyring, bool of_servers, struct json_out *out);
+void keyring_write_json(struct keyring *keyring, bool of_servers, struct json_out *out);
 
 #endif

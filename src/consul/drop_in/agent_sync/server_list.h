@@ -22,18 +22,18 @@
 
 /* The URL path for server discovery. Requests use GET with a body, because a node delays all other
  * methods until its cluster has started. */
-#define ROSTER_PATH "/v1/flotilla/meeting"
+#define SERVER_DISCOVERY_PATH "/v1/flotilla/meeting"
 
 enum {
     /* Further servers are ignored until a listed server has been silent long enough to be
      * dropped. */
-    ROSTER_SERVERS_MAX = 64,
-    ROSTER_LIST_MAX = NODE_JOINS_MAX * (NET_ADDR_TEXT_MAX + 4),
-    ROSTER_FILE_MAX = ROSTER_SERVERS_MAX * (NET_ADDR_TEXT_MAX + 1),
-    ROSTER_MESSAGE_MAX = 16 * 1024
+    SERVER_LIST_MAX = 64,
+    SERVER_LIST_TEXT_MAX = NODE_JOINS_MAX * (NET_ADDR_TEXT_MAX + 4),
+    SERVER_LIST_FILE_MAX = SERVER_LIST_MAX * (NET_ADDR_TEXT_MAX + 1),
+    SERVER_LIST_MESSAGE_MAX = 16 * 1024
 };
 
-struct roster_server {
+struct known_server {
     /* address of the agent port; len is 0 in a client agent's own entry */
     struct net_addr frontend;
     struct net_addr peer;
@@ -43,71 +43,78 @@ struct roster_server {
     bool never_votes;
     bool runs;
     bool chooses_us;
-    bool has_others; /* true if the server's cluster has other members */
-    bool asked;      /* true once the server has been contacted */
-    bool answered;   /* true if the server responded to the last request */
-    clk_ns heard;    /* time of the server's last message; 0 if there was none */
-    clk_ns named;    /* last time that any source mentioned the server */
+    bool has_others;          /* true if the server's cluster has other members */
+    bool contacted;           /* true once the server has been contacted */
+    bool answered;            /* true if the server responded to the last request */
+    clk_ns last_message_at;   /* time of the server's last message; 0 if there was none */
+    clk_ns last_mentioned_at; /* last time that any source mentioned the server */
 };
 
 /* How a node finds its cluster, in the formats of --peers and --join. */
-struct roster_cluster {
-    char founders[ROSTER_LIST_MAX]; /* the initial members; "" if not known */
-    char joins[ROSTER_LIST_MAX];    /* members to join; "" if this server is an initial member */
+struct cluster_bootstrap {
+    char founders[SERVER_LIST_TEXT_MAX]; /* the initial members; "" if not known */
+    /* members to join; "" if this server is an initial member */
+    char joins[SERVER_LIST_TEXT_MAX];
 };
 
 /* The list of known servers. All members are private. */
-struct roster {
+struct server_list {
     pthread_mutex_t lock;
-    struct roster_server self;
+    struct known_server self;
     const char *datacenter;
-    struct roster_server servers[ROSTER_SERVERS_MAX];
+    struct known_server servers[SERVER_LIST_MAX];
     size_t count;
-    struct roster_cluster cluster;
+    struct cluster_bootstrap cluster;
 };
 
 /* Initializes an empty server list. In `self`, set `frontend`, `peer`, `expects` and `never_votes`.
  * `datacenter` is borrowed. */
-void roster_init(struct roster *roster, const struct roster_server *self, const char *datacenter);
-void roster_done(struct roster *roster);
+void server_list_init(struct server_list *servers, const struct known_server *self,
+                      const char *datacenter);
+void server_list_done(struct server_list *servers);
 /* Adds an address at which a server may be listening. */
-void roster_add(struct roster *roster, const struct net_addr *frontend, clk_ns now);
+void server_list_add(struct server_list *servers, const struct net_addr *frontend, clk_ns now);
 /* Copies the addresses of all known servers to `ret_frontends` and returns their count. If
  * `running` is set, includes only servers that are running and have responded. */
-size_t roster_frontends(struct roster *roster, bool running,
-                        struct net_addr ret_frontends[ROSTER_SERVERS_MAX]);
+size_t server_list_addresses(struct server_list *servers, bool running,
+                             struct net_addr ret_frontends[SERVER_LIST_MAX]);
 
 /* Saves the server addresses to a file in `directory`, unless they equal the cached contents in
  * `written`. Updates `written`. */
-void roster_file_write(struct roster *roster, const char *directory, struct buf *written);
+void server_list_save(struct server_list *servers, const char *directory, struct buf *written);
 /* Adds the servers saved in `directory` to the server list. `text` receives the file's contents; it
- * must be empty and have the limit ROSTER_FILE_MAX. */
-void roster_file_read(struct roster *roster, const char *directory, struct buf *text);
+ * must be empty and have the limit SERVER_LIST_FILE_MAX. */
+void server_list_load(struct server_list *servers, const char *directory, struct buf *text);
 
 /* Returns whether the server list has only one server although that server reports other cluster
  * members. */
-bool roster_lacks_spare(struct roster *roster);
+bool server_list_is_incomplete(struct server_list *servers);
 
 /* Appends a greeting, the JSON discovery request for a server, to `to`. Fails with ERR_FULL. */
-ERR_CHECKED enum err roster_greet(struct roster *roster, clk_ns now, struct buf *to);
+ERR_CHECKED enum err server_list_write_request(struct server_list *servers, clk_ns now,
+                                               struct buf *to);
 /* Processes a received greeting (discovery request) and appends the response to `to`. `members` is
  * the node's Raft configuration, or NULL if the node is not running yet. Fails with ERR_FULL, or
  * with a note and ERR_BAD_INPUT or ERR_MISMATCH (a different datacenter). */
-ERR_CHECKED enum err roster_answer(struct roster *roster, struct bytes greeting,
-                                   const struct raft_config *members, clk_ns now, struct buf *to,
-                                   struct err_note *note);
+ERR_CHECKED enum err server_list_handle_request(struct server_list *servers, struct bytes greeting,
+                                                const struct raft_config *members, clk_ns now,
+                                                struct buf *to, struct err_note *note);
 /* Processes the discovery response from the server at `frontend`. `answer` is empty if the server
- * did not respond. Fails like roster_answer. */
-ERR_CHECKED enum err roster_hear(struct roster *roster, const struct net_addr *frontend,
-                                 struct bytes answer, clk_ns now, struct err_note *note);
+ * did not respond. Fails like server_list_handle_request. */
+ERR_CHECKED enum err server_list_handle_response(struct server_list *servers,
+                                                 const struct net_addr *frontend,
+                                                 struct bytes answer, clk_ns now,
+                                                 struct err_note *note);
 
 /* Returns the node ID that the list of initial members `founders` gives to the address `peer`, or 0
  * if the address is not listed. */
-uint32_t roster_founder(struct bytes founders, const struct net_addr *peer);
+uint32_t server_list_founder_id(struct bytes founders, const struct net_addr *peer);
 /* Decides, after a round of contacting the servers, whether this server can start its node. If so,
  * returns true and describes the cluster in `ret_cluster`. */
-bool roster_decide(struct roster *roster, clk_ns now, struct roster_cluster *ret_cluster);
+bool server_list_choose_cluster(struct server_list *servers, clk_ns now,
+                                struct cluster_bootstrap *ret_cluster);
 /* Restores the cluster that a previous run decided on, and marks this server as running. */
-void roster_recall(struct roster *roster, const struct roster_cluster *cluster);
+void server_list_restore_cluster(struct server_list *servers,
+                                 const struct cluster_bootstrap *cluster);
 
 #endif

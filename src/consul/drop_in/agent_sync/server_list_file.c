@@ -10,18 +10,18 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
-void roster_file_write(struct roster *roster, const char *directory, struct buf *written)
+void server_list_save(struct server_list *servers, const char *directory, struct buf *written)
 {
     char path[PATH_MAX];
     char addr[NET_ADDR_TEXT_MAX];
-    struct net_addr doors[ROSTER_SERVERS_MAX];
+    struct net_addr addresses[SERVER_LIST_MAX];
     struct err_note note = {{0}};
     struct buf text;
-    size_t count = roster_frontends(roster, false, doors);
+    size_t count = server_list_addresses(servers, false, addresses);
     enum err err = ERR_OK;
-    buf_init(&text, ROSTER_FILE_MAX);
+    buf_init(&text, SERVER_LIST_FILE_MAX);
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
-        err = buf_printf(&text, "%s\n", net_addr_format(&doors[i], addr));
+        err = buf_printf(&text, "%s\n", net_addr_format(&addresses[i], addr));
     }
     if (err != ERR_OK || bytes_eq(buf_bytes(&text), buf_bytes(written))) {
         buf_done(&text);
@@ -36,7 +36,7 @@ void roster_file_write(struct roster *roster, const char *directory, struct buf 
     *written = text;
 }
 
-void roster_file_read(struct roster *roster, const char *directory, struct buf *text)
+void server_list_load(struct server_list *servers, const char *directory, struct buf *text)
 {
     char path[PATH_MAX];
     struct err_note note = {{0}};
@@ -47,7 +47,7 @@ void roster_file_read(struct roster *roster, const char *directory, struct buf *
         struct net_addr frontend;
         rest = bytes_from(rest, line.len < rest.len ? line.len + 1 : line.len);
         if (net_addr_parse(line, &frontend) == ERR_OK) {
-            roster_add(roster, &frontend, loop_clock());
+            server_list_add(servers, &frontend, loop_clock());
         }
     }
 }

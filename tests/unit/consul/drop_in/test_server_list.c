@@ -8,8 +8,8 @@ enum {
     SEEDS = 60
 };
 
-static struct roster rosters[SERVERS];
-static struct roster_cluster clusters[SERVERS];
+static struct server_list rosters[SERVERS];
+static struct cluster_bootstrap clusters[SERVERS];
 static bool runs[SERVERS];
 static size_t replica = SERVERS; /* which of them is one */
 
@@ -24,11 +24,11 @@ static struct net_addr address_of(size_t server, uint16_t first_port)
 static void open_rosters(uint32_t expects)
 {
     for (size_t i = 0; i < SERVERS; i++) {
-        const struct roster_server self = {.frontend = address_of(i, 100),
-                                           .peer = address_of(i, 200),
-                                           .expects = i == replica ? 0 : expects,
-                                           .never_votes = i == replica};
-        roster_init(&rosters[i], &self, "dc1");
+        const struct known_server self = {.frontend = address_of(i, 100),
+                                          .peer = address_of(i, 200),
+                                          .expects = i == replica ? 0 : expects,
+                                          .never_votes = i == replica};
+        server_list_init(&rosters[i], &self, "dc1");
         runs[i] = false;
     }
 }
@@ -36,26 +36,28 @@ static void open_rosters(uint32_t expects)
 /* One round of a server; those from `alive` on are not there. */
 static void greet_all(size_t server, size_t alive, struct rnd *rnd, clk_ns now)
 {
-    struct net_addr doors[ROSTER_SERVERS_MAX];
+    struct net_addr doors[SERVER_LIST_MAX];
     struct buf greeting;
     struct buf answer;
-    buf_init(&greeting, ROSTER_MESSAGE_MAX);
-    buf_init(&answer, ROSTER_MESSAGE_MAX);
-    size_t count = roster_frontends(&rosters[server], false, doors);
-    assert_int_equal(roster_greet(&rosters[server], now, &greeting), ERR_OK);
+    buf_init(&greeting, SERVER_LIST_MESSAGE_MAX);
+    buf_init(&answer, SERVER_LIST_MESSAGE_MAX);
+    size_t count = server_list_addresses(&rosters[server], false, doors);
+    assert_int_equal(server_list_write_request(&rosters[server], now, &greeting), ERR_OK);
     for (size_t i = 0; i < count; i++) {
         size_t other = net_addr_port(&doors[i]) - 100U;
         buf_clear(&answer);
         if (other < alive) {
-            assert_int_equal(
-                roster_answer(&rosters[other], buf_bytes(&greeting), NULL, now, &answer, NULL),
-                ERR_OK);
+            assert_int_equal(server_list_handle_request(&rosters[other], buf_bytes(&greeting), NULL,
+                                                        now, &answer, NULL),
+                             ERR_OK);
         }
         answer.len = rnd_below(rnd, 10) == 0 ? 0 : answer.len;
-        assert_int_equal(roster_hear(&rosters[server], &doors[i], buf_bytes(&answer), now, NULL),
-                         ERR_OK);
+        assert_int_equal(
+            server_list_handle_response(&rosters[server], &doors[i], buf_bytes(&answer), now, NULL),
+            ERR_OK);
     }
-    runs[server] = runs[server] || roster_decide(&rosters[server], now, &clusters[server]);
+    runs[server] =
+        runs[server] || server_list_choose_cluster(&rosters[server], now, &clusters[server]);
     buf_done(&greeting);
     buf_done(&answer);
 }
@@ -69,7 +71,7 @@ static size_t meet(uint64_t seed, uint32_t expects, size_t alive)
     open_rosters(expects);
     for (size_t i = 0; i + 1 < alive; i++) {
         struct net_addr frontend = address_of(rnd_range(&rnd, i + 1, alive - 1), 100);
-        roster_add(&rosters[i], &frontend, 1);
+        server_list_add(&rosters[i], &frontend, 1);
     }
     for (clk_ns now = 1; now < CLK_S(10) && running < alive; now += CLK_MS(50)) {
         size_t server = rnd_below(&rnd, alive);
@@ -114,17 +116,19 @@ static void a_read_replica_is_no_founder(void **state)
 }
 
 /* One greeting of server 0, and its answer. */
-static void greet_first(struct roster *from, const struct raft_config *members, clk_ns now)
+static void greet_first(struct server_list *from, const struct raft_config *members, clk_ns now)
 {
     const struct net_addr frontend = address_of(0, 100);
     struct buf greeting;
     struct buf answer;
-    buf_init(&greeting, ROSTER_MESSAGE_MAX);
-    buf_init(&answer, ROSTER_MESSAGE_MAX);
-    assert_int_equal(roster_greet(from, now, &greeting), ERR_OK);
-    assert_int_equal(roster_answer(&rosters[0], buf_bytes(&greeting), members, now, &answer, NULL),
+    buf_init(&greeting, SERVER_LIST_MESSAGE_MAX);
+    buf_init(&answer, SERVER_LIST_MESSAGE_MAX);
+    assert_int_equal(server_list_write_request(from, now, &greeting), ERR_OK);
+    assert_int_equal(
+        server_list_handle_request(&rosters[0], buf_bytes(&greeting), members, now, &answer, NULL),
+        ERR_OK);
+    assert_int_equal(server_list_handle_response(from, &frontend, buf_bytes(&answer), now, NULL),
                      ERR_OK);
-    assert_int_equal(roster_hear(from, &frontend, buf_bytes(&answer), now, NULL), ERR_OK);
     buf_done(&greeting);
     buf_done(&answer);
 }
@@ -135,17 +139,17 @@ static void an_agent_learns_of_all_that_have_greeted_its_server(void **state)
     (void)state;
     const struct net_addr frontend = address_of(0, 100);
     const struct raft_config three = {.count = 3};
-    struct net_addr doors[ROSTER_SERVERS_MAX];
-    struct roster *agent = &rosters[SERVERS - 1];
+    struct net_addr doors[SERVER_LIST_MAX];
+    struct server_list *agent = &rosters[SERVERS - 1];
     open_rosters(3);
-    roster_init(agent, &(struct roster_server){.expects = 0}, "dc1");
-    roster_recall(&rosters[0], &(struct roster_cluster){"", ""});
-    roster_add(agent, &frontend, 1);
+    server_list_init(agent, &(struct known_server){.expects = 0}, "dc1");
+    server_list_restore_cluster(&rosters[0], &(struct cluster_bootstrap){"", ""});
+    server_list_add(agent, &frontend, 1);
     for (size_t turn = 0; turn < 3; turn++) {
         greet_first(turn == 1 ? &rosters[1] : agent, &three, 1 + turn * CLK_S(5));
-        assert_int_equal(roster_lacks_spare(agent), turn < 2);
+        assert_int_equal(server_list_is_incomplete(agent), turn < 2);
     }
-    assert_int_equal(roster_frontends(agent, false, doors), 2);
+    assert_int_equal(server_list_addresses(agent, false, doors), 2);
 }
 
 /* All have started again at once, and missed each other's first greeting. */
@@ -154,16 +158,17 @@ static void an_agent_learns_of_those_that_its_server_only_remembers(void **state
     (void)state;
     const struct net_addr frontend = address_of(0, 100);
     const struct net_addr other = address_of(1, 100);
-    struct net_addr doors[ROSTER_SERVERS_MAX];
-    struct roster *agent = &rosters[SERVERS - 1];
+    struct net_addr doors[SERVER_LIST_MAX];
+    struct server_list *agent = &rosters[SERVERS - 1];
     open_rosters(3);
-    roster_init(agent, &(struct roster_server){.expects = 0}, "dc1");
-    roster_recall(&rosters[0], &(struct roster_cluster){"", ""});
-    roster_add(&rosters[0], &other, 1);
-    assert_int_equal(roster_hear(&rosters[0], &other, BYTES_LITERAL(""), 1, NULL), ERR_OK);
-    roster_add(agent, &frontend, 1);
+    server_list_init(agent, &(struct known_server){.expects = 0}, "dc1");
+    server_list_restore_cluster(&rosters[0], &(struct cluster_bootstrap){"", ""});
+    server_list_add(&rosters[0], &other, 1);
+    assert_int_equal(server_list_handle_response(&rosters[0], &other, BYTES_LITERAL(""), 1, NULL),
+                     ERR_OK);
+    server_list_add(agent, &frontend, 1);
     greet_first(agent, NULL, 2);
-    assert_int_equal(roster_frontends(agent, false, doors), 2);
+    assert_int_equal(server_list_addresses(agent, false, doors), 2);
 }
 
 int main(void)
