@@ -26,7 +26,7 @@ static void watches_close_all(struct list *running, bool abandons_scripts)
     }
 }
 
-static void *watches_run(void *self)
+static void *watch_thread_main(void *self)
 {
     struct agent_watches *watches = self;
     struct list running;
@@ -54,7 +54,7 @@ static void *watches_run(void *self)
 
 /* Makes the thread take watches->next, and starts the thread if necessary. The caller holds the
  * lock. */
-static void watches_hand_over(struct agent_watches *watches)
+static void hand_specs_to_thread(struct agent_watches *watches)
 {
     const struct loop_config config = {.backend = LOOP_BACKEND_EPOLL, .recv_chunks = 8};
     struct err_note note = {.text = "watches require ports.http or ports.https"};
@@ -66,7 +66,7 @@ static void watches_hand_over(struct agent_watches *watches)
             log_event(LOG_WATCH_FAILED, "detail=%s", note.text);
             return;
         }
-        check_resource(pthread_create(&watches->thread, NULL, watches_run, watches),
+        check_resource(pthread_create(&watches->thread, NULL, watch_thread_main, watches),
                        "create a thread");
     }
     if (watches->loop != NULL) {
@@ -100,7 +100,7 @@ void agent_watches_start(struct agent_watches *watches)
     (void)pthread_mutex_lock(&watches->lock);
     if (!watches->is_started) {
         watches->is_started = true;
-        watches_hand_over(watches);
+        hand_specs_to_thread(watches);
     }
     (void)pthread_mutex_unlock(&watches->lock);
 }
@@ -110,7 +110,7 @@ void agent_watches_reload(struct agent_watches *watches, const struct agent_conf
     (void)pthread_mutex_lock(&watches->lock);
     json_decref(watches->next);
     watches->next = json_deep_copy(conf->watches);
-    watches_hand_over(watches);
+    hand_specs_to_thread(watches);
     (void)pthread_mutex_unlock(&watches->lock);
 }
 

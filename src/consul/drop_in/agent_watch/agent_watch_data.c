@@ -8,7 +8,7 @@ enum {
 /* Copies KV entries and adds the empty "Session" that the API omits but a handler gets. This works
  * on the text, because "Flags" can exceed the integers of the JSON library. Entries contain no
  * nested objects. */
-static enum err data_write_entries(struct bytes text, struct buf *to)
+static enum err write_kv_entries(struct bytes text, struct buf *to)
 {
     struct writer w = writer_of(to);
     bool in_string = false;
@@ -35,7 +35,7 @@ static enum err data_write_entries(struct bytes text, struct buf *to)
 
 /* Writes the events that follow the last one that the handler got. Returns ERR_NOT_FOUND if there
  * are none, except for the handler's first run. */
-static enum err data_write_events(struct agent_watch *watch, struct bytes text, struct buf *to)
+static enum err write_new_events(struct agent_watch *watch, struct bytes text, struct buf *to)
 {
     json_t *events = NULL;
     TRY(json_in_parse(text, EVENT_LIST_DEPTH, &events, NULL));
@@ -57,25 +57,25 @@ static enum err data_write_events(struct agent_watch *watch, struct bytes text, 
     return err;
 }
 
-static enum err data_write(struct agent_watch *watch, struct bytes text, struct buf *to)
+static enum err write_handler_input(struct agent_watch *watch, struct bytes text, struct buf *to)
 {
     if (text.len < strlen("[]")) {
         return buf_append(to, BYTES_LITERAL("null"));
     }
-    if (agent_watch_is(watch, "key")) {
-        return data_write_entries(bytes_of(text.data + 1, text.len - 2), to);
+    if (agent_watch_has_type(watch, "key")) {
+        return write_kv_entries(bytes_of(text.data + 1, text.len - 2), to);
     }
-    return agent_watch_is(watch, "keyprefix") ? data_write_entries(text, to)
-           : agent_watch_is(watch, "event")   ? data_write_events(watch, text, to)
-                                              : buf_append(to, text);
+    return agent_watch_has_type(watch, "keyprefix") ? write_kv_entries(text, to)
+           : agent_watch_has_type(watch, "event")   ? write_new_events(watch, text, to)
+                                                    : buf_append(to, text);
 }
 
-enum err agent_watch_take_data(struct agent_watch *watch, struct bytes body)
+enum err agent_watch_update_data(struct agent_watch *watch, struct bytes body)
 {
     struct buf data;
     buf_init(&data, AGENT_WATCH_DATA_MAX);
     body.len -= body.len > 0 && body.data[body.len - 1] == '\n' ? 1 : 0;
-    enum err err = data_write(watch, body, &data);
+    enum err err = write_handler_input(watch, body, &data);
     if (err == ERR_OK) {
         err = buf_append(&data, BYTES_LITERAL("\n"));
     }

@@ -13,7 +13,7 @@
 #define INDEX_VARIABLE "CONSUL_INDEX="
 
 enum {
-    SHELL_WORDS = 3,
+    SHELL_ARGS = 3,
     STANDARD_FIELDS = 2,
     HANDLER_RESPONSE_KEPT = 4096
 };
@@ -28,14 +28,14 @@ static void script_on_exit(struct process *process, int exit_code, int signal)
                        signal != 0 ? "was killed by signal" : "exited with code",
                        signal != 0 ? signal : exit_code);
     watch->is_running_script = false;
-    agent_watch_handled(watch, exit_code == 0 ? NULL : note.text);
+    agent_watch_handler_done(watch, exit_code == 0 ? NULL : note.text);
 }
 
 /* Returns the script's argument list. The caller frees the array, but not the strings. */
 static const char **script_arguments(const json_t *spec)
 {
     const json_t *args = json_object_get(spec, "args");
-    const char **argv = mem_alloc_array(json_array_size(args) + SHELL_WORDS + 1, sizeof(*argv));
+    const char **argv = mem_alloc_array(json_array_size(args) + SHELL_ARGS + 1, sizeof(*argv));
     for (size_t i = 0; i < json_array_size(args); i++) {
         argv[i] = json_string_value(json_array_get(args, i));
     }
@@ -103,11 +103,11 @@ static void webhook_on_done(struct url_fetch *fetch, enum err err, struct bytes 
     struct agent_watch *watch = CONTAINER_OF(fetch, struct agent_watch, fetch);
     (void)body;
     watch->is_fetching = false;
-    agent_watch_handled(watch, err == ERR_OK ? NULL : note->text);
+    agent_watch_handler_done(watch, err == ERR_OK ? NULL : note->text);
 }
 
 /* Fills watch->fields with the request's headers, and returns their count. */
-static size_t webhook_fields(struct agent_watch *watch, json_t *header)
+static size_t build_webhook_headers(struct agent_watch *watch, json_t *header)
 {
     size_t count = STANDARD_FIELDS;
     watch->fields = mem_resize(watch->fields, count * sizeof(*watch->fields));
@@ -128,7 +128,7 @@ static size_t webhook_fields(struct agent_watch *watch, json_t *header)
 
 static void webhook_start(struct agent_watch *watch, const json_t *http)
 {
-    size_t field_count = webhook_fields(watch, json_object_get(http, "header"));
+    size_t field_count = build_webhook_headers(watch, json_object_get(http, "header"));
     uint64_t timeout_ms = (uint64_t)json_integer_value(json_object_get(http, "timeout_ms"));
     watch->custom = (struct url_fetch_custom){
         .method = http1_method_of(json_in_text(json_object_get(http, "method"))),
@@ -155,6 +155,6 @@ void agent_watch_run_handler(struct agent_watch *watch)
     } else if (script_start(watch, &note) == ERR_OK) {
         watch->is_running_script = true;
     } else {
-        agent_watch_handled(watch, note.text);
+        agent_watch_handler_done(watch, note.text);
     }
 }

@@ -45,17 +45,17 @@ void agent_watch_open(struct list *list, struct loop *loop, const char *origin, 
  * until the script exits, unless `abandons_script` is set. May be called repeatedly. */
 void agent_watch_close(struct agent_watch *watch, bool abandons_script);
 /* Ends the handler step. `failure` is the text to log, or NULL if the handler succeeded. */
-void agent_watch_handled(struct agent_watch *watch, const char *failure);
+void agent_watch_handler_done(struct agent_watch *watch, const char *failure);
 
-/* Runs the handler with watch->data, and calls agent_watch_handled now or later. */
+/* Runs the handler with watch->data, and calls agent_watch_handler_done now or later. */
 void agent_watch_run_handler(struct agent_watch *watch);
 
 /* Converts a response body into the handler's input, and stores that input in watch->data. `body`
  * is empty if the key or prefix does not exist. Returns ERR_NOT_FOUND if the handler has nothing
  * new to see, and ERR_BAD_INPUT or ERR_FULL if the body is unusable. */
-ERR_CHECKED enum err agent_watch_take_data(struct agent_watch *watch, struct bytes body);
+ERR_CHECKED enum err agent_watch_update_data(struct agent_watch *watch, struct bytes body);
 
-static inline bool agent_watch_is(const struct agent_watch *watch, const char *type)
+static inline bool agent_watch_has_type(const struct agent_watch *watch, const char *type)
 {
     return bytes_eq_str(json_in_text(json_object_get(watch->spec, "type")), type);
 }

@@ -17,9 +17,10 @@ enum {
     FAILURES_LOGGED = 3
 };
 
-static void watch_query(struct loop_timer *timer);
+static void start_blocking_query(struct loop_timer *timer);
 
-static void watch_log(const struct agent_watch *watch, const char *step, const char *failure)
+static void log_watch_failure(const struct agent_watch *watch, const char *step,
+                              const char *failure)
 {
     struct bytes target = json_in_text(json_object_get(watch->spec, "target"));
     log_event(LOG_WATCH_FAILED, "path=%.*s step=%s detail=%s",
@@ -39,27 +40,27 @@ static void watch_free_if_idle(struct agent_watch *watch)
     mem_free(watch);
 }
 
-void agent_watch_handled(struct agent_watch *watch, const char *failure)
+void agent_watch_handler_done(struct agent_watch *watch, const char *failure)
 {
     if (watch->is_stopping) {
         watch_free_if_idle(watch);
         return;
     }
     if (failure != NULL) {
-        watch_log(watch, "handler", failure);
+        log_watch_failure(watch, "handler", failure);
     }
-    loop_timer_after(watch->loop, &watch->pause, QUERY_PAUSE, watch_query);
+    loop_timer_after(watch->loop, &watch->pause, QUERY_PAUSE, start_blocking_query);
 }
 
 static void watch_retry(struct agent_watch *watch, const struct err_note *note)
 {
     unsigned doublings = watch->failures < RETRY_DOUBLINGS ? watch->failures : RETRY_DOUBLINGS;
     if (++watch->failures >= FAILURES_LOGGED && strcmp(note->text, watch->logged.text) != 0) {
-        watch_log(watch, "query", note->text);
+        log_watch_failure(watch, "query", note->text);
         watch->logged = *note;
     }
     watch->index[0] = '\0'; /* the cluster may come back with lower indexes */
-    loop_timer_after(watch->loop, &watch->pause, RETRY_FIRST << doublings, watch_query);
+    loop_timer_after(watch->loop, &watch->pause, RETRY_FIRST << doublings, start_blocking_query);
 }
 
 static void watch_on_response(struct url_fetch *fetch, enum err err, struct bytes body,
@@ -67,8 +68,9 @@ static void watch_on_response(struct url_fetch *fetch, enum err err, struct byte
 {
     struct agent_watch *watch = CONTAINER_OF(fetch, struct agent_watch, fetch);
     const struct http_fetch *response = fetch->response;
-    bool is_absent = response != NULL && response->status == 404 &&
-                     (agent_watch_is(watch, "key") || agent_watch_is(watch, "keyprefix"));
+    bool is_absent =
+        response != NULL && response->status == 404 &&
+        (agent_watch_has_type(watch, "key") || agent_watch_has_type(watch, "keyprefix"));
     watch->is_fetching = false;
     if (response == NULL || (err != ERR_OK && !is_absent)) {
         watch_retry(watch, note);
@@ -78,7 +80,7 @@ static void watch_on_response(struct url_fetch *fetch, enum err err, struct byte
     bool has_moved = !bytes_eq_str(index, watch->index) && !bytes_eq_str(index, "0");
     err = index.len > 0 ? bytes_to_cstr(index, watch->index, sizeof(watch->index)) : ERR_BAD_INPUT;
     if (err == ERR_OK) {
-        err = agent_watch_take_data(watch, body);
+        err = agent_watch_update_data(watch, body);
     }
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         (void)err_note_set(note, err, "cannot use the response: %s", err_text(err));
@@ -92,11 +94,11 @@ static void watch_on_response(struct url_fetch *fetch, enum err err, struct byte
     } else {
         /* The longer pause bounds the rate of a query that does not block. */
         loop_timer_after(watch->loop, &watch->pause, has_moved ? QUERY_PAUSE : RETRY_FIRST,
-                         watch_query);
+                         start_blocking_query);
     }
 }
 
-static void watch_query(struct loop_timer *timer)
+static void start_blocking_query(struct loop_timer *timer)
 {
     struct agent_watch *watch = CONTAINER_OF(timer, struct agent_watch, pause);
     struct bytes token = json_in_text(json_object_get(watch->spec, "token"));
@@ -129,7 +131,7 @@ void agent_watch_open(struct list *list, struct loop *loop, const char *origin, 
     watch->fetcher = url_fetcher_new(loop);
     buf_init(&watch->data, AGENT_WATCH_DATA_MAX);
     list_push_back(list, &watch->link);
-    loop_timer_set(loop, &watch->pause, 0, watch_query);
+    loop_timer_set(loop, &watch->pause, 0, start_blocking_query);
 }
 
 static void watch_on_fetcher_closed(void *self)
