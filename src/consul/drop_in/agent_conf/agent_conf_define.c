@@ -302,7 +302,7 @@ static enum err store_definition(struct definition_parser *self, json_t *body, b
         int rc = json_object_set_new(body, "name", json_string(id));
         CHECK(rc == 0);
     }
-    TRY(consul_judge_definition(body, is_check, self->note));
+    TRY(consul_validate_definition(body, is_check, self->note));
     if (id == NULL) {
         return err_note_set(self->note, ERR_BAD_INPUT, "Missing check name");
     }

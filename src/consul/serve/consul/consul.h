@@ -19,7 +19,7 @@
 void consul_mount(struct consul *consul, struct web *web);
 /* Validates the form of a service or check registration as /v1/agent would. Returns ERR_BAD_INPUT
  * or ERR_TOO_LARGE with the error message in `note`. */
-ERR_CHECKED enum err consul_judge_definition(const json_t *body, bool is_check,
-                                             struct err_note *note);
+ERR_CHECKED enum err consul_validate_definition(const json_t *body, bool is_check,
+                                                struct err_note *note);
 
 #endif

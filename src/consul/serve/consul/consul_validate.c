@@ -6,10 +6,11 @@
 #include "level/level.h"
 
 enum {
-    JUDGED_BYTES_MAX = 4 * 1024 * 1024
+    DECODED_BYTES_MAX = 4 * 1024 * 1024
 };
 
-static enum err judge_lone_check(const json_t *body, struct arena *arena, struct err_note *note)
+static enum err validate_standalone_check(const json_t *body, struct arena *arena,
+                                          struct err_note *note)
 {
     struct registry_check check;
     const char *reason = NULL;
@@ -22,12 +23,12 @@ static enum err judge_lone_check(const json_t *body, struct arena *arena, struct
     return ERR_OK;
 }
 
-enum err consul_judge_definition(const json_t *body, bool is_check, struct err_note *note)
+enum err consul_validate_definition(const json_t *body, bool is_check, struct err_note *note)
 {
     struct arena arena;
     struct consul_registration registration = {.arena = &arena, .level = LEVEL_NEWEST};
-    arena_init(&arena, 4096, JUDGED_BYTES_MAX);
-    enum err err = is_check ? judge_lone_check(body, &arena, note)
+    arena_init(&arena, 4096, DECODED_BYTES_MAX);
+    enum err err = is_check ? validate_standalone_check(body, &arena, note)
                             : consul_decode_service(body, &registration, note);
     arena_done(&arena);
     return err;
