@@ -115,7 +115,7 @@ static enum err agent_conf_plan_acl(struct agent_conf *conf, struct err_note *no
         return err_note_set(note, ERR_BAD_INPUT, "acl.default_policy must be allow or deny");
     }
     if (conf->server && conf->acl == AGENT_CONF_YES && conf->first_token != NULL &&
-        !consul_first_token_fits(bytes_of_str(conf->first_token))) {
+        !consul_initial_token_is_valid(bytes_of_str(conf->first_token))) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "acl.tokens.initial_management (master): " CONSUL_FIRST_TOKEN_RULE);
     }

@@ -9,7 +9,7 @@
 #include "map/map.h"
 #include "text/text.h"
 
-const char *consul_acl_word(enum access_kind kind)
+const char *consul_acl_kind_name(enum access_kind kind)
 {
     return kind == ACCESS_TOKEN    ? "token"
            : kind == ACCESS_POLICY ? "policy"
@@ -18,12 +18,13 @@ const char *consul_acl_word(enum access_kind kind)
                                    : "binding_rule";
 }
 
-bool consul_acl_is_off(const struct web_ask *ask)
+bool consul_acl_is_off(const struct web_ask *request)
 {
-    if (web_asks(ask)) {
+    if (web_asks(request)) {
         return false;
     }
-    web_refuse_status(ask->frontend, ask->http, 401, "acl_disabled", "ACL support disabled");
+    web_refuse_status(request->frontend, request->http, 401, "acl_disabled",
+                      "ACL support disabled");
     return true;
 }
 
@@ -37,8 +38,8 @@ static void write_id(struct json_out *out, const char *key, const struct access_
 }
 
 /* Writes an array of {ID, Name} for the linked policies or roles that still exist. */
-static void write_links(struct json_out *out, struct table_txn *txn, struct bytes grants,
-                        enum access_kind kind)
+static void write_policy_or_role_links(struct json_out *out, struct table_txn *txn,
+                                       struct bytes grants, enum access_kind kind)
 {
     struct access_grant grant;
     struct access_object linked;
@@ -62,7 +63,7 @@ static void write_links(struct json_out *out, struct table_txn *txn, struct byte
 
 /* Writes the data center restrictions at the start of `grants`. Omits the field if there are
  * none. */
-static void write_places(struct json_out *out, struct bytes grants, bool is_one)
+static void write_datacenters(struct json_out *out, struct bytes grants, bool is_one)
 {
     struct bytes place;
     if (!access_datacenter_next(&grants, &place)) {
@@ -88,7 +89,7 @@ static void write_identities(struct json_out *out, struct bytes grants, enum acc
             json_out_object(out);
             json_out_field_bytes(out, kind == ACCESS_GRANT_SERVICE ? "ServiceName" : "NodeName",
                                  grant.text);
-            write_places(out, grants, kind == ACCESS_GRANT_NODE);
+            write_datacenters(out, grants, kind == ACCESS_GRANT_NODE);
             json_out_object_end(out);
         }
     }
@@ -97,7 +98,7 @@ static void write_identities(struct json_out *out, struct bytes grants, enum acc
 
 /* Writes "TemplatedPolicies". Omits the field if there are none, because older clients do not know
  * it. */
-static void write_templated(struct json_out *out, struct bytes grants)
+static void write_templated_policies(struct json_out *out, struct bytes grants)
 {
     struct access_grant grant;
     struct bytes name;
@@ -113,7 +114,7 @@ static void write_templated(struct json_out *out, struct bytes grants)
         any = true;
         json_out_object(out);
         json_out_field_str(out, "TemplateName", access_template_info(template)->name);
-        write_places(out, grants, false);
+        write_datacenters(out, grants, false);
         if (name.len > 0) {
             json_out_field_object(out, "TemplateVariables");
             json_out_field_bytes(out, "name", name);
@@ -130,16 +131,16 @@ static void write_grants(struct json_out *out, struct table_txn *txn,
                          const struct access_object *object)
 {
     json_out_key(out, "Policies");
-    write_links(out, txn, object->grants, ACCESS_POLICY);
+    write_policy_or_role_links(out, txn, object->grants, ACCESS_POLICY);
     if (object->kind == ACCESS_TOKEN) {
         json_out_key(out, "Roles");
-        write_links(out, txn, object->grants, ACCESS_ROLE);
+        write_policy_or_role_links(out, txn, object->grants, ACCESS_ROLE);
     }
     json_out_key(out, "ServiceIdentities");
     write_identities(out, object->grants, ACCESS_GRANT_SERVICE);
     json_out_key(out, "NodeIdentities");
     write_identities(out, object->grants, ACCESS_GRANT_NODE);
-    write_templated(out, object->grants);
+    write_templated_policies(out, object->grants);
 }
 
 static void write_time(struct json_out *out, const char *key, clk_ms time_ms)
@@ -163,15 +164,15 @@ static void write_acl_hash(struct json_out *out, const struct access_object *obj
     json_out_field_base64(out, "Hash", bytes_of(raw, sizeof(raw)));
 }
 
-void consul_acl_write(struct json_out *out, struct table_txn *txn,
-                      const struct access_object *object, struct bytes secret,
-                      enum consul_acl_detail detail)
+void consul_acl_write_json(struct json_out *out, struct table_txn *txn,
+                           const struct access_object *object, struct bytes secret,
+                           enum consul_acl_detail detail)
 {
     bool is_token = object->kind == ACCESS_TOKEN;
     struct access_id spelled;
     json_out_object(out);
     if (object->kind == ACCESS_METHOD) {
-        consul_method_write(out, object, detail);
+        consul_method_write_json(out, object, detail);
     } else if (is_token && access_id_parse(object->rules, &spelled) &&
                access_id_eq(&spelled, &object->id)) {
         json_out_field_bytes(out, "AccessorID", object->rules);
@@ -182,7 +183,7 @@ void consul_acl_write(struct json_out *out, struct table_txn *txn,
         secret = access_id_eq(&object->id, &ACCESS_ANONYMOUS) ? BYTES_LITERAL("anonymous") : secret;
         json_out_field_bytes(out, "SecretID", secret.len > 0 ? secret : BYTES_LITERAL("<hidden>"));
     } else if (object->kind == ACCESS_BINDING) {
-        consul_binding_write(out, object);
+        consul_binding_write_json(out, object);
     } else if (object->kind != ACCESS_METHOD) {
         json_out_field_bytes(out, "Name", object->name);
     }
@@ -193,7 +194,7 @@ void consul_acl_write(struct json_out *out, struct table_txn *txn,
         json_out_field_bytes(out, "Rules", object->rules);
     }
     if (object->kind == ACCESS_POLICY) {
-        write_places(out, object->grants, false);
+        write_datacenters(out, object->grants, false);
     }
     if (is_token && object->name.len > 0) {
         json_out_field_bytes(out, "AuthMethod", object->name);

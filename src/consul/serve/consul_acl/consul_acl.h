@@ -6,7 +6,7 @@
 #include "consul_common/consul_common.h"
 
 /* Rejects the request if ACLs are disabled, as Consul does. Returns true if it was rejected. */
-bool consul_acl_is_off(const struct web_ask *ask);
+bool consul_acl_is_off(const struct web_ask *request);
 
 /* How much of an ACL object a response shows. */
 enum consul_acl_detail {
@@ -17,66 +17,66 @@ enum consul_acl_detail {
 
 /* Writes an ACL object as JSON. `secret` is a token's secret, to be shown to the token's creator or
  * holder; pass an empty slice to hide it. */
-void consul_acl_write(struct json_out *out, struct table_txn *txn,
-                      const struct access_object *object, struct bytes secret,
-                      enum consul_acl_detail detail);
+void consul_acl_write_json(struct json_out *out, struct table_txn *txn,
+                           const struct access_object *object, struct bytes secret,
+                           enum consul_acl_detail detail);
 /* Returns the name of an object kind as a static string, such as "token" or "auth_method". */
-const char *consul_acl_word(enum access_kind kind);
+const char *consul_acl_kind_name(enum access_kind kind);
 /* Responds with the ACL object that the request path names. */
-void consul_acl_get(const struct web_ask *ask, enum access_kind kind);
+void consul_acl_get(const struct web_ask *request, enum access_kind kind);
 
-void consul_acl_bootstrap(const struct web_ask *ask);
-void consul_acl_self(const struct web_ask *ask);
-void consul_acl_replication(const struct web_ask *ask);
+void consul_acl_bootstrap(const struct web_ask *request);
+void consul_acl_self(const struct web_ask *request);
+void consul_acl_replication(const struct web_ask *request);
 /* Starts a read, possibly blocking, of objects of kind `read->acl_kind`. If `by_id` is set, the
  * read concerns only the object whose ID is `ask.rest`. */
 void consul_acl_read_start(struct consul_read *read, bool by_id);
 
 /* Handle GET, PUT and DELETE of one token, policy or role by ID. A PUT without an ID creates the
  * object. */
-void consul_acl_token(const struct web_ask *ask);
-void consul_acl_policy(const struct web_ask *ask);
-void consul_acl_role(const struct web_ask *ask);
-void consul_acl_policy_called(const struct web_ask *ask);
-void consul_acl_role_called(const struct web_ask *ask);
-void consul_acl_tokens(const struct web_ask *ask);
-void consul_acl_policies(const struct web_ask *ask);
-void consul_acl_roles(const struct web_ask *ask);
-void consul_acl_methods(const struct web_ask *ask);
-void consul_acl_bindings(const struct web_ask *ask);
+void consul_acl_token(const struct web_ask *request);
+void consul_acl_policy(const struct web_ask *request);
+void consul_acl_role(const struct web_ask *request);
+void consul_acl_policy_called(const struct web_ask *request);
+void consul_acl_role_called(const struct web_ask *request);
+void consul_acl_tokens(const struct web_ask *request);
+void consul_acl_policies(const struct web_ask *request);
+void consul_acl_roles(const struct web_ask *request);
+void consul_acl_methods(const struct web_ask *request);
+void consul_acl_bindings(const struct web_ask *request);
 
 /* Handlers defined in consul_acl_method.c, consul_acl_binding.c and consul_acl_login.c. */
-void consul_acl_method(const struct web_ask *ask);
-void consul_acl_binding(const struct web_ask *ask);
-void consul_acl_login(const struct web_ask *ask);
-void consul_acl_logout(const struct web_ask *ask);
+void consul_acl_method(const struct web_ask *request);
+void consul_acl_binding(const struct web_ask *request);
+void consul_acl_login(const struct web_ask *request);
+void consul_acl_logout(const struct web_ask *request);
 /* Write the fields specific to an auth method or a binding rule. The caller opens and closes the
  * JSON object. */
-void consul_method_write(struct json_out *out, const struct access_object *object,
-                         enum consul_acl_detail detail);
-void consul_binding_write(struct json_out *out, const struct access_object *object);
+void consul_method_write_json(struct json_out *out, const struct access_object *object,
+                              enum consul_acl_detail detail);
+void consul_binding_write_json(struct json_out *out, const struct access_object *object);
 
 /* Handles PUT and DELETE of tokens, policies and roles, and DELETE of binding rules. Defined in
  * consul_acl_change.c. */
-void consul_acl_change(const struct web_ask *ask, enum access_kind kind);
-/* Each of these functions proposes the change and completes the request. consul_acl_log_in
- * generates the token's ID and secret. */
-void consul_acl_put(const struct web_ask *ask, enum access_mode mode,
+void consul_acl_change(const struct web_ask *request, enum access_kind kind);
+/* Each of these functions proposes the change and completes the request.
+ * consul_acl_create_login_token generates the token's ID and secret. */
+void consul_acl_put(const struct web_ask *request, enum access_mode mode,
                     const struct access_object *object);
-void consul_acl_remove(const struct web_ask *ask, enum access_kind kind,
+void consul_acl_remove(const struct web_ask *request, enum access_kind kind,
                        const struct access_id *id);
-void consul_acl_log_in(const struct web_ask *ask, struct access_object *token,
-                       uint64_t method_index);
+void consul_acl_create_login_token(const struct web_ask *request, struct access_object *token,
+                                   uint64_t method_index);
 /* Returns a random UUID (RFC 9562, version 4). */
 struct access_id consul_acl_random_id(void);
 /* Logs an ACL change made by the request. `what` names the change, for example "token_created". */
-void consul_acl_note(struct http_request *request, const char *what, const char *id);
+void consul_acl_log_change(struct http_request *request, const char *what, const char *id);
 
 /* Handlers in consul_acl_template.c: list all policy templates, get a template by name, and preview
  * the policy that a template produces. */
-void consul_acl_templates(const struct web_ask *ask);
-void consul_acl_template(const struct web_ask *ask);
-void consul_acl_template_preview(const struct web_ask *ask);
+void consul_acl_templates(const struct web_ask *request);
+void consul_acl_template(const struct web_ask *request);
+void consul_acl_template_preview(const struct web_ask *request);
 /* Appends `rule` as one line of policy text. Returns ERR_FULL if the buffer is full. */
 ERR_CHECKED enum err consul_acl_rule_text(const struct access_rule *rule, struct buf *to);
 
@@ -86,21 +86,21 @@ ERR_CHECKED enum err consul_acl_rule_text(const struct access_rule *rule, struct
 
 /* Handlers for legacy tokens, in consul_acl_legacy.c. The first serves /acl/info and /list; the
  * second /acl/create, /update, /clone and /destroy. */
-void consul_acl_legacy_read(const struct web_ask *ask);
-void consul_acl_legacy_change(const struct web_ask *ask);
+void consul_acl_legacy_read(const struct web_ask *request);
+void consul_acl_legacy_change(const struct web_ask *request);
 /* Handle /acl/rules/translate, for the legacy rules in the request body and for the rules of a
  * legacy token. */
-void consul_acl_translate(const struct web_ask *ask);
-void consul_acl_translate_token(const struct web_ask *ask);
+void consul_acl_translate(const struct web_ask *request);
+void consul_acl_translate_token(const struct web_ask *request);
 
 /* Each appends the command that restores this object of a Consul snapshot, or sets `note`. */
-ERR_CHECKED enum err consul_acl_restored(const json_t *root, enum access_kind kind,
-                                         struct arena *arena, struct buf *to,
-                                         struct err_note *note);
-ERR_CHECKED enum err consul_method_restored(const json_t *root, struct buf *to,
-                                            struct err_note *note);
-ERR_CHECKED enum err consul_binding_restored(const json_t *root, struct buf *to,
-                                             struct err_note *note);
+ERR_CHECKED enum err consul_acl_encode_restore(const json_t *root, enum access_kind kind,
+                                               struct arena *arena, struct buf *to,
+                                               struct err_note *note);
+ERR_CHECKED enum err consul_method_encode_restore(const json_t *root, struct buf *to,
+                                                  struct err_note *note);
+ERR_CHECKED enum err consul_binding_encode_restore(const json_t *root, struct buf *to,
+                                                   struct err_note *note);
 
 /* Limits for the initial management token in a server's configuration files, which is sent to
  * /v1/acl/bootstrap as "InitialManagement". Unlike other token secrets, it does not have to be a
@@ -110,14 +110,14 @@ enum {
 };
 
 #define CONSUL_FIRST_TOKEN_RULE "up to 256 signs of ASCII without spaces, and not \"anonymous\""
-bool consul_first_token_fits(struct bytes text);
+bool consul_initial_token_is_valid(struct bytes text);
 
 /* Like web_write_start, for an encoded ACL PUT or LOGIN. Adapts the command to the cluster's
  * feature level, or rejects the request if the object needs a higher level. */
-void consul_acl_write_start(struct web_write *write, enum err err, uint16_t kind,
-                            struct buf *command);
+void consul_acl_propose_command(struct web_write *write, enum err err, uint16_t kind,
+                                struct buf *command);
 /* Rejects a token whose CertificateName is too long. Returns true if the request was rejected. */
-bool consul_acl_refuse_certificate(const struct web_ask *ask, struct bytes name);
+bool consul_acl_refuse_certificate(const struct web_ask *request, struct bytes name);
 /* Rejects a write because the cluster has as many objects of this kind as it can have. */
 void consul_acl_refuse_count(struct web_write *write, enum access_kind kind);
 

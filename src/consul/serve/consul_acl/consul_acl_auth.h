@@ -17,7 +17,7 @@
 #include "jwt/jwt.h"
 
 /* A decoded auth method. The slices and JSON values are borrowed from `root`. */
-struct consul_method {
+struct consul_auth_method {
     json_t *root;
     struct bytes name; /* `name` and `description` are set only from a request body */
     struct bytes description;
@@ -39,17 +39,17 @@ struct consul_method {
 
 /* Decodes a stored auth method. The caller must call json_decref(method->root), even after an
  * error. Returns ERR_BAD_INPUT with a message in `note`. */
-ERR_CHECKED enum err consul_method_read(struct bytes text, struct consul_method *method,
-                                        struct err_note *note);
+ERR_CHECKED enum err consul_method_decode(struct bytes text, struct consul_auth_method *method,
+                                          struct err_note *note);
 
 /* Appends the auth method's URL to `to`. The caller may append a path, unless the URL is that of a
  * key set. Errors: ERR_BAD_INPUT, ERR_FULL. */
-ERR_CHECKED enum err consul_method_url(const struct consul_method *method, struct buf *to);
+ERR_CHECKED enum err consul_method_url(const struct consul_auth_method *method, struct buf *to);
 
-struct consul_binder {
+struct consul_binding_context {
     struct table_txn *txn;
     struct bytes method_name;
-    const struct consul_method *method;
+    const struct consul_auth_method *method;
     struct bytes identity;
     struct buf *grants;
     uint64_t cost_ns;
@@ -59,26 +59,26 @@ struct consul_binder {
 /* Evaluates the auth method's binding rules for the identity, appends the resulting grants to
  * `binder->grants`, and sets `binder->cost_ns`. Returns ERR_BAD_INPUT with a message in
  * `binder->note`, or a storage error. */
-ERR_CHECKED enum err consul_bind(struct consul_binder *binder);
+ERR_CHECKED enum err consul_apply_binding_rules(struct consul_binding_context *binder);
 
 /* Rejects the request with status 500 and the message in `note`, as Consul does for validation
  * errors found below its HTTP layer. */
-void consul_auth_refuse(const struct web_ask *ask, const struct err_note *note);
+void consul_auth_refuse(const struct web_ask *request, const struct err_note *note);
 /* Performs a consistent read and calls then() with the resulting state. then() must complete the
  * request. */
-void consul_auth_look(const struct web_ask *ask,
-                      void (*then)(const struct web_ask *ask, struct table_txn *txn));
+void consul_auth_read_then(const struct web_ask *request,
+                           void (*then)(const struct web_ask *request, struct table_txn *txn));
 /* Proposes to create or update `object`, with `document` serialized as its `rules`. Takes ownership
  * of `document`. */
-void consul_auth_put(const struct web_ask *ask, bool exists, struct access_object *object,
+void consul_auth_put(const struct web_ask *request, bool exists, struct access_object *object,
                      json_t *document);
 
 /* Encodes the command body that restores `object`, with `document` serialized as its `rules`. Takes
  * ownership of `document`. */
-ERR_CHECKED enum err consul_auth_again(struct access_object *object, json_t *document,
-                                       struct buf *to);
+ERR_CHECKED enum err consul_auth_encode_restore(struct access_object *object, json_t *document,
+                                                struct buf *to);
 
-static inline json_t *consul_auth_text(struct bytes text)
+static inline json_t *consul_auth_json_string(struct bytes text)
 {
     return json_stringn(text.len > 0 ? (const char *)text.data : "", text.len);
 }

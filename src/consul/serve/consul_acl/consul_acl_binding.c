@@ -15,14 +15,14 @@ enum {
     BINDING_STEPS = 20 * 1000 * 1000,
     RULE_STEPS = 5000,        /* cost of decoding one rule */
     PATTERN_BYTE_STEPS = 200, /* cost of compiling a selector, per byte */
-    LOOK_UP_STEPS = 50000,    /* cost of looking up a role or policy */
+    LOOKUP_STEPS = 50000,     /* cost of looking up a role or policy */
     /* Limit (bytes): The selector of an ACL binding rule. */
     BINDING_SELECTOR_MAX = 4096,
     SELECTOR_MEMORY_MAX = 2 * 1024 * 1024
 };
 
 /* A decoded binding rule. The slices are borrowed from `root`. */
-struct binding {
+struct binding_rule {
     json_t *root;
     struct bytes id; /* `id`, `description` and `method` are set only from a request body */
     struct bytes description;
@@ -34,7 +34,7 @@ struct binding {
 };
 
 /* Fills in the fields of `binding` from `binding->root`. */
-static enum err take_binding(struct binding *binding, struct err_note *note)
+static enum err decode_binding_rule(struct binding_rule *binding, struct err_note *note)
 {
     const json_t *variables = NULL;
     const struct web_field variable = {"name", WEB_STRING, &binding->variable};
@@ -52,11 +52,12 @@ static enum err take_binding(struct binding *binding, struct err_note *note)
 }
 
 /* Parses a binding rule. The caller must call json_decref(binding->root), even after an error. */
-static enum err read_binding(struct bytes text, struct binding *binding, struct err_note *note)
+static enum err parse_binding_rule(struct bytes text, struct binding_rule *binding,
+                                   struct err_note *note)
 {
-    *binding = (struct binding){.root = NULL};
+    *binding = (struct binding_rule){.root = NULL};
     TRY(web_json_parse(text, &binding->root, note));
-    return take_binding(binding, note);
+    return decode_binding_rule(binding, note);
 }
 
 /* ---- selectors ------------------------------------------------------------------------------- */
@@ -73,13 +74,13 @@ static const struct filter_type ACCOUNT = {.kind = FILTER_RECORD, .fields = OF_A
 static const struct filter_field OF_KUBERNETES[] = {{"serviceaccount", &ACCOUNT}, {NULL, NULL}};
 
 /* The state of one evaluation of binding rules. */
-struct binding_run {
-    struct consul_binder *binder;
+struct binding_evaluation {
+    struct consul_binding_context *binder;
     json_t *variables; /* the identity; a missing claim is an empty string */
     uint64_t steps;
 };
 
-static bool spend_steps(struct binding_run *run, uint64_t steps)
+static bool spend_steps(struct binding_evaluation *run, uint64_t steps)
 {
     bool has_them = run->steps >= steps;
     run->steps -= has_them ? steps : run->steps;
@@ -88,7 +89,8 @@ static bool spend_steps(struct binding_run *run, uint64_t steps)
 
 /* Evaluates a rule's selector on the identity. Returns ERR_BAD_INPUT with a message if the selector
  * is invalid, and ERR_TOO_LARGE or ERR_FULL if it is too expensive. */
-static enum err selects(struct binding_run *run, struct bytes selector, bool *ret_fits)
+static enum err evaluate_selector(struct binding_evaluation *run, struct bytes selector,
+                                  bool *ret_fits)
 {
     static const struct filter_patterns patterns = {regex_compile, regex_search};
     const struct filter_type row = {.kind = FILTER_RECORD,
@@ -120,7 +122,7 @@ static enum err selects(struct binding_run *run, struct bytes selector, bool *re
 /* ---- names ----------------------------------------------------------------------------------- */
 
 /* Returns a JSON object with every variable that ${...} can refer to, each set to `text`. */
-static json_t *variables_of(const struct consul_method *method, const char *text)
+static json_t *build_template_variables(const struct consul_auth_method *method, const char *text)
 {
     if (!method->is_jwt) {
         return json_pack("{s{ssssss}}", "serviceaccount", "namespace", text, "name", text, "uid",
@@ -138,7 +140,8 @@ static json_t *variables_of(const struct consul_method *method, const char *text
 }
 
 /* Expands ${...} in `pattern`. As in Consul, the substituted values are converted to lower case. */
-static enum err fill_in_name(const struct binding_run *run, struct bytes pattern, struct buf *to)
+static enum err expand_bind_name(const struct binding_evaluation *run, struct bytes pattern,
+                                 struct buf *to)
 {
     struct writer w = writer_of(to);
     while (pattern.len > 0) {
@@ -175,11 +178,11 @@ static enum err fill_in_name(const struct binding_run *run, struct bytes pattern
 
 /* Appends a grant for the role or policy `name`. Appends nothing if that role or policy does not
  * exist. */
-static enum err grant_called(struct binding_run *run, bool is_role, struct bytes name,
-                             struct buf *to)
+static enum err grant_role_or_policy(struct binding_evaluation *run, bool is_role,
+                                     struct bytes name, struct buf *to)
 {
     struct access_object found;
-    if (!spend_steps(run, LOOK_UP_STEPS)) {
+    if (!spend_steps(run, LOOKUP_STEPS)) {
         return ERR_TOO_LARGE;
     }
     enum err err =
@@ -192,14 +195,14 @@ static enum err grant_called(struct binding_run *run, bool is_role, struct bytes
     return access_grant_add(to, &grant);
 }
 
-static enum err grant_named(struct binding_run *run, const struct binding *rule, struct bytes name,
-                            struct buf *to)
+static enum err grant_by_bind_type(struct binding_evaluation *run, const struct binding_rule *rule,
+                                   struct bytes name, struct buf *to)
 {
     struct err_note *note = &run->binder->note;
     bool is_role = bytes_eq_str(rule->type, "role");
     bool is_node = bytes_eq_str(rule->type, "node");
     if (is_role || bytes_eq_str(rule->type, "policy")) {
-        return access_name_ok(name) ? grant_called(run, is_role, name, to)
+        return access_name_ok(name) ? grant_role_or_policy(run, is_role, name, to)
                                     : err_note_set(note, ERR_BAD_INPUT, "invalid BindName");
     }
     if (is_node || bytes_eq_str(rule->type, "service")) {
@@ -234,16 +237,16 @@ static bool is_granted(struct bytes grants, struct bytes one)
     return false;
 }
 
-static enum err grant_by(struct binding_run *run, const struct binding *rule)
+static enum err add_grant_of_rule(struct binding_evaluation *run, const struct binding_rule *rule)
 {
     struct buf *grants = run->binder->grants;
     struct buf name;
     size_t before = grants->len;
     buf_init(&name, ACCESS_NAME_MAX);
-    enum err err = fill_in_name(
+    enum err err = expand_bind_name(
         run, bytes_eq_str(rule->type, "templated-policy") ? rule->variable : rule->name, &name);
     if (err == ERR_OK) {
-        err = grant_named(run, rule, buf_bytes(&name), grants);
+        err = grant_by_bind_type(run, rule, buf_bytes(&name), grants);
     }
     if (err == ERR_OK && grants->len > before &&
         is_granted(bytes_of(grants->data, before), bytes_from(buf_bytes(grants), before))) {
@@ -255,32 +258,33 @@ static enum err grant_by(struct binding_run *run, const struct binding *rule)
 
 /* ---- applying rules to a login --------------------------------------------------------------- */
 
-static enum err bind_by(void *context, const struct access_object *object)
+static enum err apply_binding_rule(void *context, const struct access_object *object)
 {
-    struct binding_run *run = context;
-    struct binding rule;
+    struct binding_evaluation *run = context;
+    struct binding_rule rule;
     bool fits = false;
     if (!bytes_eq_nocase(object->name, run->binder->method_name)) {
         return ERR_OK;
     }
-    enum err err = read_binding(object->rules, &rule, &run->binder->note);
+    enum err err = parse_binding_rule(object->rules, &rule, &run->binder->note);
     if (err == ERR_OK && !spend_steps(run, RULE_STEPS)) {
         err = ERR_TOO_LARGE;
     }
     if (err == ERR_OK) {
-        err = selects(run, rule.selector, &fits);
+        err = evaluate_selector(run, rule.selector, &fits);
     }
     if (err == ERR_OK && fits) {
-        err = grant_by(run, &rule);
+        err = add_grant_of_rule(run, &rule);
     }
     json_decref(rule.root);
     return err;
 }
 
-enum err consul_bind(struct consul_binder *binder)
+enum err consul_apply_binding_rules(struct consul_binding_context *binder)
 {
-    struct binding_run run = {
-        .binder = binder, .variables = variables_of(binder->method, ""), .steps = BINDING_STEPS};
+    struct binding_evaluation run = {.binder = binder,
+                                     .variables = build_template_variables(binder->method, ""),
+                                     .steps = BINDING_STEPS};
     json_t *identity = NULL;
     enum err err = web_json_parse(binder->identity, &identity, &binder->note);
     if (err == ERR_OK && json_object_update_recursive(run.variables, identity) != 0) {
@@ -288,7 +292,7 @@ enum err consul_bind(struct consul_binder *binder)
     }
     json_decref(identity);
     if (err == ERR_OK) {
-        err = access_each(binder->txn, ACCESS_BINDING, bind_by, &run);
+        err = access_each(binder->txn, ACCESS_BINDING, apply_binding_rule, &run);
     }
     binder->cost_ns = BINDING_STEPS - run.steps;
     json_decref(run.variables);
@@ -300,28 +304,28 @@ enum err consul_bind(struct consul_binder *binder)
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-static enum err try_binding(const struct binding *rule, struct table_txn *txn,
-                            struct bytes of_method, struct err_note *note)
+static enum err dry_run_binding_rule(const struct binding_rule *rule, struct table_txn *txn,
+                                     struct bytes of_method, struct err_note *note)
 {
-    struct consul_method method;
+    struct consul_auth_method method;
     struct buf grants;
-    struct consul_binder binder = {.txn = txn,
-                                   .method = &method,
-                                   .identity = BYTES_LITERAL("{}"),
-                                   .grants = &grants,
-                                   .note = {"the binding rule is too long"}};
-    struct binding_run run = {.binder = &binder, .steps = BINDING_STEPS};
+    struct consul_binding_context binder = {.txn = txn,
+                                            .method = &method,
+                                            .identity = BYTES_LITERAL("{}"),
+                                            .grants = &grants,
+                                            .note = {"the binding rule is too long"}};
+    struct binding_evaluation run = {.binder = &binder, .steps = BINDING_STEPS};
     bool fits = false;
     buf_init(&grants, ACCESS_TEXT_MAX);
-    enum err err = consul_method_read(of_method, &method, note);
-    run.variables = variables_of(&method, "fake");
-    if (err == ERR_OK && selects(&run, rule->selector, &fits) != ERR_OK) {
+    enum err err = consul_method_decode(of_method, &method, note);
+    run.variables = build_template_variables(&method, "fake");
+    if (err == ERR_OK && evaluate_selector(&run, rule->selector, &fits) != ERR_OK) {
         err = err_note_set(note, ERR_BAD_INPUT, "invalid Binding Rule: Selector is invalid: %s",
                            binder.note.text);
     } else if (err == ERR_OK && (rule->type.len == 0 || rule->name.len == 0)) {
         err = err_note_set(note, ERR_BAD_INPUT, "Invalid Binding Rule: no %s is set",
                            rule->type.len == 0 ? "BindType" : "BindName");
-    } else if (err == ERR_OK && grant_by(&run, rule) != ERR_OK) {
+    } else if (err == ERR_OK && add_grant_of_rule(&run, rule) != ERR_OK) {
         err = err_note_set(note, ERR_BAD_INPUT, "Invalid Binding Rule: %s", binder.note.text);
     }
     json_decref(run.variables);
@@ -332,16 +336,16 @@ static enum err try_binding(const struct binding *rule, struct table_txn *txn,
 
 /* Validates a binding rule, and sets the object's auth method name and, for an update, its ID.
  * Returns ERR_BAD_INPUT with a message in `note`. */
-static enum err judge_binding(const struct web_ask *ask, struct table_txn *txn,
-                              struct binding *rule, struct access_object *object,
-                              struct err_note *note)
+static enum err validate_binding_rule(const struct web_ask *request, struct table_txn *txn,
+                                      struct binding_rule *rule, struct access_object *object,
+                                      struct err_note *note)
 {
     struct access_object found;
-    if (ask->rest.len > 0) {
-        if (!access_id_parse(ask->rest, &object->id) ||
+    if (request->rest.len > 0) {
+        if (!access_id_parse(request->rest, &object->id) ||
             access_get(txn, ACCESS_BINDING, &object->id, &found) != ERR_OK) {
             return err_note_set(note, ERR_BAD_INPUT, "cannot find binding rule %.*s",
-                                BYTES_PRINT(ask->rest));
+                                BYTES_PRINT(request->rest));
         }
         if (rule->method.len > 0 && !bytes_eq_nocase(rule->method, found.name)) {
             return err_note_set(note, ERR_BAD_INPUT,
@@ -357,75 +361,76 @@ static enum err judge_binding(const struct web_ask *ask, struct table_txn *txn,
                             BYTES_PRINT(rule->method));
     }
     object->name = found.name;
-    return try_binding(rule, txn, found.rules, note);
+    return dry_run_binding_rule(rule, txn, found.rules, note);
 }
 
-static json_t *document_of_binding(const struct binding *rule)
+static json_t *binding_rule_to_json(const struct binding_rule *rule)
 {
-    return json_pack("{sososos{so}}", "Selector", consul_auth_text(rule->selector), "BindType",
-                     consul_auth_text(rule->type), "BindName", consul_auth_text(rule->name),
-                     "BindVars", "Name", consul_auth_text(rule->variable));
+    return json_pack("{sososos{so}}", "Selector", consul_auth_json_string(rule->selector),
+                     "BindType", consul_auth_json_string(rule->type), "BindName",
+                     consul_auth_json_string(rule->name), "BindVars", "Name",
+                     consul_auth_json_string(rule->variable));
 }
 
 /* The rule is not validated by a trial run, because its auth method comes later in the snapshot. A
  * rule that cannot be evaluated makes logins fail. */
-enum err consul_binding_restored(const json_t *root, struct buf *to, struct err_note *note)
+enum err consul_binding_encode_restore(const json_t *root, struct buf *to, struct err_note *note)
 {
-    struct binding rule = {.root = json_deep_copy(root)};
-    enum err err = take_binding(&rule, note);
+    struct binding_rule rule = {.root = json_deep_copy(root)};
+    enum err err = decode_binding_rule(&rule, note);
     struct access_object object = {
         .kind = ACCESS_BINDING, .name = rule.method, .description = rule.description};
     if (err == ERR_OK && !access_id_parse(rule.id, &object.id)) {
         err = ERR_BAD_INPUT;
     }
     if (err == ERR_OK) {
-        err = consul_auth_again(&object, document_of_binding(&rule), to);
+        err = consul_auth_encode_restore(&object, binding_rule_to_json(&rule), to);
     }
     json_decref(rule.root);
     return err;
 }
 
-static void put_binding(const struct web_ask *ask, struct table_txn *txn)
+static void put_binding(const struct web_ask *request, struct table_txn *txn)
 {
-    struct binding rule;
+    struct binding_rule rule;
     struct access_object object = {.kind = ACCESS_BINDING, .id = consul_acl_random_id()};
     struct err_note note = {{0}};
     /* an import from Consul keeps the ID */
-    bool keeps_id = ask->rest.len == 0 && web_flag(ask, "imported");
-    if (read_binding(ask->http->body, &rule, &note) != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "BindingRule decoding failed: %s",
-                   note.text);
-    } else if (rule.id.len > 0 && !bytes_eq(rule.id, ask->rest) &&
+    bool keeps_id = request->rest.len == 0 && web_flag(request, "imported");
+    if (parse_binding_rule(request->http->body, &rule, &note) != ERR_OK) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+                   "BindingRule decoding failed: %s", note.text);
+    } else if (rule.id.len > 0 && !bytes_eq(rule.id, request->rest) &&
                !(keeps_id && access_id_parse(rule.id, &object.id))) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "BindingRule ID in URL and payload do not match");
-    } else if (judge_binding(ask, txn, &rule, &object, &note) != ERR_OK) {
-        consul_auth_refuse(ask, &note);
+    } else if (validate_binding_rule(request, txn, &rule, &object, &note) != ERR_OK) {
+        consul_auth_refuse(request, &note);
     } else {
         object.description = rule.description;
-        consul_auth_put(ask, ask->rest.len > 0, &object, document_of_binding(&rule));
+        consul_auth_put(request, request->rest.len > 0, &object, binding_rule_to_json(&rule));
     }
     json_decref(rule.root);
 }
 
-void consul_acl_binding(const struct web_ask *ask)
+void consul_acl_binding(const struct web_ask *request)
 {
-    if (ask->http->method == HTTP1_METHOD_PUT) {
-        consul_auth_look(ask, put_binding);
-    } else if (consul_acl_is_off(ask) || consul_refuse_name(ask, "binding rule ID")) {
+    if (request->http->method == HTTP1_METHOD_PUT) {
+        consul_auth_read_then(request, put_binding);
+    } else if (consul_acl_is_off(request) || consul_refuse_name(request, "binding rule ID")) {
         return;
-    } else if (ask->http->method == HTTP1_METHOD_DELETE) {
-        consul_acl_change(ask, ACCESS_BINDING);
+    } else if (request->http->method == HTTP1_METHOD_DELETE) {
+        consul_acl_change(request, ACCESS_BINDING);
     } else {
-        consul_acl_get(ask, ACCESS_BINDING);
+        consul_acl_get(request, ACCESS_BINDING);
     }
 }
 
-void consul_binding_write(struct json_out *out, const struct access_object *object)
+void consul_binding_write_json(struct json_out *out, const struct access_object *object)
 {
-    struct binding rule;
+    struct binding_rule rule;
     struct err_note unused;
-    if (read_binding(object->rules, &rule, &unused) != ERR_OK) {
+    if (parse_binding_rule(object->rules, &rule, &unused) != ERR_OK) {
         out->err = ERR_CORRUPT;
     }
     json_out_field_bytes(out, "AuthMethod", object->name);

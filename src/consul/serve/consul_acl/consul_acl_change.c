@@ -17,7 +17,7 @@
 
 /* ---- responses ------------------------------------------------------------------------------- */
 
-void consul_acl_note(struct http_request *request, const char *what, const char *id)
+void consul_acl_log_change(struct http_request *request, const char *what, const char *id)
 {
     char from[NET_IP_TEXT_MAX] = "";
     struct net_addr peer = http_request_peer(request);
@@ -26,67 +26,69 @@ void consul_acl_note(struct http_request *request, const char *what, const char 
               BYTES_PRINT(call.principal), peer.len > 0 ? net_ip_format(&peer, from) : "");
 }
 
-static void note_change(const struct acl_write *write)
+static void log_acl_change(const struct acl_write *write)
 {
-    consul_acl_note(write->write.op.request, write->what, write->id);
+    consul_acl_log_change(write->write.op.request, write->what, write->id);
 }
 
-struct rendering {
+struct acl_response {
     struct node_reading reading;
     struct json_out out;
     const struct access_object *object;
     struct bytes secret;
 };
 
-static void on_names_read(struct node_reading *reading, enum err err,
-                          const struct node_snapshot *snapshot)
+static void on_response_snapshot(struct node_reading *reading, enum err err,
+                                 const struct node_snapshot *snapshot)
 {
-    struct rendering *r = CONTAINER_OF(reading, struct rendering, reading);
+    struct acl_response *r = CONTAINER_OF(reading, struct acl_response, reading);
     if (err == ERR_OK) {
-        consul_acl_write(&r->out, snapshot->txn, r->object, r->secret, CONSUL_ACL_SECRETS);
+        consul_acl_write_json(&r->out, snapshot->txn, r->object, r->secret, CONSUL_ACL_SECRETS);
     } else {
         r->out.err = err;
     }
 }
 
-static void answer_object(struct web_write *web_write, const struct node_result *result)
+static void respond_with_object(struct web_write *web_write, const struct node_result *result)
 {
     const struct acl_write *write = CONTAINER_OF(web_write, struct acl_write, write);
-    const struct web_ask ask = {.frontend = web_write->op.frontend, .http = web_write->op.request};
+    const struct web_ask request = {.frontend = web_write->op.frontend,
+                                    .http = web_write->op.request};
     struct access_object object;
-    struct rendering r = {.reading = {.done = on_names_read},
-                          .object = &object,
-                          .secret = bytes_of_str(write->secret)};
-    struct node_call call = web_call(ask.http);
-    note_change(write);
+    struct acl_response r = {.reading = {.done = on_response_snapshot},
+                             .object = &object,
+                             .secret = bytes_of_str(write->secret)};
+    struct node_call call = web_call(request.http);
+    log_acl_change(write);
     enum err err = access_reply_decode(result->reply, &object);
-    web_json_begin(&ask, &r.out);
+    web_json_begin(&request, &r.out);
     if (err == ERR_OK) {
-        err = node_read(ask.frontend->web->edge, &call, NODE_STALE, &r.reading);
+        err = node_read(request.frontend->web->edge, &call, NODE_STALE, &r.reading);
     }
     if (err == ERR_OK) {
-        web_answer_json(&ask, &r.out, NULL, 0);
+        web_answer_json(&request, &r.out, NULL, 0);
     } else {
-        web_refuse(ask.frontend, ask.http, err, NULL);
+        web_refuse(request.frontend, request.http, err, NULL);
     }
 }
 
-static void answer_removed(struct web_write *web_write, const struct node_result *result)
+static void respond_removed(struct web_write *web_write, const struct node_result *result)
 {
     (void)result;
-    const struct web_ask ask = {.frontend = web_write->op.frontend, .http = web_write->op.request};
-    note_change(CONTAINER_OF(web_write, struct acl_write, write));
-    web_answer_text(&ask, 200, "application/json", "true");
+    const struct web_ask request = {.frontend = web_write->op.frontend,
+                                    .http = web_write->op.request};
+    log_acl_change(CONTAINER_OF(web_write, struct acl_write, write));
+    web_answer_text(&request, 200, "application/json", "true");
 }
 
-struct acl_write *consul_acl_write_new(const struct web_ask *ask, const char *of, const char *what,
-                                       const struct access_id *id)
+struct acl_write *consul_acl_write_new(const struct web_ask *request, const char *of,
+                                       const char *what, const struct access_id *id)
 {
-    struct acl_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
+    struct acl_write *write = web_op_new(request->frontend, request->http, sizeof(*write));
     if (write != NULL) {
         (void)snprintf(write->what, sizeof(write->what), "%s%s%s", of, of[0] != '\0' ? "_" : "",
                        what);
-        write->write.done = answer_object;
+        write->write.done = respond_with_object;
         write->write.refused = web_write_refuse_by_rule;
         access_id_text(id, write->id);
     }
@@ -104,7 +106,7 @@ struct access_id consul_acl_random_id(void)
     return id;
 }
 
-bool consul_acl_choose_id(const struct web_ask *ask, const char *field, struct bytes given,
+bool consul_acl_choose_id(const struct web_ask *request, const char *field, struct bytes given,
                           struct access_id *ret_id)
 {
     if (given.len == 0) {
@@ -114,14 +116,14 @@ bool consul_acl_choose_id(const struct web_ask *ask, const char *field, struct b
     if (access_id_parse(given, ret_id)) {
         return true;
     }
-    web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "Invalid Token: %s is not a valid UUID",
-               field);
+    web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+               "Invalid Token: %s is not a valid UUID", field);
     return false;
 }
 
 /* ---- request bodies -------------------------------------------------------------------------- */
 
-struct acl_body {
+struct acl_request_body {
     json_t *root;
     struct access_object object;
     struct buf grants;
@@ -139,13 +141,14 @@ struct acl_body {
     struct err_note note;
 };
 
-static void body_done(struct acl_body *body)
+static void body_done(struct acl_request_body *body)
 {
     json_decref(body->root);
     buf_done(&body->grants);
 }
 
-static enum err add_grant(struct acl_body *body, enum access_grant_kind kind, struct bytes text)
+static enum err add_grant(struct acl_request_body *body, enum access_grant_kind kind,
+                          struct bytes text)
 {
     const struct access_grant grant = {kind, text};
     enum err err = access_grant_add(&body->grants, &grant);
@@ -159,7 +162,8 @@ static enum err add_grant(struct acl_body *body, enum access_grant_kind kind, st
 }
 
 /* Decodes a link to a policy or role, given as {"ID": ...} or {"Name": ...}. */
-static enum err take_link(struct acl_body *body, const json_t *link, bool is_role)
+static enum err decode_policy_or_role_link(struct acl_request_body *body, const json_t *link,
+                                           bool is_role)
 {
     struct bytes id_text = {NULL, 0};
     struct bytes name = {NULL, 0};
@@ -180,7 +184,7 @@ static enum err take_link(struct acl_body *body, const json_t *link, bool is_rol
 
 /* Decodes the data centers to which the object is restricted. `is_one` is for node identities,
  * which have a single data center. */
-static enum err take_places(struct acl_body *body, const json_t *object, bool is_one)
+static enum err decode_datacenters(struct acl_request_body *body, const json_t *object, bool is_one)
 {
     const json_t *list = NULL;
     struct bytes one = {NULL, 0};
@@ -204,7 +208,7 @@ static enum err take_places(struct acl_body *body, const json_t *object, bool is
     return err;
 }
 
-static enum err take_identity(struct acl_body *body, const json_t *identity, bool is_node)
+static enum err decode_identity(struct acl_request_body *body, const json_t *identity, bool is_node)
 {
     struct bytes name = {NULL, 0};
     const struct web_field field = {is_node ? "nodename" : "servicename", WEB_STRING, &name};
@@ -213,10 +217,10 @@ static enum err take_identity(struct acl_body *body, const json_t *identity, boo
         return err_note_set(&body->note, ERR_BAD_INPUT, "an identity requires a name");
     }
     TRY(add_grant(body, is_node ? ACCESS_GRANT_NODE : ACCESS_GRANT_SERVICE, name));
-    return take_places(body, identity, is_node);
+    return decode_datacenters(body, identity, is_node);
 }
 
-static enum err take_template(struct acl_body *body, const json_t *object)
+static enum err decode_templated_policy(struct acl_request_body *body, const json_t *object)
 {
     struct bytes called = {NULL, 0};
     struct bytes name = {NULL, 0};
@@ -243,45 +247,45 @@ static enum err take_template(struct acl_body *body, const json_t *object)
                             "most %d policies, roles and identities in total",
                             ACCESS_GRANTS_MAX);
     }
-    return take_places(body, object, false);
+    return decode_datacenters(body, object, false);
 }
 
-static enum err take_grants(struct acl_body *body)
+static enum err decode_grants(struct acl_request_body *body)
 {
     for (size_t i = 0; i < json_array_size(body->policies); i++) {
-        TRY(take_link(body, json_array_get(body->policies, i), false));
+        TRY(decode_policy_or_role_link(body, json_array_get(body->policies, i), false));
     }
     for (size_t i = 0; i < json_array_size(body->roles); i++) {
-        TRY(take_link(body, json_array_get(body->roles, i), true));
+        TRY(decode_policy_or_role_link(body, json_array_get(body->roles, i), true));
     }
     for (size_t i = 0; i < json_array_size(body->services); i++) {
-        TRY(take_identity(body, json_array_get(body->services, i), false));
+        TRY(decode_identity(body, json_array_get(body->services, i), false));
     }
     for (size_t i = 0; i < json_array_size(body->nodes); i++) {
-        TRY(take_identity(body, json_array_get(body->nodes, i), true));
+        TRY(decode_identity(body, json_array_get(body->nodes, i), true));
     }
     for (size_t i = 0; i < json_array_size(body->templates); i++) {
-        TRY(take_template(body, json_array_get(body->templates, i)));
+        TRY(decode_templated_policy(body, json_array_get(body->templates, i)));
     }
     return ERR_OK;
 }
 
-static enum err no_rule(void *context, const struct access_rule *rule)
+static enum err ignore_rule(void *context, const struct access_rule *rule)
 {
     (void)context;
     (void)rule;
     return ERR_OK;
 }
 
-static enum err check_rules(struct acl_body *body, struct arena *arena)
+static enum err check_rules(struct acl_request_body *body, struct arena *arena)
 {
-    enum err err = access_rules_read(body->object.rules, arena, no_rule, NULL, &body->note);
+    enum err err = access_rules_read(body->object.rules, arena, ignore_rule, NULL, &body->note);
     return err == ERR_UNSUPPORTED ? ERR_BAD_INPUT : err;
 }
 
 /* Keeps the spelling of an AccessorID that has capital letters. A token has no rules, so the text
  * is stored in that field, which released versions replicate without reading. */
-static void keep_spelling(struct access_object *token, struct bytes given)
+static void keep_accessor_id_case(struct access_object *token, struct bytes given)
 {
     char lower[ACCESS_ID_TEXT];
     access_id_text(&token->id, lower);
@@ -292,7 +296,7 @@ static void keep_spelling(struct access_object *token, struct bytes given)
 }
 
 /* Decodes the fields of a token, policy or role. */
-static enum err decode_body(struct acl_body *body, struct arena *arena)
+static enum err decode_body(struct acl_request_body *body, struct arena *arena)
 {
     enum access_kind kind = body->object.kind;
     const struct web_field fields[] = {
@@ -313,12 +317,12 @@ static enum err decode_body(struct acl_body *body, struct arena *arena)
     };
     enum err err = web_json_fields(body->root, fields, COUNT_OF(fields), &body->note);
     if (err == ERR_OK && kind == ACCESS_POLICY) {
-        err = take_places(body, body->root, false);
+        err = decode_datacenters(body, body->root, false);
         if (err == ERR_OK) {
             err = check_rules(body, arena);
         }
     } else if (err == ERR_OK) {
-        err = take_grants(body);
+        err = decode_grants(body);
     }
     body->object.grants = buf_bytes(&body->grants);
     return err;
@@ -326,16 +330,18 @@ static enum err decode_body(struct acl_body *body, struct arena *arena)
 
 /* Parses the request body into `*body`. Returns false if the request was rejected; `*body` is then
  * already freed. */
-static bool read_body(const struct web_ask *ask, enum access_kind kind, struct acl_body *body)
+static bool read_body(const struct web_ask *request, enum access_kind kind,
+                      struct acl_request_body *body)
 {
-    *body = (struct acl_body){.object = {.kind = kind}};
+    *body = (struct acl_request_body){.object = {.kind = kind}};
     buf_init(&body->grants, ACCESS_GRANTS_BYTES_MAX);
-    enum err err = web_json_parse(ask->http->body, &body->root, &body->note);
+    enum err err = web_json_parse(request->http->body, &body->root, &body->note);
     if (err == ERR_OK) {
-        err = decode_body(body, ask->http->arena);
+        err = decode_body(body, request->http->arena);
     }
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, "Request decode failed: %s", body->note.text);
+        web_refuse(request->frontend, request->http, err, "Request decode failed: %s",
+                   body->note.text);
         body_done(body);
     }
     return err == ERR_OK;
@@ -350,10 +356,10 @@ static enum err read_expiry(struct bytes date, clk_ms *ret_ms)
     return ERR_OK;
 }
 
-enum err consul_acl_restored(const json_t *root, enum access_kind kind, struct arena *arena,
-                             struct buf *to, struct err_note *note)
+enum err consul_acl_encode_restore(const json_t *root, enum access_kind kind, struct arena *arena,
+                                   struct buf *to, struct err_note *note)
 {
-    struct acl_body body = {.root = json_deep_copy(root), .object = {.kind = kind}};
+    struct acl_request_body body = {.root = json_deep_copy(root), .object = {.kind = kind}};
     struct access_object *object = &body.object;
     struct bytes created = json_in_text(json_object_get(root, "CreateTime"));
     buf_init(&body.grants, ACCESS_GRANTS_BYTES_MAX);
@@ -368,7 +374,7 @@ enum err consul_acl_restored(const json_t *root, enum access_kind kind, struct a
         err = text_parse_utc(created, &object->created_ms);
     }
     object->created_ms = clk_shift(object->created_ms, -clk_meta_offset_ms());
-    keep_spelling(object, body.id);
+    keep_accessor_id_case(object, body.id);
     if (body.secret.len > 0 && !access_id_eq(&object->id, &ACCESS_ANONYMOUS)) {
         token_cache_hash(body.secret, object->secret);
     }
@@ -394,8 +400,8 @@ static void refuse_put(struct web_write *write, const struct node_result *result
     }
 }
 
-static void propose(struct acl_write *write, enum access_mode mode,
-                    const struct access_object *object)
+static void propose_acl_put(struct acl_write *write, enum access_mode mode,
+                            const struct access_object *object)
 {
     struct buf command;
     buf_init(&command, CONSUL_ACL_COMMAND_MAX);
@@ -406,7 +412,7 @@ static void propose(struct acl_write *write, enum access_mode mode,
     } else {
         write->kind = object->kind;
         write->write.refused = refuse_put;
-        consul_acl_write_start(&write->write, err, ACCESS_CMD_PUT, &command);
+        consul_acl_propose_command(&write->write, err, ACCESS_CMD_PUT, &command);
     }
     buf_done(&command);
 }
@@ -424,7 +430,7 @@ void consul_acl_set_secret(struct acl_write *write, struct bytes given, struct a
 
 /* Sets a new token's expiry from ExpirationTTL or ExpirationTime. With neither, the token never
  * expires. Returns false if the request was rejected. */
-static bool choose_end(const struct web_ask *ask, struct acl_body *body)
+static bool set_token_expiry(const struct web_ask *request, struct acl_request_body *body)
 {
     clk_ms now_ms = clk_cluster_ms();
     const char *fault = NULL;
@@ -438,34 +444,34 @@ static bool choose_end(const struct web_ask *ask, struct acl_body *body)
         fault = "is in the past";
     }
     if (fault != NULL) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "Invalid Token: ExpirationTime %s",
-                   fault);
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+                   "Invalid Token: ExpirationTime %s", fault);
     }
     return fault == NULL;
 }
 
-static void create(const struct web_ask *ask, enum access_kind kind)
+static void create_acl_object(const struct web_ask *request, enum access_kind kind)
 {
-    struct acl_body body;
+    struct acl_request_body body;
     struct access_id secret;
-    if (!read_body(ask, kind, &body)) {
+    if (!read_body(request, kind, &body)) {
         return;
     }
     /* Only a token imported from Consul may name an auth method; it stays linked to that method. */
-    if (kind == ACCESS_TOKEN && body.object.name.len > 0 && !web_flag(ask, "imported")) {
-        web_refuse(ask->frontend, ask->http, ERR_REFUSED,
+    if (kind == ACCESS_TOKEN && body.object.name.len > 0 && !web_flag(request, "imported")) {
+        web_refuse(request->frontend, request->http, ERR_REFUSED,
                    "AuthMethod field is disallowed outside of Login");
         body_done(&body);
         return;
     }
     struct bytes id = kind == ACCESS_TOKEN ? body.id : bytes_of(NULL, 0);
-    bool is_sound = consul_acl_choose_id(ask, "AccessorID", id, &body.object.id) &&
-                    consul_acl_choose_id(ask, "SecretID", body.secret, &secret) &&
-                    !consul_acl_refuse_certificate(ask, body.certificate) &&
-                    (kind != ACCESS_TOKEN || choose_end(ask, &body));
-    struct acl_write *write =
-        is_sound ? consul_acl_write_new(ask, consul_acl_word(kind), "created", &body.object.id)
-                 : NULL;
+    bool is_sound = consul_acl_choose_id(request, "AccessorID", id, &body.object.id) &&
+                    consul_acl_choose_id(request, "SecretID", body.secret, &secret) &&
+                    !consul_acl_refuse_certificate(request, body.certificate) &&
+                    (kind != ACCESS_TOKEN || set_token_expiry(request, &body));
+    struct acl_write *write = is_sound ? consul_acl_write_new(request, consul_acl_kind_name(kind),
+                                                              "created", &body.object.id)
+                                       : NULL;
     if (write != NULL) {
         if (kind == ACCESS_TOKEN) {
             if (body.certificate.len > 0) {
@@ -474,55 +480,58 @@ static void create(const struct web_ask *ask, enum access_kind kind)
                 consul_acl_set_secret(write, body.secret, &body.object);
             }
         }
-        keep_spelling(&body.object, id);
-        propose(write, ACCESS_CREATE, &body.object);
+        keep_accessor_id_case(&body.object, id);
+        propose_acl_put(write, ACCESS_CREATE, &body.object);
     }
     body_done(&body);
 }
 
-void consul_acl_put(const struct web_ask *ask, enum access_mode mode,
+void consul_acl_put(const struct web_ask *request, enum access_mode mode,
                     const struct access_object *object)
 {
     struct acl_write *write =
-        consul_acl_write_new(ask, consul_acl_word(object->kind),
+        consul_acl_write_new(request, consul_acl_kind_name(object->kind),
                              mode == ACCESS_CREATE ? "created" : "updated", &object->id);
     if (write != NULL) {
-        propose(write, mode, object);
+        propose_acl_put(write, mode, object);
     }
 }
 
-static void update(const struct web_ask *ask, enum access_kind kind, const struct access_id *id)
+static void update_acl_object(const struct web_ask *request, enum access_kind kind,
+                              const struct access_id *id)
 {
-    struct acl_body body;
-    if (read_body(ask, kind, &body)) {
+    struct acl_request_body body;
+    if (read_body(request, kind, &body)) {
         body.object.id = *id;
-        keep_spelling(&body.object, body.id.len > 0 ? body.id : ask->rest);
-        consul_acl_put(ask, ACCESS_UPDATE, &body.object);
+        keep_accessor_id_case(&body.object, body.id.len > 0 ? body.id : request->rest);
+        consul_acl_put(request, ACCESS_UPDATE, &body.object);
         body_done(&body);
     }
 }
 
 /* Handles a rejected removal. As in Consul, removing an auth method or binding rule that does not
  * exist succeeds. */
-static void answer_not_removed(struct web_write *write, const struct node_result *result)
+static void on_removal_rejected(struct web_write *write, const struct node_result *result)
 {
-    const struct web_ask ask = {.frontend = write->op.frontend, .http = write->op.request};
+    const struct web_ask request = {.frontend = write->op.frontend, .http = write->op.request};
     if (result->verdict.err == ERR_NOT_FOUND) {
-        web_answer_text(&ask, 200, "application/json", "true");
+        web_answer_text(&request, 200, "application/json", "true");
     } else {
         web_write_refuse_by_rule(write, result);
     }
 }
 
-void consul_acl_remove(const struct web_ask *ask, enum access_kind kind, const struct access_id *id)
+void consul_acl_remove(const struct web_ask *request, enum access_kind kind,
+                       const struct access_id *id)
 {
-    struct acl_write *write = consul_acl_write_new(ask, consul_acl_word(kind), "removed", id);
+    struct acl_write *write =
+        consul_acl_write_new(request, consul_acl_kind_name(kind), "removed", id);
     struct buf command;
     buf_init(&command, CONSUL_ACL_COMMAND_MAX);
     if (write != NULL) {
-        write->write.done = answer_removed;
+        write->write.done = respond_removed;
         write->write.refused = kind == ACCESS_METHOD || kind == ACCESS_BINDING
-                                   ? answer_not_removed
+                                   ? on_removal_rejected
                                    : web_write_refuse_by_rule;
         enum err err = access_remove_encode(kind, id, &command);
         web_write_start(&write->write, err, ACCESS_CMD_REMOVE, buf_bytes(&command));
@@ -530,35 +539,35 @@ void consul_acl_remove(const struct web_ask *ask, enum access_kind kind, const s
     buf_done(&command);
 }
 
-void consul_acl_log_in(const struct web_ask *ask, struct access_object *token,
-                       uint64_t method_index)
+void consul_acl_create_login_token(const struct web_ask *request, struct access_object *token,
+                                   uint64_t method_index)
 {
     token->id = consul_acl_random_id();
-    struct acl_write *write = consul_acl_write_new(ask, "", "login", &token->id);
+    struct acl_write *write = consul_acl_write_new(request, "", "login", &token->id);
     struct buf command;
     buf_init(&command, CONSUL_ACL_COMMAND_MAX);
     if (write != NULL) {
         consul_acl_set_secret(write, bytes_of(NULL, 0), token);
         enum err err = access_login_encode(token, method_index, &command);
-        consul_acl_write_start(&write->write, err, ACCESS_CMD_LOGIN, &command);
+        consul_acl_propose_command(&write->write, err, ACCESS_CMD_LOGIN, &command);
     }
     buf_done(&command);
 }
 
 /* ---- cloning tokens -------------------------------------------------------------------------- */
 
-struct cloning {
+struct token_clone {
     struct node_reading reading;
-    const struct web_ask *ask;
+    const struct web_ask *request;
     struct access_id id;
     struct bytes description; /* empty to keep the original token's description */
     enum err err;
 };
 
-static void on_original(struct node_reading *reading, enum err err,
-                        const struct node_snapshot *snapshot)
+static void on_original_token_read(struct node_reading *reading, enum err err,
+                                   const struct node_snapshot *snapshot)
 {
-    struct cloning *cloning = CONTAINER_OF(reading, struct cloning, reading);
+    struct token_clone *cloning = CONTAINER_OF(reading, struct token_clone, reading);
     struct access_object token;
     if (err == ERR_OK) {
         err = access_get(snapshot->txn, ACCESS_TOKEN, &cloning->id, &token);
@@ -568,65 +577,66 @@ static void on_original(struct node_reading *reading, enum err err,
         return;
     }
     if (token.name.len > 0) {
-        web_refuse(cloning->ask->frontend, cloning->ask->http, ERR_REFUSED,
+        web_refuse(cloning->request->frontend, cloning->request->http, ERR_REFUSED,
                    "Cannot clone a token created from an auth method");
         return;
     }
     token.description = cloning->description.len > 0 ? cloning->description : token.description;
     token.id = consul_acl_random_id();
-    keep_spelling(&token, BYTES_LITERAL(""));
-    struct acl_write *write = consul_acl_write_new(cloning->ask, "token", "created", &token.id);
+    keep_accessor_id_case(&token, BYTES_LITERAL(""));
+    struct acl_write *write = consul_acl_write_new(cloning->request, "token", "created", &token.id);
     if (write != NULL) {
         consul_acl_set_secret(write, bytes_of(NULL, 0), &token);
-        propose(write, ACCESS_CREATE, &token);
+        propose_acl_put(write, ACCESS_CREATE, &token);
     }
 }
 
-static void clone_token(const struct web_ask *ask, const struct access_id *id)
+static void clone_token(const struct web_ask *request, const struct access_id *id)
 {
-    struct cloning cloning = {.reading = {.done = on_original}, .ask = ask, .id = *id};
-    struct node_call call = web_call(ask->http);
-    struct acl_body body = {.root = NULL};
-    if (ask->http->body.len > 0 && !read_body(ask, ACCESS_TOKEN, &body)) {
+    struct token_clone cloning = {
+        .reading = {.done = on_original_token_read}, .request = request, .id = *id};
+    struct node_call call = web_call(request->http);
+    struct acl_request_body body = {.root = NULL};
+    if (request->http->body.len > 0 && !read_body(request, ACCESS_TOKEN, &body)) {
         return;
     }
     cloning.description = body.object.description;
-    enum err err = node_read(ask->frontend->web->edge, &call, NODE_STALE, &cloning.reading);
+    enum err err = node_read(request->frontend->web->edge, &call, NODE_STALE, &cloning.reading);
     if (err == ERR_OK) {
         err = cloning.err;
     }
     body_done(&body);
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err,
+        web_refuse(request->frontend, request->http, err,
                    err == ERR_NOT_FOUND ? "ACL not found: there is no such token" : NULL);
     }
 }
 
 /* ---- dispatch by path ------------------------------------------------------------------------ */
 
-void consul_acl_change(const struct web_ask *ask, enum access_kind kind)
+void consul_acl_change(const struct web_ask *request, enum access_kind kind)
 {
-    struct bytes rest = ask->rest;
+    struct bytes rest = request->rest;
     struct bytes clone = BYTES_LITERAL("/clone");
     struct access_id id;
-    if (consul_acl_is_off(ask) || consul_refuse_scope(ask)) {
+    if (consul_acl_is_off(request) || consul_refuse_scope(request)) {
         return;
     }
-    if (rest.len == 0 && ask->http->method == HTTP1_METHOD_PUT) {
-        create(ask, kind);
+    if (rest.len == 0 && request->http->method == HTTP1_METHOD_PUT) {
+        create_acl_object(request, kind);
         return;
     }
-    bool clones = kind == ACCESS_TOKEN && ask->http->method == HTTP1_METHOD_PUT &&
+    bool clones = kind == ACCESS_TOKEN && request->http->method == HTTP1_METHOD_PUT &&
                   rest.len > clone.len && bytes_eq(bytes_from(rest, rest.len - clone.len), clone);
     rest.len -= clones ? clone.len : 0;
     if (!access_id_parse(rest, &id)) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "\"%.*s\" is not a valid UUID",
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "\"%.*s\" is not a valid UUID",
                    BYTES_PRINT(rest));
-    } else if (ask->http->method != HTTP1_METHOD_PUT) {
-        consul_acl_remove(ask, kind, &id);
+    } else if (request->http->method != HTTP1_METHOD_PUT) {
+        consul_acl_remove(request, kind, &id);
     } else if (clones) {
-        clone_token(ask, &id);
+        clone_token(request, &id);
     } else {
-        update(ask, kind, &id);
+        update_acl_object(request, kind, &id);
     }
 }

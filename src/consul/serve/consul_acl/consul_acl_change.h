@@ -19,12 +19,12 @@ struct acl_write {
 
 /* Allocates the state of an ACL change. `of` is the object kind for the log, such as "token", or
  * "". Returns NULL if the request was rejected. */
-struct acl_write *consul_acl_write_new(const struct web_ask *ask, const char *of, const char *what,
-                                       const struct access_id *id);
+struct acl_write *consul_acl_write_new(const struct web_ask *request, const char *of,
+                                       const char *what, const struct access_id *id);
 
 /* Parses the UUID in `given`, or generates a random UUID if `given` is empty. Returns false if the
  * request was rejected. */
-bool consul_acl_choose_id(const struct web_ask *ask, const char *field, struct bytes given,
+bool consul_acl_choose_id(const struct web_ask *request, const char *field, struct bytes given,
                           struct access_id *ret_id);
 
 /* Sets the token's secret and its hash. `given` must already be validated, and be exactly the text

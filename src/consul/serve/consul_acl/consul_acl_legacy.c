@@ -15,8 +15,8 @@ enum {
     LEGACY_SECRET_MAX = 256
 };
 
-#define SAID_BY_OWNER "# as it was given, in base64: "
-#define POLICY_PREFIX "legacy-"
+#define ORIGINAL_RULES_PREFIX "# as it was given, in base64: "
+#define POLICY_PREFIX         "legacy-"
 
 struct legacy_token {
     struct bytes secret;
@@ -29,16 +29,16 @@ struct legacy_token {
 
 /* The state of a legacy ACL request, whose steps run in sequence, starting with the read. Allocated
  * by web_op_new. */
-struct legacy_call {
+struct legacy_request {
     struct web_read read; /* must be the first member */
     struct web_write write;
-    struct web_ask ask;
+    struct web_ask request;
     struct legacy_token wanted;
     bool exists;
     char made_secret[ACCESS_ID_TEXT];
 };
 
-static enum err keep_text(struct arena *arena, struct bytes *text)
+static enum err copy_into_arena(struct arena *arena, struct bytes *text)
 {
     text->data = arena_dup(arena, *text);
     return text->data == NULL ? ERR_FULL : ERR_OK;
@@ -46,18 +46,19 @@ static enum err keep_text(struct arena *arena, struct bytes *text)
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-static enum err read_owners_rules(struct bytes rules, struct arena *arena, struct bytes *ret_rules)
+static enum err decode_original_rules(struct bytes rules, struct arena *arena,
+                                      struct bytes *ret_rules)
 {
     struct buf text;
-    if (!bytes_has_prefix(rules, BYTES_LITERAL(SAID_BY_OWNER))) {
+    if (!bytes_has_prefix(rules, BYTES_LITERAL(ORIGINAL_RULES_PREFIX))) {
         *ret_rules = rules; /* the policy was edited through another API */
-        return keep_text(arena, ret_rules);
+        return copy_into_arena(arena, ret_rules);
     }
     rules.len = bytes_find(rules, '\n');
     buf_init(&text, ACCESS_RULES_MAX);
-    enum err err = text_base64_decode(bytes_from(rules, strlen(SAID_BY_OWNER)), &text);
+    enum err err = text_base64_decode(bytes_from(rules, strlen(ORIGINAL_RULES_PREFIX)), &text);
     *ret_rules = err == ERR_OK ? buf_bytes(&text) : rules;
-    err = keep_text(arena, ret_rules);
+    err = copy_into_arena(arena, ret_rules);
     buf_done(&text);
     return err;
 }
@@ -78,18 +79,18 @@ static enum err view_as_legacy(struct table_txn *txn, const struct access_object
     enum err err = access_get(txn, ACCESS_POLICY, &token->id, &policy);
     view->has_policy = err == ERR_OK && bytes_has_prefix(policy.name, BYTES_LITERAL(POLICY_PREFIX));
     if (view->has_policy) {
-        err = read_owners_rules(policy.rules, arena, &view->rules);
+        err = decode_original_rules(policy.rules, arena, &view->rules);
     }
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
-        return keep_text(arena, &view->name);
+        return copy_into_arena(arena, &view->name);
     }
     return err;
 }
 
-static enum err find_legacy(const struct web_ask *ask, struct table_txn *txn, struct bytes secret,
-                            struct legacy_token *ret_view)
+static enum err find_legacy_token(const struct web_ask *request, struct table_txn *txn,
+                                  struct bytes secret, struct legacy_token *ret_view)
 {
-    struct web *web = ask->frontend->web;
+    struct web *web = request->frontend->web;
     struct access_object token;
     uint8_t hash[ACCESS_HASH_BYTES];
     token_cache_hash(secret, hash);
@@ -102,10 +103,11 @@ static enum err find_legacy(const struct web_ask *ask, struct table_txn *txn, st
         return ERR_NOT_FOUND;
     }
     TRY(access_get(txn, ACCESS_TOKEN, id, &token));
-    return view_as_legacy(txn, &token, ask->http->arena, ret_view);
+    return view_as_legacy(txn, &token, request->http->arena, ret_view);
 }
 
-static void write_legacy(struct json_out *out, const struct legacy_token *view, struct bytes secret)
+static void write_legacy_token(struct json_out *out, const struct legacy_token *view,
+                               struct bytes secret)
 {
     json_out_object(out);
     json_out_field_bytes(out, "ID", secret);
@@ -120,16 +122,16 @@ static void write_legacy(struct json_out *out, const struct legacy_token *view, 
 static enum err render_legacy_info(struct consul_read *read, struct consul_view *view)
 {
     struct legacy_token found;
-    enum err err = find_legacy(&read->ask, view->txn, read->ask.rest, &found);
+    enum err err = find_legacy_token(&read->ask, view->txn, read->ask.rest, &found);
     json_out_array(view->out);
     if (err == ERR_OK) {
-        write_legacy(view->out, &found, read->ask.rest);
+        write_legacy_token(view->out, &found, read->ask.rest);
     }
     json_out_array_end(view->out);
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-struct legacy_rows {
+struct legacy_token_list {
     const struct consul_read *read;
     struct consul_view *view;
     struct arena scratch;
@@ -139,7 +141,7 @@ struct legacy_rows {
  * known, so other secrets are hidden. */
 static enum err write_legacy_row(void *context, const struct access_object *token)
 {
-    struct legacy_rows *rows = context;
+    struct legacy_token_list *rows = context;
     const struct http_request *request = rows->read->ask.http;
     const struct access_holder *who = web_caller(request);
     bool is_anonymous = access_id_eq(&token->id, &ACCESS_ANONYMOUS);
@@ -148,17 +150,17 @@ static enum err write_legacy_row(void *context, const struct access_object *toke
     enum err err = view_as_legacy(rows->view->txn, token, &rows->scratch, &found);
     if (err == ERR_OK && (found.has_policy || found.manages)) {
         bool is_own = who != NULL && access_id_eq(&who->id, &token->id);
-        write_legacy(rows->view->out, &found,
-                     is_anonymous ? BYTES_LITERAL("anonymous")
-                     : is_own     ? web_token_secret(request)
-                                  : BYTES_LITERAL("<hidden>"));
+        write_legacy_token(rows->view->out, &found,
+                           is_anonymous ? BYTES_LITERAL("anonymous")
+                           : is_own     ? web_token_secret(request)
+                                        : BYTES_LITERAL("<hidden>"));
     }
     return err;
 }
 
 static enum err render_legacy_list(struct consul_read *read, struct consul_view *view)
 {
-    struct legacy_rows rows = {.read = read, .view = view};
+    struct legacy_token_list rows = {.read = read, .view = view};
     arena_init(&rows.scratch, LEGACY_SCRATCH_CHUNK, LEGACY_COMMAND_MAX);
     if (consul_begins(read)) {
         json_out_array(view->out);
@@ -171,10 +173,10 @@ static enum err render_legacy_list(struct consul_read *read, struct consul_view 
     return err;
 }
 
-void consul_acl_legacy_read(const struct web_ask *ask)
+void consul_acl_legacy_read(const struct web_ask *request)
 {
-    bool lists = bytes_eq_str(ask->http->path, "/v1/acl/list");
-    struct consul_read *read = consul_acl_is_off(ask) ? NULL : consul_read_new(ask);
+    bool lists = bytes_eq_str(request->http->path, "/v1/acl/list");
+    struct consul_read *read = consul_acl_is_off(request) ? NULL : consul_read_new(request);
     if (read != NULL) {
         read->render = lists ? render_legacy_list : render_legacy_info;
         read->acl_kind = ACCESS_TOKEN;
@@ -187,46 +189,47 @@ void consul_acl_legacy_read(const struct web_ask *ask)
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
-static struct legacy_call *call_of_write(struct web_write *write)
+static struct legacy_request *request_of_write(struct web_write *write)
 {
-    return CONTAINER_OF(write, struct legacy_call, write);
+    return CONTAINER_OF(write, struct legacy_request, write);
 }
 
 /* Proposes one command, and calls `next` when it has been applied. Frees `body`. */
-static void take_step(struct legacy_call *call, uint16_t kind, enum err err, struct buf *body,
-                      void (*next)(struct web_write *write, const struct node_result *result))
+static void
+propose_next_step(struct legacy_request *call, uint16_t kind, enum err err, struct buf *body,
+                  void (*next)(struct web_write *write, const struct node_result *result))
 {
     call->write = (struct web_write){
-        .op = {.frontend = call->ask.frontend, .request = call->ask.http}, .done = next};
+        .op = {.frontend = call->request.frontend, .request = call->request.http}, .done = next};
     if (kind == ACCESS_CMD_PUT) {
-        consul_acl_write_start(&call->write, err, kind, body);
+        consul_acl_propose_command(&call->write, err, kind, body);
     } else {
         web_write_start(&call->write, err, kind, buf_bytes(body));
     }
     buf_done(body);
 }
 
-static void note_legacy_change(const struct legacy_call *call, const char *what)
+static void log_legacy_change(const struct legacy_request *call, const char *what)
 {
     char id[ACCESS_ID_TEXT];
     access_id_text(&call->wanted.token.id, id);
-    consul_acl_note(call->ask.http, what, id);
+    consul_acl_log_change(call->request.http, what, id);
 }
 
-static void answer_secret(struct web_write *write, const struct node_result *result)
+static void respond_with_secret(struct web_write *write, const struct node_result *result)
 {
-    struct legacy_call *call = call_of_write(write);
+    struct legacy_request *call = request_of_write(write);
     struct json_out out;
     (void)result;
-    note_legacy_change(call, call->exists ? "token_updated" : "token_created");
-    web_object_begin(&call->ask, &out);
+    log_legacy_change(call, call->exists ? "token_updated" : "token_created");
+    web_object_begin(&call->request, &out);
     json_out_field_bytes(&out, "ID", call->wanted.secret);
-    web_answer_object(&call->ask, &out);
+    web_answer_object(&call->request, &out);
 }
 
 static void put_legacy_token(struct web_write *write, const struct node_result *result)
 {
-    struct legacy_call *call = call_of_write(write);
+    struct legacy_request *call = request_of_write(write);
     const struct legacy_token *wanted = &call->wanted;
     struct access_object token = {
         .kind = ACCESS_TOKEN, .id = wanted->token.id, .description = wanted->name};
@@ -246,7 +249,7 @@ static void put_legacy_token(struct web_write *write, const struct node_result *
         err = access_put_encode(call->exists ? ACCESS_UPDATE : ACCESS_CREATE, &token, &body);
     }
     buf_done(&grants);
-    take_step(call, ACCESS_CMD_PUT, err, &body, answer_secret);
+    propose_next_step(call, ACCESS_CMD_PUT, err, &body, respond_with_secret);
 }
 
 static enum err translate_rule(void *context, const struct access_rule *rule)
@@ -256,7 +259,7 @@ static enum err translate_rule(void *context, const struct access_rule *rule)
     return consul_acl_rule_text(&about_all, context);
 }
 
-static void put_legacy_policy(struct legacy_call *call)
+static void put_legacy_policy(struct legacy_request *call)
 {
     const struct legacy_token *wanted = &call->wanted;
     char name[sizeof(POLICY_PREFIX) + ACCESS_ID_TEXT] = POLICY_PREFIX;
@@ -270,7 +273,7 @@ static void put_legacy_policy(struct legacy_call *call)
     buf_init(&rules, ACCESS_RULES_MAX);
     buf_init(&body, LEGACY_COMMAND_MAX);
     access_id_text(&wanted->token.id, name + strlen(POLICY_PREFIX));
-    enum err err = buf_append(&rules, BYTES_LITERAL(SAID_BY_OWNER));
+    enum err err = buf_append(&rules, BYTES_LITERAL(ORIGINAL_RULES_PREFIX));
     if (err == ERR_OK) {
         err = text_base64_encode(wanted->rules, &rules);
     }
@@ -278,8 +281,8 @@ static void put_legacy_policy(struct legacy_call *call)
         err = buf_append(&rules, BYTES_LITERAL("\n"));
     }
     if (err == ERR_OK) {
-        err =
-            access_rules_read(wanted->rules, call->ask.http->arena, translate_rule, &rules, &note);
+        err = access_rules_read(wanted->rules, call->request.http->arena, translate_rule, &rules,
+                                &note);
     }
     const struct access_object policy = {.kind = ACCESS_POLICY,
                                          .id = wanted->token.id,
@@ -287,43 +290,43 @@ static void put_legacy_policy(struct legacy_call *call)
                                          .rules = buf_bytes(&rules)};
     if (err == ERR_OK) {
         err = access_put_encode(wanted->has_policy ? ACCESS_UPDATE : ACCESS_CREATE, &policy, &body);
-        take_step(call, ACCESS_CMD_PUT, err, &body, put_legacy_token);
+        propose_next_step(call, ACCESS_CMD_PUT, err, &body, put_legacy_token);
     } else {
-        web_refuse(call->ask.frontend, call->ask.http, ERR_BAD_INPUT,
+        web_refuse(call->request.frontend, call->request.http, ERR_BAD_INPUT,
                    "ACL rule compilation failed: %s", note.text);
     }
     buf_done(&rules);
 }
 
-static void answer_destroyed(struct web_write *write, const struct node_result *result)
+static void respond_destroyed(struct web_write *write, const struct node_result *result)
 {
     (void)result;
-    web_answer_text(&call_of_write(write)->ask, 200, "application/json", "true");
+    web_answer_text(&request_of_write(write)->request, 200, "application/json", "true");
 }
 
-static void remove_legacy(struct legacy_call *call, enum access_kind kind,
+static void remove_legacy(struct legacy_request *call, enum access_kind kind,
                           void (*next)(struct web_write *write, const struct node_result *result))
 {
     struct buf body;
     buf_init(&body, LEGACY_COMMAND_MAX);
     enum err err = access_remove_encode(kind, &call->wanted.token.id, &body);
-    take_step(call, ACCESS_CMD_REMOVE, err, &body, next);
+    propose_next_step(call, ACCESS_CMD_REMOVE, err, &body, next);
 }
 
 static void remove_legacy_policy(struct web_write *write, const struct node_result *result)
 {
-    struct legacy_call *call = call_of_write(write);
-    note_legacy_change(call, "token_removed");
+    struct legacy_request *call = request_of_write(write);
+    log_legacy_change(call, "token_removed");
     if (call->wanted.has_policy) {
-        remove_legacy(call, ACCESS_POLICY, answer_destroyed);
+        remove_legacy(call, ACCESS_POLICY, respond_destroyed);
     } else {
-        answer_destroyed(write, result);
+        respond_destroyed(write, result);
     }
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static void make_legacy_token(struct legacy_call *call)
+static void make_legacy_token(struct legacy_request *call)
 {
     if (call->wanted.secret.len == 0) {
         const struct access_id secret = consul_acl_random_id();
@@ -336,28 +339,29 @@ static void make_legacy_token(struct legacy_call *call)
     put_legacy_policy(call);
 }
 
-static void on_legacy_state(struct web_read *read, const struct node_snapshot *snapshot,
-                            uint64_t index)
+static void on_legacy_change_read(struct web_read *read, const struct node_snapshot *snapshot,
+                                  uint64_t index)
 {
-    struct legacy_call *call = CONTAINER_OF(read, struct legacy_call, read);
-    const struct web_ask *ask = &call->ask;
-    bool destroys = bytes_has_prefix(ask->http->path, BYTES_LITERAL("/v1/acl/destroy/"));
-    struct bytes secret = ask->rest.len > 0 ? ask->rest : call->wanted.secret;
+    struct legacy_request *call = CONTAINER_OF(read, struct legacy_request, read);
+    const struct web_ask *request = &call->request;
+    bool destroys = bytes_has_prefix(request->http->path, BYTES_LITERAL("/v1/acl/destroy/"));
+    struct bytes secret = request->rest.len > 0 ? request->rest : call->wanted.secret;
     struct legacy_token found = {.manages = false};
     (void)index;
-    enum err err = secret.len > 0 ? find_legacy(ask, snapshot->txn, secret, &found) : ERR_NOT_FOUND;
+    enum err err =
+        secret.len > 0 ? find_legacy_token(request, snapshot->txn, secret, &found) : ERR_NOT_FOUND;
     call->exists = err == ERR_OK;
     if (err == ERR_NOT_FOUND && destroys) {
-        answer_destroyed(&call->write, NULL);
-    } else if (err == ERR_NOT_FOUND && ask->rest.len == 0) {
+        respond_destroyed(&call->write, NULL);
+    } else if (err == ERR_NOT_FOUND && request->rest.len == 0) {
         make_legacy_token(call);
     } else if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err == ERR_NOT_FOUND ? ERR_DENIED : err,
+        web_refuse(request->frontend, request->http, err == ERR_NOT_FOUND ? ERR_DENIED : err,
                    err == ERR_NOT_FOUND ? "ACL not found" : NULL);
     } else if (destroys) {
         call->wanted = found;
         remove_legacy(call, ACCESS_TOKEN, remove_legacy_policy);
-    } else if (ask->rest.len > 0) {
+    } else if (request->rest.len > 0) {
         call->wanted = found;
         make_legacy_token(call);
     } else {
@@ -368,7 +372,7 @@ static void on_legacy_state(struct web_read *read, const struct node_snapshot *s
 }
 
 /* Decodes a legacy token from the request body. Returns false if the request was rejected. */
-static bool read_legacy_body(const struct web_ask *ask, struct legacy_token *wanted)
+static bool read_legacy_body(const struct web_ask *request, struct legacy_token *wanted)
 {
     struct bytes type = {NULL, 0};
     const struct web_field fields[] = {
@@ -379,8 +383,8 @@ static bool read_legacy_body(const struct web_ask *ask, struct legacy_token *wan
     };
     struct err_note note = {{0}};
     json_t *root = NULL;
-    enum err err = web_json_parse(ask->http->body.len > 0 ? ask->http->body : BYTES_LITERAL("{}"),
-                                  &root, &note);
+    enum err err = web_json_parse(
+        request->http->body.len > 0 ? request->http->body : BYTES_LITERAL("{}"), &root, &note);
     if (err == ERR_OK) {
         err = web_json_fields(root, fields, COUNT_OF(fields), &note);
     }
@@ -388,7 +392,7 @@ static bool read_legacy_body(const struct web_ask *ask, struct legacy_token *wan
     if (err == ERR_OK && type.len > 0 && !wanted->manages && !bytes_eq_str(type, "client")) {
         err = err_note_set(&note, ERR_BAD_INPUT, "Invalid ACL Type");
     } else if (err == ERR_OK && wanted->secret.len == 0 &&
-               bytes_eq_str(ask->http->path, "/v1/acl/update")) {
+               bytes_eq_str(request->http->path, "/v1/acl/update")) {
         err = err_note_set(&note, ERR_BAD_INPUT, "ACL ID must be set");
     } else if (wanted->secret.len > LEGACY_SECRET_MAX || wanted->name.len > ACCESS_TEXT_MAX ||
                bytes_eq_str(wanted->secret, "<hidden>")) {
@@ -398,27 +402,28 @@ static bool read_legacy_body(const struct web_ask *ask, struct legacy_token *wan
                            LEGACY_SECRET_MAX, ACCESS_TEXT_MAX);
     }
     for (size_t i = 0; err == ERR_OK && fields[i].to != &type; i++) {
-        err = keep_text(ask->http->arena, fields[i].to);
+        err = copy_into_arena(request->http->arena, fields[i].to);
     }
     json_decref(root);
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, note.text[0] != '\0' ? "%s" : NULL, note.text);
+        web_refuse(request->frontend, request->http, err, note.text[0] != '\0' ? "%s" : NULL,
+                   note.text);
     }
     return err == ERR_OK;
 }
 
-void consul_acl_legacy_change(const struct web_ask *ask)
+void consul_acl_legacy_change(const struct web_ask *request)
 {
-    bool has_body = strchr(ask->route->path, '*') == NULL;
-    if (consul_acl_is_off(ask) || consul_refuse_scope(ask) ||
-        (!has_body && consul_refuse_name(ask, "ACL"))) {
+    bool has_body = strchr(request->route->path, '*') == NULL;
+    if (consul_acl_is_off(request) || consul_refuse_scope(request) ||
+        (!has_body && consul_refuse_name(request, "ACL"))) {
         return;
     }
-    struct legacy_call *call = web_op_new(ask->frontend, ask->http, sizeof(*call));
-    if (call != NULL && (!has_body || read_legacy_body(ask, &call->wanted))) {
-        call->ask = *ask;
+    struct legacy_request *call = web_op_new(request->frontend, request->http, sizeof(*call));
+    if (call != NULL && (!has_body || read_legacy_body(request, &call->wanted))) {
+        call->request = *request;
         call->read.consistency = NODE_CONSISTENT;
-        call->read.answer = on_legacy_state;
+        call->read.answer = on_legacy_change_read;
         web_read_start(&call->read);
     }
 }
@@ -447,7 +452,7 @@ static enum err print_translated(void *context, const struct access_rule *rule)
     return buf_printf(to, " {\n  policy = \"%s\"\n}", level);
 }
 
-static void answer_translated(const struct web_ask *ask, struct bytes rules)
+static void respond_with_translated_rules(const struct web_ask *request, struct bytes rules)
 {
     struct err_note note = {{0}};
     struct buf text;
@@ -457,59 +462,61 @@ static void answer_translated(const struct web_ask *ask, struct bytes rules)
         ACCESS_RULES_MAX, LEGACY_COMMAND_MAX);
     buf_init(&text, LEGACY_COMMAND_MAX);
     if (rules.len > ACCESS_RULES_MAX ||
-        access_rules_read(rules, ask->http->arena, print_translated, &text, &note) != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "Failed to parse rules: %s", note.text);
+        access_rules_read(rules, request->http->arena, print_translated, &text, &note) != ERR_OK) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "Failed to parse rules: %s",
+                   note.text);
     } else {
-        http_respond(ask->http, &(struct http_answer){
-                                    .status = 200,
-                                    .content_type = BYTES_LITERAL("text/plain; charset=utf-8"),
-                                    .body = buf_bytes(&text)});
+        http_respond(request->http, &(struct http_answer){
+                                        .status = 200,
+                                        .content_type = BYTES_LITERAL("text/plain; charset=utf-8"),
+                                        .body = buf_bytes(&text)});
     }
     buf_done(&text);
 }
 
-void consul_acl_translate(const struct web_ask *ask)
+void consul_acl_translate(const struct web_ask *request)
 {
-    if (!consul_acl_is_off(ask) && !consul_refuse_scope(ask)) {
-        answer_translated(ask, ask->http->body);
+    if (!consul_acl_is_off(request) && !consul_refuse_scope(request)) {
+        respond_with_translated_rules(request, request->http->body);
     }
 }
 
-static void on_rules_wanted(struct web_read *read, const struct node_snapshot *snapshot,
-                            uint64_t index)
+static void on_translate_token_read(struct web_read *read, const struct node_snapshot *snapshot,
+                                    uint64_t index)
 {
-    const struct web_ask *ask = &CONTAINER_OF(read, struct legacy_call, read)->ask;
+    const struct web_ask *request = &CONTAINER_OF(read, struct legacy_request, read)->request;
     struct legacy_token view = {.manages = false};
     struct access_object token;
     struct access_id id;
     (void)index;
-    enum err err = access_id_parse(ask->rest, &id)
+    enum err err = access_id_parse(request->rest, &id)
                        ? access_get(snapshot->txn, ACCESS_TOKEN, &id, &token)
                        : ERR_NOT_FOUND;
     if (err == ERR_OK) {
-        err = view_as_legacy(snapshot->txn, &token, ask->http->arena, &view);
+        err = view_as_legacy(snapshot->txn, &token, request->http->arena, &view);
     }
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err == ERR_NOT_FOUND ? ERR_DENIED : err,
+        web_refuse(request->frontend, request->http, err == ERR_NOT_FOUND ? ERR_DENIED : err,
                    err == ERR_NOT_FOUND ? "ACL not found" : NULL);
     } else if (view.rules.len == 0) {
-        web_refuse(ask->frontend, ask->http, ERR_REFUSED,
+        web_refuse(request->frontend, request->http, ERR_REFUSED,
                    "The specified token does not have any rules set");
     } else {
-        answer_translated(ask, view.rules);
+        respond_with_translated_rules(request, view.rules);
     }
 }
 
-void consul_acl_translate_token(const struct web_ask *ask)
+void consul_acl_translate_token(const struct web_ask *request)
 {
-    if (consul_acl_is_off(ask) || consul_refuse_scope(ask) || consul_refuse_name(ask, "token ID")) {
+    if (consul_acl_is_off(request) || consul_refuse_scope(request) ||
+        consul_refuse_name(request, "token ID")) {
         return;
     }
-    struct legacy_call *call = web_op_new(ask->frontend, ask->http, sizeof(*call));
+    struct legacy_request *call = web_op_new(request->frontend, request->http, sizeof(*call));
     if (call != NULL) {
-        call->ask = *ask;
+        call->request = *request;
         call->read.consistency = NODE_CONSISTENT;
-        call->read.answer = on_rules_wanted;
+        call->read.answer = on_translate_token_read;
         web_read_start(&call->read);
     }
 }

@@ -3,8 +3,8 @@
 
 #include "level/level.h"
 
-void consul_acl_write_start(struct web_write *write, enum err err, uint16_t kind,
-                            struct buf *command)
+void consul_acl_propose_command(struct web_write *write, enum err err, uint16_t kind,
+                                struct buf *command)
 {
     struct err_note note = {{0}};
     const uint32_t level = node_level(write->op.frontend->web->node);
@@ -21,21 +21,21 @@ void consul_acl_refuse_count(struct web_write *write, enum access_kind kind)
     web_refuse(
         write->op.frontend, write->op.request, ERR_FULL,
         "cannot create the ACL %s: the cluster has reached its limit of %u; remove one first%s",
-        consul_acl_word(kind), limit,
+        consul_acl_kind_name(kind), limit,
         limit < access_count_max(kind, LEVEL_NEWEST) ? ", or raise the feature version to 4" : "");
 }
 
-bool consul_acl_refuse_certificate(const struct web_ask *ask, struct bytes name)
+bool consul_acl_refuse_certificate(const struct web_ask *request, struct bytes name)
 {
     if (name.len > ACCESS_NAME_MAX) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "Invalid Token: CertificateName is too long: the limit is %d bytes",
                    ACCESS_NAME_MAX);
     }
     return name.len > ACCESS_NAME_MAX;
 }
 
-bool consul_first_token_fits(struct bytes text)
+bool consul_initial_token_is_valid(struct bytes text)
 {
     for (size_t i = 0; i < text.len; i++) {
         if (text.data[i] <= ' ' || text.data[i] > '~') {

@@ -45,69 +45,71 @@ enum {
 struct login {
     struct web_read read; /* must be the first member */
     struct web_fetch visit;
-    struct web_ask ask;
+    struct web_ask request;
     struct bytes bearer;
     struct bytes description; /* description for the new token */
     struct bytes method_name;
     struct bytes method_text; /* the stored auth method as it was when the login began */
     uint64_t method_index;
-    bool used_kept;  /* a cached response from before this login was used */
-    bool asks_again; /* retrying with fresh data because the cached response failed */
+    bool used_cache; /* a cached response from before this login was used */
+    bool is_retry;   /* retrying with fresh data because the cached response failed */
     struct bytes identity;
     /* Handles the response of the external server. It either completes the request or starts the
      * next step. */
-    void (*next)(struct login *login, const struct consul_method *method, const json_t *answer);
+    void (*next)(struct login *login, const struct consul_auth_method *method,
+                 const json_t *answer);
 };
 
 /* ---- rate limiting --------------------------------------------------------------------------- */
 
-static struct consul *consul_of_login(const struct web_ask *ask)
+static struct consul *frontend_of_request(const struct web_ask *request)
 {
-    return CONTAINER_OF(ask->frontend, struct consul, frontend);
+    return CONTAINER_OF(request->frontend, struct consul, frontend);
 }
 
-static clk_ns *account_of_caller(const struct web_ask *ask)
+static clk_ns *rate_limit_slot_of_caller(const struct web_ask *request)
 {
     char ip[NET_IP_TEXT_MAX] = "";
-    struct consul *consul = consul_of_login(ask);
-    struct net_addr peer = http_request_peer(ask->http);
+    struct consul *consul = frontend_of_request(request);
+    struct net_addr peer = http_request_peer(request->http);
     struct bytes from = bytes_of_str(peer.len > 0 ? net_ip_format(&peer, ip) : ip);
     return &consul->logins_paid_by[hash_bytes(consul->seed, from) % CONSUL_LOGIN_ACCOUNTS];
 }
 
-static void charge_login(const struct web_ask *ask, clk_ns cost)
+static void charge_login_cost(const struct web_ask *request, clk_ns cost)
 {
-    clk_ns now = loop_now(ask->frontend->web->loop);
-    struct consul *consul = consul_of_login(ask);
+    clk_ns now = loop_now(request->frontend->web->loop);
+    struct consul *consul = frontend_of_request(request);
     clk_ns *all = &consul->logins_paid;
-    clk_ns *one = account_of_caller(ask);
+    clk_ns *one = rate_limit_slot_of_caller(request);
     *all = (*all > now ? *all : now) + cost * SHARE_OF_ALL;
     *one = (*one > now ? *one : now) + cost * SHARE_OF_ONE;
     consul->login_turn_cost = cost + (consul->login_turn == now ? consul->login_turn_cost : 0);
     consul->login_turn = now;
 }
 
-static bool is_turn_spent(const struct web_ask *ask)
+static bool is_loop_turn_budget_spent(const struct web_ask *request)
 {
-    const struct consul *consul = consul_of_login(ask);
-    return consul->login_turn == loop_now(ask->frontend->web->loop) &&
+    const struct consul *consul = frontend_of_request(request);
+    return consul->login_turn == loop_now(request->frontend->web->loop) &&
            consul->login_turn_cost > COSTS_OF_TURN;
 }
 
-static void refuse_busy(const struct web_ask *ask)
+static void refuse_busy(const struct web_ask *request)
 {
-    web_refuse(ask->frontend, ask->http, ERR_FULL,
+    web_refuse(request->frontend, request->http, ERR_FULL,
                "too many logins are in progress: retry shortly");
 }
 
 /* Rejects the login if all logins together, or the logins from the caller's address, have exceeded
  * their time budget. Returns true if it was rejected. */
-static bool refuse_in_debt(const struct web_ask *ask)
+static bool reject_if_rate_limited(const struct web_ask *request)
 {
-    clk_ns latest = loop_now(ask->frontend->web->loop) + COSTS_AHEAD;
-    bool owes = consul_of_login(ask)->logins_paid > latest || *account_of_caller(ask) > latest;
+    clk_ns latest = loop_now(request->frontend->web->loop) + COSTS_AHEAD;
+    bool owes = frontend_of_request(request)->logins_paid > latest ||
+                *rate_limit_slot_of_caller(request) > latest;
     if (owes) {
-        refuse_busy(ask);
+        refuse_busy(request);
     }
     return owes;
 }
@@ -116,39 +118,40 @@ static bool refuse_in_debt(const struct web_ask *ask)
 
 static void refuse_login(const struct login *login, const char *step, const char *why)
 {
-    web_refuse_status(login->ask.frontend, login->ask.http, 500, "login_refused", "%s: %s", step,
-                      why);
+    web_refuse_status(login->request.frontend, login->request.http, 500, "login_refused", "%s: %s",
+                      step, why);
 }
 
 /* Copies `text` into the request's arena. If memory runs out, rejects the request and returns
  * false. */
-static bool keep_for_login(const struct login *login, struct bytes text, struct bytes *ret_kept)
+static bool copy_into_request(const struct login *login, struct bytes text, struct bytes *ret_kept)
 {
-    *ret_kept = bytes_of(arena_dup(login->ask.http->arena, text), text.len);
+    *ret_kept = bytes_of(arena_dup(login->request.http->arena, text), text.len);
     if (ret_kept->data == NULL) {
-        web_refuse(login->ask.frontend, login->ask.http, ERR_TOO_LARGE,
+        web_refuse(login->request.frontend, login->request.http, ERR_TOO_LARGE,
                    "the request needs too much memory");
     }
     return ret_kept->data != NULL;
 }
 
-static void make_login_token(const struct login *login, const struct consul_method *method,
+static void make_login_token(const struct login *login, const struct consul_auth_method *method,
                              struct table_txn *txn)
 {
-    const struct web_ask *ask = &login->ask;
+    const struct web_ask *request = &login->request;
     struct access_state state = {.on = false};
     struct buf grants;
-    struct consul_binder binder = {.txn = txn,
-                                   .method_name = login->method_name,
-                                   .method = method,
-                                   .identity = login->identity,
-                                   .grants = &grants};
+    struct consul_binding_context binder = {.txn = txn,
+                                            .method_name = login->method_name,
+                                            .method = method,
+                                            .identity = login->identity,
+                                            .grants = &grants};
     buf_init(&grants, (size_t)ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3));
-    enum err err = consul_bind(&binder);
+    enum err err = consul_apply_binding_rules(&binder);
     if (err == ERR_OK) {
         err = access_state_get(txn, &state);
     }
-    charge_login(ask, binder.cost_ns + (grants.len > 0 ? (clk_ns)state.tokens * COST_OF_TOKEN : 0));
+    charge_login_cost(request,
+                      binder.cost_ns + (grants.len > 0 ? (clk_ns)state.tokens * COST_OF_TOKEN : 0));
     struct access_object token = {
         .kind = ACCESS_TOKEN,
         .name = login->method_name,
@@ -160,97 +163,97 @@ static void make_login_token(const struct login *login, const struct consul_meth
     if (err == ERR_BAD_INPUT) {
         refuse_login(login, "binding rules failed", binder.note.text);
     } else if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
     } else if (grants.len == 0) {
-        web_refuse(ask->frontend, ask->http, ERR_DENIED, "Permission denied");
+        web_refuse(request->frontend, request->http, ERR_DENIED, "Permission denied");
     } else if (state.tokens >= ACCESS_LOGINS_UP_TO) {
-        web_refuse(ask->frontend, ask->http, ERR_FULL, ACCESS_LOGINS_FULL);
+        web_refuse(request->frontend, request->http, ERR_FULL, ACCESS_LOGINS_FULL);
     } else if (access_validate(&token) != NULL) {
         refuse_login(login, "binding rules failed", access_validate(&token));
     } else {
-        consul_acl_log_in(ask, &token, login->method_index);
+        consul_acl_create_login_token(request, &token, login->method_index);
     }
     buf_done(&grants);
 }
 
 /* Decodes the login's auth method. Returns false if the request was rejected. The caller must call
  * json_decref(method->root) in either case. */
-static bool method_of_login(const struct login *login, struct consul_method *method)
+static bool decode_login_method(const struct login *login, struct consul_auth_method *method)
 {
     struct err_note note = {{0}};
-    charge_login(&login->ask, login->method_text.len * COST_OF_BYTE);
-    bool ok = consul_method_read(login->method_text, method, &note) == ERR_OK;
+    charge_login_cost(&login->request, login->method_text.len * COST_OF_BYTE);
+    bool ok = consul_method_decode(login->method_text, method, &note) == ERR_OK;
     if (!ok) {
         refuse_login(login, "the auth method cannot be read", note.text);
     }
     return ok;
 }
 
-static void on_rules_state(struct web_read *read, const struct node_snapshot *snapshot,
-                           uint64_t index)
+static void on_binding_rules_read(struct web_read *read, const struct node_snapshot *snapshot,
+                                  uint64_t index)
 {
     const struct login *login = CONTAINER_OF(read, struct login, read);
-    struct consul_method method;
+    struct consul_auth_method method;
     (void)index;
-    if (method_of_login(login, &method)) {
+    if (decode_login_method(login, &method)) {
         make_login_token(login, &method, snapshot->txn);
     }
     json_decref(method.root);
 }
 
 /* Takes the identity JSON from `out` and continues the login with the binding rules. */
-static void go_on_as(struct login *login, const struct json_out *out)
+static void continue_with_identity(struct login *login, const struct json_out *out)
 {
     if (out->err != ERR_OK) {
         struct err_note note = {{0}};
         (void)err_note_set(&note, ERR_TOO_LARGE,
                            "the mapped claims are too long: the limit is %d bytes", IDENTITY_MAX);
         refuse_login(login, "error mapping claims", note.text);
-    } else if (keep_for_login(login, buf_bytes(out->to), &login->identity)) {
-        login->read =
-            (struct web_read){.op = {.frontend = login->ask.frontend, .request = login->ask.http},
-                              .consistency = NODE_STALE,
-                              .answer = on_rules_state};
+    } else if (copy_into_request(login, buf_bytes(out->to), &login->identity)) {
+        login->read = (struct web_read){
+            .op = {.frontend = login->request.frontend, .request = login->request.http},
+            .consistency = NODE_STALE,
+            .answer = on_binding_rules_read};
         web_read_start(&login->read);
     }
 }
 
 /* ---- requests to external servers ------------------------------------------------------------ */
 
-static void find_keys(struct login *login, const struct consul_method *method);
+static void find_signing_keys(struct login *login, const struct consul_auth_method *method);
 
 /* Restarts the key lookup with fresh data if the login used a cached response and has not retried
  * yet. Otherwise returns false, and the caller must reject the login. */
-static bool begins_anew(struct login *login, const struct consul_method *method)
+static bool retry_without_cache(struct login *login, const struct consul_auth_method *method)
 {
-    if (!login->used_kept || login->asks_again) {
+    if (!login->used_cache || login->is_retry) {
         return false;
     }
-    login->asks_again = true;
-    find_keys(login, method);
+    login->is_retry = true;
+    find_signing_keys(login, method);
     return true;
 }
 
-static clk_ns age_that_does(const struct login *login)
+static clk_ns max_cache_age(const struct login *login)
 {
-    return login->asks_again ? KEYS_AGE_MIN : KEYS_AGE_MAX;
+    return login->is_retry ? KEYS_AGE_MIN : KEYS_AGE_MAX;
 }
 
-static void on_login_visit(struct web_fetch *visit, enum err err, struct bytes answer,
-                           struct err_note *note)
+static void on_auth_server_response(struct web_fetch *visit, enum err err, struct bytes answer,
+                                    struct err_note *note)
 {
     struct login *login = CONTAINER_OF(visit, struct login, visit);
-    struct consul_method method = {.root = NULL};
+    struct consul_auth_method method = {.root = NULL};
     json_t *root = NULL;
-    charge_login(&login->ask, answer.len * COST_OF_BYTE);
-    login->used_kept = login->used_kept || visit->was_cached;
+    charge_login_cost(&login->request, answer.len * COST_OF_BYTE);
+    login->used_cache = login->used_cache || visit->was_cached;
     if (err == ERR_FULL) {
-        refuse_busy(&login->ask);
-    } else if (method_of_login(login, &method)) {
+        refuse_busy(&login->request);
+    } else if (decode_login_method(login, &method)) {
         if (err == ERR_OK && web_json_parse(answer, &root, note) == ERR_OK) {
             login->next(login, &method, root);
-        } else if (!begins_anew(login, &method)) {
-            web_refuse_status(login->ask.frontend, login->ask.http, 500, "login_unchecked",
+        } else if (!retry_without_cache(login, &method)) {
+            web_refuse_status(login->request.frontend, login->request.http, 500, "login_unchecked",
                               "the request to the auth method's server failed: %s",
                               err != ERR_OK ? note->text : "the response is not JSON");
         }
@@ -259,32 +262,32 @@ static void on_login_visit(struct web_fetch *visit, enum err err, struct bytes a
     json_decref(root);
 }
 
-static void visit_for_login(struct login *login, const struct web_fetch_request *request)
+static void fetch_from_auth_server(struct login *login, const struct web_fetch_request *request)
 {
     /* Charge the cost first, because the request may already be finished when web_fetch_start
      * returns. */
-    if (!web_fetch_is_cached(login->ask.frontend->web, request)) {
-        charge_login(&login->ask, COST_OF_VISIT);
+    if (!web_fetch_is_cached(login->request.frontend->web, request)) {
+        charge_login_cost(&login->request, COST_OF_VISIT);
     }
-    login->visit =
-        (struct web_fetch){.op = {.frontend = login->ask.frontend, .request = login->ask.http},
-                           .done = on_login_visit};
+    login->visit = (struct web_fetch){
+        .op = {.frontend = login->request.frontend, .request = login->request.http},
+        .done = on_auth_server_response};
     web_fetch_start(&login->visit, request);
 }
 
 /* Sends a request to `path` below the auth method's URL. */
-static void visit_below(struct login *login, const struct consul_method *method, struct bytes path,
-                        struct bytes body)
+static void fetch_auth_server_path(struct login *login, const struct consul_auth_method *method,
+                                   struct bytes path, struct bytes body)
 {
     struct buf url;
     buf_init(&url, URL_FETCH_URL_MAX);
     if (consul_method_url(method, &url) == ERR_OK && buf_append(&url, path) == ERR_OK) {
-        visit_for_login(login, &(struct web_fetch_request){
-                                   .url = buf_bytes(&url),
-                                   .authorities = method->authorities,
-                                   .bearer = method->account,
-                                   .body = body,
-                                   .age_max = method->is_jwt ? age_that_does(login) : 0});
+        fetch_from_auth_server(login, &(struct web_fetch_request){
+                                          .url = buf_bytes(&url),
+                                          .authorities = method->authorities,
+                                          .bearer = method->account,
+                                          .body = body,
+                                          .age_max = method->is_jwt ? max_cache_age(login) : 0});
     } else {
         struct err_note note = {{0}};
         (void)err_note_set(&note, ERR_TOO_LARGE, "the URL is too long: the limit is %d bytes",
@@ -294,23 +297,24 @@ static void visit_below(struct login *login, const struct consul_method *method,
     buf_done(&url);
 }
 
-static struct bytes text_at(const json_t *object, const char *name)
+static struct bytes json_string_field(const json_t *object, const char *name)
 {
     return json_in_text(json_object_get(object, name));
 }
 
 /* ---- kubernetes ------------------------------------------------------------------------------ */
 
-static void take_account(struct login *login, const struct consul_method *method,
-                         const json_t *answer)
+static void on_service_account(struct login *login, const struct consul_auth_method *method,
+                               const json_t *answer)
 {
     const json_t *about = json_object_get(answer, "metadata");
-    struct bytes name =
-        text_at(json_object_get(about, "annotations"), "consul.hashicorp.com/service-name");
+    struct bytes name = json_string_field(json_object_get(about, "annotations"),
+                                          "consul.hashicorp.com/service-name");
     struct json_out out;
     struct buf identity;
     (void)method;
-    if (text_at(about, "name").len == 0 || text_at(about, "namespace").len == 0) {
+    if (json_string_field(about, "name").len == 0 ||
+        json_string_field(about, "namespace").len == 0) {
         refuse_login(login, "annotation lookup failed", "the response is not a service account");
         return;
     }
@@ -318,12 +322,12 @@ static void take_account(struct login *login, const struct consul_method *method
     json_out_init(&out, &identity, false);
     json_out_object(&out);
     json_out_field_object(&out, "serviceaccount");
-    json_out_field_bytes(&out, "namespace", text_at(about, "namespace"));
-    json_out_field_bytes(&out, "name", name.len > 0 ? name : text_at(about, "name"));
-    json_out_field_bytes(&out, "uid", text_at(about, "uid"));
+    json_out_field_bytes(&out, "namespace", json_string_field(about, "namespace"));
+    json_out_field_bytes(&out, "name", name.len > 0 ? name : json_string_field(about, "name"));
+    json_out_field_bytes(&out, "uid", json_string_field(about, "uid"));
     json_out_object_end(&out);
     json_out_object_end(&out);
-    go_on_as(login, &out);
+    continue_with_identity(login, &out);
     buf_done(&identity);
 }
 
@@ -340,30 +344,30 @@ static bool is_account_name(struct bytes name)
     return name.len > 0 && name.len <= ACCESS_NAME_MAX;
 }
 
-static void take_review(struct login *login, const struct consul_method *method,
-                        const json_t *answer)
+static void on_token_review(struct login *login, const struct consul_auth_method *method,
+                            const json_t *answer)
 {
     const json_t *status = json_object_get(answer, "status");
-    struct bytes user = text_at(json_object_get(status, "user"), "username");
+    struct bytes user = json_string_field(json_object_get(status, "user"), "username");
     bool is_account = bytes_has_prefix(user, BYTES_LITERAL(ACCOUNT_PREFIX));
     struct bytes both = bytes_from(user, is_account ? strlen(ACCOUNT_PREFIX) : user.len);
     struct bytes space = bytes_of(both.data, bytes_find(both, ':'));
     struct bytes name = bytes_from(both, space.len < both.len ? space.len + 1 : space.len);
     char path[URL_FETCH_URL_MAX];
     if (!json_is_true(json_object_get(status, "authenticated")) ||
-        text_at(status, "error").len > 0) {
+        json_string_field(status, "error").len > 0) {
         refuse_login(login, "lookup failed", "service account jwt not valid");
     } else if (!is_account_name(space) || !is_account_name(name)) {
         refuse_login(login, "lookup failed", "username returned is not a service account");
     } else {
         (void)snprintf(path, sizeof(path), "/api/v1/namespaces/%.*s/serviceaccounts/%.*s",
                        BYTES_PRINT(space), BYTES_PRINT(name));
-        login->next = take_account;
-        visit_below(login, method, bytes_of_str(path), bytes_of(NULL, 0));
+        login->next = on_service_account;
+        fetch_auth_server_path(login, method, bytes_of_str(path), bytes_of(NULL, 0));
     }
 }
 
-static void ask_for_review(struct login *login, const struct consul_method *method)
+static void request_token_review(struct login *login, const struct consul_auth_method *method)
 {
     struct buf body;
     buf_init(&body, 2 * (size_t)JWT_TEXT_MAX);
@@ -372,9 +376,10 @@ static void ask_for_review(struct login *login, const struct consul_method *meth
                         "{\"kind\":\"TokenReview\",\"apiVersion\":\"authentication.k8s.io/"
                         "v1\",\"spec\":{\"token\":\"%.*s\"}}",
                         (int)login->bearer.len, (const char *)login->bearer.data));
-    login->next = take_review;
-    visit_below(login, method, BYTES_LITERAL("/apis/authentication.k8s.io/v1/tokenreviews"),
-                buf_bytes(&body));
+    login->next = on_token_review;
+    fetch_auth_server_path(login, method,
+                           BYTES_LITERAL("/apis/authentication.k8s.io/v1/tokenreviews"),
+                           buf_bytes(&body));
     buf_done(&body);
 }
 
@@ -413,8 +418,8 @@ static bool write_claim_list(struct json_out *out, const json_t *claim)
 
 /* Writes the mapped claims as a JSON object. Missing claims are omitted, so that selectors can test
  * for them with `NAME in value`. */
-static bool write_mapped(struct json_out *out, const struct jwt *jwt, const json_t *mappings,
-                         bool (*write)(struct json_out *out, const json_t *claim))
+static bool write_mapped_claims(struct json_out *out, const struct jwt *jwt, const json_t *mappings,
+                                bool (*write)(struct json_out *out, const json_t *claim))
 {
     json_t *own = json_deep_copy(mappings);
     bool ok = true;
@@ -431,13 +436,13 @@ static bool write_mapped(struct json_out *out, const struct jwt *jwt, const json
     return ok;
 }
 
-static void take_claims(struct login *login, const struct consul_method *method,
-                        const struct jwt *jwt)
+static void validate_and_map_claims(struct login *login, const struct consul_auth_method *method,
+                                    const struct jwt *jwt)
 {
     struct err_note note = {{0}};
     struct json_out out;
     struct buf identity;
-    if (jwt_judge(jwt, &method->demands, loop_wall_ms(login->ask.frontend->web->loop), &note) !=
+    if (jwt_judge(jwt, &method->demands, loop_wall_ms(login->request.frontend->web->loop), &note) !=
         ERR_OK) {
         refuse_login(login, "error validating claims", note.text);
         return;
@@ -446,12 +451,12 @@ static void take_claims(struct login *login, const struct consul_method *method,
     json_out_init(&out, &identity, false);
     json_out_object(&out);
     json_out_key(&out, "value");
-    bool ok = write_mapped(&out, jwt, method->values, write_claim);
+    bool ok = write_mapped_claims(&out, jwt, method->values, write_claim);
     json_out_key(&out, "list");
-    ok = write_mapped(&out, jwt, method->lists, write_claim_list) && ok;
+    ok = write_mapped_claims(&out, jwt, method->lists, write_claim_list) && ok;
     json_out_object_end(&out);
     if (ok) {
-        go_on_as(login, &out);
+        continue_with_identity(login, &out);
     } else {
         refuse_login(login, "error mapping claims",
                      "a mapped claim is not a string, boolean or number");
@@ -459,71 +464,73 @@ static void take_claims(struct login *login, const struct consul_method *method,
     buf_done(&identity);
 }
 
-static void check_by_keys(struct login *login, const struct consul_method *method,
-                          const json_t *keys)
+static void verify_jwt_signature(struct login *login, const struct consul_auth_method *method,
+                                 const json_t *keys)
 {
     struct err_note unused;
     struct jwt jwt;
     uint32_t tried = 0;
     bool is_signed =
         jwt_read(login->bearer, &jwt, &unused) == ERR_OK && jwt_is_signed(&jwt, keys, &tried);
-    charge_login(&login->ask, tried * COST_OF_KEY);
+    charge_login_cost(&login->request, tried * COST_OF_KEY);
     if (is_signed) {
-        take_claims(login, method, &jwt);
-    } else if (!begins_anew(login, method)) {
+        validate_and_map_claims(login, method, &jwt);
+    } else if (!retry_without_cache(login, method)) {
         refuse_login(login, "error verifying token",
                      "no known key successfully validated the token signature");
     }
     jwt_done(&jwt);
 }
 
-static void take_keys(struct login *login, const struct consul_method *method, const json_t *answer)
+static void on_jwks_response(struct login *login, const struct consul_auth_method *method,
+                             const json_t *answer)
 {
-    check_by_keys(login, method, json_object_get(answer, "keys"));
+    verify_jwt_signature(login, method, json_object_get(answer, "keys"));
 }
 
-static void ask_for_keys(struct login *login, const struct consul_method *method, struct bytes url)
+static void fetch_jwks(struct login *login, const struct consul_auth_method *method,
+                       struct bytes url)
 {
-    login->next = take_keys;
-    visit_for_login(login, &(struct web_fetch_request){.url = url,
-                                                       .authorities = method->authorities,
-                                                       .age_max = age_that_does(login)});
+    login->next = on_jwks_response;
+    fetch_from_auth_server(login, &(struct web_fetch_request){.url = url,
+                                                              .authorities = method->authorities,
+                                                              .age_max = max_cache_age(login)});
 }
 
-static void take_issuer(struct login *login, const struct consul_method *method,
-                        const json_t *answer)
+static void on_discovery_document(struct login *login, const struct consul_auth_method *method,
+                                  const json_t *answer)
 {
     const struct bytes secure = BYTES_LITERAL("https://");
-    struct bytes url = text_at(answer, "jwks_uri");
+    struct bytes url = json_string_field(answer, "jwks_uri");
     const char *fault = NULL;
-    if (!bytes_eq(text_at(answer, "issuer"), method->url)) {
+    if (!bytes_eq(json_string_field(answer, "issuer"), method->url)) {
         fault = "the discovery document names a different issuer";
     } else if (bytes_has_prefix(method->url, secure) && !bytes_has_prefix(url, secure)) {
         fault = "the discovery document's jwks_uri is not an https URL";
     }
     if (fault == NULL) {
-        ask_for_keys(login, method, url);
-    } else if (!begins_anew(login, method)) {
+        fetch_jwks(login, method, url);
+    } else if (!retry_without_cache(login, method)) {
         refuse_login(login, "error checking OIDCDiscoveryURL", fault);
     }
 }
 
-static void find_keys(struct login *login, const struct consul_method *method)
+static void find_signing_keys(struct login *login, const struct consul_auth_method *method)
 {
     if (method->discovers) {
-        login->next = take_issuer;
-        visit_below(login, method, BYTES_LITERAL("/.well-known/openid-configuration"),
-                    bytes_of(NULL, 0));
+        login->next = on_discovery_document;
+        fetch_auth_server_path(login, method, BYTES_LITERAL("/.well-known/openid-configuration"),
+                               bytes_of(NULL, 0));
     } else if (method->url.len > 0) {
-        ask_for_keys(login, method, method->url);
+        fetch_jwks(login, method, method->url);
     } else {
-        check_by_keys(login, method, method->keys);
+        verify_jwt_signature(login, method, method->keys);
     }
 }
 
 /* ---- starting a login ------------------------------------------------------------------------ */
 
-static void begin_checking(struct login *login, const struct consul_method *method)
+static void verify_bearer_token(struct login *login, const struct consul_auth_method *method)
 {
     struct err_note note = {{0}};
     struct jwt jwt;
@@ -532,37 +539,38 @@ static void begin_checking(struct login *login, const struct consul_method *meth
     if (err != ERR_OK) {
         refuse_login(login, "failed to parse and validate JWT", note.text);
     } else if (!method->is_jwt) {
-        ask_for_review(login, method);
+        request_token_review(login, method);
     } else {
-        find_keys(login, method);
+        find_signing_keys(login, method);
     }
 }
 
-static void on_method_state(struct web_read *read, const struct node_snapshot *snapshot,
-                            uint64_t index)
+static void on_auth_method_read(struct web_read *read, const struct node_snapshot *snapshot,
+                                uint64_t index)
 {
     struct login *login = CONTAINER_OF(read, struct login, read);
-    struct consul_method method = {.root = NULL};
+    struct consul_auth_method method = {.root = NULL};
     struct access_object stored;
     (void)index;
     /* Check the budget again, because many logins may have arrived together before any was charged
      * much. */
-    if (refuse_in_debt(&login->ask)) {
+    if (reject_if_rate_limited(&login->request)) {
         return;
     }
-    if (is_turn_spent(&login->ask)) {
+    if (is_loop_turn_budget_spent(&login->request)) {
         web_read_start(read); /* a consistent read completes in a later loop turn */
         return;
     }
     enum err err = access_find(snapshot->txn, ACCESS_METHOD, login->method_name, &stored);
     if (err != ERR_OK) {
-        web_refuse(login->ask.frontend, login->ask.http, err == ERR_NOT_FOUND ? ERR_DENIED : err,
+        web_refuse(login->request.frontend, login->request.http,
+                   err == ERR_NOT_FOUND ? ERR_DENIED : err,
                    err == ERR_NOT_FOUND ? "ACL not found" : NULL);
-    } else if (keep_for_login(login, stored.name, &login->method_name) &&
-               keep_for_login(login, stored.rules, &login->method_text) &&
-               method_of_login(login, &method)) {
+    } else if (copy_into_request(login, stored.name, &login->method_name) &&
+               copy_into_request(login, stored.rules, &login->method_text) &&
+               decode_login_method(login, &method)) {
         login->method_index = stored.modify_index;
-        begin_checking(login, &method);
+        verify_bearer_token(login, &method);
     }
     json_decref(method.root);
 }
@@ -571,9 +579,9 @@ static void on_method_state(struct web_read *read, const struct node_snapshot *s
  * Returns the length, or 0 if the description is too long. */
 static size_t describe_login(const json_t *meta, char dest[ACCESS_TEXT_MAX])
 {
-    static const char words[] = "token created via login: ";
-    size_t len = sizeof(words) - 1;
-    memcpy(dest, words, len);
+    static const char prefix[] = "token created via login: ";
+    size_t len = sizeof(prefix) - 1;
+    memcpy(dest, prefix, len);
     if (json_object_size(meta) == 0) {
         return len - 2;
     }
@@ -583,9 +591,9 @@ static size_t describe_login(const json_t *meta, char dest[ACCESS_TEXT_MAX])
 }
 
 /* Decodes the body of a login request. Returns false if the request was rejected. */
-static bool read_login(struct login *login)
+static bool parse_login_request(struct login *login)
 {
-    const struct web_ask *ask = &login->ask;
+    const struct web_ask *request = &login->request;
     char description[ACCESS_TEXT_MAX];
     struct bytes name = BYTES_LITERAL("");
     struct bytes bearer = BYTES_LITERAL("");
@@ -599,60 +607,61 @@ static bool read_login(struct login *login)
                        "the request body is too long: the limit is %d bytes, and %d bytes for the "
                        "token description, which contains Meta",
                        2 * JWT_TEXT_MAX, ACCESS_TEXT_MAX);
-    enum err err = ask->http->body.len > 2 * (size_t)JWT_TEXT_MAX
+    enum err err = request->http->body.len > 2 * (size_t)JWT_TEXT_MAX
                        ? ERR_TOO_LARGE
-                       : web_json_parse(ask->http->body, &root, &note);
+                       : web_json_parse(request->http->body, &root, &note);
     if (err == ERR_OK) {
         err = web_json_fields(root, fields, COUNT_OF(fields), &note);
     }
     size_t len = err == ERR_OK ? describe_login(meta, description) : 0;
     if (len == 0) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "Failed to decode request body: %s",
-                   note.text);
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+                   "Failed to decode request body: %s", note.text);
     }
-    bool ok = len > 0 && keep_for_login(login, name, &login->method_name) &&
-              keep_for_login(login, text_trim(bearer), &login->bearer) &&
-              keep_for_login(login, bytes_of(description, len), &login->description);
+    bool ok = len > 0 && copy_into_request(login, name, &login->method_name) &&
+              copy_into_request(login, text_trim(bearer), &login->bearer) &&
+              copy_into_request(login, bytes_of(description, len), &login->description);
     json_decref(root);
     return ok;
 }
 
-void consul_acl_login(const struct web_ask *ask)
+void consul_acl_login(const struct web_ask *request)
 {
-    if (consul_acl_is_off(ask) || consul_refuse_scope(ask) || refuse_in_debt(ask)) {
+    if (consul_acl_is_off(request) || consul_refuse_scope(request) ||
+        reject_if_rate_limited(request)) {
         return;
     }
-    charge_login(ask, COST_OF_CALL);
-    struct login *login = web_op_new(ask->frontend, ask->http, sizeof(*login));
+    charge_login_cost(request, COST_OF_CALL);
+    struct login *login = web_op_new(request->frontend, request->http, sizeof(*login));
     if (login == NULL) {
         return;
     }
-    login->ask = *ask;
-    if (read_login(login)) {
+    login->request = *request;
+    if (parse_login_request(login)) {
         login->read.consistency = NODE_CONSISTENT;
-        login->read.answer = on_method_state;
+        login->read.answer = on_auth_method_read;
         web_read_start(&login->read);
     }
 }
 
-static void log_out(const struct web_ask *ask, struct table_txn *txn)
+static void log_out(const struct web_ask *request, struct table_txn *txn)
 {
-    const struct access_holder *who = web_caller(ask->http);
+    const struct access_holder *who = web_caller(request->http);
     struct access_object token;
     enum err err = who == NULL || access_id_eq(&who->id, &ACCESS_ANONYMOUS)
                        ? ERR_NOT_FOUND
                        : access_get(txn, ACCESS_TOKEN, &who->id, &token);
     if (err == ERR_OK && token.name.len > 0) {
-        consul_acl_remove(ask, ACCESS_TOKEN, &token.id);
+        consul_acl_remove(request, ACCESS_TOKEN, &token.id);
     } else if (err == ERR_OK || err == ERR_NOT_FOUND) {
-        web_refuse(ask->frontend, ask->http, ERR_DENIED,
+        web_refuse(request->frontend, request->http, ERR_DENIED,
                    err == ERR_OK ? "Permission denied" : "ACL not found");
     } else {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
     }
 }
 
-void consul_acl_logout(const struct web_ask *ask)
+void consul_acl_logout(const struct web_ask *request)
 {
-    consul_auth_look(ask, log_out);
+    consul_auth_read_then(request, log_out);
 }

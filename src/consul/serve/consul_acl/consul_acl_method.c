@@ -19,58 +19,59 @@ enum {
 
 /* ---- helpers shared by auth methods and binding rules ---------------------------------------- */
 
-void consul_auth_refuse(const struct web_ask *ask, const struct err_note *note)
+void consul_auth_refuse(const struct web_ask *request, const struct err_note *note)
 {
-    web_refuse(ask->frontend, ask->http, ERR_REFUSED, "%s", note->text);
+    web_refuse(request->frontend, request->http, ERR_REFUSED, "%s", note->text);
 }
 
-/* A pending consistent read for consul_auth_look. Allocated by web_op_new. */
-struct auth_look {
+/* A pending consistent read for consul_auth_read_then. Allocated by web_op_new. */
+struct pending_auth_read {
     struct web_read read; /* must be the first member */
-    struct web_ask ask;
-    void (*then)(const struct web_ask *ask, struct table_txn *txn);
+    struct web_ask request;
+    void (*then)(const struct web_ask *request, struct table_txn *txn);
 };
 
-static void on_auth_state(struct web_read *read, const struct node_snapshot *snapshot,
-                          uint64_t index)
+static void on_auth_read(struct web_read *read, const struct node_snapshot *snapshot,
+                         uint64_t index)
 {
-    const struct auth_look *look = CONTAINER_OF(read, struct auth_look, read);
+    const struct pending_auth_read *pending = CONTAINER_OF(read, struct pending_auth_read, read);
     (void)index;
-    look->then(&look->ask, snapshot->txn);
+    pending->then(&pending->request, snapshot->txn);
 }
 
-void consul_auth_look(const struct web_ask *ask,
-                      void (*then)(const struct web_ask *ask, struct table_txn *txn))
+void consul_auth_read_then(const struct web_ask *request,
+                           void (*then)(const struct web_ask *request, struct table_txn *txn))
 {
-    struct auth_look *look = consul_acl_is_off(ask) || consul_refuse_scope(ask)
-                                 ? NULL
-                                 : web_op_new(ask->frontend, ask->http, sizeof(*look));
-    if (look != NULL) {
-        look->ask = *ask;
-        look->then = then;
-        look->read.consistency = NODE_CONSISTENT;
-        look->read.answer = on_auth_state;
-        web_read_start(&look->read);
+    struct pending_auth_read *pending =
+        consul_acl_is_off(request) || consul_refuse_scope(request)
+            ? NULL
+            : web_op_new(request->frontend, request->http, sizeof(*pending));
+    if (pending != NULL) {
+        pending->request = *request;
+        pending->then = then;
+        pending->read.consistency = NODE_CONSISTENT;
+        pending->read.answer = on_auth_read;
+        web_read_start(&pending->read);
     }
 }
 
-void consul_auth_put(const struct web_ask *ask, bool exists, struct access_object *object,
+void consul_auth_put(const struct web_ask *request, bool exists, struct access_object *object,
                      json_t *document)
 {
     struct buf text;
     buf_init(&text, ACCESS_RULES_MAX);
     if (document == NULL || json_in_write(document, &text) != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, ERR_TOO_LARGE,
+        web_refuse(request->frontend, request->http, ERR_TOO_LARGE,
                    "the auth method or binding rule exceeds %d bytes", ACCESS_RULES_MAX);
     } else {
         object->rules = buf_bytes(&text);
-        consul_acl_put(ask, exists ? ACCESS_UPDATE : ACCESS_CREATE, object);
+        consul_acl_put(request, exists ? ACCESS_UPDATE : ACCESS_CREATE, object);
     }
     buf_done(&text);
     json_decref(document);
 }
 
-enum err consul_auth_again(struct access_object *object, json_t *document, struct buf *to)
+enum err consul_auth_encode_restore(struct access_object *object, json_t *document, struct buf *to)
 {
     struct buf text;
     buf_init(&text, ACCESS_RULES_MAX);
@@ -107,12 +108,12 @@ static enum err read_leeway(const json_t *value, uint64_t default_ms, uint64_t *
               : err_note_set(note, ERR_BAD_INPUT, "a leeway must be a duration such as \"30s\"");
 }
 
-static enum err read_jwt_config(struct consul_method *method, struct err_note *note)
+static enum err read_jwt_config(struct consul_auth_method *method, struct err_note *note)
 {
     struct jwt_demands *demands = &method->demands;
     struct bytes issuer_url = {NULL, 0};
     struct bytes issuer_authorities = {NULL, 0};
-    const json_t *life = NULL;
+    const json_t *expiration = NULL;
     const json_t *lead = NULL;
     const json_t *skew = NULL;
     const struct web_field fields[] = {
@@ -126,12 +127,12 @@ static enum err read_jwt_config(struct consul_method *method, struct err_note *n
         {"boundaudiences", WEB_ARRAY, &demands->audiences},
         {"claimmappings", WEB_OBJECT, &method->values},
         {"listclaimmappings", WEB_OBJECT, &method->lists},
-        {"expirationleeway", WEB_ANY, &life},
+        {"expirationleeway", WEB_ANY, &expiration},
         {"notbeforeleeway", WEB_ANY, &lead},
         {"clockskewleeway", WEB_ANY, &skew},
     };
     TRY(web_json_fields_only(method->config, FIELDS(fields), note));
-    TRY(read_leeway(life, LEEWAY_DEFAULT_MS, &demands->life_ms, note));
+    TRY(read_leeway(expiration, LEEWAY_DEFAULT_MS, &demands->life_ms, note));
     TRY(read_leeway(lead, LEEWAY_DEFAULT_MS, &demands->lead_ms, note));
     TRY(read_leeway(skew, SKEW_DEFAULT_MS, &demands->skew_ms, note));
     method->discovers = issuer_url.len > 0;
@@ -160,7 +161,7 @@ static enum err read_jwt_config(struct consul_method *method, struct err_note *n
     return ERR_OK;
 }
 
-static enum err read_config(struct consul_method *method, struct err_note *note)
+static enum err read_config(struct consul_auth_method *method, struct err_note *note)
 {
     const struct web_field fields[] = {{"host", WEB_STRING, &method->url},
                                        {"cacert", WEB_STRING, &method->authorities},
@@ -178,7 +179,7 @@ static enum err read_config(struct consul_method *method, struct err_note *note)
 }
 
 /* Fills in the top-level fields of `method` from `method->root`. */
-static enum err take_frame(struct consul_method *method, struct err_note *note)
+static enum err decode_top_level_fields(struct consul_auth_method *method, struct err_note *note)
 {
     const json_t *namespaces = NULL;
     const struct web_field fields[] = {
@@ -198,27 +199,29 @@ static enum err take_frame(struct consul_method *method, struct err_note *note)
                : ERR_OK;
 }
 
-static enum err read_frame(struct bytes text, struct consul_method *method, struct err_note *note)
+static enum err parse_top_level_fields(struct bytes text, struct consul_auth_method *method,
+                                       struct err_note *note)
 {
-    *method = (struct consul_method){.root = NULL};
+    *method = (struct consul_auth_method){.root = NULL};
     TRY(web_json_parse(text, &method->root, note));
-    return take_frame(method, note);
+    return decode_top_level_fields(method, note);
 }
 
-enum err consul_method_read(struct bytes text, struct consul_method *method, struct err_note *note)
+enum err consul_method_decode(struct bytes text, struct consul_auth_method *method,
+                              struct err_note *note)
 {
-    TRY(read_frame(text, method, note));
+    TRY(parse_top_level_fields(text, method, note));
     return read_config(method, note);
 }
 
 /* ---- validating a new auth method ------------------------------------------------------------ */
 
-static bool is_text(struct bytes text)
+static bool is_nonempty(struct bytes text)
 {
     return text.len > 0;
 }
 
-static bool all_are(const json_t *list, bool (*fits)(struct bytes text))
+static bool all_items_satisfy(const json_t *list, bool (*fits)(struct bytes text))
 {
     for (size_t i = 0; i < json_array_size(list); i++) {
         if (!fits(json_in_text(json_array_get(list, i)))) {
@@ -247,9 +250,10 @@ static bool mappings_ok(const json_t *mappings)
     return ok;
 }
 
-static const char *jwt_config_fault(const struct consul_method *method)
+static const char *jwt_config_fault(const struct consul_auth_method *method)
 {
-    if (json_array_size(method->keys) > JWT_KEYS_MAX || !all_are(method->keys, jwt_is_key)) {
+    if (json_array_size(method->keys) > JWT_KEYS_MAX ||
+        !all_items_satisfy(method->keys, jwt_is_key)) {
         return "error parsing public key JWTValidationPubKeys: expected at most 16 PEM keys of "
                "type RSA (2048 to 8192 bits), P-256, P-384, P-521 or Ed25519";
     }
@@ -260,10 +264,10 @@ static const char *jwt_config_fault(const struct consul_method *method)
     if (method->authorities.len > 0 && !bytes_has_prefix(method->url, BYTES_LITERAL("https://"))) {
         return "a CA certificate is set, but the URL does not use https";
     }
-    if (!all_are(method->demands.algorithms, jwt_knows_algorithm)) {
+    if (!all_items_satisfy(method->demands.algorithms, jwt_knows_algorithm)) {
         return "Invalid supported algorithm: use RS, PS or ES with 256, 384 or 512, or EdDSA";
     }
-    if (!all_are(method->demands.audiences, is_text)) {
+    if (!all_items_satisfy(method->demands.audiences, is_nonempty)) {
         return "BoundAudiences must be a list of strings";
     }
     return mappings_ok(method->values) && mappings_ok(method->lists)
@@ -271,7 +275,7 @@ static const char *jwt_config_fault(const struct consul_method *method)
                : "claim mappings must map at most 64 claims, each to a unique name";
 }
 
-static const char *kubernetes_config_fault(const struct consul_method *method)
+static const char *kubernetes_config_fault(const struct consul_auth_method *method)
 {
     struct err_note unused;
     struct jwt account;
@@ -289,7 +293,7 @@ static const char *kubernetes_config_fault(const struct consul_method *method)
                                           : NULL;
 }
 
-enum err consul_method_url(const struct consul_method *method, struct buf *to)
+enum err consul_method_url(const struct consul_auth_method *method, struct buf *to)
 {
     const struct bytes scheme = BYTES_LITERAL("https://");
     struct bytes url = method->url;
@@ -306,7 +310,7 @@ enum err consul_method_url(const struct consul_method *method, struct buf *to)
     return w.err;
 }
 
-static enum err judge_method(struct consul_method *method, struct err_note *note)
+static enum err validate_auth_method(struct consul_auth_method *method, struct err_note *note)
 {
     const char *fault = NULL;
     if (method->name.len == 0) {
@@ -332,8 +336,8 @@ static enum err judge_method(struct consul_method *method, struct err_note *note
 
 /* Fills in `*ret_object` and returns the JSON document to store with it. `old` is the existing auth
  * method, or NULL for a new method. */
-static json_t *object_of_method(const struct consul_method *method, const struct access_object *old,
-                                struct access_object *ret_object)
+static json_t *object_of_method(const struct consul_auth_method *method,
+                                const struct access_object *old, struct access_object *ret_object)
 {
     char ttl[TEXT_DURATION_MAX];
     *ret_object = (struct access_object){.kind = ACCESS_METHOD,
@@ -341,22 +345,22 @@ static json_t *object_of_method(const struct consul_method *method, const struct
                                          .name = method->name,
                                          .description = method->description};
     text_duration(method->ttl_ms, ttl);
-    return json_pack("{sosososssO}", "Type", consul_auth_text(method->type), "DisplayName",
-                     consul_auth_text(method->display_name), "TokenLocality",
-                     consul_auth_text(method->locality), "MaxTokenTTL", ttl, "Config",
+    return json_pack("{sosososssO}", "Type", consul_auth_json_string(method->type), "DisplayName",
+                     consul_auth_json_string(method->display_name), "TokenLocality",
+                     consul_auth_json_string(method->locality), "MaxTokenTTL", ttl, "Config",
                      method->config);
 }
 
-enum err consul_method_restored(const json_t *root, struct buf *to, struct err_note *note)
+enum err consul_method_encode_restore(const json_t *root, struct buf *to, struct err_note *note)
 {
-    struct consul_method method = {.root = json_deep_copy(root)};
+    struct consul_auth_method method = {.root = json_deep_copy(root)};
     struct access_object object;
-    enum err err = take_frame(&method, note);
+    enum err err = decode_top_level_fields(&method, note);
     if (err == ERR_OK) {
-        err = judge_method(&method, note);
+        err = validate_auth_method(&method, note);
     }
     if (err == ERR_OK) {
-        err = consul_auth_again(&object, object_of_method(&method, NULL, &object), to);
+        err = consul_auth_encode_restore(&object, object_of_method(&method, NULL, &object), to);
     }
     json_decref(method.root);
     return err;
@@ -364,72 +368,73 @@ enum err consul_method_restored(const json_t *root, struct buf *to, struct err_n
 
 /* Creates or updates an auth method. As in Consul, an existing method is replaced whether or not
  * the path contains its name. */
-static void put_method(const struct web_ask *ask, struct table_txn *txn)
+static void put_method(const struct web_ask *request, struct table_txn *txn)
 {
-    struct consul_method method;
-    struct consul_method stored = {.root = NULL};
+    struct consul_auth_method method;
+    struct consul_auth_method stored = {.root = NULL};
     struct access_object old;
     struct err_note note = {{0}};
-    enum err err = read_frame(ask->http->body, &method, &note);
-    method.name = method.name.len > 0 ? method.name : ask->rest;
+    enum err err = parse_top_level_fields(request->http->body, &method, &note);
+    method.name = method.name.len > 0 ? method.name : request->rest;
     enum err found = err;
     if (found == ERR_OK) {
         found = access_find(txn, ACCESS_METHOD, method.name, &old);
     }
     if (found == ERR_OK) {
-        found = read_frame(old.rules, &stored, &note);
+        found = parse_top_level_fields(old.rules, &stored, &note);
     }
     method.type = method.type.len > 0 ? method.type : stored.type;
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, "AuthMethod decoding failed: %s", note.text);
-    } else if (ask->rest.len > 0 && !bytes_eq(ask->rest, method.name)) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+        web_refuse(request->frontend, request->http, err, "AuthMethod decoding failed: %s",
+                   note.text);
+    } else if (request->rest.len > 0 && !bytes_eq(request->rest, method.name)) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "AuthMethod Name in URL and payload do not match");
     } else if (found != ERR_OK && found != ERR_NOT_FOUND) {
-        web_refuse(ask->frontend, ask->http, found, NULL);
+        web_refuse(request->frontend, request->http, found, NULL);
     } else if (found == ERR_OK && !bytes_eq(method.type, stored.type)) {
-        consul_auth_refuse(ask,
+        consul_auth_refuse(request,
                            &(struct err_note){"the Type field of an Auth Method is immutable"});
-    } else if (judge_method(&method, &note) != ERR_OK) {
-        consul_auth_refuse(ask, &note);
+    } else if (validate_auth_method(&method, &note) != ERR_OK) {
+        consul_auth_refuse(request, &note);
     } else {
         struct access_object object;
         json_t *document = object_of_method(&method, found == ERR_OK ? &old : NULL, &object);
-        consul_auth_put(ask, found == ERR_OK, &object, document);
+        consul_auth_put(request, found == ERR_OK, &object, document);
     }
     json_decref(method.root);
     json_decref(stored.root);
 }
 
-static void remove_method(const struct web_ask *ask, struct table_txn *txn)
+static void remove_method(const struct web_ask *request, struct table_txn *txn)
 {
     struct access_object method;
-    enum err err = access_find(txn, ACCESS_METHOD, ask->rest, &method);
+    enum err err = access_find(txn, ACCESS_METHOD, request->rest, &method);
     if (err == ERR_OK) {
-        consul_acl_remove(ask, ACCESS_METHOD, &method.id);
+        consul_acl_remove(request, ACCESS_METHOD, &method.id);
     } else if (err == ERR_NOT_FOUND) {
-        web_answer_text(ask, 200, "application/json", "true");
+        web_answer_text(request, 200, "application/json", "true");
     } else {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
     }
 }
 
-void consul_acl_method(const struct web_ask *ask)
+void consul_acl_method(const struct web_ask *request)
 {
-    if (ask->http->method == HTTP1_METHOD_PUT) {
-        consul_auth_look(ask, put_method);
-    } else if (consul_acl_is_off(ask) || consul_refuse_name(ask, "auth method name")) {
+    if (request->http->method == HTTP1_METHOD_PUT) {
+        consul_auth_read_then(request, put_method);
+    } else if (consul_acl_is_off(request) || consul_refuse_name(request, "auth method name")) {
         return;
-    } else if (ask->http->method == HTTP1_METHOD_DELETE) {
-        consul_auth_look(ask, remove_method);
+    } else if (request->http->method == HTTP1_METHOD_DELETE) {
+        consul_auth_read_then(request, remove_method);
     } else {
-        consul_acl_get(ask, ACCESS_METHOD);
+        consul_acl_get(request, ACCESS_METHOD);
     }
 }
 
 /* ---- writing an auth method as JSON ---------------------------------------------------------- */
 
-static void write_config(struct json_out *out, const struct consul_method *method,
+static void write_config(struct json_out *out, const struct consul_auth_method *method,
                          enum consul_acl_detail detail)
 {
     json_out_key(out, "Config");
@@ -452,13 +457,13 @@ static void write_config(struct json_out *out, const struct consul_method *metho
     buf_done(&text);
 }
 
-void consul_method_write(struct json_out *out, const struct access_object *object,
-                         enum consul_acl_detail detail)
+void consul_method_write_json(struct json_out *out, const struct access_object *object,
+                              enum consul_acl_detail detail)
 {
     char ttl[TEXT_DURATION_MAX];
-    struct consul_method method;
+    struct consul_auth_method method;
     struct err_note unused;
-    if (consul_method_read(object->rules, &method, &unused) != ERR_OK) {
+    if (consul_method_decode(object->rules, &method, &unused) != ERR_OK) {
         out->err = ERR_CORRUPT;
     }
     json_out_field_bytes(out, "Name", object->name);

@@ -7,7 +7,7 @@
 
 /* ---- reading one object ---------------------------------------------------------------------- */
 
-static enum err render_one(struct consul_read *read, struct consul_view *view)
+static enum err render_acl_object(struct consul_read *read, struct consul_view *view)
 {
     struct access_object object;
     struct access_id id;
@@ -19,12 +19,13 @@ static enum err render_one(struct consul_read *read, struct consul_view *view)
     }
     TRY(err);
     bool writes = web_may(&read->ask, ACCESS_ACL, ACCESS_WRITE, bytes_of(NULL, 0));
-    consul_acl_write(view->out, view->txn, &object, read->secret,
-                     writes ? CONSUL_ACL_SECRETS : CONSUL_ACL_WHOLE);
+    consul_acl_write_json(view->out, view->txn, &object, read->secret,
+                          writes ? CONSUL_ACL_SECRETS : CONSUL_ACL_WHOLE);
     return ERR_OK;
 }
 
-static enum err index_of_access(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
+static enum err acl_blocking_index(struct web_read *read, struct table_txn *txn,
+                                   uint64_t *ret_index)
 {
     (void)read;
     return apply_area_index(txn, APPLY_AREA_ACCESS, ret_index);
@@ -45,15 +46,15 @@ void consul_acl_read_start(struct consul_read *read, bool by_id)
     } else {
         consul_read_watch(read, TABLE_ACCESS, bytes_of(&kinds[own], 1), true);
     }
-    read->read.index = index_of_access;
+    read->read.index = acl_blocking_index;
     consul_read_start(read);
 }
 
-static void start(const struct web_ask *ask, enum access_kind kind,
-                  enum err (*render)(struct consul_read *read, struct consul_view *view),
-                  bool is_name)
+static void start_acl_read(const struct web_ask *request, enum access_kind kind,
+                           enum err (*render)(struct consul_read *read, struct consul_view *view),
+                           bool is_name)
 {
-    struct consul_read *read = consul_acl_is_off(ask) ? NULL : consul_read_new(ask);
+    struct consul_read *read = consul_acl_is_off(request) ? NULL : consul_read_new(request);
     if (read != NULL) {
         read->acl_kind = kind;
         read->keys = is_name;
@@ -64,70 +65,71 @@ static void start(const struct web_ask *ask, enum access_kind kind,
                         : kind == ACCESS_ROLE   ? "ACL not found: there is no role "
                         : kind == ACCESS_METHOD ? "ACL not found: there is no auth method "
                                                 : "ACL not found: there is no binding rule ";
-        if (render != render_one) {
+        if (render != render_acl_object) {
             consul_read_scans(read, TABLE_ACCESS);
         }
-        consul_acl_read_start(read, render == render_one && !is_name);
+        consul_acl_read_start(read, render == render_acl_object && !is_name);
     }
 }
 
-void consul_acl_get(const struct web_ask *ask, enum access_kind kind)
+void consul_acl_get(const struct web_ask *request, enum access_kind kind)
 {
-    start(ask, kind, render_one, kind == ACCESS_METHOD);
+    start_acl_read(request, kind, render_acl_object, kind == ACCESS_METHOD);
 }
 
-static void get_or_change(const struct web_ask *ask, enum access_kind kind)
+static void get_or_change(const struct web_ask *request, enum access_kind kind)
 {
-    bool reads = ask->http->method == HTTP1_METHOD_GET || ask->http->method == HTTP1_METHOD_HEAD;
+    bool reads =
+        request->http->method == HTTP1_METHOD_GET || request->http->method == HTTP1_METHOD_HEAD;
     struct access_id id;
     if (!reads) {
-        consul_acl_change(ask, kind);
-    } else if (!consul_acl_is_off(ask) && !access_id_parse(ask->rest, &id)) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "Missing %s ID: a UUID is expected",
-                   consul_acl_word(kind));
-    } else if (web_asks(ask)) {
-        consul_acl_get(ask, kind);
+        consul_acl_change(request, kind);
+    } else if (!consul_acl_is_off(request) && !access_id_parse(request->rest, &id)) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+                   "Missing %s ID: a UUID is expected", consul_acl_kind_name(kind));
+    } else if (web_asks(request)) {
+        consul_acl_get(request, kind);
     }
 }
 
-void consul_acl_token(const struct web_ask *ask)
+void consul_acl_token(const struct web_ask *request)
 {
-    get_or_change(ask, ACCESS_TOKEN);
+    get_or_change(request, ACCESS_TOKEN);
 }
 
-void consul_acl_policy(const struct web_ask *ask)
+void consul_acl_policy(const struct web_ask *request)
 {
-    get_or_change(ask, ACCESS_POLICY);
+    get_or_change(request, ACCESS_POLICY);
 }
 
-void consul_acl_role(const struct web_ask *ask)
+void consul_acl_role(const struct web_ask *request)
 {
-    get_or_change(ask, ACCESS_ROLE);
+    get_or_change(request, ACCESS_ROLE);
 }
 
-void consul_acl_policy_called(const struct web_ask *ask)
+void consul_acl_policy_called(const struct web_ask *request)
 {
-    start(ask, ACCESS_POLICY, render_one, true);
+    start_acl_read(request, ACCESS_POLICY, render_acl_object, true);
 }
 
-void consul_acl_role_called(const struct web_ask *ask)
+void consul_acl_role_called(const struct web_ask *request)
 {
-    start(ask, ACCESS_ROLE, render_one, true);
+    start_acl_read(request, ACCESS_ROLE, render_acl_object, true);
 }
 
 /* Responds with the caller's own token. The response includes the secret, because the caller
  * presented it. */
-void consul_acl_self(const struct web_ask *ask)
+void consul_acl_self(const struct web_ask *request)
 {
-    const struct access_holder *who = consul_acl_is_off(ask) ? NULL : web_caller(ask->http);
-    struct consul_read *read = who == NULL ? NULL : consul_read_new(ask);
+    const struct access_holder *who = consul_acl_is_off(request) ? NULL : web_caller(request->http);
+    struct consul_read *read = who == NULL ? NULL : consul_read_new(request);
     if (read != NULL) {
         struct bytes id = bytes_of_str(who->text);
-        const uint8_t *copy = arena_dup(ask->http->arena, id);
+        const uint8_t *copy = arena_dup(request->http->arena, id);
         read->ask.rest = bytes_of(copy, copy == NULL ? 0 : id.len);
-        read->secret = web_token_secret(ask->http);
+        read->secret = web_token_secret(request->http);
         read->acl_kind = ACCESS_TOKEN;
-        read->render = render_one;
+        read->render = render_acl_object;
         read->missing = "ACL not found: there is no token ";
         read->missing_is_denied = true;
         consul_acl_read_start(read, true);
@@ -168,8 +170,8 @@ static enum err write_row(void *context, const struct access_object *object)
     bool of_method = list->method.len == 0 || bytes_eq_nocase(list->method, object->name);
     if (!gone && of_method && has_grant(object->grants, ACCESS_GRANT_POLICY, list->policy) &&
         has_grant(object->grants, ACCESS_GRANT_ROLE, list->role)) {
-        consul_acl_write(list->view->out, list->view->txn, object, bytes_of(NULL, 0),
-                         CONSUL_ACL_BRIEF);
+        consul_acl_write_json(list->view->out, list->view->txn, object, bytes_of(NULL, 0),
+                              CONSUL_ACL_BRIEF);
     }
     return list->view->out->err;
 }
@@ -194,36 +196,36 @@ static enum err render_list(struct consul_read *read, struct consul_view *view)
     return ERR_OK;
 }
 
-void consul_acl_tokens(const struct web_ask *ask)
+void consul_acl_tokens(const struct web_ask *request)
 {
-    start(ask, ACCESS_TOKEN, render_list, false);
+    start_acl_read(request, ACCESS_TOKEN, render_list, false);
 }
 
-void consul_acl_policies(const struct web_ask *ask)
+void consul_acl_policies(const struct web_ask *request)
 {
-    start(ask, ACCESS_POLICY, render_list, false);
+    start_acl_read(request, ACCESS_POLICY, render_list, false);
 }
 
-void consul_acl_roles(const struct web_ask *ask)
+void consul_acl_roles(const struct web_ask *request)
 {
-    start(ask, ACCESS_ROLE, render_list, false);
+    start_acl_read(request, ACCESS_ROLE, render_list, false);
 }
 
-void consul_acl_methods(const struct web_ask *ask)
+void consul_acl_methods(const struct web_ask *request)
 {
-    start(ask, ACCESS_METHOD, render_list, false);
+    start_acl_read(request, ACCESS_METHOD, render_list, false);
 }
 
-void consul_acl_bindings(const struct web_ask *ask)
+void consul_acl_bindings(const struct web_ask *request)
 {
-    start(ask, ACCESS_BINDING, render_list, false);
+    start_acl_read(request, ACCESS_BINDING, render_list, false);
 }
 
 /* Reports that ACL replication is disabled, because there is only one data center. */
-void consul_acl_replication(const struct web_ask *ask)
+void consul_acl_replication(const struct web_ask *request)
 {
-    if (!consul_acl_is_off(ask)) {
-        web_answer_text(ask, 200, "application/json",
+    if (!consul_acl_is_off(request)) {
+        web_answer_text(request, 200, "application/json",
                         "{\"Enabled\":false,\"Running\":false,\"SourceDatacenter\":\"\","
                         "\"ReplicationType\":\"\",\"ReplicatedIndex\":0,\"ReplicatedRoleIndex\":0,"
                         "\"ReplicatedTokenIndex\":0,\"LastSuccess\":\"0001-01-01T00:00:00Z\","

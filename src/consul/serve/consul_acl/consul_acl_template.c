@@ -52,83 +52,85 @@ static void write_template(struct json_out *out, enum access_template template)
 
 /* Returns the template named in the request path, or ACCESS_TEMPLATE_NONE if the request was
  * rejected. */
-static enum access_template template_asked(const struct web_ask *ask)
+static enum access_template requested_template(const struct web_ask *request)
 {
-    enum access_template template = access_template_by_name(ask->rest);
-    if (consul_acl_is_off(ask)) {
+    enum access_template template = access_template_by_name(request->rest);
+    if (consul_acl_is_off(request)) {
         return ACCESS_TEMPLATE_NONE;
     }
     if (template == ACCESS_TEMPLATE_NONE) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "Invalid templated policy Name: %.*s",
-                   BYTES_PRINT(ask->rest));
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+                   "Invalid templated policy Name: %.*s", BYTES_PRINT(request->rest));
     }
     return template;
 }
 
-void consul_acl_templates(const struct web_ask *ask)
+void consul_acl_templates(const struct web_ask *request)
 {
     struct json_out out;
-    if (consul_acl_is_off(ask)) {
+    if (consul_acl_is_off(request)) {
         return;
     }
-    web_object_begin(ask, &out);
+    web_object_begin(request, &out);
     for (size_t i = ACCESS_TEMPLATE_SERVICE; i < ACCESS_TEMPLATES_END; i++) {
         json_out_key(&out, access_template_info((enum access_template)i)->name);
         write_template(&out, (enum access_template)i);
     }
-    web_answer_object(ask, &out);
+    web_answer_object(request, &out);
 }
 
-void consul_acl_template(const struct web_ask *ask)
+void consul_acl_template(const struct web_ask *request)
 {
     struct json_out out;
-    enum access_template template = template_asked(ask);
+    enum access_template template = requested_template(request);
     if (template != ACCESS_TEMPLATE_NONE) {
-        web_json_begin(ask, &out);
+        web_json_begin(request, &out);
         write_template(&out, template);
-        web_answer_json(ask, &out, NULL, 0);
+        web_answer_json(request, &out, NULL, 0);
     }
 }
 
-static void answer_preview(const struct web_ask *ask, enum access_template template,
-                           struct bytes name)
+static void respond_with_preview(const struct web_ask *request, enum access_template template,
+                                 struct bytes name)
 {
     struct json_out out;
     struct err_note title;
     char id[17];
     text_hex64(hash_bytes((struct hash_seed){template, 0}, name), id);
     (void)err_note_set(&title, ERR_OK, "synthetic-policy-%s", id);
-    web_object_begin(ask, &out);
+    web_object_begin(request, &out);
     json_out_field_str(&out, "ID", id);
     json_out_field_str(&out, "Name", title.text);
     json_out_field_str(&out, "Description", access_template_info(template)->description);
     write_template_rules(&out, "Rules", template, name);
     json_out_field_u64(&out, "CreateIndex", 0);
     json_out_field_u64(&out, "ModifyIndex", 0);
-    web_answer_object(ask, &out);
+    web_answer_object(request, &out);
 }
 
-void consul_acl_template_preview(const struct web_ask *ask)
+void consul_acl_template_preview(const struct web_ask *request)
 {
     struct bytes name = {NULL, 0};
     const struct web_field field = {"name", WEB_STRING, &name};
     struct err_note note = {{0}};
     json_t *root = NULL;
-    enum access_template template = template_asked(ask);
+    enum access_template template = requested_template(request);
     if (template == ACCESS_TEMPLATE_NONE) {
         return;
     }
-    enum err err = ask->http->body.len > 0 ? web_json_parse(ask->http->body, &root, &note) : ERR_OK;
+    enum err err =
+        request->http->body.len > 0 ? web_json_parse(request->http->body, &root, &note) : ERR_OK;
     if (err == ERR_OK && root != NULL && !json_is_null(root)) {
         err = web_json_fields(root, &field, 1, &note);
     }
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, "Failed to decode request body: %s", note.text);
+        web_refuse(request->frontend, request->http, err, "Failed to decode request body: %s",
+                   note.text);
     } else if (access_template_info(template)->needs_name && !access_identity_ok(name)) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, CONSUL_TEMPLATE_NEEDS_NAME,
-                   BYTES_PRINT(ask->rest));
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT, CONSUL_TEMPLATE_NEEDS_NAME,
+                   BYTES_PRINT(request->rest));
     } else {
-        answer_preview(ask, template, name);
+        respond_with_preview(request, template, name);
     }
     json_decref(root);
 }

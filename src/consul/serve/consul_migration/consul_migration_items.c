@@ -98,7 +98,7 @@ static enum err items_access(struct migration_items *self, const struct migratio
     item->name = json_in_text(json_object_get(record->thing, is_token ? "AccessorID" : "Name"));
     enum err err = obstacle != NULL
                        ? err_note_set(why, ERR_BAD_INPUT, "%s", obstacle)
-                       : consul_acl_restored(body, kind, &self->arena, &self->body, why);
+                       : consul_acl_encode_restore(body, kind, &self->arena, &self->body, why);
     json_decref(picked);
     json_decref(body);
     return err;
@@ -127,10 +127,10 @@ static enum err items_encode(struct migration_items *self, const struct migratio
     case MIGRATION_METHOD:
         item->thing = RESTORE_ACCESS;
         item->name = json_in_text(json_object_get(record->thing, "Name"));
-        return consul_method_restored(record->thing, &self->body, why);
+        return consul_method_encode_restore(record->thing, &self->body, why);
     case MIGRATION_BINDING:
         item->thing = RESTORE_ACCESS;
-        return consul_binding_restored(record->thing, &self->body, why);
+        return consul_binding_encode_restore(record->thing, &self->body, why);
     default:
         return record->kind < MIGRATION_POLICY ? items_registered(self, record, item, why)
                                                : items_access(self, record, item, why);
