@@ -26,13 +26,14 @@ struct consul_sums *consul_sums_of(struct consul_read *read, struct consul_view 
 /* ---- the set of strings ---------------------------------------------------------------------- */
 
 /* Returns the hash table slot that holds `text`, or the free slot where it belongs. */
-static uint32_t *slot_of_text(const struct consul_sums *sums, const struct consul_sum_text *text)
+static uint32_t *find_string_slot(const struct consul_sums *sums,
+                                  const struct consul_aggregate_string *text)
 {
     const struct consul *consul = CONTAINER_OF(sums->read->ask.frontend, struct consul, frontend);
     struct bytes wanted = bytes_of(text->data, text->len);
     for (uint64_t at = hash_bytes(consul->seed, wanted);; at++) {
         uint32_t *slot = &sums->slots[at & (sums->in_use - 1)];
-        const struct consul_sum_text *there = *slot == 0 ? NULL : &sums->texts[*slot - 1];
+        const struct consul_aggregate_string *there = *slot == 0 ? NULL : &sums->texts[*slot - 1];
         if (there == NULL ||
             (there->list == text->list && bytes_eq(bytes_of(there->data, there->len), wanted))) {
             return slot;
@@ -42,12 +43,12 @@ static uint32_t *slot_of_text(const struct consul_sums *sums, const struct consu
 
 /* Grows and rebuilds the hash table, keeping at least half of the slots free. A small service that
  * follows a large service uses only a few of the allocated slots. */
-static enum err widen_texts(struct consul_sums *sums)
+static enum err grow_string_set(struct consul_sums *sums)
 {
     uint32_t wanted = sums->count == 0 ? TEXTS_AT_FIRST : 2 * sums->count;
-    if (wanted > sums->room) {
+    if (wanted > sums->capacity) {
         struct arena *arena = sums->view->arena;
-        struct consul_sum_text *texts =
+        struct consul_aggregate_string *texts =
             wanted > CONSUL_SUM_TEXTS_MAX ? NULL : arena_alloc(arena, wanted * sizeof(*texts));
         uint32_t *slots = texts == NULL ? NULL : arena_alloc(arena, sizeof(*slots) * 2 * wanted);
         if (slots == NULL) {
@@ -58,26 +59,26 @@ static enum err widen_texts(struct consul_sums *sums)
         }
         sums->texts = texts;
         sums->slots = slots;
-        sums->room = wanted;
+        sums->capacity = wanted;
     }
     sums->in_use = 2 * wanted;
     memset(sums->slots, 0, sums->in_use * sizeof(*sums->slots));
     for (uint32_t i = 0; i < sums->count; i++) {
-        *slot_of_text(sums, &sums->texts[i]) = i + 1;
+        *find_string_slot(sums, &sums->texts[i]) = i + 1;
     }
     return ERR_OK;
 }
 
 enum err consul_sums_keep(struct consul_sums *sums, uint32_t list, struct bytes text)
 {
-    const struct consul_sum_text one = {text.data, (uint32_t)text.len, list};
-    if (sums->in_use > 0 && *slot_of_text(sums, &one) != 0) {
+    const struct consul_aggregate_string one = {text.data, (uint32_t)text.len, list};
+    if (sums->in_use > 0 && *find_string_slot(sums, &one) != 0) {
         return ERR_OK;
     }
     if (2 * sums->count == sums->in_use) {
-        TRY(widen_texts(sums));
+        TRY(grow_string_set(sums));
     }
-    *slot_of_text(sums, &one) = sums->count + 1;
+    *find_string_slot(sums, &one) = sums->count + 1;
     sums->texts[sums->count++] = one;
     return ERR_OK;
 }
@@ -90,7 +91,7 @@ void consul_sums_forget(struct consul_sums *sums)
 
 /* ---- services -------------------------------------------------------------------------------- */
 
-static void end_sum(struct consul_sums *sums)
+static void finish_service_aggregate(struct consul_sums *sums)
 {
     if (sums->is_shown) {
         sums->write(sums);
@@ -100,7 +101,7 @@ static void end_sum(struct consul_sums *sums)
     consul_sums_forget(sums);
 }
 
-static enum err add_member_to_sum(void *context, const struct member *member)
+static enum err aggregate_member(void *context, const struct member *member)
 {
     struct consul_sums *sums = context;
     const struct registry_instance instance = catalog_member_as_instance(member);
@@ -116,20 +117,20 @@ enum err consul_sum_members(struct consul_sums *sums)
     }
     sums->name = BYTES_LITERAL("consul");
     sums->is_shown = consul_shows_service(sums->read, sums->name);
-    err = sums->is_shown ? member_each(sums->view->txn, add_member_to_sum, sums) : ERR_OK;
-    end_sum(sums);
+    err = sums->is_shown ? member_each(sums->view->txn, aggregate_member, sums) : ERR_OK;
+    finish_service_aggregate(sums);
     return err;
 }
 
-static enum err add_to_sum(void *context, const struct registry_instance *instance,
-                           enum registry_status status)
+static enum err aggregate_instance(void *context, const struct registry_instance *instance,
+                                   enum registry_status status)
 {
     (void)status;
     struct consul_sums *sums = context;
     struct table_txn *txn = sums->view->txn;
     if (!bytes_eq_nocase(instance->service, sums->name)) {
         struct registry_service service;
-        end_sum(sums);
+        finish_service_aggregate(sums);
         enum err err = registry_service_get(txn, instance->service, &service);
         if (err != ERR_OK) {
             return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
@@ -144,8 +145,8 @@ static enum err add_to_sum(void *context, const struct registry_instance *instan
 }
 
 /* Stops a scan at its first instance: with ERR_EXISTS if that is the instance in `context`. */
-static enum err compare_first(void *context, const struct registry_instance *first,
-                              enum registry_status status)
+static enum err compare_first_instance(void *context, const struct registry_instance *first,
+                                       enum registry_status status)
 {
     (void)status;
     const struct registry_instance *const *instance = context;
@@ -155,17 +156,17 @@ static enum err compare_first(void *context, const struct registry_instance *fir
 
 /* The instances of a service with a long name may be interleaved with those of other services, so
  * they are all added when the scan reaches the first of them. */
-static enum err add_grouped(void *context, const struct registry_instance *instance,
-                            enum registry_status status)
+static enum err aggregate_in_service_order(void *context, const struct registry_instance *instance,
+                                           enum registry_status status)
 {
     struct consul_sums *sums = context;
     if (instance->service.len < TABLE_KEY_ORDERED) {
-        return add_to_sum(sums, instance, status);
+        return aggregate_instance(sums, instance, status);
     }
     const struct catalog_ask first = {
-        .service = instance->service, .visit = compare_first, .context = &instance};
+        .service = instance->service, .visit = compare_first_instance, .context = &instance};
     const struct catalog_ask all = {
-        .service = instance->service, .visit = add_to_sum, .context = sums};
+        .service = instance->service, .visit = aggregate_instance, .context = sums};
     const enum err err = catalog_instances(sums->view->txn, &first);
     return err == ERR_EXISTS ? catalog_instances(sums->view->txn, &all)
                              : err_ignore(err, ERR_CANCELED);
@@ -173,8 +174,8 @@ static enum err add_grouped(void *context, const struct registry_instance *insta
 
 enum err consul_sum_services(struct consul_sums *sums)
 {
-    const struct catalog_ask ask = {.visit = add_grouped, .context = sums};
-    TRY(catalog_all_instances(sums->view->txn, &ask));
-    end_sum(sums);
+    const struct catalog_ask query = {.visit = aggregate_in_service_order, .context = sums};
+    TRY(catalog_all_instances(sums->view->txn, &query));
+    finish_service_aggregate(sums);
     return ERR_OK;
 }

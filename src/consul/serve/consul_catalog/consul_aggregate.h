@@ -14,7 +14,7 @@ enum {
 };
 
 /* A string collected for a service. `data` is borrowed from the snapshot. */
-struct consul_sum_text {
+struct consul_aggregate_string {
     const uint8_t *data;
     uint32_t len;
     uint32_t list; /* caller-defined number of the list that has the string */
@@ -31,14 +31,14 @@ struct consul_sums {
     struct consul_view *view;
     struct bytes name; /* name of the current service */
     /* distinct strings in insertion order; write() may reorder them */
-    struct consul_sum_text *texts;
+    struct consul_aggregate_string *texts;
     uint32_t count;
 
     /* The remaining fields are private. */
     bool is_shown;
-    uint32_t room;   /* capacity of `texts` */
-    uint32_t *slots; /* hash table of 1-based indexes into `texts` */
-    uint32_t in_use; /* current size of the hash table; 0 if it must be cleared before use */
+    uint32_t capacity; /* capacity of `texts` */
+    uint32_t *slots;   /* hash table of 1-based indexes into `texts` */
+    uint32_t in_use;   /* current size of the hash table; 0 if it must be cleared before use */
 };
 
 /* Returns the aggregation state, allocating it on the first call. Call this in every call of

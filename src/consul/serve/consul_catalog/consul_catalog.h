@@ -20,12 +20,12 @@ void consul_health_node(const struct web_ask *ask);
 void consul_health_state(const struct web_ask *ask);
 
 /* Defined in consul_summary.c. */
-void consul_agent_health_by_id(const struct web_ask *ask);
-void consul_agent_health_by_name(const struct web_ask *ask);
-void consul_ui_services(const struct web_ask *ask);
-void consul_ui_nodes(const struct web_ask *ask);
-void consul_ui_node(const struct web_ask *ask);
-void consul_usage(const struct web_ask *ask);
+void consul_agent_health_by_id(const struct web_ask *request);
+void consul_agent_health_by_name(const struct web_ask *request);
+void consul_ui_services(const struct web_ask *request);
+void consul_ui_nodes(const struct web_ask *request);
+void consul_ui_node(const struct web_ask *request);
+void consul_usage(const struct web_ask *request);
 
 /* Computes the blocking-query index of a response about one service. Several handlers share this
  * function and the helpers below. */

@@ -60,37 +60,37 @@ static enum err write_local_health(void *context, const struct registry_instance
     return err;
 }
 
-static void respond_with_health(const struct web_ask *ask, const struct local_health *local,
+static void respond_with_health(const struct web_ask *request, const struct local_health *local,
                                 bool by_id)
 {
     static const uint16_t statuses[] = {
         [0] = 404, [REGISTRY_PASSING] = 200, [REGISTRY_WARNING] = 429, [REGISTRY_CRITICAL] = 503};
     char missing[CONSUL_NAME_MAX + 32];
-    struct bytes format = http_request_header(ask->http, BYTES_LITERAL("Accept"));
-    (void)web_param(ask, "format", &format);
+    struct bytes format = http_request_header(request->http, BYTES_LITERAL("Accept"));
+    (void)web_param(request, "format", &format);
     bool as_text =
         bytes_eq_str(format, "text") || bytes_has_prefix(format, BYTES_LITERAL("text/plain"));
     (void)snprintf(missing, sizeof(missing),
                    by_id ? "ServiceId %.*s not found" : "ServiceName %.*s Not Found",
-                   BYTES_PRINT(ask->rest));
+                   BYTES_PRINT(request->rest));
     struct bytes word = bytes_of_str(local->word != NULL ? local->word : missing);
     const struct http_field reason = {BYTES_LITERAL("X-Consul-Reason"), word};
-    http_respond(ask->http,
+    http_respond(request->http,
                  &(struct http_answer){
                      .status = statuses[local->worst],
                      .content_type = bytes_of_str(as_text ? "text/plain" : "application/json"),
                      .fields = &reason,
                      .field_count = 1,
-                     .body = as_text ? word : buf_bytes(ask->http->out)});
+                     .body = as_text ? word : buf_bytes(request->http->out)});
 }
 
-static enum err write_health_by_id(const struct web_ask *ask, struct local_health *local)
+static enum err write_health_by_id(const struct web_ask *request, struct local_health *local)
 {
     struct registry_instance instance;
     enum registry_status status = REGISTRY_CRITICAL;
-    enum err err = registry_instance_on(local->view.txn, local->node, ask->rest, &instance);
+    enum err err = registry_instance_on(local->view.txn, local->node, request->rest, &instance);
     if (err == ERR_NOT_FOUND ||
-        (err == ERR_OK && !web_may(ask, ACCESS_SERVICE, ACCESS_READ, instance.service))) {
+        (err == ERR_OK && !web_may(request, ACCESS_SERVICE, ACCESS_READ, instance.service))) {
         json_out_raw(local->view.out, BYTES_LITERAL("{\"AggregatedStatus\":\"critical\","
                                                     "\"Service\":null,\"Checks\":null}"));
         return ERR_OK;
@@ -100,69 +100,72 @@ static enum err write_health_by_id(const struct web_ask *ask, struct local_healt
     return write_local_health(local, &instance, status);
 }
 
-struct health_question {
-    const struct web_ask *ask;
+struct local_health_request {
+    const struct web_ask *request;
     bool by_id;
 };
 
-static enum err answer_local_health(void *context, struct table_txn *txn)
+static enum err respond_local_health(void *context, struct table_txn *txn)
 {
-    const struct health_question *question = context;
-    const struct web_ask *ask = question->ask;
+    const struct local_health_request *question = context;
+    const struct web_ask *request = question->request;
     struct json_out out;
-    struct local_health local = {
-        .view = {.txn = txn, .cfg = consul_cfg(ask), .out = &out, .arena = ask->http->arena},
-        .node = consul_self(ask)};
-    web_json_begin(ask, &out);
+    struct local_health local = {.view = {.txn = txn,
+                                          .cfg = consul_cfg(request),
+                                          .out = &out,
+                                          .arena = request->http->arena},
+                                 .node = consul_self(request)};
+    web_json_begin(request, &out);
     enum err err = ERR_OK;
     if (question->by_id) {
-        TRY(write_health_by_id(ask, &local));
+        TRY(write_health_by_id(request, &local));
     } else {
         json_out_array(&out);
-        err = registry_service_instances(txn, ask->rest, false, write_local_health, &local);
+        err = registry_service_instances(txn, request->rest, false, write_local_health, &local);
         json_out_array_end(&out);
     }
     TRY(err);
     TRY(out.err);
-    respond_with_health(ask, &local, question->by_id);
+    respond_with_health(request, &local, question->by_id);
     return ERR_OK;
 }
 
-static void ask_local_health(const struct web_ask *ask, bool by_id)
+static void handle_local_health(const struct web_ask *request, bool by_id)
 {
-    struct health_question question = {ask, by_id};
-    if (consul_refuse_scope(ask) || consul_refuse_name(ask, by_id ? "serviceID" : "service Name") ||
-        (!by_id && web_refuse_access(ask, ACCESS_SERVICE, ACCESS_READ, ask->rest))) {
+    struct local_health_request question = {request, by_id};
+    if (consul_refuse_scope(request) ||
+        consul_refuse_name(request, by_id ? "serviceID" : "service Name") ||
+        (!by_id && web_refuse_access(request, ACCESS_SERVICE, ACCESS_READ, request->rest))) {
         return;
     }
-    enum err err =
-        registry_id_ok(ask->rest, CONSUL_NAME_MAX)
-            ? node_peek(ask->frontend->web->edge, CATALOG_GROUP, answer_local_health, &question)
-            : ERR_BAD_INPUT;
+    enum err err = registry_id_ok(request->rest, CONSUL_NAME_MAX)
+                       ? node_peek(request->frontend->web->edge, CATALOG_GROUP,
+                                   respond_local_health, &question)
+                       : ERR_BAD_INPUT;
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
     }
 }
 
-void consul_agent_health_by_id(const struct web_ask *ask)
+void consul_agent_health_by_id(const struct web_ask *request)
 {
-    ask_local_health(ask, true);
+    handle_local_health(request, true);
 }
 
-void consul_agent_health_by_name(const struct web_ask *ask)
+void consul_agent_health_by_name(const struct web_ask *request)
 {
-    ask_local_health(ask, false);
+    handle_local_health(request, false);
 }
 
 /* ---- services for Consul's web UI ------------------------------------------------------------ */
 
-enum gathered {
-    GATHERED_TAGS,
-    GATHERED_NODES,
-    GATHERED_SOURCES
+enum summary_list {
+    SUMMARY_TAGS,
+    SUMMARY_NODES,
+    SUMMARY_SOURCES
 };
 
-struct service_sum {
+struct service_summary {
     struct consul_sums sums;
     struct bytes kind;
     uint64_t instances;
@@ -171,12 +174,13 @@ struct service_sum {
 
 static int compare_texts(const void *left, const void *right)
 {
-    const struct consul_sum_text *a = left;
-    const struct consul_sum_text *b = right;
+    const struct consul_aggregate_string *a = left;
+    const struct consul_aggregate_string *b = right;
     return bytes_cmp(bytes_of(a->data, a->len), bytes_of(b->data, b->len));
 }
 
-static void write_gathered(const struct consul_sums *sums, const char *key, enum gathered list)
+static void write_summary_list(const struct consul_sums *sums, const char *key,
+                               enum summary_list list)
 {
     struct json_out *out = sums->view->out;
     json_out_field_array(out, key);
@@ -188,16 +192,17 @@ static void write_gathered(const struct consul_sums *sums, const char *key, enum
     json_out_array_end(out);
 }
 
-static enum err sum_check(void *context, const struct registry_check *check)
+static enum err count_check_status(void *context, const struct registry_check *check)
 {
-    struct service_sum *sum = context;
+    struct service_summary *sum = context;
     sum->checks[check->status]++;
     return ERR_OK;
 }
 
-static enum err sum_instance(struct consul_sums *sums, const struct registry_instance *instance)
+static enum err summarize_instance(struct consul_sums *sums,
+                                   const struct registry_instance *instance)
 {
-    struct service_sum *sum = CONTAINER_OF(sums, struct service_sum, sums);
+    struct service_summary *sum = CONTAINER_OF(sums, struct service_summary, sums);
     struct registry_list tags = instance->tags;
     struct registry_list meta = instance->meta;
     struct registry_pair pair;
@@ -209,28 +214,28 @@ static enum err sum_instance(struct consul_sums *sums, const struct registry_ins
     sum->instances++;
     sum->kind = instance->kind;
     bool watched = false;
-    err = registry_instance_checks(sums->view->txn, instance, sum_check, sum);
+    err = registry_instance_checks(sums->view->txn, instance, count_check_status, sum);
     if (err == ERR_OK && !registry_is_outside(member.node)) {
         err = catalog_is_watched(sums->view->txn, instance, &watched);
         sum->checks[consul_serf_status(&member, watched)]++;
     }
     if (err == ERR_OK) {
-        err = consul_sums_keep(sums, GATHERED_NODES, member.name);
+        err = consul_sums_keep(sums, SUMMARY_NODES, member.name);
     }
     while (err == ERR_OK && registry_tag_next(&tags, &pair.key)) {
-        err = consul_sums_keep(sums, GATHERED_TAGS, pair.key);
+        err = consul_sums_keep(sums, SUMMARY_TAGS, pair.key);
     }
     while (err == ERR_OK && registry_pair_next(&meta, &pair)) {
         err = bytes_eq_str(pair.key, "external-source")
-                  ? consul_sums_keep(sums, GATHERED_SOURCES, pair.value)
+                  ? consul_sums_keep(sums, SUMMARY_SOURCES, pair.value)
                   : ERR_OK;
     }
     return err;
 }
 
-static void write_service_sum(struct consul_sums *sums)
+static void write_service_summary(struct consul_sums *sums)
 {
-    struct service_sum *sum = CONTAINER_OF(sums, struct service_sum, sums);
+    struct service_summary *sum = CONTAINER_OF(sums, struct service_summary, sums);
     struct json_out *out = sums->view->out;
     if (sum->instances == 0) {
         return;
@@ -242,26 +247,26 @@ static void write_service_sum(struct consul_sums *sums)
     }
     json_out_field_bytes(out, "Name", sums->name);
     json_out_field_str(out, "Datacenter", sums->view->cfg->datacenter);
-    write_gathered(sums, "Tags", GATHERED_TAGS);
-    write_gathered(sums, "Nodes", GATHERED_NODES);
-    write_gathered(sums, "ExternalSources", GATHERED_SOURCES);
+    write_summary_list(sums, "Tags", SUMMARY_TAGS);
+    write_summary_list(sums, "Nodes", SUMMARY_NODES);
+    write_summary_list(sums, "ExternalSources", SUMMARY_SOURCES);
     json_out_field_u64(out, "InstanceCount", sum->instances);
     json_out_field_u64(out, "ChecksPassing", sum->checks[REGISTRY_PASSING]);
     json_out_field_u64(out, "ChecksWarning", sum->checks[REGISTRY_WARNING]);
     json_out_field_u64(out, "ChecksCritical", sum->checks[REGISTRY_CRITICAL]);
     json_out_object_end(out);
-    *sum = (struct service_sum){.sums = *sums};
+    *sum = (struct service_summary){.sums = *sums};
 }
 
-static enum err render_page_services(struct consul_read *read, struct consul_view *view)
+static enum err render_ui_services(struct consul_read *read, struct consul_view *view)
 {
-    struct consul_sums *sums = consul_sums_of(read, view, sizeof(struct service_sum));
+    struct consul_sums *sums = consul_sums_of(read, view, sizeof(struct service_summary));
     if (sums == NULL) {
         return ERR_FULL;
     }
     if (consul_begins(read)) {
-        sums->add = sum_instance;
-        sums->write = write_service_sum;
+        sums->add = summarize_instance;
+        sums->write = write_service_summary;
         json_out_array(view->out);
         TRY(consul_sum_members(sums));
     }
@@ -270,35 +275,35 @@ static enum err render_page_services(struct consul_read *read, struct consul_vie
     return ERR_OK;
 }
 
-static void start_page_read(const struct web_ask *ask, enum table_id scans,
-                            enum err (*render)(struct consul_read *read, struct consul_view *view))
+static void start_ui_read(const struct web_ask *request, enum table_id scans,
+                          enum err (*render)(struct consul_read *read, struct consul_view *view))
 {
     struct bytes filter;
-    if (web_param(ask, "filter", &filter) && filter.len > 0) {
-        web_refuse_status(ask->frontend, ask->http, 400, "not_built",
+    if (web_param(request, "filter", &filter) && filter.len > 0) {
+        web_refuse_status(request->frontend, request->http, 400, "not_built",
                           "this endpoint does not support filter: use /v1/catalog or /v1/health");
         return;
     }
-    struct consul_read *read = consul_services_read_new(ask);
+    struct consul_read *read = consul_services_read_new(request);
     if (read != NULL) {
         read->render = render;
         read->shows_checks = true;
         read->missing = "there is no node ";
         consul_read_scans(read, scans);
-        consul_start_on_all(read, ask->rest.len > 0);
+        consul_start_on_all(read, request->rest.len > 0);
     }
 }
 
-void consul_ui_services(const struct web_ask *ask)
+void consul_ui_services(const struct web_ask *request)
 {
-    start_page_read(ask, TABLE_INSTANCES, render_page_services);
+    start_ui_read(request, TABLE_INSTANCES, render_ui_services);
 }
 
 /* ---- nodes for Consul's web UI --------------------------------------------------------------- */
 
 /* The progress of the UI's node list, kept between calls of render(). A node with thousands of
  * services takes many calls. */
-struct page_rows {
+struct ui_node_list {
     struct consul_read *read;
     struct consul_view *view;
     /* scan position in the current node; its table shows whether services or checks are next */
@@ -310,10 +315,10 @@ struct page_rows {
     struct member nodes[PAGE_NODES_MAX];
 };
 
-static enum err write_page_service(void *context, const struct registry_instance *instance,
-                                   enum registry_status status)
+static enum err write_ui_service(void *context, const struct registry_instance *instance,
+                                 enum registry_status status)
 {
-    const struct page_rows *rows = context;
+    const struct ui_node_list *rows = context;
     (void)status;
     if (consul_shows_service(rows->read, instance->service)) {
         consul_write_service(rows->view, instance);
@@ -321,15 +326,15 @@ static enum err write_page_service(void *context, const struct registry_instance
     return rows->view->out->err;
 }
 
-static enum err write_page_check(void *context, const struct registry_check *check)
+static enum err write_ui_check(void *context, const struct registry_check *check)
 {
-    const struct page_rows *rows = context;
+    const struct ui_node_list *rows = context;
     return consul_shows_check(rows->read, rows->view->txn, check)
                ? consul_write_check(rows->view, check, NULL)
                : ERR_OK;
 }
 
-static enum err begin_page_node(struct page_rows *rows, const struct member *member)
+static enum err begin_ui_node(struct ui_node_list *rows, const struct member *member)
 {
     const struct registry_instance server = catalog_member_as_instance(member);
     json_out_object(rows->view->out);
@@ -338,19 +343,19 @@ static enum err begin_page_node(struct page_rows *rows, const struct member *mem
     table_mark_begin(&rows->of_rows, TABLE_INDEXES);
     rows->is_inside = true;
     return registry_is_outside(member->node) ? ERR_OK
-                                             : write_page_service(rows, &server, REGISTRY_PASSING);
+                                             : write_ui_service(rows, &server, REGISTRY_PASSING);
 }
 
 /* Writes a node with its services and checks. Returns ERR_INCOMPLETE if it must be called again for
  * the same node. */
-static enum err write_page_node(struct page_rows *rows, const struct member *member)
+static enum err write_ui_node(struct ui_node_list *rows, const struct member *member)
 {
     struct consul_view *view = rows->view;
-    enum err err = rows->is_inside ? ERR_OK : begin_page_node(rows, member);
+    enum err err = rows->is_inside ? ERR_OK : begin_ui_node(rows, member);
     view->txn->mark = &rows->of_rows;
     TRY(err);
     if (rows->of_rows.table == TABLE_INDEXES) {
-        TRY(registry_node_instances(view->txn, member->node, write_page_service, rows));
+        TRY(registry_node_instances(view->txn, member->node, write_ui_service, rows));
     }
     if (rows->of_rows.table == TABLE_INDEXES) {
         json_out_array_end(view->out);
@@ -360,16 +365,16 @@ static enum err write_page_node(struct page_rows *rows, const struct member *mem
         }
         table_mark_begin(&rows->of_rows, TABLE_CHECKS);
     }
-    TRY(registry_node_checks(view->txn, member->node, write_page_check, rows));
+    TRY(registry_node_checks(view->txn, member->node, write_ui_check, rows));
     json_out_array_end(view->out);
     json_out_object_end(view->out);
     rows->is_inside = false;
     return ERR_OK;
 }
 
-static enum err queue_page_node(void *context, const struct member *member)
+static enum err queue_ui_node(void *context, const struct member *member)
 {
-    struct page_rows *rows = context;
+    struct ui_node_list *rows = context;
     if (rows->count == PAGE_NODES_MAX) {
         return ERR_FULL; /* the scan was not split, because allocating its mark failed */
     }
@@ -381,11 +386,11 @@ static enum err queue_page_node(void *context, const struct member *member)
 
 /* Returns the progress of the node list, allocating it on the first call. Returns NULL if out of
  * memory. */
-static struct page_rows *page_rows_of(struct consul_read *read, struct consul_view *view)
+static struct ui_node_list *get_ui_node_list(struct consul_read *read, struct consul_view *view)
 {
-    struct page_rows *rows = read->progress;
+    struct ui_node_list *rows = read->progress;
     if (rows == NULL && (rows = arena_alloc(view->arena, sizeof(*rows))) != NULL) {
-        *rows = (struct page_rows){.read = read, .has_more = true};
+        *rows = (struct ui_node_list){.read = read, .has_more = true};
         read->progress = rows;
     }
     if (rows != NULL) {
@@ -394,9 +399,9 @@ static struct page_rows *page_rows_of(struct consul_read *read, struct consul_vi
     return rows;
 }
 
-static enum err render_page_nodes(struct consul_read *read, struct consul_view *view)
+static enum err render_ui_nodes(struct consul_read *read, struct consul_view *view)
 {
-    struct page_rows *rows = page_rows_of(read, view);
+    struct ui_node_list *rows = get_ui_node_list(read, view);
     if (rows == NULL) {
         return ERR_FULL;
     }
@@ -405,12 +410,12 @@ static enum err render_page_nodes(struct consul_read *read, struct consul_view *
     }
     enum err err = ERR_OK;
     if (rows->written < rows->count) {
-        err = write_page_node(rows, &rows->nodes[rows->written]);
+        err = write_ui_node(rows, &rows->nodes[rows->written]);
         rows->written += err == ERR_OK ? 1 : 0;
     } else if (rows->has_more) {
         rows->count = 0;
         rows->written = 0;
-        err = external_node_any_each(view->txn, queue_page_node, rows);
+        err = external_node_any_each(view->txn, queue_ui_node, rows);
         rows->has_more = err == ERR_INCOMPLETE;
     } else {
         json_out_array_end(view->out);
@@ -420,14 +425,14 @@ static enum err render_page_nodes(struct consul_read *read, struct consul_view *
     return ERR_INCOMPLETE;
 }
 
-void consul_ui_nodes(const struct web_ask *ask)
+void consul_ui_nodes(const struct web_ask *request)
 {
-    start_page_read(ask, TABLE_NODES, render_page_nodes);
+    start_ui_read(request, TABLE_NODES, render_ui_nodes);
 }
 
-static enum err render_page_node(struct consul_read *read, struct consul_view *view)
+static enum err render_ui_node(struct consul_read *read, struct consul_view *view)
 {
-    struct page_rows *rows = page_rows_of(read, view);
+    struct ui_node_list *rows = get_ui_node_list(read, view);
     struct member member;
     if (rows == NULL) {
         return ERR_FULL;
@@ -436,26 +441,26 @@ static enum err render_page_node(struct consul_read *read, struct consul_view *v
     if (!consul_shows_node(read, &member)) {
         return ERR_NOT_FOUND;
     }
-    return write_page_node(rows, &member);
+    return write_ui_node(rows, &member);
 }
 
-void consul_ui_node(const struct web_ask *ask)
+void consul_ui_node(const struct web_ask *request)
 {
-    if (!consul_refuse_name(ask, "node name")) {
-        start_page_read(ask, TABLE_NODES, render_page_node);
+    if (!consul_refuse_name(request, "node name")) {
+        start_ui_read(request, TABLE_NODES, render_ui_node);
     }
 }
 
 /* ---- usage ----------------------------------------------------------------------------------- */
 
-static enum err count_a_node(void *context, const struct member *member)
+static enum err count_node(void *context, const struct member *member)
 {
     (void)member;
     (*(uint64_t *)context)++;
     return ERR_OK;
 }
 
-static enum err count_a_service(void *context, const struct registry_service *service)
+static enum err count_service(void *context, const struct registry_service *service)
 {
     /* "consul" is already counted */
     *(uint64_t *)context += bytes_eq_str(service->key, "consul") ? 0 : 1;
@@ -473,9 +478,9 @@ static enum err count_usage(struct usage_count *so_far, struct table_txn *txn)
 {
     txn->mark = &so_far->mark;
     if (so_far->mark.table == TABLE_SERVICES) {
-        return registry_services(txn, count_a_service, &so_far->services);
+        return registry_services(txn, count_service, &so_far->services);
     }
-    TRY(external_node_any_each(txn, count_a_node, &so_far->nodes));
+    TRY(external_node_any_each(txn, count_node, &so_far->nodes));
     table_mark_begin(&so_far->mark, TABLE_SERVICES);
     return ERR_INCOMPLETE;
 }
@@ -497,7 +502,7 @@ static enum err render_usage(struct consul_read *read, struct consul_view *view)
         table_mark_begin(&so_far->mark, TABLE_NODES);
     }
     TRY(count_usage(so_far, view->txn));
-    TRY(member_each(view->txn, count_a_node, &servers));
+    TRY(member_each(view->txn, count_node, &servers));
     TRY(catalog_count(view->txn, bytes_of(NULL, 0), &count));
     json_out_object(out);
     json_out_field_object(out, "Usage");
@@ -514,9 +519,9 @@ static enum err render_usage(struct consul_read *read, struct consul_view *view)
     return ERR_OK;
 }
 
-void consul_usage(const struct web_ask *ask)
+void consul_usage(const struct web_ask *request)
 {
-    struct consul_read *read = consul_services_read_new(ask);
+    struct consul_read *read = consul_services_read_new(request);
     if (read != NULL) {
         read->render = render_usage;
         consul_start_on_all(read, false);
