@@ -15,28 +15,28 @@
 enum {
     FOLLOW_PAUSE_MS = 1000,
     LEFT_OUT_NAME_MAX = 256,
-    SAVED_VALUES_MAX = 8000000 /* limit on the values in a snapshot, which is held in memory */
+    SNAPSHOT_VALUES_MAX = 8000000 /* limit on the values in a snapshot, which is held in memory */
 };
 
 struct consul_import {
     struct cli_import import;
     struct migration_report report;
     const char *source;
-    bool is_saved;
-    struct client theirs; /* client for the source Consul, if the source is a URL */
+    bool is_snapshot;
+    struct client source_client; /* client for the source Consul, if the source is a URL */
     struct http_field token;
     struct migration_source live;
     struct migration copied;
-    struct migration told;
-    size_t there[MIGRATION_AREAS];
-    bool has_looked; /* the one-time check for sessions and namespaces is done */
-    char marks[MIGRATION_AREAS][MIGRATION_MARK_MAX];
+    struct migration reported;
+    size_t area_counts[MIGRATION_AREAS];
+    bool checked_scopes; /* the one-time check for sessions and namespaces is done */
+    char fingerprints[MIGRATION_AREAS][MIGRATION_MARK_MAX];
     /* the last reported reason why each area is incomplete */
     struct err_note gaps[MIGRATION_AREAS];
 };
 
-static void import_on_left_out(struct migration_report *report, const char *what, struct bytes name,
-                               struct bytes why)
+static void on_object_skipped(struct migration_report *report, const char *what, struct bytes name,
+                              struct bytes why)
 {
     char text[LEFT_OUT_NAME_MAX];
     (void)snprintf(text, sizeof(text), "%s %.*s", what, BYTES_PRINT(name));
@@ -44,15 +44,15 @@ static void import_on_left_out(struct migration_report *report, const char *what
                               bytes_of_str(text), why);
 }
 
-static void import_tell_sessions(struct consul_import *self, size_t count)
+static void report_skipped_sessions(struct consul_import *self, size_t count)
 {
     migration_tell_many(&self->report, "sessions", count,
                         "their locks are not held in this cluster; use consul snapshot restore to "
                         "keep sessions and locks");
 }
 
-static void import_tell_gap(struct consul_import *self, enum migration_area area,
-                            const struct err_note *gap)
+static void report_incomplete_area(struct consul_import *self, enum migration_area area,
+                                   const struct err_note *gap)
 {
     static const char *const PARTS[MIGRATION_AREAS] = {"part of the keys", "part of the catalog",
                                                        "part of the ACL data",
@@ -67,7 +67,7 @@ static void import_tell_gap(struct consul_import *self, enum migration_area area
 /* Restarts the import after the source has gone back to older data. Items that the source now lacks
  * were not deliberately deleted, so the import forgets what it has copied and therefore never
  * removes those items. */
-static void import_start_over(struct consul_import *self)
+static void restart_import(struct consul_import *self)
 {
     (void)client_fail(&self->import.work.client, CLIENT_OK,
                       "%s has older data than before, or is another cluster; everything copied so "
@@ -76,7 +76,7 @@ static void import_start_over(struct consul_import *self)
     self->live.has_gone_back = false;
     migration_done(&self->copied);
     migration_init(&self->copied);
-    memset(self->marks, 0, sizeof(self->marks));
+    memset(self->fingerprints, 0, sizeof(self->fingerprints));
 }
 
 /* Copies one area of data (keys, catalog, ACLs or queries) to the cluster. If `gap` is not empty,
@@ -89,17 +89,17 @@ static enum err import_area(struct consul_import *self, enum migration_area area
     const struct http_call here = client_call(client, HTTP1_METHOD_GET, BYTES_LITERAL("/"));
     const struct migration_move move = {.wanted = wanted,
                                         .is_partial = gap->text[0] != '\0',
-                                        .is_of_one_moment = self->is_saved,
+                                        .is_of_one_moment = self->is_snapshot,
                                         .copied = &self->copied,
-                                        .told = &self->told,
+                                        .told = &self->reported,
                                         .report = &self->report};
-    import_tell_gap(self, area, gap);
+    report_incomplete_area(self, area, gap);
     enum err err = migration_bring(&here, area, &move, note);
     if (err == ERR_OK && !self->import.work.options.follow) {
         err = migration_verify(&here, area, &self->copied, &self->report, note);
     }
-    self->import.round.found += migration_count(wanted, area) - self->there[area];
-    self->there[area] = migration_count(wanted, area);
+    self->import.round.found += migration_count(wanted, area) - self->area_counts[area];
+    self->area_counts[area] = migration_count(wanted, area);
     self->import.round.copied = self->report.copied;
     self->import.round.removed = self->report.removed;
     if (err != ERR_OK) {
@@ -111,25 +111,25 @@ static enum err import_area(struct consul_import *self, enum migration_area area
 /* Runs one import round against a running Consul. An area of data (keys, catalog and so on) is read
  * only if its indices have changed. The indices are fetched before the data, so no change is
  * missed. An incomplete area is read again in every round. */
-static enum err import_living(struct cli_import *import, struct err_note *note)
+static enum err import_running_consul(struct cli_import *import, struct err_note *note)
 {
     struct consul_import *self = CONTAINER_OF(import, struct consul_import, import);
     size_t sessions = 0;
     enum err err = ERR_OK;
     import->round =
         (struct cli_import_round){.found = import->round.found, .pause_ms = FOLLOW_PAUSE_MS};
-    self->report = (struct migration_report){.left_out = import_on_left_out};
+    self->report = (struct migration_report){.left_out = on_object_skipped};
     char marks[MIGRATION_AREAS][MIGRATION_MARK_MAX];
     for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
         err = migration_mark(&self->live, (enum migration_area)area, marks[area], note);
     }
-    if (err == ERR_OK && !self->has_looked) {
+    if (err == ERR_OK && !self->checked_scopes) {
         err = migration_count_sessions(&self->live.side, &sessions, note);
         if (err == ERR_OK) {
             err = migration_report_scopes(&self->live.side, &self->report, note);
         }
-        self->has_looked = err == ERR_OK;
-        import_tell_sessions(self, sessions);
+        self->checked_scopes = err == ERR_OK;
+        report_skipped_sessions(self, sessions);
     }
     if (err != ERR_OK) {
         return err_note_wrap(note, err, "%s%s", self->source,
@@ -137,14 +137,14 @@ static enum err import_living(struct cli_import *import, struct err_note *note)
     }
     for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
         struct migration wanted;
-        if (strcmp(marks[area], self->marks[area]) == 0) {
+        if (strcmp(marks[area], self->fingerprints[area]) == 0) {
             continue;
         }
         migration_init(&wanted);
-        self->marks[area][0] = '\0';
+        self->fingerprints[area][0] = '\0';
         err = migration_read(&self->live, (enum migration_area)area, &wanted, note);
         if (self->live.has_gone_back) {
-            import_start_over(self);
+            restart_import(self);
         }
         if (err == ERR_OK) {
             err = migration_confirm_deletions(&self->live, (enum migration_area)area, &wanted,
@@ -156,14 +156,14 @@ static enum err import_living(struct cli_import *import, struct err_note *note)
             err = err_note_wrap(note, err, "%s", self->source);
         }
         if (err == ERR_OK && self->live.gap.text[0] == '\0') {
-            memcpy(self->marks[area], marks[area], MIGRATION_MARK_MAX);
+            memcpy(self->fingerprints[area], marks[area], MIGRATION_MARK_MAX);
         }
         migration_done(&wanted);
     }
     return err;
 }
 
-struct saved_import {
+struct snapshot_import {
     struct migration_sink sink;
     struct migration_reader *reader;
     struct migration wanted;
@@ -173,15 +173,15 @@ struct saved_import {
     bool has_begun;
 };
 
-static enum err import_keep_record(struct migration_sink *sink,
-                                   const struct migration_record *record, struct err_note *note)
+static enum err add_snapshot_record(struct migration_sink *sink,
+                                    const struct migration_record *record, struct err_note *note)
 {
-    struct saved_import *saved = CONTAINER_OF(sink, struct saved_import, sink);
+    struct snapshot_import *saved = CONTAINER_OF(sink, struct snapshot_import, sink);
     saved->values += record->values;
-    if (saved->values > SAVED_VALUES_MAX) {
+    if (saved->values > SNAPSHOT_VALUES_MAX) {
         return err_note_set(note, ERR_TOO_LARGE,
                             "a record has more than %d values, too many to import",
-                            SAVED_VALUES_MAX);
+                            SNAPSHOT_VALUES_MAX);
     }
     if (record->kind == MIGRATION_SESSION) {
         saved->sessions++;
@@ -191,9 +191,9 @@ static enum err import_keep_record(struct migration_sink *sink,
     return ERR_OK;
 }
 
-static enum err import_read_state(void *context, struct bytes piece)
+static enum err feed_snapshot_reader(void *context, struct bytes piece)
 {
-    struct saved_import *saved = context;
+    struct snapshot_import *saved = context;
     if (!saved->has_begun && bytes_has_prefix(piece, SNAPSHOT_MAGIC)) {
         return err_note_set(saved->note, ERR_CORRUPT,
                             "this is a Flotilla snapshot; use flotilla snapshot restore");
@@ -202,14 +202,14 @@ static enum err import_read_state(void *context, struct bytes piece)
     return migration_reader_feed(saved->reader, piece, saved->note);
 }
 
-static enum err import_saved(struct cli_import *import, struct err_note *note)
+static enum err import_snapshot_file(struct cli_import *import, struct err_note *note)
 {
     struct consul_import *self = CONTAINER_OF(import, struct consul_import, import);
-    struct saved_import saved = {.sink = {import_keep_record}, .note = note};
+    struct snapshot_import saved = {.sink = {add_snapshot_record}, .note = note};
     saved.reader = migration_reader_new(&saved.sink);
     migration_init(&saved.wanted);
-    self->report.left_out = import_on_left_out;
-    enum err err = cli_unpack_archive(self->source, import_read_state, &saved, note);
+    self->report.left_out = on_object_skipped;
+    enum err err = cli_unpack_archive(self->source, feed_snapshot_reader, &saved, note);
     if (err == ERR_OK) {
         err = migration_reader_end(saved.reader, &self->report, note);
     }
@@ -217,7 +217,7 @@ static enum err import_saved(struct cli_import *import, struct err_note *note)
     if (err != ERR_OK) {
         err = err_note_wrap(note, err == ERR_TOO_LARGE ? err : ERR_CORRUPT, "%s", self->source);
     }
-    import_tell_sessions(self, err == ERR_OK ? saved.sessions : 0);
+    report_skipped_sessions(self, err == ERR_OK ? saved.sessions : 0);
     for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
         struct err_note gap = {{0}};
         migration_note_merged(&saved.wanted, (enum migration_area)area, &gap);
@@ -240,9 +240,10 @@ int cli_import_consul(const struct cli_work *work)
             "--follow requires the URL of a running Consul server, such as http://consul1:8500");
     }
     if (!saved) {
-        CLIENT_TRY(cli_open(work->call, &self.theirs, self.source, NULL, work->options.timeout_s));
+        CLIENT_TRY(
+            cli_open(work->call, &self.source_client, self.source, NULL, work->options.timeout_s));
     }
-    if (!saved && net_addr_eq(&self.theirs.addr, &work->client.addr)) {
+    if (!saved && net_addr_eq(&self.source_client.addr, &work->client.addr)) {
         return cli_usage(work->call,
                          "%s is also the destination; select a destination node with --addr",
                          self.source);
@@ -250,18 +251,19 @@ int cli_import_consul(const struct cli_work *work)
     self.token = (struct http_field){BYTES_LITERAL("X-Consul-Token"),
                                      bytes_of_str(token != NULL ? token : "")};
     if (!saved) {
-        struct http_call theirs = client_call(&self.theirs, HTTP1_METHOD_GET, BYTES_LITERAL("/"));
-        theirs.fields = &self.token; /* never send the Flotilla token to the source */
-        theirs.field_count = self.token.value.len > 0 ? 1 : 0;
-        migration_source_init(&self.live, &theirs);
+        struct http_call source_call =
+            client_call(&self.source_client, HTTP1_METHOD_GET, BYTES_LITERAL("/"));
+        source_call.fields = &self.token; /* never send the Flotilla token to the source */
+        source_call.field_count = self.token.value.len > 0 ? 1 : 0;
+        migration_source_init(&self.live, &source_call);
     }
-    self.is_saved = saved;
-    self.import.run_round = saved ? import_saved : import_living;
+    self.is_snapshot = saved;
+    self.import.run_round = saved ? import_snapshot_file : import_running_consul;
     migration_init(&self.copied);
-    migration_init(&self.told);
+    migration_init(&self.reported);
     int code = cli_import_run(&self.import);
     migration_done(&self.copied);
-    migration_done(&self.told);
+    migration_done(&self.reported);
     migration_source_done(&self.live);
     return code;
 }
