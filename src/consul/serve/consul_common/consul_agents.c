@@ -19,10 +19,10 @@ struct bytes consul_agent_of(struct http_request *request)
     return believed ? name : BYTES_LITERAL("");
 }
 
-struct bytes consul_self_name(const struct web_ask *ask)
+struct bytes consul_self_name(const struct web_ask *request)
 {
-    struct bytes agent = consul_agent_of(ask->http);
-    return agent.len > 0 ? agent : bytes_of_str(consul_cfg(ask)->name);
+    struct bytes agent = consul_agent_of(request->http);
+    return agent.len > 0 ? agent : bytes_of_str(consul_cfg(request)->name);
 }
 
 struct agent_lookup {
@@ -30,41 +30,42 @@ struct agent_lookup {
     uint32_t node;
 };
 
-static enum err agent_find(void *context, struct table_txn *txn)
+static enum err find_agent_node(void *context, struct table_txn *txn)
 {
     struct agent_lookup *lookup = context;
     return external_node_number_by_name(txn, lookup->name, &lookup->node);
 }
 
-uint32_t consul_self(const struct web_ask *ask)
+uint32_t consul_self(const struct web_ask *request)
 {
-    struct agent_lookup lookup = {.name = consul_agent_of(ask->http)};
+    struct agent_lookup lookup = {.name = consul_agent_of(request->http)};
     if (lookup.name.len == 0) {
-        return (uint32_t)consul_cfg(ask)->id;
+        return (uint32_t)consul_cfg(request)->id;
     }
-    return node_peek(ask->frontend->web->edge, CATALOG_GROUP, agent_find, &lookup) == ERR_OK
+    return node_peek(request->frontend->web->edge, CATALOG_GROUP, find_agent_node, &lookup) ==
+                   ERR_OK
                ? lookup.node
                : CONSUL_NO_NODE;
 }
 
-bool consul_refuse_agent(const struct web_ask *ask)
+bool consul_refuse_agent(const struct web_ask *request)
 {
     static const char *const NEED_NODE[] = {
         "/v1/agent/service",  "/v1/agent/check",   "/v1/agent/maintenance", "/v1/agent/health/",
         "/v1/session/create", CONSUL_AGENT_CHECKS, CONSUL_AGENT_REPORT};
-    struct bytes name = consul_agent_of(ask->http);
+    struct bytes name = consul_agent_of(request->http);
     bool needs = false;
     for (size_t i = 0; i < COUNT_OF(NEED_NODE) && name.len > 0; i++) {
-        needs = needs || bytes_has_prefix(ask->http->path, bytes_of_str(NEED_NODE[i]));
+        needs = needs || bytes_has_prefix(request->http->path, bytes_of_str(NEED_NODE[i]));
     }
-    if (!needs || consul_self(ask) != CONSUL_NO_NODE) {
+    if (!needs || consul_self(request) != CONSUL_NO_NODE) {
         return false;
     }
-    if (!ask->caught_up) {
-        web_catch_up(ask);
+    if (!request->caught_up) {
+        web_catch_up(request);
     } else {
         web_refuse_status(
-            ask->frontend, ask->http, 503, CONSUL_AGENT_UNKNOWN,
+            request->frontend, request->http, 503, CONSUL_AGENT_UNKNOWN,
             "agent \"%.*s\" is not registered as a node of the cluster: see the agent's log",
             BYTES_PRINT(name));
     }
@@ -86,32 +87,33 @@ bool consul_agent_is_there(struct table_txn *txn, struct member *member)
 
 /* ---- claiming an agent name ------------------------------------------------------------------ */
 
-static enum err agent_judge_claim(void *context, struct table_txn *txn)
+static enum err check_agent_name_is_free(void *context, struct table_txn *txn)
 {
-    const struct web_ask *ask = context;
-    struct bytes name = consul_agent_of(ask->http);
+    const struct web_ask *request = context;
+    struct bytes name = consul_agent_of(request->http);
     struct member member;
     enum err err = external_node_any_find(txn, name, &member);
     if (err == ERR_OK && (!registry_is_outside(member.node) ||
                           (consul_agent_is_there(txn, &member) && member.state == MEMBER_ALIVE &&
-                           !bytes_eq(member_host(&member), ask->rest)))) {
+                           !bytes_eq(member_host(&member), request->rest)))) {
         return ERR_CONFLICT;
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-void consul_agent_claim(const struct web_ask *ask)
+void consul_agent_claim(const struct web_ask *request)
 {
-    struct web_ask copy = *ask;
-    struct bytes name = consul_self_name(ask);
-    if (web_refuse_access(ask, ACCESS_NODE, ACCESS_WRITE, name)) {
+    struct web_ask copy = *request;
+    struct bytes name = consul_self_name(request);
+    if (web_refuse_access(request, ACCESS_NODE, ACCESS_WRITE, name)) {
         return;
     }
-    enum err err = node_peek(ask->frontend->web->edge, CATALOG_GROUP, agent_judge_claim, &copy);
+    enum err err =
+        node_peek(request->frontend->web->edge, CATALOG_GROUP, check_agent_name_is_free, &copy);
     if (err == ERR_OK) {
-        web_answer_text(ask, 200, NULL, "");
+        web_answer_text(request, 200, NULL, "");
     } else {
-        web_refuse(ask->frontend, ask->http, err,
+        web_refuse(request->frontend, request->http, err,
                    err == ERR_CONFLICT ? "the name \"%.*s\" is in use by a server or by a live "
                                          "agent at another address: choose a different -node"
                                        : NULL,
@@ -123,13 +125,13 @@ void consul_agent_claim(const struct web_ask *ask)
 
 /* Rejects the request unless it comes from an agent with write permission on its node. Returns true
  * if it was rejected. */
-static bool agent_refuse_other(const struct web_ask *ask)
+static bool reject_non_agent(const struct web_ask *request)
 {
-    if (web_refuse_access(ask, ACCESS_NODE, ACCESS_WRITE, consul_self_name(ask))) {
+    if (web_refuse_access(request, ACCESS_NODE, ACCESS_WRITE, consul_self_name(request))) {
         return true;
     }
-    if (consul_agent_of(ask->http).len == 0) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+    if (consul_agent_of(request->http).len == 0) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "only client agents can use this endpoint");
         return true;
     }
@@ -174,7 +176,7 @@ static enum err agent_list_check(void *context, const struct registry_check *che
     return prober_runs(check->type) ? registry_entry_add(&bare, &listing->entry) : ERR_OK;
 }
 
-static enum err agent_list(void *context, struct table_txn *txn)
+static enum err build_agent_listing(void *context, struct table_txn *txn)
 {
     struct agent_listing *listing = context;
     enum err err = registry_node_instances(txn, listing->node, agent_list_service, listing);
@@ -187,25 +189,26 @@ static enum err agent_list(void *context, struct table_txn *txn)
     return listing->names.err;
 }
 
-void consul_agent_definitions(const struct web_ask *ask)
+void consul_agent_definitions(const struct web_ask *request)
 {
-    struct buf *out = ask->http->out;
-    struct agent_listing listing = {.node = consul_self(ask), .names = writer_of(out)};
+    struct buf *out = request->http->out;
+    struct agent_listing listing = {.node = consul_self(request), .names = writer_of(out)};
     struct bytes known = {NULL, 0};
     char hash[CONSUL_AGENT_HASH_MAX];
-    if (agent_refuse_other(ask)) {
+    if (reject_non_agent(request)) {
         return;
     }
     buf_init(&listing.entry, CONSUL_AGENT_CHECKS_BYTES_MAX / 2);
-    enum err err = node_peek(ask->frontend->web->edge, CATALOG_GROUP, agent_list, &listing);
+    enum err err =
+        node_peek(request->frontend->web->edge, CATALOG_GROUP, build_agent_listing, &listing);
     buf_done(&listing.entry);
     text_hex64(hash_bytes((struct hash_seed){0, 0}, buf_bytes(out)), hash);
-    bool same = web_param(ask, "known", &known) && bytes_eq_str(known, hash);
+    bool same = web_param(request, "known", &known) && bytes_eq_str(known, hash);
     if (err != ERR_OK || same) {
         buf_clear(out);
     }
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
         return;
     }
     /* A server that is partitioned from the cluster adds X-Consul-KnownLeader: false, so that the
@@ -217,57 +220,57 @@ void consul_agent_definitions(const struct web_ask *ask)
     const struct http_answer answer = {.status = same ? 304 : 200,
                                        .fields = fields,
                                        .field_count =
-                                           node_is_cut_off(ask->frontend->web->node) ? 2 : 1,
+                                           node_is_cut_off(request->frontend->web->node) ? 2 : 1,
                                        .body = buf_bytes(out)};
-    http_respond(ask->http, &answer);
+    http_respond(request->http, &answer);
 }
 
-static void agent_on_reported(struct web_renew *renew, enum err err)
+static void on_check_reported(struct web_renew *renew, enum err err)
 {
-    const struct web_ask ask = {.frontend = renew->op.frontend, .http = renew->op.request};
+    const struct web_ask request = {.frontend = renew->op.frontend, .http = renew->op.request};
     if (err == ERR_OK) {
-        web_answer_text(&ask, 200, NULL, "");
+        web_answer_text(&request, 200, NULL, "");
     } else {
         /* ERR_DENIED means that the check is not a TTL check. Such a serfHealth check was written
          * by another client, so report it as missing. */
-        web_refuse(ask.frontend, ask.http, err == ERR_DENIED ? ERR_NOT_FOUND : err, NULL);
+        web_refuse(request.frontend, request.http, err == ERR_DENIED ? ERR_NOT_FOUND : err, NULL);
     }
 }
 
-void consul_agent_report(const struct web_ask *ask)
+void consul_agent_report(const struct web_ask *request)
 {
     struct bytes word = {NULL, 0};
     enum registry_status status = REGISTRY_CRITICAL;
-    if (agent_refuse_other(ask) || consul_refuse_name(ask, "check ID")) {
+    if (reject_non_agent(request) || consul_refuse_name(request, "check ID")) {
         return;
     }
-    if (!web_param(ask, "status", &word) || !registry_status_parse(word, &status)) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "Invalid check status");
+    if (!web_param(request, "status", &word) || !registry_status_parse(word, &status)) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "Invalid check status");
         return;
     }
-    struct web_renew *renew = web_op_new(ask->frontend, ask->http, sizeof(*renew));
+    struct web_renew *renew = web_op_new(request->frontend, request->http, sizeof(*renew));
     if (renew != NULL) {
-        renew->lease = (struct node_lease){.node = consul_self(ask),
-                                           .check_id = ask->rest,
+        renew->lease = (struct node_lease){.node = consul_self(request),
+                                           .check_id = request->rest,
                                            .status = (int)status,
-                                           .output = ask->http->body};
-        renew->done = agent_on_reported;
+                                           .output = request->http->body};
+        renew->done = on_check_reported;
         web_renew_start(renew);
     }
 }
 
 /* ---- an agent's service and check IDs -------------------------------------------------------- */
 
-struct agent_owning {
+struct agent_id_lookup {
     uint32_t node;
     struct bytes id;
     bool of_check;
     bool is_probed;
 };
 
-static enum err agent_look_at_id(void *context, struct table_txn *txn)
+static enum err find_id_on_agent(void *context, struct table_txn *txn)
 {
-    struct agent_owning *owning = context;
+    struct agent_id_lookup *owning = context;
     struct registry_instance instance;
     struct registry_check check;
     enum err err = owning->of_check
@@ -277,24 +280,27 @@ static enum err agent_look_at_id(void *context, struct table_txn *txn)
     return owning->of_check && bytes_eq_str(owning->id, CONSUL_AGENT_BEAT) ? ERR_NOT_FOUND : err;
 }
 
-uint32_t consul_agent_node_of(const struct web_ask *ask, struct bytes id, enum consul_agent_id kind)
+uint32_t consul_agent_node_of(const struct web_ask *request, struct bytes id,
+                              enum consul_agent_id_kind kind)
 {
-    struct agent_owning owning = {
-        .node = consul_self(ask), .id = id, .of_check = kind != CONSUL_ID_OF_SERVICE};
-    enum err err = node_peek(ask->frontend->web->edge, CATALOG_GROUP, agent_look_at_id, &owning);
+    struct agent_id_lookup owning = {
+        .node = consul_self(request), .id = id, .of_check = kind != CONSUL_ID_OF_SERVICE};
+    enum err err =
+        node_peek(request->frontend->web->edge, CATALOG_GROUP, find_id_on_agent, &owning);
     if (err == ERR_OK && kind == CONSUL_ID_OF_TTL && owning.is_probed) {
-        web_refuse_status(ask->frontend, ask->http, 500, "no_ttl", CONSUL_NOT_TTL, BYTES_PRINT(id));
+        web_refuse_status(request->frontend, request->http, 500, "no_ttl", CONSUL_NOT_TTL,
+                          BYTES_PRINT(id));
     } else if (err == ERR_OK) {
         return owning.node;
     } else if (err != ERR_NOT_FOUND) {
-        web_refuse(ask->frontend, ask->http, err, NULL);
-    } else if (!ask->caught_up && ask->route != NULL) {
-        web_catch_up(ask);
+        web_refuse(request->frontend, request->http, err, NULL);
+    } else if (!request->caught_up && request->route != NULL) {
+        web_catch_up(request);
     } else if (owning.of_check) {
-        web_refuse(ask->frontend, ask->http, err, CONSUL_UNKNOWN_CHECK " " CONSUL_NOT_TTL,
+        web_refuse(request->frontend, request->http, err, CONSUL_UNKNOWN_CHECK " " CONSUL_NOT_TTL,
                    BYTES_PRINT(id), BYTES_PRINT(id));
     } else {
-        web_refuse(ask->frontend, ask->http, err, CONSUL_UNKNOWN_SERVICE, BYTES_PRINT(id));
+        web_refuse(request->frontend, request->http, err, CONSUL_UNKNOWN_SERVICE, BYTES_PRINT(id));
     }
     return 0;
 }

@@ -41,6 +41,6 @@ enum {
  * name is borrowed from the request. */
 struct bytes consul_agent_of(struct http_request *request);
 /* Returns the name of the agent that forwarded the request, or this node's name if no agent did. */
-struct bytes consul_self_name(const struct web_ask *ask);
+struct bytes consul_self_name(const struct web_ask *request);
 
 #endif

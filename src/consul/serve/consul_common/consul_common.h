@@ -35,9 +35,9 @@ size_t consul_param_count(const struct web_ask *ask, const char *name);
  * again. */
 #define CONSUL_NOT_TTL "CheckID \"%.*s\" does not have associated TTL"
 
-static inline const struct node_cfg *consul_cfg(const struct web_ask *ask)
+static inline const struct node_cfg *consul_cfg(const struct web_ask *request)
 {
-    return node_config(ask->frontend->web->node);
+    return node_config(request->frontend->web->node);
 }
 
 /* The node number used for an agent whose node does not exist. No real node has this number. 0
@@ -46,17 +46,17 @@ static inline const struct node_cfg *consul_cfg(const struct web_ask *ask)
 
 /* Returns the number of the node that the client is connected to: this node, or the agent that
  * forwarded the request. */
-uint32_t consul_self(const struct web_ask *ask);
+uint32_t consul_self(const struct web_ask *request);
 
 /* True if the nodes connect to each other over loopback. */
-static inline bool consul_is_one_machine(const struct web_ask *ask)
+static inline bool consul_is_one_machine(const struct web_ask *request)
 {
-    return text_is_this_machine(text_host_of(bytes_of_str(consul_cfg(ask)->peer_addr)));
+    return text_is_this_machine(text_host_of(bytes_of_str(consul_cfg(request)->peer_addr)));
 }
 
-static inline uint32_t consul_level(const struct web_ask *ask)
+static inline uint32_t consul_level(const struct web_ask *request)
 {
-    return node_level(ask->frontend->web->node);
+    return node_level(request->frontend->web->node);
 }
 
 /* ---- reads: consul_read.c -------------------------------------------------------------------- */
@@ -95,7 +95,7 @@ struct consul_read {
     bool is_ordered;           /* the rows are sorted by the `near` parameter */
     struct web_shared *shared; /* set while a shared response is being produced */
     /* row filter and order (consul_rows.h); NULL for all rows in any order */
-    struct consul_choice *choice;
+    struct consul_row_selection *choice;
     struct bytes hash;  /* content hash of the agent's service, computed by index() */
     struct bytes *tags; /* an instance must have all of these tags */
     size_t tag_count;
@@ -223,39 +223,40 @@ void consul_headers_make(struct consul_headers *headers, const struct consul_rea
 
 /* Returns the node of the service or check that a request with this ID refers to. If no node has
  * the ID, returns the node that received the request. Returns 0 if the request was rejected. */
-uint32_t consul_node_of(const struct web_ask *ask, struct bytes id, bool of_check);
+uint32_t consul_node_of(const struct web_ask *request, struct bytes id, bool of_check);
 /* True if the request may apply to this service or check ID on any node. False if the request
  * involves an agent or names a node, or if this node had the ID recently. Then only the node that
  * consul_node_of returns counts. */
-bool consul_id_is_portable(const struct web_ask *ask, struct bytes id, bool of_check);
+bool consul_id_is_portable(const struct web_ask *request, struct bytes id, bool of_check);
 /* Checks that the caller has access `need` to the service that owns the instance or check with this
  * ID. Returns true if the request was rejected or will be retried later. */
-bool consul_refuse_id(const struct web_ask *ask, uint32_t node, struct bytes id, bool of_check,
+bool consul_refuse_id(const struct web_ask *request, uint32_t node, struct bytes id, bool of_check,
                       enum access_level need);
 
 /* Checks that the caller may write the service of a new instance, and the service of the instance
  * that it replaces. Returns true if the request was rejected. */
-bool consul_refuse_registration(const struct web_ask *ask,
+bool consul_refuse_registration(const struct web_ask *request,
                                 const struct registry_instance *instance);
 /* Checks that the caller may register these checks, with an instance or separately. Each check
  * replaces any check with the same ID on the node. Returns true if the request was rejected. */
-bool consul_refuse_checks(const struct web_ask *ask, uint32_t node, struct bytes instance_id,
+bool consul_refuse_checks(const struct web_ask *request, uint32_t node, struct bytes instance_id,
                           const struct registry_check *checks, uint32_t count);
 
 /* Attaches the caller's token to the alias checks in `checks`, so that they see only what that
  * token may read. The token ID is borrowed, so encode the checks in the same loop turn. */
-void consul_lend_token(const struct web_ask *ask, struct registry_check *checks, uint32_t count);
+void consul_lend_token(const struct web_ask *request, struct registry_check *checks,
+                       uint32_t count);
 
 /* ---- agents: consul_agents.c ----------------------------------------------------------------- */
 
 /* Rejects a request that needs an agent's node if that agent has no node. Used as the `refuses`
  * callback of `web_frontend`. */
-bool consul_refuse_agent(const struct web_ask *ask);
+bool consul_refuse_agent(const struct web_ask *request);
 /* Returns whether `member` is an agent's node. If so, sets `member->state` from the agent's
  * heartbeat check. */
 bool consul_agent_is_there(struct table_txn *txn, struct member *member);
 
-enum consul_agent_id {
+enum consul_agent_id_kind {
     CONSUL_ID_OF_SERVICE,
     CONSUL_ID_OF_CHECK,
     CONSUL_ID_OF_TTL
@@ -263,11 +264,11 @@ enum consul_agent_id {
 
 /* Like consul_node_of, but for a request from an agent, whose IDs always refer to its own node.
  * Returns 0 if the request was rejected or will be retried later. */
-uint32_t consul_agent_node_of(const struct web_ask *ask, struct bytes id,
-                              enum consul_agent_id kind);
-void consul_agent_claim(const struct web_ask *ask);
-void consul_agent_definitions(const struct web_ask *ask);
-void consul_agent_report(const struct web_ask *ask);
+uint32_t consul_agent_node_of(const struct web_ask *request, struct bytes id,
+                              enum consul_agent_id_kind kind);
+void consul_agent_claim(const struct web_ask *request);
+void consul_agent_definitions(const struct web_ask *request);
+void consul_agent_report(const struct web_ask *request);
 
 /* ---- rows: consul_render.c ------------------------------------------------------------------- */
 

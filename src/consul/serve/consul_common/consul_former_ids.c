@@ -10,12 +10,13 @@
  * address. */
 #define REMEMBER_FOR CLK_S(900)
 
-static uint64_t hash_of(const struct consul_former_ids *ids, struct bytes id, bool of_check)
+static uint64_t hash_id(const struct consul_former_ids *ids, struct bytes id, bool of_check)
 {
     return hash_bytes(ids->seed, id) + (of_check ? 1 : 0);
 }
 
-static void remember(struct consul_former_ids *ids, uint64_t id_hash, uint64_t address_hash)
+static void remember_removed_id(struct consul_former_ids *ids, uint64_t id_hash,
+                                uint64_t address_hash)
 {
     struct consul_former_id *set = ids->sets[id_hash % CONSUL_FORMER_SETS];
     struct consul_former_id *slot = set;
@@ -44,8 +45,8 @@ static void on_instance_change(struct node_watch *watch, const struct apply_chan
     }
     registry_change_nodes(change, &was, &is);
     if (was == own_node(ids) && is != was) {
-        remember(ids, hash_of(ids, registry_instance_key_id(change->key), false),
-                 registry_change_address_hash(change));
+        remember_removed_id(ids, hash_id(ids, registry_instance_key_id(change->key), false),
+                            registry_change_address_hash(change));
     }
 }
 
@@ -56,7 +57,7 @@ static void on_check_change(struct node_watch *watch, const struct apply_change 
     struct bytes id;
     if (change->deleted && registry_check_key_parse(change->key, &node, &id) &&
         node == own_node(ids)) {
-        remember(ids, hash_of(ids, id, true), 0);
+        remember_removed_id(ids, hash_id(ids, id, true), 0);
     }
 }
 
@@ -84,7 +85,7 @@ void consul_former_ids_close(struct consul_former_ids *ids)
 const struct consul_former_id *consul_former_id_find(const struct consul_former_ids *ids,
                                                      struct bytes id, bool of_check)
 {
-    uint64_t id_hash = hash_of(ids, id, of_check);
+    uint64_t id_hash = hash_id(ids, id, of_check);
     const struct consul_former_id *set = ids->sets[id_hash % CONSUL_FORMER_SETS];
     for (size_t i = 0; i < CONSUL_FORMER_WAYS && ids->edge != NULL; i++) {
         if (set[i].id_hash == id_hash && loop_now(node_edge_loop(ids->edge)) < set[i].until) {

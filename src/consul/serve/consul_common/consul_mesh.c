@@ -67,8 +67,8 @@ static void write_proxy_value(struct json_out *out, json_t *value, bool is_opaqu
     }
 }
 
-static enum err keep_proxy(const json_t *proxy, struct consul_registration *registration,
-                           struct err_note *note)
+static enum err store_proxy_json(const json_t *proxy, struct consul_registration *registration,
+                                 struct err_note *note)
 {
     struct buf text;
     struct json_out out;
@@ -88,17 +88,17 @@ static enum err keep_proxy(const json_t *proxy, struct consul_registration *regi
 enum err consul_decode_mesh(const json_t *root, struct consul_registration *registration,
                             struct err_note *note)
 {
-    struct registry_instance said = {.is_native = false};
+    struct registry_instance decoded = {.is_native = false};
     const json_t *proxy = NULL;
     const json_t *connect = NULL;
     const json_t *sidecar = NULL;
     const struct web_field fields[] = {
-        {"socketpath", WEB_STRING, &said.socket_path},
+        {"socketpath", WEB_STRING, &decoded.socket_path},
         {"proxy", WEB_OBJECT, &proxy},
         {"connect", WEB_OBJECT, &connect},
     };
     const struct web_field connect_fields[] = {
-        {"native", WEB_BOOL, &said.is_native},
+        {"native", WEB_BOOL, &decoded.is_native},
         {"sidecarservice", WEB_OBJECT, &sidecar},
     };
     enum err err = web_json_fields(root, fields, COUNT_OF(fields), note);
@@ -114,13 +114,13 @@ enum err consul_decode_mesh(const json_t *root, struct consul_registration *regi
                             "Connect.SidecarService requires Consul's service mesh, which Flotilla "
                             "does not support: register the service without it");
     }
-    registration->instance.socket_path = said.socket_path;
-    registration->instance.is_native = said.is_native;
-    return json_object_size(proxy) > 0 ? keep_proxy(proxy, registration, note) : ERR_OK;
+    registration->instance.socket_path = decoded.socket_path;
+    registration->instance.is_native = decoded.is_native;
+    return json_object_size(proxy) > 0 ? store_proxy_json(proxy, registration, note) : ERR_OK;
 }
 
 void consul_write_mesh(struct json_out *out, const struct registry_instance *instance,
-                       enum consul_mesh_form form)
+                       enum consul_mesh_format form)
 {
     bool is_row = form == CONSUL_MESH_ROW;
     if (instance->socket_path.len > 0) {

@@ -13,13 +13,13 @@ enum {
     ANY_NODE = 1 /* placeholder in command bodies until the node is known */
 };
 
-void consul_ops_init(struct consul_ops *ops, const struct web_ask *ask)
+void consul_ops_init(struct consul_ops *ops, const struct web_ask *request)
 {
-    consul_ops_init_apart(ops, ask->http->arena, consul_level(ask));
-    ops->ask = ask;
+    consul_ops_init_standalone(ops, request->http->arena, consul_level(request));
+    ops->ask = request;
 }
 
-void consul_ops_init_apart(struct consul_ops *ops, struct arena *arena, uint32_t level)
+void consul_ops_init_standalone(struct consul_ops *ops, struct arena *arena, uint32_t level)
 {
     *ops = (struct consul_ops){.arena = arena, .level = level};
     buf_init(&ops->body, MACHINE_COMMAND_MAX / 2);
@@ -77,7 +77,8 @@ enum err consul_ops_decode_node(struct consul_ops *ops, const json_t *object,
 
 /* Serializes the service definition alone, so that a status change of one of its checks does not
  * count as a change of the service. */
-static enum err keep_document(struct consul_ops *ops, json_t *object, struct bytes *ret_document)
+static enum err serialize_service(struct consul_ops *ops, json_t *object,
+                                  struct bytes *ret_document)
 {
     const size_t flags = JSON_COMPACT | JSON_SORT_KEYS;
     (void)json_object_del(object, "CreateIndex");
@@ -106,7 +107,7 @@ enum err consul_ops_decode_service(struct consul_ops *ops, json_t *object,
         return err_note_set(&ops->note, ERR_REFUSED, "Must provide service name with ID");
     }
     TRY(err);
-    return keep_document(ops, object, &instance->document);
+    return serialize_service(ops, object, &instance->document);
 }
 
 enum err consul_ops_decode_check(struct consul_ops *ops, const json_t *object,
@@ -140,7 +141,7 @@ enum err consul_ops_decode_check(struct consul_ops *ops, const json_t *object,
 
 /* Adds a set operation whose value is in `ops->value`. `err` is the result of encoding that
  * value. */
-static enum err add_setting_op(struct consul_ops *ops, enum err err, struct txn_op *op)
+static enum err add_set_op(struct consul_ops *ops, enum err err, struct txn_op *op)
 {
     op->value = buf_bytes(&ops->value);
     if (err == ERR_OK) {
@@ -155,7 +156,7 @@ enum err consul_ops_set_node(struct consul_ops *ops, struct txn_op op,
 {
     op.what = TXN_NODE;
     op.key = node->id;
-    return add_setting_op(ops, external_node_encode(node, &ops->value), &op);
+    return add_set_op(ops, external_node_encode(node, &ops->value), &op);
 }
 
 enum err consul_ops_set_service(struct consul_ops *ops, struct txn_op op,
@@ -171,7 +172,7 @@ enum err consul_ops_set_service(struct consul_ops *ops, struct txn_op op,
     registration->instance.node = ANY_NODE;
     op.what = TXN_SERVICE;
     op.key = registration->instance.id;
-    return add_setting_op(ops, registry_register_encode(&reg, &ops->value), &op);
+    return add_set_op(ops, registry_register_encode(&reg, &ops->value), &op);
 }
 
 /* Uses the second version of the command if the feature level allows, because only that version
@@ -191,14 +192,14 @@ enum err consul_ops_set_check(struct consul_ops *ops, struct txn_op op,
     buf_done(&plain);
     op.what = TXN_CHECK;
     op.key = check->id;
-    return add_setting_op(ops, err, &op);
+    return add_set_op(ops, err, &op);
 }
 
 /* ---- authorization --------------------------------------------------------------------------- */
 
 /* The state of the permission check for one operation. The functions below return ERR_DENIED if the
  * caller lacks the permission in `need`. */
-struct op_trial {
+struct permission_check {
     const struct consul_ops *ops;
     struct table_txn *catalog;
     const struct txn_op *op;
@@ -206,90 +207,90 @@ struct op_trial {
     struct consul_need need;
 };
 
-static enum err need_to_write(struct op_trial *trial, enum access_resource resource,
+static enum err require_write(struct permission_check *auth, enum access_resource resource,
                               struct bytes name)
 {
-    trial->need = (struct consul_need){resource, name};
-    return web_may(trial->ops->ask, resource, ACCESS_WRITE, name) ? ERR_OK : ERR_DENIED;
+    auth->need = (struct consul_need){resource, name};
+    return web_may(auth->ops->ask, resource, ACCESS_WRITE, name) ? ERR_OK : ERR_DENIED;
 }
 
 /* Requires write permission on the service of the instance `id` on the node. Returns ERR_NOT_FOUND
  * if there is no such instance. */
-static enum err need_instance(struct op_trial *trial, struct bytes id)
+static enum err require_instance_write(struct permission_check *auth, struct bytes id)
 {
     struct registry_instance instance;
-    TRY(registry_instance_on(trial->catalog, trial->node, id, &instance));
-    return need_to_write(trial, ACCESS_SERVICE, instance.service);
+    TRY(registry_instance_on(auth->catalog, auth->node, id, &instance));
+    return require_write(auth, ACCESS_SERVICE, instance.service);
 }
 
 /* Requires write permission on the service or node that owns the check `id`. Returns ERR_NOT_FOUND
  * if there is no such check. */
-static enum err need_check(struct op_trial *trial, struct bytes id)
+static enum err require_check_write(struct permission_check *auth, struct bytes id)
 {
     struct registry_check check;
-    TRY(registry_check_get(trial->catalog, trial->node, id, &check));
-    return check.instance_id.len > 0 ? need_to_write(trial, ACCESS_SERVICE, check.service)
-                                     : need_to_write(trial, ACCESS_NODE, trial->op->node);
+    TRY(registry_check_get(auth->catalog, auth->node, id, &check));
+    return check.instance_id.len > 0 ? require_write(auth, ACCESS_SERVICE, check.service)
+                                     : require_write(auth, ACCESS_NODE, auth->op->node);
 }
 
-static enum err need_replaced_check(void *context, struct bytes id)
+static enum err authorize_replaced_check(void *context, struct bytes id)
 {
-    enum err err = need_check(context, id);
+    enum err err = require_check_write(context, id);
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
 /* True if the same transaction also sets this instance. That operation has its own permission
  * check. */
-static bool is_set_beside(const struct op_trial *trial, struct bytes instance_id)
+static bool is_instance_set_in_txn(const struct permission_check *auth, struct bytes instance_id)
 {
     struct reader r;
     struct txn_op op;
     bool found = false;
-    enum err err = txn_open(buf_bytes(&trial->ops->body), &r);
+    enum err err = txn_open(buf_bytes(&auth->ops->body), &r);
     while (err == ERR_OK && !found && txn_op_next(&r, &op)) {
         found = op.what == TXN_SERVICE && txn_op_sets(&op) && bytes_eq(op.key, instance_id) &&
-                bytes_eq_nocase(op.node, trial->op->node);
+                bytes_eq_nocase(op.node, auth->op->node);
     }
     return found;
 }
 
-static enum err need_to_set(struct op_trial *trial)
+static enum err authorize_set_op(struct permission_check *auth)
 {
-    const struct txn_op *op = trial->op;
+    const struct txn_op *op = auth->op;
     struct registry_subject subject;
     bool of_service = op->what == TXN_SERVICE;
     uint16_t kind = of_service ? REGISTRY_CMD_SERVICE_REGISTER : REGISTRY_CMD_CHECK_REGISTER;
     enum err err = registry_subject_of(kind, op->value, &subject);
     if (err == ERR_OK && of_service) {
-        err = need_to_write(trial, ACCESS_SERVICE, subject.service);
+        err = require_write(auth, ACCESS_SERVICE, subject.service);
     }
     if (err == ERR_OK) {
-        err = need_instance(trial, subject.instance_id);
+        err = require_instance_write(auth, subject.instance_id);
     }
     if (err == ERR_NOT_FOUND) {
-        err = of_service || is_set_beside(trial, subject.instance_id)
+        err = of_service || is_instance_set_in_txn(auth, subject.instance_id)
                   ? ERR_OK
-                  : need_to_write(trial, ACCESS_NODE, op->node);
+                  : require_write(auth, ACCESS_NODE, op->node);
     }
     TRY(err);
-    return registry_check_ids(kind, op->value, need_replaced_check, trial);
+    return registry_check_ids(kind, op->value, authorize_replaced_check, auth);
 }
 
 /* Requires write permission on the operation's node. A node found by ID may be renamed, so
  * permission on its current name is required too. */
-static enum err need_node(struct op_trial *trial)
+static enum err require_node_write(struct permission_check *auth)
 {
     struct member member;
     uint32_t node = 0;
-    enum err err = need_to_write(trial, ACCESS_NODE, trial->op->node);
+    enum err err = require_write(auth, ACCESS_NODE, auth->op->node);
     if (err == ERR_OK) {
-        err = external_node_number_by_id(trial->catalog, trial->op->key, &node);
+        err = external_node_number_by_id(auth->catalog, auth->op->key, &node);
     }
     if (err == ERR_OK) {
-        err = external_node_any_get(trial->catalog, node, &member);
+        err = external_node_any_get(auth->catalog, node, &member);
     }
     if (err == ERR_OK) {
-        err = need_to_write(trial, ACCESS_NODE, member.name);
+        err = require_write(auth, ACCESS_NODE, member.name);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
@@ -297,27 +298,27 @@ static enum err need_node(struct op_trial *trial)
 bool consul_ops_may(const struct consul_ops *ops, struct table_txn *catalog,
                     const struct txn_op *op, struct consul_need *ret_need)
 {
-    struct op_trial trial = {ops, catalog, op, .need = {ACCESS_NODE, op->node}};
+    struct permission_check auth = {ops, catalog, op, .need = {ACCESS_NODE, op->node}};
     struct member member;
     if (!web_asks(ops->ask)) {
         return true;
     }
     enum err err = external_node_any_find(catalog, op->node, &member);
-    trial.node = err == ERR_OK ? member.node : 0;
+    auth.node = err == ERR_OK ? member.node : 0;
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
-        *ret_need = trial.need;
+        *ret_need = auth.need;
         return false;
     }
     if (op->what == TXN_NODE) {
-        err = op->verb == TXN_ENSURE && trial.node != 0 ? ERR_OK : need_node(&trial);
+        err = op->verb == TXN_ENSURE && auth.node != 0 ? ERR_OK : require_node_write(&auth);
     } else if (txn_op_sets(op)) {
-        err = need_to_set(&trial);
+        err = authorize_set_op(&auth);
     } else {
-        err =
-            op->what == TXN_SERVICE ? need_instance(&trial, op->key) : need_check(&trial, op->key);
+        err = op->what == TXN_SERVICE ? require_instance_write(&auth, op->key)
+                                      : require_check_write(&auth, op->key);
         /* A caller that may remove the node may also remove the node's services and checks. */
         err = web_may(ops->ask, ACCESS_NODE, ACCESS_WRITE, op->node) ? ERR_OK : err;
     }
-    *ret_need = trial.need;
+    *ret_need = auth.need;
     return err == ERR_OK;
 }

@@ -18,9 +18,9 @@ struct consul_ops {
     struct err_note note;
 };
 
-void consul_ops_init(struct consul_ops *ops, const struct web_ask *ask);
+void consul_ops_init(struct consul_ops *ops, const struct web_ask *request);
 /* Initializes `ops` for use without an HTTP request. `arena` is borrowed. */
-void consul_ops_init_apart(struct consul_ops *ops, struct arena *arena, uint32_t level);
+void consul_ops_init_standalone(struct consul_ops *ops, struct arena *arena, uint32_t level);
 void consul_ops_done(struct consul_ops *ops);
 /* Rejects the request with `err`, using the message in `ops->note` if there is any. */
 void consul_ops_refuse(const struct consul_ops *ops, enum err err);

@@ -21,43 +21,45 @@ enum {
     NAMES_MAX = 512 /* bytes */
 };
 
-static struct node_call catalog_call(const struct web_ask *ask)
+static struct node_call catalog_read_call(const struct web_ask *request)
 {
-    struct node_call call = web_call(ask->http);
+    struct node_call call = web_call(request->http);
     call.group = CATALOG_GROUP;
     return call;
 }
 
-static const struct consul *consul_of(const struct web_ask *ask)
+static const struct consul *frontend_of_request(const struct web_ask *request)
 {
-    return CONTAINER_OF(ask->frontend, struct consul, frontend);
+    return CONTAINER_OF(request->frontend, struct consul, frontend);
 }
 
-static bool names_node(const struct web_ask *ask)
+static bool has_node_param(const struct web_ask *request)
 {
     struct bytes name;
-    return web_param(ask, "node", &name) && name.len > 0;
+    return web_param(request, "node", &name) && name.len > 0;
 }
 
-bool consul_id_is_portable(const struct web_ask *ask, struct bytes id, bool of_check)
+bool consul_id_is_portable(const struct web_ask *request, struct bytes id, bool of_check)
 {
-    return !consul_of(ask)->is_agent && consul_agent_of(ask->http).len == 0 && !names_node(ask) &&
-           consul_former_id_find(&consul_of(ask)->former_ids, id, of_check) == NULL;
+    return !frontend_of_request(request)->is_agent && consul_agent_of(request->http).len == 0 &&
+           !has_node_param(request) &&
+           consul_former_id_find(&frontend_of_request(request)->former_ids, id, of_check) == NULL;
 }
 
 /* True if `instance` is an instance that this node had recently and that was registered again
  * through another node. */
-static bool has_moved_from_here(const struct web_ask *ask, const struct registry_instance *instance)
+static bool has_moved_from_here(const struct web_ask *request,
+                                const struct registry_instance *instance)
 {
     const struct consul_former_id *former =
-        consul_former_id_find(&consul_of(ask)->former_ids, instance->id, false);
+        consul_former_id_find(&frontend_of_request(request)->former_ids, instance->id, false);
     return former != NULL && former->address_hash != 0 &&
            former->address_hash == registry_address_hash(instance) &&
-           (consul_is_one_machine(ask) || !text_is_this_machine(instance->address));
+           (consul_is_one_machine(request) || !text_is_this_machine(instance->address));
 }
 
-struct looking {
-    const struct web_ask *ask;
+struct node_search {
+    const struct web_ask *request;
     struct table_txn *txn;
     struct bytes id;
     bool of_check;
@@ -70,102 +72,104 @@ struct looking {
 
 /* Finds the instance with the requested ID on `node`, or the instance of the check with that ID.
  * Returns ERR_NOT_FOUND if the node does not have the ID. */
-static enum err find_on(const struct looking *l, uint32_t node, struct registry_instance *ret_found)
+static enum err find_id_on_node(const struct node_search *search, uint32_t node,
+                                struct registry_instance *ret_found)
 {
     struct registry_check check;
-    if (!l->of_check) {
-        enum err err = registry_instance_find(l->txn, node, l->id, ret_found);
+    if (!search->of_check) {
+        enum err err = registry_instance_find(search->txn, node, search->id, ret_found);
         return err == ERR_CONFLICT || (err == ERR_OK && ret_found->node != node) ? ERR_NOT_FOUND
                                                                                  : err;
     }
-    TRY(registry_check_get(l->txn, node, l->id, &check));
+    TRY(registry_check_get(search->txn, node, search->id, &check));
     if (check.instance_id.len > 0) {
-        return registry_instance_get(l->txn, check.service, node, check.instance_id, ret_found);
+        return registry_instance_get(search->txn, check.service, node, check.instance_id,
+                                     ret_found);
     }
     *ret_found = (struct registry_instance){.node = node};
     return ERR_OK;
 }
 
-static enum err look_at(void *context, const struct member *member)
+static enum err match_candidate_node(void *context, const struct member *member)
 {
-    struct looking *l = context;
+    struct node_search *search = context;
     struct registry_instance found;
     struct bytes address = {NULL, 0};
-    enum err err = find_on(l, member->node, &found);
+    enum err err = find_id_on_node(search, member->node, &found);
     if (err == ERR_OK) {
-        err = catalog_address(l->txn, &found, &address);
+        err = catalog_address(search->txn, &found, &address);
     }
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    if ((l->caller.len > 0 && bytes_eq_nocase(address, l->caller)) ||
-        (l->is_former && has_moved_from_here(l->ask, &found))) {
-        l->node = member->node;
-        l->count++;
+    if ((search->caller.len > 0 && bytes_eq_nocase(address, search->caller)) ||
+        (search->is_former && has_moved_from_here(search->request, &found))) {
+        search->node = member->node;
+        search->count++;
     }
-    size_t used = strlen(l->names);
-    (void)snprintf(l->names + used, sizeof(l->names) - used, "%s%.*s", used > 0 ? ", " : "",
-                   BYTES_PRINT(member->name));
+    size_t used = strlen(search->names);
+    (void)snprintf(search->names + used, sizeof(search->names) - used, "%s%.*s",
+                   used > 0 ? ", " : "", BYTES_PRINT(member->name));
     return ERR_OK;
 }
 
 /* Sets `search->caller` to the caller's address. A caller on loopback is on this node's machine, so
  * it gets this node's address. */
-static enum err take_caller(struct looking *l, char text[NET_IP_TEXT_MAX])
+static enum err set_caller_address(struct node_search *search, char text[NET_IP_TEXT_MAX])
 {
     struct member self;
-    struct net_addr peer = http_request_peer(l->ask->http);
+    struct net_addr peer = http_request_peer(search->request->http);
     if (peer.len > 0 && !net_addr_is_loopback(&peer)) {
-        l->caller = bytes_of_str(net_ip_format(&peer, text));
+        search->caller = bytes_of_str(net_ip_format(&peer, text));
         return ERR_OK;
     }
-    if (l->is_former) {
+    if (search->is_former) {
         return ERR_OK; /* a local caller means the removed instance */
     }
-    enum err err = member_get(l->txn, consul_self(l->ask), &self);
-    l->caller = err == ERR_OK ? member_host(&self) : l->caller;
+    enum err err = member_get(search->txn, consul_self(search->request), &self);
+    search->caller = err == ERR_OK ? member_host(&self) : search->caller;
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-struct whose_read {
+struct node_search_read {
     struct node_reading reading;
-    struct looking looking;
+    struct node_search search;
     enum err err;
 };
 
-static void on_read(struct node_reading *reading, enum err err,
-                    const struct node_snapshot *snapshot)
+static void on_node_search_read(struct node_reading *reading, enum err err,
+                                const struct node_snapshot *snapshot)
 {
-    struct whose_read *read = CONTAINER_OF(reading, struct whose_read, reading);
-    struct looking *l = &read->looking;
+    struct node_search_read *read = CONTAINER_OF(reading, struct node_search_read, reading);
+    struct node_search *search = &read->search;
     char caller[NET_IP_TEXT_MAX];
     read->err = err;
     if (err != ERR_OK) {
         return;
     }
-    uint32_t self = consul_self(l->ask);
+    uint32_t self = consul_self(search->request);
     struct registry_instance instance;
     struct registry_check check;
-    l->txn = snapshot->txn;
-    err = l->of_check ? registry_check_find(l->txn, self, l->id, &check)
-                      : registry_instance_find(l->txn, self, l->id, &instance);
+    search->txn = snapshot->txn;
+    err = search->of_check ? registry_check_find(search->txn, self, search->id, &check)
+                           : registry_instance_find(search->txn, self, search->id, &instance);
     uint32_t found = self;
     if (err == ERR_OK) {
-        found = l->of_check ? check.node : instance.node;
+        found = search->of_check ? check.node : instance.node;
     }
-    l->is_former = !consul_id_is_portable(l->ask, l->id, l->of_check);
-    if (err != ERR_CONFLICT && (found == self || !l->is_former)) {
-        l->node = found;
-        l->count = 1;
+    search->is_former = !consul_id_is_portable(search->request, search->id, search->of_check);
+    if (err != ERR_CONFLICT && (found == self || !search->is_former)) {
+        search->node = found;
+        search->count = 1;
         return;
     }
-    read->err = take_caller(l, caller);
+    read->err = set_caller_address(search, caller);
     if (read->err == ERR_OK) {
-        read->err = member_each_row(l->txn, look_at, l);
+        read->err = member_each_row(search->txn, match_candidate_node, search);
     }
-    if (l->is_former && l->count != 1) {
-        l->node = self;
-        l->count = 1;
+    if (search->is_former && search->count != 1) {
+        search->node = self;
+        search->count = 1;
     }
 }
 
@@ -176,7 +180,7 @@ struct named_instance {
     uint32_t number; /* the number of the instance's node */
 };
 
-static enum err find_named(void *context, struct table_txn *txn)
+static enum err find_named_instance(void *context, struct table_txn *txn)
 {
     struct named_instance *named = context;
     struct registry_instance instance;
@@ -194,20 +198,22 @@ static enum err find_named(void *context, struct table_txn *txn)
 
 /* Returns the node of the instance selected by ?service, ?node and `id`, or 0 if the request was
  * rejected. */
-static uint32_t node_of_named(const struct web_ask *ask, struct bytes id)
+static uint32_t resolve_named_instance(const struct web_ask *request, struct bytes id)
 {
     struct named_instance named = {.id = id};
-    if (!web_params_text(ask, "service", SIZE_MAX, &named.service) ||
-        !web_params_text(ask, "node", SIZE_MAX, &named.node) ||
-        web_refuse_access(ask, ACCESS_SERVICE, ACCESS_READ, named.service)) {
+    if (!web_params_text(request, "service", SIZE_MAX, &named.service) ||
+        !web_params_text(request, "node", SIZE_MAX, &named.node) ||
+        web_refuse_access(request, ACCESS_SERVICE, ACCESS_READ, named.service)) {
         return 0;
     }
-    enum err err = node_peek(ask->frontend->web->edge, CATALOG_GROUP, find_named, &named);
+    enum err err =
+        node_peek(request->frontend->web->edge, CATALOG_GROUP, find_named_instance, &named);
     if (err == ERR_NOT_FOUND) {
-        web_refuse(ask->frontend, ask->http, err, "Service \"%.*s\" has no ID \"%.*s\" on \"%.*s\"",
-                   BYTES_PRINT(named.service), BYTES_PRINT(id), BYTES_PRINT(named.node));
+        web_refuse(request->frontend, request->http, err,
+                   "Service \"%.*s\" has no ID \"%.*s\" on \"%.*s\"", BYTES_PRINT(named.service),
+                   BYTES_PRINT(id), BYTES_PRINT(named.node));
     } else if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
     }
     return named.number;
 }
@@ -222,62 +228,63 @@ static enum err find_named_node(void *context, struct table_txn *txn)
 }
 
 /* Returns the number of the node selected by ?node, or 0 if the request was rejected. */
-static uint32_t node_by_name(const struct web_ask *ask)
+static uint32_t node_by_name(const struct web_ask *request)
 {
     struct named_instance named = {.number = 0};
-    if (!web_params_text(ask, "node", SIZE_MAX, &named.node)) {
+    if (!web_params_text(request, "node", SIZE_MAX, &named.node)) {
         return 0;
     }
-    enum err err = node_peek(ask->frontend->web->edge, CATALOG_GROUP, find_named_node, &named);
+    enum err err = node_peek(request->frontend->web->edge, CATALOG_GROUP, find_named_node, &named);
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
         return 0;
     }
     return named.number;
 }
 
-uint32_t consul_node_of(const struct web_ask *ask, struct bytes id, bool of_check)
+uint32_t consul_node_of(const struct web_ask *request, struct bytes id, bool of_check)
 {
-    if (!of_check && http_query_has(ask->http->query, "service") &&
-        http_query_has(ask->http->query, "node")) {
-        return node_of_named(ask, id);
+    if (!of_check && http_query_has(request->http->query, "service") &&
+        http_query_has(request->http->query, "node")) {
+        return resolve_named_instance(request, id);
     }
-    if (names_node(ask)) {
-        return node_by_name(ask);
+    if (has_node_param(request)) {
+        return node_by_name(request);
     }
-    if (consul_agent_of(ask->http).len > 0) {
-        return consul_agent_node_of(ask, id, of_check ? CONSUL_ID_OF_CHECK : CONSUL_ID_OF_SERVICE);
+    if (consul_agent_of(request->http).len > 0) {
+        return consul_agent_node_of(request, id,
+                                    of_check ? CONSUL_ID_OF_CHECK : CONSUL_ID_OF_SERVICE);
     }
-    if (consul_of(ask)->is_agent) {
-        return consul_self(ask);
+    if (frontend_of_request(request)->is_agent) {
+        return consul_self(request);
     }
-    struct whose_read read = {
-        .reading = {.done = on_read},
-        .looking = {.ask = ask, .id = id, .of_check = of_check},
+    struct node_search_read read = {
+        .reading = {.done = on_node_search_read},
+        .search = {.request = request, .id = id, .of_check = of_check},
     };
-    struct node_call call = catalog_call(ask);
-    enum err err = node_read(ask->frontend->web->edge, &call, NODE_STALE, &read.reading);
+    struct node_call call = catalog_read_call(request);
+    enum err err = node_read(request->frontend->web->edge, &call, NODE_STALE, &read.reading);
     if (err == ERR_OK) {
         err = read.err;
     }
-    if (err == ERR_OK && read.looking.count == 1) {
-        return read.looking.node;
+    if (err == ERR_OK && read.search.count == 1) {
+        return read.search.node;
     }
     if (err == ERR_OK) {
-        web_refuse(ask->frontend, ask->http, ERR_CONFLICT,
+        web_refuse(request->frontend, request->http, ERR_CONFLICT,
                    "%s ID \"%.*s\" is registered on %s: send the request to the intended node",
-                   of_check ? "Check" : "Service", BYTES_PRINT(id), read.looking.names);
+                   of_check ? "Check" : "Service", BYTES_PRINT(id), read.search.names);
     } else {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
     }
     return 0;
 }
 
 /* ---- authorization --------------------------------------------------------------------------- */
 
-struct owner_read {
+struct acl_owner_read {
     struct node_reading reading;
-    const struct web_ask *ask;
+    const struct web_ask *request;
     uint32_t node;
     struct bytes id;
     bool of_check;
@@ -287,60 +294,60 @@ struct owner_read {
 };
 
 /* Copies `name` into the request's arena, so that it outlives the read transaction. */
-static void keep_name(struct owner_read *read, struct bytes name)
+static void copy_owner_name(struct acl_owner_read *read, struct bytes name)
 {
-    const uint8_t *copy = arena_dup(read->ask->http->arena, name);
+    const uint8_t *copy = arena_dup(read->request->http->arena, name);
     read->name = bytes_of(copy, copy == NULL ? 0 : name.len);
     read->err = copy == NULL ? ERR_FULL : ERR_OK;
 }
 
 /* Records the service or node whose ACL rules apply to the check. */
-static enum err keep_owner(struct owner_read *read, struct table_txn *txn,
-                           const struct registry_check *check)
+static enum err record_check_owner(struct acl_owner_read *read, struct table_txn *txn,
+                                   const struct registry_check *check)
 {
     struct member member;
     if (check->instance_id.len > 0) {
-        keep_name(read, check->service);
+        copy_owner_name(read, check->service);
         return ERR_OK;
     }
     read->resource = ACCESS_NODE;
     enum err err = external_node_any_get(txn, check->node, &member);
     if (err == ERR_OK) {
-        keep_name(read, member.name);
+        copy_owner_name(read, member.name);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static bool is_meant(const struct owner_read *read, uint32_t node)
+static bool request_covers_node(const struct acl_owner_read *read, uint32_t node)
 {
-    return node == read->node || consul_id_is_portable(read->ask, read->id, read->of_check);
+    return node == read->node || consul_id_is_portable(read->request, read->id, read->of_check);
 }
 
-static enum err owner_of_check(struct owner_read *read, struct table_txn *txn)
+static enum err owner_of_check(struct acl_owner_read *read, struct table_txn *txn)
 {
     struct registry_check check;
     enum err err = registry_check_find(txn, read->node, read->id, &check);
-    if (err == ERR_OK && !is_meant(read, check.node)) {
+    if (err == ERR_OK && !request_covers_node(read, check.node)) {
         return ERR_NOT_FOUND;
     }
     TRY(err);
-    return keep_owner(read, txn, &check);
+    return record_check_owner(read, txn, &check);
 }
 
 static void on_owner_read(struct node_reading *reading, enum err err,
                           const struct node_snapshot *snapshot)
 {
-    struct owner_read *read = CONTAINER_OF(reading, struct owner_read, reading);
+    struct acl_owner_read *read = CONTAINER_OF(reading, struct acl_owner_read, reading);
     struct registry_instance instance;
     if (err == ERR_OK && read->of_check) {
         err = owner_of_check(read, snapshot->txn);
     } else if (err == ERR_OK) {
         err = registry_instance_find(snapshot->txn, read->node, read->id, &instance);
-        if (err == ERR_OK && !is_meant(read, instance.node)) {
+        if (err == ERR_OK && !request_covers_node(read, instance.node)) {
             err = ERR_NOT_FOUND;
         }
         if (err == ERR_OK) {
-            keep_name(read, instance.service);
+            copy_owner_name(read, instance.service);
         }
     }
     if (err != ERR_OK) {
@@ -348,123 +355,126 @@ static void on_owner_read(struct node_reading *reading, enum err err,
     }
 }
 
-static void on_replaced_read(struct node_reading *reading, enum err err,
-                             const struct node_snapshot *snapshot)
+static void on_replaced_instance_read(struct node_reading *reading, enum err err,
+                                      const struct node_snapshot *snapshot)
 {
-    struct owner_read *read = CONTAINER_OF(reading, struct owner_read, reading);
+    struct acl_owner_read *read = CONTAINER_OF(reading, struct acl_owner_read, reading);
     struct registry_instance instance;
     if (err == ERR_OK) {
         err = registry_instance_find(snapshot->txn, read->node, read->id, &instance);
     }
     if (err == ERR_OK && instance.node == read->node) {
-        keep_name(read, instance.service);
+        copy_owner_name(read, instance.service);
     }
     read->err = err == ERR_NOT_FOUND || err == ERR_CONFLICT ? ERR_OK : err;
 }
 
-bool consul_refuse_id(const struct web_ask *ask, uint32_t node, struct bytes id, bool of_check,
+bool consul_refuse_id(const struct web_ask *request, uint32_t node, struct bytes id, bool of_check,
                       enum access_level need)
 {
-    struct owner_read read = {.reading = {.done = on_owner_read},
-                              .ask = ask,
-                              .node = node,
-                              .id = id,
-                              .of_check = of_check,
-                              .resource = ACCESS_SERVICE};
-    struct node_call call = catalog_call(ask);
-    if (!web_asks(ask)) {
+    struct acl_owner_read read = {.reading = {.done = on_owner_read},
+                                  .request = request,
+                                  .node = node,
+                                  .id = id,
+                                  .of_check = of_check,
+                                  .resource = ACCESS_SERVICE};
+    struct node_call call = catalog_read_call(request);
+    if (!web_asks(request)) {
         return false;
     }
-    enum err err = node_read(ask->frontend->web->edge, &call, NODE_STALE, &read.reading);
+    enum err err = node_read(request->frontend->web->edge, &call, NODE_STALE, &read.reading);
     if (err == ERR_OK) {
         err = read.err;
     }
-    if (err == ERR_NOT_FOUND && !ask->caught_up && ask->route != NULL) {
-        web_catch_up(ask);
+    if (err == ERR_NOT_FOUND && !request->caught_up && request->route != NULL) {
+        web_catch_up(request);
         return true;
     }
     if (err == ERR_NOT_FOUND || err == ERR_CONFLICT) {
         return false; /* the ID is unknown or ambiguous, so the request will have no effect */
     }
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
         return true;
     }
-    return web_refuse_access(ask, read.resource, need, read.name);
+    return web_refuse_access(request, read.resource, need, read.name);
 }
 
 /* A new instance replaces the instance with the same ID on its node, so the caller needs permission
  * for both services. */
-bool consul_refuse_registration(const struct web_ask *ask, const struct registry_instance *instance)
+bool consul_refuse_registration(const struct web_ask *request,
+                                const struct registry_instance *instance)
 {
-    struct owner_read read = {.reading = {.done = on_replaced_read},
-                              .ask = ask,
-                              .node = instance->node,
-                              .id = instance->id};
-    struct node_call call = catalog_call(ask);
-    if (!web_asks(ask)) {
+    struct acl_owner_read read = {.reading = {.done = on_replaced_instance_read},
+                                  .request = request,
+                                  .node = instance->node,
+                                  .id = instance->id};
+    struct node_call call = catalog_read_call(request);
+    if (!web_asks(request)) {
         return false;
     }
-    enum err err = node_read(ask->frontend->web->edge, &call, NODE_STALE, &read.reading);
+    enum err err = node_read(request->frontend->web->edge, &call, NODE_STALE, &read.reading);
     if (err == ERR_OK) {
         err = read.err;
     }
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
         return true;
     }
-    return web_refuse_access(ask, ACCESS_SERVICE, ACCESS_WRITE, instance->service) ||
-           (read.name.len > 0 && web_refuse_access(ask, ACCESS_SERVICE, ACCESS_WRITE, read.name));
+    return web_refuse_access(request, ACCESS_SERVICE, ACCESS_WRITE, instance->service) ||
+           (read.name.len > 0 &&
+            web_refuse_access(request, ACCESS_SERVICE, ACCESS_WRITE, read.name));
 }
 
-static void on_replaced_check(struct node_reading *reading, enum err err,
-                              const struct node_snapshot *snapshot)
+static void on_replaced_check_read(struct node_reading *reading, enum err err,
+                                   const struct node_snapshot *snapshot)
 {
-    struct owner_read *read = CONTAINER_OF(reading, struct owner_read, reading);
+    struct acl_owner_read *read = CONTAINER_OF(reading, struct acl_owner_read, reading);
     struct registry_check check;
     if (err == ERR_OK) {
         err = registry_check_get(snapshot->txn, read->node, read->id, &check);
     }
     if (err == ERR_OK) {
-        err = keep_owner(read, snapshot->txn, &check);
+        err = record_check_owner(read, snapshot->txn, &check);
     }
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         read->err = err;
     }
 }
 
-bool consul_refuse_checks(const struct web_ask *ask, uint32_t node, struct bytes instance_id,
+bool consul_refuse_checks(const struct web_ask *request, uint32_t node, struct bytes instance_id,
                           const struct registry_check *checks, uint32_t count)
 {
-    struct node_call call = catalog_call(ask);
-    for (uint32_t i = 0; i < count && web_asks(ask); i++) {
+    struct node_call call = catalog_read_call(request);
+    for (uint32_t i = 0; i < count && web_asks(request); i++) {
         uint8_t text[REGISTRY_CHECK_ID_MAX];
-        struct owner_read read = {.reading = {.done = on_replaced_check},
-                                  .ask = ask,
-                                  .node = node,
-                                  .id = checks[i].id,
-                                  .resource = ACCESS_SERVICE};
+        struct acl_owner_read read = {.reading = {.done = on_replaced_check_read},
+                                      .request = request,
+                                      .node = node,
+                                      .id = checks[i].id,
+                                      .resource = ACCESS_SERVICE};
         if (read.id.len == 0) {
             read.id = registry_generated_id(instance_id, i + 1, count, text);
         }
-        enum err err = node_read(ask->frontend->web->edge, &call, NODE_STALE, &read.reading);
+        enum err err = node_read(request->frontend->web->edge, &call, NODE_STALE, &read.reading);
         if (err == ERR_OK) {
             err = read.err;
         }
         if (err != ERR_OK) {
-            web_refuse(ask->frontend, ask->http, err, NULL);
+            web_refuse(request->frontend, request->http, err, NULL);
             return true;
         }
-        if (read.name.len > 0 && web_refuse_access(ask, read.resource, ACCESS_WRITE, read.name)) {
+        if (read.name.len > 0 &&
+            web_refuse_access(request, read.resource, ACCESS_WRITE, read.name)) {
             return true;
         }
     }
     return false;
 }
 
-void consul_lend_token(const struct web_ask *ask, struct registry_check *checks, uint32_t count)
+void consul_lend_token(const struct web_ask *request, struct registry_check *checks, uint32_t count)
 {
-    const struct access_holder *who = web_caller(ask->http);
+    const struct access_holder *who = web_caller(request->http);
     for (uint32_t i = 0; who != NULL && i < count; i++) {
         if (checks[i].type == REGISTRY_CHECK_ALIAS) {
             checks[i].def.alias_token = bytes_of(who->id.bytes, sizeof(who->id.bytes));

@@ -13,7 +13,7 @@ enum {
     ROW_STEPS = 10 * 1000 /* the cost of writing one row */
 };
 
-struct consul_choice {
+struct consul_row_selection {
     struct filter *filter; /* NULL if the request has no filter */
     uint64_t steps;        /* remaining evaluation budget of the filter */
     struct bytes near;     /* name of the node to sort by distance from; empty for any order */
@@ -25,15 +25,16 @@ struct consul_choice {
 
 /* ---- parameters ------------------------------------------------------------------------------ */
 
-static bool read_filter(const struct web_ask *ask, const struct filter_type *row, struct bytes text,
-                        struct consul_choice *choice)
+static bool compile_request_filter(const struct web_ask *request, const struct filter_type *row,
+                                   struct bytes text, struct consul_row_selection *choice)
 {
     static const struct filter_patterns patterns = {regex_compile, regex_search};
-    const struct filter_cfg cfg = {.row = row, .patterns = &patterns, .arena = ask->http->arena};
+    const struct filter_cfg cfg = {
+        .row = row, .patterns = &patterns, .arena = request->http->arena};
     struct err_note note = {{0}};
     enum err err = filter_compile(text, &cfg, &choice->filter, &note);
     if (err != ERR_OK) {
-        web_refuse_status(ask->frontend, ask->http, 500, "bad_filter",
+        web_refuse_status(request->frontend, request->http, 500, "bad_filter",
                           "Failed to create boolean expression evaluator: %s",
                           err == ERR_BAD_INPUT ? note.text : "it needs too much memory");
     }
@@ -41,18 +42,18 @@ static bool read_filter(const struct web_ask *ask, const struct filter_type *row
 }
 
 /* Parses the node-meta parameters, each "KEY:VALUE". Without a colon the value is empty. */
-static bool read_node_metas(const struct web_ask *ask, struct consul_choice *choice)
+static bool read_node_metas(const struct web_ask *request, struct consul_row_selection *choice)
 {
-    struct bytes query = ask->http->query.text;
+    struct bytes query = request->http->query.text;
     struct http_param param;
     struct bytes pair;
     while (http_query_next(&query, &param)) {
         if (!bytes_eq_str(param.name, "node-meta") || param.value.len == 0) {
             continue;
         }
-        if (http_percent_decode(param.value, HTTP_PLUS_IS_SPACE, ask->http->arena, &pair) !=
+        if (http_percent_decode(param.value, HTTP_PLUS_IS_SPACE, request->http->arena, &pair) !=
             ERR_OK) {
-            web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+            web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                        "a node-meta parameter has a malformed escape");
             return false;
         }
@@ -68,34 +69,36 @@ bool consul_choose(struct consul_read *read, const struct filter_type *row, unsi
     if (read == NULL || ((by & CONSUL_BY_CACHE) != 0 && !consul_read_cached(read))) {
         return false;
     }
-    const struct web_ask *ask = &read->ask;
+    const struct web_ask *request = &read->ask;
     struct bytes filter = {NULL, 0};
     struct bytes near = {NULL, 0};
     bool has_metas =
-        (by & CONSUL_BY_NODE_META) != 0 && http_query_has(ask->http->query, "node-meta");
+        (by & CONSUL_BY_NODE_META) != 0 && http_query_has(request->http->query, "node-meta");
     read->is_shared = read->label != NULL;
-    if (http_query_has(ask->http->query, "filter") && !web_param(ask, "filter", &filter)) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "the filter has a malformed escape");
+    if (http_query_has(request->http->query, "filter") && !web_param(request, "filter", &filter)) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+                   "the filter has a malformed escape");
         return false;
     }
-    if ((by & CONSUL_BY_NEAR) != 0 && web_param(ask, "near", &near) &&
+    if ((by & CONSUL_BY_NEAR) != 0 && web_param(request, "near", &near) &&
         bytes_eq_str(near, "_agent")) {
-        near = consul_self_name(ask);
+        near = consul_self_name(request);
     }
     if (filter.len == 0 && near.len == 0 && !has_metas) {
         return true;
     }
-    size_t size = sizeof(*read->choice) + (has_metas ? consul_param_count(ask, "node-meta") : 0) *
-                                              sizeof(struct registry_pair);
-    read->choice = arena_alloc(ask->http->arena, size);
+    size_t size =
+        sizeof(*read->choice) +
+        (has_metas ? consul_param_count(request, "node-meta") : 0) * sizeof(struct registry_pair);
+    read->choice = arena_alloc(request->http->arena, size);
     if (read->choice == NULL) {
-        web_refuse(ask->frontend, ask->http, ERR_FULL, "the request needs too much memory");
+        web_refuse(request->frontend, request->http, ERR_FULL, "the request needs too much memory");
         return false;
     }
-    *read->choice = (struct consul_choice){.steps = ANSWER_STEPS_MAX, .near = near};
+    *read->choice = (struct consul_row_selection){.steps = ANSWER_STEPS_MAX, .near = near};
     read->is_ordered = near.len > 0;
-    return (!has_metas || read_node_metas(ask, read->choice)) &&
-           (filter.len == 0 || read_filter(ask, row, filter, read->choice));
+    return (!has_metas || read_node_metas(request, read->choice)) &&
+           (filter.len == 0 || compile_request_filter(request, row, filter, read->choice));
 }
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
@@ -125,10 +128,10 @@ bool consul_node_fits(const struct consul_read *read, const struct member *membe
     return fits;
 }
 
-static double consul_distance(const struct consul_read *read, struct table_txn *catalog,
-                              const struct member *member)
+static double distance_to_near_node(const struct consul_read *read, struct table_txn *catalog,
+                                    const struct member *member)
 {
-    struct consul_choice *choice = read->choice;
+    struct consul_row_selection *choice = read->choice;
     if (choice->origin.edge == NULL) {
         choice->origin = coordinate_controller_origin_of(read->ask.frontend->web->edge, catalog,
                                                          choice->near, bytes_of(NULL, 0));
@@ -148,8 +151,8 @@ struct consul_row consul_row_begin(struct consul_view *view, const struct bytes 
     return row;
 }
 
-static enum err judge_row(struct consul_choice *choice, struct consul_view *view, size_t from,
-                          bool *ret_fits)
+static enum err evaluate_row_filter(struct consul_row_selection *choice, struct consul_view *view,
+                                    size_t from, bool *ret_fits)
 {
     if (choice->filter == NULL) {
         *ret_fits = true;
@@ -174,12 +177,13 @@ enum err consul_row_end(struct consul_read *read, struct consul_view *view,
     if (read->choice == NULL || view->out->err != ERR_OK) {
         return ERR_OK;
     }
-    enum err err = judge_row(read->choice, view, row->value_from, &fits);
+    enum err err = evaluate_row_filter(read->choice, view, row->value_from, &fits);
     if (err == ERR_OK && !fits) {
         *view->out = row->before;
         view->out->to->len = row->from;
     } else if (err == ERR_OK && read->is_ordered) {
-        err = web_shared_rank(read->shared, row->from, consul_distance(read, view->txn, member));
+        err = web_shared_rank(read->shared, row->from,
+                              distance_to_near_node(read, view->txn, member));
     }
     return err;
 }
@@ -202,7 +206,8 @@ enum err consul_instance_fits(struct consul_read *read, struct consul_view *view
     json_out_init(&out, view->out->to, false);
     aside.out = &out;
     consul_write_catalog_row(&aside, &member, instance);
-    err = out.err == ERR_OK ? judge_row(read->choice, &aside, from, ret_fits) : ERR_TOO_LARGE;
+    err = out.err == ERR_OK ? evaluate_row_filter(read->choice, &aside, from, ret_fits)
+                            : ERR_TOO_LARGE;
     view->out->to->len = from;
     return err;
 }

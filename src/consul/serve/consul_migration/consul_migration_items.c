@@ -49,7 +49,7 @@ static enum err items_registered(struct migration_items *self,
     struct registry_check check;
     struct bytes unused = {NULL, 0};
     enum err err = ERR_OK;
-    consul_ops_init_apart(&ops, &self->arena, LEVEL_SECOND);
+    consul_ops_init_standalone(&ops, &self->arena, LEVEL_SECOND);
     *item = (struct restore_item){.thing = RESTORE_NODE, .name = op.node, .node = op.node};
     if (record->kind == MIGRATION_NODE) {
         err = consul_ops_decode_node(&ops, body, "nodemeta", &node);
