@@ -86,17 +86,18 @@ static enum err node_name_of(struct table_txn *txn, const struct lock_session *s
 }
 
 /* Parses the session ID in the request path. Returns true if the request was rejected. */
-static bool refuse_session_id(const struct web_ask *ask, struct access_id *ret_id)
+static bool refuse_session_id(const struct web_ask *request, struct access_id *ret_id)
 {
-    if (ask->rest.len == 0) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "Missing session");
+    if (request->rest.len == 0) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "Missing session");
         return true;
     }
-    if (ask->rest.len != ACCESS_ID_TEXT - 1) {
-        web_refuse_status(ask->frontend, ask->http, 500, "invalid_session", CONSUL_NO_SESSION_ID);
+    if (request->rest.len != ACCESS_ID_TEXT - 1) {
+        web_refuse_status(request->frontend, request->http, 500, "invalid_session",
+                          CONSUL_NO_SESSION_ID);
         return true;
     }
-    if (!access_id_parse(ask->rest, ret_id)) {
+    if (!access_id_parse(request->rest, ret_id)) {
         /* matches no session; Consul does not reject misplaced dashes */
         *ret_id = (struct access_id){{0}};
     }
@@ -185,9 +186,9 @@ static enum err index_of_sessions(struct web_read *read, struct table_txn *txn, 
 }
 
 /* Creates a read of sessions. Returns NULL if the request was rejected. */
-static struct consul_read *sessions_read_new(const struct web_ask *ask)
+static struct consul_read *sessions_read_new(const struct web_ask *request)
 {
-    struct consul_read *read = consul_read_new(ask);
+    struct consul_read *read = consul_read_new(request);
     if (read != NULL) {
         read->read.index = index_of_sessions;
     }
@@ -196,18 +197,18 @@ static struct consul_read *sessions_read_new(const struct web_ask *ask)
 
 /* Handles /v1/session/info. A blocking query watches only its own session, so changes of other
  * sessions do not wake it. */
-void consul_session_info(const struct web_ask *ask)
+void consul_session_info(const struct web_ask *request)
 {
     struct access_id id;
-    struct consul_read *read = refuse_session_id(ask, &id) ? NULL : sessions_read_new(ask);
-    struct lock_key *key = read != NULL ? arena_alloc(ask->http->arena, sizeof(*key)) : NULL;
+    struct consul_read *read = refuse_session_id(request, &id) ? NULL : sessions_read_new(request);
+    struct lock_key *key = read != NULL ? arena_alloc(request->http->arena, sizeof(*key)) : NULL;
     if (key != NULL) {
         lock_key_session(key, lock_number(&id));
         read->render = render_one_session;
         consul_read_watch(read, TABLE_LOCKS, lock_key_bytes(key), false);
         consul_read_start(read);
     } else if (read != NULL) {
-        web_refuse(ask->frontend, ask->http, ERR_FULL, NULL);
+        web_refuse(request->frontend, request->http, ERR_FULL, NULL);
     }
 }
 
@@ -225,9 +226,9 @@ static bool is_session_of_node(struct web_read *web_read, const struct apply_cha
     return node == 0 || change->more.len != sizeof(node) || get_u32(change->more.data) == node;
 }
 
-static void list_sessions(const struct web_ask *ask, bool of_node)
+static void list_sessions(const struct web_ask *request, bool of_node)
 {
-    struct consul_read *read = sessions_read_new(ask);
+    struct consul_read *read = sessions_read_new(request);
     if (read != NULL) {
         read->render = of_node ? render_node_sessions : render_all_sessions;
         consul_read_scans(read, TABLE_LOCKS);
@@ -241,16 +242,16 @@ static void list_sessions(const struct web_ask *ask, bool of_node)
     }
 }
 
-void consul_session_node(const struct web_ask *ask)
+void consul_session_node(const struct web_ask *request)
 {
-    if (!consul_refuse_name(ask, "node name")) {
-        list_sessions(ask, true);
+    if (!consul_refuse_name(request, "node name")) {
+        list_sessions(request, true);
     }
 }
 
-void consul_session_list(const struct web_ask *ask)
+void consul_session_list(const struct web_ask *request)
 {
-    list_sessions(ask, false);
+    list_sessions(request, false);
 }
 
 /* ---- create ---------------------------------------------------------------------------------- */
@@ -258,7 +259,7 @@ void consul_session_list(const struct web_ask *ask)
 /* A session request that reads the state before it acts. Allocated by web_op_new. */
 struct session_op {
     struct web_read read; /* must be first: it starts with the web_op */
-    struct web_ask ask;
+    struct web_ask request;
     struct access_id id;
     struct web_write write;
     /* The remaining fields are used only for renewals. */
@@ -270,12 +271,13 @@ struct session_op {
 };
 
 /* Allocates the state of a session request. Returns NULL if the request was rejected. */
-static struct session_op *session_op_new(const struct web_ask *ask)
+static struct session_op *session_op_new(const struct web_ask *request)
 {
-    struct session_op *op =
-        consul_refuse_scope(ask) ? NULL : web_op_new(ask->frontend, ask->http, sizeof(*op));
+    struct session_op *op = consul_refuse_scope(request)
+                                ? NULL
+                                : web_op_new(request->frontend, request->http, sizeof(*op));
     if (op != NULL) {
-        op->ask = *ask;
+        op->request = *request;
         op->read.consistency = NODE_CONSISTENT;
         op->write.op = op->read.op;
         op->wait = op->read.op;
@@ -284,14 +286,14 @@ static struct session_op *session_op_new(const struct web_ask *ask)
 }
 
 /* A decoded body of session/create. The slices borrow from its JSON tree and from `lists`. */
-struct session_wish {
+struct session_input {
     struct lock_session session;
     struct bytes node_name;
     struct bytes behavior;
     struct buf lists[LOCK_LISTS];
 };
 
-static enum err decode_check_ids(const json_t *array, struct registry_list *ids, struct buf *room,
+static enum err decode_check_ids(const json_t *array, struct registry_list *ids, struct buf *buffer,
                                  struct err_note *note)
 {
     if (json_array_size(array) > LOCK_CHECKS_MAX) {
@@ -311,7 +313,7 @@ static enum err decode_check_ids(const json_t *array, struct registry_list *ids,
             return err_note_set(note, ERR_BAD_INPUT,
                                 "Request decode failed: a session's checks must be check IDs");
         }
-        TRY(registry_tag_add(ids, id, room));
+        TRY(registry_tag_add(ids, id, buffer));
     }
     return ERR_OK;
 }
@@ -319,12 +321,12 @@ static enum err decode_check_ids(const json_t *array, struct registry_list *ids,
 /* Decodes a session's check lists. By default a session is bound to its node's serfHealth check.
  * Passing NodeChecks, or an empty Checks list, overrides that default. */
 static enum err decode_session_checks(const json_t *const given[LOCK_LISTS],
-                                      struct session_wish *wish, struct err_note *note)
+                                      struct session_input *input, struct err_note *note)
 {
-    struct registry_list *checks = wish->session.checks;
+    struct registry_list *checks = input->session.checks;
     struct bytes first = {NULL, 0};
     for (size_t i = 0; i < LOCK_LISTS; i++) {
-        TRY(decode_check_ids(given[i], &checks[i], &wish->lists[i], note));
+        TRY(decode_check_ids(given[i], &checks[i], &input->lists[i], note));
     }
     bool by_default = given[LOCK_NODE_CHECKS] == NULL &&
                       (given[LOCK_CHECKS] == NULL || checks[LOCK_CHECKS].count > 0);
@@ -336,7 +338,7 @@ static enum err decode_session_checks(const json_t *const given[LOCK_LISTS],
         checks[LOCK_CHECKS] = old;
     }
     return registry_tag_add(&checks[LOCK_NODE_CHECKS], LOCK_NODE_CHECK,
-                            &wish->lists[LOCK_NODE_CHECKS]);
+                            &input->lists[LOCK_NODE_CHECKS]);
 }
 
 static enum err decode_lock_delay(const json_t *value, uint64_t *ret_ns, struct err_note *note)
@@ -355,15 +357,16 @@ static enum err decode_lock_delay(const json_t *value, uint64_t *ret_ns, struct 
     return ERR_OK;
 }
 
-static enum err decode_session(const json_t *root, struct session_wish *wish, struct err_note *note)
+static enum err decode_session(const json_t *root, struct session_input *input,
+                               struct err_note *note)
 {
     const json_t *delay = NULL;
     const json_t *lists[LOCK_LISTS] = {NULL};
     const struct web_field fields[] = {
-        {"name", WEB_STRING, &wish->session.name},
-        {"node", WEB_STRING, &wish->node_name},
-        {"ttl", WEB_STRING, &wish->session.ttl_text},
-        {"behavior", WEB_STRING, &wish->behavior},
+        {"name", WEB_STRING, &input->session.name},
+        {"node", WEB_STRING, &input->node_name},
+        {"ttl", WEB_STRING, &input->session.ttl_text},
+        {"behavior", WEB_STRING, &input->behavior},
         {"lockdelay", WEB_ANY, &delay},
         {"checks", WEB_ARRAY, &lists[LOCK_CHECKS]},
         {"nodechecks", WEB_ARRAY, &lists[LOCK_NODE_CHECKS]},
@@ -373,34 +376,34 @@ static enum err decode_session(const json_t *root, struct session_wish *wish, st
     if (root != NULL && !json_is_null(root)) {
         TRY(web_json_fields(root, fields, COUNT_OF(fields), note));
     }
-    if (wish->session.name.len > LOCK_NAME_MAX) {
+    if (input->session.name.len > LOCK_NAME_MAX) {
         return err_note_set(note, ERR_TOO_LARGE, "the session name exceeds %d bytes",
                             LOCK_NAME_MAX);
     }
     if (delay != NULL) {
-        TRY(decode_lock_delay(delay, &wish->session.delay_ns, note));
+        TRY(decode_lock_delay(delay, &input->session.delay_ns, note));
     }
-    return decode_session_checks(lists, wish, note);
+    return decode_session_checks(lists, input, note);
 }
 
 /* In a snapshot an empty check list is null, which must not select the default check. */
-enum err consul_session_restored(const json_t *root, struct buf *to, struct err_note *note)
+enum err consul_session_encode_restore(const json_t *root, struct buf *to, struct err_note *note)
 {
-    struct session_wish wish = {.session = {.node = 1}};
-    struct lock_session *session = &wish.session;
+    struct session_input input = {.session = {.node = 1}};
+    struct lock_session *session = &input.session;
     struct bytes id = {NULL, 0};
     json_t *exact = json_deep_copy(root);
     if (!json_is_array(json_object_get(exact, "NodeChecks"))) {
         (void)json_object_set_new(exact, "NodeChecks", json_array());
     }
     for (size_t i = 0; i < LOCK_LISTS; i++) {
-        buf_init(&wish.lists[i], LIST_BYTES_MAX);
+        buf_init(&input.lists[i], LIST_BYTES_MAX);
     }
     enum err err = web_json_fields(exact, &(struct web_field){"id", WEB_STRING, &id}, 1, note);
     if (err == ERR_OK) {
-        err = decode_session(exact, &wish, note);
+        err = decode_session(exact, &input, note);
     }
-    session->deletes = bytes_eq_str(wish.behavior, "delete");
+    session->deletes = bytes_eq_str(input.behavior, "delete");
     if (err == ERR_OK && session->ttl_text.len > 0) {
         err = text_parse_duration_ms(session->ttl_text, &session->ttl_ms);
     }
@@ -411,7 +414,7 @@ enum err consul_session_restored(const json_t *root, struct buf *to, struct err_
         err = lock_create_encode(session, to);
     }
     for (size_t i = 0; i < LOCK_LISTS; i++) {
-        buf_done(&wish.lists[i]);
+        buf_done(&input.lists[i]);
     }
     json_decref(exact);
     return err;
@@ -424,16 +427,16 @@ static enum err read_ttl_min(void *context, struct table_txn *txn)
 
 /* Validates and parses the session's Behavior and TTL. Here and below, ERR_REFUSED marks the errors
  * that Consul reports with status 500. */
-static enum err take_terms(const struct web_ask *ask, struct session_wish *wish,
-                           struct err_note *note)
+static enum err parse_behavior_and_ttl(const struct web_ask *request, struct session_input *input,
+                                       struct err_note *note)
 {
-    struct lock_session *session = &wish->session;
+    struct lock_session *session = &input->session;
     char least[TEXT_DURATION_MAX];
     uint64_t least_ms = 0;
-    session->deletes = bytes_eq_str(wish->behavior, "delete");
-    if (!session->deletes && wish->behavior.len > 0 && !bytes_eq_str(wish->behavior, "release")) {
+    session->deletes = bytes_eq_str(input->behavior, "delete");
+    if (!session->deletes && input->behavior.len > 0 && !bytes_eq_str(input->behavior, "release")) {
         return err_note_set(note, ERR_REFUSED, "Invalid Behavior setting '%.*s'",
-                            BYTES_PRINT(wish->behavior));
+                            BYTES_PRINT(input->behavior));
     }
     if (session->ttl_text.len == 0) {
         return ERR_OK;
@@ -444,7 +447,7 @@ static enum err take_terms(const struct web_ask *ask, struct session_wish *wish,
                             "Session TTL '%.*s' invalid: time: invalid duration %.*s",
                             BYTES_PRINT(session->ttl_text), BYTES_PRINT(session->ttl_text));
     }
-    enum err err = node_peek(ask->frontend->web->edge, 0, read_ttl_min, &least_ms);
+    enum err err = node_peek(request->frontend->web->edge, 0, read_ttl_min, &least_ms);
     if (err != ERR_OK || session->ttl_ms == 0 ||
         (session->ttl_ms >= least_ms && session->ttl_ms <= LOCK_TTL_MAX_MS)) {
         return err;
@@ -455,18 +458,18 @@ static enum err take_terms(const struct web_ask *ask, struct session_wish *wish,
                         (uint64_t)CLK_MS(session->ttl_ms), least);
 }
 
-static enum err bind_to_node(struct table_txn *catalog, struct session_wish *wish,
+static enum err bind_to_node(struct table_txn *catalog, struct session_input *input,
                              struct err_note *note)
 {
     struct member member;
     struct lock_verdict verdict = {.flaw = LOCK_NO_NODE};
-    if (wish->node_name.len == 0) {
+    if (input->node_name.len == 0) {
         return err_note_set(note, ERR_REFUSED, "Must provide Node");
     }
-    enum err err = external_node_any_find(catalog, wish->node_name, &member);
+    enum err err = external_node_any_find(catalog, input->node_name, &member);
     if (err == ERR_OK) {
-        wish->session.node = member.node;
-        err = lock_judge(catalog, &wish->session, &verdict);
+        input->session.node = member.node;
+        err = lock_judge(catalog, &input->session, &verdict);
     }
     if ((err != ERR_OK && err != ERR_NOT_FOUND) || verdict.flaw == LOCK_WELL) {
         return err;
@@ -488,9 +491,9 @@ static void on_session_created(struct web_write *write, const struct node_result
     char id[ACCESS_ID_TEXT];
     struct json_out out;
     access_id_text(&op->id, id);
-    web_object_begin(&op->ask, &out);
+    web_object_begin(&op->request, &out);
     json_out_field_str(&out, "ID", id);
-    web_answer_object(&op->ask, &out);
+    web_answer_object(&op->request, &out);
 }
 
 static void propose_session(struct session_op *op, struct lock_session *session)
@@ -512,41 +515,43 @@ static void create_session(struct web_read *read, const struct node_snapshot *sn
 {
     (void)index;
     struct session_op *op = CONTAINER_OF(read, struct session_op, read);
-    const struct web_ask *ask = &op->ask;
-    struct session_wish wish = {.session = {.delay_ns = DELAY_DEFAULT},
-                                .node_name = consul_self_name(ask)};
+    const struct web_ask *request = &op->request;
+    struct session_input input = {.session = {.delay_ns = DELAY_DEFAULT},
+                                  .node_name = consul_self_name(request)};
     struct err_note note = {0};
     json_t *root = NULL;
     for (size_t i = 0; i < LOCK_LISTS; i++) {
-        buf_init(&wish.lists[i], LIST_BYTES_MAX);
+        buf_init(&input.lists[i], LIST_BYTES_MAX);
     }
-    enum err err = ask->http->body.len > 0 ? web_json_parse(ask->http->body, &root, &note) : ERR_OK;
+    enum err err =
+        request->http->body.len > 0 ? web_json_parse(request->http->body, &root, &note) : ERR_OK;
     if (err == ERR_OK) {
-        err = decode_session(root, &wish, &note);
+        err = decode_session(root, &input, &note);
     }
-    if (err != ERR_OK || !web_refuse_access(ask, ACCESS_SESSION, ACCESS_WRITE, wish.node_name)) {
+    if (err != ERR_OK ||
+        !web_refuse_access(request, ACCESS_SESSION, ACCESS_WRITE, input.node_name)) {
         if (err == ERR_OK) {
-            err = take_terms(ask, &wish, &note);
+            err = parse_behavior_and_ttl(request, &input, &note);
         }
         if (err == ERR_OK) {
-            err = bind_to_node(snapshot->txn, &wish, &note);
+            err = bind_to_node(snapshot->txn, &input, &note);
         }
         if (err == ERR_OK) {
-            propose_session(op, &wish.session);
+            propose_session(op, &input.session);
         } else {
-            web_refuse(ask->frontend, ask->http, err, note.text[0] == '\0' ? NULL : "%s",
+            web_refuse(request->frontend, request->http, err, note.text[0] == '\0' ? NULL : "%s",
                        note.text);
         }
     }
     for (size_t i = 0; i < LOCK_LISTS; i++) {
-        buf_done(&wish.lists[i]);
+        buf_done(&input.lists[i]);
     }
     json_decref(root);
 }
 
-void consul_session_create(const struct web_ask *ask)
+void consul_session_create(const struct web_ask *request)
 {
-    struct session_op *op = web_refuse_data(ask) ? NULL : session_op_new(ask);
+    struct session_op *op = web_refuse_data(request) ? NULL : session_op_new(request);
     if (op != NULL) {
         op->read.group = CATALOG_GROUP;
         op->read.answer = create_session;
@@ -558,19 +563,19 @@ void consul_session_create(const struct web_ask *ask)
 
 /* Looks up the session and checks that the caller may change it. Returns ERR_NOT_FOUND if the
  * session does not exist. After any other error the request has already been rejected. */
-static enum err find_own_session(struct session_op *op, struct table_txn *txn,
-                                 struct lock_session *ret_session, struct bytes *ret_node_name)
+static enum err find_writable_session(struct session_op *op, struct table_txn *txn,
+                                      struct lock_session *ret_session, struct bytes *ret_node_name)
 {
     enum err err = lock_session_get(txn, &op->id, ret_session);
     if (err == ERR_OK) {
         err = node_name_of(txn, ret_session, ret_node_name);
     }
     if (err == ERR_OK &&
-        web_refuse_access(&op->ask, ACCESS_SESSION, ACCESS_WRITE, *ret_node_name)) {
+        web_refuse_access(&op->request, ACCESS_SESSION, ACCESS_WRITE, *ret_node_name)) {
         return ERR_DENIED;
     }
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
-        web_refuse(op->ask.frontend, op->ask.http, err, NULL);
+        web_refuse(op->request.frontend, op->request.http, err, NULL);
     }
     return err;
 }
@@ -592,7 +597,7 @@ static void on_session_ended(struct web_write *write, const struct node_result *
     if (result->verdict.value == LOCK_UNFINISHED) {
         propose_session_end(op);
     } else {
-        web_answer_text(&op->ask, 200, "application/json", "true");
+        web_answer_text(&op->request, 200, "application/json", "true");
     }
 }
 
@@ -603,19 +608,19 @@ static void destroy_session(struct web_read *read, const struct node_snapshot *s
     struct session_op *op = CONTAINER_OF(read, struct session_op, read);
     struct lock_session session;
     struct bytes node_name;
-    enum err err = find_own_session(op, snapshot->txn, &session, &node_name);
+    enum err err = find_writable_session(op, snapshot->txn, &session, &node_name);
     if (err == ERR_OK) {
         op->write.done = on_session_ended;
         propose_session_end(op);
     } else if (err == ERR_NOT_FOUND) {
-        web_answer_text(&op->ask, 200, "application/json", "true");
+        web_answer_text(&op->request, 200, "application/json", "true");
     }
 }
 
-void consul_session_destroy(const struct web_ask *ask)
+void consul_session_destroy(const struct web_ask *request)
 {
     struct access_id id;
-    struct session_op *op = refuse_session_id(ask, &id) ? NULL : session_op_new(ask);
+    struct session_op *op = refuse_session_id(request, &id) ? NULL : session_op_new(request);
     if (op != NULL) {
         op->id = id;
         op->read.answer = destroy_session;
@@ -623,7 +628,7 @@ void consul_session_destroy(const struct web_ask *ask)
     }
 }
 
-static void on_keeper_answer(struct lock_expiry_renewal *renewal, uint64_t epoch, bool is_ending)
+static void on_renewal_response(struct lock_expiry_renewal *renewal, uint64_t epoch, bool is_ending)
 {
     struct session_op *op = CONTAINER_OF(renewal, struct session_op, renewal);
     web_op_end(&op->wait);
@@ -638,28 +643,28 @@ static void cancel_session_renewal(struct web_op *wait)
     lock_expiry_renew_cancel(&CONTAINER_OF(wait, struct session_op, wait)->renewal);
 }
 
-static void ask_keeper(struct session_op *op, uint32_t keeper)
+static void send_renewal_to_manager(struct session_op *op, uint32_t manager)
 {
-    struct consul *consul = CONTAINER_OF(op->ask.frontend, struct consul, frontend);
-    if (loop_now(op->ask.frontend->web->loop) > op->deadline) {
-        web_refuse(op->ask.frontend, op->ask.http, ERR_NO_LEADER, NULL);
+    struct consul *consul = CONTAINER_OF(op->request.frontend, struct consul, frontend);
+    if (loop_now(op->request.frontend->web->loop) > op->deadline) {
+        web_refuse(op->request.frontend, op->request.http, ERR_NO_LEADER, NULL);
         return;
     }
     op->wait.cancel = cancel_session_renewal;
     web_op_begin(&op->wait);
-    op->renewal.done = on_keeper_answer;
-    lock_expiry_renew(&consul->renewals, keeper, lock_number(&op->id), &op->renewal);
+    op->renewal.done = on_renewal_response;
+    lock_expiry_renew(&consul->renewals, manager, lock_number(&op->id), &op->renewal);
 }
 
-static void answer_renewed(const struct web_ask *ask, const struct lock_session *session,
-                           struct bytes node_name)
+static void respond_with_renewed_session(const struct web_ask *request,
+                                         const struct lock_session *session, struct bytes node_name)
 {
     struct json_out out;
-    web_json_begin(ask, &out);
+    web_json_begin(request, &out);
     json_out_array(&out);
     write_session(&out, session, node_name);
     json_out_array_end(&out);
-    web_answer_json(ask, &out, NULL, 0);
+    web_answer_json(request, &out, NULL, 0);
 }
 
 /* Advances a session renewal. The local state only determines which node (the lease manager)
@@ -670,38 +675,38 @@ static void renew_session(struct web_read *read, const struct node_snapshot *sna
     (void)index;
     struct session_op *op = CONTAINER_OF(read, struct session_op, read);
     struct lock_session session;
-    struct lock_keeper keeper;
+    struct lock_keeper manager;
     struct bytes node_name;
-    enum err err = lock_keeper_get(snapshot->txn, &keeper);
+    enum err err = lock_keeper_get(snapshot->txn, &manager);
     if (err != ERR_OK) {
-        web_refuse(op->ask.frontend, op->ask.http, err, NULL);
+        web_refuse(op->request.frontend, op->request.http, err, NULL);
         return;
     }
-    err = find_own_session(op, snapshot->txn, &session, &node_name);
+    err = find_writable_session(op, snapshot->txn, &session, &node_name);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         return;
     }
-    bool is_kept = op->epoch != 0 && op->epoch == keeper.epoch;
+    bool is_kept = op->epoch != 0 && op->epoch == manager.epoch;
     if (err == ERR_OK && session.ttl_ms > 0 && !is_kept) {
-        ask_keeper(op, keeper.node);
+        send_renewal_to_manager(op, manager.node);
     } else if (read->consistency == NODE_STALE) {
         read->consistency = NODE_CONSISTENT;
         web_read_start(read);
     } else if (err == ERR_OK && !op->is_ending) {
-        answer_renewed(&op->ask, &session, node_name);
+        respond_with_renewed_session(&op->request, &session, node_name);
     } else {
-        web_refuse(op->ask.frontend, op->ask.http, ERR_NOT_FOUND, "Session id '%.*s' not found",
-                   BYTES_PRINT(op->ask.rest));
+        web_refuse(op->request.frontend, op->request.http, ERR_NOT_FOUND,
+                   "Session id '%.*s' not found", BYTES_PRINT(op->request.rest));
     }
 }
 
-void consul_session_renew(const struct web_ask *ask)
+void consul_session_renew(const struct web_ask *request)
 {
     struct access_id id;
-    struct session_op *op = refuse_session_id(ask, &id) ? NULL : session_op_new(ask);
+    struct session_op *op = refuse_session_id(request, &id) ? NULL : session_op_new(request);
     if (op != NULL) {
         op->id = id;
-        op->deadline = loop_now(ask->frontend->web->loop) + RENEW_DEADLINE;
+        op->deadline = loop_now(request->frontend->web->loop) + RENEW_DEADLINE;
         op->read.consistency = NODE_STALE;
         op->read.answer = renew_session;
         web_read_start(&op->read);

@@ -12,26 +12,26 @@
 /* A /v1/txn request in progress. Allocated by web_op_new. */
 struct txn_request {
     struct web_read read; /* must be first: it starts with the web_op */
-    struct web_ask ask;
+    struct web_ask web_request;
     struct web_write write;
     struct bytes body; /* the body of a read-only transaction, in the request's arena */
 };
 
 /* ---- the response ---------------------------------------------------------------------------- */
 
-struct txn_answer {
-    const struct web_ask *ask;
+struct txn_response {
+    const struct web_ask *web_request;
     struct bytes reply;
     struct json_out out;
 };
 
-static void open_result(struct json_out *out, const char *what)
+static void begin_result_object(struct json_out *out, const char *what)
 {
     json_out_object(out);
     json_out_key(out, what);
 }
 
-static enum err write_node_result(const struct web_ask *ask, struct consul_view *view,
+static enum err write_node_result(const struct web_ask *web_request, struct consul_view *view,
                                   const struct external_node_node *node)
 {
     struct member member = {.node = 0};
@@ -42,8 +42,8 @@ static enum err write_node_result(const struct web_ask *ask, struct consul_view 
     if (row.len > 0) {
         member = external_node_as_member(node, buf_bytes(&row));
     }
-    if (err == ERR_OK && web_may(ask, ACCESS_NODE, ACCESS_READ, member.name)) {
-        open_result(view->out, "Node");
+    if (err == ERR_OK && web_may(web_request, ACCESS_NODE, ACCESS_READ, member.name)) {
+        begin_result_object(view->out, "Node");
         consul_write_node(view, &member);
         json_out_object_end(view->out);
     }
@@ -52,27 +52,27 @@ static enum err write_node_result(const struct web_ask *ask, struct consul_view 
 }
 
 /* Writes one result of the transaction, unless the caller lacks permission to read it. */
-static enum err write_result(const struct web_ask *ask, struct consul_view *view,
+static enum err write_result(const struct web_ask *web_request, struct consul_view *view,
                              const struct txn_item *item)
 {
     bool of_node = item->what == TXN_CHECK && item->check.instance_id.len == 0;
     struct bytes service = item->what == TXN_CHECK ? item->check.service : item->instance.service;
     if (item->what == TXN_NODE) {
-        return write_node_result(ask, view, &item->node);
+        return write_node_result(web_request, view, &item->node);
     }
-    if (item->what == TXN_KEY ? !web_may(ask, ACCESS_KEY, ACCESS_READ, item->text)
-        : of_node             ? !web_may(ask, ACCESS_NODE, ACCESS_READ, item->text)
-                              : !web_may(ask, ACCESS_SERVICE, ACCESS_READ, service)) {
+    if (item->what == TXN_KEY ? !web_may(web_request, ACCESS_KEY, ACCESS_READ, item->text)
+        : of_node             ? !web_may(web_request, ACCESS_NODE, ACCESS_READ, item->text)
+                              : !web_may(web_request, ACCESS_SERVICE, ACCESS_READ, service)) {
         return ERR_OK;
     }
     if (item->what == TXN_KEY) {
-        open_result(view->out, "KV");
+        begin_result_object(view->out, "KV");
         consul_write_key(view->out, item->text, &item->record);
     } else if (item->what == TXN_SERVICE) {
-        open_result(view->out, "Service");
+        begin_result_object(view->out, "Service");
         consul_write_service(view, &item->instance);
     } else {
-        open_result(view->out, "Check");
+        begin_result_object(view->out, "Check");
         consul_write_check_on(view, &item->check, item->text, &item->instance);
     }
     json_out_object_end(view->out);
@@ -81,16 +81,18 @@ static enum err write_result(const struct web_ask *ask, struct consul_view *view
 
 static enum err write_results(void *context, struct table_txn *txn)
 {
-    struct txn_answer *answer = context;
-    const struct web_ask *ask = answer->ask;
-    struct consul_view view = {
-        .txn = txn, .cfg = consul_cfg(ask), .out = &answer->out, .arena = ask->http->arena};
+    struct txn_response *answer = context;
+    const struct web_ask *web_request = answer->web_request;
+    struct consul_view view = {.txn = txn,
+                               .cfg = consul_cfg(web_request),
+                               .out = &answer->out,
+                               .arena = web_request->http->arena};
     struct reader reply = reader_of(answer->reply);
     struct txn_item item;
     enum err err = ERR_OK;
     json_out_array(view.out);
     while (err == ERR_OK && txn_item_next(&reply, &item)) {
-        err = write_result(ask, &view, &item);
+        err = write_result(web_request, &view, &item);
     }
     json_out_array_end(view.out);
     json_out_key(view.out, "Errors");
@@ -98,7 +100,7 @@ static enum err write_results(void *context, struct table_txn *txn)
     return err;
 }
 
-static void write_errors(struct txn_answer *answer)
+static void write_errors(struct txn_response *answer)
 {
     struct json_out *out = &answer->out;
     struct reader reply = reader_of(answer->reply);
@@ -116,22 +118,23 @@ static void write_errors(struct txn_answer *answer)
 
 /* Sends the response to a transaction. `read` is the snapshot of a read-only transaction, otherwise
  * NULL. */
-static void answer_txn(const struct web_ask *ask, struct bytes reply, bool failed,
-                       const struct node_snapshot *read)
+static void send_txn_response(const struct web_ask *web_request, struct bytes reply, bool failed,
+                              const struct node_snapshot *read)
 {
-    struct txn_answer answer = {.ask = ask, .reply = reply};
+    struct txn_response answer = {.web_request = web_request, .reply = reply};
     char contact[TEXT_U64_MAX];
     struct http_field fields[2];
     enum err err = ERR_OK;
-    web_object_begin(ask, &answer.out);
+    web_object_begin(web_request, &answer.out);
     json_out_key(&answer.out, "Results");
     if (failed) {
         write_errors(&answer);
     } else {
-        err = node_peek(ask->frontend->web->edge, 0, write_results, &answer);
+        err = node_peek(web_request->frontend->web->edge, 0, write_results, &answer);
     }
     if (err != ERR_OK || answer.out.err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, read != NULL ? ERR_TOO_LARGE : ERR_UNKNOWN, NULL);
+        web_refuse(web_request->frontend, web_request->http,
+                   read != NULL ? ERR_TOO_LARGE : ERR_UNKNOWN, NULL);
         return;
     }
     if (read != NULL) {
@@ -145,11 +148,12 @@ static void answer_txn(const struct web_ask *ask, struct bytes reply, bool faile
                                         text_u64(read->last_contact_ms, contact)};
     }
     json_out_object_end(&answer.out);
-    http_respond(ask->http, &(struct http_answer){.status = failed ? 409 : 200,
-                                                  .content_type = BYTES_LITERAL("application/json"),
-                                                  .fields = fields,
-                                                  .field_count = read != NULL ? 2 : 0,
-                                                  .body = buf_bytes(ask->http->out)});
+    http_respond(web_request->http,
+                 &(struct http_answer){.status = failed ? 409 : 200,
+                                       .content_type = BYTES_LITERAL("application/json"),
+                                       .fields = fields,
+                                       .field_count = read != NULL ? 2 : 0,
+                                       .body = buf_bytes(web_request->http->out)});
 }
 
 /* ---- running --------------------------------------------------------------------------------- */
@@ -157,44 +161,46 @@ static void answer_txn(const struct web_ask *ask, struct bytes reply, bool faile
 static void on_txn_applied(struct web_write *write, const struct node_result *result)
 {
     const struct txn_request *request = CONTAINER_OF(write, struct txn_request, write);
-    answer_txn(&request->ask, result->reply, result->verdict.value == TXN_FAILED, NULL);
+    send_txn_response(&request->web_request, result->reply, result->verdict.value == TXN_FAILED,
+                      NULL);
 }
 
 static void read_txn(struct web_read *read, const struct node_snapshot *snapshot, uint64_t index)
 {
     (void)index;
     const struct txn_request *request = CONTAINER_OF(read, struct txn_request, read);
-    const struct web_ask *ask = &request->ask;
+    const struct web_ask *web_request = &request->web_request;
     struct apply_result verdict;
     struct buf reply;
     buf_init(&reply, MACHINE_REPLY_MAX);
     enum err err = txn_read(snapshot->txn, request->body, &reply, &verdict);
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(web_request->frontend, web_request->http, err, NULL);
     } else if (verdict.err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, verdict.err, "%s", verdict.reason);
+        web_refuse(web_request->frontend, web_request->http, verdict.err, "%s", verdict.reason);
     } else {
-        answer_txn(ask, buf_bytes(&reply), verdict.value == TXN_FAILED, snapshot);
+        send_txn_response(web_request, buf_bytes(&reply), verdict.value == TXN_FAILED, snapshot);
     }
     buf_done(&reply);
 }
 
 static void start_txn(struct txn_request *request, const struct consul_txn *txn)
 {
-    const struct web_ask *ask = &request->ask;
+    const struct web_ask *web_request = &request->web_request;
     struct bytes body = buf_bytes(&txn->ops.body);
     if (txn->errors.len > 0) {
-        answer_txn(ask, buf_bytes(&txn->errors), true, NULL);
+        send_txn_response(web_request, buf_bytes(&txn->errors), true, NULL);
     } else if (!txn->writes) {
-        request->body = bytes_of(arena_dup(ask->http->arena, body), body.len);
+        request->body = bytes_of(arena_dup(web_request->http->arena, body), body.len);
         request->body.len = request->body.data != NULL ? body.len : 0;
         request->read.group = 0;
         request->read.consistency =
-            http_query_has(ask->http->query, "stale") ? NODE_STALE : NODE_CONSISTENT;
+            http_query_has(web_request->http->query, "stale") ? NODE_STALE : NODE_CONSISTENT;
         request->read.answer = read_txn;
         web_read_start(&request->read);
-    } else if (!txn->adds_data || !web_refuse_data(ask)) {
-        request->write.op = (struct web_op){.frontend = ask->frontend, .request = ask->http};
+    } else if (!txn->adds_data || !web_refuse_data(web_request)) {
+        request->write.op =
+            (struct web_op){.frontend = web_request->frontend, .request = web_request->http};
         request->write.done = on_txn_applied;
         web_write_start(&request->write, ERR_OK, TXN_CMD_RUN, body);
     }
@@ -208,7 +214,7 @@ static void decode_txn(struct web_read *read, const struct node_snapshot *snapsh
     (void)index;
     struct txn_request *request = CONTAINER_OF(read, struct txn_request, read);
     struct consul_txn txn = {.count = 0};
-    consul_ops_init(&txn.ops, &request->ask);
+    consul_ops_init(&txn.ops, &request->web_request);
     buf_init(&txn.errors, MACHINE_REPLY_MAX);
     enum err err = consul_txn_decode(&txn, snapshot->txn);
     if (err != ERR_OK) {
@@ -223,12 +229,14 @@ static void decode_txn(struct web_read *read, const struct node_snapshot *snapsh
     consul_ops_done(&txn.ops);
 }
 
-void consul_txn(const struct web_ask *ask)
+void consul_txn(const struct web_ask *web_request)
 {
     struct txn_request *request =
-        consul_refuse_scope(ask) ? NULL : web_op_new(ask->frontend, ask->http, sizeof(*request));
+        consul_refuse_scope(web_request)
+            ? NULL
+            : web_op_new(web_request->frontend, web_request->http, sizeof(*request));
     if (request != NULL) {
-        request->ask = *ask;
+        request->web_request = *web_request;
         request->read.group = CATALOG_GROUP;
         request->read.consistency = NODE_STALE;
         request->read.answer = decode_txn;

@@ -20,6 +20,6 @@ struct consul_txn {
  * `txn->errors`. For any other error, the message is in `txn->ops.note`. */
 ERR_CHECKED enum err consul_txn_decode(struct consul_txn *txn, struct table_txn *catalog);
 
-void consul_txn(const struct web_ask *ask);
+void consul_txn(const struct web_ask *web_request);
 
 #endif

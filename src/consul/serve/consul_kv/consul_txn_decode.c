@@ -112,7 +112,7 @@ static enum err add_node_op(struct consul_txn *txn, const json_t *object, struct
                            : txn_op_add(op, &txn->ops.body);
 }
 
-static enum err judge_names(struct consul_ops *ops, const struct txn_op *op)
+static enum err validate_op_names(struct consul_ops *ops, const struct txn_op *op)
 {
     if (op->node.len == 0) {
         return err_note_set(&ops->note, ERR_REFUSED, "Must provide node");
@@ -137,7 +137,7 @@ static enum err add_service_op(struct consul_txn *txn, json_t *object, struct tx
     enum err err = web_json_fields(object, fields, COUNT_OF(fields), &ops->note);
     op->key = op->key.len > 0 ? op->key : name;
     if (err == ERR_OK) {
-        err = judge_names(ops, op);
+        err = validate_op_names(ops, op);
     }
     TRY(err);
     if (!txn_op_sets(op)) {
@@ -159,7 +159,7 @@ static enum err add_check_op(struct consul_txn *txn, const json_t *object, struc
     enum err err = consul_ops_decode_check(&txn->ops, object, &check, &op->node);
     op->key = err == ERR_OK ? check.id : op->key;
     TRY(err);
-    TRY(judge_names(&txn->ops, op));
+    TRY(validate_op_names(&txn->ops, op));
     return txn_op_sets(op) ? consul_ops_set_check(&txn->ops, *op, &check)
                            : txn_op_add(op, &txn->ops.body);
 }
@@ -203,8 +203,8 @@ static enum err add_op(struct consul_txn *txn, const json_t *object, struct txn_
 
 /* Returns whether the caller may perform `op`. Get operations are always allowed, because results
  * that the caller may not read are omitted from the response. */
-static bool may_do_op(const struct consul_ops *ops, struct table_txn *catalog,
-                      const struct txn_op *op)
+static bool is_op_permitted(const struct consul_ops *ops, struct table_txn *catalog,
+                            const struct txn_op *op)
 {
     struct consul_need need;
     if (op->verb == TXN_GET || op->verb == TXN_GET_OR_EMPTY || op->verb == TXN_GET_TREE) {
@@ -227,8 +227,8 @@ static bool may_do_op(const struct consul_ops *ops, struct table_txn *catalog,
 /* Rejects an operation on an instance in the AP store with ERR_REFUSED, because a command in the
  * Raft log would treat that instance as missing. Returns ERR_NOT_FOUND if the member, instance or
  * check does not exist. */
-static enum err refuse_soft(struct consul_ops *ops, struct table_txn *catalog,
-                            const struct txn_op *op)
+static enum err reject_ap_instance(struct consul_ops *ops, struct table_txn *catalog,
+                                   const struct txn_op *op)
 {
     struct member member;
     struct registry_subject subject = {.instance_id = op->key};
@@ -250,17 +250,18 @@ static enum err refuse_soft(struct consul_ops *ops, struct table_txn *catalog,
 }
 
 /* Checks whether the operation that starts at `offset` of the transaction body may run. */
-static enum err admit_op(struct consul_ops *ops, struct table_txn *catalog, size_t offset)
+static enum err authorize_op(struct consul_ops *ops, struct table_txn *catalog, size_t offset)
 {
     struct reader r = reader_of(bytes_from(buf_bytes(&ops->body), offset));
     struct txn_op op;
     bool is_whole = txn_op_next(&r, &op);
     CHECK(is_whole);
-    if (!may_do_op(ops, catalog, &op)) {
+    if (!is_op_permitted(ops, catalog, &op)) {
         return err_note_set(&ops->note, ERR_REFUSED, "Permission denied");
     }
-    enum err err =
-        op.what == TXN_SERVICE || op.what == TXN_CHECK ? refuse_soft(ops, catalog, &op) : ERR_OK;
+    enum err err = op.what == TXN_SERVICE || op.what == TXN_CHECK
+                       ? reject_ap_instance(ops, catalog, &op)
+                       : ERR_OK;
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
@@ -284,7 +285,7 @@ static enum err add_listed_op(struct consul_txn *txn, struct table_txn *catalog,
     }
     err = add_op(txn, objects[what], &(struct txn_op){.what = (enum txn_what)what});
     if (err == ERR_OK) {
-        err = admit_op(&txn->ops, catalog, offset);
+        err = authorize_op(&txn->ops, catalog, offset);
     }
     if (err == ERR_REFUSED) {
         err = txn_error_add(txn->count, bytes_of_str(txn->ops.note.text), &txn->errors);

@@ -120,7 +120,7 @@ static enum err items_encode(struct migration_items *self, const struct migratio
     case MIGRATION_SESSION:
         item->thing = RESTORE_SESSION;
         item->node = json_in_text(json_object_get(record->thing, "Node"));
-        return consul_session_restored(record->thing, &self->body, why);
+        return consul_session_encode_restore(record->thing, &self->body, why);
     case MIGRATION_QUERY:
         item->thing = RESTORE_QUERY;
         return consul_query_restored(record->thing, &self->body, why);
