@@ -30,7 +30,7 @@ struct consul_import {
     struct migration reported;
     size_t area_counts[MIGRATION_AREAS];
     bool checked_scopes; /* the one-time check for sessions and namespaces is done */
-    char fingerprints[MIGRATION_AREAS][MIGRATION_MARK_MAX];
+    char fingerprints[MIGRATION_AREAS][MIGRATION_FINGERPRINT_MAX];
     /* the last reported reason why each area is incomplete */
     struct err_note gaps[MIGRATION_AREAS];
 };
@@ -46,9 +46,10 @@ static void on_object_skipped(struct migration_report *report, const char *what,
 
 static void report_skipped_sessions(struct consul_import *self, size_t count)
 {
-    migration_tell_many(&self->report, "sessions", count,
-                        "their locks are not held in this cluster; use consul snapshot restore to "
-                        "keep sessions and locks");
+    migration_report_skipped(
+        &self->report, "sessions", count,
+        "their locks are not held in this cluster; use consul snapshot restore to "
+        "keep sessions and locks");
 }
 
 static void report_incomplete_area(struct consul_import *self, enum migration_area area,
@@ -73,7 +74,7 @@ static void restart_import(struct consul_import *self)
                       "%s has older data than before, or is another cluster; everything copied so "
                       "far is kept",
                       self->source);
-    self->live.has_gone_back = false;
+    self->live.was_rolled_back = false;
     migration_done(&self->copied);
     migration_init(&self->copied);
     memset(self->fingerprints, 0, sizeof(self->fingerprints));
@@ -87,14 +88,14 @@ static enum err import_area(struct consul_import *self, enum migration_area area
 {
     const struct client *client = &self->import.work.client;
     const struct http_call here = client_call(client, HTTP1_METHOD_GET, BYTES_LITERAL("/"));
-    const struct migration_move move = {.wanted = wanted,
-                                        .is_partial = gap->text[0] != '\0',
-                                        .is_of_one_moment = self->is_snapshot,
-                                        .copied = &self->copied,
-                                        .told = &self->reported,
-                                        .report = &self->report};
+    const struct migration_import move = {.wanted = wanted,
+                                          .is_partial = gap->text[0] != '\0',
+                                          .is_point_in_time = self->is_snapshot,
+                                          .copied = &self->copied,
+                                          .reported = &self->reported,
+                                          .report = &self->report};
     report_incomplete_area(self, area, gap);
-    enum err err = migration_bring(&here, area, &move, note);
+    enum err err = migration_import_area(&here, area, &move, note);
     if (err == ERR_OK && !self->import.work.options.follow) {
         err = migration_verify(&here, area, &self->copied, &self->report, note);
     }
@@ -119,14 +120,14 @@ static enum err import_running_consul(struct cli_import *import, struct err_note
     import->round =
         (struct cli_import_round){.found = import->round.found, .pause_ms = FOLLOW_PAUSE_MS};
     self->report = (struct migration_report){.left_out = on_object_skipped};
-    char marks[MIGRATION_AREAS][MIGRATION_MARK_MAX];
+    char marks[MIGRATION_AREAS][MIGRATION_FINGERPRINT_MAX];
     for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
-        err = migration_mark(&self->live, (enum migration_area)area, marks[area], note);
+        err = migration_fingerprint_area(&self->live, (enum migration_area)area, marks[area], note);
     }
     if (err == ERR_OK && !self->checked_scopes) {
-        err = migration_count_sessions(&self->live.side, &sessions, note);
+        err = migration_count_sessions(&self->live.api, &sessions, note);
         if (err == ERR_OK) {
-            err = migration_report_scopes(&self->live.side, &self->report, note);
+            err = migration_report_scopes(&self->live.api, &self->report, note);
         }
         self->checked_scopes = err == ERR_OK;
         report_skipped_sessions(self, sessions);
@@ -143,7 +144,7 @@ static enum err import_running_consul(struct cli_import *import, struct err_note
         migration_init(&wanted);
         self->fingerprints[area][0] = '\0';
         err = migration_read(&self->live, (enum migration_area)area, &wanted, note);
-        if (self->live.has_gone_back) {
+        if (self->live.was_rolled_back) {
             restart_import(self);
         }
         if (err == ERR_OK) {
@@ -156,7 +157,7 @@ static enum err import_running_consul(struct cli_import *import, struct err_note
             err = err_note_wrap(note, err, "%s", self->source);
         }
         if (err == ERR_OK && self->live.gap.text[0] == '\0') {
-            memcpy(self->fingerprints[area], marks[area], MIGRATION_MARK_MAX);
+            memcpy(self->fingerprints[area], marks[area], MIGRATION_FINGERPRINT_MAX);
         }
         migration_done(&wanted);
     }
@@ -220,7 +221,7 @@ static enum err import_snapshot_file(struct cli_import *import, struct err_note 
     report_skipped_sessions(self, err == ERR_OK ? saved.sessions : 0);
     for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
         struct err_note gap = {{0}};
-        migration_note_merged(&saved.wanted, (enum migration_area)area, &gap);
+        migration_note_duplicates(&saved.wanted, (enum migration_area)area, &gap);
         err = import_area(self, (enum migration_area)area, &saved.wanted, &gap, note);
     }
     migration_done(&saved.wanted);

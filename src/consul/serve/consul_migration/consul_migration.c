@@ -67,7 +67,7 @@ const char *migration_kind_name(enum migration_kind kind)
     return KIND_NAMES[kind];
 }
 
-void migration_note_gap(struct err_note *gap, const char *format, ...)
+void migration_note_incomplete(struct err_note *gap, const char *format, ...)
 {
     if (gap->text[0] == '\0') {
         va_list values;
@@ -77,23 +77,24 @@ void migration_note_gap(struct err_note *gap, const char *format, ...)
     }
 }
 
-void migration_note_merged(const struct migration *migration, enum migration_area area,
-                           struct err_note *gap)
+void migration_note_duplicates(const struct migration *migration, enum migration_area area,
+                               struct err_note *gap)
 {
     for (size_t kind = MIGRATION_FIRST[area]; kind < MIGRATION_FIRST[area + 1]; kind++) {
         size_t distinct = json_object_size(migration->of[kind]);
         if (migration->merged[kind] > 0) {
-            migration_note_gap(gap,
-                               "the source has %zu %s entries under only %zu different names; "
-                               "rename the duplicates there",
-                               distinct + migration->merged[kind],
-                               migration_kind_name((enum migration_kind)kind), distinct);
+            migration_note_incomplete(
+                gap,
+                "the source has %zu %s entries under only %zu different names; "
+                "rename the duplicates there",
+                distinct + migration->merged[kind], migration_kind_name((enum migration_kind)kind),
+                distinct);
         }
     }
 }
 
-void migration_tell_many(struct migration_report *report, const char *what, size_t count,
-                         const char *why)
+void migration_report_skipped(struct migration_report *report, const char *what, size_t count,
+                              const char *why)
 {
     char number[TEXT_U64_MAX + 16];
     (void)snprintf(number, sizeof(number), "(%zu of them)", count);
@@ -102,12 +103,12 @@ void migration_tell_many(struct migration_report *report, const char *what, size
     }
 }
 
-json_t *migration_pick(enum migration_kind kind, const json_t *thing)
+json_t *migration_copy_fields(enum migration_kind kind, const json_t *object)
 {
     json_t *picked = json_object();
     struct bytes rest = bytes_of_str(MIGRATION_FIELDS[kind]);
     for (struct bytes name; text_next_item(&rest, &name);) {
-        json_t *value = json_object_getn(thing, (const char *)name.data, name.len);
+        json_t *value = json_object_getn(object, (const char *)name.data, name.len);
         if (json_is_true(value) || json_integer_value(value) != 0 ||
             json_string_length(value) > 0 || json_array_size(value) > 0 ||
             json_object_size(value) > 0) {
@@ -117,40 +118,41 @@ json_t *migration_pick(enum migration_kind kind, const json_t *thing)
     return picked;
 }
 
-const char *migration_text(const json_t *thing, const char *field)
+const char *migration_string_field(const json_t *object, const char *field)
 {
-    const char *text = json_string_value(json_object_get(thing, field));
+    const char *text = json_string_value(json_object_get(object, field));
     return text != NULL ? text : "";
 }
 
-bool migration_is_own(enum migration_kind kind, const json_t *thing)
+bool migration_is_builtin(enum migration_kind kind, const json_t *object)
 {
-    return (kind == MIGRATION_SERVICE && strcmp(migration_text(thing, "Service"), "consul") == 0) ||
+    return (kind == MIGRATION_SERVICE &&
+            strcmp(migration_string_field(object, "Service"), "consul") == 0) ||
            (kind == MIGRATION_POLICY &&
-            strcmp(migration_text(thing, "ID"), MIGRATION_MANAGEMENT_ID) == 0);
+            strcmp(migration_string_field(object, "ID"), MIGRATION_MANAGEMENT_ID) == 0);
 }
 
-void migration_add(struct migration *migration, enum migration_kind kind, const json_t *thing,
+void migration_add(struct migration *migration, enum migration_kind kind, const json_t *object,
                    const json_t *node)
 {
     static const char *const NAMED_BY[MIGRATION_KINDS] = {
         "Key", "Node", "ID", "CheckID", "Name", "Name", "Name", "ID", "AccessorID", "ID"};
-    json_t *name = json_incref(json_object_get(thing, NAMED_BY[kind]));
-    json_t *body = migration_pick(kind, thing);
+    json_t *name = json_incref(json_object_get(object, NAMED_BY[kind]));
+    json_t *body = migration_copy_fields(kind, object);
     if (kind == MIGRATION_QUERY && json_object_get(body, "Session") == NULL) {
         json_decref(name); /* quote the name: the catch-all template's name is empty */
-        name = json_sprintf("\"%s\"", migration_text(thing, "Name"));
+        name = json_sprintf("\"%s\"", migration_string_field(object, "Name"));
     }
-    if (kind == MIGRATION_NODE && json_object_size(json_object_get(thing, "Meta")) > 0) {
-        (void)json_object_set(body, "NodeMeta", json_object_get(thing, "Meta"));
+    if (kind == MIGRATION_NODE && json_object_size(json_object_get(object, "Meta")) > 0) {
+        (void)json_object_set(body, "NodeMeta", json_object_get(object, "Meta"));
     } else if (kind == MIGRATION_SERVICE || kind == MIGRATION_CHECK) {
-        const char *on = migration_text(node, "Node");
+        const char *on = migration_string_field(node, "Node");
         json_decref(name);
-        name = json_sprintf("%s/%s", on, migration_text(thing, NAMED_BY[kind]));
+        name = json_sprintf("%s/%s", on, migration_string_field(object, NAMED_BY[kind]));
         body = json_pack("{sssbso}", "Node", on, "SkipNodeUpdate", true,
                          kind == MIGRATION_SERVICE ? "Service" : "Check", body);
     }
-    if (!migration_is_own(kind, thing) && json_string_length(name) > 0) {
+    if (!migration_is_builtin(kind, object) && json_string_length(name) > 0) {
         size_t before = json_object_size(migration->of[kind]);
         (void)json_object_setn_nocheck(migration->of[kind], json_string_value(name),
                                        json_string_length(name), body);
@@ -164,7 +166,7 @@ void migration_add_record(struct migration *migration, const struct migration_re
 {
     struct buf value;
     if (record->kind != MIGRATION_KEY) {
-        migration_add(migration, record->kind, record->thing, record->node);
+        migration_add(migration, record->kind, record->object, record->node);
         return;
     }
     buf_init(&value, 2 * record->of_key.value.len + 4);
@@ -184,7 +186,7 @@ void migration_add_record(struct migration *migration, const struct migration_re
 
 /* Replaces slashes with dashes. Flotilla's names cannot contain a slash, but Consul's built-in
  * names do. */
-json_t *migration_access_name(const char *name)
+json_t *migration_convert_acl_name(const char *name)
 {
     char *plain = mem_strdup(name);
     for (char *slash = strchr(plain, '/'); slash != NULL; slash = strchr(slash, '/')) {
@@ -197,10 +199,10 @@ json_t *migration_access_name(const char *name)
 
 /* This check prevents an object that was restricted to other data centers from applying
  * everywhere. */
-bool migration_holds_in(const json_t *thing, const char *datacenter)
+bool migration_applies_in(const json_t *object, const char *datacenter)
 {
-    const json_t *list = json_object_get(thing, "Datacenters");
-    const char *one = migration_text(thing, "Datacenter");
+    const json_t *list = json_object_get(object, "Datacenters");
+    const char *one = migration_string_field(object, "Datacenter");
     bool holds = json_array_size(list) == 0;
     for (size_t i = 0; i < json_array_size(list); i++) {
         holds = holds || bytes_eq_str(json_in_text(json_array_get(list, i)), datacenter);
@@ -208,21 +210,21 @@ bool migration_holds_in(const json_t *thing, const char *datacenter)
     return holds && (one[0] == '\0' || strcmp(one, datacenter) == 0);
 }
 
-void migration_note_idle(json_t *policy, const char *datacenter)
+void migration_mark_inactive_policy(json_t *policy, const char *datacenter)
 {
-    bool idle = datacenter[0] != '\0' && !migration_holds_in(policy, datacenter);
+    bool idle = datacenter[0] != '\0' && !migration_applies_in(policy, datacenter);
     (void)json_object_set_new(policy, "Idle", json_boolean(idle));
 }
 
 /* Returns ERR_DENIED for any rule that grants less than write. Even "read" restricts, because it
  * takes precedence over a "write" with a shorter prefix and over default_policy. */
-static enum err migration_rule_gives_all(void *context, const struct access_rule *rule)
+static enum err require_write_rule(void *context, const struct access_rule *rule)
 {
     (void)context;
     return rule->level == ACCESS_WRITE ? ERR_OK : ERR_DENIED;
 }
 
-bool migration_restricts(const json_t *policy)
+bool migration_policy_restricts(const json_t *policy)
 {
     struct arena arena;
     struct err_note note = {{0}};
@@ -231,24 +233,24 @@ bool migration_restricts(const json_t *policy)
     }
     arena_init(&arena, RULES_ARENA_CHUNK, RULES_ARENA_MAX);
     enum err err = access_rules_read(json_in_text(json_object_get(policy, "Rules")), &arena,
-                                     migration_rule_gives_all, NULL, &note);
+                                     require_write_rule, NULL, &note);
     arena_done(&arena);
     return err != ERR_OK;
 }
 
-json_t *migration_access_here(enum migration_kind kind, const json_t *body, const char *datacenter,
-                              const char **ret_why)
+json_t *migration_convert_acl_object(enum migration_kind kind, const json_t *body,
+                                     const char *datacenter, const char **ret_why)
 {
     json_t *made = json_deep_copy(body);
     (void)json_object_del(made, "Idle");
     if (kind == MIGRATION_POLICY || kind == MIGRATION_ROLE) {
         (void)json_object_set_new(made, "Name",
-                                  migration_access_name(migration_text(body, "Name")));
+                                  migration_convert_acl_name(migration_string_field(body, "Name")));
     }
     /* Do not migrate a policy that applied in the source data center but would not apply here: it
      * would no longer restrict its tokens. */
     bool is_idle = json_is_true(json_object_get(body, "Idle"));
-    *ret_why = !is_idle && !migration_holds_in(body, datacenter)
+    *ret_why = !is_idle && !migration_applies_in(body, datacenter)
                    ? "it applies only to other datacenters"
                : kind == MIGRATION_TOKEN && json_object_get(body, "Rules") != NULL
                    ? "it is a legacy token with embedded rules: attach policies to it instead"

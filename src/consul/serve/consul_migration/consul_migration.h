@@ -40,7 +40,7 @@ enum migration_area {
 
 enum {
     MIGRATION_STATE_MAX = 256 * 1024 * 1024, /* maximum size of a snapshot's state.bin */
-    MIGRATION_MARK_MAX = 96
+    MIGRATION_FINGERPRINT_MAX = 96
 };
 
 /* A set of objects to migrate. For each kind, a jansson object maps the object's name (a key,
@@ -65,20 +65,20 @@ void migration_done(struct migration *migration);
 size_t migration_count(const struct migration *migration, enum migration_area area);
 /* Describes the problem in `*gap` if entries of the area were merged because they had the same
  * name. Keeps an existing message. */
-void migration_note_merged(const struct migration *migration, enum migration_area area,
-                           struct err_note *gap);
+void migration_note_duplicates(const struct migration *migration, enum migration_area area,
+                               struct err_note *gap);
 /* Reports `count` skipped objects of one kind in a single entry, "WHAT (COUNT of them)". Does
  * nothing if `count` is 0. */
-void migration_tell_many(struct migration_report *report, const char *what, size_t count,
-                         const char *why);
+void migration_report_skipped(struct migration_report *report, const char *what, size_t count,
+                              const char *why);
 
 /* ---- incremental parsing of Consul's state.bin ----------------------------------------------- */
 
 /* One record of state.bin. All of its data is borrowed and valid only during the callback. */
 struct migration_record {
     enum migration_kind kind;
-    const json_t *thing; /* the object as in Consul's API; NULL for a KV key */
-    const json_t *node;  /* the node of a service or check */
+    const json_t *object; /* the object as in Consul's API; NULL for a KV key */
+    const json_t *node;   /* the node of a service or check */
     struct bytes key;
     struct kv_record of_key;
     size_t values; /* number of MessagePack values in the record */
@@ -107,15 +107,15 @@ void migration_add_record(struct migration *migration, const struct migration_re
 /* ---- calling an API (`api` holds its address and the token to use) --------------------------- */
 
 /* Counts the sessions of the cluster at `api`. Returns the same errors as migration_read. */
-ERR_CHECKED enum err migration_count_sessions(const struct http_call *side, size_t *ret_count,
+ERR_CHECKED enum err migration_count_sessions(const struct http_call *api, size_t *ret_count,
                                               struct err_note *note);
 
 /* A running Consul, and what earlier responses have shown of it. See docs/adr/0064. */
 struct migration_source {
-    struct http_call side;
+    struct http_call api;
     /* Set if the source's data is older than before, or belongs to another cluster. The caller
      * resets this flag. */
-    bool has_gone_back;
+    bool was_rolled_back;
     /* Why the last migration_read may have missed data. Empty if the read was complete. */
     struct err_note gap;
 
@@ -127,12 +127,14 @@ struct migration_source {
 };
 
 /* The slices of `api` are borrowed until migration_source_done. */
-void migration_source_init(struct migration_source *source, const struct http_call *side);
+void migration_source_init(struct migration_source *source, const struct http_call *api);
 void migration_source_done(struct migration_source *source);
 /* Writes a fingerprint to `dest` that changes whenever the area's data changes. Returns the same
  * errors as migration_read. */
-ERR_CHECKED enum err migration_mark(struct migration_source *source, enum migration_area area,
-                                    char dest[MIGRATION_MARK_MAX], struct err_note *note);
+ERR_CHECKED enum err migration_fingerprint_area(struct migration_source *source,
+                                                enum migration_area area,
+                                                char dest[MIGRATION_FINGERPRINT_MAX],
+                                                struct err_note *note);
 /* Reads one area from the source's API into an empty migration, and sets `source->gap`. Returns
  * ERR_DENIED if the API rejects a request, ERR_BAD_INPUT if it is not a Consul-compatible API, or
  * an error of http_call. Every error sets `note`. */
@@ -147,26 +149,26 @@ ERR_CHECKED enum err migration_confirm_deletions(struct migration_source *source
                                                  struct err_note *note);
 /* Reports the namespaces and partitions of Consul Enterprise that the token does not belong to.
  * Errors as migration_read. */
-ERR_CHECKED enum err migration_report_scopes(const struct http_call *side,
+ERR_CHECKED enum err migration_report_scopes(const struct http_call *api,
                                              struct migration_report *report,
                                              struct err_note *note);
 /* Reports each key, node, service and check of the area that is in `copied` but is not listed by
  * the cluster at `api`. Returns the same errors as migration_read. */
-ERR_CHECKED enum err migration_verify(const struct http_call *side, enum migration_area area,
+ERR_CHECKED enum err migration_verify(const struct http_call *api, enum migration_area area,
                                       const struct migration *copied,
                                       struct migration_report *report, struct err_note *note);
 
-struct migration_move {
+struct migration_import {
     const struct migration *wanted;
     bool is_partial; /* the source may have more than `wanted`, so nothing is removed */
     /* `wanted` is from one point in time, so a dangling link refers to a deleted object */
-    bool is_of_one_moment;
+    bool is_point_in_time;
     /* The objects copied to this cluster so far, as they were when copied; updated after each
      * response. Objects of `wanted` that differ from it are written, and objects that are only in
      * `copied` are removed. */
     struct migration *copied;
     /* objects reported as skipped; they are retried, but reported again only if they change */
-    struct migration *told;
+    struct migration *reported;
     struct migration_report *report;
 };
 
@@ -174,7 +176,8 @@ struct migration_move {
  * rejected because of its content. Does not touch registrations on the cluster's own nodes and
  * agents, and never removes the caller's own token. Returns the same errors as migration_read;
  * after an error the work is partly done, and repeating the call completes it. */
-ERR_CHECKED enum err migration_bring(const struct http_call *side, enum migration_area area,
-                                     const struct migration_move *move, struct err_note *note);
+ERR_CHECKED enum err migration_import_area(const struct http_call *api, enum migration_area area,
+                                           const struct migration_import *import,
+                                           struct err_note *note);
 
 #endif

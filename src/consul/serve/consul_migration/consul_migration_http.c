@@ -6,7 +6,7 @@
 #include "text/text.h"
 
 enum {
-    ASK_TEXT_MAX = 64 * 1024 * 1024,
+    REQUEST_TEXT_MAX = 64 * 1024 * 1024,
     ANSWER_BYTES_MAX = 512 * 1024 * 1024,
     ANSWER_DEPTH_MAX = 32,
     LAST_CONTACT_MAX_MS = 5000
@@ -14,7 +14,7 @@ enum {
 
 /* ---- sending requests ------------------------------------------------------------------------ */
 
-enum err migration_refused(const struct http_reply *reply, struct err_note *note)
+enum err migration_error_from_reply(const struct http_reply *reply, struct err_note *note)
 {
     struct bytes text = text_trim(buf_bytes(&reply->body));
     size_t len = 0;
@@ -27,7 +27,7 @@ enum err migration_refused(const struct http_reply *reply, struct err_note *note
 
 /* True if the response may be a transient failure. Consul uses status 500 for many rejections;
  * Flotilla marks permanent rejections with a header. */
-static bool migration_may_pass(const struct http_reply *reply)
+static bool is_transient_failure(const struct http_reply *reply)
 {
     struct bytes reason = http_reply_header(reply, BYTES_LITERAL("X-Flotilla-Reason"));
     return reply->status == 429 || (reply->status >= 500 && reply->status != 501 &&
@@ -45,8 +45,8 @@ enum err migration_batch_end(struct migration_batch *batch)
         if (batch->err == ERR_OK && results[i].err != ERR_OK) {
             batch->err = err_note_set(batch->note, results[i].err, "%s", results[i].note.text);
         } else if (batch->err == ERR_OK) {
-            batch->err = migration_may_pass(reply)
-                             ? migration_refused(reply, batch->note)
+            batch->err = is_transient_failure(reply)
+                             ? migration_error_from_reply(reply, batch->note)
                              : batch->on_answer(batch, batch->about[i], reply);
         }
         http_reply_done(&results[i].reply);
@@ -57,37 +57,37 @@ enum err migration_batch_end(struct migration_batch *batch)
     return batch->err;
 }
 
-void migration_batch_add(struct migration_batch *batch, const struct migration_ask *ask)
+void migration_batch_add(struct migration_batch *batch, const struct migration_request *request)
 {
     struct buf *text = &batch->texts[batch->count];
     struct http_call *call = &batch->calls[batch->count];
     if (batch->err != ERR_OK) {
         return;
     }
-    buf_init(text, ASK_TEXT_MAX);
-    enum err err = buf_append(text, bytes_of_str(ask->path));
+    buf_init(text, REQUEST_TEXT_MAX);
+    enum err err = buf_append(text, bytes_of_str(request->path));
     if (err == ERR_OK) {
-        err = text_percent_encode(ask->rest, "", text);
+        err = text_percent_encode(request->rest, "", text);
     }
-    if (err == ERR_OK && ask->query != NULL) {
-        err = buf_append(text, bytes_of_str(ask->query));
+    if (err == ERR_OK && request->query != NULL) {
+        err = buf_append(text, bytes_of_str(request->query));
     }
     size_t target_len = text->len;
     if (err == ERR_OK) {
-        err = ask->json != NULL ? json_in_write(ask->json, text)
-                                : text_base64_decode(ask->base64, text);
+        err = request->json != NULL ? json_in_write(request->json, text)
+                                    : text_base64_decode(request->base64, text);
     }
-    *call = *batch->side;
-    call->method = ask->method;
+    *call = *batch->api;
+    call->method = request->method;
     call->target = bytes_of(text->data, target_len);
     call->body = bytes_from(buf_bytes(text), target_len);
     call->body_max = ANSWER_BYTES_MAX;
-    batch->about[batch->count++] = ask->about;
+    batch->about[batch->count++] = request->about;
     if (err != ERR_OK) {
         batch->err = err_note_set(batch->note, ERR_BAD_INPUT,
                                   "a value is malformed or too large for a request to %s: it must "
                                   "be valid base64 or JSON, and the request at most %d MiB",
-                                  ask->path, ASK_TEXT_MAX / (1024 * 1024));
+                                  request->path, REQUEST_TEXT_MAX / (1024 * 1024));
     }
     if (batch->count == MIGRATION_BATCH) {
         batch->err = migration_batch_end(batch);
@@ -109,28 +109,30 @@ static bool header_is(const struct http_reply *reply, const char *name, const ch
 }
 
 /* Updates `source` from the response headers that indicate whether the response is complete. */
-static void migration_source_observe(struct migration_source *source, struct bytes path,
-                                     bool is_list, const struct http_reply *reply)
+static void check_completeness_headers(struct migration_source *source, struct bytes path,
+                                       bool is_list, const struct http_reply *reply)
 {
     if (header_is(reply, "X-Consul-Results-Filtered-By-ACLs", "true")) {
-        migration_note_gap(&source->gap,
-                           "Consul filtered %.*s by ACLs; set CONSUL_HTTP_TOKEN to a token that "
-                           "can read everything",
-                           BYTES_PRINT(path));
+        migration_note_incomplete(
+            &source->gap,
+            "Consul filtered %.*s by ACLs; set CONSUL_HTTP_TOKEN to a token that "
+            "can read everything",
+            BYTES_PRINT(path));
     }
     if (header_is(reply, "X-Consul-KnownLeader", "false") ||
         header_number(reply, "X-Consul-LastContact") > LAST_CONTACT_MAX_MS) {
-        migration_note_gap(&source->gap,
-                           "%.*s came from a server without contact to a leader and may be stale; "
-                           "import again when Consul has a leader",
-                           BYTES_PRINT(path));
+        migration_note_incomplete(
+            &source->gap,
+            "%.*s came from a server without contact to a leader and may be stale; "
+            "import again when Consul has a leader",
+            BYTES_PRINT(path));
     }
     if (is_list) {
         const char *key = (const char *)path.data;
         uint64_t index = header_number(reply, "X-Consul-Index");
         if (index <
             (uint64_t)json_integer_value(json_object_getn(source->indexes, key, path.len))) {
-            source->has_gone_back = true;
+            source->was_rolled_back = true;
             (void)json_object_clear(source->indexes);
         }
         (void)json_object_setn_new(source->indexes, key, path.len, json_integer((json_int_t)index));
@@ -163,34 +165,34 @@ static enum err migration_quote_flags(struct bytes text, struct buf *to)
     return w.err;
 }
 
-static enum err migration_on_got(struct migration_batch *batch, struct bytes about,
-                                 const struct http_reply *reply)
+static enum err on_get_response(struct migration_batch *batch, struct bytes about,
+                                const struct http_reply *reply)
 {
-    struct migration_getting *getting = CONTAINER_OF(batch, struct migration_getting, batch);
+    struct migration_get_batch *get_batch = CONTAINER_OF(batch, struct migration_get_batch, batch);
     struct bytes index = http_reply_header(reply, BYTES_LITERAL("X-Consul-Index"));
     json_t *json = json_null();
     /* A 401 from /v1/acl means that ACLs are disabled in Consul. On other paths it comes from a
      * proxy, and does not mean that all data was deleted. */
     bool is_off = reply->status == 401 && bytes_has_prefix(about, BYTES_LITERAL("/v1/acl/"));
-    if (reply->status != 200 && reply->status != 404 && !is_off && !getting->is_optional) {
-        return migration_refused(reply, batch->note);
+    if (reply->status != 200 && reply->status != 404 && !is_off && !get_batch->is_optional) {
+        return migration_error_from_reply(reply, batch->note);
     }
     /* A response without an index, such as a proxy's 404, must not be taken for an empty list. */
-    if (getting->of_lists && !is_off && index.len == 0) {
+    if (get_batch->of_lists && !is_off && index.len == 0) {
         return err_note_set(
             batch->note, ERR_BAD_INPUT,
             "the server's responses are not Consul API responses (no X-Consul-Index header): check "
             "the address and any proxy in front of the server");
     }
-    if (getting->source != NULL) {
-        migration_source_observe(getting->source, about, getting->of_lists, reply);
+    if (get_batch->source != NULL) {
+        check_completeness_headers(get_batch->source, about, get_batch->of_lists, reply);
     }
-    if (getting->mark != NULL) {
-        size_t len = strlen(getting->mark);
+    if (get_batch->fingerprint != NULL) {
+        size_t len = strlen(get_batch->fingerprint);
         /* Hash the body too, because the index of some lists does not change when an entry is
          * deleted. */
         struct hash_seed seed = {hash_bytes((struct hash_seed){0, 0}, index), 0};
-        text_hex64(hash_bytes(seed, buf_bytes(&reply->body)), getting->mark + len);
+        text_hex64(hash_bytes(seed, buf_bytes(&reply->body)), get_batch->fingerprint + len);
         return ERR_OK;
     }
     struct buf text;
@@ -203,47 +205,48 @@ static enum err migration_on_got(struct migration_batch *batch, struct bytes abo
     }
     buf_done(&text);
     if (err == ERR_OK) {
-        (void)json_array_append_new(getting->answers, json);
+        (void)json_array_append_new(get_batch->answers, json);
     }
     return err;
 }
 
-struct migration_getting *migration_getting_new(const struct http_call *side, struct err_note *note)
+struct migration_get_batch *migration_get_batch_new(const struct http_call *api,
+                                                    struct err_note *note)
 {
-    struct migration_getting *getting = mem_alloc(sizeof(*getting));
-    getting->batch.side = side;
-    getting->batch.on_answer = migration_on_got;
-    getting->batch.note = note;
-    getting->answers = json_array();
-    return getting;
+    struct migration_get_batch *batch = mem_alloc(sizeof(*batch));
+    batch->batch.api = api;
+    batch->batch.on_answer = on_get_response;
+    batch->batch.note = note;
+    batch->answers = json_array();
+    return batch;
 }
 
-void migration_getting_add(struct migration_getting *getting, const char *path, struct bytes rest,
-                           const char *query)
+void migration_get_batch_add(struct migration_get_batch *batch, const char *path, struct bytes rest,
+                             const char *query)
 {
-    const struct migration_ask ask = {.method = HTTP1_METHOD_GET,
-                                      .path = path,
-                                      .rest = rest,
-                                      .query = query,
-                                      .about = bytes_of_str(path)};
-    migration_batch_add(&getting->batch, &ask);
+    const struct migration_request request = {.method = HTTP1_METHOD_GET,
+                                              .path = path,
+                                              .rest = rest,
+                                              .query = query,
+                                              .about = bytes_of_str(path)};
+    migration_batch_add(&batch->batch, &request);
 }
 
-enum err migration_getting_end(struct migration_getting *getting, json_t **ret_answers)
+enum err migration_get_batch_end(struct migration_get_batch *batch, json_t **ret_answers)
 {
-    enum err err = migration_batch_end(&getting->batch);
-    *ret_answers = getting->answers;
-    mem_free(getting);
+    enum err err = migration_batch_end(&batch->batch);
+    *ret_answers = batch->answers;
+    mem_free(batch);
     return err;
 }
 
-enum err migration_get(const struct http_call *side, const char *target, json_t **ret_json,
+enum err migration_get(const struct http_call *api, const char *target, json_t **ret_json,
                        struct err_note *note)
 {
-    struct migration_getting *getting = migration_getting_new(side, note);
+    struct migration_get_batch *batch = migration_get_batch_new(api, note);
     json_t *answers = NULL;
-    migration_getting_add(getting, target, BYTES_LITERAL(""), NULL);
-    enum err err = migration_getting_end(getting, &answers);
+    migration_get_batch_add(batch, target, BYTES_LITERAL(""), NULL);
+    enum err err = migration_get_batch_end(batch, &answers);
     json_t *first = json_array_get(answers, 0);
     *ret_json = json_is_null(first) ? NULL : json_incref(first);
     json_decref(answers);
@@ -254,14 +257,14 @@ enum err migration_get(const struct http_call *side, const char *target, json_t 
 }
 
 /* Consul lists the nearest data center first, so the first name is the source's own data center. */
-enum err migration_note_all_idle(const struct http_call *side, json_t *policies,
-                                 struct err_note *note)
+enum err migration_mark_inactive_all(const struct http_call *api, json_t *policies,
+                                     struct err_note *note)
 {
     json_t *names = NULL;
-    enum err err = migration_get(side, "/v1/catalog/datacenters", &names, note);
+    enum err err = migration_get(api, "/v1/catalog/datacenters", &names, note);
     const char *own = json_string_value(json_array_get(names, 0));
     for (size_t i = 0; i < json_array_size(policies); i++) {
-        migration_note_idle(json_array_get(policies, i), own != NULL ? own : "");
+        migration_mark_inactive_policy(json_array_get(policies, i), own != NULL ? own : "");
     }
     json_decref(names);
     return err;

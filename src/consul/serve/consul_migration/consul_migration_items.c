@@ -24,7 +24,7 @@ struct migration_items {
     uint32_t level; /* the cluster's feature level */
     char *datacenter;
     struct access_id caller;
-    bool tells_caller; /* the item with the caller's token ID has not been written yet */
+    bool caller_pending; /* the item with the caller's token ID has not been written yet */
     struct arena arena;
     struct buf body;
     struct buf *list;
@@ -36,13 +36,13 @@ struct migration_items {
 /* Converts a node, service or check record. Like the next two functions, it sets the item's kind
  * and names and writes the command body to `self->body`. */
 
-static enum err items_registered(struct migration_items *self,
-                                 const struct migration_record *record, struct restore_item *item,
-                                 struct err_note *why)
+static enum err encode_catalog_item(struct migration_items *self,
+                                    const struct migration_record *record,
+                                    struct restore_item *item, struct err_note *why)
 {
     const struct txn_op op = {.verb = TXN_SET,
                               .node = json_in_text(json_object_get(record->node, "Node"))};
-    json_t *body = migration_pick(record->kind, record->thing);
+    json_t *body = migration_copy_fields(record->kind, record->object);
     struct consul_ops ops;
     struct external_node_node node;
     struct consul_registration registration;
@@ -58,14 +58,14 @@ static enum err items_registered(struct migration_items *self,
         }
     } else if (record->kind == MIGRATION_SERVICE) {
         item->thing = RESTORE_SERVICE;
-        item->name = json_in_text(json_object_get(record->thing, "ID"));
+        item->name = json_in_text(json_object_get(record->object, "ID"));
         err = consul_ops_decode_service(&ops, body, &registration);
         if (err == ERR_OK) {
             err = consul_ops_set_service(&ops, op, &registration);
         }
     } else {
         item->thing = RESTORE_CHECK;
-        item->name = json_in_text(json_object_get(record->thing, "CheckID"));
+        item->name = json_in_text(json_object_get(record->object, "CheckID"));
         err = consul_ops_decode_check(&ops, body, &check, &unused);
         if (err == ERR_OK) {
             err = consul_ops_set_check(&ops, op, &check);
@@ -83,19 +83,19 @@ static enum err items_registered(struct migration_items *self,
     return err;
 }
 
-static enum err items_access(struct migration_items *self, const struct migration_record *record,
-                             struct restore_item *item, struct err_note *why)
+static enum err encode_acl_item(struct migration_items *self, const struct migration_record *record,
+                                struct restore_item *item, struct err_note *why)
 {
     bool is_token = record->kind == MIGRATION_TOKEN;
     enum access_kind kind = is_token                           ? ACCESS_TOKEN
                             : record->kind == MIGRATION_POLICY ? ACCESS_POLICY
                                                                : ACCESS_ROLE;
     const char *obstacle = NULL;
-    json_t *picked = migration_pick(record->kind, record->thing);
-    json_t *body = migration_access_here(record->kind, picked, self->datacenter, &obstacle);
-    (void)json_object_set(body, "CreateTime", json_object_get(record->thing, "CreateTime"));
+    json_t *picked = migration_copy_fields(record->kind, record->object);
+    json_t *body = migration_convert_acl_object(record->kind, picked, self->datacenter, &obstacle);
+    (void)json_object_set(body, "CreateTime", json_object_get(record->object, "CreateTime"));
     item->thing = RESTORE_ACCESS;
-    item->name = json_in_text(json_object_get(record->thing, is_token ? "AccessorID" : "Name"));
+    item->name = json_in_text(json_object_get(record->object, is_token ? "AccessorID" : "Name"));
     enum err err = obstacle != NULL
                        ? err_note_set(why, ERR_BAD_INPUT, "%s", obstacle)
                        : consul_acl_encode_restore(body, kind, &self->arena, &self->body, why);
@@ -104,10 +104,10 @@ static enum err items_access(struct migration_items *self, const struct migratio
     return err;
 }
 
-static enum err items_encode(struct migration_items *self, const struct migration_record *record,
-                             struct restore_item *item, struct err_note *why)
+static enum err encode_item(struct migration_items *self, const struct migration_record *record,
+                            struct restore_item *item, struct err_note *why)
 {
-    *item = (struct restore_item){.name = json_in_text(json_object_get(record->thing, "ID"))};
+    *item = (struct restore_item){.name = json_in_text(json_object_get(record->object, "ID"))};
     switch ((int)record->kind) {
     case MIGRATION_KEY:
         *item = (struct restore_item){.thing = RESTORE_KEY, .name = record->key};
@@ -119,28 +119,28 @@ static enum err items_encode(struct migration_items *self, const struct migratio
                    : kv_record_encode(&record->of_key, &self->body);
     case MIGRATION_SESSION:
         item->thing = RESTORE_SESSION;
-        item->node = json_in_text(json_object_get(record->thing, "Node"));
-        return consul_session_encode_restore(record->thing, &self->body, why);
+        item->node = json_in_text(json_object_get(record->object, "Node"));
+        return consul_session_encode_restore(record->object, &self->body, why);
     case MIGRATION_QUERY:
         item->thing = RESTORE_QUERY;
-        return consul_query_restored(record->thing, &self->body, why);
+        return consul_query_restored(record->object, &self->body, why);
     case MIGRATION_METHOD:
         item->thing = RESTORE_ACCESS;
-        item->name = json_in_text(json_object_get(record->thing, "Name"));
-        return consul_method_encode_restore(record->thing, &self->body, why);
+        item->name = json_in_text(json_object_get(record->object, "Name"));
+        return consul_method_encode_restore(record->object, &self->body, why);
     case MIGRATION_BINDING:
         item->thing = RESTORE_ACCESS;
-        return consul_binding_encode_restore(record->thing, &self->body, why);
+        return consul_binding_encode_restore(record->object, &self->body, why);
     default:
-        return record->kind < MIGRATION_POLICY ? items_registered(self, record, item, why)
-                                               : items_access(self, record, item, why);
+        return record->kind < MIGRATION_POLICY ? encode_catalog_item(self, record, item, why)
+                                               : encode_acl_item(self, record, item, why);
     }
 }
 
 /* Estimates the cost of restoring a record, in units of one key. A node or a node check costs more,
  * because it updates every service already on that node. */
-static uint64_t items_weigh(struct migration_items *self, const struct migration_record *record,
-                            struct bytes node)
+static uint64_t estimate_restore_cost(struct migration_items *self,
+                                      const struct migration_record *record, struct bytes node)
 {
     uint32_t hash = 0;
     if (record->kind < MIGRATION_NODE || record->kind > MIGRATION_CHECK) {
@@ -150,24 +150,24 @@ static uint64_t items_weigh(struct migration_items *self, const struct migration
         hash = (hash * 31 + (node.data[i] | 0x20U)) % ITEMS_NODE_BUCKETS; /* case-insensitive */
     }
     self->services_on[hash] += record->kind == MIGRATION_SERVICE ? 1 : 0;
-    bool touches_all =
-        record->kind == MIGRATION_NODE ||
-        (record->kind == MIGRATION_CHECK && migration_text(record->thing, "ServiceID")[0] == '\0');
+    bool touches_all = record->kind == MIGRATION_NODE ||
+                       (record->kind == MIGRATION_CHECK &&
+                        migration_string_field(record->object, "ServiceID")[0] == '\0');
     return ITEMS_CATALOG_WEIGHT + (touches_all ? self->services_on[hash] : 0);
 }
 
 /* Adds a RESTORE_NEEDED item for a role or a restricting policy, so that the restore can drop
  * linked tokens if that object is not restored. Only the state machine knows whether it is
  * restored, and tokens precede it in a snapshot. */
-static enum err items_tell_needed(struct migration_items *self,
-                                  const struct migration_record *record)
+static enum err add_required_acl_item(struct migration_items *self,
+                                      const struct migration_record *record)
 {
     struct access_id id;
     uint8_t body[1 + ACCESS_ID_BYTES] = {record->kind == MIGRATION_ROLE ? ACCESS_ROLE
                                                                         : ACCESS_POLICY};
-    bool is_needed = record->kind == MIGRATION_ROLE ||
-                     (record->kind == MIGRATION_POLICY && migration_restricts(record->thing));
-    if (!is_needed || !access_id_parse(json_in_text(json_object_get(record->thing, "ID")), &id)) {
+    bool is_needed = record->kind == MIGRATION_ROLE || (record->kind == MIGRATION_POLICY &&
+                                                        migration_policy_restricts(record->object));
+    if (!is_needed || !access_id_parse(json_in_text(json_object_get(record->object, "ID")), &id)) {
         return ERR_OK;
     }
     memcpy(body + 1, id.bytes, sizeof(id.bytes));
@@ -176,8 +176,8 @@ static enum err items_tell_needed(struct migration_items *self,
     return restore_item_add(&item, self->list);
 }
 
-static enum err items_take(struct migration_sink *sink, const struct migration_record *record,
-                           struct err_note *note)
+static enum err on_snapshot_record(struct migration_sink *sink,
+                                   const struct migration_record *record, struct err_note *note)
 {
     struct migration_items *self = CONTAINER_OF(sink, struct migration_items, sink);
     struct restore_item item;
@@ -185,21 +185,21 @@ static enum err items_take(struct migration_sink *sink, const struct migration_r
     size_t before = self->list->len;
     buf_clear(&self->body);
     arena_reset(&self->arena);
-    enum err refusal = items_encode(self, record, &item, &why);
+    enum err refusal = encode_item(self, record, &item, &why);
     if (refusal == ERR_OK && item.thing == RESTORE_ACCESS) {
         refusal = access_command_at_level(&self->body, self->level, &why);
     }
     item.body = buf_bytes(&self->body);
     enum err err = refusal == ERR_OK ? restore_item_add(&item, self->list) : ERR_OK;
     if (err == ERR_OK) {
-        err = items_tell_needed(self, record);
+        err = add_required_acl_item(self, record);
     }
     if (refusal != ERR_OK) {
         self->report->left_out(self->report, restore_thing_name(item.thing), item.name,
                                bytes_of_str(why.text[0] != '\0' ? why.text : err_text(refusal)));
     }
     self->bytes += self->list->len - before;
-    self->weight += items_weigh(self, record, item.node);
+    self->weight += estimate_restore_cost(self, record, item.node);
     if (err != ERR_OK || self->weight > RESTORE_ITEMS_MAX ||
         self->bytes > RESTORE_ITEMS_BYTES_MAX) {
         return err_note_set(note, ERR_TOO_LARGE,
@@ -214,12 +214,12 @@ struct migration_items *migration_items_new(const char *datacenter, const struct
                                             uint32_t level, struct migration_report *report)
 {
     struct migration_items *self = mem_alloc(sizeof(*self));
-    self->sink.take = items_take;
+    self->sink.take = on_snapshot_record;
     self->report = report;
     self->level = level;
     self->datacenter = mem_strdup(datacenter);
     self->caller = caller != NULL ? *caller : ACCESS_ANONYMOUS;
-    self->tells_caller = caller != NULL;
+    self->caller_pending = caller != NULL;
     self->reader = migration_reader_new(&self->sink);
     arena_init(&self->arena, ITEMS_ARENA_CHUNK, RESTORE_ITEM_MAX);
     buf_init(&self->body, RESTORE_ITEM_MAX / 2);
@@ -231,8 +231,8 @@ enum err migration_items_feed(struct migration_items *items, struct bytes piece,
 {
     const struct restore_item caller = {.thing = RESTORE_CALLER,
                                         .body = bytes_of(items->caller.bytes, ACCESS_ID_BYTES)};
-    enum err err = items->tells_caller ? restore_item_add(&caller, list) : ERR_OK;
-    items->tells_caller = false;
+    enum err err = items->caller_pending ? restore_item_add(&caller, list) : ERR_OK;
+    items->caller_pending = false;
     items->list = list;
     TRY(err);
     return piece.len > 0 ? migration_reader_feed(items->reader, piece, note)

@@ -13,7 +13,7 @@ enum {
 };
 
 /* Returns the first U+FFFD in `key`, or NULL if there is none. */
-static const uint8_t *find_replacement(struct bytes key)
+static const uint8_t *find_replacement_character(struct bytes key)
 {
     return key.len > 0 ? memmem(key.data, key.len, REPLACEMENT.data, REPLACEMENT.len) : NULL;
 }
@@ -21,7 +21,8 @@ static const uint8_t *find_replacement(struct bytes key)
 /* Returns `key` with the U+FFFD at `offset` replaced by candidate number `candidate`. The result is
  * a JSON string of arbitrary bytes, owned by the caller. Sets `*ret_end` to the offset after the
  * replacement. */
-static json_t *key_with(struct bytes key, size_t offset, size_t candidate, size_t *ret_end)
+static json_t *key_with_candidate_byte(struct bytes key, size_t offset, size_t candidate,
+                                       size_t *ret_end)
 {
     const uint8_t byte = (uint8_t)(0x80 + candidate);
     struct bytes middle = candidate + 1 < CANDIDATES ? bytes_of(&byte, 1) : REPLACEMENT;
@@ -49,20 +50,21 @@ static bool list_has(const json_t *list, const json_t *key)
 
 /* Probes the source for the bytes that can replace the U+FFFD at `offset` of `key`, and appends a
  * guess for each. A guess is the array [key, number of leading bytes that are known]. */
-static enum err keys_probe(struct migration_source *source, const json_t *shown, struct bytes key,
-                           size_t offset, json_t *guesses, struct err_note *note)
+static enum err probe_key_byte(struct migration_source *source, const json_t *shown,
+                               struct bytes key, size_t offset, json_t *guesses,
+                               struct err_note *note)
 {
-    struct migration_getting *getting = migration_getting_new(&source->side, note);
+    struct migration_get_batch *batch = migration_get_batch_new(&source->api, note);
     json_t *tried = json_array();
     json_t *lists = NULL;
     for (size_t candidate = 0; candidate < CANDIDATES; candidate++) {
         size_t end = 0;
-        json_t *next = key_with(key, offset, candidate, &end);
-        migration_getting_add(getting, "/v1/kv/", bytes_of(json_string_value(next), end), "?keys");
+        json_t *next = key_with_candidate_byte(key, offset, candidate, &end);
+        migration_get_batch_add(batch, "/v1/kv/", bytes_of(json_string_value(next), end), "?keys");
         (void)json_array_append_new(tried, json_pack("[oI]", next, (json_int_t)end));
     }
     source->probes += CANDIDATES;
-    enum err err = migration_getting_end(getting, &lists);
+    enum err err = migration_get_batch_end(batch, &lists);
     for (size_t i = 0; i < json_array_size(lists); i++) {
         if (list_has(json_array_get(lists, i), shown)) {
             (void)json_array_append(guesses, json_array_get(tried, i));
@@ -75,8 +77,8 @@ static enum err keys_probe(struct migration_source *source, const json_t *shown,
 
 /* Appends to `keys` the exact keys that JSON displays as `shown`, within the limit of PROBES_MAX
  * requests. */
-static enum err keys_search(struct migration_source *source, json_t *shown, json_t *keys,
-                            struct err_note *note)
+static enum err search_exact_keys(struct migration_source *source, json_t *shown, json_t *keys,
+                                  struct err_note *note)
 {
     json_t *guesses = json_pack("[[Oi]]", shown, 0);
     enum err err = ERR_OK;
@@ -84,11 +86,11 @@ static enum err keys_search(struct migration_source *source, json_t *shown, json
         const json_t *guess = json_array_get(guesses, i);
         struct bytes key = json_in_text(json_array_get(guess, 0));
         size_t known = (size_t)json_integer_value(json_array_get(guess, 1));
-        const uint8_t *unknown = find_replacement(bytes_from(key, known));
+        const uint8_t *unknown = find_replacement_character(bytes_from(key, known));
         if (unknown == NULL) {
             (void)json_array_append(keys, json_array_get(guess, 0));
         } else if (source->probes < PROBES_MAX) {
-            err = keys_probe(source, shown, key, (size_t)(unknown - key.data), guesses, note);
+            err = probe_key_byte(source, shown, key, (size_t)(unknown - key.data), guesses, note);
         }
     }
     json_decref(guesses);
@@ -97,15 +99,15 @@ static enum err keys_search(struct migration_source *source, json_t *shown, json
 
 /* Fetches each of `keys`, and sets `entries` to the entries that exist, each with its exact bytes
  * as Key. */
-static enum err keys_fetch(struct migration_source *source, const json_t *keys, json_t *entries,
-                           struct err_note *note)
+static enum err fetch_exact_keys(struct migration_source *source, const json_t *keys,
+                                 json_t *entries, struct err_note *note)
 {
-    struct migration_getting *getting = migration_getting_new(&source->side, note);
+    struct migration_get_batch *batch = migration_get_batch_new(&source->api, note);
     json_t *answers = NULL;
     for (size_t i = 0; i < json_array_size(keys); i++) {
-        migration_getting_add(getting, "/v1/kv/", json_in_text(json_array_get(keys, i)), NULL);
+        migration_get_batch_add(batch, "/v1/kv/", json_in_text(json_array_get(keys, i)), NULL);
     }
-    enum err err = migration_getting_end(getting, &answers);
+    enum err err = migration_get_batch_end(batch, &answers);
     (void)json_array_clear(entries);
     for (size_t i = 0; i < json_array_size(answers); i++) {
         const json_t *answer = json_array_get(answers, i);
@@ -121,8 +123,8 @@ static enum err keys_fetch(struct migration_source *source, const json_t *keys, 
 
 /* Adds a group of listed entries whose keys look the same in JSON, under their exact keys. Tries
  * the exact keys from the previous read first; on the first read, tries the key as displayed. */
-static enum err keys_add_group(struct migration_source *source, const json_t *group,
-                               struct migration *migration, struct err_note *note)
+static enum err add_ambiguous_keys(struct migration_source *source, const json_t *group,
+                                   struct migration *migration, struct err_note *note)
 {
     json_t *shown = json_object_get(json_array_get(group, 0), "Key");
     const char *name = json_string_value(shown);
@@ -131,20 +133,21 @@ static enum err keys_add_group(struct migration_source *source, const json_t *gr
     }
     json_t *keys = json_object_get(source->raw_keys, name);
     json_t *entries = json_array();
-    enum err err = keys_fetch(source, keys, entries, note);
+    enum err err = fetch_exact_keys(source, keys, entries, note);
     if (err == ERR_OK && json_array_size(entries) < json_array_size(group) &&
         source->probes < PROBES_MAX) {
         (void)json_array_clear(keys);
-        err = keys_search(source, shown, keys, note);
+        err = search_exact_keys(source, shown, keys, note);
         if (err == ERR_OK) {
-            err = keys_fetch(source, keys, entries, note);
+            err = fetch_exact_keys(source, keys, entries, note);
         }
     }
     if (err == ERR_DENIED || json_array_size(entries) != json_array_size(group)) {
-        migration_note_gap(&source->gap,
-                           "%zu keys that are not UTF-8 are listed as %.80s, but %zu were found; "
-                           "import a snapshot, which has the exact bytes",
-                           json_array_size(group), name, json_array_size(entries));
+        migration_note_incomplete(
+            &source->gap,
+            "%zu keys that are not UTF-8 are listed as %.80s, but %zu were found; "
+            "import a snapshot, which has the exact bytes",
+            json_array_size(group), name, json_array_size(entries));
         (void)json_array_clear(entries);
     }
     for (size_t i = 0; i < json_array_size(entries); i++) {
@@ -160,8 +163,8 @@ enum err migration_add_keys(struct migration_source *source, const json_t *entri
     json_t *groups = json_object();
     for (size_t i = 0; i < json_array_size(entries); i++) {
         json_t *entry = json_array_get(entries, i);
-        const char *key = migration_text(entry, "Key");
-        if (find_replacement(json_in_text(json_object_get(entry, "Key"))) == NULL) {
+        const char *key = migration_string_field(entry, "Key");
+        if (find_replacement_character(json_in_text(json_object_get(entry, "Key"))) == NULL) {
             migration_add(migration, MIGRATION_KEY, entry, NULL);
         } else if (json_object_get(groups, key) == NULL) {
             (void)json_object_set_new(groups, key, json_pack("[O]", entry));
@@ -172,7 +175,7 @@ enum err migration_add_keys(struct migration_source *source, const json_t *entri
     enum err err = ERR_OK;
     for (void *at = json_object_iter(groups); at != NULL && err == ERR_OK;
          at = json_object_iter_next(groups, at)) {
-        err = keys_add_group(source, json_object_iter_value(at), migration, note);
+        err = add_ambiguous_keys(source, json_object_iter_value(at), migration, note);
     }
     json_decref(groups);
     return err;

@@ -58,14 +58,14 @@ struct migration_reader {
 
 /* Returns the contents of a string or binary value. Older MessagePack encoders use the same type
  * for both. */
-static struct bytes packed_bytes(const msgpack_object *value)
+static struct bytes unpack_bytes(const msgpack_object *value)
 {
     return value->type == MSGPACK_OBJECT_STR   ? bytes_of(value->via.str.ptr, value->via.str.size)
            : value->type == MSGPACK_OBJECT_BIN ? bytes_of(value->via.bin.ptr, value->via.bin.size)
                                                : BYTES_LITERAL("");
 }
 
-static json_t *packed_latin1(struct bytes raw)
+static json_t *latin1_to_json(struct bytes raw)
 {
     struct buf text;
     buf_init(&text, 2 * raw.len + 4);
@@ -77,7 +77,7 @@ static json_t *packed_latin1(struct bytes raw)
 
 /* Converts a time in the format of Go's time.Time.MarshalBinary (a version byte, then seconds since
  * the year 1) to a JSON string, or to null if the time is unset. */
-static json_t *packed_time(struct bytes raw)
+static json_t *go_time_to_json(struct bytes raw)
 {
     char text[25];
     uint64_t seconds = raw.len >= GO_TIME_BYTES ? get_u64_be(raw.data + 1) : 0;
@@ -89,9 +89,9 @@ static json_t *packed_time(struct bytes raw)
 
 /* Converts a MessagePack value to JSON. The recursion is bounded, because the library limits
  * nesting to 32 levels. */
-static json_t *packed_json(const msgpack_object *value)
+static json_t *msgpack_to_json(const msgpack_object *value)
 {
-    struct bytes raw = packed_bytes(value);
+    struct bytes raw = unpack_bytes(value);
     json_t *json = NULL;
     switch ((int)value->type) {
     case MSGPACK_OBJECT_BOOLEAN:
@@ -106,19 +106,19 @@ static json_t *packed_json(const msgpack_object *value)
     case MSGPACK_OBJECT_STR:
     case MSGPACK_OBJECT_BIN:
         json = json_stringn(raw.len > 0 ? (const char *)raw.data : "", raw.len);
-        return json != NULL ? json : packed_latin1(raw);
+        return json != NULL ? json : latin1_to_json(raw);
     case MSGPACK_OBJECT_ARRAY:
         json = json_array();
         for (size_t i = 0; i < value->via.array.size; i++) {
-            (void)json_array_append_new(json, packed_json(&value->via.array.ptr[i]));
+            (void)json_array_append_new(json, msgpack_to_json(&value->via.array.ptr[i]));
         }
         return json;
     case MSGPACK_OBJECT_MAP:
         json = json_object();
         for (size_t i = 0; i < value->via.map.size; i++) {
-            raw = packed_bytes(&value->via.map.ptr[i].key);
+            raw = unpack_bytes(&value->via.map.ptr[i].key);
             (void)json_object_setn_new(json, (const char *)raw.data, raw.len,
-                                       packed_json(&value->via.map.ptr[i].val));
+                                       msgpack_to_json(&value->via.map.ptr[i].val));
         }
         return json;
     default:
@@ -126,64 +126,64 @@ static json_t *packed_json(const msgpack_object *value)
     }
 }
 
-static const msgpack_object *packed_field(const msgpack_object *map, const char *name)
+static const msgpack_object *find_map_field(const msgpack_object *map, const char *name)
 {
     static const msgpack_object NOTHING = {.type = MSGPACK_OBJECT_NIL};
     for (size_t i = 0; map->type == MSGPACK_OBJECT_MAP && i < map->via.map.size; i++) {
-        if (bytes_eq_str(packed_bytes(&map->via.map.ptr[i].key), name)) {
+        if (bytes_eq_str(unpack_bytes(&map->via.map.ptr[i].key), name)) {
             return &map->via.map.ptr[i].val;
         }
     }
     return &NOTHING;
 }
 
-static uint64_t packed_number(const msgpack_object *value)
+static uint64_t unpack_u64(const msgpack_object *value)
 {
     return value->type == MSGPACK_OBJECT_POSITIVE_INTEGER ? value->via.u64 : 0;
 }
 
 /* ---- records --------------------------------------------------------------------------------- */
 
-static enum err migration_take_record(struct migration_reader *reader, enum migration_kind kind,
-                                      const msgpack_object *packed, struct err_note *note)
+static enum err emit_record(struct migration_reader *reader, enum migration_kind kind,
+                            const msgpack_object *packed, struct err_note *note)
 {
     static const char *const TIMES[] = {"CreateTime", "ExpirationTime"};
-    json_t *thing = kind == MIGRATION_KEY ? NULL : packed_json(packed);
+    json_t *object = kind == MIGRATION_KEY ? NULL : msgpack_to_json(packed);
     struct migration_record record = {
-        .kind = kind, .thing = thing, .node = thing, .values = (size_t)reader->values};
+        .kind = kind, .object = object, .node = object, .values = (size_t)reader->values};
     for (size_t i = 0; i < 2 && kind == MIGRATION_TOKEN; i++) {
-        (void)json_object_set_new(thing, TIMES[i],
-                                  packed_time(packed_bytes(packed_field(packed, TIMES[i]))));
+        (void)json_object_set_new(object, TIMES[i],
+                                  go_time_to_json(unpack_bytes(find_map_field(packed, TIMES[i]))));
     }
     if (kind == MIGRATION_NODE && reader->datacenter == NULL &&
-        migration_text(thing, "Datacenter")[0] != '\0') {
-        reader->datacenter = json_incref(json_object_get(thing, "Datacenter"));
+        migration_string_field(object, "Datacenter")[0] != '\0') {
+        reader->datacenter = json_incref(json_object_get(object, "Datacenter"));
     } else if (kind == MIGRATION_POLICY) {
-        migration_note_idle(
-            thing, reader->datacenter != NULL ? json_string_value(reader->datacenter) : "");
+        migration_mark_inactive_policy(
+            object, reader->datacenter != NULL ? json_string_value(reader->datacenter) : "");
     }
     if (kind == MIGRATION_KEY) {
-        record.key = packed_bytes(packed_field(packed, "Key"));
+        record.key = unpack_bytes(find_map_field(packed, "Key"));
         record.of_key =
-            (struct kv_record){.lock_index = packed_number(packed_field(packed, "LockIndex")),
-                               .flags = packed_number(packed_field(packed, "Flags")),
-                               .session = packed_bytes(packed_field(packed, "Session")),
-                               .value = packed_bytes(packed_field(packed, "Value"))};
-    } else if (kind == MIGRATION_NODE && json_is_object(json_object_get(thing, "Service"))) {
+            (struct kv_record){.lock_index = unpack_u64(find_map_field(packed, "LockIndex")),
+                               .flags = unpack_u64(find_map_field(packed, "Flags")),
+                               .session = unpack_bytes(find_map_field(packed, "Session")),
+                               .value = unpack_bytes(find_map_field(packed, "Value"))};
+    } else if (kind == MIGRATION_NODE && json_is_object(json_object_get(object, "Service"))) {
         record.kind = MIGRATION_SERVICE;
-        record.thing = json_object_get(thing, "Service");
-    } else if (kind == MIGRATION_NODE && json_is_object(json_object_get(thing, "Check"))) {
+        record.object = json_object_get(object, "Service");
+    } else if (kind == MIGRATION_NODE && json_is_object(json_object_get(object, "Check"))) {
         record.kind = MIGRATION_CHECK;
-        record.thing = json_object_get(thing, "Check");
+        record.object = json_object_get(object, "Check");
     }
-    enum err err = migration_is_own(record.kind, record.thing)
+    enum err err = migration_is_builtin(record.kind, record.object)
                        ? ERR_OK
                        : reader->sink->take(reader->sink, &record, note);
-    json_decref(thing);
+    json_decref(object);
     return err;
 }
 
-static enum err migration_refuse_state(const struct migration_reader *reader, struct err_note *note)
+static enum err fail_invalid_snapshot(const struct migration_reader *reader, struct err_note *note)
 {
     return err_note_set(note, ERR_CORRUPT,
                         "the snapshot is not in Consul or Flotilla format (near byte %llu)",
@@ -210,11 +210,10 @@ static enum err migration_read_record(struct migration_reader *reader, struct by
         msgpack_unpack_next(&one, (const char *)record.data, record.len, &at) ==
             MSGPACK_UNPACK_SUCCESS &&
         one.data.type == MSGPACK_OBJECT_MAP &&
-        (reader->has_header || packed_field(&one.data, "LastIndex")->type != MSGPACK_OBJECT_NIL);
-    enum err err = sound ? ERR_OK : migration_refuse_state(reader, note);
+        (reader->has_header || find_map_field(&one.data, "LastIndex")->type != MSGPACK_OBJECT_NIL);
+    enum err err = sound ? ERR_OK : fail_invalid_snapshot(reader, note);
     if (sound && reader->has_header) {
-        err = migration_take_record(reader, (enum migration_kind)RECORDS[which].kind, &one.data,
-                                    note);
+        err = emit_record(reader, (enum migration_kind)RECORDS[which].kind, &one.data, note);
     }
     reader->has_header = true;
     msgpack_unpacked_destroy(&one);
@@ -224,7 +223,7 @@ static enum err migration_read_record(struct migration_reader *reader, struct by
 /* Measures the next MessagePack value of the current record. Records are measured before decoding,
  * because the library allocates memory for as many values as a list announces. Returns false if the
  * value's header has not arrived yet. Source: MessagePack specification, "Formats". */
-static bool packed_measure(struct migration_reader *reader, struct bytes rest)
+static bool measure_next_value(struct migration_reader *reader, struct bytes rest)
 {
     /* Indexed by the format byte minus 0xc0: LENGTH is the size of the length field, and FIXED is
      * the number of bytes that follow in addition to that length. */
@@ -264,10 +263,10 @@ static enum err migration_read_records(struct migration_reader *reader, struct b
             reader->awaited = 1;
         }
         while (reader->awaited > 0 && reader->measured < rest->len &&
-               packed_measure(reader, bytes_from(*rest, (size_t)reader->measured))) {
+               measure_next_value(reader, bytes_from(*rest, (size_t)reader->measured))) {
         }
         if (reader->measured + reader->awaited > RECORD_BYTES_MAX) {
-            return migration_refuse_state(reader, note);
+            return fail_invalid_snapshot(reader, note);
         }
         if (reader->awaited > 0 || reader->measured > rest->len) {
             break;
@@ -310,11 +309,11 @@ enum err migration_reader_end(struct migration_reader *reader, struct migration_
                               struct err_note *note)
 {
     if (!reader->has_header || reader->pending.len > 0) {
-        return migration_refuse_state(reader, note);
+        return fail_invalid_snapshot(reader, note);
     }
     for (size_t i = 0; i < RECORD_TYPES; i++) {
-        migration_tell_many(report, RECORDS[i].left, reader->counts[i],
-                            "this type of data is not migrated");
+        migration_report_skipped(report, RECORDS[i].left, reader->counts[i],
+                                 "this type of data is not migrated");
     }
     return ERR_OK;
 }

@@ -14,12 +14,10 @@ enum {
     READ_ATTEMPTS = 3 /* a count may differ because of concurrent writes */
 };
 
-void migration_source_init(struct migration_source *source, const struct http_call *side)
+void migration_source_init(struct migration_source *source, const struct http_call *api)
 {
-    *source = (struct migration_source){.side = *side,
-                                        .indexes = json_object(),
-                                        .servers = json_object(),
-                                        .raw_keys = json_object()};
+    *source = (struct migration_source){
+        .api = *api, .indexes = json_object(), .servers = json_object(), .raw_keys = json_object()};
 }
 
 void migration_source_done(struct migration_source *source)
@@ -31,23 +29,23 @@ void migration_source_done(struct migration_source *source)
 
 /* ---- lists ----------------------------------------------------------------------------------- */
 
-static struct migration_getting *source_getting(struct migration_source *source, bool of_lists,
-                                                struct err_note *note)
+static struct migration_get_batch *new_source_batch(struct migration_source *source, bool of_lists,
+                                                    struct err_note *note)
 {
-    struct migration_getting *getting = migration_getting_new(&source->side, note);
-    getting->source = source;
-    getting->of_lists = of_lists;
-    return getting;
+    struct migration_get_batch *batch = migration_get_batch_new(&source->api, note);
+    batch->source = source;
+    batch->of_lists = of_lists;
+    return batch;
 }
 
 /* Fetches a list endpoint of the source. The caller owns `*ret_list`, even after an error. */
-static enum err source_list(struct migration_source *source, const char *target, json_t **ret_list,
-                            struct err_note *note)
+static enum err fetch_source_list(struct migration_source *source, const char *target,
+                                  json_t **ret_list, struct err_note *note)
 {
-    struct migration_getting *getting = source_getting(source, true, note);
+    struct migration_get_batch *batch = new_source_batch(source, true, note);
     json_t *answers = NULL;
-    migration_getting_add(getting, target, BYTES_LITERAL(""), NULL);
-    enum err err = migration_getting_end(getting, &answers);
+    migration_get_batch_add(batch, target, BYTES_LITERAL(""), NULL);
+    enum err err = migration_get_batch_end(batch, &answers);
     *ret_list = json_incref(json_array_get(answers, 0));
     json_decref(answers);
     if (err == ERR_OK && !json_is_array(*ret_list) && !json_is_null(*ret_list)) {
@@ -61,25 +59,26 @@ static enum err source_list(struct migration_source *source, const char *target,
     return ERR_OK;
 }
 
-enum err migration_mark(struct migration_source *source, enum migration_area area,
-                        char dest[MIGRATION_MARK_MAX], struct err_note *note)
+enum err migration_fingerprint_area(struct migration_source *source, enum migration_area area,
+                                    char dest[MIGRATION_FINGERPRINT_MAX], struct err_note *note)
 {
     static const char *const LISTS[MIGRATION_AREAS] = {
         "/v1/kv/?keys&separator=/", "/v1/catalog/nodes,/v1/catalog/services,/v1/health/state/any",
         "/v1/acl/policies,/v1/acl/roles,/v1/acl/auth-methods,/v1/acl/binding-rules,/v1/acl/tokens",
         "/v1/query"};
-    struct migration_getting *getting = source_getting(source, true, note);
+    struct migration_get_batch *batch = new_source_batch(source, true, note);
     struct bytes rest = bytes_of_str(LISTS[area]);
     json_t *answers = NULL;
     dest[0] = '\0';
-    getting->mark = dest;
+    batch->fingerprint = dest;
     for (struct bytes one; text_next_item(&rest, &one);) {
-        char target[MIGRATION_MARK_MAX];
+        char target[MIGRATION_FINGERPRINT_MAX];
         (void)snprintf(target, sizeof(target), "%.*s", BYTES_PRINT(one));
-        const struct migration_ask ask = {.method = HTTP1_METHOD_GET, .path = target, .about = one};
-        migration_batch_add(&getting->batch, &ask);
+        const struct migration_request request = {
+            .method = HTTP1_METHOD_GET, .path = target, .about = one};
+        migration_batch_add(&batch->batch, &request);
     }
-    enum err err = migration_getting_end(getting, &answers);
+    enum err err = migration_get_batch_end(batch, &answers);
     json_decref(answers);
     return err;
 }
@@ -87,19 +86,19 @@ enum err migration_mark(struct migration_source *source, enum migration_area are
 /* Detects that the source was replaced by another cluster, whose indexes may already be higher than
  * the old indexes. Servers are replaced one at a time, so it is another cluster if none of the
  * previously seen servers is left. */
-static enum err source_check_servers(struct migration_source *source, struct err_note *note)
+static enum err detect_replaced_cluster(struct migration_source *source, struct err_note *note)
 {
     json_t *list = NULL;
     json_t *servers = json_object();
     bool is_same = json_object_size(source->servers) == 0;
-    enum err err = migration_get(&source->side, "/v1/catalog/service/consul", &list, note);
+    enum err err = migration_get(&source->api, "/v1/catalog/service/consul", &list, note);
     for (size_t i = 0; i < json_array_size(list); i++) {
-        const char *id = migration_text(json_array_get(list, i), "ID");
+        const char *id = migration_string_field(json_array_get(list, i), "ID");
         is_same = is_same || json_object_get(source->servers, id) != NULL;
         (void)json_object_set_new(servers, id, json_true());
     }
     if (json_object_size(servers) > 0) {
-        source->has_gone_back = source->has_gone_back || !is_same;
+        source->was_rolled_back = source->was_rolled_back || !is_same;
         json_decref(source->servers);
         source->servers = json_incref(servers);
     }
@@ -112,11 +111,11 @@ static enum err source_check_servers(struct migration_source *source, struct err
 
 /* How each object kind is read: a list endpoint and, optionally, an endpoint that returns each full
  * item, identified by `field`. */
-static const struct migration_reading {
+static const struct list_endpoints {
     const char *list;
     const char *item;
     const char *field;
-} MIGRATION_READINGS[MIGRATION_KINDS] = {
+} LIST_ENDPOINTS[MIGRATION_KINDS] = {
     [MIGRATION_KEY] = {"/v1/kv/?recurse", NULL, NULL},
     [MIGRATION_NODE] = {"/v1/catalog/nodes", NULL, NULL},
     [MIGRATION_SERVICE] = {"/v1/catalog/nodes", "/v1/catalog/node/", "Node"},
@@ -131,17 +130,17 @@ static const struct migration_reading {
 
 /* Checks that the items that could not be fetched have also disappeared from the list, and sets
  * `source->gap` otherwise. `lost` has their names as keys. */
-static enum err source_check_lost(struct migration_source *source,
-                                  const struct migration_reading *reading, const json_t *lost,
-                                  struct err_note *note)
+static enum err check_unfetched_items(struct migration_source *source,
+                                      const struct list_endpoints *reading, const json_t *lost,
+                                      struct err_note *note)
 {
     json_t *list = NULL;
-    enum err err = source_list(source, reading->list, &list, note);
+    enum err err = fetch_source_list(source, reading->list, &list, note);
     for (size_t i = 0; i < json_array_size(list); i++) {
-        const char *name = migration_text(json_array_get(list, i), reading->field);
+        const char *name = migration_string_field(json_array_get(list, i), reading->field);
         if (json_object_get(lost, name) != NULL) {
-            migration_note_gap(&source->gap, "%s lists %.80s, but %s does not return it",
-                               reading->list, name, reading->item);
+            migration_note_incomplete(&source->gap, "%s lists %.80s, but %s does not return it",
+                                      reading->list, name, reading->item);
         }
     }
     json_decref(list);
@@ -150,44 +149,44 @@ static enum err source_check_lost(struct migration_source *source,
 
 /* Replaces the list entries in `*things` with the full items, fetched individually. */
 static enum err source_read_items(struct migration_source *source,
-                                  const struct migration_reading *reading, json_t **things,
+                                  const struct list_endpoints *reading, json_t **objects,
                                   struct err_note *note)
 {
-    struct migration_getting *getting = source_getting(source, false, note);
-    json_t *list = *things;
+    struct migration_get_batch *batch = new_source_batch(source, false, note);
+    json_t *list = *objects;
     json_t *lost = json_object();
     for (size_t i = 0; i < json_array_size(list); i++) {
-        migration_getting_add(
-            getting, reading->item,
+        migration_get_batch_add(
+            batch, reading->item,
             json_in_text(json_object_get(json_array_get(list, i), reading->field)), NULL);
     }
-    enum err err = migration_getting_end(getting, things);
-    for (size_t i = 0; i < json_array_size(*things); i++) {
-        if (!json_is_object(json_array_get(*things, i))) {
-            (void)json_object_set_new(lost, migration_text(json_array_get(list, i), reading->field),
-                                      json_true());
+    enum err err = migration_get_batch_end(batch, objects);
+    for (size_t i = 0; i < json_array_size(*objects); i++) {
+        if (!json_is_object(json_array_get(*objects, i))) {
+            (void)json_object_set_new(
+                lost, migration_string_field(json_array_get(list, i), reading->field), json_true());
         }
     }
     if (err == ERR_OK && json_object_size(lost) > 0) {
-        err = source_check_lost(source, reading, lost, note);
+        err = check_unfetched_items(source, reading, lost, note);
     }
     json_decref(lost);
     json_decref(list);
     return err;
 }
 
-static void source_add_things(const json_t *things, enum migration_kind kind,
-                              struct migration *migration)
+static void add_listed_objects(const json_t *objects, enum migration_kind kind,
+                               struct migration *migration)
 {
-    JSON_IN_FOREACH (thing, things) {
-        json_t *services = json_object_get(thing, "Services");
+    JSON_IN_FOREACH (object, objects) {
+        json_t *services = json_object_get(object, "Services");
         for (void *at = json_object_iter(services); at != NULL;
              at = json_object_iter_next(services, at)) {
             migration_add(migration, MIGRATION_SERVICE, json_object_iter_value(at),
-                          json_object_get(thing, "Node"));
+                          json_object_get(object, "Node"));
         }
         if (kind != MIGRATION_SERVICE) {
-            migration_add(migration, kind, thing, thing);
+            migration_add(migration, kind, object, object);
         }
     }
 }
@@ -195,21 +194,21 @@ static void source_add_things(const json_t *things, enum migration_kind kind,
 static enum err source_read_kind(struct migration_source *source, enum migration_kind kind,
                                  struct migration *migration, struct err_note *note)
 {
-    const struct migration_reading *reading = &MIGRATION_READINGS[kind];
-    json_t *things = NULL;
-    enum err err = source_list(source, reading->list, &things, note);
+    const struct list_endpoints *reading = &LIST_ENDPOINTS[kind];
+    json_t *objects = NULL;
+    enum err err = fetch_source_list(source, reading->list, &objects, note);
     if (err == ERR_OK && reading->item != NULL) {
-        err = source_read_items(source, reading, &things, note);
+        err = source_read_items(source, reading, &objects, note);
     }
     if (err == ERR_OK && kind == MIGRATION_POLICY) {
-        err = migration_note_all_idle(&source->side, things, note);
+        err = migration_mark_inactive_all(&source->api, objects, note);
     }
     if (err == ERR_OK && kind == MIGRATION_KEY) {
-        err = migration_add_keys(source, things, migration, note);
+        err = migration_add_keys(source, objects, migration, note);
     } else if (err == ERR_OK) {
-        source_add_things(things, kind, migration);
+        add_listed_objects(objects, kind, migration);
     }
-    json_decref(things);
+    json_decref(objects);
     return err;
 }
 
@@ -222,17 +221,17 @@ static enum err source_read_area(struct migration_source *source, enum migration
     return ERR_OK;
 }
 
-enum err migration_count_sessions(const struct http_call *side, size_t *ret_count,
+enum err migration_count_sessions(const struct http_call *api, size_t *ret_count,
                                   struct err_note *note)
 {
     json_t *sessions = NULL;
-    enum err err = migration_get(side, "/v1/session/list", &sessions, note);
+    enum err err = migration_get(api, "/v1/session/list", &sessions, note);
     *ret_count = json_array_size(sessions);
     json_decref(sessions);
     return err;
 }
 
-enum err migration_report_scopes(const struct http_call *side, struct migration_report *report,
+enum err migration_report_scopes(const struct http_call *api, struct migration_report *report,
                                  struct err_note *note)
 {
     static const struct {
@@ -243,19 +242,19 @@ enum err migration_report_scopes(const struct http_call *side, struct migration_
                   {"/v1/partitions", "Partition", "partition"}};
 
     const size_t count = COUNT_OF(SCOPES);
-    struct migration_getting *getting = migration_getting_new(side, note);
+    struct migration_get_batch *batch = migration_get_batch_new(api, note);
     json_t *answers = NULL;
-    getting->is_optional = true;
+    batch->is_optional = true;
     for (size_t i = 0; i < count; i++) {
-        migration_getting_add(getting, SCOPES[i].list, BYTES_LITERAL(""), NULL);
+        migration_get_batch_add(batch, SCOPES[i].list, BYTES_LITERAL(""), NULL);
     }
-    migration_getting_add(getting, "/v1/acl/token/self", BYTES_LITERAL(""), NULL);
-    enum err err = migration_getting_end(getting, &answers);
+    migration_get_batch_add(batch, "/v1/acl/token/self", BYTES_LITERAL(""), NULL);
+    enum err err = migration_get_batch_end(batch, &answers);
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
         const json_t *list = json_array_get(answers, i);
-        const char *own = migration_text(json_array_get(answers, count), SCOPES[i].field);
+        const char *own = migration_string_field(json_array_get(answers, count), SCOPES[i].field);
         for (size_t k = 0; k < json_array_size(list); k++) {
-            const char *name = migration_text(json_array_get(list, k), "Name");
+            const char *name = migration_string_field(json_array_get(list, k), "Name");
             if (strcmp(name, own[0] != '\0' ? own : "default") != 0) {
                 report->left_out(report, SCOPES[i].what, bytes_of_str(name),
                                  BYTES_LITERAL("an import reads only the namespace and partition "
@@ -278,14 +277,14 @@ static const struct {
 } COUNTS[MIGRATION_AREAS] = {[MIGRATION_KEYS] = {"/v1/kv/?keys", "keys"},
                              [MIGRATION_CATALOG] = {"/v1/catalog/services", "services"}};
 
-static enum err source_count(struct migration_source *source, enum migration_area area,
-                             size_t *ret_count, struct err_note *note)
+static enum err fetch_independent_count(struct migration_source *source, enum migration_area area,
+                                        size_t *ret_count, struct err_note *note)
 {
     json_t *names = NULL;
     enum err err = COUNTS[area].target != NULL
-                       ? migration_get(&source->side, COUNTS[area].target, &names, note)
+                       ? migration_get(&source->api, COUNTS[area].target, &names, note)
                        : ERR_OK;
-    (void)json_object_del(names, "consul"); /* see migration_is_own */
+    (void)json_object_del(names, "consul"); /* see migration_is_builtin */
     *ret_count = json_array_size(names) + json_object_size(names);
     json_decref(names);
     return err;
@@ -299,13 +298,13 @@ static json_t *service_names(const struct migration *migration)
     for (void *at = json_object_iter(instances); at != NULL;
          at = json_object_iter_next(instances, at)) {
         const json_t *service = json_object_get(json_object_iter_value(at), "Service");
-        (void)json_object_set_new(names, migration_text(service, "Service"), json_true());
+        (void)json_object_set_new(names, migration_string_field(service, "Service"), json_true());
     }
     return names;
 }
 
-/* Counts the keys or service names that were read, for comparison with source_count. */
-static size_t count_read(const struct migration *migration, enum migration_area area)
+/* Counts the keys or service names that were read, for comparison with fetch_independent_count. */
+static size_t count_entries_read(const struct migration *migration, enum migration_area area)
 {
     json_t *names = service_names(migration);
     size_t count =
@@ -316,30 +315,31 @@ static size_t count_read(const struct migration *migration, enum migration_area 
 
 /* Reads an area and compares the result with an independent count. The count is taken before and
  * after the lists, because entries may be added or deleted concurrently. */
-static enum err source_read_counted(struct migration_source *source, enum migration_area area,
-                                    struct migration *migration, struct err_note *note)
+static enum err read_and_verify_count(struct migration_source *source, enum migration_area area,
+                                      struct migration *migration, struct err_note *note)
 {
     size_t count = 0;
     size_t found = 0;
-    enum err err = source_count(source, area, &count, note);
+    enum err err = fetch_independent_count(source, area, &count, note);
     for (int attempt = 0; attempt < READ_ATTEMPTS && err == ERR_OK; attempt++) {
         migration_done(migration);
         migration_init(migration);
         err = source_read_area(source, area, migration, note);
-        migration_note_merged(migration, area, &source->gap);
-        found = count_read(migration, area);
+        migration_note_duplicates(migration, area, &source->gap);
+        found = count_entries_read(migration, area);
         if (err == ERR_OK && found < count) {
-            err = source_count(source, area, &count, note);
+            err = fetch_independent_count(source, area, &count, note);
         }
         if (found >= count || source->gap.text[0] != '\0') {
             return err;
         }
     }
     if (err == ERR_OK) {
-        migration_note_gap(&source->gap,
-                           "%s counts %zu %s, but only %zu were returned; check for a proxy that "
-                           "truncates responses, and import again",
-                           COUNTS[area].target, count, COUNTS[area].what, found);
+        migration_note_incomplete(
+            &source->gap,
+            "%s counts %zu %s, but only %zu were returned; check for a proxy that "
+            "truncates responses, and import again",
+            COUNTS[area].target, count, COUNTS[area].what, found);
     }
     return err;
 }
@@ -350,21 +350,21 @@ static enum err source_read_by_service(struct migration_source *source,
                                        const struct migration *listed, struct migration *shown,
                                        struct err_note *note)
 {
-    struct migration_getting *getting = migration_getting_new(&source->side, note);
+    struct migration_get_batch *batch = migration_get_batch_new(&source->api, note);
     json_t *names = service_names(listed);
     json_t *answers = NULL;
-    getting->is_optional = true;
+    batch->is_optional = true;
     for (void *at = json_object_iter(names); at != NULL; at = json_object_iter_next(names, at)) {
-        migration_getting_add(getting, "/v1/health/service/",
-                              bytes_of_str(json_object_iter_key(at)), NULL);
+        migration_get_batch_add(batch, "/v1/health/service/",
+                                bytes_of_str(json_object_iter_key(at)), NULL);
     }
-    enum err err = migration_getting_end(getting, &answers);
+    enum err err = migration_get_batch_end(batch, &answers);
     JSON_IN_FOREACH (instances, answers) {
         JSON_IN_FOREACH (instance, instances) {
             const json_t *service = json_object_get(instance, "Service");
             if (json_is_object(service)) {
                 migration_add(shown, MIGRATION_SERVICE, service, json_object_get(instance, "Node"));
-                source_add_things(json_object_get(instance, "Checks"), MIGRATION_CHECK, shown);
+                add_listed_objects(json_object_get(instance, "Checks"), MIGRATION_CHECK, shown);
             }
         }
     }
@@ -375,23 +375,24 @@ static enum err source_read_by_service(struct migration_source *source,
 
 /* Removes from `shown` every object that is in `listed`. Sets `source->gap` if a remaining object
  * is also in `before`. */
-static void source_keep_unlisted(struct migration_source *source, struct migration *shown,
-                                 const struct migration *listed, const struct migration *before)
+static void find_unlisted_objects(struct migration_source *source, struct migration *shown,
+                                  const struct migration *listed, const struct migration *before)
 {
     for (size_t kind = 0; kind < MIGRATION_KINDS; kind++) {
-        json_t *things = shown->of[kind];
-        for (void *at = json_object_iter(things), *next = NULL; at != NULL; at = next) {
+        json_t *objects = shown->of[kind];
+        for (void *at = json_object_iter(objects), *next = NULL; at != NULL; at = next) {
             const char *name = json_object_iter_key(at);
             size_t len = json_object_iter_key_len(at);
-            next = json_object_iter_next(things, at);
+            next = json_object_iter_next(objects, at);
             if (json_object_getn(listed->of[kind], name, len) != NULL) {
-                (void)json_object_deln(things, name, len);
+                (void)json_object_deln(objects, name, len);
             } else if (json_object_getn(before->of[kind], name, len) != NULL) {
-                migration_note_gap(&source->gap,
-                                   "%s %.80s exists but is missing from %s; check for a proxy "
-                                   "that truncates responses, and import again",
-                                   migration_kind_name((enum migration_kind)kind), name,
-                                   MIGRATION_READINGS[kind].list);
+                migration_note_incomplete(
+                    &source->gap,
+                    "%s %.80s exists but is missing from %s; check for a proxy "
+                    "that truncates responses, and import again",
+                    migration_kind_name((enum migration_kind)kind), name,
+                    LIST_ENDPOINTS[kind].list);
             }
         }
     }
@@ -400,7 +401,7 @@ static void source_keep_unlisted(struct migration_source *source, struct migrati
 /* Reads an area and cross-checks it with per-service queries, because the count of services cannot
  * reveal a missing instance or check. An unlisted entry may just be new, so it counts as missing
  * only if the source returns it both before and after a list. */
-static enum err source_read_compared(struct migration_source *source, enum migration_area area,
+static enum err read_and_cross_check(struct migration_source *source, enum migration_area area,
                                      struct migration *migration, struct err_note *note)
 {
     struct migration unlisted;
@@ -409,11 +410,11 @@ static enum err source_read_compared(struct migration_source *source, enum migra
     for (int attempt = 0; attempt < READ_ATTEMPTS; attempt++) {
         struct migration shown;
         migration_init(&shown);
-        err = source_read_counted(source, area, migration, note);
+        err = read_and_verify_count(source, area, migration, note);
         if (err == ERR_OK) {
             err = source_read_by_service(source, migration, &shown, note);
         }
-        source_keep_unlisted(source, &shown, migration, &unlisted);
+        find_unlisted_objects(source, &shown, migration, &unlisted);
         migration_done(&unlisted);
         unlisted = shown;
         if (err != ERR_OK || migration_count(&unlisted, area) == 0 || source->gap.text[0] != '\0') {
@@ -431,9 +432,9 @@ enum err migration_read(struct migration_source *source, enum migration_area are
 {
     source->gap.text[0] = '\0';
     TRY(migration_check_token(source, area, note));
-    TRY(source_read_compared(source, area, migration, note));
+    TRY(read_and_cross_check(source, area, migration, note));
     TRY(migration_check_token(source, area, note));
-    return source_check_servers(source, note);
+    return detect_replaced_cluster(source, note);
 }
 
 /* ---- deletions ------------------------------------------------------------------------------- */
@@ -452,24 +453,25 @@ static const struct {
 /* Looks up each object of `copies` at the source, and adds the objects that still exist to `shown`.
  * Consul responds with 403 for a deleted policy or token, and only "explain" finds a query by its
  * name. */
-static enum err source_look_up(struct migration_source *source, enum migration_kind kind,
-                               json_t *copies, struct migration *shown, struct err_note *note)
+static enum err fetch_surviving_objects(struct migration_source *source, enum migration_kind kind,
+                                        json_t *copies, struct migration *shown,
+                                        struct err_note *note)
 {
-    struct migration_getting *getting = migration_getting_new(&source->side, note);
+    struct migration_get_batch *batch = migration_get_batch_new(&source->api, note);
     json_t *answers = NULL;
-    getting->is_optional = true;
+    batch->is_optional = true;
     for (void *at = json_object_iter(copies); at != NULL; at = json_object_iter_next(copies, at)) {
-        const char *id = migration_text(json_object_iter_value(at), LOOKUPS[kind].field);
+        const char *id = migration_string_field(json_object_iter_value(at), LOOKUPS[kind].field);
         if (id[0] != '\0') {
-            migration_getting_add(getting, LOOKUPS[kind].path, bytes_of_str(id),
-                                  kind == MIGRATION_QUERY ? "/explain" : NULL);
+            migration_get_batch_add(batch, LOOKUPS[kind].path, bytes_of_str(id),
+                                    kind == MIGRATION_QUERY ? "/explain" : NULL);
         }
     }
-    enum err err = migration_getting_end(getting, &answers);
+    enum err err = migration_get_batch_end(batch, &answers);
     JSON_IN_FOREACH (answer, answers) {
-        const json_t *thing = kind == MIGRATION_QUERY ? json_object_get(answer, "Query") : answer;
-        if (json_is_object(thing)) {
-            migration_add(shown, kind, thing, NULL);
+        const json_t *object = kind == MIGRATION_QUERY ? json_object_get(answer, "Query") : answer;
+        if (json_is_object(object)) {
+            migration_add(shown, kind, object, NULL);
         }
     }
     json_decref(answers);
@@ -493,21 +495,22 @@ enum err migration_confirm_deletions(struct migration_source *source, enum migra
              at = json_object_iter_next(listed->of[kind], at)) {
             (void)json_object_del(unlisted, json_object_iter_key(at));
         }
-        err = source_look_up(source, (enum migration_kind)kind, unlisted, &shown, note);
+        err = fetch_surviving_objects(source, (enum migration_kind)kind, unlisted, &shown, note);
         json_decref(unlisted);
     }
-    source_keep_unlisted(source, &shown, listed, copied);
+    find_unlisted_objects(source, &shown, listed, copied);
     migration_done(&shown);
     return err;
 }
 
 /* ---- verifying the result -------------------------------------------------------------------- */
 
-static void verify_kind(const struct migration *copied, const struct migration *listed,
-                        enum migration_kind kind, struct migration_report *report)
+static void report_unlisted_copies(const struct migration *copied, const struct migration *listed,
+                                   enum migration_kind kind, struct migration_report *report)
 {
-    json_t *things = copied->of[kind];
-    for (void *at = json_object_iter(things); at != NULL; at = json_object_iter_next(things, at)) {
+    json_t *objects = copied->of[kind];
+    for (void *at = json_object_iter(objects); at != NULL;
+         at = json_object_iter_next(objects, at)) {
         const char *name = json_object_iter_key(at);
         size_t len = json_object_iter_key_len(at);
         /* NULL if the name is not UTF-8, so no JSON list can show it */
@@ -521,7 +524,7 @@ static void verify_kind(const struct migration *copied, const struct migration *
     }
 }
 
-enum err migration_verify(const struct http_call *side, enum migration_area area,
+enum err migration_verify(const struct http_call *api, enum migration_area area,
                           const struct migration *copied, struct migration_report *report,
                           struct err_note *note)
 {
@@ -531,10 +534,11 @@ enum err migration_verify(const struct http_call *side, enum migration_area area
     struct migration_source here;
     struct migration listed;
     json_t *keys = NULL;
-    migration_source_init(&here, side);
+    migration_source_init(&here, api);
     migration_init(&listed);
-    enum err err = area == MIGRATION_KEYS ? source_list(&here, COUNTS[area].target, &keys, note)
-                                          : source_read_area(&here, area, &listed, note);
+    enum err err = area == MIGRATION_KEYS
+                       ? fetch_source_list(&here, COUNTS[area].target, &keys, note)
+                       : source_read_area(&here, area, &listed, note);
     for (size_t i = 0; i < json_array_size(keys); i++) {
         struct bytes key = json_in_text(json_array_get(keys, i));
         (void)json_object_setn_new(listed.of[MIGRATION_KEY], (const char *)key.data, key.len,
@@ -542,7 +546,7 @@ enum err migration_verify(const struct http_call *side, enum migration_area area
     }
     for (size_t kind = MIGRATION_FIRST[area]; kind < MIGRATION_FIRST[area + 1] && err == ERR_OK;
          kind++) {
-        verify_kind(copied, &listed, (enum migration_kind)kind, report);
+        report_unlisted_copies(copied, &listed, (enum migration_kind)kind, report);
     }
     json_decref(keys);
     migration_done(&listed);

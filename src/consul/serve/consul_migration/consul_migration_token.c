@@ -15,7 +15,7 @@ enum {
     RULE_TEXT_MAX = 96
 };
 
-struct permissions {
+struct token_permissions {
     struct {
         bool has_rule;
         bool reads_all;
@@ -28,7 +28,7 @@ struct permissions {
 
 static enum err permissions_add_rule(void *context, const struct access_rule *rule)
 {
-    struct permissions *self = context;
+    struct token_permissions *self = context;
     self->of[rule->resource].has_rule = true;
     if (rule->level == ACCESS_DENY) {
         (void)snprintf(self->of[rule->resource].denied, RULE_TEXT_MAX, "%s%s \"%.*s\"",
@@ -43,14 +43,14 @@ static enum err permissions_add_rule(void *context, const struct access_rule *ru
 }
 
 /* Adds the rules of `holder`, which is a policy or a legacy token. */
-static void permissions_add(struct permissions *self, const json_t *holder)
+static void permissions_add(struct token_permissions *self, const json_t *holder)
 {
     struct arena arena;
     struct err_note why = {{0}};
     if (json_is_true(json_object_get(holder, "Idle"))) {
         return;
     }
-    if (migration_is_own(MIGRATION_POLICY, holder)) {
+    if (migration_is_builtin(MIGRATION_POLICY, holder)) {
         self->writes_acl = true;
         for (size_t i = 0; i < ACCESS_RESOURCES; i++) {
             self->of[i].has_rule = self->of[i].reads_all = true;
@@ -62,47 +62,49 @@ static void permissions_add(struct permissions *self, const json_t *holder)
                                      permissions_add_rule, self, &why);
     arena_done(&arena);
     if (err != ERR_OK && err != ERR_UNSUPPORTED) {
-        migration_note_gap(&self->unreadable, "%.40s: %.80s", migration_text(holder, "Name"),
-                           why.text);
+        migration_note_incomplete(&self->unreadable, "%.40s: %.80s",
+                                  migration_string_field(holder, "Name"), why.text);
     }
 }
 
 /* Fetches the policies or roles that `links` refers to, and appends them to `objects`. */
-static enum err token_follow(const struct http_call *side, const char *path, const json_t *links,
-                             json_t *objects, struct err_note *note)
+static enum err fetch_linked_objects(const struct http_call *api, const char *path,
+                                     const json_t *links, json_t *objects, struct err_note *note)
 {
-    struct migration_getting *getting = migration_getting_new(side, note);
+    struct migration_get_batch *batch = migration_get_batch_new(api, note);
     json_t *answers = NULL;
     for (size_t i = 0; i < json_array_size(links); i++) {
         json_t *link = json_array_get(links, i);
-        if (migration_is_own(MIGRATION_POLICY, link)) {
+        if (migration_is_builtin(MIGRATION_POLICY, link)) {
             (void)json_array_append(objects, link);
         } else {
-            migration_getting_add(getting, path, json_in_text(json_object_get(link, "ID")), NULL);
+            migration_get_batch_add(batch, path, json_in_text(json_object_get(link, "ID")), NULL);
         }
     }
-    enum err err = migration_getting_end(getting, &answers);
+    enum err err = migration_get_batch_end(batch, &answers);
     (void)json_array_extend(objects, answers);
     json_decref(answers);
     return err;
 }
 
-static enum err token_read_permissions(const struct http_call *side, const json_t *token,
-                                       struct permissions *permissions, struct err_note *note)
+static enum err token_read_permissions(const struct http_call *api, const json_t *token,
+                                       struct token_permissions *permissions, struct err_note *note)
 {
     json_t *roles = json_array();
     json_t *policies = json_array();
-    enum err err =
-        token_follow(side, "/v1/acl/policy/", json_object_get(token, "Policies"), policies, note);
+    enum err err = fetch_linked_objects(api, "/v1/acl/policy/", json_object_get(token, "Policies"),
+                                        policies, note);
     if (err == ERR_OK) {
-        err = token_follow(side, "/v1/acl/role/", json_object_get(token, "Roles"), roles, note);
+        err = fetch_linked_objects(api, "/v1/acl/role/", json_object_get(token, "Roles"), roles,
+                                   note);
     }
     for (size_t i = 0; i < json_array_size(roles) && err == ERR_OK; i++) {
-        err = token_follow(side, "/v1/acl/policy/",
-                           json_object_get(json_array_get(roles, i), "Policies"), policies, note);
+        err = fetch_linked_objects(api, "/v1/acl/policy/",
+                                   json_object_get(json_array_get(roles, i), "Policies"), policies,
+                                   note);
     }
     if (err == ERR_OK) {
-        err = migration_note_all_idle(side, policies, note);
+        err = migration_mark_inactive_all(api, policies, note);
     }
     permissions_add(permissions, token);
     for (size_t i = 0; i < json_array_size(policies); i++) {
@@ -116,68 +118,70 @@ static enum err token_read_permissions(const struct http_call *side, const json_
 /* Finds out whether the default ACL policy is "allow", by sending the servers a request that only
  * the default policy can permit. The agent's own setting is not used, because it may differ from
  * that of the servers, which filter the lists. */
-static enum err token_default_allows(const struct http_call *side,
-                                     const struct permissions *permissions, bool *ret_allows,
+static enum err token_default_allows(const struct http_call *api,
+                                     const struct token_permissions *permissions, bool *ret_allows,
                                      struct err_note *note)
 {
     json_t *raft = NULL;
     enum err err = permissions->of[ACCESS_OPERATOR].has_rule
                        ? ERR_DENIED
-                       : migration_get(side, "/v1/operator/raft/configuration", &raft, note);
+                       : migration_get(api, "/v1/operator/raft/configuration", &raft, note);
     *ret_allows = json_object_get(raft, "Servers") != NULL;
     json_decref(raft);
     return err == ERR_DENIED ? ERR_OK : err;
 }
 
 static enum err token_check_resource(struct migration_source *source,
-                                     const struct permissions *permissions,
+                                     const struct token_permissions *permissions,
                                      enum access_resource resource, struct err_note *note)
 {
     bool allows = permissions->of[resource].reads_all;
-    enum err err =
-        allows ? ERR_OK : token_default_allows(&source->side, permissions, &allows, note);
+    enum err err = allows ? ERR_OK : token_default_allows(&source->api, permissions, &allows, note);
     if (permissions->unreadable.text[0] != '\0') {
-        migration_note_gap(&source->gap,
-                           "cannot tell what CONSUL_HTTP_TOKEN may read (policy %s); use a token "
-                           "with the policy global-management",
-                           permissions->unreadable.text);
+        migration_note_incomplete(
+            &source->gap,
+            "cannot tell what CONSUL_HTTP_TOKEN may read (policy %s); use a token "
+            "with the policy global-management",
+            permissions->unreadable.text);
     } else if (permissions->of[resource].denied[0] != '\0') {
-        migration_note_gap(&source->gap,
-                           "a policy of CONSUL_HTTP_TOKEN denies %s; use a token that can read "
-                           "everything",
-                           permissions->of[resource].denied);
+        migration_note_incomplete(
+            &source->gap,
+            "a policy of CONSUL_HTTP_TOKEN denies %s; use a token that can read "
+            "everything",
+            permissions->of[resource].denied);
     } else if (!allows) {
-        migration_note_gap(&source->gap,
-                           "CONSUL_HTTP_TOKEN lacks the rule %s_prefix \"\" { policy = \"read\" }; "
-                           "add it, or use a token that can read everything",
-                           access_resource_name(resource));
+        migration_note_incomplete(
+            &source->gap,
+            "CONSUL_HTTP_TOKEN lacks the rule %s_prefix \"\" { policy = \"read\" }; "
+            "add it, or use a token that can read everything",
+            access_resource_name(resource));
     }
     return err;
 }
 
 /* Fetches the token that the import uses. Sets `*ret_token` to NULL if ACLs are disabled. */
-static enum err token_read_self(const struct http_call *side, json_t **ret_token,
+static enum err token_read_self(const struct http_call *api, json_t **ret_token,
                                 struct err_note *note)
 {
-    enum err err = migration_get(side, "/v1/acl/token/self", ret_token, note);
-    return err == ERR_DENIED && side->field_count == 0
-               ? migration_get(side, "/v1/acl/token/" MIGRATION_ANONYMOUS_ID, ret_token, note)
+    enum err err = migration_get(api, "/v1/acl/token/self", ret_token, note);
+    return err == ERR_DENIED && api->field_count == 0
+               ? migration_get(api, "/v1/acl/token/" MIGRATION_ANONYMOUS_ID, ret_token, note)
                : err;
 }
 
 enum err migration_check_token(struct migration_source *source, enum migration_area area,
                                struct err_note *note)
 {
-    struct permissions permissions = {.writes_acl = false};
+    struct token_permissions permissions = {.writes_acl = false};
     json_t *token = NULL;
     /* The ACL area needs no check, because Consul either returns ACL lists in full or rejects the
      * request. */
-    enum err err = area == MIGRATION_ACCESS ? ERR_OK : token_read_self(&source->side, &token, note);
+    enum err err = area == MIGRATION_ACCESS ? ERR_OK : token_read_self(&source->api, &token, note);
     if (err != ERR_OK || json_object_size(token) == 0) {
         json_decref(token);
         return err;
     }
-    err = token_read_permissions(&source->side, token, &permissions, note);
+    err = token_read_permissions(&source->api, token, &permissions, note);
     json_decref(token);
     TRY(err);
     if (area == MIGRATION_KEYS) {

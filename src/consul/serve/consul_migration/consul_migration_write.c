@@ -15,9 +15,9 @@ static const char *const ACCESS_PATHS[MIGRATION_KINDS] = {
     [MIGRATION_TOKEN] = "/v1/acl/token"};
 
 /* The state of importing one area. `kind` and `removes` describe the current pass. */
-struct bringing {
+struct area_importer {
     struct migration_batch batch;
-    const struct migration_move *move;
+    const struct migration_import *move;
     enum migration_kind kind;
     bool removes;
     json_t *members; /* catalog area: the names of this cluster's members */
@@ -27,14 +27,16 @@ struct bringing {
     json_t *caller; /* ACL area: the caller's token */
 };
 
-static void bring_forget(const struct bringing *self, struct migration *from, struct bytes name)
+static void remove_recorded_object(const struct area_importer *self, struct migration *from,
+                                   struct bytes name)
 {
     (void)json_object_deln(from->of[self->kind], (const char *)name.data, name.len);
 }
 
 /* Copies the wanted object `name` into `to`. Returns whether `to` already had an identical
  * object. */
-static bool bring_note(const struct bringing *self, struct migration *to, struct bytes name)
+static bool record_wanted_object(const struct area_importer *self, struct migration *to,
+                                 struct bytes name)
 {
     const char *key = (const char *)name.data;
     json_t *body = json_object_getn(self->move->wanted->of[self->kind], key, name.len);
@@ -43,9 +45,9 @@ static bool bring_note(const struct bringing *self, struct migration *to, struct
     return had;
 }
 
-static void bring_not(struct bringing *self, struct bytes name, struct bytes why)
+static void report_skipped_object(struct area_importer *self, struct bytes name, struct bytes why)
 {
-    if (self->removes || !bring_note(self, self->move->told, name)) {
+    if (self->removes || !record_wanted_object(self, self->move->reported, name)) {
         self->move->report->left_out(self->move->report, migration_kind_name(self->kind), name,
                                      why);
     }
@@ -53,236 +55,245 @@ static void bring_not(struct bringing *self, struct bytes name, struct bytes why
 
 /* Marks the copied objects of kind `of` that link to the newly copied policy or role `name` as
  * changed. They were written without that link and must be written again. */
-static void bring_links_again(const struct bringing *self, struct bytes name,
-                              enum migration_kind of)
+static void mark_dependents_stale(const struct area_importer *self, struct bytes name,
+                                  enum migration_kind of)
 {
     const char *key = (const char *)name.data;
-    const char *id =
-        migration_text(json_object_getn(self->move->wanted->of[self->kind], key, name.len), "ID");
-    json_t *things = self->move->copied->of[of];
+    const char *id = migration_string_field(
+        json_object_getn(self->move->wanted->of[self->kind], key, name.len), "ID");
+    json_t *objects = self->move->copied->of[of];
     if (json_object_getn(self->move->copied->of[self->kind], key, name.len) != NULL) {
         return;
     }
-    for (void *at = json_object_iter(things); at != NULL; at = json_object_iter_next(things, at)) {
-        json_t *thing = json_object_iter_value(at);
+    for (void *at = json_object_iter(objects); at != NULL;
+         at = json_object_iter_next(objects, at)) {
+        json_t *object = json_object_iter_value(at);
         const json_t *links =
-            json_object_get(thing, self->kind == MIGRATION_POLICY ? "Policies" : "Roles");
-        bool lacks = false;
+            json_object_get(object, self->kind == MIGRATION_POLICY ? "Policies" : "Roles");
+        bool is_missing = false;
         for (size_t i = 0; i < json_array_size(links); i++) {
-            lacks = lacks || strcmp(migration_text(json_array_get(links, i), "ID"), id) == 0;
+            is_missing = is_missing ||
+                         strcmp(migration_string_field(json_array_get(links, i), "ID"), id) == 0;
         }
-        if (lacks) {
-            json_t *stale = json_copy(thing);
+        if (is_missing) {
+            json_t *stale = json_copy(object);
             (void)json_object_set_new(stale, "LacksLink", json_true());
-            (void)json_object_iter_set_new(things, at, stale);
+            (void)json_object_iter_set_new(objects, at, stale);
         }
     }
 }
 
-static enum err bring_on_answer(struct migration_batch *batch, struct bytes about,
-                                const struct http_reply *reply)
+static enum err on_write_response(struct migration_batch *batch, struct bytes about,
+                                  const struct http_reply *reply)
 {
-    struct bringing *self = CONTAINER_OF(batch, struct bringing, batch);
+    struct area_importer *self = CONTAINER_OF(batch, struct area_importer, batch);
     struct migration_report *report = self->move->report;
     if (reply->status == 403) {
-        return migration_refused(reply, batch->note);
+        return migration_error_from_reply(reply, batch->note);
     }
     if (reply->status == 200) {
         *(self->removes ? &report->removed : &report->copied) += 1;
     } else if (!self->removes || reply->status != 404) {
-        bring_not(self, about, buf_bytes(&reply->body));
+        report_skipped_object(self, about, buf_bytes(&reply->body));
     }
     if (self->removes) {
-        bring_forget(self, self->move->copied, about);
+        remove_recorded_object(self, self->move->copied, about);
     } else if (reply->status == 200) {
         if (self->kind == MIGRATION_POLICY || self->kind == MIGRATION_ROLE) {
-            bring_links_again(self, about, MIGRATION_ROLE);
-            bring_links_again(self, about, MIGRATION_TOKEN);
+            mark_dependents_stale(self, about, MIGRATION_ROLE);
+            mark_dependents_stale(self, about, MIGRATION_TOKEN);
         }
-        (void)bring_note(self, self->move->copied, about);
-        bring_forget(self, self->move->told, about);
+        (void)record_wanted_object(self, self->move->copied, about);
+        remove_recorded_object(self, self->move->reported, about);
     }
     return ERR_OK;
 }
 
 /* ---- keys and the catalog -------------------------------------------------------------------- */
 
-static void bring_key(struct bringing *self, struct bytes name, const json_t *body)
+static void import_key(struct area_importer *self, struct bytes name, const json_t *body)
 {
     char query[48];
     (void)snprintf(query, sizeof(query), "?flags=%llu",
-                   strtoull(migration_text(body, "Flags"), NULL, 10));
-    const struct migration_ask ask = {
+                   strtoull(migration_string_field(body, "Flags"), NULL, 10));
+    const struct migration_request request = {
         .method = self->removes ? HTTP1_METHOD_DELETE : HTTP1_METHOD_PUT,
         .path = "/v1/kv/",
         .rest = name,
         .query = self->removes ? NULL : query,
         .base64 = self->removes ? BYTES_LITERAL("") : json_in_text(json_object_get(body, "Value")),
         .about = name};
-    migration_batch_add(&self->batch, &ask);
+    migration_batch_add(&self->batch, &request);
 }
 
 /* Registers or deregisters a node, service or check. Entries on this cluster's members are skipped
  * and no longer tracked: a member publishes its own address and health, and owns anything copied
  * for it earlier. */
-static void bring_registered(struct bringing *self, struct bytes name, const json_t *body)
+static void import_catalog_entry(struct area_importer *self, struct bytes name, const json_t *body)
 {
-    const char *node = migration_text(body, "Node");
-    const char *check = migration_text(json_object_get(body, "Check"), "CheckID");
+    const char *node = migration_string_field(body, "Node");
+    const char *check = migration_string_field(json_object_get(body, "Check"), "CheckID");
     if (json_object_get(self->members, node) != NULL) {
         if (self->kind == MIGRATION_SERVICE && !self->removes) {
-            bring_not(self, name,
-                      BYTES_LITERAL("its node is a member of this cluster: the node's applications "
-                                    "must register with Flotilla"));
+            report_skipped_object(
+                self, name,
+                BYTES_LITERAL("its node is a member of this cluster: the node's applications "
+                              "must register with Flotilla"));
         }
-        bring_forget(self, self->move->copied, name);
+        remove_recorded_object(self, self->move->copied, name);
         return;
     }
     json_t *gone =
         json_pack("{ssssss}", "Node", node, "ServiceID",
-                  migration_text(json_object_get(body, "Service"), "ID"), "CheckID", check);
-    const struct migration_ask ask = {.method = HTTP1_METHOD_PUT,
-                                      .path = self->removes ? "/v1/catalog/deregister"
-                                                            : "/v1/catalog/register",
-                                      .json = self->removes ? gone : body,
-                                      .about = name};
-    migration_batch_add(&self->batch, &ask);
+                  migration_string_field(json_object_get(body, "Service"), "ID"), "CheckID", check);
+    const struct migration_request request = {.method = HTTP1_METHOD_PUT,
+                                              .path = self->removes ? "/v1/catalog/deregister"
+                                                                    : "/v1/catalog/register",
+                                              .json = self->removes ? gone : body,
+                                              .about = name};
+    migration_batch_add(&self->batch, &request);
     json_decref(gone);
 }
 
 /* ---- policies, roles and tokens -------------------------------------------------------------- */
 
-static const char *bring_datacenter(const struct bringing *self)
+static const char *target_datacenter(const struct area_importer *self)
 {
-    return migration_text(json_object_get(self->self, "Config"), "Datacenter");
+    return migration_string_field(json_object_get(self->self, "Config"), "Datacenter");
 }
 
 /* Converts links by ID into links by name, because objects get new IDs in this cluster. Drops links
  * to objects that were not copied, so that they cannot match an unrelated local object with the
  * same name. */
-static json_t *bring_links(const struct bringing *self, const json_t *links,
-                           enum migration_kind kind)
+static json_t *convert_links_to_names(const struct area_importer *self, const json_t *links,
+                                      enum migration_kind kind)
 {
-    json_t *things = self->move->wanted->of[kind];
+    json_t *objects = self->move->wanted->of[kind];
     json_t *named = json_array();
     for (size_t i = 0; i < json_array_size(links); i++) {
-        const char *id = migration_text(json_array_get(links, i), "ID");
+        const char *id = migration_string_field(json_array_get(links, i), "ID");
         const char *name = strcmp(id, MIGRATION_MANAGEMENT_ID) == 0 ? "global-management" : NULL;
-        for (void *at = json_object_iter(things); at != NULL && name == NULL;
-             at = json_object_iter_next(things, at)) {
-            const json_t *thing = json_object_iter_value(at);
-            bool is_it = strcmp(migration_text(thing, "ID"), id) == 0 &&
+        for (void *at = json_object_iter(objects); at != NULL && name == NULL;
+             at = json_object_iter_next(objects, at)) {
+            const json_t *object = json_object_iter_value(at);
+            bool is_it = strcmp(migration_string_field(object, "ID"), id) == 0 &&
                          json_object_get(self->move->copied->of[kind], json_object_iter_key(at));
             name = is_it ? json_object_iter_key(at) : NULL;
         }
-        (void)(name == NULL ? 0
-                            : json_array_append_new(
-                                  named, json_pack("{so}", "Name", migration_access_name(name))));
+        (void)(name == NULL
+                   ? 0
+                   : json_array_append_new(
+                         named, json_pack("{so}", "Name", migration_convert_acl_name(name))));
     }
     return named;
 }
 
 /* True if a linked policy or role was not copied in its current form, and the object with these
  * links might have more permissions without it. */
-static bool bring_lacks(const struct bringing *self, const json_t *links, enum migration_kind kind)
+static bool has_missing_restriction(const struct area_importer *self, const json_t *links,
+                                    enum migration_kind kind)
 {
-    json_t *things = self->move->wanted->of[kind];
-    bool lacks = false;
+    json_t *objects = self->move->wanted->of[kind];
+    bool is_missing = false;
     for (size_t i = 0; i < json_array_size(links); i++) {
-        const char *id = migration_text(json_array_get(links, i), "ID");
-        void *at = json_object_iter(things);
+        const char *id = migration_string_field(json_array_get(links, i), "ID");
+        void *at = json_object_iter(objects);
         if (strcmp(id, MIGRATION_MANAGEMENT_ID) == 0) {
             continue;
         }
-        while (at != NULL && strcmp(migration_text(json_object_iter_value(at), "ID"), id) != 0) {
-            at = json_object_iter_next(things, at);
+        while (at != NULL &&
+               strcmp(migration_string_field(json_object_iter_value(at), "ID"), id) != 0) {
+            at = json_object_iter_next(objects, at);
         }
         if (at == NULL) {
-            lacks = lacks || !self->move->is_of_one_moment;
+            is_missing = is_missing || !self->move->is_point_in_time;
         } else if (!json_equal(
                        json_object_iter_value(at),
                        json_object_get(self->move->copied->of[kind], json_object_iter_key(at)))) {
-            lacks =
-                lacks || kind == MIGRATION_ROLE || migration_restricts(json_object_iter_value(at));
+            is_missing = is_missing || kind == MIGRATION_ROLE ||
+                         migration_policy_restricts(json_object_iter_value(at));
         }
     }
-    return lacks;
+    return is_missing;
 }
 
-static void bring_access(struct bringing *self, struct bytes name, const json_t *body)
+static void import_acl_object(struct area_importer *self, struct bytes name, const json_t *body)
 {
     char path[32];
     const char *why = NULL;
-    const char *secret = migration_text(body, "SecretID");
-    json_t *made = migration_access_here(self->kind, body, bring_datacenter(self), &why);
-    const char *called = migration_text(made, self->kind == MIGRATION_TOKEN     ? "AccessorID"
-                                              : self->kind == MIGRATION_BINDING ? "ID"
-                                                                                : "Name");
+    const char *secret = migration_string_field(body, "SecretID");
+    json_t *made = migration_convert_acl_object(self->kind, body, target_datacenter(self), &why);
+    const char *called = migration_string_field(made, self->kind == MIGRATION_TOKEN ? "AccessorID"
+                                                      : self->kind == MIGRATION_BINDING ? "ID"
+                                                                                        : "Name");
     struct bytes id = json_in_text(json_object_get(self->ids[self->kind], called));
-    bool stays = id.len == 0 || bytes_eq_str(id, migration_text(self->caller, "AccessorID")) ||
+    bool stays = id.len == 0 ||
+                 bytes_eq_str(id, migration_string_field(self->caller, "AccessorID")) ||
                  (self->kind == MIGRATION_TOKEN && bytes_eq_str(id, MIGRATION_ANONYMOUS_ID)) ||
                  (self->kind == MIGRATION_METHOD &&
-                  bytes_eq_str(id, migration_text(self->caller, "AuthMethod")));
+                  bytes_eq_str(id, migration_string_field(self->caller, "AuthMethod")));
     if (self->kind == MIGRATION_TOKEN && id.len == 0 && (secret[0] == '\0' || secret[0] == '<')) {
         why = "its secret is hidden: use a token that has acl = \"write\"";
     }
     if (why == NULL && !self->removes &&
-        (bring_lacks(self, json_object_get(body, "Policies"), MIGRATION_POLICY) ||
-         bring_lacks(self, json_object_get(body, "Roles"), MIGRATION_ROLE))) {
+        (has_missing_restriction(self, json_object_get(body, "Policies"), MIGRATION_POLICY) ||
+         has_missing_restriction(self, json_object_get(body, "Roles"), MIGRATION_ROLE))) {
         why = RESTORE_LACKS;
     }
     /* The auth method must have been copied. A local method with the same name is no substitute,
      * because it trusts other issuers. */
-    const char *method = migration_text(body, "AuthMethod");
+    const char *method = migration_string_field(body, "AuthMethod");
     if (method[0] != '\0' &&
         json_object_get(self->move->copied->of[MIGRATION_METHOD], method) == NULL) {
         why = "its auth method was not imported";
     }
     (void)(self->kind == MIGRATION_BINDING ? 0 : json_object_del(made, "ID"));
     (void)json_object_set_new(
-        made, "Policies", bring_links(self, json_object_get(body, "Policies"), MIGRATION_POLICY));
-    (void)json_object_set_new(made, "Roles",
-                              bring_links(self, json_object_get(body, "Roles"), MIGRATION_ROLE));
+        made, "Policies",
+        convert_links_to_names(self, json_object_get(body, "Policies"), MIGRATION_POLICY));
+    (void)json_object_set_new(
+        made, "Roles",
+        convert_links_to_names(self, json_object_get(body, "Roles"), MIGRATION_ROLE));
     (void)snprintf(path, sizeof(path), "%s%s", ACCESS_PATHS[self->kind], id.len > 0 ? "/" : "");
-    const struct migration_ask ask = {.method =
-                                          self->removes ? HTTP1_METHOD_DELETE : HTTP1_METHOD_PUT,
-                                      .path = path,
-                                      .rest = id,
-                                      .query = "?imported",
-                                      .json = self->removes ? NULL : made,
-                                      .about = name};
+    const struct migration_request request = {.method = self->removes ? HTTP1_METHOD_DELETE
+                                                                      : HTTP1_METHOD_PUT,
+                                              .path = path,
+                                              .rest = id,
+                                              .query = "?imported",
+                                              .json = self->removes ? NULL : made,
+                                              .about = name};
     if (self->removes && stays) {
-        bring_forget(self, self->move->copied, name);
+        remove_recorded_object(self, self->move->copied, name);
     } else if (!self->removes && why != NULL) {
-        bring_not(self, name, bytes_of_str(why));
+        report_skipped_object(self, name, bytes_of_str(why));
     } else {
-        migration_batch_add(&self->batch, &ask);
+        migration_batch_add(&self->batch, &request);
     }
     json_decref(made);
 }
 
 /* ---- prepared queries ------------------------------------------------------------------------ */
 
-static void bring_query(struct bringing *self, struct bytes name, const json_t *body)
+static void import_prepared_query(struct area_importer *self, struct bytes name, const json_t *body)
 {
-    struct bytes id =
-        json_in_text(json_object_get(self->ids[MIGRATION_QUERY], migration_text(body, "Name")));
-    const struct migration_ask ask = {.method = self->removes ? HTTP1_METHOD_DELETE
-                                                : id.len > 0  ? HTTP1_METHOD_PUT
-                                                              : HTTP1_METHOD_POST,
-                                      .path = id.len > 0 ? "/v1/query/" : "/v1/query",
-                                      .rest = id,
-                                      .json = self->removes ? NULL : body,
-                                      .about = name};
+    struct bytes id = json_in_text(
+        json_object_get(self->ids[MIGRATION_QUERY], migration_string_field(body, "Name")));
+    const struct migration_request request = {.method = self->removes ? HTTP1_METHOD_DELETE
+                                                        : id.len > 0  ? HTTP1_METHOD_PUT
+                                                                      : HTTP1_METHOD_POST,
+                                              .path = id.len > 0 ? "/v1/query/" : "/v1/query",
+                                              .rest = id,
+                                              .json = self->removes ? NULL : body,
+                                              .about = name};
     if (self->removes && id.len == 0) {
-        bring_forget(self, self->move->copied, name);
+        remove_recorded_object(self, self->move->copied, name);
     } else if (json_object_get(body, "Session") != NULL) {
-        bring_not(self, name,
-                  BYTES_LITERAL("it is bound to a session, and sessions are not imported"));
-    } else if (migration_text(body, "Token")[0] == '<') {
-        bring_not(self, name, BYTES_LITERAL("its token is hidden"));
+        report_skipped_object(
+            self, name, BYTES_LITERAL("it is bound to a session, and sessions are not imported"));
+    } else if (migration_string_field(body, "Token")[0] == '<') {
+        report_skipped_object(self, name, BYTES_LITERAL("its token is hidden"));
     } else {
-        migration_batch_add(&self->batch, &ask);
+        migration_batch_add(&self->batch, &request);
     }
 }
 
@@ -290,16 +301,17 @@ static void bring_query(struct bringing *self, struct bytes name, const json_t *
 
 /* Fetches `list` and sets `*ret_by` to a map from each item's field `by` to its field `field`.
  * `*ret_by` is NULL if ACLs are disabled. */
-static enum err bring_look(struct bringing *self, const char *list, const char *by,
-                           const char *field, json_t **ret_by)
+static enum err fetch_field_map(struct area_importer *self, const char *list, const char *by,
+                                const char *field, json_t **ret_by)
 {
     json_t *items = NULL;
-    enum err err = migration_get(self->batch.side, list, &items, self->batch.note);
+    enum err err = migration_get(self->batch.api, list, &items, self->batch.note);
     *ret_by = items != NULL ? json_object() : NULL;
     JSON_IN_FOREACH (item, items) {
         /* skip queries that belong to a session */
-        if (migration_text(item, "Session")[0] == '\0') {
-            (void)json_object_set(*ret_by, migration_text(item, by), json_object_get(item, field));
+        if (migration_string_field(item, "Session")[0] == '\0') {
+            (void)json_object_set(*ret_by, migration_string_field(item, by),
+                                  json_object_get(item, field));
         }
     }
     json_decref(items);
@@ -308,12 +320,12 @@ static enum err bring_look(struct bringing *self, const char *list, const char *
 
 /* Reads this cluster's ACL objects, the node's configuration and the caller's token. Returns
  * ERR_NOT_FOUND if ACLs are disabled, so that no ACL object can be imported. */
-static enum err bring_look_at_access(struct bringing *self)
+static enum err fetch_target_acl_state(struct area_importer *self)
 {
     const struct migration *wanted = self->move->wanted;
     struct migration_report *report = self->move->report;
-    TRY(bring_look(self, "/v1/acl/tokens", "AccessorID", "AccessorID",
-                   &self->ids[MIGRATION_TOKEN]));
+    TRY(fetch_field_map(self, "/v1/acl/tokens", "AccessorID", "AccessorID",
+                        &self->ids[MIGRATION_TOKEN]));
     if (self->ids[MIGRATION_TOKEN] == NULL) {
         if (json_object_size(wanted->of[MIGRATION_TOKEN]) > 0) {
             report->left_out(
@@ -323,31 +335,33 @@ static enum err bring_look_at_access(struct bringing *self)
         }
         return ERR_NOT_FOUND;
     }
-    TRY(bring_look(self, "/v1/acl/policies", "Name", "ID", &self->ids[MIGRATION_POLICY]));
-    TRY(bring_look(self, "/v1/acl/roles", "Name", "ID", &self->ids[MIGRATION_ROLE]));
-    TRY(bring_look(self, "/v1/acl/auth-methods", "Name", "Name", &self->ids[MIGRATION_METHOD]));
-    TRY(bring_look(self, "/v1/acl/binding-rules", "ID", "ID", &self->ids[MIGRATION_BINDING]));
-    TRY(migration_get(self->batch.side, "/v1/agent/self", &self->self, self->batch.note));
-    return migration_get(self->batch.side, "/v1/acl/token/self", &self->caller, self->batch.note);
+    TRY(fetch_field_map(self, "/v1/acl/policies", "Name", "ID", &self->ids[MIGRATION_POLICY]));
+    TRY(fetch_field_map(self, "/v1/acl/roles", "Name", "ID", &self->ids[MIGRATION_ROLE]));
+    TRY(fetch_field_map(self, "/v1/acl/auth-methods", "Name", "Name",
+                        &self->ids[MIGRATION_METHOD]));
+    TRY(fetch_field_map(self, "/v1/acl/binding-rules", "ID", "ID", &self->ids[MIGRATION_BINDING]));
+    TRY(migration_get(self->batch.api, "/v1/agent/self", &self->self, self->batch.note));
+    return migration_get(self->batch.api, "/v1/acl/token/self", &self->caller, self->batch.note);
 }
 
 /* True if policies are being imported and a wanted policy gets this name in Flotilla. Roles keep
  * their names, because Consul allows no slash in a role's name. */
-static bool bring_is_renamed(const struct bringing *self, const char *name)
+static bool is_converted_policy_name(const struct area_importer *self, const char *name)
 {
-    json_t *things = self->move->wanted->of[self->kind];
+    json_t *objects = self->move->wanted->of[self->kind];
     bool found = false;
-    for (void *at = json_object_iter(things);
+    for (void *at = json_object_iter(objects);
          at != NULL && !found && self->kind == MIGRATION_POLICY;
-         at = json_object_iter_next(things, at)) {
-        json_t *called = migration_access_name(json_object_iter_key(at));
+         at = json_object_iter_next(objects, at)) {
+        json_t *called = migration_convert_acl_name(json_object_iter_key(at));
         found = bytes_eq_str(json_in_text(called), name);
         json_decref(called);
     }
     return found;
 }
 
-static enum err bring_kind(struct bringing *self, enum migration_kind kind, bool removes)
+static enum err import_objects_of_kind(struct area_importer *self, enum migration_kind kind,
+                                       bool removes)
 {
     /* Iterate over a copy when removing, because responses modify `copied` while the batch still
      * borrows its names. */
@@ -362,13 +376,14 @@ static enum err bring_kind(struct bringing *self, enum migration_kind kind, bool
         struct bytes name = bytes_of(key, json_object_iter_key_len(at));
         const json_t *body = json_object_iter_value(at);
         const json_t *other = json_object_getn(others, key, name.len);
-        if (removes ? other != NULL || bring_is_renamed(self, key) : json_equal(body, other)) {
+        if (removes ? other != NULL || is_converted_policy_name(self, key)
+                    : json_equal(body, other)) {
             continue;
         }
-        (kind == MIGRATION_KEY     ? bring_key
-         : kind < MIGRATION_POLICY ? bring_registered
-         : kind < MIGRATION_QUERY  ? bring_access
-                                   : bring_query)(self, name, body);
+        (kind == MIGRATION_KEY     ? import_key
+         : kind < MIGRATION_POLICY ? import_catalog_entry
+         : kind < MIGRATION_QUERY  ? import_acl_object
+                                   : import_prepared_query)(self, name, body);
     }
     enum err err = migration_batch_end(&self->batch);
     json_decref(these);
@@ -376,41 +391,41 @@ static enum err bring_kind(struct bringing *self, enum migration_kind kind, bool
 }
 
 /* Removes from `import->reported` the objects that no longer exist at the source. */
-static void bring_forget_told(const struct migration_move *move, enum migration_kind kind)
+static void prune_reported_objects(const struct migration_import *import, enum migration_kind kind)
 {
-    json_t *told = move->told->of[kind];
-    for (void *at = json_object_iter(told), *next = NULL; at != NULL; at = next) {
+    json_t *reported = import->reported->of[kind];
+    for (void *at = json_object_iter(reported), *next = NULL; at != NULL; at = next) {
         const char *key = json_object_iter_key(at);
         size_t len = json_object_iter_key_len(at);
-        next = json_object_iter_next(told, at);
-        if (json_object_getn(move->wanted->of[kind], key, len) == NULL) {
-            (void)json_object_deln(told, key, len);
+        next = json_object_iter_next(reported, at);
+        if (json_object_getn(import->wanted->of[kind], key, len) == NULL) {
+            (void)json_object_deln(reported, key, len);
         }
     }
 }
 
-enum err migration_bring(const struct http_call *side, enum migration_area area,
-                         const struct migration_move *move, struct err_note *note)
+enum err migration_import_area(const struct http_call *api, enum migration_area area,
+                               const struct migration_import *import, struct err_note *note)
 {
-    struct bringing *self = mem_alloc(sizeof(*self));
-    self->batch.side = side;
-    self->batch.on_answer = bring_on_answer;
+    struct area_importer *self = mem_alloc(sizeof(*self));
+    self->batch.api = api;
+    self->batch.on_answer = on_write_response;
     self->batch.note = note;
-    self->move = move;
+    self->move = import;
     enum err err = area == MIGRATION_CATALOG
-                       ? bring_look(self, "/v1/agent/members", "Name", "Name", &self->members)
-                   : area == MIGRATION_ACCESS ? bring_look_at_access(self)
-                   : area == MIGRATION_QUERIES
-                       ? bring_look(self, "/v1/query", "Name", "ID", &self->ids[MIGRATION_QUERY])
-                       : ERR_OK;
+                       ? fetch_field_map(self, "/v1/agent/members", "Name", "Name", &self->members)
+                   : area == MIGRATION_ACCESS  ? fetch_target_acl_state(self)
+                   : area == MIGRATION_QUERIES ? fetch_field_map(self, "/v1/query", "Name", "ID",
+                                                                 &self->ids[MIGRATION_QUERY])
+                                               : ERR_OK;
     for (size_t kind = MIGRATION_FIRST[area]; kind < MIGRATION_FIRST[area + 1] && err == ERR_OK;
          kind++) {
-        bring_forget_told(move, (enum migration_kind)kind);
-        err = bring_kind(self, (enum migration_kind)kind, false);
+        prune_reported_objects(import, (enum migration_kind)kind);
+        err = import_objects_of_kind(self, (enum migration_kind)kind, false);
     }
     for (size_t kind = MIGRATION_FIRST[area + 1];
-         kind > MIGRATION_FIRST[area] && err == ERR_OK && !move->is_partial; kind--) {
-        err = bring_kind(self, (enum migration_kind)(kind - 1), true);
+         kind > MIGRATION_FIRST[area] && err == ERR_OK && !import->is_partial; kind--) {
+        err = import_objects_of_kind(self, (enum migration_kind)(kind - 1), true);
     }
     for (size_t i = 0; i < MIGRATION_KINDS; i++) {
         json_decref(self->ids[i]);
