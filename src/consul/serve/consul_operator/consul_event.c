@@ -38,9 +38,9 @@ static void write_event(struct json_out *out, const struct event *event)
 /* ---- selecting the target nodes -------------------------------------------------------------- */
 
 /* A fire request whose target nodes are being selected. Allocated by web_op_new. */
-struct firing {
+struct event_fire_request {
     struct web_read read; /* must be the first member */
-    struct web_ask ask;
+    struct web_ask request;
     struct event event;
     struct regex *node; /* for each of the three filters, NULL matches everything */
     struct regex *service;
@@ -55,18 +55,18 @@ struct firing {
     struct table_mark mark;
 };
 
-static enum err fits_filter(struct firing *firing, struct regex *filter, struct bytes text,
-                            bool *ret_fits)
+static enum err matches_filter(struct event_fire_request *firing, struct regex *filter,
+                               struct bytes text, bool *ret_fits)
 {
     *ret_fits = true;
     return filter == NULL ? ERR_OK : regex_search(filter, text, &firing->steps, ret_fits);
 }
 
-static enum err choose_member(void *context, const struct member *member)
+static enum err select_node_if_matching(void *context, const struct member *member)
 {
-    struct firing *firing = context;
+    struct event_fire_request *firing = context;
     bool fits = false;
-    enum err err = fits_filter(firing, firing->node, member->name, &fits);
+    enum err err = matches_filter(firing, firing->node, member->name, &fits);
     if (err != ERR_OK || !fits) {
         return err;
     }
@@ -78,10 +78,10 @@ static enum err choose_member(void *context, const struct member *member)
 
 /* Selects the instance's node if the instance matches the filters. Eureka and ZooKeeper instances
  * are skipped, because they are not on a node that could list the event. */
-static enum err choose_instance(void *context, const struct registry_instance *instance,
-                                enum registry_status status)
+static enum err select_node_of_instance(void *context, const struct registry_instance *instance,
+                                        enum registry_status status)
 {
-    struct firing *firing = context;
+    struct event_fire_request *firing = context;
     struct registry_list tags = instance->tags;
     struct bytes tag;
     struct member member;
@@ -89,14 +89,14 @@ static enum err choose_instance(void *context, const struct registry_instance *i
     (void)status;
     if (!bytes_eq(instance->service, firing->service_name)) {
         firing->service_name = instance->service;
-        TRY(fits_filter(firing, firing->service, instance->service, &firing->service_fits));
+        TRY(matches_filter(firing, firing->service, instance->service, &firing->service_fits));
     }
     if (!firing->service_fits || instance->origin != REGISTRY_ORIGIN_CONSUL ||
         event_is_for(&firing->event, instance->node)) {
         return ERR_OK;
     }
     while (!fits && registry_tag_next(&tags, &tag)) {
-        TRY(fits_filter(firing, firing->tag, tag, &fits));
+        TRY(matches_filter(firing, firing->tag, tag, &fits));
     }
     if (!fits) {
         return ERR_OK;
@@ -105,17 +105,17 @@ static enum err choose_instance(void *context, const struct registry_instance *i
     if (err != ERR_OK) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
-    return choose_member(firing, &member);
+    return select_node_if_matching(firing, &member);
 }
 
-static enum err choose_audience(struct web_slice *slice, const struct node_snapshot *snapshot)
+static enum err select_target_nodes(struct web_slice *slice, const struct node_snapshot *snapshot)
 {
-    struct firing *firing = CONTAINER_OF(slice, struct firing, slice);
+    struct event_fire_request *firing = CONTAINER_OF(slice, struct event_fire_request, slice);
     firing->txn = snapshot->txn;
     firing->txn->mark = &firing->mark;
     enum err err = firing->service != NULL
-                       ? registry_instances(firing->txn, choose_instance, firing)
-                       : external_node_any_each(firing->txn, choose_member, firing);
+                       ? registry_instances(firing->txn, select_node_of_instance, firing)
+                       : external_node_any_each(firing->txn, select_node_if_matching, firing);
     firing->txn->mark = NULL;
     return err;
 }
@@ -123,26 +123,26 @@ static enum err choose_audience(struct web_slice *slice, const struct node_snaps
 /* ---- fire ------------------------------------------------------------------------------------ */
 
 /* A proposed event that is waiting for its result. Allocated by web_op_new. */
-struct fired {
+struct event_proposal {
     struct web_write write; /* must be the first member */
     struct event event;
 };
 
-static void answer_fired(struct web_write *write, const struct node_result *result)
+static void respond_with_event(struct web_write *write, const struct node_result *result)
 {
-    struct event *event = &CONTAINER_OF(write, struct fired, write)->event;
-    const struct web_ask ask = {.frontend = write->op.frontend, .http = write->op.request};
+    struct event *event = &CONTAINER_OF(write, struct event_proposal, write)->event;
+    const struct web_ask request = {.frontend = write->op.frontend, .http = write->op.request};
     struct json_out out;
     event->index = result->index;
     event->number = result->verdict.value;
-    web_json_begin(&ask, &out);
+    web_json_begin(&request, &out);
     write_event(&out, event);
-    web_answer_json(&ask, &out, NULL, 0);
+    web_answer_json(&request, &out, NULL, 0);
 }
 
-static void propose_event(const struct web_ask *ask, const struct event *event)
+static void propose_event(const struct web_ask *request, const struct event *event)
 {
-    struct fired *fired = web_op_new(ask->frontend, ask->http, sizeof(*fired));
+    struct event_proposal *fired = web_op_new(request->frontend, request->http, sizeof(*fired));
     if (fired == NULL) {
         return;
     }
@@ -150,24 +150,24 @@ static void propose_event(const struct web_ask *ask, const struct event *event)
     buf_init(&body, EVENT_COMMAND_MAX);
     fired->event = *event;
     fired->event.audience = bytes_of(NULL, 0);
-    fired->write.done = answer_fired;
+    fired->write.done = respond_with_event;
     enum err err = event_fire_encode(event, &body);
     web_write_start(&fired->write, err, EVENT_CMD_FIRE, buf_bytes(&body));
     buf_done(&body);
 }
 
-static void fire_at_chosen(struct web_slice *slice, enum err err,
-                           const struct node_snapshot *snapshot)
+static void on_targets_selected(struct web_slice *slice, enum err err,
+                                const struct node_snapshot *snapshot)
 {
     (void)snapshot;
-    struct firing *firing = CONTAINER_OF(slice, struct firing, slice);
+    struct event_fire_request *firing = CONTAINER_OF(slice, struct event_fire_request, slice);
     /* copied because rejecting the request frees `firing` */
     struct buf audience = firing->audience;
     web_op_end(&firing->op);
     if (err == ERR_OK) {
-        propose_event(&firing->ask, &firing->event);
+        propose_event(&firing->request, &firing->event);
     } else {
-        web_refuse(firing->ask.frontend, firing->ask.http, err,
+        web_refuse(firing->request.frontend, firing->request.http, err,
                    err == ERR_TOO_LARGE
                        ? "the filters are too expensive or match more than 4096 nodes"
                        : NULL);
@@ -175,65 +175,67 @@ static void fire_at_chosen(struct web_slice *slice, enum err err,
     buf_done(&audience);
 }
 
-static void on_firing_cancel(struct web_op *op)
+static void on_fire_canceled(struct web_op *op)
 {
-    struct firing *firing = CONTAINER_OF(op, struct firing, op);
+    struct event_fire_request *firing = CONTAINER_OF(op, struct event_fire_request, op);
     web_slice_cancel(&firing->slice);
     buf_done(&firing->audience);
 }
 
-static void choose_and_fire(struct web_read *read, const struct node_snapshot *snapshot,
-                            uint64_t index)
+static void start_target_selection(struct web_read *read, const struct node_snapshot *snapshot,
+                                   uint64_t index)
 {
-    struct firing *firing = CONTAINER_OF(read, struct firing, read);
+    struct event_fire_request *firing = CONTAINER_OF(read, struct event_fire_request, read);
     (void)index;
     firing->steps = FILTER_STEPS;
-    firing->slice = (struct web_slice){.part = choose_audience, .done = fire_at_chosen};
-    firing->op = (struct web_op){
-        .frontend = firing->ask.frontend, .request = firing->ask.http, .cancel = on_firing_cancel};
+    firing->slice = (struct web_slice){.part = select_target_nodes, .done = on_targets_selected};
+    firing->op = (struct web_op){.frontend = firing->request.frontend,
+                                 .request = firing->request.http,
+                                 .cancel = on_fire_canceled};
     buf_init(&firing->audience, EVENT_AUDIENCE_MAX * sizeof(uint32_t));
     table_mark_begin(&firing->mark, firing->service != NULL ? TABLE_INSTANCES : TABLE_NODES);
     web_op_begin(&firing->op);
-    enum err err = web_slice_start(firing->ask.frontend->web, &firing->slice, snapshot);
+    enum err err = web_slice_start(firing->request.frontend->web, &firing->slice, snapshot);
     if (err != ERR_INCOMPLETE) {
-        fire_at_chosen(&firing->slice, err, snapshot);
+        on_targets_selected(&firing->slice, err, snapshot);
     }
 }
 
 /* Compiles the regular expression in the query parameter `name`. Returns false if the request was
  * rejected, with the status that Consul uses. */
-static bool take_filter(const struct web_ask *ask, const char *name, struct bytes *ret_text,
-                        struct regex **ret_regex)
+static bool compile_filter_param(const struct web_ask *request, const char *name,
+                                 struct bytes *ret_text, struct regex **ret_regex)
 {
     struct err_note note = {{0}};
-    if (!web_param(ask, name, ret_text) || ret_text->len == 0) {
+    if (!web_param(request, name, ret_text) || ret_text->len == 0) {
         return true;
     }
     enum err err = ret_text->len > EVENT_FILTER_MAX
                        ? err_note_set(&note, ERR_TOO_LARGE, "the filter exceeds 512 bytes")
-                       : regex_compile(*ret_text, ask->http->arena, ret_regex, &note);
+                       : regex_compile(*ret_text, request->http->arena, ret_regex, &note);
     if (err != ERR_OK) {
-        web_refuse_status(ask->frontend, ask->http, 500, "bad_filter", "Invalid %s filter: %s",
-                          name, note.text);
+        web_refuse_status(request->frontend, request->http, 500, "bad_filter",
+                          "Invalid %s filter: %s", name, note.text);
     }
     return err == ERR_OK;
 }
 
-static bool refuse_event(const struct web_ask *ask)
+static bool refuse_event(const struct web_ask *request)
 {
-    if (consul_refuse_scope(ask) || consul_refuse_name(ask, "name") ||
-        web_refuse_access(ask, ACCESS_EVENT, ACCESS_WRITE, ask->rest)) {
+    if (consul_refuse_scope(request) || consul_refuse_name(request, "name") ||
+        web_refuse_access(request, ACCESS_EVENT, ACCESS_WRITE, request->rest)) {
         return true;
     }
-    if (ask->rest.len > EVENT_NAME_MAX || ask->http->body.len > EVENT_PAYLOAD_MAX) {
-        web_refuse(ask->frontend, ask->http, ERR_TOO_LARGE,
+    if (request->rest.len > EVENT_NAME_MAX || request->http->body.len > EVENT_PAYLOAD_MAX) {
+        web_refuse(request->frontend, request->http, ERR_TOO_LARGE,
                    "the event name exceeds %d bytes or the payload exceeds %d bytes",
                    EVENT_NAME_MAX, EVENT_PAYLOAD_MAX);
-    } else if (bytes_eq_str(ask->rest, "_rexec")) {
-        web_refuse_status(ask->frontend, ask->http, 400, "not_built",
+    } else if (bytes_eq_str(request->rest, "_rexec")) {
+        web_refuse_status(request->frontend, request->http, 400, "not_built",
                           "remote execution (consul exec) is not supported by Flotilla");
-    } else if (consul_level(ask) < machine_kind_level(consul_cfg(ask)->machine, EVENT_CMD_FIRE)) {
-        web_refuse(ask->frontend, ask->http, ERR_CONFLICT,
+    } else if (consul_level(request) <
+               machine_kind_level(consul_cfg(request)->machine, EVENT_CMD_FIRE)) {
+        web_refuse(request->frontend, request->http, ERR_CONFLICT,
                    "events require a newer feature version: upgrade every node, then check "
                    "\"flotilla members level\"");
     } else {
@@ -242,32 +244,33 @@ static bool refuse_event(const struct web_ask *ask)
     return true;
 }
 
-void consul_event_fire(const struct web_ask *ask)
+void consul_event_fire(const struct web_ask *request)
 {
-    struct firing *firing =
-        refuse_event(ask) ? NULL : web_op_new(ask->frontend, ask->http, sizeof(*firing));
+    struct event_fire_request *firing =
+        refuse_event(request) ? NULL
+                              : web_op_new(request->frontend, request->http, sizeof(*firing));
     if (firing == NULL) {
         return;
     }
     struct event *event = &firing->event;
-    firing->ask = *ask;
-    event->name = ask->rest;
-    event->payload = ask->http->body;
+    firing->request = *request;
+    event->name = request->rest;
+    event->payload = request->http->body;
     process_random(&event->nonce, sizeof(event->nonce));
-    if (!take_filter(ask, "node", &event->node_filter, &firing->node) ||
-        !take_filter(ask, "service", &event->service_filter, &firing->service) ||
-        !take_filter(ask, "tag", &event->tag_filter, &firing->tag)) {
+    if (!compile_filter_param(request, "node", &event->node_filter, &firing->node) ||
+        !compile_filter_param(request, "service", &event->service_filter, &firing->service) ||
+        !compile_filter_param(request, "tag", &event->tag_filter, &firing->tag)) {
         return;
     }
     if (firing->tag != NULL && firing->service == NULL) {
-        web_refuse_status(ask->frontend, ask->http, 500, "bad_filter",
+        web_refuse_status(request->frontend, request->http, 500, "bad_filter",
                           "Cannot provide tag filter without service filter");
     } else if (event_is_for_all(event)) {
-        propose_event(ask, event);
+        propose_event(request, event);
     } else {
         firing->read.group = CATALOG_GROUP;
         firing->read.consistency = NODE_CONSISTENT;
-        firing->read.answer = choose_and_fire;
+        firing->read.answer = start_target_selection;
         web_read_start(&firing->read);
     }
 }
@@ -322,15 +325,15 @@ static enum err render_events(struct consul_read *read, struct consul_view *view
     return ERR_OK;
 }
 
-void consul_event_list(const struct web_ask *ask)
+void consul_event_list(const struct web_ask *request)
 {
-    struct consul_read *read = consul_read_new(ask);
+    struct consul_read *read = consul_read_new(request);
     if (read == NULL) {
         return;
     }
-    (void)web_param(ask, "name", &read->ask.rest);
-    read->node = consul_self(ask);
-    read->read.falls_back = !http_query_has(ask->http->query, "consistent");
+    (void)web_param(request, "name", &read->ask.rest);
+    read->node = consul_self(request);
+    read->read.falls_back = !http_query_has(request->http->query, "consistent");
     read->read.index = index_of_events;
     read->render = render_events;
     consul_read_scans(read, TABLE_EVENTS);

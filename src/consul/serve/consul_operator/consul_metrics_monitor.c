@@ -13,7 +13,7 @@
 #include <stdlib.h>
 
 enum {
-    NUMBERS_BYTES_MAX = 16 * 1024 * 1024,
+    METRICS_BYTES_MAX = 16 * 1024 * 1024,
     NUMBER_TEXT_MAX = 32,
     LABEL_MAX = 1024,
     STAMP_LEN = 24, /* length of a log line's timestamp */
@@ -26,10 +26,10 @@ enum {
 
 /* Writes the Consul-compatible metrics: as JSON gauges to `out`, or in the Prometheus text format
  * if `out` is NULL. */
-static void put_consuls_numbers(const struct web_ask *ask, struct json_out *out)
+static void write_consul_gauges(const struct web_ask *request, struct json_out *out)
 {
-    struct node_edge *edge = ask->frontend->web->edge;
-    struct consul_autopilot autopilot;
+    struct node_edge *edge = request->frontend->web->edge;
+    struct consul_autopilot_summary autopilot;
     if (consul_autopilot_get(edge, &autopilot) != ERR_OK) {
         return; /* the state cannot be read right now */
     }
@@ -60,7 +60,7 @@ static void put_consuls_numbers(const struct web_ask *ask, struct json_out *out)
                        gauges[i].group, gauges[i].name);
         if (out == NULL) {
             /* cannot overflow: these are the first lines */
-            CHECK_OK(buf_printf(ask->http->out, "# TYPE %s gauge\n%s %llu\n", name, name,
+            CHECK_OK(buf_printf(request->http->out, "# TYPE %s gauge\n%s %llu\n", name, name,
                                 (unsigned long long)gauges[i].value));
             continue;
         }
@@ -73,13 +73,13 @@ static void put_consuls_numbers(const struct web_ask *ask, struct json_out *out)
 }
 
 /* One parsed line of the Prometheus text format: name{label="value",...} number. */
-struct sample {
+struct metric_sample {
     struct bytes name;
     struct bytes labels;
     double value;
 };
 
-static struct sample sample_of(struct bytes line)
+static struct metric_sample parse_metric_sample(struct bytes line)
 {
     char number[NUMBER_TEXT_MAX];
     size_t end = line.len;
@@ -87,7 +87,7 @@ static struct sample sample_of(struct bytes line)
         end--;
     }
     struct bytes head = bytes_of(line.data, end > 0 ? end - 1 : 0);
-    struct sample sample = {.name = bytes_of(head.data, bytes_find(head, '{'))};
+    struct metric_sample sample = {.name = bytes_of(head.data, bytes_find(head, '{'))};
     sample.labels = bytes_from(head, sample.name.len);
     if (bytes_to_cstr(bytes_from(line, end), number, sizeof(number)) == ERR_OK) {
         sample.value = strtod(number, NULL);
@@ -124,7 +124,8 @@ static bool cut_suffix(struct bytes *text, const char *suffix)
 
 /* Writes one sample as JSON. A histogram takes two lines: its sum is saved in `*sum`, and written
  * together with the count from the next line. */
-static void write_sample(struct json_out *out, const char *type, struct sample sample, double *sum)
+static void write_sample(struct json_out *out, const char *type, struct metric_sample sample,
+                         double *sum)
 {
     bool is_histogram = strcmp(type, " histogram") == 0;
     if (is_histogram && !cut_suffix(&sample.name, "_count")) {
@@ -156,12 +157,12 @@ static void write_samples(struct json_out *out, struct bytes text, const char *t
         if (bytes_has_prefix(line, BYTES_LITERAL("# TYPE "))) {
             is_wanted = cut_suffix(&line, type);
         } else if (is_wanted && line.len > 0 && line.data[0] != '#') {
-            write_sample(out, type, sample_of(line), &sum);
+            write_sample(out, type, parse_metric_sample(line), &sum);
         }
     }
 }
 
-static void answer_numbers_as_json(const struct web_ask *ask, struct bytes text)
+static void respond_with_json_metrics(const struct web_ask *request, struct bytes text)
 {
     static const char *const lists[][2] = {{"Gauges", " gauge"},
                                            {"Points", NULL},
@@ -170,46 +171,47 @@ static void answer_numbers_as_json(const struct web_ask *ask, struct bytes text)
     struct json_out out;
     char now[STAMP_LEN + 1];
     char stamp[64];
-    text_utc(loop_wall_ms(ask->frontend->web->loop), now);
+    text_utc(loop_wall_ms(request->frontend->web->loop), now);
     (void)snprintf(stamp, sizeof(stamp), "%.10s %.8s +0000 UTC", now, now + 11);
-    web_object_begin(ask, &out);
+    web_object_begin(request, &out);
     json_out_field_str(&out, "Timestamp", stamp);
     for (size_t i = 0; i < COUNT_OF(lists); i++) {
         json_out_field_array(&out, lists[i][0]);
         if (i == 0) {
-            put_consuls_numbers(ask, &out);
+            write_consul_gauges(request, &out);
         }
         if (lists[i][1] != NULL) {
             write_samples(&out, text, lists[i][1]);
         }
         json_out_array_end(&out);
     }
-    web_answer_object(ask, &out);
+    web_answer_object(request, &out);
 }
 
-static bool accepts(const struct web_ask *ask, const char *type)
+static bool accepts_media_type(const struct web_ask *request, const char *type)
 {
-    struct bytes accept = http_request_header(ask->http, BYTES_LITERAL("Accept"));
+    struct bytes accept = http_request_header(request->http, BYTES_LITERAL("Accept"));
     return accept.len > 0 && memmem(accept.data, accept.len, type, strlen(type)) != NULL;
 }
 
-void consul_agent_metrics(const struct web_ask *ask)
+void consul_agent_metrics(const struct web_ask *request)
 {
     struct bytes format = {NULL, 0};
-    (void)web_param(ask, "format", &format);
-    if (bytes_eq_str(format, "prometheus") || accepts(ask, "application/openmetrics-text") ||
-        accepts(ask, "version=0.0.4")) {
-        put_consuls_numbers(ask, NULL);
-        web_answer_metrics(ask);
+    (void)web_param(request, "format", &format);
+    if (bytes_eq_str(format, "prometheus") ||
+        accepts_media_type(request, "application/openmetrics-text") ||
+        accepts_media_type(request, "version=0.0.4")) {
+        write_consul_gauges(request, NULL);
+        web_answer_metrics(request);
         return;
     }
     struct buf text;
-    buf_init(&text, NUMBERS_BYTES_MAX);
-    enum err err = metrics_export_print(ask->frontend->web->edge, &text);
+    buf_init(&text, METRICS_BYTES_MAX);
+    enum err err = metrics_export_print(request->frontend->web->edge, &text);
     if (err == ERR_OK) {
-        answer_numbers_as_json(ask, buf_bytes(&text));
+        respond_with_json_metrics(request, buf_bytes(&text));
     } else {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
     }
     buf_done(&text);
 }
@@ -218,9 +220,9 @@ void consul_agent_metrics(const struct web_ask *ask)
 
 /* A log stream for /v1/agent/monitor. Allocated by web_op_new. Logging does not notify the stream,
  * so it polls for new lines every MONITOR_PAUSE. */
-struct monitor {
+struct log_monitor {
     struct web_op op; /* must be the first member */
-    struct web_ask ask;
+    struct web_ask request;
     struct log_tap tap;
     struct loop_timer timer;
     struct buf line; /* the line that has not been sent to the client yet */
@@ -229,7 +231,7 @@ struct monitor {
 
 static void end_monitor(struct web_op *op)
 {
-    struct monitor *monitor = CONTAINER_OF(op, struct monitor, op);
+    struct log_monitor *monitor = CONTAINER_OF(op, struct log_monitor, op);
     loop_timer_cancel(op->frontend->web->loop, &monitor->timer);
     log_tap_close(&monitor->tap);
     buf_done(&monitor->line);
@@ -257,7 +259,7 @@ static enum err put_line_as_json(struct bytes line, struct buf *to)
 }
 
 /* Puts the next log line into `monitor->line`. Returns false if no line is available. */
-static bool fetch_log_line(struct monitor *monitor)
+static bool fetch_log_line(struct log_monitor *monitor)
 {
     char text[LOG_LINE_MAX];
     struct bytes line = {NULL, 0};
@@ -276,13 +278,13 @@ static bool fetch_log_line(struct monitor *monitor)
     return line.len > 0;
 }
 
-static void on_monitor_time(struct loop_timer *timer)
+static void on_monitor_timer(struct loop_timer *timer)
 {
-    struct monitor *monitor = CONTAINER_OF(timer, struct monitor, timer);
+    struct log_monitor *monitor = CONTAINER_OF(timer, struct log_monitor, timer);
     struct http_request *request = monitor->op.request;
     struct loop *loop = monitor->op.frontend->web->loop;
-    enum err err = web_may(&monitor->ask, ACCESS_AGENT, ACCESS_READ,
-                           bytes_of_str(consul_cfg(&monitor->ask)->name))
+    enum err err = web_may(&monitor->request, ACCESS_AGENT, ACCESS_READ,
+                           bytes_of_str(consul_cfg(&monitor->request)->name))
                        ? ERR_OK
                        : ERR_DENIED;
     for (int i = 0;
@@ -292,7 +294,7 @@ static void on_monitor_time(struct loop_timer *timer)
         monitor->line.len = err == ERR_OK ? 0 : monitor->line.len;
     }
     if (err == ERR_OK || err == ERR_FULL) {
-        loop_timer_after(loop, timer, MONITOR_PAUSE, on_monitor_time);
+        loop_timer_after(loop, timer, MONITOR_PAUSE, on_monitor_timer);
         return;
     }
     end_monitor(&monitor->op);
@@ -300,43 +302,44 @@ static void on_monitor_time(struct loop_timer *timer)
     http_respond_end(request);
 }
 
-void consul_agent_monitor(const struct web_ask *ask)
+void consul_agent_monitor(const struct web_ask *request)
 {
     struct bytes word = {NULL, 0};
     enum log_level least = LOG_LEVEL_INFO;
-    (void)web_param(ask, "loglevel", &word);
+    (void)web_param(request, "loglevel", &word);
     word = bytes_eq_nocase(word, BYTES_LITERAL("trace")) ? BYTES_LITERAL("debug")
            : bytes_eq_nocase(word, BYTES_LITERAL("err")) ? BYTES_LITERAL("error")
                                                          : word;
     if (word.len > 0 && log_level_parse(word, &least) != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "Unknown log level: %.*s",
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "Unknown log level: %.*s",
                    BYTES_PRINT(word));
         return;
     }
-    struct monitor *monitor = web_op_new(ask->frontend, ask->http, sizeof(*monitor));
+    struct log_monitor *monitor = web_op_new(request->frontend, request->http, sizeof(*monitor));
     if (monitor == NULL) {
         return;
     }
     if (log_tap_open(&monitor->tap, least) != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, ERR_FULL, "at most %d monitors can be open at once",
-                   LOG_TAPS_MAX);
+        web_refuse(request->frontend, request->http, ERR_FULL,
+                   "at most %d monitors can be open at once", LOG_TAPS_MAX);
         return;
     }
-    monitor->ask = *ask;
-    monitor->as_json = web_flag(ask, "logjson");
+    monitor->request = *request;
+    monitor->as_json = web_flag(request, "logjson");
     monitor->op.cancel = end_monitor;
     monitor->op.for_client_only = true;
     buf_init(&monitor->line, MONITOR_LINE_MAX);
     web_op_begin(&monitor->op);
-    http_respond_begin(
-        ask->http, &(struct http_answer){
-                       .status = 200, .content_type = BYTES_LITERAL("text/plain; charset=utf-8")});
-    on_monitor_time(&monitor->timer);
+    http_respond_begin(request->http, &(struct http_answer){.status = 200,
+                                                            .content_type = BYTES_LITERAL(
+                                                                "text/plain; charset=utf-8")});
+    on_monitor_timer(&monitor->timer);
 }
 
 /* ---- host ------------------------------------------------------------------------------------ */
 
-static void write_use(struct json_out *out, uint64_t total, uint64_t free_bytes, uint64_t used)
+static void write_usage_fields(struct json_out *out, uint64_t total, uint64_t free_bytes,
+                               uint64_t used)
 {
     json_out_field_u64(out, "total", total);
     json_out_field_u64(out, "free", free_bytes);
@@ -344,16 +347,16 @@ static void write_use(struct json_out *out, uint64_t total, uint64_t free_bytes,
     json_out_field_double(out, "usedPercent", total > 0 ? 100.0 * (double)used / (double)total : 0);
 }
 
-void consul_agent_host(const struct web_ask *ask)
+void consul_agent_host(const struct web_ask *request)
 {
     struct process_machine machine;
     struct json_out out;
-    clk_ms now_ms = loop_wall_ms(ask->frontend->web->loop);
-    process_machine_get(consul_cfg(ask)->data_dir, &machine);
-    web_object_begin(ask, &out);
+    clk_ms now_ms = loop_wall_ms(request->frontend->web->loop);
+    process_machine_get(consul_cfg(request)->data_dir, &machine);
+    web_object_begin(request, &out);
     json_out_field_object(&out, "Memory");
-    write_use(&out, machine.memory_bytes, machine.memory_free_bytes,
-              machine.memory_bytes - machine.memory_available_bytes);
+    write_usage_fields(&out, machine.memory_bytes, machine.memory_free_bytes,
+                       machine.memory_bytes - machine.memory_available_bytes);
     json_out_field_u64(&out, "available", machine.memory_available_bytes);
     json_out_object_end(&out);
     json_out_field_array(&out, "CPU");
@@ -373,14 +376,14 @@ void consul_agent_host(const struct web_ask *ask)
     json_out_field_str(&out, "kernelArch", machine.system.machine);
     json_out_object_end(&out);
     json_out_field_object(&out, "Disk");
-    json_out_field_str(&out, "path", consul_cfg(ask)->data_dir);
-    write_use(&out, machine.disk_bytes, machine.disk_free_bytes,
-              machine.disk_bytes - machine.disk_free_bytes);
+    json_out_field_str(&out, "path", consul_cfg(request)->data_dir);
+    write_usage_fields(&out, machine.disk_bytes, machine.disk_free_bytes,
+                       machine.disk_bytes - machine.disk_free_bytes);
     json_out_field_u64(&out, "inodesTotal", machine.inodes);
     json_out_field_u64(&out, "inodesFree", machine.inodes_free);
     json_out_object_end(&out);
     json_out_field_u64(&out, "CollectionTime", now_ms * 1000 * 1000);
     json_out_key(&out, "Errors");
     json_out_null(&out);
-    web_answer_object(ask, &out);
+    web_answer_object(request, &out);
 }
