@@ -123,7 +123,7 @@ static enum err encode_item(struct migration_items *self, const struct migration
         return consul_session_encode_restore(record->object, &self->body, why);
     case MIGRATION_QUERY:
         item->thing = RESTORE_QUERY;
-        return consul_query_restored(record->object, &self->body, why);
+        return consul_query_encode_restore(record->object, &self->body, why);
     case MIGRATION_METHOD:
         item->thing = RESTORE_ACCESS;
         item->name = json_in_text(json_object_get(record->object, "Name"));

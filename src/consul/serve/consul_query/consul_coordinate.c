@@ -6,7 +6,7 @@
 enum {
     /* Measured coordinates change constantly. As in Consul, blocking queries are notified at this
      * interval. */
-    TELL_EVERY_MS = 15000
+    NOTIFY_INTERVAL_MS = 15000
 };
 
 /* Writes a number of seconds at full precision, because microseconds are significant. */
@@ -33,10 +33,10 @@ static void write_coordinate(struct json_out *out, const struct coordinate *c)
     json_out_object_end(out);
 }
 
-void consul_write_own_coordinate(const struct web_ask *ask, struct json_out *out)
+void consul_write_own_coordinate(const struct web_ask *request, struct json_out *out)
 {
     struct coordinate own = COORDINATE_ORIGIN;
-    (void)coordinate_controller_of(ask->frontend->web->edge, consul_self(ask), &own);
+    (void)coordinate_controller_of(request->frontend->web->edge, consul_self(request), &own);
     write_coordinate(out, &own);
 }
 
@@ -52,12 +52,12 @@ struct coordinate_listing {
 static enum err write_node_coordinate(const struct coordinate_listing *listing,
                                       const struct member *member)
 {
-    const struct web_ask *ask = &listing->read->ask;
+    const struct web_ask *request = &listing->read->ask;
     struct bytes segment = {NULL, 0};
     struct coordinate c;
-    if ((web_param(ask, "segment", &segment) && segment.len > 0) ||
+    if ((web_param(request, "segment", &segment) && segment.len > 0) ||
         !consul_shows_node(listing->read, member) ||
-        !coordinate_controller_of(ask->frontend->web->edge, member->node, &c)) {
+        !coordinate_controller_of(request->frontend->web->edge, member->node, &c)) {
         return ERR_NOT_FOUND;
     }
     json_out_object(listing->out);
@@ -122,39 +122,40 @@ static enum err index_of_one_coordinate(struct web_read *web_read, struct table_
     return !stays ? index_of_coordinates(web_read, txn, ret_index) : ERR_OK;
 }
 
-static void start_on_coordinates(struct consul_read *read)
+static void start_coordinate_read(struct consul_read *read)
 {
     read->read.falls_back = !http_query_has(read->ask.http->query, "consistent");
-    read->read.wait_ms = read->read.wait_ms < TELL_EVERY_MS ? read->read.wait_ms : TELL_EVERY_MS;
+    read->read.wait_ms =
+        read->read.wait_ms < NOTIFY_INTERVAL_MS ? read->read.wait_ms : NOTIFY_INTERVAL_MS;
     consul_read_watch(read, TABLE_COORDINATES, bytes_of(NULL, 0), true);
     read->read.topics[0].concerns = consul_is_of_found_node;
     consul_read_watch_node(read);
     consul_read_start(read);
 }
 
-void consul_coordinate_nodes(const struct web_ask *ask)
+void consul_coordinate_nodes(const struct web_ask *request)
 {
-    struct consul_read *read = consul_read_new(ask);
+    struct consul_read *read = consul_read_new(request);
     if (read != NULL) {
         read->render = render_coordinates;
         read->read.index = index_of_coordinates;
         consul_read_scans(read, TABLE_NODES);
-        start_on_coordinates(read);
+        start_coordinate_read(read);
     }
 }
 
-void consul_coordinate_node(const struct web_ask *ask)
+void consul_coordinate_node(const struct web_ask *request)
 {
-    if (consul_refuse_name(ask, "node name") ||
-        web_refuse_access(ask, ACCESS_NODE, ACCESS_READ, ask->rest)) {
+    if (consul_refuse_name(request, "node name") ||
+        web_refuse_access(request, ACCESS_NODE, ACCESS_READ, request->rest)) {
         return;
     }
-    struct consul_read *read = consul_read_new(ask);
+    struct consul_read *read = consul_read_new(request);
     if (read != NULL) {
         read->render = render_one_coordinate;
         read->read.index = index_of_one_coordinate;
         read->missing = "no coordinate for node ";
-        start_on_coordinates(read);
+        start_coordinate_read(read);
     }
 }
 
@@ -173,9 +174,9 @@ static enum err render_datacenter(struct consul_read *read, struct consul_view *
     return err;
 }
 
-void consul_coordinate_datacenters(const struct web_ask *ask)
+void consul_coordinate_datacenters(const struct web_ask *request)
 {
-    struct consul_read *read = consul_agent_read_new(ask);
+    struct consul_read *read = consul_agent_read_new(request);
     if (read != NULL) {
         read->render = render_datacenter;
         consul_read_start(read);
@@ -188,7 +189,7 @@ void consul_coordinate_datacenters(const struct web_ask *ask)
 struct coordinate_update {
     struct web_read read; /* must be first: it starts with the web_op */
     struct web_write write;
-    struct web_ask ask;
+    struct web_ask request;
     struct bytes node; /* the node's name, in the request's arena */
     struct coordinate at;
 };
@@ -231,7 +232,7 @@ static enum err decode_coordinate_update(struct coordinate_update *update, struc
     const struct web_field fields[] = {{"node", WEB_STRING, &update->node},
                                        {"segment", WEB_STRING, &segment},
                                        {"coord", WEB_OBJECT, &coord}};
-    enum err err = web_json_parse(update->ask.http->body, &root, note);
+    enum err err = web_json_parse(update->request.http->body, &root, note);
     if (err == ERR_OK) {
         err = web_json_fields(root, fields, 3, note);
     }
@@ -242,7 +243,7 @@ static enum err decode_coordinate_update(struct coordinate_update *update, struc
         err = err_note_set(note, ERR_BAD_INPUT,
                            "Node must be a node name, and segments are not supported");
     }
-    update->node.data = err == ERR_OK ? arena_dup(update->ask.http->arena, update->node) : NULL;
+    update->node.data = err == ERR_OK ? arena_dup(update->request.http->arena, update->node) : NULL;
     json_decref(root);
     if (err == ERR_OK && update->node.data == NULL) {
         return err_note_set(note, ERR_FULL, "the request needs too much memory");
@@ -253,7 +254,7 @@ static enum err decode_coordinate_update(struct coordinate_update *update, struc
 static void on_coordinate_put(struct web_write *write, const struct node_result *result)
 {
     (void)result;
-    web_answer_text(&CONTAINER_OF(write, struct coordinate_update, write)->ask, 200, NULL, "");
+    web_answer_text(&CONTAINER_OF(write, struct coordinate_update, write)->request, 200, NULL, "");
 }
 
 /* Proposes the coordinate update. As in Consul, an update for a node that no longer exists succeeds
@@ -278,20 +279,21 @@ static void propose_coordinate(struct web_read *read, const struct node_snapshot
     buf_done(&body);
 }
 
-void consul_coordinate_update(const struct web_ask *ask)
+void consul_coordinate_update(const struct web_ask *request)
 {
     struct err_note note = {{0}};
-    struct coordinate_update *update = consul_refuse_scope(ask) || web_refuse_data(ask)
-                                           ? NULL
-                                           : web_op_new(ask->frontend, ask->http, sizeof(*update));
+    struct coordinate_update *update =
+        consul_refuse_scope(request) || web_refuse_data(request)
+            ? NULL
+            : web_op_new(request->frontend, request->http, sizeof(*update));
     if (update == NULL) {
         return;
     }
-    update->ask = *ask;
+    update->request = *request;
     enum err err = decode_coordinate_update(update, &note);
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, "%s", note.text);
-    } else if (!web_refuse_access(ask, ACCESS_NODE, ACCESS_WRITE, update->node)) {
+        web_refuse(request->frontend, request->http, err, "%s", note.text);
+    } else if (!web_refuse_access(request, ACCESS_NODE, ACCESS_WRITE, update->node)) {
         update->write.op = update->read.op;
         update->write.done = on_coordinate_put;
         update->read.consistency = NODE_CONSISTENT;

@@ -13,7 +13,7 @@
 enum {
     ROWS_PER_PART = 32,
     ORDERED_PER_PART = 1024,
-    CHOSEN_MAX = 100000 /* rows per response; this many fit into a request's memory */
+    RESULT_ROWS_MAX = 100000 /* rows per response; this many fit into a request's memory */
 };
 
 /* ---- definitions ----------------------------------------------------------------------------- */
@@ -84,11 +84,11 @@ static void write_query(struct json_out *out, const struct prepared_query *query
 
 /* Returns whether a list may show the query to the caller. The ID of an unnamed query gives full
  * access to it, so such a query is listed only for callers with ACL write permission. */
-static bool shows_query(const struct web_ask *ask, const struct prepared_query *query)
+static bool may_list_query(const struct web_ask *request, const struct prepared_query *query)
 {
     return prepared_query_is_named(query)
-               ? web_may(ask, ACCESS_QUERY, ACCESS_READ, query->name)
-               : web_may(ask, ACCESS_ACL, ACCESS_WRITE, bytes_of(NULL, 0));
+               ? web_may(request, ACCESS_QUERY, ACCESS_READ, query->name)
+               : web_may(request, ACCESS_ACL, ACCESS_WRITE, bytes_of(NULL, 0));
 }
 
 static enum err index_of_queries(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
@@ -105,7 +105,7 @@ struct query_listing {
 static enum err write_listed_query(void *context, const struct prepared_query *query)
 {
     const struct query_listing *listing = context;
-    if (shows_query(&listing->read->ask, query)) {
+    if (may_list_query(&listing->read->ask, query)) {
         write_query(listing->out, query);
     }
     return ERR_OK;
@@ -122,13 +122,13 @@ static enum err render_queries(struct consul_read *read, struct consul_view *vie
     return ERR_OK;
 }
 
-void consul_queries(const struct web_ask *ask)
+void consul_queries(const struct web_ask *request)
 {
-    if (ask->http->method == HTTP1_METHOD_POST) {
-        consul_query_change(ask, NULL);
+    if (request->http->method == HTTP1_METHOD_POST) {
+        consul_query_change(request, NULL);
         return;
     }
-    struct consul_read *read = consul_read_new(ask);
+    struct consul_read *read = consul_read_new(request);
     if (read != NULL) {
         read->render = render_queries;
         read->read.index = index_of_queries;
@@ -139,42 +139,44 @@ void consul_queries(const struct web_ask *ask)
 }
 
 /* Rejects the request if `err` is an error. Returns true if it was rejected. */
-static bool refuse_query_read(const struct web_ask *ask, enum err err, const struct err_note *note)
+static bool refuse_query_read(const struct web_ask *request, enum err err,
+                              const struct err_note *note)
 {
     if (err == ERR_NOT_FOUND) {
-        web_refuse(ask->frontend, ask->http, err, "Query not found");
+        web_refuse(request->frontend, request->http, err, "Query not found");
     } else if (err != ERR_OK && note != NULL && note->text[0] != '\0') {
-        web_refuse(ask->frontend, ask->http, ERR_REFUSED, "%s", note->text);
+        web_refuse(request->frontend, request->http, ERR_REFUSED, "%s", note->text);
     } else if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
     }
     return err != ERR_OK;
 }
 
-static void answer_one_query(struct web_read *web_read, const struct node_snapshot *snapshot,
-                             uint64_t index)
+static void respond_with_query(struct web_read *web_read, const struct node_snapshot *snapshot,
+                               uint64_t index)
 {
     struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
-    const struct web_ask *ask = &read->ask;
+    const struct web_ask *request = &read->ask;
     struct access_id id;
     struct prepared_query query;
     struct json_out out;
-    enum err err = access_id_parse(ask->rest, &id) ? prepared_query_get(snapshot->txn, &id, &query)
-                                                   : ERR_NOT_FOUND;
+    enum err err = access_id_parse(request->rest, &id)
+                       ? prepared_query_get(snapshot->txn, &id, &query)
+                       : ERR_NOT_FOUND;
     if (err != ERR_OK) {
-        (void)refuse_query_read(ask, err, NULL);
+        (void)refuse_query_read(request, err, NULL);
         return;
     }
     if (prepared_query_is_named(&query) &&
-        web_refuse_access(ask, ACCESS_QUERY, ACCESS_READ, query.name)) {
+        web_refuse_access(request, ACCESS_QUERY, ACCESS_READ, query.name)) {
         return;
     }
     consul_headers_make(&read->headers, read, snapshot, index);
-    web_json_begin(ask, &out);
+    web_json_begin(request, &out);
     json_out_array(&out);
     write_query(&out, &query);
     json_out_array_end(&out);
-    web_answer_json(ask, &out, read->headers.fields, read->headers.count);
+    web_answer_json(request, &out, read->headers.fields, read->headers.count);
 }
 
 /* Writes the fields in which Consul's response bodies repeat the response headers. */
@@ -189,40 +191,40 @@ static void write_query_meta(struct json_out *out, const struct consul_read *rea
                        read->read.consistency == NODE_STALE ? "stale" : read->label);
 }
 
-static bool resolve_asked_query(const struct web_ask *ask, struct prepared_query *ret_query)
+static bool resolve_requested_query(const struct web_ask *request, struct prepared_query *ret_query)
 {
     struct err_note note = {{0}};
-    enum err err = query_controller_resolve(ask->frontend->web->edge, ask->rest, ask->http->arena,
-                                            ret_query, &note);
-    return !refuse_query_read(ask, err, &note);
+    enum err err = query_controller_resolve(request->frontend->web->edge, request->rest,
+                                            request->http->arena, ret_query, &note);
+    return !refuse_query_read(request, err, &note);
 }
 
-static void answer_explained(struct web_read *web_read, const struct node_snapshot *snapshot,
-                             uint64_t index)
+static void respond_to_explain(struct web_read *web_read, const struct node_snapshot *snapshot,
+                               uint64_t index)
 {
     (void)index;
     struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
-    const struct web_ask *ask = &read->ask;
+    const struct web_ask *request = &read->ask;
     struct prepared_query query;
     struct json_out out;
-    if (!resolve_asked_query(ask, &query) ||
+    if (!resolve_requested_query(request, &query) ||
         (prepared_query_is_named(&query)
-             ? web_refuse_access(ask, ACCESS_QUERY, ACCESS_READ, query.name)
-             : web_refuse_access(ask, ACCESS_ACL, ACCESS_WRITE, bytes_of(NULL, 0)))) {
+             ? web_refuse_access(request, ACCESS_QUERY, ACCESS_READ, query.name)
+             : web_refuse_access(request, ACCESS_ACL, ACCESS_WRITE, bytes_of(NULL, 0)))) {
         return;
     }
     consul_headers_make(&read->headers, read, snapshot, snapshot->index);
-    web_object_begin(ask, &out);
+    web_object_begin(request, &out);
     json_out_key(&out, "Query");
     write_query(&out, &query);
     write_query_meta(&out, read, snapshot);
     json_out_object_end(&out);
-    web_answer_json(ask, &out, read->headers.fields, read->headers.count);
+    web_answer_json(request, &out, read->headers.fields, read->headers.count);
 }
 
 /* ---- executing ------------------------------------------------------------------------------- */
 
-struct chosen_row {
+struct result_row {
     uint64_t rank; /* sort key: distance first, then a random number */
     uint32_t node;
     bool watched;
@@ -233,15 +235,15 @@ struct chosen_row {
  * phase may take several calls of render():
  *
  *   select (`rows` is a max-heap by rank) --> sort (the heap shrinks) --> write */
-struct execution {
+struct query_execution {
     struct prepared_query query;
     struct node_snapshot state; /* the snapshot's metadata only, without its tables */
-    const struct web_ask *ask;
+    const struct web_ask *request;
     /* the token in effect for the current step; NULL if ACLs are disabled */
     const struct access_holder *who;
     struct coordinate_controller_origin origin;
-    struct chosen_row *rows;
-    size_t room;
+    struct result_row *rows;
+    size_t capacity;
     size_t limit; /* 0 for no limit */
     size_t count;
     size_t heaped;
@@ -250,7 +252,7 @@ struct execution {
 };
 
 /* Replaces the top of the heap with `row` and sifts the row down. */
-static void sink_chosen_row(struct execution *run, struct chosen_row row)
+static void heap_sift_down(struct query_execution *run, struct result_row row)
 {
     size_t at = 0;
     for (size_t below = 1; below < run->heaped; below = 2 * at + 1) {
@@ -266,11 +268,11 @@ static void sink_chosen_row(struct execution *run, struct chosen_row row)
     run->rows[at] = row;
 }
 
-static enum err keep_chosen_row(struct execution *run, struct chosen_row row)
+static enum err heap_add_row(struct query_execution *run, struct result_row row)
 {
-    if (run->count == run->room) {
+    if (run->count == run->capacity) {
         if (run->count == run->limit && row.rank < run->rows[0].rank) {
-            sink_chosen_row(run, row);
+            heap_sift_down(run, row);
         }
         return run->count == run->limit ? ERR_OK : ERR_TOO_LARGE;
     }
@@ -283,9 +285,9 @@ static enum err keep_chosen_row(struct execution *run, struct chosen_row row)
     return ERR_OK;
 }
 
-static enum err choose_query_row(void *context, const struct catalog_healthy *healthy)
+static enum err add_result_row(void *context, const struct catalog_healthy *healthy)
 {
-    struct execution *run = context;
+    struct query_execution *run = context;
     const struct registry_instance *instance = healthy->instance;
     if (run->who != NULL &&
         (!access_may(run->who, ACCESS_SERVICE, ACCESS_READ, instance->service) ||
@@ -293,75 +295,75 @@ static enum err choose_query_row(void *context, const struct catalog_healthy *he
         return ERR_OK;
     }
     uint64_t near = coordinate_controller_rank(&run->origin, instance->node);
-    uint64_t chance = rnd_u64(loop_rnd(run->ask->frontend->web->loop));
-    return keep_chosen_row(run, (struct chosen_row){.rank = near << 32 | chance >> 32,
-                                                    .node = instance->node,
-                                                    .watched = healthy->watched,
-                                                    .id = instance->id});
+    uint64_t chance = rnd_u64(loop_rnd(run->request->frontend->web->loop));
+    return heap_add_row(run, (struct result_row){.rank = near << 32 | chance >> 32,
+                                                 .node = instance->node,
+                                                 .watched = healthy->watched,
+                                                 .id = instance->id});
 }
 
 /* Selects the token for the execution: the query's own token if it has any, otherwise the caller's.
  * Returns false if that token is not valid. */
-static bool take_query_rights(struct execution *run)
+static bool select_query_token(struct query_execution *run)
 {
-    const struct web *web = run->ask->frontend->web;
+    const struct web *web = run->request->frontend->web;
     const struct access_table *table = token_cache_table_unconfirmed(web->edge);
     bool has_own = run->query.has_token && access_is_on(table);
     run->who = has_own ? access_by_secret(table, run->query.token, clk_cluster_ms())
-                       : web_caller(run->ask->http);
+                       : web_caller(run->request->http);
     return run->who != NULL || !access_is_on(table);
 }
 
 /* Selects and sorts the result rows. Returns ERR_INCOMPLETE if it must be called again. */
-static enum err choose_query_rows(struct execution *run, struct table_txn *catalog)
+static enum err select_and_sort_rows(struct query_execution *run, struct table_txn *catalog)
 {
     if (!run->is_chosen) {
-        if (!take_query_rights(run)) {
+        if (!select_query_token(run)) {
             return ERR_DENIED;
         }
-        TRY(query_controller_run(catalog, &run->query, choose_query_row, run));
+        TRY(query_controller_run(catalog, &run->query, add_result_row, run));
         run->is_chosen = true;
     }
     for (size_t i = 0; i < ORDERED_PER_PART && run->heaped > 1; i++) {
-        const struct chosen_row last = run->rows[--run->heaped];
+        const struct result_row last = run->rows[--run->heaped];
         run->rows[run->heaped] = run->rows[0];
-        sink_chosen_row(run, last);
+        heap_sift_down(run, last);
     }
     return run->heaped > 1 ? ERR_INCOMPLETE : ERR_OK;
 }
 
 /* Returns the client's IP address: the first entry of X-Forwarded-For if present, otherwise the
  * peer address. */
-static struct bytes ip_of_caller(const struct web_ask *ask, char dest[NET_IP_TEXT_MAX])
+static struct bytes ip_of_caller(const struct web_ask *request, char dest[NET_IP_TEXT_MAX])
 {
-    struct bytes list = http_request_header(ask->http, BYTES_LITERAL("X-Forwarded-For"));
+    struct bytes list = http_request_header(request->http, BYTES_LITERAL("X-Forwarded-For"));
     struct bytes first;
-    struct net_addr peer = http_request_peer(ask->http);
+    struct net_addr peer = http_request_peer(request->http);
     return list.len > 0 && text_next_item(&list, &first) ? first
                                                          : bytes_of_str(net_ip_format(&peer, dest));
 }
 
-static enum err begin_execution(struct execution *run, struct table_txn *catalog)
+static enum err begin_execution(struct query_execution *run, struct table_txn *catalog)
 {
-    const struct web_ask *ask = run->ask;
+    const struct web_ask *request = run->request;
     struct bytes near = {NULL, 0};
     char ip[NET_IP_TEXT_MAX];
     struct catalog_count count;
-    near = web_param(ask, "near", &near) && near.len > 0 ? near : run->query.near;
-    run->origin = coordinate_controller_origin_of(ask->frontend->web->edge, catalog, near,
-                                                  ip_of_caller(ask, ip));
+    near = web_param(request, "near", &near) && near.len > 0 ? near : run->query.near;
+    run->origin = coordinate_controller_origin_of(request->frontend->web->edge, catalog, near,
+                                                  ip_of_caller(request, ip));
     TRY(catalog_count(catalog, run->query.service, &count));
     uint64_t most = count.available + count.consistent;
     /* the service may be "consul", which lists the members */
     most = most == 0 ? MEMBER_COUNT_MAX : most;
     most = run->limit > 0 && run->limit < most ? run->limit : most;
-    run->room = most < CHOSEN_MAX ? most : CHOSEN_MAX;
-    run->rows = arena_alloc(ask->http->arena, run->room * sizeof(*run->rows));
+    run->capacity = most < RESULT_ROWS_MAX ? most : RESULT_ROWS_MAX;
+    run->rows = arena_alloc(request->http->arena, run->capacity * sizeof(*run->rows));
     return run->rows == NULL ? ERR_FULL : ERR_OK;
 }
 
-static enum err write_chosen_row(struct consul_view *view, const struct execution *run,
-                                 const struct chosen_row *row)
+static enum err write_result_row(struct consul_view *view, const struct query_execution *run,
+                                 const struct result_row *row)
 {
     struct member member;
     struct registry_instance instance;
@@ -377,18 +379,18 @@ static enum err write_chosen_row(struct consul_view *view, const struct executio
     return consul_write_health(view, &member, &instance, row->watched);
 }
 
-static enum err render_executed(struct consul_read *read, struct consul_view *view)
+static enum err render_query_results(struct consul_read *read, struct consul_view *view)
 {
-    struct execution *run = read->progress;
+    struct query_execution *run = read->progress;
     struct json_out *out = view->out;
-    TRY(choose_query_rows(run, view->txn));
+    TRY(select_and_sort_rows(run, view->txn));
     if (consul_begins(read)) {
         json_out_object(out);
         json_out_field_bytes(out, "Service", run->query.service);
         json_out_field_array(out, "Nodes");
     }
     for (size_t i = 0; i < ROWS_PER_PART && run->written < run->count; i++) {
-        TRY(write_chosen_row(view, run, &run->rows[run->written++]));
+        TRY(write_result_row(view, run, &run->rows[run->written++]));
     }
     if (run->written < run->count) {
         return ERR_INCOMPLETE;
@@ -402,68 +404,69 @@ static enum err render_executed(struct consul_read *read, struct consul_view *vi
     return ERR_OK;
 }
 
-static void answer_executed(struct web_read *web_read, const struct node_snapshot *snapshot,
-                            uint64_t index)
+static void respond_to_execute(struct web_read *web_read, const struct node_snapshot *snapshot,
+                               uint64_t index)
 {
     (void)index;
     struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
-    const struct web_ask *ask = &read->ask;
+    const struct web_ask *request = &read->ask;
     struct bytes text = {NULL, 0};
     uint64_t limit = 0;
-    if (web_param(ask, "limit", &text) && text.len > 0 && text_parse_u64(text, &limit) != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "Bad limit: expected a number");
+    if (web_param(request, "limit", &text) && text.len > 0 &&
+        text_parse_u64(text, &limit) != ERR_OK) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "Bad limit: expected a number");
         return;
     }
-    struct execution *run = arena_alloc(ask->http->arena, sizeof(*run));
+    struct query_execution *run = arena_alloc(request->http->arena, sizeof(*run));
     if (run == NULL) {
-        (void)refuse_query_read(ask, ERR_FULL, NULL);
+        (void)refuse_query_read(request, ERR_FULL, NULL);
         return;
     }
-    *run = (struct execution){.ask = ask, .state = *snapshot, .limit = limit};
-    if (!resolve_asked_query(ask, &run->query)) {
+    *run = (struct query_execution){.request = request, .state = *snapshot, .limit = limit};
+    if (!resolve_requested_query(request, &run->query)) {
         return;
     }
-    if (!take_query_rights(run)) {
-        web_refuse_status(ask->frontend, ask->http, 403, "unknown_token", "ACL not found");
+    if (!select_query_token(run)) {
+        web_refuse_status(request->frontend, request->http, 403, "unknown_token", "ACL not found");
         return;
     }
-    run->query.connect = run->query.connect || web_flag(ask, "connect");
+    run->query.connect = run->query.connect || web_flag(request, "connect");
     read->progress = run;
     consul_read_scans(read, TABLE_INSTANCES);
-    read->render = render_executed;
+    read->render = render_query_results;
     consul_headers_make(&read->headers, read, snapshot, snapshot->index);
-    web_tell_consistency(ask, snapshot, bytes_of(NULL, 0));
+    web_tell_consistency(request, snapshot, bytes_of(NULL, 0));
     enum err err = begin_execution(run, snapshot->txn);
     if (err == ERR_OK) {
         err = consul_answer_rendered(read, snapshot, &read->headers);
     }
-    (void)refuse_query_read(ask, err, NULL);
+    (void)refuse_query_read(request, err, NULL);
 }
 
 /* ---- paths ----------------------------------------------------------------------------------- */
 
-static bool take_path_end(struct bytes *path, struct bytes end)
+static bool strip_path_suffix(struct bytes *path, struct bytes end)
 {
     bool has = path->len >= end.len && bytes_eq(bytes_from(*path, path->len - end.len), end);
     path->len -= has ? end.len : 0;
     return has;
 }
 
-void consul_query(const struct web_ask *ask)
+void consul_query(const struct web_ask *request)
 {
-    struct web_ask named = *ask;
+    struct web_ask named = *request;
     struct access_id id;
-    bool executes = take_path_end(&named.rest, BYTES_LITERAL("/execute"));
-    bool explains = !executes && take_path_end(&named.rest, BYTES_LITERAL("/explain"));
+    bool executes = strip_path_suffix(&named.rest, BYTES_LITERAL("/execute"));
+    bool explains = !executes && strip_path_suffix(&named.rest, BYTES_LITERAL("/explain"));
     bool changes =
-        ask->http->method == HTTP1_METHOD_PUT || ask->http->method == HTTP1_METHOD_DELETE;
-    if (changes && !access_id_parse(ask->rest, &id)) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+        request->http->method == HTTP1_METHOD_PUT || request->http->method == HTTP1_METHOD_DELETE;
+    if (changes && !access_id_parse(request->rest, &id)) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "a prepared query can only be modified by ID");
         return;
     }
     if (changes) {
-        consul_query_change(ask, &id);
+        consul_query_change(request, &id);
         return;
     }
     if (named.rest.len > CONSUL_NAME_MAX && consul_refuse_name(&named, "query's name")) {
@@ -474,7 +477,9 @@ void consul_query(const struct web_ask *ask)
     if (read == NULL || (executes && !consul_read_cached(read))) {
         return;
     }
-    read->read.answer = executes ? answer_executed : explains ? answer_explained : answer_one_query;
+    read->read.answer = executes   ? respond_to_execute
+                        : explains ? respond_to_explain
+                                   : respond_with_query;
     if (executes || explains) {
         read->read.min_index = 0;
     } else {

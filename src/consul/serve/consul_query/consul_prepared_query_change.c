@@ -9,14 +9,14 @@
 struct query_change {
     struct web_read read; /* must be first: it starts with the web_op */
     struct web_write write;
-    struct web_ask ask;
+    struct web_ask request;
     struct access_id id;
     uint16_t kind;
 };
 
 /* A decoded request body. The slices borrow from its JSON tree and from the buffers in
  * `buffers`. */
-struct query_wish {
+struct query_input {
     struct prepared_query query;
     struct bytes id;
     struct bytes session;
@@ -25,36 +25,36 @@ struct query_wish {
     struct bytes sameness;
     const json_t *targets;
     const json_t *lists[PREPARED_QUERY_LISTS];
-    struct buf room[PREPARED_QUERY_LISTS];
+    struct buf buffers[PREPARED_QUERY_LISTS];
 };
 
 #define FIELDS(object, fields, note)                                                               \
     ((object) == NULL ? ERR_OK : web_json_fields(object, fields, COUNT_OF(fields), note))
 
-static enum err decode_query_service(const json_t *object, struct query_wish *wish,
+static enum err decode_query_service(const json_t *object, struct query_input *input,
                                      struct err_note *note)
 {
-    struct prepared_query *query = &wish->query;
+    struct prepared_query *query = &input->query;
     const json_t *failover = NULL;
     const struct web_field of_service[] = {
         {"service", WEB_STRING, &query->service},
         {"failover", WEB_OBJECT, &failover},
         {"onlypassing", WEB_BOOL, &query->only_passing},
-        {"ignorecheckids", WEB_ARRAY, &wish->lists[PREPARED_QUERY_IGNORED]},
+        {"ignorecheckids", WEB_ARRAY, &input->lists[PREPARED_QUERY_IGNORED]},
         {"near", WEB_STRING, &query->near},
-        {"tags", WEB_ARRAY, &wish->lists[PREPARED_QUERY_TAGS]},
-        {"nodemeta", WEB_OBJECT, &wish->lists[PREPARED_QUERY_NODE_META]},
-        {"servicemeta", WEB_OBJECT, &wish->lists[PREPARED_QUERY_SERVICE_META]},
+        {"tags", WEB_ARRAY, &input->lists[PREPARED_QUERY_TAGS]},
+        {"nodemeta", WEB_OBJECT, &input->lists[PREPARED_QUERY_NODE_META]},
+        {"servicemeta", WEB_OBJECT, &input->lists[PREPARED_QUERY_SERVICE_META]},
         {"connect", WEB_BOOL, &query->connect},
-        {"samenessgroup", WEB_STRING, &wish->sameness},
-        {"peer", WEB_STRING, &wish->sameness},
+        {"samenessgroup", WEB_STRING, &input->sameness},
+        {"peer", WEB_STRING, &input->sameness},
     };
     const json_t *nearest = NULL;
     const struct web_field as_given[] = {{"nearestn", WEB_ANY, &nearest}};
     const struct web_field of_failover[] = {
         {"nearestn", WEB_COUNT, &query->nearest_datacenters},
-        {"datacenters", WEB_ARRAY, &wish->lists[PREPARED_QUERY_DATACENTERS]},
-        {"targets", WEB_ARRAY, &wish->targets},
+        {"datacenters", WEB_ARRAY, &input->lists[PREPARED_QUERY_DATACENTERS]},
+        {"targets", WEB_ARRAY, &input->targets},
     };
     TRY(FIELDS(object, of_service, note));
     TRY(FIELDS(failover, as_given, note));
@@ -64,7 +64,7 @@ static enum err decode_query_service(const json_t *object, struct query_wish *wi
                             (long long)json_integer_value(nearest));
     }
     TRY(FIELDS(failover, of_failover, note));
-    if (wish->sameness.len > 0 || json_array_size(wish->targets) > 0) {
+    if (input->sameness.len > 0 || json_array_size(input->targets) > 0) {
 
         return err_note_set(
             note, ERR_BAD_INPUT,
@@ -73,11 +73,11 @@ static enum err decode_query_service(const json_t *object, struct query_wish *wi
     return ERR_OK;
 }
 
-static enum err decode_query_list(struct query_wish *wish, size_t which, struct err_note *note)
+static enum err decode_query_list(struct query_input *input, size_t which, struct err_note *note)
 {
     /* jansson cannot iterate over a const object */
-    json_t *given = (json_t *)(uintptr_t)wish->lists[which];
-    struct registry_list *list = &wish->query.lists[which];
+    json_t *given = (json_t *)(uintptr_t)input->lists[which];
+    struct registry_list *list = &input->query.lists[which];
     const char *key = NULL;
     json_t *item = NULL;
     bool are_texts = true;
@@ -85,14 +85,14 @@ static enum err decode_query_list(struct query_wish *wish, size_t which, struct 
     for (size_t i = 0; i < json_array_size(given) && are_texts && err == ERR_OK; i++) {
         item = json_array_get(given, i);
         are_texts = json_is_string(item);
-        err = are_texts ? registry_tag_add(list, web_json_text(item), &wish->room[which]) : err;
+        err = are_texts ? registry_tag_add(list, web_json_text(item), &input->buffers[which]) : err;
     }
     json_object_foreach(given, key, item)
     {
         are_texts = are_texts && json_is_string(item);
         if (are_texts && err == ERR_OK) {
             const struct registry_pair pair = {bytes_of_str(key), web_json_text(item)};
-            err = registry_pair_add(list, &pair, &wish->room[which]);
+            err = registry_pair_add(list, &pair, &input->buffers[which]);
         }
     }
     return are_texts ? err
@@ -101,23 +101,23 @@ static enum err decode_query_list(struct query_wish *wish, size_t which, struct 
                                     "contain only strings");
 }
 
-static enum err decode_query(const json_t *root, struct query_wish *wish, struct err_note *note)
+static enum err decode_query(const json_t *root, struct query_input *input, struct err_note *note)
 {
-    struct prepared_query *query = &wish->query;
+    struct prepared_query *query = &input->query;
     const json_t *service = NULL;
     const json_t *template = NULL;
     const json_t *dns = NULL;
     const struct web_field of_query[] = {
-        {"id", WEB_STRING, &wish->id},
+        {"id", WEB_STRING, &input->id},
         {"name", WEB_STRING, &query->name},
-        {"session", WEB_STRING, &wish->session},
-        {"token", WEB_STRING, &wish->token},
+        {"session", WEB_STRING, &input->session},
+        {"token", WEB_STRING, &input->token},
         {"service", WEB_OBJECT, &service},
         {"template", WEB_OBJECT, &template},
         {"dns", WEB_OBJECT, &dns},
     };
     const struct web_field of_template[] = {
-        {"type", WEB_STRING, &wish->type},
+        {"type", WEB_STRING, &input->type},
         {"regexp", WEB_STRING, &query->expression},
         {"removeemptytags", WEB_BOOL, &query->removes_empty_tags},
     };
@@ -130,58 +130,58 @@ static enum err decode_query(const json_t *root, struct query_wish *wish, struct
         err = FIELDS(dns, of_dns, note);
     }
     if (err == ERR_OK) {
-        err = decode_query_service(service, wish, note);
+        err = decode_query_service(service, input, note);
     }
     for (size_t i = 0; i < PREPARED_QUERY_LISTS && err == ERR_OK; i++) {
-        err = decode_query_list(wish, i, note);
+        err = decode_query_list(input, i, note);
     }
-    query->is_template = wish->type.len > 0;
-    query->has_session = wish->session.len > 0;
+    query->is_template = input->type.len > 0;
+    query->has_session = input->session.len > 0;
     return err;
 }
 
-enum err consul_query_restored(const json_t *root, struct buf *to, struct err_note *note)
+enum err consul_query_encode_restore(const json_t *root, struct buf *to, struct err_note *note)
 {
-    struct query_wish wish = {.query = {.has_token = false}};
-    struct prepared_query *query = &wish.query;
+    struct query_input input = {.query = {.has_token = false}};
+    struct prepared_query *query = &input.query;
     for (size_t i = 0; i < PREPARED_QUERY_LISTS; i++) {
-        buf_init(&wish.room[i], PREPARED_QUERY_BODY_MAX);
+        buf_init(&input.buffers[i], PREPARED_QUERY_BODY_MAX);
     }
-    enum err err = decode_query(root, &wish, note);
-    query->has_token = wish.token.len > 0;
+    enum err err = decode_query(root, &input, note);
+    query->has_token = input.token.len > 0;
     if (query->has_token) {
-        token_cache_hash(wish.token, query->token);
+        token_cache_hash(input.token, query->token);
     }
-    bool has_ids = access_id_parse(wish.id, &query->id) &&
-                   (!query->has_session || access_id_parse(wish.session, &query->session));
+    bool has_ids = access_id_parse(input.id, &query->id) &&
+                   (!query->has_session || access_id_parse(input.session, &query->session));
     if (err == ERR_OK) {
         err = has_ids ? prepared_query_put_encode(query, to) : ERR_BAD_INPUT;
     }
     for (size_t i = 0; i < PREPARED_QUERY_LISTS; i++) {
-        buf_done(&wish.room[i]);
+        buf_done(&input.buffers[i]);
     }
     return err;
 }
 
 /* Validates a query template by expanding it for the query's own name. */
-static enum err check_query_template(const struct query_wish *wish, struct arena *arena,
+static enum err check_query_template(const struct query_input *input, struct arena *arena,
                                      struct err_note *note)
 {
-    struct prepared_query filled = wish->query;
-    enum err err = bytes_eq_str(wish->type, "name_prefix_match")
+    struct prepared_query filled = input->query;
+    enum err err = bytes_eq_str(input->type, "name_prefix_match")
                        ? query_controller_fill(&filled, filled.name, arena, note)
                        : err_note_set(note, ERR_BAD_INPUT, "Bad Template.Type '%.*s'",
-                                      BYTES_PRINT(wish->type));
+                                      BYTES_PRINT(input->type));
     return err == ERR_BAD_INPUT ? err_note_wrap(note, ERR_REFUSED, "failed compiling template")
                                 : err;
 }
 
-static enum err check_query_wish(const struct query_change *change, struct query_wish *wish,
-                                 struct err_note *note)
+static enum err validate_query_input(const struct query_change *change, struct query_input *input,
+                                     struct err_note *note)
 {
-    struct prepared_query *query = &wish->query;
+    struct prepared_query *query = &input->query;
     uint64_t ttl_ms = 0;
-    if (change->kind == PREPARED_QUERY_CMD_CREATE && wish->id.len > 0) {
+    if (change->kind == PREPARED_QUERY_CMD_CREATE && input->id.len > 0) {
         return err_note_set(note, ERR_REFUSED,
                             "ID must be empty when creating a new prepared query");
     }
@@ -199,32 +199,33 @@ static enum err check_query_wish(const struct query_change *change, struct query
             "Invalid prepared query: Bad DNS TTL '%.*s': time: invalid duration %.*s",
             BYTES_PRINT(query->ttl), BYTES_PRINT(query->ttl));
     }
-    if (query->has_session && !access_id_parse(wish->session, &query->session)) {
+    if (query->has_session && !access_id_parse(input->session, &query->session)) {
         return err_note_set(note, ERR_REFUSED, "invalid session \"%.*s\"",
-                            BYTES_PRINT(wish->session));
+                            BYTES_PRINT(input->session));
     }
-    return query->is_template ? check_query_template(wish, change->ask.http->arena, note) : ERR_OK;
+    return query->is_template ? check_query_template(input, change->request.http->arena, note)
+                              : ERR_OK;
 }
 
 /* Sets the query's token hash. A caller with ACL write permission would see the real secret in
  * Consul, so it may send back the "<hidden>" placeholder to keep the existing token. */
-static enum err take_query_token(const struct web_ask *ask, struct query_wish *wish,
-                                 const struct prepared_query *old, struct err_note *note)
+static enum err set_query_token(const struct web_ask *request, struct query_input *input,
+                                const struct prepared_query *old, struct err_note *note)
 {
-    wish->query.has_token = wish->token.len > 0;
-    if (!bytes_eq_str(wish->token, CONSUL_HIDDEN_TOKEN)) {
-        if (wish->query.has_token) {
-            token_cache_hash(wish->token, wish->query.token);
+    input->query.has_token = input->token.len > 0;
+    if (!bytes_eq_str(input->token, CONSUL_HIDDEN_TOKEN)) {
+        if (input->query.has_token) {
+            token_cache_hash(input->token, input->query.token);
         }
         return ERR_OK;
     }
-    if (!old->has_token || !web_may(ask, ACCESS_ACL, ACCESS_WRITE, bytes_of(NULL, 0))) {
+    if (!old->has_token || !web_may(request, ACCESS_ACL, ACCESS_WRITE, bytes_of(NULL, 0))) {
         return err_note_set(note, ERR_REFUSED,
                             "Invalid prepared query: Bad Token '" CONSUL_HIDDEN_TOKEN
                             "', it looks like a query definition with a redacted token was "
                             "submitted");
     }
-    memcpy(wish->query.token, old->token, sizeof(old->token));
+    memcpy(input->query.token, old->token, sizeof(old->token));
     return ERR_OK;
 }
 
@@ -235,58 +236,58 @@ static void on_query_changed(struct web_write *write, const struct node_result *
     char id[ACCESS_ID_TEXT];
     struct json_out out;
     if (change->kind != PREPARED_QUERY_CMD_CREATE) {
-        web_answer_text(&change->ask, 200, NULL, "");
+        web_answer_text(&change->request, 200, NULL, "");
         return;
     }
     access_id_text(&change->id, id);
-    web_object_begin(&change->ask, &out);
+    web_object_begin(&change->request, &out);
     json_out_field_str(&out, "ID", id);
-    web_answer_object(&change->ask, &out);
+    web_answer_object(&change->request, &out);
 }
 
-static bool refuse_query_write(const struct web_ask *ask, const struct prepared_query *query)
+static bool refuse_query_write(const struct web_ask *request, const struct prepared_query *query)
 {
     return prepared_query_is_named(query) &&
-           web_refuse_access(ask, ACCESS_QUERY, ACCESS_WRITE, query->name);
+           web_refuse_access(request, ACCESS_QUERY, ACCESS_WRITE, query->name);
 }
 
 /* Decodes and validates the request body, and encodes the command into `body`. Returns false if the
  * request was rejected. */
-static bool encode_query_wish(struct query_change *change, const struct prepared_query *old,
-                              struct buf *body)
+static bool encode_query_command(struct query_change *change, const struct prepared_query *old,
+                                 struct buf *body)
 {
-    const struct web_ask *ask = &change->ask;
-    struct query_wish wish = {.query = {.id = change->id}};
+    const struct web_ask *request = &change->request;
+    struct query_input input = {.query = {.id = change->id}};
     struct err_note note = {{0}};
     json_t *root = NULL;
     for (size_t i = 0; i < PREPARED_QUERY_LISTS; i++) {
-        buf_init(&wish.room[i], PREPARED_QUERY_BODY_MAX);
+        buf_init(&input.buffers[i], PREPARED_QUERY_BODY_MAX);
     }
-    enum err err = web_json_parse(ask->http->body, &root, &note);
+    enum err err = web_json_parse(request->http->body, &root, &note);
     if (err == ERR_OK) {
-        err = decode_query(root, &wish, &note);
+        err = decode_query(root, &input, &note);
     }
-    bool is_denied = err == ERR_OK && refuse_query_write(ask, &wish.query);
+    bool is_denied = err == ERR_OK && refuse_query_write(request, &input.query);
     if (!is_denied) {
         if (err == ERR_OK) {
-            err = check_query_wish(change, &wish, &note);
+            err = validate_query_input(change, &input, &note);
         }
         if (err == ERR_OK) {
-            err = take_query_token(ask, &wish, old, &note);
+            err = set_query_token(request, &input, old, &note);
         }
         if (err == ERR_OK) {
-            err = prepared_query_put_encode(&wish.query, body);
+            err = prepared_query_put_encode(&input.query, body);
         }
     }
     if (err == ERR_FULL || err == ERR_TOO_LARGE) {
-        web_refuse(ask->frontend, ask->http, ERR_TOO_LARGE,
+        web_refuse(request->frontend, request->http, ERR_TOO_LARGE,
                    "the prepared query exceeds %d bytes or its name exceeds %d bytes",
                    PREPARED_QUERY_BODY_MAX, PREPARED_QUERY_NAME_MAX);
     } else if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, "%s", note.text);
+        web_refuse(request->frontend, request->http, err, "%s", note.text);
     }
     for (size_t i = 0; i < PREPARED_QUERY_LISTS; i++) {
-        buf_done(&wish.room[i]);
+        buf_done(&input.buffers[i]);
     }
     json_decref(root);
     return err == ERR_OK && !is_denied;
@@ -302,7 +303,7 @@ static void propose_query_change(struct web_read *read, const struct node_snapsh
     struct prepared_query old = {.has_token = false};
     struct buf body;
     enum err err = prepared_query_get(snapshot->txn, &change->id, &old);
-    if (err == ERR_OK && refuse_query_write(&change->ask, &old)) {
+    if (err == ERR_OK && refuse_query_write(&change->request, &old)) {
         return;
     }
     err = err_ignore(err, ERR_NOT_FOUND);
@@ -311,23 +312,23 @@ static void propose_query_change(struct web_read *read, const struct node_snapsh
         err = prepared_query_remove_encode(&change->id, &body);
     }
     if (err != ERR_OK || change->kind == PREPARED_QUERY_CMD_REMOVE ||
-        encode_query_wish(change, &old, &body)) {
+        encode_query_command(change, &old, &body)) {
         web_write_start(&change->write, err, change->kind, buf_bytes(&body));
     }
     buf_done(&body);
 }
 
-void consul_query_change(const struct web_ask *ask, const struct access_id *id)
+void consul_query_change(const struct web_ask *request, const struct access_id *id)
 {
-    bool removes = ask->http->method == HTTP1_METHOD_DELETE;
-    if (consul_refuse_scope(ask) || (!removes && web_refuse_data(ask))) {
+    bool removes = request->http->method == HTTP1_METHOD_DELETE;
+    if (consul_refuse_scope(request) || (!removes && web_refuse_data(request))) {
         return;
     }
-    struct query_change *change = web_op_new(ask->frontend, ask->http, sizeof(*change));
+    struct query_change *change = web_op_new(request->frontend, request->http, sizeof(*change));
     if (change == NULL) {
         return;
     }
-    change->ask = *ask;
+    change->request = *request;
     change->kind = id == NULL ? PREPARED_QUERY_CMD_CREATE
                    : removes  ? PREPARED_QUERY_CMD_REMOVE
                               : PREPARED_QUERY_CMD_UPDATE;

@@ -9,22 +9,22 @@
 #define CONSUL_HIDDEN_TOKEN "<hidden>"
 
 /* Handlers for /v1/query and all paths below it, in consul_prepared_query.c. */
-void consul_queries(const struct web_ask *ask);
-void consul_query(const struct web_ask *ask);
+void consul_queries(const struct web_ask *request);
+void consul_query(const struct web_ask *request);
 /* Updates or deletes the prepared query `id`, or creates a query if `id` is NULL. Defined in
  * consul_prepared_query_change.c. */
-void consul_query_change(const struct web_ask *ask, const struct access_id *id);
+void consul_query_change(const struct web_ask *request, const struct access_id *id);
 
 /* Defined in consul_coordinate.c. */
-void consul_coordinate_nodes(const struct web_ask *ask);
-void consul_coordinate_node(const struct web_ask *ask);
-void consul_coordinate_datacenters(const struct web_ask *ask);
-void consul_coordinate_update(const struct web_ask *ask);
+void consul_coordinate_nodes(const struct web_ask *request);
+void consul_coordinate_node(const struct web_ask *request);
+void consul_coordinate_datacenters(const struct web_ask *request);
+void consul_coordinate_update(const struct web_ask *request);
 /* Writes the "Coord" field for the node that received the request. */
-void consul_write_own_coordinate(const struct web_ask *ask, struct json_out *out);
+void consul_write_own_coordinate(const struct web_ask *request, struct json_out *out);
 
 /* Appends the command that restores this object of a Consul snapshot, or sets `note`. */
-ERR_CHECKED enum err consul_query_restored(const json_t *root, struct buf *to,
-                                           struct err_note *note);
+ERR_CHECKED enum err consul_query_encode_restore(const json_t *root, struct buf *to,
+                                                 struct err_note *note);
 
 #endif
