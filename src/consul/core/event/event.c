@@ -11,14 +11,14 @@ enum {
 
 #define LAST_NUMBER BYTES_LITERAL("n")
 
-bool event_is_for(const struct event *event, uint32_t node)
+bool event_targets_node(const struct event *event, uint32_t node)
 {
     for (size_t at = 0; at < event->audience.len; at += sizeof(node)) {
         if (get_u32(event->audience.data + at) == node) {
             return true;
         }
     }
-    return event_is_for_all(event);
+    return event_targets_all_nodes(event);
 }
 
 void event_id_text(const struct event *event, char dest[EVENT_ID_TEXT])
@@ -34,7 +34,7 @@ void event_id_text(const struct event *event, char dest[EVENT_ID_TEXT])
     }
 }
 
-static enum err judge_event(const struct event *event)
+static enum err validate_event(const struct event *event)
 {
     if (event->name.len > EVENT_NAME_MAX || event->payload.len > EVENT_PAYLOAD_MAX ||
         event->node_filter.len > EVENT_FILTER_MAX || event->service_filter.len > EVENT_FILTER_MAX ||
@@ -46,7 +46,7 @@ static enum err judge_event(const struct event *event)
                                                                               : ERR_BAD_INPUT;
 }
 
-static void put_event(struct writer *w, const struct event *event)
+static void encode_event(struct writer *w, const struct event *event)
 {
     write_u64(w, event->nonce);
     write_blob(w, event->name);
@@ -59,7 +59,7 @@ static void put_event(struct writer *w, const struct event *event)
 
 /* Decodes an event, which must extend to the end of the reader. Returns false if the event is
  * invalid. */
-static bool take_event(struct reader *r, struct event *event)
+static bool decode_event(struct reader *r, struct event *event)
 {
     event->nonce = read_u64(r);
     event->name = read_blob(r, EVENT_COMMAND_MAX);
@@ -68,15 +68,15 @@ static bool take_event(struct reader *r, struct event *event)
     event->service_filter = read_blob(r, EVENT_COMMAND_MAX);
     event->tag_filter = read_blob(r, EVENT_COMMAND_MAX);
     event->audience = read_blob(r, EVENT_COMMAND_MAX);
-    return apply_body_whole(r) && judge_event(event) == ERR_OK;
+    return apply_body_whole(r) && validate_event(event) == ERR_OK;
 }
 
 enum err event_fire_encode(const struct event *event, struct buf *to)
 {
-    TRY(judge_event(event));
+    TRY(validate_event(event));
     struct writer w = writer_of(to);
     write_u8(&w, EVENT_BODY_VERSION);
-    put_event(&w, event);
+    encode_event(&w, event);
     return w.err;
 }
 
@@ -109,7 +109,7 @@ enum err event_apply(struct apply *a, uint16_t kind, struct bytes body)
     if (err != ERR_OK || kind != EVENT_CMD_FIRE) {
         return ERR_UNSUPPORTED;
     }
-    if (!take_event(&r, &event)) {
+    if (!decode_event(&r, &event)) {
         return apply_refuse(a, ERR_BAD_INPUT, "the event is malformed");
     }
     err = next_event_number(a->txn, &event.number);
@@ -122,24 +122,24 @@ enum err event_apply(struct apply *a, uint16_t kind, struct bytes body)
     struct writer w = writer_from_start(a->record);
     write_u8(&w, EVENT_ROW_VERSION);
     write_u64(&w, a->index);
-    put_event(&w, &event);
+    encode_event(&w, &event);
     a->result->value = event.number;
     TRY(w.err);
     return apply_put(a, TABLE_EVENTS, key_of_event(event.number, key), buf_bytes(a->record));
 }
 
-struct event_walk {
+struct event_visitor {
     event_visit_fn *visit;
     void *context;
 };
 
 static enum err visit_event_row(void *context, struct bytes key, struct bytes row)
 {
-    const struct event_walk *walk = context;
+    const struct event_visitor *walk = context;
     struct reader r = reader_of(row);
     uint8_t version = read_u8(&r);
     struct event event = {.index = read_u64(&r)};
-    if (version != EVENT_ROW_VERSION || key.len != EVENT_KEY_BYTES || !take_event(&r, &event)) {
+    if (version != EVENT_ROW_VERSION || key.len != EVENT_KEY_BYTES || !decode_event(&r, &event)) {
         return ERR_CORRUPT;
     }
     event.number = get_u64_be(key.data + 1);
@@ -148,6 +148,6 @@ static enum err visit_event_row(void *context, struct bytes key, struct bytes ro
 
 enum err event_each(struct table_txn *txn, event_visit_fn *visit, void *context)
 {
-    struct event_walk walk = {visit, context};
+    struct event_visitor walk = {visit, context};
     return table_each(txn, TABLE_EVENTS, BYTES_LITERAL("e"), visit_event_row, &walk);
 }

@@ -44,12 +44,12 @@ struct event {
     uint64_t index;
 };
 
-static inline bool event_is_for_all(const struct event *event)
+static inline bool event_targets_all_nodes(const struct event *event)
 {
     return event->node_filter.len == 0 && event->service_filter.len == 0;
 }
 
-bool event_is_for(const struct event *event, uint32_t node);
+bool event_targets_node(const struct event *event, uint32_t node);
 /* Formats the event's ID as a UUID whose two halves, combined by XOR, give the event's index.
  * Consul clients use this property to find the last event that they saw. */
 void event_id_text(const struct event *event, char dest[EVENT_ID_TEXT]);

@@ -92,7 +92,7 @@ static enum err select_node_of_instance(void *context, const struct registry_ins
         TRY(matches_filter(firing, firing->service, instance->service, &firing->service_fits));
     }
     if (!firing->service_fits || instance->origin != REGISTRY_ORIGIN_CONSUL ||
-        event_is_for(&firing->event, instance->node)) {
+        event_targets_node(&firing->event, instance->node)) {
         return ERR_OK;
     }
     while (!fits && registry_tag_next(&tags, &tag)) {
@@ -265,7 +265,7 @@ void consul_event_fire(const struct web_ask *request)
     if (firing->tag != NULL && firing->service == NULL) {
         web_refuse_status(request->frontend, request->http, 500, "bad_filter",
                           "Cannot provide tag filter without service filter");
-    } else if (event_is_for_all(event)) {
+    } else if (event_targets_all_nodes(event)) {
         propose_event(request, event);
     } else {
         firing->read.group = CATALOG_GROUP;
@@ -292,7 +292,7 @@ static enum err list_event(void *context, const struct event *event)
         list->forgotten = event->number > 1 ? event->index - 1 : 1;
     }
     if ((read->ask.rest.len == 0 || bytes_eq(event->name, read->ask.rest)) &&
-        event_is_for(event, read->node) &&
+        event_targets_node(event, read->node) &&
         web_may(&read->ask, ACCESS_EVENT, ACCESS_READ, event->name)) {
         list->index = event->index;
         if (list->out != NULL) {
