@@ -19,7 +19,7 @@ static enum err judge(struct bytes text, struct bytes row, bool *ret_fits)
     enum err err = compile_filter(text, &arena, &filter, &note);
     CHECK(err == ERR_OK || err == ERR_FULL || (err == ERR_BAD_INPUT && note.text[0] != '\0'));
     if (err == ERR_OK) {
-        err = filter_judge(filter, row, &steps, ret_fits);
+        err = filter_evaluate(filter, row, &steps, ret_fits);
     }
     CHECK(steps <= STEPS);
     arena_done(&arena);

@@ -32,7 +32,7 @@ static const char FILTER_ROW[] =
 static inline enum err compile_filter(struct bytes text, struct arena *arena,
                                       struct filter **ret_filter, struct err_note *note)
 {
-    static const struct filter_patterns patterns = {regex_compile, regex_search};
+    static const struct filter_regex_ops patterns = {regex_compile, regex_search};
     const struct filter_cfg cfg = {.row = &row_type, .patterns = &patterns, .arena = arena};
     return filter_compile(text, &cfg, ret_filter, note);
 }

@@ -62,7 +62,7 @@ struct filter_field {
  * the core layer has no regex engine. */
 struct regex;
 
-struct filter_patterns {
+struct filter_regex_ops {
     enum err (*compile)(struct bytes pattern, struct arena *arena, struct regex **ret_regex,
                         struct err_note *note);
     enum err (*search)(struct regex *regex, struct bytes text, uint64_t *steps, bool *ret_found);
@@ -70,7 +70,7 @@ struct filter_patterns {
 
 struct filter_cfg {
     const struct filter_type *row;
-    const struct filter_patterns *patterns;
+    const struct filter_regex_ops *patterns;
     struct arena *arena; /* memory for the compiled filter and for evaluation */
 };
 
@@ -84,8 +84,8 @@ ERR_CHECKED enum err filter_compile(struct bytes text, const struct filter_cfg *
 /* Evaluates the filter on `row`, which must be one JSON value as written by json_out; for other
  * input the result is meaningless. Subtracts the cost from `*steps`; a step is about a nanosecond.
  * Returns ERR_TOO_LARGE if the steps run out, or ERR_FULL if the arena reaches its limit. */
-ERR_CHECKED enum err filter_judge(struct filter *filter, struct bytes row, uint64_t *steps,
-                                  bool *ret_fits);
+ERR_CHECKED enum err filter_evaluate(struct filter *filter, struct bytes row, uint64_t *steps,
+                                     bool *ret_fits);
 
 /* Parses a boolean as filters and Go's strconv.ParseBool do, for example "1", "t" or "True".
  * Returns false if `text` is not a boolean. */

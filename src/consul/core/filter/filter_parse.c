@@ -11,7 +11,7 @@ enum {
 #define SHOWN(text)                                                                                \
     (int)((text).len < SHOWN_MAX ? (text).len : SHOWN_MAX), (const char *)(text).data
 
-struct parser {
+struct filter_parser {
     const struct filter_cfg *cfg;
     struct bytes text;
     size_t at;
@@ -29,7 +29,7 @@ struct operand {
 
 /* ---- tokens ---------------------------------------------------------------------------------- */
 
-static enum err refuse_here(const struct parser *p, const char *why)
+static enum err syntax_error(const struct filter_parser *p, const char *why)
 {
     size_t line = 1;
     size_t column = 1;
@@ -42,32 +42,32 @@ static enum err refuse_here(const struct parser *p, const char *why)
     return ERR_BAD_INPUT;
 }
 
-static uint8_t peek(const struct parser *p)
+static uint8_t peek_byte(const struct filter_parser *p)
 {
     return p->at < p->text.len ? p->text.data[p->at] : 0;
 }
 
-static void pass_space(struct parser *p)
+static void skip_whitespace(struct filter_parser *p)
 {
-    while (filter_is_space(peek(p))) {
+    while (filter_is_space(peek_byte(p))) {
         p->at++;
     }
 }
 
-static bool begins_name(uint8_t c)
+static bool is_name_start(uint8_t c)
 {
     return (c | 0x20) >= 'a' && (c | 0x20) <= 'z';
 }
 
-static bool is_in_name(uint8_t c)
+static bool is_name_char(uint8_t c)
 {
-    return begins_name(c) || text_is_digit(c) || c == '_' || c == '/';
+    return is_name_start(c) || text_is_digit(c) || c == '_' || c == '/';
 }
 
-static struct bytes take_all(struct parser *p, bool (*fits)(uint8_t c))
+static struct bytes consume_while(struct filter_parser *p, bool (*fits)(uint8_t c))
 {
     size_t from = p->at;
-    while (fits(peek(p))) {
+    while (fits(peek_byte(p))) {
         p->at++;
     }
     return bytes_of(p->text.data + from, p->at - from);
@@ -75,15 +75,15 @@ static struct bytes take_all(struct parser *p, bool (*fits)(uint8_t c))
 
 /* Skips white space, then consumes `word` if it comes next. `word` is an operator symbol or a
  * keyword; a keyword must match a whole word. */
-static bool take_word(struct parser *p, const char *word)
+static bool consume_keyword(struct filter_parser *p, const char *word)
 {
     struct bytes wanted = bytes_of_str(word);
-    pass_space(p);
+    skip_whitespace(p);
     if (!bytes_has_prefix(bytes_from(p->text, p->at), wanted)) {
         return false;
     }
     p->at += wanted.len;
-    if (begins_name(wanted.data[0]) && (is_in_name(peek(p)) || peek(p) == '.')) {
+    if (is_name_start(wanted.data[0]) && (is_name_char(peek_byte(p)) || peek_byte(p) == '.')) {
         p->at -= wanted.len;
         return false;
     }
@@ -92,13 +92,13 @@ static bool take_word(struct parser *p, const char *word)
 
 /* ---- operands -------------------------------------------------------------------------------- */
 
-static enum err parse_string(struct parser *p, struct bytes *ret_text)
+static enum err parse_string(struct filter_parser *p, struct bytes *ret_text)
 {
-    bool is_raw = peek(p) == '`';
+    bool is_raw = peek_byte(p) == '`';
     size_t end = filter_string_end(p->text, p->at);
     if (end == p->text.len) {
         p->at = end;
-        return refuse_here(p, "rule \"string\": Unterminated string literal");
+        return syntax_error(p, "rule \"string\": Unterminated string literal");
     }
     *ret_text = bytes_of(p->text.data + p->at + 1, end - p->at - 1);
     if (!is_raw) {
@@ -107,59 +107,60 @@ static enum err parse_string(struct parser *p, struct bytes *ret_text)
             return ERR_FULL;
         }
         if (!filter_unescape(*ret_text, dest, ret_text)) {
-            return refuse_here(p, "rule \"string\": invalid syntax");
+            return syntax_error(p, "rule \"string\": invalid syntax");
         }
     }
     p->at = end + 1;
     return ERR_OK;
 }
 
-static enum err parse_number(struct parser *p, struct bytes *ret_text)
+static enum err parse_number(struct filter_parser *p, struct bytes *ret_text)
 {
     size_t from = p->at;
-    p->at += peek(p) == '-' ? 1 : 0;
-    struct bytes whole = take_all(p, text_is_digit);
+    p->at += peek_byte(p) == '-' ? 1 : 0;
+    struct bytes whole = consume_while(p, text_is_digit);
     bool is_good = whole.len == 1 || (whole.len > 1 && whole.data[0] != '0');
-    if (is_good && peek(p) == '.') {
+    if (is_good && peek_byte(p) == '.') {
         p->at++;
-        is_good = take_all(p, text_is_digit).len > 0;
+        is_good = consume_while(p, text_is_digit).len > 0;
     }
-    if (!is_good || (p->at < p->text.len && !filter_is_space(peek(p)) && peek(p) != ')')) {
-        return refuse_here(p, "rule \"number\": Invalid number literal");
+    if (!is_good ||
+        (p->at < p->text.len && !filter_is_space(peek_byte(p)) && peek_byte(p) != ')')) {
+        return syntax_error(p, "rule \"number\": Invalid number literal");
     }
     *ret_text = bytes_of(p->text.data + from, p->at - from);
     return ERR_OK;
 }
 
 /* Parses one step of a selector: ".name" or "[string]". */
-static enum err parse_step(struct parser *p, struct bytes *ret_name)
+static enum err parse_selector_step(struct filter_parser *p, struct bytes *ret_name)
 {
     if (p->text.data[p->at++] == '.') {
-        *ret_name = take_all(p, is_in_name);
-        return ret_name->len > 0 ? ERR_OK : refuse_here(p, "no match found, expected: [a-zA-Z]");
+        *ret_name = consume_while(p, is_name_char);
+        return ret_name->len > 0 ? ERR_OK : syntax_error(p, "no match found, expected: [a-zA-Z]");
     }
-    pass_space(p);
-    if (peek(p) != '"' && peek(p) != '`') {
-        return refuse_here(p, "rule \"index\": Invalid index");
+    skip_whitespace(p);
+    if (peek_byte(p) != '"' && peek_byte(p) != '`') {
+        return syntax_error(p, "rule \"index\": Invalid index");
     }
     enum err err = parse_string(p, ret_name);
-    if (err == ERR_OK && !take_word(p, "]")) {
-        return refuse_here(p, "rule \"index\": Unclosed index expression");
+    if (err == ERR_OK && !consume_keyword(p, "]")) {
+        return syntax_error(p, "rule \"index\": Unclosed index expression");
     }
     return err;
 }
 
-static enum err parse_selector(struct parser *p, struct operand *operand)
+static enum err parse_selector(struct filter_parser *p, struct operand *operand)
 {
-    operand->path[operand->count++] = take_all(p, is_in_name);
+    operand->path[operand->count++] = consume_while(p, is_name_char);
     size_t size = operand->path[0].len;
-    while (peek(p) == '.' || peek(p) == '[') {
+    while (peek_byte(p) == '.' || peek_byte(p) == '[') {
         if (operand->count == FILTER_PATH_MAX) {
             return err_note_set(p->note, ERR_BAD_INPUT,
                                 "a selector has too many components: the limit is %d",
                                 FILTER_PATH_MAX);
         }
-        TRY(parse_step(p, &operand->path[operand->count]));
+        TRY(parse_selector_step(p, &operand->path[operand->count]));
         size += 1 + operand->path[operand->count++].len;
     }
     uint8_t *joined = arena_alloc(p->cfg->arena, size + 1);
@@ -175,11 +176,11 @@ static enum err parse_selector(struct parser *p, struct operand *operand)
     return ERR_OK;
 }
 
-static enum err parse_operand(struct parser *p, struct operand *operand)
+static enum err parse_operand(struct filter_parser *p, struct operand *operand)
 {
-    pass_space(p);
-    uint8_t c = peek(p);
-    if (begins_name(c)) {
+    skip_whitespace(p);
+    uint8_t c = peek_byte(p);
+    if (is_name_start(c)) {
         return parse_selector(p, operand);
     }
     if (c == '"' || c == '`') {
@@ -187,12 +188,12 @@ static enum err parse_operand(struct parser *p, struct operand *operand)
     }
     return c == '-' || text_is_digit(c)
                ? parse_number(p, &operand->text)
-               : refuse_here(p, "no match found, expected: a selector, a number or a string");
+               : syntax_error(p, "no match found, expected: a selector, a number or a string");
 }
 
 /* ---- types ----------------------------------------------------------------------------------- */
 
-const struct filter_type *filter_field_of(const struct filter_type *record, struct bytes name)
+const struct filter_type *filter_field_type(const struct filter_type *record, struct bytes name)
 {
     for (const struct filter_field *field = record->fields; field->name != NULL; field++) {
         if (bytes_eq_str(name, field->name)) {
@@ -202,8 +203,8 @@ const struct filter_type *filter_field_of(const struct filter_type *record, stru
     return NULL;
 }
 
-static enum err find_type(const struct parser *p, const struct operand *selector,
-                          const struct filter_type **ret_type)
+static enum err resolve_selector_type(const struct filter_parser *p, const struct operand *selector,
+                                      const struct filter_type **ret_type)
 {
     const struct filter_type *type = p->cfg->row;
     struct bytes so_far = bytes_of(selector->text.data, 0);
@@ -211,7 +212,7 @@ static enum err find_type(const struct parser *p, const struct operand *selector
         so_far.len += selector->path[i].len + (i > 0 ? 1 : 0);
         type = type->kind == FILTER_LIST ? type->of : type;
         if (type->kind == FILTER_RECORD) {
-            type = filter_field_of(type, selector->path[i]);
+            type = filter_field_type(type, selector->path[i]);
         } else {
             type = type->kind == FILTER_MAP ? type->of : NULL;
         }
@@ -225,7 +226,7 @@ static enum err find_type(const struct parser *p, const struct operand *selector
     return ERR_OK;
 }
 
-static bool type_has(const struct filter_type *type, enum filter_op op)
+static bool type_supports_operator(const struct filter_type *type, enum filter_op op)
 {
     switch (type->kind) {
     case FILTER_TEXT:
@@ -243,7 +244,7 @@ static bool type_has(const struct filter_type *type, enum filter_op op)
     }
 }
 
-static enum err compile_pattern(struct parser *p, struct filter_match *match)
+static enum err compile_pattern(struct filter_parser *p, struct filter_match *match)
 {
     if (++p->patterns > FILTER_PATTERNS_MAX) {
         return err_note_set(p->note, ERR_BAD_INPUT,
@@ -256,16 +257,16 @@ static enum err compile_pattern(struct parser *p, struct filter_match *match)
                                SHOWN(match->value));
 }
 
-static enum err check_match(struct parser *p, const struct operand *selector,
-                            struct filter_match *match)
+static enum err type_check_match(struct filter_parser *p, const struct operand *selector,
+                                 struct filter_match *match)
 {
     static const char *const names[][2] = {[FILTER_OP_EQUAL] = {"Equal", "Not Equal"},
                                            [FILTER_OP_IN] = {"In", "Not In"},
                                            [FILTER_OP_EMPTY] = {"Is Empty", "Is Not Empty"},
                                            [FILTER_OP_MATCHES] = {"Matches", "Not Matches"}};
     const struct filter_type *type = NULL;
-    TRY(find_type(p, selector, &type));
-    if (!type_has(type, match->op)) {
+    TRY(resolve_selector_type(p, selector, &type));
+    if (!type_supports_operator(type, match->op)) {
         return err_note_set(p->note, ERR_BAD_INPUT,
                             "Invalid match operator \"%s\" for selector \"%.*s\"",
                             names[match->op][match->negated], SHOWN(selector->text));
@@ -280,7 +281,7 @@ static enum err check_match(struct parser *p, const struct operand *selector,
     if (is_flag) {
         err = filter_truth(match->value, &match->flag) ? ERR_OK : ERR_BAD_INPUT;
     } else {
-        err = filter_number(match->value, &match->number);
+        err = filter_parse_integer(match->value, &match->number);
     }
     if (err == ERR_OK) {
         return ERR_OK;
@@ -296,33 +297,34 @@ static enum err check_match(struct parser *p, const struct operand *selector,
 
 /* Parses the operator of a match. Sets `*ret_turned` if the selector is the right operand, as with
  * "in". */
-static enum err parse_operator(struct parser *p, struct filter_match *match, bool *ret_turned)
+static enum err parse_operator(struct filter_parser *p, struct filter_match *match,
+                               bool *ret_turned)
 {
-    match->negated = take_word(p, "!=");
-    if (match->negated || take_word(p, "==")) {
+    match->negated = consume_keyword(p, "!=");
+    if (match->negated || consume_keyword(p, "==")) {
         match->op = FILTER_OP_EQUAL;
         return ERR_OK;
     }
-    bool is = take_word(p, "is");
-    match->negated = take_word(p, "not");
+    bool is = consume_keyword(p, "is");
+    match->negated = consume_keyword(p, "not");
     if (is) {
         match->op = FILTER_OP_EMPTY;
-        return take_word(p, "empty") ? ERR_OK
-                                     : refuse_here(p, "no match found, expected: \"empty\"");
+        return consume_keyword(p, "empty") ? ERR_OK
+                                           : syntax_error(p, "no match found, expected: \"empty\"");
     }
-    *ret_turned = take_word(p, "in");
-    if (*ret_turned || take_word(p, "contains")) {
+    *ret_turned = consume_keyword(p, "in");
+    if (*ret_turned || consume_keyword(p, "contains")) {
         match->op = FILTER_OP_IN;
         return ERR_OK;
     }
     match->op = FILTER_OP_MATCHES;
-    return take_word(p, "matches")
+    return consume_keyword(p, "matches")
                ? ERR_OK
-               : refuse_here(p, "no match found, expected: \"!=\", \"==\", \"contains\", \"in\", "
-                                "\"is\", \"matches\" or \"not\"");
+               : syntax_error(p, "no match found, expected: \"!=\", \"==\", \"contains\", \"in\", "
+                                 "\"is\", \"matches\" or \"not\"");
 }
 
-static enum err parse_match(struct parser *p, struct filter_term *term)
+static enum err parse_match(struct filter_parser *p, struct filter_term *term)
 {
     struct operand left = {.count = 0};
     struct operand right = {.count = 0};
@@ -340,18 +342,18 @@ static enum err parse_match(struct parser *p, struct filter_term *term)
     }
     const struct operand *selector = turned ? &right : &left;
     match->value = turned ? left.text : right.text;
-    return selector->count > 0 ? check_match(p, selector, match)
-                               : refuse_here(p, "rule \"match\": Invalid selector");
+    return selector->count > 0 ? type_check_match(p, selector, match)
+                               : syntax_error(p, "rule \"match\": Invalid selector");
 }
 
-static enum err parse_row(struct parser *p, bool any, struct filter_term *term);
+static enum err parse_term_list(struct filter_parser *p, bool any, struct filter_term *term);
 
-static enum err parse_one(struct parser *p, struct filter_term *term)
+static enum err parse_unary_term(struct filter_parser *p, struct filter_term *term)
 {
-    while (take_word(p, "not")) {
+    while (consume_keyword(p, "not")) {
         term->inverted = !term->inverted;
     }
-    if (!take_word(p, "(")) {
+    if (!consume_keyword(p, "(")) {
         return parse_match(p, term);
     }
     if (++p->depth > FILTER_DEPTH_MAX) {
@@ -359,15 +361,15 @@ static enum err parse_one(struct parser *p, struct filter_term *term)
                             "parentheses are nested too deeply: the limit is %d levels",
                             FILTER_DEPTH_MAX);
     }
-    enum err err = parse_row(p, true, term);
+    enum err err = parse_term_list(p, true, term);
     p->depth--;
-    if (err == ERR_OK && !take_word(p, ")")) {
-        return refuse_here(p, "rule \"grouping\": Unmatched parentheses");
+    if (err == ERR_OK && !consume_keyword(p, ")")) {
+        return syntax_error(p, "rule \"grouping\": Unmatched parentheses");
     }
     return err;
 }
 
-static enum err parse_row(struct parser *p, bool any, struct filter_term *term)
+static enum err parse_term_list(struct filter_parser *p, bool any, struct filter_term *term)
 {
     struct filter_term **last = &term->first;
     enum err err = ERR_OK;
@@ -380,23 +382,23 @@ static enum err parse_row(struct parser *p, bool any, struct filter_term *term)
         *part = (struct filter_term){.match = NULL};
         *last = part;
         last = &part->next;
-        err = any ? parse_row(p, false, part) : parse_one(p, part);
-    } while (err == ERR_OK && take_word(p, any ? "or" : "and"));
+        err = any ? parse_term_list(p, false, part) : parse_unary_term(p, part);
+    } while (err == ERR_OK && consume_keyword(p, any ? "or" : "and"));
     return err;
 }
 
 enum err filter_compile(struct bytes text, const struct filter_cfg *cfg, struct filter **ret_filter,
                         struct err_note *note)
 {
-    struct parser p = {.cfg = cfg, .text = text, .note = note};
+    struct filter_parser p = {.cfg = cfg, .text = text, .note = note};
     struct filter *filter = arena_alloc(cfg->arena, sizeof(*filter));
     if (filter == NULL) {
         return ERR_FULL;
     }
     *filter = (struct filter){.cfg = *cfg};
-    TRY(parse_row(&p, true, &filter->root));
+    TRY(parse_term_list(&p, true, &filter->root));
     if (p.at < text.len) {
-        return refuse_here(&p, "no match found, expected: \"and\", \"or\" or EOF");
+        return syntax_error(&p, "no match found, expected: \"and\", \"or\" or EOF");
     }
     *ret_filter = filter;
     return ERR_OK;

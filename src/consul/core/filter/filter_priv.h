@@ -39,7 +39,7 @@ struct filter {
 };
 
 /* Returns the type of the record's field `name`, or NULL if there is no such field. */
-const struct filter_type *filter_field_of(const struct filter_type *record, struct bytes name);
+const struct filter_type *filter_field_type(const struct filter_type *record, struct bytes name);
 
 static inline bool filter_is_space(uint8_t c)
 {
@@ -55,6 +55,6 @@ size_t filter_string_end(struct bytes text, size_t at);
 bool filter_unescape(struct bytes text, uint8_t *dest, struct bytes *ret_text);
 /* Parses an integer like Go's strconv.ParseInt with base 0: the digits may follow a sign and a
  * prefix 0x, 0b, 0o or 0. Errors: ERR_BAD_INPUT, ERR_TOO_LARGE. */
-ERR_CHECKED enum err filter_number(struct bytes text, int64_t *ret_number);
+ERR_CHECKED enum err filter_parse_integer(struct bytes text, int64_t *ret_number);
 
 #endif

@@ -4,7 +4,7 @@
 #include "text/text.h"
 
 enum {
-    LETTER_MAX = 0x10ffff
+    CODE_POINT_MAX = 0x10ffff
 };
 
 size_t filter_string_end(struct bytes text, size_t at)
@@ -34,7 +34,7 @@ static enum err read_digits(struct bytes digits, unsigned base, uint64_t *ret_va
     return digits.len > 0 ? ERR_OK : ERR_BAD_INPUT;
 }
 
-enum err filter_number(struct bytes text, int64_t *ret_number)
+enum err filter_parse_integer(struct bytes text, int64_t *ret_number)
 {
     bool negative = bytes_has_prefix(text, BYTES_LITERAL("-"));
     text = bytes_from(text, negative || bytes_has_prefix(text, BYTES_LITERAL("+")) ? 1 : 0);
@@ -52,9 +52,9 @@ enum err filter_number(struct bytes text, int64_t *ret_number)
 
 bool filter_truth(struct bytes text, bool *ret_truth)
 {
-    static const char *const words[] = {"0", "1", "f", "t", "false", "true"};
-    for (size_t i = 0; i < COUNT_OF(words); i++) {
-        if (bytes_eq_nocase(text, bytes_of_str(words[i]))) {
+    static const char *const spellings[] = {"0", "1", "f", "t", "false", "true"};
+    for (size_t i = 0; i < COUNT_OF(spellings); i++) {
+        if (bytes_eq_nocase(text, bytes_of_str(spellings[i]))) {
             *ret_truth = i % 2 == 1;
             return true;
         }
@@ -64,7 +64,7 @@ bool filter_truth(struct bytes text, bool *ret_truth)
 
 /* Decodes one escape sequence into `to`. `rest` is the text after the backslash. Returns the number
  * of bytes of `rest` consumed, or 0 if the escape is invalid. */
-static size_t put_escaped(struct bytes rest, struct buf *to)
+static size_t decode_escape(struct bytes rest, struct buf *to)
 {
     static const char named[] = "a\ab\bf\fn\nr\rt\tv\v\\\\\"\"";
     uint8_t first = rest.data[0];
@@ -86,7 +86,7 @@ static size_t put_escaped(struct bytes rest, struct buf *to)
         to->data[to->len++] = (uint8_t)code;
         return code <= UINT8_MAX ? len : 0;
     }
-    bool is_valid = code <= LETTER_MAX && (code < 0xd800 || code > 0xdfff);
+    bool is_valid = code <= CODE_POINT_MAX && (code < 0xd800 || code > 0xdfff);
     return is_valid && text_append_utf8((uint32_t)code, to) == ERR_OK ? len : 0;
 }
 
@@ -102,7 +102,7 @@ bool filter_unescape(struct bytes text, uint8_t *dest, struct bytes *ret_text)
             continue;
         }
         size_t len =
-            c == '\\' && at + 1 < text.len ? put_escaped(bytes_from(text, at + 1), &to) : 0;
+            c == '\\' && at + 1 < text.len ? decode_escape(bytes_from(text, at + 1), &to) : 0;
         if (len == 0) {
             return false;
         }

@@ -59,7 +59,7 @@ static bool write_entry_json(struct local_read *read, const char *key, const jso
 /* Returns the status of the response, or 0 if the filter is invalid or too expensive. */
 static uint16_t render_entry_list(struct local_read *read, bool of_checks)
 {
-    static const struct filter_patterns PATTERNS = {regex_compile, regex_search};
+    static const struct filter_regex_ops PATTERNS = {regex_compile, regex_search};
     struct http_request *request = read->request;
     const struct filter_cfg cfg = {.row = of_checks ? &CONSUL_ROW_CHECK : &CONSUL_ROW_SERVICE,
                                    .patterns = &PATTERNS,
@@ -83,7 +83,7 @@ static uint16_t render_entry_list(struct local_read *read, bool of_checks)
         bool fits = write_entry_json(read, key, entry);
         struct bytes value = bytes_from(buf_bytes(request->out), row.value_from);
         if (read->out.err != ERR_OK ||
-            (fits && filter != NULL && filter_judge(filter, value, &steps, &fits) != ERR_OK)) {
+            (fits && filter != NULL && filter_evaluate(filter, value, &steps, &fits) != ERR_OK)) {
             return 0;
         }
         if (!fits) {

@@ -92,7 +92,7 @@ static bool spend_steps(struct binding_evaluation *run, uint64_t steps)
 static enum err evaluate_selector(struct binding_evaluation *run, struct bytes selector,
                                   bool *ret_fits)
 {
-    static const struct filter_patterns patterns = {regex_compile, regex_search};
+    static const struct filter_regex_ops patterns = {regex_compile, regex_search};
     const struct filter_type row = {.kind = FILTER_RECORD,
                                     .fields = run->binder->method->is_jwt ? OF_JWT : OF_KUBERNETES};
     struct arena arena;
@@ -113,7 +113,7 @@ static enum err evaluate_selector(struct binding_evaluation *run, struct bytes s
     arena_init(&arena, BINDING_SELECTOR_MAX, SELECTOR_MEMORY_MAX);
     enum err err = filter_compile(selector, &cfg, &filter, &run->binder->note);
     if (err == ERR_OK) {
-        err = filter_judge(filter, run->binder->identity, &run->steps, ret_fits);
+        err = filter_evaluate(filter, run->binder->identity, &run->steps, ret_fits);
     }
     arena_done(&arena);
     return err;

@@ -28,7 +28,7 @@ struct consul_row_selection {
 static bool compile_request_filter(const struct web_ask *request, const struct filter_type *row,
                                    struct bytes text, struct consul_row_selection *choice)
 {
-    static const struct filter_patterns patterns = {regex_compile, regex_search};
+    static const struct filter_regex_ops patterns = {regex_compile, regex_search};
     const struct filter_cfg cfg = {
         .row = row, .patterns = &patterns, .arena = request->http->arena};
     struct err_note note = {{0}};
@@ -160,8 +160,8 @@ static enum err evaluate_row_filter(struct consul_row_selection *choice, struct 
     }
     uint64_t given = choice->steps < ROW_STEPS_MAX ? choice->steps : ROW_STEPS_MAX;
     uint64_t left = given;
-    enum err err =
-        filter_judge(choice->filter, bytes_from(buf_bytes(view->out->to), from), &left, ret_fits);
+    enum err err = filter_evaluate(choice->filter, bytes_from(buf_bytes(view->out->to), from),
+                                   &left, ret_fits);
     choice->steps -= given - left;
     if (view->txn->mark != NULL) {
         /* Count an expensive row as several rows, so that this step of the scan ends in time. */

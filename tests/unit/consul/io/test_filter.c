@@ -16,7 +16,7 @@ static enum err judge(const char *text, struct bytes row, bool *ret_fits)
     uint64_t steps = STEPS;
     enum err err = compile_filter(bytes_of_str(text), &arena, &filter, &note);
     if (err == ERR_OK) {
-        err = filter_judge(filter, row, &steps, ret_fits);
+        err = filter_evaluate(filter, row, &steps, ret_fits);
     }
     arena_done(&arena);
     return err;
