@@ -18,17 +18,17 @@
 #include "sessions/sessions_keep.h"
 #include "tree/tree.h"
 
-#define TICK CLK_S(1)
-#define TURN CLK_MS(1)
-#define SOON CLK_MS(20)
+#define TICK            CLK_S(1)
+#define SCAN_TIME_SLICE CLK_MS(1)
+#define FAST_POLL       CLK_MS(20)
 /* how long to poll quickly after an election, until the winner's term is committed */
-#define AWAKE CLK_S(1)
+#define FAST_POLL_PERIOD CLK_S(1)
 /* How long a member must stay unreachable before its sessions end. A member is marked unreachable
  * after 2 s. Consul's gossip takes about 5 s, which gives a node time to restart. */
-#define UNSEEN_GRACE CLK_S(3)
+#define UNREACHABLE_GRACE CLK_S(3)
 
 enum {
-    NOTES_MAX = 256 * 1024, /* bytes; on overflow all sessions are examined */
+    QUEUED_BYTES_MAX = 256 * 1024, /* bytes; on overflow all sessions are examined */
     COMMAND_MAX = 16,
     /* a lease lasts this many TTLs, as in Consul; clients that renew once per TTL rely on that */
     TTL_TIMES = 2
@@ -41,77 +41,77 @@ struct lock_expiry {
     struct controller controller;
     struct loop_timer timer;
     struct lanes_handler renewals;
-    clk_ns awake_until;
+    clk_ns fast_poll_until;
 
     /* State used while this node is the lease manager, which holds the session leases. */
     uint64_t epoch; /* 0 if this node is not the lease manager */
     struct sessions_keep keep;
-    struct buf notes; /* queued selections of sessions, as blobs */
-    bool all_noted;
+    struct buf queued; /* queued selections of sessions, as blobs */
+    bool all_queued;
     struct buf due; /* the selections that are being examined, as blobs */
     /* offset of the current selection in `due`; `mark` is the scan position within it */
     size_t due_at;
     struct table_mark mark;
     /* 0 if the member is reachable; CLK_NEVER once the grace period is over */
-    clk_ns unseen_since[MEMBER_COUNT_MAX + 1];
+    clk_ns unreachable_since[MEMBER_COUNT_MAX + 1];
 
     /* Indexes of the last changes reported for the replicated state and for the catalog. A change
      * can be reported shortly before a snapshot contains it. */
-    uint64_t told;
-    uint64_t told_of_catalog;
+    uint64_t notified_index;
+    uint64_t catalog_index;
 
     /* Read transactions on the replicated state and the catalog, valid only during a scan. */
-    struct table_txn *strong;
+    struct table_txn *replicated;
     struct table_txn *catalog;
 };
 
-static void look_after_locks(struct loop_timer *timer);
+static void on_scan_timer(struct loop_timer *timer);
 
-static void look_at_locks_in(struct lock_expiry *locks, clk_ns time)
+static void schedule_session_scan(struct lock_expiry *locks, clk_ns time)
 {
-    loop_timer_after(locks->controller.loop, &locks->timer, time, look_after_locks);
+    loop_timer_after(locks->controller.loop, &locks->timer, time, on_scan_timer);
 }
 
-static void note_sessions(struct lock_expiry *locks, struct bytes selection)
+static void queue_sessions(struct lock_expiry *locks, struct bytes selection)
 {
-    struct writer w = writer_of(&locks->notes);
+    struct writer w = writer_of(&locks->queued);
     write_blob(&w, selection);
-    locks->all_noted = locks->all_noted || w.err != ERR_OK;
+    locks->all_queued = locks->all_queued || w.err != ERR_OK;
 }
 
-static void note_bound(struct lock_expiry *locks, uint32_t node, struct bytes check_id)
+static void queue_bound_sessions(struct lock_expiry *locks, uint32_t node, struct bytes check_id)
 {
     struct lock_key key;
     lock_key_bound(&key, node, check_id);
-    note_sessions(locks, lock_key_bytes(&key));
+    queue_sessions(locks, lock_key_bytes(&key));
 }
 
 /* ---- acting as the lease manager ------------------------------------------------------------- */
 
-static void resign(struct lock_expiry *locks)
+static void drop_all_leases(struct lock_expiry *locks)
 {
     locks->epoch = 0;
     session_leases_done(&locks->keep.leases);
     session_leases_init(&locks->keep.leases);
-    buf_recycle(&locks->notes, 0);
+    buf_recycle(&locks->queued, 0);
     buf_recycle(&locks->due, 0);
     locks->due_at = 0;
-    locks->all_noted = false;
-    memset(locks->unseen_since, 0, sizeof(locks->unseen_since));
+    locks->all_queued = false;
+    memset(locks->unreachable_since, 0, sizeof(locks->unreachable_since));
 }
 
-static void on_keeping(struct controller *controller, enum err err,
-                       const struct node_result *result)
+static void on_lease_takeover(struct controller *controller, enum err err,
+                              const struct node_result *result)
 {
     struct lock_expiry *locks = CONTAINER_OF(controller, struct lock_expiry, controller);
     if (err == ERR_OK && !result->duplicate && result->verdict.err == ERR_OK) {
         locks->epoch = result->verdict.value;
-        locks->all_noted = true;
-        look_at_locks_in(locks, 0);
+        locks->all_queued = true;
+        schedule_session_scan(locks, 0);
     }
 }
 
-static void propose_keeping(struct lock_expiry *locks)
+static void propose_lease_takeover(struct lock_expiry *locks)
 {
     const struct node_call call = {.principal = BYTES_LITERAL("system:sessions")};
     struct buf body;
@@ -119,7 +119,7 @@ static void propose_keeping(struct lock_expiry *locks)
     enum err err = lock_keep_encode(node_config(locks->controller.node)->id, &body);
     if (err == ERR_OK) {
         err = controller_propose(&locks->controller, &call, LOCK_CMD_KEEP, buf_bytes(&body),
-                                 on_keeping);
+                                 on_lease_takeover);
     }
     (void)err; /* the next tick tries again */
     buf_done(&body);
@@ -133,7 +133,7 @@ static enum err encode_lock_end(const struct node *node, uint64_t number, uint64
     return lock_end_encode(number, epoch, to);
 }
 
-static bool may_end_now(struct sessions_keep *keep, uint64_t number)
+static bool may_end_session(struct sessions_keep *keep, uint64_t number)
 {
     (void)keep;
     (void)number;
@@ -143,7 +143,8 @@ static bool may_end_now(struct sessions_keep *keep, uint64_t number)
 /* Handles a renewal request on the lease manager. A session without a lease needs no action: either
  * it has not been examined yet and will get a full lease later, or the requester's consistent read
  * will not find it. */
-static void on_renewal(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_renewal_request(struct lanes_handler *handler, struct lanes_at from,
+                               struct bytes body)
 {
     struct lock_expiry *locks = CONTAINER_OF(handler, struct lock_expiry, renewals);
     uint8_t answer[2 * sizeof(uint64_t) + 1];
@@ -164,8 +165,8 @@ static void on_renewal(struct lanes_handler *handler, struct lanes_at from, stru
 
 /* ---- examining sessions ---------------------------------------------------------------------- */
 
-static enum err has_failed(struct lock_expiry *locks, const struct lock_session *session,
-                           bool *ret_failed)
+static enum err has_session_failed(struct lock_expiry *locks, const struct lock_session *session,
+                                   bool *ret_failed)
 {
     struct lock_verdict verdict;
     struct lock_verdict in_log = {.flaw = LOCK_NO_NODE};
@@ -173,20 +174,20 @@ static enum err has_failed(struct lock_expiry *locks, const struct lock_session 
     if (err == ERR_OK && verdict.flaw >= LOCK_NO_CHECK) {
         /* Confirm against the replicated state, because after a burst of changes the catalog needs
          * several transactions to catch up. */
-        err = lock_judge(locks->strong, session, &in_log);
+        err = lock_judge(locks->replicated, session, &in_log);
     }
     *ret_failed = verdict.flaw == LOCK_UNSEEN
-                      ? locks->unseen_since[session->node] == CLK_NEVER
+                      ? locks->unreachable_since[session->node] == CLK_NEVER
                       : verdict.flaw != LOCK_WELL && in_log.flaw >= LOCK_CRITICAL;
     return err;
 }
 
-static enum err look_at_session(void *context, const struct lock_session *session)
+static enum err update_session_lease(void *context, const struct lock_session *session)
 {
     struct lock_expiry *locks = context;
     struct session lease = {.id = lock_number(&session->id), .epoch = locks->epoch};
     bool failed = false;
-    enum err err = has_failed(locks, session, &failed);
+    enum err err = has_session_failed(locks, session, &failed);
     if (err != ERR_OK || session_lease_was_due(&locks->keep.leases, lease.id)) {
         return err;
     }
@@ -197,63 +198,63 @@ static enum err look_at_session(void *context, const struct lock_session *sessio
     return ERR_OK;
 }
 
-static enum err look_at_sight(void *context, const struct member *member)
+static enum err track_member_reachability(void *context, const struct member *member)
 {
     struct lock_expiry *locks = context;
     clk_ns now = loop_now(locks->controller.loop);
     if (member->node > MEMBER_COUNT_MAX) {
         return ERR_OK;
     }
-    clk_ns *since = &locks->unseen_since[member->node];
+    clk_ns *since = &locks->unreachable_since[member->node];
     if (member->state == MEMBER_ALIVE) {
         *since = 0;
     } else if (*since == 0) {
         *since = now;
-    } else if (*since != CLK_NEVER && now - *since >= UNSEEN_GRACE) {
+    } else if (*since != CLK_NEVER && now - *since >= UNREACHABLE_GRACE) {
         *since = CLK_NEVER;
-        note_bound(locks, member->node, LOCK_NODE_CHECK);
+        queue_bound_sessions(locks, member->node, LOCK_NODE_CHECK);
     }
     return ERR_OK;
 }
 
-static enum err is_shown(struct table_txn *txn, uint64_t told)
+static enum err require_applied_index(struct table_txn *txn, uint64_t index)
 {
     uint64_t applied = 0;
     enum err err = table_applied(txn, &applied);
-    if (err == ERR_OK && applied < told) {
+    if (err == ERR_OK && applied < index) {
         return ERR_INCOMPLETE;
     }
     return err;
 }
 
-static bool has_looks_left(const struct lock_expiry *locks)
+static bool has_sessions_to_scan(const struct lock_expiry *locks)
 {
     return locks->epoch != 0 &&
-           (locks->due_at < locks->due.len || locks->notes.len > 0 || locks->all_noted);
+           (locks->due_at < locks->due.len || locks->queued.len > 0 || locks->all_queued);
 }
 
-static void make_notes_due(struct lock_expiry *locks)
+static void start_next_scan(struct lock_expiry *locks)
 {
-    if (locks->all_noted) {
-        buf_clear(&locks->notes);
-        locks->all_noted = false;
-        note_sessions(locks, LOCK_OF_SESSIONS);
+    if (locks->all_queued) {
+        buf_clear(&locks->queued);
+        locks->all_queued = false;
+        queue_sessions(locks, LOCK_OF_SESSIONS);
     }
     struct buf done = locks->due;
-    locks->due = locks->notes;
+    locks->due = locks->queued;
     locks->due_at = 0;
-    locks->notes = done;
-    buf_clear(&locks->notes);
+    locks->queued = done;
+    buf_clear(&locks->queued);
     table_mark_begin(&locks->mark, TABLE_LOCKS);
 }
 
-static enum err look_at_part(struct lock_expiry *locks)
+static enum err scan_next_selection(struct lock_expiry *locks)
 {
     struct reader due = reader_of(bytes_from(buf_bytes(&locks->due), locks->due_at));
-    locks->strong->mark = &locks->mark;
-    enum err err =
-        lock_sessions(locks->strong, read_blob(&due, LOCK_KEY_MAX), look_at_session, locks);
-    locks->strong->mark = NULL;
+    locks->replicated->mark = &locks->mark;
+    enum err err = lock_sessions(locks->replicated, read_blob(&due, LOCK_KEY_MAX),
+                                 update_session_lease, locks);
+    locks->replicated->mark = NULL;
     if (err == ERR_OK) {
         locks->due_at = locks->due.len - reader_left(&due);
         table_mark_begin(&locks->mark, TABLE_LOCKS);
@@ -261,58 +262,59 @@ static enum err look_at_part(struct lock_expiry *locks)
     return err == ERR_INCOMPLETE ? ERR_OK : err;
 }
 
-static enum err look_at_noted(void *context, struct table_txn *catalog)
+static enum err scan_queued_sessions(void *context, struct table_txn *catalog)
 {
     struct lock_expiry *locks = context;
-    const clk_ns until = loop_clock() + TURN;
+    const clk_ns until = loop_clock() + SCAN_TIME_SLICE;
     locks->catalog = catalog;
-    enum err err = is_shown(catalog, locks->told_of_catalog);
+    enum err err = require_applied_index(catalog, locks->catalog_index);
     if (err == ERR_OK) {
-        err = member_each(catalog, look_at_sight, locks);
+        err = member_each(catalog, track_member_reachability, locks);
     }
-    for (bool has_time = true; err == ERR_OK && has_time && has_looks_left(locks);) {
+    for (bool has_time = true; err == ERR_OK && has_time && has_sessions_to_scan(locks);) {
         if (locks->due_at == locks->due.len) {
-            make_notes_due(locks);
+            start_next_scan(locks);
         }
-        err = look_at_part(locks);
+        err = scan_next_selection(locks);
         has_time = loop_clock() < until;
     }
     return err;
 }
 
-static enum err look_as_leader(void *context, struct table_txn *strong)
+static enum err scan_as_leader(void *context, struct table_txn *strong)
 {
     struct lock_expiry *locks = context;
-    struct lock_keeper keeper;
+    struct lock_keeper manager;
     uint64_t count = 0;
-    locks->strong = strong;
-    TRY(is_shown(strong, locks->told));
-    TRY(lock_keeper_get(strong, &keeper));
+    locks->replicated = strong;
+    TRY(require_applied_index(strong, locks->notified_index));
+    TRY(lock_keeper_get(strong, &manager));
     TRY(lock_count(strong, &count));
-    if (locks->epoch != 0 && locks->epoch == keeper.epoch) {
-        return node_peek(locks->controller.edge, CATALOG_GROUP, look_at_noted, locks);
+    if (locks->epoch != 0 && locks->epoch == manager.epoch) {
+        return node_peek(locks->controller.edge, CATALOG_GROUP, scan_queued_sessions, locks);
     }
-    resign(locks); /* a former leader's command was applied late, or a backup was restored */
+    /* a former leader's command was applied late, or a backup was restored */
+    drop_all_leases(locks);
     if (count > 0 && !locks->controller.is_proposing) {
-        propose_keeping(locks);
+        propose_lease_takeover(locks);
     }
     return ERR_OK;
 }
 
-static void look_after_locks(struct loop_timer *timer)
+static void on_scan_timer(struct loop_timer *timer)
 {
     struct lock_expiry *locks = CONTAINER_OF(timer, struct lock_expiry, timer);
     enum err err = ERR_OK;
     if (node_is_leader(locks->controller.node)) {
-        err = node_peek(locks->controller.edge, 0, look_as_leader, locks);
+        err = node_peek(locks->controller.edge, 0, scan_as_leader, locks);
     } else if (locks->epoch != 0) {
-        resign(locks);
+        drop_all_leases(locks);
     }
-    bool is_awake = locks->epoch == 0 && loop_now(locks->controller.loop) < locks->awake_until;
-    look_at_locks_in(locks, err == ERR_INCOMPLETE       ? CLK_MS(1)
-                            : err != ERR_OK || is_awake ? SOON
-                            : has_looks_left(locks)     ? 0
-                                                        : TICK);
+    bool is_awake = locks->epoch == 0 && loop_now(locks->controller.loop) < locks->fast_poll_until;
+    schedule_session_scan(locks, err == ERR_INCOMPLETE         ? CLK_MS(1)
+                                 : err != ERR_OK || is_awake   ? FAST_POLL
+                                 : has_sessions_to_scan(locks) ? 0
+                                                               : TICK);
 }
 
 /* ---- watching for changes -------------------------------------------------------------------- */
@@ -320,89 +322,90 @@ static void look_after_locks(struct loop_timer *timer)
 static void on_lock_row(struct controller *controller, const struct apply_change *change)
 {
     struct lock_expiry *locks = CONTAINER_OF(controller, struct lock_expiry, controller);
-    locks->told = change->index;
+    locks->notified_index = change->index;
     if (change->deleted) {
         session_lease_forget(&locks->keep.leases, lock_number_of_key(change->key));
         return;
     }
     if (locks->epoch != 0 && bytes_has_prefix(change->key, LOCK_OF_SESSIONS)) {
-        note_sessions(locks, change->key);
+        queue_sessions(locks, change->key);
     }
-    look_at_locks_in(locks, 0);
+    schedule_session_scan(locks, 0);
 }
 
-static void note_of_catalog(struct lock_expiry *locks, const struct apply_change *change,
-                            uint32_t node, struct bytes check_id)
+static void queue_catalog_change(struct lock_expiry *locks, const struct apply_change *change,
+                                 uint32_t node, struct bytes check_id)
 {
     if (locks->epoch != 0) {
-        locks->told_of_catalog = change->index;
-        note_bound(locks, node, check_id);
-        look_at_locks_in(locks, 0);
+        locks->catalog_index = change->index;
+        queue_bound_sessions(locks, node, check_id);
+        schedule_session_scan(locks, 0);
     }
 }
 
-static void on_bound_check(struct controller *controller, const struct apply_change *change)
+static void on_check_change(struct controller *controller, const struct apply_change *change)
 {
     uint32_t node = 0;
     struct bytes id;
     if (registry_check_key_parse(change->key, &node, &id)) {
-        note_of_catalog(CONTAINER_OF(controller, struct lock_expiry, controller), change, node, id);
+        queue_catalog_change(CONTAINER_OF(controller, struct lock_expiry, controller), change, node,
+                             id);
     }
 }
 
-static void on_bound_node(struct controller *controller, const struct apply_change *change)
+static void on_member_change(struct controller *controller, const struct apply_change *change)
 {
     if (change->key.len == sizeof(uint32_t)) {
-        note_of_catalog(CONTAINER_OF(controller, struct lock_expiry, controller), change,
-                        get_u32_be(change->key.data), bytes_of(NULL, 0));
+        queue_catalog_change(CONTAINER_OF(controller, struct lock_expiry, controller), change,
+                             get_u32_be(change->key.data), bytes_of(NULL, 0));
     }
 }
 
-static void on_locks_upset(struct controller *controller, enum node_event event)
+static void on_resync(struct controller *controller, enum node_event event)
 {
     struct lock_expiry *locks = CONTAINER_OF(controller, struct lock_expiry, controller);
     if (event == NODE_EVENT_LEADER) { /* clients could not renew during the leader change */
-        resign(locks);
-        locks->awake_until = loop_now(controller->loop) + AWAKE;
+        drop_all_leases(locks);
+        locks->fast_poll_until = loop_now(controller->loop) + FAST_POLL_PERIOD;
     }
-    locks->all_noted = true;
-    locks->told = 0;
-    locks->told_of_catalog = 0;
-    look_at_locks_in(locks, 0);
+    locks->all_queued = true;
+    locks->notified_index = 0;
+    locks->catalog_index = 0;
+    schedule_session_scan(locks, 0);
 }
 
 /* ---- starting and stopping ------------------------------------------------------------------- */
 
-static void open_locks(struct controller *controller)
+static void open_lock_expiry(struct controller *controller)
 {
     struct lock_expiry *locks = CONTAINER_OF(controller, struct lock_expiry, controller);
     const struct bytes all = {NULL, 0};
-    sessions_keep_open(&locks->keep, controller->edge, NULL, may_end_now);
+    sessions_keep_open(&locks->keep, controller->edge, NULL, may_end_session);
     locks->keep.encode_end = encode_lock_end;
-    buf_init(&locks->notes, NOTES_MAX);
-    buf_init(&locks->due, NOTES_MAX);
+    buf_init(&locks->queued, QUEUED_BYTES_MAX);
+    buf_init(&locks->due, QUEUED_BYTES_MAX);
     controller_watch(controller, 0, TABLE_LOCKS, all, on_lock_row);
-    controller_watch(controller, CATALOG_GROUP, TABLE_CHECKS, all, on_bound_check);
-    controller_watch(controller, CATALOG_GROUP, TABLE_MEMBERS, all, on_bound_node);
-    locks->renewals.message = on_renewal;
+    controller_watch(controller, CATALOG_GROUP, TABLE_CHECKS, all, on_check_change);
+    controller_watch(controller, CATALOG_GROUP, TABLE_MEMBERS, all, on_member_change);
+    locks->renewals.message = on_renewal_request;
     lanes_handle(node_lanes(controller->edge), LANES_KEEP, &locks->renewals);
-    look_at_locks_in(locks, 0);
+    schedule_session_scan(locks, 0);
 }
 
-static void close_locks(struct controller *controller)
+static void close_lock_expiry(struct controller *controller)
 {
     struct lock_expiry *locks = CONTAINER_OF(controller, struct lock_expiry, controller);
     loop_timer_cancel(controller->loop, &locks->timer);
     lanes_handle(node_lanes(controller->edge), LANES_KEEP, NULL);
     sessions_keep_close(&locks->keep);
-    buf_done(&locks->notes);
+    buf_done(&locks->queued);
     buf_done(&locks->due);
     controller_end(controller);
 }
 
 enum err lock_expiry_start(struct node *node, struct lock_expiry **ret_locks)
 {
-    static const struct controller_kind kind = {open_locks, on_locks_upset, close_locks};
+    static const struct controller_kind kind = {open_lock_expiry, on_resync, close_lock_expiry};
     struct lock_expiry *locks = mem_alloc(sizeof(*locks));
     enum err err = controller_start(&locks->controller, node, &kind);
     *ret_locks = err == ERR_OK ? locks : NULL;

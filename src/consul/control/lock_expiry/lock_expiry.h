@@ -57,7 +57,7 @@ struct lock_expiry_renewal {
 
 /* Requests a renewal of the lease of session `number`. `manager` is the node that holds the leases
  * according to the table, and may be 0. */
-void lock_expiry_renew(struct lock_expiry_renewals *renewals, uint32_t keeper, uint64_t number,
+void lock_expiry_renew(struct lock_expiry_renewals *renewals, uint32_t manager, uint64_t number,
                        struct lock_expiry_renewal *renewal);
 /* Cancels a renewal whose done() has not been called yet. done() will not be called. */
 void lock_expiry_renew_cancel(struct lock_expiry_renewal *renewal);

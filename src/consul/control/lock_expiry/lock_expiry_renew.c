@@ -7,8 +7,8 @@
 #include "node/node_ext.h"
 
 /* timeout for the lease manager's response; by then there may be a new leader */
-#define PATIENCE CLK_S(1)
-#define PAUSE    CLK_MS(50) /* delay before reporting that there is currently no lease manager */
+#define RESPONSE_TIMEOUT CLK_S(1)
+#define PAUSE            CLK_MS(50) /* delay before reporting that there is currently no lease manager */
 
 void lock_expiry_renew_cancel(struct lock_expiry_renewal *renewal)
 {
@@ -21,21 +21,22 @@ void lock_expiry_renew_cancel(struct lock_expiry_renewal *renewal)
     }
 }
 
-static void on_no_answer(struct loop_timer *timer)
+static void on_renewal_timeout(struct loop_timer *timer)
 {
     struct lock_expiry_renewal *renewal = CONTAINER_OF(timer, struct lock_expiry_renewal, timer);
     lock_expiry_renew_cancel(renewal);
     renewal->done(renewal, 0, false);
 }
 
-static void give_up_in(struct lock_expiry_renewal *renewal, clk_ns time)
+static void set_renewal_timeout(struct lock_expiry_renewal *renewal, clk_ns time)
 {
     struct loop *loop = node_edge_loop(renewal->renewals->edge);
-    loop_timer_after(loop, &renewal->timer, time, on_no_answer);
+    loop_timer_after(loop, &renewal->timer, time, on_renewal_timeout);
 }
 
 /* Handles the lease manager's response to a renewal. */
-static void on_kept(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_renewal_response(struct lanes_handler *handler, struct lanes_at from,
+                                struct bytes body)
 {
     struct lock_expiry_renewals *renewals =
         CONTAINER_OF(handler, struct lock_expiry_renewals, handler);
@@ -50,7 +51,7 @@ static void on_kept(struct lanes_handler *handler, struct lanes_at from, struct 
     struct lock_expiry_renewal *renewal =
         CONTAINER_OF(request, struct lock_expiry_renewal, request);
     if (epoch == 0 || !reader_ok(&r)) {
-        give_up_in(renewal, PAUSE);
+        set_renewal_timeout(renewal, PAUSE);
     } else {
         lock_expiry_renew_cancel(renewal);
         renewal->done(renewal, epoch, is_ending);
@@ -59,10 +60,10 @@ static void on_kept(struct lanes_handler *handler, struct lanes_at from, struct 
 
 static void on_renewal_lost(struct pending_request *request)
 {
-    give_up_in(CONTAINER_OF(request, struct lock_expiry_renewal, request), PAUSE);
+    set_renewal_timeout(CONTAINER_OF(request, struct lock_expiry_renewal, request), PAUSE);
 }
 
-static void on_keeper_lost(struct lanes_handler *handler, raft_node_id node)
+static void on_lease_manager_lost(struct lanes_handler *handler, raft_node_id node)
 {
     struct lock_expiry_renewals *renewals =
         CONTAINER_OF(handler, struct lock_expiry_renewals, handler);
@@ -73,12 +74,12 @@ void lock_expiry_renewals_init(struct lock_expiry_renewals *renewals, struct nod
 {
     *renewals = (struct lock_expiry_renewals){
         .edge = edge,
-        .handler = {.message = on_kept, .lost = on_keeper_lost},
+        .handler = {.message = on_renewal_response, .lost = on_lease_manager_lost},
     };
     request_table_init(&renewals->waiting, loop_rnd(node_edge_loop(edge)));
 }
 
-void lock_expiry_renew(struct lock_expiry_renewals *renewals, uint32_t keeper, uint64_t number,
+void lock_expiry_renew(struct lock_expiry_renewals *renewals, uint32_t manager, uint64_t number,
                        struct lock_expiry_renewal *renewal)
 {
     struct lanes *lanes = node_lanes(renewals->edge);
@@ -86,10 +87,10 @@ void lock_expiry_renew(struct lock_expiry_renewals *renewals, uint32_t keeper, u
     CHECK(renewal->done != NULL);
     renewal->renewals = renewals;
     lanes_handle(lanes, LANES_KEPT, &renewals->handler);
-    put_u64(body, request_table_add(&renewals->waiting, &renewal->request, keeper));
+    put_u64(body, request_table_add(&renewals->waiting, &renewal->request, manager));
     put_u64(body + sizeof(uint64_t), number);
-    bool sent = keeper != 0 && keeper <= NODE_ID_MAX &&
-                lanes_send(lanes, (struct lanes_at){keeper, LANES_CONTROLLER_THREAD}, LANES_KEEP,
+    bool sent = manager != 0 && manager <= NODE_ID_MAX &&
+                lanes_send(lanes, (struct lanes_at){manager, LANES_CONTROLLER_THREAD}, LANES_KEEP,
                            bytes_of(body, sizeof(body))) == ERR_OK;
-    give_up_in(renewal, sent ? PATIENCE : PAUSE);
+    set_renewal_timeout(renewal, sent ? RESPONSE_TIMEOUT : PAUSE);
 }
