@@ -16,7 +16,7 @@ static const struct machine_kind EVENTS[] = {
 };
 
 static const struct machine_hooks HOOKS = {
-    .keep = restore_spare,
+    .keep = restore_preserve_agents,
     .merge = restore_merge,
 };
 

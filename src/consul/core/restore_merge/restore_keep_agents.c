@@ -14,20 +14,20 @@
 
 enum {
     /* per node; the node must register anything beyond this again */
-    SPARED_BYTES_MAX = 256 * 1024 * 1024
+    PRESERVED_BYTES_MAX = 256 * 1024 * 1024
 };
 
 /* State for copying one node's services and checks. They are collected as commands first, because
  * nothing may be written while the state is being read. */
-struct sparing {
+struct registration_copy {
     struct member node;
-    struct buf gathered; /* commands: {kind u16, body blob} ... */
+    struct buf commands; /* commands: {kind u16, body blob} ... */
     struct buf body;
     struct buf value;
     struct buf plain;
 };
 
-enum err restore_node_after(struct table_txn *txn, uint32_t node, uint32_t *ret_node)
+enum err restore_next_external_node(struct table_txn *txn, uint32_t node, uint32_t *ret_node)
 {
     uint8_t from[1 + sizeof(node)] = {EXTERNAL_NODE_ROW_LETTER};
     struct table_scan scan;
@@ -46,13 +46,14 @@ enum err restore_node_after(struct table_txn *txn, uint32_t node, uint32_t *ret_
 
 /* Appends the command in `body` to the collected commands, unless `err` says that encoding it
  * failed. */
-static enum err spare_command(struct sparing *self, enum err err, uint16_t kind, struct buf *body)
+static enum err collect_command(struct registration_copy *self, enum err err, uint16_t kind,
+                                struct buf *body)
 {
-    size_t before = self->gathered.len;
-    struct writer w = writer_of(&self->gathered);
+    size_t before = self->commands.len;
+    struct writer w = writer_of(&self->commands);
     write_u16(&w, kind);
     write_blob(&w, buf_bytes(body));
-    self->gathered.len = err == ERR_OK && w.err == ERR_OK ? self->gathered.len : before;
+    self->commands.len = err == ERR_OK && w.err == ERR_OK ? self->commands.len : before;
     buf_clear(body);
     return ERR_OK;
 }
@@ -60,8 +61,8 @@ static enum err spare_command(struct sparing *self, enum err err, uint16_t kind,
 /* Collects a transaction that sets `key` to self->value, unless `err` says that encoding the value
  * failed. For a check, the transaction first deletes the backup's check, because registering over
  * it would keep its old status. */
-static enum err spare_gather(struct sparing *self, enum err err, enum txn_what what,
-                             struct bytes key)
+static enum err collect_set_txn(struct registration_copy *self, enum err err, enum txn_what what,
+                                struct bytes key)
 {
     struct txn_op op = {.what = what, .verb = TXN_DELETE, .node = self->node.name, .key = key};
     if (err == ERR_OK) {
@@ -76,14 +77,14 @@ static enum err spare_gather(struct sparing *self, enum err err, enum txn_what w
         err = txn_op_add(&op, &self->body);
     }
     buf_clear(&self->value);
-    return spare_command(self, err, TXN_CMD_RUN, &self->body);
+    return collect_command(self, err, TXN_CMD_RUN, &self->body);
 }
 
-static enum err spare_instance(void *context, const struct registry_instance *instance,
-                               enum registry_status status)
+static enum err preserve_instance(void *context, const struct registry_instance *instance,
+                                  enum registry_status status)
 {
     (void)status;
-    struct sparing *self = context;
+    struct registration_copy *self = context;
     /* The command gets version 4 only if the instance was accepted at that level. */
     const struct registry_register reg = {.level = LEVEL_FOURTH, .instance = instance};
     if (instance->origin != REGISTRY_ORIGIN_CONSUL) {
@@ -93,44 +94,44 @@ static enum err spare_instance(void *context, const struct registry_instance *in
     /* A member's instance is registered directly: the member has the same number in both states,
      * and a transaction would reject a service that is AP in the restored state. */
     return registry_is_outside(instance->node)
-               ? spare_gather(self, err, TXN_SERVICE, instance->id)
-               : spare_command(self, err, REGISTRY_CMD_SERVICE_REGISTER, &self->value);
+               ? collect_set_txn(self, err, TXN_SERVICE, instance->id)
+               : collect_command(self, err, REGISTRY_CMD_SERVICE_REGISTER, &self->value);
 }
 
-static enum err spare_check(void *context, const struct registry_check *check)
+static enum err preserve_check(void *context, const struct registry_check *check)
 {
-    struct sparing *self = context;
+    struct registration_copy *self = context;
     buf_clear(&self->plain);
     enum err err = registry_check_register_encode(check, &self->plain);
     if (err == ERR_OK) {
         err = registry_aim_encode(REGISTRY_CMD_CHECK_REGISTER, buf_bytes(&self->plain), check->node,
                                   &self->value);
     }
-    return spare_gather(self, err, TXN_CHECK, check->id);
+    return collect_set_txn(self, err, TXN_CHECK, check->id);
 }
 
-static enum err spare_node(struct apply *a, struct sparing *self, uint32_t node)
+static enum err preserve_node(struct apply *a, struct registration_copy *self, uint32_t node)
 {
     struct external_node_node outside;
     struct apply_result verdict;
     struct apply apart = *a;
-    buf_clear(&self->gathered);
+    buf_clear(&self->commands);
     enum err err = external_node_any_get(a->txn, node, &self->node);
     if (err == ERR_OK && external_node_of_member(&self->node, &outside)) {
-        err =
-            spare_gather(self, external_node_encode(&outside, &self->value), TXN_NODE, outside.id);
+        err = collect_set_txn(self, external_node_encode(&outside, &self->value), TXN_NODE,
+                              outside.id);
     }
     if (err == ERR_OK) {
-        err = registry_node_instances(a->txn, node, spare_instance, self);
+        err = registry_node_instances(a->txn, node, preserve_instance, self);
     }
     if (err == ERR_OK) {
-        err = registry_node_checks(a->txn, node, spare_check, self);
+        err = registry_node_checks(a->txn, node, preserve_check, self);
     }
     apart.changes = NULL;
     apart.result = &verdict;
     apart.reply = &self->plain;
     table_turn(a->txn, true);
-    for (struct reader r = reader_of(buf_bytes(&self->gathered));
+    for (struct reader r = reader_of(buf_bytes(&self->commands));
          err == ERR_OK && reader_left(&r) > 0;) {
         verdict = (struct apply_result){.err = ERR_OK};
         buf_clear(&self->plain);
@@ -142,44 +143,44 @@ static enum err spare_node(struct apply *a, struct sparing *self, uint32_t node)
     return err;
 }
 
-static enum err spare_note_member(void *numbers, const struct member *member)
+static enum err collect_member_number(void *numbers, const struct member *member)
 {
     struct writer w = writer_of(numbers);
     write_u32(&w, member->node);
     return w.err;
 }
 
-static enum err spare_members(struct apply *a, struct sparing *self)
+static enum err preserve_members(struct apply *a, struct registration_copy *self)
 {
     struct buf numbers;
     buf_init(&numbers, REGISTRY_OUTSIDE_FIRST * sizeof(uint32_t));
-    enum err err = member_each(a->txn, spare_note_member, &numbers);
+    enum err err = member_each(a->txn, collect_member_number, &numbers);
     for (struct reader r = reader_of(buf_bytes(&numbers)); err == ERR_OK && reader_left(&r) > 0;) {
-        err = spare_node(a, self, read_u32(&r));
+        err = preserve_node(a, self, read_u32(&r));
     }
     buf_done(&numbers);
     return err;
 }
 
-enum err restore_spare(struct apply *a, bool members_too)
+enum err restore_preserve_agents(struct apply *a, bool members_too)
 {
-    struct sparing self;
-    buf_init(&self.gathered, SPARED_BYTES_MAX);
+    struct registration_copy self;
+    buf_init(&self.commands, PRESERVED_BYTES_MAX);
     buf_init(&self.body, TABLE_VALUE_MAX);
     buf_init(&self.value, TABLE_VALUE_MAX);
     buf_init(&self.plain, TABLE_VALUE_MAX);
-    enum err err = members_too ? spare_members(a, &self) : ERR_OK;
+    enum err err = members_too ? preserve_members(a, &self) : ERR_OK;
     for (uint32_t node = 0; err == ERR_OK;) {
         bool is_agent = false;
-        err = restore_node_after(a->txn, node, &node);
+        err = restore_next_external_node(a->txn, node, &node);
         if (err == ERR_OK) {
             err = external_node_is_agent(a->txn, node, &is_agent);
         }
         if (err == ERR_OK && is_agent) {
-            err = spare_node(a, &self, node);
+            err = preserve_node(a, &self, node);
         }
     }
-    buf_done(&self.gathered);
+    buf_done(&self.commands);
     buf_done(&self.body);
     buf_done(&self.value);
     buf_done(&self.plain);

@@ -36,11 +36,11 @@ enum err restore_item_add(const struct restore_item *item, struct buf *list)
     return err;
 }
 
-const char *restore_thing_name(enum restore_thing thing)
+const char *restore_thing_name(enum restore_item_kind kind)
 {
     static const char *const NAMES[] = {"item",    "item", "node",  "service", "check",
                                         "session", "key",  "query", "access"};
-    return NAMES[thing <= RESTORE_ACCESS ? thing : 0];
+    return NAMES[kind <= RESTORE_ACCESS ? kind : 0];
 }
 
 enum err restore_piece_encode(uint64_t number, struct bytes piece, struct buf *to)
@@ -59,43 +59,43 @@ enum err restore_piece_encode(uint64_t number, struct bytes piece, struct buf *t
     return w.err;
 }
 
-uint64_t restore_reply_open(struct bytes reply, struct reader *ret_told)
+uint64_t restore_reply_open(struct bytes reply, struct reader *ret_skipped)
 {
     size_t len = reply.len < sizeof(uint64_t) ? 0 : reply.len - sizeof(uint64_t);
     struct reader count = reader_of(bytes_from(reply, len));
-    *ret_told = reader_of(bytes_of(reply.data, len));
+    *ret_skipped = reader_of(bytes_of(reply.data, len));
     return read_u64(&count);
 }
 
-bool restore_told_next(struct reader *told, struct restore_item *ret_item)
+bool restore_told_next(struct reader *skipped, struct restore_item *ret_item)
 {
-    *ret_item = (struct restore_item){.thing = (enum restore_thing)read_u8(told)};
-    ret_item->name = read_blob(told, MERGE_SHOWN_MAX);
-    ret_item->body = read_blob(told, APPLY_REASON_MAX);
-    return reader_ok(told);
+    *ret_item = (struct restore_item){.thing = (enum restore_item_kind)read_u8(skipped)};
+    ret_item->name = read_blob(skipped, MERGE_SHOWN_MAX);
+    ret_item->body = read_blob(skipped, APPLY_REASON_MAX);
+    return reader_ok(skipped);
 }
 
 /* ---- running nested commands ----------------------------------------------------------------- */
 
 /* The state of a merge, which lasts for the application of one log entry. */
-struct merging {
+struct merge_state {
     struct apply a; /* apply context for the nested commands */
     struct apply_result verdict;
     struct buf reply;
     struct buf body;
-    struct writer told;
-    uint64_t left_out;
+    struct writer report;
+    uint64_t skipped_count;
     struct access_id caller;
     struct buf callers_token; /* command body that recreates the caller's token */
     bool has_access;          /* the list had an access control item */
-    bool takes_access;
-    struct restore_lacked lacked;
+    bool acls_enabled;
+    struct restore_missing_acls missing;
 };
 
 /* Applies the nested command whose body is in self->body, and leaves its result in self->verdict.
  * If `err` says that encoding the body failed, the command is rejected with that error. */
-static enum err merge_run(struct merging *self, enum err err, machine_apply_fn *apply,
-                          uint16_t kind)
+static enum err apply_nested_command(struct merge_state *self, enum err err,
+                                     machine_apply_fn *apply, uint16_t kind)
 {
     self->verdict = (struct apply_result){.err = ERR_OK};
     buf_clear(&self->reply);
@@ -108,41 +108,41 @@ static enum err merge_run(struct merging *self, enum err err, machine_apply_fn *
     return err;
 }
 
-static enum err merge_leave_out(struct merging *self, const struct restore_item *item,
-                                struct bytes why)
+static enum err report_skipped_item(struct merge_state *self, const struct restore_item *item,
+                                    struct bytes why)
 {
-    if (self->left_out++ < RESTORE_TOLD_MAX) {
-        write_u8(&self->told, (uint8_t)item->thing);
-        write_blob(&self->told,
+    if (self->skipped_count++ < RESTORE_REPORTED_MAX) {
+        write_u8(&self->report, (uint8_t)item->thing);
+        write_blob(&self->report,
                    bytes_of(item->name.data,
                             item->name.len < MERGE_SHOWN_MAX ? item->name.len : MERGE_SHOWN_MAX));
-        write_blob(&self->told,
+        write_blob(&self->report,
                    bytes_of(why.data, why.len < APPLY_REASON_MAX ? why.len : APPLY_REASON_MAX));
     }
-    return self->told.err;
+    return self->report.err;
 }
 
-/* Runs the command for `item` like merge_run. If the command is rejected, records the item as
- * skipped. */
-static enum err merge_run_item(struct merging *self, const struct restore_item *item, enum err err,
-                               machine_apply_fn *apply, uint16_t kind)
+/* Runs the command for `item` like apply_nested_command. If the command is rejected, records the
+ * item as skipped. */
+static enum err apply_item_command(struct merge_state *self, const struct restore_item *item,
+                                   enum err err, machine_apply_fn *apply, uint16_t kind)
 {
-    err = merge_run(self, err, apply, kind);
+    err = apply_nested_command(self, err, apply, kind);
     struct reader reply = reader_of(buf_bytes(&self->reply));
     struct txn_item error;
     if (err == ERR_OK && self->verdict.err != ERR_OK) {
-        return merge_leave_out(self, item, bytes_of_str(self->verdict.reason));
+        return report_skipped_item(self, item, bytes_of_str(self->verdict.reason));
     }
     bool failed = err == ERR_OK && kind == TXN_CMD_RUN && self->verdict.value == TXN_FAILED &&
                   txn_item_next(&reply, &error);
-    return failed ? merge_leave_out(self, item, error.text) : err;
+    return failed ? report_skipped_item(self, item, error.text) : err;
 }
 
 /* ---- removing the existing data -------------------------------------------------------------- */
 
 /* Deletes all keys one at a time. This is the fallback for keys shared with ZooKeeper, since the
  * znode tree may reject the deletion of some of them. */
-static enum err merge_delete_each_key(struct merging *self)
+static enum err merge_delete_each_key(struct merge_state *self)
 {
     uint8_t key[KV_KEY_MAX];
     struct table_scan scan;
@@ -152,9 +152,9 @@ static enum err merge_delete_each_key(struct merging *self)
                                           .name = bytes_of(key, scan.key.len)};
         memcpy(key, scan.key.data, scan.key.len);
         table_scan_end(&scan);
-        err = merge_run_item(self, &item,
-                             kv_delete_encode(&(struct kv_delete){.key = item.name}, &self->body),
-                             shared_config_kv_apply, KV_CMD_DELETE);
+        err = apply_item_command(
+            self, &item, kv_delete_encode(&(struct kv_delete){.key = item.name}, &self->body),
+            shared_config_kv_apply, KV_CMD_DELETE);
         TRY(err);
         err = table_scan_from(&scan, self->a.txn, TABLE_KV, bytes_of(NULL, 0), item.name);
         if (err == ERR_OK && bytes_eq(scan.key, item.name)) {
@@ -165,29 +165,30 @@ static enum err merge_delete_each_key(struct merging *self)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err merge_remove_keys(struct merging *self)
+static enum err merge_remove_keys(struct merge_state *self)
 {
     do {
-        TRY(merge_run(self, kv_remove_tree_encode(bytes_of(NULL, 0), KV_AT_ONCE, &self->body),
-                      shared_config_kv_apply, KV_CMD_REMOVE_TREE));
+        TRY(apply_nested_command(self,
+                                 kv_remove_tree_encode(bytes_of(NULL, 0), KV_AT_ONCE, &self->body),
+                                 shared_config_kv_apply, KV_CMD_REMOVE_TREE));
     } while (self->verdict.err == ERR_OK && self->verdict.value == SHARED_CONFIG_UNFINISHED);
     return self->verdict.err != ERR_OK ? merge_delete_each_key(self) : ERR_OK;
 }
 
 /* These three visitors store the id of the first object and stop the iteration. */
-static enum err merge_first_session(void *id, const struct lock_session *session)
+static enum err find_first_session(void *id, const struct lock_session *session)
 {
     *(struct access_id *)id = session->id;
     return ERR_CANCELED;
 }
 
-static enum err merge_first_query(void *id, const struct prepared_query *query)
+static enum err find_first_query(void *id, const struct prepared_query *query)
 {
     *(struct access_id *)id = query->id;
     return ERR_CANCELED;
 }
 
-static enum err merge_first_access(void *id, const struct access_object *object)
+static enum err find_first_acl_object(void *id, const struct access_object *object)
 {
     const struct access_id *stays = object->kind == ACCESS_TOKEN    ? &ACCESS_ANONYMOUS
                                     : object->kind == ACCESS_POLICY ? &ACCESS_MANAGEMENT
@@ -198,35 +199,35 @@ static enum err merge_first_access(void *id, const struct access_object *object)
 
 /* Ends all Consul sessions completely. No session is left half ended, because the snapshot may
  * contain a session with the same id. */
-static enum err merge_end_sessions(struct merging *self)
+static enum err merge_end_sessions(struct merge_state *self)
 {
     struct table_allowance all = {UINT32_MAX, UINT64_MAX};
     struct access_id id;
     enum err err = lock_tidy(&self->a, &all);
     while (err == ERR_OK) {
-        err = lock_sessions(self->a.txn, LOCK_OF_SESSIONS, merge_first_session, &id);
+        err = lock_sessions(self->a.txn, LOCK_OF_SESSIONS, find_first_session, &id);
         if (err != ERR_CANCELED) {
             break;
         }
         do {
-            err = merge_run(self, lock_end_encode(lock_number(&id), 0, &self->body), lock_apply,
-                            LOCK_CMD_END);
+            err = apply_nested_command(self, lock_end_encode(lock_number(&id), 0, &self->body),
+                                       lock_apply, LOCK_CMD_END);
         } while (err == ERR_OK && self->verdict.value == LOCK_UNFINISHED);
     }
     return err;
 }
 
-static enum err merge_remove_queries(struct merging *self)
+static enum err merge_remove_queries(struct merge_state *self)
 {
     struct access_id id;
     enum err err = ERR_OK;
     while (err == ERR_OK) {
-        err = prepared_query_each(self->a.txn, merge_first_query, &id);
+        err = prepared_query_each(self->a.txn, find_first_query, &id);
         if (err != ERR_CANCELED) {
             break;
         }
-        err = merge_run(self, prepared_query_remove_encode(&id, &self->body), lock_apply_query,
-                        PREPARED_QUERY_CMD_REMOVE);
+        err = apply_nested_command(self, prepared_query_remove_encode(&id, &self->body),
+                                   lock_apply_query, PREPARED_QUERY_CMD_REMOVE);
         if (err == ERR_OK && self->verdict.err != ERR_OK) {
             err = ERR_CORRUPT;
         }
@@ -234,7 +235,7 @@ static enum err merge_remove_queries(struct merging *self)
     return err;
 }
 
-static enum err merge_remove_node(struct merging *self, uint32_t number)
+static enum err merge_remove_node(struct merge_state *self, uint32_t number)
 {
     struct external_node_node node;
     enum err err = ERR_OK;
@@ -249,17 +250,17 @@ static enum err merge_remove_node(struct merging *self, uint32_t number)
         if (err == ERR_OK) {
             err = txn_op_add(&op, &self->body);
         }
-        err = merge_run(self, err, txn_apply, TXN_CMD_RUN);
+        err = apply_nested_command(self, err, txn_apply, TXN_CMD_RUN);
     } while (err == ERR_OK && self->verdict.err == ERR_OK && self->verdict.value == TXN_UNFINISHED);
     return err;
 }
 
-static enum err merge_remove_nodes(struct merging *self)
+static enum err merge_remove_nodes(struct merge_state *self)
 {
     enum err err = ERR_OK;
     for (uint32_t node = 0; err == ERR_OK;) {
         bool is_agent = false;
-        err = restore_node_after(self->a.txn, node, &node);
+        err = restore_next_external_node(self->a.txn, node, &node);
         if (err == ERR_OK) {
             err = external_node_is_agent(self->a.txn, node, &is_agent);
         }
@@ -270,17 +271,17 @@ static enum err merge_remove_nodes(struct merging *self)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err merge_remove_access(struct merging *self, enum access_kind kind)
+static enum err merge_remove_acl_objects(struct merge_state *self, enum access_kind kind)
 {
     struct access_id id;
     enum err err = ERR_OK;
     while (err == ERR_OK) {
-        err = access_each(self->a.txn, kind, merge_first_access, &id);
+        err = access_each(self->a.txn, kind, find_first_acl_object, &id);
         if (err != ERR_CANCELED) {
             break;
         }
-        err = merge_run(self, access_remove_encode(kind, &id, &self->body), access_apply,
-                        ACCESS_CMD_REMOVE);
+        err = apply_nested_command(self, access_remove_encode(kind, &id, &self->body), access_apply,
+                                   ACCESS_CMD_REMOVE);
         if (err == ERR_OK && self->verdict.err != ERR_OK) {
             err = ERR_CORRUPT;
         }
@@ -292,7 +293,7 @@ static enum err merge_remove_access(struct merging *self, enum access_kind kind)
 
 /* Removes the existing access control data before the first access item. The caller's token is also
  * removed, and is recreated last, because the snapshot may contain its id or its secret. */
-static enum err merge_begin_access(struct merging *self)
+static enum err clear_acl_data(struct merge_state *self)
 {
     const struct restore_item all = {.thing = RESTORE_ACCESS,
                                      .name = BYTES_LITERAL("(policies, roles, tokens)")};
@@ -300,12 +301,12 @@ static enum err merge_begin_access(struct merging *self)
     struct access_object token;
     enum err err = access_state_get(self->a.txn, &state);
     self->has_access = true;
-    self->takes_access = err == ERR_OK && state.on;
-    if (!self->takes_access) {
+    self->acls_enabled = err == ERR_OK && state.on;
+    if (!self->acls_enabled) {
         TRY(err);
-        return merge_leave_out(self, &all,
-                               BYTES_LITERAL("ACLs are not enabled in this cluster: run "
-                                             "\"flotilla access init\" first"));
+        return report_skipped_item(self, &all,
+                                   BYTES_LITERAL("ACLs are not enabled in this cluster: run "
+                                                 "\"flotilla access init\" first"));
     }
     err = access_get(self->a.txn, ACCESS_TOKEN, &self->caller, &token);
     if (err == ERR_OK) {
@@ -314,16 +315,16 @@ static enum err merge_begin_access(struct merging *self)
         err = access_put_encode(mode, &token, &self->callers_token);
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    TRY(merge_remove_access(self, ACCESS_TOKEN));
-    TRY(merge_remove_access(self, ACCESS_BINDING));
-    TRY(merge_remove_access(self, ACCESS_METHOD));
-    TRY(merge_remove_access(self, ACCESS_ROLE));
-    return merge_remove_access(self, ACCESS_POLICY);
+    TRY(merge_remove_acl_objects(self, ACCESS_TOKEN));
+    TRY(merge_remove_acl_objects(self, ACCESS_BINDING));
+    TRY(merge_remove_acl_objects(self, ACCESS_METHOD));
+    TRY(merge_remove_acl_objects(self, ACCESS_ROLE));
+    return merge_remove_acl_objects(self, ACCESS_POLICY);
 }
 
 /* Reserves the last token slot for the caller's token. If `item` has just filled that slot, removes
  * the item's token again and reports it as skipped. */
-static enum err merge_keep_last_place(struct merging *self, const struct restore_item *item)
+static enum err reserve_caller_token_slot(struct merge_state *self, const struct restore_item *item)
 {
     struct access_state state;
     struct access_id id;
@@ -331,51 +332,53 @@ static enum err merge_keep_last_place(struct merging *self, const struct restore
     if (state.tokens < ACCESS_TOKENS_MAX || !access_id_parse(item->name, &id)) {
         return ERR_OK;
     }
-    TRY(merge_run(self, access_remove_encode(ACCESS_TOKEN, &id, &self->body), access_apply,
-                  ACCESS_CMD_REMOVE));
-    return merge_leave_out(self, item,
-                           BYTES_LITERAL("the cluster has reached its limit of ACL tokens"));
+    TRY(apply_nested_command(self, access_remove_encode(ACCESS_TOKEN, &id, &self->body),
+                             access_apply, ACCESS_CMD_REMOVE));
+    return report_skipped_item(self, item,
+                               BYTES_LITERAL("the cluster has reached its limit of ACL tokens"));
 }
 
-static enum err merge_access(struct merging *self, const struct restore_item *item)
+static enum err merge_acl_item(struct merge_state *self, const struct restore_item *item)
 {
-    enum err err = self->has_access ? ERR_OK : merge_begin_access(self);
-    if (err != ERR_OK || !self->takes_access) {
+    enum err err = self->has_access ? ERR_OK : clear_acl_data(self);
+    if (err != ERR_OK || !self->acls_enabled) {
         return err;
     }
-    err = merge_run_item(self, item, buf_append(&self->body, item->body), access_apply,
-                         ACCESS_CMD_PUT);
+    err = apply_item_command(self, item, buf_append(&self->body, item->body), access_apply,
+                             ACCESS_CMD_PUT);
     if (err == ERR_OK && self->callers_token.len > 0) {
-        return merge_keep_last_place(self, item);
+        return reserve_caller_token_slot(self, item);
     }
     return err;
 }
 
-static enum err merge_needed(struct merging *self, const struct restore_item *item)
+static enum err check_required_acl_item(struct merge_state *self, const struct restore_item *item)
 {
     struct access_id id;
     if (item->body.len != 1 + sizeof(id.bytes)) {
-        return merge_leave_out(self, item, BYTES_LITERAL("the item is malformed"));
+        return report_skipped_item(self, item, BYTES_LITERAL("the item is malformed"));
     }
     memcpy(id.bytes, item->body.data + 1, sizeof(id.bytes));
-    return restore_need(&self->lacked, self->a.txn,
-                        item->body.data[0] == ACCESS_ROLE ? ACCESS_ROLE : ACCESS_POLICY, &id);
+    return restore_note_if_missing(&self->missing, self->a.txn,
+                                   item->body.data[0] == ACCESS_ROLE ? ACCESS_ROLE : ACCESS_POLICY,
+                                   &id);
 }
 
 /* Removes the grants of the anonymous token, which cannot itself be deleted. If the default policy
  * is allow, the grants are kept, because they can then only restrict the token. */
-static enum err merge_strip_anonymous(struct merging *self, struct access_object token)
+static enum err clear_anonymous_grants(struct merge_state *self, struct access_object token)
 {
     struct access_state state;
     TRY(access_state_get(self->a.txn, &state));
     token.grants.len = 0;
-    return state.allow ? ERR_OK
-                       : merge_run(self, access_put_encode(ACCESS_AGAIN, &token, &self->body),
-                                   access_apply, ACCESS_CMD_PUT);
+    return state.allow
+               ? ERR_OK
+               : apply_nested_command(self, access_put_encode(ACCESS_AGAIN, &token, &self->body),
+                                      access_apply, ACCESS_CMD_PUT);
 }
 
-static enum err merge_take_back(struct merging *self, enum access_kind kind,
-                                const struct access_id *id)
+static enum err revoke_role_or_token(struct merge_state *self, enum access_kind kind,
+                                     const struct access_id *id)
 {
     char text[ACCESS_ID_TEXT];
     struct access_object holder;
@@ -383,31 +386,33 @@ static enum err merge_take_back(struct merging *self, enum access_kind kind,
     access_id_text(id, text);
     const struct restore_item item = {
         .thing = RESTORE_ACCESS, .name = kind == ACCESS_ROLE ? holder.name : bytes_of_str(text)};
-    TRY(merge_leave_out(self, &item, BYTES_LITERAL(RESTORE_LACKS)));
+    TRY(report_skipped_item(self, &item, BYTES_LITERAL(RESTORE_MISSING_POLICY)));
     if (kind == ACCESS_TOKEN && access_id_eq(id, &ACCESS_ANONYMOUS)) {
-        return merge_strip_anonymous(self, holder);
+        return clear_anonymous_grants(self, holder);
     }
-    TRY(merge_run(self, access_remove_encode(kind, id, &self->body), access_apply,
-                  ACCESS_CMD_REMOVE));
-    return kind == ACCESS_ROLE ? restore_need(&self->lacked, self->a.txn, kind, id) : ERR_OK;
+    TRY(apply_nested_command(self, access_remove_encode(kind, id, &self->body), access_apply,
+                             ACCESS_CMD_REMOVE));
+    return kind == ACCESS_ROLE ? restore_note_if_missing(&self->missing, self->a.txn, kind, id)
+                               : ERR_OK;
 }
 
-static enum err merge_take_back_lacking(struct merging *self, enum access_kind kind)
+static enum err revoke_dependents(struct merge_state *self, enum access_kind kind)
 {
     struct buf ids;
     buf_init(&ids, (size_t)ACCESS_TOKENS_MAX * ACCESS_ID_BYTES);
-    enum err err =
-        self->takes_access ? restore_lacking(&self->lacked, self->a.txn, kind, &ids) : ERR_OK;
+    enum err err = self->acls_enabled
+                       ? restore_find_dependents(&self->missing, self->a.txn, kind, &ids)
+                       : ERR_OK;
     for (size_t at = 0; err == ERR_OK && at < ids.len; at += ACCESS_ID_BYTES) {
         struct access_id id;
         memcpy(id.bytes, ids.data + at, sizeof(id.bytes));
-        err = merge_take_back(self, kind, &id);
+        err = revoke_role_or_token(self, kind, &id);
     }
     buf_done(&ids);
     return err;
 }
 
-static enum err merge_registered(struct merging *self, const struct restore_item *item)
+static enum err merge_catalog_item(struct merge_state *self, const struct restore_item *item)
 {
     struct member node;
     struct registry_instance instance;
@@ -419,55 +424,56 @@ static enum err merge_registered(struct merging *self, const struct restore_item
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
     if (!is_member && !is_agent) {
-        return merge_run_item(self, item, buf_append(&self->body, item->body), txn_apply,
-                              TXN_CMD_RUN);
+        return apply_item_command(self, item, buf_append(&self->body, item->body), txn_apply,
+                                  TXN_CMD_RUN);
     }
     err = item->thing == RESTORE_SERVICE && registry_id_ok(item->name, REGISTRY_ID_MAX)
               ? registry_instance_on(self->a.txn, node.node, item->name, &instance)
               : ERR_OK;
     return err == ERR_NOT_FOUND
-               ? merge_leave_out(self, item,
-                                 BYTES_LITERAL("its node is a member of this cluster, so the "
-                                               "node's applications register here directly"))
+               ? report_skipped_item(self, item,
+                                     BYTES_LITERAL("its node is a member of this cluster, so the "
+                                                   "node's applications register here directly"))
                : err;
 }
 
-static enum err merge_session(struct merging *self, const struct restore_item *item)
+static enum err merge_session(struct merge_state *self, const struct restore_item *item)
 {
     struct member node;
     enum err err = external_node_any_find(self->a.txn, item->node, &node);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND
-                   ? merge_leave_out(self, item, BYTES_LITERAL("the session's node does not exist"))
+                   ? report_skipped_item(self, item,
+                                         BYTES_LITERAL("the session's node does not exist"))
                    : err;
     }
-    return merge_run_item(self, item, lock_create_on(node.node, item->body, &self->body),
-                          lock_apply, LOCK_CMD_CREATE);
+    return apply_item_command(self, item, lock_create_on(node.node, item->body, &self->body),
+                              lock_apply, LOCK_CMD_CREATE);
 }
 
 /* Restores one key. If the session that locks the key was not restored, the lock is dropped, since
  * nothing would ever release it. */
-static enum err merge_key(struct merging *self, const struct restore_item *item)
+static enum err merge_key(struct merge_state *self, const struct restore_item *item)
 {
     struct kv_record record;
     struct access_id id;
     struct lock_session session;
     if (kv_record_decode(item->body, &record) != ERR_OK) {
-        return merge_leave_out(self, item, BYTES_LITERAL("the item is malformed"));
+        return report_skipped_item(self, item, BYTES_LITERAL("the item is malformed"));
     }
     enum err err = access_id_parse(record.session, &id)
                        ? lock_session_get(self->a.txn, &id, &session)
                        : ERR_NOT_FOUND;
     TRY(err_ignore(err, ERR_NOT_FOUND));
     record.session.len = err == ERR_OK ? record.session.len : 0;
-    return merge_run_item(self, item, kv_hold_encode(item->name, &record, &self->body),
-                          shared_config_kv_apply, KV_CMD_HOLD);
+    return apply_item_command(self, item, kv_hold_encode(item->name, &record, &self->body),
+                              shared_config_kv_apply, KV_CMD_HOLD);
 }
 
-static enum err merge_item(struct merging *self, struct bytes text)
+static enum err merge_item(struct merge_state *self, struct bytes text)
 {
     struct reader r = reader_of(text);
-    struct restore_item item = {.thing = (enum restore_thing)read_u8(&r)};
+    struct restore_item item = {.thing = (enum restore_item_kind)read_u8(&r)};
     item.name = read_blob(&r, reader_left(&r));
     item.node = read_blob(&r, EXTERNAL_NODE_NAME_MAX);
     item.body = read_raw(&r, reader_left(&r));
@@ -480,26 +486,26 @@ static enum err merge_item(struct merging *self, struct bytes text)
     case RESTORE_NODE:
     case RESTORE_SERVICE:
     case RESTORE_CHECK:
-        return merge_registered(self, &item);
+        return merge_catalog_item(self, &item);
     case RESTORE_SESSION:
         return merge_session(self, &item);
     case RESTORE_KEY:
         return merge_key(self, &item);
     case RESTORE_QUERY:
-        return merge_run_item(self, &item, buf_append(&self->body, item.body), lock_apply_query,
-                              PREPARED_QUERY_CMD_CREATE);
+        return apply_item_command(self, &item, buf_append(&self->body, item.body), lock_apply_query,
+                                  PREPARED_QUERY_CMD_CREATE);
     case RESTORE_ACCESS:
-        return merge_access(self, &item);
+        return merge_acl_item(self, &item);
     case RESTORE_NEEDED:
-        return merge_needed(self, &item);
+        return check_required_acl_item(self, &item);
     default:
-        return merge_leave_out(self, &item, BYTES_LITERAL("the item is malformed"));
+        return report_skipped_item(self, &item, BYTES_LITERAL("the item is malformed"));
     }
 }
 
 /* Appends piece `number` to `list`, then applies and removes all complete items. ERR_NOT_FOUND and
  * ERR_FULL mean that the piece is missing or invalid, which ends the list. */
-static enum err merge_piece(struct merging *self, uint64_t number, struct buf *list)
+static enum err merge_item_list_piece(struct merge_state *self, uint64_t number, struct buf *list)
 {
     uint8_t key[sizeof(number)];
     struct kv_record piece;
@@ -521,7 +527,7 @@ static enum err merge_piece(struct merging *self, uint64_t number, struct buf *l
     return err;
 }
 
-static enum err merge_all(struct merging *self, uint64_t pieces)
+static enum err replace_state_with_items(struct merge_state *self, uint64_t pieces)
 {
     struct buf list;
     enum err err = merge_remove_keys(self);
@@ -536,36 +542,36 @@ static enum err merge_all(struct merging *self, uint64_t pieces)
     }
     buf_init(&list, RESTORE_ITEM_MAX + RESTORE_PIECE_MAX);
     for (uint64_t number = 0; number < pieces && err == ERR_OK; number++) {
-        err = merge_piece(self, number, &list);
+        err = merge_item_list_piece(self, number, &list);
     }
     buf_done(&list);
     if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_FULL) {
         return err;
     }
-    TRY(merge_take_back_lacking(self, ACCESS_ROLE));
-    TRY(merge_take_back_lacking(self, ACCESS_TOKEN));
+    TRY(revoke_dependents(self, ACCESS_ROLE));
+    TRY(revoke_dependents(self, ACCESS_TOKEN));
     if (self->callers_token.len == 0) {
         return ERR_OK;
     }
-    return merge_run(self, buf_append(&self->body, buf_bytes(&self->callers_token)), access_apply,
-                     ACCESS_CMD_PUT);
+    return apply_nested_command(self, buf_append(&self->body, buf_bytes(&self->callers_token)),
+                                access_apply, ACCESS_CMD_PUT);
 }
 
 enum err restore_merge(struct apply *a, uint64_t pieces, uint64_t *ret_left_out)
 {
-    enum err err = restore_weigh_replaced(a->txn);
+    enum err err = restore_check_removal_limit(a->txn);
     if (err != ERR_OK) {
         return err != ERR_TOO_LARGE ? err : apply_refuse(a, err, RESTORE_REPLACED_TOO_MANY);
     }
-    struct merging self = {.a = *a, .told = writer_of(a->reply)};
+    struct merge_state self = {.a = *a, .report = writer_of(a->reply)};
     self.a.changes = NULL;
     self.a.result = &self.verdict;
     self.a.reply = &self.reply;
     buf_init(&self.reply, TABLE_VALUE_MAX);
     buf_init(&self.body, TABLE_VALUE_MAX);
     buf_init(&self.callers_token, RESTORE_ITEM_MAX);
-    err = merge_all(&self, pieces);
-    *ret_left_out = self.left_out;
+    err = replace_state_with_items(&self, pieces);
+    *ret_left_out = self.skipped_count;
     buf_done(&self.reply);
     buf_done(&self.body);
     buf_done(&self.callers_token);

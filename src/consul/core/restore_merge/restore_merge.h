@@ -26,17 +26,17 @@ enum {
     RESTORE_REPLACED_MAX = 100000,
     RESTORE_ITEMS_BYTES_MAX = 256 * 1024 * 1024,
     RESTORE_ITEM_MAX = 2 * 1024 * 1024,
-    RESTORE_TOLD_MAX = 100
+    RESTORE_REPORTED_MAX = 100
 };
 
 #define RESTORE_REPLACED_TOO_MANY                                                                  \
     "this cluster has more than 100000 outside nodes, services and checks, which a restore "       \
     "removes at once: deregister some, or use flotilla import consul"
-#define RESTORE_LACKS "a policy or role of it has not come, without which it might do more"
+#define RESTORE_MISSING_POLICY "a policy or role of it has not come, without which it might do more"
 
 /* The kinds of item; each comment describes the item's body. The numbers must not change. In the
  * list, an item comes after the items that it depends on. */
-enum restore_thing {
+enum restore_item_kind {
     RESTORE_CALLER = 1, /* the id of the caller's token */
     /* the body of a transaction that sets the node; likewise for a service or check */
     RESTORE_NODE,
@@ -51,7 +51,7 @@ enum restore_thing {
 };
 
 struct restore_item {
-    enum restore_thing thing;
+    enum restore_item_kind thing;
     /* the key, or the id of a service, check or token; otherwise a name for display */
     struct bytes name;
     struct bytes node; /* name of the node that the item describes or belongs to */
@@ -62,17 +62,17 @@ struct restore_item {
  * (buffer). */
 ERR_CHECKED enum err restore_item_add(const struct restore_item *item, struct buf *list);
 /* Returns the name of an item kind ("key", "node", ...), as a static string. */
-const char *restore_thing_name(enum restore_thing thing);
+const char *restore_thing_name(enum restore_item_kind kind);
 /* Appends the content of rows command `number`, which stores `piece` of the item list. Errors:
  * ERR_FULL (buffer), ERR_TOO_LARGE. */
 ERR_CHECKED enum err restore_piece_encode(uint64_t number, struct bytes piece, struct buf *to);
 
 /* Opens the reply of a merge and returns the number of skipped items. Pass *ret_skipped to
  * restore_told_next to read the reported items. */
-uint64_t restore_reply_open(struct bytes reply, struct reader *ret_told);
+uint64_t restore_reply_open(struct bytes reply, struct reader *ret_skipped);
 /* Reads the next skipped item from a merge's reply; ret_item->body is the reason. Returns false at
  * the end. */
-bool restore_told_next(struct reader *told, struct restore_item *ret_item);
+bool restore_told_next(struct reader *skipped, struct restore_item *ret_item);
 
 /* Applies the first `pieces` pieces of a merge's item list, and writes the reply except for the
  * final count. Reports no changes to watchers. Rejects the command if the state has too much to
@@ -81,5 +81,5 @@ ERR_CHECKED enum err restore_merge(struct apply *a, uint64_t pieces, uint64_t *r
 
 /* Copies the services and checks of agents, and of members if `members_too`, to the staging side so
  * that they survive the restore. Defined in restore_keep_agents.c. */
-ERR_CHECKED enum err restore_spare(struct apply *a, bool members_too);
+ERR_CHECKED enum err restore_preserve_agents(struct apply *a, bool members_too);
 #endif

@@ -5,37 +5,37 @@
 #include "external_node/external_node_departed.h"
 #include "restore_merge/restore_priv.h"
 
-enum err restore_need(struct restore_lacked *lacked, struct table_txn *txn, enum access_kind kind,
-                      const struct access_id *id)
+enum err restore_note_if_missing(struct restore_missing_acls *missing, struct table_txn *txn,
+                                 enum access_kind kind, const struct access_id *id)
 {
     struct access_object object;
     enum err err = access_get(txn, kind, id, &object);
-    if (err == ERR_NOT_FOUND && lacked->count++ < RESTORE_LACKED_MAX) {
-        lacked->ids[lacked->count - 1] = *id;
+    if (err == ERR_NOT_FOUND && missing->count++ < RESTORE_MISSING_MAX) {
+        missing->ids[missing->count - 1] = *id;
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-struct needs_search {
-    const struct restore_lacked *lacked;
+struct dependent_search {
+    const struct restore_missing_acls *missing;
     struct table_txn *txn;
     struct buf *ids;
 };
 
-static bool needs_is_lacked(const struct restore_lacked *lacked, const struct access_id *id)
+static bool is_id_missing(const struct restore_missing_acls *missing, const struct access_id *id)
 {
-    bool is = lacked->count > RESTORE_LACKED_MAX;
-    for (uint64_t i = 0; i < lacked->count && !is; i++) {
-        is = access_id_eq(&lacked->ids[i], id);
+    bool is = missing->count > RESTORE_MISSING_MAX;
+    for (uint64_t i = 0; i < missing->count && !is; i++) {
+        is = access_id_eq(&missing->ids[i], id);
     }
     return is;
 }
 
-static enum err needs_visit_holder(void *context, const struct access_object *holder)
+static enum err collect_if_dependent(void *context, const struct access_object *holder)
 {
-    const struct needs_search *search = context;
+    const struct dependent_search *search = context;
     struct access_grant grant;
-    bool lacks = false;
+    bool links_missing = false;
     for (struct bytes left = holder->grants; access_grant_next(&left, &grant);) {
         bool is_role = grant.kind == ACCESS_GRANT_ROLE;
         struct access_object linked;
@@ -46,54 +46,56 @@ static enum err needs_visit_holder(void *context, const struct access_object *ho
         memcpy(id.bytes, grant.text.data, sizeof(id.bytes));
         enum err err = access_get(search->txn, is_role ? ACCESS_ROLE : ACCESS_POLICY, &id, &linked);
         TRY(err_ignore(err, ERR_NOT_FOUND));
-        lacks = lacks || (err == ERR_NOT_FOUND && needs_is_lacked(search->lacked, &id));
+        links_missing =
+            links_missing || (err == ERR_NOT_FOUND && is_id_missing(search->missing, &id));
     }
-    return lacks ? buf_append(search->ids, bytes_of(holder->id.bytes, ACCESS_ID_BYTES)) : ERR_OK;
+    return links_missing ? buf_append(search->ids, bytes_of(holder->id.bytes, ACCESS_ID_BYTES))
+                         : ERR_OK;
 }
 
-enum err restore_lacking(const struct restore_lacked *lacked, struct table_txn *txn,
-                         enum access_kind kind, struct buf *ids)
+enum err restore_find_dependents(const struct restore_missing_acls *missing, struct table_txn *txn,
+                                 enum access_kind kind, struct buf *ids)
 {
-    struct needs_search search = {lacked, txn, ids};
-    return lacked->count > 0 ? access_each(txn, kind, needs_visit_holder, &search) : ERR_OK;
+    struct dependent_search search = {missing, txn, ids};
+    return missing->count > 0 ? access_each(txn, kind, collect_if_dependent, &search) : ERR_OK;
 }
 
-static enum err needs_count(uint32_t *count)
+static enum err count_removal(uint32_t *count)
 {
     return ++*count > RESTORE_REPLACED_MAX ? ERR_TOO_LARGE : ERR_OK;
 }
 
-static enum err needs_count_instance(void *count, const struct registry_instance *instance,
-                                     enum registry_status status)
+static enum err count_removed_instance(void *count, const struct registry_instance *instance,
+                                       enum registry_status status)
 {
     (void)instance;
     (void)status;
-    return needs_count(count);
+    return count_removal(count);
 }
 
-static enum err needs_count_check(void *count, const struct registry_check *check)
+static enum err count_removed_check(void *count, const struct registry_check *check)
 {
     (void)check;
-    return needs_count(count);
+    return count_removal(count);
 }
 
-enum err restore_weigh_replaced(struct table_txn *txn)
+enum err restore_check_removal_limit(struct table_txn *txn)
 {
     uint32_t count = 0;
     enum err err = ERR_OK;
     for (uint32_t node = 0; err == ERR_OK;) {
         bool is_agent = false;
-        err = restore_node_after(txn, node, &node);
+        err = restore_next_external_node(txn, node, &node);
         if (err == ERR_OK) {
             err = external_node_is_agent(txn, node, &is_agent);
         }
         if (err == ERR_OK && !is_agent) {
-            err = needs_count(&count);
+            err = count_removal(&count);
             if (err == ERR_OK) {
-                err = registry_node_instances(txn, node, needs_count_instance, &count);
+                err = registry_node_instances(txn, node, count_removed_instance, &count);
             }
             if (err == ERR_OK) {
-                err = registry_node_checks(txn, node, needs_count_check, &count);
+                err = registry_node_checks(txn, node, count_removed_check, &count);
             }
         }
     }

@@ -8,25 +8,27 @@
 
 enum {
     /* if more ids are missing, every link to a missing object counts as required */
-    RESTORE_LACKED_MAX = 256
+    RESTORE_MISSING_MAX = 256
 };
 
 /* Required policies and roles that were not restored. Initialize with zeroes. */
-struct restore_lacked {
+struct restore_missing_acls {
     uint64_t count;
-    struct access_id ids[RESTORE_LACKED_MAX];
+    struct access_id ids[RESTORE_MISSING_MAX];
 };
 
 /* Adds `id` to `missing` if no such policy or role exists in the state. */
-ERR_CHECKED enum err restore_need(struct restore_lacked *lacked, struct table_txn *txn,
-                                  enum access_kind kind, const struct access_id *id);
+ERR_CHECKED enum err restore_note_if_missing(struct restore_missing_acls *missing,
+                                             struct table_txn *txn, enum access_kind kind,
+                                             const struct access_id *id);
 /* Appends to `ids` the ids of the roles or tokens (selected by `kind`) that link to an object in
  * `missing`. */
-ERR_CHECKED enum err restore_lacking(const struct restore_lacked *lacked, struct table_txn *txn,
-                                     enum access_kind kind, struct buf *ids);
+ERR_CHECKED enum err restore_find_dependents(const struct restore_missing_acls *missing,
+                                             struct table_txn *txn, enum access_kind kind,
+                                             struct buf *ids);
 
 /* Counts the external nodes, services and checks that a merge would remove. Stops and returns
  * ERR_TOO_LARGE once there are more than RESTORE_REPLACED_MAX. */
-ERR_CHECKED enum err restore_weigh_replaced(struct table_txn *txn);
+ERR_CHECKED enum err restore_check_removal_limit(struct table_txn *txn);
 
 #endif

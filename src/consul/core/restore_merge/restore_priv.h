@@ -7,6 +7,7 @@
 
 /* Finds the external node with the next higher number after `node`. Returns ERR_NOT_FOUND if there
  * is none. */
-ERR_CHECKED enum err restore_node_after(struct table_txn *txn, uint32_t node, uint32_t *ret_node);
+ERR_CHECKED enum err restore_next_external_node(struct table_txn *txn, uint32_t node,
+                                                uint32_t *ret_node);
 
 #endif

@@ -238,7 +238,7 @@ static void import_acl_object(struct area_importer *self, struct bytes name, con
     if (why == NULL && !self->removes &&
         (has_missing_restriction(self, json_object_get(body, "Policies"), MIGRATION_POLICY) ||
          has_missing_restriction(self, json_object_get(body, "Roles"), MIGRATION_ROLE))) {
-        why = RESTORE_LACKS;
+        why = RESTORE_MISSING_POLICY;
     }
     /* The auth method must have been copied. A local method with the same name is no substitute,
      * because it trusts other issuers. */
