@@ -8,7 +8,7 @@
 
 /* ---- command bodies -------------------------------------------------------------------------- */
 
-bool txn_op_reads(const struct txn_op *op)
+bool txn_op_is_read(const struct txn_op *op)
 {
     return op->verb == TXN_GET ||
            (op->verb >= TXN_GET_OR_EMPTY && op->verb <= TXN_CHECK_NOT_EXISTS);
@@ -80,7 +80,7 @@ bool txn_op_next(struct reader *r, struct txn_op *ret_op)
     if (reader_left(r) == 0) {
         return false;
     }
-    struct txn_op op = {.what = (enum txn_what)read_u8(r)};
+    struct txn_op op = {.what = (enum txn_target)read_u8(r)};
     op.verb = (enum txn_verb)read_u8(r);
     op.node = read_blob(r, EXTERNAL_NODE_NAME_MAX);
     op.key = read_blob(r, op.what == TXN_KEY || op.what == TXN_NODE ? KV_KEY_MAX : reader_left(r));
@@ -97,11 +97,11 @@ bool txn_op_next(struct reader *r, struct txn_op *ret_op)
 
 /* ---- running a transaction ------------------------------------------------------------------- */
 
-static bool are_ops_whole(struct reader r, bool only_reads, bool allows_long_ids)
+static bool are_ops_valid(struct reader r, bool only_reads, bool allows_long_ids)
 {
     struct txn_op op;
     for (uint32_t count = 1; txn_op_next(&r, &op); count++) {
-        if (count > TXN_OPS_MAX || (only_reads && !txn_op_reads(&op)) ||
+        if (count > TXN_OPS_MAX || (only_reads && !txn_op_is_read(&op)) ||
             (!allows_long_ids && has_long_id(&op))) {
             return false;
         }
@@ -109,7 +109,7 @@ static bool are_ops_whole(struct reader r, bool only_reads, bool allows_long_ids
     return reader_ok(&r);
 }
 
-static enum err run_ops(struct txn_run *run)
+static enum err run_ops(struct txn_execution *run)
 {
     struct reader r = run->ops;
     struct txn_op op;
@@ -119,9 +119,9 @@ static enum err run_ops(struct txn_run *run)
             return ERR_FULL;
         }
         run->verdict = (struct apply_result){.err = ERR_OK};
-        err = op.what == TXN_KEY    ? txn_do_key(run, &op)
-              : op.what == TXN_NODE ? txn_do_node(run, &op)
-                                    : txn_do_on_node(run, &op);
+        err = op.what == TXN_KEY    ? txn_run_key_op(run, &op)
+              : op.what == TXN_NODE ? txn_run_node_op(run, &op)
+                                    : txn_run_service_or_check_op(run, &op);
         if (err == ERR_OK && run->a.undo != NULL) {
             err = run->a.undo->err;
         }
@@ -129,7 +129,7 @@ static enum err run_ops(struct txn_run *run)
     return err;
 }
 
-static enum err end_failed_sessions(struct txn_run *run)
+static enum err end_failed_sessions(struct txn_execution *run)
 {
     struct table_allowance left = {LOCK_AT_ONCE, LOCK_AT_ONCE_BYTES};
     for (uint32_t i = 0; i < run->at; i++) {
@@ -140,7 +140,7 @@ static enum err end_failed_sessions(struct txn_run *run)
     return ERR_OK;
 }
 
-static enum err run_all_or_none(struct txn_run *run)
+static enum err run_all_or_none(struct txn_execution *run)
 {
     struct apply_undo undo;
     undo_begin(&undo, &run->a);
@@ -156,10 +156,10 @@ static enum err run_all_or_none(struct txn_run *run)
 
 static enum err run_txn(struct apply *a, struct bytes body, bool only_reads)
 {
-    struct txn_run run = {.a = *a, .rows_left = TXN_ROWS_MAX};
+    struct txn_execution run = {.a = *a, .rows_left = TXN_ROWS_MAX};
     run.a.result = &run.verdict;
     TRY(txn_open(body, &run.ops));
-    if (!are_ops_whole(run.ops, only_reads, body.len > 0 && body.data[0] == LEVEL_FOURTH)) {
+    if (!are_ops_valid(run.ops, only_reads, body.len > 0 && body.data[0] == LEVEL_FOURTH)) {
         return apply_refuse(a, ERR_BAD_INPUT, "the transaction is malformed");
     }
     buf_init(&run.scratch, TABLE_VALUE_MAX);

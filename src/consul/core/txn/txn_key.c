@@ -8,7 +8,7 @@
 
 /* Applies the KV command whose body is in `run->scratch`. `err` is the result of encoding that
  * body. */
-static enum err run_key_command(struct txn_run *run, enum err err, uint16_t kind)
+static enum err run_key_command(struct txn_execution *run, enum err err, uint16_t kind)
 {
     TRY(err);
     TRY(shared_config_kv_apply(&run->a, kind, buf_bytes(&run->scratch)));
@@ -20,26 +20,27 @@ static enum err run_key_command(struct txn_run *run, enum err err, uint16_t kind
 }
 
 /* Adds the key's record to the reply without its value. Only get operations return values. */
-static enum err give_without_value(struct txn_run *run, struct bytes key)
+static enum err reply_without_value(struct txn_execution *run, struct bytes key)
 {
     struct kv_record record;
     enum err err = kv_get(run->a.txn, key, &record);
     record.value = bytes_of(NULL, 0);
     TRY(err);
-    return txn_give_key(run, key, &record);
+    return txn_reply_add_key(run, key, &record);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-static enum err give_scanned_key(void *context, struct bytes key, const struct kv_record *record)
+static enum err reply_with_scanned_key(void *context, struct bytes key,
+                                       const struct kv_record *record)
 {
-    struct txn_run *run = context;
-    return run->keys_given++ < TXN_KEYS_MAX ? txn_give_key(run, key, record) : ERR_FULL;
+    struct txn_execution *run = context;
+    return run->keys_given++ < TXN_KEYS_MAX ? txn_reply_add_key(run, key, record) : ERR_FULL;
 }
 
 /* Adds all keys under `prefix` to the reply. Scans in steps, so that rows that yield no key also
  * count toward the limit. */
-static enum err give_subtree(struct txn_run *run, struct bytes prefix)
+static enum err reply_with_subtree(struct txn_execution *run, struct bytes prefix)
 {
     struct table_txn *txn = run->a.txn;
     struct table_mark *others = txn->mark;
@@ -48,17 +49,17 @@ static enum err give_subtree(struct txn_run *run, struct bytes prefix)
     table_mark_begin(&mark, TABLE_KV);
     txn->mark = &mark;
     while (err == ERR_INCOMPLETE && run->parts_scanned < TXN_SCAN_PARTS_MAX) {
-        err = kv_scan(txn, prefix, give_scanned_key, run);
+        err = kv_scan(txn, prefix, reply_with_scanned_key, run);
         run->parts_scanned++;
     }
     txn->mark = others;
     return err == ERR_INCOMPLETE ? ERR_FULL : err;
 }
 
-static enum err judge_missing_key(struct txn_run *run, const struct txn_op *op)
+static enum err handle_missing_key(struct txn_execution *run, const struct txn_op *op)
 {
     if (op->verb == TXN_GET_OR_EMPTY) {
-        return txn_give_key(run, op->key, &(struct kv_record){.flags = 0});
+        return txn_reply_add_key(run, op->key, &(struct kv_record){.flags = 0});
     }
     return op->verb == TXN_CHECK_NOT_EXISTS
                ? ERR_OK
@@ -71,7 +72,8 @@ static enum err judge_missing_key(struct txn_run *run, const struct txn_op *op)
 
 /* Fails the operation unless its session holds the key. A session that is ending counts as holding
  * no key, even if the key has not been released yet. */
-static enum err check_holder(struct txn_run *run, const struct txn_op *op, struct bytes holder)
+static enum err check_lock_holder(struct txn_execution *run, const struct txn_op *op,
+                                  struct bytes holder)
 {
     struct access_id id;
     struct lock_session session;
@@ -80,31 +82,31 @@ static enum err check_holder(struct txn_run *run, const struct txn_op *op, struc
     TRY(err_ignore(err, ERR_NOT_FOUND));
     holder = err == ERR_OK ? holder : BYTES_LITERAL("");
     return bytes_eq_nocase(holder, op->session)
-               ? give_without_value(run, op->key)
+               ? reply_without_value(run, op->key)
                : TXN_FAIL(run,
                           "failed session check for key \"%.*s\", current session \"%.*s\" != "
                           "\"%.*s\"",
                           BYTES_PRINT(op->key), BYTES_PRINT(holder), BYTES_PRINT(op->session));
 }
 
-static enum err read_key(struct txn_run *run, const struct txn_op *op)
+static enum err read_key(struct txn_execution *run, const struct txn_op *op)
 {
     struct kv_record record;
     enum err err = kv_get(run->a.txn, op->key, &record);
     if (err != ERR_OK) {
-        return err == ERR_NOT_FOUND ? judge_missing_key(run, op) : err;
+        return err == ERR_NOT_FOUND ? handle_missing_key(run, op) : err;
     }
     if (op->verb == TXN_CHECK_NOT_EXISTS) {
         return TXN_FAIL(run, "key \"%.*s\" exists", BYTES_PRINT(op->key));
     }
     if (op->verb == TXN_CHECK_SESSION) {
-        return check_holder(run, op, record.session);
+        return check_lock_holder(run, op, record.session);
     }
     if (op->verb != TXN_CHECK_INDEX) {
-        return txn_give_key(run, op->key, &record);
+        return txn_reply_add_key(run, op->key, &record);
     }
     return record.modify_index == op->index
-               ? give_without_value(run, op->key)
+               ? reply_without_value(run, op->key)
                : TXN_FAIL(run,
                           "failed index check for key \"%.*s\", current modify index %" PRIu64
                           " != %" PRIu64,
@@ -113,7 +115,7 @@ static enum err read_key(struct txn_run *run, const struct txn_op *op)
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static enum err change_key(struct txn_run *run, const struct txn_op *op)
+static enum err change_key(struct txn_execution *run, const struct txn_op *op)
 {
     bool sets = txn_op_sets(op);
     bool has_cas = op->verb == TXN_CAS || op->verb == TXN_DELETE_CAS;
@@ -130,10 +132,10 @@ static enum err change_key(struct txn_run *run, const struct txn_op *op)
         return TXN_FAIL(run, "failed to %s key \"%.*s\", index is stale", sets ? "set" : "delete",
                         BYTES_PRINT(op->key));
     }
-    return sets ? give_without_value(run, op->key) : ERR_OK;
+    return sets ? reply_without_value(run, op->key) : ERR_OK;
 }
 
-static enum err claim_in_txn(struct txn_run *run, const struct txn_op *op)
+static enum err lock_or_unlock_key(struct txn_execution *run, const struct txn_op *op)
 {
     struct lock_claim claim = {.key = op->key, .value = op->value, .flags = op->flags};
     bool locks = op->verb == TXN_LOCK;
@@ -148,7 +150,7 @@ static enum err claim_in_txn(struct txn_run *run, const struct txn_op *op)
         return TXN_FAIL(run, "%s", run->verdict.reason);
     }
     if (run->verdict.value == LOCK_DONE) {
-        return give_without_value(run, op->key);
+        return reply_without_value(run, op->key);
     }
     if (locks && run->verdict.value == LOCK_NO_SESSION) {
         return TXN_FAIL(run, "invalid session \"%.*s\"", BYTES_PRINT(op->session));
@@ -163,7 +165,7 @@ static enum err claim_in_txn(struct txn_run *run, const struct txn_op *op)
 /* Deletes, one by one, the keys under `prefix` that this transaction has written so far. Deleting a
  * large subtree only hides keys older than the transaction's index, and these keys have that same
  * index. */
-static enum err delete_own_keys(struct txn_run *run, struct bytes prefix)
+static enum err delete_keys_written_in_txn(struct txn_execution *run, struct bytes prefix)
 {
     struct reader r = run->ops;
     struct txn_op op;
@@ -176,10 +178,10 @@ static enum err delete_own_keys(struct txn_run *run, struct bytes prefix)
     return ERR_OK;
 }
 
-static enum err delete_subtree(struct txn_run *run, struct bytes prefix)
+static enum err delete_subtree(struct txn_execution *run, struct bytes prefix)
 {
     uint32_t at_once = run->rows_left < KV_AT_ONCE ? run->rows_left : KV_AT_ONCE;
-    enum err err = delete_own_keys(run, prefix);
+    enum err err = delete_keys_written_in_txn(run, prefix);
     if (err != ERR_OK || run->verdict.err != ERR_OK) {
         return err;
     }
@@ -195,16 +197,16 @@ static enum err delete_subtree(struct txn_run *run, struct bytes prefix)
     return err;
 }
 
-enum err txn_do_key(struct txn_run *run, const struct txn_op *op)
+enum err txn_run_key_op(struct txn_execution *run, const struct txn_op *op)
 {
     if (op->verb == TXN_GET_TREE) {
-        return run->failed ? ERR_OK : give_subtree(run, op->key);
+        return run->failed ? ERR_OK : reply_with_subtree(run, op->key);
     }
-    if (txn_op_reads(op)) {
+    if (txn_op_is_read(op)) {
         return read_key(run, op);
     }
     if (op->verb == TXN_LOCK || op->verb == TXN_UNLOCK) {
-        return claim_in_txn(run, op);
+        return lock_or_unlock_key(run, op);
     }
     return op->verb == TXN_DELETE_TREE ? delete_subtree(run, op->key) : change_key(run, op);
 }

@@ -6,7 +6,7 @@
 #include "txn/txn.h"
 
 /* The state of one transaction while it is applied or read. */
-struct txn_run {
+struct txn_execution {
     struct apply a; /* context for the sub-commands; its result points to `verdict` */
     struct apply_result verdict;
     struct reader ops; /* positioned before the first operation */
@@ -26,21 +26,24 @@ struct txn_run {
 /* Defined in txn_reply.c. */
 /* Marks the current operation as failed, with the error message in `run->scratch`. `err` is the
  * result of formatting that message. */
-ERR_CHECKED enum err txn_fail(struct txn_run *run, enum err err);
+ERR_CHECKED enum err txn_fail(struct txn_execution *run, enum err err);
 #define TXN_FAIL(run, ...)                                                                         \
     (buf_clear(&(run)->scratch), txn_fail((run), buf_printf(&(run)->scratch, __VA_ARGS__)))
 
-ERR_CHECKED enum err txn_give_key(struct txn_run *run, struct bytes key,
-                                  const struct kv_record *record);
-ERR_CHECKED enum err txn_give_node(struct txn_run *run, const struct external_node_node *node);
-ERR_CHECKED enum err txn_give_service(struct txn_run *run,
-                                      const struct registry_instance *instance);
-ERR_CHECKED enum err txn_give_check(struct txn_run *run, const struct registry_check *check,
-                                    struct bytes node_name, struct registry_list tags);
+ERR_CHECKED enum err txn_reply_add_key(struct txn_execution *run, struct bytes key,
+                                       const struct kv_record *record);
+ERR_CHECKED enum err txn_reply_add_node(struct txn_execution *run,
+                                        const struct external_node_node *node);
+ERR_CHECKED enum err txn_reply_add_service(struct txn_execution *run,
+                                           const struct registry_instance *instance);
+ERR_CHECKED enum err txn_reply_add_check(struct txn_execution *run,
+                                         const struct registry_check *check, struct bytes node_name,
+                                         struct registry_list tags);
 
 /* Run one operation. Defined in txn_key.c and txn_registry.c. */
-ERR_CHECKED enum err txn_do_key(struct txn_run *run, const struct txn_op *op);
-ERR_CHECKED enum err txn_do_node(struct txn_run *run, const struct txn_op *op);
-ERR_CHECKED enum err txn_do_on_node(struct txn_run *run, const struct txn_op *op);
+ERR_CHECKED enum err txn_run_key_op(struct txn_execution *run, const struct txn_op *op);
+ERR_CHECKED enum err txn_run_node_op(struct txn_execution *run, const struct txn_op *op);
+ERR_CHECKED enum err txn_run_service_or_check_op(struct txn_execution *run,
+                                                 const struct txn_op *op);
 
 #endif

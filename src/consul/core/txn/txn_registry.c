@@ -10,7 +10,7 @@
 
 /* True if the operation is a CAS whose expected index does not match. `modify_index` is 0 if the
  * target does not exist. */
-static bool is_stale(const struct txn_op *op, uint64_t modify_index)
+static bool is_cas_index_stale(const struct txn_op *op, uint64_t modify_index)
 {
     return (op->verb == TXN_CAS && op->index != modify_index) ||
            (op->verb == TXN_DELETE_CAS && (modify_index == 0 || op->index != modify_index));
@@ -20,7 +20,8 @@ static bool is_stale(const struct txn_op *op, uint64_t modify_index)
 
 /* Finds the operation's node by ID if the ID is given and known, otherwise by name. Sets
  * `ret_member->node` to 0 if there is no such node. */
-static enum err find_node(struct txn_run *run, const struct txn_op *op, struct member *ret_member)
+static enum err find_node(struct txn_execution *run, const struct txn_op *op,
+                          struct member *ret_member)
 {
     uint32_t node = 0;
     enum err err = op->what == TXN_NODE ? external_node_number_by_id(run->a.txn, op->key, &node)
@@ -36,16 +37,17 @@ static enum err find_node(struct txn_run *run, const struct txn_op *op, struct m
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err give_any_node(struct txn_run *run, const struct member *member)
+static enum err reply_with_node(struct txn_execution *run, const struct member *member)
 {
     struct external_node_node node;
     (void)external_node_of_member(member, &node);
     node.node = member->node;
     node.modify_index = member->modify_index;
-    return txn_give_node(run, &node);
+    return txn_reply_add_node(run, &node);
 }
 
-static enum err set_node(struct txn_run *run, const struct txn_op *op, const struct member *old)
+static enum err set_node(struct txn_execution *run, const struct txn_op *op,
+                         const struct member *old)
 {
     struct external_node_node node;
     struct external_node_node was;
@@ -57,7 +59,7 @@ static enum err set_node(struct txn_run *run, const struct txn_op *op, const str
         return TXN_FAIL(run, "%s", reason);
     }
     if (external_node_of_member(old, &was) && external_node_same(&was, &node)) {
-        return give_any_node(run, old);
+        return reply_with_node(run, old);
     }
     enum err err = external_node_any_find(run->a.txn, node.name, &namesake);
     if (err == ERR_OK && namesake.node != old->node) {
@@ -76,17 +78,17 @@ static enum err set_node(struct txn_run *run, const struct txn_op *op, const str
     }
     TRY(err);
     TRY(external_node_store(&run->a, &node));
-    return txn_give_node(run, &node);
+    return txn_reply_add_node(run, &node);
 }
 
 /* The ID of the first instance or check found on a node. The callbacks return ERR_CANCELED to stop
  * the iteration. */
-struct first_id {
+struct first_registration_id {
     size_t len;
     uint8_t data[REGISTRY_CHECK_ID_MAX];
 };
 
-static enum err keep_first_id(struct first_id *first, struct bytes id)
+static enum err keep_first_id(struct first_registration_id *first, struct bytes id)
 {
     first->len = id.len;
     memcpy(first->data, id.data, id.len);
@@ -108,9 +110,9 @@ static enum err on_first_check(void *context, const struct registry_check *check
 /* Removes one instance or check from the node. Instances are removed first, together with their
  * checks, so that no instance is ever visible without a check that marks it as failing. Returns
  * ERR_NOT_FOUND if nothing is left on the node. */
-static enum err remove_one_on(struct apply *a, uint32_t node)
+static enum err remove_one_registration(struct apply *a, uint32_t node)
 {
-    struct first_id id;
+    struct first_registration_id id;
     enum err err = registry_node_instances(a->txn, node, on_first_instance, &id);
     if (err == ERR_CANCELED) {
         return registry_entry_remove(a, node, bytes_of(id.data, id.len));
@@ -127,7 +129,7 @@ static enum err remove_one_on(struct apply *a, uint32_t node)
 
 /* Records that an agent has left, if the node that is being drained is an agent. Call this first,
  * because the check that identifies an agent is removed before the node. */
-static enum err note_if_agent(struct apply *a, uint32_t node)
+static enum err record_agent_departure(struct apply *a, uint32_t node)
 {
     bool is_agent = false;
     enum err err = external_node_is_agent(a->txn, node, &is_agent);
@@ -137,13 +139,13 @@ static enum err note_if_agent(struct apply *a, uint32_t node)
     return err;
 }
 
-static enum err delete_node(struct txn_run *run, const struct txn_op *op, uint32_t node)
+static enum err delete_node(struct txn_execution *run, const struct txn_op *op, uint32_t node)
 {
     enum err err = ERR_OK;
     if (op->verb == TXN_DRAIN && run->rows_left > KV_AT_ONCE) {
         run->rows_left = KV_AT_ONCE;
     }
-    while ((err = remove_one_on(&run->a, node)) == ERR_OK && run->rows_left > 0) {
+    while ((err = remove_one_registration(&run->a, node)) == ERR_OK && run->rows_left > 0) {
         run->rows_left--;
     }
     if (err != ERR_OK) {
@@ -158,19 +160,19 @@ static enum err delete_node(struct txn_run *run, const struct txn_op *op, uint32
                           BYTES_PRINT(op->node));
 }
 
-enum err txn_do_node(struct txn_run *run, const struct txn_op *op)
+enum err txn_run_node_op(struct txn_execution *run, const struct txn_op *op)
 {
     struct member old;
     bool sets = txn_op_sets(op);
     enum err err =
         op->verb == TXN_ENSURE ? external_node_any_find(run->a.txn, op->node, &old) : ERR_NOT_FOUND;
     if (err == ERR_OK) {
-        return give_any_node(run, &old);
+        return reply_with_node(run, &old);
     }
     err = err == ERR_NOT_FOUND ? find_node(run, op, &old) : err;
     TRY(err);
     if (old.node != 0 && op->verb == TXN_GET) {
-        return give_any_node(run, &old);
+        return reply_with_node(run, &old);
     }
     if (op->verb == TXN_GET) {
         return TXN_FAIL(run, "node \"%.*s\" doesn't exist", BYTES_PRINT(op->node));
@@ -179,7 +181,7 @@ enum err txn_do_node(struct txn_run *run, const struct txn_op *op)
         return TXN_FAIL(run, "node \"%.*s\" is a member of the cluster: see flotilla members",
                         BYTES_PRINT(op->node));
     }
-    if (is_stale(op, old.modify_index)) {
+    if (is_cas_index_stale(op, old.modify_index)) {
         return TXN_FAIL(run, "failed to %s node \"%.*s\", index is stale", sets ? "set" : "delete",
                         BYTES_PRINT(op->node));
     }
@@ -188,7 +190,7 @@ enum err txn_do_node(struct txn_run *run, const struct txn_op *op)
     }
     run->nodes[run->at] = old.node;
     err = op->verb != TXN_DRAIN ? external_node_left_forget(&run->a, op->node)
-          : old.node != 0       ? note_if_agent(&run->a, old.node)
+          : old.node != 0       ? record_agent_departure(&run->a, old.node)
                                 : ERR_OK;
     if (err == ERR_OK && old.node != 0) {
         return delete_node(run, op, old.node);
@@ -213,7 +215,7 @@ enum err txn_op_command(const struct txn_op *op, uint32_t node, struct buf *to, 
 
 /* Gets the modify index of the operation's service or check, or 0 if that service or check does not
  * exist. */
-static enum err modify_index_of(struct txn_run *run, const struct txn_op *op, uint32_t node,
+static enum err modify_index_of(struct txn_execution *run, const struct txn_op *op, uint32_t node,
                                 uint64_t *ret_index)
 {
     struct registry_instance instance = {.modify_index = 0};
@@ -226,7 +228,8 @@ static enum err modify_index_of(struct txn_run *run, const struct txn_op *op, ui
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err give_on_node(struct txn_run *run, const struct txn_op *op, uint32_t node)
+static enum err reply_with_registration(struct txn_execution *run, const struct txn_op *op,
+                                        uint32_t node)
 {
     struct table_txn *txn = run->a.txn;
     struct registry_instance instance = {.node = 0};
@@ -236,7 +239,7 @@ static enum err give_on_node(struct txn_run *run, const struct txn_op *op, uint3
     if (op->what == TXN_SERVICE) {
         err = registry_instance_on(txn, node, op->key, &instance);
         if (err == ERR_OK) {
-            err = txn_give_service(run, &instance);
+            err = txn_reply_add_service(run, &instance);
         }
     } else {
         err = registry_check_get(txn, node, op->key, &check);
@@ -247,7 +250,7 @@ static enum err give_on_node(struct txn_run *run, const struct txn_op *op, uint3
             err = external_node_any_get(txn, node, &member);
         }
         if (err == ERR_OK) {
-            err = txn_give_check(run, &check, member.name, instance.tags);
+            err = txn_reply_add_check(run, &check, member.name, instance.tags);
         }
     }
     return err != ERR_NOT_FOUND ? err
@@ -258,8 +261,8 @@ static enum err give_on_node(struct txn_run *run, const struct txn_op *op, uint3
 
 /* Checks whether the operation's service or check can be registered on the node. If not, marks the
  * operation as failed. */
-static enum err admit_on_node(struct txn_run *run, const struct txn_op *op, uint32_t node,
-                              bool *ret_admitted)
+static enum err validate_registration(struct txn_execution *run, const struct txn_op *op,
+                                      uint32_t node, bool *ret_admitted)
 {
     struct registry_subject subject;
     struct registry_instance instance;
@@ -291,7 +294,8 @@ static enum err admit_on_node(struct txn_run *run, const struct txn_op *op, uint
     return err;
 }
 
-static enum err change_on_node(struct txn_run *run, const struct txn_op *op, uint32_t node)
+static enum err change_registration(struct txn_execution *run, const struct txn_op *op,
+                                    uint32_t node)
 {
     uint16_t kind = 0;
     buf_clear(&run->scratch);
@@ -303,10 +307,10 @@ static enum err change_on_node(struct txn_run *run, const struct txn_op *op, uin
     if (run->verdict.err != ERR_OK) {
         return TXN_FAIL(run, "%s", run->verdict.reason);
     }
-    return txn_op_sets(op) ? give_on_node(run, op, node) : ERR_OK;
+    return txn_op_sets(op) ? reply_with_registration(run, op, node) : ERR_OK;
 }
 
-enum err txn_do_on_node(struct txn_run *run, const struct txn_op *op)
+enum err txn_run_service_or_check_op(struct txn_execution *run, const struct txn_op *op)
 {
     struct member member;
     uint64_t index = 0;
@@ -314,20 +318,20 @@ enum err txn_do_on_node(struct txn_run *run, const struct txn_op *op)
     TRY(find_node(run, op, &member));
     if (op->verb == TXN_GET) {
 
-        return give_on_node(run, op, member.node);
+        return reply_with_registration(run, op, member.node);
     }
     enum err err = modify_index_of(run, op, member.node, &index);
-    if (err == ERR_OK && is_stale(op, index)) {
+    if (err == ERR_OK && is_cas_index_stale(op, index)) {
         return TXN_FAIL(run, "failed to %s %s \"%.*s\" on node \"%.*s\", index is stale",
                         sets ? "set" : "delete", op->what == TXN_SERVICE ? "service" : "check",
                         BYTES_PRINT(op->key), BYTES_PRINT(op->node));
     }
     bool changes = index != 0;
     if (err == ERR_OK && sets) {
-        err = admit_on_node(run, op, member.node, &changes);
+        err = validate_registration(run, op, member.node, &changes);
     }
     if (err == ERR_OK && changes) {
-        return change_on_node(run, op, member.node);
+        return change_registration(run, op, member.node);
     }
     return err;
 }

@@ -9,8 +9,8 @@
 #include "registry/registry_entry.h"
 #include "txn/txn_priv.h"
 
-static enum err add_item(struct buf *reply, uint8_t what, uint32_t op, struct bytes text,
-                         struct bytes row)
+static enum err encode_reply_item(struct buf *reply, uint8_t what, uint32_t op, struct bytes text,
+                                  struct bytes row)
 {
     struct writer w = writer_of(reply);
     write_u8(&w, what);
@@ -22,10 +22,10 @@ static enum err add_item(struct buf *reply, uint8_t what, uint32_t op, struct by
 
 enum err txn_error_add(uint32_t op, struct bytes text, struct buf *reply)
 {
-    return add_item(reply, 0, op, text, bytes_of(NULL, 0));
+    return encode_reply_item(reply, 0, op, text, bytes_of(NULL, 0));
 }
 
-enum err txn_fail(struct txn_run *run, enum err err)
+enum err txn_fail(struct txn_execution *run, enum err err)
 {
     if (!run->failed) {
         buf_clear(run->a.reply);
@@ -37,41 +37,44 @@ enum err txn_fail(struct txn_run *run, enum err err)
 
 /* Adds an item to the reply, with the row that is in `run->scratch`. `err` is the result of
  * encoding that row. */
-static enum err give_item(struct txn_run *run, enum err err, enum txn_what what, struct bytes text)
+static enum err add_result_item(struct txn_execution *run, enum err err, enum txn_target what,
+                                struct bytes text)
 {
     if (err != ERR_OK || run->failed) {
         return err;
     }
-    return add_item(run->a.reply, (uint8_t)what, run->at, text, buf_bytes(&run->scratch));
+    return encode_reply_item(run->a.reply, (uint8_t)what, run->at, text, buf_bytes(&run->scratch));
 }
 
-enum err txn_give_key(struct txn_run *run, struct bytes key, const struct kv_record *record)
+enum err txn_reply_add_key(struct txn_execution *run, struct bytes key,
+                           const struct kv_record *record)
 {
     buf_clear(&run->scratch);
-    return give_item(run, kv_record_encode(record, &run->scratch), TXN_KEY, key);
+    return add_result_item(run, kv_record_encode(record, &run->scratch), TXN_KEY, key);
 }
 
-enum err txn_give_node(struct txn_run *run, const struct external_node_node *node)
+enum err txn_reply_add_node(struct txn_execution *run, const struct external_node_node *node)
 {
     buf_clear(&run->scratch);
-    return give_item(run, external_node_encode(node, &run->scratch), TXN_NODE, bytes_of(NULL, 0));
+    return add_result_item(run, external_node_encode(node, &run->scratch), TXN_NODE,
+                           bytes_of(NULL, 0));
 }
 
-enum err txn_give_service(struct txn_run *run, const struct registry_instance *instance)
+enum err txn_reply_add_service(struct txn_execution *run, const struct registry_instance *instance)
 {
-    return give_item(run, registry_entry_begin(instance, &run->scratch), TXN_SERVICE,
-                     bytes_of(NULL, 0));
+    return add_result_item(run, registry_entry_begin(instance, &run->scratch), TXN_SERVICE,
+                           bytes_of(NULL, 0));
 }
 
-enum err txn_give_check(struct txn_run *run, const struct registry_check *check,
-                        struct bytes node_name, struct registry_list tags)
+enum err txn_reply_add_check(struct txn_execution *run, const struct registry_check *check,
+                             struct bytes node_name, struct registry_list tags)
 {
     struct writer w = writer_from_start(&run->scratch);
     write_u32(&w, tags.count);
     write_blob(&w, tags.items);
     write_u32(&w, check->node);
     TRY(w.err);
-    return give_item(run, registry_entry_add(check, &run->scratch), TXN_CHECK, node_name);
+    return add_result_item(run, registry_entry_add(check, &run->scratch), TXN_CHECK, node_name);
 }
 
 static bool read_check_item(struct bytes row, struct txn_item *item)
@@ -86,7 +89,7 @@ static bool read_check_item(struct bytes row, struct txn_item *item)
 bool txn_item_next(struct reader *reply, struct txn_item *ret_item)
 {
     struct registry_entry entry = {.instance = {.node = 0}};
-    *ret_item = (struct txn_item){.what = (enum txn_what)read_u8(reply)};
+    *ret_item = (struct txn_item){.what = (enum txn_target)read_u8(reply)};
     ret_item->op = read_u8(reply);
     ret_item->text = read_blob(reply, reader_left(reply));
     struct bytes row = read_blob(reply, reader_left(reply));

@@ -17,7 +17,7 @@ static const char *const verb_names[] = {
     "lock",         "unlock",   "delete-tree"};
 _Static_assert(COUNT_OF(verb_names) == TXN_DELETE_TREE, "every verb of clients has a name");
 
-/* Indexed by enum txn_what. */
+/* Indexed by enum txn_target. */
 static const char *const what_names[] = {"", "KV", "Node", "Service", "Check"};
 
 /* ---- numbers --------------------------------------------------------------------------------- */
@@ -184,8 +184,8 @@ static enum err add_op(struct consul_txn *txn, const json_t *object, struct txn_
         return err_note_set(note, ERR_REFUSED, "unknown %s verb \"%.*s\"", what_names[op->what],
                             BYTES_PRINT(verb));
     }
-    txn->writes = txn->writes || !txn_op_reads(op);
-    txn->writes_registry = txn->writes_registry || (op->what != TXN_KEY && !txn_op_reads(op));
+    txn->writes = txn->writes || !txn_op_is_read(op);
+    txn->writes_registry = txn->writes_registry || (op->what != TXN_KEY && !txn_op_is_read(op));
     txn->adds_data = txn->adds_data || txn_op_sets(op) || op->verb == TXN_LOCK;
     if (op->what == TXN_KEY) {
         return add_key_op(txn, object, op);
@@ -283,7 +283,7 @@ static enum err add_listed_op(struct consul_txn *txn, struct table_txn *catalog,
     if (err != ERR_OK || what > TXN_CHECK) {
         return err;
     }
-    err = add_op(txn, objects[what], &(struct txn_op){.what = (enum txn_what)what});
+    err = add_op(txn, objects[what], &(struct txn_op){.what = (enum txn_target)what});
     if (err == ERR_OK) {
         err = authorize_op(&txn->ops, catalog, offset);
     }
