@@ -59,8 +59,8 @@ struct breaker_said {
 uint64_t breaker_name_hash(struct bytes host);
 
 /* Encodes a report. Times are stored in milliseconds and capped at UINT32_MAX. */
-void breaker_said_encode(const struct breaker_said *said, uint8_t to[BREAKER_SAID_BYTES]);
+void breaker_said_encode(const struct breaker_said *report, uint8_t to[BREAKER_SAID_BYTES]);
 /* Decodes a breaker's report. Returns ERR_BAD_INPUT if it is malformed. */
-ERR_CHECKED enum err breaker_said_decode(struct bytes from, struct breaker_said *ret_said);
+ERR_CHECKED enum err breaker_said_decode(struct bytes from, struct breaker_said *ret_report);
 
 #endif
