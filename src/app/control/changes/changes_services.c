@@ -197,7 +197,7 @@ static enum err observe_instance(struct table_txn *txn, struct observed_instance
 {
     enum err err = catalog_where_get(txn, s->instance->node, s->instance->id, &s->where);
     if (err == ERR_OK) {
-        err = catalog_is_shown(txn, s->instance, &s->is_shown);
+        err = catalog_is_visible_to_consul(txn, s->instance, &s->is_shown);
     }
     s->marks = s->where.lease == CATALOG_LEASE_KEPT ? MARK_KEPT : 0;
     TRY(err);
@@ -453,7 +453,7 @@ static void record_instance_removal(struct changes *c, struct changes_tracked_in
 
 static enum err scan_instance_key(struct changes *c, struct table_txn *txn, struct bytes key)
 {
-    const struct catalog_instance_key instance_key = catalog_instance_key_of(key);
+    const struct catalog_instance_key instance_key = catalog_instance_key_parse(key);
     struct service_scan scan = {
         .changes = c, .service = mark_service_visited(c, instance_key.service), .txn = txn};
     struct changes_tracked_instance *known = find_tracked_instance(

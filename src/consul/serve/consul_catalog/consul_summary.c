@@ -490,7 +490,7 @@ static enum err count_usage(struct usage_count *so_far, struct table_txn *txn)
 static enum err render_usage(struct consul_read *read, struct consul_view *view)
 {
     struct json_out *out = view->out;
-    struct catalog_count count = {0, 0};
+    struct catalog_mode_counts count = {0, 0};
     uint64_t servers = 0;
     struct usage_count *so_far = read->progress;
     if (so_far == NULL) {
@@ -503,7 +503,7 @@ static enum err render_usage(struct consul_read *read, struct consul_view *view)
     }
     TRY(count_usage(so_far, view->txn));
     TRY(member_each(view->txn, count_node, &servers));
-    TRY(catalog_count(view->txn, bytes_of(NULL, 0), &count));
+    TRY(catalog_count_instances(view->txn, bytes_of(NULL, 0), &count));
     json_out_object(out);
     json_out_field_object(out, "Usage");
     json_out_field_object(out, view->cfg->datacenter);

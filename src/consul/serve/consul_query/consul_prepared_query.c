@@ -285,7 +285,7 @@ static enum err heap_add_row(struct query_execution *run, struct result_row row)
     return ERR_OK;
 }
 
-static enum err add_result_row(void *context, const struct catalog_healthy *healthy)
+static enum err add_result_row(void *context, const struct catalog_healthy_instance *healthy)
 {
     struct query_execution *run = context;
     const struct registry_instance *instance = healthy->instance;
@@ -348,11 +348,11 @@ static enum err begin_execution(struct query_execution *run, struct table_txn *c
     const struct web_ask *request = run->request;
     struct bytes near = {NULL, 0};
     char ip[NET_IP_TEXT_MAX];
-    struct catalog_count count;
+    struct catalog_mode_counts count;
     near = web_param(request, "near", &near) && near.len > 0 ? near : run->query.near;
     run->origin = coordinate_controller_origin_of(request->frontend->web->edge, catalog, near,
                                                   ip_of_caller(request, ip));
-    TRY(catalog_count(catalog, run->query.service, &count));
+    TRY(catalog_count_instances(catalog, run->query.service, &count));
     uint64_t most = count.available + count.consistent;
     /* the service may be "consul", which lists the members */
     most = most == 0 ? MEMBER_COUNT_MAX : most;

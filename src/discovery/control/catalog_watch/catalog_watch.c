@@ -52,7 +52,7 @@ static void on_instance_key_changed(struct node_watch *watch, const struct apply
     uint64_t hash = hash_bytes(catalog_watch->seed, change->key);
     if (map_find(&catalog_watch->by_key, hash, due_has_key, &change->key) == NULL) {
         struct catalog_watch_due *due = due_new(change->key, &catalog_watch->waiting);
-        due->instance_key = catalog_instance_key_of(bytes_of(due->key, due->len));
+        due->instance_key = catalog_instance_key_parse(bytes_of(due->key, due->len));
         map_insert(&catalog_watch->by_key, &due->by_key, hash);
     }
     catalog_watch->due(catalog_watch);

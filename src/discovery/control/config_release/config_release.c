@@ -315,7 +315,8 @@ static enum err see_release(void *context, const struct shared_config_release *r
     search->release = release;
     search->count = 0;
     search->is_asking = false;
-    search->is_unsure = loop_now(releases->controller.loop) < releases->started + BESIDE_SETTLING;
+    search->is_unsure =
+        loop_now(releases->controller.loop) < releases->started + CATALOG_SETTLING_TIME;
     if (search->is_unsure) {
         look_within(releases, RETRY);
     }
@@ -354,7 +355,7 @@ static void on_due(struct loop_timer *timer)
     }
     /* Poll, because no event signals when a newly elected leader may start to act. */
     if (!node_is_leader(releases->controller.node) ||
-        beside_look(releases->controller.edge, see_all, releases) != ERR_OK) {
+        catalog_read_with_state(releases->controller.edge, see_all, releases) != ERR_OK) {
         look_within(releases, RETRY);
     }
     forget_hosts(releases, now > 2 * NAME_KEPT ? now - 2 * NAME_KEPT : 0);

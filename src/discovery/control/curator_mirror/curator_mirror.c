@@ -238,7 +238,8 @@ static enum err take_steps(void *context, const struct node_snapshot *strong,
                                        .roots = &roots,
                                        .command = &mirror->command};
     enum err err = curator_mirror_roots_get(strong->txn, &roots);
-    plan.keeps = roots.any && loop_now(mirror->controller.loop) < mirror->started + BESIDE_SETTLING;
+    plan.keeps =
+        roots.any && loop_now(mirror->controller.loop) < mirror->started + CATALOG_SETTLING_TIME;
     mirror->is_on = roots.any;
     if (err == ERR_OK && mirror->all_due) {
         err = make_all_due(mirror, &plan);
@@ -268,7 +269,7 @@ static void on_work(struct loop_timer *timer)
         drop_tasks(mirror);
         return;
     }
-    enum err err = beside_look(mirror->controller.edge, take_steps, mirror);
+    enum err err = catalog_read_with_state(mirror->controller.edge, take_steps, mirror);
     buf_recycle(&mirror->command, 0);
     if (err == ERR_OK && has_work(mirror)) {
         clk_ns took = loop_clock() - began;

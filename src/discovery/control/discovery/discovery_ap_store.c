@@ -31,7 +31,7 @@ static struct bytes instance_key(uint32_t node, const struct discovery_command *
                                         .node = node,
                                         .id = command->id,
                                         .service = command->service};
-    return catalog_key(&about, dest);
+    return catalog_record_key(&about, dest);
 }
 
 /* Stores an entry in the temporary registry with the current health of its checks. The entry holds
@@ -43,11 +43,11 @@ static enum err load_health(struct scratch *s, struct registry_entry *entry)
     enum err err = registry_entry_begin(&entry->instance, &s->entry);
     while (err == ERR_OK && registry_entry_next(entry, &check)) {
         uint8_t key[CATALOG_KEY_MAX];
-        struct catalog_verdict verdict;
-        const struct catalog_about about = catalog_about_health(&check);
+        struct catalog_check_result verdict;
+        const struct catalog_about about = catalog_health_record_id(&check);
         const struct soft_record *record =
-            ap_store_get(gossip_ap_store(s->discovery->gossip), catalog_key(&about, key));
-        if (record != NULL && catalog_verdict_parse(record->value, &verdict)) {
+            ap_store_get(gossip_ap_store(s->discovery->gossip), catalog_record_key(&about, key));
+        if (record != NULL && catalog_check_result_parse(record->value, &verdict)) {
             check.status = record->lapsed ? REGISTRY_CRITICAL : verdict.status;
             check.output = verdict.output;
         }
@@ -65,7 +65,8 @@ static enum err load_instance(struct scratch *s, uint32_t node)
     struct registry_entry entry;
     const struct soft_record *record =
         ap_store_get(gossip_ap_store(s->discovery->gossip), instance_key(node, s->command, key));
-    struct bytes held = record != NULL ? catalog_held_parse(record->value).entry : bytes_of("", 0);
+    struct bytes held =
+        record != NULL ? catalog_instance_record_parse(record->value).entry : bytes_of("", 0);
     bool is_there = registry_entry_open(held, &entry) == ERR_OK;
     if (is_there || node == s->command->node) {
         s->nodes[s->count++] = node;
@@ -117,7 +118,7 @@ static enum err save_instance(struct scratch *s, uint32_t node)
     uint8_t room[CATALOG_KEY_MAX];
     struct gossip *gossip = s->discovery->gossip;
     struct ap_write write = {.key = instance_key(node, s->command, room)};
-    struct catalog_held held = {.who = s->command->who};
+    struct catalog_instance_record held = {.who = s->command->who};
     struct registry_entry entry;
     enum err err = registry_entry_get(&s->txn, node, s->command->id, &s->entry);
     bool goes = err == ERR_NOT_FOUND;
@@ -130,7 +131,7 @@ static enum err save_instance(struct scratch *s, uint32_t node)
         write.lease_ms = err == ERR_OK ? entry.instance.lease_ms : 0;
     }
     if (err == ERR_OK || goes) {
-        err = catalog_held_value(&held, &s->record);
+        err = catalog_instance_record_encode(&held, &s->record);
     }
     if (err != ERR_OK) {
         return err == ERR_FULL ? ERR_TOO_LARGE : err;
@@ -224,21 +225,21 @@ static struct bytes remark_key(const struct discovery_remark *remark, uint8_t de
                                         .id = remark->id,
                                         .name = remark->name,
                                         .service = remark->service};
-    CHECK(remark->name.len > 0 && remark->name.len <= CATALOG_REMARK_NAME_MAX);
-    return catalog_key(&about, dest);
+    CHECK(remark->name.len > 0 && remark->name.len <= CATALOG_SYSTEM_CHECK_NAME_MAX);
+    return catalog_record_key(&about, dest);
 }
 
 enum err discovery_remark(struct node *node, const struct discovery_remark *remark)
 {
     uint8_t key[CATALOG_KEY_MAX];
-    uint8_t value[CATALOG_VERDICT_MAX];
+    uint8_t value[CATALOG_CHECK_RESULT_MAX];
     struct discovery *d = node_discovery(node);
     if (d == NULL) {
         return ERR_STOPPING;
     }
-    const struct catalog_verdict verdict = {remark->status, remark->output};
-    const struct ap_write write = {remark_key(remark, key), catalog_verdict_value(&verdict, value),
-                                   remark->lease_ms};
+    const struct catalog_check_result verdict = {remark->status, remark->output};
+    const struct ap_write write = {remark_key(remark, key),
+                                   catalog_check_result_encode(&verdict, value), remark->lease_ms};
     return discovery_say(d, &write);
 }
 

@@ -4,7 +4,7 @@
 #include "text/text.h"
 
 /* Formats the header value into `dest`. `age_ms` is the age of the CP data in the response. */
-static struct bytes describe_side(struct node_edge *edge, struct catalog_count count,
+static struct bytes describe_side(struct node_edge *edge, struct catalog_mode_counts count,
                                   uint64_t age_ms, char dest[DISCOVERY_CONSISTENCY_MAX])
 {
     const struct node *node = node_edge_node(edge);
@@ -37,17 +37,17 @@ static struct bytes describe_side(struct node_edge *edge, struct catalog_count c
     return buf_bytes(&text);
 }
 
-static struct catalog_count count_of_mode(enum registry_mode mode)
+static struct catalog_mode_counts count_of_mode(enum registry_mode mode)
 {
-    return (struct catalog_count){mode == REGISTRY_AP ? 1 : 0, mode == REGISTRY_CP ? 1 : 0};
+    return (struct catalog_mode_counts){mode == REGISTRY_AP ? 1 : 0, mode == REGISTRY_CP ? 1 : 0};
 }
 
 struct bytes discovery_consistency(struct node_edge *edge, const struct node_snapshot *snapshot,
                                    struct bytes service, char dest[DISCOVERY_CONSISTENCY_MAX])
 {
-    struct catalog_count count = {0, 0};
+    struct catalog_mode_counts count = {0, 0};
     enum registry_mode mode = REGISTRY_MODE_NONE;
-    if (catalog_count(snapshot->txn, service, &count) == ERR_OK &&
+    if (catalog_count_instances(snapshot->txn, service, &count) == ERR_OK &&
         count.available + count.consistent == 0 &&
         registry_mode_get(snapshot->txn, service, &mode) == ERR_OK) {
         count = count_of_mode(mode);

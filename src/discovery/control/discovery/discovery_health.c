@@ -6,17 +6,17 @@
 
 struct health_record {
     uint8_t key[CATALOG_KEY_MAX];
-    uint8_t value[CATALOG_VERDICT_MAX];
+    uint8_t value[CATALOG_CHECK_RESULT_MAX];
     struct ap_write write;
 };
 
 static void make_health_record(const struct registry_check *check, struct health_record *record)
 {
-    const struct catalog_about about = catalog_about_health(check);
-    const struct catalog_verdict verdict = {check->status, check->output};
+    const struct catalog_about about = catalog_health_record_id(check);
+    const struct catalog_check_result verdict = {check->status, check->output};
     record->write = (struct ap_write){
-        .key = catalog_key(&about, record->key),
-        .value = catalog_verdict_value(&verdict, record->value),
+        .key = catalog_record_key(&about, record->key),
+        .value = catalog_check_result_encode(&verdict, record->value),
         .lease_ms = check->type == REGISTRY_CHECK_TTL ? check->def.ttl_ms : 0,
     };
 }
@@ -28,7 +28,7 @@ static struct bytes key_of_instance(const struct registry_check *check,
                                         .node = check->node,
                                         .id = check->instance_id,
                                         .service = check->service};
-    return catalog_key(&about, dest);
+    return catalog_record_key(&about, dest);
 }
 
 static bool says_so(const struct soft_record *record, const struct ap_write *write)
@@ -96,10 +96,10 @@ void discovery_unjudge(struct node *node, const struct registry_check *check)
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct discovery *d = node_discovery(node);
-    const struct catalog_about about = catalog_about_health(check);
+    const struct catalog_about about = catalog_health_record_id(check);
     if (d != NULL) {
         ap_store_retire(gossip_ap_store(d->gossip), gossip_now(d->gossip),
-                        catalog_key(&about, key));
+                        catalog_record_key(&about, key));
     }
 }
 

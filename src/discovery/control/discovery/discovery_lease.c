@@ -271,9 +271,9 @@ static enum err release_instance(void *context, const struct registry_instance *
     if (err != ERR_OK || where.lease != CATALOG_LEASE_KEPT) {
         return err;
     }
-    const struct catalog_about about = catalog_about_instance(
+    const struct catalog_about about = catalog_instance_record_id(
         where.source == CATALOG_SOFT ? CATALOG_RECORD_INSTANCE : CATALOG_RECORD_LEASE, instance);
-    return end_soon(release->discovery, catalog_key(&about, key));
+    return end_soon(release->discovery, catalog_record_key(&about, key));
 }
 
 static enum err release_flock(void *context, struct table_txn *txn)
@@ -325,16 +325,17 @@ static void on_heartbeat(struct lanes_handler *handler, struct lanes_at from, st
     struct ap_store *map = gossip_ap_store(d->gossip);
     struct reader r = reader_of(body);
     struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE, .node = read_u32(&r)};
-    about.life = read_u64(&r);
+    about.generation = read_u64(&r);
     struct ap_write lease = {.lease_ms = read_u64(&r)};
     about.service = read_blob(&r, REGISTRY_NAME_MAX);
     about.id = read_raw(&r, reader_left(&r));
     if (from.node != node_config(d->node)->id ||
-        ap_store_renew_lease(map, gossip_now(d->gossip), catalog_key(&about, key)) == ERR_OK) {
+        ap_store_renew_lease(map, gossip_now(d->gossip), catalog_record_key(&about, key)) ==
+            ERR_OK) {
         return;
     }
     about.kind = CATALOG_RECORD_LEASE;
-    lease.key = catalog_key(&about, key);
+    lease.key = catalog_record_key(&about, key);
     /* Write a lease record only for a CP instance. The renewal also fails for an AP instance that
      * was just removed. */
     if (ap_store_get(map, lease.key) != NULL ||

@@ -23,14 +23,14 @@ static bool calm_has_key(const struct map_node *node, const void *key)
 bool discovery_calm_passes(struct discovery *d, const struct soft_record *is,
                            const struct soft_record *was)
 {
-    struct catalog_verdict now;
-    struct catalog_verdict before;
+    struct catalog_check_result now;
+    struct catalog_check_result before;
     uint64_t hash = hash_bytes(d->seed, is->key);
     struct map_node *node = map_find(&d->calm, hash, calm_has_key, &is->key);
     struct calm *calm = node == NULL ? NULL : CONTAINER_OF(node, struct calm, by_key);
     bool is_note = was != NULL && is->lease_ms > 0 && !is->gone && !is->lapsed && !was->lapsed &&
-                   catalog_verdict_parse(is->value, &now) &&
-                   catalog_verdict_parse(was->value, &before) && now.status == before.status;
+                   catalog_check_result_parse(is->value, &now) &&
+                   catalog_check_result_parse(was->value, &before) && now.status == before.status;
     if (calm != NULL && is_note) {
         calm->waits = true;
         return false;

@@ -24,7 +24,7 @@ enum err discovery_locate(struct table_txn *txn, const struct registry_instance 
     struct discovery_whereabouts it = {.mode = REGISTRY_CP};
     enum err err = registry_is_outside(instance->node)
                        ? ERR_OK
-                       : catalog_mode_for(txn, instance->service, instance->origin, &it.mode);
+                       : catalog_effective_mode(txn, instance->service, instance->origin, &it.mode);
     if (err == ERR_OK) {
         err = catalog_where_get(txn, instance->node, instance->id, &it.where);
     }
@@ -201,7 +201,7 @@ static enum err plan_registration(struct planning *p)
     struct discovery_whereabouts anew = {.mode = REGISTRY_CP};
     struct discovery_whereabouts it = anew;
     struct registry_instance old;
-    enum err err = catalog_mode_for(p->txn, subject->service, subject->origin, &anew.mode);
+    enum err err = catalog_effective_mode(p->txn, subject->service, subject->origin, &anew.mode);
     note_service(p, subject->service, subject->origin, anew.mode);
     if (err == ERR_OK) {
         err = registry_instance_on(p->txn, subject->node, subject->instance_id, &old);

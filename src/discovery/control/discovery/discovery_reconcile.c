@@ -160,7 +160,7 @@ static enum err copy_to_strong(struct tending *t)
         loop_timer_after(d->loop, &d->hold, HOLD_EVERY, on_hold);
         return ERR_INCOMPLETE;
     }
-    TRY(encode_registration(t, catalog_held_parse(record->value).entry));
+    TRY(encode_registration(t, catalog_instance_record_parse(record->value).entry));
     discovery_propose(d, MOVER, REGISTRY_CMD_SERVICE_REGISTER, buf_bytes(&t->value));
     return ERR_OK;
 }
@@ -173,8 +173,8 @@ static enum err copy_to_soft(void *context, struct table_txn *strong)
         return ERR_OK; /* The catalog is behind, and the existing record may be a client's write. */
     }
     TRY(registry_entry_get(strong, t->instance->node, t->instance->id, &t->entry));
-    const struct catalog_held held = {MOVER, buf_bytes(&t->entry)};
-    TRY(catalog_held_value(&held, &t->value));
+    const struct catalog_instance_record held = {MOVER, buf_bytes(&t->entry)};
+    TRY(catalog_instance_record_encode(&held, &t->value));
     const struct ap_write write = {t->key, buf_bytes(&t->value), t->instance->lease_ms};
     return ap_store_amend(gossip_ap_store(gossip), gossip_now(gossip), &write);
 }
@@ -196,8 +196,9 @@ static enum err ensure_lease(struct tending *t)
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct gossip *gossip = t->discovery->gossip;
-    const struct catalog_about about = catalog_about_instance(CATALOG_RECORD_LEASE, t->instance);
-    const struct ap_write lease = {.key = catalog_key(&about, key),
+    const struct catalog_about about =
+        catalog_instance_record_id(CATALOG_RECORD_LEASE, t->instance);
+    const struct ap_write lease = {.key = catalog_record_key(&about, key),
                                    .lease_ms = t->instance->lease_ms};
     return ap_store_get(gossip_ap_store(gossip), lease.key) == NULL
                ? ap_store_amend(gossip_ap_store(gossip), gossip_now(gossip), &lease)
@@ -223,11 +224,12 @@ static enum err tend_instance(void *context, const struct registry_instance *ins
     (void)status;
     uint8_t key[CATALOG_KEY_MAX];
     struct tending *t = context;
-    const struct catalog_about about = catalog_about_instance(CATALOG_RECORD_INSTANCE, instance);
+    const struct catalog_about about =
+        catalog_instance_record_id(CATALOG_RECORD_INSTANCE, instance);
     struct discovery_whereabouts it;
     TRY(discovery_locate(t->txn, instance, &it));
     t->instance = instance;
-    t->key = catalog_key(&about, key);
+    t->key = catalog_record_key(&about, key);
     if (it.moves) {
         t->discovery->untidy = move_instance(t, it.where) == ERR_OK || t->discovery->untidy;
     }
@@ -269,15 +271,16 @@ enum err discovery_find_subject(void *context, struct table_txn *txn)
     struct catalog_where where;
     if (about->kind == CATALOG_RECORD_HEALTH) {
         enum err err = registry_check_get(txn, about->node, about->id, &check);
-        return err == ERR_OK && check.epoch != about->life ? ERR_NOT_FOUND : err;
+        return err == ERR_OK && check.epoch != about->generation ? ERR_NOT_FOUND : err;
     }
     enum err err = discovery_instance_of(txn, about, &instance);
     if (err != ERR_OK || about->kind != CATALOG_RECORD_LEASE) {
         return err;
     }
     TRY(catalog_where_get(txn, about->node, about->id, &where));
-    return where.source != CATALOG_STRONG || instance.create_index != about->life ? ERR_NOT_FOUND
-                                                                                  : ERR_OK;
+    return where.source != CATALOG_STRONG || instance.create_index != about->generation
+               ? ERR_NOT_FOUND
+               : ERR_OK;
 }
 
 static enum err tend_records(void *context, struct table_txn *txn)
@@ -293,7 +296,7 @@ static enum err tend_records(void *context, struct table_txn *txn)
         }
         if (catalog_key_parse(record->key, &about) && about.kind != CATALOG_RECORD_INSTANCE &&
             discovery_find_subject(&about, txn) == ERR_NOT_FOUND) {
-            ap_store_retire(map, gossip_now(d->gossip), catalog_key(&about, key));
+            ap_store_retire(map, gossip_now(d->gossip), catalog_record_key(&about, key));
         }
     }
     return ERR_INCOMPLETE;

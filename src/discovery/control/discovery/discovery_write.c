@@ -84,7 +84,8 @@ static enum err follow_new_mode(void *context, struct table_txn *txn)
     struct discovery_run *run = context;
     const struct discovery_plan *plan = &run->plan;
     enum registry_mode mode = plan->mode;
-    TRY(catalog_mode_for(txn, bytes_of(plan->service, plan->service_len), plan->origin, &mode));
+    TRY(catalog_effective_mode(txn, bytes_of(plan->service, plan->service_len), plan->origin,
+                               &mode));
     if (mode != plan->mode) {
         struct discovery_part *part = discovery_part_new(&run->part->command, DISCOVERY_TO, mode);
         part->answers = true;

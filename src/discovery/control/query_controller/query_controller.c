@@ -115,7 +115,7 @@ static bool has_wanted_pairs(struct registry_list wanted, struct registry_list a
     return true;
 }
 
-static enum err offer_to_query(void *context, const struct catalog_healthy *healthy)
+static enum err offer_to_query(void *context, const struct catalog_healthy_instance *healthy)
 {
     const struct query_run *run = context;
     const struct registry_list *lists = run->query->lists;
@@ -132,11 +132,11 @@ enum err query_controller_run(struct table_txn *catalog, const struct prepared_q
                               catalog_healthy_fn *visit, void *context)
 {
     struct query_run run = {query, visit, context};
-    const struct catalog_choice choice = {.service = query->service,
-                                          .only_passing = query->only_passing,
-                                          .ignored = query->lists[PREPARED_QUERY_IGNORED],
-                                          .visit = offer_to_query,
-                                          .context = &run};
+    const struct catalog_healthy_query choice = {.service = query->service,
+                                                 .only_passing = query->only_passing,
+                                                 .ignored = query->lists[PREPARED_QUERY_IGNORED],
+                                                 .visit = offer_to_query,
+                                                 .context = &run};
     /* Two cases have no results: a mesh query (there is no mesh, as with /health/connect), and a
      * template that expanded to an invalid service name. */
     bool has_any = !query->connect && registry_id_ok(query->service, REGISTRY_NAME_MAX);

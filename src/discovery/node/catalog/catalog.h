@@ -44,7 +44,7 @@ enum {
 
 /* Rounds `node` down to a multiple of CATALOG_EUREKA_BLOCK. All Eureka instances of a service have
  * pseudo node numbers in one range of that size. */
-static inline uint32_t catalog_eureka_block(uint32_t node)
+static inline uint32_t catalog_eureka_block_start(uint32_t node)
 {
     return node - node % CATALOG_EUREKA_BLOCK;
 }
@@ -52,15 +52,15 @@ static inline uint32_t catalog_eureka_block(uint32_t node)
 /* Returns the pseudo node number for the Eureka instances of a service. Eureka ids are scoped to
  * their service, so the number is a hash of the service name. An instance gets a different number
  * if another service already uses its id under this number (catalog_eureka.c). */
-uint32_t catalog_eureka_node(struct bytes service);
+uint32_t catalog_eureka_pseudo_node(struct bytes service);
 /* Reads the instance that a Eureka client registered with this service and id. Returns
  * ERR_NOT_FOUND if there is none. */
 ERR_CHECKED enum err catalog_eureka_get(struct table_txn *txn, struct bytes service,
                                         struct bytes id, struct registry_instance *ret_instance);
 /* Chooses the pseudo node number for a new Eureka instance. Returns ERR_FULL if the id is in use
  * under every number of the service's block. */
-ERR_CHECKED enum err catalog_eureka_free_node(struct table_txn *txn, struct bytes service,
-                                              struct bytes id, uint32_t *ret_node);
+ERR_CHECKED enum err catalog_eureka_find_unused_node(struct table_txn *txn, struct bytes service,
+                                                     struct bytes id, uint32_t *ret_node);
 
 /* Like external_node_any_get, but also handles pseudo nodes. They appear as the members "zookeeper"
  * and "eureka", which are always alive. */
@@ -85,9 +85,9 @@ struct catalog_ask {
 
 /* Visits the instances that `query` selects. The scan runs in resumable batches if the transaction
  * has a table_mark for TABLE_INSTANCES. */
-ERR_CHECKED enum err catalog_instances(struct table_txn *txn, const struct catalog_ask *ask);
+ERR_CHECKED enum err catalog_instances(struct table_txn *txn, const struct catalog_ask *query);
 /* Like catalog_instances, but for all services in turn. query->service is ignored. */
-ERR_CHECKED enum err catalog_all_instances(struct table_txn *txn, const struct catalog_ask *ask);
+ERR_CHECKED enum err catalog_all_instances(struct table_txn *txn, const struct catalog_ask *query);
 /* Visits all instances of the service that have the same address and port as `instance`, including
  * `instance` itself. */
 ERR_CHECKED enum err catalog_doubles(struct table_txn *txn,
@@ -103,8 +103,8 @@ enum catalog_source {
 };
 
 /* The state of a Eureka instance's lease. */
-enum catalog_lease {
-    CATALOG_LEASE_RUNS,
+enum catalog_lease_state {
+    CATALOG_LEASE_ACTIVE,
     /* expired, but the instance is kept because too few other instances remain */
     CATALOG_LEASE_KEPT,
     CATALOG_LEASE_ENDED /* expired; the removal of this CP instance is waiting for a quorum */
@@ -115,7 +115,7 @@ struct catalog_where {
     /* The instance is in both the replicated state and the AP store, because its mode is
      * changing. */
     bool in_both;
-    enum catalog_lease lease;
+    enum catalog_lease_state lease;
 };
 
 /* Reads where an instance is stored, and the state of its lease. Returns ERR_NOT_FOUND if the
@@ -125,18 +125,19 @@ ERR_CHECKED enum err catalog_where_get(struct table_txn *txn, uint32_t node, str
 /* Returns the mode that currently applies to a registration through the protocol `origin`. This is
  * the mode set for the service, if any; otherwise AP for Eureka and CP for other protocols.
  * Instances deployed by the fleet are always AP. */
-ERR_CHECKED enum err catalog_mode_for(struct table_txn *txn, struct bytes service,
-                                      enum registry_origin origin, enum registry_mode *ret_mode);
+ERR_CHECKED enum err catalog_effective_mode(struct table_txn *txn, struct bytes service,
+                                            enum registry_origin origin,
+                                            enum registry_mode *ret_mode);
 
 /* The number of instances in each mode. catalog_count counts one service, or all services if the
  * name is empty. */
-struct catalog_count {
+struct catalog_mode_counts {
     uint64_t available;  /* AP instances */
     uint64_t consistent; /* CP instances: those in the replicated state, including znodes */
 };
 
-ERR_CHECKED enum err catalog_count(struct table_txn *txn, struct bytes service,
-                                   struct catalog_count *ret_count);
+ERR_CHECKED enum err catalog_count_instances(struct table_txn *txn, struct bytes service,
+                                             struct catalog_mode_counts *ret_count);
 
 /* Names of system checks. A system check is a check "<name>:<id>" that the cluster itself adds to
  * an instance. */

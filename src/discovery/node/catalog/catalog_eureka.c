@@ -13,45 +13,46 @@
  *   3. The remaining records take the lowest free numbers. */
 #include "catalog/catalog_priv.h"
 
-uint32_t catalog_eureka_node(struct bytes service)
+uint32_t catalog_eureka_pseudo_node(struct bytes service)
 {
-    uint8_t room[REGISTRY_NAME_MAX];
-    struct buf key = CATALOG_FIXED_BUF(room);
+    uint8_t buffer[REGISTRY_NAME_MAX];
+    struct buf key = CATALOG_FIXED_BUF(buffer);
     struct writer w = writer_of(&key);
-    catalog_write_lower(&w, service);
+    catalog_write_lowercase(&w, service);
     /* The number is stored in commands and records, so the seed must never change. */
     return CATALOG_EUREKA_NODES | (uint32_t)hash_bytes((struct hash_seed){0, 0}, buf_bytes(&key));
 }
 
 /* Advances `*node` to the next number in the block that has an instance with this id. Start with
  * `*node` set to 0. Returns ERR_NOT_FOUND at the end of the block. */
-static enum err next_in_block(struct table_txn *txn, uint32_t block, struct bytes id,
-                              uint32_t *node)
+static enum err next_used_node_in_block(struct table_txn *txn, uint32_t block, struct bytes id,
+                                        uint32_t *node)
 {
     enum err err = registry_id_node_after(txn, id, *node != 0 ? *node : block - 1, node);
-    return err == ERR_OK && catalog_eureka_block(*node) != block ? ERR_NOT_FOUND : err;
+    return err == ERR_OK && catalog_eureka_block_start(*node) != block ? ERR_NOT_FOUND : err;
 }
 
 enum err catalog_eureka_get(struct table_txn *txn, struct bytes service, struct bytes id,
                             struct registry_instance *ret_instance)
 {
-    const uint32_t own = catalog_eureka_node(service);
+    const uint32_t own = catalog_eureka_pseudo_node(service);
     uint32_t node = 0;
     enum err err = registry_instance_get(txn, service, own, id, ret_instance);
     while (err == ERR_NOT_FOUND &&
-           (err = next_in_block(txn, catalog_eureka_block(own), id, &node)) == ERR_OK) {
+           (err = next_used_node_in_block(txn, catalog_eureka_block_start(own), id, &node)) ==
+               ERR_OK) {
         err = registry_instance_get(txn, service, node, id, ret_instance);
     }
     return err;
 }
 
-enum err catalog_eureka_free_node(struct table_txn *txn, struct bytes service, struct bytes id,
-                                  uint32_t *ret_node)
+enum err catalog_eureka_find_unused_node(struct table_txn *txn, struct bytes service,
+                                         struct bytes id, uint32_t *ret_node)
 {
-    const uint32_t own = catalog_eureka_node(service);
+    const uint32_t own = catalog_eureka_pseudo_node(service);
     for (uint32_t step = 0; step < CATALOG_EUREKA_BLOCK; step++) {
         struct registry_instance other;
-        const uint32_t node = catalog_eureka_block(own) + (own + step) % CATALOG_EUREKA_BLOCK;
+        const uint32_t node = catalog_eureka_block_start(own) + (own + step) % CATALOG_EUREKA_BLOCK;
         enum err err = registry_instance_on(txn, node, id, &other);
         if (err != ERR_OK) {
             *ret_node = node;
@@ -63,14 +64,15 @@ enum err catalog_eureka_free_node(struct table_txn *txn, struct bytes service, s
 
 /* ---- assigning numbers ----------------------------------------------------------------------- */
 
-struct numbering {
-    struct catalog_block *block;
+struct pseudo_node_assignment {
+    struct catalog_eureka_node_block *block;
     bool takes_any; /* true in step 3, where a record takes any free number */
     bool has_rest;  /* some records found their number taken, so step 3 is needed */
 };
 
 /* Returns the slot of the block that is assigned to `service`, or NULL if there is none. */
-static struct catalog_numbered *numbered_of(struct catalog_block *block, struct bytes service)
+static struct catalog_eureka_node_slot *find_service_slot(struct catalog_eureka_node_block *block,
+                                                          struct bytes service)
 {
     for (uint32_t i = block->low; i < block->high; i++) {
         if (bytes_eq_nocase(block->at[i].service, service)) {
@@ -80,7 +82,8 @@ static struct catalog_numbered *numbered_of(struct catalog_block *block, struct 
     return NULL;
 }
 
-static void give_number(struct catalog_block *block, uint32_t at, struct catalog_numbered to)
+static void assign_node_slot(struct catalog_eureka_node_block *block, uint32_t at,
+                             struct catalog_eureka_node_slot to)
 {
     block->at[at] = to;
     block->low = at < block->low ? at : block->low;
@@ -89,19 +92,20 @@ static void give_number(struct catalog_block *block, uint32_t at, struct catalog
 
 /* Assigns a number in the block to one AP record. Records come from other nodes, so a malformed or
  * inconsistent record is ignored. */
-static enum err number_record(void *context, struct bytes key, struct bytes row)
+static enum err assign_node_to_ap_record(void *context, struct bytes key, struct bytes row)
 {
-    struct numbering *n = context;
-    struct catalog_block *block = n->block;
-    struct catalog_about about;
+    struct pseudo_node_assignment *n = context;
+    struct catalog_eureka_node_block *block = n->block;
+    struct catalog_about record_id;
     struct registry_entry entry;
-    if (row.len == 0 || !catalog_key_parse(key, &about) ||
-        registry_entry_open(catalog_held_parse(bytes_from(row, 1)).entry, &entry) != ERR_OK ||
-        !bytes_eq(entry.instance.id, about.id) ||
-        !bytes_eq_nocase(entry.instance.service, about.service)) {
+    if (row.len == 0 || !catalog_key_parse(key, &record_id) ||
+        registry_entry_open(catalog_instance_record_parse(bytes_from(row, 1)).entry, &entry) !=
+            ERR_OK ||
+        !bytes_eq(entry.instance.id, record_id.id) ||
+        !bytes_eq_nocase(entry.instance.service, record_id.service)) {
         return ERR_OK;
     }
-    struct catalog_numbered *has = numbered_of(block, about.service);
+    struct catalog_eureka_node_slot *has = find_service_slot(block, record_id.service);
     if (has != NULL) {
         has->row = row;
         return ERR_OK;
@@ -111,47 +115,49 @@ static enum err number_record(void *context, struct bytes key, struct bytes row)
         at++;
     }
     if (block->at[at].service.len == 0) {
-        give_number(block, at, (struct catalog_numbered){entry.instance.service, row});
+        assign_node_slot(block, at, (struct catalog_eureka_node_slot){entry.instance.service, row});
     } else {
         n->has_rest = true;
     }
     return ERR_OK;
 }
 
-enum err catalog_number_block(struct catalog *c, uint32_t first, struct bytes id,
-                              struct catalog_block *block)
+enum err catalog_assign_eureka_nodes(struct catalog *c, uint32_t first, struct bytes id,
+                                     struct catalog_eureka_node_block *block)
 {
-    uint8_t room[CATALOG_KEY_MAX];
+    uint8_t buffer[CATALOG_KEY_MAX];
     const struct catalog_about all = {.kind = CATALOG_RECORD_INSTANCE, .node = first, .id = id};
-    const struct bytes prefix = catalog_key(&all, room);
-    struct numbering n = {.block = block};
-    struct registry_instance strong;
+    const struct bytes prefix = catalog_record_key(&all, buffer);
+    struct pseudo_node_assignment n = {.block = block};
+    struct registry_instance replicated;
     uint32_t node = 0;
     enum err err;
-    *block = (struct catalog_block){.low = CATALOG_EUREKA_BLOCK};
-    while ((err = next_in_block(c->strong, first, id, &node)) == ERR_OK &&
-           (err = registry_instance_on(c->strong, node, id, &strong)) == ERR_OK) {
-        give_number(block, node - first, (struct catalog_numbered){.service = strong.service});
+    *block = (struct catalog_eureka_node_block){.low = CATALOG_EUREKA_BLOCK};
+    while ((err = next_used_node_in_block(c->replicated, first, id, &node)) == ERR_OK &&
+           (err = registry_instance_on(c->replicated, node, id, &replicated)) == ERR_OK) {
+        assign_node_slot(block, node - first,
+                         (struct catalog_eureka_node_slot){.service = replicated.service});
     }
     if (err != ERR_NOT_FOUND) {
         return err;
     }
-    err = table_each(c->a.txn, TABLE_SOURCES, prefix, number_record, &n);
+    err = table_each(c->a.txn, TABLE_SOURCES, prefix, assign_node_to_ap_record, &n);
     n.takes_any = true;
     TRY(err);
     if (n.has_rest) {
-        return table_each(c->a.txn, TABLE_SOURCES, prefix, number_record, &n);
+        return table_each(c->a.txn, TABLE_SOURCES, prefix, assign_node_to_ap_record, &n);
     }
     return ERR_OK;
 }
 
-enum err catalog_find_stale(struct catalog *c, uint32_t first, struct bytes id,
-                            const struct catalog_block *block, uint32_t *ret_node)
+enum err catalog_find_renumbered_node(struct catalog *c, uint32_t first, struct bytes id,
+                                      const struct catalog_eureka_node_block *block,
+                                      uint32_t *ret_node)
 {
     struct registry_instance shown;
     uint32_t node = 0;
     enum err err;
-    while ((err = next_in_block(c->a.txn, first, id, &node)) == ERR_OK &&
+    while ((err = next_used_node_in_block(c->a.txn, first, id, &node)) == ERR_OK &&
            (err = registry_instance_on(c->a.txn, node, id, &shown)) == ERR_OK) {
         if (!bytes_eq_nocase(shown.service, block->at[node - first].service)) {
             *ret_node = node;

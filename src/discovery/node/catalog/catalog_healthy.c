@@ -3,13 +3,13 @@
 
 #include "text/text.h"
 
-struct sifting {
+struct health_filter {
     struct table_txn *txn;
-    const struct catalog_choice *choice;
+    const struct catalog_healthy_query *choice;
     enum registry_status status; /* worst status so far among the checks of the current instance */
 };
 
-static bool is_ignored_check(const struct sifting *s, struct bytes check_id)
+static bool is_ignored_check(const struct health_filter *s, struct bytes check_id)
 {
     struct registry_list ignored = s->choice->ignored;
     for (struct bytes id; registry_tag_next(&ignored, &id);) {
@@ -20,28 +20,28 @@ static bool is_ignored_check(const struct sifting *s, struct bytes check_id)
     return false;
 }
 
-static enum err sift_check(void *context, const struct registry_check *check)
+static enum err merge_check_status(void *context, const struct registry_check *check)
 {
-    struct sifting *s = context;
+    struct health_filter *s = context;
     if (check->status > s->status && !is_ignored_check(s, check->id)) {
         s->status = check->status;
     }
     return ERR_OK;
 }
 
-static enum err sift_instance(void *context, const struct registry_instance *instance,
-                              enum registry_status status)
+static enum err visit_instance_if_healthy(void *context, const struct registry_instance *instance,
+                                          enum registry_status status)
 {
-    const struct sifting *all = context;
-    struct sifting s = {.txn = all->txn, .choice = all->choice, .status = status};
+    const struct health_filter *all = context;
+    struct health_filter s = {.txn = all->txn, .choice = all->choice, .status = status};
     struct member member = {.node = instance->node, .state = MEMBER_UNSEEN};
     enum err err = catalog_member(s.txn, instance->node, &member);
     err = err == ERR_NOT_FOUND ? ERR_OK : err;
     if (err == ERR_OK && s.choice->ignored.count > 0) {
         s.status = REGISTRY_PASSING;
-        err = registry_instance_checks(s.txn, instance, sift_check, &s);
+        err = registry_instance_checks(s.txn, instance, merge_check_status, &s);
     }
-    struct catalog_healthy healthy = {instance, &member, s.status, false};
+    struct catalog_healthy_instance healthy = {instance, &member, s.status, false};
     if (err == ERR_OK && member.state != MEMBER_ALIVE) {
         err = catalog_is_watched(s.txn, instance, &healthy.watched);
     }
@@ -71,24 +71,24 @@ struct registry_instance catalog_member_as_instance(const struct member *member)
                                       .modify_index = member->modify_index};
 }
 
-static enum err sift_member(void *context, const struct member *member)
+static enum err visit_member_if_healthy(void *context, const struct member *member)
 {
-    const struct sifting *s = context;
+    const struct health_filter *s = context;
     const struct registry_instance instance = catalog_member_as_instance(member);
     enum registry_status status = REGISTRY_PASSING;
     TRY(registry_instance_status(s->txn, &instance, &status));
-    return sift_instance(context, &instance, status);
+    return visit_instance_if_healthy(context, &instance, status);
 }
 
-enum err catalog_each_healthy(struct table_txn *txn, const struct catalog_choice *choice)
+enum err catalog_each_healthy(struct table_txn *txn, const struct catalog_healthy_query *choice)
 {
-    struct sifting s = {.txn = txn, .choice = choice};
-    const struct catalog_ask ask = {
-        .service = choice->service, .visit = sift_instance, .context = &s};
+    struct health_filter s = {.txn = txn, .choice = choice};
+    const struct catalog_ask query = {
+        .service = choice->service, .visit = visit_instance_if_healthy, .context = &s};
     struct registry_service service;
     if (bytes_eq_nocase(choice->service, BYTES_LITERAL("consul")) &&
         registry_service_get(txn, choice->service, &service) == ERR_NOT_FOUND) {
-        return member_each(txn, sift_member, &s);
+        return member_each(txn, visit_member_if_healthy, &s);
     }
-    return catalog_instances(txn, &ask);
+    return catalog_instances(txn, &query);
 }

@@ -10,7 +10,7 @@
 
 #include "catalog/catalog.h"
 
-struct catalog_healthy {
+struct catalog_healthy_instance {
     const struct registry_instance *instance;
     const struct member *member;
     enum registry_status status; /* passing or warning */
@@ -19,9 +19,9 @@ struct catalog_healthy {
 };
 
 /* Visitor for healthy instances. The rules for visitors in registry.h apply. */
-typedef enum err catalog_healthy_fn(void *context, const struct catalog_healthy *healthy);
+typedef enum err catalog_healthy_fn(void *context, const struct catalog_healthy_instance *healthy);
 
-struct catalog_choice {
+struct catalog_healthy_query {
     struct bytes service;
     bool only_passing;
     struct registry_list ignored; /* ids of checks to ignore, encoded like tags */
@@ -32,7 +32,7 @@ struct catalog_choice {
 /* Visits the healthy instances that `choice` selects. The scan runs in resumable batches if the
  * transaction has a table_mark for TABLE_INSTANCES. */
 ERR_CHECKED enum err catalog_each_healthy(struct table_txn *txn,
-                                          const struct catalog_choice *choice);
+                                          const struct catalog_healthy_query *choice);
 /* Presents a cluster node as an instance of the service "consul". */
 struct registry_instance catalog_member_as_instance(const struct member *member);
 

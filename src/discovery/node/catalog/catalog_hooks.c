@@ -4,11 +4,11 @@
 const struct catalog_hooks CATALOG_HOOKS = {
     .create = catalog_new,
     .destroy = catalog_free,
-    .note = catalog_note,
-    .note_all = catalog_note_all,
-    .apply_ap_record = catalog_take,
-    .set_liveness = catalog_see,
-    .is_behind = catalog_is_behind,
-    .settle = catalog_settle,
+    .note = catalog_queue_change,
+    .note_all = catalog_queue_full_rebuild,
+    .apply_ap_record = catalog_apply_ap_record,
+    .set_liveness = catalog_set_liveness,
+    .is_behind = catalog_has_pending_changes,
+    .settle = catalog_update,
     .print_metrics = catalog_print_metrics,
 };

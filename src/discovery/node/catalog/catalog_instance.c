@@ -10,21 +10,21 @@
 #include <stdio.h>
 
 /* A record of the AP store, as stored in TABLE_SOURCES. */
-struct source_row {
+struct ap_record_row {
     bool lapsed;
     struct bytes value;
 };
 
-static enum err source_get(struct catalog *c, const struct catalog_about *about,
-                           struct source_row *ret_row)
+static enum err get_ap_record_row(struct catalog *c, const struct catalog_about *record_id,
+                                  struct ap_record_row *ret_row)
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct bytes row;
-    enum err err = table_get(c->a.txn, TABLE_SOURCES, catalog_key(about, key), &row);
+    enum err err = table_get(c->a.txn, TABLE_SOURCES, catalog_record_key(record_id, key), &row);
     if (err != ERR_OK || row.len == 0) {
         return err == ERR_OK ? ERR_CORRUPT : err;
     }
-    *ret_row = (struct source_row){row.data[0] != 0, bytes_from(row, 1)};
+    *ret_row = (struct ap_record_row){row.data[0] != 0, bytes_from(row, 1)};
     return ERR_OK;
 }
 
@@ -32,7 +32,7 @@ static enum err source_get(struct catalog *c, const struct catalog_about *about,
 
 /* True if `host` is the member's machine. Nodes that reach each other over loopback are on the same
  * machine, whichever loopback addresses they use. */
-static bool is_on_machine(const struct member *member, struct bytes host)
+static bool member_is_on_host(const struct member *member, struct bytes host)
 {
     struct bytes own = member_host(member);
     return bytes_eq_nocase(own, host) || (text_is_this_machine(own) && text_is_this_machine(host));
@@ -40,13 +40,13 @@ static bool is_on_machine(const struct member *member, struct bytes host)
 
 /* Returns the next live member after `dead` in id order, wrapping around, or 0 if there is none. If
  * `host` is not NULL, only members on that machine are considered. */
-static uint32_t next_alive(const struct catalog *c, uint32_t dead, const struct bytes *host)
+static uint32_t next_live_member(const struct catalog *c, uint32_t dead, const struct bytes *host)
 {
     for (uint32_t step = 0; step < MEMBER_COUNT_MAX; step++) {
         uint32_t node = (dead + step) % MEMBER_COUNT_MAX + 1;
         struct member member;
         if (c->alive[node] && (host == NULL || (member_get(c->a.txn, node, &member) == ERR_OK &&
-                                                is_on_machine(&member, *host)))) {
+                                                member_is_on_host(&member, *host)))) {
             return node;
         }
     }
@@ -55,7 +55,8 @@ static uint32_t next_alive(const struct catalog *c, uint32_t dead, const struct 
 
 /* True if the check targets the member's own machine. Another node cannot take over such a check:
  * it would probe its own machine, or a machine that is down. */
-static bool probes_machine_of(const struct registry_check *check, const struct member *member)
+static bool check_targets_member_host(const struct registry_check *check,
+                                      const struct member *member)
 {
     if (check->type == REGISTRY_CHECK_TTL || check->type >= REGISTRY_CHECK_SCRIPT) {
         return check->type == REGISTRY_CHECK_SCRIPT;
@@ -69,11 +70,12 @@ static bool probes_machine_of(const struct registry_check *check, const struct m
 
 /* Returns the node that should run the check, or 0 if no node can. At feature level 1 the leader
  * assigns the owner, because binaries of that level expect this. */
-static uint32_t owner_of(const struct catalog *c, const struct registry_check *check)
+static uint32_t choose_check_owner(const struct catalog *c, const struct registry_check *check)
 {
     struct member member;
     if (c->level == LEVEL_FIRST) {
-        bool is_dead = check->owner <= MEMBER_COUNT_MAX && c->sights[check->owner] == CATALOG_DEAD;
+        bool is_dead =
+            check->owner <= MEMBER_COUNT_MAX && c->liveness[check->owner] == CATALOG_DEAD;
         return is_dead ? 0 : check->owner;
     }
     uint32_t node = check->node;
@@ -82,21 +84,22 @@ static uint32_t owner_of(const struct catalog *c, const struct registry_check *c
     }
     if (node > MEMBER_COUNT_MAX || member_get(c->a.txn, node, &member) != ERR_OK) {
         /* The machine of the check's node is unknown. */
-        return next_alive(c, node % MEMBER_COUNT_MAX, NULL);
+        return next_live_member(c, node % MEMBER_COUNT_MAX, NULL);
     }
     struct bytes host = member_host(&member);
-    uint32_t neighbour = check->type == REGISTRY_CHECK_SCRIPT ? 0 : next_alive(c, node, &host);
+    uint32_t neighbour =
+        check->type == REGISTRY_CHECK_SCRIPT ? 0 : next_live_member(c, node, &host);
     if (neighbour != 0) {
         return neighbour;
     }
-    return probes_machine_of(check, &member) ? 0 : next_alive(c, node, NULL);
+    return check_targets_member_host(check, &member) ? 0 : next_live_member(c, node, NULL);
 }
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
 /* Builds the output of an expired TTL check in c->text. As in Consul, it includes the note of the
  * last heartbeat. */
-static struct bytes expired_output(struct catalog *c, uint64_t ttl_ms, struct bytes note)
+static struct bytes format_ttl_expired_output(struct catalog *c, uint64_t ttl_ms, struct bytes note)
 {
     buf_clear(&c->text);
     enum err err = buf_printf(&c->text, "TTL expired: no heartbeat for %llu ms%s",
@@ -115,25 +118,25 @@ static struct bytes expired_output(struct catalog *c, uint64_t ttl_ms, struct by
 
 /* Sets the check's owner, status and output. The output is valid until the next write or the next
  * call of this function. */
-static enum err judge_check(struct catalog *c, struct registry_check *check)
+static enum err set_check_owner_and_status(struct catalog *c, struct registry_check *check)
 {
-    const struct catalog_about about = catalog_about_health(check);
-    struct catalog_verdict verdict;
-    struct source_row row;
+    const struct catalog_about record_id = catalog_health_record_id(check);
+    struct catalog_check_result verdict;
+    struct ap_record_row row;
     check->critical_since_ms = 0; /* The source learns this time later, or never. */
     if (check->type == REGISTRY_CHECK_NONE) {
         return ERR_OK;
     }
-    check->owner = owner_of(c, check);
-    enum err err = source_get(c, &about, &row);
+    check->owner = choose_check_owner(c, check);
+    enum err err = get_ap_record_row(c, &record_id, &row);
     if (check->owner == 0) {
         verdict.status = REGISTRY_CRITICAL;
         verdict.output = BYTES_LITERAL("The node that runs this check is unreachable");
-    } else if (err != ERR_OK || !catalog_verdict_parse(row.value, &verdict)) {
+    } else if (err != ERR_OK || !catalog_check_result_parse(row.value, &verdict)) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     } else if (row.lapsed) {
         verdict.status = REGISTRY_CRITICAL;
-        verdict.output = expired_output(c, check->def.ttl_ms, verdict.output);
+        verdict.output = format_ttl_expired_output(c, check->def.ttl_ms, verdict.output);
     }
     check->status = verdict.status;
     check->output = verdict.output;
@@ -143,7 +146,7 @@ static enum err judge_check(struct catalog *c, struct registry_check *check)
 
 /* Returns the common fields of a synthetic check: one that the catalog itself adds to an
  * instance. */
-static struct registry_check made_check(const struct registry_instance *instance)
+static struct registry_check synthetic_check_for(const struct registry_instance *instance)
 {
     return (struct registry_check){.node = instance->node,
                                    .type = REGISTRY_CHECK_NONE,
@@ -153,18 +156,18 @@ static struct registry_check made_check(const struct registry_instance *instance
 }
 
 static enum err add_eureka_check(struct catalog *c, const struct registry_instance *instance,
-                                 enum catalog_lease lease, bool has_override_up)
+                                 enum catalog_lease_state lease, bool has_override_up)
 {
-    static const char *const remarks[] = {
-        [CATALOG_LEASE_RUNS] = "",
+    static const char *const lease_suffixes[] = {
+        [CATALOG_LEASE_ACTIVE] = "",
         [CATALOG_LEASE_KEPT] =
             "; lease expired, but kept by self-preservation: too few other instances remain",
         [CATALOG_LEASE_ENDED] = "; lease expired, removal is waiting for a quorum"};
     uint8_t id[REGISTRY_CHECK_ID_MAX];
     char output[128];
-    struct registry_check check = made_check(instance);
+    struct registry_check check = synthetic_check_for(instance);
     (void)snprintf(output, sizeof(output), "%s%s", registry_state_name(instance->said),
-                   remarks[lease]);
+                   lease_suffixes[lease]);
     check.id = registry_named_id(BYTES_LITERAL("eureka"), instance->id, id);
     check.name = BYTES_LITERAL("Eureka");
     const bool is_up = has_override_up
@@ -179,10 +182,10 @@ static enum err add_eureka_check(struct catalog *c, const struct registry_instan
 /* Adds a critical check if the instance's node is dead and no other live node is on the same
  * machine. Used for instances without a running check, whose health depends only on their
  * machine. */
-static enum err add_node_check(struct catalog *c, const struct registry_instance *instance)
+static enum err add_dead_node_check(struct catalog *c, const struct registry_instance *instance)
 {
     uint8_t id[REGISTRY_CHECK_ID_MAX];
-    struct registry_check check = made_check(instance);
+    struct registry_check check = synthetic_check_for(instance);
     struct member member;
     uint32_t node = instance->node;
     if (node > MEMBER_COUNT_MAX || c->alive[node] ||
@@ -190,7 +193,7 @@ static enum err add_node_check(struct catalog *c, const struct registry_instance
         return ERR_OK;
     }
     struct bytes host = member_host(&member);
-    if (next_alive(c, node, &host) != 0) {
+    if (next_live_member(c, node, &host) != 0) {
         return ERR_OK;
     }
     check.id = registry_named_id(CATALOG_NODE_CHECK, instance->id, id);
@@ -200,45 +203,46 @@ static enum err add_node_check(struct catalog *c, const struct registry_instance
     return registry_entry_add(&check, &c->entry);
 }
 
-struct remarks {
+struct system_check_scan {
     struct catalog *catalog;
     const struct registry_instance *instance;
     bool has_maintenance; /* the source entry already has a maintenance check */
 };
 
-static enum err add_remark(void *context, struct bytes key, struct bytes row)
+static enum err add_system_check(void *context, struct bytes key, struct bytes row)
 {
-    const struct remarks *remarks = context;
+    const struct system_check_scan *system_checks = context;
     uint8_t id[REGISTRY_CHECK_ID_MAX];
-    struct catalog_about about;
-    struct catalog_verdict verdict;
-    struct registry_check check = made_check(remarks->instance);
-    if (row.len == 0 || !catalog_key_parse(key, &about) ||
-        !catalog_verdict_parse(bytes_from(row, 1), &verdict)) {
+    struct catalog_about record_id;
+    struct catalog_check_result verdict;
+    struct registry_check check = synthetic_check_for(system_checks->instance);
+    if (row.len == 0 || !catalog_key_parse(key, &record_id) ||
+        !catalog_check_result_parse(bytes_from(row, 1), &verdict)) {
         return ERR_OK;
     }
-    if (!bytes_eq(about.name, REGISTRY_SERVICE_MAINTENANCE)) {
-        check.id = registry_named_id(about.name, about.id, id);
-        check.name = about.name;
+    if (!bytes_eq(record_id.name, REGISTRY_SERVICE_MAINTENANCE)) {
+        check.id = registry_named_id(record_id.name, record_id.id, id);
+        check.name = record_id.name;
         check.status = verdict.status;
         check.output = verdict.output;
-    } else if (remarks->has_maintenance || verdict.output.len > REGISTRY_NOTES_MAX) {
+    } else if (system_checks->has_maintenance || verdict.output.len > REGISTRY_NOTES_MAX) {
         return ERR_OK;
     } else {
-        registry_maintenance_check(&check, about.id, verdict.output, id);
+        registry_maintenance_check(&check, record_id.id, verdict.output, id);
     }
-    return registry_entry_add(&check, &remarks->catalog->entry);
+    return registry_entry_add(&check, &system_checks->catalog->entry);
 }
 
 /* Builds the catalog's entry in c->entry from the source entry, adding health, synthetic checks and
  * system checks. */
-static enum err make_entry(struct catalog *c, struct registry_entry source,
-                           enum catalog_lease lease)
+static enum err build_catalog_entry(struct catalog *c, struct registry_entry source,
+                                    enum catalog_lease_state lease)
 {
     uint8_t prefix[CATALOG_KEY_MAX];
     const struct registry_instance *instance = &source.instance;
-    const struct catalog_about about = catalog_about_instance(CATALOG_RECORD_REMARK, instance);
-    struct remarks remarks = {.catalog = c, .instance = instance};
+    const struct catalog_about record_id =
+        catalog_instance_record_id(CATALOG_RECORD_REMARK, instance);
+    struct system_check_scan system_checks = {.catalog = c, .instance = instance};
     struct registry_check check;
     bool is_checked = false;
     bool has_override_up = false;
@@ -249,18 +253,20 @@ static enum err make_entry(struct catalog *c, struct registry_entry source,
             has_override_up = true;
             continue;
         }
-        remarks.has_maintenance = remarks.has_maintenance || registry_is_maintenance(check.id);
+        system_checks.has_maintenance =
+            system_checks.has_maintenance || registry_is_maintenance(check.id);
         is_checked = is_checked || check.type != REGISTRY_CHECK_NONE;
-        TRY(judge_check(c, &check));
+        TRY(set_check_owner_and_status(c, &check));
         TRY(registry_entry_add(&check, &c->entry));
     }
     if (!is_checked) {
-        TRY(add_node_check(c, instance));
+        TRY(add_dead_node_check(c, instance));
     }
     if (instance->origin == REGISTRY_ORIGIN_EUREKA) {
         TRY(add_eureka_check(c, instance, lease, has_override_up));
     }
-    return table_each(c->a.txn, TABLE_SOURCES, catalog_key(&about, prefix), add_remark, &remarks);
+    return table_each(c->a.txn, TABLE_SOURCES, catalog_record_key(&record_id, prefix),
+                      add_system_check, &system_checks);
 }
 
 /* ---- sources --------------------------------------------------------------------------------- */
@@ -268,80 +274,87 @@ static enum err make_entry(struct catalog *c, struct registry_entry source,
 /* Each open function in this section copies an entry to c->source and opens the copy. It returns
  * ERR_NOT_FOUND if its source does not have the instance. */
 
-static enum err open_copy(struct catalog *c, struct bytes entry, struct registry_entry *ret_entry)
+static enum err copy_and_open_entry(struct catalog *c, struct bytes entry,
+                                    struct registry_entry *ret_entry)
 {
     buf_clear(&c->source);
     TRY(buf_append(&c->source, entry));
     return registry_entry_open(buf_bytes(&c->source), ret_entry);
 }
 
-static enum err open_znodes(struct catalog *c, struct bytes id, struct registry_entry *ret_entry)
+static enum err open_znode_entry(struct catalog *c, struct bytes id,
+                                 struct registry_entry *ret_entry)
 {
     uint8_t key[1 + REGISTRY_ID_MAX];
     struct bytes entry;
     TRY(table_get(c->a.txn, TABLE_SOURCES, catalog_znode_entry_key(id, key), &entry));
-    return open_copy(c, entry, ret_entry);
+    return copy_and_open_entry(c, entry, ret_entry);
 }
 
 /* Opens the entry in an AP store record. Records come from other nodes, so a malformed or
  * inconsistent record is treated as missing. */
-static enum err open_soft(struct catalog *c, const struct catalog_about *about, struct bytes row,
-                          struct registry_entry *ret_entry, enum catalog_lease *ret_lease)
+static enum err open_ap_entry(struct catalog *c, const struct catalog_about *record_id,
+                              struct bytes row, struct registry_entry *ret_entry,
+                              enum catalog_lease_state *ret_lease)
 {
     if (row.len == 0) {
         return ERR_NOT_FOUND;
     }
-    *ret_lease = row.data[0] != 0 ? CATALOG_LEASE_KEPT : CATALOG_LEASE_RUNS;
-    enum err err = open_copy(c, catalog_held_parse(bytes_from(row, 1)).entry, ret_entry);
-    if (err == ERR_OK && about->node >= CATALOG_EUREKA_NODES) {
-        ret_entry->instance.node = about->node;
+    *ret_lease = row.data[0] != 0 ? CATALOG_LEASE_KEPT : CATALOG_LEASE_ACTIVE;
+    enum err err =
+        copy_and_open_entry(c, catalog_instance_record_parse(bytes_from(row, 1)).entry, ret_entry);
+    if (err == ERR_OK && record_id->node >= CATALOG_EUREKA_NODES) {
+        ret_entry->instance.node = record_id->node;
     }
-    return err == ERR_OK && ret_entry->instance.node == about->node &&
-                   bytes_eq(ret_entry->instance.id, about->id)
+    return err == ERR_OK && ret_entry->instance.node == record_id->node &&
+                   bytes_eq(ret_entry->instance.id, record_id->id)
                ? ERR_OK
                : ERR_NOT_FOUND;
 }
 
-static enum err open_strong(struct catalog *c, struct catalog_about about,
-                            struct registry_entry *ret_entry, enum catalog_lease *ret_lease)
+static enum err open_cp_entry(struct catalog *c, struct catalog_about record_id,
+                              struct registry_entry *ret_entry, enum catalog_lease_state *ret_lease)
 {
-    struct source_row lease = {.lapsed = false};
-    TRY(registry_entry_get(c->strong, about.node, about.id, &c->source));
+    struct ap_record_row lease = {.lapsed = false};
+    TRY(registry_entry_get(c->replicated, record_id.node, record_id.id, &c->source));
     TRY(registry_entry_open(buf_bytes(&c->source), ret_entry));
     ret_entry->instance.modify_index =
-        table_index_told(c->strong, ret_entry->instance.modify_index);
+        table_index_told(c->replicated, ret_entry->instance.modify_index);
     enum err err = ERR_OK;
     if (ret_entry->instance.origin == REGISTRY_ORIGIN_EUREKA) {
-        about.kind = CATALOG_RECORD_LEASE;
-        about.life = ret_entry->instance.create_index;
-        err = source_get(c, &about, &lease);
+        record_id.kind = CATALOG_RECORD_LEASE;
+        record_id.generation = ret_entry->instance.create_index;
+        err = get_ap_record_row(c, &record_id, &lease);
     }
     *ret_lease = lease.value.len > 0 ? CATALOG_LEASE_ENDED
                  : lease.lapsed      ? CATALOG_LEASE_KEPT
-                                     : CATALOG_LEASE_RUNS;
+                                     : CATALOG_LEASE_ACTIVE;
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
 /* Opens the instance's entry in whichever source has it. While a service's mode is changing, both
  * the replicated state and the AP store may have the instance; the copy that matches the mode is
  * used. */
-static enum err open_source(struct catalog *c, uint32_t node, struct bytes id, struct bytes row,
-                            struct registry_entry *ret_entry, struct catalog_where *ret_where)
+static enum err open_source_entry(struct catalog *c, uint32_t node, struct bytes id,
+                                  struct bytes row, struct registry_entry *ret_entry,
+                                  struct catalog_where *ret_where)
 {
-    const struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE, .node = node, .id = id};
+    const struct catalog_about record_id = {
+        .kind = CATALOG_RECORD_INSTANCE, .node = node, .id = id};
     struct registry_instance other;
     enum registry_mode mode = REGISTRY_AP;
     *ret_where = (struct catalog_where){.source = CATALOG_ZNODE};
     if (node == CATALOG_ZOOKEEPER_NODE) {
-        return open_znodes(c, id, ret_entry);
+        return open_znode_entry(c, id, ret_entry);
     }
     ret_where->source = CATALOG_SOFT;
-    enum err err = open_soft(c, &about, row, ret_entry, &ret_where->lease);
+    enum err err = open_ap_entry(c, &record_id, row, ret_entry, &ret_where->lease);
     if (err == ERR_OK) {
-        const struct registry_instance *soft = &ret_entry->instance;
-        ret_where->in_both = registry_instance_on(c->strong, node, id, &other) == ERR_OK;
+        const struct registry_instance *ap_instance = &ret_entry->instance;
+        ret_where->in_both = registry_instance_on(c->replicated, node, id, &other) == ERR_OK;
         if (ret_where->in_both) {
-            err = catalog_mode_for(c->strong, soft->service, soft->origin, &mode);
+            err = catalog_effective_mode(c->replicated, ap_instance->service, ap_instance->origin,
+                                         &mode);
         }
         if (err != ERR_OK || mode == REGISTRY_AP) {
             return err;
@@ -350,15 +363,15 @@ static enum err open_source(struct catalog *c, uint32_t node, struct bytes id, s
         return err;
     }
     ret_where->source = CATALOG_STRONG;
-    return open_strong(c, about, ret_entry, &ret_where->lease);
+    return open_cp_entry(c, record_id, ret_entry, &ret_where->lease);
 }
 
 /* ---- rebuilding instances -------------------------------------------------------------------- */
 
-/* True if the instance was already rebuilt during this catalog_settle; also marks it as rebuilt.
+/* True if the instance was already rebuilt during this catalog_update; also marks it as rebuilt.
  * This avoids repeated work, since one command reports changes for an instance and for each of its
  * checks. */
-static bool was_just_made(struct catalog *c, uint32_t node, struct bytes id)
+static bool test_and_mark_rebuilt(struct catalog *c, uint32_t node, struct bytes id)
 {
     uint64_t hash = hash_bytes((struct hash_seed){c->seed.k0, c->seed.k1 + node}, id);
     bool was = c->recent[hash % CATALOG_RECENT] == hash;
@@ -368,7 +381,7 @@ static bool was_just_made(struct catalog *c, uint32_t node, struct bytes id)
 
 /* Reports a change for each instance that loses a check to this entry. That happens because check
  * ids are unique per node. */
-static enum err tell_losers(struct catalog *c, struct registry_entry entry)
+static enum err report_previous_check_holders(struct catalog *c, struct registry_entry entry)
 {
     struct registry_check check;
     struct registry_check old;
@@ -376,125 +389,128 @@ static enum err tell_losers(struct catalog *c, struct registry_entry entry)
     while (err == ERR_OK && registry_entry_next(&entry, &check)) {
         err = registry_check_get(c->a.txn, check.node, check.id, &old);
         if (err == ERR_OK && !bytes_eq(old.instance_id, check.instance_id)) {
-            err = catalog_tell(c, old.node, old.instance_id);
+            err = catalog_report_change(c, old.node, old.instance_id);
         }
         err = err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     return err;
 }
 
-static enum err unmake_instance(struct catalog *c, uint32_t node, struct bytes id)
+static enum err remove_instance(struct catalog *c, uint32_t node, struct bytes id)
 {
-    TRY(catalog_place_unset(c, node, id));
+    TRY(catalog_unindex_instance(c, node, id));
     return registry_entry_remove(&c->a, node, id);
 }
 
 /* Rebuilds an instance from its sources, or removes it if no source has it. `row` is the instance's
  * AP record in TABLE_SOURCES, or empty if there is none. */
-static enum err make_of_sources(struct catalog *c, uint32_t node, struct bytes id, struct bytes row)
+static enum err rebuild_from_sources(struct catalog *c, uint32_t node, struct bytes id,
+                                     struct bytes row)
 {
     struct registry_entry source;
     struct catalog_where where;
-    enum err err = open_source(c, node, id, row, &source, &where);
+    enum err err = open_source_entry(c, node, id, row, &source, &where);
     if (err == ERR_NOT_FOUND) {
-        return unmake_instance(c, node, id);
+        return remove_instance(c, node, id);
     }
     TRY(err);
-    TRY(make_entry(c, source, where.lease));
-    const uint64_t made = c->made;
-    TRY(tell_losers(c, source));
+    TRY(build_catalog_entry(c, source, where.lease));
+    const uint64_t made = c->change_count;
+    TRY(report_previous_check_holders(c, source));
     TRY(registry_entry_store(&c->a, buf_bytes(&c->entry)));
-    TRY(catalog_place_set(c, &source.instance, where));
-    if (c->made == made) {
+    TRY(catalog_index_instance(c, &source.instance, where));
+    if (c->change_count == made) {
         return ERR_OK;
     }
-    return catalog_tell(c, node, id);
+    return catalog_report_change(c, node, id);
 }
 
 /* Rebuilds all Eureka instances with this id in a block, since adding or removing an instance may
  * renumber the others. Renumbered instances are removed first; otherwise they would briefly exist
  * twice and come back under a different instance key. */
-static enum err make_eureka_block(struct catalog *c, uint32_t first, struct bytes id)
+static enum err rebuild_eureka_block(struct catalog *c, uint32_t first, struct bytes id)
 {
-    struct catalog_block block;
+    struct catalog_eureka_node_block block;
     uint32_t stale = 0;
-    enum err err = catalog_number_block(c, first, id, &block);
-    while (err == ERR_OK && (err = catalog_find_stale(c, first, id, &block, &stale)) == ERR_OK) {
-        err = unmake_instance(c, stale, id);
+    enum err err = catalog_assign_eureka_nodes(c, first, id, &block);
+    while (err == ERR_OK &&
+           (err = catalog_find_renumbered_node(c, first, id, &block, &stale)) == ERR_OK) {
+        err = remove_instance(c, stale, id);
         if (err == ERR_OK) {
-            err = catalog_number_block(c, first, id, &block);
+            err = catalog_assign_eureka_nodes(c, first, id, &block);
         }
     }
     err = err == ERR_NOT_FOUND ? ERR_OK : err;
     for (uint32_t at = block.low; at < block.high && err == ERR_OK; at++) {
         if (block.at[at].service.len > 0) {
-            err = at > block.low ? catalog_number_block(c, first, id, &block) : ERR_OK;
+            err = at > block.low ? catalog_assign_eureka_nodes(c, first, id, &block) : ERR_OK;
             if (err == ERR_OK) {
-                err = make_of_sources(c, first + at, id, block.at[at].row);
+                err = rebuild_from_sources(c, first + at, id, block.at[at].row);
             }
         }
     }
     return err;
 }
 
-enum err catalog_make_instance(struct catalog *c, uint32_t node, struct bytes id)
+enum err catalog_rebuild_instance(struct catalog *c, uint32_t node, struct bytes id)
 {
     uint8_t key[CATALOG_KEY_MAX];
-    const struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE, .node = node, .id = id};
+    const struct catalog_about record_id = {
+        .kind = CATALOG_RECORD_INSTANCE, .node = node, .id = id};
     struct bytes row = {NULL, 0};
     /* Znode instances are always rebuilt, because their sources change while the queued changes are
      * processed. */
-    if (node != CATALOG_ZOOKEEPER_NODE && was_just_made(c, node, id)) {
+    if (node != CATALOG_ZOOKEEPER_NODE && test_and_mark_rebuilt(c, node, id)) {
         return ERR_OK;
     }
     if (node >= CATALOG_EUREKA_NODES) {
-        return make_eureka_block(c, catalog_eureka_block(node), id);
+        return rebuild_eureka_block(c, catalog_eureka_block_start(node), id);
     }
-    enum err err = table_get(c->a.txn, TABLE_SOURCES, catalog_key(&about, key), &row);
+    enum err err = table_get(c->a.txn, TABLE_SOURCES, catalog_record_key(&record_id, key), &row);
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    return make_of_sources(c, node, id, row);
+    return rebuild_from_sources(c, node, id, row);
 }
 
-static enum err make_instance_of(struct catalog *c, const struct registry_check *check)
+static enum err rebuild_instance_of_check(struct catalog *c, const struct registry_check *check)
 {
     uint8_t id[REGISTRY_ID_MAX];
     memcpy(id, check->instance_id.data, check->instance_id.len);
-    return catalog_make_instance(c, check->node, bytes_of(id, check->instance_id.len));
+    return catalog_rebuild_instance(c, check->node, bytes_of(id, check->instance_id.len));
 }
 
 /* Stores a node check in the catalog, or removes it if `check` is NULL. */
-static enum err make_node_check(struct catalog *c, uint32_t node, struct bytes check_id,
-                                struct registry_check *check)
+static enum err rebuild_node_check(struct catalog *c, uint32_t node, struct bytes check_id,
+                                   struct registry_check *check)
 {
-    const uint64_t made = c->made;
+    const uint64_t made = c->change_count;
     if (check != NULL) {
-        TRY(judge_check(c, check));
+        TRY(set_check_owner_and_status(c, check));
         TRY(registry_check_keep(check, &c->entry));
         TRY(registry_check_set(&c->a, check));
     } else {
         TRY(registry_check_unset(&c->a, node, check_id));
     }
-    if (c->made == made) {
+    if (c->change_count == made) {
         return ERR_OK;
     }
-    return catalog_tell(c, node, bytes_of(NULL, 0));
+    return catalog_report_change(c, node, bytes_of(NULL, 0));
 }
 
-enum err catalog_make_check(struct catalog *c, uint32_t node, struct bytes check_id)
+enum err catalog_rebuild_check(struct catalog *c, uint32_t node, struct bytes check_id)
 {
     struct registry_check check;
     bool was_of_node = false;
     enum err err = registry_check_get(c->a.txn, node, check_id, &check);
     if (err == ERR_OK) {
         was_of_node = check.instance_id.len == 0;
-        err = was_of_node ? ERR_OK : make_instance_of(c, &check);
+        err = was_of_node ? ERR_OK : rebuild_instance_of_check(c, &check);
     }
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
-        err = registry_check_get(c->strong, node, check_id, &check);
+        err = registry_check_get(c->replicated, node, check_id, &check);
     }
     if (err == ERR_OK) {
-        return check.instance_id.len > 0 ? make_instance_of(c, &check)
-                                         : make_node_check(c, node, check_id, &check);
+        return check.instance_id.len > 0 ? rebuild_instance_of_check(c, &check)
+                                         : rebuild_node_check(c, node, check_id, &check);
     }
     if (err != ERR_NOT_FOUND) {
         return err;
@@ -503,7 +519,7 @@ enum err catalog_make_check(struct catalog *c, uint32_t node, struct bytes check
     if (node >= CATALOG_EUREKA_NODES && registry_is_maintenance(check_id) && check_id.len > id_at &&
         check_id.len - id_at <= REGISTRY_ID_MAX) {
         /* The removed check may have been the override UP, which the catalog does not list. */
-        return catalog_make_instance(c, node, bytes_from(check_id, id_at));
+        return catalog_rebuild_instance(c, node, bytes_from(check_id, id_at));
     }
-    return was_of_node ? make_node_check(c, node, check_id, NULL) : ERR_OK;
+    return was_of_node ? rebuild_node_check(c, node, check_id, NULL) : ERR_OK;
 }

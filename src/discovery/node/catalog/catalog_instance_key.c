@@ -12,10 +12,10 @@ enum {
     /* How many instances at one address are reported when an instance there is added or removed.
      * Only the first is ever shown to clients of other protocols, and the second may have been the
      * first until now. */
-    DOUBLES_TOLD = 2
+    DUPLICATES_REPORTED = 2
 };
 
-struct catalog_instance_key catalog_instance_key_of(struct bytes key)
+struct catalog_instance_key catalog_instance_key_parse(struct bytes key)
 {
     size_t zero = bytes_find(key, 0);
     CHECK(key.len > zero + 1 + sizeof(uint32_t));
@@ -45,13 +45,13 @@ enum err catalog_instance_key_visit(struct table_txn *txn,
 
 /* ---- reporting changes ----------------------------------------------------------------------- */
 
-static void tell_instance_key(const struct catalog *c,
-                              const struct catalog_instance_key *instance_key)
+static void report_instance_key(const struct catalog *c,
+                                const struct catalog_instance_key *instance_key)
 {
-    uint8_t room[INSTANCE_KEY_KEY_MAX];
-    struct buf key = CATALOG_FIXED_BUF(room);
+    uint8_t buffer[INSTANCE_KEY_KEY_MAX];
+    struct buf key = CATALOG_FIXED_BUF(buffer);
     struct writer w = writer_of(&key);
-    catalog_write_lower(&w, instance_key->service);
+    catalog_write_lowercase(&w, instance_key->service);
     write_u8(&w, 0);
     write_u32(&w, __builtin_bswap32(instance_key->apart));
     write_raw(&w, instance_key->id);
@@ -65,7 +65,7 @@ static void tell_instance_key(const struct catalog *c,
 
 /* The row's key is service key | 0 | id. For an instance with the `apart` flag, the byte 1 and the
  * node number in decimal follow. */
-void catalog_tell_removal(const struct catalog *c, struct bytes key)
+void catalog_report_removal(const struct catalog *c, struct bytes key)
 {
     struct catalog_instance_key instance_key = {.service = bytes_of(key.data, bytes_find(key, 0)),
                                                 .id = registry_instance_key_id(key)};
@@ -73,51 +73,51 @@ void catalog_tell_removal(const struct catalog *c, struct bytes key)
     uint64_t node = 0;
     CHECK_OK(end < key.len ? text_parse_u64(bytes_from(key, end + 1), &node) : ERR_OK);
     instance_key.apart = (uint32_t)node;
-    tell_instance_key(c, &instance_key);
+    report_instance_key(c, &instance_key);
 }
 
-static enum err tell_seated(void *context, const struct registry_instance *instance,
-                            enum registry_status status)
+static enum err report_instance(void *context, const struct registry_instance *instance,
+                                enum registry_status status)
 {
     (void)status;
-    tell_instance_key(context, &(struct catalog_instance_key){instance->service, instance->id,
-                                                              catalog_apart(instance)});
+    report_instance_key(context, &(struct catalog_instance_key){instance->service, instance->id,
+                                                                catalog_apart(instance)});
     return ERR_OK;
 }
 
-enum err catalog_tell(struct catalog *c, uint32_t node, struct bytes id)
+enum err catalog_report_change(struct catalog *c, uint32_t node, struct bytes id)
 {
     struct registry_instance instance;
     if (c->changes == NULL || id.len == 0) {
         return c->changes == NULL ? ERR_OK
-                                  : registry_node_instances(c->a.txn, node, tell_seated, c);
+                                  : registry_node_instances(c->a.txn, node, report_instance, c);
     }
     enum err err = registry_instance_on(c->a.txn, node, id, &instance);
     if (err == ERR_OK) {
-        err = tell_seated(c, &instance, REGISTRY_PASSING);
+        err = report_instance(c, &instance, REGISTRY_PASSING);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-struct telling_doubles {
+struct duplicate_report {
     struct catalog *catalog;
     size_t count;
 };
 
 /* Reports one instance at an address as changed. Returns ERR_EXISTS to stop the iteration after
- * DOUBLES_TOLD instances. */
-static enum err tell_double(void *context, const struct catalog_placed *placed)
+ * DUPLICATES_REPORTED instances. */
+static enum err report_duplicate(void *context, const struct catalog_address_entry *placed)
 {
-    struct telling_doubles *telling = context;
-    enum err err = catalog_tell(telling->catalog, placed->node, placed->id);
-    return err == ERR_OK && ++telling->count == DOUBLES_TOLD ? ERR_EXISTS : err;
+    struct duplicate_report *report = context;
+    enum err err = catalog_report_change(report->catalog, placed->node, placed->id);
+    return err == ERR_OK && ++report->count == DUPLICATES_REPORTED ? ERR_EXISTS : err;
 }
 
-enum err catalog_tell_doubles(struct catalog *c, struct bytes place)
+enum err catalog_report_duplicates(struct catalog *c, struct bytes place)
 {
-    struct telling_doubles telling = {.catalog = c};
+    struct duplicate_report report = {.catalog = c};
     enum err err = c->changes == NULL || place.len == 0
                        ? ERR_OK
-                       : catalog_place_walk(c->a.txn, place, tell_double, &telling);
+                       : catalog_each_at_address_key(c->a.txn, place, report_duplicate, &report);
     return err == ERR_EXISTS ? ERR_OK : err;
 }

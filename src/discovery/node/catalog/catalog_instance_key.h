@@ -26,7 +26,7 @@ static inline uint32_t catalog_apart(const struct registry_instance *instance)
 
 /* Decodes the instance key from the key of a TABLE_PLACES change. The result's slices point into
  * `key`. */
-struct catalog_instance_key catalog_instance_key_of(struct bytes key);
+struct catalog_instance_key catalog_instance_key_parse(struct bytes key);
 /* Visits the instance with this instance key. Returns ERR_NOT_FOUND if there is none. */
 ERR_CHECKED enum err catalog_instance_key_visit(struct table_txn *txn,
                                                 const struct catalog_instance_key *instance_key,
@@ -35,10 +35,11 @@ ERR_CHECKED enum err catalog_instance_key_visit(struct table_txn *txn,
  * ERR_NOT_FOUND for a duplicate registration that is hidden. */
 ERR_CHECKED enum err catalog_instance_key_shown(struct table_txn *txn,
                                                 const struct catalog_instance_key *instance_key,
-                                                const struct catalog_ask *ask);
+                                                const struct catalog_ask *query);
 /* Sets `*ret_shown` if catalog_instances shows the instance to Consul clients, that is, if it is
  * not a hidden duplicate. */
-ERR_CHECKED enum err catalog_is_shown(struct table_txn *txn,
-                                      const struct registry_instance *instance, bool *ret_shown);
+ERR_CHECKED enum err catalog_is_visible_to_consul(struct table_txn *txn,
+                                                  const struct registry_instance *instance,
+                                                  bool *ret_shown);
 
 #endif

@@ -61,13 +61,13 @@ enum {
 #define CATALOG_NODE_CHECK BYTES_LITERAL("node")
 
 /* The two znode layouts in which instances are stored. Each layout has its own root path. */
-enum catalog_layout {
+enum catalog_znode_layout {
     CATALOG_CURATOR,
     CATALOG_DUBBO,
     CATALOG_LAYOUTS
 };
 
-struct catalog_root {
+struct catalog_znode_root {
     size_t len; /* 0 if no root is configured */
     /* the root path, followed by a slash that `len` does not count */
     uint8_t path[SETTING_VALUE_MAX + 1];
@@ -78,30 +78,31 @@ struct catalog_root {
 struct catalog {
     uint32_t self;
     uint32_t level;
-    struct catalog_root roots[CATALOG_LAYOUTS];
-    uint8_t sights[MEMBER_COUNT_MAX + 1];
+    struct catalog_znode_root roots[CATALOG_LAYOUTS];
+    uint8_t liveness[MEMBER_COUNT_MAX + 1];
     /* liveness by node id, according to the catalog's own member table */
     bool alive[MEMBER_COUNT_MAX + 1];
 
-    struct buf notes; /* queued changes, each: kind u8 | index u64 | key blob | principal blob */
-    clk_ms time_ms;   /* time of the newest queued change */
+    /* queued changes, each: kind u8 | index u64 | key blob | principal blob */
+    struct buf queued_changes;
+    clk_ms time_ms; /* time of the newest queued change */
     bool settings_due;
     bool members_due;
     bool all_at_once;
-    bool is_new_level; /* the feature level has changed; cleared at the end of catalog_settle */
+    bool is_new_level; /* the feature level has changed; cleared at the end of catalog_update */
     size_t phase;      /* current phase of the pass over the sources */
     struct buf cursor; /* the last key that the pass has processed */
 
-    /* The fields below are used during catalog_settle. */
-    struct table_txn *strong;
+    /* The fields below are used during catalog_update. */
+    struct table_txn *replicated;
     struct apply a; /* apply context for the catalog's own tables */
     struct apply_result result;
     struct apply_sink sink;
     struct apply_sink *changes;
-    uint64_t made; /* counts row changes */
+    uint64_t change_count; /* counts row changes */
     bool changed;
-    struct hash_seed seed; /* changed for each catalog_settle, which invalidates `recent` */
-    /* hashes of the instances already rebuilt in this catalog_settle */
+    struct hash_seed seed; /* changed for each catalog_update, which invalidates `recent` */
+    /* hashes of the instances already rebuilt in this catalog_update */
     uint64_t recent[CATALOG_RECENT];
 
     struct buf record;
@@ -126,18 +127,18 @@ struct catalog {
 ERR_CHECKED enum err catalog_print_metrics(struct table_txn *txn, struct buf *to);
 
 /* Rebuilds one instance of the catalog from its sources. Defined in catalog_instance.c. */
-ERR_CHECKED enum err catalog_make_instance(struct catalog *c, uint32_t node, struct bytes id);
+ERR_CHECKED enum err catalog_rebuild_instance(struct catalog *c, uint32_t node, struct bytes id);
 /* Rebuilds the instance that has or had this check. For a node check, rebuilds only the check. */
-ERR_CHECKED enum err catalog_make_check(struct catalog *c, uint32_t node, struct bytes check_id);
+ERR_CHECKED enum err catalog_rebuild_check(struct catalog *c, uint32_t node, struct bytes check_id);
 
 /* For one Eureka instance id, records which service uses each pseudo node number of a block
  * (catalog_eureka.c). `at[i]` describes the block's first number plus i. Slices are valid until the
  * next write. */
-struct catalog_block {
+struct catalog_eureka_node_block {
     uint32_t low; /* all numbers below `low`, and from `high` on, are free */
     uint32_t high;
 
-    struct catalog_numbered {
+    struct catalog_eureka_node_slot {
         struct bytes service; /* empty if the number is free */
         /* the row in TABLE_SOURCES; empty if the instance is only in the replicated state */
         struct bytes row;
@@ -146,19 +147,21 @@ struct catalog_block {
 
 /* Fills `block` from the current sources, for the block that starts at `first` and the instance id
  * `id`. */
-ERR_CHECKED enum err catalog_number_block(struct catalog *c, uint32_t first, struct bytes id,
-                                          struct catalog_block *block);
+ERR_CHECKED enum err catalog_assign_eureka_nodes(struct catalog *c, uint32_t first, struct bytes id,
+                                                 struct catalog_eureka_node_block *block);
 /* Finds a number in the block under which the catalog still has an instance of a different service
  * than `block` assigns to it. Returns ERR_NOT_FOUND if there is none. */
-ERR_CHECKED enum err catalog_find_stale(struct catalog *c, uint32_t first, struct bytes id,
-                                        const struct catalog_block *block, uint32_t *ret_node);
+ERR_CHECKED enum err catalog_find_renumbered_node(struct catalog *c, uint32_t first,
+                                                  struct bytes id,
+                                                  const struct catalog_eureka_node_block *block,
+                                                  uint32_t *ret_node);
 
 /* Updates the catalog after the znode with this key has changed or may have changed. Defined in
  * catalog_znode.c. */
-ERR_CHECKED enum err catalog_look_at_znode(struct catalog *c, enum catalog_layout layout,
-                                           struct bytes key);
-/* Rebuilds each Dubbo instance whose providers catalog_look_at_znode has changed. */
-ERR_CHECKED enum err catalog_gather_providers(struct catalog *c);
+ERR_CHECKED enum err catalog_sync_znode(struct catalog *c, enum catalog_znode_layout layout,
+                                        struct bytes key);
+/* Rebuilds each Dubbo instance whose providers catalog_sync_znode has changed. */
+ERR_CHECKED enum err catalog_rebuild_dubbo_instances(struct catalog *c);
 /* Builds in `dest` the TABLE_SOURCES key for the entry of an instance stored in znodes. */
 struct bytes catalog_znode_entry_key(struct bytes id, uint8_t dest[1 + REGISTRY_ID_MAX]);
 
@@ -166,41 +169,43 @@ struct bytes catalog_znode_entry_key(struct bytes id, uint8_t dest[1 + REGISTRY_
 /* Makes a struct buf that uses the caller's array as storage. The array must be large enough. */
 #define CATALOG_FIXED_BUF(array)                                                                   \
     ((struct buf){.data = (array), .cap = sizeof(array), .max = sizeof(array)})
-void catalog_write_lower(struct writer *w, struct bytes text);
+void catalog_write_lowercase(struct writer *w, struct bytes text);
 /* Records the instance's address and where it is stored, in TABLE_PLACES. `instance` must not point
  * into the transaction. */
-ERR_CHECKED enum err catalog_place_set(struct catalog *c, const struct registry_instance *instance,
-                                       struct catalog_where where);
-ERR_CHECKED enum err catalog_place_unset(struct catalog *c, uint32_t node, struct bytes id);
+ERR_CHECKED enum err catalog_index_instance(struct catalog *c,
+                                            const struct registry_instance *instance,
+                                            struct catalog_where where);
+ERR_CHECKED enum err catalog_unindex_instance(struct catalog *c, uint32_t node, struct bytes id);
 
 /* Identifies one of the instances that share a service, address and port. */
-struct catalog_placed {
+struct catalog_address_entry {
     enum registry_origin origin;
     uint32_t node;
     struct bytes id;
 };
 
-typedef enum err catalog_placed_fn(void *context, const struct catalog_placed *placed);
+typedef enum err catalog_address_entry_fn(void *context,
+                                          const struct catalog_address_entry *placed);
 /* Visits all instances with the same service, address and port as `instance`, in order of
  * preference. Visits only `instance` if it has no port. */
-ERR_CHECKED enum err catalog_place_each(struct table_txn *txn,
-                                        const struct registry_instance *instance,
-                                        catalog_placed_fn *visit, void *context);
+ERR_CHECKED enum err catalog_each_at_same_address(struct table_txn *txn,
+                                                  const struct registry_instance *instance,
+                                                  catalog_address_entry_fn *visit, void *context);
 /* Visits the instances at `place`, which is a 'p' key of TABLE_PLACES up to and including the
  * port. */
-ERR_CHECKED enum err catalog_place_walk(struct table_txn *txn, struct bytes place,
-                                        catalog_placed_fn *visit, void *context);
+ERR_CHECKED enum err catalog_each_at_address_key(struct table_txn *txn, struct bytes place,
+                                                 catalog_address_entry_fn *visit, void *context);
 
 /* Defined in catalog_instance_key.c. Each of these functions reports changed instance keys to the
  * feed. */
 /* Reports this instance as changed, if it exists. If `id` is empty, reports all instances on the
  * node. */
-ERR_CHECKED enum err catalog_tell(struct catalog *c, uint32_t node, struct bytes id);
+ERR_CHECKED enum err catalog_report_change(struct catalog *c, uint32_t node, struct bytes id);
 /* Reports the duplicate registrations that may have become visible or hidden because an instance
  * was added at `place` (service, address and port) or removed from it. Does nothing if `place` is
  * empty. */
-ERR_CHECKED enum err catalog_tell_doubles(struct catalog *c, struct bytes place);
+ERR_CHECKED enum err catalog_report_duplicates(struct catalog *c, struct bytes place);
 /* Reports the instance whose TABLE_INSTANCES row with this key was deleted. */
-void catalog_tell_removal(const struct catalog *c, struct bytes key);
+void catalog_report_removal(const struct catalog *c, struct bytes key);
 
 #endif

@@ -37,8 +37,8 @@ enum err catalog_address(struct table_txn *txn, const struct registry_instance *
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-enum err catalog_mode_for(struct table_txn *txn, struct bytes service, enum registry_origin origin,
-                          enum registry_mode *ret_mode)
+enum err catalog_effective_mode(struct table_txn *txn, struct bytes service,
+                                enum registry_origin origin, enum registry_mode *ret_mode)
 {
     enum registry_mode mode = REGISTRY_MODE_NONE;
     enum err err = registry_mode_get(txn, service, &mode);
@@ -53,94 +53,98 @@ enum err catalog_mode_for(struct table_txn *txn, struct bytes service, enum regi
 
 /* ---- duplicate registrations ----------------------------------------------------------------- */
 
-struct showing {
+struct duplicate_filter {
     struct table_txn *txn;
-    const struct catalog_ask *ask;
+    const struct catalog_ask *query;
     enum registry_origin by;
     const struct registry_instance *instance;
     bool is_first;
-    bool has_shown;
+    bool has_visited;
 };
 
 /* Visitor for the instances at one address. Returns ERR_EXISTS if `placed` is shown instead of
  * showing->instance. */
-static enum err give_way(void *context, const struct catalog_placed *placed)
+static enum err stop_if_preferred_duplicate(void *context,
+                                            const struct catalog_address_entry *placed)
 {
-    struct showing *showing = context;
+    struct duplicate_filter *filter = context;
     bool is_itself =
-        placed->node == showing->instance->node && bytes_eq(placed->id, showing->instance->id);
-    bool hides = !is_itself && (showing->is_first || placed->origin == showing->by);
-    showing->is_first = false;
+        placed->node == filter->instance->node && bytes_eq(placed->id, filter->instance->id);
+    bool hides = !is_itself && (filter->is_first || placed->origin == filter->by);
+    filter->is_first = false;
     return hides ? ERR_EXISTS : ERR_OK;
 }
 
 /* Returns ERR_EXISTS if a duplicate registration hides the instance. */
-static enum err find_hider(struct showing *showing, const struct registry_instance *instance)
+static enum err find_preferred_duplicate(struct duplicate_filter *filter,
+                                         const struct registry_instance *instance)
 {
-    showing->instance = instance;
-    showing->is_first = true;
-    return instance->origin == showing->by
+    filter->instance = instance;
+    filter->is_first = true;
+    return instance->origin == filter->by
                ? ERR_OK
-               : catalog_place_each(showing->txn, instance, give_way, showing);
+               : catalog_each_at_same_address(filter->txn, instance, stop_if_preferred_duplicate,
+                                              filter);
 }
 
-static enum err show_unless_double(void *context, const struct registry_instance *instance,
-                                   enum registry_status status)
+static enum err visit_unless_hidden(void *context, const struct registry_instance *instance,
+                                    enum registry_status status)
 {
-    struct showing *showing = context;
-    enum err err = find_hider(showing, instance);
+    struct duplicate_filter *filter = context;
+    enum err err = find_preferred_duplicate(filter, instance);
     if (err != ERR_OK) {
         return err == ERR_EXISTS ? ERR_OK : err;
     }
-    showing->has_shown = true;
-    return showing->ask->visit(showing->ask->context, instance, status);
+    filter->has_visited = true;
+    return filter->query->visit(filter->query->context, instance, status);
 }
 
-enum err catalog_is_shown(struct table_txn *txn, const struct registry_instance *instance,
-                          bool *ret_shown)
+enum err catalog_is_visible_to_consul(struct table_txn *txn,
+                                      const struct registry_instance *instance, bool *ret_shown)
 {
-    struct showing showing = {.txn = txn, .by = REGISTRY_ORIGIN_CONSUL};
-    enum err err = find_hider(&showing, instance);
+    struct duplicate_filter filter = {.txn = txn, .by = REGISTRY_ORIGIN_CONSUL};
+    enum err err = find_preferred_duplicate(&filter, instance);
     *ret_shown = err == ERR_OK;
     return err == ERR_EXISTS ? ERR_OK : err;
 }
 
-static struct showing showing_of(struct table_txn *txn, const struct catalog_ask *ask)
+static struct duplicate_filter make_duplicate_filter(struct table_txn *txn,
+                                                     const struct catalog_ask *query)
 {
-    return (struct showing){
-        .txn = txn, .ask = ask, .by = ask->by != 0 ? ask->by : REGISTRY_ORIGIN_CONSUL};
+    return (struct duplicate_filter){
+        .txn = txn, .query = query, .by = query->by != 0 ? query->by : REGISTRY_ORIGIN_CONSUL};
 }
 
-enum err catalog_instances(struct table_txn *txn, const struct catalog_ask *ask)
+enum err catalog_instances(struct table_txn *txn, const struct catalog_ask *query)
 {
-    struct showing showing = showing_of(txn, ask);
-    return registry_service_instances(txn, ask->service, false, show_unless_double, &showing);
+    struct duplicate_filter filter = make_duplicate_filter(txn, query);
+    return registry_service_instances(txn, query->service, false, visit_unless_hidden, &filter);
 }
 
-enum err catalog_all_instances(struct table_txn *txn, const struct catalog_ask *ask)
+enum err catalog_all_instances(struct table_txn *txn, const struct catalog_ask *query)
 {
-    struct showing showing = showing_of(txn, ask);
-    return registry_instances(txn, show_unless_double, &showing);
+    struct duplicate_filter filter = make_duplicate_filter(txn, query);
+    return registry_instances(txn, visit_unless_hidden, &filter);
 }
 
 enum err catalog_instance_key_shown(struct table_txn *txn,
                                     const struct catalog_instance_key *instance_key,
-                                    const struct catalog_ask *ask)
+                                    const struct catalog_ask *query)
 {
-    struct showing showing = showing_of(txn, ask);
-    enum err err = catalog_instance_key_visit(txn, instance_key, show_unless_double, &showing);
-    return err == ERR_OK && !showing.has_shown ? ERR_NOT_FOUND : err;
+    struct duplicate_filter filter = make_duplicate_filter(txn, query);
+    enum err err = catalog_instance_key_visit(txn, instance_key, visit_unless_hidden, &filter);
+    return err == ERR_OK && !filter.has_visited ? ERR_NOT_FOUND : err;
 }
 
-struct doubles {
+struct duplicate_visitor {
     struct table_txn *txn;
     registry_instance_fn *visit;
     void *context;
 };
 
-static enum err visit_double(void *context, const struct catalog_placed *placed)
+static enum err visit_duplicate(void *context, const struct catalog_address_entry *placed)
 {
-    const struct doubles *doubles = context;
+    const struct duplicate_visitor *doubles = context;
     struct registry_instance instance;
     enum registry_status status = REGISTRY_CRITICAL;
     TRY(registry_instance_on(doubles->txn, placed->node, placed->id, &instance));
@@ -151,8 +155,8 @@ static enum err visit_double(void *context, const struct catalog_placed *placed)
 enum err catalog_doubles(struct table_txn *txn, const struct registry_instance *instance,
                          registry_instance_fn *visit, void *context)
 {
-    struct doubles doubles = {txn, visit, context};
-    return catalog_place_each(txn, instance, visit_double, &doubles);
+    struct duplicate_visitor doubles = {txn, visit, context};
+    return catalog_each_at_same_address(txn, instance, visit_duplicate, &doubles);
 }
 
 /* ---- states ---------------------------------------------------------------------------------- */
@@ -166,7 +170,7 @@ bool catalog_is_remark(const struct registry_check *check, struct bytes name)
 
 /* Returns ERR_EXISTS if this instance check has no node to run it, or is the synthetic check that
  * says that no live node is on the instance's machine. */
-static enum err find_neglect(void *context, const struct registry_check *check)
+static enum err find_unmonitored_check(void *context, const struct registry_check *check)
 {
     uint8_t id[REGISTRY_CHECK_ID_MAX];
     (void)context;
@@ -176,10 +180,10 @@ static enum err find_neglect(void *context, const struct registry_check *check)
     if (check->type != REGISTRY_CHECK_NONE) {
         return check->owner == 0 ? ERR_EXISTS : ERR_OK;
     }
-    const bool tells =
+    const bool is_dead_node_check =
         check->status == REGISTRY_CRITICAL &&
         bytes_eq(check->id, registry_named_id(CATALOG_NODE_CHECK, check->instance_id, id));
-    return tells ? ERR_EXISTS : ERR_OK;
+    return is_dead_node_check ? ERR_EXISTS : ERR_OK;
 }
 
 enum err catalog_is_watched(struct table_txn *txn, const struct registry_instance *instance,
@@ -190,21 +194,21 @@ enum err catalog_is_watched(struct table_txn *txn, const struct registry_instanc
     enum err err =
         registry_instance_get(txn, instance->service, instance->node, instance->id, &registered);
     if (err == ERR_OK) {
-        err = registry_instance_checks(txn, instance, find_neglect, NULL);
+        err = registry_instance_checks(txn, instance, find_unmonitored_check, NULL);
     }
     *ret_watched = err == ERR_OK;
     return err == ERR_EXISTS || err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-struct weighing {
+struct instance_state_inputs {
     const struct registry_instance *instance;
     enum registry_state override;
     bool fails; /* a check fails, other than the check that holds the self-reported state */
 };
 
-static enum err weigh_check(void *context, const struct registry_check *check)
+static enum err merge_check_into_state(void *context, const struct registry_check *check)
 {
-    struct weighing *w = context;
+    struct instance_state_inputs *w = context;
     if (registry_is_maintenance(check->id) || bytes_eq(check->id, REGISTRY_NODE_MAINTENANCE)) {
         if (!registry_state_parse(check->notes, &w->override) || w->override == REGISTRY_UP) {
             w->override = REGISTRY_OUT_OF_SERVICE;
@@ -226,9 +230,9 @@ static enum err weigh_check(void *context, const struct registry_check *check)
 enum err catalog_state_of(struct table_txn *txn, const struct registry_instance *instance,
                           struct catalog_state *ret_state)
 {
-    struct weighing w = {.instance = instance};
-    struct catalog_where where = {.lease = CATALOG_LEASE_RUNS};
-    enum err err = registry_instance_checks(txn, instance, weigh_check, &w);
+    struct instance_state_inputs w = {.instance = instance};
+    struct catalog_where where = {.lease = CATALOG_LEASE_ACTIVE};
+    enum err err = registry_instance_checks(txn, instance, merge_check_into_state, &w);
     if (err == ERR_OK) {
         err = instance->origin == REGISTRY_ORIGIN_EUREKA
                   ? catalog_where_get(txn, instance->node, instance->id, &where)

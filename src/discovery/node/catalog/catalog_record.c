@@ -10,34 +10,36 @@
 static_assert(CATALOG_KEY_MAX >= 1 + 4 + 8 + REGISTRY_CHECK_ID_MAX, "the key of health fits, too");
 static_assert((int)CATALOG_KEY_MAX <= (int)AP_KEY_MAX, "the AP store accepts every key");
 
-static bool has_life(enum catalog_record_kind kind)
+static bool key_has_generation(enum catalog_record_kind kind)
 {
     return kind == CATALOG_RECORD_LEASE || kind == CATALOG_RECORD_HEALTH;
 }
 
-static bool has_service(const struct catalog_about *about)
+static bool key_has_service(const struct catalog_about *record_id)
 {
-    return !has_life(about->kind) && about->node >= CATALOG_EUREKA_NODES;
+    return !key_has_generation(record_id->kind) && record_id->node >= CATALOG_EUREKA_NODES;
 }
 
-struct bytes catalog_key(const struct catalog_about *about, uint8_t dest[CATALOG_KEY_MAX])
+struct bytes catalog_record_key(const struct catalog_about *record_id,
+                                uint8_t dest[CATALOG_KEY_MAX])
 {
     struct buf key = {.data = dest, .cap = CATALOG_KEY_MAX, .max = CATALOG_KEY_MAX};
     struct writer w = writer_of(&key);
-    const uint32_t node = has_service(about) ? catalog_eureka_block(about->node) : about->node;
-    write_u8(&w, (uint8_t)about->kind);
+    const uint32_t node =
+        key_has_service(record_id) ? catalog_eureka_block_start(record_id->node) : record_id->node;
+    write_u8(&w, (uint8_t)record_id->kind);
     write_u32(&w, __builtin_bswap32(node));
-    if (has_life(about->kind)) {
-        write_u64(&w, about->life);
+    if (key_has_generation(record_id->kind)) {
+        write_u64(&w, record_id->generation);
     }
-    write_raw(&w, about->id);
-    if (has_service(about)) {
+    write_raw(&w, record_id->id);
+    if (key_has_service(record_id)) {
         write_u8(&w, 0);
-        catalog_write_lower(&w, about->service);
+        catalog_write_lowercase(&w, record_id->service);
     }
-    if (about->kind == CATALOG_RECORD_REMARK) {
+    if (record_id->kind == CATALOG_RECORD_REMARK) {
         write_u8(&w, 0);
-        write_raw(&w, about->name);
+        write_raw(&w, record_id->name);
     }
     CHECK(w.err == ERR_OK);
     return buf_bytes(&key);
@@ -45,7 +47,7 @@ struct bytes catalog_key(const struct catalog_about *about, uint8_t dest[CATALOG
 
 /* Removes the last component and the 0 byte before it from `parts`, and returns that component.
  * Returns an empty slice if there is only one component. */
-static struct bytes take_last_part(struct bytes *parts)
+static struct bytes pop_last_key_component(struct bytes *parts)
 {
     size_t begin = parts->len;
     while (begin > 0 && parts->data[begin - 1] != 0) {
@@ -64,29 +66,29 @@ bool catalog_key_parse(struct bytes key, struct catalog_about *ret_about)
         kind != CATALOG_RECORD_HEALTH && kind != CATALOG_RECORD_REMARK) {
         return false;
     }
-    struct catalog_about about = {.kind = (enum catalog_record_kind)kind};
-    about.node = __builtin_bswap32(read_u32(&r));
-    about.life = has_life(about.kind) ? read_u64(&r) : 0;
-    about.id = read_raw(&r, reader_left(&r));
-    bool is_sound = reader_ok(&r) && about.node != 0;
+    struct catalog_about record_id = {.kind = (enum catalog_record_kind)kind};
+    record_id.node = __builtin_bswap32(read_u32(&r));
+    record_id.generation = key_has_generation(record_id.kind) ? read_u64(&r) : 0;
+    record_id.id = read_raw(&r, reader_left(&r));
+    bool is_sound = reader_ok(&r) && record_id.node != 0;
     if (is_sound && kind == CATALOG_RECORD_REMARK) {
-        about.name = take_last_part(&about.id);
-        is_sound = registry_id_ok(about.name, CATALOG_REMARK_NAME_MAX);
+        record_id.name = pop_last_key_component(&record_id.id);
+        is_sound = registry_id_ok(record_id.name, CATALOG_SYSTEM_CHECK_NAME_MAX);
     }
-    if (is_sound && has_service(&about)) {
-        const uint32_t block = about.node;
-        about.service = take_last_part(&about.id);
-        about.node = catalog_eureka_node(about.service);
-        is_sound = registry_id_ok(about.service, REGISTRY_NAME_MAX) &&
-                   catalog_eureka_block(about.node) == block;
+    if (is_sound && key_has_service(&record_id)) {
+        const uint32_t block = record_id.node;
+        record_id.service = pop_last_key_component(&record_id.id);
+        record_id.node = catalog_eureka_pseudo_node(record_id.service);
+        is_sound = registry_id_ok(record_id.service, REGISTRY_NAME_MAX) &&
+                   catalog_eureka_block_start(record_id.node) == block;
     }
     size_t most = kind == CATALOG_RECORD_HEALTH ? REGISTRY_CHECK_ID_MAX : REGISTRY_ID_MAX;
-    *ret_about = about;
-    return is_sound && registry_id_ok(about.id, most);
+    *ret_about = record_id;
+    return is_sound && registry_id_ok(record_id.id, most);
 }
 
-struct bytes catalog_verdict_value(const struct catalog_verdict *verdict,
-                                   uint8_t dest[CATALOG_VERDICT_MAX])
+struct bytes catalog_check_result_encode(const struct catalog_check_result *verdict,
+                                         uint8_t dest[CATALOG_CHECK_RESULT_MAX])
 {
     CHECK(verdict->output.len <= REGISTRY_OUTPUT_MAX);
     dest[0] = (uint8_t)verdict->status;
@@ -94,18 +96,18 @@ struct bytes catalog_verdict_value(const struct catalog_verdict *verdict,
     return bytes_of(dest, 1 + verdict->output.len);
 }
 
-bool catalog_verdict_parse(struct bytes value, struct catalog_verdict *ret_verdict)
+bool catalog_check_result_parse(struct bytes value, struct catalog_check_result *ret_verdict)
 {
-    if (value.len == 0 || value.len > CATALOG_VERDICT_MAX || value.data[0] < REGISTRY_PASSING ||
-        value.data[0] > REGISTRY_CRITICAL) {
+    if (value.len == 0 || value.len > CATALOG_CHECK_RESULT_MAX ||
+        value.data[0] < REGISTRY_PASSING || value.data[0] > REGISTRY_CRITICAL) {
         return false;
     }
     *ret_verdict =
-        (struct catalog_verdict){(enum registry_status)value.data[0], bytes_from(value, 1)};
+        (struct catalog_check_result){(enum registry_status)value.data[0], bytes_from(value, 1)};
     return true;
 }
 
-enum err catalog_held_value(const struct catalog_held *held, struct buf *to)
+enum err catalog_instance_record_encode(const struct catalog_instance_record *held, struct buf *to)
 {
     struct writer w = writer_from_start(to);
     write_blob(&w, held->who);
@@ -113,10 +115,10 @@ enum err catalog_held_value(const struct catalog_held *held, struct buf *to)
     return w.err;
 }
 
-struct catalog_held catalog_held_parse(struct bytes value)
+struct catalog_instance_record catalog_instance_record_parse(struct bytes value)
 {
     struct reader r = reader_of(value);
-    struct catalog_held held = {.who = read_blob(&r, MACHINE_PRINCIPAL_MAX)};
+    struct catalog_instance_record held = {.who = read_blob(&r, MACHINE_PRINCIPAL_MAX)};
     held.entry = read_raw(&r, reader_left(&r));
     return held;
 }

@@ -28,9 +28,10 @@ enum catalog_record_kind {
 };
 
 enum {
-    CATALOG_REMARK_NAME_MAX = 32,
-    CATALOG_KEY_MAX = 1 + 4 + REGISTRY_ID_MAX + 1 + REGISTRY_NAME_MAX + 1 + CATALOG_REMARK_NAME_MAX,
-    CATALOG_VERDICT_MAX = 1 + REGISTRY_OUTPUT_MAX,
+    CATALOG_SYSTEM_CHECK_NAME_MAX = 32,
+    CATALOG_KEY_MAX =
+        1 + 4 + REGISTRY_ID_MAX + 1 + REGISTRY_NAME_MAX + 1 + CATALOG_SYSTEM_CHECK_NAME_MAX,
+    CATALOG_CHECK_RESULT_MAX = 1 + REGISTRY_OUTPUT_MAX,
     CATALOG_ENTRY_MAX = 1024 * 1024 /* size limit of an AP instance with its checks */
 };
 
@@ -39,7 +40,7 @@ struct catalog_about {
     enum catalog_record_kind kind;
     uint32_t node;
     /* the instance's create index (lease records) or the check's epoch (health records) */
-    uint64_t life;
+    uint64_t generation;
     struct bytes id; /* the instance id; in health records, the check id */
     /* name of a system check; if empty, the key is a prefix of all system checks on the instance */
     struct bytes name;
@@ -51,51 +52,55 @@ struct catalog_about {
 
 /* Builds a record's key in `dest`. The fields of `about` must be within the registry's size
  * limits. */
-struct bytes catalog_key(const struct catalog_about *about, uint8_t dest[CATALOG_KEY_MAX]);
+struct bytes catalog_record_key(const struct catalog_about *record_id,
+                                uint8_t dest[CATALOG_KEY_MAX]);
 /* Decodes a record's key. Returns false if it is not a registry key. The result's slices point into
  * `key`. */
 bool catalog_key_parse(struct bytes key, struct catalog_about *ret_about);
 
-static inline struct catalog_about catalog_about_health(const struct registry_check *check)
+static inline struct catalog_about catalog_health_record_id(const struct registry_check *check)
 {
-    return (struct catalog_about){
-        .kind = CATALOG_RECORD_HEALTH, .node = check->node, .life = check->epoch, .id = check->id};
+    return (struct catalog_about){.kind = CATALOG_RECORD_HEALTH,
+                                  .node = check->node,
+                                  .generation = check->epoch,
+                                  .id = check->id};
 }
 
 /* Returns the key fields for an instance's own record, its lease, or its system checks, depending
  * on `kind`. */
-static inline struct catalog_about catalog_about_instance(enum catalog_record_kind kind,
-                                                          const struct registry_instance *instance)
+static inline struct catalog_about
+catalog_instance_record_id(enum catalog_record_kind kind, const struct registry_instance *instance)
 {
     return (struct catalog_about){.kind = kind,
                                   .node = instance->node,
-                                  .life = instance->create_index,
+                                  .generation = instance->create_index,
                                   .id = instance->id,
                                   .service = instance->service};
 }
 
 /* The value of a health record or a system check record. */
-struct catalog_verdict {
+struct catalog_check_result {
     enum registry_status status;
     struct bytes output; /* at most REGISTRY_OUTPUT_MAX bytes */
 };
 
-struct bytes catalog_verdict_value(const struct catalog_verdict *verdict,
-                                   uint8_t dest[CATALOG_VERDICT_MAX]);
-bool catalog_verdict_parse(struct bytes value, struct catalog_verdict *ret_verdict);
+struct bytes catalog_check_result_encode(const struct catalog_check_result *verdict,
+                                         uint8_t dest[CATALOG_CHECK_RESULT_MAX]);
+bool catalog_check_result_parse(struct bytes value, struct catalog_check_result *ret_verdict);
 
 /* The value of an instance record. An empty `entry` means that the principal `who` is removing the
  * instance, and that the record is about to be deleted. */
-struct catalog_held {
+struct catalog_instance_record {
     struct bytes who;
     struct bytes entry;
 };
 
 /* Encodes the value of an instance record into `to`, which is emptied first. Returns ERR_FULL if
  * the buffer is full. */
-ERR_CHECKED enum err catalog_held_value(const struct catalog_held *held, struct buf *to);
+ERR_CHECKED enum err catalog_instance_record_encode(const struct catalog_instance_record *held,
+                                                    struct buf *to);
 /* Decodes the value of an instance record. If the value is malformed, the result's entry is
  * empty. */
-struct catalog_held catalog_held_parse(struct bytes value);
+struct catalog_instance_record catalog_instance_record_parse(struct bytes value);
 
 #endif

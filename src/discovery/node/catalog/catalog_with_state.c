@@ -1,17 +1,18 @@
 /* Opens snapshots of the replicated state and the catalog, and passes both to one callback. */
 #include "catalog/catalog_with_state.h"
 
-struct both {
-    struct node_reading of_strong;
+struct dual_snapshot_read {
+    struct node_reading from_replicated;
     struct node_reading of_catalog;
     struct node_edge *edge;
-    const struct node_snapshot *strong;
-    beside_fn *look;
+    const struct node_snapshot *replicated;
+    catalog_with_state_fn *fn;
     void *context;
     enum err err;
 };
 
-static void read_now(struct both *both, raft_group_id group, struct node_reading *reading)
+static void read_local_snapshot(struct dual_snapshot_read *both, raft_group_id group,
+                                struct node_reading *reading)
 {
     const struct node_call call = {.principal = BYTES_LITERAL("system:duties"), .group = group};
     enum err err = node_read(both->edge, &call, NODE_STALE, reading);
@@ -20,34 +21,35 @@ static void read_now(struct both *both, raft_group_id group, struct node_reading
     }
 }
 
-static void on_catalog(struct node_reading *reading, enum err err,
-                       const struct node_snapshot *snapshot)
+static void on_catalog_snapshot(struct node_reading *reading, enum err err,
+                                const struct node_snapshot *snapshot)
 {
-    struct both *both = CONTAINER_OF(reading, struct both, of_catalog);
+    struct dual_snapshot_read *both = CONTAINER_OF(reading, struct dual_snapshot_read, of_catalog);
     if (err == ERR_OK) {
-        err = both->look(both->context, both->strong, snapshot);
+        err = both->fn(both->context, both->replicated, snapshot);
     }
     both->err = err;
 }
 
-static void on_strong(struct node_reading *reading, enum err err,
-                      const struct node_snapshot *snapshot)
+static void on_state_snapshot(struct node_reading *reading, enum err err,
+                              const struct node_snapshot *snapshot)
 {
-    struct both *both = CONTAINER_OF(reading, struct both, of_strong);
+    struct dual_snapshot_read *both =
+        CONTAINER_OF(reading, struct dual_snapshot_read, from_replicated);
     both->err = err;
-    both->strong = snapshot;
+    both->replicated = snapshot;
     if (err == ERR_OK) {
-        read_now(both, CATALOG_GROUP, &both->of_catalog);
+        read_local_snapshot(both, CATALOG_GROUP, &both->of_catalog);
     }
 }
 
-enum err beside_look(struct node_edge *edge, beside_fn *look, void *context)
+enum err catalog_read_with_state(struct node_edge *edge, catalog_with_state_fn *fn, void *context)
 {
-    struct both both = {.of_strong = {.done = on_strong},
-                        .of_catalog = {.done = on_catalog},
-                        .edge = edge,
-                        .look = look,
-                        .context = context};
-    read_now(&both, 0, &both.of_strong);
+    struct dual_snapshot_read both = {.from_replicated = {.done = on_state_snapshot},
+                                      .of_catalog = {.done = on_catalog_snapshot},
+                                      .edge = edge,
+                                      .fn = fn,
+                                      .context = context};
+    read_local_snapshot(&both, 0, &both.from_replicated);
     return both.err;
 }

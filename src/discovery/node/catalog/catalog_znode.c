@@ -49,7 +49,7 @@ struct bytes catalog_znode_entry_key(struct bytes id, uint8_t dest[1 + REGISTRY_
     return bytes_of(dest, 1 + id.len);
 }
 
-static enum err drop_entry(struct catalog *c, struct bytes id)
+static enum err remove_znode_instance(struct catalog *c, struct bytes id)
 {
     uint8_t key[1 + REGISTRY_ID_MAX];
     enum err err = id.len > REGISTRY_ID_MAX
@@ -58,11 +58,11 @@ static enum err drop_entry(struct catalog *c, struct bytes id)
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    return catalog_make_instance(c, CATALOG_ZOOKEEPER_NODE, id);
+    return catalog_rebuild_instance(c, CATALOG_ZOOKEEPER_NODE, id);
 }
 
-static enum err encode_entry(struct catalog *c, const struct registry_instance *instance,
-                             bool out_of_service)
+static enum err encode_znode_instance(struct catalog *c, const struct registry_instance *instance,
+                                      bool out_of_service)
 {
     uint8_t id[REGISTRY_CHECK_ID_MAX];
     struct registry_check check = {.node = instance->node,
@@ -80,10 +80,10 @@ static enum err encode_entry(struct catalog *c, const struct registry_instance *
 
 /* Stores the source entry of a znode instance, and rebuilds the instance. An instance that fails
  * the registry's validation is dropped. `instance` must not point into the transaction. */
-static enum err put_entry(struct catalog *c, struct registry_instance *instance,
-                          bool out_of_service)
+static enum err store_znode_instance(struct catalog *c, struct registry_instance *instance,
+                                     bool out_of_service)
 {
-    uint8_t room[1 + REGISTRY_ID_MAX];
+    uint8_t buffer[1 + REGISTRY_ID_MAX];
     const char *reason = registry_name_length_fault(instance->service.len, c->level);
     struct bytes row = no_value;
     struct registry_entry old = {.instance = {.create_index = c->a.index}};
@@ -95,9 +95,9 @@ static enum err put_entry(struct catalog *c, struct registry_instance *instance,
     if (reason != NULL || registry_instance_check(instance, LEVEL_NEWEST, &reason) != ERR_OK) {
         metric_add(&c->unreadable, 1);
         log_omitted(instance->id, "the instance is not listed: %s", reason);
-        return drop_entry(c, instance->id);
+        return remove_znode_instance(c, instance->id);
     }
-    const struct bytes key = catalog_znode_entry_key(instance->id, room);
+    const struct bytes key = catalog_znode_entry_key(instance->id, buffer);
     enum err err = table_get(c->a.txn, TABLE_SOURCES, key, &row);
     if (err == ERR_OK) {
         err = registry_entry_open(row, &old);
@@ -108,37 +108,38 @@ static enum err put_entry(struct catalog *c, struct registry_instance *instance,
     instance->modify_index = old.instance.modify_index;
     instance->who = instance->who.len > 0 ? instance->who : old.instance.who;
     if (err == ERR_OK) {
-        err = encode_entry(c, instance, out_of_service);
+        err = encode_znode_instance(c, instance, out_of_service);
     }
     if (err != ERR_OK || bytes_eq(row, buf_bytes(&c->entry))) {
         return err;
     }
     instance->modify_index = c->a.index;
-    TRY(encode_entry(c, instance, out_of_service));
+    TRY(encode_znode_instance(c, instance, out_of_service));
     TRY(table_put(c->a.txn, TABLE_SOURCES, key, buf_bytes(&c->entry)));
-    return catalog_make_instance(c, CATALOG_ZOOKEEPER_NODE, instance->id);
+    return catalog_rebuild_instance(c, CATALOG_ZOOKEEPER_NODE, instance->id);
 }
 
 /* ---- from a znode to an entry ---------------------------------------------------------------- */
 
-struct znode {
-    enum catalog_layout layout;
+struct instance_znode {
+    enum catalog_znode_layout layout;
     struct bytes key;
     struct instance_place place;
-    bool is_there; /* the znode exists and is world-readable */
-    char who[32];  /* "session:0x.."; empty if the znode is not ephemeral or no longer exists */
+    bool is_readable; /* the znode exists and is world-readable */
+    char who[32];     /* "session:0x.."; empty if the znode is not ephemeral or no longer exists */
 };
 
 /* Updates the instance for a znode in the Curator layout. The znode's path serves as the instance
  * id, because it is unique and shows where to find the znode. */
-static enum err look_at_document(struct catalog *c, const struct znode *znode, struct bytes path)
+static enum err sync_curator_instance(struct catalog *c, const struct instance_znode *znode,
+                                      struct bytes path)
 {
     struct instance_document doc;
     struct tree_node node;
-    if (!znode->is_there) {
-        return drop_entry(c, path);
+    if (!znode->is_readable) {
+        return remove_znode_instance(c, path);
     }
-    TRY(tree_get(c->strong, path, &node));
+    TRY(tree_get(c->replicated, path, &node));
     const bool is_too_large = c->level < LEVEL_FOURTH && node.data.len > DOCUMENT_THIRD_MAX;
     if (is_too_large) {
         log_omitted(
@@ -154,7 +155,7 @@ static enum err look_at_document(struct catalog *c, const struct znode *znode, s
                         INSTANCE_DEPTH_MAX);
         }
         metric_add(&c->unreadable, 1);
-        return drop_entry(c, path);
+        return remove_znode_instance(c, path);
     }
     if (doc.omitted > 0) {
         log_omitted(path,
@@ -166,13 +167,13 @@ static enum err look_at_document(struct catalog *c, const struct znode *znode, s
     doc.instance.service = znode->place.service;
     doc.instance.id = path;
     doc.instance.who = bytes_of_str(znode->who);
-    enum err err = put_entry(c, &doc.instance, doc.out_of_service);
+    enum err err = store_znode_instance(c, &doc.instance, doc.out_of_service);
     instance_document_done(&doc);
     return err;
 }
 
 /* A Dubbo instance being assembled. The interfaces that it provides become its metadata. */
-struct provided {
+struct dubbo_instance_builder {
     struct registry_instance instance;
     struct buf meta;
     struct bytes last; /* the previous interface name; points into the table */
@@ -181,10 +182,10 @@ struct provided {
 
 /* Adds one provider's interface to the instance's metadata. Returns ERR_INCOMPLETE to stop the scan
  * at a limit. */
-static enum err add_interface(void *context, struct bytes key, struct bytes value)
+static enum err add_dubbo_interface(void *context, struct bytes key, struct bytes value)
 {
     (void)value;
-    struct provided *provided = context;
+    struct dubbo_instance_builder *provided = context;
     struct registry_list *meta = &provided->instance.meta;
     struct bytes interface = bytes_from(key, 1 + provided->instance.id.len + 1);
     interface.len = bytes_find(interface, 0);
@@ -204,10 +205,10 @@ static enum err add_interface(void *context, struct bytes key, struct bytes valu
 
 /* Builds a Dubbo instance from all of its providers, or removes the instance if there are none.
  * `prefix` is the key prefix of the providers' rows. */
-static enum err gather(struct catalog *c, struct bytes prefix,
-                       const struct instance_provider *provider, struct bytes who)
+static enum err rebuild_dubbo_instance(struct catalog *c, struct bytes prefix,
+                                       const struct instance_provider *provider, struct bytes who)
 {
-    struct provided provided = {
+    struct dubbo_instance_builder provided = {
         .instance =
             {
                 .service = provider->application,
@@ -219,7 +220,7 @@ static enum err gather(struct catalog *c, struct bytes prefix,
             },
     };
     buf_init(&provided.meta, PROVIDED_MAX);
-    enum err err = table_each(c->a.txn, TABLE_SOURCES, prefix, add_interface, &provided);
+    enum err err = table_each(c->a.txn, TABLE_SOURCES, prefix, add_dubbo_interface, &provided);
     if (err == ERR_INCOMPLETE) {
         log_omitted(provided.instance.id,
                     "some interfaces are not listed: an instance lists at most %d, from at most %d "
@@ -227,15 +228,16 @@ static enum err gather(struct catalog *c, struct bytes prefix,
                     REGISTRY_META_MAX, PROVIDERS_SEEN_MAX);
     }
     if (err == ERR_OK || err == ERR_INCOMPLETE) {
-        err = provided.instance.meta.count == 0 ? drop_entry(c, provided.instance.id)
-                                                : put_entry(c, &provided.instance, false);
+        err = provided.instance.meta.count == 0
+                  ? remove_znode_instance(c, provided.instance.id)
+                  : store_znode_instance(c, &provided.instance, false);
     }
     buf_done(&provided.meta);
     return err;
 }
 
 /* Moves the first 'd' row out of TABLE_SOURCES. Returns ERR_NOT_FOUND if there is none. */
-static enum err take_due(struct catalog *c, struct buf *key, struct buf *value)
+static enum err pop_pending_dubbo_rebuild(struct catalog *c, struct buf *key, struct buf *value)
 {
     static const uint8_t letter = CATALOG_ZNODE_DUE;
     const struct bytes prefix = bytes_of(&letter, 1);
@@ -254,12 +256,13 @@ static enum err take_due(struct catalog *c, struct buf *key, struct buf *value)
     return table_delete(c->a.txn, TABLE_SOURCES, buf_bytes(key));
 }
 
-enum err catalog_gather_providers(struct catalog *c)
+enum err catalog_rebuild_dubbo_instances(struct catalog *c)
 {
     struct buf value;
     enum err err = ERR_OK;
     buf_init(&value, TABLE_VALUE_MAX);
-    while (c->providers_due && err == ERR_OK && (err = take_due(c, &c->key, &value)) == ERR_OK) {
+    while (c->providers_due && err == ERR_OK &&
+           (err = pop_pending_dubbo_rebuild(c, &c->key, &value)) == ERR_OK) {
         struct instance_provider provider;
         struct reader r = reader_of(buf_bytes(&value));
         const struct bytes who = read_blob(&r, value.len);
@@ -267,7 +270,7 @@ enum err catalog_gather_providers(struct catalog *c)
         c->key.data[0] = CATALOG_ZNODE_PROVIDER;
         err = instance_provider_read(read_blob(&r, value.len), &c->text, &provider);
         if (err == ERR_OK) {
-            err = gather(c, buf_bytes(&c->key), &provider, who);
+            err = rebuild_dubbo_instance(c, buf_bytes(&c->key), &provider, who);
         }
     }
     c->providers_due = false;
@@ -278,7 +281,8 @@ enum err catalog_gather_providers(struct catalog *c)
 
 /* Schedules the rebuilding of a provider's instance. An instance is rebuilt once per transaction,
  * because each rebuild reads all of its providers. `key` is the instance's 'd' key. */
-static enum err schedule_gather(struct catalog *c, struct bytes key, const struct znode *znode)
+static enum err schedule_dubbo_rebuild(struct catalog *c, struct bytes key,
+                                       const struct instance_znode *znode)
 {
     struct bytes row;
     if (znode->who[0] == '\0' && table_get(c->a.txn, TABLE_SOURCES, key, &row) == ERR_OK) {
@@ -293,7 +297,7 @@ static enum err schedule_gather(struct catalog *c, struct bytes key, const struc
     return table_put(c->a.txn, TABLE_SOURCES, key, buf_bytes(&c->record));
 }
 
-static enum err look_at_provider(struct catalog *c, const struct znode *znode)
+static enum err sync_dubbo_provider(struct catalog *c, const struct instance_znode *znode)
 {
     struct instance_provider provider;
     char id[REGISTRY_ID_MAX + 1];
@@ -309,8 +313,8 @@ static enum err look_at_provider(struct catalog *c, const struct znode *znode)
                            BYTES_PRINT(znode->place.service), 0, (unsigned long long)hash);
     }
     if (!readable || len >= (int)sizeof(id) || row_len >= (int)sizeof(row)) {
-        metric_add(&c->unreadable, znode->is_there ? 1 : 0);
-        if (readable && znode->is_there) {
+        metric_add(&c->unreadable, znode->is_readable ? 1 : 0);
+        if (readable && znode->is_readable) {
             log_omitted(bytes_of_str(id),
                         "a provider is not listed: the instance ID has at most %d bytes, and "
                         "together with the interface name at most %d",
@@ -319,29 +323,30 @@ static enum err look_at_provider(struct catalog *c, const struct znode *znode)
         return ERR_OK;
     }
     struct bytes key = bytes_of(row, (size_t)row_len);
-    enum err err = znode->is_there && !provider.disabled
+    enum err err = znode->is_readable && !provider.disabled
                        ? table_put(c->a.txn, TABLE_SOURCES, key, no_value)
                        : table_delete(c->a.txn, TABLE_SOURCES, key);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     row[0] = CATALOG_ZNODE_DUE;
-    return schedule_gather(c, bytes_of(row, 1 + (size_t)len + 1), znode);
+    return schedule_dubbo_rebuild(c, bytes_of(row, 1 + (size_t)len + 1), znode);
 }
 
-static enum err find_znode(const struct catalog *c, struct znode *znode, struct bytes path)
+static enum err read_znode_state(const struct catalog *c, struct instance_znode *znode,
+                                 struct bytes path)
 {
     static const struct tree_client anybody = {.session = 0};
-    const struct catalog_root *root = &c->roots[znode->layout];
+    const struct catalog_znode_root *root = &c->roots[znode->layout];
     struct tree_node node;
     if (root->len == 0 || !bytes_eq(znode->place.root, bytes_of(root->path, root->len))) {
         /* The znode is not under the configured root, so it is no longer an instance. */
         return ERR_OK;
     }
-    enum err err = tree_get(c->strong, path, &node);
-    znode->is_there = err == ERR_OK && !tree_is_mirrored(node.stat.owner) &&
-                      tree_may(node.acl, &anybody, TREE_READ);
-    if (znode->is_there && node.stat.owner != 0) {
+    enum err err = tree_get(c->replicated, path, &node);
+    znode->is_readable = err == ERR_OK && !tree_is_mirrored(node.stat.owner) &&
+                         tree_may(node.acl, &anybody, TREE_READ);
+    if (znode->is_readable && node.stat.owner != 0) {
         (void)snprintf(znode->who, sizeof(znode->who), "session:0x%llx",
                        (unsigned long long)node.stat.owner);
     }
@@ -350,7 +355,7 @@ static enum err find_znode(const struct catalog *c, struct znode *znode, struct 
 
 /* Tracks which znodes exist, so that a later pass notices when a znode is deleted or the root
  * changes. Beyond ZNODES_MAX, a new znode is treated as nonexistent. */
-static enum err remember_znode(struct catalog *c, struct znode *znode)
+static enum err track_znode(struct catalog *c, struct instance_znode *znode)
 {
     struct bytes value;
     struct writer w = writer_of(&c->key);
@@ -364,7 +369,7 @@ static enum err remember_znode(struct catalog *c, struct znode *znode)
         err = table_get(c->a.txn, TABLE_SOURCES, row, &value);
     }
     bool known = err == ERR_OK;
-    if ((!known && err != ERR_NOT_FOUND) || known == znode->is_there) {
+    if ((!known && err != ERR_NOT_FOUND) || known == znode->is_readable) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     if (known) {
@@ -375,24 +380,24 @@ static enum err remember_znode(struct catalog *c, struct znode *znode)
         metric_add(&c->refused, 1);
         log_omitted(znode->place.name,
                     "the instance is not listed: the catalog tracks at most %d znodes", ZNODES_MAX);
-        znode->is_there = false;
+        znode->is_readable = false;
         return ERR_OK;
     }
     c->znodes++;
     return table_put(c->a.txn, TABLE_SOURCES, row, no_value);
 }
 
-enum err catalog_look_at_znode(struct catalog *c, enum catalog_layout layout, struct bytes key)
+enum err catalog_sync_znode(struct catalog *c, enum catalog_znode_layout layout, struct bytes key)
 {
     TREE_TEXT(text);
-    struct znode znode = {.layout = layout, .key = key};
+    struct instance_znode znode = {.layout = layout, .key = key};
     bool curator = layout == CATALOG_CURATOR;
     if (!(curator ? instance_place_curator(key, &znode.place)
                   : instance_place_dubbo(key, &znode.place))) {
         return ERR_OK;
     }
     const struct bytes path = tree_path_of_key(key, &text);
-    TRY(find_znode(c, &znode, path));
-    TRY(remember_znode(c, &znode));
-    return curator ? look_at_document(c, &znode, path) : look_at_provider(c, &znode);
+    TRY(read_znode_state(c, &znode, path));
+    TRY(track_znode(c, &znode));
+    return curator ? sync_curator_instance(c, &znode, path) : sync_dubbo_provider(c, &znode);
 }

@@ -9,7 +9,7 @@
 
 /* Removes the last component from `path`, and returns it in `*ret_part`. Returns false if there is
  * none. */
-static bool take_last(struct bytes *path, struct bytes *ret_part)
+static bool pop_last_path_component(struct bytes *path, struct bytes *ret_part)
 {
     size_t at = path->len;
     while (at > 0 && path->data[at - 1] != '/') {
@@ -25,7 +25,7 @@ static bool take_last(struct bytes *path, struct bytes *ret_part)
 
 /* Splits a TABLE_ZNODES key into parent path and name. In these keys, a 0 byte replaces the last
  * slash of the path. */
-static bool take_name(struct bytes key, struct instance_place *place)
+static bool split_znode_key(struct bytes key, struct instance_place *place)
 {
     size_t zero = bytes_find(key, 0);
     place->root = bytes_of(key.data, zero);
@@ -35,20 +35,22 @@ static bool take_name(struct bytes key, struct instance_place *place)
 
 bool instance_place_curator(struct bytes key, struct instance_place *ret_place)
 {
-    return take_name(key, ret_place) && take_last(&ret_place->root, &ret_place->service);
+    return split_znode_key(key, ret_place) &&
+           pop_last_path_component(&ret_place->root, &ret_place->service);
 }
 
 bool instance_place_dubbo(struct bytes key, struct instance_place *ret_place)
 {
     struct bytes kind;
-    return take_name(key, ret_place) && take_last(&ret_place->root, &kind) &&
-           bytes_eq_str(kind, "providers") && take_last(&ret_place->root, &ret_place->service);
+    return split_znode_key(key, ret_place) && pop_last_path_component(&ret_place->root, &kind) &&
+           bytes_eq_str(kind, "providers") &&
+           pop_last_path_component(&ret_place->root, &ret_place->service);
 }
 
 /* ---- conventions of Java clients ------------------------------------------------------------- */
 
 /* Parses a boolean as Java's Boolean.parseBoolean does. */
-static bool is_true(struct bytes text)
+static bool parse_java_boolean(struct bytes text)
 {
     return bytes_eq_nocase(text, BYTES_LITERAL("true"));
 }
@@ -59,7 +61,7 @@ bool instance_is_secure(const struct registry_instance *instance)
     struct bytes tag;
     for (struct registry_list meta = instance->meta; registry_pair_next(&meta, &pair);) {
         if (bytes_eq_str(pair.key, "secure")) {
-            return is_true(pair.value);
+            return parse_java_boolean(pair.value);
         }
     }
     for (struct registry_list tags = instance->tags; registry_tag_next(&tags, &tag);) {
@@ -74,7 +76,7 @@ bool instance_is_secure(const struct registry_instance *instance)
 
 /* True if the metadata marks the instance as out of service: Spring's key "instance_status" is set
  * to something other than "UP". */
-static bool is_out(const json_t *metadata)
+static bool is_marked_out_of_service(const json_t *metadata)
 {
     struct bytes status = json_in_text(json_object_get(metadata, "instance_status"));
     return status.len > 0 && !bytes_eq_str(status, "UP");
@@ -118,7 +120,8 @@ enum err instance_document_read(struct bytes data, struct instance_document *ret
     *ret_doc = (struct instance_document){
         .root = root,
         .instance = {.address = address, .port = (uint16_t)port},
-        .out_of_service = is_out(metadata) || json_is_false(json_object_get(root, "enabled")),
+        .out_of_service =
+            is_marked_out_of_service(metadata) || json_is_false(json_object_get(root, "enabled")),
     };
     buf_init(&ret_doc->meta, SIZE_MAX); /* bounded by `data` */
     enum err err = ERR_OK;
@@ -150,7 +153,7 @@ void instance_document_done(struct instance_document *doc)
 
 /* Returns the text before the first occurrence of `byte`, and advances `*text` past that byte.
  * Returns all of the text if the byte does not occur. */
-static struct bytes cut(struct bytes *text, uint8_t byte)
+static struct bytes split_off_before(struct bytes *text, uint8_t byte)
 {
     size_t at = bytes_find(*text, byte);
     struct bytes before = bytes_of(text->data, at);
@@ -166,23 +169,23 @@ enum err instance_provider_read(struct bytes url, struct buf *text,
     buf_clear(text);
     enum err err = text_percent_decode(url, false, text);
     struct bytes rest = buf_bytes(text);
-    (void)cut(&rest, ':');
+    (void)split_off_before(&rest, ':');
     if (err != ERR_OK || !bytes_has_prefix(rest, BYTES_LITERAL("//"))) {
         return err == ERR_OK ? ERR_BAD_INPUT : err;
     }
     struct bytes query = bytes_from(rest, 2);
-    struct bytes place = cut(&query, '?');
-    struct bytes authority = cut(&place, '/');
+    struct bytes place = split_off_before(&query, '?');
+    struct bytes authority = split_off_before(&place, '/');
     if (bytes_find(authority, '@') < authority.len) {
-        (void)cut(&authority, '@');
+        (void)split_off_before(&authority, '@');
     }
     /* Default to the interface: Dubbo for Node.js sends no application name. */
     provider.application = place;
     struct bytes disabled = {NULL, 0};
     struct bytes enabled = {NULL, 0};
     while (query.len > 0) {
-        struct bytes value = cut(&query, '&');
-        struct bytes name = cut(&value, '=');
+        struct bytes value = split_off_before(&query, '&');
+        struct bytes name = split_off_before(&value, '=');
         if (bytes_eq_str(name, "application")) {
             provider.application = value;
         } else if (bytes_eq_str(name, "disabled")) {
@@ -192,7 +195,8 @@ enum err instance_provider_read(struct bytes url, struct buf *text,
         }
     }
     /* As in Dubbo's RegistryDirectory, "disabled" takes precedence and an empty value is absent. */
-    provider.disabled = disabled.len > 0 ? is_true(disabled) : enabled.len > 0 && !is_true(enabled);
+    provider.disabled = disabled.len > 0 ? parse_java_boolean(disabled)
+                                         : enabled.len > 0 && !parse_java_boolean(enabled);
     err = text_parse_host_port(authority, provider.host, sizeof(provider.host), &provider.port);
     /* The application name becomes part of the instance id. A zero byte would truncate the id,
      * which could then match another instance. */

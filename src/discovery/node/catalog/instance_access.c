@@ -8,8 +8,8 @@
 /* A placeholder for the counter that is appended to the name of a sequential znode. */
 #define SEQUENCE BYTES_LITERAL("0000000000")
 
-static enum err check_service(const struct access_holder *who, struct bytes service,
-                              struct err_note *note)
+static enum err require_service_write(const struct access_holder *who, struct bytes service,
+                                      struct err_note *note)
 {
     return access_may(who, ACCESS_SERVICE, ACCESS_WRITE, service)
                ? ERR_OK
@@ -19,7 +19,7 @@ static enum err check_service(const struct access_holder *who, struct bytes serv
                               BYTES_PRINT(service));
 }
 
-static bool is_document(struct bytes data)
+static bool is_curator_document(struct bytes data)
 {
     struct instance_document doc;
     if (data.len == 0 || instance_document_read(data, &doc) != ERR_OK) {
@@ -31,35 +31,36 @@ static bool is_document(struct bytes data)
 
 /* True if the operation writes, replaces or deletes a Curator instance document. Other znodes at
  * the same depth, such as locks, do not require access to a service. */
-static bool touches_document(struct table_txn *txn, const struct tree_op *op)
+static bool changes_curator_document(struct table_txn *txn, const struct tree_op *op)
 {
     struct tree_node node;
-    return ((op->kind == TREE_OP_CREATE || op->kind == TREE_OP_SET) && is_document(op->data)) ||
+    return ((op->kind == TREE_OP_CREATE || op->kind == TREE_OP_SET) &&
+            is_curator_document(op->data)) ||
            (op->kind != TREE_OP_CREATE && tree_get(txn, op->path, &node) == ERR_OK &&
-            is_document(node.data));
+            is_curator_document(node.data));
 }
 
-static enum err check_provider(const struct access_holder *who, struct bytes url,
-                               struct err_note *note)
+static enum err check_dubbo_provider_access(const struct access_holder *who, struct bytes url,
+                                            struct err_note *note)
 {
     struct instance_provider provider;
     struct buf text;
     buf_init(&text, url.len);
     enum err err = instance_provider_read(url, &text, &provider) == ERR_OK
-                       ? check_service(who, provider.application, note)
+                       ? require_service_write(who, provider.application, note)
                        : ERR_OK;
     buf_done(&text);
     return err;
 }
 
-static enum err read_roots(struct table_txn *txn, struct bytes *ret_curator,
-                           struct bytes *ret_dubbo)
+static enum err read_instance_root_paths(struct table_txn *txn, struct bytes *ret_curator,
+                                         struct bytes *ret_dubbo)
 {
     TRY(setting_path(txn, SETTING_INSTANCES_ROOT, ret_curator));
     return setting_path(txn, SETTING_PROVIDERS_ROOT, ret_dubbo);
 }
 
-static bool is_below(struct bytes path, struct bytes root)
+static bool is_path_below_root(struct bytes path, struct bytes root)
 {
     return root.len > 0 && path.len > root.len && bytes_has_prefix(path, root) &&
            path.data[root.len] == '/';
@@ -70,9 +71,9 @@ enum err instance_access_check(struct table_txn *txn, const struct access_holder
 {
     struct bytes curator;
     struct bytes dubbo;
-    enum err err = read_roots(txn, &curator, &dubbo);
+    enum err err = read_instance_root_paths(txn, &curator, &dubbo);
     if (err != ERR_OK || op->kind == TREE_OP_CHECK ||
-        !(is_below(op->path, curator) || is_below(op->path, dubbo))) {
+        !(is_path_below_root(op->path, curator) || is_path_below_root(op->path, dubbo))) {
         return err;
     }
     struct buf key; /* the path in the key format of TABLE_ZNODES */
@@ -85,12 +86,12 @@ enum err instance_access_check(struct table_txn *txn, const struct access_holder
     uint8_t *last_slash = memrchr(key.data, '/', key.len);
     *last_slash = 0;
     if (instance_place_curator(buf_bytes(&key), &place) && curator.len > 0 &&
-        bytes_eq(place.root, curator) && touches_document(txn, op)) {
-        err = check_service(who, place.service, note);
+        bytes_eq(place.root, curator) && changes_curator_document(txn, op)) {
+        err = require_service_write(who, place.service, note);
     }
     if (err == ERR_OK && instance_place_dubbo(buf_bytes(&key), &place) && dubbo.len > 0 &&
         bytes_eq(place.root, dubbo)) {
-        err = check_provider(who, place.name, note);
+        err = check_dubbo_provider_access(who, place.name, note);
     }
     buf_done(&key);
     return err;
@@ -100,9 +101,9 @@ enum err instance_access_check_below(struct table_txn *txn, const struct access_
                                      struct bytes prefix, struct err_note *note)
 {
     struct bytes roots[2];
-    enum err err = read_roots(txn, &roots[0], &roots[1]);
+    enum err err = read_instance_root_paths(txn, &roots[0], &roots[1]);
     for (size_t i = 0; i < 2 && err == ERR_OK; i++) {
-        if ((is_below(prefix, roots[i]) || bytes_has_prefix(roots[i], prefix)) &&
+        if ((is_path_below_root(prefix, roots[i]) || bytes_has_prefix(roots[i], prefix)) &&
             !access_may_all(who, ACCESS_SERVICE, ACCESS_WRITE, bytes_of(NULL, 0))) {
             err = err_note_set(note, ERR_DENIED,
                                "Permission denied: znodes below %.*s are instances of services, so "
@@ -117,8 +118,8 @@ enum err instance_access_check_below(struct table_txn *txn, const struct access_
 
 /* Checks the key's znode and all of its ancestors. Writing the key also creates the ancestors, and
  * an ancestor without data can be a Dubbo provider. */
-static enum err check_shared_key(struct table_txn *txn, const struct access_holder *who,
-                                 struct bytes key, struct bytes value, struct err_note *note)
+static enum err check_shared_key_access(struct table_txn *txn, const struct access_holder *who,
+                                        struct bytes key, struct bytes value, struct err_note *note)
 {
     uint8_t path[1 + KV_KEY_MAX] = {'/'};
     memcpy(path + 1, key.data, key.len);
@@ -142,7 +143,7 @@ enum err instance_access_check_key(struct table_txn *txn, const struct access_ho
     for (struct reader r = reader_of(list);
          err == ERR_OK && shared_config_next_name(&r, &shared);) {
         if (bytes_has_prefix(key, shared)) {
-            return check_shared_key(txn, who, key, value, note);
+            return check_shared_key_access(txn, who, key, value, note);
         }
     }
     return err;
@@ -158,15 +159,16 @@ enum err instance_access_check_items(struct table_txn *txn, const struct access_
     return ERR_OK;
 }
 
-struct removal_check {
+struct key_removal_access_check {
     struct table_txn *txn;
     const struct access_holder *who;
     struct err_note *note;
 };
 
-static enum err check_removed_key(void *context, struct bytes key, const struct kv_record *record)
+static enum err check_removed_key_access(void *context, struct bytes key,
+                                         const struct kv_record *record)
 {
-    const struct removal_check *check = context;
+    const struct key_removal_access_check *check = context;
     return instance_access_check_key(check->txn, check->who, key, record->value, check->note);
 }
 
@@ -183,18 +185,18 @@ static bool narrow_prefix(struct bytes *prefix, struct bytes other)
 enum err instance_access_check_keys_below(struct table_txn *txn, const struct access_holder *who,
                                           struct bytes prefix, struct err_note *note)
 {
-    struct removal_check check = {txn, who, note};
+    struct key_removal_access_check check = {txn, who, note};
     struct bytes roots[2];
     struct bytes list = {NULL, 0};
     struct bytes shared;
-    TRY(read_roots(txn, &roots[0], &roots[1]));
+    TRY(read_instance_root_paths(txn, &roots[0], &roots[1]));
     TRY(shared_config_prefixes(txn, &list));
     for (struct reader r = reader_of(list); shared_config_next_name(&r, &shared);) {
         for (size_t i = 0; i < 2; i++) {
             struct bytes both = prefix;
             if (roots[i].len > 0 && narrow_prefix(&both, shared) &&
                 narrow_prefix(&both, bytes_from(roots[i], 1))) {
-                TRY(kv_scan(txn, both, check_removed_key, &check));
+                TRY(kv_scan(txn, both, check_removed_key_access, &check));
             }
         }
     }

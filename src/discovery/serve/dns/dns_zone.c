@@ -174,7 +174,7 @@ static enum err draft_second(struct draft *draft, struct registry_list tagged,
     return ERR_OK;
 }
 
-static enum err draft_instance(void *context, const struct catalog_healthy *healthy)
+static enum err draft_instance(void *context, const struct catalog_healthy_instance *healthy)
 {
     struct draft *draft = context;
     const struct registry_instance *instance = healthy->instance;
@@ -234,8 +234,9 @@ static void note_service(struct draft *draft, struct bytes name)
 {
     struct registry_service service;
     draft->has_service = registry_service_get(draft->zone->view->txn, name, &service) == ERR_OK;
-    struct catalog_count count;
-    if (draft->has_service && catalog_count(draft->zone->view->txn, name, &count) == ERR_OK) {
+    struct catalog_mode_counts count;
+    if (draft->has_service &&
+        catalog_count_instances(draft->zone->view->txn, name, &count) == ERR_OK) {
         draft->instances = count.available + count.consistent;
     }
     draft->is_of_members = !draft->has_service && bytes_eq_nocase(name, BYTES_LITERAL("consul"));
@@ -275,10 +276,10 @@ static enum err draft_all(struct draft *draft, enum dns_about about, struct byte
     }
     if (about == DNS_SERVICE || about == DNS_PASSING) {
         draft->ttl_s = dns_service_ttl_s(draft->zone->cfg, name);
-        const struct catalog_choice choice = {.service = name,
-                                              .only_passing = about == DNS_PASSING,
-                                              .visit = draft_instance,
-                                              .context = draft};
+        const struct catalog_healthy_query choice = {.service = name,
+                                                     .only_passing = about == DNS_PASSING,
+                                                     .visit = draft_instance,
+                                                     .context = draft};
         note_service(draft, name);
         return catalog_each_healthy(txn, &choice);
     }

@@ -294,7 +294,7 @@ static enum err judge_registration(struct verdict *verdict, struct table_txn *tx
     change->node = before != NULL ? found.node : 0;
     if (err == ERR_NOT_FOUND) {
         found.dirty_ms = 0;
-        err = catalog_eureka_free_node(txn, change->app, change->id, &change->node);
+        err = catalog_eureka_find_unused_node(txn, change->app, change->id, &change->node);
     }
     if (err == ERR_FULL) {
         _Static_assert(CATALOG_EUREKA_BLOCK == 256, "the text below states the limit");
@@ -449,7 +449,7 @@ static enum err judge_change(void *self, struct table_txn *txn)
     struct verdict *verdict = self;
     struct eureka_change *change = verdict->change;
     verdict->txn = txn;
-    TRY(catalog_mode_for(txn, change->app, REGISTRY_ORIGIN_EUREKA, &change->mode));
+    TRY(catalog_effective_mode(txn, change->app, REGISTRY_ORIGIN_EUREKA, &change->mode));
     if (change->action == EUREKA_HEARTBEAT) {
         return judge_heartbeat(verdict, txn);
     }

@@ -91,7 +91,7 @@ static enum err add_instance_target(void *context, const struct registry_instanc
         return ERR_OK;
     }
     bool is_shown = false;
-    TRY(catalog_is_shown(search->txn, instance, &is_shown));
+    TRY(catalog_is_visible_to_consul(search->txn, instance, &is_shown));
     if (!is_shown) {
         return ERR_OK;
     }

@@ -77,9 +77,9 @@ static void close_made(struct made *made)
 static void settle(struct bed *bed, struct made *made)
 {
     const struct catalog_work work = work_of(bed, made);
-    catalog_see(made->catalog, bed->sights);
-    while (catalog_is_behind(made->catalog)) {
-        assert_int_equal(catalog_settle(made->catalog, &work), ERR_OK);
+    catalog_set_liveness(made->catalog, bed->sights);
+    while (catalog_has_pending_changes(made->catalog)) {
+        assert_int_equal(catalog_update(made->catalog, &work), ERR_OK);
     }
 }
 
@@ -93,7 +93,7 @@ static void run(struct bed *bed, uint16_t kind, enum err encoded)
                                             .index = seen->index,
                                             .key = bytes_of(seen->key, seen->key_len),
                                             .more = bytes_of(seen->more, seen->more_len)};
-        catalog_note(bed->made.catalog, &change, bed->w->time_ms);
+        catalog_queue_change(bed->made.catalog, &change, bed->w->time_ms);
     }
 }
 
@@ -104,7 +104,7 @@ static void give_record(struct bed *bed, struct made *made, const struct kept_re
                                              .value = buf_bytes(&kept->value),
                                              .lapsed = kept->lapsed,
                                              .gone = kept->gone};
-    assert_int_equal(catalog_take(made->catalog, &work, &record), ERR_OK);
+    assert_int_equal(catalog_apply_ap_record(made->catalog, &work, &record), ERR_OK);
 }
 
 /* An empty value: it goes. */
@@ -112,7 +112,7 @@ static void write_record(struct bed *bed, const struct catalog_about *about, str
                          bool lapsed)
 {
     uint8_t room[CATALOG_KEY_MAX];
-    const struct bytes key = catalog_key(about, room);
+    const struct bytes key = catalog_record_key(about, room);
     size_t at = 0;
     while (at < bed->record_count && !bytes_eq(buf_bytes(&bed->records[at].key), key)) {
         at++;
@@ -258,7 +258,7 @@ static void checks_that_only_their_machine_can_run_wait_for_it(void **state)
     assert_int_equal(shown_check(bed, 2, cases[0].asks).status, REGISTRY_PASSING);
 }
 
-static enum err count_healthy(void *context, const struct catalog_healthy *healthy)
+static enum err count_healthy(void *context, const struct catalog_healthy_instance *healthy)
 {
     (void)healthy;
     (*(uint32_t *)context)++;
@@ -273,7 +273,7 @@ static void assert_web_on_2_serves(struct bed *bed, bool serves)
     enum registry_status for_gateway = REGISTRY_CRITICAL;
     uint32_t for_dns = 0;
     bool for_consul = false;
-    const struct catalog_choice choice = {
+    const struct catalog_healthy_query choice = {
         .service = web_on_2.service, .visit = count_healthy, .context = &for_dns};
     settle(bed, &bed->made);
     assert_int_equal(registry_instance_on(txn, 2, web_on_2.id, &instance), ERR_OK);
@@ -312,7 +312,7 @@ static void health_counts_for_one_life_and_its_copy_in_the_log_is_no_news(void *
     settle(bed, &bed->made);
     struct registry_check check = shown_check(bed, 2, "c");
     check.id = ttl.id;
-    const struct catalog_about about = catalog_about_health(&check);
+    const struct catalog_about about = catalog_health_record_id(&check);
     write_record(bed, &about, BYTES_LITERAL("\1ok"), false);
     settle(bed, &bed->made);
     assert_int_equal(shown_check(bed, 2, "c").status, REGISTRY_PASSING);
@@ -351,7 +351,7 @@ static struct registry_instance any_instance(struct bed *bed)
     instance.address = below(bed, 2) == 0 ? BYTES_LITERAL("10.0.0.1") : instance.address;
     if (below(bed, 3) == 0) {
         instance.origin = REGISTRY_ORIGIN_EUREKA;
-        instance.node = catalog_eureka_node(instance.service) ^ below(bed, 2);
+        instance.node = catalog_eureka_pseudo_node(instance.service) ^ below(bed, 2);
         instance.said = (enum registry_state)(REGISTRY_UP + below(bed, 2));
         instance.lease_ms = 1000;
     }
@@ -375,14 +375,15 @@ static void change_softly(struct bed *bed, const struct registry_instance *insta
 {
     uint8_t id[REGISTRY_CHECK_ID_MAX];
     const struct registry_check check = check_for(instance, id);
-    struct catalog_about about = catalog_about_instance(CATALOG_RECORD_INSTANCE, instance);
+    struct catalog_about about = catalog_instance_record_id(CATALOG_RECORD_INSTANCE, instance);
     struct buf entry;
     struct registry_check shown;
     buf_init(&entry, CATALOG_ENTRY_MAX);
     assert_int_equal(registry_entry_begin(instance, &entry), ERR_OK);
     assert_true(below(bed, 2) == 0 || registry_entry_add(&check, &entry) == ERR_OK);
     assert_int_equal(
-        catalog_held_value(&(struct catalog_held){.entry = buf_bytes(&entry)}, &bed->scratch),
+        catalog_instance_record_encode(
+            &(struct catalog_instance_record){.entry = buf_bytes(&entry)}, &bed->scratch),
         ERR_OK);
     buf_done(&entry);
     struct bytes value = buf_bytes(&bed->scratch);
@@ -391,10 +392,11 @@ static void change_softly(struct bed *bed, const struct registry_instance *insta
     }
     uint32_t what = below(bed, 4);
     if (what == 0) {
-        about = catalog_about_health(&check);
-        about.life = registry_check_get(&bed->made.txn, check.node, check.id, &shown) == ERR_OK
-                         ? shown.epoch
-                         : about.life;
+        about = catalog_health_record_id(&check);
+        about.generation =
+            registry_check_get(&bed->made.txn, check.node, check.id, &shown) == ERR_OK
+                ? shown.epoch
+                : about.generation;
         value = BYTES_LITERAL("\2hm");
     } else if (what == 1) {
         about.kind = CATALOG_RECORD_REMARK;
@@ -465,16 +467,16 @@ static enum err tell_instance(void *context, const struct registry_instance *ins
 /* All but indices, in an order that does not depend on who came first. */
 static void tell_all(struct table_txn *txn, struct buf *to)
 {
-    const uint32_t own = catalog_eureka_node(bytes_of_str(SERVICES[0]));
-    const uint32_t nodes[] = {1, 2, 3, own, own ^ 1, catalog_eureka_block(own)};
+    const uint32_t own = catalog_eureka_pseudo_node(bytes_of_str(SERVICES[0]));
+    const uint32_t nodes[] = {1, 2, 3, own, own ^ 1, catalog_eureka_block_start(own)};
     struct telling telling = {txn, to};
-    struct catalog_count count;
+    struct catalog_mode_counts count;
     buf_init(to, TEXT_MAX);
     for (size_t i = 0; i < sizeof(nodes) / sizeof(nodes[0]); i++) {
         assert_int_equal(registry_node_instances(txn, nodes[i], tell_instance, &telling), ERR_OK);
     }
     assert_int_equal(registry_checks(txn, tell_check, &telling), ERR_OK);
-    assert_int_equal(catalog_count(txn, bytes_of_str(SERVICES[0]), &count), ERR_OK);
+    assert_int_equal(catalog_count_instances(txn, bytes_of_str(SERVICES[0]), &count), ERR_OK);
     assert_int_equal(buf_printf(to, "\n%llu %llu%c", (unsigned long long)count.available,
                                 (unsigned long long)count.consistent, 0),
                      ERR_OK);
@@ -489,8 +491,8 @@ static void assert_every_record_of_eureka_is_shown(struct bed *bed)
         struct registry_instance shown;
         assert_true(catalog_key_parse(buf_bytes(&kept->key), &about));
         if (about.kind == CATALOG_RECORD_INSTANCE && about.service.len > 0 &&
-            registry_entry_open(catalog_held_parse(buf_bytes(&kept->value)).entry, &entry) ==
-                ERR_OK &&
+            registry_entry_open(catalog_instance_record_parse(buf_bytes(&kept->value)).entry,
+                                &entry) == ERR_OK &&
             bytes_eq(entry.instance.service, about.service) &&
             bytes_eq(entry.instance.id, about.id)) {
             assert_int_equal(catalog_eureka_get(&bed->made.txn, about.service, about.id, &shown),
@@ -545,7 +547,8 @@ static void note_instance_key(struct apply_sink *sink, const struct apply_change
 static bool was_told(const struct bed *bed, const struct catalog_instance_key *instance_key)
 {
     for (struct reader r = reader_of(buf_bytes(&bed->told)); reader_left(&r) > 0;) {
-        const struct catalog_instance_key told = catalog_instance_key_of(read_blob(&r, TEXT_MAX));
+        const struct catalog_instance_key told =
+            catalog_instance_key_parse(read_blob(&r, TEXT_MAX));
         if (bytes_eq(told.service, instance_key->service) && bytes_eq(told.id, instance_key->id) &&
             told.apart == instance_key->apart) {
             return true;
@@ -610,7 +613,7 @@ static void every_instance_key_that_shows_something_else_is_told(void **state)
             struct catalog_instance_key instance_key = {
                 bytes_of_str(SERVICES[i % 2]), bytes_of(&"abcd"[i / 2 % IDS], 1), i / 2 / IDS};
             instance_key.apart = instance_key.apart > NODES
-                                     ? catalog_eureka_node(instance_key.service)
+                                     ? catalog_eureka_pseudo_node(instance_key.service)
                                      : instance_key.apart;
             uint64_t now = look_at_instance_key(bed, &instance_key);
             if (now != seen[i] && !was_told(bed, &instance_key)) {
