@@ -5,7 +5,7 @@
 #include "mem/mem.h"
 #include "rnd/rnd.h"
 
-static struct catalog_watch_due *due_new(struct bytes key, struct list *into)
+static struct catalog_watch_due *add_due_entry(struct bytes key, struct list *into)
 {
     struct catalog_watch_due *due = mem_alloc(sizeof(*due) + key.len);
     due->len = key.len;
@@ -16,7 +16,7 @@ static struct catalog_watch_due *due_new(struct bytes key, struct list *into)
 
 void catalog_watch_add_service(struct bytes key, struct list *into)
 {
-    struct catalog_watch_due *due = due_new(key, into);
+    struct catalog_watch_due *due = add_due_entry(key, into);
     due->instance_key.service = bytes_of(due->key, due->len);
 }
 
@@ -27,7 +27,7 @@ void catalog_watch_drop(struct list *all)
     }
 }
 
-static bool due_has_key(const struct map_node *node, const void *key)
+static bool due_entry_has_key(const struct map_node *node, const void *key)
 {
     const struct catalog_watch_due *due =
         CONTAINER_OF_CONST(node, struct catalog_watch_due, by_key);
@@ -50,8 +50,8 @@ static void on_instance_key_changed(struct node_watch *watch, const struct apply
         return;
     }
     uint64_t hash = hash_bytes(catalog_watch->seed, change->key);
-    if (map_find(&catalog_watch->by_key, hash, due_has_key, &change->key) == NULL) {
-        struct catalog_watch_due *due = due_new(change->key, &catalog_watch->waiting);
+    if (map_find(&catalog_watch->by_key, hash, due_entry_has_key, &change->key) == NULL) {
+        struct catalog_watch_due *due = add_due_entry(change->key, &catalog_watch->waiting);
         due->instance_key = catalog_instance_key_parse(bytes_of(due->key, due->len));
         map_insert(&catalog_watch->by_key, &due->by_key, hash);
     }
@@ -65,14 +65,14 @@ static void on_member_changed(struct node_watch *watch, const struct apply_chang
     }
 }
 
-static void on_instance_keys_event(struct node_listener *listener, enum node_event event)
+static void on_node_event(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
         make_all_instance_keys_due(CONTAINER_OF(listener, struct catalog_watch, listener));
     }
 }
 
-bool catalog_watch_are_due(const struct catalog_watch *catalog_watch)
+bool catalog_watch_has_changes(const struct catalog_watch *catalog_watch)
 {
     return catalog_watch->all_due || !list_empty(&catalog_watch->waiting);
 }
@@ -102,7 +102,7 @@ enum err catalog_watch_open(struct catalog_watch *catalog_watch, struct node_edg
         (struct node_watch){.changed = on_instance_key_changed, .group = CATALOG_GROUP};
     catalog_watch->of_members =
         (struct node_watch){.changed = on_member_changed, .group = CATALOG_GROUP};
-    catalog_watch->listener.event = on_instance_keys_event;
+    catalog_watch->listener.event = on_node_event;
     list_init(&catalog_watch->waiting);
     node_listen(edge, &catalog_watch->listener);
     TRY(node_watch_add(edge, &catalog_watch->of_instance_keys, TABLE_PLACES, all, true));

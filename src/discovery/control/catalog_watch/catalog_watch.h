@@ -50,7 +50,7 @@ ERR_CHECKED enum err catalog_watch_open(struct catalog_watch *catalog_watch,
                                         struct node_edge *edge);
 void catalog_watch_close(struct catalog_watch *catalog_watch);
 
-bool catalog_watch_are_due(const struct catalog_watch *catalog_watch);
+bool catalog_watch_has_changes(const struct catalog_watch *catalog_watch);
 /* Takes the instance keys that are due for rereading. Call it inside a read of the catalog, whose
  * snapshot includes all reported changes. Returns true if all instances are due. Otherwise moves
  * the due keys to `into`, as struct catalog_watch_due items that the caller must free with

@@ -542,7 +542,7 @@ static void end_round(struct eureka_lists *lists, enum err err)
     forget_unused(lists);
     if (!list_empty(&lists->waiting)) {
         round_within(lists, 0);
-    } else if (catalog_watch_are_due(&lists->catalog_watch)) {
+    } else if (catalog_watch_has_changes(&lists->catalog_watch)) {
         round_within(lists, FOLLOW_TIME);
     } else if (lists->view.app_count > 0) {
         round_within(lists, TIDY_TIME);
