@@ -11,9 +11,9 @@
 #include "resolver/resolver.h"
 #include "text/text.h"
 
-#define SOON      CLK_MS(10)
-#define RETRY     CLK_S(1)
-#define NAME_KEPT CLK_S(30)
+#define SOON            CLK_MS(10)
+#define RETRY           CLK_S(1)
+#define HOST_CACHE_TIME CLK_S(30)
 
 enum {
     HOSTS_MAX = 1024,
@@ -23,13 +23,13 @@ enum {
 };
 
 /* The cached DNS lookup of a host name that an instance has registered as its address. */
-struct host {
+struct resolved_host {
     struct list link;
     struct config_release *releases;
-    struct resolver_ask ask;
-    bool is_asked;
-    bool is_known; /* a lookup has returned a result */
-    clk_ns asked_at;
+    struct resolver_ask lookup;
+    bool is_resolving;
+    bool has_result; /* a lookup has returned a result */
+    clk_ns lookup_started_at;
     clk_ns needed_at;
     struct buf addresses;
     char name[RESOLVER_HOST_MAX + 1];
@@ -44,37 +44,37 @@ struct config_release {
     bool omits_readers; /* the previous scan exceeded a limit, and logged that */
     clk_ns started;
     clk_ns due; /* when `timer` fires */
-    clk_ns rests_until;
-    struct resolver *names; /* the resolver; NULL until it is first needed */
+    clk_ns paused_until;
+    struct resolver *resolver; /* the resolver; NULL until it is first needed */
     struct list hosts;
     size_t host_count;
 };
 
-static void on_due(struct loop_timer *timer);
+static void on_reader_scan_timer(struct loop_timer *timer);
 
 /* Schedules a scan no later than `time` from now, but never before the pause after the previous
  * scan has ended. */
-static void look_within(struct config_release *releases, clk_ns time)
+static void schedule_reader_scan(struct config_release *releases, clk_ns time)
 {
     clk_ns at = loop_now(releases->controller.loop) + time;
-    at = at > releases->rests_until ? at : releases->rests_until;
+    at = at > releases->paused_until ? at : releases->paused_until;
     if (!loop_timer_is_set(&releases->timer) || at < releases->due) {
         releases->due = at;
-        loop_timer_set(releases->controller.loop, &releases->timer, at, on_due);
+        loop_timer_set(releases->controller.loop, &releases->timer, at, on_reader_scan_timer);
     }
 }
 
 /* ---- addresses ------------------------------------------------------------------------------- */
 
-static void on_host_found(struct resolver_ask *ask, enum err err,
-                          const struct resolver_found *found)
+static void on_host_resolved(struct resolver_ask *lookup, enum err err,
+                             const struct resolver_found *found)
 {
-    struct host *host = CONTAINER_OF(ask, struct host, ask);
+    struct resolved_host *host = CONTAINER_OF(lookup, struct resolved_host, lookup);
     struct writer w = writer_of(&host->addresses);
     char ip[NET_IP_TEXT_MAX];
-    host->is_asked = false;
+    host->is_resolving = false;
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
-        host->is_known = true;
+        host->has_result = true;
         buf_clear(&host->addresses);
     }
     for (size_t i = 0; err == ERR_OK && i < found->count; i++) {
@@ -83,16 +83,16 @@ static void on_host_found(struct resolver_ask *ask, enum err err,
     for (size_t i = 0; err == ERR_OK && i < found->other_count; i++) {
         write_blob(&w, bytes_of_str(net_ip_format(&found->others[i], ip)));
     }
-    look_within(host->releases, SOON);
+    schedule_reader_scan(host->releases, SOON);
 }
 
 /* Finds or creates the cache entry for a host name, and starts a DNS lookup if one is due. Returns
  * NULL if the cache is full or the name is too long. */
-static struct host *host_called(struct config_release *releases, struct bytes name)
+static struct resolved_host *get_or_resolve_host(struct config_release *releases, struct bytes name)
 {
     clk_ns now = loop_now(releases->controller.loop);
-    struct host *host = NULL;
-    LIST_FOREACH_ENTRY (struct host, other, &releases->hosts, link) {
+    struct resolved_host *host = NULL;
+    LIST_FOREACH_ENTRY (struct resolved_host, other, &releases->hosts, link) {
         host = bytes_eq_str(name, other->name) ? other : host;
     }
     if (host == NULL && (releases->host_count == HOSTS_MAX || name.len > RESOLVER_HOST_MAX)) {
@@ -106,26 +106,27 @@ static struct host *host_called(struct config_release *releases, struct bytes na
         list_push_back(&releases->hosts, &host->link);
         releases->host_count++;
     }
-    clk_ns kept = host->is_known ? NAME_KEPT : RETRY;
-    if (!host->is_asked && (host->asked_at == 0 || now >= host->asked_at + kept)) {
-        releases->names =
-            releases->names != NULL ? releases->names : resolver_new(releases->controller.loop);
-        host->is_asked = true;
-        host->asked_at = now;
-        resolver_look_up(releases->names, host->name, &host->ask, on_host_found);
+    clk_ns kept = host->has_result ? HOST_CACHE_TIME : RETRY;
+    if (!host->is_resolving &&
+        (host->lookup_started_at == 0 || now >= host->lookup_started_at + kept)) {
+        releases->resolver = releases->resolver != NULL ? releases->resolver
+                                                        : resolver_new(releases->controller.loop);
+        host->is_resolving = true;
+        host->lookup_started_at = now;
+        resolver_look_up(releases->resolver, host->name, &host->lookup, on_host_resolved);
     }
     host->needed_at = now;
-    look_within(releases, kept);
+    schedule_reader_scan(releases, kept);
     return host;
 }
 
-static void forget_hosts(struct config_release *releases, clk_ns needed_before)
+static void evict_unused_hosts(struct config_release *releases, clk_ns needed_before)
 {
     for (struct list *link = releases->hosts.next; link != &releases->hosts;) {
-        struct host *host = CONTAINER_OF(link, struct host, link);
+        struct resolved_host *host = CONTAINER_OF(link, struct resolved_host, link);
         link = link->next;
         if (host->needed_at < needed_before) {
-            resolver_cancel(&host->ask);
+            resolver_cancel(&host->lookup);
             list_remove(&host->link);
             buf_done(&host->addresses);
             mem_free(host);
@@ -136,20 +137,20 @@ static void forget_hosts(struct config_release *releases, clk_ns needed_before)
 
 /* ---- the readers of one release -------------------------------------------------------------- */
 
-struct search {
+struct reader_search {
     struct config_release *releases;
     struct table_txn *catalog;
-    struct table_txn *strong;
+    struct table_txn *replicated;
     const struct shared_config_release *release;
     struct buf addresses;
     uint32_t count;
-    bool is_unsure;     /* the result may be incomplete, so no existing reader is removed */
-    bool is_asking;     /* the first DNS lookup of a host name is still in progress */
-    bool omits_readers; /* a release in this scan has exceeded a limit */
-    struct bytes host;  /* the host that find_machine searches for */
+    bool may_be_incomplete; /* the result may be incomplete, so no existing reader is removed */
+    bool is_resolving;      /* the first DNS lookup of a host name is still in progress */
+    bool omits_readers;     /* a release in this scan has exceeded a limit */
+    struct bytes host;      /* the host that add_member_if_on_host searches for */
 };
 
-static void omit_reader(struct search *search, const char *unit, int limit)
+static void report_reader_limit(struct reader_search *search, const char *unit, int limit)
 {
     if (!search->omits_readers && !search->releases->omits_readers) {
         log_event(LOG_CONFIG_READERS_OMITTED, "prefix=%.*s limit=%d of=%s",
@@ -158,14 +159,14 @@ static void omit_reader(struct search *search, const char *unit, int limit)
     search->omits_readers = true;
 }
 
-static void add_address(struct search *search, struct bytes address)
+static void add_reader_address(struct reader_search *search, struct bytes address)
 {
     struct writer w = writer_of(&search->addresses);
     if (shared_config_list_has(buf_bytes(&search->addresses), address)) {
         return;
     }
     if (search->count == SHARED_CONFIG_READERS_MAX) {
-        omit_reader(search, "addresses", SHARED_CONFIG_READERS_MAX);
+        report_reader_limit(search, "addresses", SHARED_CONFIG_READERS_MAX);
         return;
     }
     write_blob(&w, address);
@@ -174,52 +175,52 @@ static void add_address(struct search *search, struct bytes address)
 
 /* Adds the "@<id>" address of a member that is on search->host, because an application on a node's
  * machine may connect to the node over loopback. */
-static enum err find_machine(void *context, const struct member *member)
+static enum err add_member_if_on_host(void *context, const struct member *member)
 {
-    struct search *search = context;
-    char room[CONFIG_RELEASE_NODE_MAX];
+    struct reader_search *search = context;
+    char buffer[CONFIG_RELEASE_NODE_MAX];
     if (bytes_eq_nocase(search->host, member_host(member)) ||
         bytes_eq(search->host, text_host_of(member->peer_address))) {
-        add_address(search, config_release_machine_of(member->node, room));
+        add_reader_address(search, config_release_node_address(member->node, buffer));
     }
     return ERR_OK;
 }
 
-static enum err add_machines(struct search *search, struct bytes host)
+static enum err add_members_on_host(struct reader_search *search, struct bytes host)
 {
     search->host = host;
-    return member_each(search->strong, find_machine, search);
+    return member_each(search->replicated, add_member_if_on_host, search);
 }
 
-static enum err add_ip(struct search *search, struct bytes ip)
+static enum err add_reader_ip(struct reader_search *search, struct bytes ip)
 {
     if (!config_release_is_loopback(ip)) {
-        add_address(search, ip);
+        add_reader_address(search, ip);
     }
-    return add_machines(search, ip);
+    return add_members_on_host(search, ip);
 }
 
-static enum err add_name(struct search *search, struct bytes name)
+static enum err add_reader_host_name(struct reader_search *search, struct bytes name)
 {
-    const struct host *host = host_called(search->releases, name);
+    const struct resolved_host *host = get_or_resolve_host(search->releases, name);
     struct bytes ip;
-    enum err err = add_machines(search, name);
+    enum err err = add_members_on_host(search, name);
     if (host == NULL) {
-        omit_reader(search, "host_names", HOSTS_MAX);
+        report_reader_limit(search, "host_names", HOSTS_MAX);
         return err;
     }
-    search->is_unsure = search->is_unsure || !host->is_known;
-    search->is_asking = search->is_asking || (!host->is_known && host->is_asked);
+    search->may_be_incomplete = search->may_be_incomplete || !host->has_result;
+    search->is_resolving = search->is_resolving || (!host->has_result && host->is_resolving);
     struct reader r = reader_of(buf_bytes(&host->addresses));
     while (err == ERR_OK && shared_config_next_name(&r, &ip)) {
-        err = add_ip(search, ip);
+        err = add_reader_ip(search, ip);
     }
     return err;
 }
 
 /* True if the instance carries the label. The label "canary" matches that tag or the metadata
  * canary=true; the label "track=beta" matches that metadata or the tag "track=beta". */
-static bool has_label(const struct registry_instance *instance, struct bytes label)
+static bool instance_has_label(const struct registry_instance *instance, struct bytes label)
 {
     size_t at = bytes_find(label, '=');
     struct bytes value = at < label.len ? bytes_from(label, at + 1) : BYTES_LITERAL("true");
@@ -240,44 +241,44 @@ static bool has_label(const struct registry_instance *instance, struct bytes lab
 
 /* Adds the addresses of an instance that carries the release's label. Its health is ignored,
  * because the released values may be the reason why it is unhealthy. */
-static enum err see_instance(void *context, const struct registry_instance *instance,
-                             enum registry_status status)
+static enum err add_instance_if_labeled(void *context, const struct registry_instance *instance,
+                                        enum registry_status status)
 {
-    struct search *search = context;
+    struct reader_search *search = context;
     char text[NET_IP_TEXT_MAX];
     struct net_addr addr;
     struct bytes host;
     (void)status;
-    if (!has_label(instance, search->release->label)) {
+    if (!instance_has_label(instance, search->release->label)) {
         return ERR_OK;
     }
     TRY(catalog_address(search->catalog, instance, &host));
     if (config_release_is_loopback(host) && instance->node <= NODE_ID_MAX) {
-        add_address(search, config_release_machine_of(instance->node, text));
+        add_reader_address(search, config_release_node_address(instance->node, text));
     }
     if (net_addr_make(host, 0, &addr) == ERR_OK) {
         net_addr_unmap(&addr);
-        return add_ip(search, bytes_of_str(net_ip_format(&addr, text)));
+        return add_reader_ip(search, bytes_of_str(net_ip_format(&addr, text)));
     }
-    return resolver_is_host(host) ? add_name(search, host) : ERR_OK;
+    return resolver_is_host(host) ? add_reader_host_name(search, host) : ERR_OK;
 }
 
 /* True if the addresses that were found differ from the release's stored readers. */
-static bool are_others(struct search *search)
+static bool have_readers_changed(struct reader_search *search)
 {
     struct shared_config_reader reader;
     struct reader r = reader_of(search->release->readers);
     uint32_t staying = 0;
     uint32_t had = 0;
     while (shared_config_reader_next(&r, &reader) && reader.reads) {
-        if (search->is_unsure) {
-            add_address(search, reader.address);
+        if (search->may_be_incomplete) {
+            add_reader_address(search, reader.address);
         }
         had++;
         staying += shared_config_list_has(buf_bytes(&search->addresses), reader.address) ? 1 : 0;
     }
     return search->release->has_readers ? staying != had || staying != search->count
-                                        : !search->is_asking;
+                                        : !search->is_resolving;
 }
 
 static void on_readers_set(struct controller *controller, enum err err,
@@ -285,10 +286,10 @@ static void on_readers_set(struct controller *controller, enum err err,
 {
     struct config_release *releases = CONTAINER_OF(controller, struct config_release, controller);
     (void)result;
-    look_within(releases, err == ERR_OK ? 0 : RETRY);
+    schedule_reader_scan(releases, err == ERR_OK ? 0 : RETRY);
 }
 
-static enum err propose_readers(struct search *search)
+static enum err propose_readers(struct reader_search *search)
 {
     const struct node_call call = {.principal = BYTES_LITERAL("system:releases")};
     struct config_release *releases = search->releases;
@@ -304,9 +305,9 @@ static enum err propose_readers(struct search *search)
     return err;
 }
 
-static enum err see_release(void *context, const struct shared_config_release *release)
+static enum err update_release_readers(void *context, const struct shared_config_release *release)
 {
-    struct search *search = context;
+    struct reader_search *search = context;
     struct config_release *releases = search->releases;
     releases->any_open = releases->any_open || release->items.len > 0;
     if (release->items.len == 0 || releases->controller.is_proposing) {
@@ -314,38 +315,39 @@ static enum err see_release(void *context, const struct shared_config_release *r
     }
     search->release = release;
     search->count = 0;
-    search->is_asking = false;
-    search->is_unsure =
+    search->is_resolving = false;
+    search->may_be_incomplete =
         loop_now(releases->controller.loop) < releases->started + CATALOG_SETTLING_TIME;
-    if (search->is_unsure) {
-        look_within(releases, RETRY);
+    if (search->may_be_incomplete) {
+        schedule_reader_scan(releases, RETRY);
     }
     buf_clear(&search->addresses);
     if (release->service.len > 0) {
-        TRY(registry_service_instances(search->catalog, release->service, false, see_instance,
-                                       search));
+        TRY(registry_service_instances(search->catalog, release->service, false,
+                                       add_instance_if_labeled, search));
     } else {
-        TRY(registry_instances(search->catalog, see_instance, search));
+        TRY(registry_instances(search->catalog, add_instance_if_labeled, search));
     }
-    return are_others(search) ? propose_readers(search) : ERR_OK;
+    return have_readers_changed(search) ? propose_readers(search) : ERR_OK;
 }
 
 /* ---- scanning -------------------------------------------------------------------------------- */
 
-static enum err see_all(void *context, const struct node_snapshot *strong,
-                        const struct node_snapshot *catalog)
+static enum err scan_open_releases(void *context, const struct node_snapshot *replicated,
+                                   const struct node_snapshot *catalog)
 {
     struct config_release *releases = context;
-    struct search search = {.releases = releases, .catalog = catalog->txn, .strong = strong->txn};
+    struct reader_search search = {
+        .releases = releases, .catalog = catalog->txn, .replicated = replicated->txn};
     releases->any_open = false;
     buf_init(&search.addresses, ADDRESSES_BYTES);
-    enum err err = shared_config_releases(strong->txn, see_release, &search);
+    enum err err = shared_config_releases(replicated->txn, update_release_readers, &search);
     releases->omits_readers = search.omits_readers;
     buf_done(&search.addresses);
     return err;
 }
 
-static void on_due(struct loop_timer *timer)
+static void on_reader_scan_timer(struct loop_timer *timer)
 {
     struct config_release *releases = CONTAINER_OF(timer, struct config_release, timer);
     clk_ns now = loop_now(releases->controller.loop);
@@ -355,17 +357,18 @@ static void on_due(struct loop_timer *timer)
     }
     /* Poll, because no event signals when a newly elected leader may start to act. */
     if (!node_is_leader(releases->controller.node) ||
-        catalog_read_with_state(releases->controller.edge, see_all, releases) != ERR_OK) {
-        look_within(releases, RETRY);
+        catalog_read_with_state(releases->controller.edge, scan_open_releases, releases) !=
+            ERR_OK) {
+        schedule_reader_scan(releases, RETRY);
     }
-    forget_hosts(releases, now > 2 * NAME_KEPT ? now - 2 * NAME_KEPT : 0);
-    releases->rests_until = now + PAUSE_FACTOR * (loop_clock() - began);
+    evict_unused_hosts(releases, now > 2 * HOST_CACHE_TIME ? now - 2 * HOST_CACHE_TIME : 0);
+    releases->paused_until = now + PAUSE_FACTOR * (loop_clock() - began);
 }
 
 static void on_release_changed(struct controller *controller, const struct apply_change *change)
 {
     (void)change;
-    look_within(CONTAINER_OF(controller, struct config_release, controller), 0);
+    schedule_reader_scan(CONTAINER_OF(controller, struct config_release, controller), 0);
 }
 
 static void on_service_changed(struct controller *controller, const struct apply_change *change)
@@ -373,19 +376,19 @@ static void on_service_changed(struct controller *controller, const struct apply
     struct config_release *releases = CONTAINER_OF(controller, struct config_release, controller);
     (void)change;
     if (releases->any_open) {
-        look_within(releases, SOON);
+        schedule_reader_scan(releases, SOON);
     }
 }
 
-static void on_releases_upset(struct controller *controller, enum node_event event)
+static void on_releases_resync(struct controller *controller, enum node_event event)
 {
     (void)event;
-    look_within(CONTAINER_OF(controller, struct config_release, controller), SOON);
+    schedule_reader_scan(CONTAINER_OF(controller, struct config_release, controller), SOON);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
-static void open_releases(struct controller *controller)
+static void open_release_controller(struct controller *controller)
 {
     struct config_release *releases = CONTAINER_OF(controller, struct config_release, controller);
     const struct bytes all = {NULL, 0};
@@ -393,16 +396,16 @@ static void open_releases(struct controller *controller)
     controller_watch(controller, 0, TABLE_RELEASES, all, on_release_changed);
     controller_watch(controller, CATALOG_GROUP, TABLE_SERVICES, all, on_service_changed);
     releases->started = loop_now(controller->loop);
-    look_within(releases, SOON);
+    schedule_reader_scan(releases, SOON);
 }
 
-static void close_releases(struct controller *controller)
+static void close_release_controller(struct controller *controller)
 {
     struct config_release *releases = CONTAINER_OF(controller, struct config_release, controller);
     loop_timer_cancel(controller->loop, &releases->timer);
-    forget_hosts(releases, CLK_NEVER);
-    if (releases->names != NULL) {
-        resolver_close(releases->names, controller_end, controller);
+    evict_unused_hosts(releases, CLK_NEVER);
+    if (releases->resolver != NULL) {
+        resolver_close(releases->resolver, controller_end, controller);
     } else {
         controller_end(controller);
     }
@@ -410,7 +413,8 @@ static void close_releases(struct controller *controller)
 
 enum err config_release_start(struct node *node, struct config_release **ret_releases)
 {
-    static const struct controller_kind kind = {open_releases, on_releases_upset, close_releases};
+    static const struct controller_kind kind = {open_release_controller, on_releases_resync,
+                                                close_release_controller};
     struct config_release *releases = mem_alloc(sizeof(*releases));
     enum err err = controller_start(&releases->controller, node, &kind);
     *ret_releases = err == ERR_OK ? releases : NULL;

@@ -21,10 +21,10 @@ enum {
 /* Returns the reader address of a client that connects to this node from `ip`. The result points
  * into `ip` or `buffer`. May be called on any thread. */
 struct bytes config_release_reader(const struct node *node, const char *ip,
-                                   char room[CONFIG_RELEASE_NODE_MAX]);
+                                   char buffer[CONFIG_RELEASE_NODE_MAX]);
 
 /* Formats "@<id>", the reader address of clients on the machine of `node`, into `buffer`. */
-struct bytes config_release_machine_of(uint32_t node, char room[CONFIG_RELEASE_NODE_MAX]);
+struct bytes config_release_node_address(uint32_t node, char buffer[CONFIG_RELEASE_NODE_MAX]);
 /* True for "127.0.0.1", "::1" and "localhost". The other addresses of 127.0.0.0/8 are treated as
  * distinct hosts. */
 bool config_release_is_loopback(struct bytes host);

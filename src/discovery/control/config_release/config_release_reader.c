@@ -3,10 +3,10 @@
 
 #include <stdio.h>
 
-struct bytes config_release_machine_of(uint32_t node, char room[CONFIG_RELEASE_NODE_MAX])
+struct bytes config_release_node_address(uint32_t node, char buffer[CONFIG_RELEASE_NODE_MAX])
 {
-    (void)snprintf(room, CONFIG_RELEASE_NODE_MAX, "@%u", node);
-    return bytes_of_str(room);
+    (void)snprintf(buffer, CONFIG_RELEASE_NODE_MAX, "@%u", node);
+    return bytes_of_str(buffer);
 }
 
 bool config_release_is_loopback(struct bytes host)
@@ -16,9 +16,9 @@ bool config_release_is_loopback(struct bytes host)
 }
 
 struct bytes config_release_reader(const struct node *node, const char *ip,
-                                   char room[CONFIG_RELEASE_NODE_MAX])
+                                   char buffer[CONFIG_RELEASE_NODE_MAX])
 {
     return config_release_is_loopback(bytes_of_str(ip))
-               ? config_release_machine_of(node_config(node)->id, room)
+               ? config_release_node_address(node_config(node)->id, buffer)
                : bytes_of_str(ip);
 }
