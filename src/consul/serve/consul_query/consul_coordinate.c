@@ -217,7 +217,7 @@ static enum err decode_coordinate(const json_t *object, struct coordinate *c, st
         are_numbers = are_numbers && (given[i] == NULL || json_is_number(given[i]));
         *numbers[i] = json_number_value(given[i]);
     }
-    return are_numbers && coordinate_is_sane(c)
+    return are_numbers && coordinate_is_valid(c)
                ? ERR_OK
                : err_note_set(
                      note, ERR_BAD_INPUT,

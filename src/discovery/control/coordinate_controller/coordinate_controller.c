@@ -30,7 +30,7 @@ struct coordinate_controller {
     struct controller controller;
     struct loop_timer timer;
     struct lanes_handler handler;
-    struct coordinate_own own;
+    struct coordinate_estimator own;
     struct node_status status;
     uint32_t rounds;
     uint32_t asked; /* position, among the peers, of the node that was pinged last */
@@ -66,7 +66,7 @@ static void take_trip(struct coordinate_controller *c, raft_node_id from,
     for (size_t i = 1; i < TRIPS && trips[i] > 0; i++) {
         least_us = trips[i] < least_us ? trips[i] : least_us;
     }
-    coordinate_sample(&c->own, other, least_us / 1e6, loop_rnd(c->controller.loop));
+    coordinate_add_rtt_sample(&c->own, other, least_us / 1e6, loop_rnd(c->controller.loop));
     catalog_coordinate_set(node_catalog(c->controller.node), node_config(c->controller.node)->id,
                            &c->own.now);
 }

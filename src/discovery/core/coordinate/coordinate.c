@@ -32,7 +32,7 @@ static double square_root(double x)
     return root;
 }
 
-static double plane_distance(const double *a, const double *b)
+static double euclidean_distance(const double *a, const double *b)
 {
     double sum = 0;
     for (size_t i = 0; i < COORDINATE_DIMENSIONS; i++) {
@@ -41,29 +41,29 @@ static double plane_distance(const double *a, const double *b)
     return square_root(sum);
 }
 
-static double raw_distance(const struct coordinate *a, const struct coordinate *b)
+static double distance_with_heights(const struct coordinate *a, const struct coordinate *b)
 {
-    return plane_distance(a->at, b->at) + a->height + b->height;
+    return euclidean_distance(a->at, b->at) + a->height + b->height;
 }
 
 double coordinate_distance_s(const struct coordinate *a, const struct coordinate *b)
 {
-    double raw = raw_distance(a, b);
+    double raw = distance_with_heights(a, b);
     double adjusted = raw + a->adjustment + b->adjustment;
     return adjusted > 0 ? adjusted : raw;
 }
 
-static bool is_sane_number(double x)
+static bool is_valid_component(double x)
 {
     return x > -SANE_MAX_S && x < SANE_MAX_S;
 }
 
-bool coordinate_is_sane(const struct coordinate *c)
+bool coordinate_is_valid(const struct coordinate *c)
 {
-    bool is_sane =
-        is_sane_number(c->error) && is_sane_number(c->adjustment) && is_sane_number(c->height);
+    bool is_sane = is_valid_component(c->error) && is_valid_component(c->adjustment) &&
+                   is_valid_component(c->height);
     for (size_t i = 0; i < COORDINATE_DIMENSIONS; i++) {
-        is_sane = is_sane && is_sane_number(c->at[i]);
+        is_sane = is_sane && is_valid_component(c->at[i]);
     }
     return is_sane;
 }
@@ -81,16 +81,16 @@ bool coordinate_read(struct reader *r, struct coordinate *ret_coordinate)
     if (p != NULL) {
         memcpy(ret_coordinate, p, sizeof(*ret_coordinate));
     }
-    return p != NULL && coordinate_is_sane(ret_coordinate);
+    return p != NULL && coordinate_is_valid(ret_coordinate);
 }
 
 /* Moves `c` away from `from` by `force_s`. If both are at the same point, the direction is random
  * (Vivaldi, section 2.4). */
-static void push_away(struct coordinate *c, const struct coordinate *from, double force_s,
-                      struct rnd *rnd)
+static void apply_spring_force(struct coordinate *c, const struct coordinate *from, double force_s,
+                               struct rnd *rnd)
 {
     struct coordinate anchor = *from;
-    double apart = plane_distance(c->at, from->at);
+    double apart = euclidean_distance(c->at, from->at);
     if (apart > TINY_S) {
         c->height += (c->height + from->height) * force_s / apart;
         c->height = c->height > HEIGHT_MIN_S ? c->height : HEIGHT_MIN_S;
@@ -98,7 +98,7 @@ static void push_away(struct coordinate *c, const struct coordinate *from, doubl
         for (size_t i = 0; i < COORDINATE_DIMENSIONS; i++) {
             anchor.at[i] = c->at[i] + (double)rnd_below(rnd, 1024) - 511.5;
         }
-        apart = plane_distance(c->at, anchor.at);
+        apart = euclidean_distance(c->at, anchor.at);
     }
     for (size_t i = 0; i < COORDINATE_DIMENSIONS; i++) {
         c->at[i] += (c->at[i] - anchor.at[i]) / apart * force_s;
@@ -106,8 +106,8 @@ static void push_away(struct coordinate *c, const struct coordinate *from, doubl
 }
 
 /* Implements the algorithm in figure 3 of the Vivaldi paper. */
-void coordinate_sample(struct coordinate_own *own, const struct coordinate *other, double trip_s,
-                       struct rnd *rnd)
+void coordinate_add_rtt_sample(struct coordinate_estimator *own, const struct coordinate *other,
+                               double trip_s, struct rnd *rnd)
 {
     struct coordinate *c = &own->now;
     trip_s = trip_s > TINY_S ? trip_s : TINY_S;
@@ -116,17 +116,17 @@ void coordinate_sample(struct coordinate_own *own, const struct coordinate *othe
     double weight = c->error / (errors > TINY_S ? errors : TINY_S);
     c->error += ERROR_GAIN * weight * ((miss_s < 0 ? -miss_s : miss_s) / trip_s - c->error);
     c->error = c->error < ERROR_MAX ? c->error : ERROR_MAX;
-    push_away(c, other, MOVE_GAIN * weight * miss_s, rnd);
+    apply_spring_force(c, other, MOVE_GAIN * weight * miss_s, rnd);
 
-    own->misses_s[own->samples++ % COORDINATE_WINDOW] = trip_s - raw_distance(c, other);
+    own->residuals_s[own->samples++ % COORDINATE_WINDOW] = trip_s - distance_with_heights(c, other);
     c->adjustment = 0;
     for (size_t i = 0; i < COORDINATE_WINDOW; i++) {
-        c->adjustment += own->misses_s[i] / (2 * COORDINATE_WINDOW);
+        c->adjustment += own->residuals_s[i] / (2 * COORDINATE_WINDOW);
     }
 
     double out = coordinate_distance_s(c, &COORDINATE_ORIGIN) / GRAVITY_S;
-    push_away(c, &COORDINATE_ORIGIN, -out * out, rnd);
-    if (!coordinate_is_sane(c)) {
-        *own = (struct coordinate_own){.now = COORDINATE_ORIGIN};
+    apply_spring_force(c, &COORDINATE_ORIGIN, -out * out, rnd);
+    if (!coordinate_is_valid(c)) {
+        *own = (struct coordinate_estimator){.now = COORDINATE_ORIGIN};
     }
 }

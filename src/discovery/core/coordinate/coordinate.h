@@ -34,24 +34,24 @@ struct coordinate {
 extern const struct coordinate COORDINATE_ORIGIN;
 
 /* True if every component is a number (not NaN) whose magnitude is less than one day. */
-bool coordinate_is_sane(const struct coordinate *c);
+bool coordinate_is_valid(const struct coordinate *c);
 double coordinate_distance_s(const struct coordinate *a, const struct coordinate *b);
 void coordinate_write(struct writer *w, const struct coordinate *c);
-/* Decodes a coordinate. Returns false if the input is too short or fails coordinate_is_sane. */
+/* Decodes a coordinate. Returns false if the input is too short or fails coordinate_is_valid. */
 bool coordinate_read(struct reader *r, struct coordinate *ret_coordinate);
 
 /* A machine's own coordinate with its recent samples. Initialize it to zero, with `now` set to
  * COORDINATE_ORIGIN. */
-struct coordinate_own {
+struct coordinate_estimator {
     struct coordinate now;
-    double misses_s[COORDINATE_WINDOW];
+    double residuals_s[COORDINATE_WINDOW];
     uint32_t samples;
 };
 
 /* Updates `own` with one measured round trip to the node at `other`, which must satisfy
- * coordinate_is_sane. */
-void coordinate_sample(struct coordinate_own *own, const struct coordinate *other, double trip_s,
-                       struct rnd *rnd);
+ * coordinate_is_valid. */
+void coordinate_add_rtt_sample(struct coordinate_estimator *own, const struct coordinate *other,
+                               double trip_s, struct rnd *rnd);
 
 /* ---- coordinates written by clients ---------------------------------------------------------- */
 
@@ -65,7 +65,7 @@ ERR_CHECKED enum err coordinate_put_encode(uint32_t node, const struct coordinat
                                            struct buf *to);
 /* Encodes the command that recreates a row during a restore. Writes nothing for a cluster member's
  * row. Returns ERR_CORRUPT, or ERR_FULL if the buffer is full. */
-ERR_CHECKED enum err coordinate_again_encode(struct bytes key, struct bytes row, struct buf *to);
+ERR_CHECKED enum err coordinate_restore_encode(struct bytes key, struct bytes row, struct buf *to);
 ERR_CHECKED enum err coordinate_apply(struct apply *a, uint16_t kind, struct bytes body);
 /* Reads a node's stored coordinate and the time it was written. Can return ERR_NOT_FOUND,
  * ERR_CORRUPT or ERR_IO. */

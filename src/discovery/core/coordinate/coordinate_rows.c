@@ -10,19 +10,19 @@ enum err coordinate_put_encode(uint32_t node, const struct coordinate *c, struct
     return w.err;
 }
 
-static enum err coordinate_of_row(struct bytes row, struct coordinate *ret_coordinate,
-                                  clk_ms *ret_written_ms)
+static enum err decode_coordinate_row(struct bytes row, struct coordinate *ret_coordinate,
+                                      clk_ms *ret_written_ms)
 {
     struct reader r = reader_of(row);
     *ret_written_ms = read_u64(&r);
     return coordinate_read(&r, ret_coordinate) && apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
 }
 
-enum err coordinate_again_encode(struct bytes key, struct bytes row, struct buf *to)
+enum err coordinate_restore_encode(struct bytes key, struct bytes row, struct buf *to)
 {
     struct coordinate c;
     clk_ms written_ms = 0;
-    if (key.len != sizeof(uint32_t) || coordinate_of_row(row, &c, &written_ms) != ERR_OK) {
+    if (key.len != sizeof(uint32_t) || decode_coordinate_row(row, &c, &written_ms) != ERR_OK) {
         return ERR_CORRUPT;
     }
     uint32_t node = get_u32_be(key.data);
@@ -36,7 +36,7 @@ enum err coordinate_get(struct table_txn *txn, uint32_t node, struct coordinate 
     struct bytes row;
     put_u32_be(key, node);
     TRY(table_get(txn, TABLE_COORDINATES, bytes_of(key, sizeof(key)), &row));
-    return coordinate_of_row(row, ret_coordinate, ret_written_ms);
+    return decode_coordinate_row(row, ret_coordinate, ret_written_ms);
 }
 
 enum err coordinate_apply(struct apply *a, uint16_t kind, struct bytes body)

@@ -72,7 +72,7 @@ static enum err encode_discovery_row(struct restore_rows *rows, enum table_id ta
         *ret_kind = rows->body.len > 0 ? PREPARED_QUERY_CMD_CREATE : 0;
         return ERR_OK;
     case TABLE_COORDINATES:
-        TRY(coordinate_again_encode(key, value, &rows->body));
+        TRY(coordinate_restore_encode(key, value, &rows->body));
         *ret_kind = rows->body.len > 0 ? COORDINATE_CMD_PUT : 0;
         return ERR_OK;
     default:

@@ -28,16 +28,16 @@ static double trip_s(size_t a, size_t b)
 static void machines_that_begin_at_one_point_find_their_distances(void **state)
 {
     (void)state;
-    struct coordinate_own all[MACHINES];
+    struct coordinate_estimator all[MACHINES];
     struct rnd rnd;
     rnd_init(&rnd, 1);
     for (size_t i = 0; i < MACHINES; i++) {
-        all[i] = (struct coordinate_own){.now = COORDINATE_ORIGIN};
+        all[i] = (struct coordinate_estimator){.now = COORDINATE_ORIGIN};
     }
     for (size_t i = 0; i < ROUNDS * MACHINES; i++) {
         size_t a = i % MACHINES;
         size_t b = (a + 1 + i / MACHINES % (MACHINES - 1)) % MACHINES;
-        coordinate_sample(&all[a], &all[b].now, trip_s(a, b), &rnd);
+        coordinate_add_rtt_sample(&all[a], &all[b].now, trip_s(a, b), &rnd);
     }
     for (size_t a = 0; a < MACHINES; a++) {
         for (size_t b = 0; b < a; b++) {
