@@ -133,10 +133,10 @@ static double distance_to_near_node(const struct consul_read *read, struct table
 {
     struct consul_row_selection *choice = read->choice;
     if (choice->origin.edge == NULL) {
-        choice->origin = coordinate_controller_origin_of(read->ask.frontend->web->edge, catalog,
-                                                         choice->near, bytes_of(NULL, 0));
+        choice->origin = coordinate_controller_find_origin(read->ask.frontend->web->edge, catalog,
+                                                           choice->near, bytes_of(NULL, 0));
     }
-    return coordinate_controller_rank(&choice->origin, member->node);
+    return coordinate_controller_rtt_rank(&choice->origin, member->node);
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */

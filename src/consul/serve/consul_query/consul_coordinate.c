@@ -36,7 +36,7 @@ static void write_coordinate(struct json_out *out, const struct coordinate *c)
 void consul_write_own_coordinate(const struct web_ask *request, struct json_out *out)
 {
     struct coordinate own = COORDINATE_ORIGIN;
-    (void)coordinate_controller_of(request->frontend->web->edge, consul_self(request), &own);
+    (void)coordinate_controller_get(request->frontend->web->edge, consul_self(request), &own);
     write_coordinate(out, &own);
 }
 
@@ -57,7 +57,7 @@ static enum err write_node_coordinate(const struct coordinate_listing *listing,
     struct coordinate c;
     if ((web_param(request, "segment", &segment) && segment.len > 0) ||
         !consul_shows_node(listing->read, member) ||
-        !coordinate_controller_of(request->frontend->web->edge, member->node, &c)) {
+        !coordinate_controller_get(request->frontend->web->edge, member->node, &c)) {
         return ERR_NOT_FOUND;
     }
     json_out_object(listing->out);

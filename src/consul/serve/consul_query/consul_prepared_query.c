@@ -294,7 +294,7 @@ static enum err add_result_row(void *context, const struct catalog_healthy_insta
          !access_may(run->who, ACCESS_NODE, ACCESS_READ, healthy->member->name))) {
         return ERR_OK;
     }
-    uint64_t near = coordinate_controller_rank(&run->origin, instance->node);
+    uint64_t near = coordinate_controller_rtt_rank(&run->origin, instance->node);
     uint64_t chance = rnd_u64(loop_rnd(run->request->frontend->web->loop));
     return heap_add_row(run, (struct result_row){.rank = near << 32 | chance >> 32,
                                                  .node = instance->node,
@@ -350,8 +350,8 @@ static enum err begin_execution(struct query_execution *run, struct table_txn *c
     char ip[NET_IP_TEXT_MAX];
     struct catalog_mode_counts count;
     near = web_param(request, "near", &near) && near.len > 0 ? near : run->query.near;
-    run->origin = coordinate_controller_origin_of(request->frontend->web->edge, catalog, near,
-                                                  ip_of_caller(request, ip));
+    run->origin = coordinate_controller_find_origin(request->frontend->web->edge, catalog, near,
+                                                    ip_of_caller(request, ip));
     TRY(catalog_count_instances(catalog, run->query.service, &count));
     uint64_t most = count.available + count.consistent;
     /* the service may be "consul", which lists the members */

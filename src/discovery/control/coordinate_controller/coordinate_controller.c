@@ -13,7 +13,7 @@
 #define PING_EVERY       CLK_S(1)
 #define PING_EVERY_FIRST CLK_MS(200)
 /* A longer round trip indicates a paused process, not network latency. */
-#define TRIP_MAX CLK_S(10)
+#define RTT_MAX CLK_S(10)
 
 enum {
     PING,
@@ -21,7 +21,7 @@ enum {
     FIRST_ROUNDS = 50,
     /* Samples kept per node. The shortest is used, because a busy thread adds delay unrelated to
      * the network. */
-    TRIPS = 3,
+    RTT_SAMPLES = 3,
     WRITTEN_HOLDS_MS = 30000
 };
 
@@ -33,21 +33,21 @@ struct coordinate_controller {
     struct coordinate_estimator own;
     struct node_status status;
     uint32_t rounds;
-    uint32_t asked; /* position, among the peers, of the node that was pinged last */
+    uint32_t last_pinged; /* position, among the peers, of the node that was pinged last */
     /* recent round-trip times per node, newest first; 0 if there is no sample */
-    uint32_t trips_us[NODE_ID_MAX + 1][TRIPS];
+    uint32_t rtts_us[NODE_ID_MAX + 1][RTT_SAMPLES];
 };
 
 /* ---- measuring ------------------------------------------------------------------------------- */
 
 static void send_ping(struct coordinate_controller *c, raft_node_id to, uint8_t what,
-                      clk_ns asked_at)
+                      clk_ns sent_at)
 {
     struct buf body;
-    buf_init(&body, 1 + sizeof(asked_at) + COORDINATE_BYTES);
+    buf_init(&body, 1 + sizeof(sent_at) + COORDINATE_BYTES);
     struct writer w = writer_of(&body);
     write_u8(&w, what);
-    write_u64(&w, asked_at);
+    write_u64(&w, sent_at);
     coordinate_write(&w, &c->own.now);
     enum err err =
         lanes_send(node_lanes(c->controller.edge), (struct lanes_at){to, LANES_CONTROLLER_THREAD},
@@ -56,14 +56,14 @@ static void send_ping(struct coordinate_controller *c, raft_node_id to, uint8_t 
     buf_done(&body);
 }
 
-static void take_trip(struct coordinate_controller *c, raft_node_id from,
-                      const struct coordinate *other, clk_ns trip)
+static void record_rtt_sample(struct coordinate_controller *c, raft_node_id from,
+                              const struct coordinate *other, clk_ns trip)
 {
-    uint32_t *trips = c->trips_us[from];
-    memmove(trips + 1, trips, (TRIPS - 1) * sizeof(*trips));
+    uint32_t *trips = c->rtts_us[from];
+    memmove(trips + 1, trips, (RTT_SAMPLES - 1) * sizeof(*trips));
     trips[0] = 1 + (uint32_t)(trip / CLK_US(1));
     uint32_t least_us = trips[0];
-    for (size_t i = 1; i < TRIPS && trips[i] > 0; i++) {
+    for (size_t i = 1; i < RTT_SAMPLES && trips[i] > 0; i++) {
         least_us = trips[i] < least_us ? trips[i] : least_us;
     }
     coordinate_add_rtt_sample(&c->own, other, least_us / 1e6, loop_rnd(c->controller.loop));
@@ -77,16 +77,16 @@ static void on_ping(struct lanes_handler *handler, struct lanes_at from, struct 
     struct reader r = reader_of(body);
     struct coordinate other;
     uint8_t what = read_u8(&r);
-    clk_ns asked_at = read_u64(&r);
-    clk_ns trip = loop_clock() - asked_at;
+    clk_ns sent_at = read_u64(&r);
+    clk_ns trip = loop_clock() - sent_at;
     if (!coordinate_read(&r, &other) || from.node > NODE_ID_MAX) {
         return;
     }
     catalog_coordinate_set(node_catalog(c->controller.node), from.node, &other);
     if (what == PING) {
-        send_ping(c, from.node, PONG, asked_at);
-    } else if (trip < TRIP_MAX) {
-        take_trip(c, from.node, &other, trip);
+        send_ping(c, from.node, PONG, sent_at);
+    } else if (trip < RTT_MAX) {
+        record_rtt_sample(c, from.node, &other, trip);
     }
 }
 
@@ -96,8 +96,8 @@ static void on_ping_round(struct loop_timer *timer)
     struct loop *loop = c->controller.loop;
     node_status_get(c->controller.edge, &c->status);
     for (uint32_t i = 0; i < c->status.peer_count; i++) {
-        c->asked = (c->asked + 1) % c->status.peer_count;
-        const struct node_peer_status *peer = &c->status.peers[c->asked];
+        c->last_pinged = (c->last_pinged + 1) % c->status.peer_count;
+        const struct node_peer_status *peer = &c->status.peers[c->last_pinged];
         if (peer->connected && peer->id != c->status.self) {
             send_ping(c, peer->id, PING, loop_clock());
             c->rounds += c->rounds < FIRST_ROUNDS ? 1 : 0;
@@ -108,7 +108,7 @@ static void on_ping_round(struct loop_timer *timer)
     loop_timer_after(loop, timer, is_early ? PING_EVERY_FIRST : PING_EVERY, on_ping_round);
 }
 
-static void open_coordinates(struct controller *controller)
+static void open_coordinate_controller(struct controller *controller)
 {
     struct coordinate_controller *c =
         CONTAINER_OF(controller, struct coordinate_controller, controller);
@@ -116,7 +116,7 @@ static void open_coordinates(struct controller *controller)
     on_ping_round(&c->timer);
 }
 
-static void close_coordinates(struct controller *controller)
+static void close_coordinate_controller(struct controller *controller)
 {
     loop_timer_cancel(controller->loop,
                       &CONTAINER_OF(controller, struct coordinate_controller, controller)->timer);
@@ -127,8 +127,8 @@ static void close_coordinates(struct controller *controller)
 enum err coordinate_controller_start(struct node *node,
                                      struct coordinate_controller **ret_coordinates)
 {
-    static const struct controller_kind kind = {.open = open_coordinates,
-                                                .close = close_coordinates};
+    static const struct controller_kind kind = {.open = open_coordinate_controller,
+                                                .close = close_coordinate_controller};
     struct coordinate_controller *c = mem_alloc(sizeof(*c));
     c->handler.message = on_ping;
     c->own.now = COORDINATE_ORIGIN;
@@ -146,23 +146,23 @@ void coordinate_controller_stop(struct coordinate_controller *coordinates,
 
 /* ---- distances ------------------------------------------------------------------------------- */
 
-struct written_coordinate {
+struct client_set_coordinate {
     uint32_t node;
     struct coordinate at;
     clk_ms when_ms;
 };
 
-static enum err peek_coordinate(void *context, struct table_txn *txn)
+static enum err read_written_coordinate(void *context, struct table_txn *txn)
 {
-    struct written_coordinate *written = context;
+    struct client_set_coordinate *written = context;
     return coordinate_get(txn, written->node, &written->at, &written->when_ms);
 }
 
-bool coordinate_controller_of(struct node_edge *edge, uint32_t node,
-                              struct coordinate *ret_coordinate)
+bool coordinate_controller_get(struct node_edge *edge, uint32_t node,
+                               struct coordinate *ret_coordinate)
 {
-    struct written_coordinate written = {.node = node};
-    if (node_peek(edge, 0, peek_coordinate, &written) == ERR_OK &&
+    struct client_set_coordinate written = {.node = node};
+    if (node_peek(edge, 0, read_written_coordinate, &written) == ERR_OK &&
         (registry_is_outside(node) || clk_meta_ms() < written.when_ms + WRITTEN_HOLDS_MS)) {
         *ret_coordinate = written.at;
         return true;
@@ -170,49 +170,49 @@ bool coordinate_controller_of(struct node_edge *edge, uint32_t node,
     return catalog_coordinate_get(node_catalog(node_edge_node(edge)), node, ret_coordinate);
 }
 
-struct node_at_address {
+struct member_ip_search {
     struct bytes ip;
     uint32_t node;
 };
 
 /* Visitor that stops the iteration with ERR_EXISTS at the member that has the wanted IP address. */
-static enum err stop_at_address(void *context, const struct member *member)
+static enum err match_member_ip(void *context, const struct member *member)
 {
-    struct node_at_address *wanted = context;
+    struct member_ip_search *wanted = context;
     wanted->node = bytes_eq(member_host(member), wanted->ip) ? member->node : 0;
     return wanted->node == 0 ? ERR_OK : ERR_EXISTS;
 }
 
-struct coordinate_controller_origin coordinate_controller_origin_of(struct node_edge *edge,
-                                                                    struct table_txn *catalog,
-                                                                    struct bytes name,
-                                                                    struct bytes ip)
+struct coordinate_controller_origin coordinate_controller_find_origin(struct node_edge *edge,
+                                                                      struct table_txn *catalog,
+                                                                      struct bytes name,
+                                                                      struct bytes ip)
 {
     struct coordinate_controller_origin origin = {.edge = edge};
-    struct node_at_address wanted = {.ip = ip};
+    struct member_ip_search wanted = {.ip = ip};
     struct member member;
     if (bytes_eq_str(name, "_agent")) {
         origin.node = node_config(node_edge_node(edge))->id;
     } else if (bytes_eq_str(name, "_ip")) {
         /* Search only cluster members, since there may be a million external nodes. */
-        bool found = ip.len > 0 && member_each(catalog, stop_at_address, &wanted) == ERR_EXISTS;
+        bool found = ip.len > 0 && member_each(catalog, match_member_ip, &wanted) == ERR_EXISTS;
         origin.node = found ? wanted.node : 0;
     } else if (name.len > 0 && external_node_any_find(catalog, name, &member) == ERR_OK) {
         origin.node = member.node;
     }
     origin.has_coordinate =
-        origin.node != 0 && coordinate_controller_of(edge, origin.node, &origin.at);
+        origin.node != 0 && coordinate_controller_get(edge, origin.node, &origin.at);
     return origin;
 }
 
-uint32_t coordinate_controller_rank(const struct coordinate_controller_origin *origin,
-                                    uint32_t node)
+uint32_t coordinate_controller_rtt_rank(const struct coordinate_controller_origin *origin,
+                                        uint32_t node)
 {
     struct coordinate there;
     if (node == origin->node) {
         return 0;
     }
-    if (!origin->has_coordinate || !coordinate_controller_of(origin->edge, node, &there)) {
+    if (!origin->has_coordinate || !coordinate_controller_get(origin->edge, node, &there)) {
         return UINT32_MAX;
     }
     double us = coordinate_distance_s(&origin->at, &there) * 1e6;

@@ -23,8 +23,8 @@ void coordinate_controller_stop(struct coordinate_controller *coordinates,
 /* Gets a node's coordinate, and returns false if the node has none. A member has its measured
  * coordinate, except for 30 s after a client has written one. An external node has only what a
  * client wrote. This function and those below may be called on any edge thread. */
-bool coordinate_controller_of(struct node_edge *edge, uint32_t node,
-                              struct coordinate *ret_coordinate);
+bool coordinate_controller_get(struct node_edge *edge, uint32_t node,
+                               struct coordinate *ret_coordinate);
 
 /* The node from which distances are measured. */
 struct coordinate_controller_origin {
@@ -36,13 +36,13 @@ struct coordinate_controller_origin {
 
 /* Returns the origin for the node called `name`. "_agent" means this node, and "_ip" means the
  * member whose address is `ip`. */
-struct coordinate_controller_origin coordinate_controller_origin_of(struct node_edge *edge,
-                                                                    struct table_txn *catalog,
-                                                                    struct bytes name,
-                                                                    struct bytes ip);
+struct coordinate_controller_origin coordinate_controller_find_origin(struct node_edge *edge,
+                                                                      struct table_txn *catalog,
+                                                                      struct bytes name,
+                                                                      struct bytes ip);
 /* Returns a sort key for ordering nodes by distance: 0 for the origin itself, otherwise the
  * estimated round-trip time in microseconds, or UINT32_MAX if it is unknown. */
-uint32_t coordinate_controller_rank(const struct coordinate_controller_origin *origin,
-                                    uint32_t node);
+uint32_t coordinate_controller_rtt_rank(const struct coordinate_controller_origin *origin,
+                                        uint32_t node);
 
 #endif

@@ -78,7 +78,7 @@ static struct dns_list lined_up(struct offer *offer, enum dns_choice choice)
     if (offer->origin.node != 0) {
         for (uint32_t i = 0; i < list.count; i++) {
             struct dns_target *target = &offer->set->targets[list.at[i]];
-            target->rank = (uint64_t)coordinate_controller_rank(&offer->origin, target->node)
+            target->rank = (uint64_t)coordinate_controller_rtt_rank(&offer->origin, target->node)
                                << 32 |
                            rnd_u64(loop_rnd(offer->reply->ask->edge->loop)) >> 32;
         }
@@ -305,8 +305,8 @@ static enum err offer_as_prepared(struct offer *offer)
     }
     if (near.len > 0 && edge->zone.view != NULL) {
         offer->reply->is_for_subnet = bytes_eq_str(near, "_ip");
-        offer->origin = coordinate_controller_origin_of(edge->node, edge->zone.view->txn, near,
-                                                        ip_of_asker(ask, ip));
+        offer->origin = coordinate_controller_find_origin(edge->node, edge->zone.view->txn, near,
+                                                          ip_of_asker(ask, ip));
     }
     return offer_shows(offer, ACCESS_SERVICE, dns_set_text(offer->set, query->service))
                ? ERR_OK
