@@ -21,19 +21,20 @@ enum {
 /* Owner ids are stored in the znode tree, so this seed must never change. */
 static const struct hash_seed SEED = {0x726f7272696d, 1};
 
-uint64_t curator_mirror_owner_of(struct bytes key)
+uint64_t curator_mirror_owner_id(struct bytes key)
 {
     return tree_mirror_owner(hash_bytes(SEED, key));
 }
 
-enum err curator_mirror_roots_get(struct table_txn *strong, struct curator_mirror_roots *ret_roots)
+enum err curator_mirror_roots_get(struct table_txn *replicated,
+                                  struct curator_mirror_roots *ret_roots)
 {
     static const enum setting_id settings[] = {SETTING_MIRROR_SPRING, SETTING_MIRROR_DUBBO,
                                                SETTING_MIRROR_PLAIN};
     struct curator_mirror_roots roots = {.any = false};
-    enum err err = setting_path(strong, SETTING_INSTANCES_ROOT, &roots.native);
+    enum err err = setting_path(replicated, SETTING_INSTANCES_ROOT, &roots.native);
     for (size_t i = 0; i < CURATOR_MIRROR_DIALECTS && err == ERR_OK; i++) {
-        err = setting_path(strong, settings[i], &roots.of[i]);
+        err = setting_path(replicated, settings[i], &roots.of[i]);
         for (size_t before = 0; before < i; before++) {
             roots.of[i].len = bytes_eq(roots.of[before], roots.of[i]) ? 0 : roots.of[i].len;
         }
@@ -46,46 +47,46 @@ enum err curator_mirror_roots_get(struct table_txn *strong, struct curator_mirro
 /* ---- building a plan ------------------------------------------------------------------------- */
 
 /* A znode that is already correct, or will be after this step. */
-struct settled {
+struct synced_znode {
     struct map_node by_path;
     struct bytes path;
 };
 
-struct planning {
+struct mirror_plan_builder {
     struct curator_mirror_plan *plan;
     struct tree_change_writer change;
     struct curator_mirror_document document;
-    struct map settled;
+    struct map synced;
     struct arena arena;
     struct buf path;
     struct buf data;
 };
 
-static bool settled_eq(const struct map_node *node, const void *key)
+static bool synced_znode_has_path(const struct map_node *node, const void *key)
 {
     const struct bytes *path = key;
-    return bytes_eq(CONTAINER_OF_CONST(node, struct settled, by_path)->path, *path);
+    return bytes_eq(CONTAINER_OF_CONST(node, struct synced_znode, by_path)->path, *path);
 }
 
-static bool is_settled(const struct planning *p, struct bytes path)
+static bool is_znode_synced(const struct mirror_plan_builder *p, struct bytes path)
 {
-    return map_find(&p->settled, hash_bytes(SEED, path), settled_eq, &path) != NULL;
+    return map_find(&p->synced, hash_bytes(SEED, path), synced_znode_has_path, &path) != NULL;
 }
 
-static enum err settle(struct planning *p, struct bytes path)
+static enum err mark_znode_synced(struct mirror_plan_builder *p, struct bytes path)
 {
-    struct settled *settled = arena_alloc(&p->arena, sizeof(*settled));
+    struct synced_znode *settled = arena_alloc(&p->arena, sizeof(*settled));
     const uint8_t *copy = arena_dup(&p->arena, path);
     if (settled == NULL || copy == NULL) {
         return ERR_FULL;
     }
     settled->path = bytes_of(copy, path.len);
-    map_insert(&p->settled, &settled->by_path, hash_bytes(SEED, path));
+    map_insert(&p->synced, &settled->by_path, hash_bytes(SEED, path));
     return ERR_OK;
 }
 
 /* Adds an operation to the step. Returns ERR_CANCELED if the step is now full. */
-static enum err add_op(struct planning *p, const struct tree_op *op)
+static enum err add_znode_op(struct mirror_plan_builder *p, const struct tree_op *op)
 {
     tree_change_add(&p->change, op);
     bool is_full = ++p->plan->count >= CURATOR_MIRROR_STEP_NODES ||
@@ -95,16 +96,16 @@ static enum err add_op(struct planning *p, const struct tree_op *op)
 
 /* Creates the missing ancestors of `path`. As in Curator, they are container znodes, which are
  * deleted after their last child. */
-static enum err add_folders(struct planning *p, struct bytes path)
+static enum err create_missing_parents(struct mirror_plan_builder *p, struct bytes path)
 {
     enum err err = ERR_OK;
     for (size_t end = 1; end < path.len && err == ERR_OK; end++) {
         struct bytes folder = bytes_of(path.data, end);
         struct tree_node node;
-        if (path.data[end] != '/' || is_settled(p, folder)) {
+        if (path.data[end] != '/' || is_znode_synced(p, folder)) {
             continue;
         }
-        err = tree_get(p->plan->strong, folder, &node);
+        err = tree_get(p->plan->replicated, folder, &node);
         if (err == ERR_NOT_FOUND) {
             tree_change_add(&p->change, &(struct tree_op){.kind = TREE_OP_CREATE,
                                                           .path = folder,
@@ -114,7 +115,7 @@ static enum err add_folders(struct planning *p, struct bytes path)
             err = ERR_OK;
         }
         if (err == ERR_OK) {
-            err = settle(p, folder);
+            err = mark_znode_synced(p, folder);
         }
     }
     return err;
@@ -122,30 +123,32 @@ static enum err add_folders(struct planning *p, struct bytes path)
 
 /* Plans to create or update the znode at `path`. An existing znode that belongs to a client is not
  * changed. */
-static enum err want_node(struct planning *p, struct bytes path, struct bytes data)
+static enum err plan_znode_upsert(struct mirror_plan_builder *p, struct bytes path,
+                                  struct bytes data)
 {
     struct tree_op op = {.kind = TREE_OP_SET, .path = path, .data = data, .version = -1};
     struct tree_node node;
-    enum err err = settle(p, path);
+    enum err err = mark_znode_synced(p, path);
     if (err == ERR_OK) {
-        err = tree_get(p->plan->strong, path, &node);
+        err = tree_get(p->plan->replicated, path, &node);
     }
     if (err == ERR_NOT_FOUND) {
         op.kind = TREE_OP_CREATE;
         op.node_kind = TREE_EPHEMERAL;
         op.acl = ACL_READ_ONLY;
-        err = add_folders(p, path);
+        err = create_missing_parents(p, path);
     } else if (err == ERR_OK && (node.stat.owner != p->plan->owner || bytes_eq(node.data, data))) {
         return ERR_OK;
     }
     TRY(err);
-    return add_op(p, &op);
+    return add_znode_op(p, &op);
 }
 
 /* Builds the instance's znode path in p->path, and sets the document's service and id to match.
  * Eureka names are case-insensitive, and Spring requests them in lower case. Returns ERR_BAD_INPUT
  * if the service name is not a valid znode name. */
-static enum err make_path(struct planning *p, const struct registry_instance *instance)
+static enum err build_instance_path(struct mirror_plan_builder *p,
+                                    const struct registry_instance *instance)
 {
     struct curator_mirror_document *document = &p->document;
     struct bytes id = instance->id;
@@ -173,14 +176,14 @@ static enum err make_path(struct planning *p, const struct registry_instance *in
     return err == ERR_OK && !is_path ? ERR_BAD_INPUT : err;
 }
 
-static enum err want_instance(void *context, const struct registry_instance *instance,
-                              enum registry_status status)
+static enum err plan_instance_znode(void *context, const struct registry_instance *instance,
+                                    enum registry_status status)
 {
-    struct planning *p = context;
+    struct mirror_plan_builder *p = context;
     struct catalog_state state;
     (void)status;
     if (instance->origin == REGISTRY_ORIGIN_ZOOKEEPER || instance->port == 0 ||
-        !curator_mirror_fits(p->document.dialect, instance)) {
+        !curator_mirror_supports(p->document.dialect, instance)) {
         return ERR_OK;
     }
     p->document.instance = instance;
@@ -189,42 +192,43 @@ static enum err want_instance(void *context, const struct registry_instance *ins
     if (state.state != REGISTRY_UP || p->document.address.len == 0) {
         return ERR_OK;
     }
-    enum err err = make_path(p, instance);
-    if (err != ERR_OK || is_settled(p, buf_bytes(&p->path))) {
+    enum err err = build_instance_path(p, instance);
+    if (err != ERR_OK || is_znode_synced(p, buf_bytes(&p->path))) {
         return err == ERR_BAD_INPUT ? ERR_OK : err;
     }
     buf_clear(&p->data);
     TRY(curator_mirror_document_write(&p->document, &p->data));
-    return want_node(p, buf_bytes(&p->path), buf_bytes(&p->data));
+    return plan_znode_upsert(p, buf_bytes(&p->path), buf_bytes(&p->data));
 }
 
-static enum err drop_unwanted(void *context, struct bytes path)
+static enum err delete_obsolete_znode(void *context, struct bytes path)
 {
-    struct planning *p = context;
-    if (is_settled(p, path)) {
+    struct mirror_plan_builder *p = context;
+    if (is_znode_synced(p, path)) {
         return ERR_OK;
     }
-    p->plan->has_kept = p->plan->keeps;
-    return p->plan->keeps
+    p->plan->has_skipped_delete = p->plan->skips_deletes;
+    return p->plan->skips_deletes
                ? ERR_OK
-               : add_op(p, &(struct tree_op){.kind = TREE_OP_DELETE, .path = path, .version = -1});
+               : add_znode_op(
+                     p, &(struct tree_op){.kind = TREE_OP_DELETE, .path = path, .version = -1});
 }
 
 /* Plans the znodes of all instances of the service under each root. A process that has registered
  * its own znode under a root does not get a second znode there. */
-static enum err want_all(struct planning *p)
+static enum err plan_service_znodes(struct mirror_plan_builder *p)
 {
     const struct curator_mirror_plan *plan = p->plan;
     for (int i = 0; i < CURATOR_MIRROR_DIALECTS && plan->key.len > 0; i++) {
         bool is_native = bytes_eq(plan->roots->of[i], plan->roots->native);
-        const struct catalog_ask ask = {.service = plan->key,
-                                        .by = is_native ? REGISTRY_ORIGIN_ZOOKEEPER
-                                                        : REGISTRY_ORIGIN_CONSUL,
-                                        .visit = want_instance,
-                                        .context = p};
+        const struct catalog_ask query = {.service = plan->key,
+                                          .by = is_native ? REGISTRY_ORIGIN_ZOOKEEPER
+                                                          : REGISTRY_ORIGIN_CONSUL,
+                                          .visit = plan_instance_znode,
+                                          .context = p};
         p->document.dialect = (enum curator_mirror_dialect)i;
         if (plan->roots->of[i].len > 0) {
-            TRY(catalog_instances(plan->catalog, &ask));
+            TRY(catalog_instances(plan->catalog, &query));
         }
     }
     return ERR_OK;
@@ -236,18 +240,18 @@ enum err curator_mirror_plan_step(struct curator_mirror_plan *plan)
 {
     const struct tree_id super = {BYTES_LITERAL("super"), BYTES_LITERAL("")};
     const struct tree_client client = {.session = plan->owner, .id_count = 1, .ids = &super};
-    struct planning p = {.plan = plan};
+    struct mirror_plan_builder p = {.plan = plan};
     arena_init(&p.arena, PATHS_CHUNK, PATHS_BYTES);
     buf_init(&p.path, PATH_BYTES);
     buf_init(&p.data, TREE_DATA_MAX);
     buf_clear(plan->command);
     tree_change_begin(&p.change, &client, plan->command);
     tree_change_newest(&p.change);
-    enum err err = want_all(&p);
+    enum err err = plan_service_znodes(&p);
     if (err == ERR_OK) {
-        err = tree_ephemerals(plan->strong, plan->owner, drop_unwanted, &p);
+        err = tree_ephemerals(plan->replicated, plan->owner, delete_obsolete_znode, &p);
     }
-    map_done(&p.settled);
+    map_done(&p.synced);
     arena_done(&p.arena);
     buf_done(&p.path);
     buf_done(&p.data);

@@ -31,7 +31,7 @@ struct curator_mirror_roots {
 
 /* Reads the root paths from the settings. A root that is configured for two dialects is used for
  * the first only. */
-ERR_CHECKED enum err curator_mirror_roots_get(struct table_txn *strong,
+ERR_CHECKED enum err curator_mirror_roots_get(struct table_txn *replicated,
                                               struct curator_mirror_roots *ret_roots);
 
 struct curator_mirror_document {
@@ -43,27 +43,27 @@ struct curator_mirror_document {
 };
 
 /* True if clients of this dialect can use the instance. */
-bool curator_mirror_fits(enum curator_mirror_dialect dialect,
-                         const struct registry_instance *instance);
+bool curator_mirror_supports(enum curator_mirror_dialect dialect,
+                             const struct registry_instance *instance);
 /* Writes the JSON document for an instance's znode. The output is deterministic, so every leader
  * writes the same document. Returns ERR_FULL if the buffer is full. */
 ERR_CHECKED enum err curator_mirror_document_write(const struct curator_mirror_document *document,
                                                    struct buf *to);
 
 /* Returns the owner id of a service's mirrored znodes. `key` is the service name in lower case. */
-uint64_t curator_mirror_owner_of(struct bytes key);
+uint64_t curator_mirror_owner_id(struct bytes key);
 
 struct curator_mirror_plan {
-    struct table_txn *strong;
+    struct table_txn *replicated;
     struct table_txn *catalog;
     const struct curator_mirror_roots *roots;
     uint64_t owner;
-    struct bytes key; /* the service key; empty if no service has this owner id */
-    bool keeps;       /* if true, the step deletes no znodes */
+    struct bytes key;   /* the service key; empty if no service has this owner id */
+    bool skips_deletes; /* if true, the step deletes no znodes */
     /* The fields below are outputs of curator_mirror_plan_step. */
-    uint32_t count;      /* number of operations; 0 if there is nothing to do */
-    bool has_kept;       /* an obsolete znode was kept only because of `skips_deletes` */
-    struct buf *command; /* the body of a TREE_CMD_CHANGE */
+    uint32_t count;          /* number of operations; 0 if there is nothing to do */
+    bool has_skipped_delete; /* an obsolete znode was kept only because of `skips_deletes` */
+    struct buf *command;     /* the body of a TREE_CMD_CHANGE */
 };
 
 ERR_CHECKED enum err curator_mirror_plan_step(struct curator_mirror_plan *plan);
