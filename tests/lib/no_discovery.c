@@ -19,8 +19,8 @@ void discovery_write_cancel(struct discovery_write *write)
     (void)write;
 }
 
-struct bytes discovery_consistency_of(struct node_edge *edge, enum registry_mode mode,
-                                      char dest[DISCOVERY_CONSISTENCY_MAX])
+struct bytes discovery_write_consistency(struct node_edge *edge, enum registry_mode mode,
+                                         char dest[DISCOVERY_CONSISTENCY_MAX])
 {
     (void)edge;
     (void)snprintf(dest, DISCOVERY_CONSISTENCY_MAX, "%s", registry_mode_name(mode));
@@ -32,5 +32,5 @@ struct bytes discovery_consistency(struct node_edge *edge, const struct node_sna
 {
     (void)snapshot;
     (void)service;
-    return discovery_consistency_of(edge, REGISTRY_CP, dest);
+    return discovery_write_consistency(edge, REGISTRY_CP, dest);
 }

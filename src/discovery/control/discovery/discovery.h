@@ -17,7 +17,7 @@
 #include "node/node.h"
 
 struct discovery;
-struct discovery_run;
+struct discovery_write_state;
 struct gossip;
 struct gossip_wait;
 
@@ -38,7 +38,7 @@ struct discovery_write {
     /* the mode in which the write was stored; set before done() is called */
     enum registry_mode mode;
     /* private: */
-    struct discovery_run *run;
+    struct discovery_write_state *run;
 };
 
 /* Submits a client's registry command, like node_propose. The command registers or deregisters a
@@ -53,8 +53,8 @@ void discovery_write_cancel(struct discovery_write *write);
 
 /* Submits a heartbeat for a Eureka instance that was read from the catalog. It does not wait for
  * the result and allocates nothing. Returns ERR_FULL if the heartbeat cannot be queued. */
-ERR_CHECKED enum err discovery_renew(struct node_edge *edge,
-                                     const struct registry_instance *instance);
+ERR_CHECKED enum err discovery_renew_lease(struct node_edge *edge,
+                                           const struct registry_instance *instance);
 
 enum {
     DISCOVERY_CONSISTENCY_MAX = 96
@@ -68,8 +68,8 @@ enum {
 struct bytes discovery_consistency(struct node_edge *edge, const struct node_snapshot *snapshot,
                                    struct bytes service, char dest[DISCOVERY_CONSISTENCY_MAX]);
 /* Like discovery_consistency, but for the response to a write that was stored in `mode`. */
-struct bytes discovery_consistency_of(struct node_edge *edge, enum registry_mode mode,
-                                      char dest[DISCOVERY_CONSISTENCY_MAX]);
+struct bytes discovery_write_consistency(struct node_edge *edge, enum registry_mode mode,
+                                         char dest[DISCOVERY_CONSISTENCY_MAX]);
 
 /* ---- functions for the controller thread ----------------------------------------------------- */
 
@@ -79,13 +79,13 @@ struct bytes discovery_consistency_of(struct node_edge *edge, enum registry_mode
 ERR_CHECKED enum err discovery_judge(struct node *node, const struct registry_check *check);
 /* Withdraws the result that discovery_judge recorded, so that the check has its registered status
  * again. */
-void discovery_unjudge(struct node *node, const struct registry_check *check);
+void discovery_withdraw_result(struct node *node, const struct registry_check *check);
 /* Starts the check's TTL, unless the TTL is already running or has expired. Returns ERR_FULL or
  * ERR_STOPPING on failure. */
 ERR_CHECKED enum err discovery_begin_ttl(struct node *node, const struct registry_check *check);
 /* Removes the AP instance of a check that has been critical for too long. Returns false if the
  * instance is CP, in which case the caller must propose the removal through the Raft log. */
-bool discovery_reap(struct node *node, const struct registry_check *check);
+bool discovery_reap_ap_instance(struct node *node, const struct registry_check *check);
 /* Waits with gossip_wait until the writes so far have reached the catalogs. Call it after one of
  * the functions above has succeeded. */
 void discovery_wait(struct node *node, struct gossip_wait *wait);
@@ -101,7 +101,7 @@ static inline clk_ns discovery_output_pause(enum registry_status status)
 
 /* A system check: an extra check "<name>:<id>" that the cluster itself adds to an instance, in the
  * catalog of every node. */
-struct discovery_remark {
+struct discovery_system_check {
     uint32_t node; /* `node`, `id` and `service` identify the instance */
     struct bytes id;
     struct bytes service;
@@ -112,8 +112,10 @@ struct discovery_remark {
 };
 
 /* Adds or renews a system check on an instance. Returns ERR_FULL or ERR_STOPPING on failure. */
-ERR_CHECKED enum err discovery_remark(struct node *node, const struct discovery_remark *remark);
+ERR_CHECKED enum err discovery_add_system_check(struct node *node,
+                                                const struct discovery_system_check *system_check);
 /* Removes a system check immediately. Its status, output and lease_ms are ignored. */
-void discovery_unremark(struct node *node, const struct discovery_remark *remark);
+void discovery_remove_system_check(struct node *node,
+                                   const struct discovery_system_check *system_check);
 
 #endif

@@ -12,7 +12,7 @@ enum {
     SCRATCH_GROUP = 1
 };
 
-struct scratch {
+struct temporary_registry {
     struct discovery *discovery;
     const struct discovery_command *command;
     struct table_txn txn;
@@ -27,26 +27,26 @@ struct scratch {
 static struct bytes instance_key(uint32_t node, const struct discovery_command *command,
                                  uint8_t dest[CATALOG_KEY_MAX])
 {
-    const struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE,
-                                        .node = node,
-                                        .id = command->id,
-                                        .service = command->service};
-    return catalog_record_key(&about, dest);
+    const struct catalog_about record_key = {.kind = CATALOG_RECORD_INSTANCE,
+                                             .node = node,
+                                             .id = command->id,
+                                             .service = command->service};
+    return catalog_record_key(&record_key, dest);
 }
 
 /* Stores an entry in the temporary registry with the current health of its checks. The entry holds
  * only their initial status. Later results are in separate records, which do not follow the
  * instance when it moves. */
-static enum err load_health(struct scratch *s, struct registry_entry *entry)
+static enum err load_entry_with_health(struct temporary_registry *s, struct registry_entry *entry)
 {
     struct registry_check check;
     enum err err = registry_entry_begin(&entry->instance, &s->entry);
     while (err == ERR_OK && registry_entry_next(entry, &check)) {
         uint8_t key[CATALOG_KEY_MAX];
         struct catalog_check_result verdict;
-        const struct catalog_about about = catalog_health_record_id(&check);
-        const struct soft_record *record =
-            ap_store_get(gossip_ap_store(s->discovery->gossip), catalog_record_key(&about, key));
+        const struct catalog_about record_key = catalog_health_record_id(&check);
+        const struct soft_record *record = ap_store_get(gossip_ap_store(s->discovery->gossip),
+                                                        catalog_record_key(&record_key, key));
         if (record != NULL && catalog_check_result_parse(record->value, &verdict)) {
             check.status = record->lapsed ? REGISTRY_CRITICAL : verdict.status;
             check.output = verdict.output;
@@ -59,7 +59,7 @@ static enum err load_health(struct scratch *s, struct registry_entry *entry)
 
 /* Loads the instance's AP record on `node` into the temporary registry. Loads nothing if the record
  * is missing or malformed. */
-static enum err load_instance(struct scratch *s, uint32_t node)
+static enum err load_ap_instance(struct temporary_registry *s, uint32_t node)
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct registry_entry entry;
@@ -79,18 +79,18 @@ static enum err load_instance(struct scratch *s, uint32_t node)
     }
     /* A Eureka instance may have been given another pseudo node number. */
     entry.instance.node = node;
-    return load_health(s, &entry);
+    return load_entry_with_health(s, &entry);
 }
 
-static enum err load_from_strong(void *context, struct table_txn *strong)
+static enum err load_from_cp_store(void *context, struct table_txn *replicated)
 {
-    struct scratch *s = context;
+    struct temporary_registry *s = context;
     struct registry_instance loaded;
     const struct discovery_command *command = s->command;
     if (registry_instance_on(&s->txn, command->node, command->id, &loaded) == ERR_OK) {
         return ERR_OK;
     }
-    enum err err = registry_entry_get(strong, command->node, command->id, &s->entry);
+    enum err err = registry_entry_get(replicated, command->node, command->id, &s->entry);
     if (err == ERR_OK) {
         err = registry_entry_store(&s->apply, buf_bytes(&s->entry));
     }
@@ -99,13 +99,13 @@ static enum err load_from_strong(void *context, struct table_txn *strong)
 
 /* Loads the instances with the same id on other nodes, because a registration may move one of them
  * to the command's node. */
-static enum err load_namesakes(void *context, struct table_txn *catalog)
+static enum err load_instances_with_same_id(void *context, struct table_txn *catalog)
 {
-    struct scratch *s = context;
+    struct temporary_registry *s = context;
     uint32_t node = 0;
     enum err err = registry_id_node_after(catalog, s->command->id, node, &node);
     while (err == ERR_OK && node <= NODE_ID_MAX) {
-        err = node != s->command->node ? load_instance(s, node) : ERR_OK;
+        err = node != s->command->node ? load_ap_instance(s, node) : ERR_OK;
         if (err == ERR_OK) {
             err = registry_id_node_after(catalog, s->command->id, node, &node);
         }
@@ -113,11 +113,11 @@ static enum err load_namesakes(void *context, struct table_txn *catalog)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err save_instance(struct scratch *s, uint32_t node)
+static enum err save_instance_to_ap_store(struct temporary_registry *s, uint32_t node)
 {
-    uint8_t room[CATALOG_KEY_MAX];
+    uint8_t buffer[CATALOG_KEY_MAX];
     struct gossip *gossip = s->discovery->gossip;
-    struct ap_write write = {.key = instance_key(node, s->command, room)};
+    struct ap_write write = {.key = instance_key(node, s->command, buffer)};
     struct catalog_instance_record held = {.who = s->command->who};
     struct registry_entry entry;
     enum err err = registry_entry_get(&s->txn, node, s->command->id, &s->entry);
@@ -141,16 +141,16 @@ static enum err save_instance(struct scratch *s, uint32_t node)
     return goes ? ap_store_remove(gossip_ap_store(gossip), gossip_now(gossip), write.key) : err;
 }
 
-static enum err apply_to_scratch(struct scratch *s)
+static enum err apply_in_temporary_registry(struct temporary_registry *s)
 {
     const struct discovery_command *command = s->command;
-    enum err err = load_instance(s, command->node);
-    if (err == ERR_OK && command->moves_in) {
-        err = node_peek(s->discovery->edge, 0, load_from_strong, s);
+    enum err err = load_ap_instance(s, command->node);
+    if (err == ERR_OK && command->loads_from_cp) {
+        err = node_peek(s->discovery->edge, 0, load_from_cp_store, s);
     }
     if (err == ERR_OK && command->kind == REGISTRY_CMD_SERVICE_REGISTER &&
         command->node <= NODE_ID_MAX) {
-        err = node_peek(s->discovery->edge, CATALOG_GROUP, load_namesakes, s);
+        err = node_peek(s->discovery->edge, CATALOG_GROUP, load_instances_with_same_id, s);
     }
     s->apply.index++;
     *s->apply.result = (struct apply_result){.err = ERR_OK};
@@ -162,31 +162,32 @@ static enum err apply_to_scratch(struct scratch *s)
     bool is_saved =
         s->apply.result->err == ERR_OK || command->kind == REGISTRY_CMD_SERVICE_DEREGISTER;
     for (size_t i = 0; i < s->count && err == ERR_OK && is_saved; i++) {
-        err = save_instance(s, s->nodes[i]);
+        err = save_instance_to_ap_store(s, s->nodes[i]);
     }
     return err;
 }
 
 /* Sets or clears the status override of an instance stored in znodes. The znodes belong to their
  * client, so the override is stored separately, as a system check. */
-static enum err override_znode(struct discovery *d, const struct discovery_command *command)
+static enum err set_znode_status_override(struct discovery *d,
+                                          const struct discovery_command *command)
 {
     struct registry_subject subject;
     TRY(registry_subject_of(command->kind, command->body, &subject));
-    const struct discovery_remark remark = {.node = command->node,
-                                            .id = command->id,
-                                            .name = REGISTRY_SERVICE_MAINTENANCE,
-                                            .status = REGISTRY_CRITICAL,
-                                            .output = subject.maintenance.reason};
+    const struct discovery_system_check system_check = {.node = command->node,
+                                                        .id = command->id,
+                                                        .name = REGISTRY_SERVICE_MAINTENANCE,
+                                                        .status = REGISTRY_CRITICAL,
+                                                        .output = subject.maintenance.reason};
     if (!subject.maintenance.enable) {
-        discovery_unremark(d->node, &remark);
+        discovery_remove_system_check(d->node, &system_check);
         return ERR_OK;
     }
-    return discovery_remark(d->node, &remark);
+    return discovery_add_system_check(d->node, &system_check);
 }
 
-enum err discovery_apply_softly(struct discovery *d, const struct discovery_command *command,
-                                struct node_result *ret_result)
+enum err discovery_apply_to_ap_store(struct discovery *d, const struct discovery_command *command,
+                                     struct node_result *ret_result)
 {
     clk_ms now_ms = clk_meta_ms();
     d->last_index = now_ms > d->last_index ? now_ms : d->last_index + 1;
@@ -195,10 +196,10 @@ enum err discovery_apply_softly(struct discovery *d, const struct discovery_comm
         return ERR_FULL;
     }
     if (command->node == CATALOG_ZOOKEEPER_NODE) {
-        return override_znode(d, command);
+        return set_znode_status_override(d, command);
     }
     struct table_mem *tables = table_mem_new();
-    struct scratch s = {.discovery = d, .command = command};
+    struct temporary_registry s = {.discovery = d, .command = command};
     table_txn_init(&s.txn, table_mem_backend(), tables, SCRATCH_GROUP, false);
     buf_init(&s.record, CATALOG_ENTRY_MAX);
     buf_init(&s.entry, CATALOG_ENTRY_MAX);
@@ -209,7 +210,7 @@ enum err discovery_apply_softly(struct discovery *d, const struct discovery_comm
                              .principal = command->who,
                              .record = &s.record,
                              .result = &ret_result->verdict};
-    enum err err = apply_to_scratch(&s);
+    enum err err = apply_in_temporary_registry(&s);
     buf_done(&s.record);
     buf_done(&s.entry);
     table_mem_free(tables);
@@ -218,18 +219,20 @@ enum err discovery_apply_softly(struct discovery *d, const struct discovery_comm
 
 /* ---- system checks --------------------------------------------------------------------------- */
 
-static struct bytes remark_key(const struct discovery_remark *remark, uint8_t dest[CATALOG_KEY_MAX])
+static struct bytes system_check_key(const struct discovery_system_check *system_check,
+                                     uint8_t dest[CATALOG_KEY_MAX])
 {
-    const struct catalog_about about = {.kind = CATALOG_RECORD_REMARK,
-                                        .node = remark->node,
-                                        .id = remark->id,
-                                        .name = remark->name,
-                                        .service = remark->service};
-    CHECK(remark->name.len > 0 && remark->name.len <= CATALOG_SYSTEM_CHECK_NAME_MAX);
-    return catalog_record_key(&about, dest);
+    const struct catalog_about record_key = {.kind = CATALOG_RECORD_REMARK,
+                                             .node = system_check->node,
+                                             .id = system_check->id,
+                                             .name = system_check->name,
+                                             .service = system_check->service};
+    CHECK(system_check->name.len > 0 && system_check->name.len <= CATALOG_SYSTEM_CHECK_NAME_MAX);
+    return catalog_record_key(&record_key, dest);
 }
 
-enum err discovery_remark(struct node *node, const struct discovery_remark *remark)
+enum err discovery_add_system_check(struct node *node,
+                                    const struct discovery_system_check *system_check)
 {
     uint8_t key[CATALOG_KEY_MAX];
     uint8_t value[CATALOG_CHECK_RESULT_MAX];
@@ -237,19 +240,21 @@ enum err discovery_remark(struct node *node, const struct discovery_remark *rema
     if (d == NULL) {
         return ERR_STOPPING;
     }
-    const struct catalog_check_result verdict = {remark->status, remark->output};
-    const struct ap_write write = {remark_key(remark, key),
-                                   catalog_check_result_encode(&verdict, value), remark->lease_ms};
-    return discovery_say(d, &write);
+    const struct catalog_check_result verdict = {system_check->status, system_check->output};
+    const struct ap_write write = {system_check_key(system_check, key),
+                                   catalog_check_result_encode(&verdict, value),
+                                   system_check->lease_ms};
+    return discovery_put_or_renew_record(d, &write);
 }
 
-void discovery_unremark(struct node *node, const struct discovery_remark *remark)
+void discovery_remove_system_check(struct node *node,
+                                   const struct discovery_system_check *system_check)
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct discovery *d = node_discovery(node);
     if (d != NULL) {
         enum err err = ap_store_remove(gossip_ap_store(d->gossip), gossip_now(d->gossip),
-                                       remark_key(remark, key));
+                                       system_check_key(system_check, key));
         CHECK(err != ERR_TOO_LARGE);
     }
 }

@@ -4,8 +4,9 @@
 #include "text/text.h"
 
 /* Formats the header value into `dest`. `age_ms` is the age of the CP data in the response. */
-static struct bytes describe_side(struct node_edge *edge, struct catalog_mode_counts count,
-                                  uint64_t age_ms, char dest[DISCOVERY_CONSISTENCY_MAX])
+static struct bytes format_consistency_header(struct node_edge *edge,
+                                              struct catalog_mode_counts count, uint64_t age_ms,
+                                              char dest[DISCOVERY_CONSISTENCY_MAX])
 {
     const struct node *node = node_edge_node(edge);
     const struct node_side side = node_side(node);
@@ -37,7 +38,7 @@ static struct bytes describe_side(struct node_edge *edge, struct catalog_mode_co
     return buf_bytes(&text);
 }
 
-static struct catalog_mode_counts count_of_mode(enum registry_mode mode)
+static struct catalog_mode_counts single_instance_count(enum registry_mode mode)
 {
     return (struct catalog_mode_counts){mode == REGISTRY_AP ? 1 : 0, mode == REGISTRY_CP ? 1 : 0};
 }
@@ -50,32 +51,33 @@ struct bytes discovery_consistency(struct node_edge *edge, const struct node_sna
     if (catalog_count_instances(snapshot->txn, service, &count) == ERR_OK &&
         count.available + count.consistent == 0 &&
         registry_mode_get(snapshot->txn, service, &mode) == ERR_OK) {
-        count = count_of_mode(mode);
+        count = single_instance_count(mode);
     }
-    return describe_side(edge, count, snapshot->last_contact_ms, dest);
+    return format_consistency_header(edge, count, snapshot->last_contact_ms, dest);
 }
 
-struct contact {
+struct leader_contact_read {
     struct node_reading reading;
     uint64_t age_ms;
 };
 
-static void on_contact(struct node_reading *reading, enum err err,
-                       const struct node_snapshot *snapshot)
+static void on_leader_contact_read(struct node_reading *reading, enum err err,
+                                   const struct node_snapshot *snapshot)
 {
     if (err == ERR_OK) {
-        CONTAINER_OF(reading, struct contact, reading)->age_ms = snapshot->last_contact_ms;
+        CONTAINER_OF(reading, struct leader_contact_read, reading)->age_ms =
+            snapshot->last_contact_ms;
     }
 }
 
-struct bytes discovery_consistency_of(struct node_edge *edge, enum registry_mode mode,
-                                      char dest[DISCOVERY_CONSISTENCY_MAX])
+struct bytes discovery_write_consistency(struct node_edge *edge, enum registry_mode mode,
+                                         char dest[DISCOVERY_CONSISTENCY_MAX])
 {
-    struct contact contact = {.reading = {.done = on_contact}};
+    struct leader_contact_read contact = {.reading = {.done = on_leader_contact_read}};
     if (mode != REGISTRY_AP) {
         enum err err = node_read(edge, &(struct node_call){.group = CATALOG_GROUP}, NODE_STALE,
                                  &contact.reading);
         (void)err; /* fails only if the node is stopping */
     }
-    return describe_side(edge, count_of_mode(mode), contact.age_ms, dest);
+    return format_consistency_header(edge, single_instance_count(mode), contact.age_ms, dest);
 }

@@ -14,94 +14,95 @@
 
 /* The gateways' reports about one instance address. There is at most one per broadcast breaker
  * state. */
-struct ejection {
+struct ejection_votes {
     /* keyed by a hash of service, host and port; the values themselves are not stored */
-    struct map_node by_place;
+    struct map_node by_address;
     uint32_t nodes; /* number of nodes that report the ejection */
     uint32_t last_node;
     bool lasts;
-    bool by_order;
-    bool counts;
+    bool by_operator;
+    bool has_majority;
 };
 
-static uint64_t hash_by_name(const struct discovery_ejections *all, struct bytes service_key,
-                             uint64_t name, uint16_t port)
+static uint64_t hash_host_name_endpoint(const struct discovery_ejections *all,
+                                        struct bytes service_key, uint64_t name, uint16_t port)
 {
     return hash_u64((name + port) ^ hash_bytes(all->seed, service_key));
 }
 
-static uint64_t hash_by_addr(const struct discovery_ejections *all, struct bytes service_key,
-                             const struct net_addr *addr)
+static uint64_t hash_ip_endpoint(const struct discovery_ejections *all, struct bytes service_key,
+                                 const struct net_addr *addr)
 {
     char text[NET_ADDR_TEXT_MAX];
     uint64_t where = hash_bytes(all->seed, bytes_of_str(net_addr_format(addr, text)));
-    return hash_by_name(all, service_key, where, 0);
+    return hash_host_name_endpoint(all, service_key, where, 0);
 }
 
-static struct ejection *find_ejection(const struct discovery_ejections *all, uint64_t hash)
+static struct ejection_votes *find_ejection(const struct discovery_ejections *all, uint64_t hash)
 {
-    struct map_node *node = map_find_hashed(&all->places, hash);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct ejection, by_place);
+    struct map_node *node = map_find_hashed(&all->by_address, hash);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct ejection_votes, by_address);
 }
 
-static void hear_of_breaker(void *context, const struct news_fact *fact)
+static void count_breaker_report(void *context, const struct news_fact *fact)
 {
     struct discovery_ejections *all = context;
     const struct bytes service = bytes_of(fact->key.data, bytes_find(fact->key, 0));
-    struct breaker_said said;
+    struct breaker_said report;
     struct net_addr addr;
-    if (service.len == fact->key.len || breaker_said_decode(fact->value, &said) != ERR_OK ||
-        said.state == BREAKER_CLOSED ||
+    if (service.len == fact->key.len || breaker_said_decode(fact->value, &report) != ERR_OK ||
+        report.state == BREAKER_CLOSED ||
         net_addr_parse(bytes_from(fact->key, service.len + 1), &addr) != ERR_OK) {
         return;
     }
-    uint64_t hash = said.name != 0 ? hash_by_name(all, service, said.name, net_addr_port(&addr))
-                                   : hash_by_addr(all, service, &addr);
-    struct ejection *one = find_ejection(all, hash);
+    uint64_t hash = report.name != 0
+                        ? hash_host_name_endpoint(all, service, report.name, net_addr_port(&addr))
+                        : hash_ip_endpoint(all, service, &addr);
+    struct ejection_votes *one = find_ejection(all, hash);
     if (one == NULL) {
         one = mem_alloc(sizeof(*one));
-        map_insert(&all->places, &one->by_place, hash);
+        map_insert(&all->by_address, &one->by_address, hash);
     }
     one->nodes += one->last_node != fact->node ? 1 : 0;
     one->last_node = fact->node;
-    one->lasts = one->lasts || said.state == BREAKER_OPEN || said.wanted;
-    one->by_order = one->by_order || said.order == BREAKER_FORCED_OPEN;
-    if (!one->counts && one->lasts && 2 * one->nodes > all->gateways) {
-        one->counts = true;
+    one->lasts = one->lasts || report.state == BREAKER_OPEN || report.wanted;
+    one->by_operator = one->by_operator || report.order == BREAKER_FORCED_OPEN;
+    if (!one->has_majority && one->lasts && 2 * one->nodes > all->gateways) {
+        one->has_majority = true;
         all->found(all, service);
     }
 }
 
-void discovery_ejections_forget(struct discovery_ejections *all)
+void discovery_ejections_clear(struct discovery_ejections *all)
 {
-    struct map_node *next = map_next(&all->places, NULL);
+    struct map_node *next = map_next(&all->by_address, NULL);
     while (next != NULL) {
-        struct ejection *one = CONTAINER_OF(next, struct ejection, by_place);
-        next = map_next(&all->places, next);
-        map_remove(&all->places, &one->by_place);
+        struct ejection_votes *one = CONTAINER_OF(next, struct ejection_votes, by_address);
+        next = map_next(&all->by_address, next);
+        map_remove(&all->by_address, &one->by_address);
         mem_free(one);
     }
-    map_done(&all->places);
+    map_done(&all->by_address);
 }
 
-void discovery_ejections_hear(struct discovery_ejections *all, struct node_edge *edge)
+void discovery_ejections_collect(struct discovery_ejections *all, struct node_edge *edge)
 {
-    news_each(edge, NEWS_BREAKERS, hear_of_breaker, all);
+    news_each(edge, NEWS_BREAKERS, count_breaker_report, all);
 }
 
-enum discovery_ejected discovery_ejected_at(const struct discovery_ejections *all,
-                                            struct bytes service_key, struct bytes host,
-                                            uint16_t port)
+enum discovery_ejection_reason discovery_ejection_lookup(const struct discovery_ejections *all,
+                                                         struct bytes service_key,
+                                                         struct bytes host, uint16_t port)
 {
     struct net_addr addr;
     const struct net_addr other = net_addr_other(host, port);
-    const struct ejection *one =
-        find_ejection(all, net_addr_make(host, port, &addr) == ERR_OK
-                               ? hash_by_addr(all, service_key, &addr)
-                               : hash_by_name(all, service_key, breaker_name_hash(host), port));
-    one = one != NULL ? one : find_ejection(all, hash_by_addr(all, service_key, &other));
-    if (one == NULL || !one->counts) {
+    const struct ejection_votes *one = find_ejection(
+        all, net_addr_make(host, port, &addr) == ERR_OK
+                 ? hash_ip_endpoint(all, service_key, &addr)
+                 : hash_host_name_endpoint(all, service_key, breaker_name_hash(host), port));
+    one = one != NULL ? one : find_ejection(all, hash_ip_endpoint(all, service_key, &other));
+    if (one == NULL || !one->has_majority) {
         return DISCOVERY_NOT_EJECTED;
     }
-    return one->by_order ? DISCOVERY_EJECTED_BY_ORDER : DISCOVERY_EJECTED_FOR_FAILING;
+    return one->by_operator ? DISCOVERY_EJECTED_BY_OPERATOR : DISCOVERY_EJECTED_FOR_FAILING;
 }

@@ -12,35 +12,35 @@ struct health_record {
 
 static void make_health_record(const struct registry_check *check, struct health_record *record)
 {
-    const struct catalog_about about = catalog_health_record_id(check);
+    const struct catalog_about record_key = catalog_health_record_id(check);
     const struct catalog_check_result verdict = {check->status, check->output};
     record->write = (struct ap_write){
-        .key = catalog_record_key(&about, record->key),
+        .key = catalog_record_key(&record_key, record->key),
         .value = catalog_check_result_encode(&verdict, record->value),
         .lease_ms = check->type == REGISTRY_CHECK_TTL ? check->def.ttl_ms : 0,
     };
 }
 
-static struct bytes key_of_instance(const struct registry_check *check,
-                                    uint8_t dest[CATALOG_KEY_MAX])
+static struct bytes instance_key_of_check(const struct registry_check *check,
+                                          uint8_t dest[CATALOG_KEY_MAX])
 {
-    const struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE,
-                                        .node = check->node,
-                                        .id = check->instance_id,
-                                        .service = check->service};
-    return catalog_record_key(&about, dest);
+    const struct catalog_about record_key = {.kind = CATALOG_RECORD_INSTANCE,
+                                             .node = check->node,
+                                             .id = check->instance_id,
+                                             .service = check->service};
+    return catalog_record_key(&record_key, dest);
 }
 
-static bool says_so(const struct soft_record *record, const struct ap_write *write)
+static bool record_matches_write(const struct soft_record *record, const struct ap_write *write)
 {
     return record != NULL && record->lease_ms == write->lease_ms &&
            bytes_eq(record->value, write->value);
 }
 
-enum err discovery_say(struct discovery *d, const struct ap_write *write)
+enum err discovery_put_or_renew_record(struct discovery *d, const struct ap_write *write)
 {
     struct ap_store *map = gossip_ap_store(d->gossip);
-    return says_so(ap_store_get(map, write->key), write)
+    return record_matches_write(ap_store_get(map, write->key), write)
                ? ap_store_renew_lease(map, gossip_now(d->gossip), write->key)
                : ap_store_put(map, gossip_now(d->gossip), write);
 }
@@ -59,16 +59,16 @@ enum err discovery_judge(struct node *node, const struct registry_check *check)
         /* Renew the instance's record, so that the other side of a partition, which cannot reach
          * the instance, cannot remove it for this side too. */
         enum err renewed =
-            ap_store_renew_lease(map, gossip_now(d->gossip), key_of_instance(check, key));
+            ap_store_renew_lease(map, gossip_now(d->gossip), instance_key_of_check(check, key));
         (void)renewed; /* fails for a CP instance, which has no record */
     }
     if (check->type == REGISTRY_CHECK_TTL || check->node == node_config(node)->id ||
         registry_is_outside(check->node)) {
-        return discovery_say(d, &record.write);
+        return discovery_put_or_renew_record(d, &record.write);
     }
     /* This node runs the check on behalf of another node. Its result counts only until that node is
      * reachable again. */
-    return says_so(ap_store_get(map, record.write.key), &record.write)
+    return record_matches_write(ap_store_get(map, record.write.key), &record.write)
                ? ERR_OK
                : ap_store_amend(map, gossip_now(d->gossip), &record.write);
 }
@@ -92,22 +92,22 @@ enum err discovery_begin_ttl(struct node *node, const struct registry_check *che
     return ap_store_amend(gossip_ap_store(d->gossip), gossip_now(d->gossip), &record.write);
 }
 
-void discovery_unjudge(struct node *node, const struct registry_check *check)
+void discovery_withdraw_result(struct node *node, const struct registry_check *check)
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct discovery *d = node_discovery(node);
-    const struct catalog_about about = catalog_health_record_id(check);
+    const struct catalog_about record_key = catalog_health_record_id(check);
     if (d != NULL) {
         ap_store_retire(gossip_ap_store(d->gossip), gossip_now(d->gossip),
-                        catalog_record_key(&about, key));
+                        catalog_record_key(&record_key, key));
     }
 }
 
-bool discovery_reap(struct node *node, const struct registry_check *check)
+bool discovery_reap_ap_instance(struct node *node, const struct registry_check *check)
 {
-    uint8_t room[CATALOG_KEY_MAX];
+    uint8_t buffer[CATALOG_KEY_MAX];
     struct discovery *d = node_discovery(node);
-    const struct bytes key = key_of_instance(check, room);
+    const struct bytes key = instance_key_of_check(check, buffer);
     if (d == NULL || ap_store_get(gossip_ap_store(d->gossip), key) == NULL) {
         return false;
     }

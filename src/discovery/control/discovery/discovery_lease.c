@@ -29,7 +29,7 @@ enum {
 #define SETTLING CLK_S(5)
 
 /* The lease counts of one service, for self-preservation. */
-struct flock {
+struct service_lease_counts {
     struct map_node by_node;
     uint32_t node;
     uint32_t running;
@@ -45,153 +45,162 @@ struct flock {
 
 /* ---- counting -------------------------------------------------------------------------------- */
 
-static bool flock_has_node(const struct map_node *node, const void *key)
+static bool lease_counts_have_node(const struct map_node *node, const void *key)
 {
-    return CONTAINER_OF_CONST(node, struct flock, by_node)->node == *(const uint32_t *)key;
+    return CONTAINER_OF_CONST(node, struct service_lease_counts, by_node)->node ==
+           *(const uint32_t *)key;
 }
 
-static struct flock *flock_of(struct discovery *d, uint32_t node)
+static struct service_lease_counts *get_or_create_lease_counts(struct discovery *d, uint32_t node)
 {
     uint64_t hash = hash_u64(d->seed.k0 + node);
-    struct map_node *found = map_find(&d->flocks, hash, flock_has_node, &node);
+    struct map_node *found = map_find(&d->lease_counts, hash, lease_counts_have_node, &node);
     if (found != NULL) {
-        return CONTAINER_OF(found, struct flock, by_node);
+        return CONTAINER_OF(found, struct service_lease_counts, by_node);
     }
-    struct flock *flock = mem_alloc(sizeof(*flock)); /* bounded: at most one per record */
-    flock->node = node;
-    map_insert(&d->flocks, &flock->by_node, hash);
-    return flock;
+    /* bounded: at most one per record */
+    struct service_lease_counts *counts = mem_alloc(sizeof(*counts));
+    counts->node = node;
+    map_insert(&d->lease_counts, &counts->by_node, hash);
+    return counts;
 }
 
-static bool is_running(const struct catalog_about *about, const struct soft_record *record)
+static bool is_lease_active(const struct catalog_about *record_key,
+                            const struct soft_record *record)
 {
-    bool has_ended = about->kind == CATALOG_RECORD_LEASE && record != NULL && record->value.len > 0;
+    bool has_ended =
+        record_key->kind == CATALOG_RECORD_LEASE && record != NULL && record->value.len > 0;
     return record != NULL && !record->gone && !record->lapsed && !has_ended;
 }
 
-void discovery_lease_changed(struct discovery *d, const struct catalog_about *about,
+void discovery_lease_changed(struct discovery *d, const struct catalog_about *record_key,
                              const struct soft_record *is, const struct soft_record *was)
 {
-    if (about->node <= CATALOG_ZOOKEEPER_NODE || is_running(about, is) == is_running(about, was)) {
+    if (record_key->node <= CATALOG_ZOOKEEPER_NODE ||
+        is_lease_active(record_key, is) == is_lease_active(record_key, was)) {
         return;
     }
-    struct flock *flock = flock_of(d, about->node);
-    if (is_running(about, is)) {
-        flock->running++;
+    struct service_lease_counts *counts = get_or_create_lease_counts(d, record_key->node);
+    if (is_lease_active(record_key, is)) {
+        counts->running++;
         /* An expired instance is back, or was replaced. */
-        flock->lapsed -= flock->lapsed > 0 ? 1 : 0;
+        counts->lapsed -= counts->lapsed > 0 ? 1 : 0;
         return;
     }
-    flock->running--;
+    counts->running--;
     if (is->lapsed || !is->gone) {
-        if (flock->lapsed == 0 || flock->until <= loop_now(d->loop)) {
-            flock->lapsed = 0;
-            flock->until = loop_now(d->loop) + CLK_MS(was->lease_ms);
+        if (counts->lapsed == 0 || counts->until <= loop_now(d->loop)) {
+            counts->lapsed = 0;
+            counts->until = loop_now(d->loop) + CLK_MS(was->lease_ms);
         }
-        flock->lapsed++;
+        counts->lapsed++;
     }
 }
 
-static void forget_flocks(struct discovery *d, bool all)
+static void free_unused_lease_counts(struct discovery *d, bool all)
 {
-    struct map_node *next = map_next(&d->flocks, NULL);
+    struct map_node *next = map_next(&d->lease_counts, NULL);
     while (next != NULL) {
-        struct flock *flock = CONTAINER_OF(next, struct flock, by_node);
-        next = map_next(&d->flocks, next);
-        if (all || (flock->running == 0 && flock->size == 0 && flock->until <= loop_now(d->loop))) {
-            map_remove(&d->flocks, &flock->by_node);
-            mem_free(flock);
+        struct service_lease_counts *counts =
+            CONTAINER_OF(next, struct service_lease_counts, by_node);
+        next = map_next(&d->lease_counts, next);
+        if (all ||
+            (counts->running == 0 && counts->size == 0 && counts->until <= loop_now(d->loop))) {
+            map_remove(&d->lease_counts, &counts->by_node);
+            mem_free(counts);
         }
     }
 }
 
 /* ---- self-preservation ----------------------------------------------------------------------- */
 
-struct hearing {
+struct self_preservation_check {
     const struct catalog_about *about;
-    struct flock *flock;
+    struct service_lease_counts *counts;
     clk_ns now;
     struct registry_instance instance;
     bool is_dead;
 };
 
-static enum err count_other(void *context, const struct registry_instance *instance,
-                            enum registry_status status)
+static enum err count_non_eureka_instance(void *context, const struct registry_instance *instance,
+                                          enum registry_status status)
 {
-    struct hearing *hearing = context;
+    struct self_preservation_check *check = context;
     bool counts = instance->origin != REGISTRY_ORIGIN_EUREKA && status != REGISTRY_CRITICAL;
-    hearing->flock->others += counts ? 1 : 0;
+    check->counts->others += counts ? 1 : 0;
     return ERR_OK;
 }
 
 /* Visitor for the instances at the same address. Sets `is_dead` if a newer Eureka instance now has
  * the port, or if a registration through another protocol has a critical check. */
-static enum err find_witness(void *context, const struct registry_instance *instance,
-                             enum registry_status status)
+static enum err find_evidence_of_death(void *context, const struct registry_instance *instance,
+                                       enum registry_status status)
 {
-    struct hearing *hearing = context;
-    bool tells = instance->origin == REGISTRY_ORIGIN_EUREKA
-                     ? instance->create_index > hearing->instance.create_index
-                     : status == REGISTRY_CRITICAL;
-    hearing->is_dead = hearing->is_dead || tells;
+    struct self_preservation_check *check = context;
+    bool proves_death = instance->origin == REGISTRY_ORIGIN_EUREKA
+                            ? instance->create_index > check->instance.create_index
+                            : status == REGISTRY_CRITICAL;
+    check->is_dead = check->is_dead || proves_death;
     return ERR_OK;
 }
 
-static enum err hold_hearing(void *context, struct table_txn *txn)
+static enum err read_self_preservation_inputs(void *context, struct table_txn *txn)
 {
     uint8_t id[REGISTRY_CHECK_ID_MAX];
-    struct hearing *hearing = context;
-    const struct catalog_about *about = hearing->about;
+    struct self_preservation_check *check = context;
+    const struct catalog_about *record_key = check->about;
     struct registry_check ejected;
-    TRY(discovery_instance_of(txn, about, &hearing->instance));
-    hearing->is_dead =
-        registry_check_get(txn, hearing->instance.node,
-                           registry_named_id(CATALOG_EJECTED, about->id, id), &ejected) == ERR_OK;
-    enum err err = catalog_doubles(txn, &hearing->instance, find_witness, hearing);
-    if (err != ERR_OK || hearing->flock->others_until > hearing->now) {
+    TRY(discovery_get_record_instance(txn, record_key, &check->instance));
+    check->is_dead = registry_check_get(txn, check->instance.node,
+                                        registry_named_id(CATALOG_EJECTED, record_key->id, id),
+                                        &ejected) == ERR_OK;
+    enum err err = catalog_doubles(txn, &check->instance, find_evidence_of_death, check);
+    if (err != ERR_OK || check->counts->others_until > check->now) {
         return err;
     }
-    hearing->flock->others = 0;
-    hearing->flock->others_until = hearing->now + CLK_S(1);
-    const struct catalog_ask ask = {hearing->instance.service, REGISTRY_ORIGIN_EUREKA, count_other,
-                                    hearing};
-    return catalog_instances(txn, &ask);
+    check->counts->others = 0;
+    check->counts->others_until = check->now + CLK_S(1);
+    const struct catalog_ask query = {check->instance.service, REGISTRY_ORIGIN_EUREKA,
+                                      count_non_eureka_instance, check};
+    return catalog_instances(txn, &query);
 }
 
-static bool is_kept(struct discovery *d, const struct catalog_about *about)
+static bool should_keep_expired_instance(struct discovery *d,
+                                         const struct catalog_about *record_key)
 {
-    struct flock *flock = flock_of(d, about->node);
-    struct hearing hearing = {.about = about, .flock = flock, .now = loop_now(d->loop)};
-    uint64_t lapsed = flock->until > loop_now(d->loop) ? flock->lapsed : 0;
-    uint64_t remain = flock->running > 0 ? flock->running - 1 : 0;
+    struct service_lease_counts *counts = get_or_create_lease_counts(d, record_key->node);
+    struct self_preservation_check check = {
+        .about = record_key, .counts = counts, .now = loop_now(d->loop)};
+    uint64_t lapsed = counts->until > loop_now(d->loop) ? counts->lapsed : 0;
+    uint64_t remain = counts->running > 0 ? counts->running - 1 : 0;
     /* Keep the instance only if fewer than half would remain, that is, if the remaining instances
      * are fewer than the expired instances including this one. */
     if (remain >= lapsed + 1 ||
-        node_peek(d->edge, CATALOG_GROUP, hold_hearing, &hearing) != ERR_OK) {
+        node_peek(d->edge, CATALOG_GROUP, read_self_preservation_inputs, &check) != ERR_OK) {
         return false;
     }
-    if (hearing.is_dead || remain + flock->others >= lapsed + 1) {
+    if (check.is_dead || remain + counts->others >= lapsed + 1) {
         return false;
     }
-    const uint64_t size = remain + flock->others + lapsed + 1;
-    flock->size = size > flock->size ? size : flock->size;
-    flock->kept_until = hearing.now + CLK_MS(KEPT_MS);
+    const uint64_t size = remain + counts->others + lapsed + 1;
+    counts->size = size > counts->size ? size : counts->size;
+    counts->kept_until = check.now + CLK_MS(KEPT_MS);
     return true;
 }
 
 /* ---- lease expiry ---------------------------------------------------------------------------- */
 
-struct removal {
+struct expired_instance_removal {
     struct discovery *discovery;
     struct catalog_about about;
 };
 
-static enum err propose_removal(void *context, struct table_txn *txn)
+static enum err propose_expired_removal(void *context, struct table_txn *txn)
 {
-    struct removal *removal = context;
+    struct expired_instance_removal *removal = context;
     struct discovery *d = removal->discovery;
     struct buf body;
-    enum err err = discovery_find_subject(&removal->about, txn);
+    enum err err = discovery_find_record_target(&removal->about, txn);
     if (err != ERR_OK || node_is_cut_off(d->node) ||
         (d->cut_off_at != 0 && loop_now(d->loop) < d->cut_off_at + SETTLING)) {
         return err;
@@ -208,92 +217,93 @@ static enum err propose_removal(void *context, struct table_txn *txn)
     return err;
 }
 
-static void end_leases(struct loop_call *call)
+static void remove_expired_instances(struct loop_call *call)
 {
-    struct discovery *d = CONTAINER_OF(call, struct discovery, end_them);
+    struct discovery *d = CONTAINER_OF(call, struct discovery, remove_expired);
     struct ap_store *map = gossip_ap_store(d->gossip);
-    for (struct reader r = reader_of(buf_bytes(&d->ended)); reader_left(&r) > 0;) {
+    for (struct reader r = reader_of(buf_bytes(&d->expired_keys)); reader_left(&r) > 0;) {
         const struct ap_write ended = {read_blob(&r, CATALOG_KEY_MAX), BYTES_LITERAL("ended"),
                                        REMOVE_AGAIN_MS};
         const struct soft_record *record = ap_store_get(map, ended.key);
-        struct removal removal = {.discovery = d};
+        struct expired_instance_removal removal = {.discovery = d};
         if (record == NULL || !record->lapsed || !catalog_key_parse(ended.key, &removal.about)) {
             continue; /* A heartbeat has arrived in the meantime. */
         }
         if (removal.about.kind == CATALOG_RECORD_INSTANCE ||
-            node_peek(d->edge, CATALOG_GROUP, propose_removal, &removal) == ERR_NOT_FOUND) {
+            node_peek(d->edge, CATALOG_GROUP, propose_expired_removal, &removal) == ERR_NOT_FOUND) {
             ap_store_retire(map, gossip_now(d->gossip), ended.key);
         } else if (ap_store_amend(map, gossip_now(d->gossip), &ended) != ERR_OK) {
             break; /* The AP store is full; the remaining leases become due again. */
         }
     }
-    buf_done(&d->ended);
+    buf_done(&d->expired_keys);
 }
 
-static enum err end_soon(struct discovery *d, struct bytes key)
+static enum err queue_expired_lease(struct discovery *d, struct bytes key)
 {
-    size_t before = d->ended.len;
-    struct writer w = writer_of(&d->ended);
+    size_t before = d->expired_keys.len;
+    struct writer w = writer_of(&d->expired_keys);
     write_blob(&w, key);
-    d->ended.len = w.err == ERR_OK ? d->ended.len : before;
-    loop_defer(d->loop, &d->end_them, end_leases);
+    d->expired_keys.len = w.err == ERR_OK ? d->expired_keys.len : before;
+    loop_defer(d->loop, &d->remove_expired, remove_expired_instances);
     return w.err;
 }
 
-uint64_t discovery_lease_due(struct discovery *d, const struct catalog_about *about,
+uint64_t discovery_lease_due(struct discovery *d, const struct catalog_about *record_key,
                              const struct soft_record *record)
 {
-    if (is_running(about, record) && is_kept(d, about)) {
+    if (is_lease_active(record_key, record) && should_keep_expired_instance(d, record_key)) {
         return KEPT_MS;
     }
-    if (about->kind == CATALOG_RECORD_INSTANCE) {
+    if (record_key->kind == CATALOG_RECORD_INSTANCE) {
         return 0;
     }
-    enum err err = end_soon(d, record->key);
+    enum err err = queue_expired_lease(d, record->key);
     (void)err; /* On failure, the lease becomes due again. */
     return REMOVE_AGAIN_MS;
 }
 
-struct release {
+struct self_preservation_end {
     struct discovery *discovery;
     struct table_txn *txn;
     uint32_t node;
 };
 
-static enum err release_instance(void *context, const struct registry_instance *instance,
-                                 enum registry_status status)
+static enum err expire_kept_instance(void *context, const struct registry_instance *instance,
+                                     enum registry_status status)
 {
     (void)status;
     uint8_t key[CATALOG_KEY_MAX];
-    const struct release *release = context;
+    const struct self_preservation_end *release = context;
     struct catalog_where where;
     enum err err = catalog_where_get(release->txn, instance->node, instance->id, &where);
     if (err != ERR_OK || where.lease != CATALOG_LEASE_KEPT) {
         return err;
     }
-    const struct catalog_about about = catalog_instance_record_id(
+    const struct catalog_about record_key = catalog_instance_record_id(
         where.source == CATALOG_SOFT ? CATALOG_RECORD_INSTANCE : CATALOG_RECORD_LEASE, instance);
-    return end_soon(release->discovery, catalog_record_key(&about, key));
+    return queue_expired_lease(release->discovery, catalog_record_key(&record_key, key));
 }
 
-static enum err release_flock(void *context, struct table_txn *txn)
+static enum err expire_kept_instances(void *context, struct table_txn *txn)
 {
-    struct release *release = context;
+    struct self_preservation_end *release = context;
     release->txn = txn;
-    return registry_node_instances(txn, release->node, release_instance, release);
+    return registry_node_instances(txn, release->node, expire_kept_instance, release);
 }
 
 /* Ends self-preservation for each service of which at least half is available again. Instances of
  * other protocols are not recounted: the count from when an instance was last kept is used. */
-static void judge_flocks_again(struct discovery *d)
+static void recheck_self_preservation(struct discovery *d)
 {
-    for (struct map_node *node = map_next(&d->flocks, NULL); node != NULL;
-         node = map_next(&d->flocks, node)) {
-        struct flock *flock = CONTAINER_OF(node, struct flock, by_node);
-        struct release release = {.discovery = d, .node = flock->node};
-        flock->size = flock->kept_until > loop_now(d->loop) ? flock->size : 0;
-        if (flock->size != 0 && 2 * ((uint64_t)flock->running + flock->others) >= flock->size) {
-            enum err err = node_peek(d->edge, CATALOG_GROUP, release_flock, &release);
+    for (struct map_node *node = map_next(&d->lease_counts, NULL); node != NULL;
+         node = map_next(&d->lease_counts, node)) {
+        struct service_lease_counts *counts =
+            CONTAINER_OF(node, struct service_lease_counts, by_node);
+        struct self_preservation_end release = {.discovery = d, .node = counts->node};
+        counts->size = counts->kept_until > loop_now(d->loop) ? counts->size : 0;
+        if (counts->size != 0 && 2 * ((uint64_t)counts->running + counts->others) >= counts->size) {
+            enum err err = node_peek(d->edge, CATALOG_GROUP, expire_kept_instances, &release);
             (void)err; /* The remaining instances are retried in a second. */
         }
     }
@@ -301,10 +311,10 @@ static void judge_flocks_again(struct discovery *d)
 
 /* ---- heartbeats ------------------------------------------------------------------------------ */
 
-enum err discovery_renew(struct node_edge *edge, const struct registry_instance *instance)
+enum err discovery_renew_lease(struct node_edge *edge, const struct registry_instance *instance)
 {
-    uint8_t room[HEARTBEAT_MAX];
-    struct buf message = {.data = room, .cap = sizeof(room), .max = sizeof(room)};
+    uint8_t buffer[HEARTBEAT_MAX];
+    struct buf message = {.data = buffer, .cap = sizeof(buffer), .max = sizeof(buffer)};
     struct writer w = writer_of(&message);
     const struct lanes_at controller_thread = {node_config(node_edge_node(edge))->id,
                                                LANES_CONTROLLER_THREAD};
@@ -324,23 +334,23 @@ static void on_heartbeat(struct lanes_handler *handler, struct lanes_at from, st
     struct discovery *d = CONTAINER_OF(handler, struct discovery, renewals);
     struct ap_store *map = gossip_ap_store(d->gossip);
     struct reader r = reader_of(body);
-    struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE, .node = read_u32(&r)};
-    about.generation = read_u64(&r);
+    struct catalog_about record_key = {.kind = CATALOG_RECORD_INSTANCE, .node = read_u32(&r)};
+    record_key.generation = read_u64(&r);
     struct ap_write lease = {.lease_ms = read_u64(&r)};
-    about.service = read_blob(&r, REGISTRY_NAME_MAX);
-    about.id = read_raw(&r, reader_left(&r));
+    record_key.service = read_blob(&r, REGISTRY_NAME_MAX);
+    record_key.id = read_raw(&r, reader_left(&r));
     if (from.node != node_config(d->node)->id ||
-        ap_store_renew_lease(map, gossip_now(d->gossip), catalog_record_key(&about, key)) ==
+        ap_store_renew_lease(map, gossip_now(d->gossip), catalog_record_key(&record_key, key)) ==
             ERR_OK) {
         return;
     }
-    about.kind = CATALOG_RECORD_LEASE;
-    lease.key = catalog_record_key(&about, key);
+    record_key.kind = CATALOG_RECORD_LEASE;
+    lease.key = catalog_record_key(&record_key, key);
     /* Write a lease record only for a CP instance. The renewal also fails for an AP instance that
      * was just removed. */
     if (ap_store_get(map, lease.key) != NULL ||
-        node_peek(d->edge, CATALOG_GROUP, discovery_find_subject, &about) == ERR_OK) {
-        enum err err = discovery_say(d, &lease);
+        node_peek(d->edge, CATALOG_GROUP, discovery_find_record_target, &record_key) == ERR_OK) {
+        enum err err = discovery_put_or_renew_record(d, &lease);
         (void)err; /* If the AP store is full, the next heartbeat or the leader retries. */
     }
 }
@@ -351,30 +361,31 @@ void discovery_leases_open(struct discovery *d)
 {
     uint64_t cursor = 0;
     const struct soft_record *record = NULL;
-    buf_init(&d->ended, ENDED_MAX);
-    list_init(&d->end_them.link);
+    buf_init(&d->expired_keys, ENDED_MAX);
+    list_init(&d->remove_expired.link);
     d->renewals.message = on_heartbeat;
     lanes_handle(node_lanes(d->edge), LANES_RENEW, &d->renewals);
     while ((record = ap_store_next_record(gossip_ap_store(d->gossip), &cursor)) != NULL) {
-        struct catalog_about about;
-        if (catalog_key_parse(record->key, &about) &&
-            (about.kind == CATALOG_RECORD_INSTANCE || about.kind == CATALOG_RECORD_LEASE)) {
-            discovery_lease_changed(d, &about, record, NULL);
+        struct catalog_about record_key;
+        if (catalog_key_parse(record->key, &record_key) &&
+            (record_key.kind == CATALOG_RECORD_INSTANCE ||
+             record_key.kind == CATALOG_RECORD_LEASE)) {
+            discovery_lease_changed(d, &record_key, record, NULL);
         }
     }
 }
 
 void discovery_leases_tick(struct discovery *d)
 {
-    judge_flocks_again(d);
-    forget_flocks(d, false);
+    recheck_self_preservation(d);
+    free_unused_lease_counts(d, false);
 }
 
 void discovery_leases_close(struct discovery *d)
 {
     lanes_handle(node_lanes(d->edge), LANES_RENEW, NULL);
-    loop_call_cancel(&d->end_them);
-    buf_done(&d->ended);
-    forget_flocks(d, true);
-    map_done(&d->flocks);
+    loop_call_cancel(&d->remove_expired);
+    buf_done(&d->expired_keys);
+    free_unused_lease_counts(d, true);
+    map_done(&d->lease_counts);
 }

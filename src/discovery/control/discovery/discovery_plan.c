@@ -1,5 +1,5 @@
 /* Plans where a registry command goes. One client command may become several steps (struct
- * discovery_part), in this order:
+ * discovery_step), in this order:
  *
  *   1. Removing conflicts: another service's instance with the same id, and checks that have the
  *      same ids as the command's checks.
@@ -14,28 +14,31 @@
 #include "registry/registry_node_command.h"
 
 enum {
-    PARTS_MAX = 256,
+    STEPS_MAX = 256,
     SMALL_BODY_MAX = 64 + REGISTRY_CHECK_ID_MAX + REGISTRY_NOTES_MAX
 };
 
-enum err discovery_locate(struct table_txn *txn, const struct registry_instance *instance,
-                          struct discovery_whereabouts *ret_it)
+enum err discovery_get_placement(struct table_txn *txn, const struct registry_instance *instance,
+                                 struct discovery_placement *ret_placement)
 {
-    struct discovery_whereabouts it = {.mode = REGISTRY_CP};
-    enum err err = registry_is_outside(instance->node)
-                       ? ERR_OK
-                       : catalog_effective_mode(txn, instance->service, instance->origin, &it.mode);
+    struct discovery_placement placement = {.mode = REGISTRY_CP};
+    enum err err =
+        registry_is_outside(instance->node)
+            ? ERR_OK
+            : catalog_effective_mode(txn, instance->service, instance->origin, &placement.mode);
     if (err == ERR_OK) {
-        err = catalog_where_get(txn, instance->node, instance->id, &it.where);
+        err = catalog_where_get(txn, instance->node, instance->id, &placement.storage);
     }
-    it.moves = it.where.in_both || (it.where.source == CATALOG_SOFT) != (it.mode == REGISTRY_AP);
-    *ret_it = it;
+    placement.is_migrating =
+        placement.storage.in_both ||
+        (placement.storage.source == CATALOG_SOFT) != (placement.mode == REGISTRY_AP);
+    *ret_placement = placement;
     return err;
 }
 
 /* ---- plan steps ------------------------------------------------------------------------------ */
 
-static struct bytes copy_behind(uint8_t **at, struct bytes slice)
+static struct bytes copy_and_advance(uint8_t **at, struct bytes slice)
 {
     uint8_t *begin = *at;
     bytes_copy(begin, slice);
@@ -43,51 +46,51 @@ static struct bytes copy_behind(uint8_t **at, struct bytes slice)
     return bytes_of(begin, slice.len);
 }
 
-struct discovery_part *discovery_part_new(const struct discovery_command *command,
-                                          enum discovery_role role, enum registry_mode map)
+struct discovery_step *discovery_step_new(const struct discovery_command *command,
+                                          enum discovery_step_role role, enum registry_mode map)
 {
-    struct discovery_part *part = mem_alloc(sizeof(*part) + command->body.len + command->who.len +
+    struct discovery_step *step = mem_alloc(sizeof(*step) + command->body.len + command->who.len +
                                             command->id.len + command->service.len);
-    uint8_t *at = part->bytes;
-    part->role = role;
-    part->map = map;
-    part->command = *command;
-    part->command.body = copy_behind(&at, command->body);
-    part->command.who = copy_behind(&at, command->who);
-    part->command.id = copy_behind(&at, command->id);
-    part->command.service = copy_behind(&at, command->service);
-    return part;
+    uint8_t *at = step->bytes;
+    step->role = role;
+    step->store = map;
+    step->command = *command;
+    step->command.body = copy_and_advance(&at, command->body);
+    step->command.who = copy_and_advance(&at, command->who);
+    step->command.id = copy_and_advance(&at, command->id);
+    step->command.service = copy_and_advance(&at, command->service);
+    return step;
 }
 
-void discovery_plan_done(struct discovery_plan *plan)
+void discovery_plan_done(struct discovery_write_plan *plan)
 {
-    while (plan->parts != NULL) {
-        struct discovery_part *part = plan->parts;
-        plan->parts = part->next;
-        mem_free(part);
+    while (plan->steps != NULL) {
+        struct discovery_step *step = plan->steps;
+        plan->steps = step->next;
+        mem_free(step);
     }
 }
 
-struct planning {
-    struct discovery_plan *plan;
+struct write_plan_builder {
+    struct discovery_write_plan *plan;
     struct table_txn *txn;
     bool is_cut_off;
     struct registry_subject subject;
     /* the client's command, with the node and id of its target filled in */
     struct discovery_command command;
-    bool is_strong_alone; /* the client's command goes only to the replicated state */
-    struct discovery_part **end;
+    bool is_cp_only; /* the client's command goes only to the replicated state */
+    struct discovery_step **end;
     size_t count;
 };
 
-static enum err add_part(struct planning *p, const struct discovery_command *command,
-                         enum discovery_role role, enum registry_mode map)
+static enum err add_plan_step(struct write_plan_builder *p, const struct discovery_command *command,
+                              enum discovery_step_role role, enum registry_mode map)
 {
-    if (p->count++ == PARTS_MAX) {
+    if (p->count++ == STEPS_MAX) {
         return ERR_TOO_LARGE;
     }
-    *p->end = discovery_part_new(command, role, map);
-    (*p->end)->answers = command == &p->command;
+    *p->end = discovery_step_new(command, role, map);
+    (*p->end)->is_client_command = command == &p->command;
     p->end = &(*p->end)->next;
     return ERR_OK;
 }
@@ -98,41 +101,44 @@ static enum err add_part(struct planning *p, const struct discovery_command *com
  * the Raft log. A copy in the AP store may still be in transit; it then loses to the copy that the
  * second step makes. On a partition side without a leader the second step is sufficient, except for
  * a deregistration. */
-static enum err add_moving_parts(struct planning *p, const struct discovery_command *command,
-                                 enum registry_mode to)
+static enum err add_migration_steps(struct write_plan_builder *p,
+                                    const struct discovery_command *command, enum registry_mode to)
 {
     if (!p->is_cut_off || command->kind == REGISTRY_CMD_SERVICE_DEREGISTER) {
         const enum registry_mode from = to == REGISTRY_AP ? REGISTRY_CP : REGISTRY_AP;
-        TRY(add_part(p, command, DISCOVERY_FROM, from));
+        TRY(add_plan_step(p, command, DISCOVERY_OLD_STORE, from));
     }
-    TRY(add_part(p, command, DISCOVERY_TO, to));
-    return command->kind == REGISTRY_CMD_SERVICE_REGISTER ? add_part(p, command, DISCOVERY_ANEW, to)
-                                                          : ERR_OK;
+    TRY(add_plan_step(p, command, DISCOVERY_NEW_STORE, to));
+    return command->kind == REGISTRY_CMD_SERVICE_REGISTER
+               ? add_plan_step(p, command, DISCOVERY_REREGISTER, to)
+               : ERR_OK;
 }
 
 /* Adds the steps that apply `command` to one instance. For an instance stored in znodes, only a
  * status override is possible; other commands go to the Raft log, which rejects the instance as
  * unknown. */
-static enum err add_parts_for(struct planning *p, const struct discovery_command *command,
-                              const struct discovery_whereabouts *it)
+static enum err add_steps_for_instance(struct write_plan_builder *p,
+                                       const struct discovery_command *command,
+                                       const struct discovery_placement *placement)
 {
     bool overrides_znode =
-        it->where.source == CATALOG_ZNODE && command->kind == REGISTRY_CMD_MAINTENANCE;
-    return it->moves
-               ? add_moving_parts(p, command, it->mode)
-               : add_part(p, command, DISCOVERY_ALONE, overrides_znode ? REGISTRY_AP : it->mode);
+        placement->storage.source == CATALOG_ZNODE && command->kind == REGISTRY_CMD_MAINTENANCE;
+    return placement->is_migrating ? add_migration_steps(p, command, placement->mode)
+                                   : add_plan_step(p, command, DISCOVERY_ONLY_STORE,
+                                                   overrides_znode ? REGISTRY_AP : placement->mode);
 }
 
-static bool stays_strong(const struct discovery_whereabouts *it)
+static bool stays_in_cp_store(const struct discovery_placement *placement)
 {
-    return !it->moves && it->mode == REGISTRY_CP;
+    return !placement->is_migrating && placement->mode == REGISTRY_CP;
 }
 
 /* ---- removing conflicts ---------------------------------------------------------------------- */
 
 /* Adds the steps that remove `instance` or, if `check_id` is not empty, only that check. */
-static enum err add_removal(struct planning *p, const struct discovery_whereabouts *it,
-                            const struct registry_instance *instance, struct bytes check_id)
+static enum err add_removal_steps(struct write_plan_builder *p,
+                                  const struct discovery_placement *placement,
+                                  const struct registry_instance *instance, struct bytes check_id)
 {
     struct buf body;
     struct discovery_command command = p->command;
@@ -146,7 +152,7 @@ static enum err add_removal(struct planning *p, const struct discovery_whereabou
     command.id = instance->id;
     command.service = instance->service;
     if (err == ERR_OK) {
-        err = add_parts_for(p, &command, it);
+        err = add_steps_for_instance(p, &command, placement);
     }
     buf_done(&body);
     return err;
@@ -154,39 +160,40 @@ static enum err add_removal(struct planning *p, const struct discovery_whereabou
 
 /* Plans the removal of a conflicting check with this id. Check ids are unique per node, regardless
  * of which store or record holds the check. */
-static enum err free_check_id(void *context, struct bytes check_id)
+static enum err remove_conflicting_check(void *context, struct bytes check_id)
 {
-    struct planning *p = context;
+    struct write_plan_builder *p = context;
     struct registry_check check;
     struct registry_instance holder = {.node = 0};
-    struct discovery_whereabouts it = {.mode = REGISTRY_CP}; /* node checks are always CP */
+    struct discovery_placement placement = {.mode = REGISTRY_CP}; /* node checks are always CP */
     enum err err = registry_check_get(p->txn, p->command.node, check_id, &check);
     if (err != ERR_OK || bytes_eq(check.instance_id, p->command.id)) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     if (check.instance_id.len > 0) {
         TRY(registry_instance_on(p->txn, check.node, check.instance_id, &holder));
-        TRY(discovery_locate(p->txn, &holder, &it));
+        TRY(discovery_get_placement(p->txn, &holder, &placement));
     }
-    if (p->is_strong_alone && stays_strong(&it)) {
+    if (p->is_cp_only && stays_in_cp_store(&placement)) {
         return ERR_OK;
     }
-    return add_removal(p, &it, &holder, check_id);
+    return add_removal_steps(p, &placement, &holder, check_id);
 }
 
 /* ---- the command itself ---------------------------------------------------------------------- */
 
-static enum err add_command(struct planning *p, const struct discovery_whereabouts *it)
+static enum err add_client_command_steps(struct write_plan_builder *p,
+                                         const struct discovery_placement *placement)
 {
-    p->is_strong_alone = stays_strong(it);
-    TRY(registry_check_ids(p->command.kind, p->command.body, free_check_id, p));
-    return add_parts_for(p, &p->command, it);
+    p->is_cp_only = stays_in_cp_store(placement);
+    TRY(registry_check_ids(p->command.kind, p->command.body, remove_conflicting_check, p));
+    return add_steps_for_instance(p, &p->command, placement);
 }
 
-static void note_service(struct planning *p, struct bytes service, enum registry_origin origin,
-                         enum registry_mode mode)
+static void set_plan_service(struct write_plan_builder *p, struct bytes service,
+                             enum registry_origin origin, enum registry_mode mode)
 {
-    struct discovery_plan *plan = p->plan;
+    struct discovery_write_plan *plan = p->plan;
     plan->service_len = service.len <= sizeof(plan->service) ? service.len : 0;
     if (plan->service_len > 0) {
         memcpy(plan->service, service.data, service.len);
@@ -195,38 +202,39 @@ static void note_service(struct planning *p, struct bytes service, enum registry
     plan->mode = mode;
 }
 
-static enum err plan_registration(struct planning *p)
+static enum err plan_registration(struct write_plan_builder *p)
 {
     const struct registry_subject *subject = &p->subject;
-    struct discovery_whereabouts anew = {.mode = REGISTRY_CP};
-    struct discovery_whereabouts it = anew;
+    struct discovery_placement fresh = {.mode = REGISTRY_CP};
+    struct discovery_placement placement = fresh;
     struct registry_instance old;
-    enum err err = catalog_effective_mode(p->txn, subject->service, subject->origin, &anew.mode);
-    note_service(p, subject->service, subject->origin, anew.mode);
+    enum err err = catalog_effective_mode(p->txn, subject->service, subject->origin, &fresh.mode);
+    set_plan_service(p, subject->service, subject->origin, fresh.mode);
     if (err == ERR_OK) {
         err = registry_instance_on(p->txn, subject->node, subject->instance_id, &old);
     }
     if (err == ERR_OK) {
-        err = discovery_locate(p->txn, &old, &it);
+        err = discovery_get_placement(p->txn, &old, &placement);
     }
-    if (err == ERR_OK && bytes_eq_nocase(old.service, subject->service) && it.mode == anew.mode) {
-        return add_command(p, &it);
+    if (err == ERR_OK && bytes_eq_nocase(old.service, subject->service) &&
+        placement.mode == fresh.mode) {
+        return add_client_command_steps(p, &placement);
     }
-    if (err == ERR_OK && (it.moves || it.mode != anew.mode)) {
-        err = add_removal(p, &it, &old, bytes_of(NULL, 0));
+    if (err == ERR_OK && (placement.is_migrating || placement.mode != fresh.mode)) {
+        err = add_removal_steps(p, &placement, &old, bytes_of(NULL, 0));
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    return add_command(p, &anew);
+    return add_client_command_steps(p, &fresh);
 }
 
-static enum err add_override(void *context, const struct registry_instance *instance,
-                             enum registry_status status)
+static enum err add_override_for_duplicate(void *context, const struct registry_instance *instance,
+                                           enum registry_status status)
 {
     (void)status;
-    struct planning *p = context;
+    struct write_plan_builder *p = context;
     struct registry_maintenance maintenance = p->subject.maintenance;
     struct discovery_command command = p->command;
-    struct discovery_whereabouts it;
+    struct discovery_placement placement;
     struct buf body;
     if (instance->origin == p->plan->origin) {
         /* Clients treat several registrations through the same protocol as separate instances. */
@@ -243,18 +251,18 @@ static enum err add_override(void *context, const struct registry_instance *inst
     enum err err = registry_maintenance_encode(&maintenance, &body);
     command.body = buf_bytes(&body);
     if (err == ERR_OK) {
-        err = discovery_locate(p->txn, instance, &it);
+        err = discovery_get_placement(p->txn, instance, &placement);
     }
     if (err == ERR_OK) {
-        err = add_parts_for(p, &command, &it);
+        err = add_steps_for_instance(p, &command, &placement);
     }
     buf_done(&body);
     return err;
 }
 
 /* Finds the instance that a command refers to. Not used for service registrations. */
-static enum err find_meant(struct table_txn *txn, const struct registry_subject *subject,
-                           struct registry_instance *ret_instance)
+static enum err find_target_instance(struct table_txn *txn, const struct registry_subject *subject,
+                                     struct registry_instance *ret_instance)
 {
     struct registry_check check;
     if (subject->check_id.len == 0 && subject->node > NODE_ID_MAX) {
@@ -267,16 +275,16 @@ static enum err find_meant(struct table_txn *txn, const struct registry_subject 
     return registry_instance_on(txn, check.node, check.instance_id, ret_instance);
 }
 
-static enum err make_plan(void *context, struct table_txn *txn)
+static enum err build_write_plan(void *context, struct table_txn *txn)
 {
-    struct planning *p = context;
+    struct write_plan_builder *p = context;
     struct registry_instance instance;
-    struct discovery_whereabouts it = {.mode = REGISTRY_CP};
+    struct discovery_placement placement = {.mode = REGISTRY_CP};
     p->txn = txn;
     if (p->command.kind == REGISTRY_CMD_SERVICE_REGISTER) {
         return plan_registration(p);
     }
-    enum err err = find_meant(txn, &p->subject, &instance);
+    enum err err = find_target_instance(txn, &p->subject, &instance);
     if (err == ERR_OK && instance.node != p->subject.node &&
         registry_is_aimed(p->command.kind, p->command.body)) {
         err = ERR_NOT_FOUND; /* The instance has the same id, but is on another node. */
@@ -284,34 +292,35 @@ static enum err make_plan(void *context, struct table_txn *txn)
     if (err == ERR_NOT_FOUND || err == ERR_CONFLICT) {
         /* Send the command to the Raft log: it concerns a node, or else the log has newer state or
          * will reject the command. */
-        return p->command.id.len == 0 ? add_command(p, &it) : add_parts_for(p, &p->command, &it);
+        return p->command.id.len == 0 ? add_client_command_steps(p, &placement)
+                                      : add_steps_for_instance(p, &p->command, &placement);
     }
     TRY(err);
-    TRY(discovery_locate(txn, &instance, &it));
+    TRY(discovery_get_placement(txn, &instance, &placement));
     p->command.node = instance.node;
     p->command.id = instance.id;
     p->command.service = instance.service;
-    note_service(p, instance.service, instance.origin, it.mode);
-    TRY(add_command(p, &it));
+    set_plan_service(p, instance.service, instance.origin, placement.mode);
+    TRY(add_client_command_steps(p, &placement));
     return p->command.kind == REGISTRY_CMD_MAINTENANCE
-               ? catalog_doubles(txn, &instance, add_override, p)
+               ? catalog_doubles(txn, &instance, add_override_for_duplicate, p)
                : ERR_OK;
 }
 
-enum err discovery_plan(struct node_edge *edge, const struct discovery_command *command,
-                        struct discovery_plan *plan)
+enum err discovery_plan_write(struct node_edge *edge, const struct discovery_command *command,
+                              struct discovery_write_plan *plan)
 {
-    struct planning p = {.plan = plan,
-                         .is_cut_off = node_is_cut_off(node_edge_node(edge)),
-                         .command = *command,
-                         .end = &plan->parts};
+    struct write_plan_builder p = {.plan = plan,
+                                   .is_cut_off = node_is_cut_off(node_edge_node(edge)),
+                                   .command = *command,
+                                   .end = &plan->steps};
     TRY(registry_subject_of(command->kind, command->body, &p.subject));
     p.command.node = p.subject.node;
     p.command.id = p.subject.instance_id;
     p.command.service = p.subject.service;
-    enum err err = node_peek(edge, CATALOG_GROUP, make_plan, &p);
-    for (const struct discovery_part *part = plan->parts; part != NULL; part = part->next) {
-        if (err == ERR_OK && p.is_cut_off && part->map == REGISTRY_CP) {
+    enum err err = node_peek(edge, CATALOG_GROUP, build_write_plan, &p);
+    for (const struct discovery_step *step = plan->steps; step != NULL; step = step->next) {
+        if (err == ERR_OK && p.is_cut_off && step->store == REGISTRY_CP) {
             err = ERR_NO_LEADER;
         }
     }

@@ -36,17 +36,18 @@ struct discovery {
     struct list proposals; /* list of struct discovery_proposal */
     uint32_t proposal_count;
 
-    struct map flocks; /* lease counts per service: struct flock in discovery_lease.c */
-    struct buf ended;  /* keys (as blobs) of expired leases whose instances are to be removed */
-    struct loop_call end_them;
+    struct map lease_counts; /* lease counts per service: struct flock in discovery_lease.c */
+    /* keys (as blobs) of expired leases whose instances are to be removed */
+    struct buf expired_keys;
+    struct loop_call remove_expired;
     struct map calm; /* rate limits for heartbeat notes: struct calm in discovery_note_limit.c */
 
-    struct discovery_watch *watch;
+    struct discovery_flap_monitor *flap_monitor;
 
     struct node_watch modes;
     struct node_watch members;
     struct node_listener listener;
-    struct loop_timer tend;
+    struct loop_timer reconcile_timer;
     struct node_reading catching_up;
     /* From this time on, a record without its instance may be deleted as an orphan. */
     clk_ns settled_at;
@@ -60,10 +61,10 @@ struct discovery {
     clk_ns ageing_at;     /* when `ageing` becomes `aged` */
     uint64_t modes_index; /* log index of the last mode change; 0 if unknown */
     /* armed while instances wait for all members to acknowledge a mode change */
-    struct loop_timer hold;
-    bool has_said_hold;
-    bool tending;
-    bool untidy; /* another reconciliation round is needed soon */
+    struct loop_timer mode_wait_timer;
+    bool has_logged_wait;
+    bool is_reconciling;
+    bool needs_another_round; /* another reconciliation round is needed soon */
 
     void (*on_stopped)(void *self);
     void *on_stopped_self;
@@ -83,46 +84,49 @@ struct discovery_command {
     uint32_t node; /* the instance's node */
     struct bytes id;
     struct bytes service; /* empty if the instance is unknown */
-    bool moves_in;        /* If the instance has no AP record, load it from the replicated state. */
+    /* If the instance has no AP record, load it from the replicated state. */
+    bool loads_from_cp;
 };
 
 /* Applies a command to the AP store. Stores the outcome in `*ret_result`, in the same form as for a
  * command from the Raft log. */
-ERR_CHECKED enum err discovery_apply_softly(struct discovery *d,
-                                            const struct discovery_command *command,
-                                            struct node_result *ret_result);
+ERR_CHECKED enum err discovery_apply_to_ap_store(struct discovery *d,
+                                                 const struct discovery_command *command,
+                                                 struct node_result *ret_result);
 
 /* Defined in discovery_plan.c. */
 /* Where a catalog instance is stored now (`where`), and where it belongs (`mode`). */
-struct discovery_whereabouts {
-    struct catalog_where where;
+struct discovery_placement {
+    struct catalog_where storage;
     enum registry_mode mode;
-    bool moves; /* true unless the instance is stored only where its mode requires */
+    bool is_migrating; /* true unless the instance is stored only where its mode requires */
 };
 
-ERR_CHECKED enum err discovery_locate(struct table_txn *txn,
-                                      const struct registry_instance *instance,
-                                      struct discovery_whereabouts *ret_it);
+ERR_CHECKED enum err discovery_get_placement(struct table_txn *txn,
+                                             const struct registry_instance *instance,
+                                             struct discovery_placement *ret_placement);
 
-enum discovery_role {
-    DISCOVERY_ALONE, /* sent only to the store that has the instance or is to have it */
-    DISCOVERY_FROM, /* sent to the store that the instance is leaving, if that store still has it */
-    DISCOVERY_TO, /* sent next to the store that the instance is moving to, if that store has it */
+enum discovery_step_role {
+    DISCOVERY_ONLY_STORE, /* sent only to the store that has the instance or is to have it */
+    /* sent to the store that the instance is leaving, if that store still has it */
+    DISCOVERY_OLD_STORE,
+    /* sent next to the store that the instance is moving to, if that store has it */
+    DISCOVERY_NEW_STORE,
     /* registers the instance again if neither store had it, because it was just removed */
-    DISCOVERY_ANEW
+    DISCOVERY_REREGISTER
 };
 
-struct discovery_part {
-    struct discovery_part *next;
-    enum discovery_role role;
-    enum registry_mode map;
-    bool answers; /* true if this is the client's own command, whose result is returned */
+struct discovery_step {
+    struct discovery_step *next;
+    enum discovery_step_role role;
+    enum registry_mode store;
+    bool is_client_command; /* true if this is the client's own command, whose result is returned */
     struct discovery_command command; /* slices point into `bytes` */
     uint8_t bytes[];
 };
 
-struct discovery_plan {
-    struct discovery_part *parts;
+struct discovery_write_plan {
+    struct discovery_step *steps;
     /* The mode on which the plan is based, and the origin and service that determined that mode.
      * `service_len` is 0 if the instance is unknown. */
     enum registry_mode mode;
@@ -135,24 +139,26 @@ struct discovery_plan {
  * fields of `command`. The caller zeroes `plan` beforehand, and calls discovery_plan_done even
  * after a failure. Returns ERR_NO_LEADER if a step needs the Raft log and this node is cut off from
  * the quorum. */
-ERR_CHECKED enum err discovery_plan(struct node_edge *edge, const struct discovery_command *command,
-                                    struct discovery_plan *plan);
-void discovery_plan_done(struct discovery_plan *plan);
+ERR_CHECKED enum err discovery_plan_write(struct node_edge *edge,
+                                          const struct discovery_command *command,
+                                          struct discovery_write_plan *plan);
+void discovery_plan_done(struct discovery_write_plan *plan);
 /* Allocates a plan step with a copy of the command. The plan to which the step is added owns it. */
-struct discovery_part *discovery_part_new(const struct discovery_command *command,
-                                          enum discovery_role role, enum registry_mode map);
+struct discovery_step *discovery_step_new(const struct discovery_command *command,
+                                          enum discovery_step_role role, enum registry_mode map);
 
 /* Writes a record to the AP store, or only renews it if the stored record is the same. Defined in
  * discovery_health.c. */
-ERR_CHECKED enum err discovery_say(struct discovery *d, const struct ap_write *write);
+ERR_CHECKED enum err discovery_put_or_renew_record(struct discovery *d,
+                                                   const struct ap_write *write);
 
 /* Defined in discovery_lease.c. */
 void discovery_leases_open(struct discovery *d);
 void discovery_leases_close(struct discovery *d);
 void discovery_leases_tick(struct discovery *d);
-void discovery_lease_changed(struct discovery *d, const struct catalog_about *about,
+void discovery_lease_changed(struct discovery *d, const struct catalog_about *record_key,
                              const struct soft_record *is, const struct soft_record *was);
-uint64_t discovery_lease_due(struct discovery *d, const struct catalog_about *about,
+uint64_t discovery_lease_due(struct discovery *d, const struct catalog_about *record_key,
                              const struct soft_record *record);
 
 /* Defined in discovery_note_limit.c. */
@@ -171,25 +177,25 @@ void discovery_watch_close(struct discovery *d);
 
 /* The instances that the gateways have ejected. Implemented in discovery_ejected.c. */
 struct discovery_ejections {
-    struct map places;
+    struct map by_address;
     struct hash_seed seed;
     uint32_t gateways; /* number of live nodes that run a gateway */
     void (*found)(struct discovery_ejections *ejections, struct bytes service_key);
 };
 
-enum discovery_ejected {
+enum discovery_ejection_reason {
     DISCOVERY_NOT_EJECTED,
     DISCOVERY_EJECTED_FOR_FAILING,
-    DISCOVERY_EJECTED_BY_ORDER
+    DISCOVERY_EJECTED_BY_OPERATOR
 };
 
 /* Collects the ejections from the breaker states that the gateways currently broadcast, and calls
- * `found` for each. Call discovery_ejections_forget first to discard the previous result. */
-void discovery_ejections_hear(struct discovery_ejections *all, struct node_edge *edge);
-void discovery_ejections_forget(struct discovery_ejections *all);
-enum discovery_ejected discovery_ejected_at(const struct discovery_ejections *all,
-                                            struct bytes service_key, struct bytes host,
-                                            uint16_t port);
+ * `found` for each. Call discovery_ejections_clear first to discard the previous result. */
+void discovery_ejections_collect(struct discovery_ejections *all, struct node_edge *edge);
+void discovery_ejections_clear(struct discovery_ejections *all);
+enum discovery_ejection_reason discovery_ejection_lookup(const struct discovery_ejections *all,
+                                                         struct bytes service_key,
+                                                         struct bytes host, uint16_t port);
 
 /* Defined in discovery_reconcile.c. */
 void discovery_tend_open(struct discovery *d);
@@ -197,10 +203,11 @@ void discovery_tend_tick(struct discovery *d);
 void discovery_tend_close(struct discovery *d);
 /* Reads the instance that an instance, lease or system check record refers to. Must not be used for
  * health records. Returns ERR_NOT_FOUND if the instance does not exist. */
-ERR_CHECKED enum err discovery_instance_of(struct table_txn *txn, const struct catalog_about *about,
-                                           struct registry_instance *ret_instance);
+ERR_CHECKED enum err discovery_get_record_instance(struct table_txn *txn,
+                                                   const struct catalog_about *record_key,
+                                                   struct registry_instance *ret_instance);
 /* Returns ERR_OK if the catalog has the instance or check that a record refers to, and
  * ERR_NOT_FOUND if not. `context` is the record's struct catalog_about. */
-ERR_CHECKED enum err discovery_find_subject(void *context, struct table_txn *txn);
+ERR_CHECKED enum err discovery_find_record_target(void *context, struct table_txn *txn);
 
 #endif

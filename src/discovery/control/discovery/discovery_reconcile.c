@@ -40,7 +40,7 @@ enum {
 
 #define MOVER BYTES_LITERAL("system:mode")
 
-struct tending {
+struct reconcile_context {
     struct discovery *discovery;
     struct table_txn *txn;
     const struct registry_instance *instance;
@@ -49,20 +49,20 @@ struct tending {
     struct buf value;
 };
 
-static void tend_soon(struct discovery *d);
+static void request_reconcile_round(struct discovery *d);
 
 /* ---- waiting for all members to apply a mode change ------------------------------------------ */
 
-static enum err read_applied(void *context, struct table_txn *strong)
+static enum err read_applied_index(void *context, struct table_txn *replicated)
 {
-    return table_applied(strong, context);
+    return table_applied(replicated, context);
 }
 
 /* Returns the last applied log index of the replicated state, or 0 if it cannot be read. */
 static uint64_t applied_index(const struct discovery *d)
 {
     uint64_t index = 0;
-    return node_peek(d->edge, 0, read_applied, &index) == ERR_OK ? index : 0;
+    return node_peek(d->edge, 0, read_applied_index, &index) == ERR_OK ? index : 0;
 }
 
 void discovery_tend_tick(struct discovery *d)
@@ -75,27 +75,27 @@ void discovery_tend_tick(struct discovery *d)
     }
 }
 
-static bool all_know_the_modes(const struct discovery *d)
+static bool all_members_applied_modes(const struct discovery *d)
 {
     return d->modes_index != 0 &&
            ap_store_member_behind_mark(gossip_ap_store(d->gossip), d->modes_index) == 0;
 }
 
-static void on_hold(struct loop_timer *timer)
+static void on_mode_wait_timer(struct loop_timer *timer)
 {
-    struct discovery *d = CONTAINER_OF(timer, struct discovery, hold);
+    struct discovery *d = CONTAINER_OF(timer, struct discovery, mode_wait_timer);
     const struct ap_store *map = gossip_ap_store(d->gossip);
     const uint32_t member = ap_store_member_behind_mark(map, d->modes_index);
     if (member == 0 || !node_is_leader(d->node)) {
-        d->has_said_hold = false;
-        tend_soon(d);
+        d->has_logged_wait = false;
+        request_reconcile_round(d);
         return;
     }
-    if (!d->has_said_hold && ap_store_reachability(map, member) > AP_REACHABLE) {
-        d->has_said_hold = true;
+    if (!d->has_logged_wait && ap_store_reachability(map, member) > AP_REACHABLE) {
+        d->has_logged_wait = true;
         log_event(LOG_MODE_WAITS, "peer=%u", member);
     }
-    loop_timer_after(d->loop, timer, HOLD_EVERY, on_hold);
+    loop_timer_after(d->loop, timer, HOLD_EVERY, on_mode_wait_timer);
 }
 
 /* ---- instances ------------------------------------------------------------------------------- */
@@ -103,7 +103,7 @@ static void on_hold(struct loop_timer *timer)
 /* Encodes the command that registers an AP instance in the replicated state. It includes the
  * current health of the checks, because they get a new epoch, to which the old health records do
  * not apply. */
-static enum err encode_registration(struct tending *t, struct bytes held)
+static enum err encode_registration(struct reconcile_context *t, struct bytes held)
 {
     struct registry_entry entry;
     struct registry_check shown;
@@ -133,11 +133,11 @@ static enum err encode_registration(struct tending *t, struct bytes held)
 /* Returns ERR_EXISTS if `other` is the same instance, registered through another node after the
  * service became CP. Copying the old AP record would move the instance back (rule 2 in
  * registry.h). */
-static enum err find_successor(void *context, const struct registry_instance *other,
-                               enum registry_status status)
+static enum err find_newer_cp_registration(void *context, const struct registry_instance *other,
+                                           enum registry_status status)
 {
     (void)status;
-    const struct tending *t = context;
+    const struct reconcile_context *t = context;
     struct catalog_where where = {.source = CATALOG_SOFT};
     bool is_twin = other->origin == t->instance->origin && bytes_eq(other->id, t->instance->id) &&
                    other->address.len > 0 && !text_is_this_machine(other->address) &&
@@ -146,18 +146,18 @@ static enum err find_successor(void *context, const struct registry_instance *ot
     return err == ERR_OK && where.source == CATALOG_STRONG ? ERR_EXISTS : err;
 }
 
-static enum err copy_to_strong(struct tending *t)
+static enum err copy_instance_to_cp_store(struct reconcile_context *t)
 {
     struct discovery *d = t->discovery;
     const struct soft_record *record = ap_store_get(gossip_ap_store(d->gossip), t->key);
     if (record == NULL) {
         return ERR_NOT_FOUND;
     }
-    if (catalog_doubles(t->txn, t->instance, find_successor, t) == ERR_EXISTS) {
+    if (catalog_doubles(t->txn, t->instance, find_newer_cp_registration, t) == ERR_EXISTS) {
         return ap_store_remove(gossip_ap_store(d->gossip), gossip_now(d->gossip), t->key);
     }
-    if (!all_know_the_modes(d)) {
-        loop_timer_after(d->loop, &d->hold, HOLD_EVERY, on_hold);
+    if (!all_members_applied_modes(d)) {
+        loop_timer_after(d->loop, &d->mode_wait_timer, HOLD_EVERY, on_mode_wait_timer);
         return ERR_INCOMPLETE;
     }
     TRY(encode_registration(t, catalog_instance_record_parse(record->value).entry));
@@ -165,21 +165,21 @@ static enum err copy_to_strong(struct tending *t)
     return ERR_OK;
 }
 
-static enum err copy_to_soft(void *context, struct table_txn *strong)
+static enum err copy_instance_to_ap_store(void *context, struct table_txn *replicated)
 {
-    struct tending *t = context;
+    struct reconcile_context *t = context;
     struct gossip *gossip = t->discovery->gossip;
     if (ap_store_get(gossip_ap_store(gossip), t->key) != NULL) {
         return ERR_OK; /* The catalog is behind, and the existing record may be a client's write. */
     }
-    TRY(registry_entry_get(strong, t->instance->node, t->instance->id, &t->entry));
+    TRY(registry_entry_get(replicated, t->instance->node, t->instance->id, &t->entry));
     const struct catalog_instance_record held = {MOVER, buf_bytes(&t->entry)};
     TRY(catalog_instance_record_encode(&held, &t->value));
     const struct ap_write write = {t->key, buf_bytes(&t->value), t->instance->lease_ms};
     return ap_store_amend(gossip_ap_store(gossip), gossip_now(gossip), &write);
 }
 
-static enum err drop_from_strong(struct tending *t)
+static enum err remove_from_cp_store(struct reconcile_context *t)
 {
     if (ap_store_get(gossip_ap_store(t->discovery->gossip), t->key) == NULL) {
         return ERR_OK; /* The catalog is behind; decide in the next round. */
@@ -192,61 +192,62 @@ static enum err drop_from_strong(struct tending *t)
 
 /* Creates the lease record of a CP Eureka instance if it is missing, so that an instance that never
  * sends a heartbeat also expires. */
-static enum err ensure_lease(struct tending *t)
+static enum err ensure_lease_record(struct reconcile_context *t)
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct gossip *gossip = t->discovery->gossip;
-    const struct catalog_about about =
+    const struct catalog_about record_key =
         catalog_instance_record_id(CATALOG_RECORD_LEASE, t->instance);
-    const struct ap_write lease = {.key = catalog_record_key(&about, key),
+    const struct ap_write lease = {.key = catalog_record_key(&record_key, key),
                                    .lease_ms = t->instance->lease_ms};
     return ap_store_get(gossip_ap_store(gossip), lease.key) == NULL
                ? ap_store_amend(gossip_ap_store(gossip), gossip_now(gossip), &lease)
                : ERR_OK;
 }
 
-static enum err move_instance(struct tending *t, struct catalog_where where)
+static enum err migrate_instance(struct reconcile_context *t, struct catalog_where where)
 {
     struct gossip *gossip = t->discovery->gossip;
     if (where.source == CATALOG_SOFT) {
-        return where.in_both ? drop_from_strong(t) : copy_to_strong(t);
+        return where.in_both ? remove_from_cp_store(t) : copy_instance_to_cp_store(t);
     }
     return where.in_both ? ap_store_remove(gossip_ap_store(gossip), gossip_now(gossip), t->key)
-                         : node_peek(t->discovery->edge, 0, copy_to_soft, t);
+                         : node_peek(t->discovery->edge, 0, copy_instance_to_ap_store, t);
 }
 
 /* Moves one instance towards the store that its mode requires, and ensures that it has a lease if
  * it needs one. An instance that cannot be moved, because it is too large or the store is full,
  * stays where it is and remains available. */
-static enum err tend_instance(void *context, const struct registry_instance *instance,
-                              enum registry_status status)
+static enum err reconcile_instance(void *context, const struct registry_instance *instance,
+                                   enum registry_status status)
 {
     (void)status;
     uint8_t key[CATALOG_KEY_MAX];
-    struct tending *t = context;
-    const struct catalog_about about =
+    struct reconcile_context *t = context;
+    const struct catalog_about record_key =
         catalog_instance_record_id(CATALOG_RECORD_INSTANCE, instance);
-    struct discovery_whereabouts it;
-    TRY(discovery_locate(t->txn, instance, &it));
+    struct discovery_placement placement;
+    TRY(discovery_get_placement(t->txn, instance, &placement));
     t->instance = instance;
-    t->key = catalog_record_key(&about, key);
-    if (it.moves) {
-        t->discovery->untidy = move_instance(t, it.where) == ERR_OK || t->discovery->untidy;
+    t->key = catalog_record_key(&record_key, key);
+    if (placement.is_migrating) {
+        t->discovery->needs_another_round =
+            migrate_instance(t, placement.storage) == ERR_OK || t->discovery->needs_another_round;
     }
     bool is_leased =
-        it.where.source == CATALOG_STRONG && instance->origin == REGISTRY_ORIGIN_EUREKA;
-    enum err err = is_leased ? ensure_lease(t) : ERR_OK;
+        placement.storage.source == CATALOG_STRONG && instance->origin == REGISTRY_ORIGIN_EUREKA;
+    enum err err = is_leased ? ensure_lease_record(t) : ERR_OK;
     return err == ERR_FULL ? ERR_OK : err;
 }
 
 /* Reconciles the next batch of instances. Returns ERR_INCOMPLETE if more instances remain. */
-static enum err tend_instances(void *context, struct table_txn *txn)
+static enum err reconcile_instance_batch(void *context, struct table_txn *txn)
 {
-    struct tending t = {.discovery = context, .txn = txn};
+    struct reconcile_context t = {.discovery = context, .txn = txn};
     buf_init(&t.entry, CATALOG_ENTRY_MAX);
     buf_init(&t.value, CATALOG_ENTRY_MAX);
     txn->mark = &t.discovery->mark;
-    enum err err = registry_instances(txn, tend_instance, &t);
+    enum err err = registry_instances(txn, reconcile_instance, &t);
     txn->mark = NULL;
     buf_done(&t.entry);
     buf_done(&t.value);
@@ -255,48 +256,50 @@ static enum err tend_instances(void *context, struct table_txn *txn)
 
 /* ---- records --------------------------------------------------------------------------------- */
 
-enum err discovery_instance_of(struct table_txn *txn, const struct catalog_about *about,
-                               struct registry_instance *ret_instance)
+enum err discovery_get_record_instance(struct table_txn *txn,
+                                       const struct catalog_about *record_key,
+                                       struct registry_instance *ret_instance)
 {
-    return about->kind != CATALOG_RECORD_LEASE && about->node >= CATALOG_EUREKA_NODES
-               ? catalog_eureka_get(txn, about->service, about->id, ret_instance)
-               : registry_instance_on(txn, about->node, about->id, ret_instance);
+    return record_key->kind != CATALOG_RECORD_LEASE && record_key->node >= CATALOG_EUREKA_NODES
+               ? catalog_eureka_get(txn, record_key->service, record_key->id, ret_instance)
+               : registry_instance_on(txn, record_key->node, record_key->id, ret_instance);
 }
 
-enum err discovery_find_subject(void *context, struct table_txn *txn)
+enum err discovery_find_record_target(void *context, struct table_txn *txn)
 {
-    const struct catalog_about *about = context;
+    const struct catalog_about *record_key = context;
     struct registry_instance instance;
     struct registry_check check;
     struct catalog_where where;
-    if (about->kind == CATALOG_RECORD_HEALTH) {
-        enum err err = registry_check_get(txn, about->node, about->id, &check);
-        return err == ERR_OK && check.epoch != about->generation ? ERR_NOT_FOUND : err;
+    if (record_key->kind == CATALOG_RECORD_HEALTH) {
+        enum err err = registry_check_get(txn, record_key->node, record_key->id, &check);
+        return err == ERR_OK && check.epoch != record_key->generation ? ERR_NOT_FOUND : err;
     }
-    enum err err = discovery_instance_of(txn, about, &instance);
-    if (err != ERR_OK || about->kind != CATALOG_RECORD_LEASE) {
+    enum err err = discovery_get_record_instance(txn, record_key, &instance);
+    if (err != ERR_OK || record_key->kind != CATALOG_RECORD_LEASE) {
         return err;
     }
-    TRY(catalog_where_get(txn, about->node, about->id, &where));
-    return where.source != CATALOG_STRONG || instance.create_index != about->generation
+    TRY(catalog_where_get(txn, record_key->node, record_key->id, &where));
+    return where.source != CATALOG_STRONG || instance.create_index != record_key->generation
                ? ERR_NOT_FOUND
                : ERR_OK;
 }
 
-static enum err tend_records(void *context, struct table_txn *txn)
+static enum err delete_orphaned_records(void *context, struct table_txn *txn)
 {
     struct discovery *d = context;
     struct ap_store *map = gossip_ap_store(d->gossip);
     for (size_t i = 0; i < STEP_RECORDS; i++) {
         uint8_t key[CATALOG_KEY_MAX];
-        struct catalog_about about;
+        struct catalog_about record_key;
         const struct soft_record *record = ap_store_next_record(map, &d->cursor);
         if (record == NULL || d->cursor > d->aged) {
             return ERR_OK;
         }
-        if (catalog_key_parse(record->key, &about) && about.kind != CATALOG_RECORD_INSTANCE &&
-            discovery_find_subject(&about, txn) == ERR_NOT_FOUND) {
-            ap_store_retire(map, gossip_now(d->gossip), catalog_record_key(&about, key));
+        if (catalog_key_parse(record->key, &record_key) &&
+            record_key.kind != CATALOG_RECORD_INSTANCE &&
+            discovery_find_record_target(&record_key, txn) == ERR_NOT_FOUND) {
+            ap_store_retire(map, gossip_now(d->gossip), catalog_record_key(&record_key, key));
         }
     }
     return ERR_INCOMPLETE;
@@ -304,87 +307,90 @@ static enum err tend_records(void *context, struct table_txn *txn)
 
 /* ---- rounds ---------------------------------------------------------------------------------- */
 
-static void on_tend(struct loop_timer *timer);
+static void on_reconcile_timer(struct loop_timer *timer);
 
-static void tend_in(struct discovery *d, clk_ns pause)
+static void schedule_reconcile_step(struct discovery *d, clk_ns pause)
 {
-    loop_timer_after(d->loop, &d->tend, pause, on_tend);
+    loop_timer_after(d->loop, &d->reconcile_timer, pause, on_reconcile_timer);
 }
 
-static void on_caught_up_to_tend(struct node_reading *reading, enum err err,
-                                 const struct node_snapshot *snapshot)
+static void on_reconcile_read_done(struct node_reading *reading, enum err err,
+                                   const struct node_snapshot *snapshot)
 {
     (void)snapshot;
     struct discovery *d = CONTAINER_OF(reading, struct discovery, catching_up);
-    d->tending = err == ERR_OK;
-    d->untidy = false;
-    d->modes_index = d->tending && d->modes_index == 0 ? applied_index(d) : d->modes_index;
+    d->is_reconciling = err == ERR_OK;
+    d->needs_another_round = false;
+    d->modes_index = d->is_reconciling && d->modes_index == 0 ? applied_index(d) : d->modes_index;
     table_mark_begin(&d->mark, TABLE_INSTANCES);
     d->cursor = 0;
-    tend_in(d, d->tending ? 0 : ROUND_SOON);
+    schedule_reconcile_step(d, d->is_reconciling ? 0 : ROUND_SOON);
 }
 
 /* Runs one step of the current round. Returns ERR_INCOMPLETE if the round is not finished. */
-static enum err tend_a_step(struct discovery *d)
+static enum err run_reconcile_step(struct discovery *d)
 {
     if (d->proposal_count > 0) {
         /* Wait until the catalog shows the results of the pending proposals. */
         return ERR_INCOMPLETE;
     }
     if (d->cursor == 0) {
-        TRY(node_peek(d->edge, CATALOG_GROUP, tend_instances, d));
+        TRY(node_peek(d->edge, CATALOG_GROUP, reconcile_instance_batch, d));
     }
-    return loop_now(d->loop) >= d->settled_at ? node_peek(d->edge, CATALOG_GROUP, tend_records, d)
-                                              : ERR_OK;
+    return loop_now(d->loop) >= d->settled_at
+               ? node_peek(d->edge, CATALOG_GROUP, delete_orphaned_records, d)
+               : ERR_OK;
 }
 
-static void on_tend(struct loop_timer *timer)
+static void on_reconcile_timer(struct loop_timer *timer)
 {
-    struct discovery *d = CONTAINER_OF(timer, struct discovery, tend);
+    struct discovery *d = CONTAINER_OF(timer, struct discovery, reconcile_timer);
     bool leads = node_is_leader(d->node) && node_level(d->node) > LEVEL_FIRST;
-    if (leads && !d->tending) {
-        d->tending = true;
-        d->catching_up.done = on_caught_up_to_tend;
+    if (leads && !d->is_reconciling) {
+        d->is_reconciling = true;
+        d->catching_up.done = on_reconcile_read_done;
         CHECK_OK(node_read(d->edge, &(struct node_call){.group = CATALOG_GROUP}, NODE_CONSISTENT,
                            &d->catching_up));
         return;
     }
-    if (leads && tend_a_step(d) == ERR_INCOMPLETE) {
-        tend_in(d, STEP_EVERY);
+    if (leads && run_reconcile_step(d) == ERR_INCOMPLETE) {
+        schedule_reconcile_step(d, STEP_EVERY);
         return;
     }
     bool is_settling = loop_now(d->loop) < d->settled_at;
-    d->tending = false;
-    tend_in(d, d->untidy ? ROUND_SOON : is_settling ? RECORDS_SETTLING : ROUND_EVERY);
-    d->untidy = false;
+    d->is_reconciling = false;
+    schedule_reconcile_step(d, d->needs_another_round ? ROUND_SOON
+                               : is_settling          ? RECORDS_SETTLING
+                                                      : ROUND_EVERY);
+    d->needs_another_round = false;
 }
 
-static void tend_soon(struct discovery *d)
+static void request_reconcile_round(struct discovery *d)
 {
-    if (!d->tending && !d->untidy) {
-        tend_in(d, ROUND_SOON);
+    if (!d->is_reconciling && !d->needs_another_round) {
+        schedule_reconcile_step(d, ROUND_SOON);
     }
-    d->untidy = true;
+    d->needs_another_round = true;
 }
 
-static void unsettle(struct discovery *d)
+static void postpone_orphan_cleanup(struct discovery *d)
 {
     d->settled_at = loop_now(d->loop) + RECORDS_SETTLING;
-    tend_soon(d);
+    request_reconcile_round(d);
 }
 
-static void on_mode(struct node_watch *watch, const struct apply_change *change)
+static void on_service_mode_changed(struct node_watch *watch, const struct apply_change *change)
 {
     struct discovery *d = CONTAINER_OF(watch, struct discovery, modes);
     d->modes_index = change->index;
     ap_store_set_mark(gossip_ap_store(d->gossip), change->index);
-    tend_soon(d);
+    request_reconcile_round(d);
 }
 
-static void on_catalog_member(struct node_watch *watch, const struct apply_change *change)
+static void on_member_changed(struct node_watch *watch, const struct apply_change *change)
 {
     if (!external_node_is_changed(change)) {
-        unsettle(CONTAINER_OF(watch, struct discovery, members));
+        postpone_orphan_cleanup(CONTAINER_OF(watch, struct discovery, members));
     }
 }
 
@@ -393,15 +399,15 @@ static void on_node_event(struct node_listener *listener, enum node_event event)
     struct discovery *d = CONTAINER_OF(listener, struct discovery, listener);
     d->modes_index = event == NODE_EVENT_LAGGED ? 0 : d->modes_index;
     if (event == NODE_EVENT_LEADER || event == NODE_EVENT_LAGGED) {
-        unsettle(d);
+        postpone_orphan_cleanup(d);
     }
 }
 
 void discovery_tend_open(struct discovery *d)
 {
     const struct bytes all = {NULL, 0};
-    d->modes = (struct node_watch){.changed = on_mode};
-    d->members = (struct node_watch){.changed = on_catalog_member, .group = CATALOG_GROUP};
+    d->modes = (struct node_watch){.changed = on_service_mode_changed};
+    d->members = (struct node_watch){.changed = on_member_changed, .group = CATALOG_GROUP};
     d->listener.event = on_node_event;
     enum err err = node_watch_add(d->edge, &d->modes, TABLE_MODES, all, true);
     if (err == ERR_OK) {
@@ -410,13 +416,13 @@ void discovery_tend_open(struct discovery *d)
     CHECK(err == ERR_OK); /* The controller thread stays far below the limit on watches. */
     node_listen(d->edge, &d->listener);
     list_init(&d->catching_up.link);
-    unsettle(d);
+    postpone_orphan_cleanup(d);
 }
 
 void discovery_tend_close(struct discovery *d)
 {
-    loop_timer_cancel(d->loop, &d->tend);
-    loop_timer_cancel(d->loop, &d->hold);
+    loop_timer_cancel(d->loop, &d->reconcile_timer);
+    loop_timer_cancel(d->loop, &d->mode_wait_timer);
     node_read_cancel(d->edge, &d->catching_up);
     node_watch_remove(d->edge, &d->modes);
     node_watch_remove(d->edge, &d->members);

@@ -52,7 +52,7 @@ bool health_soft_reap(struct owned *owned)
     /* The key of a Eureka instance includes its service. check_of omits the service, so a
      * passing probe does not renew the instance's lease. */
     check.service = bytes_of_str(owned->service);
-    return discovery_reap(owned->health->node, &check);
+    return discovery_reap_ap_instance(owned->health->node, &check);
 }
 
 bool health_is_note(struct bytes output)
@@ -69,7 +69,7 @@ void health_note_unstored(struct owned *owned, bool fails)
         owned->is_noted = discovery_judge(owned->health->node, &check) == ERR_OK;
     } else if (!fails && owned->is_noted) {
         owned->is_noted = false;
-        discovery_unjudge(owned->health->node, &check);
+        discovery_withdraw_result(owned->health->node, &check);
     }
 }
 

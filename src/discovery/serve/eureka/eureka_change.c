@@ -170,7 +170,7 @@ static enum err encode_instance(struct verdict *verdict, struct eureka_instance 
                bytes_eq(before->document, made.document) &&
                bytes_eq(before->tagged.items, made.tagged.items)) {
         /* The registration is a repeat, for example from a peer that replicates to every node. */
-        err = discovery_renew(verdict->edge, before);
+        err = discovery_renew_lease(verdict->edge, before);
     } else if (node_refuses_data(node) != NODE_LACKS_NOTHING) {
         err = refuse_change(change, ERR_NO_SPACE, node_lack_text(node_refuses_data(node)));
     } else {
@@ -237,7 +237,7 @@ static enum err judge_heartbeat(struct verdict *verdict, struct table_txn *txn)
     struct eureka_instance instance;
     enum err err = catalog_eureka_get(txn, change->app, change->id, &found);
     if (err == ERR_OK) {
-        err = discovery_renew(verdict->edge, &found);
+        err = discovery_renew_lease(verdict->edge, &found);
     }
     /* Respond with 404 if our copy is outdated, has status UNKNOWN or has lost its override, so
      * that the client registers again with its full data. */
@@ -276,7 +276,7 @@ static enum err judge_outdated(struct verdict *verdict, const struct registry_in
 {
     struct eureka_instance instance;
     if (!decode_stored(found, &instance) || !instance.must_register) {
-        return discovery_renew(verdict->edge, found);
+        return discovery_renew_lease(verdict->edge, found);
     }
     instance.must_register = false;
     return encode_amendment(verdict, &instance, found);

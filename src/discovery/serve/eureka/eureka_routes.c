@@ -52,7 +52,7 @@ static void answer_change(const struct web_ask *ask, const struct eureka_change 
     struct node_edge *edge = ask->frontend->web->edge;
     enum registry_mode mode = change->mode != REGISTRY_MODE_NONE ? change->mode : REGISTRY_AP;
     struct eureka_answer answer = {.status = change->action == EUREKA_REGISTER ? 204 : 200,
-                                   .consistency = discovery_consistency_of(edge, mode, text)};
+                                   .consistency = discovery_write_consistency(edge, mode, text)};
     if (change->err != ERR_OK) {
         answer.status = eureka_status_of(change->err);
         answer.reason = err_name(change->err);
@@ -382,7 +382,7 @@ static struct http_field tell_side(const struct web_frontend *frontend,
     char *text = arena_alloc(request->arena, DISCOVERY_CONSISTENCY_MAX);
     return (struct http_field){
         DISCOVERY_CONSISTENCY_FIELD,
-        text != NULL ? discovery_consistency_of(frontend->web->edge, REGISTRY_AP, text)
+        text != NULL ? discovery_write_consistency(frontend->web->edge, REGISTRY_AP, text)
                      : BYTES_LITERAL("AP")};
 }
 

@@ -6,8 +6,9 @@ void web_tell_mode(struct web_frontend *frontend, struct http_request *request,
 {
     char *text = arena_alloc(request->arena, DISCOVERY_CONSISTENCY_MAX);
     if (text != NULL) {
-        request->also = (struct http_field){
-            DISCOVERY_CONSISTENCY_FIELD, discovery_consistency_of(frontend->web->edge, mode, text)};
+        request->also =
+            (struct http_field){DISCOVERY_CONSISTENCY_FIELD,
+                                discovery_write_consistency(frontend->web->edge, mode, text)};
     }
 }
 
