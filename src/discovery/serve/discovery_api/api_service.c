@@ -16,13 +16,13 @@ enum {
 
 /* Parses the consistency mode ("AP" or "CP") from the request body. Returns false after sending an
  * error response. */
-static bool read_mode(const struct web_ask *ask, enum registry_mode *ret_mode)
+static bool parse_mode_request(const struct web_ask *request, enum registry_mode *ret_mode)
 {
     json_t *root = NULL;
     struct err_note note = {{0}};
     struct bytes word = {NULL, 0};
     const struct web_field fields[] = {{"mode", WEB_STRING, &word}};
-    enum err err = web_json_parse(ask->http->body, &root, &note);
+    enum err err = web_json_parse(request->http->body, &root, &note);
     if (err == ERR_OK) {
         err = web_json_fields_only(root, fields, 1, &note);
     }
@@ -30,7 +30,7 @@ static bool read_mode(const struct web_ask *ask, enum registry_mode *ret_mode)
     bool known = available || bytes_eq_nocase(word, BYTES_LITERAL("CP"));
     json_decref(root);
     if (err != ERR_OK || !known) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "%s",
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "%s",
                    err != ERR_OK ? note.text : "\"mode\" must be \"AP\" or \"CP\"");
         return false;
     }
@@ -38,16 +38,16 @@ static bool read_mode(const struct web_ask *ask, enum registry_mode *ret_mode)
     return true;
 }
 
-static void set_mode(const struct web_ask *ask, struct bytes name)
+static void set_service_mode(const struct web_ask *request, struct bytes name)
 {
     enum registry_mode mode = REGISTRY_MODE_NONE;
-    if (ask->http->method == HTTP1_METHOD_PUT && !read_mode(ask, &mode)) {
+    if (request->http->method == HTTP1_METHOD_PUT && !parse_mode_request(request, &mode)) {
         return;
     }
     struct buf body;
     buf_init(&body, MODE_COMMAND_MAX);
     enum err err = registry_mode_encode(name, mode, &body);
-    struct web_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
+    struct web_write *write = web_op_new(request->frontend, request->http, sizeof(*write));
     if (write != NULL) {
         write->done = web_answer_index;
         write->is_change = write->is_registration = true;
@@ -63,39 +63,41 @@ static bool path_ends_in(struct bytes path, struct bytes end)
 
 /* If both the request path and `*name` end with `end`, removes that suffix from `*name` and returns
  * true. */
-static bool take_end(const struct web_ask *ask, const char *end, struct bytes *name)
+static bool strip_path_suffix(const struct web_ask *request, const char *end, struct bytes *name)
 {
     struct bytes wanted = bytes_of_str(end);
-    if (!path_ends_in(ask->http->path, wanted) || !path_ends_in(*name, wanted)) {
+    if (!path_ends_in(request->http->path, wanted) || !path_ends_in(*name, wanted)) {
         return false;
     }
     name->len -= wanted.len;
     return true;
 }
 
-void api_service(const struct web_ask *ask)
+void api_handle_service(const struct web_ask *request)
 {
-    struct bytes name = ask->rest;
-    bool writes = ask->http->method == HTTP1_METHOD_PUT || ask->http->method == HTTP1_METHOD_DELETE;
-    bool mode = take_end(ask, "/mode", &name);
-    bool history = !mode && take_end(ask, "/history", &name);
+    struct bytes name = request->rest;
+    bool writes =
+        request->http->method == HTTP1_METHOD_PUT || request->http->method == HTTP1_METHOD_DELETE;
+    bool mode = strip_path_suffix(request, "/mode", &name);
+    bool history = !mode && strip_path_suffix(request, "/history", &name);
     const char *too_long =
-        registry_name_length_fault(name.len, node_level(ask->frontend->web->node));
+        registry_name_length_fault(name.len, node_level(request->frontend->web->node));
     if (mode != writes) {
-        web_refuse_method(ask->frontend, ask->http, mode ? "PUT, DELETE" : "GET");
+        web_refuse_method(request->frontend, request->http, mode ? "PUT, DELETE" : "GET");
     } else if (too_long != NULL) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "%s", too_long);
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "%s", too_long);
     } else if (!registry_id_ok(name, REGISTRY_NAME_MAX)) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "a service name must be 1 to %d bytes long, without control characters",
                    REGISTRY_NAME_MAX);
-    } else if (web_refuse_access(ask, ACCESS_SERVICE, writes ? ACCESS_WRITE : ACCESS_READ, name)) {
+    } else if (web_refuse_access(request, ACCESS_SERVICE, writes ? ACCESS_WRITE : ACCESS_READ,
+                                 name)) {
         return;
     } else if (mode) {
-        set_mode(ask, name);
+        set_service_mode(request, name);
     } else if (history) {
-        ask->frontend->web->api->answer_changes(ask, name, UINT64_MAX);
+        request->frontend->web->api->answer_changes(request, name, UINT64_MAX);
     } else {
-        api_service_read(ask, name);
+        api_service_read(request, name);
     }
 }

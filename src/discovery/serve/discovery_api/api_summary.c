@@ -17,8 +17,8 @@ static const char *const SUMMARY_STATES[SERVICE_SUMMARY_STATES] = {
     [SERVICE_SUMMARY_DEGRADED] = "degraded",
     [SERVICE_SUMMARY_PASSING] = "passing"};
 
-struct summary {
-    struct service_summary_ask ask;
+struct summary_response {
+    struct service_summary_ask query;
     struct service_summary_page page;
     struct service_summary_row *rows;
     struct json_out out;
@@ -28,12 +28,12 @@ struct summary {
 
 /* Parses the `state` parameter into a bit mask; the default is all states. Returns 0 if a state
  * name is unknown. */
-static unsigned read_summary_states(const struct web_ask *ask)
+static unsigned parse_state_filter(const struct web_ask *request)
 {
     struct bytes list;
     struct bytes name;
     unsigned states = 0;
-    if (!web_param(ask, "state", &list) || list.len == 0) {
+    if (!web_param(request, "state", &list) || list.len == 0) {
         return (1u << SERVICE_SUMMARY_STATES) - 1;
     }
     while (text_next_item(&list, &name)) {
@@ -55,23 +55,24 @@ static bool may_see_service(const void *context, struct bytes key)
 }
 
 /* Parses the query parameters into `wanted`. Returns NULL on success, or an error message. */
-static const char *read_summary_ask(const struct web_ask *ask, struct service_summary_ask *wanted)
+static const char *parse_summary_query(const struct web_ask *request,
+                                       struct service_summary_ask *wanted)
 {
     struct bytes text;
     uint64_t limit = SUMMARY_ROWS_DEFAULT;
-    if (web_param(ask, "offset", &text) && text_parse_u64(text, &wanted->offset) != ERR_OK) {
+    if (web_param(request, "offset", &text) && text_parse_u64(text, &wanted->offset) != ERR_OK) {
         return "offset must be a whole number";
     }
-    if (web_param(ask, "limit", &text) &&
+    if (web_param(request, "limit", &text) &&
         (text_parse_u64(text, &limit) != ERR_OK || limit > SUMMARY_ROWS_MAX)) {
         return "limit must be a whole number up to 500; use offset for further pages";
     }
     wanted->limit = (size_t)limit;
-    wanted->states = read_summary_states(ask);
-    (void)web_param(ask, "search", &wanted->search);
-    if (!web_may_all(ask, ACCESS_SERVICE, ACCESS_READ, bytes_of(NULL, 0))) {
+    wanted->states = parse_state_filter(request);
+    (void)web_param(request, "search", &wanted->search);
+    if (!web_may_all(request, ACCESS_SERVICE, ACCESS_READ, bytes_of(NULL, 0))) {
         wanted->may = may_see_service;
-        wanted->context = web_caller(ask->http);
+        wanted->context = web_caller(request->http);
     }
     return wanted->states == 0
                ? "state must be a comma-separated list of failing, degraded and passing"
@@ -80,8 +81,8 @@ static const char *read_summary_ask(const struct web_ask *ask, struct service_su
 
 /* ---- the response ---------------------------------------------------------------------------- */
 
-static void write_by_status(struct json_out *out, uint64_t passing, uint64_t warning,
-                            uint64_t critical)
+static void write_status_counts(struct json_out *out, uint64_t passing, uint64_t warning,
+                                uint64_t critical)
 {
     json_out_field_object(out, "instances");
     json_out_field_u64(out, "passing", passing);
@@ -99,8 +100,8 @@ static void write_summary_totals(struct json_out *out, const struct service_summ
         all += page->services[i];
     }
     json_out_field_u64(out, "services", all);
-    write_by_status(out, page->instances[REGISTRY_PASSING], page->instances[REGISTRY_WARNING],
-                    page->instances[REGISTRY_CRITICAL]);
+    write_status_counts(out, page->instances[REGISTRY_PASSING], page->instances[REGISTRY_WARNING],
+                        page->instances[REGISTRY_CRITICAL]);
     json_out_object_end(out);
 }
 
@@ -119,8 +120,8 @@ static void write_summary_row(struct json_out *out, const struct service_summary
         text_utc(clk_meta_date(row->since_ms), since);
         json_out_str(out, since);
     }
-    write_by_status(out, counts->status[REGISTRY_PASSING], counts->status[REGISTRY_WARNING],
-                    counts->status[REGISTRY_CRITICAL]);
+    write_status_counts(out, counts->status[REGISTRY_PASSING], counts->status[REGISTRY_WARNING],
+                        counts->status[REGISTRY_CRITICAL]);
     json_out_field_array(out, "protocols");
     for (int i = REGISTRY_ORIGIN_CONSUL; i <= REGISTRY_ORIGIN_FLEET; i++) {
         if (counts->origin[i] > 0) {
@@ -139,12 +140,12 @@ static void write_summary_row(struct json_out *out, const struct service_summary
  * unless the service has just been removed. */
 static enum err write_summary(void *context, struct table_txn *txn)
 {
-    struct summary *summary = context;
+    struct summary_response *summary = context;
     struct json_out *out = &summary->out;
     json_out_object(out);
     write_summary_totals(out, &summary->page);
     json_out_field_u64(out, "matching", summary->page.matching);
-    json_out_field_u64(out, "offset", summary->ask.offset);
+    json_out_field_u64(out, "offset", summary->query.offset);
     json_out_field_array(out, "services");
     for (size_t i = 0; i < summary->page.count; i++) {
         const struct service_summary_row *row = &summary->rows[i];
@@ -158,23 +159,23 @@ static enum err write_summary(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
-void api_summary(const struct web_ask *ask)
+void api_get_service_summary(const struct web_ask *request)
 {
-    struct web *web = ask->frontend->web;
-    struct summary summary = {.rows = NULL};
-    const char *fault = read_summary_ask(ask, &summary.ask);
+    struct web *web = request->frontend->web;
+    struct summary_response summary = {.rows = NULL};
+    const char *fault = parse_summary_query(request, &summary.query);
     if (fault != NULL) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "%s", fault);
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "%s", fault);
         return;
     }
-    summary.rows = mem_alloc_array(summary.ask.limit + 1, sizeof(*summary.rows));
-    summary.page = service_summary_read(web->api->summary(web->node), &summary.ask, summary.rows);
-    web_json_begin(ask, &summary.out);
+    summary.rows = mem_alloc_array(summary.query.limit + 1, sizeof(*summary.rows));
+    summary.page = service_summary_read(web->api->summary(web->node), &summary.query, summary.rows);
+    web_json_begin(request, &summary.out);
     enum err err = node_peek(web->edge, CATALOG_GROUP, write_summary, &summary);
     mem_free(summary.rows);
     if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, NULL);
+        web_refuse(request->frontend, request->http, err, NULL);
     } else {
-        web_answer_json(ask, &summary.out, NULL, 0);
+        web_answer_json(request, &summary.out, NULL, 0);
     }
 }

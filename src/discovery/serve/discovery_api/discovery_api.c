@@ -5,13 +5,13 @@
 #include "web_instances/web_instances.h"
 #include "web_registry/web_registry.h"
 
-static void tell_consistent_mode(struct web_op *op)
+static void add_cp_consistency_header(struct web_op *op)
 {
     web_tell_mode(op->frontend, op->request, REGISTRY_CP);
 }
 
-static enum err check_instances(struct table_txn *txn, const struct access_holder *who,
-                                const struct web_change *change, struct err_note *note)
+static enum err check_instance_znode_access(struct table_txn *txn, const struct access_holder *who,
+                                            const struct web_change *change, struct err_note *note)
 {
     switch (change->kind) {
     case WEB_CHANGE_ZNODE:
@@ -31,13 +31,13 @@ static enum err check_instances(struct table_txn *txn, const struct access_holde
 static const struct web_route ROUTES[] = {
     {"/v1/flotilla/services", WEB_GET, ACCESS_SERVICE, WEB_LISTS, api_services},
     {"/v1/flotilla/services/*", WEB_GET | WEB_PUT | WEB_DELETE, ACCESS_SERVICE, WEB_ASKS,
-     api_service},
-    {"/v1/flotilla/summary", WEB_GET, ACCESS_SERVICE, WEB_LISTS, api_summary},
+     api_handle_service},
+    {"/v1/flotilla/summary", WEB_GET, ACCESS_SERVICE, WEB_LISTS, api_get_service_summary},
 };
 
 void discovery_api_mount(struct web *web)
 {
     api_add(web, ROUTES, COUNT_OF(ROUTES), NULL);
-    web->on_catalog_failure = tell_consistent_mode;
-    web->check_instances = check_instances;
+    web->on_catalog_failure = add_cp_consistency_header;
+    web->check_instances = check_instance_znode_access;
 }
