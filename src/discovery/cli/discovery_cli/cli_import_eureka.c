@@ -32,9 +32,9 @@ enum {
 struct eureka_import {
     struct cli_import import;
     struct eureka_server server;
-    json_t *known;   /* the last state sent for each instance, keyed by app and ID */
-    json_t *changes; /* replication actions that are yet to be sent */
-    bool is_short;   /* the last list had fewer instances than the server's own count */
+    json_t *known;           /* the last state sent for each instance, keyed by app and ID */
+    json_t *changes;         /* replication actions that are yet to be sent */
+    bool is_list_incomplete; /* the last list had fewer instances than the server's own count */
     /* True if an instance in the current list has kept its registration time, which shows that the
      * server has not restarted. */
     bool has_continuity;
@@ -42,7 +42,7 @@ struct eureka_import {
 
 /* ---- fetching the source's instance list ----------------------------------------------------- */
 
-static enum err read_login(struct eureka_server *server)
+static enum err read_credentials_from_env(struct eureka_server *server)
 {
     const char *login = getenv("FLOTILLA_EUREKA_AUTH");
     if (login == NULL || login[0] == '\0' || server->authorization[0] != '\0') {
@@ -62,7 +62,8 @@ static enum err read_login(struct eureka_server *server)
     return err;
 }
 
-static enum err judge_list(const struct http_reply *reply, json_t **ret_list, struct err_note *note)
+static enum err parse_application_list(const struct http_reply *reply, json_t **ret_list,
+                                       struct err_note *note)
 {
     if (reply->status != 200) {
         const char *hint = reply->status == 401   ? ": credentials are missing or wrong"
@@ -78,8 +79,8 @@ static enum err judge_list(const struct http_reply *reply, json_t **ret_list, st
     return err_note_set(note, ERR_BAD_INPUT, "the response is not a Eureka application list");
 }
 
-static enum err fetch_list(const struct eureka_import *self, json_t **ret_list,
-                           struct err_note *note)
+static enum err fetch_application_list(const struct eureka_import *self, json_t **ret_list,
+                                       struct err_note *note)
 {
     const struct eureka_server *server = &self->server;
     const struct tls_trust trust = {.authorities = getenv("FLOTILLA_TLS_SERVERS")};
@@ -105,7 +106,7 @@ static enum err fetch_list(const struct eureka_import *self, json_t **ret_list,
         err = http_call(&call, &reply, note);
     }
     if (err == ERR_OK) {
-        err = judge_list(&reply, ret_list, note);
+        err = parse_application_list(&reply, ret_list, note);
         http_reply_done(&reply);
     }
     if (err != ERR_OK) {
@@ -116,7 +117,7 @@ static enum err fetch_list(const struct eureka_import *self, json_t **ret_list,
 
 /* Returns element `number` of `list`, or NULL past the end. Old Eureka servers encode a one-element
  * list as the bare element. */
-static json_t *nth_of(json_t *list, size_t number)
+static json_t *list_element_at(json_t *list, size_t number)
 {
     return json_is_object(list) && number == 0 ? list : json_array_get(list, number);
 }
@@ -125,8 +126,8 @@ static json_t *nth_of(json_t *list, size_t number)
 
 /* Queues a replication action. `about` holds the instance's app, ID and timestamp. `info` is the
  * full instance to send, or NULL. */
-static void plan_change(struct eureka_import *self, const json_t *about, const char *action,
-                        json_t *info)
+static void queue_replication_action(struct eureka_import *self, const json_t *about,
+                                     const char *action, json_t *info)
 {
     const char *status = strcmp(action, "StatusUpdate") == 0 ? "override" : "status";
     json_t *change = json_pack(
@@ -139,7 +140,7 @@ static void plan_change(struct eureka_import *self, const json_t *about, const c
 
 /* Returns an object with all the fields needed to detect that the instance has changed. Returns
  * NULL if the instance cannot be copied. */
-static json_t *describe_instance(json_t *info, const struct eureka_instance *instance)
+static json_t *instance_fingerprint(json_t *info, const struct eureka_instance *instance)
 {
     const struct eureka_now *now = &instance->now;
     struct bytes id = instance->texts[EUREKA_ID];
@@ -151,21 +152,21 @@ static json_t *describe_instance(json_t *info, const struct eureka_instance *ins
                      json_object_get(json_object_get(info, "leaseInfo"), "registrationTimestamp"));
 }
 
-static void tell_refused(struct eureka_import *self, const char *app, const char *id,
-                         const char *why)
+static void report_rejected_instance(struct eureka_import *self, const char *app, const char *id,
+                                     const char *why)
 {
     char name[CLI_SHOWN_MAX];
     (void)snprintf(name, sizeof(name), "%s/%s", app, id);
     cli_import_report_skipped(&self->import, bytes_of_str(name), bytes_of_str(why));
 }
 
-static json_t *name_of_instance(const char *app, const char *id)
+static json_t *instance_map_key(const char *app, const char *id)
 {
     return json_sprintf("%zu %s%s", strlen(app), app, id);
 }
 
-static void plan_instance(struct eureka_import *self, json_t *info, json_t *seen,
-                          struct eureka_room *room)
+static void plan_instance_import(struct eureka_import *self, json_t *info, json_t *seen,
+                                 struct eureka_room *scratch)
 {
     struct eureka_instance instance;
     struct err_note note = {{0}};
@@ -174,12 +175,12 @@ static void plan_instance(struct eureka_import *self, json_t *info, json_t *seen
         /* skip a Consul or ZooKeeper instance that the source got from a Flotilla cluster */
         return;
     }
-    if (eureka_read_object(info, bytes_of_str(app), room, &instance, &note) != ERR_OK) {
-        tell_refused(self, app, client_text(info, "instanceId"), note.text);
+    if (eureka_read_object(info, bytes_of_str(app), scratch, &instance, &note) != ERR_OK) {
+        report_rejected_instance(self, app, client_text(info, "instanceId"), note.text);
         return;
     }
-    json_t *about = describe_instance(info, &instance);
-    json_t *name = name_of_instance(app, client_text(about, "id"));
+    json_t *about = instance_fingerprint(info, &instance);
+    json_t *name = instance_map_key(app, client_text(about, "id"));
     const json_t *before = json_object_get(self->known, json_string_value(name));
     uint64_t pause_ms = (uint64_t)instance.lease_s * 1000 / 3;
     self->import.round.pause_ms =
@@ -191,11 +192,12 @@ static void plan_instance(struct eureka_import *self, json_t *info, json_t *seen
     }
     int rc = json_object_set(info, "lastDirtyTimestamp", json_object_get(about, "dirty"));
     bool same = json_equal(before, about);
-    plan_change(self, about, same ? "Heartbeat" : "Register", same ? NULL : info);
+    queue_replication_action(self, about, same ? "Heartbeat" : "Register", same ? NULL : info);
     if (before != NULL &&
         !json_equal(json_object_get(before, "override"), json_object_get(about, "override"))) {
-        plan_change(self, about,
-                    instance.now.override != 0 ? "StatusUpdate" : "DeleteStatusOverride", NULL);
+        queue_replication_action(
+            self, about, instance.now.override != 0 ? "StatusUpdate" : "DeleteStatusOverride",
+            NULL);
     }
     rc |= json_object_set_new(seen, json_string_value(name), about);
     CHECK(rc == 0);
@@ -204,14 +206,15 @@ static void plan_instance(struct eureka_import *self, json_t *info, json_t *seen
 
 /* Reports a list that has fewer instances than the server's own count. That count is in
  * apps__hashcode, by status, for example "DOWN_1_UP_12_". */
-static void check_count(struct eureka_import *self, const json_t *applications, size_t listed)
+static void warn_if_list_incomplete(struct eureka_import *self, const json_t *applications,
+                                    size_t listed)
 {
     unsigned long long counted = 0;
     for (const char *at = strchr(client_text(applications, "apps__hashcode"), '_'); at != NULL;
          at = strchr(at + 1, '_')) {
         counted += strtoull(at + 1, NULL, 10);
     }
-    if (listed < counted && !self->is_short) {
+    if (listed < counted && !self->is_list_incomplete) {
         char why[CLI_SHOWN_MAX];
         (void)snprintf(why, sizeof(why),
                        "apps__hashcode counts %llu, but only %zu are listed; check for a proxy "
@@ -220,13 +223,13 @@ static void check_count(struct eureka_import *self, const json_t *applications, 
         cli_import_report_skipped(&self->import, BYTES_LITERAL("part of the instance list"),
                                   bytes_of_str(why));
     }
-    self->is_short = listed < counted;
+    self->is_list_incomplete = listed < counted;
 }
 
 /* Handles copied instances that the source no longer lists. They are cancelled only if the list is
  * complete and the server has not restarted. A restarted server lacks instances until their next
  * heartbeat, which arrives within one lease period. */
-static void plan_unlisted(struct eureka_import *self, json_t *seen)
+static void plan_unlisted_instances(struct eureka_import *self, json_t *seen)
 {
     size_t expiring = 0;
     for (void *at = json_object_iter(self->known); at != NULL;
@@ -235,11 +238,11 @@ static void plan_unlisted(struct eureka_import *self, json_t *seen)
         if (json_object_get(seen, json_object_iter_key(at)) != NULL) {
             continue;
         }
-        if (self->is_short) {
-            plan_change(self, about, "Heartbeat", NULL);
+        if (self->is_list_incomplete) {
+            queue_replication_action(self, about, "Heartbeat", NULL);
             (void)json_object_set(seen, json_object_iter_key(at), about);
         } else if (self->has_continuity) {
-            plan_change(self, about, "Cancel", NULL);
+            queue_replication_action(self, about, "Cancel", NULL);
         } else {
             expiring++;
         }
@@ -254,31 +257,31 @@ static void plan_unlisted(struct eureka_import *self, json_t *seen)
 
 /* Plans the replication actions for the source's instance list. Returns the new value for
  * `self->known`, which applies once the actions are sent. */
-static json_t *plan_changes(struct eureka_import *self, json_t *list)
+static json_t *plan_replication_actions(struct eureka_import *self, json_t *list)
 {
     json_t *apps = json_object_get(json_object_get(list, "applications"), "application");
     json_t *seen = json_object();
-    struct eureka_room room;
+    struct eureka_room scratch;
     size_t listed = 0;
-    eureka_room_init(&room);
+    eureka_room_init(&scratch);
     self->has_continuity = false;
-    for (size_t i = 0; nth_of(apps, i) != NULL; i++) {
-        json_t *instances = json_object_get(nth_of(apps, i), "instance");
-        for (size_t k = 0; nth_of(instances, k) != NULL; k++) {
-            plan_instance(self, nth_of(instances, k), seen, &room);
+    for (size_t i = 0; list_element_at(apps, i) != NULL; i++) {
+        json_t *instances = json_object_get(list_element_at(apps, i), "instance");
+        for (size_t k = 0; list_element_at(instances, k) != NULL; k++) {
+            plan_instance_import(self, list_element_at(instances, k), seen, &scratch);
             listed++;
         }
     }
-    eureka_room_done(&room);
-    check_count(self, json_object_get(list, "applications"), listed);
-    plan_unlisted(self, seen);
+    eureka_room_done(&scratch);
+    warn_if_list_incomplete(self, json_object_get(list, "applications"), listed);
+    plan_unlisted_instances(self, seen);
     return seen;
 }
 
 /* ---- sending the replication actions --------------------------------------------------------- */
 
-static void take_result(struct eureka_import *self, const json_t *change, const json_t *result,
-                        json_t *seen)
+static void handle_replication_result(struct eureka_import *self, const json_t *change,
+                                      const json_t *result, json_t *seen)
 {
     const char *action = client_text(change, "action");
     uint64_t status = client_number(result, "statusCode");
@@ -293,17 +296,17 @@ static void take_result(struct eureka_import *self, const json_t *change, const 
     if (status == 404) {
         self->import.round.skips_pause = true;
     } else {
-        tell_refused(self, client_text(change, "appName"), client_text(change, "id"),
-                     client_text(result, "error"));
+        report_rejected_instance(self, client_text(change, "appName"), client_text(change, "id"),
+                                 client_text(result, "error"));
     }
-    json_t *name = name_of_instance(client_text(change, "appName"), client_text(change, "id"));
+    json_t *name = instance_map_key(client_text(change, "appName"), client_text(change, "id"));
     /* forget the instance, so that the next round registers it */
     (void)json_object_del(seen, json_string_value(name));
     json_decref(name);
 }
 
 /* Writes one batch of `changes`, starting at index `*next`, and advances `*next` past the batch. */
-static enum err write_changes(const json_t *changes, size_t *next, struct buf *to)
+static enum err write_replication_batch(const json_t *changes, size_t *next, struct buf *to)
 {
     struct writer w = writer_of(to);
     write_raw(&w, BYTES_LITERAL("{\"replicationList\":["));
@@ -318,15 +321,15 @@ static enum err write_changes(const json_t *changes, size_t *next, struct buf *t
     return w.err;
 }
 
-static enum err send_changes(struct eureka_import *self, size_t *next, json_t *seen,
-                             struct err_note *note)
+static enum err send_replication_batch(struct eureka_import *self, size_t *next, json_t *seen,
+                                       struct err_note *note)
 {
     size_t first = *next;
     struct http_reply reply = {.status = 0};
     json_t *answer = NULL;
     struct buf body;
     buf_init(&body, BATCH_MAX);
-    enum err err = write_changes(self->changes, next, &body);
+    enum err err = write_replication_batch(self->changes, next, &body);
     if (err == ERR_OK) {
         err = client_try(&self->import.work.client, HTTP1_METHOD_POST,
                          BYTES_LITERAL(EUREKA_IMPORT_PATH), buf_bytes(&body), &reply, note);
@@ -342,8 +345,9 @@ static enum err send_changes(struct eureka_import *self, size_t *next, json_t *s
                          reply.status, cli_dump_shown(buf_bytes(&reply.body), shown));
     }
     for (size_t i = first; err == ERR_OK && i < *next; i++) {
-        take_result(self, json_array_get(self->changes, i),
-                    json_array_get(json_object_get(answer, "responseList"), i - first), seen);
+        handle_replication_result(
+            self, json_array_get(self->changes, i),
+            json_array_get(json_object_get(answer, "responseList"), i - first), seen);
     }
     json_decref(answer);
     http_reply_done(&reply);
@@ -351,16 +355,16 @@ static enum err send_changes(struct eureka_import *self, size_t *next, json_t *s
     return err;
 }
 
-static enum err import_once(struct cli_import *import, struct err_note *note)
+static enum err run_import_round(struct cli_import *import, struct err_note *note)
 {
     struct eureka_import *self = CONTAINER_OF(import, struct eureka_import, import);
     json_t *list = NULL;
-    TRY(fetch_list(self, &list, note));
+    TRY(fetch_application_list(self, &list, note));
     self->import.round = (struct cli_import_round){.pause_ms = PAUSE_MAX_MS};
-    json_t *seen = plan_changes(self, list);
+    json_t *seen = plan_replication_actions(self, list);
     enum err err = ERR_OK;
     for (size_t next = 0; err == ERR_OK && next < json_array_size(self->changes);) {
-        err = send_changes(self, &next, seen, note);
+        err = send_replication_batch(self, &next, seen, note);
     }
     json_decref(err == ERR_OK ? self->known : seen);
     self->known = err == ERR_OK ? seen : self->known;
@@ -374,12 +378,12 @@ int cli_import_eureka(const struct cli_work *work)
     struct eureka_import self = {.import = {.work = *work,
                                             .item_name = "instances",
                                             .json_key = "instances",
-                                            .run_round = import_once}};
+                                            .run_round = run_import_round}};
     struct err_note note = {{0}};
     if (eureka_server_parse(bytes_of_str(work->words.at[0]), &self.server, &note) != ERR_OK) {
         return cli_usage(work->call, "%s", note.text);
     }
-    if (read_login(&self.server) != ERR_OK) {
+    if (read_credentials_from_env(&self.server) != ERR_OK) {
         return cli_usage(
             work->call,
             "FLOTILLA_EUREKA_AUTH is too long: USER:PASSWORD can have at most %zu bytes",

@@ -10,7 +10,7 @@
 #include <strings.h>
 
 enum {
-    CHECK_SAYS_MAX = 160, /* maximum bytes of a health check's output that are shown */
+    CHECK_OUTPUT_SHOWN_MAX = 160, /* maximum bytes of a health check's output that are shown */
     VALUES_MAX = 32,
     TEXT_MAX = 2048, /* fits a service name or an instance ID with some text */
     BODY_MAX = 32
@@ -18,7 +18,8 @@ enum {
 
 /* ---- services -------------------------------------------------------------------------------- */
 
-static size_t count_with(const json_t *instances, const char *key, const char *value)
+static size_t count_instances_with_value(const json_t *instances, const char *key,
+                                         const char *value)
 {
     size_t count = 0;
     JSON_IN_FOREACH (instance, instances) {
@@ -29,13 +30,13 @@ static size_t count_with(const json_t *instances, const char *key, const char *v
 
 /* Adds a table cell with the distinct values of the instances' field `key`, joined by "+" in the
  * order of `known`. */
-static void values_cell(struct grid *grid, const json_t *instances, const char *key,
-                        const char *const *known)
+static void add_distinct_values_cell(struct grid *grid, const json_t *instances, const char *key,
+                                     const char *const *known)
 {
     char text[VALUES_MAX] = "";
     for (; *known != NULL; known++) {
         size_t len = strlen(text);
-        if (count_with(instances, key, *known) > 0) {
+        if (count_instances_with_value(instances, key, *known) > 0) {
             (void)snprintf(text + len, sizeof(text) - len, "%s%s", len > 0 ? "+" : "", *known);
         }
     }
@@ -53,27 +54,27 @@ static int print_services(const struct cli_work *work, const json_t *services)
         const json_t *instances = json_object_get(service, "instances");
         grid_cell(&grid, "%s", client_text(service, "name"));
         grid_cell(&grid, "%zu", json_array_size(instances));
-        grid_cell(&grid, "%zu", count_with(instances, "status", "passing"));
-        values_cell(&grid, instances, "mode", MODES);
-        values_cell(&grid, instances, "protocol", PROTOCOLS);
+        grid_cell(&grid, "%zu", count_instances_with_value(instances, "status", "passing"));
+        add_distinct_values_cell(&grid, instances, "mode", MODES);
+        add_distinct_values_cell(&grid, instances, "protocol", PROTOCOLS);
     }
     return cli_print_grid(work, &grid);
 }
 
 /* Prints how many nodes the response is based on and how stale it may be. If the whole cluster is
  * reachable, the note is printed only when `always` is true. */
-static int print_side(const struct cli_work *work, const json_t *answer, bool always)
+static int print_consistency_note(const struct cli_work *work, const json_t *answer, bool always)
 {
-    const char *said = client_text(answer, "consistency");
-    const char *nodes = strstr(said, "nodes=");
-    const char *age = strstr(said, "age=");
-    bool whole = strstr(said, "side=whole") != NULL;
+    const char *consistency = client_text(answer, "consistency");
+    const char *nodes = strstr(consistency, "nodes=");
+    const char *age = strstr(consistency, "age=");
+    bool whole = strstr(consistency, "side=whole") != NULL;
     char text[TEXT_MAX];
     if (work->options.json || nodes == NULL || age == NULL || (whole && !always)) {
         return CLIENT_OK;
     }
     char *slash = NULL;
-    unsigned long heard = strtoul(nodes + strlen("nodes="), &slash, 10);
+    unsigned long reachable = strtoul(nodes + strlen("nodes="), &slash, 10);
     unsigned long members = strtoul(slash + (*slash == '/' ? 1 : 0), NULL, 10);
     if (whole) {
         (void)snprintf(text, sizeof(text),
@@ -83,28 +84,29 @@ static int print_side(const struct cli_work *work, const json_t *answer, bool al
         (void)snprintf(
             text, sizeof(text),
             "\nWarning: only %lu of %lu nodes reachable%s; results may be up to %.0f s stale.\n",
-            heard, members, strstr(said, "side=majority") != NULL ? "" : " (no quorum)",
+            reachable, members, strstr(consistency, "side=majority") != NULL ? "" : " (no quorum)",
             strtod(age + strlen("age="), NULL) / 1000);
     }
     return client_print(&work->client, bytes_of_str(text));
 }
 
-/* Returns how many bytes of the first line of `output` to show: at most CHECK_SAYS_MAX, without
- * splitting a UTF-8 character. */
-static int shown_of(const char *output)
+/* Returns how many bytes of the first line of `output` to show: at most CHECK_OUTPUT_SHOWN_MAX,
+ * without splitting a UTF-8 character. */
+static int displayed_output_len(const char *output)
 {
-    return (int)text_truncate(bytes_of(output, strcspn(output, "\r\n")), CHECK_SAYS_MAX).len;
+    return (int)text_truncate(bytes_of(output, strcspn(output, "\r\n")), CHECK_OUTPUT_SHOWN_MAX)
+        .len;
 }
 
 /* Adds a table cell with the first line of a health check's output. If there is no output, shows
  * the check's name and notes instead; the notes hold the reason for maintenance mode. A new check
  * has neither output nor notes. */
-static void check_cell(struct grid *grid, const json_t *check)
+static void add_check_output_cell(struct grid *grid, const json_t *check)
 {
     const char *output = client_text(check, "output");
     const char *notes = client_text(check, "notes");
     size_t len = strcspn(output, "\r\n");
-    size_t shown = (size_t)shown_of(output);
+    size_t shown = (size_t)displayed_output_len(output);
     if (len == 0) {
         grid_cell(grid, "%s: %s", client_text(check, "name"),
                   notes[0] == '\0' ? "no result yet" : notes);
@@ -114,7 +116,7 @@ static void check_cell(struct grid *grid, const json_t *check)
 }
 
 /* The first check that does not pass, or NULL. */
-static const json_t *failing_check(const json_t *instance)
+static const json_t *first_failing_check(const json_t *instance)
 {
     const json_t *checks = json_object_get(instance, "checks");
     JSON_IN_FOREACH (check, checks) {
@@ -126,7 +128,7 @@ static const json_t *failing_check(const json_t *instance)
 }
 
 /* Formats the row's address and `port` as HOST:PORT. Returns `dest`. */
-static const char *place_text(const json_t *row, const char *port, char dest[TEXT_MAX])
+static const char *format_host_port(const json_t *row, const char *port, char dest[TEXT_MAX])
 {
     const char *address = client_text(row, "address");
     /* an IPv6 address that needs brackets */
@@ -135,11 +137,11 @@ static const char *place_text(const json_t *row, const char *port, char dest[TEX
     return dest;
 }
 
-static const char *instance_place_text(const json_t *instance, char dest[TEXT_MAX])
+static const char *format_instance_address(const json_t *instance, char dest[TEXT_MAX])
 {
     char port[TEXT_U64_MAX + 1];
     (void)snprintf(port, sizeof(port), "%llu", (unsigned long long)client_number(instance, "port"));
-    return place_text(instance, port, dest);
+    return format_host_port(instance, port, dest);
 }
 
 static int print_instances(const struct cli_work *work, const json_t *instances)
@@ -148,14 +150,14 @@ static int print_instances(const struct cli_work *work, const json_t *instances)
     struct grid grid;
     grid_init(&grid, 5, HEADINGS);
     JSON_IN_FOREACH (instance, instances) {
-        const json_t *failing = failing_check(instance);
+        const json_t *failing = first_failing_check(instance);
         char place[TEXT_MAX];
         grid_cell(&grid, "%s", client_text(instance, "id"));
         grid_cell(&grid, "%s", client_text(instance, "status"));
-        grid_cell(&grid, "%s", instance_place_text(instance, place));
+        grid_cell(&grid, "%s", format_instance_address(instance, place));
         grid_cell(&grid, "%s", client_text(instance, "node"));
         if (failing != NULL) {
-            check_cell(&grid, failing);
+            add_check_output_cell(&grid, failing);
         } else {
             grid_cell(&grid, "%s", "");
         }
@@ -165,7 +167,7 @@ static int print_instances(const struct cli_work *work, const json_t *instances)
 
 /* Copies the name of the registered service that `name` is most likely a misspelling of to `dest`.
  * Returns false if there is none. */
-static bool guess_service(const struct cli_work *work, const char *name, char dest[TEXT_MAX])
+static bool suggest_service_name(const struct cli_work *work, const char *name, char dest[TEXT_MAX])
 {
     json_t *services = NULL;
     (void)client_json(&work->client, BYTES_LITERAL("/v1/catalog/services?stale"), &services);
@@ -183,16 +185,16 @@ static bool guess_service(const struct cli_work *work, const char *name, char de
 static void warn_of_typo(const struct cli_work *work, const char *name)
 {
     char meant[TEXT_MAX];
-    if (guess_service(work, name, meant)) {
+    if (suggest_service_name(work, name, meant)) {
         (void)client_fail(&work->client, CLIENT_OK,
                           "service \"%s\" has no instances; did you mean \"%s\"?", name, meant);
     }
 }
 
-static int no_such_service(const struct cli_work *work, const char *name)
+static int report_service_not_found(const struct cli_work *work, const char *name)
 {
     char meant[TEXT_MAX];
-    if (guess_service(work, name, meant)) {
+    if (suggest_service_name(work, name, meant)) {
         (void)client_fail(&work->client, CLIENT_FAILED,
                           "service \"%s\" not found; did you mean \"%s\"?", name, meant);
     } else {
@@ -210,11 +212,11 @@ static int show_service(const struct cli_work *work, const json_t *services, con
                        : print_instances(work, json_object_get(service, "instances"));
         }
     }
-    return no_such_service(work, name);
+    return report_service_not_found(work, name);
 }
 
 /* True if the argument is "ls" or "list", and no service has that name. */
-static bool means_list(const struct cli_work *work)
+static bool is_list_argument(const struct cli_work *work)
 {
     const char *word = work->words.at[0];
     char target[sizeof("/v1/flotilla/services/list?stale")];
@@ -240,13 +242,13 @@ int cli_services(const struct cli_work *work)
     int code = client_json(&work->client, bytes_of_str(target), &answer);
     const json_t *services = json_object_get(answer, "services");
     if (code == CLIENT_OK) {
-        const bool is_named = work->words.count > 0 && !means_list(work);
+        const bool is_named = work->words.count > 0 && !is_list_argument(work);
         code = is_named             ? show_service(work, services, work->words.at[0])
                : work->options.json ? client_print_json(&work->client, services)
                                     : print_services(work, services);
     }
     if (code == CLIENT_OK) {
-        code = print_side(work, answer, false);
+        code = print_consistency_note(work, answer, false);
     }
     json_decref(answer);
     return code;
@@ -256,8 +258,8 @@ int cli_services(const struct cli_work *work)
 
 /* Builds the request target for the service named by the first argument, followed by `end`. A slash
  * in the name is percent-encoded, so that it does not end the path segment. */
-static int service_target(const struct cli_work *work, const char *end,
-                          char dest[CLIENT_TARGET_MAX])
+static int build_service_url(const struct cli_work *work, const char *end,
+                             char dest[CLIENT_TARGET_MAX])
 {
     struct buf name;
     buf_init(&name, CLIENT_TARGET_MAX / 2);
@@ -282,14 +284,14 @@ int cli_service_mode(const struct cli_work *work)
     if (own) {
         (void)snprintf(body, sizeof(body), "{\"mode\":\"%.2s\"}", mode);
     }
-    CLIENT_TRY(service_target(work, "/mode", target));
+    CLIENT_TRY(build_service_url(work, "/mode", target));
     CLIENT_TRY(client_do(&work->client, own ? HTTP1_METHOD_PUT : HTTP1_METHOD_DELETE,
                          bytes_of_str(target), bytes_of_str(body)));
     warn_of_typo(work, work->words.at[0]);
     return CLIENT_OK;
 }
 
-static void add_reasons(struct grid *grid, const json_t *row, const char *label)
+static void add_out_of_rotation_reasons(struct grid *grid, const json_t *row, const char *label)
 {
     const json_t *reasons = json_object_get(row, "why_not");
     for (size_t i = 0; i < json_array_size(reasons); i++) {
@@ -306,7 +308,7 @@ static void add_reasons(struct grid *grid, const json_t *row, const char *label)
 
 /* Describes how an instance was registered, for example "via consul at n1, CP, by
  * anonymous@10.0.0.7". Returns `dest`. */
-static const char *registration_text(const json_t *row, char dest[TEXT_MAX])
+static const char *describe_registration(const json_t *row, char dest[TEXT_MAX])
 {
     const char *protocol = client_text(row, "protocol");
     const char *who = client_text(row, "who");
@@ -321,29 +323,31 @@ static void add_instance_rows(struct grid *grid, const json_t *instance)
 {
     char text[TEXT_MAX];
     const json_t *checks = json_object_get(instance, "checks");
-    const json_t *doubles = json_object_get(instance, "doubles");
+    const json_t *duplicates = json_object_get(instance, "doubles");
     grid_cell(grid, "%s",
               json_is_true(json_object_get(instance, "served")) ? "IN ROTATION"
                                                                 : "OUT OF ROTATION");
-    grid_cell(grid, "%s at %s", client_text(instance, "id"), instance_place_text(instance, text));
-    add_reasons(grid, instance, "reason");
+    grid_cell(grid, "%s at %s", client_text(instance, "id"),
+              format_instance_address(instance, text));
+    add_out_of_rotation_reasons(grid, instance, "reason");
     grid_cell(grid, "  registered");
-    grid_cell(grid, "%s", registration_text(instance, text));
+    grid_cell(grid, "%s", describe_registration(instance, text));
     JSON_IN_FOREACH (check, checks) {
         const char *type = client_text(check, "type");
         const char *output = client_text(check, "output");
         grid_cell(grid, "  check");
         grid_cell(grid, "%s%s%s%s %s%s%.*s", client_text(check, "id"), type[0] != '\0' ? " (" : "",
                   type, type[0] != '\0' ? ")" : "", client_text(check, "status"),
-                  output[0] != '\0' ? ": " : "", shown_of(output), output);
+                  output[0] != '\0' ? ": " : "", displayed_output_len(output), output);
     }
-    JSON_IN_FOREACH (other, doubles) {
+    JSON_IN_FOREACH (other, duplicates) {
         bool ghost = json_is_true(json_object_get(other, "ghost"));
         grid_cell(grid, "  %s", ghost ? "stale" : "duplicate");
-        grid_cell(grid, "%s, %s%s: %s", client_text(other, "id"), registration_text(other, text),
+        grid_cell(grid, "%s, %s%s: %s", client_text(other, "id"),
+                  describe_registration(other, text),
                   ghost ? ", left by an earlier process at this address" : "",
                   client_text(other, "state"));
-        add_reasons(grid, other, "");
+        add_out_of_rotation_reasons(grid, other, "");
     }
 }
 
@@ -367,10 +371,10 @@ static int print_service(const struct cli_work *work, const json_t *service)
         add_instance_rows(&grid, json_array_get(instances, i));
     }
     CLIENT_TRY(cli_print_grid(work, &grid));
-    return print_side(work, service, true);
+    return print_consistency_note(work, service, true);
 }
 
-static int ask_service(const struct cli_work *work, const char *target, json_t **ret_service)
+static int fetch_service(const struct cli_work *work, const char *target, json_t **ret_service)
 {
     const struct client *client = &work->client;
     struct http_reply reply;
@@ -379,7 +383,7 @@ static int ask_service(const struct cli_work *work, const char *target, json_t *
     CLIENT_TRY(code);
     if (reply.status == 404 &&
         http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Reason")).len > 0) {
-        code = no_such_service(work, work->words.at[0]);
+        code = report_service_not_found(work, work->words.at[0]);
     } else if (reply.status != 200 || client_parse(buf_bytes(&reply.body), ret_service) != ERR_OK) {
         code = client_refused(client, &reply);
     }
@@ -389,14 +393,14 @@ static int ask_service(const struct cli_work *work, const char *target, json_t *
 
 int cli_service(const struct cli_work *work)
 {
-    if (means_list(work)) {
+    if (is_list_argument(work)) {
         return cli_services(work);
     }
     char target[CLIENT_TARGET_MAX];
     json_t *service = NULL;
-    int code = service_target(work, work->options.stale ? "?stale" : "", target);
+    int code = build_service_url(work, work->options.stale ? "?stale" : "", target);
     if (code == CLIENT_OK) {
-        code = ask_service(work, target, &service);
+        code = fetch_service(work, target, &service);
     }
     if (code == CLIENT_OK) {
         code = work->options.json ? client_print_json(&work->client, service)
@@ -408,14 +412,14 @@ int cli_service(const struct cli_work *work)
 
 /* ---- service deregister ---------------------------------------------------------------------- */
 
-struct selection {
+struct instance_selection {
     const char *id;   /* NULL: any instance */
     const char *node; /* NULL: any node */
     const json_t *found;
     size_t count;
 };
 
-static void select_row(struct selection *selection, const json_t *row)
+static void select_instance_if_matching(struct instance_selection *selection, const json_t *row)
 {
     if ((selection->id == NULL || strcmp(client_text(row, "id"), selection->id) == 0) &&
         (selection->node == NULL || strcmp(client_text(row, "node"), selection->node) == 0)) {
@@ -432,13 +436,13 @@ static int select_instance(const struct cli_work *work, const json_t *service,
     const struct discovery_cli_options *options = work->own;
     const char *name = work->words.at[0];
     const json_t *instances = json_object_get(service, "instances");
-    struct selection selection = {.id = work->words.count > 1 ? work->words.at[1] : NULL,
-                                  .node = options->node};
+    struct instance_selection selection = {.id = work->words.count > 1 ? work->words.at[1] : NULL,
+                                           .node = options->node};
     JSON_IN_FOREACH (instance, instances) {
-        const json_t *doubles = json_object_get(instance, "doubles");
-        select_row(&selection, instance);
-        JSON_IN_FOREACH (other, doubles) {
-            select_row(&selection, other);
+        const json_t *duplicates = json_object_get(instance, "doubles");
+        select_instance_if_matching(&selection, instance);
+        JSON_IN_FOREACH (other, duplicates) {
+            select_instance_if_matching(&selection, other);
         }
     }
     if (selection.count == 1) {
@@ -457,7 +461,7 @@ static int select_instance(const struct cli_work *work, const json_t *service,
 }
 
 /* The service and node are part of the target, because an instance ID alone is not unique. */
-static enum err deregister_target(const json_t *service, const json_t *instance, struct buf *to)
+static enum err build_deregister_url(const json_t *service, const json_t *instance, struct buf *to)
 {
     TRY(buf_append(to, BYTES_LITERAL("/v1/agent/service/deregister/")));
     TRY(text_percent_encode(bytes_of_str(client_text(instance, "id")), "", to));
@@ -475,7 +479,7 @@ static int deregister_instance(const struct cli_work *work, const json_t *servic
     char what[TEXT_MAX];
     (void)snprintf(what, sizeof(what), "instance %.300s of service %.300s (%.300s)",
                    client_text(instance, "id"), client_text(service, "name"),
-                   instance_place_text(instance, place));
+                   format_instance_address(instance, place));
     text_hide_controls((uint8_t *)what, strlen(what));
     if (strcmp(protocol, "fleet") == 0) {
         return client_next(
@@ -490,7 +494,7 @@ static int deregister_instance(const struct cli_work *work, const json_t *servic
     struct buf target;
     buf_init(&target, CLIENT_TARGET_MAX);
     int code =
-        deregister_target(service, instance, &target) == ERR_OK
+        build_deregister_url(service, instance, &target) == ERR_OK
             ? client_do(&work->client, HTTP1_METHOD_PUT, buf_bytes(&target), bytes_of(NULL, 0))
             : client_fail(&work->client, CLIENT_FAILED, "the instance ID is too long");
     buf_done(&target);
@@ -507,8 +511,8 @@ int cli_service_deregister(const struct cli_work *work)
     char target[CLIENT_TARGET_MAX];
     json_t *service = NULL;
     const json_t *instance = NULL;
-    CLIENT_TRY(service_target(work, "", target));
-    CLIENT_TRY(ask_service(work, target, &service));
+    CLIENT_TRY(build_service_url(work, "", target));
+    CLIENT_TRY(fetch_service(work, target, &service));
     int code = select_instance(work, service, &instance);
     if (code == CLIENT_OK) {
         code = deregister_instance(work, service, instance);
@@ -520,11 +524,11 @@ int cli_service_deregister(const struct cli_work *work)
 /* ---- service history ------------------------------------------------------------------------- */
 
 /* Maps each event name to its description and to the field that holds its details. */
-static const struct happening {
+static const struct event_description {
     const char *event;
-    const char *words;
-    const char *more;
-} HAPPENINGS[] = {
+    const char *text;
+    const char *detail_field;
+} EVENT_DESCRIPTIONS[] = {
     {"instance_changed", "changed", "what"},
     {"instance_critical", "failing", "reason"},
     {"instance_well", "healthy", ""},
@@ -540,21 +544,22 @@ static const struct happening {
     {"mode_changed", "mode", "mode"},
 };
 
-static void happening_cell(struct grid *grid, const json_t *change, const char *key)
+static void add_event_cell(struct grid *grid, const json_t *change, const char *key)
 {
     const char *event = client_text(change, key);
     const char *how = client_text(change, "how");
     char place[TEXT_MAX];
-    for (size_t i = 0; i < COUNT_OF(HAPPENINGS); i++) {
-        const char *more = client_text(change, HAPPENINGS[i].more);
-        if (strcmp(event, HAPPENINGS[i].event) == 0) {
-            grid_cell(grid, "%s%s%s", HAPPENINGS[i].words, more[0] != '\0' ? ": " : "", more);
+    for (size_t i = 0; i < COUNT_OF(EVENT_DESCRIPTIONS); i++) {
+        const char *more = client_text(change, EVENT_DESCRIPTIONS[i].detail_field);
+        if (strcmp(event, EVENT_DESCRIPTIONS[i].event) == 0) {
+            grid_cell(grid, "%s%s%s", EVENT_DESCRIPTIONS[i].text, more[0] != '\0' ? ": " : "",
+                      more);
             return;
         }
     }
     if (strcmp(event, "instance_came") == 0) {
         grid_cell(grid, "registered: %s, %s, %s",
-                  place_text(change, client_text(change, "port"), place),
+                  format_host_port(change, client_text(change, "port"), place),
                   client_text(change, "mode"), client_text(change, "status"));
     } else if (strcmp(event, "instance_gone") == 0) {
         grid_cell(grid, "%s", how[0] != '\0' ? how : "deregistered");
@@ -569,7 +574,7 @@ static int print_service_history(const struct cli_work *work, const json_t *chan
                                                 {"INSTANCE", "instance", cli_field_cell},
                                                 {"PROTOCOL", "protocol", cli_field_cell},
                                                 {"AUTHOR", "who", cli_field_cell},
-                                                {"EVENT", "event", happening_cell}};
+                                                {"EVENT", "event", add_event_cell}};
     if (json_array_size(changes) == 0) {
         warn_of_typo(work, work->words.at[0]);
         return client_print(&work->client,
@@ -581,6 +586,6 @@ static int print_service_history(const struct cli_work *work, const json_t *chan
 int cli_service_history(const struct cli_work *work)
 {
     char target[CLIENT_TARGET_MAX];
-    CLIENT_TRY(service_target(work, "/history", target));
+    CLIENT_TRY(build_service_url(work, "/history", target));
     return cli_show(work, target, "changes", print_service_history);
 }
