@@ -47,8 +47,8 @@ static const struct machine_kind COORDINATES[] = {
     {COORDINATE_CMD_PUT, 2, "coordinate_put", coordinate_apply, coordinate_apply},
 };
 
-static enum err encode_discovery_row(struct restore_rows *rows, enum table_id table,
-                                     struct bytes key, struct bytes value, uint16_t *ret_kind)
+static enum err encode_row_for_restore(struct restore_rows *rows, enum table_id table,
+                                       struct bytes key, struct bytes value, uint16_t *ret_kind)
 {
     switch ((int)table) {
     case TABLE_INSTANCES:
@@ -80,21 +80,22 @@ static enum err encode_discovery_row(struct restore_rows *rows, enum table_id ta
     }
 }
 
-static enum err stop_at_first(void *context, const struct registry_check *check)
+static enum err stop_at_first_check(void *context, const struct registry_check *check)
 {
     (void)check;
     *(bool *)context = true;
     return ERR_FULL; /* stops the iteration: one check is enough */
 }
 
-static bool owns_checks(struct table_txn *txn, uint32_t node)
+static bool node_owns_checks(struct table_txn *txn, uint32_t node)
 {
     bool any = false;
-    enum err err = registry_owner_checks(txn, node, stop_at_first, &any);
+    enum err err = registry_owner_checks(txn, node, stop_at_first_check, &any);
     return any || (err != ERR_OK && err != ERR_FULL);
 }
 
-static enum err encode_reassign(uint32_t from, uint32_t to, struct buf *body, uint16_t *ret_kind)
+static enum err encode_check_reassignment(uint32_t from, uint32_t to, struct buf *body,
+                                          uint16_t *ret_kind)
 {
     *ret_kind = REGISTRY_CMD_CHECKS_REASSIGN;
     return registry_reassign_encode(&(struct registry_reassign){.from = from, .to = to}, body);
@@ -102,10 +103,10 @@ static enum err encode_reassign(uint32_t from, uint32_t to, struct buf *body, ui
 
 static const struct machine_hooks HOOKS = {
     .gc[1] = {lock_is_untidy, lock_tidy},
-    .encode_row = encode_discovery_row,
+    .encode_row = encode_row_for_restore,
     .check_owner_after = registry_owner_after,
-    .owns_checks = owns_checks,
-    .encode_reassign = encode_reassign,
+    .owns_checks = node_owns_checks,
+    .encode_reassign = encode_check_reassignment,
 };
 
 const struct machine_subsystem DISCOVERY_MACHINE = {
