@@ -23,7 +23,7 @@ static void set_defaults(void *settings)
         .dns = {.domains = "consul", .udp_answers = DNS_UDP_ANSWERS_DEFAULT}};
 }
 
-static enum err check_eureka(const void *settings, void *dest, struct planner *p)
+static enum err plan_eureka_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct discovery_settings *given = settings;
     struct discovery_server_plan *plan = dest;
@@ -51,8 +51,8 @@ static enum err check_eureka(const void *settings, void *dest, struct planner *p
     return ERR_OK;
 }
 
-static enum err plan_dns_numbers(const struct dns_settings *given, struct dns_cfg *cfg,
-                                 struct planner *p)
+static enum err plan_dns_numeric_settings(const struct dns_settings *given, struct dns_cfg *cfg,
+                                          struct planner *p)
 {
     if (given->node_ttl > DNS_TTL_MAX_S) {
         return PLANNER_REJECT(p, "--dns-node-ttl: must be at most %d seconds", DNS_TTL_MAX_S);
@@ -69,8 +69,8 @@ static enum err plan_dns_numbers(const struct dns_settings *given, struct dns_cf
     return ERR_OK;
 }
 
-static enum err plan_dns_lists(const struct dns_settings *given, struct dns_cfg *cfg,
-                               struct planner *p)
+static enum err plan_dns_list_settings(const struct dns_settings *given, struct dns_cfg *cfg,
+                                       struct planner *p)
 {
     uint32_t ttl_s = 0;
     if (dns_domains_parse(bytes_of_str(given->domains), cfg, p->note) != ERR_OK) {
@@ -88,7 +88,7 @@ static enum err plan_dns_lists(const struct dns_settings *given, struct dns_cfg 
     return planner_check_networks(p, "dns-clients", given->clients);
 }
 
-static enum err check_dns(const void *settings, void *dest, struct planner *p)
+static enum err plan_dns_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct dns_settings *given = &((const struct discovery_settings *)settings)->dns;
     struct discovery_server_plan *plan = dest;
@@ -103,8 +103,8 @@ static enum err check_dns(const void *settings, void *dest, struct planner *p)
     if (!text_is_off(bytes_of_str(text))) {
         TRY(planner_listen(p, "dns", text, PLANNER_TOKENS, &plan->dns.addr));
     }
-    TRY(plan_dns_numbers(given, &plan->dns, p));
-    return plan_dns_lists(given, &plan->dns, p);
+    TRY(plan_dns_numeric_settings(given, &plan->dns, p));
+    return plan_dns_list_settings(given, &plan->dns, p);
 }
 
 /* ---- components ------------------------------------------------------------------------------ */
@@ -181,8 +181,8 @@ static const struct flag DNS_FLAGS[] = {
 };
 
 static const struct settings_section SECTIONS[] = {
-    {500, check_eureka, FLAG_TABLE(EUREKA_FLAGS)},
-    {550, check_dns, FLAG_TABLE(DNS_FLAGS)},
+    {500, plan_eureka_settings, FLAG_TABLE(EUREKA_FLAGS)},
+    {550, plan_dns_settings, FLAG_TABLE(DNS_FLAGS)},
 };
 
 static const struct listener LISTENERS[] = {
