@@ -8,8 +8,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static const struct dns_cfg base = {.udp_answers = DNS_UDP_ANSWERS_DEFAULT};
-    static struct dns_override first;
-    static struct dns_override second;
+    static struct dns_agent_settings first;
+    static struct dns_agent_settings second;
     uint8_t dest[DNS_OVERRIDE_QUERY_MAX];
     struct dnsmsg_query query;
     enum dnsmsg_code code = DNSMSG_NOERROR;
@@ -19,7 +19,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     CHECK(dns_override_read(dns_override_write(&first.cfg, &query, dest), &base, &second));
     CHECK(first.cfg.only_passing == second.cfg.only_passing &&
-          first.cfg.is_silent == second.cfg.is_silent &&
+          first.cfg.never_truncates == second.cfg.never_truncates &&
           first.cfg.node_ttl_s == second.cfg.node_ttl_s &&
           first.cfg.udp_answers == second.cfg.udp_answers &&
           first.cfg.addresses == second.cfg.addresses &&

@@ -51,7 +51,7 @@ struct dns_lookup {
     struct udp_path path;
     size_t max; /* maximum size of the response, in bytes */
     struct dnsmsg_query query;
-    struct dns_forward forward;
+    struct dns_forward_request forward;
     bool is_admitted; /* true if the client may use the port without a server's approval */
     struct http_field fields[2];
     uint8_t message[];
@@ -81,7 +81,7 @@ static void finish_lookup_with_code(struct dns_lookup *lookup, enum dnsmsg_code 
     finish_lookup(lookup, dns_relay_empty_response(&lookup->query, code, flags, message));
 }
 
-static void on_recursor_response(struct dns_forward *forward, struct bytes response)
+static void on_recursor_response(struct dns_forward_request *forward, struct bytes response)
 {
     finish_lookup(CONTAINER_OF(forward, struct dns_lookup, forward), response);
 }
@@ -112,7 +112,7 @@ static void on_server_dns_response(struct agent_rpc *rpc, enum err err)
 static void forward_lookup(struct dns_lookup *lookup, struct bytes message)
 {
     struct agent *agent = lookup->agent;
-    lookup->forward = (struct dns_forward){
+    lookup->forward = (struct dns_forward_request){
         .query = &lookup->query, .max = lookup->max, .on_response = on_recursor_response};
     if (agent->dns.forwarder != NULL && lookup->is_admitted &&
         dns_forwarder_start(agent->dns.forwarder, &lookup->forward)) {

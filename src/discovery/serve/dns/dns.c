@@ -41,7 +41,7 @@ struct dns {
     struct ip_set clients;
     uint8_t token[ACCESS_HASH_BYTES];
     uint32_t count;
-    struct dns_edge *edges;
+    struct dns_thread_state *edges;
     struct dns_metric *metrics;
     _Atomic uint32_t running; /* number of edge threads that have not stopped yet */
     void (*on_stopped)(void *self);
@@ -55,14 +55,14 @@ struct dns {
 
 /* ---- stopping -------------------------------------------------------------------------------- */
 
-void dns_edge_release(struct dns_edge *edge)
+void dns_edge_release(struct dns_thread_state *edge)
 {
     struct dns *dns = edge->dns;
     if (--edge->open > 0) {
         return;
     }
     dns_zone_close(&edge->zone);
-    dns_shelf_clear(&edge->cache);
+    dns_lru_clear(&edge->cache);
     buf_done(&edge->chosen);
     mem_free(edge->picked);
     mem_free(edge->message);
@@ -75,19 +75,19 @@ void dns_edge_release(struct dns_edge *edge)
 
 static void on_dns_udp_closed(struct udp_socket *udp)
 {
-    dns_edge_release(CONTAINER_OF(udp, struct dns_edge, udp));
+    dns_edge_release(CONTAINER_OF(udp, struct dns_thread_state, udp));
 }
 
 static void on_dns_listener_closed(struct tcp_listener *listener)
 {
-    dns_edge_release(CONTAINER_OF(listener, struct dns_edge, listener));
+    dns_edge_release(CONTAINER_OF(listener, struct dns_thread_state, listener));
 }
 
 static void stop_dns_edge(void *self)
 {
-    struct dns_edge *edge = self;
+    struct dns_thread_state *edge = self;
     token_cache_cancel(&edge->tokens);
-    dns_lookups_end(edge);
+    dns_lookups_abort(edge);
     dns_conns_close(edge);
     if (edge->has_udp) {
         udp_close(&edge->udp, on_dns_udp_closed);
@@ -121,16 +121,16 @@ void dns_free(struct dns *dns)
 
 /* ---- starting -------------------------------------------------------------------------------- */
 
-static void post_dns_done(void *self)
+static void post_done_semaphore(void *self)
 {
     (void)sem_post(&((struct dns *)self)->done);
 }
 
 /* Starts receiving queries once the ACL tokens are loaded. Until then queries stay queued in the
  * kernel, including queries that arrive during an upgrade. */
-static void on_tokens_known(struct token_cache_wait *wait, enum err err)
+static void on_tokens_loaded(struct token_cache_wait *wait, enum err err)
 {
-    struct dns_edge *edge = CONTAINER_OF(wait, struct dns_edge, tokens);
+    struct dns_thread_state *edge = CONTAINER_OF(wait, struct dns_thread_state, tokens);
     (void)err; /* after an error, responses report "not ready" */
     udp_recv_start(&edge->udp, dns_on_datagrams);
     if (edge->has_tcp) {
@@ -138,7 +138,7 @@ static void on_tokens_known(struct token_cache_wait *wait, enum err err)
     }
 }
 
-static enum err listen_on_edge(struct dns_edge *edge, struct err_note *note)
+static enum err listen_on_edge(struct dns_thread_state *edge, struct err_note *note)
 {
     enum err err = udp_listen(&edge->udp, edge->loop, &edge->cfg->addr, note);
     edge->has_udp = err == ERR_OK;
@@ -152,14 +152,14 @@ static enum err listen_on_edge(struct dns_edge *edge, struct err_note *note)
         tcp_listener_pause(&edge->listener);
     }
     if (err == ERR_OK && token_cache_table(edge->node) != NULL) {
-        on_tokens_known(&edge->tokens, ERR_OK);
+        on_tokens_loaded(&edge->tokens, ERR_OK);
     } else if (err == ERR_OK) {
         token_cache_catch_up(edge->node, &edge->tokens);
     }
     return err;
 }
 
-static struct limit_table rates_new(size_t count)
+static struct limit_table rate_limit_table_new(size_t count)
 {
     return (struct limit_table){.buckets = mem_alloc_array(count, sizeof(struct limit_bucket)),
                                 .count = count};
@@ -167,19 +167,20 @@ static struct limit_table rates_new(size_t count)
 
 static void start_dns_edge(void *self)
 {
-    struct dns_edge *edge = self;
+    struct dns_thread_state *edge = self;
     struct dns *dns = edge->dns;
     edge->loop = node_edge_loop(edge->node);
     edge->open = 1; /* this reference is released on stop */
-    edge->tokens.done = on_tokens_known;
-    edge->networks = rates_new(net_addr_is_loopback(&dns->cfg.addr) ? LIMIT_WAYS : NETWORK_BUCKETS);
-    edge->totals = rates_new(LIMIT_WAYS);
+    edge->tokens.done = on_tokens_loaded;
+    edge->networks =
+        rate_limit_table_new(net_addr_is_loopback(&dns->cfg.addr) ? LIMIT_WAYS : NETWORK_BUCKETS);
+    edge->totals = rate_limit_table_new(LIMIT_WAYS);
     edge->picked = mem_resize(NULL, DNS_PICKED_MAX * sizeof(*edge->picked));
     list_init(&edge->tokens.link);
     list_init(&edge->conns);
     list_init(&edge->lookups);
     buf_init(&edge->chosen, CHOSEN_BYTES);
-    dns_shelf_init(&edge->cache, DNS_CACHE_BYTES);
+    dns_lru_init(&edge->cache, DNS_CACHE_BYTES);
     enum err err = dns_zone_open(&edge->zone, edge->node, edge->cfg);
     if (dns->err == ERR_OK) {
         dns->err = err;
@@ -187,7 +188,7 @@ static void start_dns_edge(void *self)
     if (dns->err == ERR_OK) {
         dns->err = listen_on_edge(edge, &dns->note);
     }
-    post_dns_done(dns);
+    post_done_semaphore(dns);
 }
 
 static void add_dns_metrics(struct dns *dns, struct metrics_set *set)
@@ -253,7 +254,7 @@ enum err dns_start(struct node *node, const struct dns_cfg *cfg, struct dns **re
     dns->edges = mem_alloc_aligned(64, dns->count * sizeof(*dns->edges));
     atomic_store(&dns->running, dns->count);
     for (uint32_t i = 0; i < dns->count; i++) {
-        struct dns_edge *edge = &dns->edges[i];
+        struct dns_thread_state *edge = &dns->edges[i];
         edge->dns = dns;
         edge->cfg = &dns->cfg;
         edge->clients = &dns->clients;
@@ -266,7 +267,7 @@ enum err dns_start(struct node *node, const struct dns_cfg *cfg, struct dns **re
     err = dns->err;
     if (err != ERR_OK) {
         *note = dns->note;
-        dns_stop(dns, post_dns_done, dns);
+        dns_stop(dns, post_done_semaphore, dns);
         semaphore_wait(&dns->done);
         dns_free(dns);
         return err_note_wrap(note, err, "dns");

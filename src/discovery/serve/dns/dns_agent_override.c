@@ -41,10 +41,10 @@ static void override_write_rules(const struct dns_cfg *own, const struct dnsmsg_
     struct bytes rules = bytes_of_str(own->service_ttls != NULL ? own->service_ttls : "");
     char one[sizeof("4294967295")];
     if (rules.len > DNS_OVERRIDE_RULES_MAX) {
-        struct dns_subject subject;
+        struct dns_parsed_name subject;
         uint32_t ttl_s = 0;
-        dns_subject_of(own, &query->question.name, &subject);
-        CHECK_OK(dns_ttl_of(rules, subject.name, &ttl_s, NULL));
+        dns_parse_name(own, &query->question.name, &subject);
+        CHECK_OK(dns_ttl_from_rules(rules, subject.name, &ttl_s, NULL));
         (void)snprintf(one, sizeof(one), "%u", ttl_s);
         rules = bytes_of_str(one);
     }
@@ -58,7 +58,7 @@ struct bytes dns_override_write(const struct dns_cfg *own, const struct dnsmsg_q
     struct buf data = {.data = storage, .cap = sizeof(storage), .max = sizeof(storage)};
     struct writer w = writer_of(&data);
     write_u8(&w, (uint8_t)((own->only_passing ? OVERRIDE_ONLY_PASSING : 0) |
-                           (own->is_silent ? OVERRIDE_SILENT : 0) |
+                           (own->never_truncates ? OVERRIDE_SILENT : 0) |
                            (own->recursor_count > 0 ? OVERRIDE_RECURSES : 0)));
     write_u32(&w, own->node_ttl_s);
     write_u16(&w, (uint16_t)own->udp_answers);
@@ -81,14 +81,14 @@ struct bytes dns_override_write(const struct dns_cfg *own, const struct dnsmsg_q
     return bytes_of(dest, len);
 }
 
-static bool override_apply(struct bytes data, struct dns_override *override)
+static bool override_apply(struct bytes data, struct dns_agent_settings *override)
 {
     struct dns_cfg *cfg = &override->cfg;
     struct reader r = reader_of(data);
     uint32_t ttl_s = 0;
     uint8_t flags = read_u8(&r);
     cfg->only_passing = (flags & OVERRIDE_ONLY_PASSING) != 0;
-    cfg->is_silent = (flags & OVERRIDE_SILENT) != 0;
+    cfg->never_truncates = (flags & OVERRIDE_SILENT) != 0;
     override->agent_recurses = (flags & OVERRIDE_RECURSES) != 0;
     cfg->node_ttl_s = read_u32(&r);
     cfg->udp_answers = read_u16(&r);
@@ -99,12 +99,12 @@ static bool override_apply(struct bytes data, struct dns_override *override)
     return reader_ok(&r) && cfg->node_ttl_s <= DNS_TTL_MAX_S && cfg->udp_answers > 0 &&
            dns_domains_parse(domains, cfg, NULL) == ERR_OK && cfg->domain_count > 0 &&
            bytes_to_cstr(rules, override->rules, sizeof(override->rules)) == ERR_OK &&
-           (rules.len == 0 ||
-            dns_ttl_of(bytes_of_str(override->rules), BYTES_LITERAL(""), &ttl_s, NULL) == ERR_OK);
+           (rules.len == 0 || dns_ttl_from_rules(bytes_of_str(override->rules), BYTES_LITERAL(""),
+                                                 &ttl_s, NULL) == ERR_OK);
 }
 
 bool dns_override_read(struct bytes message, const struct dns_cfg *base,
-                       struct dns_override *ret_override)
+                       struct dns_agent_settings *ret_override)
 {
     struct dnsmsg_reader reader;
     struct dnsmsg_question question;

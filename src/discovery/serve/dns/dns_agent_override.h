@@ -13,7 +13,7 @@ enum {
     DNS_OVERRIDE_QUERY_MAX = 2048
 };
 
-struct dns_override {
+struct dns_agent_settings {
     struct dns_cfg cfg;                     /* the server's settings, changed as the agent asks */
     bool agent_recurses;                    /* true if the agent has its own recursors */
     char rules[DNS_OVERRIDE_RULES_MAX + 1]; /* storage for cfg.service_ttls */
@@ -26,6 +26,6 @@ struct bytes dns_override_write(const struct dns_cfg *own, const struct dnsmsg_q
 /* Applies the settings in the query `message` to a copy of `base`. Returns false if the query has
  * no valid settings; `*ret_override` is then undefined. */
 bool dns_override_read(struct bytes message, const struct dns_cfg *base,
-                       struct dns_override *ret_override);
+                       struct dns_agent_settings *ret_override);
 
 #endif

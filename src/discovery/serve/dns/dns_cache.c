@@ -9,19 +9,19 @@ enum {
     SOA_MINIMUM_AT = 16
 };
 
-struct kept_answer {
-    struct dns_item item;
+struct cached_response {
+    struct dns_lru_item item;
     clk_ns since;
     uint32_t ttl_s;
     size_t len;
     uint8_t message[];
 };
 
-struct bytes dns_cache_key(const struct dns_ask *ask, uint8_t dest[DNS_KEY_MAX])
+struct bytes dns_cache_key(const struct dns_request *request, uint8_t dest[DNS_KEY_MAX])
 {
-    const struct dnsmsg_query *query = &ask->query;
+    const struct dnsmsg_query *query = &request->query;
     struct dnsmsg_name name;
-    dnsmsg_name_lower(dns_ask_name(ask), &name);
+    dnsmsg_name_lower(dns_request_current_name(request), &name);
     put_u16(dest, query->question.type);
     put_u16(dest + 2, query->question.class);
     dest[4] = (uint8_t)((query->flags & DNSMSG_CD) | query->wants_dnssec);
@@ -40,27 +40,27 @@ uint32_t dns_cache_ttl_s(const struct dnsmsg_record *record)
     return ttl_s < most_s ? ttl_s : most_s;
 }
 
-bool dns_cache_answer(struct dns_ask *ask, struct bytes key)
+bool dns_respond_from_cache(struct dns_request *request, struct bytes key)
 {
-    struct dns_edge *edge = ask->edge;
-    struct dns_item *item = dns_shelf_find(&edge->cache, key);
+    struct dns_thread_state *edge = request->edge;
+    struct dns_lru_item *item = dns_lru_find(&edge->cache, key);
     if (item == NULL) {
         return false;
     }
-    const struct kept_answer *kept = CONTAINER_OF(item, struct kept_answer, item);
+    const struct cached_response *kept = CONTAINER_OF(item, struct cached_response, item);
     uint64_t age_s = (loop_now(edge->loop) - kept->since) / CLK_S(1);
     if (age_s >= kept->ttl_s) {
-        dns_shelf_drop(&edge->cache, item);
+        dns_lru_remove(&edge->cache, item);
         return false;
     }
     metric_add(&edge->stats.cached, 1);
-    dns_answer_foreign(ask, bytes_of(kept->message, kept->len), (uint32_t)age_s);
+    dns_respond_from_recursor(request, bytes_of(kept->message, kept->len), (uint32_t)age_s);
     return true;
 }
 
 /* Computes how long a recursor's response may be cached. A negative response is cached only if it
  * has an SOA record, and only as long as that record allows. */
-static enum err time_to_keep(struct bytes message, uint32_t *ret_ttl_s)
+static enum err compute_cache_ttl(struct bytes message, uint32_t *ret_ttl_s)
 {
     struct dnsmsg_reader reader;
     struct dnsmsg_question question;
@@ -81,19 +81,19 @@ static enum err time_to_keep(struct bytes message, uint32_t *ret_ttl_s)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-bool dns_cache_put(struct dns_edge *edge, struct bytes key, struct bytes message)
+bool dns_cache_put(struct dns_thread_state *edge, struct bytes key, struct bytes message)
 {
     uint32_t ttl_s = 0;
-    if (time_to_keep(message, &ttl_s) != ERR_OK) {
+    if (compute_cache_ttl(message, &ttl_s) != ERR_OK) {
         return false;
     }
     if (ttl_s > 0) {
-        struct kept_answer *kept = dns_shelf_add(&edge->cache, key, sizeof(*kept) + message.len);
+        struct cached_response *kept = dns_lru_add(&edge->cache, key, sizeof(*kept) + message.len);
         kept->since = loop_now(edge->loop);
         kept->ttl_s = ttl_s;
         kept->len = message.len;
         memcpy(kept->message, message.data, message.len);
-        dns_shelf_trim(&edge->cache);
+        dns_lru_trim(&edge->cache);
     }
     return true;
 }

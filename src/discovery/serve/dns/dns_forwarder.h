@@ -11,11 +11,11 @@
 struct dns_forwarder;
 
 /* A query for the forwarder. The caller allocates it and keeps it until `on_response` is called. */
-struct dns_forward {
+struct dns_forward_request {
     const struct dnsmsg_query *query; /* must be valid */
     size_t max;                       /* maximum response size in bytes */
     /* Gets the response, which is valid only during the call. */
-    void (*on_response)(struct dns_forward *forward, struct bytes response);
+    void (*on_response)(struct dns_forward_request *forward, struct bytes response);
 };
 
 /* Creates a forwarder. `cfg` is borrowed and must have a recursor. */
@@ -26,11 +26,11 @@ void dns_forwarder_free(struct dns_forwarder *forwarder);
 
 /* Resolves a query whose name is outside the domains, and responds now or later. Returns false,
  * without responding, for a query that must go to a server first. */
-bool dns_forwarder_start(struct dns_forwarder *forwarder, struct dns_forward *forward);
+bool dns_forwarder_start(struct dns_forwarder *forwarder, struct dns_forward_request *forward);
 /* Continues a query from the server's `response`, which is empty if no server responded. The
  * recursors are needed for a name outside the domains, for an address that the catalog does not
  * have, and for an alias of an outside name. Returns false, without responding, in other cases. */
-bool dns_forwarder_continue(struct dns_forwarder *forwarder, struct dns_forward *forward,
+bool dns_forwarder_continue(struct dns_forwarder *forwarder, struct dns_forward_request *forward,
                             struct bytes response);
 
 #endif

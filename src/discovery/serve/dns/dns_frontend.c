@@ -33,44 +33,45 @@ static bool is_private_address(const struct net_addr *addr)
            ip >> 16 == 0xa9fe;
 }
 
-bool dns_ask_weigh(struct dns_ask *ask)
+bool dns_request_classify_source(struct dns_request *request)
 {
-    const struct dns_cfg *cfg = ask->edge->cfg;
-    struct net_addr peer = ask->path.peer;
+    const struct dns_cfg *cfg = request->edge->cfg;
+    struct net_addr peer = request->path.peer;
     net_addr_unmap(&peer);
-    ask->is_stranger = false;
+    request->is_remote = false;
     if (!net_addr_is_loopback(&peer)) {
-        struct net_addr here = ask->path.local.len > 0 ? ask->path.local : cfg->addr;
+        struct net_addr here = request->path.local.len > 0 ? request->path.local : cfg->addr;
         net_addr_unmap(&here);
         here = net_addr_with_port(&here, net_addr_port(&peer));
-        ask->is_stranger = !net_addr_eq(&here, &peer);
+        request->is_remote = !net_addr_eq(&here, &peer);
     }
-    bool is_known = !ask->is_stranger || net_set_has(ask->edge->clients, &peer);
-    ask->may_recurse = is_known || is_private_address(&peer);
+    bool is_known = !request->is_remote || net_set_has(request->edge->clients, &peer);
+    request->may_recurse = is_known || is_private_address(&peer);
     return is_known;
 }
 
-uint8_t *dns_ask_room(struct dns_ask *ask)
+uint8_t *dns_response_buffer(struct dns_request *request)
 {
-    if (ask->forward != NULL) {
-        return ask->edge->message;
+    if (request->forward != NULL) {
+        return request->edge->message;
     }
-    return ask->conn != NULL ? dns_conn_room(ask->conn) : udp_room(&ask->edge->udp, ask->max);
+    return request->conn != NULL ? dns_conn_response_buffer(request->conn)
+                                 : udp_room(&request->edge->udp, request->max);
 }
 
-void dns_ask_send(struct dns_ask *ask, size_t len)
+void dns_send_response(struct dns_request *request, size_t len)
 {
-    if (ask->forward != NULL) {
-        ask->forward->on_response(ask->forward, bytes_of(ask->edge->message, len));
-    } else if (ask->conn != NULL) {
-        dns_conn_send(ask->conn, len);
+    if (request->forward != NULL) {
+        request->forward->on_response(request->forward, bytes_of(request->edge->message, len));
+    } else if (request->conn != NULL) {
+        dns_conn_send(request->conn, len);
     } else {
-        udp_send(&ask->edge->udp, &ask->path, len);
+        udp_send(&request->edge->udp, &request->path, len);
     }
 }
 
-static bool take_of_rate(struct dns_edge *edge, struct limit_table *table, uint64_t key,
-                         uint32_t per_s)
+static bool take_rate_limit_token(struct dns_thread_state *edge, struct limit_table *table,
+                                  uint64_t key, uint32_t per_s)
 {
     const struct limit_rate rate = {.limit = per_s / node_edge_count(node_edge_node(edge->node)),
                                     .per = CLK_S(1)};
@@ -78,51 +79,51 @@ static bool take_of_rate(struct dns_edge *edge, struct limit_table *table, uint6
     return limit_take(table, &rate, key, loop_now(edge->loop), &wait);
 }
 
-static enum dns_outcome ration_of(struct dns_edge *edge, struct net_addr peer)
+static enum dns_outcome rate_limit_source(struct dns_thread_state *edge, struct net_addr peer)
 {
     net_addr_unmap(&peer);
     struct bytes network = peer.sa.any.sa_family == AF_INET ? bytes_of(&peer.sa.v4.sin_addr, 3)
                                                             : bytes_of(&peer.sa.v6.sin6_addr, 7);
     uint64_t key = hash_bytes(edge->cache.seed, network);
-    if (take_of_rate(edge, &edge->networks, key, NETWORK_ANSWERS) &&
-        take_of_rate(edge, &edge->totals, 2, ALL_ANSWERS)) {
+    if (take_rate_limit_token(edge, &edge->networks, key, NETWORK_ANSWERS) &&
+        take_rate_limit_token(edge, &edge->totals, 2, ALL_ANSWERS)) {
         return DNS_ANSWERED;
     }
-    bool is_told = take_of_rate(edge, &edge->networks, ~key, NETWORK_HINTS) &&
-                   take_of_rate(edge, &edge->totals, 4, ALL_HINTS);
-    return is_told ? DNS_SENT_TO_TCP : DNS_DROPPED;
+    bool may_send_hint = take_rate_limit_token(edge, &edge->networks, ~key, NETWORK_HINTS) &&
+                         take_rate_limit_token(edge, &edge->totals, 4, ALL_HINTS);
+    return may_send_hint ? DNS_SENT_TO_TCP : DNS_DROPPED;
 }
 
-static void answer_datagram(struct dns_edge *edge, const struct udp_datagram *datagram)
+static void answer_datagram(struct dns_thread_state *edge, const struct udp_datagram *datagram)
 {
-    struct dns_ask ask;
+    struct dns_request request;
     enum dnsmsg_code code = DNSMSG_NOERROR;
     enum dns_outcome ration = DNS_DROPPED;
-    ask.edge = edge;
-    ask.conn = NULL;
-    ask.forward = NULL;
-    ask.agent_recurses = false;
-    ask.path = datagram->path;
-    ask.max = DNSMSG_PLAIN_MAX;
-    if (dnsmsg_read_query(datagram->data, &ask.query, &code) &&
-        (code == DNSMSG_NOERROR || net_addr_port(&ask.path.peer) >= FIRST_PORT)) {
-        bool is_known = dns_ask_weigh(&ask);
-        ration = is_known ? DNS_ANSWERED : ration_of(edge, ask.path.peer);
+    request.edge = edge;
+    request.conn = NULL;
+    request.forward = NULL;
+    request.agent_recurses = false;
+    request.path = datagram->path;
+    request.max = DNSMSG_PLAIN_MAX;
+    if (dnsmsg_read_query(datagram->data, &request.query, &code) &&
+        (code == DNSMSG_NOERROR || net_addr_port(&request.path.peer) >= FIRST_PORT)) {
+        bool is_known = dns_request_classify_source(&request);
+        ration = is_known ? DNS_ANSWERED : rate_limit_source(edge, request.path.peer);
         if (is_known) {
-            ask.max = ask.query.size < UDP_SEND_MAX ? ask.query.size : UDP_SEND_MAX;
+            request.max = request.query.size < UDP_SEND_MAX ? request.query.size : UDP_SEND_MAX;
         }
     }
     if (ration == DNS_ANSWERED) {
-        dns_answer(&ask, datagram->data, code);
+        dns_respond(&request, datagram->data, code);
     } else if (ration == DNS_SENT_TO_TCP) {
-        dns_answer_bare(&ask, ration);
+        dns_respond_without_records(&request, ration);
     } else {
         metric_add(&edge->stats.outcomes[DNS_DROPPED], 1);
     }
 }
 
 struct datagram_batch {
-    struct dns_edge *edge;
+    struct dns_thread_state *edge;
     const struct udp_datagram *datagrams;
     size_t count;
 };
@@ -138,8 +139,9 @@ static void answer_datagrams(void *self)
 void dns_on_datagrams(struct udp_socket *socket, enum err err, const struct udp_datagram *datagrams,
                       size_t count)
 {
-    struct datagram_batch batch = {CONTAINER_OF(socket, struct dns_edge, udp), datagrams, count};
+    struct datagram_batch batch = {CONTAINER_OF(socket, struct dns_thread_state, udp), datagrams,
+                                   count};
     if (err == ERR_OK) {
-        dns_zone_look(&batch.edge->zone, answer_datagrams, &batch);
+        dns_zone_with_snapshot(&batch.edge->zone, answer_datagrams, &batch);
     }
 }

@@ -10,7 +10,7 @@
 /* clang-format off */
 static const struct {
     const char *word;
-    enum dns_about about;
+    enum dns_name_kind about;
 } KINDS[] = {
     {"service", DNS_SERVICE}, {"node", DNS_NODE}, {"query", DNS_QUERY}, {"addr", DNS_ADDRESS},
     {"connect", DNS_NOTHING}, {"ingress", DNS_NOTHING}, {"virtual", DNS_NOTHING},
@@ -18,7 +18,7 @@ static const struct {
 
 /* clang-format on */
 
-static bool ip_of_hex(struct bytes text, struct dns_ip *ip)
+static bool parse_hex_ip(struct bytes text, struct dns_ip *ip)
 {
     bool fits = text.len == 8 || text.len == 32;
     ip->len = (uint8_t)(text.len / 2);
@@ -31,7 +31,8 @@ static bool ip_of_hex(struct bytes text, struct dns_ip *ip)
     return fits;
 }
 
-static bool ip_of_reverse(const struct dnsmsg_name *name, struct bytes *labels, struct dns_ip *ip)
+static bool parse_reverse_name(const struct dnsmsg_name *name, struct bytes *labels,
+                               struct dns_ip *ip)
 {
     size_t count = 0;
     bool fits = dnsmsg_name_below(name, IN_ADDR_ARPA, labels, &count) && count == 4;
@@ -50,13 +51,12 @@ static bool ip_of_reverse(const struct dnsmsg_name *name, struct bytes *labels, 
         digits[sizeof(digits) - 1 - i] = labels[i].data[0];
         fits = labels[i].len == 1;
     }
-    return fits && ip_of_hex(bytes_of(digits, sizeof(digits)), ip);
+    return fits && parse_hex_ip(bytes_of(digits, sizeof(digits)), ip);
 }
 
 /* Joins adjacent labels into one dotted name, in place, by overwriting the length bytes between
  * them with dots. */
-static struct bytes labels_joined(struct dnsmsg_name *text, const struct bytes *labels,
-                                  size_t count)
+static struct bytes join_labels(struct dnsmsg_name *text, const struct bytes *labels, size_t count)
 {
     if (count == 0) {
         return bytes_of(NULL, 0);
@@ -70,7 +70,8 @@ static struct bytes labels_joined(struct dnsmsg_name *text, const struct bytes *
 
 /* Parses the labels after the kind label ("service", "node", ...). Accepts no label, a single data
  * center name, or pairs such as "DC.dc" and "default.ns". */
-static bool take_scope(const struct bytes *labels, size_t count, struct dns_subject *subject)
+static bool parse_datacenter_labels(const struct bytes *labels, size_t count,
+                                    struct dns_parsed_name *subject)
 {
     if (count == 1) {
         subject->datacenter = labels[0];
@@ -90,31 +91,32 @@ static bool take_scope(const struct bytes *labels, size_t count, struct dns_subj
 
 /* Parses the labels before the kind label ("service", "node", ...) into the subject's name, tag or
  * address. */
-static bool take_subject_name(const struct bytes *labels, size_t count, struct dns_subject *subject)
+static bool parse_name_and_tag_labels(const struct bytes *labels, size_t count,
+                                      struct dns_parsed_name *subject)
 {
     bool is_2782 = count >= 2 && labels[0].data[0] == '_' && labels[count - 1].data[0] == '_';
-    if (subject->about == DNS_ADDRESS) {
-        return count == 1 && ip_of_hex(labels[0], &subject->ip);
+    if (subject->kind == DNS_ADDRESS) {
+        return count == 1 && parse_hex_ip(labels[0], &subject->ip);
     }
-    if (subject->about == DNS_SERVICE && is_2782 && count == 2) {
+    if (subject->kind == DNS_SERVICE && is_2782 && count == 2) {
         subject->name = bytes_from(labels[0], 1);
         subject->tag = bytes_from(labels[1], bytes_eq_str(labels[1], "_tcp") ? labels[1].len : 1);
-    } else if (subject->about == DNS_SERVICE && count > 0) {
+    } else if (subject->kind == DNS_SERVICE && count > 0) {
         subject->name = labels[count - 1];
-        subject->tag = labels_joined(&subject->text, labels, count - 1);
-    } else if (subject->about == DNS_QUERY && is_2782) {
-        subject->name = bytes_from(labels_joined(&subject->text, labels, count - 1), 1);
+        subject->tag = join_labels(&subject->text, labels, count - 1);
+    } else if (subject->kind == DNS_QUERY && is_2782) {
+        subject->name = bytes_from(join_labels(&subject->text, labels, count - 1), 1);
     } else {
-        subject->name = labels_joined(&subject->text, labels, count);
+        subject->name = join_labels(&subject->text, labels, count);
     }
     return subject->name.len > 0;
 }
 
-static bool is_kind_word(struct bytes label, enum dns_about *ret_about)
+static bool parse_kind_label(struct bytes label, enum dns_name_kind *ret_kind)
 {
     for (size_t i = 0; i < COUNT_OF(KINDS); i++) {
         if (label.data[0] == (uint8_t)KINDS[i].word[0] && bytes_eq_str(label, KINDS[i].word)) {
-            *ret_about = KINDS[i].about;
+            *ret_kind = KINDS[i].about;
             return true;
         }
     }
@@ -123,26 +125,27 @@ static bool is_kind_word(struct bytes label, enum dns_about *ret_about)
 
 /* Parses the labels before the domain. The last label that names a kind ("service", "node", ...)
  * decides the form; an RFC 2782 name such as "_web._tcp" needs no kind label. */
-static bool take_form(const struct bytes *labels, size_t count, struct dns_subject *subject)
+static bool parse_consul_name(const struct bytes *labels, size_t count,
+                              struct dns_parsed_name *subject)
 {
     for (size_t i = count; i > 0; i--) {
-        bool has_word = is_kind_word(labels[i - 1], &subject->about);
+        bool has_word = parse_kind_label(labels[i - 1], &subject->kind);
         if (has_word || labels[i - 1].data[0] == '_') {
-            subject->about = has_word ? subject->about : DNS_SERVICE;
-            return take_scope(labels + i, count - i, subject) &&
-                   take_subject_name(labels, has_word ? i - 1 : i, subject);
+            subject->kind = has_word ? subject->kind : DNS_SERVICE;
+            return parse_datacenter_labels(labels + i, count - i, subject) &&
+                   parse_name_and_tag_labels(labels, has_word ? i - 1 : i, subject);
         }
     }
     return false;
 }
 
-void dns_subject_of(const struct dns_cfg *cfg, const struct dnsmsg_name *name,
-                    struct dns_subject *ret_subject)
+void dns_parse_name(const struct dns_cfg *cfg, const struct dnsmsg_name *name,
+                    struct dns_parsed_name *ret_subject)
 {
-    struct dns_subject *subject = ret_subject;
+    struct dns_parsed_name *subject = ret_subject;
     struct bytes labels[DNSMSG_LABELS_MAX];
     size_t count = 0;
-    memset(subject, 0, offsetof(struct dns_subject, text));
+    memset(subject, 0, offsetof(struct dns_parsed_name, text));
     dnsmsg_name_lower(name, &subject->text);
     /* Use the longest match, because one domain may be a subdomain of another. */
     for (uint32_t i = 0; i < cfg->domain_count; i++) {
@@ -155,10 +158,10 @@ void dns_subject_of(const struct dns_cfg *cfg, const struct dnsmsg_name *name,
         }
     }
     if (subject->domain.len == 0) {
-        subject->about =
-            ip_of_reverse(&subject->text, labels, &subject->ip) ? DNS_REVERSE : DNS_FOREIGN;
+        subject->kind =
+            parse_reverse_name(&subject->text, labels, &subject->ip) ? DNS_REVERSE : DNS_FOREIGN;
         subject->domain = dnsmsg_wire(&cfg->domains[0]);
-    } else if (!take_form(labels, count, subject)) {
-        subject->about = DNS_NOTHING;
+    } else if (!parse_consul_name(labels, count, subject)) {
+        subject->kind = DNS_NOTHING;
     }
 }

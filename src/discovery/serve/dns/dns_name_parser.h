@@ -7,7 +7,7 @@
 
 #include "dns/dns_settings.h"
 
-enum dns_about {
+enum dns_name_kind {
     DNS_FOREIGN, /* name outside all configured domains */
     DNS_REVERSE, /* reverse-lookup name of `ip`, also outside the domains */
     DNS_NOTHING, /* name in a configured domain, but in no supported form */
@@ -25,8 +25,8 @@ struct dns_ip {
 
 /* The parsed form of a queried name. `datacenter`, `name` and `tag` are in lower case and point
  * into `text`. */
-struct dns_subject {
-    enum dns_about about;
+struct dns_parsed_name {
+    enum dns_name_kind kind;
     struct bytes domain;     /* in DNS wire format; borrowed from the settings */
     struct bytes datacenter; /* empty if the name specifies no data center */
     struct bytes name;
@@ -35,7 +35,7 @@ struct dns_subject {
     struct dnsmsg_name text;
 };
 
-void dns_subject_of(const struct dns_cfg *cfg, const struct dnsmsg_name *name,
-                    struct dns_subject *ret_subject);
+void dns_parse_name(const struct dns_cfg *cfg, const struct dnsmsg_name *name,
+                    struct dns_parsed_name *ret_subject);
 
 #endif

@@ -31,7 +31,7 @@ enum dns_outcome {
     DNS_NO_NAME,
     DNS_MALFORMED,
     DNS_OTHER_EDNS,
-    DNS_NOT_BUILT,
+    DNS_NOT_IMPLEMENTED,
     DNS_NO_RECURSORS,
     DNS_NO_RECURSION,
     DNS_NO_TOKENS_YET,
@@ -58,7 +58,7 @@ struct dns_stats {
 };
 
 /* The sockets, zone, cache and recursor lookups of one edge thread. */
-struct dns_edge {
+struct dns_thread_state {
     _Alignas(64) struct dns *dns;
     const struct dns_cfg *cfg;
     const struct ip_set *clients; /* `cfg->clients`, parsed */
@@ -77,9 +77,9 @@ struct dns_edge {
 
     struct limit_table networks; /* per-network rate limits for untrusted sources */
     struct limit_table totals;
-    struct buf chosen; /* scratch memory for a dns_list */
+    struct buf chosen; /* scratch memory for a dns_target_list */
 
-    struct dns_picked {
+    struct dns_srv_target {
         uint32_t target;
         uint32_t name_at; /* offset of the target's name in the message */
     } * picked;
@@ -89,31 +89,32 @@ struct dns_edge {
     size_t conn_bytes; /* total size of the connections' buffers */
     uint8_t *message;  /* scratch buffer for building a TCP response */
 
-    struct dns_shelf cache;
+    struct dns_lru cache;
     struct list lookups;
     uint32_t lookup_count;
     uint32_t waiter_count;
     uint32_t recursor; /* index of the recursor that responded most recently */
     /* when each recursor's failure was last logged; 0 if never */
-    clk_ns named_at[DNS_RECURSORS_MAX];
+    clk_ns failure_logged_at[DNS_RECURSORS_MAX];
 
     struct dns_stats stats;
 };
 
 /* Decrements `edge->open` when a socket, connection or lookup ends. The last call frees the
  * thread's DNS state. */
-void dns_edge_release(struct dns_edge *edge);
+void dns_edge_release(struct dns_thread_state *edge);
 
 struct dns_conn;
 
 /* A query in progress, and the destination of its response. */
-struct dns_ask {
-    struct dns_edge *edge;
+struct dns_request {
+    struct dns_thread_state *edge;
     struct dns_conn *conn; /* NULL if the query arrived by UDP; the response then goes to `path` */
-    struct dns_forward *forward; /* if not NULL, gets the response instead of `conn` or `path` */
+    /* if not NULL, gets the response instead of `conn` or `path` */
+    struct dns_forward_request *forward;
     struct udp_path path;
-    size_t max;       /* maximum response size in bytes */
-    bool is_stranger; /* true if the query came from another machine */
+    size_t max;     /* maximum response size in bytes */
+    bool is_remote; /* true if the query came from another machine */
     bool may_recurse;
     bool agent_recurses; /* true if the query came from a client agent that has its own recursors */
     uint32_t alias_count;
@@ -121,7 +122,7 @@ struct dns_ask {
 
     /* The CNAME chain followed so far: the target of the queried name, then the target of that
      * target, and so on. */
-    struct dns_alias {
+    struct dns_cname {
         uint32_t ttl_s;
         struct dnsmsg_name name;
     } aliases[DNS_ALIASES_MAX];
@@ -129,48 +130,48 @@ struct dns_ask {
 
 /* Returns the name that still has to be resolved: the last CNAME target, or the queried name if
  * there is no CNAME. */
-static inline const struct dnsmsg_name *dns_ask_name(const struct dns_ask *ask)
+static inline const struct dnsmsg_name *dns_request_current_name(const struct dns_request *request)
 {
-    return ask->alias_count == 0 ? &ask->query.question.name
-                                 : &ask->aliases[ask->alias_count - 1].name;
+    return request->alias_count == 0 ? &request->query.question.name
+                                     : &request->aliases[request->alias_count - 1].name;
 }
 
 /* ---- clients and transports: dns_frontend.c, dns_tcp.c --------------------------------------- */
 
 /* Sets `is_remote` and `may_recurse` from the source address in `request->path`. Returns true if
  * the source is trusted (this machine, or listed in --dns-clients). */
-bool dns_ask_weigh(struct dns_ask *ask);
+bool dns_request_classify_source(struct dns_request *request);
 /* Returns a buffer of `request->max` bytes for the response. Write the response there, then pass
- * its length to dns_ask_send. */
-uint8_t *dns_ask_room(struct dns_ask *ask);
-void dns_ask_send(struct dns_ask *ask, size_t len);
+ * its length to dns_send_response. */
+uint8_t *dns_response_buffer(struct dns_request *request);
+void dns_send_response(struct dns_request *request, size_t len);
 
 void dns_on_datagrams(struct udp_socket *socket, enum err err, const struct udp_datagram *datagrams,
                       size_t count);
 void dns_on_accept(struct tcp_listener *listener, int fd);
-uint8_t *dns_conn_room(struct dns_conn *conn);
+uint8_t *dns_conn_response_buffer(struct dns_conn *conn);
 void dns_conn_send(struct dns_conn *conn, size_t len);
 /* dns_conn_hold and dns_conn_release count the connection's queries that are waiting for a
  * recursor. The connection is not freed while any query is waiting. */
 void dns_conn_hold(struct dns_conn *conn);
 void dns_conn_release(struct dns_conn *conn);
-void dns_conns_close(struct dns_edge *edge);
+void dns_conns_close(struct dns_thread_state *edge);
 
 /* ---- responses: dns_response.c, dns_records.c ------------------------------------------------ */
 
 /* Responds to a query, now or later. `code` is the result of parsing `message`. Must be called from
- * the callback of dns_zone_look. */
-void dns_answer(struct dns_ask *ask, struct bytes message, enum dnsmsg_code code);
+ * the callback of dns_zone_with_snapshot. */
+void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_code code);
 /* Returns why a query is malformed or unsupported, or DNS_ANSWERED if it is neither. */
-enum dns_outcome dns_query_fault(const struct dnsmsg_query *query, enum dnsmsg_code code);
+enum dns_outcome dns_validate_query(const struct dnsmsg_query *query, enum dnsmsg_code code);
 /* Sends a response that reports `outcome` and contains no records. */
-void dns_answer_bare(struct dns_ask *ask, enum dns_outcome outcome);
+void dns_respond_without_records(struct dns_request *request, enum dns_outcome outcome);
 /* Responds with the query's CNAME chain followed by the records of `message`, an already validated
  * recursor response that is `age_s` seconds old. `message` is empty if no recursor responded. */
-void dns_answer_foreign(struct dns_ask *ask, struct bytes message, uint32_t age_s);
+void dns_respond_from_recursor(struct dns_request *request, struct bytes message, uint32_t age_s);
 
 struct dns_reply {
-    struct dns_ask *ask;
+    struct dns_request *request;
     const struct dns_cfg *cfg; /* the node's settings, or those of the agent that sent the query */
     struct dnsmsg_writer w;
     const struct access_holder *who; /* token for ACL checks; NULL if no checks are made */
@@ -179,7 +180,7 @@ struct dns_reply {
 };
 
 /* The owner name of the records being written, and the message section they go in. */
-struct dns_owner {
+struct dns_record_owner {
     enum dnsmsg_section section;
     struct bytes name;
     size_t at; /* offset of the name in the message; 0 if not known */
@@ -187,14 +188,17 @@ struct dns_owner {
 
 /* Writes the subject's records of the given type. Returns ERR_NOT_FOUND if the name does not exist;
  * ERR_INCOMPLETE, with nothing written, if the name is an alias of `*ret_alias`; ERR_DENIED if a
- * prepared query's token no longer exists; otherwise the errors of dns_zone_find. */
-ERR_CHECKED enum err dns_records_write(struct dns_reply *reply, const struct dns_subject *subject,
-                                       uint16_t type, const struct dns_owner *owner,
-                                       struct dns_alias *ret_alias);
-void dns_records_soa(struct dns_reply *reply, enum dnsmsg_section section, struct bytes domain);
+ * prepared query's token no longer exists; otherwise the errors of dns_zone_get_target_set. */
+ERR_CHECKED enum err dns_records_write(struct dns_reply *reply,
+                                       const struct dns_parsed_name *subject, uint16_t type,
+                                       const struct dns_record_owner *owner,
+                                       struct dns_cname *ret_alias);
+void dns_records_write_soa(struct dns_reply *reply, enum dnsmsg_section section,
+                           struct bytes domain);
 /* Writes NS records that name some of the cluster's nodes as the domain's servers, and the address
  * records of these nodes. */
-void dns_records_servers(struct dns_reply *reply, enum dnsmsg_section section, struct bytes domain);
+void dns_records_write_ns(struct dns_reply *reply, enum dnsmsg_section section,
+                          struct bytes domain);
 
 /* ---- names outside our domains: dns_cache.c, dns_recursor_lookup.c --------------------------- */
 
@@ -204,20 +208,20 @@ enum {
 
 /* Builds the query's cache key in `dest`. Queries with equal keys can share one recursor
  * response. */
-struct bytes dns_cache_key(const struct dns_ask *ask, uint8_t dest[DNS_KEY_MAX]);
+struct bytes dns_cache_key(const struct dns_request *request, uint8_t dest[DNS_KEY_MAX]);
 /* Responds to the query from the cache. Returns false if the cache has no valid entry. */
-bool dns_cache_answer(struct dns_ask *ask, struct bytes key);
+bool dns_respond_from_cache(struct dns_request *request, struct bytes key);
 /* Caches a recursor's response until its TTL expires. Returns false if the response's records
  * cannot be parsed. */
-bool dns_cache_put(struct dns_edge *edge, struct bytes key, struct bytes message);
+bool dns_cache_put(struct dns_thread_state *edge, struct bytes key, struct bytes message);
 /* Returns how many seconds a record from a recursor may be cached, here or by clients. */
 uint32_t dns_cache_ttl_s(const struct dnsmsg_record *record);
 
 /* Resolves a query from the cache or through a recursor, and responds now or later. `request` is
  * copied. */
-void dns_lookup_start(struct dns_ask *ask);
+void dns_lookup_start(struct dns_request *request);
 /* Aborts all recursor lookups of this edge thread, and responds to every query that is waiting for
  * them. */
-void dns_lookups_end(struct dns_edge *edge);
+void dns_lookups_abort(struct dns_thread_state *edge);
 
 #endif

@@ -13,27 +13,27 @@
 #include "mem/mem.h"
 #include "process/process.h"
 
-#define ATTEMPT_TIME CLK_S(2)
-#define NAMED_EVERY  CLK_S(60)
+#define ATTEMPT_TIME         CLK_S(2)
+#define FAILURE_LOG_INTERVAL CLK_S(60)
 
 enum {
     LENGTH_BYTES = 2,
     ATTEMPTS_MIN = 2 /* a single recursor is tried twice, because a datagram may be lost */
 };
 
-struct waiter {
+struct lookup_waiter {
     struct list link;
-    struct dns_ask ask;
+    struct dns_request request;
 };
 
-enum lookup_way {
+enum lookup_transport {
     LOOKUP_CLOSED,
     LOOKUP_UDP,
     LOOKUP_TCP
 };
 
-struct lookup {
-    struct dns_edge *edge;
+struct recursor_lookup {
+    struct dns_thread_state *edge;
     struct list link; /* in the edge's `lookups` until the waiting queries get their responses */
     struct list waiters;
     struct dnsmsg_query query;
@@ -41,7 +41,7 @@ struct lookup {
     uint8_t key_bytes[DNS_KEY_MAX];
     uint32_t recursor;
     uint32_t attempts_left;
-    enum lookup_way way; /* the transport that is open and not being closed */
+    enum lookup_transport transport; /* the transport that is open and not being closed */
     bool needs_tcp;
     struct loop_timer timer;
     struct udp_socket udp;
@@ -52,37 +52,38 @@ struct lookup {
     struct buf in;
 };
 
-static void lookup_go_on(struct lookup *lookup);
+static void continue_lookup(struct recursor_lookup *lookup);
 
 static void on_lookup_udp_closed(struct udp_socket *udp)
 {
-    lookup_go_on(CONTAINER_OF(udp, struct lookup, udp));
+    continue_lookup(CONTAINER_OF(udp, struct recursor_lookup, udp));
 }
 
 static void on_lookup_tcp_closed(struct tcp_conn *tcp)
 {
-    lookup_go_on(CONTAINER_OF(tcp, struct lookup, tcp));
+    continue_lookup(CONTAINER_OF(tcp, struct recursor_lookup, tcp));
 }
 
-/* Cancels the attempt's timer and closes its socket. The close callback then calls lookup_go_on. */
-static void end_attempt(struct lookup *lookup)
+/* Cancels the attempt's timer and closes its socket. The close callback then calls
+ * continue_lookup. */
+static void end_attempt(struct recursor_lookup *lookup)
 {
     loop_timer_cancel(lookup->edge->loop, &lookup->timer);
-    if (lookup->way == LOOKUP_UDP) {
+    if (lookup->transport == LOOKUP_UDP) {
         udp_close(&lookup->udp, on_lookup_udp_closed);
-    } else if (lookup->way == LOOKUP_TCP) {
+    } else if (lookup->transport == LOOKUP_TCP) {
         tcp_close(&lookup->tcp, on_lookup_tcp_closed);
     }
-    lookup->way = LOOKUP_CLOSED;
+    lookup->transport = LOOKUP_CLOSED;
 }
 
-static void answer_waiters(struct lookup *lookup, struct bytes message)
+static void answer_waiters(struct recursor_lookup *lookup, struct bytes message)
 {
     list_remove(&lookup->link);
-    LIST_DRAIN (struct waiter, waiter, &lookup->waiters, link) {
-        dns_answer_foreign(&waiter->ask, message, 0);
-        if (waiter->ask.conn != NULL) {
-            dns_conn_release(waiter->ask.conn);
+    LIST_DRAIN (struct lookup_waiter, waiter, &lookup->waiters, link) {
+        dns_respond_from_recursor(&waiter->request, message, 0);
+        if (waiter->request.conn != NULL) {
+            dns_conn_release(waiter->request.conn);
         }
         lookup->edge->waiter_count--;
         mem_free(waiter);
@@ -91,12 +92,13 @@ static void answer_waiters(struct lookup *lookup, struct bytes message)
 
 /* Ends a failed attempt and selects the next recursor. `why` is the reason to log; it is NULL if
  * the recursor works but could not resolve this query. */
-static void attempt_failed(struct lookup *lookup, const char *why)
+static void attempt_failed(struct recursor_lookup *lookup, const char *why)
 {
-    struct dns_edge *edge = lookup->edge;
-    clk_ns *named_at = &edge->named_at[lookup->recursor];
+    struct dns_thread_state *edge = lookup->edge;
+    clk_ns *named_at = &edge->failure_logged_at[lookup->recursor];
     char addr[NET_ADDR_TEXT_MAX];
-    if (why != NULL && (*named_at == 0 || loop_now(edge->loop) - *named_at > NAMED_EVERY)) {
+    if (why != NULL &&
+        (*named_at == 0 || loop_now(edge->loop) - *named_at > FAILURE_LOG_INTERVAL)) {
         *named_at = loop_now(edge->loop);
         log_event(LOG_DNS_RECURSOR_FAILING, "addr=%s reason=%s",
                   net_addr_format(&edge->cfg->recursors[lookup->recursor], addr), why);
@@ -109,20 +111,20 @@ static void attempt_failed(struct lookup *lookup, const char *why)
 
 /* Processes a message from a recursor. Returns false if the message is not a response to this
  * lookup's query. */
-static bool take_recursor_answer(struct lookup *lookup, struct bytes message)
+static bool handle_recursor_response(struct recursor_lookup *lookup, struct bytes message)
 {
-    const struct dnsmsg_question *asked = &lookup->query.question;
+    const struct dnsmsg_question *sent = &lookup->query.question;
     struct dnsmsg_reader reader;
     struct dnsmsg_question question;
     if (dnsmsg_read_begin(message, &reader, &question) != ERR_OK || reader.id != lookup->query.id ||
-        (reader.flags & (DNSMSG_QR | DNSMSG_OPCODE)) != DNSMSG_QR || question.type != asked->type ||
-        question.class != asked->class ||
-        !bytes_eq_nocase(dnsmsg_wire(&question.name), dnsmsg_wire(&asked->name))) {
+        (reader.flags & (DNSMSG_QR | DNSMSG_OPCODE)) != DNSMSG_QR || question.type != sent->type ||
+        question.class != sent->class ||
+        !bytes_eq_nocase(dnsmsg_wire(&question.name), dnsmsg_wire(&sent->name))) {
         return false;
     }
     unsigned code = reader.flags & DNSMSG_RCODE;
     bool is_cut = (reader.flags & DNSMSG_TC) != 0 || message.len == UDP_RECV_MAX;
-    if (is_cut && lookup->way == LOOKUP_UDP) {
+    if (is_cut && lookup->transport == LOOKUP_UDP) {
         lookup->needs_tcp = true;
         end_attempt(lookup);
     } else if (code == DNSMSG_FORMERR && lookup->query.has_edns) {
@@ -144,17 +146,17 @@ static bool take_recursor_answer(struct lookup *lookup, struct bytes message)
 static void on_lookup_datagram(struct udp_socket *udp, enum err err,
                                const struct udp_datagram *datagrams, size_t count)
 {
-    struct lookup *lookup = CONTAINER_OF(udp, struct lookup, udp);
+    struct recursor_lookup *lookup = CONTAINER_OF(udp, struct recursor_lookup, udp);
     if (count == 0) {
         attempt_failed(lookup, err_name(err));
     } else {
-        (void)take_recursor_answer(lookup, datagrams[0].data);
+        (void)handle_recursor_response(lookup, datagrams[0].data);
     }
 }
 
 static void on_lookup_bytes(struct tcp_conn *tcp, enum err err, struct bytes data)
 {
-    struct lookup *lookup = CONTAINER_OF(tcp, struct lookup, tcp);
+    struct recursor_lookup *lookup = CONTAINER_OF(tcp, struct recursor_lookup, tcp);
     if (err == ERR_OK && data.len == 0) {
         err = ERR_CLOSED;
     }
@@ -165,16 +167,16 @@ static void on_lookup_bytes(struct tcp_conn *tcp, enum err err, struct bytes dat
     if (err != ERR_OK) {
         attempt_failed(lookup, err_name(err));
     } else if (all.len >= LENGTH_BYTES && all.len - LENGTH_BYTES >= dnsmsg_get_u16(all.data) &&
-               !take_recursor_answer(lookup,
-                                     bytes_of(all.data + LENGTH_BYTES, dnsmsg_get_u16(all.data)))) {
+               !handle_recursor_response(
+                   lookup, bytes_of(all.data + LENGTH_BYTES, dnsmsg_get_u16(all.data)))) {
         attempt_failed(lookup, "bad_input");
     }
 }
 
 static void on_lookup_connect(struct tcp_conn *tcp, enum err err)
 {
-    struct lookup *lookup = CONTAINER_OF(tcp, struct lookup, tcp);
-    if (err != ERR_OK && lookup->way == LOOKUP_TCP) {
+    struct recursor_lookup *lookup = CONTAINER_OF(tcp, struct recursor_lookup, tcp);
+    if (err != ERR_OK && lookup->transport == LOOKUP_TCP) {
         attempt_failed(lookup, err_name(err));
     }
 }
@@ -186,12 +188,12 @@ static void on_lookup_sent(struct tcp_send_req *req, enum err err)
     (void)err;
 }
 
-static void on_lookup_late(struct loop_timer *timer)
+static void on_lookup_timeout(struct loop_timer *timer)
 {
-    attempt_failed(CONTAINER_OF(timer, struct lookup, timer), err_name(ERR_TIMEOUT));
+    attempt_failed(CONTAINER_OF(timer, struct recursor_lookup, timer), err_name(ERR_TIMEOUT));
 }
 
-static enum err begin_attempt(struct lookup *lookup)
+static enum err begin_attempt(struct recursor_lookup *lookup)
 {
     struct loop *loop = lookup->edge->loop;
     const struct net_addr *addr = &lookup->edge->cfg->recursors[lookup->recursor];
@@ -213,17 +215,17 @@ static enum err begin_attempt(struct lookup *lookup)
         udp_send(&lookup->udp, NULL, len);
         udp_recv_start(&lookup->udp, on_lookup_datagram);
     }
-    lookup->way = lookup->needs_tcp ? LOOKUP_TCP : LOOKUP_UDP;
+    lookup->transport = lookup->needs_tcp ? LOOKUP_TCP : LOOKUP_UDP;
     metric_add(&lookup->edge->stats.forwarded, 1);
-    loop_timer_after(loop, &lookup->timer, ATTEMPT_TIME, on_lookup_late);
+    loop_timer_after(loop, &lookup->timer, ATTEMPT_TIME, on_lookup_timeout);
     return ERR_OK;
 }
 
 /* Starts the next attempt, or finishes and frees the lookup if no attempt is needed or left. The
  * lookup must have no open socket. */
-static void lookup_go_on(struct lookup *lookup)
+static void continue_lookup(struct recursor_lookup *lookup)
 {
-    struct dns_edge *edge = lookup->edge;
+    struct dns_thread_state *edge = lookup->edge;
     while (list_linked(&lookup->link) && lookup->attempts_left > 0) {
         enum err err = begin_attempt(lookup);
         if (err == ERR_OK) {
@@ -238,19 +240,19 @@ static void lookup_go_on(struct lookup *lookup)
     dns_edge_release(edge);
 }
 
-static struct lookup *lookup_new(const struct dns_ask *ask)
+static struct recursor_lookup *lookup_new(const struct dns_request *request)
 {
-    struct dns_edge *edge = ask->edge;
+    struct dns_thread_state *edge = request->edge;
     uint32_t recursors = edge->cfg->recursor_count;
-    struct lookup *lookup = mem_alloc(sizeof(*lookup));
+    struct recursor_lookup *lookup = mem_alloc(sizeof(*lookup));
     lookup->edge = edge;
-    lookup->key = dns_cache_key(ask, lookup->key_bytes);
-    lookup->query = (struct dnsmsg_query){.flags = DNSMSG_RD | (ask->query.flags & DNSMSG_CD),
+    lookup->key = dns_cache_key(request, lookup->key_bytes);
+    lookup->query = (struct dnsmsg_query){.flags = DNSMSG_RD | (request->query.flags & DNSMSG_CD),
                                           .has_question = true,
                                           .has_edns = true,
-                                          .wants_dnssec = ask->query.wants_dnssec,
-                                          .question = ask->query.question};
-    dnsmsg_name_lower(dns_ask_name(ask), &lookup->query.question.name);
+                                          .wants_dnssec = request->query.wants_dnssec,
+                                          .question = request->query.question};
+    dnsmsg_name_lower(dns_request_current_name(request), &lookup->query.question.name);
     lookup->recursor = edge->recursor;
     lookup->attempts_left = recursors > ATTEMPTS_MIN ? recursors : ATTEMPTS_MIN;
     list_init(&lookup->waiters);
@@ -261,9 +263,9 @@ static struct lookup *lookup_new(const struct dns_ask *ask)
     return lookup;
 }
 
-static struct lookup *lookup_under_way(struct dns_edge *edge, struct bytes key)
+static struct recursor_lookup *find_pending_lookup(struct dns_thread_state *edge, struct bytes key)
 {
-    LIST_FOREACH_ENTRY (struct lookup, lookup, &edge->lookups, link) {
+    LIST_FOREACH_ENTRY (struct recursor_lookup, lookup, &edge->lookups, link) {
         if (bytes_eq(lookup->key, key)) {
             return lookup;
         }
@@ -271,38 +273,39 @@ static struct lookup *lookup_under_way(struct dns_edge *edge, struct bytes key)
     return NULL;
 }
 
-void dns_lookup_start(struct dns_ask *ask)
+void dns_lookup_start(struct dns_request *request)
 {
-    struct dns_edge *edge = ask->edge;
+    struct dns_thread_state *edge = request->edge;
     uint8_t dest[DNS_KEY_MAX];
-    struct bytes key = dns_cache_key(ask, dest);
-    if (dns_cache_answer(ask, key)) {
+    struct bytes key = dns_cache_key(request, dest);
+    if (dns_respond_from_cache(request, key)) {
         return;
     }
-    struct lookup *lookup = lookup_under_way(edge, key);
+    struct recursor_lookup *lookup = find_pending_lookup(edge, key);
     bool is_new = lookup == NULL;
     if (edge->waiter_count == DNS_WAITERS_MAX ||
         (is_new && edge->lookup_count == DNS_LOOKUPS_MAX)) {
-        dns_answer_bare(ask, DNS_BUSY);
+        dns_respond_without_records(request, DNS_BUSY);
         return;
     }
-    lookup = is_new ? lookup_new(ask) : lookup;
-    struct waiter *waiter = mem_alloc(sizeof(*waiter));
-    waiter->ask = *ask;
+    lookup = is_new ? lookup_new(request) : lookup;
+    struct lookup_waiter *waiter = mem_alloc(sizeof(*waiter));
+    waiter->request = *request;
     list_push_back(&lookup->waiters, &waiter->link);
     edge->waiter_count++;
-    if (ask->conn != NULL) {
-        dns_conn_hold(ask->conn);
+    if (request->conn != NULL) {
+        dns_conn_hold(request->conn);
     }
     if (is_new) {
-        lookup_go_on(lookup);
+        continue_lookup(lookup);
     }
 }
 
-void dns_lookups_end(struct dns_edge *edge)
+void dns_lookups_abort(struct dns_thread_state *edge)
 {
     while (!list_empty(&edge->lookups)) {
-        struct lookup *lookup = CONTAINER_OF(edge->lookups.next, struct lookup, link);
+        struct recursor_lookup *lookup =
+            CONTAINER_OF(edge->lookups.next, struct recursor_lookup, link);
         answer_waiters(lookup, bytes_of(NULL, 0));
         end_attempt(lookup);
     }

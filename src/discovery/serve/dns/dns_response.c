@@ -26,7 +26,7 @@ static const struct {
     [DNS_NO_NAME] =          {"no_name",          DNSMSG_NXDOMAIN, WHY_NOTHING},
     [DNS_MALFORMED] =        {"malformed",        DNSMSG_FORMERR,  WHY_NOTHING},
     [DNS_OTHER_EDNS] =       {"other_edns",       DNSMSG_BADVERS,  WHY_NOTHING},
-    [DNS_NOT_BUILT] =        {"not_built",        DNSMSG_NOTIMP,   WHY_NOT_SUPPORTED},
+    [DNS_NOT_IMPLEMENTED] =        {"not_built",        DNSMSG_NOTIMP,   WHY_NOT_SUPPORTED},
     [DNS_NO_RECURSORS] =     {"no_recursors",     DNSMSG_REFUSED,  WHY_NOT_AUTHORITATIVE},
     [DNS_NO_RECURSION] =     {"no_recursion",     DNSMSG_REFUSED,  WHY_PROHIBITED},
     [DNS_NO_TOKENS_YET] =    {"no_tokens_yet",    DNSMSG_REFUSED,  WHY_PROHIBITED},
@@ -46,23 +46,24 @@ const char *dns_outcome_name(enum dns_outcome outcome)
     return OUTCOMES[outcome].name;
 }
 
-static bool can_recurse(const struct dns_ask *ask)
+static bool can_recurse(const struct dns_request *request)
 {
-    return ask->may_recurse && !ask->agent_recurses && ask->edge->cfg->recursor_count > 0;
+    return request->may_recurse && !request->agent_recurses &&
+           request->edge->cfg->recursor_count > 0;
 }
 
 /* Starts writing a response. May be called again to discard a partly written response. */
-static void reply_begin(struct dns_reply *reply, struct dns_ask *ask)
+static void reply_begin(struct dns_reply *reply, struct dns_request *request)
 {
-    reply->ask = ask;
+    reply->request = request;
     reply->is_for_subnet = false;
-    reply->flags = DNSMSG_QR | (can_recurse(ask) || ask->agent_recurses ? DNSMSG_RA : 0);
-    dnsmsg_write_begin(&reply->w, dns_ask_room(ask), ask->max, &ask->query);
+    reply->flags = DNSMSG_QR | (can_recurse(request) || request->agent_recurses ? DNSMSG_RA : 0);
+    dnsmsg_write_begin(&reply->w, dns_response_buffer(request), request->max, &request->query);
 }
 
 static void reply_end(struct dns_reply *reply, enum dns_outcome outcome)
 {
-    struct dns_stats *stats = &reply->ask->edge->stats;
+    struct dns_stats *stats = &reply->request->edge->stats;
     uint16_t why = OUTCOMES[outcome].why;
     const struct dnsmsg_end end = {.flags = reply->flags,
                                    .code = OUTCOMES[outcome].code,
@@ -71,27 +72,27 @@ static void reply_end(struct dns_reply *reply, enum dns_outcome outcome)
                                    .is_for_subnet = reply->is_for_subnet};
     metric_add(&stats->outcomes[outcome], 1);
     metric_add(&stats->truncated, (reply->flags & DNSMSG_TC) != 0 ? 1 : 0);
-    dns_ask_send(reply->ask, dnsmsg_write_end(&reply->w, &end));
+    dns_send_response(reply->request, dnsmsg_write_end(&reply->w, &end));
 }
 
-void dns_answer_bare(struct dns_ask *ask, enum dns_outcome outcome)
+void dns_respond_without_records(struct dns_request *request, enum dns_outcome outcome)
 {
     struct dns_reply reply;
-    reply_begin(&reply, ask);
+    reply_begin(&reply, request);
     reply.flags |= outcome == DNS_SENT_TO_TCP ? DNSMSG_TC : 0;
     reply_end(&reply, outcome);
 }
 
-static void write_alias(struct dns_reply *reply, uint32_t number)
+static void write_cname_record(struct dns_reply *reply, uint32_t number)
 {
-    const struct dns_ask *ask = reply->ask;
+    const struct dns_request *request = reply->request;
     const struct dnsmsg_name *owner =
-        number == 0 ? &ask->query.question.name : &ask->aliases[number - 1].name;
+        number == 0 ? &request->query.question.name : &request->aliases[number - 1].name;
     const struct dnsmsg_out alias = {.section = DNSMSG_ANSWER,
                                      .type = DNSMSG_CNAME,
-                                     .ttl_s = ask->aliases[number].ttl_s,
+                                     .ttl_s = request->aliases[number].ttl_s,
                                      .owner = dnsmsg_wire(owner),
-                                     .names = {dnsmsg_wire(&ask->aliases[number].name)}};
+                                     .names = {dnsmsg_wire(&request->aliases[number].name)}};
     if (!dnsmsg_write_record(&reply->w, &alias)) {
         reply->flags |= DNSMSG_TC;
     }
@@ -100,7 +101,8 @@ static void write_alias(struct dns_reply *reply, uint32_t number)
 /* Copies a recursor's records into the response, with their TTLs reduced by `age_s`.
  * Additional-section records that do not fit are omitted without setting the TC flag (RFC 2181
  * section 9). */
-static void copy_foreign(struct dns_reply *reply, struct dnsmsg_reader *reader, uint32_t age_s)
+static void copy_recursor_records(struct dns_reply *reply, struct dnsmsg_reader *reader,
+                                  uint32_t age_s)
 {
     struct dnsmsg_record record;
     while ((reply->flags & DNSMSG_TC) == 0 && dnsmsg_read_record(reader, &record) == ERR_OK) {
@@ -113,35 +115,36 @@ static void copy_foreign(struct dns_reply *reply, struct dnsmsg_reader *reader, 
     }
 }
 
-void dns_answer_foreign(struct dns_ask *ask, struct bytes message, uint32_t age_s)
+void dns_respond_from_recursor(struct dns_request *request, struct bytes message, uint32_t age_s)
 {
     struct dns_reply reply;
     struct dnsmsg_reader reader;
     struct dnsmsg_question question;
-    enum dns_outcome outcome = ask->alias_count > 0 ? DNS_ANSWERED : DNS_RECURSORS_FAILED;
-    reply_begin(&reply, ask);
-    for (uint32_t i = 0; i < ask->alias_count; i++) {
+    enum dns_outcome outcome = request->alias_count > 0 ? DNS_ANSWERED : DNS_RECURSORS_FAILED;
+    reply_begin(&reply, request);
+    for (uint32_t i = 0; i < request->alias_count; i++) {
         reply.flags |= DNSMSG_AA;
-        write_alias(&reply, i);
+        write_cname_record(&reply, i);
     }
     if (dnsmsg_read_begin(message, &reader, &question) == ERR_OK) {
         outcome = (reader.flags & DNSMSG_RCODE) == DNSMSG_NXDOMAIN ? DNS_NO_NAME : DNS_ANSWERED;
-        copy_foreign(&reply, &reader, age_s);
+        copy_recursor_records(&reply, &reader, age_s);
     }
     reply_end(&reply, outcome);
 }
 
 /* Sets `*ret_who` to the ACL token whose permissions apply to this query. Returns DNS_ANSWERED if
  * the query may proceed, otherwise the reason to reject it. */
-static enum dns_outcome admit_ask(const struct dns_ask *ask, const struct access_holder **ret_who)
+static enum dns_outcome authorize_request(const struct dns_request *request,
+                                          const struct access_holder **ret_who)
 {
-    struct dns_edge *edge = ask->edge;
+    struct dns_thread_state *edge = request->edge;
     const struct access_table *table = token_cache_table_nowait(edge->node);
     if (table == NULL) {
         return DNS_NOT_READY;
     }
     if (!access_is_on(table)) {
-        bool is_closed = ask->is_stranger && node_config(node_edge_node(edge->node))->http_closed;
+        bool is_closed = request->is_remote && node_config(node_edge_node(edge->node))->http_closed;
         *ret_who = NULL;
         return is_closed ? DNS_NO_TOKENS_YET : DNS_ANSWERED;
     }
@@ -152,131 +155,132 @@ static enum dns_outcome admit_ask(const struct dns_ask *ask, const struct access
 
 /* Handles a name that this zone cannot resolve: forwards the query to a recursor if that is
  * allowed, and otherwise responds immediately. */
-static void pass_on(struct dns_reply *reply, const struct dns_subject *subject)
+static void forward_or_reject(struct dns_reply *reply, const struct dns_parsed_name *subject)
 {
-    struct dns_ask *ask = reply->ask;
-    if (can_recurse(ask)) {
-        dns_lookup_start(ask);
-    } else if (ask->alias_count > 0) {
+    struct dns_request *request = reply->request;
+    if (can_recurse(request)) {
+        dns_lookup_start(request);
+    } else if (request->alias_count > 0) {
         reply_end(reply, DNS_ANSWERED);
-    } else if (subject->about == DNS_REVERSE) {
+    } else if (subject->kind == DNS_REVERSE) {
         reply_end(reply, DNS_NO_NAME);
     } else {
-        dns_answer_bare(ask,
-                        ask->edge->cfg->recursor_count > 0 ? DNS_NO_RECURSION : DNS_NO_RECURSORS);
+        dns_respond_without_records(
+            request, request->edge->cfg->recursor_count > 0 ? DNS_NO_RECURSION : DNS_NO_RECURSORS);
     }
 }
 
 /* Returns the reason why a name in this zone cannot be served (unknown token, or another data
  * center), or DNS_ANSWERED if it can be served. */
-static enum dns_outcome hindrance_of(const struct dns_reply *reply,
-                                     const struct dns_subject *subject)
+static enum dns_outcome check_token_and_datacenter(const struct dns_reply *reply,
+                                                   const struct dns_parsed_name *subject)
 {
-    const struct dns_edge *edge = reply->ask->edge;
+    const struct dns_thread_state *edge = reply->request->edge;
     const char *own = node_config(node_edge_node(edge->node))->datacenter;
     if (edge->token != NULL && reply->who == NULL &&
         access_is_on(token_cache_table_nowait(edge->node))) {
         return DNS_UNKNOWN_TOKEN;
     }
-    bool is_elsewhere = subject->datacenter.len > 0 && subject->about != DNS_ADDRESS &&
-                        subject->about != DNS_NOTHING &&
+    bool is_elsewhere = subject->datacenter.len > 0 && subject->kind != DNS_ADDRESS &&
+                        subject->kind != DNS_NOTHING &&
                         !bytes_eq_nocase(subject->datacenter, bytes_of_str(own));
     return is_elsewhere ? DNS_OTHER_DATACENTER : DNS_ANSWERED;
 }
 
 /* Responds to an SOA or NS query. As in Consul, every name in the domain returns the domain's
  * records. */
-static void answer_of_domain(struct dns_reply *reply, struct bytes domain)
+static void answer_soa_or_ns_query(struct dns_reply *reply, struct bytes domain)
 {
-    bool is_soa = reply->ask->query.question.type == DNSMSG_SOA;
+    bool is_soa = reply->request->query.question.type == DNSMSG_SOA;
     if (is_soa) {
-        dns_records_soa(reply, DNSMSG_ANSWER, domain);
+        dns_records_write_soa(reply, DNSMSG_ANSWER, domain);
     }
-    dns_records_servers(reply, is_soa ? DNSMSG_AUTHORITY : DNSMSG_ANSWER, domain);
+    dns_records_write_ns(reply, is_soa ? DNSMSG_AUTHORITY : DNSMSG_ANSWER, domain);
     reply_end(reply, DNS_ANSWERED);
 }
 
 /* Resolves the query's current name and responds. Returns false, without responding, if that name
  * is an alias whose target must be resolved next. */
-static bool answer_name(struct dns_reply *reply)
+static bool resolve_current_name(struct dns_reply *reply)
 {
-    struct dns_ask *ask = reply->ask;
-    uint16_t type = ask->query.question.type;
-    struct dns_subject subject;
-    struct dns_alias alias;
-    const struct dns_owner owner = {DNSMSG_ANSWER, dnsmsg_wire(dns_ask_name(ask)),
-                                    ask->alias_count == 0 ? DNSMSG_HEADER : 0};
-    dns_subject_of(reply->cfg, dns_ask_name(ask), &subject);
+    struct dns_request *request = reply->request;
+    uint16_t type = request->query.question.type;
+    struct dns_parsed_name subject;
+    struct dns_cname alias;
+    const struct dns_record_owner owner = {DNSMSG_ANSWER,
+                                           dnsmsg_wire(dns_request_current_name(request)),
+                                           request->alias_count == 0 ? DNSMSG_HEADER : 0};
+    dns_parse_name(reply->cfg, dns_request_current_name(request), &subject);
     enum dns_outcome hindrance =
-        subject.about == DNS_FOREIGN ? DNS_ANSWERED : hindrance_of(reply, &subject);
-    bool is_own = subject.about != DNS_FOREIGN && subject.about != DNS_REVERSE;
+        subject.kind == DNS_FOREIGN ? DNS_ANSWERED : check_token_and_datacenter(reply, &subject);
+    bool is_own = subject.kind != DNS_FOREIGN && subject.kind != DNS_REVERSE;
     if (hindrance != DNS_ANSWERED) {
-        dns_answer_bare(ask, hindrance);
+        dns_respond_without_records(request, hindrance);
         return true;
     }
     if (is_own && (type == DNSMSG_SOA || type == DNSMSG_NS)) {
-        answer_of_domain(reply, subject.domain);
+        answer_soa_or_ns_query(reply, subject.domain);
         return true;
     }
     size_t count = reply->w.counts[DNSMSG_ANSWER];
     enum err err = dns_records_write(reply, &subject, type, &owner, &alias);
-    if (err == ERR_INCOMPLETE && ask->alias_count < DNS_ALIASES_MAX) {
-        ask->aliases[ask->alias_count] = alias;
-        write_alias(reply, ask->alias_count++);
+    if (err == ERR_INCOMPLETE && request->alias_count < DNS_ALIASES_MAX) {
+        request->aliases[request->alias_count] = alias;
+        write_cname_record(reply, request->alias_count++);
         if (type != DNSMSG_CNAME && type != DNSMSG_ANY && (reply->flags & DNSMSG_TC) == 0) {
             return false;
         }
     }
     if (err == ERR_NOT_FOUND && !is_own) {
-        pass_on(reply, &subject);
+        forward_or_reject(reply, &subject);
     } else if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
-        dns_answer_bare(ask, err == ERR_DENIED    ? DNS_UNKNOWN_TOKEN
-                             : err == ERR_TIMEOUT ? DNS_BUSY
-                                                  : DNS_NOT_READY);
+        dns_respond_without_records(request, err == ERR_DENIED    ? DNS_UNKNOWN_TOKEN
+                                             : err == ERR_TIMEOUT ? DNS_BUSY
+                                                                  : DNS_NOT_READY);
     } else {
         /* A negative response includes the SOA record (RFC 2308 section 3). */
         if (is_own && err != ERR_INCOMPLETE && reply->w.counts[DNSMSG_ANSWER] == count) {
-            dns_records_soa(reply, DNSMSG_AUTHORITY, subject.domain);
+            dns_records_write_soa(reply, DNSMSG_AUTHORITY, subject.domain);
         }
         reply_end(reply, err == ERR_NOT_FOUND ? DNS_NO_NAME : DNS_ANSWERED);
     }
     return true;
 }
 
-enum dns_outcome dns_query_fault(const struct dnsmsg_query *query, enum dnsmsg_code code)
+enum dns_outcome dns_validate_query(const struct dnsmsg_query *query, enum dnsmsg_code code)
 {
     const struct dnsmsg_question *question = &query->question;
     if (code != DNSMSG_NOERROR) {
         return code == DNSMSG_FORMERR   ? DNS_MALFORMED
                : code == DNSMSG_BADVERS ? DNS_OTHER_EDNS
-                                        : DNS_NOT_BUILT;
+                                        : DNS_NOT_IMPLEMENTED;
     }
     bool is_built = question->type != DNSMSG_AXFR && question->type != DNSMSG_IXFR &&
                     (question->class == DNSMSG_CLASS_IN || question->class == DNSMSG_ANY);
-    return is_built ? DNS_ANSWERED : DNS_NOT_BUILT;
+    return is_built ? DNS_ANSWERED : DNS_NOT_IMPLEMENTED;
 }
 
-void dns_answer(struct dns_ask *ask, struct bytes message, enum dnsmsg_code code)
+void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_code code)
 {
-    struct dns_edge *edge = ask->edge;
+    struct dns_thread_state *edge = request->edge;
     struct dns_reply reply;
-    enum dns_outcome outcome = dns_query_fault(&ask->query, code);
-    outcome = outcome == DNS_ANSWERED ? admit_ask(ask, &reply.who) : outcome;
+    enum dns_outcome outcome = dns_validate_query(&request->query, code);
+    outcome = outcome == DNS_ANSWERED ? authorize_request(request, &reply.who) : outcome;
     if (outcome != DNS_ANSWERED) {
-        dns_answer_bare(ask, outcome);
+        dns_respond_without_records(request, outcome);
         return;
     }
-    struct dns_override override;
-    bool is_relayed = !ask->is_stranger && dns_override_read(message, edge->cfg, &override);
+    struct dns_agent_settings override;
+    bool is_relayed = !request->is_remote && dns_override_read(message, edge->cfg, &override);
     reply.cfg = is_relayed ? &override.cfg : edge->cfg;
-    ask->agent_recurses = is_relayed && override.agent_recurses;
-    uint64_t made = edge->zone.made;
-    ask->alias_count = 0;
-    reply_begin(&reply, ask);
+    request->agent_recurses = is_relayed && override.agent_recurses;
+    uint64_t made = edge->zone.sets_built;
+    request->alias_count = 0;
+    reply_begin(&reply, request);
     reply.flags |= DNSMSG_AA;
-    while (!answer_name(&reply)) {
+    while (!resolve_current_name(&reply)) {
         /* Each iteration follows one alias, at most DNS_ALIASES_MAX in total. */
     }
-    metric_add(&edge->stats.rendered, edge->zone.made - made);
-    dns_shelf_trim(&edge->zone.sets);
+    metric_add(&edge->stats.rendered, edge->zone.sets_built - made);
+    dns_lru_trim(&edge->zone.sets);
 }

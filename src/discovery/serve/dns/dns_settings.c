@@ -57,7 +57,7 @@ enum err dns_recursors_parse(struct bytes text, struct dns_cfg *cfg, struct err_
 
 /* Returns how well a TTL rule's name matches the service: SIZE_MAX for an exact match, the
  * pattern's length for a prefix match, and 0 for no match. */
-static size_t ttl_rule_fit(struct bytes name, struct bytes service)
+static size_t ttl_rule_match_length(struct bytes name, struct bytes service)
 {
     if (name.data[name.len - 1] != '*') {
         return bytes_eq_nocase(name, service) ? SIZE_MAX : 0;
@@ -70,7 +70,7 @@ static size_t ttl_rule_fit(struct bytes name, struct bytes service)
 
 /* Parses a TTL written as a duration such as "5s" or as a number of seconds. Returns false if it is
  * invalid or too large. */
-static bool ttl_rule_time(struct bytes text, uint64_t *ret_s)
+static bool parse_ttl_seconds(struct bytes text, uint64_t *ret_s)
 {
     if (text_read_time_ms(text, ret_s) == ERR_OK) {
         *ret_s /= 1000;
@@ -80,8 +80,8 @@ static bool ttl_rule_time(struct bytes text, uint64_t *ret_s)
     return *ret_s <= DNS_TTL_MAX_S;
 }
 
-enum err dns_ttl_of(struct bytes rules, struct bytes service, uint32_t *ret_ttl_s,
-                    struct err_note *note)
+enum err dns_ttl_from_rules(struct bytes rules, struct bytes service, uint32_t *ret_ttl_s,
+                            struct err_note *note)
 {
     size_t best = 0;
     uint64_t ttl_s = 0;
@@ -91,13 +91,13 @@ enum err dns_ttl_of(struct bytes rules, struct bytes service, uint32_t *ret_ttl_
         struct bytes name = is_named ? text_trim(bytes_of(one.data, equals)) : BYTES_LITERAL("*");
         uint64_t s = 0;
         if (name.len == 0 || bytes_find(name, '*') < name.len - 1 ||
-            !ttl_rule_time(text_trim(bytes_from(one, is_named ? equals + 1 : 0)), &s)) {
+            !parse_ttl_seconds(text_trim(bytes_from(one, is_named ? equals + 1 : 0)), &s)) {
             return err_note_set(note, ERR_BAD_INPUT,
                                 "\"%.*s\" is invalid: expected NAME=TIME such as web=5s, db*=1m or "
                                 "*=1s, with a TTL of at most one day",
                                 BYTES_PRINT(one));
         }
-        size_t fit = ttl_rule_fit(name, service);
+        size_t fit = ttl_rule_match_length(name, service);
         ttl_s = fit > best ? s : ttl_s;
         best = fit > best ? fit : best;
     }
@@ -110,7 +110,7 @@ uint32_t dns_service_ttl_s(const struct dns_cfg *cfg, struct bytes name)
     uint32_t ttl_s = 0;
     if (cfg->service_ttls != NULL) {
         /* the rules were validated when the settings were loaded */
-        CHECK_OK(dns_ttl_of(bytes_of_str(cfg->service_ttls), name, &ttl_s, NULL));
+        CHECK_OK(dns_ttl_from_rules(bytes_of_str(cfg->service_ttls), name, &ttl_s, NULL));
     }
     return ttl_s;
 }

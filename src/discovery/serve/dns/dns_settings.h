@@ -33,7 +33,8 @@ struct dns_cfg {
     const char *clients;
     /* File with the ACL token used for queries; NULL to use the anonymous token. Borrowed. */
     const char *token_file;
-    /* Per-service TTL rules in the format of dns_ttl_of; NULL if there are none. Borrowed. */
+    /* Per-service TTL rules in the format of dns_ttl_from_rules; NULL if there are none.
+     * Borrowed. */
     const char *service_ttls;
     uint32_t node_ttl_s;
     /* Maximum records of a service in a UDP response without EDNS; must be > 0. */
@@ -42,7 +43,7 @@ struct dns_cfg {
     bool only_passing;
     /* If true, the TC (truncated) flag is not set when only some of a service's instances fit in
      * the response. */
-    bool is_silent;
+    bool never_truncates;
 };
 
 /* Parses a comma-separated list of domains, such as "consul,cluster.internal", into `cfg`. */
@@ -55,8 +56,8 @@ ERR_CHECKED enum err dns_recursors_parse(struct bytes text, struct dns_cfg *cfg,
 /* Finds a service's TTL in rules such as "web=5s,db*=1m,*=1s". An exact match wins, then the
  * longest matching prefix; without a match the TTL is 0. Validates every rule. `note` may be
  * NULL. */
-ERR_CHECKED enum err dns_ttl_of(struct bytes rules, struct bytes service, uint32_t *ret_ttl_s,
-                                struct err_note *note);
+ERR_CHECKED enum err dns_ttl_from_rules(struct bytes rules, struct bytes service,
+                                        uint32_t *ret_ttl_s, struct err_note *note);
 /* Returns a service's TTL under the rules of `cfg`, which must be valid. */
 uint32_t dns_service_ttl_s(const struct dns_cfg *cfg, struct bytes name);
 

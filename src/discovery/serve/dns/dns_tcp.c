@@ -27,7 +27,7 @@ enum {
 };
 
 struct dns_conn {
-    struct dns_edge *edge;
+    struct dns_thread_state *edge;
     struct list link;
     struct tcp_conn tcp;
     struct udp_path path;
@@ -46,7 +46,7 @@ struct dns_conn {
 
 static void free_conn_if_done(struct dns_conn *conn)
 {
-    struct dns_edge *edge = conn->edge;
+    struct dns_thread_state *edge = conn->edge;
     if (conn->is_closed && conn->waiting == 0) {
         loop_call_cancel(&conn->work);
         buf_done(&conn->in);
@@ -66,7 +66,7 @@ static void on_dns_conn_closed(struct tcp_conn *tcp)
 
 static void close_dns_conn(struct dns_conn *conn)
 {
-    struct dns_edge *edge = conn->edge;
+    struct dns_thread_state *edge = conn->edge;
     if (list_linked(&conn->link)) {
         list_remove(&conn->link);
         metric_gauge_set(&edge->stats.connections, --edge->conn_count);
@@ -80,7 +80,7 @@ static void close_dns_conn(struct dns_conn *conn)
     }
 }
 
-void dns_conns_close(struct dns_edge *edge)
+void dns_conns_close(struct dns_thread_state *edge)
 {
     while (!list_empty(&edge->conns)) {
         close_dns_conn(CONTAINER_OF(edge->conns.next, struct dns_conn, link));
@@ -92,7 +92,7 @@ static void on_dns_conn_idle(struct loop_timer *timer)
     close_dns_conn(CONTAINER_OF(timer, struct dns_conn, idle));
 }
 
-static void note_conn_used(struct dns_conn *conn)
+static void reset_idle_timer(struct dns_conn *conn)
 {
     struct loop *loop = conn->edge->loop;
     list_move_back(&conn->edge->conns, &conn->link);
@@ -101,9 +101,9 @@ static void note_conn_used(struct dns_conn *conn)
 
 /* Updates the buffer accounting for `conn`, and closes other oversized connections while the total
  * exceeds HELD_MAX. Never closes `conn`, which may be in the middle of processing its queries. */
-static void count_conn_buffers(struct dns_conn *conn)
+static void enforce_buffer_limit(struct dns_conn *conn)
 {
-    struct dns_edge *edge = conn->edge;
+    struct dns_thread_state *edge = conn->edge;
     edge->conn_bytes -= conn->held;
     conn->held = conn->in.cap + conn->out.cap + conn->sending.cap;
     edge->conn_bytes += conn->held;
@@ -120,7 +120,7 @@ static void count_conn_buffers(struct dns_conn *conn)
 
 /* ---- responses ------------------------------------------------------------------------------- */
 
-uint8_t *dns_conn_room(struct dns_conn *conn)
+uint8_t *dns_conn_response_buffer(struct dns_conn *conn)
 {
     return conn->edge->message;
 }
@@ -134,44 +134,44 @@ void dns_conn_send(struct dns_conn *conn, size_t len)
     write_u16(&w, __builtin_bswap16((uint16_t)len));
     write_raw(&w, bytes_of(conn->edge->message, len));
     CHECK(w.err == ERR_OK); /* OUT_MAX covers every response that can be pending */
-    count_conn_buffers(conn);
+    enforce_buffer_limit(conn);
 }
 
-static bool takes_questions(const struct dns_conn *conn)
+static bool can_accept_queries(const struct dns_conn *conn)
 {
     return conn->out.len < UNSENT_ENOUGH && conn->waiting < WAITING_MAX;
 }
 
-static void answer_stream(void *self)
+static void answer_buffered_queries(void *self)
 {
     struct dns_conn *conn = self;
     struct bytes rest = buf_bytes(&conn->in);
-    while (takes_questions(conn) && rest.len >= PREFIX) {
+    while (can_accept_queries(conn) && rest.len >= PREFIX) {
         size_t len = dnsmsg_get_u16(rest.data);
         if (len <= QUESTION_MAX && rest.len < PREFIX + len) {
             break;
         }
-        struct dns_ask ask = {
+        struct dns_request request = {
             .edge = conn->edge, .conn = conn, .path = conn->path, .max = DNSMSG_MESSAGE_MAX};
         enum dnsmsg_code code = DNSMSG_NOERROR;
         if (len > QUESTION_MAX ||
-            !dnsmsg_read_query(bytes_of(rest.data + PREFIX, len), &ask.query, &code)) {
+            !dnsmsg_read_query(bytes_of(rest.data + PREFIX, len), &request.query, &code)) {
             metric_add(&conn->edge->stats.outcomes[DNS_DROPPED], 1);
             conn->has_ended = true;
             rest.len = 0;
             break;
         }
-        (void)dns_ask_weigh(&ask);
-        dns_answer(&ask, bytes_of(rest.data + PREFIX, len), code);
+        (void)dns_request_classify_source(&request);
+        dns_respond(&request, bytes_of(rest.data + PREFIX, len), code);
         rest = bytes_from(rest, PREFIX + len);
     }
     if (rest.len < conn->in.len) {
         buf_consume(&conn->in, conn->in.len - rest.len);
-        note_conn_used(conn);
+        reset_idle_timer(conn);
     }
 }
 
-static void on_dns_conn_work(struct loop_call *call);
+static void process_dns_conn(struct loop_call *call);
 
 static void on_dns_conn_sent(struct tcp_send_req *req, enum err err)
 {
@@ -180,7 +180,7 @@ static void on_dns_conn_sent(struct tcp_send_req *req, enum err err)
     if (err != ERR_OK) {
         close_dns_conn(conn);
     }
-    loop_defer(conn->edge->loop, &conn->work, on_dns_conn_work);
+    loop_defer(conn->edge->loop, &conn->work, process_dns_conn);
 }
 
 static void on_dns_conn_recv(struct tcp_conn *tcp, enum err err, struct bytes data)
@@ -194,19 +194,19 @@ static void on_dns_conn_recv(struct tcp_conn *tcp, enum err err, struct bytes da
     if (data.len == PREFIX) {
         tcp_recv_awaits_more(tcp);
     }
-    on_dns_conn_work(&conn->work);
+    process_dns_conn(&conn->work);
 }
 
-static void on_dns_conn_work(struct loop_call *call)
+static void process_dns_conn(struct loop_call *call)
 {
     struct dns_conn *conn = CONTAINER_OF(call, struct dns_conn, work);
     if (!list_linked(&conn->link)) {
         return;
     }
     if (conn->in.len > 0) {
-        dns_zone_look(&conn->edge->zone, answer_stream, conn);
+        dns_zone_with_snapshot(&conn->edge->zone, answer_buffered_queries, conn);
     }
-    bool wants_more = takes_questions(conn) && !conn->has_ended;
+    bool wants_more = can_accept_queries(conn) && !conn->has_ended;
     if (conn->sending.len == 0 && conn->out.len > 0) {
         struct buf empty = conn->sending;
         conn->sending = conn->out;
@@ -217,7 +217,7 @@ static void on_dns_conn_work(struct loop_call *call)
     if (conn->in.len == 0) {
         buf_recycle(&conn->in, DNSMSG_PLAIN_MAX);
     }
-    count_conn_buffers(conn);
+    enforce_buffer_limit(conn);
     if (conn->has_ended && conn->sending.len == 0 && conn->waiting == 0) {
         close_dns_conn(conn);
     } else if (wants_more) {
@@ -235,7 +235,7 @@ void dns_conn_hold(struct dns_conn *conn)
 void dns_conn_release(struct dns_conn *conn)
 {
     conn->waiting--;
-    loop_defer(conn->edge->loop, &conn->work, on_dns_conn_work);
+    loop_defer(conn->edge->loop, &conn->work, process_dns_conn);
     free_conn_if_done(conn);
 }
 
@@ -243,7 +243,7 @@ void dns_conn_release(struct dns_conn *conn)
  * longest (RFC 7766 section 6.2.3). */
 void dns_on_accept(struct tcp_listener *listener, int fd)
 {
-    struct dns_edge *edge = CONTAINER_OF(listener, struct dns_edge, listener);
+    struct dns_thread_state *edge = CONTAINER_OF(listener, struct dns_thread_state, listener);
     struct udp_path path;
     if (net_peer_addr(fd, &path.peer) != ERR_OK || net_local_addr(fd, &path.local) != ERR_OK) {
         (void)close(fd);
@@ -261,7 +261,7 @@ void dns_on_accept(struct tcp_listener *listener, int fd)
     buf_init(&conn->sending, OUT_MAX);
     edge->open++;
     metric_gauge_set(&edge->stats.connections, ++edge->conn_count);
-    note_conn_used(conn);
+    reset_idle_timer(conn);
     net_bound_unsent(fd, KERNEL_HELD);
     tcp_open(&conn->tcp, edge->loop, fd);
     tcp_recv_start(&conn->tcp, on_dns_conn_recv);

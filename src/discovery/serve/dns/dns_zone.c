@@ -21,22 +21,22 @@ enum {
      * instances. */
     DRAFT_BYTES = 64 * 1024 * 1024,
     LARGE_SET = 256, /* a set with this many targets or instances counts as large */
-    REST_FACTOR = 10,
+    COOLDOWN_FACTOR = 10,
     AGE_PER_OWED = 8,
     QUERY_CHUNK = 16 * 1024,
     QUERY_BYTES = 2 * 1024 * 1024,
     TEXT_PIECE = 255, /* maximum length of one TXT string (RFC 1035 section 3.3) */
     /* Maximum bytes of a node's metadata that are included in responses for a service. */
-    METAS_BESIDE_MAX = 1024
+    SERVICE_METADATA_MAX = 1024
 };
 
 /* A set of DNS targets that is being built. */
-struct draft {
+struct target_set_builder {
     struct dns_zone *zone;
     struct writer targets;
     struct writer texts;
     uint32_t ttl_s;
-    struct dns_prepared query;
+    struct dns_prepared_query_info query;
     bool is_known;    /* true when rebuilding an existing set of a large prepared query */
     bool has_service; /* true if the service has instances, healthy or not */
     bool is_of_members;
@@ -46,7 +46,7 @@ struct draft {
 
 /* ---- targets --------------------------------------------------------------------------------- */
 
-static struct dns_ip ip_of_host(struct bytes host)
+static struct dns_ip parse_host_ip(struct bytes host)
 {
     struct net_addr addr;
     struct dns_ip ip = {.len = 0};
@@ -60,56 +60,57 @@ static struct dns_ip ip_of_host(struct bytes host)
     return ip;
 }
 
-static struct dns_span draft_text(struct draft *draft, struct bytes text)
+static struct dns_text_span append_set_text(struct target_set_builder *builder, struct bytes text)
 {
-    struct dns_span span = {(uint32_t)draft->texts.to->len, (uint32_t)text.len};
-    write_raw(&draft->texts, text);
+    struct dns_text_span span = {(uint32_t)builder->texts.to->len, (uint32_t)text.len};
+    write_raw(&builder->texts, text);
     return span;
 }
 
 /* Sets the target's name to "NAME.KIND.DC". Returns false if that is not a valid DNS name. */
-static bool draft_name(struct draft *draft, struct bytes name, const char *kind,
-                       struct dns_target *target)
+static bool set_target_name(struct target_set_builder *builder, struct bytes name, const char *kind,
+                            struct dns_target *target)
 {
     char text[2 * DNSMSG_NAME_MAX];
     struct dnsmsg_name wire;
     int len = snprintf(text, sizeof(text), "%.*s.%s.%s", BYTES_PRINT(name), kind,
-                       node_config(node_edge_node(draft->zone->edge))->datacenter);
+                       node_config(node_edge_node(builder->zone->edge))->datacenter);
     if (len >= (int)sizeof(text) || !dnsmsg_name_of_text(bytes_of(text, (size_t)len), &wire)) {
         return false;
     }
     dnsmsg_name_lower(&wire, &wire);
-    target->name = draft_text(draft, dnsmsg_wire(&wire));
+    target->name = append_set_text(builder, dnsmsg_wire(&wire));
     return true;
 }
 
 /* Sets the target's IP address and DNS name from `host`. `node` names the node that has this
  * address; it is empty if the address is not a node's. */
-static bool draft_host(struct draft *draft, struct bytes host, struct bytes node,
-                       struct dns_target *target)
+static bool set_target_host(struct target_set_builder *builder, struct bytes host,
+                            struct bytes node, struct dns_target *target)
 {
     static const char digits[] = "0123456789abcdef";
     struct dnsmsg_name wire;
     char hex[2 * sizeof(target->ip.bytes)];
-    target->ip = ip_of_host(host);
+    target->ip = parse_host_ip(host);
     if (target->ip.len == 0) {
         bool is_name = dnsmsg_name_of_text(host, &wire);
-        target->name = draft_text(draft, is_name ? dnsmsg_wire(&wire) : bytes_of(NULL, 0));
+        target->name = append_set_text(builder, is_name ? dnsmsg_wire(&wire) : bytes_of(NULL, 0));
         return is_name;
     }
-    if (node.len > 0 && draft_name(draft, node, "node", target)) {
+    if (node.len > 0 && set_target_name(builder, node, "node", target)) {
         return true;
     }
     for (size_t i = 0; i < target->ip.len; i++) {
         hex[2 * i] = digits[target->ip.bytes[i] >> 4];
         hex[2 * i + 1] = digits[target->ip.bytes[i] & 15];
     }
-    return draft_name(draft, bytes_of(hex, 2u * target->ip.len), "addr", target);
+    return set_target_name(builder, bytes_of(hex, 2u * target->ip.len), "addr", target);
 }
 
 /* Appends one metadata pair as TXT data, in the "key=value" form of RFC 1464. For a key that starts
  * with "rfc1035-", only the value is written. */
-static void draft_pair(struct draft *draft, const struct registry_pair *pair, struct buf *text)
+static void append_txt_pair(struct target_set_builder *builder, const struct registry_pair *pair,
+                            struct buf *text)
 {
     bool is_plain = bytes_has_prefix(pair->key, BYTES_LITERAL("rfc1035-"));
     struct writer w = writer_of(text);
@@ -123,20 +124,21 @@ static void draft_pair(struct draft *draft, const struct registry_pair *pair, st
         write_u8(&w, pair->value.data[i]);
     }
     size_t pieces = text->len == 0 ? 1 : (text->len + TEXT_PIECE - 1) / TEXT_PIECE;
-    write_varint(&draft->texts, text->len + pieces);
+    write_varint(&builder->texts, text->len + pieces);
     for (struct bytes rest = buf_bytes(text); pieces > 0; pieces--) {
         size_t len = rest.len < TEXT_PIECE ? rest.len : TEXT_PIECE;
-        write_u8(&draft->texts, (uint8_t)len);
-        write_raw(&draft->texts, bytes_of(rest.data, len));
+        write_u8(&builder->texts, (uint8_t)len);
+        write_raw(&builder->texts, bytes_of(rest.data, len));
         rest = bytes_from(rest, len);
     }
 }
 
 /* Appends a node's metadata as TXT data and returns its span. The span is empty if the metadata
  * exceeds `max` bytes. */
-static struct dns_span draft_metas(struct draft *draft, const struct member *member, size_t max)
+static struct dns_text_span append_node_metadata(struct target_set_builder *builder,
+                                                 const struct member *member, size_t max)
 {
-    struct dns_span span = {.at = (uint32_t)draft->texts.to->len};
+    struct dns_text_span span = {.at = (uint32_t)builder->texts.to->len};
     struct external_node_node node;
     struct buf text;
     (void)external_node_of_member(member, &node);
@@ -145,38 +147,38 @@ static struct dns_span draft_metas(struct draft *draft, const struct member *mem
     }
     buf_init(&text, 2 * EXTERNAL_NODE_LIST_BYTES_MAX);
     for (struct registry_pair pair; registry_pair_next(&node.meta, &pair);) {
-        draft_pair(draft, &pair, &text);
+        append_txt_pair(builder, &pair, &text);
     }
     buf_done(&text);
-    span.len = (uint32_t)draft->texts.to->len - span.at;
+    span.len = (uint32_t)builder->texts.to->len - span.at;
     return span;
 }
 
-static enum err draft_add(struct draft *draft, const struct dns_target *target)
+static enum err append_target(struct target_set_builder *builder, const struct dns_target *target)
 {
-    write_raw(&draft->targets, bytes_of(target, sizeof(*target)));
-    return draft->targets.err != ERR_OK ? draft->targets.err : draft->texts.err;
+    write_raw(&builder->targets, bytes_of(target, sizeof(*target)));
+    return builder->targets.err != ERR_OK ? builder->targets.err : builder->texts.err;
 }
 
 /* Adds a second target for a dual-stack instance, whose address in the other IP family is among its
  * tagged addresses. */
-static enum err draft_second(struct draft *draft, struct registry_list tagged,
-                             struct dns_target target)
+static enum err add_dual_stack_target(struct target_set_builder *builder,
+                                      struct registry_list tagged, struct dns_target target)
 {
     const char *tag = target.ip.len == 4 ? "lan_ipv6" : "lan_ipv4";
     for (struct registry_tagged one; target.ip.len > 0 && registry_tagged_next(&tagged, &one);) {
         if (bytes_eq_str(one.tag, tag)) {
-            target.ip = ip_of_host(one.address);
+            target.ip = parse_host_ip(one.address);
             target.is_second = true;
-            return target.ip.len > 0 ? draft_add(draft, &target) : ERR_OK;
+            return target.ip.len > 0 ? append_target(builder, &target) : ERR_OK;
         }
     }
     return ERR_OK;
 }
 
-static enum err draft_instance(void *context, const struct catalog_healthy_instance *healthy)
+static enum err add_instance_target(void *context, const struct catalog_healthy_instance *healthy)
 {
-    struct draft *draft = context;
+    struct target_set_builder *builder = context;
     const struct registry_instance *instance = healthy->instance;
     bool has_own = instance->address.len > 0;
     struct dns_target target = {.port = instance->port,
@@ -184,119 +186,123 @@ static enum err draft_instance(void *context, const struct catalog_healthy_insta
                                 .weight = (uint16_t)(healthy->status == REGISTRY_PASSING
                                                          ? instance->weight_passing
                                                          : instance->weight_warning)};
-    if (!draft_host(draft, has_own ? instance->address : member_host(healthy->member),
-                    has_own ? bytes_of(NULL, 0) : healthy->member->name, &target)) {
+    if (!set_target_host(builder, has_own ? instance->address : member_host(healthy->member),
+                         has_own ? bytes_of(NULL, 0) : healthy->member->name, &target)) {
         return ERR_OK;
     }
-    target.owner = draft_text(draft, healthy->member->name);
+    target.owner = append_set_text(builder, healthy->member->name);
     if (!has_own && target.ip.len > 0) {
-        target.metas = draft_metas(draft, healthy->member, METAS_BESIDE_MAX);
+        target.metas = append_node_metadata(builder, healthy->member, SERVICE_METADATA_MAX);
     }
-    target.tags.at = (uint32_t)draft->texts.to->len;
+    target.tags.at = (uint32_t)builder->texts.to->len;
     struct registry_list tags = instance->tags;
     for (struct bytes tag; registry_tag_next(&tags, &tag);) {
         if (tag.len < DNSMSG_NAME_MAX) {
-            write_u64(&draft->texts, dns_zone_tag(draft->zone, tag));
+            write_u64(&builder->texts, dns_zone_hash_tag(builder->zone, tag));
             target.tags.len += sizeof(uint64_t);
         }
     }
-    TRY(draft_add(draft, &target));
-    return draft_second(draft, instance->tagged, target);
+    TRY(append_target(builder, &target));
+    return add_dual_stack_target(builder, instance->tagged, target);
 }
 
-static enum err draft_member(struct draft *draft, const struct member *member, size_t metas_max)
+static enum err add_member_target(struct target_set_builder *builder, const struct member *member,
+                                  size_t metas_max)
 {
-    struct dns_target target = {.owner = draft_text(draft, member->name)};
-    target.metas = draft_metas(draft, member, metas_max);
-    bool has_host = draft_host(draft, member_host(member), member->name, &target);
-    return has_host ? draft_add(draft, &target) : ERR_OK;
+    struct dns_target target = {.owner = append_set_text(builder, member->name)};
+    target.metas = append_node_metadata(builder, member, metas_max);
+    bool has_host = set_target_host(builder, member_host(member), member->name, &target);
+    return has_host ? append_target(builder, &target) : ERR_OK;
 }
 
-static enum err draft_node(void *context, const struct member *member)
+static enum err add_node_ptr_target(void *context, const struct member *member)
 {
-    return draft_member(context, member, 0);
+    return add_member_target(context, member, 0);
 }
 
-static enum err draft_address(void *context, const struct registry_instance *instance,
-                              enum registry_status status)
+static enum err add_instance_ptr_target(void *context, const struct registry_instance *instance,
+                                        enum registry_status status)
 {
     (void)status;
-    struct draft *draft = context;
-    struct dns_target target = {.ip = ip_of_host(instance->address), .is_service = true};
-    if (target.ip.len == 0 || !draft_name(draft, instance->service, "service", &target)) {
+    struct target_set_builder *builder = context;
+    struct dns_target target = {.ip = parse_host_ip(instance->address), .is_service = true};
+    if (target.ip.len == 0 || !set_target_name(builder, instance->service, "service", &target)) {
         return ERR_OK;
     }
-    target.owner = draft_text(draft, instance->service);
-    return draft_add(draft, &target);
+    target.owner = append_set_text(builder, instance->service);
+    return append_target(builder, &target);
 }
 
-static void note_service(struct draft *draft, struct bytes name)
+static void read_service_size(struct target_set_builder *builder, struct bytes name)
 {
     struct registry_service service;
-    draft->has_service = registry_service_get(draft->zone->view->txn, name, &service) == ERR_OK;
+    builder->has_service =
+        registry_service_get(builder->zone->snapshot->txn, name, &service) == ERR_OK;
     struct catalog_mode_counts count;
-    if (draft->has_service &&
-        catalog_count_instances(draft->zone->view->txn, name, &count) == ERR_OK) {
-        draft->instances = count.available + count.consistent;
+    if (builder->has_service &&
+        catalog_count_instances(builder->zone->snapshot->txn, name, &count) == ERR_OK) {
+        builder->instances = count.available + count.consistent;
     }
-    draft->is_of_members = !draft->has_service && bytes_eq_nocase(name, BYTES_LITERAL("consul"));
+    builder->is_of_members =
+        !builder->has_service && bytes_eq_nocase(name, BYTES_LITERAL("consul"));
 }
 
-static enum err draft_query(struct draft *draft, struct bytes name)
+static enum err add_prepared_query_targets(struct target_set_builder *builder, struct bytes name)
 {
-    struct dns_zone *zone = draft->zone;
+    struct dns_zone *zone = builder->zone;
     struct prepared_query query;
     struct err_note note;
     uint64_t ttl_ms = 0;
     enum err err = query_controller_resolve(zone->edge, name, &zone->arena, &query, &note);
     if (err == ERR_OK) {
-        draft->query.service = draft_text(draft, query.service);
-        draft->query.near = draft_text(draft, query.near);
-        draft->query.has_token = query.has_token;
-        memcpy(draft->query.token, query.token, sizeof(query.token));
-        draft->query.has_ttl = text_parse_duration_ms(query.ttl, &ttl_ms) == ERR_OK;
-        draft->ttl_s = !draft->query.has_ttl
-                           ? dns_service_ttl_s(zone->cfg, query.service)
-                           : (uint32_t)(ttl_ms / 1000 < INT32_MAX ? ttl_ms / 1000 : INT32_MAX);
-        note_service(draft, query.service);
-        bool must_rest = !draft->is_known && zone->new_rest_until > loop_clock() + NEW_BURST;
-        err = draft->instances >= LARGE_SET && must_rest
+        builder->query.service = append_set_text(builder, query.service);
+        builder->query.near = append_set_text(builder, query.near);
+        builder->query.has_token = query.has_token;
+        memcpy(builder->query.token, query.token, sizeof(query.token));
+        builder->query.has_ttl = text_parse_duration_ms(query.ttl, &ttl_ms) == ERR_OK;
+        builder->ttl_s = !builder->query.has_ttl
+                             ? dns_service_ttl_s(zone->cfg, query.service)
+                             : (uint32_t)(ttl_ms / 1000 < INT32_MAX ? ttl_ms / 1000 : INT32_MAX);
+        read_service_size(builder, query.service);
+        bool must_rest = !builder->is_known && zone->new_cooldown_until > loop_clock() + NEW_BURST;
+        err = builder->instances >= LARGE_SET && must_rest
                   ? ERR_TIMEOUT
-                  : query_controller_run(zone->view->txn, &query, draft_instance, draft);
+                  : query_controller_run(zone->snapshot->txn, &query, add_instance_target, builder);
     }
     arena_reset(&zone->arena);
     return err == ERR_BAD_INPUT || err == ERR_TOO_LARGE ? ERR_NOT_FOUND : err;
 }
 
-static enum err draft_all(struct draft *draft, enum dns_about about, struct bytes name)
+static enum err add_targets_for_name(struct target_set_builder *builder, enum dns_name_kind kind,
+                                     struct bytes name)
 {
-    struct table_txn *txn = draft->zone->view->txn;
-    if (about == DNS_QUERY) {
-        return draft_query(draft, name);
+    struct table_txn *txn = builder->zone->snapshot->txn;
+    if (kind == DNS_QUERY) {
+        return add_prepared_query_targets(builder, name);
     }
-    if (about == DNS_SERVICE || about == DNS_PASSING) {
-        draft->ttl_s = dns_service_ttl_s(draft->zone->cfg, name);
+    if (kind == DNS_SERVICE || kind == DNS_PASSING) {
+        builder->ttl_s = dns_service_ttl_s(builder->zone->cfg, name);
         const struct catalog_healthy_query choice = {.service = name,
-                                                     .only_passing = about == DNS_PASSING,
-                                                     .visit = draft_instance,
-                                                     .context = draft};
-        note_service(draft, name);
+                                                     .only_passing = kind == DNS_PASSING,
+                                                     .visit = add_instance_target,
+                                                     .context = builder};
+        read_service_size(builder, name);
         return catalog_each_healthy(txn, &choice);
     }
-    if (about == DNS_NODE) {
+    if (kind == DNS_NODE) {
         struct member member;
-        draft->ttl_s = draft->zone->cfg->node_ttl_s;
+        builder->ttl_s = builder->zone->cfg->node_ttl_s;
         TRY(external_node_any_find(txn, name, &member));
-        return !member_is_gone(&member) ? draft_member(draft, &member, SIZE_MAX) : ERR_OK;
+        return !member_is_gone(&member) ? add_member_target(builder, &member, SIZE_MAX) : ERR_OK;
     }
-    TRY(external_node_any_each(txn, draft_node, draft));
-    return registry_instances(txn, draft_address, draft);
+    TRY(external_node_any_each(txn, add_node_ptr_target, builder));
+    return registry_instances(txn, add_instance_ptr_target, builder);
 }
 
 /* ---- sets ------------------------------------------------------------------------------------ */
 
-static int by_address(const struct dns_set *set, const struct dns_target *a,
-                      const struct dns_target *b)
+static int compare_by_address(const struct dns_target_set *set, const struct dns_target *a,
+                              const struct dns_target *b)
 {
     int order = memcmp(&a->ip, &b->ip, sizeof(a->ip));
     return order != 0 || a->ip.len > 0
@@ -304,40 +310,40 @@ static int by_address(const struct dns_set *set, const struct dns_target *a,
                : bytes_cmp(dns_set_text(set, a->name), dns_set_text(set, b->name));
 }
 
-static int by_host(const struct dns_set *set, const struct dns_target *a,
-                   const struct dns_target *b)
+static int compare_by_host(const struct dns_target_set *set, const struct dns_target *a,
+                           const struct dns_target *b)
 {
-    int order = by_address(set, a, b);
+    int order = compare_by_address(set, a, b);
     /* nodes sort before services */
     order = order != 0 ? order : (int)a->is_service - (int)b->is_service;
     return order != 0 ? order : bytes_cmp(dns_set_text(set, a->name), dns_set_text(set, b->name));
 }
 
-static int by_place(const void *left, const void *right, void *set)
+static int compare_by_host_and_port(const void *left, const void *right, void *set)
 {
     const struct dns_target *a = left;
     const struct dns_target *b = right;
-    int order = by_host(set, a, b);
+    int order = compare_by_host(set, a, b);
     return order != 0 ? order : (int)a->port - (int)b->port;
 }
 
-static void order_targets(struct dns_set *set)
+static void sort_and_group_targets(struct dns_target_set *set)
 {
-    qsort_r(set->targets, set->count, sizeof(*set->targets), by_place, set);
+    qsort_r(set->targets, set->count, sizeof(*set->targets), compare_by_host_and_port, set);
     for (uint32_t i = 1; i < set->count; i++) {
         const struct dns_target *last = &set->targets[i - 1];
         struct dns_target *target = &set->targets[i];
-        const bool same[DNS_SAMES] = {by_address(set, last, target) == 0,
-                                      by_host(set, last, target) == 0,
-                                      by_place(last, target, set) == 0};
+        const bool same[DNS_SAMES] = {compare_by_address(set, last, target) == 0,
+                                      compare_by_host(set, last, target) == 0,
+                                      compare_by_host_and_port(last, target, set) == 0};
         for (size_t k = 0; k < DNS_SAMES; k++) {
             target->first[k] = same[k] ? last->first[k] : i;
         }
     }
 }
 
-void dns_set_choose(struct dns_set *set, enum dns_choice choice, dns_fits_fn *fits, void *context,
-                    struct dns_list *list)
+void dns_set_filter_targets(struct dns_target_set *set, enum dns_target_kind choice,
+                            dns_target_filter_fn *fits, void *context, struct dns_target_list *list)
 {
     static const uint8_t ip_lens[] = {[DNS_NAMED] = 0, [DNS_V4] = 4, [DNS_V6] = 16};
     set->marks++;
@@ -345,9 +351,10 @@ void dns_set_choose(struct dns_set *set, enum dns_choice choice, dns_fits_fn *fi
     for (uint32_t i = 0; i < set->count; i++) {
         const struct dns_target *target = &set->targets[i];
         bool is_kind =
-            choice == DNS_PLACES ? !target->is_second : target->ip.len == ip_lens[choice];
+            choice == DNS_SRV_TARGETS ? !target->is_second : target->ip.len == ip_lens[choice];
         if (is_kind && (fits == NULL || fits(context, set, target)) &&
-            dns_set_mark(set, i, choice == DNS_PLACES ? DNS_SAME_PLACE : DNS_SAME_ADDRESS)) {
+            dns_set_mark_if_new(
+                set, i, choice == DNS_SRV_TARGETS ? DNS_SAME_HOST_PORT : DNS_SAME_ADDRESS)) {
             list->at[list->count++] = i;
         }
     }
@@ -355,15 +362,16 @@ void dns_set_choose(struct dns_set *set, enum dns_choice choice, dns_fits_fn *fi
 
 /* Creates a cached set from the builder, as a single allocation that holds the set, its targets,
  * its index lists and its texts. */
-static struct dns_set *set_of_draft(struct draft *draft, struct bytes key)
+static struct dns_target_set *finish_target_set(struct target_set_builder *builder,
+                                                struct bytes key)
 {
-    struct bytes targets = buf_bytes(draft->targets.to);
-    struct bytes texts = buf_bytes(draft->texts.to);
+    struct bytes targets = buf_bytes(builder->targets.to);
+    struct bytes texts = buf_bytes(builder->texts.to);
     size_t count = targets.len / sizeof(struct dns_target);
-    /* Each target appears in the DNS_PLACES list and in at most one other list. */
+    /* Each target appears in the DNS_SRV_TARGETS list and in at most one other list. */
     size_t lists = 2 * count * sizeof(uint32_t);
-    struct dns_set *set =
-        dns_shelf_add(&draft->zone->sets, key, sizeof(*set) + targets.len + lists + texts.len);
+    struct dns_target_set *set =
+        dns_lru_add(&builder->zone->sets, key, sizeof(*set) + targets.len + lists + texts.len);
     set->count = (uint32_t)count;
     set->targets = (void *)(set + 1);
     uint32_t *numbers = (void *)(set->targets + count);
@@ -372,53 +380,53 @@ static struct dns_set *set_of_draft(struct draft *draft, struct bytes key)
     if (count > 0) {
         memcpy(set->targets, targets.data, targets.len);
     }
-    order_targets(set);
+    sort_and_group_targets(set);
     for (size_t i = 0; i < DNS_CHOICES; i++) {
         set->lists[i].at = numbers;
-        dns_set_choose(set, (enum dns_choice)i, NULL, NULL, &set->lists[i]);
+        dns_set_filter_targets(set, (enum dns_target_kind)i, NULL, NULL, &set->lists[i]);
         numbers += set->lists[i].count;
     }
     return set;
 }
 
-/* Builds and caches the set for `key`, which is one byte of enum dns_about followed by the name.
- * Nothing is cached for a name that does not exist. An empty set is cached for a service without
- * usable instances, because building it examined every instance, and clients query most often in
- * that situation. */
-static enum err make_set(struct dns_zone *zone, struct bytes key, uint64_t of_queries,
-                         bool is_known, struct dns_set **ret_set)
+/* Builds and caches the set for `key`, which is one byte of enum dns_name_kind followed by the
+ * name. Nothing is cached for a name that does not exist. An empty set is cached for a service
+ * without usable instances, because building it examined every instance, and clients query most
+ * often in that situation. */
+static enum err build_target_set(struct dns_zone *zone, struct bytes key, uint64_t of_queries,
+                                 bool is_known, struct dns_target_set **ret_set)
 {
-    enum dns_about about = (enum dns_about)key.data[0];
+    enum dns_name_kind kind = (enum dns_name_kind)key.data[0];
     struct buf targets;
     struct buf texts;
     buf_init(&targets, DRAFT_BYTES);
     buf_init(&texts, DRAFT_BYTES);
-    struct draft draft = {.zone = zone,
-                          .targets = writer_of(&targets),
-                          .texts = writer_of(&texts),
-                          .query = {.index = of_queries},
-                          .is_known = is_known};
+    struct target_set_builder builder = {.zone = zone,
+                                         .targets = writer_of(&targets),
+                                         .texts = writer_of(&texts),
+                                         .query = {.index = of_queries},
+                                         .is_known = is_known};
     clk_ns began = loop_clock();
-    enum err err = draft_all(&draft, about, bytes_from(key, 1));
-    if (err == ERR_OK && targets.len == 0 && !draft.has_service) {
+    enum err err = add_targets_for_name(&builder, kind, bytes_from(key, 1));
+    if (err == ERR_OK && targets.len == 0 && !builder.has_service) {
         err = ERR_NOT_FOUND;
     }
     if (err == ERR_OK) {
-        struct dns_set *set = set_of_draft(&draft, key);
+        struct dns_target_set *set = finish_target_set(&builder, key);
         clk_ns now = loop_clock();
-        set->made_of = zone->view->index;
-        set->told = zone->told;
-        set->made_at = now;
-        bool is_large = set->count >= LARGE_SET || draft.instances >= LARGE_SET;
-        set->rests_until = is_large ? now + REST_FACTOR * (now - began) : 0;
-        if (is_large && about == DNS_QUERY) {
-            clk_ns *until = is_known ? &zone->known_rest_until : &zone->new_rest_until;
-            *until = (*until > now ? *until : now) + (set->rests_until - now);
+        set->built_from_index = zone->snapshot->index;
+        set->changed_index = zone->changed_index;
+        set->built_at = now;
+        bool is_large = set->count >= LARGE_SET || builder.instances >= LARGE_SET;
+        set->cooldown_until = is_large ? now + COOLDOWN_FACTOR * (now - began) : 0;
+        if (is_large && kind == DNS_QUERY) {
+            clk_ns *until = is_known ? &zone->known_cooldown_until : &zone->new_cooldown_until;
+            *until = (*until > now ? *until : now) + (set->cooldown_until - now);
         }
-        set->is_of_members = draft.is_of_members;
-        set->ttl_s = draft.ttl_s;
-        set->query = draft.query;
-        zone->made++;
+        set->is_of_members = builder.is_of_members;
+        set->ttl_s = builder.ttl_s;
+        set->query = builder.query;
+        zone->sets_built++;
         *ret_set = set;
     }
     buf_done(&targets);
@@ -426,75 +434,79 @@ static enum err make_set(struct dns_zone *zone, struct bytes key, uint64_t of_qu
     return err;
 }
 
-static struct bytes key_of_set(enum dns_about about, struct bytes name,
-                               uint8_t dest[1 + DNSMSG_NAME_MAX])
+static struct bytes target_set_key(enum dns_name_kind kind, struct bytes name,
+                                   uint8_t dest[1 + DNSMSG_NAME_MAX])
 {
     size_t len = name.len < DNSMSG_NAME_MAX ? name.len : DNSMSG_NAME_MAX;
-    dest[0] = (uint8_t)about;
+    dest[0] = (uint8_t)kind;
     bytes_copy(dest + 1, bytes_of(name.data, len));
     return bytes_of(dest, 1 + len);
 }
 
-static struct dns_set *kept_set(struct dns_zone *zone, struct bytes key)
+static struct dns_target_set *find_cached_set(struct dns_zone *zone, struct bytes key)
 {
-    struct dns_item *item = dns_shelf_find(&zone->sets, key);
-    return item == NULL ? NULL : CONTAINER_OF(item, struct dns_set, item);
+    struct dns_lru_item *item = dns_lru_find(&zone->sets, key);
+    return item == NULL ? NULL : CONTAINER_OF(item, struct dns_target_set, item);
 }
 
-static bool is_large_query(const struct dns_set *set)
+static bool is_large_query_set(const struct dns_target_set *set)
 {
-    return set->rests_until > 0 && set->item.key.data[0] == DNS_QUERY;
+    return set->cooldown_until > 0 && set->item.key.data[0] == DNS_QUERY;
 }
 
 /* True if the rebuild of a large prepared query's set must wait for the shared cooldown. The older
  * the set is, the more outstanding cooldown is tolerated, so the oldest sets are rebuilt first. */
-static bool waits_for_its_turn(const struct dns_zone *zone, const struct dns_set *set)
+static bool must_wait_for_cooldown(const struct dns_zone *zone, const struct dns_target_set *set)
 {
     clk_ns now = loop_clock();
-    clk_ns owed = (now - set->made_at) / AGE_PER_OWED;
-    return zone->known_rest_until > now + (owed < KNOWN_BURST ? owed : KNOWN_BURST);
+    clk_ns owed = (now - set->built_at) / AGE_PER_OWED;
+    return zone->known_cooldown_until > now + (owed < KNOWN_BURST ? owed : KNOWN_BURST);
 }
 
-static bool set_will_do(const struct dns_zone *zone, const struct dns_set *set)
+static bool is_cached_set_usable(const struct dns_zone *zone, const struct dns_target_set *set)
 {
-    uint8_t about = set->item.key.data[0];
-    uint64_t told = about == DNS_SERVICE || about == DNS_PASSING ? set->told : zone->told;
-    return (!set->is_of_members && set->made_of >= told && set->made_of >= zone->told_of_nodes) ||
-           zone->view == NULL || set->made_of == zone->view->index ||
-           loop_now(node_edge_loop(zone->edge)) < set->rests_until ||
-           (is_large_query(set) && waits_for_its_turn(zone, set));
+    uint8_t kind = set->item.key.data[0];
+    uint64_t changed_index =
+        kind == DNS_SERVICE || kind == DNS_PASSING ? set->changed_index : zone->changed_index;
+    return (!set->is_of_members && set->built_from_index >= changed_index &&
+            set->built_from_index >= zone->nodes_changed_index) ||
+           zone->snapshot == NULL || set->built_from_index == zone->snapshot->index ||
+           loop_now(node_edge_loop(zone->edge)) < set->cooldown_until ||
+           (is_large_query_set(set) && must_wait_for_cooldown(zone, set));
 }
 
-static enum err peek_query_index(void *context, struct table_txn *txn)
+static enum err read_prepared_query_index(void *context, struct table_txn *txn)
 {
     return prepared_query_index(txn, context);
 }
 
-enum err dns_zone_find(struct dns_zone *zone, enum dns_about about, struct bytes name,
-                       struct dns_set **ret_set)
+enum err dns_zone_get_target_set(struct dns_zone *zone, enum dns_name_kind kind, struct bytes name,
+                                 struct dns_target_set **ret_set)
 {
     uint8_t dest[1 + DNSMSG_NAME_MAX];
-    struct bytes key = key_of_set(about, name, dest);
-    struct dns_set *set = kept_set(zone, key);
+    struct bytes key = target_set_key(kind, name, dest);
+    struct dns_target_set *set = find_cached_set(zone, key);
     uint64_t of_queries = 0;
-    enum err err =
-        about == DNS_QUERY ? node_peek(zone->edge, 0, peek_query_index, &of_queries) : ERR_OK;
-    if (set != NULL && set_will_do(zone, set) &&
+    enum err err = kind == DNS_QUERY
+                       ? node_peek(zone->edge, 0, read_prepared_query_index, &of_queries)
+                       : ERR_OK;
+    if (set != NULL && is_cached_set_usable(zone, set) &&
         (err != ERR_OK || set->query.index == of_queries)) {
         *ret_set = set;
         return ERR_OK;
     }
     /* After a prepared query has changed, its old set must not be used. The rebuild is charged to
      * the budget for known names as long as that budget has time left. */
-    bool is_known =
-        set != NULL && is_large_query(set) && zone->known_rest_until <= loop_clock() + KNOWN_BURST;
+    bool is_known = set != NULL && is_large_query_set(set) &&
+                    zone->known_cooldown_until <= loop_clock() + KNOWN_BURST;
     if (set != NULL) {
-        dns_shelf_drop(&zone->sets, &set->item);
+        dns_lru_remove(&zone->sets, &set->item);
     }
-    return zone->view == NULL ? ERR_FULL : make_set(zone, key, of_queries, is_known, ret_set);
+    return zone->snapshot == NULL ? ERR_FULL
+                                  : build_target_set(zone, key, of_queries, is_known, ret_set);
 }
 
-uint64_t dns_zone_tag(const struct dns_zone *zone, struct bytes tag)
+uint64_t dns_zone_hash_tag(const struct dns_zone *zone, struct bytes tag)
 {
     struct dnsmsg_name text = {.len = (uint8_t)tag.len};
     CHECK(tag.len <= sizeof(text.wire));
@@ -505,66 +517,67 @@ uint64_t dns_zone_tag(const struct dns_zone *zone, struct bytes tag)
 
 /* ---- following catalog changes --------------------------------------------------------------- */
 
-static void on_zone_service(struct node_watch *watch, const struct apply_change *change)
+static void on_service_changed(struct node_watch *watch, const struct apply_change *change)
 {
     struct dns_zone *zone = CONTAINER_OF(watch, struct dns_zone, services);
     uint8_t dest[1 + DNSMSG_NAME_MAX];
-    zone->told = change->index;
+    zone->changed_index = change->index;
     if (change->below) {
-        zone->told_of_nodes = change->index;
+        zone->nodes_changed_index = change->index;
         return;
     }
-    for (enum dns_about about = DNS_SERVICE; about <= DNS_PASSING; about++) {
-        struct dns_set *set = kept_set(zone, key_of_set(about, change->key, dest));
+    for (enum dns_name_kind kind = DNS_SERVICE; kind <= DNS_PASSING; kind++) {
+        struct dns_target_set *set = find_cached_set(zone, target_set_key(kind, change->key, dest));
         if (set != NULL) {
-            set->told = change->index;
+            set->changed_index = change->index;
         }
     }
 }
 
-static void on_zone_member(struct node_watch *watch, const struct apply_change *change)
+static void on_member_changed(struct node_watch *watch, const struct apply_change *change)
 {
     struct dns_zone *zone = CONTAINER_OF(watch, struct dns_zone, members);
-    zone->told = change->index;
+    zone->changed_index = change->index;
     if (!external_node_is_changed(change)) {
-        zone->told_of_nodes = change->index;
+        zone->nodes_changed_index = change->index;
     }
 }
 
 static void on_zone_event(struct node_listener *listener, enum node_event event)
 {
     struct dns_zone *zone = CONTAINER_OF(listener, struct dns_zone, listener);
-    zone->has_lost = zone->has_lost || event == NODE_EVENT_LAGGED;
+    zone->missed_changes = zone->missed_changes || event == NODE_EVENT_LAGGED;
 }
 
-struct zone_look {
+struct zone_snapshot_read {
     struct node_reading reading;
     struct dns_zone *zone;
     void (*fn)(void *self);
     void *self;
 };
 
-static void on_zone_view(struct node_reading *reading, enum err err,
-                         const struct node_snapshot *snapshot)
+static void on_zone_snapshot(struct node_reading *reading, enum err err,
+                             const struct node_snapshot *snapshot)
 {
-    struct zone_look *look = CONTAINER_OF(reading, struct zone_look, reading);
-    struct dns_zone *zone = look->zone;
-    zone->view = err == ERR_OK ? snapshot : NULL;
-    if (zone->view != NULL && zone->has_lost) {
-        dns_shelf_clear(&zone->sets);
-        zone->has_lost = false;
-        zone->told_of_nodes = 0;
-        zone->told = snapshot->index + 1; /* the snapshot may not include the lost changes yet */
+    struct zone_snapshot_read *read = CONTAINER_OF(reading, struct zone_snapshot_read, reading);
+    struct dns_zone *zone = read->zone;
+    zone->snapshot = err == ERR_OK ? snapshot : NULL;
+    if (zone->snapshot != NULL && zone->missed_changes) {
+        dns_lru_clear(&zone->sets);
+        zone->missed_changes = false;
+        zone->nodes_changed_index = 0;
+        /* the snapshot may not include the lost changes yet */
+        zone->changed_index = snapshot->index + 1;
     }
-    look->fn(look->self);
-    zone->view = NULL;
+    read->fn(read->self);
+    zone->snapshot = NULL;
 }
 
-void dns_zone_look(struct dns_zone *zone, void (*fn)(void *self), void *self)
+void dns_zone_with_snapshot(struct dns_zone *zone, void (*fn)(void *self), void *self)
 {
     static const struct node_call call = {.group = CATALOG_GROUP};
-    struct zone_look look = {{.done = on_zone_view}, zone, fn, self};
-    if (node_read(zone->edge, &call, NODE_STALE, &look.reading) != ERR_OK) {
+    struct zone_snapshot_read read = {{.done = on_zone_snapshot}, zone, fn, self};
+    if (node_read(zone->edge, &call, NODE_STALE, &read.reading) != ERR_OK) {
         fn(self);
     }
 }
@@ -575,11 +588,11 @@ enum err dns_zone_open(struct dns_zone *zone, struct node_edge *edge, const stru
     *zone = (struct dns_zone){.edge = edge,
                               .cfg = cfg,
                               /* changes made before the watches were added count as lost */
-                              .has_lost = true,
-                              .services = {.changed = on_zone_service, .group = CATALOG_GROUP},
-                              .members = {.changed = on_zone_member, .group = CATALOG_GROUP},
+                              .missed_changes = true,
+                              .services = {.changed = on_service_changed, .group = CATALOG_GROUP},
+                              .members = {.changed = on_member_changed, .group = CATALOG_GROUP},
                               .listener = {.event = on_zone_event}};
-    dns_shelf_init(&zone->sets, SETS_BYTES);
+    dns_lru_init(&zone->sets, SETS_BYTES);
     arena_init(&zone->arena, QUERY_CHUNK, QUERY_BYTES);
     node_listen(edge, &zone->listener);
     TRY(node_watch_add(edge, &zone->services, TABLE_SERVICES, all, true));
@@ -592,5 +605,5 @@ void dns_zone_close(struct dns_zone *zone)
     node_watch_remove(zone->edge, &zone->members);
     arena_done(&zone->arena);
     node_unlisten(zone->edge, &zone->listener);
-    dns_shelf_clear(&zone->sets);
+    dns_lru_clear(&zone->sets);
 }

@@ -26,16 +26,16 @@
 #include "node/node.h"
 
 /* A range of bytes in a set's `texts`. */
-struct dns_span {
+struct dns_text_span {
     uint32_t at;
     uint32_t len;
 };
 
 /* The criteria by which two targets count as duplicates in a response. */
-enum dns_same {
+enum dns_duplicate_criterion {
     DNS_SAME_ADDRESS,
-    DNS_SAME_HOST,  /* same address and name */
-    DNS_SAME_PLACE, /* same address, name and port */
+    DNS_SAME_HOST,      /* same address and name */
+    DNS_SAME_HOST_PORT, /* same address, name and port */
     DNS_SAMES
 };
 
@@ -51,37 +51,38 @@ struct dns_target {
     uint16_t weight;
     uint32_t node;
     /* Metadata of the node that `name` refers to: one blob with the data of each TXT record. */
-    struct dns_span metas;
-    struct dns_span name;  /* in DNS wire format, without the domain */
-    struct dns_span owner; /* the node's name as used in ACL rules */
-    struct dns_span tags;  /* the dns_zone_tag hash of each tag */
-    /* For each enum dns_same, the index of the first target in the set that equals this target. */
+    struct dns_text_span metas;
+    struct dns_text_span name;  /* in DNS wire format, without the domain */
+    struct dns_text_span owner; /* the node's name as used in ACL rules */
+    struct dns_text_span tags;  /* the dns_zone_hash_tag hash of each tag */
+    /* For each enum dns_duplicate_criterion, the index of the first target in the set that equals
+     * this target. */
     uint32_t first[DNS_SAMES];
-    uint64_t mark; /* for duplicate detection; see dns_set_mark */
+    uint64_t mark; /* for duplicate detection; see dns_set_mark_if_new */
     uint64_t rank; /* sort key for the response being built */
 };
 
 /* The kinds of targets that a response can be built from. */
-enum dns_choice {
+enum dns_target_kind {
     DNS_NAMED, /* targets with a host name and no IP address */
     DNS_V4,
     DNS_V6,
-    DNS_PLACES,
+    DNS_SRV_TARGETS,
     DNS_CHOICES
 };
 
 /* A list of target indexes without duplicate targets. The caller may reorder the list. */
-struct dns_list {
+struct dns_target_list {
     uint32_t *at;
     uint32_t count;
 };
 
-struct dns_set {
-    struct dns_item item;
-    uint64_t made_of; /* catalog index that the set was built from */
-    uint64_t told;
-    clk_ns made_at;
-    clk_ns rests_until;
+struct dns_target_set {
+    struct dns_lru_item item;
+    uint64_t built_from_index; /* catalog index that the set was built from */
+    uint64_t changed_index;
+    clk_ns built_at;
+    clk_ns cooldown_until;
     uint64_t marks;
     /* True for the built-in service "consul". The feed does not report changes in the health checks
      * of its nodes. */
@@ -89,14 +90,14 @@ struct dns_set {
     uint32_t ttl_s;
     uint32_t count;
     struct dns_target *targets; /* sorted by address */
-    struct dns_list lists[DNS_CHOICES];
+    struct dns_target_list lists[DNS_CHOICES];
     const uint8_t *texts;
 
     /* Data that is set only if the set belongs to a prepared query. */
-    struct dns_prepared {
+    struct dns_prepared_query_info {
         uint64_t index; /* last-change index of all prepared queries when the set was built */
-        struct dns_span service;
-        struct dns_span near;
+        struct dns_text_span service;
+        struct dns_text_span near;
         bool has_ttl; /* true if the query defines its own TTL */
         bool has_token;
         uint8_t token[ACCESS_HASH_BYTES];
@@ -106,22 +107,22 @@ struct dns_set {
 struct dns_zone {
     struct node_edge *edge;
     const struct dns_cfg *cfg;
-    /* Catalog snapshot, available only during dns_zone_look; otherwise NULL. */
-    const struct node_snapshot *view;
-    struct dns_shelf sets;
+    /* Catalog snapshot, available only during dns_zone_with_snapshot; otherwise NULL. */
+    const struct node_snapshot *snapshot;
+    struct dns_lru sets;
     struct node_watch services;
     struct node_watch members;
     struct node_listener listener;
-    uint64_t told;
-    uint64_t told_of_nodes;
+    uint64_t changed_index;
+    uint64_t nodes_changed_index;
     /* End of the rebuild cooldown for new names of large prepared queries; see invariant 2
      * above. */
-    clk_ns new_rest_until;
-    clk_ns known_rest_until;
+    clk_ns new_cooldown_until;
+    clk_ns known_cooldown_until;
     /* True if change notifications were lost; all sets are dropped before the next response. */
-    bool has_lost;
-    struct arena arena; /* memory for the prepared query whose set is being built */
-    uint64_t made;      /* number of sets built so far */
+    bool missed_changes;
+    struct arena arena;  /* memory for the prepared query whose set is being built */
+    uint64_t sets_built; /* number of sets built so far */
 };
 
 /* Initializes the zone and starts watching the catalog. Call this and all functions below on the
@@ -131,24 +132,25 @@ ERR_CHECKED enum err dns_zone_open(struct dns_zone *zone, struct node_edge *edge
 void dns_zone_close(struct dns_zone *zone);
 /* Calls `fn` once the zone has been notified of all changes in the newest catalog snapshot. `fn`
  * may respond to any number of queries. */
-void dns_zone_look(struct dns_zone *zone, void (*fn)(void *self), void *self);
+void dns_zone_with_snapshot(struct dns_zone *zone, void (*fn)(void *self), void *self);
 /* Finds or builds the set for a service, a node, a prepared query, or (with DNS_REVERSE) all
- * addresses. The set is valid until dns_shelf_trim. Returns ERR_NOT_FOUND if the name does not
+ * addresses. The set is valid until dns_lru_trim. Returns ERR_NOT_FOUND if the name does not
  * exist, and ERR_TIMEOUT if prepared queries have used up their time budget (invariant 2 above).
  * Other errors mean that the state cannot be read now and no older set exists. */
-ERR_CHECKED enum err dns_zone_find(struct dns_zone *zone, enum dns_about about, struct bytes name,
-                                   struct dns_set **ret_set);
+ERR_CHECKED enum err dns_zone_get_target_set(struct dns_zone *zone, enum dns_name_kind kind,
+                                             struct bytes name, struct dns_target_set **ret_set);
 /* Returns the case-insensitive hash that represents a service tag in a set. */
-uint64_t dns_zone_tag(const struct dns_zone *zone, struct bytes tag);
+uint64_t dns_zone_hash_tag(const struct dns_zone *zone, struct bytes tag);
 
-static inline struct bytes dns_set_text(const struct dns_set *set, struct dns_span span)
+static inline struct bytes dns_set_text(const struct dns_target_set *set, struct dns_text_span span)
 {
     return bytes_of(set->texts + span.at, span.len);
 }
 
 /* Marks the target as seen. Returns false if an equal target (by the criterion `same`) was already
  * marked since `set->marks` was last incremented. */
-static inline bool dns_set_mark(struct dns_set *set, uint32_t target, enum dns_same same)
+static inline bool dns_set_mark_if_new(struct dns_target_set *set, uint32_t target,
+                                       enum dns_duplicate_criterion same)
 {
     struct dns_target *first = &set->targets[set->targets[target].first[same]];
     bool is_new = first->mark != set->marks;
@@ -156,10 +158,12 @@ static inline bool dns_set_mark(struct dns_set *set, uint32_t target, enum dns_s
     return is_new;
 }
 
-typedef bool dns_fits_fn(void *context, const struct dns_set *set, const struct dns_target *target);
+typedef bool dns_target_filter_fn(void *context, const struct dns_target_set *set,
+                                  const struct dns_target *target);
 /* Fills `list` with the set's targets of kind `choice` that `fits` accepts; a NULL `fits` accepts
  * every target. The list must have capacity for all targets of the set. */
-void dns_set_choose(struct dns_set *set, enum dns_choice choice, dns_fits_fn *fits, void *context,
-                    struct dns_list *list);
+void dns_set_filter_targets(struct dns_target_set *set, enum dns_target_kind choice,
+                            dns_target_filter_fn *fits, void *context,
+                            struct dns_target_list *list);
 
 #endif

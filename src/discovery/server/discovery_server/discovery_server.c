@@ -80,8 +80,9 @@ static enum err plan_dns_list_settings(const struct dns_settings *given, struct 
         dns_recursors_parse(bytes_of_str(given->recursors), cfg, p->note) != ERR_OK) {
         return err_note_wrap(p->note, ERR_BAD_INPUT, "--dns-recursors");
     }
-    if (given->service_ttls != NULL && dns_ttl_of(bytes_of_str(given->service_ttls),
-                                                  BYTES_LITERAL(""), &ttl_s, p->note) != ERR_OK) {
+    if (given->service_ttls != NULL &&
+        dns_ttl_from_rules(bytes_of_str(given->service_ttls), BYTES_LITERAL(""), &ttl_s, p->note) !=
+            ERR_OK) {
         return err_note_wrap(p->note, ERR_BAD_INPUT, "--dns-service-ttl");
     }
     cfg->clients = given->clients;
@@ -96,7 +97,7 @@ static enum err plan_dns_settings(const void *settings, void *dest, struct plann
     plan->dns = (struct dns_cfg){.token_file = given->token_file,
                                  .service_ttls = given->service_ttls,
                                  .only_passing = given->only_passing,
-                                 .is_silent = given->silent_cut};
+                                 .never_truncates = given->silent_cut};
     /* If recursors are configured, applications depend on this listener for all name resolution, so
      * it must not be skipped when its port is in use. */
     plan->dns_unnamed = given->addr == NULL && given->recursors == NULL;
