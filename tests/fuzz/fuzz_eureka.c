@@ -12,7 +12,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void check_written(const struct eureka_instance *instance, enum eureka_form form,
+static void check_written(const struct eureka_instance *instance, enum eureka_format form,
                           struct buf *to)
 {
     struct writer w = writer_of(to);
@@ -20,7 +20,7 @@ static void check_written(const struct eureka_instance *instance, enum eureka_fo
     json_t *tree = NULL;
     buf_clear(to);
     write_raw(&w, form == EUREKA_JSON ? BYTES_LITERAL("{\"instance\":") : BYTES_LITERAL(""));
-    eureka_render(&w, form, instance);
+    eureka_render_instance(&w, form, instance);
     write_raw(&w, form == EUREKA_JSON ? BYTES_LITERAL("}") : BYTES_LITERAL(""));
     CHECK(w.err == ERR_OK);
     if (form == EUREKA_XML) {
@@ -31,7 +31,7 @@ static void check_written(const struct eureka_instance *instance, enum eureka_fo
 
 static void check_forms(struct eureka_instance *instance, struct buf *json)
 {
-    instance->now.origin = REGISTRY_ORIGIN_EUREKA;
+    instance->state.origin = REGISTRY_ORIGIN_EUREKA;
     check_written(instance, EUREKA_HTML, json);
     check_written(instance, EUREKA_XML, json);
     check_written(instance, EUREKA_JSON, json);
@@ -39,29 +39,30 @@ static void check_forms(struct eureka_instance *instance, struct buf *json)
 
 static void check_registration(struct bytes body, struct buf *first, struct buf *second)
 {
-    struct eureka_room rooms[2];
+    struct eureka_scratch rooms[2];
     struct eureka_instance instance;
     struct registry_instance kept;
     struct err_note note;
-    struct eureka_omitted omitted;
-    eureka_room_init(&rooms[0]);
-    eureka_room_init(&rooms[1]);
-    if (eureka_read(body, BYTES_LITERAL("A"), &rooms[0], &instance, &note) == ERR_OK &&
+    struct eureka_omitted_metadata omitted;
+    eureka_scratch_init(&rooms[0]);
+    eureka_scratch_init(&rooms[1]);
+    if (eureka_parse_registration(body, BYTES_LITERAL("A"), &rooms[0], &instance, &note) ==
+            ERR_OK &&
         eureka_to_registry(&instance, LEVEL_NEWEST, &rooms[1], &kept, &omitted) == ERR_OK) {
-        struct eureka_now now = instance.now;
+        struct eureka_instance_status now = instance.state;
         check_forms(&instance, first);
         CHECK(eureka_document_decode(kept.document, &instance));
-        instance.now = now;
+        instance.state = now;
         check_forms(&instance, second);
         CHECK(bytes_eq(buf_bytes(first), buf_bytes(second)));
-        CHECK(eureka_read(buf_bytes(first), BYTES_LITERAL("A"), &rooms[0], &instance, &note) ==
-              ERR_OK);
+        CHECK(eureka_parse_registration(buf_bytes(first), BYTES_LITERAL("A"), &rooms[0], &instance,
+                                        &note) == ERR_OK);
         check_forms(&instance, second);
         /* In XML two names can stand for one key. */
         CHECK(bytes_find(body, '<') < body.len || bytes_eq(buf_bytes(first), buf_bytes(second)));
     }
-    eureka_room_done(&rooms[0]);
-    eureka_room_done(&rooms[1]);
+    eureka_scratch_done(&rooms[0]);
+    eureka_scratch_done(&rooms[1]);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -70,7 +71,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     }
     const struct bytes rest = bytes_of(data + 1, size - 1);
-    struct eureka_server *servers = NULL;
+    struct eureka_server_url *servers = NULL;
     struct eureka_instance instance;
     struct err_note note;
     struct buf texts[2];
@@ -84,7 +85,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     } else if (data[0] != 'D') {
         check_registration(rest, &texts[0], &texts[1]);
     } else if (eureka_document_decode(rest, &instance)) {
-        instance.now.status = REGISTRY_UP;
+        instance.state.status = REGISTRY_UP;
         check_forms(&instance, &texts[0]);
     }
     buf_done(&texts[0]);

@@ -31,7 +31,7 @@ enum {
 
 struct eureka_import {
     struct cli_import import;
-    struct eureka_server server;
+    struct eureka_server_url server;
     json_t *known;           /* the last state sent for each instance, keyed by app and ID */
     json_t *changes;         /* replication actions that are yet to be sent */
     bool is_list_incomplete; /* the last list had fewer instances than the server's own count */
@@ -42,7 +42,7 @@ struct eureka_import {
 
 /* ---- fetching the source's instance list ----------------------------------------------------- */
 
-static enum err read_credentials_from_env(struct eureka_server *server)
+static enum err read_credentials_from_env(struct eureka_server_url *server)
 {
     const char *login = getenv("FLOTILLA_EUREKA_AUTH");
     if (login == NULL || login[0] == '\0' || server->authorization[0] != '\0') {
@@ -82,7 +82,7 @@ static enum err parse_application_list(const struct http_reply *reply, json_t **
 static enum err fetch_application_list(const struct eureka_import *self, json_t **ret_list,
                                        struct err_note *note)
 {
-    const struct eureka_server *server = &self->server;
+    const struct eureka_server_url *server = &self->server;
     const struct tls_trust trust = {.authorities = getenv("FLOTILLA_TLS_SERVERS")};
     const struct http_field fields[] = {
         {BYTES_LITERAL("Accept"), BYTES_LITERAL("application/json")},
@@ -142,7 +142,7 @@ static void queue_replication_action(struct eureka_import *self, const json_t *a
  * NULL if the instance cannot be copied. */
 static json_t *instance_fingerprint(json_t *info, const struct eureka_instance *instance)
 {
-    const struct eureka_now *now = &instance->now;
+    const struct eureka_instance_status *now = &instance->state;
     struct bytes id = instance->texts[EUREKA_ID];
     return json_pack("{sOss%sIssss?sO*sO*}", "app", json_object_get(info, "app"), "id", id.data,
                      id.len, "dirty", (json_int_t)(now->dirty_ms > 1 ? now->dirty_ms - 1 : 1),
@@ -166,16 +166,18 @@ static json_t *instance_map_key(const char *app, const char *id)
 }
 
 static void plan_instance_import(struct eureka_import *self, json_t *info, json_t *seen,
-                                 struct eureka_room *scratch)
+                                 struct eureka_scratch *scratch)
 {
     struct eureka_instance instance;
     struct err_note note = {{0}};
     const char *app = client_text(info, "app");
-    if (json_object_get(json_object_get(info, "metadata"), EUREKA_OURS "origin") != NULL) {
+    if (json_object_get(json_object_get(info, "metadata"), EUREKA_RESERVED_PREFIX "origin") !=
+        NULL) {
         /* skip a Consul or ZooKeeper instance that the source got from a Flotilla cluster */
         return;
     }
-    if (eureka_read_object(info, bytes_of_str(app), scratch, &instance, &note) != ERR_OK) {
+    if (eureka_parse_instance_object(info, bytes_of_str(app), scratch, &instance, &note) !=
+        ERR_OK) {
         report_rejected_instance(self, app, client_text(info, "instanceId"), note.text);
         return;
     }
@@ -196,7 +198,7 @@ static void plan_instance_import(struct eureka_import *self, json_t *info, json_
     if (before != NULL &&
         !json_equal(json_object_get(before, "override"), json_object_get(about, "override"))) {
         queue_replication_action(
-            self, about, instance.now.override != 0 ? "StatusUpdate" : "DeleteStatusOverride",
+            self, about, instance.state.override != 0 ? "StatusUpdate" : "DeleteStatusOverride",
             NULL);
     }
     rc |= json_object_set_new(seen, json_string_value(name), about);
@@ -261,9 +263,9 @@ static json_t *plan_replication_actions(struct eureka_import *self, json_t *list
 {
     json_t *apps = json_object_get(json_object_get(list, "applications"), "application");
     json_t *seen = json_object();
-    struct eureka_room scratch;
+    struct eureka_scratch scratch;
     size_t listed = 0;
-    eureka_room_init(&scratch);
+    eureka_scratch_init(&scratch);
     self->has_continuity = false;
     for (size_t i = 0; list_element_at(apps, i) != NULL; i++) {
         json_t *instances = json_object_get(list_element_at(apps, i), "instance");
@@ -272,7 +274,7 @@ static json_t *plan_replication_actions(struct eureka_import *self, json_t *list
             listed++;
         }
     }
-    eureka_room_done(&scratch);
+    eureka_scratch_done(&scratch);
     warn_if_list_incomplete(self, json_object_get(list, "applications"), listed);
     plan_unlisted_instances(self, seen);
     return seen;

@@ -47,7 +47,7 @@ struct eureka {
 
 static enum err open_peers(struct eureka *eureka)
 {
-    struct eureka_server *servers = NULL;
+    struct eureka_server_url *servers = NULL;
     size_t count = 0;
     enum err err =
         eureka_servers_parse(bytes_of_str(eureka->cfg.peers), &servers, &count, &eureka->note);
@@ -64,7 +64,7 @@ static enum err open_peers(struct eureka *eureka)
     return err;
 }
 
-static void open_port(void *self)
+static void open_listeners(void *self)
 {
     struct eureka *eureka = self;
     const struct eureka_cfg *cfg = &eureka->cfg;
@@ -76,7 +76,7 @@ static void open_port(void *self)
     web_open(&eureka->web, eureka->edge, &config);
     eureka_frontend_mount(&eureka->frontend, &eureka->web);
     eureka->frontend.peer_names = eureka->peer_names;
-    eureka->frontend.lists = eureka_lists_new(&eureka->frontend);
+    eureka->frontend.lists = eureka_read_server_new(&eureka->frontend);
     enum err err = cfg->peers != NULL ? open_peers(eureka) : ERR_OK;
     if (err == ERR_OK && cfg->addr.len > 0) {
         err = http_server_listen(server, &cfg->addr, NULL, false, &eureka->note);
@@ -89,7 +89,7 @@ static void open_port(void *self)
     (void)sem_post(&eureka->answered);
 }
 
-static void tell_answered(void *self)
+static void post_done_semaphore(void *self)
 {
     (void)sem_post(&((struct eureka *)self)->answered);
 }
@@ -102,13 +102,13 @@ enum err eureka_start(struct node *node, const struct eureka_cfg *cfg, struct eu
     eureka->cfg = *cfg;
     if (cfg->addr.len > 0 || cfg->secure.len > 0) {
         eureka->edge = node_edge_at(node, node_edge_count(node) - 1);
-        NODE_EDGE_MUST_POST(eureka->edge, open_port, eureka);
+        NODE_EDGE_MUST_POST(eureka->edge, open_listeners, eureka);
         semaphore_wait(&eureka->answered);
     }
     enum err err = eureka->err;
     if (err != ERR_OK) {
         *note = eureka->note;
-        eureka_stop(eureka, tell_answered, eureka);
+        eureka_stop(eureka, post_done_semaphore, eureka);
         semaphore_wait(&eureka->answered);
         eureka_free(eureka);
         return err_note_wrap(note, err, "eureka");
@@ -126,7 +126,7 @@ enum err eureka_start(struct node *node, const struct eureka_cfg *cfg, struct eu
 void eureka_mount(struct eureka *eureka, struct web *web)
 {
     static const struct web_route routes[] = {
-        {EUREKA_IMPORT_PATH, WEB_POST, ACCESS_SERVICE, WEB_WRITES, eureka_batch},
+        {EUREKA_IMPORT_PATH, WEB_POST, ACCESS_SERVICE, WEB_WRITES, eureka_handle_batch},
     };
     struct web_frontend *frontend = &eureka->imports[node_edge_number(web->edge)].frontend;
     *frontend =
@@ -134,10 +134,10 @@ void eureka_mount(struct eureka *eureka, struct web *web)
     web_mount(web, BYTES_LITERAL(EUREKA_IMPORT_PATH), frontend);
 }
 
-static void on_port_closed(struct web *web)
+static void on_listeners_closed(struct web *web)
 {
     struct eureka *eureka = CONTAINER_OF(web, struct eureka, web);
-    eureka_lists_free(eureka->frontend.lists);
+    eureka_read_server_free(eureka->frontend.lists);
     if (eureka->frontend.peers != NULL) {
         eureka_peers_close(eureka->frontend.peers, eureka->on_stopped, eureka->stopped_self);
     } else {
@@ -145,9 +145,9 @@ static void on_port_closed(struct web *web)
     }
 }
 
-static void close_port(void *self)
+static void close_listeners(void *self)
 {
-    web_drain(&((struct eureka *)self)->web, on_port_closed);
+    web_drain(&((struct eureka *)self)->web, on_listeners_closed);
 }
 
 void eureka_stop(struct eureka *eureka, void (*on_stopped)(void *self), void *self)
@@ -158,7 +158,7 @@ void eureka_stop(struct eureka *eureka, void (*on_stopped)(void *self), void *se
     }
     eureka->on_stopped = on_stopped;
     eureka->stopped_self = self;
-    NODE_EDGE_MUST_POST(eureka->edge, close_port, eureka);
+    NODE_EDGE_MUST_POST(eureka->edge, close_listeners, eureka);
 }
 
 void eureka_free(struct eureka *eureka)

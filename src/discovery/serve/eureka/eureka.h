@@ -37,7 +37,7 @@ enum {
 
 /* A parsed Eureka server URL in the form that Eureka clients use:
  * "http://user:password@host:8761/eureka/". */
-struct eureka_server {
+struct eureka_server_url {
     bool tls;
     uint16_t port;
     char host[EUREKA_URL_MAX];
@@ -50,11 +50,11 @@ struct eureka_server {
 
 /* Parses a Eureka server URL. Returns ERR_BAD_INPUT if it is invalid; the note never contains the
  * password. */
-ERR_CHECKED enum err eureka_server_parse(struct bytes url, struct eureka_server *ret_server,
+ERR_CHECKED enum err eureka_server_parse(struct bytes url, struct eureka_server_url *ret_server,
                                          struct err_note *note);
 /* Parses a comma-separated list of up to EUREKA_PEERS_MAX server URLs, as eureka_server_parse does.
  * The caller frees `*ret_servers` with mem_free. */
-ERR_CHECKED enum err eureka_servers_parse(struct bytes urls, struct eureka_server **ret_servers,
+ERR_CHECKED enum err eureka_servers_parse(struct bytes urls, struct eureka_server_url **ret_servers,
                                           size_t *ret_count, struct err_note *note);
 
 /* Settings of the Eureka frontend. Everything that the struct points to is borrowed until

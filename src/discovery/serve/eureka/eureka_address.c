@@ -8,7 +8,7 @@
 
 #include "catalog/catalog_eureka_marks.h"
 
-static bool can_be_address(struct bytes host)
+static bool is_valid_address_text(struct bytes host)
 {
     for (size_t i = 0; i < host.len; i++) {
         if (host.data[i] <= ' ' || host.data[i] == 0x7f) {
@@ -18,7 +18,7 @@ static bool can_be_address(struct bytes host)
     return host.len > 0 && host.len <= REGISTRY_ADDRESS_MAX;
 }
 
-struct newest_search {
+struct newest_instance_search {
     const struct registry_instance *instance;
     struct bytes host;
     bool is_elsewhere; /* the newest is another instance, with a different host name */
@@ -26,10 +26,10 @@ struct newest_search {
 
 /* Visitor for the instances at one address, of which the newest come first. Returns ERR_EXISTS to
  * stop at the first Eureka instance. */
-static enum err compare_newest(void *context, const struct registry_instance *other,
-                               enum registry_status status)
+static enum err compare_newest_host_name(void *context, const struct registry_instance *other,
+                                         enum registry_status status)
 {
-    struct newest_search *search = context;
+    struct newest_instance_search *search = context;
     struct eureka_instance newest;
     (void)status;
     if (other->origin != REGISTRY_ORIGIN_EUREKA) {
@@ -44,12 +44,13 @@ static enum err compare_newest(void *context, const struct registry_instance *ot
 enum err eureka_needs_host_name(struct table_txn *txn, const struct registry_instance *instance,
                                 struct bytes host, bool has_renewed, bool *ret_needs)
 {
-    struct newest_search search = {.instance = instance, .host = host};
+    struct newest_instance_search search = {.instance = instance, .host = host};
     bool is_shared = false;
-    if (can_be_address(host)) {
+    if (is_valid_address_text(host)) {
         TRY(catalog_ip_is_shared(txn, instance, &is_shared));
         if (!is_shared && has_renewed) {
-            TRY(err_ignore(catalog_doubles(txn, instance, compare_newest, &search), ERR_EXISTS));
+            TRY(err_ignore(catalog_doubles(txn, instance, compare_newest_host_name, &search),
+                           ERR_EXISTS));
         }
     }
     *ret_needs = is_shared || search.is_elsewhere;

@@ -12,19 +12,19 @@ enum {
 
 /* One segment of a response body: a pre-rendered piece or, if `piece` is NULL, a range of the
  * body's `texts`. */
-struct body_part {
-    struct eureka_piece *piece;
+struct body_segment {
+    struct eureka_rendered_piece *piece;
     size_t at;
     size_t len;
 };
 
-static struct body_part *parts_of(const struct eureka_body *body, size_t *ret_count)
+static struct body_segment *body_segments(const struct eureka_body *body, size_t *ret_count)
 {
-    *ret_count = body->parts.len / sizeof(struct body_part);
-    return (struct body_part *)(void *)body->parts.data;
+    *ret_count = body->parts.len / sizeof(struct body_segment);
+    return (struct body_segment *)(void *)body->parts.data;
 }
 
-static bool add_part(struct eureka_body *body, struct body_part part)
+static bool add_body_segment(struct eureka_body *body, struct body_segment part)
 {
     if (body->text.err == ERR_OK) {
         body->text.err = buf_append(&body->parts, bytes_of(&part, sizeof(part)));
@@ -33,24 +33,24 @@ static bool add_part(struct eureka_body *body, struct body_part part)
 }
 
 /* Writes the header of a stored (uncompressed) deflate block (RFC 1951 section 3.2.4). */
-static void write_stored_head(struct writer *w, size_t len, bool last)
+static void write_stored_block_header(struct writer *w, size_t len, bool last)
 {
     write_u8(w, last);
     write_u16(w, (uint16_t)len);
     write_u16(w, (uint16_t)~len);
 }
 
-/* Starts a run of text. For gzip, writes a placeholder block header, which end_text fills in once
- * the length is known. */
-static void begin_text(struct eureka_body *body)
+/* Starts a run of text. For gzip, writes a placeholder block header, which end_text_segment fills
+ * in once the length is known. */
+static void begin_text_segment(struct eureka_body *body)
 {
     body->text_from = body->texts.len;
     if (body->gzip) {
-        write_stored_head(&body->text, 0, false);
+        write_stored_block_header(&body->text, 0, false);
     }
 }
 
-static void end_text(struct eureka_body *body)
+static void end_text_segment(struct eureka_body *body)
 {
     size_t head = body->gzip ? STORED_HEAD : 0;
     if (body->text.err != ERR_OK || body->texts.len - body->text_from == head) {
@@ -66,7 +66,7 @@ static void end_text(struct eureka_body *body)
         body->crc = (uint32_t)crc32_z(body->crc, text + head, len);
     }
     body->plain_len += len;
-    (void)add_part(body, (struct body_part){.at = body->text_from, .len = head + len});
+    (void)add_body_segment(body, (struct body_segment){.at = body->text_from, .len = head + len});
 }
 
 struct eureka_body *eureka_body_new(struct eureka_view *view, bool gzip)
@@ -78,51 +78,51 @@ struct eureka_body *eureka_body_new(struct eureka_view *view, bool gzip)
     buf_init(&body->texts, OWN_MAX);
     buf_init(&body->parts, OWN_MAX);
     body->text = writer_of(&body->texts);
-    begin_text(body);
+    begin_text_segment(body);
     return body;
 }
 
-void eureka_body_piece(struct eureka_body *body, struct eureka_piece *piece)
+void eureka_body_append_piece(struct eureka_body *body, struct eureka_rendered_piece *piece)
 {
-    end_text(body);
+    end_text_segment(body);
     if (body->gzip) {
         body->crc = (uint32_t)crc32_combine_op(body->crc, piece->crc, piece->crc_op);
     }
     body->plain_len += piece->plain_len;
-    if (!add_part(body, (struct body_part){.piece = piece, .len = piece->len})) {
-        eureka_piece_leave(body->view, piece);
+    if (!add_body_segment(body, (struct body_segment){.piece = piece, .len = piece->len})) {
+        eureka_piece_unref(body->view, piece);
     }
-    begin_text(body);
+    begin_text_segment(body);
 }
 
-static void write_gzip_end(struct eureka_body *body, struct bytes front)
+static void write_gzip_trailer(struct eureka_body *body, struct bytes front)
 {
     size_t at = body->texts.len;
     uLong front_crc = crc32_z(0, front.data, front.len);
-    write_stored_head(&body->text, 0, true);
+    write_stored_block_header(&body->text, 0, true);
     write_u32(&body->text, (uint32_t)crc32_combine(front_crc, body->crc, (z_off_t)body->plain_len));
     write_u32(&body->text, (uint32_t)(front.len + body->plain_len));
-    (void)add_part(body, (struct body_part){.at = at, .len = body->texts.len - at});
+    (void)add_body_segment(body, (struct body_segment){.at = at, .len = body->texts.len - at});
 }
 
 enum err eureka_body_finish(struct eureka_body *body, struct bytes front)
 {
     CHECK(front.len <= STORED_MAX);
-    end_text(body);
+    end_text_segment(body);
     if (body->gzip) {
-        write_gzip_end(body, front);
+        write_gzip_trailer(body, front);
     }
     size_t front_at = body->texts.len;
     if (body->gzip) {
         write_raw(&body->text, BYTES_LITERAL("\x1f\x8b\x08\0\0\0\0\0\0\xff"));
-        write_stored_head(&body->text, front.len, false);
+        write_stored_block_header(&body->text, front.len, false);
     }
     write_raw(&body->text, front);
     if (body->text.err != ERR_OK) {
         return body->text.err;
     }
     size_t count = 0;
-    const struct body_part *parts = parts_of(body, &count);
+    const struct body_segment *parts = body_segments(body, &count);
     struct iovec *all = mem_alloc_array(count + 1, sizeof(*all));
     size_t used = 0;
     if (body->texts.len > front_at) {
@@ -144,10 +144,10 @@ void eureka_body_free(struct eureka_body *body)
         return;
     }
     size_t count = 0;
-    const struct body_part *parts = parts_of(body, &count);
+    const struct body_segment *parts = body_segments(body, &count);
     for (size_t i = 0; i < count; i++) {
         if (parts[i].piece != NULL) {
-            eureka_piece_leave(body->view, parts[i].piece);
+            eureka_piece_unref(body->view, parts[i].piece);
         }
     }
     mem_free(body->loan.pieces);

@@ -17,7 +17,7 @@ enum {
 const char *const EUREKA_TYPES[EUREKA_FORMS] = {"application/json", "application/xml",
                                                 "text/html; charset=utf-8"};
 
-void eureka_respond(const struct web_ask *ask, const struct eureka_answer *answer)
+void eureka_respond(const struct web_ask *request, const struct eureka_response *answer)
 {
     char text[DISCOVERY_CONSISTENCY_MAX];
     const char *type = answer->type != NULL ? answer->type : "text/plain; charset=utf-8";
@@ -25,7 +25,7 @@ void eureka_respond(const struct web_ask *ask, const struct eureka_answer *answe
         {DISCOVERY_CONSISTENCY_FIELD,
          answer->consistency.len > 0
              ? answer->consistency
-             : discovery_write_consistency(ask->frontend->web->edge, REGISTRY_AP, text)},
+             : discovery_write_consistency(request->frontend->web->edge, REGISTRY_AP, text)},
         {BYTES_LITERAL("X-Flotilla-Reason"),
          bytes_of_str(answer->reason != NULL ? answer->reason : "")}};
     const struct http_answer made = {.status = answer->status,
@@ -33,15 +33,15 @@ void eureka_respond(const struct web_ask *ask, const struct eureka_answer *answe
                                      .fields = fields,
                                      .field_count = answer->reason != NULL ? 2 : 1,
                                      .body = answer->body};
-    http_respond(ask->http, &made);
+    http_respond(request->http, &made);
 }
 
-uint16_t eureka_status_of(enum err err)
+uint16_t eureka_http_status_for_error(enum err err)
 {
     return err == ERR_FULL || err == ERR_UNSUPPORTED ? 503 : web_error_status(WEB_ERRORS_JSON, err);
 }
 
-void eureka_refuse(const struct web_ask *ask, enum err err, const char *format, ...)
+void eureka_respond_error(const struct web_ask *request, enum err err, const char *format, ...)
 {
     char text[REFUSAL_MAX];
     if (format != NULL) {
@@ -50,14 +50,14 @@ void eureka_refuse(const struct web_ask *ask, enum err err, const char *format, 
         (void)vsnprintf(text, sizeof(text), format, args);
         va_end(args);
     }
-    const struct eureka_answer answer = {.status = eureka_status_of(err),
-                                         .reason = err_name(err),
-                                         .body =
-                                             bytes_of_str(format != NULL ? text : err_text(err))};
-    eureka_respond(ask, &answer);
+    const struct eureka_response answer = {.status = eureka_http_status_for_error(err),
+                                           .reason = err_name(err),
+                                           .body =
+                                               bytes_of_str(format != NULL ? text : err_text(err))};
+    eureka_respond(request, &answer);
 }
 
-enum eureka_form eureka_form_of(const struct http_request *request)
+enum eureka_format eureka_negotiate_format(const struct http_request *request)
 {
     struct bytes accept = http_request_header(request, BYTES_LITERAL("Accept"));
     for (size_t at = 0; at + 4 <= accept.len; at++) {
@@ -68,14 +68,15 @@ enum eureka_form eureka_form_of(const struct http_request *request)
     return EUREKA_XML;
 }
 
-enum err eureka_answer_instance(const struct web_ask *ask, const struct eureka_instance *instance,
-                                struct eureka_answer *answer)
+enum err eureka_set_instance_body(const struct web_ask *request,
+                                  const struct eureka_instance *instance,
+                                  struct eureka_response *answer)
 {
-    enum eureka_form form = eureka_form_of(ask->http);
-    struct writer w = writer_of(ask->http->out);
+    enum eureka_format form = eureka_negotiate_format(request->http);
+    struct writer w = writer_of(request->http->out);
     buf_clear(w.to);
     write_raw(&w, form == EUREKA_JSON ? BYTES_LITERAL("{\"instance\":") : BYTES_LITERAL(""));
-    eureka_render(&w, form, instance);
+    eureka_render_instance(&w, form, instance);
     write_raw(&w, form == EUREKA_JSON ? BYTES_LITERAL("}") : BYTES_LITERAL(""));
     if (w.err == ERR_OK) {
         answer->type = EUREKA_TYPES[form];
@@ -84,9 +85,9 @@ enum err eureka_answer_instance(const struct web_ask *ask, const struct eureka_i
     return w.err;
 }
 
-bool eureka_request_body(const struct web_ask *ask, struct bytes *ret_body)
+bool eureka_request_body(const struct web_ask *web_request, struct bytes *ret_body)
 {
-    struct http_request *request = ask->http;
+    struct http_request *request = web_request->http;
     if (!bytes_eq_nocase(http_request_header(request, BYTES_LITERAL("Content-Encoding")),
                          BYTES_LITERAL("gzip"))) {
         *ret_body = request->body;
@@ -94,20 +95,21 @@ bool eureka_request_body(const struct web_ask *ask, struct bytes *ret_body)
     }
     enum err err = decompress(PACKING_GZIP, request->body, INFLATED_MAX, request->out);
     if (err != ERR_OK) {
-        eureka_refuse(ask, err, "the body must be valid gzip data of at most 4 MiB");
+        eureka_respond_error(web_request, err, "the body must be valid gzip data of at most 4 MiB");
         return false;
     }
     *ret_body = buf_bytes(request->out);
     return true;
 }
 
-struct bytes eureka_denied_vip(const struct web_ask *ask, const struct eureka_instance *instance)
+struct bytes eureka_find_denied_vip(const struct web_ask *request,
+                                    const struct eureka_instance *instance)
 {
     struct bytes lists[] = {instance->texts[EUREKA_VIP], instance->texts[EUREKA_SECURE_VIP]};
     struct bytes vip;
     for (size_t i = 0; i < 2; i++) {
         while (lists[i].len > 0 && text_next_item(&lists[i], &vip)) {
-            if (vip.len > 0 && !web_may(ask, ACCESS_SERVICE, ACCESS_WRITE, vip)) {
+            if (vip.len > 0 && !web_may(request, ACCESS_SERVICE, ACCESS_WRITE, vip)) {
                 return vip;
             }
         }

@@ -34,34 +34,35 @@ const struct eureka_instance EUREKA_DEFAULTS = {.port = {7001, true},
                                                 .country = 1,
                                                 .renew_s = 30,
                                                 .lease_s = 90,
-                                                .now = {.status = REGISTRY_UP}};
+                                                .state = {.status = REGISTRY_UP}};
 
-void eureka_room_init(struct eureka_room *room)
+void eureka_scratch_init(struct eureka_scratch *scratch)
 {
-    room->tree = NULL;
-    buf_init(&room->texts, EUREKA_DERIVED_MAX);
-    buf_init(&room->group, EUREKA_DERIVED_MAX);
-    buf_init(&room->meta, EUREKA_DERIVED_MAX);
-    buf_init(&room->center_meta, EUREKA_DERIVED_MAX);
-    buf_init(&room->tags, EUREKA_DERIVED_MAX);
-    buf_init(&room->tagged, EUREKA_DERIVED_MAX);
-    buf_init(&room->document, EUREKA_DERIVED_MAX);
+    scratch->tree = NULL;
+    buf_init(&scratch->texts, EUREKA_DERIVED_MAX);
+    buf_init(&scratch->group, EUREKA_DERIVED_MAX);
+    buf_init(&scratch->meta, EUREKA_DERIVED_MAX);
+    buf_init(&scratch->center_meta, EUREKA_DERIVED_MAX);
+    buf_init(&scratch->tags, EUREKA_DERIVED_MAX);
+    buf_init(&scratch->tagged, EUREKA_DERIVED_MAX);
+    buf_init(&scratch->document, EUREKA_DERIVED_MAX);
 }
 
-void eureka_room_done(struct eureka_room *room)
+void eureka_scratch_done(struct eureka_scratch *scratch)
 {
-    json_decref(room->tree);
-    room->tree = NULL;
-    buf_done(&room->texts);
-    buf_done(&room->group);
-    buf_done(&room->meta);
-    buf_done(&room->center_meta);
-    buf_done(&room->tags);
-    buf_done(&room->tagged);
-    buf_done(&room->document);
+    json_decref(scratch->tree);
+    scratch->tree = NULL;
+    buf_done(&scratch->texts);
+    buf_done(&scratch->group);
+    buf_done(&scratch->meta);
+    buf_done(&scratch->center_meta);
+    buf_done(&scratch->tags);
+    buf_done(&scratch->tagged);
+    buf_done(&scratch->document);
 }
 
-bool eureka_key(struct bytes app, uint8_t dest[REGISTRY_NAME_MAX], struct bytes *ret_key)
+bool eureka_app_to_service_key(struct bytes app, uint8_t dest[REGISTRY_NAME_MAX],
+                               struct bytes *ret_key)
 {
     if (app.len == 0 || app.len > REGISTRY_NAME_MAX) {
         return false;
@@ -74,10 +75,10 @@ bool eureka_key(struct bytes app, uint8_t dest[REGISTRY_NAME_MAX], struct bytes 
     return true;
 }
 
-bool eureka_takes_key(struct bytes key)
+bool eureka_is_allowed_metadata_key(struct bytes key)
 {
     return key.len > 0 && !bytes_eq_str(key, "@class") &&
-           !bytes_has_prefix(key, BYTES_LITERAL(EUREKA_OURS));
+           !bytes_has_prefix(key, BYTES_LITERAL(EUREKA_RESERVED_PREFIX));
 }
 
 /* ---- the stored document --------------------------------------------------------------------- */
@@ -154,7 +155,7 @@ bool eureka_document_decode(struct bytes document, struct eureka_instance *ret_i
         center >= EUREKA_CENTERS || instance.texts[EUREKA_ID].len == 0) {
         return false;
     }
-    instance.center = (enum eureka_center)center;
+    instance.center = (enum eureka_data_center_type)center;
     *ret_instance = instance;
     return true;
 }
@@ -162,7 +163,7 @@ bool eureka_document_decode(struct bytes document, struct eureka_instance *ret_i
 /* ---- showing Eureka instances to other protocols --------------------------------------------- */
 
 /* Returns the value for `key`, or {NULL, 0} if no pair has that key. */
-static struct bytes value_among(struct registry_list pairs, struct bytes key)
+static struct bytes find_metadata_value(struct registry_list pairs, struct bytes key)
 {
     struct registry_pair pair;
     while (registry_pair_next(&pairs, &pair)) {
@@ -176,7 +177,7 @@ static struct bytes value_among(struct registry_list pairs, struct bytes key)
 /* Writes a metadata key with only the characters that Consul allows. Any other ASCII character
  * becomes "_", as in "management_port". A byte outside ASCII becomes "_" and two hexadecimal
  * digits, so that keys in other scripts stay distinct. */
-static void write_shown_key(struct writer *w, struct bytes key)
+static void write_consul_safe_key(struct writer *w, struct bytes key)
 {
     static const char digits[] = "0123456789ABCDEF";
     for (size_t i = 0; i < key.len; i++) {
@@ -191,14 +192,14 @@ static void write_shown_key(struct writer *w, struct bytes key)
 }
 
 /* Collects the metadata and tags that other protocols' clients see. */
-struct view {
+struct metadata_conversion {
     struct registry_meta_limits limits;
-    struct eureka_room *room;
+    struct eureka_scratch *scratch;
     struct registry_instance *instance;
-    struct eureka_omitted omitted;
+    struct eureka_omitted_metadata omitted;
 };
 
-static void omit(struct view *view, struct bytes key)
+static void count_omitted_metadata(struct metadata_conversion *view, struct bytes key)
 {
     if (view->omitted.count++ == 0) {
         view->omitted.first = key;
@@ -207,60 +208,61 @@ static void omit(struct view *view, struct bytes key)
 
 /* Adds a metadata pair, unless it exceeds a limit or another key has the same spelling in
  * Consul. */
-static void show_pair(struct view *view, struct registry_pair pair)
+static void add_converted_metadata(struct metadata_conversion *view, struct registry_pair pair)
 {
     uint8_t text[REGISTRY_META_KEY_MAX];
     struct buf key = {.data = text, .cap = view->limits.key, .max = view->limits.key};
     struct registry_list *shown = &view->instance->meta;
     struct writer w = writer_of(&key);
-    write_shown_key(&w, pair.key);
+    write_consul_safe_key(&w, pair.key);
     const struct registry_pair renamed = {buf_bytes(&key), pair.value};
-    const struct bytes other = value_among(*shown, renamed.key);
+    const struct bytes other = find_metadata_value(*shown, renamed.key);
     if (w.err == ERR_OK && other.data != NULL && bytes_eq(other, pair.value)) {
         return;
     }
     if (w.err != ERR_OK || other.data != NULL || shown->count == view->limits.pairs ||
         pair.key.len == 0 || pair.value.len > view->limits.value) {
-        omit(view, pair.key);
+        count_omitted_metadata(view, pair.key);
         return;
     }
-    CHECK_OK(registry_pair_add(shown, &renamed, &view->room->meta));
+    CHECK_OK(registry_pair_add(shown, &renamed, &view->scratch->meta));
 }
 
-static void show_tag(struct view *view, struct bytes key, struct bytes tag)
+static void add_converted_tag(struct metadata_conversion *view, struct bytes key, struct bytes tag)
 {
     struct registry_list *tags = &view->instance->tags;
     if (tag.len > REGISTRY_TAG_MAX || tags->count == REGISTRY_TAGS_MAX) {
-        omit(view, key);
+        count_omitted_metadata(view, key);
     } else if (tag.len > 0) {
-        CHECK_OK(registry_tag_add(tags, tag, &view->room->tags));
+        CHECK_OK(registry_tag_add(tags, tag, &view->scratch->tags));
     }
 }
 
 /* Derives the instance's tags by Spring Cloud's conventions: "secure=true", "zone=...", and the
  * items of the "tags" metadata. */
-static void show_tags(struct view *view, const struct eureka_instance *instance, bool secure)
+static void derive_tags(struct metadata_conversion *view, const struct eureka_instance *instance,
+                        bool secure)
 {
-    struct eureka_room *room = view->room;
-    struct bytes zone = value_among(instance->meta, BYTES_LITERAL("zone"));
-    struct bytes list = value_among(instance->meta, BYTES_LITERAL("tags"));
+    struct eureka_scratch *scratch = view->scratch;
+    struct bytes zone = find_metadata_value(instance->meta, BYTES_LITERAL("zone"));
+    struct bytes list = find_metadata_value(instance->meta, BYTES_LITERAL("tags"));
     struct bytes tag;
-    buf_clear(&room->tags);
-    buf_clear(&room->texts);
+    buf_clear(&scratch->tags);
+    buf_clear(&scratch->texts);
     if (secure) {
-        show_tag(view, BYTES_LITERAL("secure"), BYTES_LITERAL("secure=true"));
+        add_converted_tag(view, BYTES_LITERAL("secure"), BYTES_LITERAL("secure=true"));
     }
-    if (zone.len > 0 && buf_printf(&room->texts, "zone=%.*s", BYTES_PRINT(zone)) == ERR_OK) {
-        show_tag(view, BYTES_LITERAL("zone"), buf_bytes(&room->texts));
+    if (zone.len > 0 && buf_printf(&scratch->texts, "zone=%.*s", BYTES_PRINT(zone)) == ERR_OK) {
+        add_converted_tag(view, BYTES_LITERAL("zone"), buf_bytes(&scratch->texts));
     }
     while (list.len > 0 && text_next_item(&list, &tag)) {
-        show_tag(view, BYTES_LITERAL("tags"), tag);
+        add_converted_tag(view, BYTES_LITERAL("tags"), tag);
     }
 }
 
 enum err eureka_to_registry(const struct eureka_instance *instance, uint32_t level,
-                            struct eureka_room *room, struct registry_instance *ret_instance,
-                            struct eureka_omitted *ret_omitted)
+                            struct eureka_scratch *scratch, struct registry_instance *ret_instance,
+                            struct eureka_omitted_metadata *ret_omitted)
 {
     bool secure = instance->secure_port.enabled && !instance->port.enabled;
     struct registry_instance made = {.service = instance->texts[EUREKA_APP],
@@ -270,69 +272,71 @@ enum err eureka_to_registry(const struct eureka_instance *instance, uint32_t lev
                                      .weight_passing = 1,
                                      .weight_warning = 1,
                                      .origin = REGISTRY_ORIGIN_EUREKA,
-                                     .said = instance->now.status,
+                                     .said = instance->state.status,
                                      .lease_ms = (uint64_t)instance->lease_s * 1000,
-                                     .dirty_ms = instance->now.dirty_ms};
-    buf_clear(&room->document);
-    buf_clear(&room->meta);
-    buf_clear(&room->tagged);
-    enum err err = eureka_document_encode(instance, &room->document);
+                                     .dirty_ms = instance->state.dirty_ms};
+    buf_clear(&scratch->document);
+    buf_clear(&scratch->meta);
+    buf_clear(&scratch->tagged);
+    enum err err = eureka_document_encode(instance, &scratch->document);
     made.port = secure ? instance->secure_port.number : made.port;
     if (err == ERR_OK && instance->at_host_name) {
         const struct registry_tagged tagged = {CATALOG_SHARED_IP, made.address, made.port};
         made.address = instance->texts[EUREKA_HOST];
-        err = registry_tagged_add(&made.tagged, &tagged, &room->tagged);
+        err = registry_tagged_add(&made.tagged, &tagged, &scratch->tagged);
     }
     if (err == ERR_OK && instance->secure_port.enabled) {
         const struct registry_tagged tagged = {BYTES_LITERAL("secure"), made.address,
                                                instance->secure_port.number};
-        err = registry_tagged_add(&made.tagged, &tagged, &room->tagged);
+        err = registry_tagged_add(&made.tagged, &tagged, &scratch->tagged);
     }
     const size_t most = level < LEVEL_FOURTH ? EUREKA_DOCUMENT_THIRD_MAX : EUREKA_DOCUMENT_MAX;
-    if (err != ERR_OK || room->document.len > most || instance->meta.count > EUREKA_PAIRS_MAX) {
+    if (err != ERR_OK || scratch->document.len > most || instance->meta.count > EUREKA_PAIRS_MAX) {
         return ERR_TOO_LARGE;
     }
     struct registry_pair pair = {BYTES_LITERAL("secure"), BYTES_LITERAL("true")};
-    struct view view = {.limits = registry_meta_limits_at(level), .room = room, .instance = &made};
+    struct metadata_conversion view = {
+        .limits = registry_meta_limits_at(level), .scratch = scratch, .instance = &made};
     if (secure) {
-        show_pair(&view, pair);
+        add_converted_metadata(&view, pair);
     }
     for (struct registry_list all = instance->meta; registry_pair_next(&all, &pair);) {
-        show_pair(&view, pair);
+        add_converted_metadata(&view, pair);
     }
-    show_tags(&view, instance, secure);
+    derive_tags(&view, instance, secure);
     *ret_omitted = view.omitted;
-    made.document = buf_bytes(&room->document);
+    made.document = buf_bytes(&scratch->document);
     *ret_instance = made;
     return ERR_OK;
 }
 
 /* ---- showing other protocols' instances to Eureka -------------------------------------------- */
 
-static enum err derive_meta(const struct registry_instance *instance, struct eureka_room *room,
-                            struct registry_list *ret_meta)
+static enum err derive_eureka_metadata(const struct registry_instance *instance,
+                                       struct eureka_scratch *scratch,
+                                       struct registry_list *ret_meta)
 {
     struct registry_pair pair;
     struct bytes tags_key = BYTES_LITERAL("consul-tags");
     enum err err = ERR_OK;
-    buf_clear(&room->meta);
+    buf_clear(&scratch->meta);
     for (struct registry_list all = instance->meta;
          err == ERR_OK && registry_pair_next(&all, &pair);) {
-        if (eureka_takes_key(pair.key) && !bytes_eq(pair.key, tags_key)) {
-            err = registry_pair_add(ret_meta, &pair, &room->meta);
+        if (eureka_is_allowed_metadata_key(pair.key) && !bytes_eq(pair.key, tags_key)) {
+            err = registry_pair_add(ret_meta, &pair, &scratch->meta);
         }
     }
-    struct writer w = writer_from_start(&room->tags);
+    struct writer w = writer_from_start(&scratch->tags);
     struct bytes tag;
     for (struct registry_list all = instance->tags; registry_tag_next(&all, &tag);) {
-        write_raw(&w, room->tags.len > 0 ? BYTES_LITERAL(",") : BYTES_LITERAL(""));
+        write_raw(&w, scratch->tags.len > 0 ? BYTES_LITERAL(",") : BYTES_LITERAL(""));
         write_raw(&w, tag);
     }
-    pair = (struct registry_pair){tags_key, buf_bytes(&room->tags)};
+    pair = (struct registry_pair){tags_key, buf_bytes(&scratch->tags)};
     TRY(err);
     TRY(w.err);
     if (pair.value.len > 0) {
-        return registry_pair_add(ret_meta, &pair, &room->meta);
+        return registry_pair_add(ret_meta, &pair, &scratch->meta);
     }
     return ERR_OK;
 }
@@ -351,34 +355,34 @@ bool eureka_is_derived_id(struct bytes id, const struct registry_instance *insta
 }
 
 enum err eureka_from_registry(const struct registry_instance *instance,
-                              const struct eureka_place *place, struct eureka_room *room,
-                              struct bytes *ret_document)
+                              const struct eureka_instance_location *place,
+                              struct eureka_scratch *scratch, struct bytes *ret_document)
 {
     uint8_t lower[REGISTRY_NAME_MAX];
     struct bytes key = BYTES_LITERAL("");
-    (void)eureka_key(instance->service, lower, &key);
+    (void)eureka_app_to_service_key(instance->service, lower, &key);
     bool secure = instance_is_secure(instance);
     bool bracketed = bytes_find(place->address, ':') < place->address.len;
     struct eureka_instance made = EUREKA_DEFAULTS;
     made.port = (struct eureka_port){instance->port, !secure && instance->port != 0};
     made.secure_port = (struct eureka_port){secure ? instance->port : 443, secure};
-    buf_clear(&room->texts);
-    buf_clear(&room->document);
-    TRY(buf_printf(&room->texts, "%.*s:%.*s:%.*s", BYTES_PRINT(place->node), BYTES_PRINT(key),
+    buf_clear(&scratch->texts);
+    buf_clear(&scratch->document);
+    TRY(buf_printf(&scratch->texts, "%.*s:%.*s:%.*s", BYTES_PRINT(place->node), BYTES_PRINT(key),
                    BYTES_PRINT(instance->id)));
-    size_t id_len = room->texts.len;
-    TRY(buf_printf(&room->texts, "%s://%s%.*s%s:%u/", secure ? "https" : "http",
+    size_t id_len = scratch->texts.len;
+    TRY(buf_printf(&scratch->texts, "%s://%s%.*s%s:%u/", secure ? "https" : "http",
                    bracketed ? "[" : "", BYTES_PRINT(place->address), bracketed ? "]" : "",
                    instance->port));
-    TRY(derive_meta(instance, room, &made.meta));
-    made.texts[EUREKA_ID] = bytes_of(room->texts.data, id_len);
+    TRY(derive_eureka_metadata(instance, scratch, &made.meta));
+    made.texts[EUREKA_ID] = bytes_of(scratch->texts.data, id_len);
     if (instance->port != 0) {
-        made.texts[EUREKA_HOME_URL] = bytes_from(buf_bytes(&room->texts), id_len);
+        made.texts[EUREKA_HOME_URL] = bytes_from(buf_bytes(&scratch->texts), id_len);
     }
     made.texts[EUREKA_HOST] = made.texts[EUREKA_IP] = place->address;
     /* Spring's load balancer looks a service up by its virtual address. */
     made.texts[EUREKA_APP] = made.texts[EUREKA_VIP] = made.texts[EUREKA_SECURE_VIP] = key;
-    TRY(eureka_document_encode(&made, &room->document));
-    *ret_document = buf_bytes(&room->document);
+    TRY(eureka_document_encode(&made, &scratch->document));
+    *ret_document = buf_bytes(&scratch->document);
     return ERR_OK;
 }

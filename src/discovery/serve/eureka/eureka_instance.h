@@ -4,7 +4,8 @@
  *
  * This module does not depend on the node or on HTTP requests.
  *
- *   JSON, XML --eureka_read--> struct eureka_instance --eureka_render--> JSON, XML, HTML
+ *   JSON, XML --eureka_parse_registration--> struct eureka_instance --eureka_render_instance-->
+ *   JSON, XML, HTML
  *                                  |           ^
  *                    eureka_to_registry    eureka_from_registry
  *                                  v           |
@@ -38,12 +39,12 @@ enum {
 
 /* Prefix of the metadata keys that are reserved for the server. Such keys are not accepted from
  * clients. */
-#define EUREKA_OURS "flotilla."
+#define EUREKA_RESERVED_PREFIX "flotilla."
 
 #define EUREKA_NO_OVERRIDE ((enum registry_state)0)
 
 /* The string fields of an instance, in the order in which the stored document has them. */
-enum eureka_text {
+enum eureka_string_field {
     EUREKA_ID,
     EUREKA_HOST,
     EUREKA_APP, /* accepted in any case; written in upper case */
@@ -61,20 +62,20 @@ enum eureka_text {
 };
 
 /* Data center types. These values are stored in documents and must not change. */
-enum eureka_center {
+enum eureka_data_center_type {
     EUREKA_MY_OWN,
     EUREKA_AMAZON,
     EUREKA_NETFLIX,
     EUREKA_CENTERS
 };
 
-enum eureka_news {
+enum eureka_action_type {
     EUREKA_ADDED,
     EUREKA_MODIFIED,
     EUREKA_DELETED
 };
 
-enum eureka_form {
+enum eureka_format {
     EUREKA_JSON,
     EUREKA_XML,
     EUREKA_HTML,
@@ -91,11 +92,11 @@ struct eureka_port {
 };
 
 /* The current state of an instance, which is not part of its stored document. */
-struct eureka_now {
+struct eureka_instance_status {
     enum registry_state status;
     enum registry_state override;
     enum registry_origin origin;
-    enum eureka_news news;
+    enum eureka_action_type action_type;
     bool kept;         /* true if the lease has expired but self-preservation keeps the instance */
     uint64_t dirty_ms; /* lastDirtyTimestamp, by the instance's own clock; 0 if not reported */
     uint64_t updated_ms;
@@ -107,7 +108,7 @@ struct eureka_instance {
     struct eureka_port port;
     struct eureka_port secure_port;
     uint32_t country;
-    enum eureka_center center;
+    enum eureka_data_center_type center;
     struct registry_list center_meta; /* data center metadata pairs; used only for Amazon */
     struct registry_list meta;
     uint32_t renew_s;
@@ -117,12 +118,12 @@ struct eureka_instance {
     bool coordinates;
     bool must_register; /* heartbeats return 404 until the client has registered again */
     bool at_host_name;  /* other protocols see the host name as the address; not in the document */
-    struct eureka_now now;
+    struct eureka_instance_status state;
 };
 
 /* Scratch memory for parsing and converting an instance. Each use invalidates the results of the
  * previous use. */
-struct eureka_room {
+struct eureka_scratch {
     json_t *tree;
     struct buf texts;
     struct buf group;
@@ -133,8 +134,8 @@ struct eureka_room {
     struct buf document;
 };
 
-void eureka_room_init(struct eureka_room *room);
-void eureka_room_done(struct eureka_room *room);
+void eureka_scratch_init(struct eureka_scratch *scratch);
+void eureka_scratch_done(struct eureka_scratch *scratch);
 
 /* ---- eureka_instance.c ----------------------------------------------------------------------- */
 
@@ -149,7 +150,7 @@ ERR_CHECKED enum err eureka_document_encode(const struct eureka_instance *instan
 bool eureka_document_decode(struct bytes document, struct eureka_instance *ret_instance);
 
 /* The metadata pairs and tags of an instance that clients of other protocols cannot see. */
-struct eureka_omitted {
+struct eureka_omitted_metadata {
     uint32_t count;
     struct bytes first; /* the key of the first; borrowed like the converted instance */
 };
@@ -159,12 +160,12 @@ struct eureka_omitted {
  * `instance` and `scratch`. The limits are those of the feature level `level`. Returns
  * ERR_TOO_LARGE if the instance is too large. */
 ERR_CHECKED enum err eureka_to_registry(const struct eureka_instance *instance, uint32_t level,
-                                        struct eureka_room *room,
+                                        struct eureka_scratch *scratch,
                                         struct registry_instance *ret_instance,
-                                        struct eureka_omitted *ret_omitted);
+                                        struct eureka_omitted_metadata *ret_omitted);
 
 /* The location of an instance that was registered through another protocol. */
-struct eureka_place {
+struct eureka_instance_location {
     struct bytes node; /* name of the instance's node */
     struct bytes address;
 };
@@ -172,44 +173,49 @@ struct eureka_place {
 /* Builds a Eureka document, in `scratch`, for an instance that was registered through another
  * protocol. Returns ERR_FULL if the document is too large. */
 ERR_CHECKED enum err eureka_from_registry(const struct registry_instance *instance,
-                                          const struct eureka_place *place,
-                                          struct eureka_room *room, struct bytes *ret_document);
+                                          const struct eureka_instance_location *place,
+                                          struct eureka_scratch *scratch,
+                                          struct bytes *ret_document);
 /* True if `id` is the ID that eureka_from_registry gives this instance on the node named `node`. */
 bool eureka_is_derived_id(struct bytes id, const struct registry_instance *instance,
                           struct bytes node);
 
 /* True if a client's metadata pair with this key is stored. Rejects empty keys, reserved keys, and
  * "@class", which Java clients read as a type name. */
-bool eureka_takes_key(struct bytes key);
+bool eureka_is_allowed_metadata_key(struct bytes key);
 /* Converts an app name to the registry's service key, which is stored in `dest`. Returns false if
  * the name is empty or too long. */
-bool eureka_key(struct bytes app, uint8_t dest[REGISTRY_NAME_MAX], struct bytes *ret_key);
+bool eureka_app_to_service_key(struct bytes app, uint8_t dest[REGISTRY_NAME_MAX],
+                               struct bytes *ret_key);
 
 /* ---- eureka_parse.c -------------------------------------------------------------------------- */
 
 /* Parses a JSON or XML registration for the app named `app`. The result borrows from `scratch`. In
  * its `state`, only `status`, `override` and `dirty_ms` are set. Returns ERR_BAD_INPUT with a note,
  * which uses Eureka's own error message if there is such a message. */
-ERR_CHECKED enum err eureka_read(struct bytes body, struct bytes app, struct eureka_room *room,
-                                 struct eureka_instance *ret_instance, struct err_note *note);
-/* Like eureka_read, but reads an already parsed JSON object. The result also borrows from that
- * object. */
-ERR_CHECKED enum err eureka_read_object(json_t *object, struct bytes app, struct eureka_room *room,
-                                        struct eureka_instance *ret_instance,
-                                        struct err_note *note);
+ERR_CHECKED enum err eureka_parse_registration(struct bytes body, struct bytes app,
+                                               struct eureka_scratch *scratch,
+                                               struct eureka_instance *ret_instance,
+                                               struct err_note *note);
+/* Like eureka_parse_registration, but reads an already parsed JSON object. The result also borrows
+ * from that object. */
+ERR_CHECKED enum err eureka_parse_instance_object(json_t *object, struct bytes app,
+                                                  struct eureka_scratch *scratch,
+                                                  struct eureka_instance *ret_instance,
+                                                  struct err_note *note);
 /* Reads a non-negative integer from a JSON number or string. Returns false for any other value. */
-bool eureka_number(const json_t *value, uint64_t *ret_number);
+bool eureka_parse_number(const json_t *value, uint64_t *ret_number);
 
 /* ---- eureka_render.c: each function appends to the writer ------------------------------------ */
 
 /* The number of instances in each state. */
-struct eureka_counts {
+struct eureka_status_counts {
     uint32_t of[EUREKA_STATES];
     uint32_t kept;
 };
 
-struct eureka_head {
-    struct eureka_counts counts;
+struct eureka_list_header {
+    struct eureka_status_counts counts;
     uint64_t version;
     /* These fields are used only by the HTML status page. */
     struct bytes node;
@@ -219,14 +225,16 @@ struct eureka_head {
 
 /* The next four functions write the opening and closing text of a list of apps, and of one app's
  * instances. In JSON the caller must also write commas between apps and between instances. */
-void eureka_render_list(struct writer *w, enum eureka_form form, const struct eureka_head *head);
-void eureka_render_list_end(struct writer *w, enum eureka_form form);
-void eureka_render_app(struct writer *w, enum eureka_form form, struct bytes name,
-                       const struct eureka_counts *counts);
-void eureka_render_app_end(struct writer *w, enum eureka_form form);
-void eureka_render(struct writer *w, enum eureka_form form, const struct eureka_instance *instance);
+void eureka_render_list_begin(struct writer *w, enum eureka_format form,
+                              const struct eureka_list_header *head);
+void eureka_render_list_end(struct writer *w, enum eureka_format form);
+void eureka_render_app_begin(struct writer *w, enum eureka_format form, struct bytes name,
+                             const struct eureka_status_counts *counts);
+void eureka_render_app_end(struct writer *w, enum eureka_format form);
+void eureka_render_instance(struct writer *w, enum eureka_format form,
+                            const struct eureka_instance *instance);
 /* Writes an app name as a JSON string, in upper case as Eureka does. */
-void eureka_json_app(struct json_out *out, struct bytes name);
-void eureka_json(struct json_out *out, const struct eureka_instance *instance);
+void eureka_write_json_app_name(struct json_out *out, struct bytes name);
+void eureka_write_json_instance(struct json_out *out, const struct eureka_instance *instance);
 
 #endif

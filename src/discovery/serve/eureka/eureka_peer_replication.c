@@ -33,7 +33,7 @@ enum {
     ANSWER_MAX = 16 * 1024 * 1024
 };
 
-struct peer_task {
+struct replication_task {
     struct map_node by_name; /* in the peer's `by_name` map while the task is queued */
     struct list link;
     enum eureka_action action;
@@ -43,11 +43,11 @@ struct peer_task {
 };
 
 /* A Eureka server to which this node replicates, with its queue and its batch in flight. */
-struct real_peer {
+struct replication_peer {
     struct eureka_peers *all;
-    struct eureka_server server;
+    struct eureka_server_url server;
     char target[EUREKA_URL_MAX + 32];
-    struct list waiting; /* list of struct peer_task */
+    struct list waiting; /* list of struct replication_task */
     struct map by_name;
     struct list sent; /* tasks of the batch in flight, in batch order */
     struct buf batch;
@@ -74,14 +74,14 @@ struct eureka_peers {
     void (*on_closed)(void *self); /* NULL until closing has begun */
     void *closed_self;
     size_t count;
-    struct real_peer at[];
+    struct replication_peer at[];
 };
 
 /* ---- the queue ------------------------------------------------------------------------------- */
 
 static void on_peer_timer(struct loop_timer *timer);
 
-static void send_within(struct real_peer *peer, clk_ns time)
+static void schedule_batch(struct replication_peer *peer, clk_ns time)
 {
     struct loop *loop = peer->all->loop;
     int64_t waiting = 0;
@@ -96,14 +96,15 @@ static void send_within(struct real_peer *peer, clk_ns time)
 
 static bool is_same_task(const struct map_node *node, const void *key)
 {
-    const struct peer_task *a = CONTAINER_OF_CONST(node, struct peer_task, by_name);
-    const struct peer_task *b = key;
+    const struct replication_task *a = CONTAINER_OF_CONST(node, struct replication_task, by_name);
+    const struct replication_task *b = key;
     return a->action == b->action && bytes_eq(a->id, b->id) && bytes_eq(a->app, b->app);
 }
 
 /* Queues a copy of `like`, at the front if `first` is set, unless an equal task is already queued.
  * Drops the task if the queue is full. */
-static void add_task(struct real_peer *peer, const struct peer_task *like, bool first)
+static void queue_replication_task(struct replication_peer *peer,
+                                   const struct replication_task *like, bool first)
 {
     uint64_t hash = hash_bytes(peer->all->seed, like->id) + like->action;
     if (map_find(&peer->by_name, hash, is_same_task, like) != NULL) {
@@ -113,7 +114,7 @@ static void add_task(struct real_peer *peer, const struct peer_task *like, bool 
         metric_add(&peer->all->frontend->stats.dropped, 1);
         return;
     }
-    struct peer_task *task = mem_alloc(sizeof(*task) + like->app.len + like->id.len);
+    struct replication_task *task = mem_alloc(sizeof(*task) + like->app.len + like->id.len);
     task->action = like->action;
     task->app = bytes_of(memcpy(task->names, like->app.data, like->app.len), like->app.len);
     task->id =
@@ -122,26 +123,26 @@ static void add_task(struct real_peer *peer, const struct peer_task *like, bool 
     list_insert_before(&task->link, first ? peer->waiting.next : &peer->waiting);
 }
 
-void eureka_peers_tell(struct eureka_peers *peers, enum eureka_action action, struct bytes app,
-                       struct bytes id)
+void eureka_peers_replicate(struct eureka_peers *peers, enum eureka_action action, struct bytes app,
+                            struct bytes id)
 {
     /* Setting and removing an override share one task, because the override is looked up at send
      * time. A metadata update is sent as a registration, as Eureka does. */
-    const struct peer_task like = {.action = action == EUREKA_RELEASE    ? EUREKA_OVERRIDE
-                                             : action == EUREKA_METADATA ? EUREKA_REGISTER
-                                                                         : action,
-                                   .app = app,
-                                   .id = id};
+    const struct replication_task like = {.action = action == EUREKA_RELEASE    ? EUREKA_OVERRIDE
+                                                    : action == EUREKA_METADATA ? EUREKA_REGISTER
+                                                                                : action,
+                                          .app = app,
+                                          .id = id};
     for (size_t i = 0; i < peers->count; i++) {
-        add_task(&peers->at[i], &like, false);
-        send_within(&peers->at[i], GATHER_TIME);
+        queue_replication_task(&peers->at[i], &like, false);
+        schedule_batch(&peers->at[i], GATHER_TIME);
     }
 }
 
 static void free_tasks(struct list *tasks)
 {
     for (struct list *link; (link = list_pop_front(tasks)) != NULL;) {
-        mem_free(CONTAINER_OF(link, struct peer_task, link));
+        mem_free(CONTAINER_OF(link, struct replication_task, link));
     }
 }
 
@@ -149,20 +150,21 @@ static void free_tasks(struct list *tasks)
 
 /* Writes the task as one item of a batch. Returns false, and writes nothing, if the task is
  * obsolete. */
-static bool write_task(struct json_out *out, struct table_txn *txn, const struct peer_task *task)
+static bool write_task(struct json_out *out, struct table_txn *txn,
+                       const struct replication_task *task)
 {
     struct eureka_instance instance;
     enum eureka_action action = task->action;
-    enum err err = eureka_own(txn, task->app, task->id, &instance);
+    enum err err = eureka_get_native_instance(txn, task->app, task->id, &instance);
     if (err != (action == EUREKA_CANCEL ? ERR_NOT_FOUND : ERR_OK)) {
         return false;
     }
     json_out_object(out);
     json_out_key(out, "appName");
-    eureka_json_app(out, task->app);
+    eureka_write_json_app_name(out, task->app);
     json_out_field_bytes(out, "id", task->id);
     if (action != EUREKA_CANCEL) {
-        const struct eureka_now *now = &instance.now;
+        const struct eureka_instance_status *now = &instance.state;
         action = action == EUREKA_OVERRIDE && now->override == 0 ? EUREKA_RELEASE : action;
         json_out_field_u64(out, "lastDirtyTimestamp", now->dirty_ms);
         json_out_field_str(
@@ -171,7 +173,7 @@ static bool write_task(struct json_out *out, struct table_txn *txn, const struct
     }
     if (action == EUREKA_REGISTER) {
         json_out_key(out, "instanceInfo");
-        eureka_json(out, &instance);
+        eureka_write_json_instance(out, &instance);
     }
     json_out_field_str(out, "action", EUREKA_ACTION_NAMES[action]);
     json_out_object_end(out);
@@ -180,7 +182,7 @@ static bool write_task(struct json_out *out, struct table_txn *txn, const struct
 
 static enum err write_batch(void *self, struct table_txn *txn)
 {
-    struct real_peer *peer = self;
+    struct replication_peer *peer = self;
     struct json_out out;
     json_out_init(&out, &peer->batch, false);
     json_out_object(&out);
@@ -190,7 +192,7 @@ static enum err write_batch(void *self, struct table_txn *txn)
         if (link == NULL) {
             break;
         }
-        struct peer_task *task = CONTAINER_OF(link, struct peer_task, link);
+        struct replication_task *task = CONTAINER_OF(link, struct replication_task, link);
         map_remove(&peer->by_name, &task->by_name);
         if (write_task(&out, txn, task)) {
             list_push_back(&peer->sent, link);
@@ -205,11 +207,11 @@ static enum err write_batch(void *self, struct table_txn *txn)
 
 /* Finishes a batch and schedules the next. `trouble` is NULL if the batch was delivered or empty;
  * otherwise it describes the failure, and the tasks are queued again. */
-static void end_batch(struct real_peer *peer, const char *trouble)
+static void end_batch(struct replication_peer *peer, const char *trouble)
 {
     for (struct list *link = peer->sent.prev; trouble != NULL && link != &peer->sent;
          link = link->prev) {
-        add_task(peer, CONTAINER_OF(link, struct peer_task, link), true);
+        queue_replication_task(peer, CONTAINER_OF(link, struct replication_task, link), true);
     }
     free_tasks(&peer->sent);
     buf_recycle(&peer->batch, HTTP_KEEP_BYTES);
@@ -219,16 +221,16 @@ static void end_batch(struct real_peer *peer, const char *trouble)
     peer->fails = peer->fails || trouble != NULL;
     peer->failures += trouble != NULL ? 1 : 0;
     peer->busy = false;
-    send_within(peer, trouble != NULL                      ? RETRY_TIME
-                      : peer->by_name.count >= BATCH_TASKS ? 0
-                                                           : GATHER_TIME);
+    schedule_batch(peer, trouble != NULL                      ? RETRY_TIME
+                         : peer->by_name.count >= BATCH_TASKS ? 0
+                                                              : GATHER_TIME);
 }
 
 /* Processes a peer's response to a batch, and queues a registration for each instance that the peer
  * does not know. Returns false if the response is not a valid batch response. A conflict needs no
  * action: a peer with a newer copy of the instance has still renewed the lease, and the instance's
  * next heartbeat here updates our copy. */
-static bool take_responses(struct real_peer *peer, struct bytes answer)
+static bool handle_batch_response(struct replication_peer *peer, struct bytes answer)
 {
     struct err_note note;
     json_t *tree = NULL;
@@ -237,13 +239,13 @@ static bool take_responses(struct real_peer *peer, struct bytes answer)
     bool is_answer = json_is_array(rows);
     size_t number = 0;
     for (struct list *link = peer->sent.next; is_answer && link != &peer->sent; link = link->next) {
-        const struct peer_task *task = CONTAINER_OF(link, struct peer_task, link);
-        const struct peer_task again = {
+        const struct replication_task *task = CONTAINER_OF(link, struct replication_task, link);
+        const struct replication_task again = {
             .action = EUREKA_REGISTER, .app = task->app, .id = task->id};
         const json_t *status = json_object_get(json_array_get(rows, number++), "statusCode");
         if (json_integer_value(status) == 404 && task->action != EUREKA_CANCEL &&
             task->action != EUREKA_REGISTER) {
-            add_task(peer, &again, false);
+            queue_replication_task(peer, &again, false);
         }
     }
     metric_add(&peer->all->frontend->stats.sent, number);
@@ -253,18 +255,18 @@ static bool take_responses(struct real_peer *peer, struct bytes answer)
     return is_answer;
 }
 
-static void check_peers_closed(struct eureka_peers *peers);
+static void close_client_if_idle(struct eureka_peers *peers);
 
 static void on_batch_answered(struct http_fetch *fetch, enum err err)
 {
-    struct real_peer *peer = CONTAINER_OF(fetch, struct real_peer, fetch);
+    struct replication_peer *peer = CONTAINER_OF(fetch, struct replication_peer, fetch);
     char trouble[TLS_REASON_MAX + 64];
     peer->fetches = false;
     if (peer->all->on_closed != NULL) {
-        check_peers_closed(peer->all);
+        close_client_if_idle(peer->all);
     } else if (err != ERR_OK) {
         end_batch(peer, fetch->refusal[0] != '\0' ? fetch->refusal : net_error_text(err));
-    } else if (fetch->status != 200 || !take_responses(peer, fetch->answer)) {
+    } else if (fetch->status != 200 || !handle_batch_response(peer, fetch->answer)) {
         (void)snprintf(trouble, sizeof(trouble), "status %u without a valid batch response",
                        fetch->status);
         end_batch(peer, trouble);
@@ -277,9 +279,9 @@ static void on_batch_answered(struct http_fetch *fetch, enum err err)
     }
 }
 
-static void send_batch(struct real_peer *peer, size_t addr_count)
+static void send_batch(struct replication_peer *peer, size_t addr_count)
 {
-    const struct eureka_server *server = &peer->server;
+    const struct eureka_server_url *server = &peer->server;
     const struct net_addr first = peer->addrs[peer->failures % addr_count];
     peer->addrs[peer->failures % addr_count] = peer->addrs[0];
     peer->fetch = (struct http_fetch){.addr = first,
@@ -301,10 +303,10 @@ static void send_batch(struct real_peer *peer, size_t addr_count)
     http_fetch_start(&peer->all->client, &peer->fetch);
 }
 
-static void on_peer_found(struct resolver_ask *ask, enum err err,
-                          const struct resolver_found *found)
+static void on_peer_resolved(struct resolver_ask *lookup, enum err err,
+                             const struct resolver_found *found)
 {
-    struct real_peer *peer = CONTAINER_OF(ask, struct real_peer, lookup);
+    struct replication_peer *peer = CONTAINER_OF(lookup, struct replication_peer, lookup);
     if (err == ERR_OK) {
         send_batch(peer, resolver_list(found, peer->server.port, peer->addrs));
     } else {
@@ -314,7 +316,7 @@ static void on_peer_found(struct resolver_ask *ask, enum err err,
 
 static void on_peer_timer(struct loop_timer *timer)
 {
-    struct real_peer *peer = CONTAINER_OF(timer, struct real_peer, timer);
+    struct replication_peer *peer = CONTAINER_OF(timer, struct replication_peer, timer);
     const struct bytes host = bytes_of_str(peer->server.host);
     peer->busy = true;
     enum err err =
@@ -325,14 +327,14 @@ static void on_peer_timer(struct loop_timer *timer)
         peer->addrs[1] = net_addr_other(host, peer->server.port);
         send_batch(peer, peer->addrs[1].len > 0 ? 2 : 1);
     } else {
-        resolver_look_up(peer->all->names, peer->server.host, &peer->lookup, on_peer_found);
+        resolver_look_up(peer->all->names, peer->server.host, &peer->lookup, on_peer_resolved);
     }
 }
 
 /* ---- creation and shutdown ------------------------------------------------------------------- */
 
 struct eureka_peers *eureka_peers_new(struct eureka_frontend *frontend,
-                                      const struct eureka_server *servers, size_t count,
+                                      const struct eureka_server_url *servers, size_t count,
                                       struct tls_context *trust)
 {
     struct eureka_peers *peers = mem_alloc(sizeof(*peers) + count * sizeof(*peers->at));
@@ -345,7 +347,7 @@ struct eureka_peers *eureka_peers_new(struct eureka_frontend *frontend,
     peers->count = count;
     http_client_init(&peers->client, peers->loop, &HTTP_CLIENT_LIMITS_DEFAULT);
     for (size_t i = 0; i < count; i++) {
-        struct real_peer *peer = &peers->at[i];
+        struct replication_peer *peer = &peers->at[i];
         struct bytes json = bytes_of_str(EUREKA_TYPES[EUREKA_JSON]);
         peer->all = peers;
         peer->server = servers[i];
@@ -364,7 +366,7 @@ struct eureka_peers *eureka_peers_new(struct eureka_frontend *frontend,
     return peers;
 }
 
-static void on_peer_names_closed(void *self)
+static void on_resolver_closed(void *self)
 {
     struct eureka_peers *peers = self;
     void (*on_closed)(void *) = peers->on_closed;
@@ -382,10 +384,10 @@ static void on_peer_names_closed(void *self)
 static void on_peer_client_closed(struct http_client *client)
 {
     struct eureka_peers *peers = CONTAINER_OF(client, struct eureka_peers, client);
-    resolver_close(peers->names, on_peer_names_closed, peers);
+    resolver_close(peers->names, on_resolver_closed, peers);
 }
 
-static void check_peers_closed(struct eureka_peers *peers)
+static void close_client_if_idle(struct eureka_peers *peers)
 {
     for (size_t i = 0; i < peers->count; i++) {
         if (peers->at[i].fetches) {
@@ -400,12 +402,12 @@ void eureka_peers_close(struct eureka_peers *peers, void (*on_closed)(void *self
     peers->on_closed = on_closed;
     peers->closed_self = self;
     for (size_t i = 0; i < peers->count; i++) {
-        struct real_peer *peer = &peers->at[i];
+        struct replication_peer *peer = &peers->at[i];
         loop_timer_cancel(peers->loop, &peer->timer);
         resolver_cancel(&peer->lookup);
         if (peer->fetches) {
             http_fetch_cancel(&peer->fetch);
         }
     }
-    check_peers_closed(peers);
+    close_client_if_idle(peers);
 }

@@ -10,7 +10,7 @@
 #include "eureka/eureka_view.h"
 #include "web/web_route.h"
 
-struct eureka_lists;
+struct eureka_read_server;
 struct eureka_peers;
 
 struct eureka_stats {
@@ -31,15 +31,15 @@ struct eureka_stats {
 /* State of the Eureka frontend on its own port, or of its single import route on the API port. */
 struct eureka_frontend {
     struct web_frontend frontend;
-    struct eureka_stats stats;  /* exported as metrics only for the Eureka port */
-    struct eureka_lists *lists; /* NULL on the API's port */
-    struct eureka_peers *peers; /* NULL if no peers are configured */
-    const char *peer_names;     /* the peers' URLs, for display */
+    struct eureka_stats stats;        /* exported as metrics only for the Eureka port */
+    struct eureka_read_server *lists; /* NULL on the API's port */
+    struct eureka_peers *peers;       /* NULL if no peers are configured */
+    const char *peer_names;           /* the peers' URLs, for display */
 };
 
-static inline struct eureka_frontend *eureka_frontend_of(const struct web_ask *ask)
+static inline struct eureka_frontend *eureka_frontend_of(const struct web_ask *request)
 {
-    return CONTAINER_OF(ask->frontend, struct eureka_frontend, frontend);
+    return CONTAINER_OF(request->frontend, struct eureka_frontend, frontend);
 }
 
 /* ---- eureka_routes.c ------------------------------------------------------------------------- */
@@ -49,7 +49,7 @@ void eureka_frontend_mount(struct eureka_frontend *frontend, struct web *web);
 /* ---- eureka_http.c --------------------------------------------------------------------------- */
 
 /* An HTTP response other than a list of instances. */
-struct eureka_answer {
+struct eureka_response {
     uint16_t status;
     const char *reason; /* reason code of an error response; otherwise NULL */
     const char *type;   /* Content-Type of the body; NULL for plain text */
@@ -58,33 +58,34 @@ struct eureka_answer {
     struct bytes consistency;
 };
 
-void eureka_respond(const struct web_ask *ask, const struct eureka_answer *answer);
+void eureka_respond(const struct web_ask *request, const struct eureka_response *answer);
 /* Sends an error response for `err` with a printf-style message. If `format` is NULL, uses the
  * standard message of `err`. */
-void eureka_refuse(const struct web_ask *ask, enum err err, const char *format, ...)
+void eureka_respond_error(const struct web_ask *request, enum err err, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* Maps an error to an HTTP status. Eureka clients fail over to another server only after a 5xx
  * status. */
-uint16_t eureka_status_of(enum err err);
+uint16_t eureka_http_status_for_error(enum err err);
 /* Chooses the response format as Eureka does: XML, unless the Accept header contains "json". */
-enum eureka_form eureka_form_of(const struct http_request *request);
+enum eureka_format eureka_negotiate_format(const struct http_request *request);
 /* Renders a single instance into `request->out` and makes it the body of `answer`. Returns ERR_FULL
  * if it does not fit. */
-ERR_CHECKED enum err eureka_answer_instance(const struct web_ask *ask,
-                                            const struct eureka_instance *instance,
-                                            struct eureka_answer *answer);
+ERR_CHECKED enum err eureka_set_instance_body(const struct web_ask *request,
+                                              const struct eureka_instance *instance,
+                                              struct eureka_response *answer);
 /* Gets the request body, decompressed if it is gzip-encoded; the result may be stored in
  * `request->out`. Returns false if decoding failed and an error response has been sent. */
-bool eureka_request_body(const struct web_ask *ask, struct bytes *ret_body);
+bool eureka_request_body(const struct web_ask *web_request, struct bytes *ret_body);
 /* Returns the first of the instance's virtual addresses (VIPs) for which the caller lacks write
  * access, or an empty slice if there is none. An instance is listed under each of its VIPs, so it
  * needs write access to the services with these names. */
-struct bytes eureka_denied_vip(const struct web_ask *ask, const struct eureka_instance *instance);
+struct bytes eureka_find_denied_vip(const struct web_ask *request,
+                                    const struct eureka_instance *instance);
 extern const char *const EUREKA_TYPES[EUREKA_FORMS];
 
 /* ---- eureka_read_server.c -------------------------------------------------------------------- */
 
-enum eureka_wish {
+enum eureka_read_kind {
     EUREKA_LIST,
     EUREKA_DELTA,
     EUREKA_VIPS,
@@ -95,13 +96,13 @@ enum eureka_wish {
 };
 
 /* Allocates the state that serves read requests. The caller owns it. */
-struct eureka_lists *eureka_lists_new(struct eureka_frontend *frontend);
+struct eureka_read_server *eureka_read_server_new(struct eureka_frontend *frontend);
 /* Frees the state that serves read requests. Call it after the frontend's web server has closed. */
-void eureka_lists_free(struct eureka_lists *lists);
+void eureka_read_server_free(struct eureka_read_server *lists);
 /* Responds to a read request, now or later. `app` is the app's key, or empty for all apps. `name`
  * is a virtual address or an instance ID. Both must be stored in the request's memory. */
-void eureka_list(const struct web_ask *ask, enum eureka_wish wish, struct bytes app,
-                 struct bytes name);
+void eureka_handle_read(const struct web_ask *request, enum eureka_read_kind read_kind,
+                        struct bytes app, struct bytes name);
 
 /* ---- eureka_address.c ------------------------------------------------------------------------ */
 
@@ -147,8 +148,8 @@ struct eureka_change {
     void (*done)(struct eureka_change *change);
 
     /* The result, valid once the change has ended. */
-    /* For a peer's heartbeat, ERR_CONFLICT means that our copy of the instance is newer; eureka_own
-     * returns that copy. */
+    /* For a peer's heartbeat, ERR_CONFLICT means that our copy of the instance is newer;
+     * eureka_get_native_instance returns that copy. */
     enum err err;
     const char *text; /* error message; a static string */
     enum registry_mode mode;
@@ -167,24 +168,25 @@ bool eureka_change_start(struct eureka_change *change);
 void eureka_change_cancel(struct eureka_change *change);
 /* Reads the current state of an instance that was registered through the Eureka protocol. The
  * result borrows from the transaction. Returns ERR_NOT_FOUND if there is no such instance. */
-ERR_CHECKED enum err eureka_own(struct table_txn *txn, struct bytes app, struct bytes id,
-                                struct eureka_instance *ret_instance);
+ERR_CHECKED enum err eureka_get_native_instance(struct table_txn *txn, struct bytes app,
+                                                struct bytes id,
+                                                struct eureka_instance *ret_instance);
 
 /* ---- eureka_batch.c -------------------------------------------------------------------------- */
 
-void eureka_batch(const struct web_ask *ask);
+void eureka_handle_batch(const struct web_ask *request);
 
 /* ---- eureka_peer_replication.c --------------------------------------------------------------- */
 
 /* Allocates the state for replicating to peers; the caller owns it. `servers` is copied, and
  * `count` must be > 0. */
 struct eureka_peers *eureka_peers_new(struct eureka_frontend *frontend,
-                                      const struct eureka_server *servers, size_t count,
+                                      const struct eureka_server_url *servers, size_t count,
                                       struct tls_context *trust);
 /* Queues a change for replication to every peer. A peer receives the instance's state at the time
  * of sending. */
-void eureka_peers_tell(struct eureka_peers *peers, enum eureka_action action, struct bytes app,
-                       struct bytes id);
+void eureka_peers_replicate(struct eureka_peers *peers, enum eureka_action action, struct bytes app,
+                            struct bytes id);
 /* Stops replication and drops the queued changes. The event loop calls `on_closed` after `peers`
  * has been freed. */
 void eureka_peers_close(struct eureka_peers *peers, void (*on_closed)(void *self), void *self);

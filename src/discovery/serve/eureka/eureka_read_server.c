@@ -17,9 +17,9 @@
 #include "web/web_access.h"
 #include "web/web_slice.h"
 
-#define FOLLOW_TIME CLK_S(5)
-#define TIDY_TIME   CLK_S(60)
-#define UNUSED_TIME CLK_S(300) /* a format's cached pieces are freed after this long without use */
+#define FOLLOW_TIME      CLK_S(5)
+#define CLEANUP_INTERVAL CLK_S(60)
+#define UNUSED_TIME      CLK_S(300) /* a format's cached pieces are freed after this long without use */
 /* a client is not disconnected until its response has been in transit this long */
 #define SLOW_TIME CLK_S(1)
 
@@ -32,19 +32,19 @@ enum {
 };
 
 /* A read request that is waiting or being served, allocated in the request's arena. */
-struct list_reader {
+struct read_request {
     struct web_op op;
-    struct web_ask ask;
+    struct web_ask request;
     struct list link;
-    enum eureka_wish wish;
+    enum eureka_read_kind read_kind;
     struct bytes app;
     struct bytes name;
     bool may_all;
     /* The remaining fields are used while the response is being built. */
     struct eureka_body *body;
-    struct eureka_choice choice;
-    struct eureka_counts counts;
-    size_t place;      /* index of the current app in the view */
+    struct eureka_render_selection choice;
+    struct eureka_status_counts counts;
+    size_t app_index;  /* index of the current app in the view */
     struct list *page; /* next page of the current app; NULL if the app has not been started */
     bool has_apps;
     bool app_is_open;
@@ -52,11 +52,11 @@ struct list_reader {
 
 /* The state that serves read requests, owned by the frontend's edge thread. At most one round runs
  * at a time: it expires old changes, updates the view, and then responds to `readers`. */
-struct eureka_lists {
+struct eureka_read_server {
     struct eureka_frontend *frontend;
     struct web *web;
     struct eureka_view view;
-    struct eureka_room room;
+    struct eureka_scratch scratch;
     struct buf front;
     struct loop_timer timer;
     clk_ns timer_at;
@@ -64,35 +64,35 @@ struct eureka_lists {
     clk_ns used_at[EUREKA_FORMS][2];
 
     /* Work for the next round. */
-    struct list waiting; /* list of struct list_reader */
+    struct list waiting; /* list of struct read_request */
     struct catalog_watch catalog_watch;
 
     /* State of the current round. */
     struct node_reading reading;
     struct web_slice slice;
     bool in_round;
-    bool ages;       /* true while the round is expiring old changes in the view */
-    bool gathers;    /* true while the round is collecting the names of all services */
-    bool looking;    /* true while the first item of `due` is being scanned */
-    struct list due; /* list of struct catalog_watch_due */
+    bool ages;        /* true while the round is expiring old changes in the view */
+    bool gathers;     /* true while the round is collecting the names of all services */
+    bool is_scanning; /* true while the first item of `due` is being scanned */
+    struct list due;  /* list of struct catalog_watch_due */
     struct list readers;
     struct table_mark mark;
-    struct eureka_look look;
+    struct eureka_view_scan scan;
 
     struct list lent; /* responses in transit (struct eureka_body), oldest first */
     size_t lent_bytes;
 };
 
-static void begin_round(struct eureka_lists *lists);
+static void begin_read_round(struct eureka_read_server *lists);
 
 /* ---- tracking changes ------------------------------------------------------------------------ */
 
 static void on_round_timer(struct loop_timer *timer)
 {
-    begin_round(CONTAINER_OF(timer, struct eureka_lists, timer));
+    begin_read_round(CONTAINER_OF(timer, struct eureka_read_server, timer));
 }
 
-static void round_within(struct eureka_lists *lists, clk_ns time)
+static void schedule_round(struct eureka_read_server *lists, clk_ns time)
 {
     clk_ns at = loop_now(lists->web->loop) + time;
     if (!loop_timer_is_set(&lists->timer) || at < lists->timer_at) {
@@ -103,10 +103,11 @@ static void round_within(struct eureka_lists *lists, clk_ns time)
 
 static void on_instance_keys_stale(struct catalog_watch *catalog_watch)
 {
-    round_within(CONTAINER_OF(catalog_watch, struct eureka_lists, catalog_watch), FOLLOW_TIME);
+    schedule_round(CONTAINER_OF(catalog_watch, struct eureka_read_server, catalog_watch),
+                   FOLLOW_TIME);
 }
 
-static void take_stale(struct eureka_lists *lists)
+static void collect_changed_keys(struct eureka_read_server *lists)
 {
     lists->gathers = catalog_watch_take(&lists->catalog_watch, &lists->due);
     if (lists->gathers) {
@@ -119,101 +120,105 @@ static void take_stale(struct eureka_lists *lists)
 
 /* ---- following the catalog ------------------------------------------------------------------- */
 
-static enum err gather_service(void *context, const struct registry_service *service)
+static enum err queue_new_service(void *context, const struct registry_service *service)
 {
-    struct eureka_lists *lists = context;
-    size_t at = eureka_view_place(&lists->view, service->key);
+    struct eureka_read_server *lists = context;
+    size_t at = eureka_view_app_lower_bound(&lists->view, service->key);
     if (at == lists->view.app_count || !bytes_eq(lists->view.apps[at]->key, service->key)) {
         catalog_watch_add_service(service->key, &lists->due);
     }
     return ERR_OK;
 }
 
-struct showing {
-    struct eureka_lists *lists;
+struct view_update_context {
+    struct eureka_read_server *lists;
     struct table_txn *txn;
 };
 
 /* Adds an instance of another protocol to the view. Skips an instance without a known node or
  * address, because clients could not connect to it. */
-static enum err show_derived(const struct showing *showing,
-                             const struct registry_instance *instance, const struct eureka_now *now)
+static enum err add_non_eureka_instance(const struct view_update_context *update,
+                                        const struct registry_instance *instance,
+                                        const struct eureka_instance_status *now)
 {
     struct member member;
-    struct eureka_place place;
+    struct eureka_instance_location place;
     struct bytes document;
-    enum err err = catalog_member(showing->txn, instance->node, &member);
+    enum err err = catalog_member(update->txn, instance->node, &member);
     if (err == ERR_OK) {
         place.node = member.name;
-        err = catalog_address(showing->txn, instance, &place.address);
+        err = catalog_address(update->txn, instance, &place.address);
     }
     if (err != ERR_OK || place.address.len == 0) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    if (eureka_from_registry(instance, &place, &showing->lists->room, &document) == ERR_OK) {
-        (void)eureka_look_show(&showing->lists->look, instance, document, now);
+    if (eureka_from_registry(instance, &place, &update->lists->scratch, &document) == ERR_OK) {
+        (void)eureka_scan_upsert_instance(&update->lists->scan, instance, document, now);
     }
     return ERR_OK;
 }
 
-static enum err show_instance(void *context, const struct registry_instance *instance,
-                              enum registry_status status)
+static enum err add_instance_to_view(void *context, const struct registry_instance *instance,
+                                     enum registry_status status)
 {
-    const struct showing *showing = context;
+    const struct view_update_context *update = context;
     struct catalog_state state;
     (void)status;
-    TRY(catalog_state_of(showing->txn, instance, &state));
-    const struct eureka_now now = {.status = state.state,
-                                   .override = state.override,
-                                   .origin = instance->origin,
-                                   .kept = state.kept,
-                                   .dirty_ms = instance->dirty_ms};
-    bool shown = instance->origin == REGISTRY_ORIGIN_EUREKA &&
-                 eureka_look_show(&showing->lists->look, instance, instance->document, &now);
-    return shown ? ERR_OK : show_derived(showing, instance, &now);
+    TRY(catalog_state_of(update->txn, instance, &state));
+    const struct eureka_instance_status now = {.status = state.state,
+                                               .override = state.override,
+                                               .origin = instance->origin,
+                                               .kept = state.kept,
+                                               .dirty_ms = instance->dirty_ms};
+    bool shown =
+        instance->origin == REGISTRY_ORIGIN_EUREKA &&
+        eureka_scan_upsert_instance(&update->lists->scan, instance, instance->document, &now);
+    return shown ? ERR_OK : add_non_eureka_instance(update, instance, &now);
 }
 
-static enum err look_some(struct eureka_lists *lists, const struct node_snapshot *snapshot)
+static enum err scan_next_changed_key(struct eureka_read_server *lists,
+                                      const struct node_snapshot *snapshot)
 {
     struct catalog_watch_due *due = CONTAINER_OF(lists->due.next, struct catalog_watch_due, link);
     struct catalog_instance_key *instance_key = &due->instance_key;
-    if (!lists->looking) {
-        lists->looking = true;
-        lists->look = (struct eureka_look){.view = &lists->view,
-                                           .at = *instance_key,
-                                           .index = snapshot->index,
-                                           .now = loop_now(lists->web->loop),
-                                           .wall_ms = loop_wall_ms(lists->web->loop)};
+    if (!lists->is_scanning) {
+        lists->is_scanning = true;
+        lists->scan = (struct eureka_view_scan){.view = &lists->view,
+                                                .at = *instance_key,
+                                                .index = snapshot->index,
+                                                .now = loop_now(lists->web->loop),
+                                                .wall_ms = loop_wall_ms(lists->web->loop)};
         table_mark_begin(&lists->mark, TABLE_INSTANCES);
-        eureka_look_begin(&lists->look);
+        eureka_scan_begin(&lists->scan);
     }
-    struct showing showing = {lists, snapshot->txn};
-    const struct catalog_ask ask = {instance_key->service, REGISTRY_ORIGIN_EUREKA, show_instance,
-                                    &showing};
+    struct view_update_context update = {lists, snapshot->txn};
+    const struct catalog_ask query = {instance_key->service, REGISTRY_ORIGIN_EUREKA,
+                                      add_instance_to_view, &update};
     enum err err = instance_key->id.len > 0
-                       ? catalog_instance_key_shown(snapshot->txn, instance_key, &ask)
-                       : catalog_instances(snapshot->txn, &ask);
+                       ? catalog_instance_key_shown(snapshot->txn, instance_key, &query)
+                       : catalog_instances(snapshot->txn, &query);
     if (err != ERR_OK && (err != ERR_NOT_FOUND || instance_key->id.len == 0)) {
         return err;
     }
-    bool needs_all =
-        instance_key->id.len > 0 && eureka_view_has_namesakes(&lists->view, instance_key->service);
-    lists->looking = false;
+    bool needs_all = instance_key->id.len > 0 &&
+                     eureka_view_has_duplicate_ids(&lists->view, instance_key->service);
+    lists->is_scanning = false;
     if (needs_all) {
         instance_key->id.len = 0;
     } else {
-        eureka_look_end(&lists->look);
+        eureka_scan_end(&lists->scan);
         list_remove(&due->link);
         mem_free(due);
     }
     return ERR_INCOMPLETE;
 }
 
-static enum err follow_some(struct eureka_lists *lists, const struct node_snapshot *snapshot)
+static enum err update_view_step(struct eureka_read_server *lists,
+                                 const struct node_snapshot *snapshot)
 {
     snapshot->txn->mark = &lists->mark;
-    enum err err = lists->gathers ? registry_services(snapshot->txn, gather_service, lists)
-                                  : look_some(lists, snapshot);
+    enum err err = lists->gathers ? registry_services(snapshot->txn, queue_new_service, lists)
+                                  : scan_next_changed_key(lists, snapshot);
     snapshot->txn->mark = NULL; /* other readers share this transaction */
     lists->gathers = lists->gathers && err != ERR_OK;
     return err == ERR_OK ? ERR_INCOMPLETE : err;
@@ -221,10 +226,10 @@ static enum err follow_some(struct eureka_lists *lists, const struct node_snapsh
 
 /* ---- responses in transit -------------------------------------------------------------------- */
 
-static void on_body_returned(struct http_loan *loan)
+static void on_body_sent(struct http_loan *loan)
 {
     struct eureka_body *body = CONTAINER_OF(loan, struct eureka_body, loan);
-    struct eureka_lists *lists = CONTAINER_OF(body->view, struct eureka_lists, view);
+    struct eureka_read_server *lists = CONTAINER_OF(body->view, struct eureka_read_server, view);
     lists->lent_bytes -= body->own_bytes;
     list_remove(&body->link);
     eureka_body_free(body);
@@ -233,7 +238,7 @@ static void on_body_returned(struct http_loan *loan)
 /* Limits the memory held by responses in transit. Above LENT_MAX, disconnects the older half of the
  * slow clients: responses share pieces, so the memory that one disconnect would free is unknown.
  * Returns false if no new response may be started now. */
-static bool make_room(struct eureka_lists *lists)
+static bool enforce_response_memory_limit(struct eureka_read_server *lists)
 {
     size_t held = lists->lent_bytes + lists->view.orphan_bytes;
     size_t slow = 0;
@@ -254,76 +259,76 @@ static bool make_room(struct eureka_lists *lists)
 
 /* ---- building responses ---------------------------------------------------------------------- */
 
-static void cancel_reader(struct web_op *op)
+static void cancel_read_request(struct web_op *op)
 {
-    struct list_reader *reader = CONTAINER_OF(op, struct list_reader, op);
+    struct read_request *reader = CONTAINER_OF(op, struct read_request, op);
     list_remove(&reader->link);
     eureka_body_free(reader->body);
     reader->body = NULL;
 }
 
 /* Releases the reader and returns its request. The caller must still respond to the request. */
-static struct web_ask end_reader(struct list_reader *reader)
+static struct web_ask end_read_request(struct read_request *reader)
 {
-    cancel_reader(&reader->op);
+    cancel_read_request(&reader->op);
     web_op_end(&reader->op);
-    return reader->ask;
+    return reader->request;
 }
 
-static bool may_see(void *self, struct bytes app)
+static bool may_read_app(void *self, struct bytes app)
 {
-    const struct list_reader *reader = self;
+    const struct read_request *reader = self;
     return (reader->app.len == 0 || bytes_eq(reader->app, app)) &&
-           (reader->may_all || web_may(&reader->ask, ACCESS_SERVICE, ACCESS_READ, app));
+           (reader->may_all || web_may(&reader->request, ACCESS_SERVICE, ACCESS_READ, app));
 }
 
 /* The 404 response. As in Eureka it has no body, because the Java client parses any body as an
  * instance. */
-static const struct eureka_answer NOT_THERE = {.status = 404, .reason = "not_found"};
+static const struct eureka_response NOT_FOUND_RESPONSE = {.status = 404, .reason = "not_found"};
 
-static void answer_instance(struct eureka_lists *lists, struct list_reader *reader,
-                            const struct node_snapshot *snapshot)
+static void respond_with_instance(struct eureka_read_server *lists, struct read_request *reader,
+                                  const struct node_snapshot *snapshot)
 {
-    const struct eureka_entry *entry =
-        eureka_view_find(&lists->view, reader->name, may_see, reader);
+    const struct eureka_view_entry *entry =
+        eureka_view_find(&lists->view, reader->name, may_read_app, reader);
     struct bytes service = entry != NULL ? entry->page->app->key : reader->app;
-    struct web_ask ask = end_reader(reader);
-    struct eureka_answer answer = NOT_THERE;
+    struct web_ask request = end_read_request(reader);
+    struct eureka_response answer = NOT_FOUND_RESPONSE;
     char consistency[DISCOVERY_CONSISTENCY_MAX];
     enum err err = ERR_OK;
     if (entry != NULL) {
         struct eureka_instance instance;
-        eureka_entry_instance(entry, &instance);
-        answer = (struct eureka_answer){.status = 200};
-        err = eureka_answer_instance(&ask, &instance, &answer);
+        eureka_entry_decode(entry, &instance);
+        answer = (struct eureka_response){.status = 200};
+        err = eureka_set_instance_body(&request, &instance, &answer);
     }
     answer.consistency = discovery_consistency(lists->web->edge, snapshot, service, consistency);
     if (err == ERR_OK) {
-        eureka_respond(&ask, &answer);
+        eureka_respond(&request, &answer);
     } else {
-        eureka_refuse(&ask, err, NULL);
+        eureka_respond_error(&request, err, NULL);
     }
 }
 
-static void begin_body(struct eureka_lists *lists, struct list_reader *reader)
+static void begin_body(struct eureka_read_server *lists, struct read_request *reader)
 {
-    const struct http_request *request = reader->ask.http;
-    bool by_vip = reader->wish == EUREKA_VIPS || reader->wish == EUREKA_SECURE_VIPS;
-    reader->choice = (struct eureka_choice){
-        .form = reader->wish == EUREKA_PAGE ? EUREKA_HTML : eureka_form_of(request),
+    const struct http_request *request = reader->request.http;
+    bool by_vip = reader->read_kind == EUREKA_VIPS || reader->read_kind == EUREKA_SECURE_VIPS;
+    reader->choice = (struct eureka_render_selection){
+        .form = reader->read_kind == EUREKA_PAGE ? EUREKA_HTML : eureka_negotiate_format(request),
         .deflated = http1_takes_gzip(request->head, request->head_data),
         .vip = by_vip ? reader->name : bytes_of(NULL, 0),
-        .secure = reader->wish == EUREKA_SECURE_VIPS};
+        .secure = reader->read_kind == EUREKA_SECURE_VIPS};
     lists->used_at[reader->choice.form][reader->choice.deflated] = loop_now(lists->web->loop);
     reader->body = eureka_body_new(&lists->view, reader->choice.deflated);
-    reader->place = eureka_view_place(&lists->view, reader->app);
+    reader->app_index = eureka_view_app_lower_bound(&lists->view, reader->app);
 }
 
-static void begin_app(struct list_reader *reader, struct eureka_app *app)
+static void begin_app_in_response(struct read_request *reader, struct eureka_app *app)
 {
-    bool is_delta = reader->wish == EUREKA_DELTA;
-    if (!may_see(reader, app->key)) {
-        reader->place++;
+    bool is_delta = reader->read_kind == EUREKA_DELTA;
+    if (!may_read_app(reader, app->key)) {
+        reader->app_index++;
         return;
     }
     for (size_t i = 0; i < EUREKA_STATES && reader->choice.vip.len == 0; i++) {
@@ -331,7 +336,7 @@ static void begin_app(struct list_reader *reader, struct eureka_app *app)
     }
     reader->counts.kept += app->counts.kept;
     if (is_delta && app->in_part[EUREKA_GONE] + app->in_part[EUREKA_CHANGED] == 0) {
-        reader->place++;
+        reader->app_index++;
         return;
     }
     /* A delta lists deleted instances first, because some clients identify an instance by host and
@@ -340,7 +345,7 @@ static void begin_app(struct list_reader *reader, struct eureka_app *app)
     reader->page = app->pages.next;
 }
 
-static void end_pages(struct list_reader *reader, struct eureka_app *app)
+static void end_app_in_response(struct read_request *reader, struct eureka_app *app)
 {
     if (reader->choice.part == EUREKA_GONE) {
         reader->choice.part = EUREKA_CHANGED;
@@ -352,42 +357,43 @@ static void end_pages(struct list_reader *reader, struct eureka_app *app)
     }
     reader->app_is_open = false;
     reader->page = NULL;
-    reader->place++;
+    reader->app_index++;
 }
 
-static enum err add_page(struct eureka_lists *lists, struct list_reader *reader,
-                         struct eureka_page *page)
+static enum err add_page_to_response(struct eureka_read_server *lists, struct read_request *reader,
+                                     struct eureka_view_page *page)
 {
-    const struct eureka_choice *choice = &reader->choice;
-    uint64_t chosen = choice->vip.len > 0 ? eureka_page_choose(page, choice) : 0;
-    struct eureka_piece *piece = NULL;
+    const struct eureka_render_selection *choice = &reader->choice;
+    uint64_t chosen = choice->vip.len > 0 ? eureka_page_select_entries(page, choice) : 0;
+    struct eureka_rendered_piece *piece = NULL;
     if (choice->vip.len > 0 ? chosen == 0 : page->in_part[choice->part] == 0) {
         return ERR_OK;
     }
     for (; chosen != 0; chosen &= chosen - 1) {
-        eureka_counts_add(&reader->counts, &page->entries[__builtin_ctzll(chosen)]->now, 1);
+        eureka_counts_add(&reader->counts, &page->entries[__builtin_ctzll(chosen)]->state, 1);
     }
     if (choice->form == EUREKA_JSON && reader->has_apps) {
         write_u8(&reader->body->text, ',');
     }
     if (!reader->app_is_open) {
-        eureka_render_app(&reader->body->text, choice->form, page->app->key, &page->app->counts);
+        eureka_render_app_begin(&reader->body->text, choice->form, page->app->key,
+                                &page->app->counts);
     }
     reader->has_apps = reader->app_is_open = true;
-    TRY(eureka_page_piece(&lists->view, page, choice, &piece));
-    eureka_body_piece(reader->body, piece);
+    TRY(eureka_page_get_piece(&lists->view, page, choice, &piece));
+    eureka_body_append_piece(reader->body, piece);
     return ERR_OK;
 }
 
 /* Adds pages to the response, and yields after STEPS_AT_ONCE steps or after rendering one page.
  * Returns ERR_INCOMPLETE if more pages remain. */
-static enum err add_some(struct eureka_lists *lists, struct list_reader *reader)
+static enum err add_next_pages(struct eureka_read_server *lists, struct read_request *reader)
 {
     const struct eureka_view *view = &lists->view;
     uint64_t rendered = view->rendered;
     enum err err = ERR_OK;
-    for (size_t steps = 0; err == ERR_OK && reader->place < view->app_count; steps++) {
-        struct eureka_app *app = view->apps[reader->place];
+    for (size_t steps = 0; err == ERR_OK && reader->app_index < view->app_count; steps++) {
+        struct eureka_app *app = view->apps[reader->app_index];
         struct list *link = reader->page;
         if (reader->app.len > 0 && !bytes_eq(app->key, reader->app)) {
             break;
@@ -395,42 +401,44 @@ static enum err add_some(struct eureka_lists *lists, struct list_reader *reader)
         if (steps == STEPS_AT_ONCE || view->rendered != rendered) {
             err = ERR_INCOMPLETE;
         } else if (link == NULL) {
-            begin_app(reader, app);
+            begin_app_in_response(reader, app);
         } else if (link == &app->pages) {
-            end_pages(reader, app);
+            end_app_in_response(reader, app);
         } else {
             reader->page = link->next;
-            err = add_page(lists, reader, CONTAINER_OF(link, struct eureka_page, link));
+            err = add_page_to_response(lists, reader,
+                                       CONTAINER_OF(link, struct eureka_view_page, link));
         }
     }
     metric_add(&lists->frontend->stats.rendered, view->rendered - rendered);
     return err;
 }
 
-static enum err finish_body(struct eureka_lists *lists, struct list_reader *reader,
+static enum err finish_body(struct eureka_read_server *lists, struct read_request *reader,
                             struct bytes consistency)
 {
-    enum eureka_form form = reader->choice.form;
+    enum eureka_format form = reader->choice.form;
     struct writer front = writer_of(&lists->front);
     buf_clear(&lists->front);
-    if (reader->wish == EUREKA_ONE_APP) {
+    if (reader->read_kind == EUREKA_ONE_APP) {
         bool json = form == EUREKA_JSON;
         write_raw(&front, json ? BYTES_LITERAL("{\"application\":") : BYTES_LITERAL(""));
         write_raw(&reader->body->text, json ? BYTES_LITERAL("}") : BYTES_LITERAL(""));
     } else {
-        const struct eureka_head head = {.counts = reader->counts,
-                                         .version = lists->view.version,
-                                         .node = bytes_of_str(node_config(lists->web->node)->name),
-                                         .consistency = consistency,
-                                         .peers = bytes_of_str(lists->frontend->peer_names)};
-        eureka_render_list(&front, form, &head);
+        const struct eureka_list_header head = {
+            .counts = reader->counts,
+            .version = lists->view.version,
+            .node = bytes_of_str(node_config(lists->web->node)->name),
+            .consistency = consistency,
+            .peers = bytes_of_str(lists->frontend->peer_names)};
+        eureka_render_list_begin(&front, form, &head);
         eureka_render_list_end(&reader->body->text, form);
     }
     TRY(front.err);
     return eureka_body_finish(reader->body, buf_bytes(&lists->front));
 }
 
-static void send_body(struct eureka_lists *lists, struct list_reader *reader,
+static void send_body(struct eureka_read_server *lists, struct read_request *reader,
                       struct bytes consistency)
 {
     struct eureka_body *body = reader->body;
@@ -445,35 +453,35 @@ static void send_body(struct eureka_lists *lists, struct list_reader *reader,
         fields[answer.field_count++] =
             (struct http_field){BYTES_LITERAL("Content-Encoding"), BYTES_LITERAL("gzip")};
     }
-    if (reader->wish == EUREKA_PAGE) {
+    if (reader->read_kind == EUREKA_PAGE) {
         fields[answer.field_count++] =
             (struct http_field){BYTES_LITERAL("Content-Security-Policy"),
                                 BYTES_LITERAL("default-src 'none'; style-src 'unsafe-inline'")};
     }
     struct eureka_stats *stats = &lists->frontend->stats;
-    metric_add(reader->wish == EUREKA_DELTA ? &stats->deltas : &stats->lists, 1);
+    metric_add(reader->read_kind == EUREKA_DELTA ? &stats->deltas : &stats->lists, 1);
     reader->body = NULL;
     body->since = loop_now(lists->web->loop);
-    body->loan.returned = on_body_returned;
+    body->loan.returned = on_body_sent;
     lists->lent_bytes += body->own_bytes;
     list_push_back(&lists->lent, &body->link);
-    http_respond_lent(end_reader(reader).http, &answer, &body->loan);
+    http_respond_lent(end_read_request(reader).http, &answer, &body->loan);
 }
 
-static void answer_some(struct eureka_lists *lists, struct list_reader *reader,
-                        const struct node_snapshot *snapshot)
+static void continue_list_response(struct eureka_read_server *lists, struct read_request *reader,
+                                   const struct node_snapshot *snapshot)
 {
-    if (reader->body == NULL && make_room(lists)) {
+    if (reader->body == NULL && enforce_response_memory_limit(lists)) {
         begin_body(lists, reader);
     }
-    enum err err = reader->body == NULL ? ERR_FULL : add_some(lists, reader);
+    enum err err = reader->body == NULL ? ERR_FULL : add_next_pages(lists, reader);
     if (err == ERR_INCOMPLETE) {
         return;
     }
     char text[DISCOVERY_CONSISTENCY_MAX];
-    struct eureka_answer none = NOT_THERE;
+    struct eureka_response none = NOT_FOUND_RESPONSE;
     none.consistency = discovery_consistency(lists->web->edge, snapshot, reader->app, text);
-    bool missing = reader->wish == EUREKA_ONE_APP && !reader->has_apps;
+    bool missing = reader->read_kind == EUREKA_ONE_APP && !reader->has_apps;
     if (err == ERR_OK && !missing) {
         err = finish_body(lists, reader, none.consistency);
     }
@@ -481,71 +489,71 @@ static void answer_some(struct eureka_lists *lists, struct list_reader *reader,
         send_body(lists, reader, none.consistency);
         return;
     }
-    struct web_ask ask = end_reader(reader);
+    struct web_ask request = end_read_request(reader);
     if (err == ERR_OK) {
-        eureka_respond(&ask, &none);
+        eureka_respond(&request, &none);
     } else {
-        eureka_refuse(&ask, err, NULL);
+        eureka_respond_error(&request, err, NULL);
     }
 }
 
 /* ---- rounds ---------------------------------------------------------------------------------- */
 
-static enum err round_part(struct web_slice *slice, const struct node_snapshot *snapshot)
+static enum err run_round_step(struct web_slice *slice, const struct node_snapshot *snapshot)
 {
-    struct eureka_lists *lists = CONTAINER_OF(slice, struct eureka_lists, slice);
+    struct eureka_read_server *lists = CONTAINER_OF(slice, struct eureka_read_server, slice);
     if (lists->ages) {
-        lists->ages = eureka_view_age(&lists->view, loop_now(lists->web->loop));
+        lists->ages = eureka_view_expire_changes(&lists->view, loop_now(lists->web->loop));
         if (lists->ages) {
             return ERR_INCOMPLETE;
         }
     }
     if (lists->gathers || !list_empty(&lists->due)) {
-        return follow_some(lists, snapshot);
+        return update_view_step(lists, snapshot);
     }
     if (!list_empty(&lists->readers)) {
-        struct list_reader *reader = CONTAINER_OF(lists->readers.next, struct list_reader, link);
-        if (reader->wish == EUREKA_ONE_INSTANCE) {
-            answer_instance(lists, reader, snapshot);
+        struct read_request *reader = CONTAINER_OF(lists->readers.next, struct read_request, link);
+        if (reader->read_kind == EUREKA_ONE_INSTANCE) {
+            respond_with_instance(lists, reader, snapshot);
         } else {
-            answer_some(lists, reader, snapshot);
+            continue_list_response(lists, reader, snapshot);
         }
     }
     return list_empty(&lists->readers) ? ERR_OK : ERR_INCOMPLETE;
 }
 
-static void forget_unused(struct eureka_lists *lists)
+static void drop_unused_pieces(struct eureka_read_server *lists)
 {
-    for (enum eureka_form form = 0; form < EUREKA_FORMS; form++) {
+    for (enum eureka_format form = 0; form < EUREKA_FORMS; form++) {
         for (size_t deflated = 0; deflated < 2; deflated++) {
             clk_ns *used_at = &lists->used_at[form][deflated];
             if (*used_at != 0 && loop_now(lists->web->loop) - *used_at > UNUSED_TIME) {
-                eureka_view_forget(&lists->view, form, deflated);
+                eureka_view_drop_pieces(&lists->view, form, deflated);
                 *used_at = 0;
             }
         }
     }
 }
 
-static void end_round(struct eureka_lists *lists, enum err err)
+static void end_read_round(struct eureka_read_server *lists, enum err err)
 {
     while (!list_empty(&lists->readers)) {
-        struct web_ask ask =
-            end_reader(CONTAINER_OF(lists->readers.next, struct list_reader, link));
+        struct web_ask request =
+            end_read_request(CONTAINER_OF(lists->readers.next, struct read_request, link));
         /* ERR_NOT_FOUND means that the catalog does not exist yet */
-        eureka_refuse(&ask, err == ERR_NOT_FOUND ? ERR_FULL : err, NULL);
+        eureka_respond_error(&request, err == ERR_NOT_FOUND ? ERR_FULL : err, NULL);
     }
     lists->catalog_watch.all_due =
         lists->catalog_watch.all_due || lists->gathers || !list_empty(&lists->due);
     catalog_watch_drop(&lists->due);
-    lists->in_round = lists->gathers = lists->looking = false;
-    forget_unused(lists);
+    lists->in_round = lists->gathers = lists->is_scanning = false;
+    drop_unused_pieces(lists);
     if (!list_empty(&lists->waiting)) {
-        round_within(lists, 0);
+        schedule_round(lists, 0);
     } else if (catalog_watch_has_changes(&lists->catalog_watch)) {
-        round_within(lists, FOLLOW_TIME);
+        schedule_round(lists, FOLLOW_TIME);
     } else if (lists->view.app_count > 0) {
-        round_within(lists, TIDY_TIME);
+        schedule_round(lists, CLEANUP_INTERVAL);
     }
 }
 
@@ -553,23 +561,23 @@ static void on_round_done(struct web_slice *slice, enum err err,
                           const struct node_snapshot *snapshot)
 {
     (void)snapshot;
-    end_round(CONTAINER_OF(slice, struct eureka_lists, slice), err);
+    end_read_round(CONTAINER_OF(slice, struct eureka_read_server, slice), err);
 }
 
-static void on_round_read(struct node_reading *reading, enum err err,
-                          const struct node_snapshot *snapshot)
+static void on_round_snapshot(struct node_reading *reading, enum err err,
+                              const struct node_snapshot *snapshot)
 {
-    struct eureka_lists *lists = CONTAINER_OF(reading, struct eureka_lists, reading);
+    struct eureka_read_server *lists = CONTAINER_OF(reading, struct eureka_read_server, reading);
     if (err == ERR_OK) {
-        take_stale(lists);
+        collect_changed_keys(lists);
         err = web_slice_start(lists->web, &lists->slice, snapshot);
     }
     if (err != ERR_INCOMPLETE) {
-        end_round(lists, err);
+        end_read_round(lists, err);
     }
 }
 
-static void begin_round(struct eureka_lists *lists)
+static void begin_read_round(struct eureka_read_server *lists)
 {
     if (lists->in_round) {
         return;
@@ -580,71 +588,71 @@ static void begin_round(struct eureka_lists *lists)
     }
     const struct node_call call = {.principal = BYTES_LITERAL("system:eureka"),
                                    .group = CATALOG_GROUP};
-    lists->reading.done = on_round_read;
+    lists->reading.done = on_round_snapshot;
     enum err err = node_read(lists->web->edge, &call, NODE_STALE, &lists->reading);
     if (err != ERR_OK) {
-        end_round(lists, err);
+        end_read_round(lists, err);
     }
 }
 
-void eureka_list(const struct web_ask *ask, enum eureka_wish wish, struct bytes app,
-                 struct bytes name)
+void eureka_handle_read(const struct web_ask *request, enum eureka_read_kind read_kind,
+                        struct bytes app, struct bytes name)
 {
-    struct eureka_lists *lists = eureka_frontend_of(ask)->lists;
-    bool may_all = web_may_all(ask, ACCESS_SERVICE, ACCESS_READ, bytes_of(NULL, 0));
+    struct eureka_read_server *lists = eureka_frontend_of(request)->lists;
+    bool may_all = web_may_all(request, ACCESS_SERVICE, ACCESS_READ, bytes_of(NULL, 0));
     /* Request a password rather than send a filtered list: a client that authenticates only after a
      * challenge would take the partial list for the complete list. */
-    if (app.len > 0 ? web_refuse_access(ask, ACCESS_SERVICE, ACCESS_READ, app)
-                    : !may_all && web_challenge_password(ask)) {
+    if (app.len > 0 ? web_refuse_access(request, ACCESS_SERVICE, ACCESS_READ, app)
+                    : !may_all && web_challenge_password(request)) {
         return;
     }
-    struct list_reader *reader = web_op_new(ask->frontend, ask->http, sizeof(*reader));
+    struct read_request *reader = web_op_new(request->frontend, request->http, sizeof(*reader));
     if (reader == NULL) {
         return;
     }
-    reader->ask = *ask;
-    reader->wish = wish;
+    reader->request = *request;
+    reader->read_kind = read_kind;
     reader->app = app;
     reader->name = name;
     reader->may_all = may_all;
-    reader->op.cancel = cancel_reader;
+    reader->op.cancel = cancel_read_request;
     web_op_begin(&reader->op);
     list_push_back(&lists->waiting, &reader->link);
-    begin_round(lists);
+    begin_read_round(lists);
 }
 
 /* ---- creation and destruction ---------------------------------------------------------------- */
 
-struct eureka_lists *eureka_lists_new(struct eureka_frontend *frontend)
+struct eureka_read_server *eureka_read_server_new(struct eureka_frontend *frontend)
 {
-    struct eureka_lists *lists = mem_alloc(sizeof(*lists));
+    struct eureka_read_server *lists = mem_alloc(sizeof(*lists));
     struct web *web = frontend->frontend.web;
     lists->frontend = frontend;
     lists->web = web;
     struct rnd *rnd = loop_rnd(web->loop);
     eureka_view_init(&lists->view, (struct hash_seed){rnd_u64(rnd), rnd_u64(rnd)});
-    eureka_room_init(&lists->room);
+    eureka_scratch_init(&lists->scratch);
     buf_init(&lists->front, FRONT_MAX);
     list_init(&lists->waiting);
     list_init(&lists->due);
     list_init(&lists->readers);
     list_init(&lists->lent);
-    lists->slice = (struct web_slice){.part = round_part, .done = on_round_done};
+    lists->slice = (struct web_slice){.part = run_round_step, .done = on_round_done};
     lists->catalog_watch.due = on_instance_keys_stale;
     /* cannot fail, because no client has added a watch yet */
     CHECK_OK(catalog_watch_open(&lists->catalog_watch, web->edge));
-    round_within(lists, FOLLOW_TIME);
+    schedule_round(lists, FOLLOW_TIME);
     return lists;
 }
 
-void eureka_lists_free(struct eureka_lists *lists)
+void eureka_read_server_free(struct eureka_read_server *lists)
 {
     web_slice_cancel(&lists->slice);
     loop_timer_cancel(lists->web->loop, &lists->timer);
     catalog_watch_close(&lists->catalog_watch);
     catalog_watch_drop(&lists->due);
     eureka_view_done(&lists->view);
-    eureka_room_done(&lists->room);
+    eureka_scratch_done(&lists->scratch);
     buf_done(&lists->front);
     mem_free(lists);
 }

@@ -9,7 +9,7 @@
 
 #define EMPTY_MAP "java.util.Collections$EmptyMap"
 
-static const char *const NEWS_NAMES[] = {"ADDED", "MODIFIED", "DELETED"};
+static const char *const ACTION_TYPE_NAMES[] = {"ADDED", "MODIFIED", "DELETED"};
 
 /* The states sorted by name, which is their order in Eureka's hash code. */
 static const enum registry_state STATES_BY_NAME[] = {
@@ -17,7 +17,7 @@ static const enum registry_state STATES_BY_NAME[] = {
 
 /* ---- helpers shared by all formats ----------------------------------------------------------- */
 
-static inline void emit(struct writer *w, const char *text)
+static inline void emit_text(struct writer *w, const char *text)
 {
     write_raw(w, bytes_of_str(text));
 }
@@ -28,7 +28,7 @@ static void emit_number(struct writer *w, uint64_t number)
     write_raw(w, text_u64(number, digits));
 }
 
-static struct bytes in_capitals(struct bytes name, uint8_t dest[REGISTRY_NAME_MAX])
+static struct bytes to_uppercase(struct bytes name, uint8_t dest[REGISTRY_NAME_MAX])
 {
     size_t len = name.len < REGISTRY_NAME_MAX ? name.len : REGISTRY_NAME_MAX;
     for (size_t i = 0; i < len; i++) {
@@ -38,40 +38,40 @@ static struct bytes in_capitals(struct bytes name, uint8_t dest[REGISTRY_NAME_MA
     return bytes_of(dest, len);
 }
 
-static const char *center_class(enum eureka_center center)
+static const char *data_center_java_class(enum eureka_data_center_type center)
 {
     return center == EUREKA_AMAZON ? "com.netflix.appinfo.AmazonInfo"
                                    : "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo";
 }
 
-static const char *override_name(const struct eureka_now *now)
+static const char *override_name(const struct eureka_instance_status *now)
 {
     return registry_state_name(now->override != 0 ? now->override : REGISTRY_UNKNOWN);
 }
 
-static const char *truth(bool on)
+static const char *boolean_text(bool on)
 {
     return on ? "true" : "false";
 }
 
 /* Iterator over an instance's metadata pairs, followed by the pairs that the server adds. */
-struct shown_pairs {
+struct metadata_iterator {
     struct registry_list left;
     /* name of the originating protocol; NULL if already emitted or not needed */
     const char *origin;
     bool kept;
 };
 
-static struct shown_pairs pairs_shown(const struct eureka_instance *instance)
+static struct metadata_iterator iterate_metadata(const struct eureka_instance *instance)
 {
-    enum registry_origin origin = instance->now.origin;
-    return (struct shown_pairs){
+    enum registry_origin origin = instance->state.origin;
+    return (struct metadata_iterator){
         .left = instance->meta,
         .origin = origin == REGISTRY_ORIGIN_EUREKA ? NULL : registry_origin_name(origin),
-        .kept = instance->now.kept};
+        .kept = instance->state.kept};
 }
 
-static bool next_shown(struct shown_pairs *pairs, struct registry_pair *ret_pair)
+static bool next_metadata_pair(struct metadata_iterator *pairs, struct registry_pair *ret_pair)
 {
     while (registry_pair_next(&pairs->left, ret_pair)) {
         if (ret_pair->key.len > 0) {
@@ -79,21 +79,22 @@ static bool next_shown(struct shown_pairs *pairs, struct registry_pair *ret_pair
         }
     }
     if (pairs->origin != NULL) {
-        *ret_pair = (struct registry_pair){BYTES_LITERAL(EUREKA_OURS "origin"),
+        *ret_pair = (struct registry_pair){BYTES_LITERAL(EUREKA_RESERVED_PREFIX "origin"),
                                            bytes_of_str(pairs->origin)};
         pairs->origin = NULL;
         return true;
     }
     bool kept = pairs->kept;
-    *ret_pair = (struct registry_pair){BYTES_LITERAL(EUREKA_OURS "kept"), BYTES_LITERAL("true")};
+    *ret_pair =
+        (struct registry_pair){BYTES_LITERAL(EUREKA_RESERVED_PREFIX "kept"), BYTES_LITERAL("true")};
     pairs->kept = false;
     return kept;
 }
 
-static bool shows_nothing(struct shown_pairs pairs)
+static bool is_metadata_empty(struct metadata_iterator pairs)
 {
     struct registry_pair pair;
-    return !next_shown(&pairs, &pair);
+    return !next_metadata_pair(&pairs, &pair);
 }
 
 enum {
@@ -106,112 +107,114 @@ static const char *const LEASE_NAMES[LEASE_FIELDS] = {
 
 /* Fills `values` in the order of LEASE_NAMES. Heartbeats do not update lists, so the time of the
  * last change is reported as the last renewal. */
-static void lease_values(const struct eureka_instance *instance, uint64_t values[LEASE_FIELDS])
+static void fill_lease_info_values(const struct eureka_instance *instance,
+                                   uint64_t values[LEASE_FIELDS])
 {
-    const struct eureka_now *now = &instance->now;
+    const struct eureka_instance_status *now = &instance->state;
     values[0] = instance->renew_s;
     values[1] = instance->lease_s;
     values[2] = instance->registered_ms;
     values[3] = now->updated_ms;
-    values[4] = now->news == EUREKA_DELETED ? now->updated_ms : 0;
+    values[4] = now->action_type == EUREKA_DELETED ? now->updated_ms : 0;
     values[5] = instance->up_ms;
 }
 
 /* Writes Eureka's hash code: each state with its instance count, such as "DOWN_1_UP_7_". */
-static void emit_hash_code(struct writer *w, const struct eureka_counts *counts)
+static void emit_hash_code(struct writer *w, const struct eureka_status_counts *counts)
 {
     for (size_t i = 0; i < COUNT_OF(STATES_BY_NAME); i++) {
         if (counts->of[STATES_BY_NAME[i]] > 0) {
-            emit(w, registry_state_name(STATES_BY_NAME[i]));
-            emit(w, "_");
+            emit_text(w, registry_state_name(STATES_BY_NAME[i]));
+            emit_text(w, "_");
             emit_number(w, counts->of[STATES_BY_NAME[i]]);
-            emit(w, "_");
+            emit_text(w, "_");
         }
     }
 }
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
-void eureka_json_app(struct json_out *out, struct bytes name)
+void eureka_write_json_app_name(struct json_out *out, struct bytes name)
 {
     uint8_t capitals[REGISTRY_NAME_MAX];
-    json_out_bytes(out, in_capitals(name, capitals));
+    json_out_bytes(out, to_uppercase(name, capitals));
 }
 
-static void json_texts(struct json_out *out, const struct eureka_instance *instance, size_t first,
-                       size_t end)
+static void write_json_string_fields(struct json_out *out, const struct eureka_instance *instance,
+                                     size_t first, size_t end)
 {
     for (size_t i = first; i < end; i++) {
         if (i == EUREKA_APP) {
             json_out_key(out, EUREKA_TEXT_NAMES[i]);
-            eureka_json_app(out, instance->texts[i]);
+            eureka_write_json_app_name(out, instance->texts[i]);
         } else if (instance->texts[i].data != NULL) {
             json_out_field_bytes(out, EUREKA_TEXT_NAMES[i], instance->texts[i]);
         }
     }
 }
 
-static void json_port(struct json_out *out, const char *name, struct eureka_port port)
+static void write_json_port(struct json_out *out, const char *name, struct eureka_port port)
 {
     json_out_field_object(out, name);
     json_out_field_u64(out, "$", port.number);
-    json_out_field_str(out, "@enabled", truth(port.enabled));
+    json_out_field_str(out, "@enabled", boolean_text(port.enabled));
     json_out_object_end(out);
 }
 
-static void json_metadata(struct json_out *out, struct shown_pairs pairs, bool says_class)
+static void write_json_metadata(struct json_out *out, struct metadata_iterator pairs,
+                                bool says_class)
 {
     struct registry_pair pair;
     json_out_field_object(out, "metadata");
-    if (says_class && shows_nothing(pairs)) {
+    if (says_class && is_metadata_empty(pairs)) {
         json_out_field_str(out, "@class", EMPTY_MAP);
     }
-    while (next_shown(&pairs, &pair)) {
+    while (next_metadata_pair(&pairs, &pair)) {
         json_out_key_bytes(out, pair.key);
         json_out_bytes(out, pair.value);
     }
     json_out_object_end(out);
 }
 
-void eureka_json(struct json_out *out, const struct eureka_instance *instance)
+void eureka_write_json_instance(struct json_out *out, const struct eureka_instance *instance)
 {
-    const struct eureka_now *now = &instance->now;
+    const struct eureka_instance_status *now = &instance->state;
     char digits[TEXT_U64_MAX];
     uint64_t lease[LEASE_FIELDS];
     json_out_object(out);
-    json_texts(out, instance, EUREKA_ID, EUREKA_GROUP);
+    write_json_string_fields(out, instance, EUREKA_ID, EUREKA_GROUP);
     json_out_field_str(out, "status", registry_state_name(now->status));
     json_out_field_str(out, "overriddenStatus", override_name(now));
-    json_port(out, "port", instance->port);
-    json_port(out, "securePort", instance->secure_port);
+    write_json_port(out, "port", instance->port);
+    write_json_port(out, "securePort", instance->secure_port);
     json_out_field_u64(out, "countryId", instance->country);
     json_out_field_object(out, "dataCenterInfo");
-    json_out_field_str(out, "@class", center_class(instance->center));
+    json_out_field_str(out, "@class", data_center_java_class(instance->center));
     json_out_field_str(out, "name", EUREKA_CENTER_NAMES[instance->center]);
     if (instance->center == EUREKA_AMAZON) {
-        json_metadata(out, (struct shown_pairs){.left = instance->center_meta}, false);
+        write_json_metadata(out, (struct metadata_iterator){.left = instance->center_meta}, false);
     }
     json_out_object_end(out);
     json_out_field_object(out, "leaseInfo");
-    lease_values(instance, lease);
+    fill_lease_info_values(instance, lease);
     for (size_t i = 0; i < LEASE_FIELDS; i++) {
         json_out_field_u64(out, LEASE_NAMES[i], lease[i]);
     }
     json_out_object_end(out);
-    json_metadata(out, pairs_shown(instance), true);
-    json_texts(out, instance, EUREKA_GROUP, EUREKA_ASG);
-    json_out_field_str(out, "isCoordinatingDiscoveryServer", truth(instance->coordinates));
+    write_json_metadata(out, iterate_metadata(instance), true);
+    write_json_string_fields(out, instance, EUREKA_GROUP, EUREKA_ASG);
+    json_out_field_str(out, "isCoordinatingDiscoveryServer", boolean_text(instance->coordinates));
     json_out_field_bytes(out, "lastUpdatedTimestamp", text_u64(now->updated_ms, digits));
     json_out_field_bytes(out, "lastDirtyTimestamp", text_u64(now->dirty_ms, digits));
-    json_out_field_str(out, "actionType", NEWS_NAMES[now->news]);
-    json_texts(out, instance, EUREKA_ASG, EUREKA_TEXTS);
+    json_out_field_str(out, "actionType", ACTION_TYPE_NAMES[now->action_type]);
+    write_json_string_fields(out, instance, EUREKA_ASG, EUREKA_TEXTS);
     json_out_object_end(out);
 }
 
 /* ---- XML ------------------------------------------------------------------------------------- */
 
 /* Decodes the UTF-8 character of `len` bytes at the start of `text` into a code point. */
-static uint32_t letter_at(struct bytes text, size_t len)
+static uint32_t decode_utf8_char(struct bytes text, size_t len)
 {
     uint32_t letter = len == 1 ? text.data[0] : text.data[0] & (0x7fu >> len);
     for (size_t i = 1; i < len; i++) {
@@ -222,7 +225,7 @@ static uint32_t letter_at(struct bytes text, size_t len)
 
 /* Returns the XML escape for a code point, or NULL if it needs no escape. Most control characters
  * become U+FFFD, because XML 1.0 cannot represent them (section 2.2). */
-static const char *escape_of(uint32_t letter)
+static const char *xml_escape_for(uint32_t letter)
 {
     switch (letter) {
     case '<':
@@ -249,13 +252,14 @@ static void emit_escaped(struct writer *w, struct bytes text)
     size_t at = 0;
     while (at < text.len) {
         size_t len = text.data[at] < 0x80 ? 1 : text_letter_len(bytes_from(text, at));
-        const char *escape = escape_of(len == 0 ? 0 : letter_at(bytes_from(text, at), len));
+        const char *escape =
+            xml_escape_for(len == 0 ? 0 : decode_utf8_char(bytes_from(text, at), len));
         if (escape == NULL) {
             at += len;
             continue;
         }
         write_raw(w, bytes_of(text.data, at));
-        emit(w, escape);
+        emit_text(w, escape);
         text = bytes_from(text, at + (len == 0 ? 1 : len));
         at = 0;
     }
@@ -264,7 +268,7 @@ static void emit_escaped(struct writer *w, struct bytes text)
 
 /* True if the code point can appear unescaped in an XML name. Accepts only characters that every
  * edition of XML allows; outside ASCII, only common scripts (Latin-1, Cyrillic, CJK). */
-static bool stands_in_name(uint32_t letter, bool first)
+static bool is_xml_name_char(uint32_t letter, bool first)
 {
     bool ascii = letter < 0x80 && (letter | 0x20) >= 'a' && (letter | 0x20) <= 'z';
     bool latin = letter >= 0xc0 && letter <= 0xff && letter != 0xd7 && letter != 0xf7;
@@ -273,127 +277,128 @@ static bool stands_in_name(uint32_t letter, bool first)
            (letter >= 0x4e00 && letter <= 0x9fa5) || (inside && !first);
 }
 
-static void emit_unit(struct writer *w, uint32_t unit)
+static void emit_xstream_escape(struct writer *w, uint32_t unit)
 {
     char digits[17];
     text_hex64(unit, digits);
-    emit(w, "_.");
-    emit(w, digits + 12);
+    emit_text(w, "_.");
+    emit_text(w, digits + 12);
 }
 
 /* Writes a metadata key as an XML element name, with XStream's escaping. Colons are escaped too,
  * because a colon would denote a namespace and make parsers reject the whole list. */
-static void emit_coded(struct writer *w, struct bytes key)
+static void emit_escaped_xml_name(struct writer *w, struct bytes key)
 {
     for (size_t at = 0, len = 0; at < key.len; at += len == 0 ? 1 : len) {
         len = text_letter_len(bytes_from(key, at));
-        uint32_t letter = len == 0 ? 0xfffd : letter_at(bytes_from(key, at), len);
+        uint32_t letter = len == 0 ? 0xfffd : decode_utf8_char(bytes_from(key, at), len);
         if (letter == '_' || letter == '$') {
-            emit(w, letter == '_' ? "__" : "_-");
-        } else if (stands_in_name(letter, at == 0)) {
+            emit_text(w, letter == '_' ? "__" : "_-");
+        } else if (is_xml_name_char(letter, at == 0)) {
             write_raw(w, bytes_of(key.data + at, len));
         } else if (letter > 0xffff) {
-            emit_unit(w, 0xd800 | (letter - 0x10000) >> 10);
-            emit_unit(w, 0xdc00 | (letter & 0x3ff));
+            emit_xstream_escape(w, 0xd800 | (letter - 0x10000) >> 10);
+            emit_xstream_escape(w, 0xdc00 | (letter & 0x3ff));
         } else {
-            emit_unit(w, letter);
+            emit_xstream_escape(w, letter);
         }
     }
 }
 
-static void xml_element(struct writer *w, const char *name, struct bytes text)
+static void write_xml_element(struct writer *w, const char *name, struct bytes text)
 {
-    emit(w, "<");
-    emit(w, name);
-    emit(w, ">");
+    emit_text(w, "<");
+    emit_text(w, name);
+    emit_text(w, ">");
     emit_escaped(w, text);
-    emit(w, "</");
-    emit(w, name);
-    emit(w, ">");
+    emit_text(w, "</");
+    emit_text(w, name);
+    emit_text(w, ">");
 }
 
-static void xml_number(struct writer *w, const char *name, uint64_t number)
+static void write_xml_number(struct writer *w, const char *name, uint64_t number)
 {
     char digits[TEXT_U64_MAX];
-    xml_element(w, name, text_u64(number, digits));
+    write_xml_element(w, name, text_u64(number, digits));
 }
 
-static void xml_texts(struct writer *w, const struct eureka_instance *instance, size_t first,
-                      size_t end)
+static void write_xml_string_fields(struct writer *w, const struct eureka_instance *instance,
+                                    size_t first, size_t end)
 {
     uint8_t capitals[REGISTRY_NAME_MAX];
     for (size_t i = first; i < end; i++) {
         struct bytes text = instance->texts[i];
         if (text.data != NULL) {
-            xml_element(w, EUREKA_TEXT_NAMES[i],
-                        i == EUREKA_APP ? in_capitals(text, capitals) : text);
+            write_xml_element(w, EUREKA_TEXT_NAMES[i],
+                              i == EUREKA_APP ? to_uppercase(text, capitals) : text);
         }
     }
 }
 
-static void xml_port(struct writer *w, const char *name, struct eureka_port port)
+static void write_xml_port(struct writer *w, const char *name, struct eureka_port port)
 {
-    emit(w, "<");
-    emit(w, name);
-    emit(w, port.enabled ? " enabled=\"true\">" : " enabled=\"false\">");
+    emit_text(w, "<");
+    emit_text(w, name);
+    emit_text(w, port.enabled ? " enabled=\"true\">" : " enabled=\"false\">");
     emit_number(w, port.number);
-    emit(w, "</");
-    emit(w, name);
-    emit(w, ">");
+    emit_text(w, "</");
+    emit_text(w, name);
+    emit_text(w, ">");
 }
 
-static void xml_metadata(struct writer *w, struct shown_pairs pairs)
+static void write_xml_metadata(struct writer *w, struct metadata_iterator pairs)
 {
     struct registry_pair pair;
-    if (shows_nothing(pairs)) {
-        emit(w, "<metadata class=\"" EMPTY_MAP "\"/>");
+    if (is_metadata_empty(pairs)) {
+        emit_text(w, "<metadata class=\"" EMPTY_MAP "\"/>");
         return;
     }
-    emit(w, "<metadata>");
-    while (next_shown(&pairs, &pair)) {
-        emit(w, "<");
-        emit_coded(w, pair.key);
-        emit(w, ">");
+    emit_text(w, "<metadata>");
+    while (next_metadata_pair(&pairs, &pair)) {
+        emit_text(w, "<");
+        emit_escaped_xml_name(w, pair.key);
+        emit_text(w, ">");
         emit_escaped(w, pair.value);
-        emit(w, "</");
-        emit_coded(w, pair.key);
-        emit(w, ">");
+        emit_text(w, "</");
+        emit_escaped_xml_name(w, pair.key);
+        emit_text(w, ">");
     }
-    emit(w, "</metadata>");
+    emit_text(w, "</metadata>");
 }
 
-static void xml_instance(struct writer *w, const struct eureka_instance *instance)
+static void write_xml_instance(struct writer *w, const struct eureka_instance *instance)
 {
-    const struct eureka_now *now = &instance->now;
+    const struct eureka_instance_status *now = &instance->state;
     uint64_t lease[LEASE_FIELDS];
-    emit(w, "<instance>");
-    xml_texts(w, instance, EUREKA_ID, EUREKA_GROUP);
-    xml_element(w, "status", bytes_of_str(registry_state_name(now->status)));
-    xml_element(w, "overriddenstatus", bytes_of_str(override_name(now)));
-    xml_port(w, "port", instance->port);
-    xml_port(w, "securePort", instance->secure_port);
-    xml_number(w, "countryId", instance->country);
-    emit(w, "<dataCenterInfo class=\"");
-    emit(w, center_class(instance->center));
-    emit(w, "\">");
-    xml_element(w, "name", bytes_of_str(EUREKA_CENTER_NAMES[instance->center]));
+    emit_text(w, "<instance>");
+    write_xml_string_fields(w, instance, EUREKA_ID, EUREKA_GROUP);
+    write_xml_element(w, "status", bytes_of_str(registry_state_name(now->status)));
+    write_xml_element(w, "overriddenstatus", bytes_of_str(override_name(now)));
+    write_xml_port(w, "port", instance->port);
+    write_xml_port(w, "securePort", instance->secure_port);
+    write_xml_number(w, "countryId", instance->country);
+    emit_text(w, "<dataCenterInfo class=\"");
+    emit_text(w, data_center_java_class(instance->center));
+    emit_text(w, "\">");
+    write_xml_element(w, "name", bytes_of_str(EUREKA_CENTER_NAMES[instance->center]));
     if (instance->center == EUREKA_AMAZON) {
-        xml_metadata(w, (struct shown_pairs){.left = instance->center_meta});
+        write_xml_metadata(w, (struct metadata_iterator){.left = instance->center_meta});
     }
-    emit(w, "</dataCenterInfo><leaseInfo>");
-    lease_values(instance, lease);
+    emit_text(w, "</dataCenterInfo><leaseInfo>");
+    fill_lease_info_values(instance, lease);
     for (size_t i = 0; i < LEASE_FIELDS; i++) {
-        xml_number(w, LEASE_NAMES[i], lease[i]);
+        write_xml_number(w, LEASE_NAMES[i], lease[i]);
     }
-    emit(w, "</leaseInfo>");
-    xml_metadata(w, pairs_shown(instance));
-    xml_texts(w, instance, EUREKA_GROUP, EUREKA_ASG);
-    xml_element(w, "isCoordinatingDiscoveryServer", bytes_of_str(truth(instance->coordinates)));
-    xml_number(w, "lastUpdatedTimestamp", now->updated_ms);
-    xml_number(w, "lastDirtyTimestamp", now->dirty_ms);
-    xml_element(w, "actionType", bytes_of_str(NEWS_NAMES[now->news]));
-    xml_texts(w, instance, EUREKA_ASG, EUREKA_TEXTS);
-    emit(w, "</instance>\n");
+    emit_text(w, "</leaseInfo>");
+    write_xml_metadata(w, iterate_metadata(instance));
+    write_xml_string_fields(w, instance, EUREKA_GROUP, EUREKA_ASG);
+    write_xml_element(w, "isCoordinatingDiscoveryServer",
+                      bytes_of_str(boolean_text(instance->coordinates)));
+    write_xml_number(w, "lastUpdatedTimestamp", now->updated_ms);
+    write_xml_number(w, "lastDirtyTimestamp", now->dirty_ms);
+    write_xml_element(w, "actionType", bytes_of_str(ACTION_TYPE_NAMES[now->action_type]));
+    write_xml_string_fields(w, instance, EUREKA_ASG, EUREKA_TEXTS);
+    emit_text(w, "</instance>\n");
 }
 
 /* ---- the HTML status page -------------------------------------------------------------------- */
@@ -408,135 +413,139 @@ static const char PAGE_TOP[] =
     "b{color:#d33}b.UP{color:#2a4}small{opacity:.7}mark{padding:0 .3em}"
     "</style>\n<h1>Eureka <small>on Flotilla</small></h1>\n<table><tr><th>Node<td>";
 
-static void html_counts(struct writer *w, const struct eureka_counts *counts)
+static void write_html_status_counts(struct writer *w, const struct eureka_status_counts *counts)
 {
     for (size_t i = COUNT_OF(STATES_BY_NAME); i-- > 0;) {
         if (counts->of[STATES_BY_NAME[i]] > 0) {
-            emit(w, "<div>");
-            emit(w, registry_state_name(STATES_BY_NAME[i]));
-            emit(w, " (");
+            emit_text(w, "<div>");
+            emit_text(w, registry_state_name(STATES_BY_NAME[i]));
+            emit_text(w, " (");
             emit_number(w, counts->of[STATES_BY_NAME[i]]);
-            emit(w, ")</div>");
+            emit_text(w, ")</div>");
         }
     }
 }
 
-static void html_top(struct writer *w, const struct eureka_head *head)
+static void write_html_page_header(struct writer *w, const struct eureka_list_header *head)
 {
-    emit(w, PAGE_TOP);
+    emit_text(w, PAGE_TOP);
     emit_escaped(w, head->node);
-    emit(w, "<tr><th>Consistency<td>");
+    emit_text(w, "<tr><th>Consistency<td>");
     emit_escaped(w, head->consistency);
-    emit(w, "<tr><th>Replicas<td>");
+    emit_text(w, "<tr><th>Replicas<td>");
     emit_escaped(w, head->peers.len > 0 ? head->peers : BYTES_LITERAL("cluster nodes only"));
-    emit(w, "<tr><th>Instances<td>");
-    html_counts(w, &head->counts);
-    emit(w, "<tr><th>Self-preservation<td>");
+    emit_text(w, "<tr><th>Instances<td>");
+    write_html_status_counts(w, &head->counts);
+    emit_text(w, "<tr><th>Self-preservation<td>");
     if (head->counts.kept == 0) {
-        emit(w, "inactive");
+        emit_text(w, "inactive");
     } else {
-        emit(w, "<mark>active: ");
+        emit_text(w, "<mark>active: ");
         emit_number(w, head->counts.kept);
-        emit(w, "</mark> with expired leases kept temporarily, because less than half of their "
-                "service would remain without them");
+        emit_text(w,
+                  "</mark> with expired leases kept temporarily, because less than half of their "
+                  "service would remain without them");
     }
-    emit(w, "</table>\n<h2>Instances currently registered</h2>\n"
-            "<table><tr><th>Application<th>Status<th>Instances\n");
+    emit_text(w, "</table>\n<h2>Instances currently registered</h2>\n"
+                 "<table><tr><th>Application<th>Status<th>Instances\n");
 }
 
-static void html_instance(struct writer *w, const struct eureka_instance *instance)
+static void write_html_instance(struct writer *w, const struct eureka_instance *instance)
 {
-    const struct eureka_now *now = &instance->now;
+    const struct eureka_instance_status *now = &instance->state;
     struct bytes url = instance->texts[EUREKA_STATUS_URL];
     struct text_url parts;
     url = url.len > 0 ? url : instance->texts[EUREKA_HOME_URL];
     /* Link only HTTP and HTTPS URLs, because the URL comes from a client. */
     bool links = text_url_split(url, &parts);
-    emit(w, "<li><b class=\"");
-    emit(w, registry_state_name(now->status));
-    emit(w, "\">");
-    emit(w, registry_state_name(now->status));
-    emit(w, links ? "</b> <a rel=\"noreferrer\" href=\"" : "</b> <a");
+    emit_text(w, "<li><b class=\"");
+    emit_text(w, registry_state_name(now->status));
+    emit_text(w, "\">");
+    emit_text(w, registry_state_name(now->status));
+    emit_text(w, links ? "</b> <a rel=\"noreferrer\" href=\"" : "</b> <a");
     emit_escaped(w, links ? url : BYTES_LITERAL(""));
-    emit(w, links ? "\">" : ">");
+    emit_text(w, links ? "\">" : ">");
     emit_escaped(w, instance->texts[EUREKA_ID]);
-    emit(w, "</a> <small>");
+    emit_text(w, "</a> <small>");
     emit_escaped(w, instance->texts[EUREKA_IP]);
-    emit(w, ":");
+    emit_text(w, ":");
     bool secure = instance->secure_port.enabled && !instance->port.enabled;
     emit_number(w, secure ? instance->secure_port.number : instance->port.number);
-    emit(w, ", by ");
-    emit(w, registry_origin_name(now->origin));
-    emit(w, now->override != 0 ? ", overridden</small>" : "</small>");
-    emit(w, now->kept ? " <mark>lease ended, kept</mark>\n" : "\n");
+    emit_text(w, ", by ");
+    emit_text(w, registry_origin_name(now->origin));
+    emit_text(w, now->override != 0 ? ", overridden</small>" : "</small>");
+    emit_text(w, now->kept ? " <mark>lease ended, kept</mark>\n" : "\n");
 }
 
 /* ---- entry points for all formats ------------------------------------------------------------ */
 
-void eureka_render(struct writer *w, enum eureka_form form, const struct eureka_instance *instance)
+void eureka_render_instance(struct writer *w, enum eureka_format form,
+                            const struct eureka_instance *instance)
 {
     if (form == EUREKA_JSON) {
         struct json_out out;
         json_out_init(&out, w->to, false);
-        eureka_json(&out, instance);
+        eureka_write_json_instance(&out, instance);
         if (w->err == ERR_OK) {
             w->err = out.err;
         }
     } else if (form == EUREKA_XML) {
-        xml_instance(w, instance);
+        write_xml_instance(w, instance);
     } else {
-        html_instance(w, instance);
+        write_html_instance(w, instance);
     }
 }
 
-void eureka_render_app(struct writer *w, enum eureka_form form, struct bytes name,
-                       const struct eureka_counts *counts)
+void eureka_render_app_begin(struct writer *w, enum eureka_format form, struct bytes name,
+                             const struct eureka_status_counts *counts)
 {
     uint8_t capitals[REGISTRY_NAME_MAX];
     if (form == EUREKA_JSON) {
         struct json_out out;
-        emit(w, "{\"name\":");
+        emit_text(w, "{\"name\":");
         json_out_init(&out, w->to, false);
-        eureka_json_app(&out, name);
+        eureka_write_json_app_name(&out, name);
         if (w->err == ERR_OK) {
             w->err = out.err;
         }
-        emit(w, ",\"instance\":[");
+        emit_text(w, ",\"instance\":[");
     } else if (form == EUREKA_XML) {
-        emit(w, "<application>");
-        xml_element(w, "name", in_capitals(name, capitals));
-        emit(w, "\n");
+        emit_text(w, "<application>");
+        write_xml_element(w, "name", to_uppercase(name, capitals));
+        emit_text(w, "\n");
     } else {
-        emit(w, "<tr>");
-        xml_element(w, "th", in_capitals(name, capitals));
-        emit(w, "<td>");
-        html_counts(w, counts);
-        emit(w, "<td><ul>");
+        emit_text(w, "<tr>");
+        write_xml_element(w, "th", to_uppercase(name, capitals));
+        emit_text(w, "<td>");
+        write_html_status_counts(w, counts);
+        emit_text(w, "<td><ul>");
     }
 }
 
-void eureka_render_app_end(struct writer *w, enum eureka_form form)
+void eureka_render_app_end(struct writer *w, enum eureka_format form)
 {
     static const char *const ends[EUREKA_FORMS] = {"]}", "</application>\n", "</ul>\n"};
-    emit(w, ends[form]);
+    emit_text(w, ends[form]);
 }
 
-void eureka_render_list(struct writer *w, enum eureka_form form, const struct eureka_head *head)
+void eureka_render_list_begin(struct writer *w, enum eureka_format form,
+                              const struct eureka_list_header *head)
 {
     if (form == EUREKA_HTML) {
-        html_top(w, head);
+        write_html_page_header(w, head);
         return;
     }
     bool json = form == EUREKA_JSON;
-    emit(w, json ? "{\"applications\":{\"versions__delta\":\"" : "<applications><versions__delta>");
+    emit_text(w, json ? "{\"applications\":{\"versions__delta\":\""
+                      : "<applications><versions__delta>");
     emit_number(w, head->version);
-    emit(w, json ? "\",\"apps__hashcode\":\"" : "</versions__delta><apps__hashcode>");
+    emit_text(w, json ? "\",\"apps__hashcode\":\"" : "</versions__delta><apps__hashcode>");
     emit_hash_code(w, &head->counts);
-    emit(w, json ? "\",\"application\":[" : "</apps__hashcode>\n");
+    emit_text(w, json ? "\",\"application\":[" : "</apps__hashcode>\n");
 }
 
-void eureka_render_list_end(struct writer *w, enum eureka_form form)
+void eureka_render_list_end(struct writer *w, enum eureka_format form)
 {
     static const char *const ends[EUREKA_FORMS] = {"]}}", "</applications>\n", "</table></html>\n"};
-    emit(w, ends[form]);
+    emit_text(w, ends[form]);
 }

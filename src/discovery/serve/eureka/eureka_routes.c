@@ -18,43 +18,43 @@ enum {
 
 /* The values of a path's placeholders (APP and NAME), percent-decoded and stored in the request's
  * memory. */
-struct names_of_path {
+struct path_params {
     struct bytes app; /* the app name as the client spelled it */
     struct bytes key;
     struct bytes name;
 };
 
 /* A client's change request in progress, allocated in the request's arena. */
-struct asked_change {
+struct change_request {
     struct web_op op;
-    struct web_ask ask;
+    struct web_ask request;
     struct node_call call;
     struct eureka_change change;
 };
 
-struct conflict {
-    const struct web_ask *ask;
+struct conflict_response {
+    const struct web_ask *request;
     const struct eureka_change *change;
-    struct eureka_answer *answer;
+    struct eureka_response *answer;
 };
 
-static enum err show_ours(void *self, struct table_txn *txn)
+static enum err render_local_instance(void *self, struct table_txn *txn)
 {
-    const struct conflict *conflict = self;
+    const struct conflict_response *conflict = self;
     struct eureka_instance ours;
-    TRY(eureka_own(txn, conflict->change->app, conflict->change->id, &ours));
-    return eureka_answer_instance(conflict->ask, &ours, conflict->answer);
+    TRY(eureka_get_native_instance(txn, conflict->change->app, conflict->change->id, &ours));
+    return eureka_set_instance_body(conflict->request, &ours, conflict->answer);
 }
 
-static void answer_change(const struct web_ask *ask, const struct eureka_change *change)
+static void respond_to_change(const struct web_ask *request, const struct eureka_change *change)
 {
     char text[DISCOVERY_CONSISTENCY_MAX];
-    struct node_edge *edge = ask->frontend->web->edge;
+    struct node_edge *edge = request->frontend->web->edge;
     enum registry_mode mode = change->mode != REGISTRY_MODE_NONE ? change->mode : REGISTRY_AP;
-    struct eureka_answer answer = {.status = change->action == EUREKA_REGISTER ? 204 : 200,
-                                   .consistency = discovery_write_consistency(edge, mode, text)};
+    struct eureka_response answer = {.status = change->action == EUREKA_REGISTER ? 204 : 200,
+                                     .consistency = discovery_write_consistency(edge, mode, text)};
     if (change->err != ERR_OK) {
-        answer.status = eureka_status_of(change->err);
+        answer.status = eureka_http_status_for_error(change->err);
         answer.reason = err_name(change->err);
     }
     /* Send no error text in a heartbeat response: the Java client parses any such body as an
@@ -62,32 +62,33 @@ static void answer_change(const struct web_ask *ask, const struct eureka_change 
     if (change->err != ERR_OK && change->action != EUREKA_HEARTBEAT) {
         answer.body = bytes_of_str(change->text);
     } else if (change->err == ERR_CONFLICT) {
-        struct conflict conflict = {ask, change, &answer};
-        enum err err = node_peek(edge, CATALOG_GROUP, show_ours, &conflict);
-        answer.status = err == ERR_OK ? answer.status : eureka_status_of(err);
+        struct conflict_response conflict = {request, change, &answer};
+        enum err err = node_peek(edge, CATALOG_GROUP, render_local_instance, &conflict);
+        answer.status = err == ERR_OK ? answer.status : eureka_http_status_for_error(err);
     }
-    eureka_respond(ask, &answer);
+    eureka_respond(request, &answer);
 }
 
-static void on_asked_change(struct eureka_change *change)
+static void on_change_request_done(struct eureka_change *change)
 {
-    struct asked_change *asked = CONTAINER_OF(change, struct asked_change, change);
-    struct web_ask ask = asked->ask;
-    web_op_end(&asked->op);
-    answer_change(&ask, change);
+    struct change_request *pending = CONTAINER_OF(change, struct change_request, change);
+    struct web_ask request = pending->request;
+    web_op_end(&pending->op);
+    respond_to_change(&request, change);
 }
 
-static void cancel_asked_change(struct web_op *op)
+static void cancel_change_request(struct web_op *op)
 {
-    eureka_change_cancel(&CONTAINER_OF(op, struct asked_change, op)->change);
+    eureka_change_cancel(&CONTAINER_OF(op, struct change_request, op)->change);
 }
 
-static struct eureka_change change_of(const struct web_ask *ask, const struct names_of_path *names,
-                                      enum eureka_action action)
+static struct eureka_change change_from_request(const struct web_ask *request,
+                                                const struct path_params *names,
+                                                enum eureka_action action)
 {
     struct bytes mark =
-        http_request_header(ask->http, BYTES_LITERAL("x-netflix-discovery-replication"));
-    return (struct eureka_change){.frontend = eureka_frontend_of(ask),
+        http_request_header(request->http, BYTES_LITERAL("x-netflix-discovery-replication"));
+    return (struct eureka_change){.frontend = eureka_frontend_of(request),
                                   .action = action,
                                   .app = names->key,
                                   .id = names->name,
@@ -95,106 +96,107 @@ static struct eureka_change change_of(const struct web_ask *ask, const struct na
 }
 
 /* Starts a copy of `change`, and responds to the request when the change ends. */
-static void run_change(const struct web_ask *ask, const struct eureka_change *change)
+static void run_change(const struct web_ask *request, const struct eureka_change *change)
 {
-    struct asked_change *asked = web_op_new(ask->frontend, ask->http, sizeof(*asked));
-    if (asked == NULL) {
+    struct change_request *pending = web_op_new(request->frontend, request->http, sizeof(*pending));
+    if (pending == NULL) {
         return;
     }
-    asked->ask = *ask;
-    asked->call = web_registrar(ask->http);
-    asked->change = *change;
-    asked->change.call = &asked->call;
-    asked->change.done = on_asked_change;
-    asked->op.cancel = cancel_asked_change;
-    web_op_begin(&asked->op);
-    if (eureka_change_start(&asked->change)) {
-        on_asked_change(&asked->change);
+    pending->request = *request;
+    pending->call = web_registrar(request->http);
+    pending->change = *change;
+    pending->change.call = &pending->call;
+    pending->change.done = on_change_request_done;
+    pending->op.cancel = cancel_change_request;
+    web_op_begin(&pending->op);
+    if (eureka_change_start(&pending->change)) {
+        on_change_request_done(&pending->change);
     }
 }
 
 /* Returns the request's lastDirtyTimestamp, or 0 if that is absent or not a Java long. Clients send
  * values such as "None" or "undefined", and their requests must still succeed. */
-static uint64_t dirty_ms_of(const struct web_ask *ask)
+static uint64_t parse_last_dirty_timestamp(const struct web_ask *request)
 {
     struct bytes text;
     uint64_t dirty_ms = 0;
-    const bool is_valid = web_param(ask, "lastDirtyTimestamp", &text) &&
+    const bool is_valid = web_param(request, "lastDirtyTimestamp", &text) &&
                           text_parse_u64(text, &dirty_ms) == ERR_OK && dirty_ms <= INT64_MAX;
     return is_valid ? dirty_ms : 0;
 }
 
 /* Handles a heartbeat. The `status` query parameter is ignored, because a client whose status has
  * changed also sends a newer timestamp. */
-static void put_heartbeat(const struct web_ask *ask, const struct names_of_path *names)
+static void put_heartbeat(const struct web_ask *request, const struct path_params *names)
 {
-    struct eureka_change change = change_of(ask, names, EUREKA_HEARTBEAT);
-    change.dirty_ms = dirty_ms_of(ask);
-    run_change(ask, &change);
+    struct eureka_change change = change_from_request(request, names, EUREKA_HEARTBEAT);
+    change.dirty_ms = parse_last_dirty_timestamp(request);
+    run_change(request, &change);
 }
 
-static void post_instance(const struct web_ask *ask, const struct names_of_path *names)
+static void post_instance(const struct web_ask *request, const struct path_params *names)
 {
-    struct eureka_change change = change_of(ask, names, EUREKA_REGISTER);
-    struct eureka_room room;
+    struct eureka_change change = change_from_request(request, names, EUREKA_REGISTER);
+    struct eureka_scratch scratch;
     struct eureka_instance instance;
     struct err_note note = {{0}};
     struct bytes body;
-    if (!eureka_request_body(ask, &body)) {
+    if (!eureka_request_body(request, &body)) {
         return;
     }
-    eureka_room_init(&room);
-    enum err err = eureka_read(body, names->app, &room, &instance, &note);
+    eureka_scratch_init(&scratch);
+    enum err err = eureka_parse_registration(body, names->app, &scratch, &instance, &note);
     if (err == ERR_OK) {
         struct bytes id = instance.texts[EUREKA_ID];
-        change.id = bytes_of(arena_dup(ask->http->arena, id), id.len);
+        change.id = bytes_of(arena_dup(request->http->arena, id), id.len);
         change.instance = &instance;
         err =
             change.id.data != NULL ? err : err_note_set(&note, ERR_TOO_LARGE, "the id is too long");
     }
-    const struct bytes vip = err == ERR_OK ? eureka_denied_vip(ask, &instance) : bytes_of(NULL, 0);
+    const struct bytes vip =
+        err == ERR_OK ? eureka_find_denied_vip(request, &instance) : bytes_of(NULL, 0);
     if (err != ERR_OK) {
-        eureka_refuse(ask, err, "%s", note.text);
-    } else if (vip.len == 0 || !web_refuse_access(ask, ACCESS_SERVICE, ACCESS_WRITE, vip)) {
-        run_change(ask, &change);
+        eureka_respond_error(request, err, "%s", note.text);
+    } else if (vip.len == 0 || !web_refuse_access(request, ACCESS_SERVICE, ACCESS_WRITE, vip)) {
+        run_change(request, &change);
     }
-    eureka_room_done(&room);
+    eureka_scratch_done(&scratch);
 }
 
-static void delete_instance(const struct web_ask *ask, const struct names_of_path *names)
+static void delete_instance(const struct web_ask *request, const struct path_params *names)
 {
-    struct eureka_change change = change_of(ask, names, EUREKA_CANCEL);
-    run_change(ask, &change);
+    struct eureka_change change = change_from_request(request, names, EUREKA_CANCEL);
+    run_change(request, &change);
 }
 
 /* Sets or removes a status override. The `value` parameter is optional only for a removal. */
-static void change_status(const struct web_ask *ask, const struct names_of_path *names,
+static void change_status(const struct web_ask *request, const struct path_params *names,
                           enum eureka_action action)
 {
-    struct eureka_change change = change_of(ask, names, action);
+    struct eureka_change change = change_from_request(request, names, action);
     struct bytes value;
-    const bool has_value = web_param(ask, "value", &value) && value.len > 0;
+    const bool has_value = web_param(request, "value", &value) && value.len > 0;
     if (has_value ? !registry_state_parse(value, &change.state) : action == EUREKA_OVERRIDE) {
-        eureka_refuse(ask, ERR_BAD_INPUT,
-                      "?value= must be UP, DOWN, STARTING, OUT_OF_SERVICE or UNKNOWN");
+        eureka_respond_error(request, ERR_BAD_INPUT,
+                             "?value= must be UP, DOWN, STARTING, OUT_OF_SERVICE or UNKNOWN");
         return;
     }
-    change.dirty_ms = dirty_ms_of(ask);
-    run_change(ask, &change);
+    change.dirty_ms = parse_last_dirty_timestamp(request);
+    run_change(request, &change);
 }
 
-static void put_status(const struct web_ask *ask, const struct names_of_path *names)
+static void put_status(const struct web_ask *request, const struct path_params *names)
 {
-    change_status(ask, names, EUREKA_OVERRIDE);
+    change_status(request, names, EUREKA_OVERRIDE);
 }
 
-static void delete_status(const struct web_ask *ask, const struct names_of_path *names)
+static void delete_status(const struct web_ask *request, const struct path_params *names)
 {
-    change_status(ask, names, EUREKA_RELEASE);
+    change_status(request, names, EUREKA_RELEASE);
 }
 
-static enum err read_pairs_asked(const struct http_request *request, struct registry_list *pairs,
-                                 struct buf *to)
+static enum err parse_metadata_query(const struct http_request *request,
+                                     struct registry_list *pairs, struct buf *to)
 {
     struct bytes query = request->query.text;
     struct http_param param;
@@ -202,7 +204,7 @@ static enum err read_pairs_asked(const struct http_request *request, struct regi
         struct registry_pair pair;
         TRY(http_percent_decode(param.name, HTTP_PLUS_IS_SPACE, request->arena, &pair.key));
         TRY(http_percent_decode(param.value, HTTP_PLUS_IS_SPACE, request->arena, &pair.value));
-        if (eureka_takes_key(pair.key)) {
+        if (eureka_is_allowed_metadata_key(pair.key)) {
             if (pairs->count >= EUREKA_PAIRS_MAX) {
                 return ERR_TOO_LARGE;
             }
@@ -212,34 +214,35 @@ static enum err read_pairs_asked(const struct http_request *request, struct regi
     return ERR_OK;
 }
 
-static void put_metadata(const struct web_ask *ask, const struct names_of_path *names)
+static void put_metadata(const struct web_ask *request, const struct path_params *names)
 {
-    struct eureka_change change = change_of(ask, names, EUREKA_METADATA);
-    enum err err = read_pairs_asked(ask->http, &change.metadata, ask->http->out);
+    struct eureka_change change = change_from_request(request, names, EUREKA_METADATA);
+    enum err err = parse_metadata_query(request->http, &change.metadata, request->http->out);
     if (err == ERR_OK) {
-        run_change(ask, &change);
+        run_change(request, &change);
     } else {
-        eureka_refuse(ask, err,
-                      "the query has a malformed escape, or too many pairs: the limit is %d pairs",
-                      EUREKA_PAIRS_MAX);
+        eureka_respond_error(
+            request, err,
+            "the query has a malformed escape, or too many pairs: the limit is %d pairs",
+            EUREKA_PAIRS_MAX);
     }
 }
 
 /* ---- the route table ------------------------------------------------------------------------- */
 
-static void post_batch(const struct web_ask *ask, const struct names_of_path *names)
+static void post_batch(const struct web_ask *request, const struct path_params *names)
 {
     (void)names;
-    eureka_batch(ask);
+    eureka_handle_batch(request);
 }
 
 /* Serves the Spring health endpoint that container and load balancer probes request. */
-static void get_health(const struct web_ask *ask)
+static void get_health(const struct web_ask *request)
 {
-    const struct eureka_answer answer = {.status = 200,
-                                         .type = EUREKA_TYPES[EUREKA_JSON],
-                                         .body = BYTES_LITERAL("{\"status\":\"UP\"}")};
-    eureka_respond(ask, &answer);
+    const struct eureka_response answer = {.status = 200,
+                                           .type = EUREKA_TYPES[EUREKA_JSON],
+                                           .body = BYTES_LITERAL("{\"status\":\"UP\"}")};
+    eureka_respond(request, &answer);
 }
 
 #define APP  "<app>"
@@ -247,11 +250,11 @@ static void get_health(const struct web_ask *ask)
 
 /* The route table; the first matching row is used. A row with a handler modifies the app in its
  * path, if the path names an app. */
-static const struct path_row {
+static const struct eureka_route {
     const char *method;
-    enum eureka_wish wish; /* the read operation, for rows without a handler */
+    enum eureka_read_kind read_kind; /* the read operation, for rows without a handler */
     const char *segments[SEGMENTS_MAX - 1];
-    void (*handle)(const struct web_ask *ask, const struct names_of_path *names);
+    void (*handle)(const struct web_ask *request, const struct path_params *names);
 } PATHS[] = {
     /* clang-format off */
     {"PUT",    0,                   {"apps", APP, NAME},             put_heartbeat},
@@ -273,17 +276,17 @@ static const struct path_row {
 };
 
 /* The path segments after the "/eureka/v2" prefix, not yet percent-decoded. */
-struct segments {
+struct path_segments {
     struct bytes at[SEGMENTS_MAX];
     size_t count;
 };
 
 /* Splits a path into segments and strips the "/eureka/v2" prefix. Returns false if it is not a
  * Eureka path. */
-static bool split_path(struct bytes path, struct segments *ret_segments)
+static bool split_path(struct bytes path, struct path_segments *ret_segments)
 {
     static const char *const prefix[] = {"eureka", "v2"};
-    struct segments segments = {.count = 0};
+    struct path_segments segments = {.count = 0};
     struct bytes segment;
     /* Position reached in `prefix`; either of its two segments may be missing. */
     size_t passed = 0;
@@ -302,10 +305,10 @@ static bool split_path(struct bytes path, struct segments *ret_segments)
     return passed > 0 || segments.count == 0;
 }
 
-static bool path_fits(const struct path_row *row, const struct segments *segments,
-                      struct names_of_path *ret_names)
+static bool match_route(const struct eureka_route *row, const struct path_segments *segments,
+                        struct path_params *ret_names)
 {
-    struct names_of_path names = {.app = {NULL, 0}};
+    struct path_params names = {.app = {NULL, 0}};
     size_t i = 0;
     for (; row->segments[i] != NULL; i++) {
         const char *wanted = row->segments[i];
@@ -320,44 +323,44 @@ static bool path_fits(const struct path_row *row, const struct segments *segment
     return i == segments->count;
 }
 
-static void serve_row(const struct web_ask *ask, const struct path_row *row,
-                      struct names_of_path *names)
+static void serve_route(const struct web_ask *request, const struct eureka_route *row,
+                        struct path_params *names)
 {
-    struct arena *arena = ask->http->arena;
+    struct arena *arena = request->http->arena;
     uint8_t *key = arena_alloc(arena, REGISTRY_NAME_MAX);
     enum err err = http_percent_decode(names->app, HTTP_PLUS_IS_PLUS, arena, &names->app);
     if (err == ERR_OK) {
         err = http_percent_decode(names->name, HTTP_PLUS_IS_PLUS, arena, &names->name);
     }
     const char *too_long =
-        registry_name_length_fault(names->app.len, node_level(ask->frontend->web->node));
+        registry_name_length_fault(names->app.len, node_level(request->frontend->web->node));
     if (err != ERR_OK || key == NULL) {
-        eureka_refuse(ask, err != ERR_OK ? err : ERR_FULL, NULL);
+        eureka_respond_error(request, err != ERR_OK ? err : ERR_FULL, NULL);
     } else if (too_long != NULL ||
-               (names->app.len > 0 && !eureka_key(names->app, key, &names->key))) {
-        eureka_refuse(ask, ERR_BAD_INPUT, "%s", too_long);
+               (names->app.len > 0 && !eureka_app_to_service_key(names->app, key, &names->key))) {
+        eureka_respond_error(request, ERR_BAD_INPUT, "%s", too_long);
     } else if (row->handle == NULL) {
-        eureka_list(ask, row->wish, names->key, names->name);
+        eureka_handle_read(request, row->read_kind, names->key, names->name);
     } else if (names->key.len == 0 ||
-               !web_refuse_access(ask, ACCESS_SERVICE, ACCESS_WRITE, names->key)) {
-        row->handle(ask, names);
+               !web_refuse_access(request, ACCESS_SERVICE, ACCESS_WRITE, names->key)) {
+        row->handle(request, names);
     }
 }
 
-static void serve_path(const struct web_ask *ask)
+static void dispatch_request(const struct web_ask *request)
 {
-    struct bytes method =
-        ask->http->method == HTTP1_METHOD_HEAD ? BYTES_LITERAL("GET") : ask->http->method_name;
-    struct segments segments;
-    struct names_of_path names;
+    struct bytes method = request->http->method == HTTP1_METHOD_HEAD ? BYTES_LITERAL("GET")
+                                                                     : request->http->method_name;
+    struct path_segments segments;
+    struct path_params names;
     char allow[32] = "";
-    bool is_ours = split_path(ask->http->path, &segments);
+    bool is_ours = split_path(request->http->path, &segments);
     for (size_t i = 0; is_ours && i < COUNT_OF(PATHS); i++) {
-        if (!path_fits(&PATHS[i], &segments, &names)) {
+        if (!match_route(&PATHS[i], &segments, &names)) {
             continue;
         }
         if (bytes_eq_str(method, PATHS[i].method)) {
-            serve_row(ask, &PATHS[i], &names);
+            serve_route(request, &PATHS[i], &names);
             return;
         }
         size_t used = strlen(allow);
@@ -365,19 +368,19 @@ static void serve_path(const struct web_ask *ask)
                        PATHS[i].method);
     }
     if (allow[0] != '\0') {
-        web_refuse_method(ask->frontend, ask->http, allow);
+        web_refuse_method(request->frontend, request->http, allow);
     } else {
-        web_refuse_path(ask->frontend, ask->http);
+        web_refuse_path(request->frontend, request->http);
     }
 }
 
 static const struct web_route routes[] = {
     {"/actuator/health", WEB_GET, ACCESS_SERVICE, WEB_OPEN, get_health},
-    {"/*", WEB_GET | WEB_PUT | WEB_POST | WEB_DELETE, ACCESS_SERVICE, WEB_ASKS, serve_path},
+    {"/*", WEB_GET | WEB_PUT | WEB_POST | WEB_DELETE, ACCESS_SERVICE, WEB_ASKS, dispatch_request},
 };
 
-static struct http_field tell_side(const struct web_frontend *frontend,
-                                   struct http_request *request)
+static struct http_field make_consistency_header(const struct web_frontend *frontend,
+                                                 struct http_request *request)
 {
     char *text = arena_alloc(request->arena, DISCOVERY_CONSISTENCY_MAX);
     return (struct http_field){
@@ -391,6 +394,6 @@ void eureka_frontend_mount(struct eureka_frontend *frontend, struct web *web)
     frontend->frontend = (struct web_frontend){.errors = WEB_ERRORS_JSON,
                                                .routes = routes,
                                                .route_count = COUNT_OF(routes),
-                                               .refusal_field = tell_side};
+                                               .refusal_field = make_consistency_header};
     web_mount(web, BYTES_LITERAL("/"), &frontend->frontend);
 }

@@ -8,7 +8,7 @@
 
 #include <stdio.h>
 
-static bool is_plain_url(struct bytes url)
+static bool is_printable_ascii(struct bytes url)
 {
     for (size_t i = 0; i < url.len; i++) {
         if (url.data[i] <= ' ' || url.data[i] >= 0x7f) {
@@ -18,7 +18,7 @@ static bool is_plain_url(struct bytes url)
     return true;
 }
 
-static bool read_host(const struct text_url *url, struct eureka_server *server)
+static bool read_host(const struct text_url *url, struct eureka_server_url *server)
 {
     struct net_addr addr;
     server->port = url->tls ? 443 : 80;
@@ -30,16 +30,16 @@ static bool read_host(const struct text_url *url, struct eureka_server *server)
            (resolver_is_host(host) || net_addr_make(host, server->port, &addr) == ERR_OK);
 }
 
-enum err eureka_server_parse(struct bytes url, struct eureka_server *ret_server,
+enum err eureka_server_parse(struct bytes url, struct eureka_server_url *ret_server,
                              struct err_note *note)
 {
     struct text_url parts;
-    struct eureka_server server = {.tls = false};
+    struct eureka_server_url server = {.tls = false};
     if (url.len > EUREKA_URL_TEXT_MAX) {
         return err_note_set(note, ERR_BAD_INPUT, "the URL has %zu bytes, but the limit is %d",
                             url.len, EUREKA_URL_TEXT_MAX);
     }
-    if (!is_plain_url(url) || !text_url_split(url, &parts) || !read_host(&parts, &server) ||
+    if (!is_printable_ascii(url) || !text_url_split(url, &parts) || !read_host(&parts, &server) ||
         bytes_find(parts.path, '?') < parts.path.len) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "expected a URL such as http://[USER:PASSWORD@]eureka1:8761/eureka");
@@ -69,10 +69,10 @@ enum err eureka_server_parse(struct bytes url, struct eureka_server *ret_server,
     return ERR_OK;
 }
 
-enum err eureka_servers_parse(struct bytes urls, struct eureka_server **ret_servers,
+enum err eureka_servers_parse(struct bytes urls, struct eureka_server_url **ret_servers,
                               size_t *ret_count, struct err_note *note)
 {
-    struct eureka_server *servers = mem_alloc_array(EUREKA_PEERS_MAX, sizeof(*servers));
+    struct eureka_server_url *servers = mem_alloc_array(EUREKA_PEERS_MAX, sizeof(*servers));
     struct bytes url;
     size_t count = 0;
     enum err err = ERR_OK;

@@ -21,31 +21,31 @@ enum {
 
 /* ---- rendered pieces ------------------------------------------------------------------------- */
 
-void eureka_piece_leave(struct eureka_view *view, struct eureka_piece *piece)
+void eureka_piece_unref(struct eureka_view *view, struct eureka_rendered_piece *piece)
 {
-    if (--piece->users == 0) {
+    if (--piece->refs == 0) {
         view->orphan_bytes -= piece->len;
         mem_free(piece);
     }
 }
 
-static void disown(struct eureka_view *view, struct eureka_piece **slot)
+static void drop_cached_piece(struct eureka_view *view, struct eureka_rendered_piece **slot)
 {
     if (*slot != NULL) {
         view->orphan_bytes += (*slot)->len;
-        eureka_piece_leave(view, *slot);
+        eureka_piece_unref(view, *slot);
         *slot = NULL;
     }
 }
 
-static bool is_in_part(const struct eureka_entry *entry, enum eureka_part part)
+static bool is_in_subset(const struct eureka_view_entry *entry, enum eureka_entry_subset part)
 {
-    bool gone = entry->now.news == EUREKA_DELETED;
+    bool gone = entry->state.action_type == EUREKA_DELETED;
     return part == EUREKA_GONE ? gone
                                : !gone && (part == EUREKA_ALL || list_linked(&entry->recent));
 }
 
-static bool has_address(struct bytes list, struct bytes wanted)
+static bool has_virtual_address(struct bytes list, struct bytes wanted)
 {
     struct bytes item;
     while (list.len > 0 && text_next_item(&list, &item)) {
@@ -56,36 +56,38 @@ static bool has_address(struct bytes list, struct bytes wanted)
     return false;
 }
 
-uint64_t eureka_page_choose(const struct eureka_page *page, const struct eureka_choice *choice)
+uint64_t eureka_page_select_entries(const struct eureka_view_page *page,
+                                    const struct eureka_render_selection *choice)
 {
     uint64_t chosen = 0;
     for (uint32_t i = 0; i < page->count; i++) {
-        const struct eureka_entry *entry = page->entries[i];
-        if (is_in_part(entry, choice->part) &&
+        const struct eureka_view_entry *entry = page->entries[i];
+        if (is_in_subset(entry, choice->part) &&
             (choice->vip.len == 0 ||
-             has_address(choice->secure ? entry->secure_vip : entry->vip, choice->vip))) {
+             has_virtual_address(choice->secure ? entry->secure_vip : entry->vip, choice->vip))) {
             chosen |= UINT64_C(1) << i;
         }
     }
     return chosen;
 }
 
-void eureka_entry_instance(const struct eureka_entry *entry, struct eureka_instance *ret_instance)
+void eureka_entry_decode(const struct eureka_view_entry *entry,
+                         struct eureka_instance *ret_instance)
 {
     bool ok = eureka_document_decode(bytes_of(entry->document, entry->len), ret_instance);
     CHECK(ok);
-    ret_instance->now = entry->now;
+    ret_instance->state = entry->state;
     /* Other protocols report no timestamps, so use the times that the view recorded. */
-    if (entry->now.origin != REGISTRY_ORIGIN_EUREKA) {
+    if (entry->state.origin != REGISTRY_ORIGIN_EUREKA) {
         ret_instance->registered_ms = ret_instance->up_ms = entry->first_ms;
-        ret_instance->now.dirty_ms = entry->now.updated_ms;
+        ret_instance->state.dirty_ms = entry->state.updated_ms;
     }
 }
 
 /* Compresses `view->plain` into `view->packed` as a deflate block that refers to no earlier data
  * and ends on a byte boundary. Such blocks can be concatenated in any order (RFC 1951 section
  * 3.2.4). */
-static enum err deflate_plain(struct eureka_view *view)
+static enum err deflate_rendered_text(struct eureka_view *view)
 {
     if (view->deflater == NULL) {
         view->deflater = mem_alloc(sizeof(*view->deflater));
@@ -95,39 +97,41 @@ static enum err deflate_plain(struct eureka_view *view)
     }
     z_stream *stream = view->deflater;
     /* 64 extra bytes for the sync flush */
-    size_t room = deflateBound(stream, view->plain.len) + 64;
-    TRY(buf_reserve(&view->packed, room));
+    size_t capacity = deflateBound(stream, view->plain.len) + 64;
+    TRY(buf_reserve(&view->packed, capacity));
     stream->next_in = view->plain.data;
     stream->avail_in = (uInt)view->plain.len;
     stream->next_out = view->packed.data;
-    stream->avail_out = (uInt)room;
+    stream->avail_out = (uInt)capacity;
     int rc = deflate(stream, Z_SYNC_FLUSH);
     CHECK(rc == Z_OK && stream->avail_in == 0 && stream->avail_out > 0);
-    view->packed.len = room - stream->avail_out;
+    view->packed.len = capacity - stream->avail_out;
     (void)deflateReset(stream);
     return ERR_OK;
 }
 
-static enum err make_piece(struct eureka_view *view, const struct eureka_page *page,
-                           const struct eureka_choice *choice, struct eureka_piece **ret_piece)
+static enum err render_page(struct eureka_view *view, const struct eureka_view_page *page,
+                            const struct eureka_render_selection *choice,
+                            struct eureka_rendered_piece **ret_piece)
 {
     struct writer w = writer_of(&view->plain);
-    for (uint64_t left = eureka_page_choose(page, choice); left != 0; left &= left - 1) {
+    for (uint64_t left = eureka_page_select_entries(page, choice); left != 0; left &= left - 1) {
         struct eureka_instance instance;
-        eureka_entry_instance(page->entries[__builtin_ctzll(left)], &instance);
+        eureka_entry_decode(page->entries[__builtin_ctzll(left)], &instance);
         if (choice->form == EUREKA_JSON && view->plain.len > 0) {
             write_u8(&w, ',');
         }
-        eureka_render(&w, choice->form, &instance);
+        eureka_render_instance(&w, choice->form, &instance);
     }
     enum err err = w.err;
     if (err == ERR_OK && choice->deflated) {
-        err = deflate_plain(view);
+        err = deflate_rendered_text(view);
     }
     if (err == ERR_OK) {
         struct bytes made = buf_bytes(choice->deflated ? &view->packed : &view->plain);
-        struct eureka_piece *piece = mem_resize(NULL, sizeof(*piece) + made.len);
-        *piece = (struct eureka_piece){.users = 1, .plain_len = view->plain.len, .len = made.len};
+        struct eureka_rendered_piece *piece = mem_resize(NULL, sizeof(*piece) + made.len);
+        *piece = (struct eureka_rendered_piece){
+            .refs = 1, .plain_len = view->plain.len, .len = made.len};
         if (choice->deflated) {
             piece->crc = (uint32_t)crc32_z(0, view->plain.data, view->plain.len);
             piece->crc_op = crc32_combine_gen((z_off_t)view->plain.len);
@@ -141,34 +145,35 @@ static enum err make_piece(struct eureka_view *view, const struct eureka_page *p
     return err;
 }
 
-enum err eureka_page_piece(struct eureka_view *view, struct eureka_page *page,
-                           const struct eureka_choice *choice, struct eureka_piece **ret_piece)
+enum err eureka_page_get_piece(struct eureka_view *view, struct eureka_view_page *page,
+                               const struct eureka_render_selection *choice,
+                               struct eureka_rendered_piece **ret_piece)
 {
-    enum eureka_part part = choice->part;
+    enum eureka_entry_subset part = choice->part;
     if (part == EUREKA_CHANGED && page->in_part[part] == page->in_part[EUREKA_ALL]) {
         part = EUREKA_ALL; /* every entry has changed, so both pieces would be identical */
     }
-    if (choice->vip.len > 0 &&
-        (uint32_t)__builtin_popcountll(eureka_page_choose(page, choice)) < page->in_part[part]) {
-        enum err err = make_piece(view, page, choice, ret_piece);
+    if (choice->vip.len > 0 && (uint32_t)__builtin_popcountll(eureka_page_select_entries(
+                                   page, choice)) < page->in_part[part]) {
+        enum err err = render_page(view, page, choice, ret_piece);
         view->orphan_bytes += err == ERR_OK ? (*ret_piece)->len : 0;
         return err;
     }
-    struct eureka_piece **slot = &page->pieces[part][choice->form][choice->deflated];
+    struct eureka_rendered_piece **slot = &page->pieces[part][choice->form][choice->deflated];
     if (*slot == NULL) {
-        TRY(make_piece(view, page, choice, slot));
+        TRY(render_page(view, page, choice, slot));
     }
-    (*slot)->users++;
+    (*slot)->refs++;
     *ret_piece = *slot;
     return ERR_OK;
 }
 
-void eureka_view_forget(struct eureka_view *view, enum eureka_form form, bool deflated)
+void eureka_view_drop_pieces(struct eureka_view *view, enum eureka_format form, bool deflated)
 {
     for (size_t i = 0; i < view->app_count; i++) {
-        LIST_FOREACH_ENTRY (struct eureka_page, page, &view->apps[i]->pages, link) {
+        LIST_FOREACH_ENTRY (struct eureka_view_page, page, &view->apps[i]->pages, link) {
             for (size_t part = 0; part < EUREKA_PARTS; part++) {
-                disown(view, &page->pieces[part][form][deflated]);
+                drop_cached_piece(view, &page->pieces[part][form][deflated]);
             }
         }
     }
@@ -176,7 +181,7 @@ void eureka_view_forget(struct eureka_view *view, enum eureka_form form, bool de
 
 /* ---- apps and pages -------------------------------------------------------------------------- */
 
-size_t eureka_view_place(const struct eureka_view *view, struct bytes key)
+size_t eureka_view_app_lower_bound(const struct eureka_view *view, struct bytes key)
 {
     size_t low = 0;
     for (size_t high = view->app_count; low < high;) {
@@ -190,9 +195,9 @@ size_t eureka_view_place(const struct eureka_view *view, struct bytes key)
     return low;
 }
 
-static struct eureka_app *app_of(const struct eureka_view *view, struct bytes key)
+static struct eureka_app *find_app(const struct eureka_view *view, struct bytes key)
 {
-    size_t at = eureka_view_place(view, key);
+    size_t at = eureka_view_app_lower_bound(view, key);
     return at < view->app_count && bytes_eq(view->apps[at]->key, key) ? view->apps[at] : NULL;
 }
 
@@ -202,11 +207,11 @@ static struct eureka_app *app_new(struct eureka_view *view, struct bytes key)
     memcpy(app->key_bytes, key.data, key.len);
     app->key = bytes_of(app->key_bytes, key.len);
     list_init(&app->pages);
-    if (view->app_count == view->app_room) {
-        view->app_room = 2 * view->app_room + 16;
-        view->apps = mem_resize(view->apps, view->app_room * sizeof(struct eureka_app *));
+    if (view->app_count == view->app_capacity) {
+        view->app_capacity = 2 * view->app_capacity + 16;
+        view->apps = mem_resize(view->apps, view->app_capacity * sizeof(struct eureka_app *));
     }
-    size_t at = eureka_view_place(view, key);
+    size_t at = eureka_view_app_lower_bound(view, key);
     memmove(&view->apps[at + 1], &view->apps[at],
             (view->app_count++ - at) * sizeof(struct eureka_app *));
     view->apps[at] = app;
@@ -214,7 +219,7 @@ static struct eureka_app *app_new(struct eureka_view *view, struct bytes key)
 }
 
 /* Frees the page if it has no entries, and frees its app too if that was the app's last page. */
-static void tidy_page(struct eureka_view *view, struct eureka_page *page)
+static void free_page_if_empty(struct eureka_view *view, struct eureka_view_page *page)
 {
     struct eureka_app *app = page->app;
     if (page->count > 0) {
@@ -224,28 +229,28 @@ static void tidy_page(struct eureka_view *view, struct eureka_page *page)
     mem_free(page->entries);
     mem_free(page);
     if (list_empty(&app->pages)) {
-        size_t at = eureka_view_place(view, app->key);
+        size_t at = eureka_view_app_lower_bound(view, app->key);
         memmove(&view->apps[at], &view->apps[at + 1],
                 (--view->app_count - at) * sizeof(struct eureka_app *));
         mem_free(app);
     }
 }
 
-static bool page_takes(const struct eureka_page *page, size_t bytes)
+static bool page_has_capacity(const struct eureka_view_page *page, size_t bytes)
 {
     return page->count == 0 ||
            (page->count < EUREKA_PAGE_ENTRIES && page->bytes + bytes <= PAGE_BYTES);
 }
 
-static struct eureka_page *page_for(struct eureka_app *app, size_t bytes)
+static struct eureka_view_page *get_page_with_capacity(struct eureka_app *app, size_t bytes)
 {
     for (struct list *link = app->pages.prev; link != &app->pages; link = link->prev) {
-        struct eureka_page *page = CONTAINER_OF(link, struct eureka_page, link);
-        if (page_takes(page, bytes)) {
+        struct eureka_view_page *page = CONTAINER_OF(link, struct eureka_view_page, link);
+        if (page_has_capacity(page, bytes)) {
             return page;
         }
     }
-    struct eureka_page *page = mem_alloc(sizeof(*page));
+    struct eureka_view_page *page = mem_alloc(sizeof(*page));
     page->app = app;
     list_push_back(&app->pages, &page->link);
     return page;
@@ -253,7 +258,8 @@ static struct eureka_page *page_for(struct eureka_app *app, size_t bytes)
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
-void eureka_counts_add(struct eureka_counts *counts, const struct eureka_now *now, int step)
+void eureka_counts_add(struct eureka_status_counts *counts,
+                       const struct eureka_instance_status *now, int step)
 {
     counts->of[now->status] += (uint32_t)step;
     counts->kept += now->kept ? (uint32_t)step : 0;
@@ -261,104 +267,108 @@ void eureka_counts_add(struct eureka_counts *counts, const struct eureka_now *no
 
 /* Counts the entry into (`step` 1) or out of (`step` -1) one subset of its page, and invalidates
  * the cached pieces of that subset. */
-static void tally_part(struct eureka_view *view, const struct eureka_entry *entry,
-                       enum eureka_part part, int step)
+static void update_subset_counts(struct eureka_view *view, const struct eureka_view_entry *entry,
+                                 enum eureka_entry_subset part, int step)
 {
-    struct eureka_page *page = entry->page;
+    struct eureka_view_page *page = entry->page;
     page->in_part[part] += (uint32_t)step;
     page->app->in_part[part] += (uint32_t)step;
     for (size_t form = 0; form < EUREKA_FORMS; form++) {
-        disown(view, &page->pieces[part][form][false]);
-        disown(view, &page->pieces[part][form][true]);
+        drop_cached_piece(view, &page->pieces[part][form][false]);
+        drop_cached_piece(view, &page->pieces[part][form][true]);
     }
 }
 
-/* Calls tally_part for every subset that contains the entry, and updates the instance counts or the
- * count of deleted entries. */
-static void tally(struct eureka_view *view, const struct eureka_entry *entry, int step)
+/* Calls update_subset_counts for every subset that contains the entry, and updates the instance
+ * counts or the count of deleted entries. */
+static void update_entry_counts(struct eureka_view *view, const struct eureka_view_entry *entry,
+                                int step)
 {
-    for (enum eureka_part part = 0; part < EUREKA_PARTS; part++) {
-        if (is_in_part(entry, part)) {
-            tally_part(view, entry, part, step);
+    for (enum eureka_entry_subset part = 0; part < EUREKA_PARTS; part++) {
+        if (is_in_subset(entry, part)) {
+            update_subset_counts(view, entry, part, step);
         }
     }
-    if (is_in_part(entry, EUREKA_GONE)) {
+    if (is_in_subset(entry, EUREKA_GONE)) {
         view->gone_count += (size_t)step;
     } else {
-        eureka_counts_add(&entry->page->app->counts, &entry->now, step);
+        eureka_counts_add(&entry->page->app->counts, &entry->state, step);
     }
 }
 
 /* Removes and frees an entry. Its page may now be empty, so the caller must refill the page or call
- * tidy_page. */
-static void entry_free(struct eureka_view *view, struct eureka_entry *entry)
+ * free_page_if_empty. */
+static void entry_free(struct eureka_view *view, struct eureka_view_entry *entry)
 {
-    struct eureka_page *page = entry->page;
+    struct eureka_view_page *page = entry->page;
     uint32_t at = 0;
     while (page->entries[at] != entry) {
         at++;
     }
-    tally(view, entry, -1);
+    update_entry_counts(view, entry, -1);
     memmove(&page->entries[at], &page->entries[at + 1],
-            (--page->count - at) * sizeof(struct eureka_entry *));
+            (--page->count - at) * sizeof(struct eureka_view_entry *));
     page->bytes -= entry->len;
     map_remove(&view->entries, &entry->by_id);
-    map_remove(&view->catalog_watch, &entry->by_instance_key);
+    map_remove(&view->by_instance_key, &entry->by_instance_key);
     list_remove(&entry->recent);
     mem_free(entry);
 }
 
-static void note_change(const struct eureka_look *look, struct eureka_entry *entry,
-                        enum eureka_news news)
+static void record_entry_change(const struct eureka_view_scan *scan,
+                                struct eureka_view_entry *entry,
+                                enum eureka_action_type action_type)
 {
-    entry->now.news = news;
-    entry->now.updated_ms = look->wall_ms;
-    entry->changed_at = look->now;
-    list_move_back(&look->view->recent, &entry->recent);
-    tally(look->view, entry, 1);
-    look->view->version = look->index;
+    entry->state.action_type = action_type;
+    entry->state.updated_ms = scan->wall_ms;
+    entry->changed_at = scan->now;
+    list_move_back(&scan->view->recent, &entry->recent);
+    update_entry_counts(scan->view, entry, 1);
+    scan->view->version = scan->index;
 }
 
-struct wanted_entry {
+struct entry_lookup {
     struct bytes id;
     bool also_gone;
     bool (*fits)(void *self, struct bytes app);
     void *self;
 };
 
-static bool is_wanted_entry(const struct map_node *node, const void *key)
+static bool entry_matches_lookup(const struct map_node *node, const void *key)
 {
-    const struct eureka_entry *entry = CONTAINER_OF_CONST(node, struct eureka_entry, by_id);
-    const struct wanted_entry *wanted = key;
+    const struct eureka_view_entry *entry =
+        CONTAINER_OF_CONST(node, struct eureka_view_entry, by_id);
+    const struct entry_lookup *wanted = key;
     return bytes_eq(entry->id, wanted->id) &&
-           (wanted->also_gone || is_in_part(entry, EUREKA_ALL)) &&
+           (wanted->also_gone || is_in_subset(entry, EUREKA_ALL)) &&
            wanted->fits(wanted->self, entry->page->app->key);
 }
 
-static struct eureka_entry *find_entry(const struct eureka_view *view,
-                                       const struct wanted_entry *wanted)
+static struct eureka_view_entry *find_entry(const struct eureka_view *view,
+                                            const struct entry_lookup *wanted)
 {
     struct map_node *node =
-        map_find(&view->entries, hash_bytes(view->seed, wanted->id), is_wanted_entry, wanted);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct eureka_entry, by_id);
+        map_find(&view->entries, hash_bytes(view->seed, wanted->id), entry_matches_lookup, wanted);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct eureka_view_entry, by_id);
 }
 
-const struct eureka_entry *eureka_view_find(const struct eureka_view *view, struct bytes id,
-                                            bool (*fits)(void *self, struct bytes app), void *self)
+const struct eureka_view_entry *eureka_view_find(const struct eureka_view *view, struct bytes id,
+                                                 bool (*fits)(void *self, struct bytes app),
+                                                 void *self)
 {
-    const struct wanted_entry wanted = {.id = id, .fits = fits, .self = self};
+    const struct entry_lookup wanted = {.id = id, .fits = fits, .self = self};
     return find_entry(view, &wanted);
 }
 
-static bool is_this_key(void *self, struct bytes app)
+static bool app_key_equals(void *self, struct bytes app)
 {
     return bytes_eq(*(const struct bytes *)self, app);
 }
 
-static bool shows_the_same(const struct eureka_entry *entry, struct bytes document,
-                           const struct eureka_now *now)
+static bool is_entry_unchanged(const struct eureka_view_entry *entry, struct bytes document,
+                               const struct eureka_instance_status *now)
 {
-    const struct eureka_now *was = &entry->now;
+    const struct eureka_instance_status *was = &entry->state;
     return was->status == now->status && was->override == now->override && was->kept == now->kept &&
            was->dirty_ms == now->dirty_ms &&
            bytes_eq(bytes_of(entry->document, entry->len), document);
@@ -370,174 +380,186 @@ static uint64_t hash_instance_key(const struct eureka_view *view, const struct e
     return hash_bytes(view->seed, id) ^ hash_u64((uint64_t)(uintptr_t)app);
 }
 
-static struct eureka_entry *entry_new(struct eureka_view *view, struct eureka_page *page,
-                                      const struct registry_instance *of, struct bytes document)
+static struct eureka_view_entry *entry_new(struct eureka_view *view, struct eureka_view_page *page,
+                                           const struct registry_instance *of,
+                                           struct bytes document)
 {
-    struct eureka_entry *entry = mem_alloc(sizeof(*entry) + document.len + of->id.len);
+    struct eureka_view_entry *entry = mem_alloc(sizeof(*entry) + document.len + of->id.len);
     struct eureka_instance instance;
     memcpy(entry->document, document.data, document.len);
     memcpy(entry->document + document.len, of->id.data, of->id.len);
     entry->instance_key_id = bytes_of(entry->document + document.len, of->id.len);
     entry->apart = catalog_apart(of);
     entry->len = document.len;
-    eureka_entry_instance(entry, &instance);
+    eureka_entry_decode(entry, &instance);
     entry->id = instance.texts[EUREKA_ID];
     entry->vip = instance.texts[EUREKA_VIP];
     entry->secure_vip = instance.texts[EUREKA_SECURE_VIP];
     entry->page = page;
     list_init(&entry->recent);
-    page->entries = mem_resize(page->entries, (page->count + 1) * sizeof(struct eureka_entry *));
+    page->entries =
+        mem_resize(page->entries, (page->count + 1) * sizeof(struct eureka_view_entry *));
     page->entries[page->count++] = entry;
     page->bytes += document.len;
     map_insert(&view->entries, &entry->by_id, hash_bytes(view->seed, entry->id));
-    map_insert(&view->catalog_watch, &entry->by_instance_key,
+    map_insert(&view->by_instance_key, &entry->by_instance_key,
                hash_instance_key(view, page->app, of->id));
     return entry;
 }
 
-void eureka_look_begin(const struct eureka_look *look)
+void eureka_scan_begin(const struct eureka_view_scan *scan)
 {
-    struct eureka_app *app = app_of(look->view, look->at.service);
-    look->view->looks++;
-    if (app != NULL && look->at.id.len == 0) {
-        app->has_namesakes = false;
+    struct eureka_app *app = find_app(scan->view, scan->at.service);
+    scan->view->scans++;
+    if (app != NULL && scan->at.id.len == 0) {
+        app->has_duplicate_ids = false;
     }
 }
 
-bool eureka_view_has_namesakes(const struct eureka_view *view, struct bytes key)
+bool eureka_view_has_duplicate_ids(const struct eureka_view *view, struct bytes key)
 {
-    const struct eureka_app *app = app_of(view, key);
-    return app != NULL && app->has_namesakes;
+    const struct eureka_app *app = find_app(view, key);
+    return app != NULL && app->has_duplicate_ids;
 }
 
-static bool sits_at(const struct eureka_entry *entry, struct bytes id, uint32_t apart)
+static bool entry_has_instance_key(const struct eureka_view_entry *entry, struct bytes id,
+                                   uint32_t apart)
 {
     return entry->apart == apart && bytes_eq(entry->instance_key_id, id);
 }
 
-bool eureka_look_show(const struct eureka_look *look, const struct registry_instance *instance,
-                      struct bytes document, const struct eureka_now *now)
+bool eureka_scan_upsert_instance(const struct eureka_view_scan *scan,
+                                 const struct registry_instance *instance, struct bytes document,
+                                 const struct eureka_instance_status *now)
 {
-    struct eureka_view *view = look->view;
+    struct eureka_view *view = scan->view;
     struct eureka_instance shown;
-    struct bytes key = look->at.service;
+    struct bytes key = scan->at.service;
     if (!eureka_document_decode(document, &shown)) {
         return false;
     }
-    const struct wanted_entry wanted = {shown.texts[EUREKA_ID], true, is_this_key, &key};
-    struct eureka_entry *entry = find_entry(view, &wanted);
-    bool is_there = entry != NULL && is_in_part(entry, EUREKA_ALL);
-    bool is_its = is_there && sits_at(entry, instance->id, catalog_apart(instance));
-    if (is_there && !is_its && (entry->seen == view->looks || look->at.id.len > 0)) {
-        entry->page->app->has_namesakes = true;
+    const struct entry_lookup wanted = {shown.texts[EUREKA_ID], true, app_key_equals, &key};
+    struct eureka_view_entry *entry = find_entry(view, &wanted);
+    bool is_there = entry != NULL && is_in_subset(entry, EUREKA_ALL);
+    bool is_its = is_there && entry_has_instance_key(entry, instance->id, catalog_apart(instance));
+    if (is_there && !is_its && (entry->seen == view->scans || scan->at.id.len > 0)) {
+        entry->page->app->has_duplicate_ids = true;
         return true;
     }
-    if (is_its && shows_the_same(entry, document, now)) {
-        entry->seen = view->looks;
+    if (is_its && is_entry_unchanged(entry, document, now)) {
+        entry->seen = view->scans;
         return true;
     }
-    struct eureka_page *before = entry == NULL ? NULL : entry->page;
-    uint64_t first_ms = is_there ? entry->first_ms : look->wall_ms;
+    struct eureka_view_page *before = entry == NULL ? NULL : entry->page;
+    uint64_t first_ms = is_there ? entry->first_ms : scan->wall_ms;
     if (entry != NULL) {
         entry_free(view, entry);
     }
-    struct eureka_app *app = app_of(view, key);
+    struct eureka_app *app = find_app(view, key);
     /* An emptied page always accepts the entry, so no page is left empty. */
-    bool stays = before != NULL && page_takes(before, document.len);
+    bool stays = before != NULL && page_has_capacity(before, document.len);
     entry = entry_new(
-        view, stays ? before : page_for(app != NULL ? app : app_new(view, key), document.len),
+        view,
+        stays ? before
+              : get_page_with_capacity(app != NULL ? app : app_new(view, key), document.len),
         instance, document);
-    entry->now = *now;
+    entry->state = *now;
     entry->first_ms = first_ms;
-    entry->seen = view->looks;
+    entry->seen = view->scans;
     /* Report a listed instance as MODIFIED, because eureka-js-client ignores ADDED for an instance
      * that it already has. */
-    note_change(look, entry, is_there ? EUREKA_MODIFIED : EUREKA_ADDED);
+    record_entry_change(scan, entry, is_there ? EUREKA_MODIFIED : EUREKA_ADDED);
     return true;
 }
 
-static bool is_missed(const struct eureka_view *view, const struct eureka_entry *entry)
+static bool was_missed_by_scan(const struct eureka_view *view,
+                               const struct eureka_view_entry *entry)
 {
-    return entry->seen != view->looks && is_in_part(entry, EUREKA_ALL);
+    return entry->seen != view->scans && is_in_subset(entry, EUREKA_ALL);
 }
 
 /* Marks an entry as deleted, or frees it if EUREKA_GONE_MAX deleted entries are already kept. The
- * caller must then call tidy_page on the entry's page. */
-static void let_go(const struct eureka_look *look, struct eureka_entry *entry)
+ * caller must then call free_page_if_empty on the entry's page. */
+static void mark_entry_deleted(const struct eureka_view_scan *scan, struct eureka_view_entry *entry)
 {
-    struct eureka_view *view = look->view;
+    struct eureka_view *view = scan->view;
     if (view->gone_count == EUREKA_GONE_MAX) {
         entry_free(view, entry);
-        view->version = look->index;
+        view->version = scan->index;
     } else {
-        tally(view, entry, -1);
-        note_change(look, entry, EUREKA_DELETED);
+        update_entry_counts(view, entry, -1);
+        record_entry_change(scan, entry, EUREKA_DELETED);
     }
 }
 
-static void end_page(const struct eureka_look *look, struct eureka_page *page)
+static void delete_missed_entries(const struct eureka_view_scan *scan,
+                                  struct eureka_view_page *page)
 {
     for (uint32_t i = page->count; i-- > 0;) {
-        if (is_missed(look->view, page->entries[i])) {
-            let_go(look, page->entries[i]);
+        if (was_missed_by_scan(scan->view, page->entries[i])) {
+            mark_entry_deleted(scan, page->entries[i]);
         }
     }
-    tidy_page(look->view, page);
+    free_page_if_empty(scan->view, page);
 }
 
 static bool is_missed_at_instance_key(const struct map_node *node, const void *key)
 {
-    const struct eureka_entry *entry =
-        CONTAINER_OF_CONST(node, struct eureka_entry, by_instance_key);
-    const struct eureka_look *look = key;
-    return is_missed(look->view, entry) && sits_at(entry, look->at.id, look->at.apart) &&
-           bytes_eq(entry->page->app->key, look->at.service);
+    const struct eureka_view_entry *entry =
+        CONTAINER_OF_CONST(node, struct eureka_view_entry, by_instance_key);
+    const struct eureka_view_scan *scan = key;
+    return was_missed_by_scan(scan->view, entry) &&
+           entry_has_instance_key(entry, scan->at.id, scan->at.apart) &&
+           bytes_eq(entry->page->app->key, scan->at.service);
 }
 
-static void end_instance_key(const struct eureka_look *look, const struct eureka_app *app)
+static void delete_missed_instance(const struct eureka_view_scan *scan,
+                                   const struct eureka_app *app)
 {
-    struct eureka_view *view = look->view;
+    struct eureka_view *view = scan->view;
     struct map_node *node =
-        map_find(&view->catalog_watch, hash_instance_key(view, app, look->at.id),
-                 is_missed_at_instance_key, look);
+        map_find(&view->by_instance_key, hash_instance_key(view, app, scan->at.id),
+                 is_missed_at_instance_key, scan);
     if (node != NULL) {
-        struct eureka_entry *entry = CONTAINER_OF(node, struct eureka_entry, by_instance_key);
-        struct eureka_page *page = entry->page;
-        let_go(look, entry);
-        tidy_page(view, page);
+        struct eureka_view_entry *entry =
+            CONTAINER_OF(node, struct eureka_view_entry, by_instance_key);
+        struct eureka_view_page *page = entry->page;
+        mark_entry_deleted(scan, entry);
+        free_page_if_empty(view, page);
     }
 }
 
-void eureka_look_end(const struct eureka_look *look)
+void eureka_scan_end(const struct eureka_view_scan *scan)
 {
-    struct eureka_app *app = app_of(look->view, look->at.service);
-    if (app != NULL && look->at.id.len > 0) {
-        end_instance_key(look, app);
+    struct eureka_app *app = find_app(scan->view, scan->at.service);
+    if (app != NULL && scan->at.id.len > 0) {
+        delete_missed_instance(scan, app);
         return;
     }
     struct list *link = app == NULL ? NULL : app->pages.next;
     while (link != NULL) {
-        /* read the link first, because end_page may free the app */
+        /* read the link first, because delete_missed_entries may free the app */
         struct list *next = link->next == &app->pages ? NULL : link->next;
-        end_page(look, CONTAINER_OF(link, struct eureka_page, link));
+        delete_missed_entries(scan, CONTAINER_OF(link, struct eureka_view_page, link));
         link = next;
     }
 }
 
-bool eureka_view_age(struct eureka_view *view, clk_ns now)
+bool eureka_view_expire_changes(struct eureka_view *view, clk_ns now)
 {
     size_t aged = 0;
     for (; aged < AGED_AT_ONCE && !list_empty(&view->recent); aged++) {
-        struct eureka_entry *entry = CONTAINER_OF(view->recent.next, struct eureka_entry, recent);
-        struct eureka_page *page = entry->page;
+        struct eureka_view_entry *entry =
+            CONTAINER_OF(view->recent.next, struct eureka_view_entry, recent);
+        struct eureka_view_page *page = entry->page;
         if (now - entry->changed_at < EUREKA_DELTA_TIME) {
             break;
         }
-        if (is_in_part(entry, EUREKA_GONE)) {
+        if (is_in_subset(entry, EUREKA_GONE)) {
             entry_free(view, entry);
-            tidy_page(view, page);
+            free_page_if_empty(view, page);
         } else {
-            tally_part(view, entry, EUREKA_CHANGED, -1);
+            update_subset_counts(view, entry, EUREKA_CHANGED, -1);
             list_remove(&entry->recent);
         }
     }
@@ -558,11 +580,12 @@ void eureka_view_done(struct eureka_view *view)
 {
     while (view->app_count > 0) {
         struct eureka_app *app = view->apps[view->app_count - 1];
-        struct eureka_page *page = CONTAINER_OF(app->pages.next, struct eureka_page, link);
+        struct eureka_view_page *page =
+            CONTAINER_OF(app->pages.next, struct eureka_view_page, link);
         while (page->count > 0) {
             entry_free(view, page->entries[page->count - 1]);
         }
-        tidy_page(view, page);
+        free_page_if_empty(view, page);
     }
     CHECK(view->orphan_bytes == 0);
     if (view->deflater != NULL) {
@@ -571,7 +594,7 @@ void eureka_view_done(struct eureka_view *view)
     }
     mem_free(view->apps);
     map_done(&view->entries);
-    map_done(&view->catalog_watch);
+    map_done(&view->by_instance_key);
     buf_done(&view->plain);
     buf_done(&view->packed);
 }

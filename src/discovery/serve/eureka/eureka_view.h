@@ -37,15 +37,15 @@ enum {
 };
 
 /* The subsets of a page's entries that can be rendered. */
-enum eureka_part {
+enum eureka_entry_subset {
     EUREKA_ALL, /* all entries that are not deleted */
     EUREKA_CHANGED,
     EUREKA_GONE,
     EUREKA_PARTS
 };
 
-struct eureka_piece {
-    uint32_t users;  /* reference count: the piece's page, and responses */
+struct eureka_rendered_piece {
+    uint32_t refs;   /* reference count: the piece's page, and responses */
     uint32_t crc;    /* CRC-32 of the uncompressed data of a deflated piece */
     uint64_t crc_op; /* zlib's crc32_combine_op operator for the uncompressed length */
     size_t plain_len;
@@ -53,15 +53,15 @@ struct eureka_piece {
     uint8_t data[];
 };
 
-struct eureka_entry {
+struct eureka_view_entry {
     struct map_node by_id; /* hashed by ID only, without the app */
     struct map_node by_instance_key;
     struct list recent; /* linked only while the entry counts as recently changed */
-    struct eureka_page *page;
+    struct eureka_view_page *page;
     clk_ns changed_at;
-    uint64_t seen; /* number of the last scan (eureka_look) that saw this entry */
+    uint64_t seen; /* number of the last scan (eureka_view_scan) that saw this entry */
     uint64_t first_ms;
-    struct eureka_now now;
+    struct eureka_instance_status state;
     /* `apart` and `instance_key_id` form the instance key; the bytes of `instance_key_id` are
      * stored after `document`. */
     uint32_t apart;
@@ -73,22 +73,22 @@ struct eureka_entry {
     uint8_t document[];
 };
 
-struct eureka_page {
+struct eureka_view_page {
     struct list link;
     struct eureka_app *app;
     uint32_t count;
     uint32_t in_part[EUREKA_PARTS];
     size_t bytes; /* total size of the entries' documents */
-    struct eureka_entry **entries;
+    struct eureka_view_entry **entries;
     /* last index: 0 for plain, 1 for deflated */
-    struct eureka_piece *pieces[EUREKA_PARTS][EUREKA_FORMS][2];
+    struct eureka_rendered_piece *pieces[EUREKA_PARTS][EUREKA_FORMS][2];
 };
 
 struct eureka_app {
     struct list pages;
-    struct eureka_counts counts;
+    struct eureka_status_counts counts;
     uint32_t in_part[EUREKA_PARTS];
-    bool has_namesakes; /* true if an instance is hidden because another has the same ID */
+    bool has_duplicate_ids; /* true if an instance is hidden because another has the same ID */
     struct bytes key;
     uint8_t key_bytes[];
 };
@@ -103,13 +103,13 @@ struct eureka_view {
     uint64_t rendered;   /* number of pieces rendered so far */
 
     /* The remaining fields are private. */
-    size_t app_room;
+    size_t app_capacity;
     struct map entries;
-    struct map catalog_watch;
+    struct map by_instance_key;
     struct hash_seed seed;
-    struct list recent; /* list of struct eureka_entry, oldest change first */
+    struct list recent; /* list of struct eureka_view_entry, oldest change first */
     size_t gone_count;
-    uint64_t looks;
+    uint64_t scans;
     struct buf plain;
     struct buf packed;
     struct z_stream_s *deflater; /* NULL until compression is first needed */
@@ -122,9 +122,9 @@ void eureka_view_done(struct eureka_view *view);
 /* ---- following the catalog ------------------------------------------------------------------- */
 
 /* A scan that updates the view from the catalog, for one instance key or for a whole service. Call
- * eureka_look_begin, then eureka_look_show for each instance, then eureka_look_end. Only one scan
- * may run at a time. */
-struct eureka_look {
+ * eureka_scan_begin, then eureka_scan_upsert_instance for each instance, then eureka_scan_end. Only
+ * one scan may run at a time. */
+struct eureka_view_scan {
     struct eureka_view *view;
     /* What to scan; an empty `id` means the whole service. Borrowed until the scan ends. */
     struct catalog_instance_key at;
@@ -133,53 +133,58 @@ struct eureka_look {
     clk_ms wall_ms;
 };
 
-void eureka_look_begin(const struct eureka_look *look);
+void eureka_scan_begin(const struct eureka_view_scan *scan);
 /* Adds or updates one instance in the view. Uses only the ID and instance key of `instance`, and
  * only `status`, `override`, `origin`, `kept` and `dirty_ms` of `now`. Returns false if `document`
  * is invalid. */
-bool eureka_look_show(const struct eureka_look *look, const struct registry_instance *instance,
-                      struct bytes document, const struct eureka_now *now);
-/* Ends the scan. Entries in its scope that were not passed to eureka_look_show are marked as
- * deleted. */
-void eureka_look_end(const struct eureka_look *look);
+bool eureka_scan_upsert_instance(const struct eureka_view_scan *scan,
+                                 const struct registry_instance *instance, struct bytes document,
+                                 const struct eureka_instance_status *now);
+/* Ends the scan. Entries in its scope that were not passed to eureka_scan_upsert_instance are
+ * marked as deleted. */
+void eureka_scan_end(const struct eureka_view_scan *scan);
 /* True if the app has an instance that is hidden by a duplicate ID. A scan of one instance key must
  * then be followed by a scan of the whole service. */
-bool eureka_view_has_namesakes(const struct eureka_view *view, struct bytes key);
+bool eureka_view_has_duplicate_ids(const struct eureka_view *view, struct bytes key);
 
 /* Expires a limited number of changes that are older than EUREKA_DELTA_TIME. Returns false if no
  * change was due. */
-bool eureka_view_age(struct eureka_view *view, clk_ns now);
+bool eureka_view_expire_changes(struct eureka_view *view, clk_ns now);
 /* Releases all cached pieces of one format and encoding, to free memory. */
-void eureka_view_forget(struct eureka_view *view, enum eureka_form form, bool deflated);
+void eureka_view_drop_pieces(struct eureka_view *view, enum eureka_format form, bool deflated);
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
 /* Returns the index in `view->apps` of the first app whose key is not less than `key`. */
-size_t eureka_view_place(const struct eureka_view *view, struct bytes key);
+size_t eureka_view_app_lower_bound(const struct eureka_view *view, struct bytes key);
 /* Returns a non-deleted entry with this ID whose app `fits` accepts, or NULL if there is no such
  * entry. */
-const struct eureka_entry *eureka_view_find(const struct eureka_view *view, struct bytes id,
-                                            bool (*fits)(void *self, struct bytes app), void *self);
+const struct eureka_view_entry *eureka_view_find(const struct eureka_view *view, struct bytes id,
+                                                 bool (*fits)(void *self, struct bytes app),
+                                                 void *self);
 /* Decodes an entry into an instance, which borrows from the entry. */
-void eureka_entry_instance(const struct eureka_entry *entry, struct eureka_instance *ret_instance);
+void eureka_entry_decode(const struct eureka_view_entry *entry,
+                         struct eureka_instance *ret_instance);
 
-struct eureka_choice {
-    enum eureka_part part;
-    enum eureka_form form;
+struct eureka_render_selection {
+    enum eureka_entry_subset part;
+    enum eureka_format form;
     bool deflated;
     struct bytes vip; /* if not empty, selects only entries with this virtual address */
     bool secure;      /* if true, `vip` is matched against the secure virtual addresses */
 };
 
 /* Returns a bit mask of the page's entries that `choice` selects. */
-uint64_t eureka_page_choose(const struct eureka_page *page, const struct eureka_choice *choice);
+uint64_t eureka_page_select_entries(const struct eureka_view_page *page,
+                                    const struct eureka_render_selection *choice);
 /* Gets the rendered piece for the page's entries that `choice` selects; at least one entry must be
  * selected. The caller receives a reference to the piece. Returns ERR_FULL if the piece would be
  * too large. */
-ERR_CHECKED enum err eureka_page_piece(struct eureka_view *view, struct eureka_page *page,
-                                       const struct eureka_choice *choice,
-                                       struct eureka_piece **ret_piece);
-void eureka_piece_leave(struct eureka_view *view, struct eureka_piece *piece);
-void eureka_counts_add(struct eureka_counts *counts, const struct eureka_now *now, int step);
+ERR_CHECKED enum err eureka_page_get_piece(struct eureka_view *view, struct eureka_view_page *page,
+                                           const struct eureka_render_selection *choice,
+                                           struct eureka_rendered_piece **ret_piece);
+void eureka_piece_unref(struct eureka_view *view, struct eureka_rendered_piece *piece);
+void eureka_counts_add(struct eureka_status_counts *counts,
+                       const struct eureka_instance_status *now, int step);
 
 #endif

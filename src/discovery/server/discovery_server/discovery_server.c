@@ -27,7 +27,7 @@ static enum err plan_eureka_settings(const void *settings, void *dest, struct pl
 {
     const struct discovery_settings *given = settings;
     struct discovery_server_plan *plan = dest;
-    struct eureka_server *servers = NULL;
+    struct eureka_server_url *servers = NULL;
     size_t count = 0;
     const char *text = given->eureka != NULL ? given->eureka : EUREKA_DEFAULT;
     p->cluster->node.catalog = &CATALOG_HOOKS; /* needed whether or not Eureka is enabled */

@@ -23,47 +23,47 @@ static int tear_down(void **state)
     return 0;
 }
 
-static struct eureka_look begin_look(const char *app, const char *instance_key, clk_ns now)
+static struct eureka_view_scan begin_look(const char *app, const char *instance_key, clk_ns now)
 {
-    const struct eureka_look look = {
+    const struct eureka_view_scan look = {
         &view, {bytes_of_str(app), bytes_of_str(instance_key), 0}, view.version + 1, now, 1000};
-    eureka_look_begin(&look);
+    eureka_scan_begin(&look);
     return look;
 }
 
 /* Who sits there has this number as its id for Eureka's clients. */
-static void show(const struct eureka_look *look, const char *instance_key, unsigned number,
+static void show(const struct eureka_view_scan *look, const char *instance_key, unsigned number,
                  bool down)
 {
     char id[16];
     struct buf document;
     struct eureka_instance instance = EUREKA_DEFAULTS;
     const struct registry_instance of = {.id = bytes_of_str(instance_key)};
-    const struct eureka_now is = {.status = down ? REGISTRY_DOWN : REGISTRY_UP,
-                                  .origin = REGISTRY_ORIGIN_EUREKA};
+    const struct eureka_instance_status is = {.status = down ? REGISTRY_DOWN : REGISTRY_UP,
+                                              .origin = REGISTRY_ORIGIN_EUREKA};
     instance.texts[EUREKA_ID] = bytes_of(id, (size_t)snprintf(id, sizeof(id), "%u", number));
     instance.texts[EUREKA_VIP] = bytes_of_str(number % 2 == 0 ? "all, even" : "all");
     buf_init(&document, EUREKA_DOCUMENT_MAX);
     assert_int_equal(eureka_document_encode(&instance, &document), ERR_OK);
-    assert_true(eureka_look_show(look, &of, buf_bytes(&document), &is));
+    assert_true(eureka_scan_upsert_instance(look, &of, buf_bytes(&document), &is));
     buf_done(&document);
 }
 
 /* The app has the instances from `first` to before `end`; `down` says so. */
 static void look_at(const char *app, unsigned first, unsigned end, unsigned down, clk_ns now)
 {
-    const struct eureka_look look = begin_look(app, "", now);
+    const struct eureka_view_scan look = begin_look(app, "", now);
     for (unsigned i = first; i < end; i++) {
         char instance_key[16];
         (void)snprintf(instance_key, sizeof(instance_key), "s%u", i);
         show(&look, instance_key, i, i == down);
     }
-    eureka_look_end(&look);
+    eureka_scan_end(&look);
 }
 
 static void age_until(clk_ns now)
 {
-    while (eureka_view_age(&view, now)) {
+    while (eureka_view_expire_changes(&view, now)) {
     }
 }
 
@@ -76,15 +76,15 @@ static void assert_parts(uint32_t all, uint32_t changed, uint32_t gone)
                      all);
 }
 
-static struct eureka_body *body_of(const struct eureka_choice *choice)
+static struct eureka_body *body_of(const struct eureka_render_selection *choice)
 {
     struct eureka_body *body = eureka_body_new(&view, choice->deflated);
     LIST_FOREACH (link, &view.apps[0]->pages) {
-        struct eureka_page *page = CONTAINER_OF(link, struct eureka_page, link);
-        struct eureka_piece *piece = NULL;
-        if (eureka_page_choose(page, choice) != 0) {
-            assert_int_equal(eureka_page_piece(&view, page, choice, &piece), ERR_OK);
-            eureka_body_piece(body, piece);
+        struct eureka_view_page *page = CONTAINER_OF(link, struct eureka_view_page, link);
+        struct eureka_rendered_piece *piece = NULL;
+        if (eureka_page_select_entries(page, choice) != 0) {
+            assert_int_equal(eureka_page_get_piece(&view, page, choice, &piece), ERR_OK);
+            eureka_body_append_piece(body, piece);
             write_raw(&body->text, bytes_of("--", page->count % 3));
         }
     }
@@ -132,20 +132,20 @@ static void a_look_at_one_instance_key_leaves_the_others_alone(void **state)
     (void)state;
     look_at("web", 0, 3, UINT32_MAX, 0);
     age_until(EUREKA_DELTA_TIME);
-    struct eureka_look look = begin_look("web", "s0", EUREKA_DELTA_TIME);
-    eureka_look_end(&look);
+    struct eureka_view_scan look = begin_look("web", "s0", EUREKA_DELTA_TIME);
+    eureka_scan_end(&look);
     assert_parts(2, 0, 1);
     look = begin_look("web", "s1", EUREKA_DELTA_TIME);
     show(&look, "s1", 7, false); /* it has moved to another node, whose name is in its id */
-    eureka_look_end(&look);
+    eureka_scan_end(&look);
     assert_parts(2, 1, 2);
-    assert_false(eureka_view_has_namesakes(&view, BYTES_LITERAL("web")));
+    assert_false(eureka_view_has_duplicate_ids(&view, BYTES_LITERAL("web")));
     look = begin_look("web", "s3", EUREKA_DELTA_TIME);
     show(&look, "s3", 2, true);
-    assert_true(eureka_view_has_namesakes(&view, BYTES_LITERAL("web")));
+    assert_true(eureka_view_has_duplicate_ids(&view, BYTES_LITERAL("web")));
     assert_int_equal(view.apps[0]->counts.of[REGISTRY_DOWN], 0);
     look_at("web", 2, 3, UINT32_MAX, EUREKA_DELTA_TIME);
-    assert_false(eureka_view_has_namesakes(&view, BYTES_LITERAL("web")));
+    assert_false(eureka_view_has_duplicate_ids(&view, BYTES_LITERAL("web")));
 }
 
 static void only_so_many_are_remembered_as_gone(void **state)
@@ -165,7 +165,7 @@ static void only_so_many_are_remembered_as_gone(void **state)
 static void a_body_keeps_its_state_and_costs_the_pages_that_changed(void **state)
 {
     (void)state;
-    const struct eureka_choice choice = {.form = EUREKA_XML};
+    const struct eureka_render_selection choice = {.form = EUREKA_XML};
     look_at("a", 0, 640, 640, 0);
     struct buf before = bytes_sent(body_of(&choice));
     struct eureka_body *slow = body_of(&choice);
@@ -173,7 +173,7 @@ static void a_body_keeps_its_state_and_costs_the_pages_that_changed(void **state
     struct buf after = bytes_sent(body_of(&choice));
     assert_int_equal(view.rendered, 11);
     assert_in_range(view.orphan_bytes, before.len / 11, before.len / 9);
-    eureka_view_forget(&view, EUREKA_XML, false);
+    eureka_view_drop_pieces(&view, EUREKA_XML, false);
     struct buf late = bytes_sent(slow);
     assert_true(bytes_eq(buf_bytes(&late), buf_bytes(&before)));
     assert_false(bytes_eq(buf_bytes(&after), buf_bytes(&before)));
@@ -185,7 +185,7 @@ static void a_body_keeps_its_state_and_costs_the_pages_that_changed(void **state
 static void gzip_of_pieces_is_the_plain_body(void **state)
 {
     (void)state;
-    static const struct eureka_choice choices[] = {
+    static const struct eureka_render_selection choices[] = {
         {.part = EUREKA_ALL},
         {.part = EUREKA_GONE},
         {.vip = {(const uint8_t *)"even", 4}},
@@ -194,7 +194,7 @@ static void gzip_of_pieces_is_the_plain_body(void **state)
     look_at("a", 0, 300, 0, 0);
     look_at("a", 100, 300, 0, 0);
     for (size_t i = 0; i < sizeof(choices) / sizeof(choices[0]); i++) {
-        struct eureka_choice choice = choices[i];
+        struct eureka_render_selection choice = choices[i];
         struct buf plain = bytes_sent(body_of(&choice));
         choice.deflated = true;
         struct buf packed = bytes_sent(body_of(&choice));
