@@ -54,7 +54,7 @@ static enum err set_node(struct txn_execution *run, const struct txn_op *op,
     struct member namesake;
     const char *reason = "the node is malformed";
     if (external_node_decode(op->value, &node) != ERR_OK ||
-        external_node_check(&node, &reason) != ERR_OK || !bytes_eq(node.name, op->node) ||
+        external_node_validate(&node, &reason) != ERR_OK || !bytes_eq(node.name, op->node) ||
         !bytes_eq(node.id, op->key)) {
         return TXN_FAIL(run, "%s", reason);
     }
@@ -134,7 +134,7 @@ static enum err record_agent_departure(struct apply *a, uint32_t node)
     bool is_agent = false;
     enum err err = external_node_is_agent(a->txn, node, &is_agent);
     if (err == ERR_OK && is_agent) {
-        return external_node_left_note(a, node);
+        return external_node_record_departure(a, node);
     }
     return err;
 }
@@ -189,7 +189,7 @@ enum err txn_run_node_op(struct txn_execution *run, const struct txn_op *op)
         return set_node(run, op, &old);
     }
     run->nodes[run->at] = old.node;
-    err = op->verb != TXN_DRAIN ? external_node_left_forget(&run->a, op->node)
+    err = op->verb != TXN_DRAIN ? external_node_clear_departure(&run->a, op->node)
           : old.node != 0       ? record_agent_departure(&run->a, old.node)
                                 : ERR_OK;
     if (err == ERR_OK && old.node != 0) {

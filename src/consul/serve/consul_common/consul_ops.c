@@ -68,7 +68,7 @@ enum err consul_ops_decode_node(struct consul_ops *ops, const json_t *object,
     }
     TRY(consul_decode_pairs(tagged, "TaggedAddresses", arena, &ret_node->tagged, &ops->note));
     TRY(consul_decode_pairs(meta, "Meta", arena, &ret_node->meta, &ops->note));
-    enum err err = external_node_check(ret_node, &reason);
+    enum err err = external_node_validate(ret_node, &reason);
     if (err != ERR_OK) {
         return err_note_set(&ops->note, err, "%s", reason);
     }

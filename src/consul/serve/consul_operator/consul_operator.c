@@ -616,7 +616,7 @@ static enum err force_agent_to_leave(void *context, struct table_txn *txn)
         err = registry_check_get(txn, node, BYTES_LITERAL("serfHealth"), &beat);
     } else if (err == ERR_NOT_FOUND) {
         struct member left;
-        err = external_node_left_find(txn, request->rest, clk_meta_ms(), &left);
+        err = external_node_find_departed(txn, request->rest, clk_meta_ms(), &left);
     }
     TRY(err);
     if (is_there ? beat.status != REGISTRY_CRITICAL : !prunes) {

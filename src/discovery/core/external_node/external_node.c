@@ -12,7 +12,7 @@ enum {
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
-static bool are_pairs(struct registry_list list, uint32_t most)
+static bool is_valid_pair_list(struct registry_list list, uint32_t most)
 {
     struct reader r = reader_of(list.items);
     for (uint32_t i = 0; i < list.count && i < most; i++) {
@@ -23,15 +23,15 @@ static bool are_pairs(struct registry_list list, uint32_t most)
            apply_body_whole(&r);
 }
 
-enum err external_node_check(const struct external_node_node *node, const char **ret_reason)
+enum err external_node_validate(const struct external_node_node *node, const char **ret_reason)
 {
     if (node->name.len > EXTERNAL_NODE_NAME_MAX || node->address.len > REGISTRY_ADDRESS_MAX ||
         node->id.len > EXTERNAL_NODE_ID_MAX) {
         *ret_reason = "a node's name and address have at most 255 bytes";
         return ERR_TOO_LARGE;
     }
-    if (!are_pairs(node->tagged, REGISTRY_TAGGED_MAX) ||
-        !are_pairs(node->meta, EXTERNAL_NODE_META_MAX)) {
+    if (!is_valid_pair_list(node->tagged, REGISTRY_TAGGED_MAX) ||
+        !is_valid_pair_list(node->meta, EXTERNAL_NODE_META_MAX)) {
         *ret_reason = "a node has at most 64 tagged addresses and 256 pairs of metadata, of 64 KiB";
         return ERR_TOO_LARGE;
     }
@@ -83,7 +83,7 @@ enum err external_node_decode(struct bytes row, struct external_node_node *ret_n
 }
 
 /* True if both lists have the same pairs in any order. Go clients do not preserve the order. */
-static bool same_pairs(struct registry_list a, struct registry_list b)
+static bool pair_lists_equal(struct registry_list a, struct registry_list b)
 {
     struct registry_pair one;
     bool found = a.count == b.count;
@@ -101,13 +101,14 @@ static bool same_pairs(struct registry_list a, struct registry_list b)
 bool external_node_same(const struct external_node_node *a, const struct external_node_node *b)
 {
     return bytes_eq(a->name, b->name) && bytes_eq(a->id, b->id) &&
-           bytes_eq(a->address, b->address) && same_pairs(a->tagged, b->tagged) &&
-           same_pairs(a->meta, b->meta);
+           bytes_eq(a->address, b->address) && pair_lists_equal(a->tagged, b->tagged) &&
+           pair_lists_equal(a->meta, b->meta);
 }
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 
-struct bytes external_node_key_of(struct external_node_key *key, uint8_t letter, struct bytes text)
+struct bytes external_node_index_key(struct external_node_key *key, uint8_t letter,
+                                     struct bytes text)
 {
     CHECK(text.len <= EXTERNAL_NODE_NAME_MAX);
     key->data[0] = letter;
@@ -119,7 +120,7 @@ struct bytes external_node_key_of(struct external_node_key *key, uint8_t letter,
     return bytes_of(key->data, key->len);
 }
 
-static struct bytes key_of_number(uint32_t node, uint8_t dest[NUMBER_KEY_BYTES])
+static struct bytes node_row_key(uint32_t node, uint8_t dest[NUMBER_KEY_BYTES])
 {
     dest[0] = EXTERNAL_NODE_ROW_LETTER;
     put_u32_be(dest + 1, node);
@@ -138,7 +139,7 @@ enum err external_node_get(struct table_txn *txn, uint32_t node,
 {
     uint8_t key[NUMBER_KEY_BYTES];
     struct bytes row;
-    TRY(table_get(txn, TABLE_NODES, key_of_number(node, key), &row));
+    TRY(table_get(txn, TABLE_NODES, node_row_key(node, key), &row));
     TRY(external_node_decode(row, ret_node));
     ret_node->modify_index = table_index_told(txn, ret_node->modify_index);
     if (ret_row != NULL) {
@@ -147,7 +148,8 @@ enum err external_node_get(struct table_txn *txn, uint32_t node,
     return ERR_OK;
 }
 
-static enum err number_at(struct table_txn *txn, struct bytes key, uint32_t *ret_node)
+static enum err read_indexed_node_number(struct table_txn *txn, struct bytes key,
+                                         uint32_t *ret_node)
 {
     struct bytes row;
     enum err err = table_get(txn, TABLE_NODES, key, &row);
@@ -163,7 +165,8 @@ enum err external_node_number_by_name(struct table_txn *txn, struct bytes name, 
     struct external_node_key key;
     return name.len > EXTERNAL_NODE_NAME_MAX
                ? ERR_NOT_FOUND
-               : number_at(txn, external_node_key_of(&key, EXTERNAL_NODE_BY_NAME, name), ret_node);
+               : read_indexed_node_number(
+                     txn, external_node_index_key(&key, EXTERNAL_NODE_BY_NAME, name), ret_node);
 }
 
 enum err external_node_number_by_id(struct table_txn *txn, struct bytes id, uint32_t *ret_node)
@@ -171,7 +174,8 @@ enum err external_node_number_by_id(struct table_txn *txn, struct bytes id, uint
     struct external_node_key key;
     return id.len == 0 || id.len > EXTERNAL_NODE_ID_MAX
                ? ERR_NOT_FOUND
-               : number_at(txn, external_node_key_of(&key, EXTERNAL_NODE_BY_ID, id), ret_node);
+               : read_indexed_node_number(
+                     txn, external_node_index_key(&key, EXTERNAL_NODE_BY_ID, id), ret_node);
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
@@ -181,7 +185,7 @@ struct node_counts {
     uint32_t count;
 };
 
-static enum err counts_get(struct table_txn *txn, struct node_counts *ret_counts)
+static enum err read_node_counts(struct table_txn *txn, struct node_counts *ret_counts)
 {
     struct bytes row;
     enum err err = table_get(txn, TABLE_NODES, COUNTS_KEY, &row);
@@ -193,11 +197,11 @@ static enum err counts_get(struct table_txn *txn, struct node_counts *ret_counts
     return ERR_OK;
 }
 
-static enum err count_node(struct apply *a, uint32_t node, bool comes)
+static enum err update_node_counts(struct apply *a, uint32_t node, bool comes)
 {
     uint8_t row[2 * sizeof(uint32_t)];
     struct node_counts counts;
-    TRY(counts_get(a->txn, &counts));
+    TRY(read_node_counts(a->txn, &counts));
     put_u32(row, node > counts.highest ? node : counts.highest);
     put_u32(row + sizeof(uint32_t), comes ? counts.count + 1 : counts.count - 1);
     return table_put(a->txn, TABLE_NODES, COUNTS_KEY, bytes_of(row, sizeof(row)));
@@ -206,7 +210,7 @@ static enum err count_node(struct apply *a, uint32_t node, bool comes)
 enum err external_node_next_number(struct table_txn *txn, uint32_t *ret_node)
 {
     struct node_counts counts;
-    enum err err = counts_get(txn, &counts);
+    enum err err = read_node_counts(txn, &counts);
     if (err == ERR_OK &&
         (counts.count >= EXTERNAL_NODE_NODES_MAX || !registry_is_outside(counts.highest + 1))) {
         return ERR_FULL;
@@ -217,10 +221,11 @@ enum err external_node_next_number(struct table_txn *txn, uint32_t *ret_node)
 
 /* Deletes an index row only if it still points to `node`. When rows are copied in arbitrary order,
  * the name may already belong to another node. */
-static enum err unlist_if_own(struct apply *a, const struct external_node_key *key, uint32_t node)
+static enum err delete_index_row_if_owned(struct apply *a, const struct external_node_key *key,
+                                          uint32_t node)
 {
     uint32_t listed = 0;
-    enum err err = number_at(a->txn, bytes_of(key->data, key->len), &listed);
+    enum err err = read_indexed_node_number(a->txn, bytes_of(key->data, key->len), &listed);
     if (err == ERR_OK && listed == node) {
         return table_delete(a->txn, TABLE_NODES, bytes_of(key->data, key->len));
     }
@@ -229,30 +234,31 @@ static enum err unlist_if_own(struct apply *a, const struct external_node_key *k
 
 /* Removes the node from the indexes by name and by id. Returns ERR_NOT_FOUND if the node does not
  * exist. */
-static enum err unlist_node(struct apply *a, uint32_t node)
+static enum err remove_node_from_indexes(struct apply *a, uint32_t node)
 {
     struct external_node_node old;
     struct external_node_key name;
     struct external_node_key id;
     TRY(external_node_get(a->txn, node, &old, NULL));
-    (void)external_node_key_of(&name, EXTERNAL_NODE_BY_NAME, old.name);
-    (void)external_node_key_of(&id, EXTERNAL_NODE_BY_ID, old.id);
-    TRY(unlist_if_own(a, &name, node));
-    return unlist_if_own(a, &id, node);
+    (void)external_node_index_key(&name, EXTERNAL_NODE_BY_NAME, old.name);
+    (void)external_node_index_key(&id, EXTERNAL_NODE_BY_ID, old.id);
+    TRY(delete_index_row_if_owned(a, &name, node));
+    return delete_index_row_if_owned(a, &id, node);
 }
 
-static enum err list_node(struct apply *a, uint8_t letter, struct bytes text, uint32_t node)
+static enum err add_node_to_index(struct apply *a, uint8_t letter, struct bytes text, uint32_t node)
 {
     struct external_node_key key;
     uint8_t row[sizeof(node)];
     put_u32(row, node);
-    return text.len == 0 ? ERR_OK
-                         : table_put(a->txn, TABLE_NODES, external_node_key_of(&key, letter, text),
-                                     bytes_of(row, sizeof(row)));
+    return text.len == 0
+               ? ERR_OK
+               : table_put(a->txn, TABLE_NODES, external_node_index_key(&key, letter, text),
+                           bytes_of(row, sizeof(row)));
 }
 
 /* Deletes the stored network coordinate of a node that is being removed or renamed. */
-static enum err forget_coordinate(struct apply *a, uint32_t node)
+static enum err delete_node_coordinate(struct apply *a, uint32_t node)
 {
     uint8_t key[sizeof(node)];
     struct bytes row;
@@ -272,31 +278,31 @@ enum err external_node_store(struct apply *a, const struct external_node_node *n
     struct external_node_node old;
     bool is_renamed = external_node_get(a->txn, node->node, &old, NULL) == ERR_OK &&
                       !bytes_eq(old.name, node->name);
-    enum err err = is_renamed ? forget_coordinate(a, node->node) : ERR_OK;
+    enum err err = is_renamed ? delete_node_coordinate(a, node->node) : ERR_OK;
     if (err == ERR_OK) {
-        err = unlist_node(a, node->node);
+        err = remove_node_from_indexes(a, node->node);
     }
     if (err == ERR_NOT_FOUND) {
-        err = count_node(a, node->node, true);
+        err = update_node_counts(a, node->node, true);
     }
     TRY(err);
-    TRY(list_node(a, EXTERNAL_NODE_BY_NAME, node->name, node->node));
-    TRY(list_node(a, EXTERNAL_NODE_BY_ID, node->id, node->node));
+    TRY(add_node_to_index(a, EXTERNAL_NODE_BY_NAME, node->name, node->node));
+    TRY(add_node_to_index(a, EXTERNAL_NODE_BY_ID, node->id, node->node));
     buf_clear(a->record);
     TRY(external_node_encode(node, a->record));
-    return apply_put(a, TABLE_NODES, key_of_number(node->node, key), buf_bytes(a->record));
+    return apply_put(a, TABLE_NODES, node_row_key(node->node, key), buf_bytes(a->record));
 }
 
 enum err external_node_remove(struct apply *a, uint32_t node)
 {
     uint8_t key[NUMBER_KEY_BYTES];
-    enum err err = unlist_node(a, node);
+    enum err err = remove_node_from_indexes(a, node);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    TRY(count_node(a, node, false));
-    TRY(forget_coordinate(a, node));
-    return apply_delete(a, TABLE_NODES, key_of_number(node, key));
+    TRY(update_node_counts(a, node, false));
+    TRY(delete_node_coordinate(a, node));
+    return apply_delete(a, TABLE_NODES, node_row_key(node, key));
 }
 
 enum err external_node_apply(struct apply *a, uint16_t kind, struct bytes body)
@@ -310,7 +316,7 @@ enum err external_node_apply(struct apply *a, uint16_t kind, struct bytes body)
     }
     TRY(apply_body_open(body, &r));
     if (external_node_decode(body, &node) != ERR_OK || !registry_is_outside(node.node) ||
-        external_node_check(&node, &reason) != ERR_OK) {
+        external_node_validate(&node, &reason) != ERR_OK) {
         return apply_refuse(a, ERR_BAD_INPUT, reason);
     }
     enum err err = external_node_number_by_name(a->txn, node.name, &other);

@@ -49,8 +49,8 @@ struct external_node_node {
 
 /* Validates an external node. On ERR_BAD_INPUT or ERR_TOO_LARGE, `*ret_reason` is a static string
  * that names the violated rule. */
-ERR_CHECKED enum err external_node_check(const struct external_node_node *node,
-                                         const char **ret_reason);
+ERR_CHECKED enum err external_node_validate(const struct external_node_node *node,
+                                            const char **ret_reason);
 /* Appends the node's row to `to`. Returns ERR_FULL if the buffer is full. */
 ERR_CHECKED enum err external_node_encode(const struct external_node_node *node, struct buf *to);
 /* Decodes a node's row. The result's slices point into `row`. Returns ERR_CORRUPT if it is

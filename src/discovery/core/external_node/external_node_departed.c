@@ -13,8 +13,8 @@ enum err external_node_is_agent(struct table_txn *txn, uint32_t node, bool *ret_
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err left_decode(struct bytes row, clk_ms *ret_time_ms,
-                            struct external_node_node *ret_node)
+static enum err decode_departure_row(struct bytes row, clk_ms *ret_time_ms,
+                                     struct external_node_node *ret_node)
 {
     struct reader r = reader_of(row);
     *ret_time_ms = read_u64(&r);
@@ -23,7 +23,7 @@ static enum err left_decode(struct bytes row, clk_ms *ret_time_ms,
                : ERR_CORRUPT;
 }
 
-static enum err left_keep_bound(struct apply *a)
+static enum err evict_oldest_departure(struct apply *a)
 {
     struct external_node_key oldest = {.len = 0};
     uint64_t lowest = UINT64_MAX;
@@ -33,10 +33,10 @@ static enum err left_keep_bound(struct apply *a)
     while (err == ERR_OK) {
         struct external_node_node node;
         clk_ms time_ms = 0;
-        err = left_decode(scan.value, &time_ms, &node);
+        err = decode_departure_row(scan.value, &time_ms, &node);
         if (err == ERR_OK && node.modify_index < lowest) {
             lowest = node.modify_index;
-            (void)external_node_key_of(&oldest, EXTERNAL_NODE_LEFT_LETTER, node.name);
+            (void)external_node_index_key(&oldest, EXTERNAL_NODE_LEFT_LETTER, node.name);
         }
         count++;
         if (err == ERR_OK) {
@@ -52,7 +52,7 @@ static enum err left_keep_bound(struct apply *a)
                : ERR_OK;
 }
 
-enum err external_node_left_note(struct apply *a, uint32_t node)
+enum err external_node_record_departure(struct apply *a, uint32_t node)
 {
     struct external_node_node old;
     struct external_node_key key;
@@ -66,25 +66,25 @@ enum err external_node_left_note(struct apply *a, uint32_t node)
     write_u64(&w, a->time_ms);
     TRY(w.err);
     TRY(external_node_encode(&bare, a->record));
-    struct bytes name = external_node_key_of(&key, EXTERNAL_NODE_LEFT_LETTER, old.name);
+    struct bytes name = external_node_index_key(&key, EXTERNAL_NODE_LEFT_LETTER, old.name);
     TRY(apply_put(a, TABLE_NODES, name, buf_bytes(a->record)));
-    return left_keep_bound(a);
+    return evict_oldest_departure(a);
 }
 
-static enum err left_get(struct table_txn *txn, struct bytes name, struct external_node_key *key,
-                         struct bytes *ret_row)
+static enum err get_departure_row(struct table_txn *txn, struct bytes name,
+                                  struct external_node_key *key, struct bytes *ret_row)
 {
     return name.len > EXTERNAL_NODE_NAME_MAX
                ? ERR_NOT_FOUND
                : table_get(txn, TABLE_NODES,
-                           external_node_key_of(key, EXTERNAL_NODE_LEFT_LETTER, name), ret_row);
+                           external_node_index_key(key, EXTERNAL_NODE_LEFT_LETTER, name), ret_row);
 }
 
-enum err external_node_left_forget(struct apply *a, struct bytes name)
+enum err external_node_clear_departure(struct apply *a, struct bytes name)
 {
     struct external_node_key key;
     struct bytes row;
-    enum err err = left_get(a->txn, name, &key, &row);
+    enum err err = get_departure_row(a->txn, name, &key, &row);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
@@ -93,13 +93,13 @@ enum err external_node_left_forget(struct apply *a, struct bytes name)
 
 /* Converts the row of a departed agent to a struct member. Returns ERR_NOT_FOUND if the record has
  * expired or another node now has the name. */
-static enum err left_as_member(struct table_txn *txn, struct bytes row, clk_ms now_ms,
-                               struct member *ret_member)
+static enum err departure_row_to_member(struct table_txn *txn, struct bytes row, clk_ms now_ms,
+                                        struct member *ret_member)
 {
     struct external_node_node node;
     struct member heir;
     clk_ms time_ms = 0;
-    enum err err = left_decode(row, &time_ms, &node);
+    enum err err = decode_departure_row(row, &time_ms, &node);
     if (err != ERR_OK || now_ms >= time_ms + EXTERNAL_NODE_LEFT_MS) {
         return err == ERR_OK ? ERR_NOT_FOUND : err;
     }
@@ -112,13 +112,13 @@ static enum err left_as_member(struct table_txn *txn, struct bytes row, clk_ms n
     return ERR_OK;
 }
 
-enum err external_node_left_find(struct table_txn *txn, struct bytes name, clk_ms now_ms,
-                                 struct member *ret_member)
+enum err external_node_find_departed(struct table_txn *txn, struct bytes name, clk_ms now_ms,
+                                     struct member *ret_member)
 {
     struct external_node_key key;
     struct bytes row;
-    TRY(left_get(txn, name, &key, &row));
-    return left_as_member(txn, row, now_ms, ret_member);
+    TRY(get_departure_row(txn, name, &key, &row));
+    return departure_row_to_member(txn, row, now_ms, ret_member);
 }
 
 enum err external_node_left_each(struct table_txn *txn, clk_ms now_ms, member_visit_fn *visit,
@@ -129,7 +129,7 @@ enum err external_node_left_each(struct table_txn *txn, clk_ms now_ms, member_vi
     enum err scanned = table_scan(&scan, txn, TABLE_NODES, bytes_of(LEFT_PREFIX, 1));
     while (err == ERR_OK && scanned == ERR_OK) {
         struct member member;
-        err = left_as_member(txn, scan.value, now_ms, &member);
+        err = departure_row_to_member(txn, scan.value, now_ms, &member);
         if (err == ERR_OK) {
             err = visit(context, &member);
         } else if (err == ERR_NOT_FOUND) {

@@ -23,15 +23,15 @@ ERR_CHECKED enum err external_node_is_agent(struct table_txn *txn, uint32_t node
 
 /* Records that an agent has left. Call it before the node is removed. Reports a change of
  * TABLE_NODES. Returns ERR_NOT_FOUND if the node does not exist, and the errors of apply_put. */
-ERR_CHECKED enum err external_node_left_note(struct apply *a, uint32_t node);
+ERR_CHECKED enum err external_node_record_departure(struct apply *a, uint32_t node);
 /* Deletes the record that the agent with this name has left. Does nothing if there is no record. */
-ERR_CHECKED enum err external_node_left_forget(struct apply *a, struct bytes name);
+ERR_CHECKED enum err external_node_clear_departure(struct apply *a, struct bytes name);
 
 /* Finds an agent that left within the last EXTERNAL_NODE_LEFT_MS and whose name is not in use
  * again. The result has the state MEMBER_LEFT. Can return ERR_NOT_FOUND, ERR_CORRUPT or ERR_IO. */
-ERR_CHECKED enum err external_node_left_find(struct table_txn *txn, struct bytes name,
-                                             clk_ms now_ms, struct member *ret_member);
-/* Visits, in name order, all departed agents that external_node_left_find would find. */
+ERR_CHECKED enum err external_node_find_departed(struct table_txn *txn, struct bytes name,
+                                                 clk_ms now_ms, struct member *ret_member);
+/* Visits, in name order, all departed agents that external_node_find_departed would find. */
 ERR_CHECKED enum err external_node_left_each(struct table_txn *txn, clk_ms now_ms,
                                              member_visit_fn *visit, void *context);
 

@@ -16,6 +16,7 @@ struct external_node_key {
 
 /* Builds an index key from `letter` and `text` in lower case. Requires text.len <=
  * EXTERNAL_NODE_NAME_MAX. The result points into `key`. */
-struct bytes external_node_key_of(struct external_node_key *key, uint8_t letter, struct bytes text);
+struct bytes external_node_index_key(struct external_node_key *key, uint8_t letter,
+                                     struct bytes text);
 
 #endif

@@ -51,46 +51,46 @@ enum err external_node_any_find(struct table_txn *txn, struct bytes name, struct
 
 /* State for merging cluster members into a scan of external nodes by name. `members` holds the
  * members not yet visited, with the next member to visit at the end. */
-struct name_merge {
+struct node_name_merge {
     struct table_txn *txn;
     struct bytes from; /* the first key of the current batch */
     member_visit_fn *visit;
     void *context;
     size_t count;
 
-    struct waiting_member {
+    struct unvisited_member {
         uint32_t node;
         struct bytes name; /* borrowed from the transaction */
     } members[MEMBER_COUNT_MAX];
 };
 
 /* Compares the member's name key with `key`, like bytes_cmp. */
-static int compare_waiting(const struct waiting_member *member, struct bytes key)
+static int compare_member_to_key(const struct unvisited_member *member, struct bytes key)
 {
-    struct external_node_key room;
-    return bytes_cmp(external_node_key_of(&room, EXTERNAL_NODE_BY_NAME, member->name), key);
+    struct external_node_key buffer;
+    return bytes_cmp(external_node_index_key(&buffer, EXTERNAL_NODE_BY_NAME, member->name), key);
 }
 
-static enum err queue_member(void *context, const struct member *member)
+static enum err insert_member_sorted(void *context, const struct member *member)
 {
-    struct name_merge *merge = context;
-    struct external_node_key room;
+    struct node_name_merge *merge = context;
+    struct external_node_key buffer;
     if (member->name.len > MEMBER_NAME_MAX || merge->count == MEMBER_COUNT_MAX) {
         return ERR_CORRUPT;
     }
-    struct bytes key = external_node_key_of(&room, EXTERNAL_NODE_BY_NAME, member->name);
+    struct bytes key = external_node_index_key(&buffer, EXTERNAL_NODE_BY_NAME, member->name);
     if (bytes_cmp(key, merge->from) < 0) {
         return ERR_OK;
     }
     size_t at = merge->count++;
-    for (; at > 0 && compare_waiting(&merge->members[at - 1], key) < 0; at--) {
+    for (; at > 0 && compare_member_to_key(&merge->members[at - 1], key) < 0; at--) {
         merge->members[at] = merge->members[at - 1];
     }
-    merge->members[at] = (struct waiting_member){member->node, member->name};
+    merge->members[at] = (struct unvisited_member){member->node, member->name};
     return ERR_OK;
 }
 
-static enum err visit_number(const struct name_merge *merge, uint32_t node)
+static enum err visit_node_by_number(const struct node_name_merge *merge, uint32_t node)
 {
     struct member member;
     enum err err = external_node_any_get(merge->txn, node, &member);
@@ -102,17 +102,17 @@ static enum err visit_number(const struct name_merge *merge, uint32_t node)
 
 /* Visits the remaining members that sort before `key`, or all remaining members if `key` is
  * NULL. */
-static enum err visit_members_before(struct name_merge *merge, const struct bytes *key)
+static enum err visit_members_before(struct node_name_merge *merge, const struct bytes *key)
 {
     while (merge->count > 0 &&
-           (key == NULL || compare_waiting(&merge->members[merge->count - 1], *key) < 0)) {
-        TRY(visit_number(merge, merge->members[--merge->count].node));
+           (key == NULL || compare_member_to_key(&merge->members[merge->count - 1], *key) < 0)) {
+        TRY(visit_node_by_number(merge, merge->members[--merge->count].node));
     }
     return ERR_OK;
 }
 
-static enum err visit_named(struct name_merge *merge, struct table_mark *mark,
-                            const struct table_scan *scan)
+static enum err visit_name_index_row(struct node_name_merge *merge, struct table_mark *mark,
+                                     const struct table_scan *scan)
 {
     enum err err = visit_members_before(merge, &scan->key);
     if (err != ERR_OK || scan->value.len != sizeof(uint32_t)) {
@@ -122,23 +122,23 @@ static enum err visit_named(struct name_merge *merge, struct table_mark *mark,
         table_mark_set(mark, scan->key);
         return ERR_INCOMPLETE;
     }
-    bool is_hidden =
-        merge->count > 0 && compare_waiting(&merge->members[merge->count - 1], scan->key) == 0;
-    return is_hidden ? ERR_OK : visit_number(merge, get_u32(scan->value.data));
+    bool is_hidden = merge->count > 0 &&
+                     compare_member_to_key(&merge->members[merge->count - 1], scan->key) == 0;
+    return is_hidden ? ERR_OK : visit_node_by_number(merge, get_u32(scan->value.data));
 }
 
 enum err external_node_any_each(struct table_txn *txn, member_visit_fn *visit, void *context)
 {
     const uint8_t letter = EXTERNAL_NODE_BY_NAME;
     struct table_mark *mark = table_mark_of(txn, TABLE_NODES);
-    struct name_merge merge = {.txn = txn, .visit = visit, .context = context};
+    struct node_name_merge merge = {.txn = txn, .visit = visit, .context = context};
     struct table_scan scan;
     merge.from = mark != NULL ? bytes_of(mark->key, mark->len) : bytes_of(NULL, 0);
-    TRY(member_each(txn, queue_member, &merge));
+    TRY(member_each(txn, insert_member_sorted, &merge));
     enum err scanned = table_scan_from(&scan, txn, TABLE_NODES, bytes_of(&letter, 1), merge.from);
     enum err err = ERR_OK;
     while (err == ERR_OK && scanned == ERR_OK) {
-        err = visit_named(&merge, mark, &scan);
+        err = visit_name_index_row(&merge, mark, &scan);
         scanned = table_scan_next(&scan);
     }
     table_scan_end(&scan);

@@ -143,7 +143,7 @@ static enum err sync_departed_agent(struct catalog *c, struct bytes key)
     struct bytes row;
     enum err err = table_get(c->replicated, TABLE_NODES, key, &row);
     if (err == ERR_NOT_FOUND) {
-        return external_node_left_forget(&c->a, bytes_from(key, 1));
+        return external_node_clear_departure(&c->a, bytes_from(key, 1));
     }
     buf_clear(&c->source);
     TRY(err);

@@ -310,7 +310,8 @@ static void let_agent_leave(struct world *w, const char *name)
 static bool has_left(struct world *w, const char *name, clk_ms later_ms)
 {
     struct member member;
-    return external_node_left_find(&w->txn, str(name), w->time_ms + later_ms, &member) == ERR_OK;
+    return external_node_find_departed(&w->txn, str(name), w->time_ms + later_ms, &member) ==
+           ERR_OK;
 }
 
 static void the_last_agents_that_have_left_are_remembered_for_a_day(void **state)
