@@ -35,7 +35,7 @@ enum {
 struct unstable_instance {
     struct map_node by_id;
     struct list link;
-    struct flap flap;
+    struct flap_history flap;
     clk_ms held_until_ms;
     enum discovery_ejection_reason ejected;
     bool has_flapping_check;
@@ -257,7 +257,7 @@ static enum err update_instance_flap_state(void *context, const struct registry_
     }
     unstable->was_scanned = s->is_whole;
     unstable->ejected = ejected;
-    if (flap_see(&unstable->flap, &w->cfg, failing, s->now)) {
+    if (flap_record_health(&unstable->flap, &w->cfg, failing, s->now)) {
         unstable->held_until_ms =
             loop_wall_ms(w->discovery->loop) + (unstable->flap.until - s->now) / CLK_MS(1);
     }
@@ -311,7 +311,7 @@ static void update_system_checks(const struct service_health_scan *s)
         char text[SYSTEM_CHECK_TEXT_MAX];
         struct unstable_instance *unstable = CONTAINER_OF(link, struct unstable_instance, link);
         bool holds = unstable->was_scanned && flap_is_held(&unstable->flap, &w->cfg, s->now) &&
-                     flap_may_hold(held, s->serving);
+                     flap_may_hold_another(held, s->serving);
         bool ejects =
             unstable->was_scanned && unstable->ejected != DISCOVERY_NOT_EJECTED && s->serving > 0;
         held += holds ? 1 : 0;
@@ -502,7 +502,7 @@ static void refresh_monitored_service(struct discovery_flap_monitor *w,
         if (!closing && (unstable->has_flapping_check || unstable->has_ejection_check ||
                          is_flapping_or_ejected(w, unstable, now))) {
             request_service_scan(w, service);
-        } else if (closing || flap_is_calm(&unstable->flap, &w->cfg, now)) {
+        } else if (closing || flap_history_is_expired(&unstable->flap, &w->cfg, now)) {
             untrack_unstable_instance(w, unstable);
         }
     }

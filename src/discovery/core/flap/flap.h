@@ -33,7 +33,7 @@ struct flap_cfg {
 };
 
 /* The flap history of one instance. All zeros means healthy with no failures so far. */
-struct flap {
+struct flap_history {
     bool failing;
     uint32_t growth; /* multiplier of the last hold's duration; 0 if there was no hold */
     uint64_t count;  /* number of falls (changes from healthy to failing) */
@@ -45,13 +45,15 @@ struct flap {
 
 /* Records the instance's current health. Returns true if this starts a hold (a period out of
  * rotation). */
-bool flap_see(struct flap *flap, const struct flap_cfg *cfg, bool failing, clk_ns now);
-bool flap_is_held(const struct flap *flap, const struct flap_cfg *cfg, clk_ns now);
+bool flap_record_health(struct flap_history *flap, const struct flap_cfg *cfg, bool failing,
+                        clk_ns now);
+bool flap_is_held(const struct flap_history *flap, const struct flap_cfg *cfg, clk_ns now);
 /* True if no past failure or hold matters any more, so that the history can be discarded. */
-bool flap_is_calm(const struct flap *flap, const struct flap_cfg *cfg, clk_ns now);
+bool flap_history_is_expired(const struct flap_history *flap, const struct flap_cfg *cfg,
+                             clk_ns now);
 /* True if one more instance may be held out of rotation, given that `held` instances already are
  * and `serving` others take their requests. The last instances are never held, and at most half
  * are, because overload is what makes many instances flap together. */
-bool flap_may_hold(size_t held, size_t serving);
+bool flap_may_hold_another(size_t held, size_t serving);
 
 #endif

@@ -5,17 +5,17 @@
 static const struct flap_cfg CFG = {.falls = 3, .window = CLK_S(60), .hold = CLK_S(10)};
 
 /* It fails at this second, and is well again at once. */
-static bool blink(struct flap *flap, const struct flap_cfg *cfg, uint64_t second)
+static bool blink(struct flap_history *flap, const struct flap_cfg *cfg, uint64_t second)
 {
-    bool begins = flap_see(flap, cfg, true, CLK_S(second));
-    assert_false(flap_see(flap, cfg, false, CLK_S(second)));
+    bool begins = flap_record_health(flap, cfg, true, CLK_S(second));
+    assert_false(flap_record_health(flap, cfg, false, CLK_S(second)));
     return begins;
 }
 
 static void the_fall_that_is_one_too_many_begins_a_hold(void **state)
 {
     (void)state;
-    struct flap flap = {0};
+    struct flap_history flap = {0};
     assert_false(blink(&flap, &CFG, 100));
     assert_false(blink(&flap, &CFG, 130));
     assert_false(flap_is_held(&flap, &CFG, CLK_S(159)));
@@ -28,7 +28,7 @@ static void the_fall_that_is_one_too_many_begins_a_hold(void **state)
 static void falls_that_are_far_apart_are_no_flapping(void **state)
 {
     (void)state;
-    struct flap flap = {0};
+    struct flap_history flap = {0};
     for (uint64_t second = 0; second < 10000; second += 31) {
         assert_false(blink(&flap, &CFG, second));
     }
@@ -37,18 +37,18 @@ static void falls_that_are_far_apart_are_no_flapping(void **state)
 static void failing_for_long_is_one_fall(void **state)
 {
     (void)state;
-    struct flap flap = {0};
+    struct flap_history flap = {0};
     for (uint64_t second = 0; second < 200; second += 2) {
-        assert_false(flap_see(&flap, &CFG, true, CLK_S(second)));
+        assert_false(flap_record_health(&flap, &CFG, true, CLK_S(second)));
     }
 }
 
 static void a_burst_within_a_second_is_one_fall(void **state)
 {
     (void)state;
-    struct flap flap = {0};
+    struct flap_history flap = {0};
     for (uint64_t ms = 0; ms < 2000; ms += 10) {
-        assert_false(flap_see(&flap, &CFG, ms % 20 == 0, CLK_MS(ms)));
+        assert_false(flap_record_health(&flap, &CFG, ms % 20 == 0, CLK_MS(ms)));
     }
     assert_true(blink(&flap, &CFG, 2));
 }
@@ -57,7 +57,7 @@ static void holds_double_up_to_a_bound_and_falls_do_not_prolong_them(void **stat
 {
     (void)state;
     static const uint64_t lengths[] = {10, 20, 40, 80, 160, 160, 160};
-    struct flap flap = {0};
+    struct flap_history flap = {0};
     uint64_t second = 2;
     assert_false(blink(&flap, &CFG, 0));
     assert_false(blink(&flap, &CFG, 1));
@@ -74,14 +74,14 @@ static void holds_double_up_to_a_bound_and_falls_do_not_prolong_them(void **stat
 static void a_quiet_window_after_the_hold_forgets_all(void **state)
 {
     (void)state;
-    struct flap flap = {0};
+    struct flap_history flap = {0};
     for (uint64_t begin = 0; begin < 200; begin += 73) {
         assert_false(blink(&flap, &CFG, begin));
         assert_false(blink(&flap, &CFG, begin + 1));
         assert_true(blink(&flap, &CFG, begin + 2));
         assert_int_equal(flap.until, CLK_S(begin + 12));
-        assert_false(flap_is_calm(&flap, &CFG, CLK_S(begin + 72)));
-        assert_true(flap_is_calm(&flap, &CFG, CLK_S(begin + 73)));
+        assert_false(flap_history_is_expired(&flap, &CFG, CLK_S(begin + 72)));
+        assert_true(flap_history_is_expired(&flap, &CFG, CLK_S(begin + 73)));
     }
 }
 
@@ -89,7 +89,7 @@ static void the_most_falls_fit_and_switching_off_ends_a_hold(void **state)
 {
     (void)state;
     struct flap_cfg cfg = {.falls = FLAP_FALLS_MAX, .window = CLK_S(60), .hold = CLK_S(10)};
-    struct flap flap = {0};
+    struct flap_history flap = {0};
     for (uint64_t second = 1; second <= FLAP_FALLS_MAX; second++) {
         assert_int_equal(blink(&flap, &cfg, second), second == FLAP_FALLS_MAX);
     }
@@ -101,10 +101,10 @@ static void the_most_falls_fit_and_switching_off_ends_a_hold(void **state)
 static void no_more_are_held_than_serve(void **state)
 {
     (void)state;
-    assert_false(flap_may_hold(0, 0));
-    assert_true(flap_may_hold(0, 1));
-    assert_false(flap_may_hold(1, 1));
-    assert_true(flap_may_hold(4, 5));
+    assert_false(flap_may_hold_another(0, 0));
+    assert_true(flap_may_hold_another(0, 1));
+    assert_false(flap_may_hold_another(1, 1));
+    assert_true(flap_may_hold_another(4, 5));
 }
 
 int main(void)
