@@ -19,8 +19,8 @@ bool health_is_soft(const struct health *health)
 
 /* Builds a registry_check from an owned check, to pass to the discovery module. Only some of the
  * fields are filled in. */
-static struct registry_check check_of(const struct owned *owned, enum registry_status status,
-                                      struct bytes output)
+static struct registry_check to_registry_check(const struct owned *owned,
+                                               enum registry_status status, struct bytes output)
 {
     return (struct registry_check){.node = owned->node,
                                    .id = bytes_of_str(owned->id),
@@ -34,7 +34,7 @@ static struct registry_check check_of(const struct owned *owned, enum registry_s
 
 enum err health_soft_judge(struct owned *owned, enum registry_status status, struct bytes output)
 {
-    const struct registry_check check = check_of(owned, status, output);
+    const struct registry_check check = to_registry_check(owned, status, output);
     return discovery_judge(owned->health->node, &check);
 }
 
@@ -42,14 +42,14 @@ enum err health_soft_begin_ttl(struct owned *owned)
 {
     size_t len = owned->output_len == SIZE_MAX ? 0 : owned->output_len;
     const struct registry_check check =
-        check_of(owned, owned->status, bytes_of(owned->output, len));
+        to_registry_check(owned, owned->status, bytes_of(owned->output, len));
     return discovery_begin_ttl(owned->health->node, &check);
 }
 
 bool health_soft_reap(struct owned *owned)
 {
-    struct registry_check check = check_of(owned, owned->status, bytes_of(NULL, 0));
-    /* The key of a Eureka instance includes its service. check_of omits the service, so a
+    struct registry_check check = to_registry_check(owned, owned->status, bytes_of(NULL, 0));
+    /* The key of a Eureka instance includes its service. to_registry_check omits the service, so a
      * passing probe does not renew the instance's lease. */
     check.service = bytes_of_str(owned->service);
     return discovery_reap_ap_instance(owned->health->node, &check);
@@ -64,7 +64,7 @@ bool health_is_note(struct bytes output)
 
 void health_note_unstored(struct owned *owned, bool fails)
 {
-    const struct registry_check check = check_of(owned, REGISTRY_CRITICAL, UNSTORED);
+    const struct registry_check check = to_registry_check(owned, REGISTRY_CRITICAL, UNSTORED);
     if (fails && !owned->is_noted) {
         owned->is_noted = discovery_judge(owned->health->node, &check) == ERR_OK;
     } else if (!fails && owned->is_noted) {
@@ -75,18 +75,18 @@ void health_note_unstored(struct owned *owned, bool fails)
 
 /* ---- copying results to the Raft log --------------------------------------------------------- */
 
-struct copying {
+struct check_log_copy {
     struct owned *owned;
     struct registry_check shown;
     struct buf body; /* the update command; empty if the log needs no update */
 };
 
-static enum err compare_with_log(void *context, struct table_txn *strong)
+static enum err encode_update_if_log_differs(void *context, struct table_txn *replicated)
 {
-    struct copying *copying = context;
+    struct check_log_copy *copying = context;
     const struct registry_check *shown = &copying->shown;
     struct registry_check stored;
-    enum err err = registry_check_get(strong, shown->node, shown->id, &stored);
+    enum err err = registry_check_get(replicated, shown->node, shown->id, &stored);
     if (err != ERR_OK || stored.create_index != shown->create_index ||
         (stored.status == shown->status && bytes_eq(stored.output, shown->output))) {
         return err;
@@ -98,29 +98,29 @@ static enum err compare_with_log(void *context, struct table_txn *strong)
     return registry_update_encode(&update, &copying->body);
 }
 
-static enum err find_shown(void *context, struct table_txn *catalog)
+static enum err compare_catalog_check_with_log(void *context, struct table_txn *catalog)
 {
-    struct copying *copying = context;
+    struct check_log_copy *copying = context;
     const struct owned *owned = copying->owned;
     TRY(registry_check_get(catalog, owned->node, bytes_of_str(owned->id), &copying->shown));
     return copying->shown.owner == node_config(owned->health->node)->id
-               ? node_peek(owned->health->edge, 0, compare_with_log, copying)
+               ? node_peek(owned->health->edge, 0, encode_update_if_log_differs, copying)
                : ERR_OK;
 }
 
-static void on_copy_time(struct loop_timer *timer)
+static void on_log_copy_timer(struct loop_timer *timer)
 {
     struct owned *owned = CONTAINER_OF(timer, struct owned, copy_timer);
     struct health *health = owned->health;
-    struct copying copying = {.owned = owned};
+    struct check_log_copy copying = {.owned = owned};
     buf_init(&copying.body, (size_t)REGISTRY_OUTPUT_MAX + 4096);
-    enum err err = node_peek(health->edge, CATALOG_GROUP, find_shown, &copying);
+    enum err err = node_peek(health->edge, CATALOG_GROUP, compare_catalog_check_with_log, &copying);
     bool differs = err == ERR_OK && copying.body.len > 0;
     if (differs && owned->proposals == 0 && !node_is_cut_off(health->node)) {
         err = health_propose(owned, REGISTRY_CMD_CHECK_UPDATE, &copying.body, NULL, NULL);
     }
     if (differs || err == ERR_FULL) { /* Check again later that the update has reached the log. */
-        loop_timer_after(health->loop, timer, COPY_AGAIN, on_copy_time);
+        loop_timer_after(health->loop, timer, COPY_AGAIN, on_log_copy_timer);
     }
     buf_done(&copying.body);
 }
@@ -129,6 +129,6 @@ void health_copy_to_log(struct owned *owned)
 {
     struct loop *loop = owned->health->loop;
     if (health_is_soft(owned->health)) {
-        loop_timer_set(loop, &owned->copy_timer, loop_now(loop), on_copy_time);
+        loop_timer_set(loop, &owned->copy_timer, loop_now(loop), on_log_copy_timer);
     }
 }

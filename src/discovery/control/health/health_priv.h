@@ -66,9 +66,9 @@ struct health {
     bool all_dirty;
     struct list aliases; /* alias checks: list of struct owned */
     uint32_t alias_count;
-    bool aliases_ask; /* at least one alias check has a token */
+    bool aliases_need_tokens; /* at least one alias check has a token */
     /* log index of the last token change; 0 once that change is visible to reads */
-    uint64_t told_of_tokens;
+    uint64_t token_change_index;
 
     struct alias_watch {
         struct node_watch watch;
