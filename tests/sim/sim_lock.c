@@ -105,7 +105,7 @@ static enum err give_lease(void *context, const struct lock_session *session)
 {
     struct keeper *keeper = keeper_of(context);
     const struct session lease = {
-        .id = lock_number(&session->id), .epoch = keeper->epoch, .timeout_ms = LEASE_MS};
+        .id = lock_session_number(&session->id), .epoch = keeper->epoch, .timeout_ms = LEASE_MS};
     if (!session_lease_has(&keeper->leases, lease.id, 0)) {
         session_lease_put(&keeper->leases, &lease, sim_node_clock(context));
     }
@@ -117,7 +117,7 @@ static void keep_leases(struct sim_node *node, struct table_txn *txn)
     struct sim *sim = node->sim;
     struct keeper *keeper = keeper_of(node);
     struct session_due due;
-    CHECK(lock_sessions(txn, LOCK_OF_SESSIONS, give_lease, node) == ERR_OK);
+    CHECK(lock_each_session(txn, LOCK_OF_SESSIONS, give_lease, node) == ERR_OK);
     while (session_lease_due(&keeper->leases, sim_node_clock(node), AGAIN, &due)) {
         struct access_id id = {{0}};
         struct lock_session session;
@@ -136,7 +136,7 @@ static void look_as_keeper(struct sim *sim, struct sim_event *event)
 {
     struct sim_node *node = &sim->nodes[event->node];
     struct raft_view view;
-    struct lock_keeper known;
+    struct lock_lease_holder known;
     uint64_t count = 0;
     heap_set(&sim->events, &event->due, sim->now + LOOK_EVERY);
     if (!is_at_work(node)) {
@@ -145,7 +145,8 @@ static void look_as_keeper(struct sim *sim, struct sim_event *event)
     struct keeper *keeper = keeper_of(node);
     struct table_txn txn = sim_state_txn(node, 0, true);
     CHECK(engine_view(node->engine, 1, &view) == ERR_OK);
-    CHECK(lock_keeper_get(&txn, &known) == ERR_OK && lock_count(&txn, &count) == ERR_OK);
+    CHECK(lock_lease_holder_get(&txn, &known) == ERR_OK &&
+          lock_session_count(&txn, &count) == ERR_OK);
     bool leads = view.role == RAFT_LEADER;
     if (keeper->epoch != 0 && (leads ? known.epoch != keeper->epoch : sim_chance(sim, 2))) {
         resign_keeper(keeper);
@@ -154,7 +155,7 @@ static void look_as_keeper(struct sim *sim, struct sim_event *event)
         keep_leases(node, &txn);
     } else if (leads && count > 0 && !keeper->proposes) {
         buf_clear(&sim->scratch);
-        keeper->proposes = propose_lock(node, lock_keep_encode(node->id, &sim->scratch),
+        keeper->proposes = propose_lock(node, lock_set_lease_holder_encode(node->id, &sim->scratch),
                                         LOCK_CMD_KEEP, tag_of(sim, NULL, LOCK_ASK_KEEP));
     }
 }
@@ -176,18 +177,19 @@ static void count_on_session(struct sim *sim, struct contender *c)
 
 static void reach_keeper(struct sim *sim, struct contender *c)
 {
-    struct lock_keeper known;
+    struct lock_lease_holder known;
     struct table_txn txn = sim_state_txn(c->node, 0, true);
-    CHECK(lock_keeper_get(&txn, &known) == ERR_OK);
+    CHECK(lock_lease_holder_get(&txn, &known) == ERR_OK);
     struct sim_node *node = &sim->nodes[known.node];
     if (known.node == 0 || !is_at_work(node)) {
         return;
     }
     struct keeper *keeper = keeper_of(node);
     c->epoch = keeper->epoch;
-    c->is_ending = session_lease_was_due(&keeper->leases, lock_number(&c->id));
+    c->is_ending = session_lease_was_due(&keeper->leases, lock_session_number(&c->id));
     if (!c->is_ending) {
-        (void)session_lease_touch(&keeper->leases, lock_number(&c->id), sim_node_clock(node));
+        (void)session_lease_touch(&keeper->leases, lock_session_number(&c->id),
+                                  sim_node_clock(node));
     }
     uint64_t tag = tag_of(sim, c, LOCK_ASK_CONFIRM);
     c->step = WAITS;
@@ -201,8 +203,8 @@ static void confirm_renewal(struct sim *sim, struct contender *c)
 {
     struct table_txn txn = sim_state_txn(c->node, 0, true);
     struct lock_session session;
-    struct lock_keeper known;
-    CHECK(lock_keeper_get(&txn, &known) == ERR_OK);
+    struct lock_lease_holder known;
+    CHECK(lock_lease_holder_get(&txn, &known) == ERR_OK);
     bool is_kept = c->epoch != 0 && c->epoch == known.epoch;
     c->step = IDLE;
     if (lock_session_get(&txn, &c->id, &session) != ERR_OK || (is_kept && c->is_ending)) {
@@ -317,7 +319,7 @@ void sim_lock_applied(struct sim *sim, const struct machine_command *command,
     }
     for (size_t i = 0; i < CONTENDERS; i++) {
         struct contender *c = &sim->locks->contenders[i];
-        if (lock_number(&c->id) != get_u64(command->body.data + 1) || c->ended_at != 0) {
+        if (lock_session_number(&c->id) != get_u64(command->body.data + 1) || c->ended_at != 0) {
             continue;
         }
         c->ended_at = sim->now;
@@ -341,7 +343,7 @@ bool sim_locks_are_left(struct sim *sim)
     for (uint32_t id = 1; id <= sim->params.nodes && count == 0; id++) {
         if (is_at_work(&sim->nodes[id])) {
             struct table_txn txn = sim_state_txn(&sim->nodes[id], 0, true);
-            CHECK(lock_count(&txn, &count) == ERR_OK);
+            CHECK(lock_session_count(&txn, &count) == ERR_OK);
         }
     }
     return count > 0;

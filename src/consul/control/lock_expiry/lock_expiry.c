@@ -1,7 +1,7 @@
 /* Implements the lease manager: the controller that holds the leases of Consul sessions and ends
  * sessions.
  *
- * Each relevant change is recorded as a selection of sessions (lock_sessions), and the selected
+ * Each relevant change is recorded as a selection of sessions (lock_each_session), and the selected
  * sessions are examined after the current loop turn. A session without a lease gets a lease. A
  * session whose node or checks have failed gets an already expired lease. So a single code path
  * proposes, and retries, the end of every session. A selection may cover all sessions, so the scan
@@ -81,8 +81,8 @@ static void queue_sessions(struct lock_expiry *locks, struct bytes selection)
 
 static void queue_bound_sessions(struct lock_expiry *locks, uint32_t node, struct bytes check_id)
 {
-    struct lock_key key;
-    lock_key_bound(&key, node, check_id);
+    struct lock_row_key key;
+    lock_check_binding_prefix(&key, node, check_id);
     queue_sessions(locks, lock_key_bytes(&key));
 }
 
@@ -116,7 +116,7 @@ static void propose_lease_takeover(struct lock_expiry *locks)
     const struct node_call call = {.principal = BYTES_LITERAL("system:sessions")};
     struct buf body;
     buf_init(&body, COMMAND_MAX);
-    enum err err = lock_keep_encode(node_config(locks->controller.node)->id, &body);
+    enum err err = lock_set_lease_holder_encode(node_config(locks->controller.node)->id, &body);
     if (err == ERR_OK) {
         err = controller_propose(&locks->controller, &call, LOCK_CMD_KEEP, buf_bytes(&body),
                                  on_lease_takeover);
@@ -168,24 +168,24 @@ static void on_renewal_request(struct lanes_handler *handler, struct lanes_at fr
 static enum err has_session_failed(struct lock_expiry *locks, const struct lock_session *session,
                                    bool *ret_failed)
 {
-    struct lock_verdict verdict;
-    struct lock_verdict in_log = {.flaw = LOCK_NO_NODE};
-    enum err err = lock_judge(locks->catalog, session, &verdict);
-    if (err == ERR_OK && verdict.flaw >= LOCK_NO_CHECK) {
+    struct lock_session_validity verdict;
+    struct lock_session_validity in_log = {.fault = LOCK_NO_NODE};
+    enum err err = lock_validate_session(locks->catalog, session, &verdict);
+    if (err == ERR_OK && verdict.fault >= LOCK_NO_CHECK) {
         /* Confirm against the replicated state, because after a burst of changes the catalog needs
          * several transactions to catch up. */
-        err = lock_judge(locks->replicated, session, &in_log);
+        err = lock_validate_session(locks->replicated, session, &in_log);
     }
-    *ret_failed = verdict.flaw == LOCK_UNSEEN
+    *ret_failed = verdict.fault == LOCK_NODE_UNREACHABLE
                       ? locks->unreachable_since[session->node] == CLK_NEVER
-                      : verdict.flaw != LOCK_WELL && in_log.flaw >= LOCK_CRITICAL;
+                      : verdict.fault != LOCK_SESSION_VALID && in_log.fault >= LOCK_CRITICAL;
     return err;
 }
 
 static enum err update_session_lease(void *context, const struct lock_session *session)
 {
     struct lock_expiry *locks = context;
-    struct session lease = {.id = lock_number(&session->id), .epoch = locks->epoch};
+    struct session lease = {.id = lock_session_number(&session->id), .epoch = locks->epoch};
     bool failed = false;
     enum err err = has_session_failed(locks, session, &failed);
     if (err != ERR_OK || session_lease_was_due(&locks->keep.leases, lease.id)) {
@@ -252,8 +252,8 @@ static enum err scan_next_selection(struct lock_expiry *locks)
 {
     struct reader due = reader_of(bytes_from(buf_bytes(&locks->due), locks->due_at));
     locks->replicated->mark = &locks->mark;
-    enum err err = lock_sessions(locks->replicated, read_blob(&due, LOCK_KEY_MAX),
-                                 update_session_lease, locks);
+    enum err err = lock_each_session(locks->replicated, read_blob(&due, LOCK_KEY_MAX),
+                                     update_session_lease, locks);
     locks->replicated->mark = NULL;
     if (err == ERR_OK) {
         locks->due_at = locks->due.len - reader_left(&due);
@@ -284,12 +284,12 @@ static enum err scan_queued_sessions(void *context, struct table_txn *catalog)
 static enum err scan_as_leader(void *context, struct table_txn *strong)
 {
     struct lock_expiry *locks = context;
-    struct lock_keeper manager;
+    struct lock_lease_holder manager;
     uint64_t count = 0;
     locks->replicated = strong;
     TRY(require_applied_index(strong, locks->notified_index));
-    TRY(lock_keeper_get(strong, &manager));
-    TRY(lock_count(strong, &count));
+    TRY(lock_lease_holder_get(strong, &manager));
+    TRY(lock_session_count(strong, &count));
     if (locks->epoch != 0 && locks->epoch == manager.epoch) {
         return node_peek(locks->controller.edge, CATALOG_GROUP, scan_queued_sessions, locks);
     }

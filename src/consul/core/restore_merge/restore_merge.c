@@ -203,14 +203,15 @@ static enum err merge_end_sessions(struct merge_state *self)
 {
     struct table_allowance all = {UINT32_MAX, UINT64_MAX};
     struct access_id id;
-    enum err err = lock_tidy(&self->a, &all);
+    enum err err = lock_collect_garbage(&self->a, &all);
     while (err == ERR_OK) {
-        err = lock_sessions(self->a.txn, LOCK_OF_SESSIONS, find_first_session, &id);
+        err = lock_each_session(self->a.txn, LOCK_OF_SESSIONS, find_first_session, &id);
         if (err != ERR_CANCELED) {
             break;
         }
         do {
-            err = apply_nested_command(self, lock_end_encode(lock_number(&id), 0, &self->body),
+            err = apply_nested_command(self,
+                                       lock_end_encode(lock_session_number(&id), 0, &self->body),
                                        lock_apply, LOCK_CMD_END);
         } while (err == ERR_OK && self->verdict.value == LOCK_UNFINISHED);
     }
@@ -227,7 +228,7 @@ static enum err merge_remove_queries(struct merge_state *self)
             break;
         }
         err = apply_nested_command(self, prepared_query_remove_encode(&id, &self->body),
-                                   lock_apply_query, PREPARED_QUERY_CMD_REMOVE);
+                                   lock_apply_prepared_query, PREPARED_QUERY_CMD_REMOVE);
         if (err == ERR_OK && self->verdict.err != ERR_OK) {
             err = ERR_CORRUPT;
         }
@@ -447,7 +448,8 @@ static enum err merge_session(struct merge_state *self, const struct restore_ite
                                          BYTES_LITERAL("the session's node does not exist"))
                    : err;
     }
-    return apply_item_command(self, item, lock_create_on(node.node, item->body, &self->body),
+    return apply_item_command(self, item,
+                              lock_reencode_create_for_node(node.node, item->body, &self->body),
                               lock_apply, LOCK_CMD_CREATE);
 }
 
@@ -492,8 +494,8 @@ static enum err merge_item(struct merge_state *self, struct bytes text)
     case RESTORE_KEY:
         return merge_key(self, &item);
     case RESTORE_QUERY:
-        return apply_item_command(self, &item, buf_append(&self->body, item.body), lock_apply_query,
-                                  PREPARED_QUERY_CMD_CREATE);
+        return apply_item_command(self, &item, buf_append(&self->body, item.body),
+                                  lock_apply_prepared_query, PREPARED_QUERY_CMD_CREATE);
     case RESTORE_ACCESS:
         return merge_acl_item(self, &item);
     case RESTORE_NEEDED:

@@ -131,10 +131,10 @@ static enum err run_ops(struct txn_execution *run)
 
 static enum err end_failed_sessions(struct txn_execution *run)
 {
-    struct table_allowance left = {LOCK_AT_ONCE, LOCK_AT_ONCE_BYTES};
+    struct table_allowance left = {LOCK_RELEASE_BATCH, LOCK_RELEASE_BATCH_BYTES};
     for (uint32_t i = 0; i < run->at; i++) {
         if (run->nodes[i] != 0 && (i == 0 || run->nodes[i] != run->nodes[i - 1])) {
-            TRY(lock_end_failed(&run->a, run->nodes[i], &left));
+            TRY(lock_end_failed_sessions(&run->a, run->nodes[i], &left));
         }
     }
     return ERR_OK;

@@ -153,15 +153,15 @@ static enum err select_by_id(struct session_list *list)
 static enum err select_by_node(struct session_list *list)
 {
     struct member member;
-    struct lock_key key;
+    struct lock_row_key key;
     TRY(external_node_any_find(list->view->txn, list->read->ask.rest, &member));
-    lock_key_bound(&key, member.node, bytes_of(NULL, 0));
-    return lock_sessions(list->view->txn, lock_key_bytes(&key), write_listed_session, list);
+    lock_check_binding_prefix(&key, member.node, bytes_of(NULL, 0));
+    return lock_each_session(list->view->txn, lock_key_bytes(&key), write_listed_session, list);
 }
 
 static enum err select_all(struct session_list *list)
 {
-    return lock_sessions(list->view->txn, LOCK_OF_SESSIONS, write_listed_session, list);
+    return lock_each_session(list->view->txn, LOCK_OF_SESSIONS, write_listed_session, list);
 }
 
 static enum err render_one_session(struct consul_read *read, struct consul_view *view)
@@ -182,7 +182,7 @@ static enum err render_all_sessions(struct consul_read *read, struct consul_view
 static enum err index_of_sessions(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
 {
     (void)read;
-    return lock_index(txn, ret_index);
+    return lock_sessions_modify_index(txn, ret_index);
 }
 
 /* Creates a read of sessions. Returns NULL if the request was rejected. */
@@ -201,9 +201,10 @@ void consul_session_info(const struct web_ask *request)
 {
     struct access_id id;
     struct consul_read *read = refuse_session_id(request, &id) ? NULL : sessions_read_new(request);
-    struct lock_key *key = read != NULL ? arena_alloc(request->http->arena, sizeof(*key)) : NULL;
+    struct lock_row_key *key =
+        read != NULL ? arena_alloc(request->http->arena, sizeof(*key)) : NULL;
     if (key != NULL) {
-        lock_key_session(key, lock_number(&id));
+        lock_session_row_key(key, lock_session_number(&id));
         read->render = render_one_session;
         consul_read_watch(read, TABLE_LOCKS, lock_key_bytes(key), false);
         consul_read_start(read);
@@ -217,7 +218,7 @@ static enum err index_of_node_sessions(struct web_read *web_read, struct table_t
 {
     bool stays = false;
     TRY(consul_read_find_node(CONTAINER_OF(web_read, struct consul_read, read), txn, &stays));
-    return !stays ? lock_index(txn, ret_index) : ERR_OK;
+    return !stays ? lock_sessions_modify_index(txn, ret_index) : ERR_OK;
 }
 
 static bool is_session_of_node(struct web_read *web_read, const struct apply_change *change)
@@ -462,22 +463,22 @@ static enum err bind_to_node(struct table_txn *catalog, struct session_input *in
                              struct err_note *note)
 {
     struct member member;
-    struct lock_verdict verdict = {.flaw = LOCK_NO_NODE};
+    struct lock_session_validity verdict = {.fault = LOCK_NO_NODE};
     if (input->node_name.len == 0) {
         return err_note_set(note, ERR_REFUSED, "Must provide Node");
     }
     enum err err = external_node_any_find(catalog, input->node_name, &member);
     if (err == ERR_OK) {
         input->session.node = member.node;
-        err = lock_judge(catalog, &input->session, &verdict);
+        err = lock_validate_session(catalog, &input->session, &verdict);
     }
-    if ((err != ERR_OK && err != ERR_NOT_FOUND) || verdict.flaw == LOCK_WELL) {
+    if ((err != ERR_OK && err != ERR_NOT_FOUND) || verdict.fault == LOCK_SESSION_VALID) {
         return err;
     }
-    if (verdict.flaw == LOCK_NO_NODE) {
+    if (verdict.fault == LOCK_NO_NODE) {
         return err_note_set(note, ERR_REFUSED, "Missing node registration");
     }
-    return verdict.flaw == LOCK_NO_CHECK
+    return verdict.fault == LOCK_NO_CHECK
                ? err_note_set(note, ERR_REFUSED, "Missing check '%.*s' registration",
                               BYTES_PRINT(verdict.check_id))
                : err_note_set(note, ERR_REFUSED, "Check '%.*s' is in critical state",
@@ -501,7 +502,7 @@ static void propose_session(struct session_op *op, struct lock_session *session)
     struct buf body;
     do {
         process_random(&op->id, sizeof(op->id));
-    } while (lock_number(&op->id) == 0);
+    } while (lock_session_number(&op->id) == 0);
     session->id = op->id;
     buf_init(&body, CREATE_MAX);
     enum err err = lock_create_encode(session, &body);
@@ -584,7 +585,7 @@ static void propose_session_end(struct session_op *op)
 {
     struct buf body;
     buf_init(&body, END_MAX);
-    enum err err = lock_end_encode(lock_number(&op->id), 0, &body);
+    enum err err = lock_end_encode(lock_session_number(&op->id), 0, &body);
     web_write_start(&op->write, err, LOCK_CMD_END, buf_bytes(&body));
     buf_done(&body);
 }
@@ -653,7 +654,7 @@ static void send_renewal_to_manager(struct session_op *op, uint32_t manager)
     op->wait.cancel = cancel_session_renewal;
     web_op_begin(&op->wait);
     op->renewal.done = on_renewal_response;
-    lock_expiry_renew(&consul->renewals, manager, lock_number(&op->id), &op->renewal);
+    lock_expiry_renew(&consul->renewals, manager, lock_session_number(&op->id), &op->renewal);
 }
 
 static void respond_with_renewed_session(const struct web_ask *request,
@@ -675,9 +676,9 @@ static void renew_session(struct web_read *read, const struct node_snapshot *sna
     (void)index;
     struct session_op *op = CONTAINER_OF(read, struct session_op, read);
     struct lock_session session;
-    struct lock_keeper manager;
+    struct lock_lease_holder manager;
     struct bytes node_name;
-    enum err err = lock_keeper_get(snapshot->txn, &manager);
+    enum err err = lock_lease_holder_get(snapshot->txn, &manager);
     if (err != ERR_OK) {
         web_refuse(op->request.frontend, op->request.http, err, NULL);
         return;

@@ -38,9 +38,10 @@ static const struct machine_kind NODES[] = {
 };
 
 static const struct machine_kind QUERIES[] = {
-    {PREPARED_QUERY_CMD_CREATE, 2, "query_create", lock_apply_query, lock_apply_query},
-    {PREPARED_QUERY_CMD_UPDATE, 2, "query_update", lock_apply_query, NULL},
-    {PREPARED_QUERY_CMD_REMOVE, 2, "query_remove", lock_apply_query, NULL},
+    {PREPARED_QUERY_CMD_CREATE, 2, "query_create", lock_apply_prepared_query,
+     lock_apply_prepared_query},
+    {PREPARED_QUERY_CMD_UPDATE, 2, "query_update", lock_apply_prepared_query, NULL},
+    {PREPARED_QUERY_CMD_REMOVE, 2, "query_remove", lock_apply_prepared_query, NULL},
 };
 
 static const struct machine_kind COORDINATES[] = {
@@ -64,7 +65,7 @@ static enum err encode_row_for_restore(struct restore_rows *rows, enum table_id 
         *ret_kind = external_node_number_of_key(key) != 0 ? EXTERNAL_NODE_CMD_AGAIN : 0;
         return buf_append(&rows->body, value);
     case TABLE_LOCKS:
-        TRY(lock_again_encode(key, value, &rows->body));
+        TRY(lock_restore_encode(key, value, &rows->body));
         *ret_kind = rows->body.len > 0 ? LOCK_CMD_AGAIN : 0;
         return ERR_OK;
     case TABLE_QUERIES:
@@ -102,7 +103,7 @@ static enum err encode_check_reassignment(uint32_t from, uint32_t to, struct buf
 }
 
 static const struct machine_hooks HOOKS = {
-    .gc[1] = {lock_is_untidy, lock_tidy},
+    .gc[1] = {lock_has_garbage, lock_collect_garbage},
     .encode_row = encode_row_for_restore,
     .check_owner_after = registry_owner_after,
     .owns_checks = node_owns_checks,

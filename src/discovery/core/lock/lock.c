@@ -15,7 +15,7 @@
 /* ---- command bodies -------------------------------------------------------------------------- */
 
 /* Returns the lowest body version that can hold the session. */
-static uint8_t body_version_of(const struct lock_session *session)
+static uint8_t required_body_version(const struct lock_session *session)
 {
     for (size_t i = 0; i < LOCK_LISTS; i++) {
         struct registry_list ids = session->checks[i];
@@ -48,7 +48,7 @@ enum err lock_create_encode(const struct lock_session *session, struct buf *to)
         return ERR_TOO_LARGE;
     }
     struct writer w = writer_of(to);
-    write_u8(&w, body_version_of(session));
+    write_u8(&w, required_body_version(session));
     size_t begin = to->len;
     lock_session_write(&w, session);
     TRY(w.err);
@@ -57,7 +57,7 @@ enum err lock_create_encode(const struct lock_session *session, struct buf *to)
     return apply_body_whole(&r) ? ERR_OK : ERR_BAD_INPUT;
 }
 
-enum err lock_create_on(uint32_t node, struct bytes body, struct buf *to)
+enum err lock_reencode_create_for_node(uint32_t node, struct bytes body, struct buf *to)
 {
     struct reader r;
     struct lock_session session;
@@ -78,7 +78,7 @@ enum err lock_end_encode(uint64_t number, uint64_t epoch, struct buf *to)
     return w.err;
 }
 
-enum err lock_keep_encode(uint32_t node, struct buf *to)
+enum err lock_set_lease_holder_encode(uint32_t node, struct buf *to)
 {
     struct writer w = apply_body_begin(to);
     write_u32(&w, node);
@@ -101,7 +101,7 @@ enum err lock_claim_encode(const struct lock_claim *claim, struct buf *to)
     return w.err;
 }
 
-enum err lock_again_encode(struct bytes key, struct bytes row, struct buf *to)
+enum err lock_restore_encode(struct bytes key, struct bytes row, struct buf *to)
 {
     if (key.len == 0 || (key.data[0] != LOCK_ROW_SESSION && key.data[0] != LOCK_ROW_DELAY)) {
         return ERR_OK;
@@ -112,7 +112,7 @@ enum err lock_again_encode(struct bytes key, struct bytes row, struct buf *to)
         lock_session_read(&r, &session);
     }
     struct writer w = writer_of(to);
-    write_u8(&w, body_version_of(&session));
+    write_u8(&w, required_body_version(&session));
     write_blob(&w, key);
     write_raw(&w, row);
     return w.err;
@@ -129,12 +129,12 @@ enum err lock_u64_put(struct apply *a, struct bytes key, uint64_t value)
 
 /* Writes the row that binds a live session to a check, or deletes that row if the session is
  * ending. The row may already be gone, because a check can appear in several lists. */
-static enum err store_binding(struct apply *a, const struct lock_session *session,
-                              struct bytes check_id)
+static enum err store_check_binding(struct apply *a, const struct lock_session *session,
+                                    struct bytes check_id)
 {
-    struct lock_key key;
-    lock_key_bound(&key, session->node, check_id);
-    put_u64_be(key.data + key.len, lock_number(&session->id));
+    struct lock_row_key key;
+    lock_check_binding_prefix(&key, session->node, check_id);
+    put_u64_be(key.data + key.len, lock_session_number(&session->id));
     key.len += sizeof(uint64_t);
     enum err err = session->ended_ms == 0
                        ? table_put(a->txn, TABLE_LOCKS, lock_key_bytes(&key), bytes_of(NULL, 0))
@@ -144,25 +144,25 @@ static enum err store_binding(struct apply *a, const struct lock_session *sessio
 
 enum err lock_session_store(struct apply *a, const struct lock_session *session)
 {
-    struct lock_key key;
+    struct lock_row_key key;
     struct bytes check_id = {NULL, 0};
     bool ends = session->ended_ms != 0;
     uint8_t node[sizeof(session->node)];
     put_u32(node, session->node);
-    enum err err = store_binding(a, session, check_id);
+    enum err err = store_check_binding(a, session, check_id);
     for (size_t i = 0; i < LOCK_LISTS; i++) {
         struct registry_list ids = session->checks[i];
         while (err == ERR_OK && registry_tag_next(&ids, &check_id)) {
-            err = store_binding(a, session, check_id);
+            err = store_check_binding(a, session, check_id);
         }
     }
     if (err == ERR_OK && ends) {
-        lock_key_numbered(&key, LOCK_ROW_ENDING, lock_number(&session->id));
+        lock_numbered_row_key(&key, LOCK_ROW_ENDING, lock_session_number(&session->id));
         err = table_put(a->txn, TABLE_LOCKS, lock_key_bytes(&key), bytes_of(NULL, 0));
     }
     struct writer w = writer_from_start(a->record);
     lock_session_write(&w, session);
-    lock_key_session(&key, lock_number(&session->id));
+    lock_session_row_key(&key, lock_session_number(&session->id));
     TRY(err);
     TRY(w.err);
     TRY(table_put(a->txn, TABLE_LOCKS, lock_key_bytes(&key), buf_bytes(a->record)));
@@ -175,29 +175,30 @@ enum err lock_session_store(struct apply *a, const struct lock_session *session)
 
 /* ---- applying commands ----------------------------------------------------------------------- */
 
-static enum err refuse_lock_body(struct apply *a)
+static enum err reject_malformed_command(struct apply *a)
 {
     return apply_refuse(a, ERR_BAD_INPUT, "the command about a session is malformed");
 }
 
 /* Decodes and stores a session. `is_new` is true for a newly created session, and false for a
  * session from a backup, which may already be ending. */
-static enum err add_session(struct apply *a, struct reader *r, uint8_t version, bool anew)
+static enum err add_session(struct apply *a, struct reader *r, uint8_t version, bool is_new)
 {
     struct lock_session session;
     struct lock_session other;
     uint64_t count = 0;
     lock_session_read(r, &session);
-    if (!apply_body_whole(r) || (anew && session.ended_ms != 0) ||
-        body_version_of(&session) > version) {
-        return refuse_lock_body(a);
+    if (!apply_body_whole(r) || (is_new && session.ended_ms != 0) ||
+        required_body_version(&session) > version) {
+        return reject_malformed_command(a);
     }
-    enum err err = lock_row_get(a->txn, lock_number(&session.id), &other, NULL);
+    enum err err =
+        lock_session_get_by_number(a->txn, lock_session_number(&session.id), &other, NULL);
     if (err != ERR_NOT_FOUND) {
         TRY(err);
         return apply_refuse(a, ERR_EXISTS, "another session has this id");
     }
-    err = lock_count(a->txn, &count);
+    err = lock_session_count(a->txn, &count);
     if (err == ERR_OK && count >= LOCK_SESSIONS_MAX) {
         return apply_refuse(
             a, ERR_FULL,
@@ -212,45 +213,45 @@ static enum err add_session(struct apply *a, struct reader *r, uint8_t version, 
 
 static enum err apply_session_end(struct apply *a, struct reader *r)
 {
-    struct table_allowance left = {LOCK_AT_ONCE, LOCK_AT_ONCE_BYTES};
-    struct lock_keeper keeper;
+    struct table_allowance left = {LOCK_RELEASE_BATCH, LOCK_RELEASE_BATCH_BYTES};
+    struct lock_lease_holder holder;
     uint64_t number = read_u64(r);
     uint64_t epoch = read_u64(r);
     if (!apply_body_whole(r)) {
-        return refuse_lock_body(a);
+        return reject_malformed_command(a);
     }
-    enum err err = lock_keeper_get(a->txn, &keeper);
-    if (err == ERR_OK && epoch != 0 && epoch != keeper.epoch) {
+    enum err err = lock_lease_holder_get(a->txn, &holder);
+    if (err == ERR_OK && epoch != 0 && epoch != holder.epoch) {
         return apply_refuse(a, ERR_CONFLICT, "another node now manages the sessions");
     }
     if (err == ERR_OK) {
-        err = lock_end(a, number, &left);
+        err = lock_end_session(a, number, &left);
     }
     a->result->value = table_is_spent(&left) ? LOCK_UNFINISHED : 0;
     return err;
 }
 
-static enum err apply_keeper(struct apply *a, struct reader *r)
+static enum err apply_set_lease_holder(struct apply *a, struct reader *r)
 {
     uint8_t row[sizeof(uint32_t) + sizeof(uint64_t)];
     uint32_t node = read_u32(r);
     if (!apply_body_whole(r) || node == 0) {
-        return refuse_lock_body(a);
+        return reject_malformed_command(a);
     }
     put_u32(row, node);
     put_u64(row + sizeof(node), a->index);
     a->result->value = a->index;
-    return apply_put(a, TABLE_LOCKS, LOCK_OF_KEEPER, bytes_of(row, sizeof(row)));
+    return apply_put(a, TABLE_LOCKS, LOCK_OF_LEASE_HOLDER, bytes_of(row, sizeof(row)));
 }
 
-static enum err apply_claim_body(struct apply *a, uint16_t kind, struct reader *r)
+static enum err apply_acquire_or_release(struct apply *a, uint16_t kind, struct reader *r)
 {
     struct bytes id = read_raw(r, ACCESS_ID_BYTES);
     struct lock_claim claim = {.key = read_blob(r, KV_KEY_MAX)};
     claim.flags = read_u64(r);
     claim.value = read_blob(r, KV_VALUE_MAX);
     if (!apply_body_whole(r) || claim.key.len == 0) {
-        return refuse_lock_body(a);
+        return reject_malformed_command(a);
     }
     memcpy(claim.session.bytes, id.data, id.len);
     return lock_apply_claim(a, kind, &claim);
@@ -258,7 +259,7 @@ static enum err apply_claim_body(struct apply *a, uint16_t kind, struct reader *
 
 /* Restores a session or a lock delay from a backup. Times are capped, because the clock of the
  * cluster that made the backup may have been ahead. */
-static enum err apply_row_again(struct apply *a, struct reader *r, uint8_t version)
+static enum err apply_restored_row(struct apply *a, struct reader *r, uint8_t version)
 {
     struct bytes key = read_blob(r, 1 + KV_KEY_MAX);
     if (key.len > 1 && key.data[0] == LOCK_ROW_SESSION) {
@@ -267,7 +268,7 @@ static enum err apply_row_again(struct apply *a, struct reader *r, uint8_t versi
     clk_ms until_ms = read_u64(r);
     clk_ms latest_ms = a->time_ms + LOCK_DELAY_MAX_MS;
     if (!apply_body_whole(r) || key.len < 2 || key.data[0] != LOCK_ROW_DELAY) {
-        return refuse_lock_body(a);
+        return reject_malformed_command(a);
     }
     return lock_delay_set(a, bytes_from(key, 1), until_ms < latest_ms ? until_ms : latest_ms);
 }
@@ -287,12 +288,12 @@ enum err lock_apply(struct apply *a, uint16_t kind, struct bytes body)
     case LOCK_CMD_END:
         return apply_session_end(a, &r);
     case LOCK_CMD_KEEP:
-        return apply_keeper(a, &r);
+        return apply_set_lease_holder(a, &r);
     case LOCK_CMD_ACQUIRE:
     case LOCK_CMD_RELEASE:
-        return apply_claim_body(a, kind, &r);
+        return apply_acquire_or_release(a, kind, &r);
     case LOCK_CMD_AGAIN:
-        return apply_row_again(a, &r, version);
+        return apply_restored_row(a, &r, version);
     default:
         return ERR_UNSUPPORTED;
     }
@@ -304,7 +305,7 @@ static enum err find_session(struct table_txn *txn, const struct access_id *id)
     return lock_session_get(txn, id, &session);
 }
 
-enum err lock_apply_query(struct apply *a, uint16_t kind, struct bytes body)
+enum err lock_apply_prepared_query(struct apply *a, uint16_t kind, struct bytes body)
 {
     return prepared_query_apply(a, kind, body, find_session);
 }

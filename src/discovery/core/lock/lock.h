@@ -9,8 +9,8 @@
  * Invariants:
  *   1. A key has at most one holder, and only a live session can acquire it.
  *   2. Readers and commands treat an ending session as nonexistent. Its keys are released
- *      LOCK_AT_ONCE at a time: by the command that ends it, by a repetition of that command, or by
- *      garbage collection (gc.h).
+ *      LOCK_RELEASE_BATCH at a time: by the command that ends it, by a repetition of that command,
+ *      or by garbage collection (gc.h).
  *   3. A key that was released by the end of a session cannot be acquired until the session's lock
  *      delay has passed since that end. The delay is measured by the times of log entries, so it is
  *      the same on all replicas.
@@ -56,8 +56,8 @@ enum {
     LOCK_TTL_MAX_MS = 86400000,
     /* A longer lock delay is accepted, but capped at this value, as in Consul. */
     LOCK_DELAY_MAX_MS = 60000,
-    LOCK_AT_ONCE = 250,
-    LOCK_AT_ONCE_BYTES = 1024 * 1024,
+    LOCK_RELEASE_BATCH = 250,
+    LOCK_RELEASE_BATCH_BYTES = 1024 * 1024,
     LOCK_KEY_MAX = 1 + 4 + REGISTRY_CHECK_ID_MAX + 1 + 8 /* size of the longest 's' or 'b' key */
 };
 
@@ -70,12 +70,12 @@ enum {
 
 /* The key prefixes of the reported changes of TABLE_LOCKS. Changes to other rows are not
  * reported. */
-#define LOCK_OF_SESSIONS BYTES_LITERAL("s")
-#define LOCK_OF_KEEPER   BYTES_LITERAL("k")
+#define LOCK_OF_SESSIONS     BYTES_LITERAL("s")
+#define LOCK_OF_LEASE_HOLDER BYTES_LITERAL("k")
 
 /* The lists of checks that a session is bound to. All lists have the same effect; they are kept
  * separate because Consul returns each check in the list in which it was given. */
-enum lock_list {
+enum lock_check_list {
     LOCK_CHECKS,
     LOCK_NODE_CHECKS,
     LOCK_SERVICE_CHECKS,
@@ -84,7 +84,7 @@ enum lock_list {
 
 /* A Consul session. Slices are borrowed; after a read they point into the transaction. */
 struct lock_session {
-    struct access_id id; /* random; lock_number of the id is never 0 */
+    struct access_id id; /* random; lock_session_number of the id is never 0 */
     uint32_t node;
     struct bytes name;
     struct bytes ttl_text; /* the TTL as the client wrote it */
@@ -97,7 +97,7 @@ struct lock_session {
     clk_ms ended_ms;       /* 0 while the session is alive */
 };
 
-static inline uint64_t lock_number(const struct access_id *id)
+static inline uint64_t lock_session_number(const struct access_id *id)
 {
     return get_u64_be(id->bytes);
 }
@@ -107,8 +107,8 @@ static inline uint64_t lock_number(const struct access_id *id)
 /* All encoders can return ERR_BAD_INPUT, ERR_TOO_LARGE or ERR_FULL (the buffer is full). */
 
 /* Encodes a command that creates a session. The proposer must validate the session's node and
- * checks with lock_judge, because health is not in the Raft log. Apply can reject the command with
- * ERR_EXISTS (the session number is in use) or ERR_FULL (LOCK_SESSIONS_MAX). */
+ * checks with lock_validate_session, because health is not in the Raft log. Apply can reject the
+ * command with ERR_EXISTS (the session number is in use) or ERR_FULL (LOCK_SESSIONS_MAX). */
 ERR_CHECKED enum err lock_create_encode(const struct lock_session *session, struct buf *to);
 /* Encodes a command that ends a session. `epoch` is the epoch of the lease holder (the node that
  * tracks session leases), or 0 if a client ends the session. Ending a nonexistent session succeeds.
@@ -117,7 +117,7 @@ ERR_CHECKED enum err lock_create_encode(const struct lock_session *session, stru
 ERR_CHECKED enum err lock_end_encode(uint64_t number, uint64_t epoch, struct buf *to);
 /* Encodes a command that makes `node` the lease holder, which tracks the leases of all sessions.
  * The result value is the new epoch: the index of the log entry. */
-ERR_CHECKED enum err lock_keep_encode(uint32_t node, struct buf *to);
+ERR_CHECKED enum err lock_set_lease_holder_encode(uint32_t node, struct buf *to);
 
 /* A request to acquire or release the lock on a key. Both operations also write the key's value and
  * flags. */
@@ -142,7 +142,7 @@ ERR_CHECKED enum err lock_claim_encode(const struct lock_claim *claim, struct bu
 
 /* Encodes the command that recreates a row during a restore. Writes nothing for rows that are
  * derived from other rows, or for the lease holder's row. */
-ERR_CHECKED enum err lock_again_encode(struct bytes key, struct bytes row, struct buf *to);
+ERR_CHECKED enum err lock_restore_encode(struct bytes key, struct bytes row, struct buf *to);
 
 /* Applies a session or lock command. Reports changes of TABLE_KV and TABLE_LOCKS; a session is
  * reported as deleted as soon as it begins to end. */
@@ -154,12 +154,13 @@ ERR_CHECKED enum err lock_apply_claim(struct apply *a, uint16_t kind,
 
 /* Ends the sessions on an external node whose node or checks have failed, until the work allowance
  * `left` is used up. Must not be called while an undo log is active (a->undo). */
-ERR_CHECKED enum err lock_end_failed(struct apply *a, uint32_t node, struct table_allowance *left);
+ERR_CHECKED enum err lock_end_failed_sessions(struct apply *a, uint32_t node,
+                                              struct table_allowance *left);
 
 /* Garbage collection hooks for gc.h. They detect and clean up keys still held by ending sessions,
  * and expired lock delays. */
-ERR_CHECKED enum err lock_is_untidy(struct table_txn *txn, bool *ret_untidy);
-ERR_CHECKED enum err lock_tidy(struct apply *a, struct table_allowance *left);
+ERR_CHECKED enum err lock_has_garbage(struct table_txn *txn, bool *ret_untidy);
+ERR_CHECKED enum err lock_collect_garbage(struct apply *a, struct table_allowance *left);
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 
@@ -168,21 +169,21 @@ ERR_CHECKED enum err lock_tidy(struct apply *a, struct table_allowance *left);
 ERR_CHECKED enum err lock_session_get(struct table_txn *txn, const struct access_id *id,
                                       struct lock_session *ret_session);
 
-struct lock_key {
+struct lock_row_key {
     uint8_t data[LOCK_KEY_MAX];
     size_t len;
 };
 
-static inline struct bytes lock_key_bytes(const struct lock_key *key)
+static inline struct bytes lock_key_bytes(const struct lock_row_key *key)
 {
     return bytes_of(key->data, key->len);
 }
 
 /* Builds the key that selects one session. Changes to the session are reported under this key. */
-void lock_key_session(struct lock_key *key, uint64_t number);
+void lock_session_row_key(struct lock_row_key *key, uint64_t number);
 /* Builds the key prefix that selects the sessions bound to this check of the node or, if `check_id`
  * is empty, all sessions on the node. */
-void lock_key_bound(struct lock_key *key, uint32_t node, struct bytes check_id);
+void lock_check_binding_prefix(struct lock_row_key *key, uint32_t node, struct bytes check_id);
 /* Returns the session number at the end of a key. */
 uint64_t lock_number_of_key(struct bytes key);
 
@@ -190,47 +191,51 @@ uint64_t lock_number_of_key(struct bytes key);
  * value. */
 typedef enum err lock_session_fn(void *context, const struct lock_session *session);
 /* Visits sessions in id order. `selection` is LOCK_OF_SESSIONS for all sessions, or a key from
- * lock_key_session or lock_key_bound. The scan runs in resumable batches if the transaction has a
- * table_mark for TABLE_LOCKS. */
-ERR_CHECKED enum err lock_sessions(struct table_txn *txn, struct bytes selection,
-                                   lock_session_fn *visit, void *context);
+ * lock_session_row_key or lock_check_binding_prefix. The scan runs in resumable batches if the
+ * transaction has a table_mark for TABLE_LOCKS. */
+ERR_CHECKED enum err lock_each_session(struct table_txn *txn, struct bytes selection,
+                                       lock_session_fn *visit, void *context);
 /* Reads the number of sessions, including sessions that are ending. */
-ERR_CHECKED enum err lock_count(struct table_txn *txn, uint64_t *ret_count);
+ERR_CHECKED enum err lock_session_count(struct table_txn *txn, uint64_t *ret_count);
 /* Reads the index that blocking queries compare: that of the last creation or end of any
  * session. */
-ERR_CHECKED enum err lock_index(struct table_txn *txn, uint64_t *ret_index);
+ERR_CHECKED enum err lock_sessions_modify_index(struct table_txn *txn, uint64_t *ret_index);
 
-struct lock_keeper {
+struct lock_lease_holder {
     uint32_t node; /* 0 if there has been no lease holder yet */
     uint64_t epoch;
 };
 
-ERR_CHECKED enum err lock_keeper_get(struct table_txn *txn, struct lock_keeper *ret_keeper);
+ERR_CHECKED enum err lock_lease_holder_get(struct table_txn *txn,
+                                           struct lock_lease_holder *ret_holder);
 
 /* Reasons why a session is invalid, in order of increasing severity. */
-enum lock_flaw {
-    LOCK_WELL,
-    LOCK_UNSEEN, /* The session is bound to LOCK_NODE_CHECK, and its node is unreachable. */
+enum lock_session_fault {
+    LOCK_SESSION_VALID,
+    /* The session is bound to LOCK_NODE_CHECK, and its node is unreachable. */
+    LOCK_NODE_UNREACHABLE,
     LOCK_CRITICAL,
     LOCK_NO_CHECK,
     LOCK_NO_NODE
 };
 
-struct lock_verdict {
-    enum lock_flaw flaw;
+struct lock_session_validity {
+    enum lock_session_fault fault;
     struct bytes check_id; /* the check that has the flaw; borrowed from the session */
 };
 
 /* Determines whether a session's node and checks allow the session to exist. `registry` is a
  * transaction on tables that hold nodes and checks, such as the catalog's. */
-ERR_CHECKED enum err lock_judge(struct table_txn *registry, const struct lock_session *session,
-                                struct lock_verdict *ret_verdict);
+ERR_CHECKED enum err lock_validate_session(struct table_txn *registry,
+                                           const struct lock_session *session,
+                                           struct lock_session_validity *ret_verdict);
 
 /* Re-encodes a LOCK_CMD_CREATE body with `node` as the session's node. Returns the same errors as
  * lock_create_encode. */
-ERR_CHECKED enum err lock_create_on(uint32_t node, struct bytes body, struct buf *to);
+ERR_CHECKED enum err lock_reencode_create_for_node(uint32_t node, struct bytes body,
+                                                   struct buf *to);
 
 /* Applies a prepared query command (prepared_query.h). A query may be bound to a session. */
-ERR_CHECKED enum err lock_apply_query(struct apply *a, uint16_t kind, struct bytes body);
+ERR_CHECKED enum err lock_apply_prepared_query(struct apply *a, uint16_t kind, struct bytes body);
 
 #endif

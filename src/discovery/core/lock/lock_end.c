@@ -4,7 +4,7 @@
 #include "prepared_query/prepared_query.h"
 
 /* The fields of a session that are needed to release its keys, copied out of the transaction. */
-struct parting {
+struct ending_session {
     char id[ACCESS_ID_TEXT];
     bool deletes;
     clk_ms delay_until_ms;
@@ -12,8 +12,8 @@ struct parting {
 
 /* Releases or deletes one key of an ending session, and starts the key's lock delay. If ZooKeeper
  * ACLs prevent the deletion, the key is released instead. */
-static enum err part_with_key(struct apply *a, const struct parting *parting, struct bytes key,
-                              struct table_allowance *left)
+static enum err release_held_key(struct apply *a, const struct ending_session *ending,
+                                 struct bytes key, struct table_allowance *left)
 {
     struct apply_result verdict = {.err = ERR_OK};
     struct apply apart = *a;
@@ -25,8 +25,8 @@ static enum err part_with_key(struct apply *a, const struct parting *parting, st
         return err == ERR_NOT_FOUND ? ERR_OK : err; /* The key was deleted with a subtree. */
     }
     table_spend(left, 0, record.value.len);
-    if (parting->deletes) {
-        err = lock_key_write(&apart, key, NULL);
+    if (ending->deletes) {
+        err = lock_write_kv_key(&apart, key, NULL);
         if (err == ERR_OK) {
             err = kv_get(a->txn, key, &record);
         }
@@ -34,25 +34,25 @@ static enum err part_with_key(struct apply *a, const struct parting *parting, st
     if (err == ERR_OK) {
         verdict.err = ERR_OK;
         record.session = bytes_of(NULL, 0);
-        err = lock_key_write(&apart, key, &record);
+        err = lock_write_kv_key(&apart, key, &record);
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    return lock_delay_set(a, key, parting->delay_until_ms);
+    return lock_delay_set(a, key, ending->delay_until_ms);
 }
 
-static enum err forget_session(struct apply *a, uint64_t number)
+static enum err delete_session_rows(struct apply *a, uint64_t number)
 {
-    struct lock_key key;
+    struct lock_row_key key;
     uint64_t count = 0;
-    TRY(lock_count(a->txn, &count));
+    TRY(lock_session_count(a->txn, &count));
     TRY(lock_u64_put(a, LOCK_ROW_COUNT, count - 1));
-    lock_key_numbered(&key, LOCK_ROW_ENDING, number);
+    lock_numbered_row_key(&key, LOCK_ROW_ENDING, number);
     TRY(table_delete(a->txn, TABLE_LOCKS, lock_key_bytes(&key)));
-    lock_key_session(&key, number);
+    lock_session_row_key(&key, number);
     return table_delete(a->txn, TABLE_LOCKS, lock_key_bytes(&key));
 }
 
-static enum err begin_ending(struct apply *a, struct bytes row, struct lock_session *session)
+static enum err mark_session_ending(struct apply *a, struct bytes row, struct lock_session *session)
 {
     struct buf copy;
     buf_init(&copy, TABLE_VALUE_MAX);
@@ -72,32 +72,32 @@ static enum err begin_ending(struct apply *a, struct bytes row, struct lock_sess
     return err;
 }
 
-enum err lock_end(struct apply *a, uint64_t number, struct table_allowance *left)
+enum err lock_end_session(struct apply *a, uint64_t number, struct table_allowance *left)
 {
     struct lock_session session;
     struct bytes row;
     /* Otherwise a write that the shared_config module rejects would not be rolled back. */
     CHECK(a->undo == NULL);
-    enum err err = lock_row_get(a->txn, number, &session, &row);
+    enum err err = lock_session_get_by_number(a->txn, number, &session, &row);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    err = session.ended_ms == 0 ? begin_ending(a, row, &session) : ERR_OK;
+    err = session.ended_ms == 0 ? mark_session_ending(a, row, &session) : ERR_OK;
     uint64_t delay_ms = session.delay_ns / CLK_MS(1);
-    struct parting parting = {.deletes = session.deletes,
-                              .delay_until_ms =
-                                  session.ended_ms +
-                                  (delay_ms < LOCK_DELAY_MAX_MS ? delay_ms : LOCK_DELAY_MAX_MS)};
-    access_id_text(&session.id, parting.id);
+    struct ending_session ending = {
+        .deletes = session.deletes,
+        .delay_until_ms =
+            session.ended_ms + (delay_ms < LOCK_DELAY_MAX_MS ? delay_ms : LOCK_DELAY_MAX_MS)};
+    access_id_text(&session.id, ending.id);
     while (err == ERR_OK && !table_is_spent(left)) {
-        uint8_t room[KV_KEY_MAX];
+        uint8_t buffer[KV_KEY_MAX];
         struct bytes key;
-        err = kv_held_take(a, bytes_of_str(parting.id), room, &key);
+        err = kv_held_take(a, bytes_of_str(ending.id), buffer, &key);
         if (err == ERR_NOT_FOUND) {
-            return forget_session(a, number);
+            return delete_session_rows(a, number);
         }
         if (err == ERR_OK) {
-            err = part_with_key(a, &parting, key, left);
+            err = release_held_key(a, &ending, key, left);
         }
     }
     return err;
@@ -107,30 +107,30 @@ struct failed_sessions {
     struct table_txn *txn;
     uint32_t seen;
     uint32_t count;
-    uint64_t numbers[LOCK_AT_ONCE];
+    uint64_t numbers[LOCK_RELEASE_BATCH];
 };
 
-static enum err note_if_failed(void *context, const struct lock_session *session)
+static enum err collect_failed_session(void *context, const struct lock_session *session)
 {
     struct failed_sessions *failed = context;
-    struct lock_verdict verdict;
-    enum err err = lock_judge(failed->txn, session, &verdict);
-    if (err == ERR_OK && verdict.flaw != LOCK_WELL) {
-        failed->numbers[failed->count++] = lock_number(&session->id);
+    struct lock_session_validity verdict;
+    enum err err = lock_validate_session(failed->txn, session, &verdict);
+    if (err == ERR_OK && verdict.fault != LOCK_SESSION_VALID) {
+        failed->numbers[failed->count++] = lock_session_number(&session->id);
     }
-    return err == ERR_OK && ++failed->seen == LOCK_AT_ONCE ? ERR_CANCELED : err;
+    return err == ERR_OK && ++failed->seen == LOCK_RELEASE_BATCH ? ERR_CANCELED : err;
 }
 
-enum err lock_end_failed(struct apply *a, uint32_t node, struct table_allowance *left)
+enum err lock_end_failed_sessions(struct apply *a, uint32_t node, struct table_allowance *left)
 {
     struct failed_sessions failed = {.txn = a->txn};
-    struct lock_key key;
+    struct lock_row_key key;
     CHECK(registry_is_outside(node)); /* The health of a member's checks is not in the Raft log. */
-    lock_key_bound(&key, node, bytes_of(NULL, 0));
-    enum err err = lock_sessions(a->txn, lock_key_bytes(&key), note_if_failed, &failed);
+    lock_check_binding_prefix(&key, node, bytes_of(NULL, 0));
+    enum err err = lock_each_session(a->txn, lock_key_bytes(&key), collect_failed_session, &failed);
     err = err == ERR_CANCELED ? ERR_OK : err;
     for (uint32_t i = 0; err == ERR_OK && i < failed.count && !table_is_spent(left); i++) {
-        err = lock_end(a, failed.numbers[i], left);
+        err = lock_end_session(a, failed.numbers[i], left);
         table_spend(left, 1, 0);
     }
     return err;
@@ -139,7 +139,7 @@ enum err lock_end_failed(struct apply *a, uint32_t node, struct table_allowance 
 /* ---- garbage collection ---------------------------------------------------------------------- */
 
 /* Finds the first session that is ending. Returns ERR_NOT_FOUND if there is none. */
-static enum err first_ending(struct table_txn *txn, uint64_t *ret_number)
+static enum err find_first_ending_session(struct table_txn *txn, uint64_t *ret_number)
 {
     const uint8_t letter = LOCK_ROW_ENDING;
     struct table_scan scan;
@@ -151,17 +151,17 @@ static enum err first_ending(struct table_txn *txn, uint64_t *ret_number)
     return err;
 }
 
-enum err lock_is_untidy(struct table_txn *txn, bool *ret_untidy)
+enum err lock_has_garbage(struct table_txn *txn, bool *ret_untidy)
 {
-    uint8_t room[KV_KEY_MAX];
+    uint8_t buffer[KV_KEY_MAX];
     struct bytes key;
     uint64_t number = 0;
     clk_ms now_ms = 0;
-    enum err err = first_ending(txn, &number);
+    enum err err = find_first_ending_session(txn, &number);
     if (err == ERR_NOT_FOUND) {
         err = table_applied_time(txn, &now_ms);
         if (err == ERR_OK) {
-            err = lock_delay_over(txn, now_ms, room, &key);
+            err = lock_find_expired_delay(txn, now_ms, buffer, &key);
         }
     }
     *ret_untidy = err == ERR_OK;
@@ -170,29 +170,29 @@ enum err lock_is_untidy(struct table_txn *txn, bool *ret_untidy)
 
 /* Continues ending one session, or else removes one expired lock delay. Returns ERR_NOT_FOUND if
  * there is nothing to do. */
-static enum err tidy_one_lock(struct apply *a, struct table_allowance *left)
+static enum err collect_one_garbage_item(struct apply *a, struct table_allowance *left)
 {
-    uint8_t room[KV_KEY_MAX];
+    uint8_t buffer[KV_KEY_MAX];
     struct bytes key;
     uint64_t number = 0;
-    enum err err = first_ending(a->txn, &number);
+    enum err err = find_first_ending_session(a->txn, &number);
     if (err == ERR_OK) {
-        err = lock_end(a, number, left);
+        err = lock_end_session(a, number, left);
     } else if (err == ERR_NOT_FOUND) {
-        err = lock_delay_over(a->txn, a->time_ms, room, &key);
+        err = lock_find_expired_delay(a->txn, a->time_ms, buffer, &key);
         if (err == ERR_OK) {
-            err = lock_delay_forget(a, key);
+            err = lock_delay_clear(a, key);
         }
     }
     table_spend(left, err == ERR_OK ? 1 : 0, 0);
     return err;
 }
 
-enum err lock_tidy(struct apply *a, struct table_allowance *left)
+enum err lock_collect_garbage(struct apply *a, struct table_allowance *left)
 {
     enum err err = ERR_OK;
     while (err == ERR_OK && !table_is_spent(left)) {
-        err = tidy_one_lock(a, left);
+        err = collect_one_garbage_item(a, left);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }

@@ -9,49 +9,50 @@ struct delay_key {
     uint8_t data[1 + sizeof(clk_ms) + KV_KEY_MAX];
 };
 
-static struct bytes delay_key_of(struct delay_key *room, struct bytes key)
+static struct bytes build_delay_key(struct delay_key *buffer, struct bytes key)
 {
     CHECK(key.len > 0 && key.len <= KV_KEY_MAX);
-    room->data[0] = LOCK_ROW_DELAY;
-    memcpy(room->data + 1, key.data, key.len);
-    return bytes_of(room->data, 1 + key.len);
+    buffer->data[0] = LOCK_ROW_DELAY;
+    memcpy(buffer->data + 1, key.data, key.len);
+    return bytes_of(buffer->data, 1 + key.len);
 }
 
-static struct bytes delay_end_key_of(struct delay_key *room, struct bytes key, clk_ms until_ms)
+static struct bytes build_delay_expiry_key(struct delay_key *buffer, struct bytes key,
+                                           clk_ms until_ms)
 {
     CHECK(key.len > 0 && key.len <= KV_KEY_MAX);
-    room->data[0] = LOCK_ROW_DELAY_END;
-    put_u64_be(room->data + 1, until_ms);
-    memcpy(room->data + 1 + sizeof(until_ms), key.data, key.len);
-    return bytes_of(room->data, 1 + sizeof(until_ms) + key.len);
+    buffer->data[0] = LOCK_ROW_DELAY_END;
+    put_u64_be(buffer->data + 1, until_ms);
+    memcpy(buffer->data + 1 + sizeof(until_ms), key.data, key.len);
+    return bytes_of(buffer->data, 1 + sizeof(until_ms) + key.len);
 }
 
-enum err lock_delay_forget(struct apply *a, struct bytes key)
+enum err lock_delay_clear(struct apply *a, struct bytes key)
 {
-    struct delay_key room;
+    struct delay_key buffer;
     clk_ms until_ms = 0;
-    enum err err = lock_u64_get(a->txn, delay_key_of(&room, key), &until_ms);
+    enum err err = lock_u64_get(a->txn, build_delay_key(&buffer, key), &until_ms);
     if (err != ERR_OK || until_ms == 0) {
         return err;
     }
-    TRY(table_delete(a->txn, TABLE_LOCKS, delay_key_of(&room, key)));
-    return table_delete(a->txn, TABLE_LOCKS, delay_end_key_of(&room, key, until_ms));
+    TRY(table_delete(a->txn, TABLE_LOCKS, build_delay_key(&buffer, key)));
+    return table_delete(a->txn, TABLE_LOCKS, build_delay_expiry_key(&buffer, key, until_ms));
 }
 
 enum err lock_delay_set(struct apply *a, struct bytes key, clk_ms until_ms)
 {
-    struct delay_key room;
+    struct delay_key buffer;
     if (until_ms <= a->time_ms) {
         return ERR_OK;
     }
-    TRY(lock_delay_forget(a, key));
-    TRY(lock_u64_put(a, delay_key_of(&room, key), until_ms));
-    return table_put(a->txn, TABLE_LOCKS, delay_end_key_of(&room, key, until_ms),
+    TRY(lock_delay_clear(a, key));
+    TRY(lock_u64_put(a, build_delay_key(&buffer, key), until_ms));
+    return table_put(a->txn, TABLE_LOCKS, build_delay_expiry_key(&buffer, key, until_ms),
                      bytes_of(NULL, 0));
 }
 
-enum err lock_delay_over(struct table_txn *txn, clk_ms now_ms, uint8_t dest[KV_KEY_MAX],
-                         struct bytes *ret_key)
+enum err lock_find_expired_delay(struct table_txn *txn, clk_ms now_ms, uint8_t dest[KV_KEY_MAX],
+                                 struct bytes *ret_key)
 {
     const uint8_t letter = LOCK_ROW_DELAY_END;
     const size_t head = 1 + sizeof(now_ms);
@@ -73,7 +74,7 @@ enum err lock_delay_over(struct table_txn *txn, clk_ms now_ms, uint8_t dest[KV_K
 
 /* ---- acquiring and releasing ----------------------------------------------------------------- */
 
-enum err lock_key_write(struct apply *a, struct bytes key, const struct kv_record *record)
+enum err lock_write_kv_key(struct apply *a, struct bytes key, const struct kv_record *record)
 {
     struct buf body;
     buf_init(&body, LOCK_BODY_MAX);
@@ -89,16 +90,16 @@ enum err lock_key_write(struct apply *a, struct bytes key, const struct kv_recor
 
 /* Decides the outcome of an acquire or release, testing the conditions in the same order as Consul.
  * `holder` is the id of the session that holds the key, or empty. */
-static enum err judge_claim(struct apply *a, uint16_t kind, const struct lock_claim *claim,
-                            struct bytes holder, enum lock_outcome *ret_outcome)
+static enum err decide_lock_outcome(struct apply *a, uint16_t kind, const struct lock_claim *claim,
+                                    struct bytes holder, enum lock_outcome *ret_outcome)
 {
-    struct delay_key room;
+    struct delay_key buffer;
     struct lock_session session;
     struct access_id held_by;
     clk_ms until_ms = 0;
     bool acquires = kind == LOCK_CMD_ACQUIRE;
     enum err err =
-        acquires ? lock_u64_get(a->txn, delay_key_of(&room, claim->key), &until_ms) : ERR_OK;
+        acquires ? lock_u64_get(a->txn, build_delay_key(&buffer, claim->key), &until_ms) : ERR_OK;
     if (err == ERR_OK) {
         err = lock_session_get(a->txn, &claim->session, &session);
     }
@@ -121,7 +122,7 @@ enum err lock_apply_claim(struct apply *a, uint16_t kind, const struct lock_clai
     CHECK(kind == LOCK_CMD_ACQUIRE || kind == LOCK_CMD_RELEASE);
     enum err err = kv_get(a->txn, claim->key, &old);
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
-        err = judge_claim(a, kind, claim, old.session, &outcome);
+        err = decide_lock_outcome(a, kind, claim, old.session, &outcome);
     }
     if (err == ERR_OK && outcome == LOCK_DONE) {
         access_id_text(&claim->session, id);
@@ -131,7 +132,7 @@ enum err lock_apply_claim(struct apply *a, uint16_t kind, const struct lock_clai
             .session = kind == LOCK_CMD_ACQUIRE ? bytes_of_str(id) : bytes_of(NULL, 0),
             .value = claim->value,
         };
-        err = lock_key_write(a, claim->key, &record);
+        err = lock_write_kv_key(a, claim->key, &record);
     }
     a->result->value = a->result->err == ERR_OK ? outcome : LOCK_NOT_YOURS;
     return err;

@@ -22,14 +22,15 @@ enum {
 #define LOCK_ROW_COUNT BYTES_LITERAL("n")
 
 /* Defined in lock_read.c. */
-void lock_key_numbered(struct lock_key *key, uint8_t letter, uint64_t number);
+void lock_numbered_row_key(struct lock_row_key *key, uint8_t letter, uint64_t number);
 void lock_session_write(struct writer *w, const struct lock_session *session);
 /* Decodes a session. Marks the reader as failed if a field exceeds its limit. */
 void lock_session_read(struct reader *r, struct lock_session *ret_session);
 /* Reads a session by number, even if it is ending. The session and `*ret_row` point into the
  * transaction. `ret_row` may be NULL. */
-ERR_CHECKED enum err lock_row_get(struct table_txn *txn, uint64_t number,
-                                  struct lock_session *ret_session, struct bytes *ret_row);
+ERR_CHECKED enum err lock_session_get_by_number(struct table_txn *txn, uint64_t number,
+                                                struct lock_session *ret_session,
+                                                struct bytes *ret_row);
 /* Reads a row that holds a single u64. The value is 0 if the row does not exist. */
 ERR_CHECKED enum err lock_u64_get(struct table_txn *txn, struct bytes key, uint64_t *ret_value);
 
@@ -41,16 +42,17 @@ ERR_CHECKED enum err lock_session_store(struct apply *a, const struct lock_sessi
 
 /* Defined in lock_key.c. The `key` arguments must not point into the transaction. */
 /* Writes the key through the shared_config module, or deletes the key if `record` is NULL. */
-ERR_CHECKED enum err lock_key_write(struct apply *a, struct bytes key,
-                                    const struct kv_record *record);
+ERR_CHECKED enum err lock_write_kv_key(struct apply *a, struct bytes key,
+                                       const struct kv_record *record);
 ERR_CHECKED enum err lock_delay_set(struct apply *a, struct bytes key, clk_ms until_ms);
 /* Finds the key whose lock delay ends first, and copies it to `dest` if that delay has expired.
  * Otherwise returns ERR_NOT_FOUND. */
-ERR_CHECKED enum err lock_delay_over(struct table_txn *txn, clk_ms now_ms, uint8_t dest[KV_KEY_MAX],
-                                     struct bytes *ret_key);
-ERR_CHECKED enum err lock_delay_forget(struct apply *a, struct bytes key);
+ERR_CHECKED enum err lock_find_expired_delay(struct table_txn *txn, clk_ms now_ms,
+                                             uint8_t dest[KV_KEY_MAX], struct bytes *ret_key);
+ERR_CHECKED enum err lock_delay_clear(struct apply *a, struct bytes key);
 
 /* Defined in lock_end.c. */
-ERR_CHECKED enum err lock_end(struct apply *a, uint64_t number, struct table_allowance *left);
+ERR_CHECKED enum err lock_end_session(struct apply *a, uint64_t number,
+                                      struct table_allowance *left);
 
 #endif

@@ -9,19 +9,19 @@
 
 /* ---- keys and rows --------------------------------------------------------------------------- */
 
-void lock_key_numbered(struct lock_key *key, uint8_t letter, uint64_t number)
+void lock_numbered_row_key(struct lock_row_key *key, uint8_t letter, uint64_t number)
 {
     key->data[0] = letter;
     put_u64_be(key->data + 1, number);
     key->len = 1 + sizeof(number);
 }
 
-void lock_key_session(struct lock_key *key, uint64_t number)
+void lock_session_row_key(struct lock_row_key *key, uint64_t number)
 {
-    lock_key_numbered(key, LOCK_ROW_SESSION, number);
+    lock_numbered_row_key(key, LOCK_ROW_SESSION, number);
 }
 
-void lock_key_bound(struct lock_key *key, uint32_t node, struct bytes check_id)
+void lock_check_binding_prefix(struct lock_row_key *key, uint32_t node, struct bytes check_id)
 {
     CHECK(check_id.len <= REGISTRY_CHECK_ID_MAX);
     key->data[0] = LOCK_ROW_BOUND;
@@ -86,15 +86,15 @@ void lock_session_read(struct reader *r, struct lock_session *ret_session)
     }
     session.create_index = read_u64(r);
     session.ended_ms = read_u64(r);
-    if (!fits || session.node == 0 || lock_number(&session.id) == 0 ||
+    if (!fits || session.node == 0 || lock_session_number(&session.id) == 0 ||
         session.ttl_ms > LOCK_TTL_MAX_MS) {
         (void)reader_take(r, SIZE_MAX);
     }
     *ret_session = session;
 }
 
-static enum err session_of_row(struct table_txn *txn, struct bytes row,
-                               struct lock_session *ret_session)
+static enum err decode_session_row(struct table_txn *txn, struct bytes row,
+                                   struct lock_session *ret_session)
 {
     struct reader r = reader_of(row);
     lock_session_read(&r, ret_session);
@@ -102,17 +102,17 @@ static enum err session_of_row(struct table_txn *txn, struct bytes row,
     return apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
 }
 
-enum err lock_row_get(struct table_txn *txn, uint64_t number, struct lock_session *ret_session,
-                      struct bytes *ret_row)
+enum err lock_session_get_by_number(struct table_txn *txn, uint64_t number,
+                                    struct lock_session *ret_session, struct bytes *ret_row)
 {
-    struct lock_key key;
+    struct lock_row_key key;
     struct bytes row;
-    lock_key_session(&key, number);
+    lock_session_row_key(&key, number);
     TRY(table_get(txn, TABLE_LOCKS, lock_key_bytes(&key), &row));
     if (ret_row != NULL) {
         *ret_row = row;
     }
-    return session_of_row(txn, row, ret_session);
+    return decode_session_row(txn, row, ret_session);
 }
 
 enum err lock_u64_get(struct table_txn *txn, struct bytes key, uint64_t *ret_value)
@@ -131,56 +131,57 @@ enum err lock_u64_get(struct table_txn *txn, struct bytes key, uint64_t *ret_val
 enum err lock_session_get(struct table_txn *txn, const struct access_id *id,
                           struct lock_session *ret_session)
 {
-    enum err err = lock_row_get(txn, lock_number(id), ret_session, NULL);
+    enum err err = lock_session_get_by_number(txn, lock_session_number(id), ret_session, NULL);
     bool is_other =
         err == ERR_OK && (ret_session->ended_ms != 0 || !access_id_eq(&ret_session->id, id));
     return is_other ? ERR_NOT_FOUND : err;
 }
 
-struct session_walk {
+struct session_visitor {
     struct table_txn *txn;
     lock_session_fn *visit;
     void *context;
 };
 
-static enum err visit_selected(void *context, struct bytes key, struct bytes row)
+static enum err visit_session_row(void *context, struct bytes key, struct bytes row)
 {
-    const struct session_walk *walk = context;
+    const struct session_visitor *walk = context;
     struct lock_session session;
-    enum err err = key.data[0] == LOCK_ROW_SESSION
-                       ? session_of_row(walk->txn, row, &session)
-                       : lock_row_get(walk->txn, lock_number_of_key(key), &session, NULL);
+    enum err err =
+        key.data[0] == LOCK_ROW_SESSION
+            ? decode_session_row(walk->txn, row, &session)
+            : lock_session_get_by_number(walk->txn, lock_number_of_key(key), &session, NULL);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
     }
     return session.ended_ms == 0 ? walk->visit(walk->context, &session) : ERR_OK;
 }
 
-enum err lock_sessions(struct table_txn *txn, struct bytes selection, lock_session_fn *visit,
-                       void *context)
+enum err lock_each_session(struct table_txn *txn, struct bytes selection, lock_session_fn *visit,
+                           void *context)
 {
-    struct session_walk walk = {txn, visit, context};
+    struct session_visitor walk = {txn, visit, context};
     CHECK(selection.len > 0);
-    return table_each(txn, TABLE_LOCKS, selection, visit_selected, &walk);
+    return table_each(txn, TABLE_LOCKS, selection, visit_session_row, &walk);
 }
 
-enum err lock_count(struct table_txn *txn, uint64_t *ret_count)
+enum err lock_session_count(struct table_txn *txn, uint64_t *ret_count)
 {
     return lock_u64_get(txn, LOCK_ROW_COUNT, ret_count);
 }
 
-enum err lock_index(struct table_txn *txn, uint64_t *ret_index)
+enum err lock_sessions_modify_index(struct table_txn *txn, uint64_t *ret_index)
 {
     return apply_area_index(txn, APPLY_AREA_LOCKS, ret_index);
 }
 
-enum err lock_keeper_get(struct table_txn *txn, struct lock_keeper *ret_keeper)
+enum err lock_lease_holder_get(struct table_txn *txn, struct lock_lease_holder *ret_holder)
 {
     struct bytes row = {NULL, 0};
-    enum err err = table_get(txn, TABLE_LOCKS, LOCK_OF_KEEPER, &row);
+    enum err err = table_get(txn, TABLE_LOCKS, LOCK_OF_LEASE_HOLDER, &row);
     struct reader r = reader_of(row);
-    ret_keeper->node = read_u32(&r);
-    ret_keeper->epoch = read_u64(&r);
+    ret_holder->node = read_u32(&r);
+    ret_holder->epoch = read_u64(&r);
     if (err == ERR_OK && !apply_body_whole(&r)) {
         return ERR_CORRUPT;
     }
@@ -189,37 +190,37 @@ enum err lock_keeper_get(struct table_txn *txn, struct lock_keeper *ret_keeper)
 
 /* ---- validating a session -------------------------------------------------------------------- */
 
-static enum err flaw_of_check(struct table_txn *registry, const struct member *member,
-                              struct bytes check_id, enum lock_flaw *ret_flaw)
+static enum err get_check_fault(struct table_txn *registry, const struct member *member,
+                                struct bytes check_id, enum lock_session_fault *ret_flaw)
 {
     struct registry_check check;
     if (!registry_is_outside(member->node) && bytes_eq(check_id, LOCK_NODE_CHECK)) {
-        *ret_flaw = member->state == MEMBER_ALIVE ? LOCK_WELL : LOCK_UNSEEN;
+        *ret_flaw = member->state == MEMBER_ALIVE ? LOCK_SESSION_VALID : LOCK_NODE_UNREACHABLE;
         return ERR_OK;
     }
     enum err err = registry_check_get(registry, member->node, check_id, &check);
     *ret_flaw = err != ERR_OK                       ? LOCK_NO_CHECK
                 : check.status == REGISTRY_CRITICAL ? LOCK_CRITICAL
-                                                    : LOCK_WELL;
+                                                    : LOCK_SESSION_VALID;
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-enum err lock_judge(struct table_txn *registry, const struct lock_session *session,
-                    struct lock_verdict *ret_verdict)
+enum err lock_validate_session(struct table_txn *registry, const struct lock_session *session,
+                               struct lock_session_validity *ret_verdict)
 {
     struct member member;
     enum err err = external_node_any_get(registry, session->node, &member);
-    *ret_verdict = (struct lock_verdict){.flaw = LOCK_WELL};
+    *ret_verdict = (struct lock_session_validity){.fault = LOCK_SESSION_VALID};
     if (err == ERR_NOT_FOUND || (err == ERR_OK && member.state == MEMBER_LEFT)) {
-        ret_verdict->flaw = LOCK_NO_NODE;
+        ret_verdict->fault = LOCK_NO_NODE;
         return ERR_OK;
     }
     for (size_t i = 0; i < LOCK_LISTS; i++) {
         struct registry_list ids = session->checks[i];
-        struct lock_verdict one;
+        struct lock_session_validity one;
         while (err == ERR_OK && registry_tag_next(&ids, &one.check_id)) {
-            err = flaw_of_check(registry, &member, one.check_id, &one.flaw);
-            *ret_verdict = one.flaw > ret_verdict->flaw ? one : *ret_verdict;
+            err = get_check_fault(registry, &member, one.check_id, &one.fault);
+            *ret_verdict = one.fault > ret_verdict->fault ? one : *ret_verdict;
         }
     }
     return err;

@@ -104,7 +104,7 @@ ERR_CHECKED enum err prepared_query_again_encode(struct bytes key, struct bytes 
 /* Returns ERR_OK if the session exists and has not ended, and ERR_NOT_FOUND otherwise. */
 typedef enum err prepared_query_session_fn(struct table_txn *txn, const struct access_id *session);
 /* Applies a prepared query command, and reports changes of the 'q' rows of TABLE_QUERIES. The state
- * machine calls it through lock_apply_query, because the lock module owns the sessions. */
+ * machine calls it through lock_apply_prepared_query, because the lock module owns the sessions. */
 ERR_CHECKED enum err prepared_query_apply(struct apply *a, uint16_t kind, struct bytes body,
                                           prepared_query_session_fn *find_session);
 /* Removes the queries that are bound to a session. The lock module calls this when the session

@@ -79,7 +79,7 @@ static int holder(struct world *w, const char *key)
     if (kv_get(&w->txn, bytes_of_str(key), &record) != ERR_OK) {
         return -1;
     }
-    return access_id_parse(record.session, &id) ? (int)lock_number(&id) : 0;
+    return access_id_parse(record.session, &id) ? (int)lock_session_number(&id) : 0;
 }
 
 static enum err count_row(void *context, struct bytes key, struct bytes value)
@@ -153,10 +153,10 @@ static void a_former_keeper_ends_nothing(void **state)
     struct lock_session session;
     const struct access_id id = id_of(1);
     OK(create(w, 1, false, 0));
-    OK(lock_keep_encode(1, &w->body));
+    OK(lock_set_lease_holder_encode(1, &w->body));
     OK(world_run(w, LOCK_CMD_KEEP));
     uint64_t former = w->result.result.value;
-    OK(lock_keep_encode(2, &w->body));
+    OK(lock_set_lease_holder_encode(2, &w->body));
     OK(world_run(w, LOCK_CMD_KEEP));
     uint64_t epoch = w->result.result.value;
     assert_int_equal(end(w, 1, former), ERR_CONFLICT);
@@ -170,17 +170,17 @@ static void many_keys_are_let_go_in_steps_by_a_session_that_is_none(void **state
     struct world *w = *state;
     char key[16];
     OK(create(w, 1, false, 0));
-    for (int i = 0; i < 3 * LOCK_AT_ONCE; i++) {
+    for (int i = 0; i < 3 * LOCK_RELEASE_BATCH; i++) {
         (void)snprintf(key, sizeof(key), "k%03d", i);
         assert_int_equal(acquire(w, 1, key), LOCK_DONE);
     }
     OK(end(w, 1, 0));
     assert_true(w->result.result.value == LOCK_UNFINISHED);
-    assert_int_equal(world_changes(w, TABLE_KV), LOCK_AT_ONCE);
+    assert_int_equal(world_changes(w, TABLE_KV), LOCK_RELEASE_BATCH);
     assert_int_equal(holder(w, key), 1);
     assert_int_equal(acquire(w, 1, key), LOCK_NO_SESSION);
     OK(end(w, 1, 0));
-    assert_int_equal(world_changes(w, TABLE_KV), LOCK_AT_ONCE);
+    assert_int_equal(world_changes(w, TABLE_KV), LOCK_RELEASE_BATCH);
     tidy_all(w);
     assert_int_equal(holder(w, key), 0);
     assert_int_equal(rows(w, TABLE_LOCKS, "s"), 0);

@@ -39,7 +39,7 @@ static void a_session_has_so_many_and_takes_all_their_rows_along(void **state)
     assert_int_equal(put(w, PREPARED_QUERY_CMD_CREATE, 999, "", true), ERR_FULL);
     OK(put(w, PREPARED_QUERY_CMD_UPDATE, 1, "goes", true));
     OK(put(w, PREPARED_QUERY_CMD_UPDATE, 2, "stays", false));
-    OK(lock_end_encode(lock_number(&SESSION), 0, &w->body));
+    OK(lock_end_encode(lock_session_number(&SESSION), 0, &w->body));
     OK(world_run(w, LOCK_CMD_END));
     OK(table_each(&w->txn, TABLE_QUERIES, bytes_of(NULL, 0), count_row, &rows));
     assert_int_equal(rows, 3); /* the one that stays, its name, the count */
