@@ -94,7 +94,7 @@ static bool may_list_query(const struct web_ask *request, const struct prepared_
 static enum err index_of_queries(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
 {
     (void)read;
-    return prepared_query_index(txn, ret_index);
+    return prepared_query_modify_index(txn, ret_index);
 }
 
 struct query_listing {

@@ -13,7 +13,7 @@ _Static_assert((int)PREPARED_QUERY_GROUPS_MAX <= (int)REGEX_GROUPS_MAX, "all can
 enum err query_controller_fill(struct prepared_query *query, struct bytes asked,
                                struct arena *arena, struct err_note *note)
 {
-    struct prepared_query_variables variables = {.asked = asked};
+    struct prepared_query_variables variables = {.requested_name = asked};
     struct regex *regex = NULL;
     uint64_t steps = EXPRESSION_STEPS;
     bool found = false;
@@ -34,7 +34,7 @@ enum err query_controller_fill(struct prepared_query *query, struct bytes asked,
         variables.groups[i] = regex_group(regex, asked, i);
     }
     TRY(err);
-    return prepared_query_fill(query, &variables, arena, note);
+    return prepared_query_expand_template(query, &variables, arena, note);
 }
 
 struct query_finding {

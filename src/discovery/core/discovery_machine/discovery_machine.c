@@ -69,7 +69,7 @@ static enum err encode_row_for_restore(struct restore_rows *rows, enum table_id 
         *ret_kind = rows->body.len > 0 ? LOCK_CMD_AGAIN : 0;
         return ERR_OK;
     case TABLE_QUERIES:
-        TRY(prepared_query_again_encode(key, value, &rows->body));
+        TRY(prepared_query_restore_encode(key, value, &rows->body));
         *ret_kind = rows->body.len > 0 ? PREPARED_QUERY_CMD_CREATE : 0;
         return ERR_OK;
     case TABLE_COORDINATES:

@@ -65,7 +65,7 @@ static enum err mark_session_ending(struct apply *a, struct bytes row, struct lo
         session->ended_ms = ending.ended_ms;
         err = lock_session_store(a, &ending);
         if (err == ERR_OK) {
-            err = prepared_query_session_ends(a, &ending.id);
+            err = prepared_query_remove_by_session(a, &ending.id);
         }
     }
     buf_done(&copy);

@@ -83,7 +83,7 @@ static void read_query_bytes(struct reader *r, uint8_t *dest, size_t len)
     }
 }
 
-static bool prepared_query_list_is_whole(struct registry_list list, size_t texts_each)
+static bool is_list_well_formed(struct registry_list list, size_t texts_each)
 {
     struct bytes text;
     list.count *= (uint32_t)texts_each;
@@ -117,14 +117,14 @@ bool prepared_query_body_read(struct bytes body, struct prepared_query *ret_quer
     for (size_t i = 0; i < PREPARED_QUERY_LISTS; i++) {
         query.lists[i].count = read_u16(&r);
         query.lists[i].items = read_blob(&r, body.len);
-        is_whole = is_whole && prepared_query_list_is_whole(query.lists[i],
-                                                            i < PREPARED_QUERY_NODE_META ? 1 : 2);
+        is_whole =
+            is_whole && is_list_well_formed(query.lists[i], i < PREPARED_QUERY_NODE_META ? 1 : 2);
     }
     *ret_query = query;
     return is_whole && flags < FLAGS_END && apply_body_whole(&r);
 }
 
-static enum err prepared_query_of_row(struct bytes row, struct prepared_query *ret_query)
+static enum err decode_query_row(struct bytes row, struct prepared_query *ret_query)
 {
     if (row.len < PREPARED_QUERY_ROW_HEAD ||
         !prepared_query_body_read(bytes_from(row, PREPARED_QUERY_ROW_HEAD), ret_query)) {
@@ -135,13 +135,13 @@ static enum err prepared_query_of_row(struct bytes row, struct prepared_query *r
     return ERR_OK;
 }
 
-enum err prepared_query_again_encode(struct bytes key, struct bytes row, struct buf *to)
+enum err prepared_query_restore_encode(struct bytes key, struct bytes row, struct buf *to)
 {
     struct prepared_query query;
     if (key.len == 0 || key.data[0] != PREPARED_QUERY_ROW_QUERY) {
         return ERR_OK;
     }
-    TRY(prepared_query_of_row(row, &query));
+    TRY(decode_query_row(row, &query));
     return buf_append(to, bytes_from(row, PREPARED_QUERY_ROW_HEAD));
 }
 
@@ -154,12 +154,11 @@ enum err prepared_query_get(struct table_txn *txn, const struct access_id *id,
     struct bytes row;
     prepared_query_key_of_ids(&key, PREPARED_QUERY_ROW_QUERY, id, NULL);
     TRY(table_get(txn, TABLE_QUERIES, prepared_query_key_bytes(&key), &row));
-    return prepared_query_of_row(row, ret_query);
+    return decode_query_row(row, ret_query);
 }
 
-static enum err prepared_query_of_name_key(struct table_txn *txn,
-                                           const struct prepared_query_key *key,
-                                           struct prepared_query *ret_query)
+static enum err get_query_by_name_key(struct table_txn *txn, const struct prepared_query_key *key,
+                                      struct prepared_query *ret_query)
 {
     struct access_id id;
     struct bytes row;
@@ -171,29 +170,30 @@ static enum err prepared_query_of_name_key(struct table_txn *txn,
     return prepared_query_get(txn, &id, ret_query);
 }
 
-enum err prepared_query_find(struct table_txn *txn, struct bytes asked,
+enum err prepared_query_find(struct table_txn *txn, struct bytes requested_name,
                              struct prepared_query *ret_query)
 {
     struct access_id id;
     struct prepared_query_key key;
-    if (asked.len == 0 || !table_may_have_rows(txn, TABLE_QUERIES)) {
+    if (requested_name.len == 0 || !table_may_have_rows(txn, TABLE_QUERIES)) {
         return ERR_NOT_FOUND;
     }
-    enum err err =
-        access_id_parse(asked, &id) ? prepared_query_get(txn, &id, ret_query) : ERR_NOT_FOUND;
+    enum err err = access_id_parse(requested_name, &id) ? prepared_query_get(txn, &id, ret_query)
+                                                        : ERR_NOT_FOUND;
     if (err != ERR_NOT_FOUND) {
         return err == ERR_OK && ret_query->is_template ? ERR_BAD_INPUT : err;
     }
-    for (prepared_query_key_of_name(&key, asked); key.len > 0 && err == ERR_NOT_FOUND; key.len--) {
-        err = prepared_query_of_name_key(txn, &key, ret_query);
-        if (err == ERR_OK && !ret_query->is_template && ret_query->name.len != asked.len) {
+    for (prepared_query_key_of_name(&key, requested_name); key.len > 0 && err == ERR_NOT_FOUND;
+         key.len--) {
+        err = get_query_by_name_key(txn, &key, ret_query);
+        if (err == ERR_OK && !ret_query->is_template && ret_query->name.len != requested_name.len) {
             err = ERR_NOT_FOUND;
         }
     }
     return err;
 }
 
-struct prepared_query_visit {
+struct prepared_query_visitor {
     prepared_query_fn *visit;
     void *context;
 };
@@ -201,20 +201,20 @@ struct prepared_query_visit {
 static enum err visit_query_row(void *context, struct bytes key, struct bytes row)
 {
     (void)key;
-    const struct prepared_query_visit *visit = context;
+    const struct prepared_query_visitor *visit = context;
     struct prepared_query query;
-    TRY(prepared_query_of_row(row, &query));
+    TRY(decode_query_row(row, &query));
     return visit->visit(visit->context, &query);
 }
 
 enum err prepared_query_each(struct table_txn *txn, prepared_query_fn *visit, void *context)
 {
     static const uint8_t letter = PREPARED_QUERY_ROW_QUERY;
-    struct prepared_query_visit each = {visit, context};
+    struct prepared_query_visitor each = {visit, context};
     return table_each(txn, TABLE_QUERIES, bytes_of(&letter, 1), visit_query_row, &each);
 }
 
-enum err prepared_query_index(struct table_txn *txn, uint64_t *ret_index)
+enum err prepared_query_modify_index(struct table_txn *txn, uint64_t *ret_index)
 {
     return apply_area_index(txn, APPLY_AREA_QUERIES, ret_index);
 }

@@ -99,8 +99,8 @@ ERR_CHECKED enum err prepared_query_remove_encode(const struct access_id *id, st
 /* Encodes the PREPARED_QUERY_CMD_CREATE body that recreates a row during a restore. Writes nothing
  * for a row that is derived from other rows. Returns ERR_CORRUPT, or ERR_FULL if the buffer is
  * full. */
-ERR_CHECKED enum err prepared_query_again_encode(struct bytes key, struct bytes row,
-                                                 struct buf *to);
+ERR_CHECKED enum err prepared_query_restore_encode(struct bytes key, struct bytes row,
+                                                   struct buf *to);
 /* Returns ERR_OK if the session exists and has not ended, and ERR_NOT_FOUND otherwise. */
 typedef enum err prepared_query_session_fn(struct table_txn *txn, const struct access_id *session);
 /* Applies a prepared query command, and reports changes of the 'q' rows of TABLE_QUERIES. The state
@@ -109,7 +109,8 @@ ERR_CHECKED enum err prepared_query_apply(struct apply *a, uint16_t kind, struct
                                           prepared_query_session_fn *find_session);
 /* Removes the queries that are bound to a session. The lock module calls this when the session
  * ends. */
-ERR_CHECKED enum err prepared_query_session_ends(struct apply *a, const struct access_id *session);
+ERR_CHECKED enum err prepared_query_remove_by_session(struct apply *a,
+                                                      const struct access_id *session);
 
 /* ---- reads: can return ERR_NOT_FOUND, ERR_CORRUPT or ERR_IO ---------------------------------- */
 
@@ -118,7 +119,7 @@ ERR_CHECKED enum err prepared_query_get(struct table_txn *txn, const struct acce
 /* Finds the query whose id or name is `requested_name`, or else the template whose name is the
  * longest prefix of `requested_name`. Returns ERR_BAD_INPUT if `requested_name` is the id of a
  * template. */
-ERR_CHECKED enum err prepared_query_find(struct table_txn *txn, struct bytes asked,
+ERR_CHECKED enum err prepared_query_find(struct table_txn *txn, struct bytes requested_name,
                                          struct prepared_query *ret_query);
 typedef enum err prepared_query_fn(void *context, const struct prepared_query *query);
 /* Visits all queries in id order. The scan runs in resumable batches if the transaction has a
@@ -126,22 +127,23 @@ typedef enum err prepared_query_fn(void *context, const struct prepared_query *q
 ERR_CHECKED enum err prepared_query_each(struct table_txn *txn, prepared_query_fn *visit,
                                          void *context);
 /* Reads the index of the last change to any query. It is never 0. */
-ERR_CHECKED enum err prepared_query_index(struct table_txn *txn, uint64_t *ret_index);
+ERR_CHECKED enum err prepared_query_modify_index(struct table_txn *txn, uint64_t *ret_index);
 
 /* ---- templates ------------------------------------------------------------------------------- */
 
 /* The values for a template's variables: ${name.full}, ${name.prefix}, ${name.suffix}, ${match(N)}
  * and ${agent.segment}. In a template, "$${" is a literal "${". */
 struct prepared_query_variables {
-    struct bytes asked; /* the requested name, which begins with the template's name */
+    struct bytes requested_name; /* the requested name, which begins with the template's name */
     struct bytes groups[PREPARED_QUERY_GROUPS_MAX];
 };
 
 /* Substitutes the variables in the query's `service`, `near` and `lists`, which afterwards point
  * into the arena. Returns ERR_BAD_INPUT with a message in `note`, or ERR_FULL if the arena is full
  * or a text exceeds PREPARED_QUERY_BODY_MAX. */
-ERR_CHECKED enum err prepared_query_fill(struct prepared_query *query,
-                                         const struct prepared_query_variables *variables,
-                                         struct arena *arena, struct err_note *note);
+ERR_CHECKED enum err
+prepared_query_expand_template(struct prepared_query *query,
+                               const struct prepared_query_variables *variables,
+                               struct arena *arena, struct err_note *note);
 
 #endif

@@ -5,7 +5,7 @@
 
 /* Rejects the command with the message `before` + `subject` + `after`. Consul's error messages have
  * the name or id in the middle. */
-static enum err refuse_query(struct apply *a, const char *before, struct bytes subject,
+static enum err reject_query(struct apply *a, const char *before, struct bytes subject,
                              const char *after)
 {
     struct err_note text = {{0}};
@@ -13,17 +13,17 @@ static enum err refuse_query(struct apply *a, const char *before, struct bytes s
     return apply_refuse(a, ERR_REFUSED, text.text);
 }
 
-static enum err refuse_query_id(struct apply *a, const char *before, const struct access_id *id,
+static enum err reject_query_id(struct apply *a, const char *before, const struct access_id *id,
                                 const char *after)
 {
     char text[ACCESS_ID_TEXT];
     access_id_text(id, text);
-    return refuse_query(a, before, bytes_of_str(text), after);
+    return reject_query(a, before, bytes_of_str(text), after);
 }
 
-static enum err refuse_missing_query(struct apply *a, const struct access_id *id)
+static enum err reject_missing_query(struct apply *a, const struct access_id *id)
 {
-    return refuse_query_id(a, "Cannot modify non-existent prepared query: '", id, "'");
+    return reject_query_id(a, "Cannot modify non-existent prepared query: '", id, "'");
 }
 
 static enum err count_queries(struct table_txn *txn, uint32_t *ret_count)
@@ -36,7 +36,8 @@ static enum err count_queries(struct table_txn *txn, uint32_t *ret_count)
 
 /* Adds (if `there`) or removes a query's rows in the name and session indexes, and updates the
  * count of queries. */
-static enum err set_query_rows(struct apply *a, const struct prepared_query *query, bool there)
+static enum err update_query_indexes(struct apply *a, const struct prepared_query *query,
+                                     bool there)
 {
     struct prepared_query_key keys[2] = {{.len = 0}, {.len = 0}};
     /* copied, like the keys, because writes invalidate `query` */
@@ -71,22 +72,22 @@ static enum err remove_query(struct apply *a, const struct access_id *id)
     struct prepared_query_key key;
     TRY(prepared_query_get(a->txn, id, &query));
     prepared_query_key_of_ids(&key, PREPARED_QUERY_ROW_QUERY, id, NULL);
-    enum err err = set_query_rows(a, &query, false);
+    enum err err = update_query_indexes(a, &query, false);
     if (err == ERR_OK) {
         err = apply_delete(a, TABLE_QUERIES, prepared_query_key_bytes(&key));
     }
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
-struct bound_queries {
+struct session_query_ids {
     uint32_t count;
     struct access_id ids[PREPARED_QUERY_OF_SESSION_MAX];
 };
 
-static enum err note_bound_query(void *context, struct bytes key, struct bytes row)
+static enum err collect_session_query_id(void *context, struct bytes key, struct bytes row)
 {
     (void)row;
-    struct bound_queries *bound = context;
+    struct session_query_ids *bound = context;
     if (key.len != 1 + 2 * ACCESS_ID_BYTES || bound->count == PREPARED_QUERY_OF_SESSION_MAX) {
         return ERR_CORRUPT;
     }
@@ -94,19 +95,20 @@ static enum err note_bound_query(void *context, struct bytes key, struct bytes r
     return ERR_OK;
 }
 
-static enum err queries_of_session(struct table_txn *txn, const struct access_id *session,
-                                   struct bound_queries *bound)
+static enum err list_session_queries(struct table_txn *txn, const struct access_id *session,
+                                     struct session_query_ids *bound)
 {
     struct prepared_query_key key;
     bound->count = 0;
     prepared_query_key_of_ids(&key, PREPARED_QUERY_ROW_SESSION, session, NULL);
-    return table_each(txn, TABLE_QUERIES, prepared_query_key_bytes(&key), note_bound_query, bound);
+    return table_each(txn, TABLE_QUERIES, prepared_query_key_bytes(&key), collect_session_query_id,
+                      bound);
 }
 
-enum err prepared_query_session_ends(struct apply *a, const struct access_id *session)
+enum err prepared_query_remove_by_session(struct apply *a, const struct access_id *session)
 {
-    struct bound_queries bound;
-    enum err err = queries_of_session(a->txn, session, &bound);
+    struct session_query_ids bound;
+    enum err err = list_session_queries(a->txn, session, &bound);
     for (uint32_t i = 0; i < bound.count && err == ERR_OK; i++) {
         err = remove_query(a, &bound.ids[i]);
     }
@@ -115,23 +117,23 @@ enum err prepared_query_session_ends(struct apply *a, const struct access_id *se
 
 /* This function and the next two validate a query, and reject the command if the query is not
  * acceptable. */
-static enum err judge_query_session(struct apply *a, const struct prepared_query *query,
-                                    bool is_new, prepared_query_session_fn *find_session)
+static enum err validate_query_session(struct apply *a, const struct prepared_query *query,
+                                       bool is_new, prepared_query_session_fn *find_session)
 {
-    struct bound_queries bound;
+    struct session_query_ids bound;
     enum err err = find_session(a->txn, &query->session);
     if (err == ERR_NOT_FOUND) {
-        return refuse_query_id(a, "invalid session \"", &query->session, "\"");
+        return reject_query_id(a, "invalid session \"", &query->session, "\"");
     }
     TRY(err);
-    TRY(queries_of_session(a->txn, &query->session, &bound));
+    TRY(list_session_queries(a->txn, &query->session, &bound));
     if (is_new && bound.count == PREPARED_QUERY_OF_SESSION_MAX) {
         return apply_refuse(a, ERR_FULL, "a session has at most 256 prepared queries");
     }
     return ERR_OK;
 }
 
-static enum err judge_query_name(struct apply *a, const struct prepared_query *query)
+static enum err validate_query_name(struct apply *a, const struct prepared_query *query)
 {
     struct prepared_query_key key;
     struct prepared_query other;
@@ -143,21 +145,21 @@ static enum err judge_query_name(struct apply *a, const struct prepared_query *q
         return query->name.len == 0
                    ? apply_refuse(a, ERR_REFUSED,
                                   "a query template with an empty name already exists")
-                   : refuse_query(a, "name '", query->name, "' aliases an existing query name");
+                   : reject_query(a, "name '", query->name, "' aliases an existing query name");
     }
     if ((err == ERR_OK || err == ERR_NOT_FOUND) && access_id_parse(query->name, &id)) {
         err = prepared_query_get(a->txn, &id, &other);
         if (err == ERR_OK) {
-            return refuse_query(a, "name '", query->name, "' aliases an existing query ID");
+            return reject_query(a, "name '", query->name, "' aliases an existing query ID");
         }
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
 /* Validates a query before it is stored. `old` is the query that it replaces, or NULL. */
-static enum err judge_query(struct apply *a, const struct prepared_query *query,
-                            const struct prepared_query *old,
-                            prepared_query_session_fn *find_session)
+static enum err validate_query(struct apply *a, const struct prepared_query *query,
+                               const struct prepared_query *old,
+                               prepared_query_session_fn *find_session)
 {
     uint32_t count = 0;
     enum err err = count_queries(a->txn, &count);
@@ -165,12 +167,12 @@ static enum err judge_query(struct apply *a, const struct prepared_query *query,
         return apply_refuse(a, ERR_FULL, "there are at most 65536 prepared queries");
     }
     if (err == ERR_OK && prepared_query_is_named(query)) {
-        err = judge_query_name(a, query);
+        err = validate_query_name(a, query);
     }
     if (err == ERR_OK && a->result->err == ERR_OK && query->has_session) {
         bool stays =
             old != NULL && old->has_session && access_id_eq(&old->session, &query->session);
-        err = judge_query_session(a, query, !stays, find_session);
+        err = validate_query_session(a, query, !stays, find_session);
     }
     return err;
 }
@@ -187,18 +189,18 @@ static enum err put_query(struct apply *a, bool is_update, struct bytes body,
     }
     enum err err = prepared_query_get(a->txn, &query.id, &old);
     if (err == (is_update ? ERR_NOT_FOUND : ERR_OK)) {
-        return is_update ? refuse_missing_query(a, &query.id)
-                         : refuse_query_id(a, "a prepared query has the ID '", &query.id, "'");
+        return is_update ? reject_missing_query(a, &query.id)
+                         : reject_query_id(a, "a prepared query has the ID '", &query.id, "'");
     }
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
-        err = judge_query(a, &query, is_update ? &old : NULL, find_session);
+        err = validate_query(a, &query, is_update ? &old : NULL, find_session);
     }
     if (err != ERR_OK || a->result->err != ERR_OK) {
         return err;
     }
-    err = is_update ? set_query_rows(a, &old, false) : ERR_OK;
+    err = is_update ? update_query_indexes(a, &old, false) : ERR_OK;
     if (err == ERR_OK) {
-        err = set_query_rows(a, &query, true);
+        err = update_query_indexes(a, &query, true);
     }
     struct writer w = writer_from_start(a->record);
     write_u64(&w, old.create_index);
@@ -227,5 +229,5 @@ enum err prepared_query_apply(struct apply *a, uint16_t kind, struct bytes body,
     }
     memcpy(id.bytes, body.data + 1, ACCESS_ID_BYTES);
     err = remove_query(a, &id);
-    return err == ERR_NOT_FOUND ? refuse_missing_query(a, &id) : err;
+    return err == ERR_NOT_FOUND ? reject_missing_query(a, &id) : err;
 }

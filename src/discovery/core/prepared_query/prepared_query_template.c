@@ -3,7 +3,7 @@
 #include "prepared_query/prepared_query.h"
 #include "text/text.h"
 
-struct filling {
+struct template_expansion {
     const struct prepared_query_variables *variables;
     struct bytes prefix;
     struct arena *arena;
@@ -13,18 +13,19 @@ struct filling {
 
 /* Looks up the value of a template variable. Returns false if the name is unknown. A capture group
  * that the regular expression does not have is empty. */
-static bool value_of_variable(const struct filling *f, struct bytes name, struct bytes *ret_value)
+static bool lookup_template_variable(const struct template_expansion *f, struct bytes name,
+                                     struct bytes *ret_value)
 {
     const struct bytes call = BYTES_LITERAL("match(");
-    struct bytes asked = f->variables->asked;
+    struct bytes requested_name = f->variables->requested_name;
     uint64_t group = 0;
     *ret_value = bytes_of(NULL, 0);
     if (bytes_eq_str(name, "name.full")) {
-        *ret_value = asked;
+        *ret_value = requested_name;
     } else if (bytes_eq_str(name, "name.prefix")) {
         *ret_value = f->prefix;
     } else if (bytes_eq_str(name, "name.suffix")) {
-        *ret_value = bytes_from(asked, f->prefix.len);
+        *ret_value = bytes_from(requested_name, f->prefix.len);
     } else if (bytes_has_prefix(name, call) && name.data[name.len - 1] == ')') {
         struct bytes number = text_trim(bytes_of(name.data + call.len, name.len - call.len - 1));
         if (text_parse_u64(number, &group) != ERR_OK || group >= PREPARED_QUERY_GROUPS_MAX) {
@@ -38,7 +39,7 @@ static bool value_of_variable(const struct filling *f, struct bytes name, struct
 }
 
 /* Writes `text` to f->text with its variables substituted. */
-static enum err fill_text(struct filling *f, struct bytes text)
+static enum err expand_text(struct template_expansion *f, struct bytes text)
 {
     enum err err = ERR_OK;
     buf_clear(&f->text);
@@ -50,8 +51,8 @@ static enum err fill_text(struct filling *f, struct bytes text)
             value = BYTES_LITERAL("${");
         } else if (bytes_has_prefix(rest, BYTES_LITERAL("${"))) {
             taken = 1 + bytes_find(rest, '}');
-            if (taken > rest.len ||
-                !value_of_variable(f, text_trim(bytes_of(rest.data + 2, taken - 3)), &value)) {
+            if (taken > rest.len || !lookup_template_variable(
+                                        f, text_trim(bytes_of(rest.data + 2, taken - 3)), &value)) {
                 return err_note_set(f->note, ERR_BAD_INPUT,
                                     "Bad evaluation for '%.*s': the supported variables are "
                                     "${name.full}, ${name.prefix}, ${name.suffix}, "
@@ -65,23 +66,24 @@ static enum err fill_text(struct filling *f, struct bytes text)
     return err;
 }
 
-static enum err keep_filled(struct filling *f, struct bytes text, struct bytes *ret_text)
+static enum err copy_to_arena(struct template_expansion *f, struct bytes text,
+                              struct bytes *ret_text)
 {
     const uint8_t *copy = arena_dup(f->arena, text);
     *ret_text = bytes_of(copy, copy == NULL ? 0 : text.len);
     return copy == NULL ? ERR_FULL : ERR_OK;
 }
 
-static enum err fill_field(struct filling *f, struct bytes *field)
+static enum err expand_field(struct template_expansion *f, struct bytes *field)
 {
-    TRY(fill_text(f, *field));
-    return keep_filled(f, buf_bytes(&f->text), field);
+    TRY(expand_text(f, *field));
+    return copy_to_arena(f, buf_bytes(&f->text), field);
 }
 
 /* Substitutes the variables in one of the query's lists. In key-value pairs, only the values are
  * expanded. */
-static enum err fill_list(struct filling *f, struct prepared_query *query,
-                          enum prepared_query_list which)
+static enum err expand_list(struct template_expansion *f, struct prepared_query *query,
+                            enum prepared_query_list which)
 {
     struct registry_list from = query->lists[which];
     struct registry_list to = {.count = 0};
@@ -92,7 +94,7 @@ static enum err fill_list(struct filling *f, struct prepared_query *query,
     buf_init(&items, PREPARED_QUERY_BODY_MAX);
     while (err == ERR_OK &&
            (has_pairs ? registry_pair_next(&from, &pair) : registry_tag_next(&from, &pair.value))) {
-        err = fill_text(f, pair.value);
+        err = expand_text(f, pair.value);
         pair.value = buf_bytes(&f->text);
         if (err == ERR_OK &&
             (pair.value.len > 0 || which != PREPARED_QUERY_TAGS || !query->removes_empty_tags)) {
@@ -101,27 +103,27 @@ static enum err fill_list(struct filling *f, struct prepared_query *query,
         }
     }
     if (err == ERR_OK) {
-        err = keep_filled(f, buf_bytes(&items), &to.items);
+        err = copy_to_arena(f, buf_bytes(&items), &to.items);
     }
     query->lists[which] = to;
     buf_done(&items);
     return err;
 }
 
-enum err prepared_query_fill(struct prepared_query *query,
-                             const struct prepared_query_variables *variables, struct arena *arena,
-                             struct err_note *note)
+enum err prepared_query_expand_template(struct prepared_query *query,
+                                        const struct prepared_query_variables *variables,
+                                        struct arena *arena, struct err_note *note)
 {
-    CHECK(variables->asked.len >= query->name.len);
-    struct filling f = {
+    CHECK(variables->requested_name.len >= query->name.len);
+    struct template_expansion f = {
         .variables = variables, .prefix = query->name, .arena = arena, .note = note};
     buf_init(&f.text, PREPARED_QUERY_BODY_MAX);
-    enum err err = fill_field(&f, &query->service);
+    enum err err = expand_field(&f, &query->service);
     if (err == ERR_OK) {
-        err = fill_field(&f, &query->near);
+        err = expand_field(&f, &query->near);
     }
     for (size_t i = 0; i < PREPARED_QUERY_LISTS && err == ERR_OK; i++) {
-        err = fill_list(&f, query, (enum prepared_query_list)i);
+        err = expand_list(&f, query, (enum prepared_query_list)i);
     }
     buf_done(&f.text);
     return err;

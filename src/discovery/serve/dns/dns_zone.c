@@ -477,7 +477,7 @@ static bool is_cached_set_usable(const struct dns_zone *zone, const struct dns_t
 
 static enum err read_prepared_query_index(void *context, struct table_txn *txn)
 {
-    return prepared_query_index(txn, context);
+    return prepared_query_modify_index(txn, context);
 }
 
 enum err dns_zone_get_target_set(struct dns_zone *zone, enum dns_name_kind kind, struct bytes name,
