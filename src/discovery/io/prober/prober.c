@@ -17,7 +17,7 @@ enum {
     PAUSE_MIN_MS = 100, /* minimum pause between attempts, whatever the registered interval */
     FIRST_WITHIN_MS = 500,
     FIRSTS_PER_MS = 2,
-    EXCUSES_MAX = 2,
+    IGNORED_TIMEOUTS_MAX = 2,
     FIRST_AGAIN_MS = 1000,
     TIMEOUT_MS = 10000, /* Default timeout. This value and SCRIPT_TIMEOUT_MS are Consul's. */
     SCRIPT_TIMEOUT_MS = 30000
@@ -26,7 +26,7 @@ enum {
 #define LOOKUP_VALID CLK_S(30)
 #define TICK         CLK_MS(100)
 
-static const struct probe_kind *kind_of_check(enum registry_check_type type)
+static const struct probe_kind *probe_kind_for_type(enum registry_check_type type)
 {
     static const struct probe_kind *const kinds[REGISTRY_CHECK_ALIAS + 1] = {
         [REGISTRY_CHECK_HTTP] = &PROBE_HTTP,     [REGISTRY_CHECK_TCP] = &PROBE_TCP,
@@ -39,7 +39,7 @@ static const struct probe_kind *kind_of_check(enum registry_check_type type)
 
 bool prober_runs(enum registry_check_type type)
 {
-    return kind_of_check(type) != NULL;
+    return probe_kind_for_type(type) != NULL;
 }
 
 /* ---- creating and closing the prober --------------------------------------------------------- */
@@ -50,12 +50,12 @@ struct prober *prober_new(struct loop *loop, struct tls_context *trust)
     struct prober *prober = mem_alloc(sizeof(*prober));
     prober->loop = loop;
     prober->trust = trust;
-    limits.fetches_max = PROBER_ASKING_MAX;
+    limits.fetches_max = PROBER_ATTEMPTS_MAX;
     http_client_init(&prober->client, loop, &limits);
-    list_init(&prober->askers.waiting);
-    list_init(&prober->scripts.waiting);
-    prober->askers.free = PROBER_ASKING_MAX;
-    prober->scripts.free = PROBER_SCRIPTS_MAX;
+    list_init(&prober->network_slots.waiting);
+    list_init(&prober->script_slots.waiting);
+    prober->network_slots.free = PROBER_ATTEMPTS_MAX;
+    prober->script_slots.free = PROBER_SCRIPTS_MAX;
     return prober;
 }
 
@@ -71,17 +71,17 @@ static void free_prober(void *self)
 static void on_client_closed(struct http_client *client)
 {
     struct prober *prober = CONTAINER_OF(client, struct prober, client);
-    if (prober->names != NULL) {
-        resolver_close(prober->names, free_prober, prober);
+    if (prober->resolver != NULL) {
+        resolver_close(prober->resolver, free_prober, prober);
     } else {
         free_prober(prober);
     }
 }
 
-static void close_when_idle(struct prober *prober)
+static void close_prober_if_idle(struct prober *prober)
 {
     if (prober->on_closed != NULL && prober->probes == 0) {
-        loop_call_cancel(&prober->next_turn);
+        loop_call_cancel(&prober->assign_slots);
         loop_timer_cancel(prober->loop, &prober->tick);
         http_client_close(&prober->client, on_client_closed);
     }
@@ -91,32 +91,32 @@ void prober_close(struct prober *prober, void (*on_closed)(void *self), void *se
 {
     prober->on_closed = on_closed;
     prober->on_closed_self = self;
-    if (prober->names != NULL) {
-        resolver_give_up(prober->names);
+    if (prober->resolver != NULL) {
+        resolver_give_up(prober->resolver);
     }
-    close_when_idle(prober);
+    close_prober_if_idle(prober);
 }
 
 static void free_probe(struct probe *probe)
 {
     struct prober *prober = probe->prober;
-    prober->unasked -= probe->was_asked ? 0 : 1;
+    prober->never_run -= probe->has_run ? 0 : 1;
     prober->probes--;
     mem_free(probe->host);
     mem_free(probe->others);
     mem_free(probe);
-    close_when_idle(prober);
+    close_prober_if_idle(prober);
 }
 
 /* ---- running an attempt ---------------------------------------------------------------------- */
 
-static void ask_at_address(struct probe *probe)
+static void probe_current_address(struct probe *probe)
 {
-    probe->state = PROBE_ASKING;
+    probe->state = PROBE_RUNNING;
     if (probe->cfg.not_here != NULL && net_addr_is_loopback(&probe->addr)) {
-        probe_end(probe, REGISTRY_CRITICAL, bytes_of_str(probe->cfg.not_here));
+        probe_finish_attempt(probe, REGISTRY_CRITICAL, bytes_of_str(probe->cfg.not_here));
     } else {
-        probe->kind->ask(probe);
+        probe->kind->start(probe);
     }
 }
 
@@ -138,10 +138,10 @@ static void set_probe_addrs(struct probe *probe, struct net_addr *addrs, size_t 
     probe->untried = probe->other_count;
 }
 
-static void on_host_found(struct resolver_ask *ask, enum err err,
-                          const struct resolver_found *found)
+static void on_host_resolved(struct resolver_ask *lookup, enum err err,
+                             const struct resolver_found *found)
 {
-    struct probe *probe = CONTAINER_OF(ask, struct probe, lookup);
+    struct probe *probe = CONTAINER_OF(lookup, struct probe, lookup);
     if (probe->is_stopped || err != ERR_OK) {
         probe_fail(probe, probe_error_text(err));
         return;
@@ -150,81 +150,82 @@ static void on_host_found(struct resolver_ask *ask, enum err err,
     struct net_addr addrs[RESOLVER_TRIED_MAX];
     set_probe_addrs(probe, addrs, resolver_list(found, probe->port, addrs));
     probe->known_until = loop_now(probe->prober->loop) + valid;
-    ask_at_address(probe);
+    probe_current_address(probe);
 }
 
-static struct probe_turns *turns_of(struct probe *probe)
+static struct probe_slots *slots_for_probe(struct probe *probe)
 {
-    return probe->kind == &PROBE_SCRIPT ? &probe->prober->scripts : &probe->prober->askers;
+    return probe->kind == &PROBE_SCRIPT ? &probe->prober->script_slots
+                                        : &probe->prober->network_slots;
 }
 
-static void on_prober_tick(struct loop_timer *timer);
+static void on_stall_timer(struct loop_timer *timer);
 
-static void keep_ticking(struct prober *prober)
+static void arm_stall_timer(struct prober *prober)
 {
-    if (prober->askers.free < PROBER_ASKING_MAX && !loop_timer_is_set(&prober->tick)) {
+    if (prober->network_slots.free < PROBER_ATTEMPTS_MAX && !loop_timer_is_set(&prober->tick)) {
         prober->tick_due = loop_now(prober->loop) + TICK;
-        loop_timer_set(prober->loop, &prober->tick, prober->tick_due, on_prober_tick);
+        loop_timer_set(prober->loop, &prober->tick, prober->tick_due, on_stall_timer);
     }
 }
 
-static void on_prober_tick(struct loop_timer *timer)
+static void on_stall_timer(struct loop_timer *timer)
 {
     struct prober *prober = CONTAINER_OF(timer, struct prober, tick);
     prober->stalled += loop_now(prober->loop) - prober->tick_due;
-    keep_ticking(prober);
+    arm_stall_timer(prober);
 }
 
-static void take_turn(struct probe *probe)
+static void start_attempt(struct probe *probe)
 {
     struct prober *prober = probe->prober;
-    turns_of(probe)->free--;
-    prober->unasked -= probe->was_asked ? 0 : 1;
-    keep_ticking(prober);
-    probe->asked_at = loop_now(prober->loop);
+    slots_for_probe(probe)->free--;
+    prober->never_run -= probe->has_run ? 0 : 1;
+    arm_stall_timer(prober);
+    probe->started_at = loop_now(prober->loop);
     probe->stalled_before = prober->stalled;
-    probe->was_asked = true;
+    probe->has_run = true;
     probe->untried = probe->other_count;
-    probe->state = PROBE_ASKING;
+    probe->state = PROBE_RUNNING;
     if (probe->kind == &PROBE_SCRIPT) {
-        probe->kind->ask(probe);
+        probe->kind->start(probe);
     } else if (probe->host[0] == '\0') {
         probe_fail(probe, "the address is not a valid HOST:PORT");
     } else if (loop_now(prober->loop) < probe->known_until) {
-        ask_at_address(probe);
+        probe_current_address(probe);
     } else {
-        prober->names = prober->names != NULL ? prober->names : resolver_new(prober->loop);
-        probe->state = PROBE_LOOKING_UP;
-        resolver_look_up(prober->names, probe->host, &probe->lookup, on_host_found);
+        prober->resolver = prober->resolver != NULL ? prober->resolver : resolver_new(prober->loop);
+        probe->state = PROBE_RESOLVING;
+        resolver_look_up(prober->resolver, probe->host, &probe->lookup, on_host_resolved);
     }
 }
 
-static void give_turns(struct probe_turns *turns)
+static void start_waiting_probes(struct probe_slots *slots)
 {
-    while (turns->free > 0 && !list_empty(&turns->waiting)) {
-        take_turn(CONTAINER_OF(list_pop_front(&turns->waiting), struct probe, turn));
+    while (slots->free > 0 && !list_empty(&slots->waiting)) {
+        start_attempt(CONTAINER_OF(list_pop_front(&slots->waiting), struct probe, wait_link));
     }
 }
 
-static void on_next_turn(struct loop_call *call)
+static void on_slot_freed(struct loop_call *call)
 {
-    struct prober *prober = CONTAINER_OF(call, struct prober, next_turn);
-    give_turns(&prober->askers);
-    give_turns(&prober->scripts);
+    struct prober *prober = CONTAINER_OF(call, struct prober, assign_slots);
+    start_waiting_probes(&prober->network_slots);
+    start_waiting_probes(&prober->script_slots);
 }
 
-static void on_probe_time(struct loop_timer *timer)
+static void on_probe_timer(struct loop_timer *timer)
 {
     struct probe *probe = CONTAINER_OF(timer, struct probe, timer);
-    struct probe_turns *turns = turns_of(probe);
+    struct probe_slots *slots = slots_for_probe(probe);
     probe->state = PROBE_WAITING;
-    list_push_back(&turns->waiting, &probe->turn);
-    give_turns(turns);
+    list_push_back(&slots->waiting, &probe->wait_link);
+    start_waiting_probes(slots);
 }
 
 /* True if the timeout must be divided among several addresses. This does not apply to "localhost",
  * which is never resolved and whose addresses reject a connection immediately. */
-static bool shares_timeout(const struct probe *probe)
+static bool splits_timeout_among_addrs(const struct probe *probe)
 {
     return probe->known_until != CLK_NEVER && probe->other_count > 0;
 }
@@ -232,8 +233,8 @@ static bool shares_timeout(const struct probe *probe)
 clk_ns probe_connect_timeout(const struct probe *probe)
 {
     clk_ns timeout = CLK_MS(probe->def.timeout_ms);
-    clk_ns spent = loop_now(probe->prober->loop) - probe->asked_at;
-    if (!shares_timeout(probe) || spent >= timeout) {
+    clk_ns spent = loop_now(probe->prober->loop) - probe->started_at;
+    if (!splits_timeout_among_addrs(probe) || spent >= timeout) {
         return timeout;
     }
     return http_connect_share(timeout - spent, probe->untried);
@@ -280,12 +281,12 @@ static bool threshold_reached(struct probe *probe, enum registry_status *status)
 
 /* Schedules the next attempt in `ms`. The deadline is rounded to a whole millisecond, so that the
  * loop wakes only once for all probes due in that millisecond. */
-static void pause_for(struct probe *probe, uint64_t ms)
+static void schedule_next_attempt(struct probe *probe, uint64_t ms)
 {
     struct loop *loop = probe->prober->loop;
     clk_ns at = loop_now(loop) + CLK_MS(ms + 1);
     probe->state = PROBE_PAUSING;
-    loop_timer_set(loop, &probe->timer, at - at % CLK_MS(1), on_probe_time);
+    loop_timer_set(loop, &probe->timer, at - at % CLK_MS(1), on_probe_timer);
 }
 
 /* Returns the pause before the next attempt. While failures are being counted against a healthy
@@ -310,44 +311,46 @@ static uint64_t next_pause_ms(struct probe *probe)
     return ms / 2 + rnd_below(loop_rnd(probe->prober->loop), ms);
 }
 
-static bool is_excused(struct probe *probe, enum registry_status status)
+static bool should_ignore_timeout(struct probe *probe, enum registry_status status)
 {
     const struct prober *prober = probe->prober;
     clk_ns timeout = CLK_MS(probe->def.timeout_ms);
     bool was_late_here = status == REGISTRY_CRITICAL && probe->kind != &PROBE_SCRIPT &&
-                         loop_now(prober->loop) - probe->asked_at >= timeout &&
+                         loop_now(prober->loop) - probe->started_at >= timeout &&
                          prober->stalled - probe->stalled_before >= timeout / 2;
-    probe->excuses =
-        was_late_here && probe->excuses < EXCUSES_MAX ? (uint8_t)(probe->excuses + 1) : 0;
-    return probe->excuses > 0;
+    probe->ignored_timeouts = was_late_here && probe->ignored_timeouts < IGNORED_TIMEOUTS_MAX
+                                  ? (uint8_t)(probe->ignored_timeouts + 1)
+                                  : 0;
+    return probe->ignored_timeouts > 0;
 }
 
-void probe_end(struct probe *probe, enum registry_status status, struct bytes output)
+void probe_finish_attempt(struct probe *probe, enum registry_status status, struct bytes output)
 {
     struct prober *prober = probe->prober;
-    struct probe_turns *turns = turns_of(probe);
-    void *asking = probe->asking;
-    probe->asking = NULL;
-    turns->free++;
-    if (!list_empty(&turns->waiting)) {
-        loop_defer(prober->loop, &prober->next_turn, on_next_turn);
+    struct probe_slots *slots = slots_for_probe(probe);
+    void *attempt = probe->attempt;
+    probe->attempt = NULL;
+    slots->free++;
+    if (!list_empty(&slots->waiting)) {
+        loop_defer(prober->loop, &prober->assign_slots, on_slot_freed);
     }
     if (probe->is_stopped) {
         free_probe(probe);
-    } else if (is_excused(probe, status)) {
-        pause_for(probe, PAUSE_MIN_MS + rnd_below(loop_rnd(prober->loop), FIRST_AGAIN_MS));
+    } else if (should_ignore_timeout(probe, status)) {
+        schedule_next_attempt(probe,
+                              PAUSE_MIN_MS + rnd_below(loop_rnd(prober->loop), FIRST_AGAIN_MS));
     } else {
         bool counts = threshold_reached(probe, &status);
         probe->status = counts ? status : probe->status;
-        pause_for(probe, next_pause_ms(probe));
+        schedule_next_attempt(probe, next_pause_ms(probe));
         if (counts) {
             probe->cfg.on_verdict(probe->cfg.self, status, output);
         }
     }
-    mem_free(asking);
+    mem_free(attempt);
 }
 
-struct bytes probe_shown(const struct probe *probe, struct buf *to)
+struct bytes probe_redacted_target(const struct probe *probe, struct buf *to)
 {
     buf_init(to, (size_t)REGISTRY_URL_MAX * 8);
     return probe->kind == &PROBE_HTTP  ? registry_url_shown(probe->def.http, to)
@@ -358,11 +361,11 @@ struct bytes probe_shown(const struct probe *probe, struct buf *to)
 void probe_fail(struct probe *probe, const char *why)
 {
     char text[PROBE_TEXT_MAX];
-    struct buf room;
-    struct bytes shown = probe_shown(probe, &room);
+    struct buf buffer;
+    struct bytes shown = probe_redacted_target(probe, &buffer);
     (void)snprintf(text, sizeof(text), "%s %.*s: %s", probe->kind->verb, BYTES_PRINT(shown), why);
-    buf_done(&room);
-    probe_end(probe, REGISTRY_CRITICAL, bytes_of_str(text));
+    buf_done(&buffer);
+    probe_finish_attempt(probe, REGISTRY_CRITICAL, bytes_of_str(text));
 }
 
 const char *probe_error_text(enum err err)
@@ -372,9 +375,10 @@ const char *probe_error_text(enum err err)
                                   : net_error_text(err);
 }
 
-void probe_unreached(struct probe *probe, enum err err, const char *refusal)
+void probe_connect_failed(struct probe *probe, enum err err, const char *refusal)
 {
-    bool is_late = loop_now(probe->prober->loop) - probe->asked_at >= CLK_MS(probe->def.timeout_ms);
+    bool is_late =
+        loop_now(probe->prober->loop) - probe->started_at >= CLK_MS(probe->def.timeout_ms);
     if ((err == ERR_TIMEOUT && is_late) || err == ERR_FULL || probe->is_stopped ||
         probe->untried == 0 || refusal[0] != '\0') {
         probe_fail(probe, refusal[0] != '\0' ? refusal : probe_error_text(err));
@@ -384,9 +388,9 @@ void probe_unreached(struct probe *probe, enum err err, const char *refusal)
     struct net_addr *next = &probe->others[probe->other_count - probe->untried--];
     probe->addr = *next;
     *next = before;
-    mem_free(probe->asking);
-    probe->asking = NULL;
-    ask_at_address(probe);
+    mem_free(probe->attempt);
+    probe->attempt = NULL;
+    probe_current_address(probe);
 }
 
 /* ---- starting and stopping a probe ----------------------------------------------------------- */
@@ -415,7 +419,7 @@ bool probe_split_authority(const struct text_url *url, char host[PROBE_HOST_MAX]
            bytes_to_cstr(bare, host, PROBE_HOST_MAX) == ERR_OK;
 }
 
-static void find_host(struct probe *probe)
+static void parse_probe_target(struct probe *probe)
 {
     char host[PROBE_HOST_MAX];
     struct text_url url;
@@ -439,7 +443,8 @@ enum {
 
 /* Returns pointers to all slices of a definition that determine what a probe sends and where it
  * sends it. */
-static void slices_of(struct registry_check_def *def, struct bytes *ret_slices[SLICE_COUNT])
+static void list_definition_slices(struct registry_check_def *def,
+                                   struct bytes *ret_slices[SLICE_COUNT])
 {
     struct bytes *all[SLICE_COUNT] = {&def->http,     &def->method,    &def->headers.items,
                                       &def->tcp,      &def->body,      &def->target,
@@ -447,14 +452,14 @@ static void slices_of(struct registry_check_def *def, struct bytes *ret_slices[S
     memcpy(ret_slices, all, sizeof(all));
 }
 
-static uint64_t digest_of_check(const struct registry_check *check)
+static uint64_t hash_check_definition(const struct registry_check *check)
 {
     struct registry_check_def def = check->def;
     struct bytes *slices[SLICE_COUNT];
     const uint8_t flags[] = {(uint8_t)check->type, def.stays, def.tcp_tls, def.tls_any};
     uint64_t digest = hash_bytes((struct hash_seed){def.timeout_ms, def.interval_ms},
                                  bytes_of(flags, sizeof(flags)));
-    slices_of(&def, slices);
+    list_definition_slices(&def, slices);
     for (size_t i = 0; i < SLICE_COUNT; i++) {
         digest = hash_bytes((struct hash_seed){digest, 0}, *slices[i]);
     }
@@ -465,7 +470,7 @@ static struct probe *new_probe(struct registry_check_def def)
 {
     struct bytes *slices[SLICE_COUNT];
     size_t size = 0;
-    slices_of(&def, slices);
+    list_definition_slices(&def, slices);
     for (size_t i = 0; i < SLICE_COUNT; i++) {
         size += slices[i]->len;
     }
@@ -487,19 +492,19 @@ struct probe *probe_start(struct prober *prober, const struct probe_cfg *cfg)
     CHECK(prober_runs(check->type) && prober->on_closed == NULL);
     struct probe *probe = new_probe(check->def);
     probe->prober = prober;
-    probe->kind = kind_of_check(check->type);
+    probe->kind = probe_kind_for_type(check->type);
     probe->cfg = *cfg;
     probe->cfg.check = NULL;
-    probe->digest = digest_of_check(check);
+    probe->digest = hash_check_definition(check);
     probe->status = check->status;
     if (probe->def.timeout_ms == 0) {
         probe->def.timeout_ms = probe->kind == &PROBE_SCRIPT ? SCRIPT_TIMEOUT_MS : TIMEOUT_MS;
     }
-    find_host(probe);
+    parse_probe_target(probe);
     prober->probes++;
-    uint64_t within_ms = FIRST_WITHIN_MS + prober->unasked++ / FIRSTS_PER_MS;
+    uint64_t within_ms = FIRST_WITHIN_MS + prober->never_run++ / FIRSTS_PER_MS;
     within_ms = check->def.interval_ms < within_ms ? check->def.interval_ms : within_ms;
-    pause_for(probe, rnd_below(loop_rnd(prober->loop), within_ms + 1));
+    schedule_next_attempt(probe, rnd_below(loop_rnd(prober->loop), within_ms + 1));
     return probe;
 }
 
@@ -509,11 +514,11 @@ void probe_stop(struct probe *probe)
         return;
     }
     probe->is_stopped = true;
-    if (probe->state == PROBE_ASKING) {
+    if (probe->state == PROBE_RUNNING) {
         probe->kind->cancel(probe);
-    } else if (probe->state != PROBE_LOOKING_UP) {
+    } else if (probe->state != PROBE_RESOLVING) {
         if (probe->state == PROBE_WAITING) {
-            list_remove(&probe->turn);
+            list_remove(&probe->wait_link);
         }
         loop_timer_cancel(probe->prober->loop, &probe->timer);
         free_probe(probe);
@@ -522,7 +527,7 @@ void probe_stop(struct probe *probe)
 
 bool probe_is_like(const struct probe *probe, const struct registry_check *check)
 {
-    return probe->digest == digest_of_check(check);
+    return probe->digest == hash_check_definition(check);
 }
 
 void probe_adjust(struct probe *probe, const struct registry_check *check)
@@ -543,6 +548,6 @@ void probe_again(struct probe *probe)
     }
     probe->failures = 0;
     if (probe->state == PROBE_PAUSING) {
-        pause_for(probe, next_pause_ms(probe));
+        schedule_next_attempt(probe, next_pause_ms(probe));
     }
 }

@@ -17,8 +17,8 @@
  *      check runs at a random offset within its interval.
  *   2. Services often register before they listen, so a critical check that has never passed is
  *      retried after 1 s, 2 s, 4 s, ... up to its interval.
- *   3. Beyond PROBER_ASKING_MAX concurrent attempts, or PROBER_SCRIPTS_MAX scripts, checks wait for
- *      a free slot. The timeout starts when the check gets the slot.
+ *   3. Beyond PROBER_ATTEMPTS_MAX concurrent attempts, or PROBER_SCRIPTS_MAX scripts, checks wait
+ *      for a free slot. The timeout starts when the check gets the slot.
  *   4. A program is started only if may_run_script is set.
  *   5. A timeout is ignored if this loop was stalled for half of it, but at most twice in a row. An
  *      overloaded process must not declare all of its targets dead. */
@@ -33,7 +33,7 @@ struct probe;
 struct tls_context;
 
 enum {
-    PROBER_ASKING_MAX = 4096,
+    PROBER_ATTEMPTS_MAX = 4096,
     PROBER_SCRIPTS_MAX = 64,
     /* bytes kept of a response body or of a script's output, as in Consul */
     PROBER_OUTPUT_KEPT = 4096

@@ -22,7 +22,7 @@ enum {
 #define PROBE_USER_AGENT "Consul Health Check"
 
 /* Limits concurrent attempts: the probes that wait for a slot, and the number of free slots. */
-struct probe_turns {
+struct probe_slots {
     struct list waiting;
     uint32_t free;
 };
@@ -32,15 +32,15 @@ struct prober {
     struct loop *loop;
     struct tls_context *trust;
     struct http_client client;
-    struct resolver *names; /* the resolver; created when the first host name must be resolved */
-    struct probe_turns askers;
-    struct probe_turns scripts;
-    struct loop_call next_turn;
+    struct resolver *resolver; /* the resolver; created when the first host name must be resolved */
+    struct probe_slots network_slots;
+    struct probe_slots script_slots;
+    struct loop_call assign_slots;
     struct loop_timer tick; /* measures loop stalls while any attempt is in progress */
     clk_ns tick_due;
-    clk_ns stalled;   /* total time by which ticks have been late */
-    uint32_t probes;  /* number of probes not yet freed */
-    uint32_t unasked; /* number of probes that have not made their first attempt */
+    clk_ns stalled;     /* total time by which ticks have been late */
+    uint32_t probes;    /* number of probes not yet freed */
+    uint32_t never_run; /* number of probes that have not made their first attempt */
     void (*on_closed)(void *self);
     void *on_closed_self;
 };
@@ -48,9 +48,9 @@ struct prober {
 /* The implementation of one type of check. */
 struct probe_kind {
     const char *verb; /* text that precedes the address in the check's output */
-    /* Starts one attempt against probe->addr. The attempt ends with probe_end or probe_fail,
-     * possibly before this function returns. */
-    void (*ask)(struct probe *probe);
+    /* Starts one attempt against probe->addr. The attempt ends with probe_finish_attempt or
+     * probe_fail, possibly before this function returns. */
+    void (*start)(struct probe *probe);
     /* Aborts the current attempt, which then ends soon, from the loop. May be called more than
      * once. */
     void (*cancel)(struct probe *probe);
@@ -66,8 +66,8 @@ extern const struct probe_kind PROBE_SCRIPT;
 enum probe_state {
     PROBE_PAUSING,
     PROBE_WAITING, /* waiting for a free slot */
-    PROBE_LOOKING_UP,
-    PROBE_ASKING
+    PROBE_RESOLVING,
+    PROBE_RUNNING
 };
 
 /* One periodic check. It cycles through the values of enum probe_state in order, and skips
@@ -81,22 +81,23 @@ struct probe {
     enum registry_status status; /* the last reported status */
     enum probe_state state;
     struct loop_timer timer;
-    struct list turn;
+    struct list wait_link;
     struct resolver_ask lookup;
-    void *asking; /* type-specific state of the current attempt; freed when the attempt ends */
-    char *host;   /* owned; "" if the definition has no host */
+    void *attempt; /* type-specific state of the current attempt; freed when the attempt ends */
+    char *host;    /* owned; "" if the definition has no host */
     struct net_addr addr;    /* the address to probe, with the port from the definition */
     struct net_addr *others; /* owned: the host's other addresses, in the order to try them */
     uint8_t other_count;
     uint8_t untried;    /* number of `others` not yet tried in this attempt */
     clk_ns known_until; /* when the addresses resolved from the host name expire */
-    clk_ns asked_at;
+    clk_ns started_at;
     clk_ns stalled_before; /* value of prober->stalled at `started_at` */
-    uint8_t excuses;       /* consecutive timeouts that were ignored because the loop had stalled */
+    /* consecutive timeouts that were ignored because the loop had stalled */
+    uint8_t ignored_timeouts;
     uint16_t port;
     uint32_t successes;
     uint32_t failures;
-    bool was_asked;
+    bool has_run;
     /* The check has been passing or warning since it started here or was last registered. */
     bool has_passed;
     bool is_spread;  /* the probe has been given its random offset within the interval */
@@ -108,19 +109,19 @@ struct probe {
  * addresses remain to be tried. */
 clk_ns probe_connect_timeout(const struct probe *probe);
 /* Ends the current attempt with this result. `output` may point into probe->attempt. */
-void probe_end(struct probe *probe, enum registry_status status, struct bytes output);
+void probe_finish_attempt(struct probe *probe, enum registry_status status, struct bytes output);
 /* Ends the current attempt as critical. The output is the check type's verb, the address, and
  * `why`. */
 void probe_fail(struct probe *probe, const char *why);
 /* Ends the current attempt as critical because no connection was made, unless another address of
  * the host can be tried first. `refusal` is the reason if the server was reached but the TLS
  * handshake failed, and "" otherwise. */
-void probe_unreached(struct probe *probe, enum err err, const char *refusal);
+void probe_connect_failed(struct probe *probe, enum err err, const char *refusal);
 /* Returns a static string that describes a network error. */
 const char *probe_error_text(enum err err);
 /* Returns the probe's target for display, without secrets. The result points into the definition or
  * into `to`. This function initializes `to`, and the caller must release it with buf_done. */
-struct bytes probe_shown(const struct probe *probe, struct buf *to);
+struct bytes probe_redacted_target(const struct probe *probe, struct buf *to);
 /* Splits the "host[:port]" of a URL. Returns false if it has no host that can be resolved. */
 bool probe_split_authority(const struct text_url *url, char host[PROBE_HOST_MAX],
                            uint16_t *ret_port);

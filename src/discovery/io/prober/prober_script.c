@@ -8,10 +8,10 @@
 
 #include <stdio.h>
 
-static void judge_script(void *self)
+static void evaluate_script_result(void *self)
 {
     struct probe *probe = self;
-    const struct capture *script = probe->asking;
+    const struct capture *script = probe->attempt;
     const struct bytes kept = capture_output(script, probe_output_max(probe));
     char text[PROBE_TEXT_MAX];
     size_t len = 0;
@@ -28,16 +28,16 @@ static void judge_script(void *self)
                                   : script->exit_code == 0 ? REGISTRY_PASSING
                                   : script->exit_code == 1 ? REGISTRY_WARNING
                                                            : REGISTRY_CRITICAL;
-    probe_end(probe, status, bytes_of(text, len + kept.len));
+    probe_finish_attempt(probe, status, bytes_of(text, len + kept.len));
 }
 
 static void kill_script(struct probe *probe)
 {
-    capture_kill(probe->asking);
+    capture_kill(probe->attempt);
 }
 
 /* Builds a NULL-terminated argv in a single allocation, which the caller must free. */
-static const char **argv_of(struct registry_list args)
+static const char **build_argv(struct registry_list args)
 {
     size_t pointers = ((size_t)args.count + 1) * sizeof(char *);
     const char **argv = mem_alloc(pointers + args.items.len + args.count);
@@ -50,26 +50,27 @@ static const char **argv_of(struct registry_list args)
     return argv;
 }
 
-static void ask_script(struct probe *probe)
+static void start_script_attempt(struct probe *probe)
 {
     struct loop *loop = probe->prober->loop;
     struct err_note note = {.text = ""};
     if (!probe->cfg.may_run_script) {
-        probe_end(probe, REGISTRY_CRITICAL,
-                  BYTES_LITERAL("Scripts are disabled on the node that would run this check"));
+        probe_finish_attempt(
+            probe, REGISTRY_CRITICAL,
+            BYTES_LITERAL("Scripts are disabled on the node that would run this check"));
         return;
     }
-    const char **argv = argv_of(probe->def.args);
+    const char **argv = build_argv(probe->def.args);
     const struct capture_spec spec = {.argv = argv,
                                       .timeout = CLK_MS(probe->def.timeout_ms),
-                                      .done = judge_script,
+                                      .done = evaluate_script_result,
                                       .self = probe};
-    probe->asking = mem_alloc(sizeof(struct capture));
-    const enum err err = capture_start(probe->asking, loop, &spec, &note);
+    probe->attempt = mem_alloc(sizeof(struct capture));
+    const enum err err = capture_start(probe->attempt, loop, &spec, &note);
     mem_free(argv);
     if (err != ERR_OK) {
-        probe_end(probe, REGISTRY_CRITICAL, bytes_of_str(note.text));
+        probe_finish_attempt(probe, REGISTRY_CRITICAL, bytes_of_str(note.text));
     }
 }
 
-const struct probe_kind PROBE_SCRIPT = {"script", ask_script, kill_script};
+const struct probe_kind PROBE_SCRIPT = {"script", start_script_attempt, kill_script};

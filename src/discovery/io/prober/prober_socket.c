@@ -10,17 +10,17 @@
 #include <stdio.h>
 #include <unistd.h>
 
-static void say_reached(struct probe *probe)
+static void report_connect_success(struct probe *probe)
 {
     char text[PROBE_TEXT_MAX];
     struct bytes at = probe->kind == &PROBE_TCP ? probe->def.tcp : probe->def.target;
     (void)snprintf(text, sizeof(text), "%s %.*s: Success", probe->kind->verb, BYTES_PRINT(at));
-    probe_end(probe, REGISTRY_PASSING, bytes_of_str(text));
+    probe_finish_attempt(probe, REGISTRY_PASSING, bytes_of_str(text));
 }
 
 /* ---- TCP ------------------------------------------------------------------------------------- */
 
-struct tcp_asking {
+struct tcp_attempt {
     struct probe *probe;
     struct conn conn;
     enum err result;
@@ -29,17 +29,17 @@ struct tcp_asking {
 
 static void on_tcp_closed(struct conn *conn)
 {
-    struct tcp_asking *tcp = CONTAINER_OF(conn, struct tcp_asking, conn);
+    struct tcp_attempt *tcp = CONTAINER_OF(conn, struct tcp_attempt, conn);
     if (tcp->result == ERR_OK) {
-        say_reached(tcp->probe);
+        report_connect_success(tcp->probe);
     } else {
-        probe_unreached(tcp->probe, tcp->result, tcp->refusal);
+        probe_connect_failed(tcp->probe, tcp->result, tcp->refusal);
     }
 }
 
-static void cancel_tcp(struct probe *probe)
+static void cancel_tcp_attempt(struct probe *probe)
 {
-    struct tcp_asking *tcp = probe->asking;
+    struct tcp_attempt *tcp = probe->attempt;
     if (!conn_is_closing(&tcp->conn)) {
         conn_close(&tcp->conn, on_tcp_closed);
     }
@@ -47,27 +47,27 @@ static void cancel_tcp(struct probe *probe)
 
 static void on_tcp_connect(struct conn *conn, enum err err)
 {
-    struct tcp_asking *tcp = CONTAINER_OF(conn, struct tcp_asking, conn);
+    struct tcp_attempt *tcp = CONTAINER_OF(conn, struct tcp_attempt, conn);
     tcp->result = err;
     if (conn_tls(conn) != NULL) {
         (void)snprintf(tcp->refusal, sizeof(tcp->refusal), "%s", tls_reason(conn_tls(conn)));
     }
-    cancel_tcp(tcp->probe);
+    cancel_tcp_attempt(tcp->probe);
 }
 
-static void ask_tcp(struct probe *probe)
+static void start_tcp_attempt(struct probe *probe)
 {
-    struct tcp_asking *tcp = mem_alloc(sizeof(*tcp));
-    probe->asking = tcp;
+    struct tcp_attempt *tcp = mem_alloc(sizeof(*tcp));
+    probe->attempt = tcp;
     tcp->probe = probe;
     (void)probe_connect(probe, &tcp->conn, bytes_of(NULL, 0), on_tcp_connect);
 }
 
-const struct probe_kind PROBE_TCP = {"TCP connect", ask_tcp, cancel_tcp};
+const struct probe_kind PROBE_TCP = {"TCP connect", start_tcp_attempt, cancel_tcp_attempt};
 
 /* ---- UDP ------------------------------------------------------------------------------------- */
 
-struct udp_asking {
+struct udp_attempt {
     struct probe *probe;
     struct loop_watch watch;
     struct loop_timer timer;
@@ -76,29 +76,29 @@ struct udp_asking {
     bool is_ending;
 };
 
-static void cancel_udp(struct probe *probe)
+static void cancel_udp_attempt(struct probe *probe)
 {
-    struct udp_asking *udp = probe->asking;
+    struct udp_attempt *udp = probe->attempt;
     if (!udp->is_ending) {
         udp->is_ending = true;
         loop_watch_stop(&udp->watch);
     }
 }
 
-static void on_udp_silence(struct loop_timer *timer)
+static void on_udp_timeout(struct loop_timer *timer)
 {
-    cancel_udp(CONTAINER_OF(timer, struct udp_asking, timer)->probe);
+    cancel_udp_attempt(CONTAINER_OF(timer, struct udp_attempt, timer)->probe);
 }
 
 static void on_udp_ready(struct loop_watch *watch, enum err err)
 {
-    struct udp_asking *udp = CONTAINER_OF(watch, struct udp_asking, watch);
+    struct udp_attempt *udp = CONTAINER_OF(watch, struct udp_attempt, watch);
     if (err == ERR_OK) {
         uint8_t byte;
         ssize_t got = recv(udp->fd, &byte, sizeof(byte), 0);
         if (got >= 0 || errno != EAGAIN) {
             udp->result = got >= 0 ? ERR_OK : net_err_from_errno(errno);
-            cancel_udp(udp->probe);
+            cancel_udp_attempt(udp->probe);
         }
         return;
     }
@@ -106,13 +106,13 @@ static void on_udp_ready(struct loop_watch *watch, enum err err)
     (void)close(udp->fd);
     err = err == ERR_CANCELED ? udp->result : err;
     if (err == ERR_OK) {
-        say_reached(udp->probe);
+        report_connect_success(udp->probe);
     } else {
-        probe_unreached(udp->probe, err, "");
+        probe_connect_failed(udp->probe, err, "");
     }
 }
 
-static void ask_udp(struct probe *probe)
+static void start_udp_attempt(struct probe *probe)
 {
     struct loop *loop = probe->prober->loop;
     const struct net_addr *addr = &probe->addr;
@@ -122,15 +122,15 @@ static void ask_udp(struct probe *probe)
         if (fd >= 0) {
             (void)close(fd);
         }
-        probe_unreached(probe, err, "");
+        probe_connect_failed(probe, err, "");
         return;
     }
-    struct udp_asking *udp = mem_alloc(sizeof(*udp));
-    probe->asking = udp;
+    struct udp_attempt *udp = mem_alloc(sizeof(*udp));
+    probe->attempt = udp;
     udp->probe = probe;
     udp->fd = fd;
     loop_watch_start(loop, &udp->watch, fd, on_udp_ready);
-    loop_timer_after(loop, &udp->timer, CLK_MS(probe->def.timeout_ms), on_udp_silence);
+    loop_timer_after(loop, &udp->timer, CLK_MS(probe->def.timeout_ms), on_udp_timeout);
 }
 
-const struct probe_kind PROBE_UDP = {"UDP connect", ask_udp, cancel_udp};
+const struct probe_kind PROBE_UDP = {"UDP connect", start_udp_attempt, cancel_udp_attempt};
