@@ -169,7 +169,7 @@ static enum err check_query_template(const struct query_input *input, struct are
 {
     struct prepared_query filled = input->query;
     enum err err = bytes_eq_str(input->type, "name_prefix_match")
-                       ? query_controller_fill(&filled, filled.name, arena, note)
+                       ? query_controller_expand_template(&filled, filled.name, arena, note)
                        : err_note_set(note, ERR_BAD_INPUT, "Bad Template.Type '%.*s'",
                                       BYTES_PRINT(input->type));
     return err == ERR_BAD_INPUT ? err_note_wrap(note, ERR_REFUSED, "failed compiling template")

@@ -10,10 +10,10 @@ enum {
 
 _Static_assert((int)PREPARED_QUERY_GROUPS_MAX <= (int)REGEX_GROUPS_MAX, "all can be had");
 
-enum err query_controller_fill(struct prepared_query *query, struct bytes asked,
-                               struct arena *arena, struct err_note *note)
+enum err query_controller_expand_template(struct prepared_query *query, struct bytes requested_name,
+                                          struct arena *arena, struct err_note *note)
 {
-    struct prepared_query_variables variables = {.requested_name = asked};
+    struct prepared_query_variables variables = {.requested_name = requested_name};
     struct regex *regex = NULL;
     uint64_t steps = EXPRESSION_STEPS;
     bool found = false;
@@ -21,7 +21,7 @@ enum err query_controller_fill(struct prepared_query *query, struct bytes asked,
     if (query->expression.len > 0) {
         err = regex_compile(query->expression, arena, &regex, note);
         if (err == ERR_OK) {
-            err = regex_search(regex, asked, &steps, &found);
+            err = regex_search(regex, requested_name, &steps, &found);
         }
     }
     if (err == ERR_BAD_INPUT) {
@@ -31,25 +31,25 @@ enum err query_controller_fill(struct prepared_query *query, struct bytes asked,
         return err_note_set(note, err, "the template's Regexp takes too long to match this name");
     }
     for (size_t i = 0; found && i < PREPARED_QUERY_GROUPS_MAX; i++) {
-        variables.groups[i] = regex_group(regex, asked, i);
+        variables.groups[i] = regex_group(regex, requested_name, i);
     }
     TRY(err);
     return prepared_query_expand_template(query, &variables, arena, note);
 }
 
-struct query_finding {
-    struct bytes asked;
+struct query_lookup {
+    struct bytes requested_name;
     struct arena *arena;
     struct prepared_query *query;
 };
 
-static enum err peek_query(void *context, struct table_txn *txn)
+static enum err find_and_copy_query(void *context, struct table_txn *txn)
 {
-    const struct query_finding *finding = context;
+    const struct query_lookup *finding = context;
     struct prepared_query *query = finding->query;
     struct bytes *texts[5 + PREPARED_QUERY_LISTS] = {&query->name, &query->expression,
                                                      &query->service, &query->near, &query->ttl};
-    enum err err = prepared_query_find(txn, finding->asked, query);
+    enum err err = prepared_query_find(txn, finding->requested_name, query);
     for (size_t i = 0; i < PREPARED_QUERY_LISTS; i++) {
         texts[5 + i] = &query->lists[i].items;
     }
@@ -60,31 +60,32 @@ static enum err peek_query(void *context, struct table_txn *txn)
     return err;
 }
 
-enum err query_controller_resolve(struct node_edge *edge, struct bytes asked, struct arena *arena,
-                                  struct prepared_query *ret_query, struct err_note *note)
+enum err query_controller_resolve(struct node_edge *edge, struct bytes requested_name,
+                                  struct arena *arena, struct prepared_query *ret_query,
+                                  struct err_note *note)
 {
-    struct query_finding finding = {asked, arena, ret_query};
-    enum err err = node_peek(edge, 0, peek_query, &finding);
+    struct query_lookup finding = {requested_name, arena, ret_query};
+    enum err err = node_peek(edge, 0, find_and_copy_query, &finding);
     if (err == ERR_BAD_INPUT) {
         return err_note_set(note, err,
                             "prepared query templates can only be resolved up by name, not by ID");
     }
     TRY(err);
     if (ret_query->is_template) {
-        return query_controller_fill(ret_query, asked, arena, note);
+        return query_controller_expand_template(ret_query, requested_name, arena, note);
     }
     return ERR_OK;
 }
 
 /* ---- selecting instances --------------------------------------------------------------------- */
 
-struct query_run {
+struct query_execution {
     const struct prepared_query *query;
     catalog_healthy_fn *visit;
     void *context;
 };
 
-static bool has_wanted_tags(struct registry_list wanted, struct registry_list all)
+static bool matches_tag_filter(struct registry_list wanted, struct registry_list all)
 {
     for (struct bytes one; registry_tag_next(&wanted, &one);) {
         bool is_unwanted = bytes_has_prefix(one, BYTES_LITERAL("!"));
@@ -100,7 +101,7 @@ static bool has_wanted_tags(struct registry_list wanted, struct registry_list al
     return true;
 }
 
-static bool has_wanted_pairs(struct registry_list wanted, struct registry_list all)
+static bool matches_metadata_filter(struct registry_list wanted, struct registry_list all)
 {
     for (struct registry_pair one; registry_pair_next(&wanted, &one);) {
         bool found = false;
@@ -115,27 +116,28 @@ static bool has_wanted_pairs(struct registry_list wanted, struct registry_list a
     return true;
 }
 
-static enum err offer_to_query(void *context, const struct catalog_healthy_instance *healthy)
+static enum err visit_if_matching_query(void *context,
+                                        const struct catalog_healthy_instance *healthy)
 {
-    const struct query_run *run = context;
+    const struct query_execution *run = context;
     const struct registry_list *lists = run->query->lists;
     struct external_node_node node;
     (void)external_node_of_member(healthy->member, &node);
     bool is_wanted =
-        has_wanted_tags(lists[PREPARED_QUERY_TAGS], healthy->instance->tags) &&
-        has_wanted_pairs(lists[PREPARED_QUERY_SERVICE_META], healthy->instance->meta) &&
-        has_wanted_pairs(lists[PREPARED_QUERY_NODE_META], node.meta);
+        matches_tag_filter(lists[PREPARED_QUERY_TAGS], healthy->instance->tags) &&
+        matches_metadata_filter(lists[PREPARED_QUERY_SERVICE_META], healthy->instance->meta) &&
+        matches_metadata_filter(lists[PREPARED_QUERY_NODE_META], node.meta);
     return is_wanted ? run->visit(run->context, healthy) : ERR_OK;
 }
 
 enum err query_controller_run(struct table_txn *catalog, const struct prepared_query *query,
                               catalog_healthy_fn *visit, void *context)
 {
-    struct query_run run = {query, visit, context};
+    struct query_execution run = {query, visit, context};
     const struct catalog_healthy_query choice = {.service = query->service,
                                                  .only_passing = query->only_passing,
                                                  .ignored = query->lists[PREPARED_QUERY_IGNORED],
-                                                 .visit = offer_to_query,
+                                                 .visit = visit_if_matching_query,
                                                  .context = &run};
     /* Two cases have no results: a mesh query (there is no mesh, as with /health/connect), and a
      * template that expanded to an invalid service name. */

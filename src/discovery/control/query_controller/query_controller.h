@@ -11,12 +11,13 @@
 /* Expands a template for the name `requested_name`, which begins with the template's name. Returns
  * ERR_BAD_INPUT with a message in `note` if the regular expression or a variable is invalid,
  * ERR_FULL if the arena is full, or ERR_TOO_LARGE if matching takes too many steps. */
-ERR_CHECKED enum err query_controller_fill(struct prepared_query *query, struct bytes asked,
-                                           struct arena *arena, struct err_note *note);
+ERR_CHECKED enum err query_controller_expand_template(struct prepared_query *query,
+                                                      struct bytes requested_name,
+                                                      struct arena *arena, struct err_note *note);
 /* Looks up a query with prepared_query_find in this node's state, and expands it if it is a
  * template. The result is allocated entirely in `arena`. Returns ERR_NOT_FOUND, the errors of
- * query_controller_fill (with a message in `note`), or those of node_peek. */
-ERR_CHECKED enum err query_controller_resolve(struct node_edge *edge, struct bytes asked,
+ * query_controller_expand_template (with a message in `note`), or those of node_peek. */
+ERR_CHECKED enum err query_controller_resolve(struct node_edge *edge, struct bytes requested_name,
                                               struct arena *arena, struct prepared_query *ret_query,
                                               struct err_note *note);
 /* Visits the healthy instances of the query's service that match its filters, in no particular
