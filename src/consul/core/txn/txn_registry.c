@@ -210,7 +210,7 @@ enum err txn_op_command(const struct txn_op *op, uint32_t node, struct buf *to, 
                           : registry_check_deregister_encode(node, op->key, to);
     }
     *ret_kind = of_service ? REGISTRY_CMD_SERVICE_REGISTER : REGISTRY_CMD_CHECK_REGISTER;
-    return registry_command_on(node, op->value, to);
+    return registry_reencode_for_node(node, op->value, to);
 }
 
 /* Gets the modify index of the operation's service or check, or 0 if that service or check does not

@@ -83,12 +83,12 @@ static bool read_check_item(struct bytes row, struct txn_item *item)
     item->instance.tags.count = read_u32(&r);
     item->instance.tags.items = read_blob(&r, reader_left(&r));
     uint32_t node = read_u32(&r);
-    return registry_entry_take_check(&r, node, &item->check) == ERR_OK;
+    return registry_entry_read_check(&r, node, &item->check) == ERR_OK;
 }
 
 bool txn_item_next(struct reader *reply, struct txn_item *ret_item)
 {
-    struct registry_entry entry = {.instance = {.node = 0}};
+    struct registry_instance_entry entry = {.instance = {.node = 0}};
     *ret_item = (struct txn_item){.what = (enum txn_target)read_u8(reply)};
     ret_item->op = read_u8(reply);
     ret_item->text = read_blob(reply, reader_left(reply));

@@ -83,7 +83,7 @@ static void adopt_listing(struct agent *agent, struct bytes listing)
         (void)json_object_set_new(names, agent_key_from_listing(name, key), json_object());
     }
     while (reader_left(&r) > 0 &&
-           registry_entry_take_check(&r, REGISTRY_OUTSIDE_FIRST, &row) == ERR_OK) {
+           registry_entry_read_check(&r, REGISTRY_OUTSIDE_FIRST, &row) == ERR_OK) {
         row.status = REGISTRY_CRITICAL; /* a later registration must not start as passing */
         agent_entries_add_check(checks, &row);
     }

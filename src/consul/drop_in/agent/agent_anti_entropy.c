@@ -66,7 +66,7 @@ static json_t *parse_listed_keys(struct bytes listing)
         (void)json_object_set_new(keys, key, json_boolean(!is_of_service));
     }
     while (reader_left(&r) > 0 &&
-           registry_entry_take_check(&r, REGISTRY_OUTSIDE_FIRST, &row) == ERR_OK) {
+           registry_entry_read_check(&r, REGISTRY_OUTSIDE_FIRST, &row) == ERR_OK) {
         agent_entry_set_flag(keys, agent_store_key(true, row.id, key), row.instance_id.len == 0);
     }
     return keys;

@@ -187,7 +187,7 @@ static enum err apply_check_listing(struct agent *agent, struct bytes answer)
         all_of_files = all_of_files && agent_sync_defines(agent->syncer, name);
     }
     for (struct reader walk = r; reader_left(&walk) > 0 || !reader_ok(&walk);) {
-        if (registry_entry_take_check(&walk, REGISTRY_OUTSIDE_FIRST, &row) != ERR_OK ||
+        if (registry_entry_read_check(&walk, REGISTRY_OUTSIDE_FIRST, &row) != ERR_OK ||
             !reader_ok(&walk) || !prober_runs(row.type)) {
             return ERR_CORRUPT;
         }
@@ -195,7 +195,7 @@ static enum err apply_check_listing(struct agent *agent, struct bytes answer)
     agent->all_of_files = all_of_files && !agent->listing_due;
     checks_move_all(agent, &before);
     while (reader_left(&r) > 0 &&
-           registry_entry_take_check(&r, REGISTRY_OUTSIDE_FIRST, &row) == ERR_OK) {
+           registry_entry_read_check(&r, REGISTRY_OUTSIDE_FIRST, &row) == ERR_OK) {
         start_or_reuse_check(agent, &before, &row);
     }
     free_all_checks(&before);

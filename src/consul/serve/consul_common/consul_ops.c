@@ -273,7 +273,7 @@ static enum err authorize_set_op(struct permission_check *auth)
                   : require_write(auth, ACCESS_NODE, op->node);
     }
     TRY(err);
-    return registry_check_ids(kind, op->value, authorize_replaced_check, auth);
+    return registry_each_command_check_id(kind, op->value, authorize_replaced_check, auth);
 }
 
 /* Requires write permission on the operation's node. A node found by ID may be renamed, so

@@ -37,7 +37,8 @@ static struct bytes instance_key(uint32_t node, const struct discovery_command *
 /* Stores an entry in the temporary registry with the current health of its checks. The entry holds
  * only their initial status. Later results are in separate records, which do not follow the
  * instance when it moves. */
-static enum err load_entry_with_health(struct temporary_registry *s, struct registry_entry *entry)
+static enum err load_entry_with_health(struct temporary_registry *s,
+                                       struct registry_instance_entry *entry)
 {
     struct registry_check check;
     enum err err = registry_entry_begin(&entry->instance, &s->entry);
@@ -62,7 +63,7 @@ static enum err load_entry_with_health(struct temporary_registry *s, struct regi
 static enum err load_ap_instance(struct temporary_registry *s, uint32_t node)
 {
     uint8_t key[CATALOG_KEY_MAX];
-    struct registry_entry entry;
+    struct registry_instance_entry entry;
     const struct soft_record *record =
         ap_store_get(gossip_ap_store(s->discovery->gossip), instance_key(node, s->command, key));
     struct bytes held =
@@ -119,7 +120,7 @@ static enum err save_instance_to_ap_store(struct temporary_registry *s, uint32_t
     struct gossip *gossip = s->discovery->gossip;
     struct ap_write write = {.key = instance_key(node, s->command, buffer)};
     struct catalog_instance_record held = {.who = s->command->who};
-    struct registry_entry entry;
+    struct registry_instance_entry entry;
     enum err err = registry_entry_get(&s->txn, node, s->command->id, &s->entry);
     bool goes = err == ERR_NOT_FOUND;
     if (err == ERR_OK && node != s->command->node) {

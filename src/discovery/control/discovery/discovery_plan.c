@@ -186,7 +186,8 @@ static enum err add_client_command_steps(struct write_plan_builder *p,
                                          const struct discovery_placement *placement)
 {
     p->is_cp_only = stays_in_cp_store(placement);
-    TRY(registry_check_ids(p->command.kind, p->command.body, remove_conflicting_check, p));
+    TRY(registry_each_command_check_id(p->command.kind, p->command.body, remove_conflicting_check,
+                                       p));
     return add_steps_for_instance(p, &p->command, placement);
 }
 
@@ -286,7 +287,7 @@ static enum err build_write_plan(void *context, struct table_txn *txn)
     }
     enum err err = find_target_instance(txn, &p->subject, &instance);
     if (err == ERR_OK && instance.node != p->subject.node &&
-        registry_is_aimed(p->command.kind, p->command.body)) {
+        registry_is_pinned_to_node(p->command.kind, p->command.body)) {
         err = ERR_NOT_FOUND; /* The instance has the same id, but is on another node. */
     }
     if (err == ERR_NOT_FOUND || err == ERR_CONFLICT) {

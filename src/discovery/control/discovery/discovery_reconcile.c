@@ -105,7 +105,7 @@ static void on_mode_wait_timer(struct loop_timer *timer)
  * not apply. */
 static enum err encode_registration(struct reconcile_context *t, struct bytes held)
 {
-    struct registry_entry entry;
+    struct registry_instance_entry entry;
     struct registry_check shown;
     struct registry_check *checks = mem_alloc_array(REGISTRY_CHECKS_MAX + 1, sizeof(*checks));
     /* The command gets version 4 only if the instance was accepted at that level. */

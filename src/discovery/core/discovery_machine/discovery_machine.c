@@ -60,7 +60,7 @@ static enum err encode_row_for_restore(struct restore_rows *rows, enum table_id 
         return registry_check_again_encode(key, value, &rows->body);
     case TABLE_MODES:
         *ret_kind = REGISTRY_CMD_MODE;
-        return registry_mode_again_encode(key, value, &rows->body);
+        return registry_mode_restore_encode(key, value, &rows->body);
     case TABLE_NODES:
         *ret_kind = external_node_number_of_key(key) != 0 ? EXTERNAL_NODE_CMD_AGAIN : 0;
         return buf_append(&rows->body, value);

@@ -522,7 +522,8 @@ ERR_CHECKED enum err registry_instance_again_encode(struct bytes row, struct buf
 ERR_CHECKED enum err registry_check_again_encode(struct bytes key, struct bytes row,
                                                  struct buf *to);
 
-ERR_CHECKED enum err registry_mode_again_encode(struct bytes key, struct bytes row, struct buf *to);
+ERR_CHECKED enum err registry_mode_restore_encode(struct bytes key, struct bytes row,
+                                                  struct buf *to);
 
 /* Applies a registry command. Reports changes of TABLE_INSTANCES, of TABLE_CHECKS (see
  * registry_check_key_parse), and of TABLE_SERVICES (by service key, once per command for each

@@ -3,9 +3,9 @@
 
 #include "registry/registry_priv.h"
 
-/* Starts a row whose length is not yet known, by reserving a u32 that close_row fills in. Returns
- * the offset at which the row begins. */
-static size_t open_row(struct buf *to, enum err *ret_err)
+/* Starts a row whose length is not yet known, by reserving a u32 that end_length_prefixed_row fills
+ * in. Returns the offset at which the row begins. */
+static size_t begin_length_prefixed_row(struct buf *to, enum err *ret_err)
 {
     struct writer w = writer_of(to);
     write_u32(&w, 0);
@@ -13,7 +13,7 @@ static size_t open_row(struct buf *to, enum err *ret_err)
     return to->len;
 }
 
-static enum err close_row(struct buf *to, size_t begin, enum err err)
+static enum err end_length_prefixed_row(struct buf *to, size_t begin, enum err err)
 {
     if (err == ERR_OK) {
         put_u32(to->data + begin - sizeof(uint32_t), (uint32_t)(to->len - begin));
@@ -21,7 +21,7 @@ static enum err close_row(struct buf *to, size_t begin, enum err err)
     return err;
 }
 
-static struct bytes take_row(struct reader *r)
+static struct bytes read_length_prefixed_row(struct reader *r)
 {
     uint32_t len = read_u32(r);
     return read_raw(r, len);
@@ -31,9 +31,9 @@ enum err registry_entry_begin(const struct registry_instance *instance, struct b
 {
     enum err err = ERR_OK;
     buf_clear(to);
-    size_t begin = open_row(to, &err);
+    size_t begin = begin_length_prefixed_row(to, &err);
     TRY(err);
-    return close_row(to, begin, registry_instance_row(instance, to));
+    return end_length_prefixed_row(to, begin, registry_instance_row(instance, to));
 }
 
 enum err registry_entry_add(const struct registry_check *check, struct buf *to)
@@ -42,12 +42,12 @@ enum err registry_entry_add(const struct registry_check *check, struct buf *to)
     write_blob(&w, check->id);
     TRY(w.err);
     enum err err = ERR_OK;
-    size_t begin = open_row(to, &err);
+    size_t begin = begin_length_prefixed_row(to, &err);
     TRY(err);
-    return close_row(to, begin, registry_check_row(check, to));
+    return end_length_prefixed_row(to, begin, registry_check_row(check, to));
 }
 
-static enum err add_own_check(void *context, const struct registry_check *check)
+static enum err add_instance_check(void *context, const struct registry_check *check)
 {
     return check->instance_id.len > 0 ? registry_entry_add(check, context) : ERR_OK;
 }
@@ -57,46 +57,47 @@ enum err registry_entry_get(struct table_txn *txn, uint32_t node, struct bytes i
     struct registry_instance instance;
     TRY(registry_instance_on(txn, node, id, &instance));
     TRY(registry_entry_begin(&instance, to));
-    return registry_instance_checks(txn, &instance, add_own_check, to);
+    return registry_instance_checks(txn, &instance, add_instance_check, to);
 }
 
-enum err registry_entry_take_check(struct reader *from, uint32_t node,
+enum err registry_entry_read_check(struct reader *from, uint32_t node,
                                    struct registry_check *ret_check)
 {
     struct registry_key key;
     struct bytes id = read_blob(from, REGISTRY_CHECK_ID_MAX);
-    struct bytes row = take_row(from);
+    struct bytes row = read_length_prefixed_row(from);
     registry_key_check(&key, node, id);
     return registry_check_row_decode(registry_key_bytes(&key), row, ret_check);
 }
 
-static enum err take_check(struct registry_entry *entry, struct registry_check *ret_check)
+static enum err read_entry_check(struct registry_instance_entry *entry,
+                                 struct registry_check *ret_check)
 {
-    enum err err = registry_entry_take_check(&entry->checks, entry->instance.node, ret_check);
+    enum err err = registry_entry_read_check(&entry->checks, entry->instance.node, ret_check);
     bool is_its = err == ERR_OK && bytes_eq(ret_check->instance_id, entry->instance.id) &&
                   bytes_eq_nocase(ret_check->service, entry->instance.service);
     return is_its ? ERR_OK : ERR_CORRUPT;
 }
 
-enum err registry_entry_open(struct bytes from, struct registry_entry *ret_entry)
+enum err registry_entry_open(struct bytes from, struct registry_instance_entry *ret_entry)
 {
-    struct registry_entry entry = {.checks = reader_of(from)};
-    TRY(registry_instance_row_decode(take_row(&entry.checks), &entry.instance));
-    struct registry_entry walk = entry;
+    struct registry_instance_entry entry = {.checks = reader_of(from)};
+    TRY(registry_instance_row_decode(read_length_prefixed_row(&entry.checks), &entry.instance));
+    struct registry_instance_entry walk = entry;
     while (reader_left(&walk.checks) > 0) {
         struct registry_check check;
-        TRY(take_check(&walk, &check));
+        TRY(read_entry_check(&walk, &check));
     }
     *ret_entry = entry;
     return ERR_OK;
 }
 
-bool registry_entry_next(struct registry_entry *entry, struct registry_check *ret_check)
+bool registry_entry_next(struct registry_instance_entry *entry, struct registry_check *ret_check)
 {
-    return reader_left(&entry->checks) > 0 && take_check(entry, ret_check) == ERR_OK;
+    return reader_left(&entry->checks) > 0 && read_entry_check(entry, ret_check) == ERR_OK;
 }
 
-enum err registry_check_keep(struct registry_check *check, struct buf *to)
+enum err registry_check_copy_to_buf(struct registry_check *check, struct buf *to)
 {
     struct registry_key key;
     buf_clear(to);
@@ -156,8 +157,8 @@ enum err registry_entry_remove(struct apply *a, uint32_t node, struct bytes id)
 
 /* Determines the instance's key (its `apart` flag), and writes the instance unless the same row is
  * already stored. */
-static enum err set_instance(struct apply *a, struct registry_instance *instance,
-                             const struct registry_part *service_key)
+static enum err store_instance_if_changed(struct apply *a, struct registry_instance *instance,
+                                          const struct registry_part *service_key)
 {
     struct registry_instance old;
     struct registry_was was = {.node = 0};
@@ -183,7 +184,8 @@ static enum err set_instance(struct apply *a, struct registry_instance *instance
     return registry_touch_service(a, service_key, instance->service);
 }
 
-static enum err count_place(struct apply *a, const struct registry_place *place, void *context)
+static enum err count_stored_check(struct apply *a, const struct registry_place *place,
+                                   void *context)
 {
     (void)a;
     (void)place;
@@ -191,24 +193,24 @@ static enum err count_place(struct apply *a, const struct registry_place *place,
     return ERR_OK;
 }
 
-/* Removes the check unless the entry lists it. `context` is the struct registry_entry. */
-static enum err unset_unless_listed(struct apply *a, const struct registry_place *place,
-                                    void *context)
+/* Removes the check unless the entry lists it. `context` is the struct registry_instance_entry. */
+static enum err remove_check_unless_listed(struct apply *a, const struct registry_place *place,
+                                           void *context)
 {
-    struct reader listed = ((const struct registry_entry *)context)->checks;
+    struct reader listed = ((const struct registry_instance_entry *)context)->checks;
     struct bytes id = registry_part_bytes(&place->check_id);
     while (reader_left(&listed) > 0) {
         if (bytes_eq(read_blob(&listed, REGISTRY_CHECK_ID_MAX), id)) {
             return ERR_OK;
         }
-        (void)take_row(&listed);
+        (void)read_length_prefixed_row(&listed);
     }
     return registry_check_unset(a, place->node, id);
 }
 
 enum err registry_entry_store(struct apply *a, struct bytes from)
 {
-    struct registry_entry entry;
+    struct registry_instance_entry entry;
     struct registry_part service_key;
     struct registry_part instance_key;
     struct registry_check check;
@@ -217,8 +219,9 @@ enum err registry_entry_store(struct apply *a, struct bytes from)
     TRY(registry_entry_open(from, &entry));
     bool fits = registry_service_key(entry.instance.service, &service_key);
     CHECK(fits);
-    enum err err = set_instance(a, &entry.instance, &service_key);
-    for (struct registry_entry walk = entry; err == ERR_OK && registry_entry_next(&walk, &check);) {
+    enum err err = store_instance_if_changed(a, &entry.instance, &service_key);
+    for (struct registry_instance_entry walk = entry;
+         err == ERR_OK && registry_entry_next(&walk, &check);) {
         check.apart = entry.instance.apart;
         err = registry_check_set(a, &check);
         listed++;
@@ -226,8 +229,8 @@ enum err registry_entry_store(struct apply *a, struct bytes from)
     registry_key_seat(&instance_key, entry.instance.id, entry.instance.node, entry.instance.apart);
     const struct bytes where = registry_part_bytes(&instance_key);
     TRY(err);
-    TRY(registry_instance_places(a, &service_key, where, count_place, &stored));
-    return stored > listed
-               ? registry_instance_places(a, &service_key, where, unset_unless_listed, &entry)
-               : ERR_OK;
+    TRY(registry_instance_places(a, &service_key, where, count_stored_check, &stored));
+    return stored > listed ? registry_instance_places(a, &service_key, where,
+                                                      remove_check_unless_listed, &entry)
+                           : ERR_OK;
 }

@@ -24,25 +24,26 @@ ERR_CHECKED enum err registry_instance_first(struct table_txn *txn, struct bytes
                                              struct registry_instance *ret_instance);
 
 /* A decoded entry. Its slices point into the bytes passed to registry_entry_open. */
-struct registry_entry {
+struct registry_instance_entry {
     struct registry_instance instance;
     struct reader checks; /* private */
 };
 
 /* Decodes an entry and validates all of it, including the checks. Returns ERR_CORRUPT if it is
  * malformed. */
-ERR_CHECKED enum err registry_entry_open(struct bytes from, struct registry_entry *ret_entry);
+ERR_CHECKED enum err registry_entry_open(struct bytes from,
+                                         struct registry_instance_entry *ret_entry);
 /* Reads the entry's next check. Returns false if there are no more checks. */
-bool registry_entry_next(struct registry_entry *entry, struct registry_check *ret_check);
+bool registry_entry_next(struct registry_instance_entry *entry, struct registry_check *ret_check);
 
 /* Reads one check in the format that registry_entry_add writes. It may be any check on `node`,
  * including a node check. Returns ERR_CORRUPT if it is malformed. */
-ERR_CHECKED enum err registry_entry_take_check(struct reader *from, uint32_t node,
+ERR_CHECKED enum err registry_entry_read_check(struct reader *from, uint32_t node,
                                                struct registry_check *ret_check);
 
 /* Copies the data that the check borrows into `to`, which is emptied first, and points the check at
  * the copy. Returns ERR_FULL if the buffer is full. */
-ERR_CHECKED enum err registry_check_keep(struct registry_check *check, struct buf *to);
+ERR_CHECKED enum err registry_check_copy_to_buf(struct registry_check *check, struct buf *to);
 
 /* Returns the node of the instance before and after a change of TABLE_INSTANCES. A node is 0 if the
  * instance did not exist at that time. */

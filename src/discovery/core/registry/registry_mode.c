@@ -29,7 +29,7 @@ enum err registry_mode_encode(struct bytes service, enum registry_mode mode, str
     return w.err;
 }
 
-static enum err mode_of_row(struct bytes row, enum registry_mode *ret_mode)
+static enum err decode_mode_row(struct bytes row, enum registry_mode *ret_mode)
 {
     if (row.len != 2 || row.data[0] != MODE_ROW_VERSION ||
         (row.data[1] != REGISTRY_CP && row.data[1] != REGISTRY_AP)) {
@@ -39,10 +39,10 @@ static enum err mode_of_row(struct bytes row, enum registry_mode *ret_mode)
     return ERR_OK;
 }
 
-enum err registry_mode_again_encode(struct bytes key, struct bytes row, struct buf *to)
+enum err registry_mode_restore_encode(struct bytes key, struct bytes row, struct buf *to)
 {
     enum registry_mode mode = REGISTRY_MODE_NONE;
-    enum err err = mode_of_row(row, &mode);
+    enum err err = decode_mode_row(row, &mode);
     if (err == ERR_OK) {
         err = registry_mode_encode(key, mode, to);
     }
@@ -62,7 +62,7 @@ enum err registry_mode_get(struct table_txn *txn, struct bytes service,
         return ERR_OK;
     }
     TRY(err);
-    return mode_of_row(row, ret_mode);
+    return decode_mode_row(row, ret_mode);
 }
 
 static enum err count_modes(struct table_txn *txn, uint32_t *ret_count)

@@ -43,7 +43,7 @@ enum err registry_aim_encode(uint16_t kind, struct bytes body, uint32_t node, st
     return reader_ok(&r) ? w.err : ERR_BAD_INPUT;
 }
 
-bool registry_is_aimed(uint16_t kind, struct bytes body)
+bool registry_is_pinned_to_node(uint16_t kind, struct bytes body)
 {
     struct reader r = reader_of(body);
     const uint8_t version = read_u8(&r);
@@ -58,7 +58,7 @@ bool registry_is_aimed(uint16_t kind, struct bytes body)
     return kind != REGISTRY_CMD_SERVICE_REGISTER && reader_ok(&r) && registry_aim_read(&r, version);
 }
 
-enum err registry_command_on(uint32_t node, struct bytes body, struct buf *to)
+enum err registry_reencode_for_node(uint32_t node, struct bytes body, struct buf *to)
 {
     struct reader r = reader_of(body);
     struct writer w = writer_of(to);
@@ -69,7 +69,8 @@ enum err registry_command_on(uint32_t node, struct bytes body, struct buf *to)
     return reader_ok(&r) ? w.err : ERR_BAD_INPUT;
 }
 
-enum err registry_check_ids(uint16_t kind, struct bytes body, registry_id_fn *visit, void *context)
+enum err registry_each_command_check_id(uint16_t kind, struct bytes body, registry_id_fn *visit,
+                                        void *context)
 {
     struct reader r = reader_of(body);
     struct registry_instance instance = {.node = 0};

@@ -17,16 +17,16 @@ ERR_CHECKED enum err registry_aim_encode(uint16_t kind, struct bytes body, uint3
 
 /* True if the command was restricted to one node by registry_aim_encode. Always false for a service
  * registration. */
-bool registry_is_aimed(uint16_t kind, struct bytes body);
+bool registry_is_pinned_to_node(uint16_t kind, struct bytes body);
 
 /* Re-encodes a command as if it had been submitted at `node`. Returns ERR_BAD_INPUT, or ERR_FULL if
  * the buffer is full. */
-ERR_CHECKED enum err registry_command_on(uint32_t node, struct bytes body, struct buf *to);
+ERR_CHECKED enum err registry_reencode_for_node(uint32_t node, struct bytes body, struct buf *to);
 
 typedef enum err registry_id_fn(void *context, struct bytes id);
 /* Calls `visit` with the id of each check that the command registers. Returns ERR_BAD_INPUT for a
  * malformed body, or the first error from `visit`. */
-ERR_CHECKED enum err registry_check_ids(uint16_t kind, struct bytes body, registry_id_fn *visit,
-                                        void *context);
+ERR_CHECKED enum err registry_each_command_check_id(uint16_t kind, struct bytes body,
+                                                    registry_id_fn *visit, void *context);
 
 #endif

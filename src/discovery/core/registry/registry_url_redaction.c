@@ -23,7 +23,7 @@ struct bytes registry_probed_host(const struct registry_check *check)
 
 #define HIDDEN BYTES_LITERAL("hidden")
 
-static bool has_word(struct bytes name, struct bytes word)
+static bool contains_ignoring_case(struct bytes name, struct bytes word)
 {
     for (size_t i = 0; i + word.len <= name.len; i++) {
         if (bytes_eq_nocase(bytes_of(name.data + i, word.len), word)) {
@@ -35,10 +35,10 @@ static bool has_word(struct bytes name, struct bytes word)
 
 bool registry_name_is_secret(struct bytes name)
 {
-    static const char *const words[] = {"auth", "cookie", "cred", "jwt", "key",   "pass",
-                                        "pwd",  "secret", "sess", "sig", "token", "%"};
-    for (size_t i = 0; i < COUNT_OF(words); i++) {
-        if (has_word(name, bytes_of_str(words[i]))) {
+    static const char *const secret_markers[] = {"auth", "cookie", "cred", "jwt", "key",   "pass",
+                                                 "pwd",  "secret", "sess", "sig", "token", "%"};
+    for (size_t i = 0; i < COUNT_OF(secret_markers); i++) {
+        if (contains_ignoring_case(name, bytes_of_str(secret_markers[i]))) {
             return true;
         }
     }
@@ -46,7 +46,7 @@ bool registry_name_is_secret(struct bytes name)
 }
 
 /* Appends one "name=value" query parameter to `to`, hiding the value if it is a secret. */
-static enum err show_parameter(struct bytes parameter, struct buf *to)
+static enum err append_redacted_parameter(struct bytes parameter, struct buf *to)
 {
     size_t name_len = bytes_find(parameter, '=');
     struct bytes name = bytes_of(parameter.data, name_len);
@@ -57,12 +57,12 @@ static enum err show_parameter(struct bytes parameter, struct buf *to)
     return buf_append(to, HIDDEN);
 }
 
-static enum err show_query(struct bytes query, struct buf *to)
+static enum err append_redacted_query(struct bytes query, struct buf *to)
 {
     enum err err = ERR_OK;
     while (err == ERR_OK && query.len > 0) {
         size_t end = bytes_find(query, '&');
-        err = show_parameter(bytes_of(query.data, end), to);
+        err = append_redacted_parameter(bytes_of(query.data, end), to);
         query = bytes_from(query, end);
         if (err == ERR_OK && query.len > 0) {
             err = buf_append(to, bytes_of(query.data, 1));
@@ -92,7 +92,7 @@ struct bytes registry_url_shown(struct bytes text, struct buf *to)
         err = buf_append(to, bytes_of(url.path.data, query_begins));
     }
     if (err == ERR_OK) {
-        err = show_query(bytes_from(url.path, query_begins), to);
+        err = append_redacted_query(bytes_from(url.path, query_begins), to);
     }
     return err == ERR_OK ? buf_bytes(to) : HIDDEN;
 }

@@ -97,7 +97,7 @@ static enum err assign_node_to_ap_record(void *context, struct bytes key, struct
     struct pseudo_node_assignment *n = context;
     struct catalog_eureka_node_block *block = n->block;
     struct catalog_about record_id;
-    struct registry_entry entry;
+    struct registry_instance_entry entry;
     if (row.len == 0 || !catalog_key_parse(key, &record_id) ||
         registry_entry_open(catalog_instance_record_parse(bytes_from(row, 1)).entry, &entry) !=
             ERR_OK ||

@@ -235,7 +235,7 @@ static enum err add_system_check(void *context, struct bytes key, struct bytes r
 
 /* Builds the catalog's entry in c->entry from the source entry, adding health, synthetic checks and
  * system checks. */
-static enum err build_catalog_entry(struct catalog *c, struct registry_entry source,
+static enum err build_catalog_entry(struct catalog *c, struct registry_instance_entry source,
                                     enum catalog_lease_state lease)
 {
     uint8_t prefix[CATALOG_KEY_MAX];
@@ -275,7 +275,7 @@ static enum err build_catalog_entry(struct catalog *c, struct registry_entry sou
  * ERR_NOT_FOUND if its source does not have the instance. */
 
 static enum err copy_and_open_entry(struct catalog *c, struct bytes entry,
-                                    struct registry_entry *ret_entry)
+                                    struct registry_instance_entry *ret_entry)
 {
     buf_clear(&c->source);
     TRY(buf_append(&c->source, entry));
@@ -283,7 +283,7 @@ static enum err copy_and_open_entry(struct catalog *c, struct bytes entry,
 }
 
 static enum err open_znode_entry(struct catalog *c, struct bytes id,
-                                 struct registry_entry *ret_entry)
+                                 struct registry_instance_entry *ret_entry)
 {
     uint8_t key[1 + REGISTRY_ID_MAX];
     struct bytes entry;
@@ -294,7 +294,7 @@ static enum err open_znode_entry(struct catalog *c, struct bytes id,
 /* Opens the entry in an AP store record. Records come from other nodes, so a malformed or
  * inconsistent record is treated as missing. */
 static enum err open_ap_entry(struct catalog *c, const struct catalog_about *record_id,
-                              struct bytes row, struct registry_entry *ret_entry,
+                              struct bytes row, struct registry_instance_entry *ret_entry,
                               enum catalog_lease_state *ret_lease)
 {
     if (row.len == 0) {
@@ -313,7 +313,8 @@ static enum err open_ap_entry(struct catalog *c, const struct catalog_about *rec
 }
 
 static enum err open_cp_entry(struct catalog *c, struct catalog_about record_id,
-                              struct registry_entry *ret_entry, enum catalog_lease_state *ret_lease)
+                              struct registry_instance_entry *ret_entry,
+                              enum catalog_lease_state *ret_lease)
 {
     struct ap_record_row lease = {.lapsed = false};
     TRY(registry_entry_get(c->replicated, record_id.node, record_id.id, &c->source));
@@ -336,7 +337,7 @@ static enum err open_cp_entry(struct catalog *c, struct catalog_about record_id,
  * the replicated state and the AP store may have the instance; the copy that matches the mode is
  * used. */
 static enum err open_source_entry(struct catalog *c, uint32_t node, struct bytes id,
-                                  struct bytes row, struct registry_entry *ret_entry,
+                                  struct bytes row, struct registry_instance_entry *ret_entry,
                                   struct catalog_where *ret_where)
 {
     const struct catalog_about record_id = {
@@ -381,7 +382,8 @@ static bool test_and_mark_rebuilt(struct catalog *c, uint32_t node, struct bytes
 
 /* Reports a change for each instance that loses a check to this entry. That happens because check
  * ids are unique per node. */
-static enum err report_previous_check_holders(struct catalog *c, struct registry_entry entry)
+static enum err report_previous_check_holders(struct catalog *c,
+                                              struct registry_instance_entry entry)
 {
     struct registry_check check;
     struct registry_check old;
@@ -407,7 +409,7 @@ static enum err remove_instance(struct catalog *c, uint32_t node, struct bytes i
 static enum err rebuild_from_sources(struct catalog *c, uint32_t node, struct bytes id,
                                      struct bytes row)
 {
-    struct registry_entry source;
+    struct registry_instance_entry source;
     struct catalog_where where;
     enum err err = open_source_entry(c, node, id, row, &source, &where);
     if (err == ERR_NOT_FOUND) {
@@ -485,7 +487,7 @@ static enum err rebuild_node_check(struct catalog *c, uint32_t node, struct byte
     const uint64_t made = c->change_count;
     if (check != NULL) {
         TRY(set_check_owner_and_status(c, check));
-        TRY(registry_check_keep(check, &c->entry));
+        TRY(registry_check_copy_to_buf(check, &c->entry));
         TRY(registry_check_set(&c->a, check));
     } else {
         TRY(registry_check_unset(&c->a, node, check_id));

@@ -86,7 +86,7 @@ static enum err store_znode_instance(struct catalog *c, struct registry_instance
     uint8_t buffer[1 + REGISTRY_ID_MAX];
     const char *reason = registry_name_length_fault(instance->service.len, c->level);
     struct bytes row = no_value;
-    struct registry_entry old = {.instance = {.create_index = c->a.index}};
+    struct registry_instance_entry old = {.instance = {.create_index = c->a.index}};
     instance->node = CATALOG_ZOOKEEPER_NODE;
     instance->weight_passing = 1;
     instance->weight_warning = 1;

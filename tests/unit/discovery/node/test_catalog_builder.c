@@ -487,7 +487,7 @@ static void assert_every_record_of_eureka_is_shown(struct bed *bed)
     for (size_t i = 0; i < bed->record_count; i++) {
         const struct kept_record *kept = &bed->records[i];
         struct catalog_about about;
-        struct registry_entry entry;
+        struct registry_instance_entry entry;
         struct registry_instance shown;
         assert_true(catalog_key_parse(buf_bytes(&kept->key), &about));
         if (about.kind == CATALOG_RECORD_INSTANCE && about.service.len > 0 &&
