@@ -383,13 +383,13 @@ static void update_summary_counts(struct changes_tracked_instance *known, bool i
                                   const struct observed_instance *s)
 {
     if (!is_new) {
-        service_summary_discount(&known->service->counts, &known->counted);
+        service_summary_uncount_instance(&known->service->counts, &known->counted);
     }
     known->counted = (struct service_summary_instance){
         .status = s->is_shown ? (uint8_t)s->status : 0,
         .origin = (uint8_t)s->instance->origin,
         .mode = s->where.source == CATALOG_SOFT ? REGISTRY_AP : REGISTRY_CP};
-    service_summary_count(&known->service->counts, &known->counted);
+    service_summary_count_instance(&known->service->counts, &known->counted);
 }
 
 static enum err scan_instance(void *context, const struct registry_instance *instance,
@@ -447,7 +447,7 @@ static void record_instance_removal(struct changes *c, struct changes_tracked_in
     };
     record_instance_event(c, known, LOG_INSTANCE_DEREGISTERED, FIELDS(fields));
     known->service->healthy_count -= is_healthy(known->flags) ? 1 : 0;
-    service_summary_discount(&known->service->counts, &known->counted);
+    service_summary_uncount_instance(&known->service->counts, &known->counted);
     untrack_instance(c, known);
 }
 

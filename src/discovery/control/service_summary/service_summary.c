@@ -7,14 +7,14 @@
 #include <string.h>
 
 enum {
-    SERVICE_SUMMARY_ROOM_FIRST = 64
+    INITIAL_CAPACITY = 64
 };
 
 struct service_summary {
     pthread_mutex_t lock;
     struct service_summary_row **rows;
     size_t count;
-    size_t room;
+    size_t capacity;
 };
 
 struct service_summary *service_summary_new(void)
@@ -46,19 +46,20 @@ static void add_to_counts(struct service_summary_counts *counts,
     counts->all += (uint32_t)by;
 }
 
-void service_summary_count(struct service_summary_counts *counts,
-                           const struct service_summary_instance *instance)
+void service_summary_count_instance(struct service_summary_counts *counts,
+                                    const struct service_summary_instance *instance)
 {
     add_to_counts(counts, instance, 1);
 }
 
-void service_summary_discount(struct service_summary_counts *counts,
-                              const struct service_summary_instance *instance)
+void service_summary_uncount_instance(struct service_summary_counts *counts,
+                                      const struct service_summary_instance *instance)
 {
     add_to_counts(counts, instance, -1);
 }
 
-static enum service_summary_state state_by_counts(const struct service_summary_counts *counts)
+static enum service_summary_state
+health_state_from_counts(const struct service_summary_counts *counts)
 {
     const uint32_t *of = counts->status;
     return of[REGISTRY_PASSING] + of[REGISTRY_WARNING] == 0   ? SERVICE_SUMMARY_FAILING
@@ -66,19 +67,19 @@ static enum service_summary_state state_by_counts(const struct service_summary_c
                                                               : SERVICE_SUMMARY_PASSING;
 }
 
-static struct bytes service_summary_key(const struct service_summary_row *row)
+static struct bytes row_key(const struct service_summary_row *row)
 {
     return bytes_of(row->key, row->key_len);
 }
 
 /* Returns the index of the first row whose key is not less than `key`. */
-static size_t service_summary_place(const struct service_summary *service_summary, struct bytes key)
+static size_t lower_bound_row(const struct service_summary *service_summary, struct bytes key)
 {
     size_t from = 0;
     size_t to = service_summary->count;
     while (from < to) {
         size_t middle = from + (to - from) / 2;
-        if (bytes_cmp(service_summary_key(service_summary->rows[middle]), key) < 0) {
+        if (bytes_cmp(row_key(service_summary->rows[middle]), key) < 0) {
             from = middle + 1;
         } else {
             to = middle;
@@ -87,14 +88,13 @@ static size_t service_summary_place(const struct service_summary *service_summar
     return from;
 }
 
-static void service_summary_insert(struct service_summary *service_summary, size_t at,
-                                   struct bytes key)
+static void insert_row(struct service_summary *service_summary, size_t at, struct bytes key)
 {
     const size_t each = sizeof(struct service_summary_row *);
-    if (service_summary->count == service_summary->room) {
-        service_summary->room =
-            service_summary->room == 0 ? SERVICE_SUMMARY_ROOM_FIRST : 2 * service_summary->room;
-        service_summary->rows = mem_resize(service_summary->rows, service_summary->room * each);
+    if (service_summary->count == service_summary->capacity) {
+        service_summary->capacity =
+            service_summary->capacity == 0 ? INITIAL_CAPACITY : 2 * service_summary->capacity;
+        service_summary->rows = mem_resize(service_summary->rows, service_summary->capacity * each);
     }
     memmove(&service_summary->rows[at + 1], &service_summary->rows[at],
             (service_summary->count++ - at) * each);
@@ -105,7 +105,7 @@ static void service_summary_insert(struct service_summary *service_summary, size
     service_summary->rows[at] = row;
 }
 
-static void service_summary_remove(struct service_summary *service_summary, size_t at)
+static void remove_row(struct service_summary *service_summary, size_t at)
 {
     mem_free(service_summary->rows[at]);
     memmove(&service_summary->rows[at], &service_summary->rows[at + 1],
@@ -117,20 +117,20 @@ bool service_summary_put(struct service_summary *service_summary, struct bytes k
 {
     CHECK(key.len <= REGISTRY_NAME_MAX);
     mutex_lock(&service_summary->lock);
-    const size_t at = service_summary_place(service_summary, key);
-    const bool is_there = at < service_summary->count &&
-                          bytes_eq(service_summary_key(service_summary->rows[at]), key);
+    const size_t at = lower_bound_row(service_summary, key);
+    const bool is_there =
+        at < service_summary->count && bytes_eq(row_key(service_summary->rows[at]), key);
     const bool differs =
         is_there ? memcmp(&service_summary->rows[at]->counts, counts, sizeof(*counts)) != 0
                  : counts->all > 0;
     if (differs && counts->all == 0) {
-        service_summary_remove(service_summary, at);
+        remove_row(service_summary, at);
     } else if (differs) {
         if (!is_there) {
-            service_summary_insert(service_summary, at, key);
+            insert_row(service_summary, at, key);
         }
         struct service_summary_row *row = service_summary->rows[at];
-        const enum service_summary_state state = state_by_counts(counts);
+        const enum service_summary_state state = health_state_from_counts(counts);
         row->since_ms = state != row->state ? time_ms : row->since_ms;
         row->state = state;
         row->counts = *counts;
@@ -143,21 +143,22 @@ bool service_summary_put(struct service_summary *service_summary, struct bytes k
 
 /* Adds the matching services to the page's totals, and stores each row's state in `states`. A row
  * that does not match gets SERVICE_SUMMARY_STATES. */
-static void service_summary_sift(const struct service_summary *service_summary,
-                                 const struct service_summary_ask *ask, uint8_t *states,
-                                 struct service_summary_page *page)
+static void filter_and_total_rows(const struct service_summary *service_summary,
+                                  const struct service_summary_query *query, uint8_t *states,
+                                  struct service_summary_page *page)
 {
     uint8_t lower[REGISTRY_NAME_MAX];
-    const size_t len = ask->search.len;
+    const size_t len = query->search.len;
     for (size_t i = 0; i < len && i < sizeof(lower); i++) {
-        const uint8_t byte = ask->search.data[i];
+        const uint8_t byte = query->search.data[i];
         lower[i] = byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte - 'A' + 'a') : byte;
     }
     for (size_t i = 0; i < service_summary->count; i++) {
         const struct service_summary_row *row = service_summary->rows[i];
-        const bool fits = (len == 0 || (len <= row->key_len &&
-                                        memmem(row->key, row->key_len, lower, len) != NULL)) &&
-                          (ask->may == NULL || ask->may(ask->context, service_summary_key(row)));
+        const bool fits =
+            (len == 0 ||
+             (len <= row->key_len && memmem(row->key, row->key_len, lower, len) != NULL)) &&
+            (query->may_include == NULL || query->may_include(query->context, row_key(row)));
         states[i] = (uint8_t)(fits ? row->state : SERVICE_SUMMARY_STATES);
         page->services[row->state] += fits ? 1 : 0;
         for (size_t s = REGISTRY_PASSING; fits && s <= REGISTRY_CRITICAL; s++) {
@@ -167,21 +168,21 @@ static void service_summary_sift(const struct service_summary *service_summary,
 }
 
 struct service_summary_page service_summary_read(struct service_summary *service_summary,
-                                                 const struct service_summary_ask *ask,
+                                                 const struct service_summary_query *query,
                                                  struct service_summary_row *rows)
 {
     struct service_summary_page page = {.count = 0};
     uint64_t skipped = 0;
     mutex_lock(&service_summary->lock);
     uint8_t *states = mem_alloc(service_summary->count + 1);
-    service_summary_sift(service_summary, ask, states, &page);
+    filter_and_total_rows(service_summary, query, states, &page);
     for (unsigned state = 0; state < SERVICE_SUMMARY_STATES; state++) {
-        if ((ask->states >> state & 1) == 0) {
+        if ((query->states >> state & 1) == 0) {
             continue;
         }
         page.matching += page.services[state];
-        for (size_t i = 0; i < service_summary->count && page.count < ask->limit; i++) {
-            if (states[i] == state && skipped++ >= ask->offset) {
+        for (size_t i = 0; i < service_summary->count && page.count < query->limit; i++) {
+            if (states[i] == state && skipped++ >= query->offset) {
                 rows[page.count++] = *service_summary->rows[i];
             }
         }

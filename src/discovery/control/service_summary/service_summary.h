@@ -33,10 +33,10 @@ struct service_summary_counts {
     uint32_t all;
 };
 
-void service_summary_count(struct service_summary_counts *counts,
-                           const struct service_summary_instance *instance);
-void service_summary_discount(struct service_summary_counts *counts,
-                              const struct service_summary_instance *instance);
+void service_summary_count_instance(struct service_summary_counts *counts,
+                                    const struct service_summary_instance *instance);
+void service_summary_uncount_instance(struct service_summary_counts *counts,
+                                      const struct service_summary_instance *instance);
 
 struct service_summary;
 
@@ -56,11 +56,11 @@ struct service_summary_row {
     uint8_t key[REGISTRY_NAME_MAX];
 };
 
-struct service_summary_ask {
+struct service_summary_query {
     struct bytes search; /* substring that the service name must contain, ignoring case */
     /* Returns whether a service is included at all; NULL includes all services. It must not call
      * functions of this module. */
-    bool (*may)(const void *context, struct bytes key);
+    bool (*may_include)(const void *context, struct bytes key);
     const void *context;
     unsigned states; /* the states to list, one bit for each enum service_summary_state */
     uint64_t offset;
@@ -77,7 +77,7 @@ struct service_summary_page {
 
 /* Reads one page of service summaries into `rows`, which must have space for query->limit rows. */
 struct service_summary_page service_summary_read(struct service_summary *service_summary,
-                                                 const struct service_summary_ask *ask,
+                                                 const struct service_summary_query *query,
                                                  struct service_summary_row *rows);
 
 #endif

@@ -18,7 +18,7 @@ static const char *const SUMMARY_STATES[SERVICE_SUMMARY_STATES] = {
     [SERVICE_SUMMARY_PASSING] = "passing"};
 
 struct summary_response {
-    struct service_summary_ask query;
+    struct service_summary_query query;
     struct service_summary_page page;
     struct service_summary_row *rows;
     struct json_out out;
@@ -56,7 +56,7 @@ static bool may_see_service(const void *context, struct bytes key)
 
 /* Parses the query parameters into `wanted`. Returns NULL on success, or an error message. */
 static const char *parse_summary_query(const struct web_ask *request,
-                                       struct service_summary_ask *wanted)
+                                       struct service_summary_query *wanted)
 {
     struct bytes text;
     uint64_t limit = SUMMARY_ROWS_DEFAULT;
@@ -71,7 +71,7 @@ static const char *parse_summary_query(const struct web_ask *request,
     wanted->states = parse_state_filter(request);
     (void)web_param(request, "search", &wanted->search);
     if (!web_may_all(request, ACCESS_SERVICE, ACCESS_READ, bytes_of(NULL, 0))) {
-        wanted->may = may_see_service;
+        wanted->may_include = may_see_service;
         wanted->context = web_caller(request->http);
     }
     return wanted->states == 0
