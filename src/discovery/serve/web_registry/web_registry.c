@@ -1,8 +1,8 @@
 /* Submits registry commands for HTTP requests, and adds the consistency header to responses. */
 #include "web_registry/web_registry.h"
 
-void web_tell_mode(struct web_frontend *frontend, struct http_request *request,
-                   enum registry_mode mode)
+void web_set_mode_header(struct web_frontend *frontend, struct http_request *request,
+                         enum registry_mode mode)
 {
     char *text = arena_alloc(request->arena, DISCOVERY_CONSISTENCY_MAX);
     if (text != NULL) {
@@ -12,14 +12,14 @@ void web_tell_mode(struct web_frontend *frontend, struct http_request *request,
     }
 }
 
-void web_tell_consistency(const struct web_ask *ask, const struct node_snapshot *snapshot,
+void web_tell_consistency(const struct web_ask *request, const struct node_snapshot *snapshot,
                           struct bytes service)
 {
-    char *text = arena_alloc(ask->http->arena, DISCOVERY_CONSISTENCY_MAX);
+    char *text = arena_alloc(request->http->arena, DISCOVERY_CONSISTENCY_MAX);
     if (text != NULL) {
-        ask->http->also = (struct http_field){
+        request->http->also = (struct http_field){
             DISCOVERY_CONSISTENCY_FIELD,
-            discovery_consistency(ask->frontend->web->edge, snapshot, service, text)};
+            discovery_consistency(request->frontend->web->edge, snapshot, service, text)};
     }
 }
 
@@ -27,7 +27,7 @@ static void on_registered(struct discovery_write *pending, enum err err,
                           const struct node_result *result)
 {
     struct web_write *write = &CONTAINER_OF(pending, struct web_registration, pending)->write;
-    web_tell_mode(write->op.frontend, write->op.request, pending->mode);
+    web_set_mode_header(write->op.frontend, write->op.request, pending->mode);
     if (err != ERR_NO_LEADER) {
         web_write_end(write, err, result);
         return;

@@ -9,11 +9,11 @@
 #include "web/web_write.h"
 
 /* These functions add the X-Flotilla-Consistency header to whatever response the request gets.
- * web_tell_mode describes a write in the given mode. web_tell_consistency describes a catalog
+ * web_set_mode_header describes a write in the given mode. web_tell_consistency describes a catalog
  * snapshot, for one service or, if `service` is empty, for all. */
-void web_tell_mode(struct web_frontend *frontend, struct http_request *request,
-                   enum registry_mode mode);
-void web_tell_consistency(const struct web_ask *ask, const struct node_snapshot *snapshot,
+void web_set_mode_header(struct web_frontend *frontend, struct http_request *request,
+                         enum registry_mode mode);
+void web_tell_consistency(const struct web_ask *request, const struct node_snapshot *snapshot,
                           struct bytes service);
 
 /* A write that may be a client's registry command. Allocate it with web_op_new. */
@@ -41,7 +41,7 @@ struct web_renew {
     struct loop_timer timer;
 
     enum web_renew_step {
-        WEB_RENEW_ASKED,
+        WEB_RENEW_SENT,
         WEB_RENEW_READING,
         WEB_RENEW_PAUSED
     } step;

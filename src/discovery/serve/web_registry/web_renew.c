@@ -20,7 +20,7 @@ static struct web *web_of_renew(const struct web_renew *renew)
 
 static void send_renewal(struct web_renew *renew);
 
-static void on_pause_over(struct loop_timer *timer)
+static void on_retry_timer(struct loop_timer *timer)
 {
     send_renewal(CONTAINER_OF(timer, struct web_renew, timer));
 }
@@ -29,7 +29,7 @@ static void end_renewal(struct web_renew *renew, enum err err)
 {
     web_op_end(&renew->op);
     /* health status is always AP */
-    web_tell_mode(renew->op.frontend, renew->op.request, REGISTRY_AP);
+    web_set_mode_header(renew->op.frontend, renew->op.request, REGISTRY_AP);
     renew->done(renew, err);
 }
 
@@ -46,10 +46,10 @@ static void on_caught_up(struct node_reading *reading, enum err err,
     renew->caught_up = true;
     renew->step = WEB_RENEW_PAUSED;
     struct web *web = web_of_renew(renew);
-    loop_timer_set(web->loop, &renew->timer, loop_now(web->loop), on_pause_over);
+    loop_timer_set(web->loop, &renew->timer, loop_now(web->loop), on_retry_timer);
 }
 
-static void catch_up(struct web_renew *renew)
+static void catch_up_with_leader(struct web_renew *renew)
 {
     struct web *web = web_of_renew(renew);
     renew->step = WEB_RENEW_READING;
@@ -65,13 +65,13 @@ static void on_renewed(struct node_lease_update *update, enum err err)
     struct web_renew *renew = CONTAINER_OF(update, struct web_renew, update);
     struct web *web = web_of_renew(renew);
     if (err == ERR_NOT_FOUND && !renew->caught_up && !node_is_cut_off(web->node)) {
-        catch_up(renew);
+        catch_up_with_leader(renew);
     } else if (err == ERR_TIMEOUT && loop_now(web->loop) < renew->deadline) {
         send_renewal(renew); /* the owner may have died; a repeated renewal is harmless */
     } else if (err == ERR_FULL && renew->pauses < RENEW_PAUSES_MAX) {
         renew->pauses++;
         renew->step = WEB_RENEW_PAUSED;
-        loop_timer_after(web->loop, &renew->timer, CLK_MS(RENEW_PAUSE_MS), on_pause_over);
+        loop_timer_after(web->loop, &renew->timer, CLK_MS(RENEW_PAUSE_MS), on_retry_timer);
     } else {
         end_renewal(renew, err);
     }
@@ -79,7 +79,7 @@ static void on_renewed(struct node_lease_update *update, enum err err)
 
 static void send_renewal(struct web_renew *renew)
 {
-    renew->step = WEB_RENEW_ASKED;
+    renew->step = WEB_RENEW_SENT;
     renew->update.done = on_renewed;
     struct web *web = web_of_renew(renew);
     struct node_call call = renew->call;
@@ -90,12 +90,12 @@ static void send_renewal(struct web_renew *renew)
     }
 }
 
-static void cancel_renew(struct web_op *op)
+static void cancel_renewal(struct web_op *op)
 {
     struct web_renew *renew = CONTAINER_OF(op, struct web_renew, op);
     struct web *web = op->frontend->web;
     switch (renew->step) {
-    case WEB_RENEW_ASKED:
+    case WEB_RENEW_SENT:
         node_lease_cancel(web->edge, &renew->update);
         break;
     case WEB_RENEW_READING:
@@ -112,7 +112,7 @@ static void cancel_renew(struct web_op *op)
 void web_renew_start(struct web_renew *renew)
 {
     CHECK(renew->done != NULL);
-    renew->op.cancel = cancel_renew;
+    renew->op.cancel = cancel_renewal;
     web_op_begin(&renew->op);
     renew->call = web_call(renew->op.request);
     renew->deadline = loop_now(renew->op.frontend->web->loop) + RENEW_DEADLINE;
