@@ -132,10 +132,10 @@ static enum err write_zero_padding(struct artifact_packer *p, size_t count)
     return compress_bytes(p, bytes_of(ZEROS, count), ZSTD_e_continue);
 }
 
-static enum err write_header_block(struct artifact_packer *p, const struct tar_head *head)
+static enum err write_header_block(struct artifact_packer *p, const struct tar_header *head)
 {
     uint8_t block[TAR_BLOCK];
-    tar_head_write(head, block);
+    tar_header_encode(head, block);
     return compress_bytes(p, bytes_of(block, sizeof(block)), ZSTD_e_continue);
 }
 
@@ -144,14 +144,14 @@ static enum err write_long_name(struct artifact_packer *p, enum tar_type type, s
     if (text.len < TAR_NAME_BYTES) {
         return ERR_OK;
     }
-    const struct tar_head head = {
+    const struct tar_header head = {
         .type = (uint8_t)type, .size = text.len + 1, .name = BYTES_LITERAL("././@LongLink")};
     TRY(write_header_block(p, &head));
     TRY(compress_bytes(p, text, ZSTD_e_continue));
     return write_zero_padding(p, 1 + tar_padding(head.size));
 }
 
-static enum err write_entry_header(struct artifact_packer *p, struct tar_head head)
+static enum err write_entry_header(struct artifact_packer *p, struct tar_header head)
 {
     if (++p->packed.entries > ARTIFACT_ENTRIES_MAX) {
         return fail_size_limit(p, "5,000,000 files");
@@ -260,7 +260,7 @@ static enum err pack_file_content(struct artifact_packer *p, int fd, const struc
     enum err err = got < 0
                        ? artifact_errno_error(p->path, p->note)
                        : write_entry_header(
-                             p, (struct tar_head){.type = TAR_FILE, .mode = mode, .size = size});
+                             p, (struct tar_header){.type = TAR_FILE, .mode = mode, .size = size});
     uint64_t done = 0;
     while (err == ERR_OK && got > 0 && done <= size) {
         done += (uint64_t)got;
@@ -311,7 +311,7 @@ static enum err pack_link(struct artifact_packer *p, int at, const char *name)
                         "is a link to a target outside the directory; the target is not uploaded");
     }
     return write_entry_header(
-        p, (struct tar_head){.type = TAR_LINK, .mode = 0777, .target = bytes_of_str(p->other)});
+        p, (struct tar_header){.type = TAR_LINK, .mode = 0777, .target = bytes_of_str(p->other)});
 }
 
 /* Packs a directory and its contents. The top directory has an empty path and gets no tar
@@ -334,7 +334,7 @@ static enum err pack_directory(struct artifact_packer *p, int at, const char *na
     } else if (p->depth + 1 == ARTIFACT_DEPTH_MAX) {
         err = fail_size_limit(p, "99 directories in a path");
     } else {
-        err = write_entry_header(p, (struct tar_head){.type = TAR_DIRECTORY, .mode = 0755});
+        err = write_entry_header(p, (struct tar_header){.type = TAR_DIRECTORY, .mode = 0755});
         p->depth++;
         if (err == ERR_OK) {
             err = pack_children(p, dir);

@@ -204,7 +204,7 @@ static enum err open_parent_directory(struct artifact_unpacker *u, size_t len)
 /* ---- entries --------------------------------------------------------------------------------- */
 
 static enum err unpack_file(struct artifact_unpacker *u, const char *name,
-                            const struct tar_head *head)
+                            const struct tar_header *head)
 {
     const mode_t mode = (head->mode & S_IXUSR) != 0 ? 0555 : 0444;
     int fd = openat(u->parent_fd, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
@@ -233,7 +233,7 @@ static enum err unpack_file(struct artifact_unpacker *u, const char *name,
     return read_tar_bytes(u, NULL, tar_padding(head->size));
 }
 
-static enum err create_entry(struct artifact_unpacker *u, const struct tar_head *head)
+static enum err create_entry(struct artifact_unpacker *u, const struct tar_header *head)
 {
     const char *slash = strrchr(u->path, '/');
     const char *name = slash == NULL ? u->path : slash + 1;
@@ -248,7 +248,7 @@ static enum err create_entry(struct artifact_unpacker *u, const struct tar_head 
     return made ? ERR_OK : unpack_errno_error(u);
 }
 
-static enum err unpack_entry(struct artifact_unpacker *u, const struct tar_head *head)
+static enum err unpack_entry(struct artifact_unpacker *u, const struct tar_header *head)
 {
     if (u->path[0] == '\0') {
         (void)snprintf(u->path, sizeof(u->path), "%.*s%s%.*s", BYTES_PRINT(head->prefix),
@@ -278,10 +278,10 @@ static enum err unpack_entry(struct artifact_unpacker *u, const struct tar_head 
 static enum err unpack_all_entries(struct artifact_unpacker *u)
 {
     uint8_t block[TAR_BLOCK];
-    struct tar_head head;
+    struct tar_header head;
     enum err err = ERR_OK;
     while (err == ERR_OK && (err = read_tar_bytes(u, block, sizeof(block))) == ERR_OK) {
-        err = tar_head_read(block, &head);
+        err = tar_header_decode(block, &head);
         if (err != ERR_OK) {
             return err == ERR_NOT_FOUND ? ERR_OK
                                         : reject_archive(u, "the archive is not a tar file");

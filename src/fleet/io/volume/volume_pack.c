@@ -54,10 +54,10 @@ static enum err write_long_name(struct volume_packer *p, enum tar_type type, str
         return ERR_OK;
     }
     TRY(next_output_block(p, &block));
-    tar_head_write(&(struct tar_head){.type = (uint8_t)type,
-                                      .size = text.len + 1,
-                                      .name = BYTES_LITERAL("././@LongLink")},
-                   block);
+    tar_header_encode(&(struct tar_header){.type = (uint8_t)type,
+                                           .size = text.len + 1,
+                                           .name = BYTES_LITERAL("././@LongLink")},
+                      block);
     for (size_t at = 0; at <= text.len; at += TAR_BLOCK) {
         TRY(next_output_block(p, &block));
         memcpy(block, text.data + at, min_u64(TAR_BLOCK, text.len - at));
@@ -74,14 +74,14 @@ static enum err write_tar_header(struct volume_packer *p, const struct volume_tr
                                  enum tar_type type, const char *target)
 {
     const struct stat *status = &entry->status;
-    const struct tar_head head = {.type = (uint8_t)type,
-                                  .mode = status->st_mode & ALLPERMS,
-                                  .user = to_archive_id(status->st_uid),
-                                  .group = to_archive_id(status->st_gid),
-                                  .time = status->st_mtime > 0 ? (uint64_t)status->st_mtime : 0,
-                                  .size = type == TAR_FILE ? (uint64_t)status->st_size : 0,
-                                  .name = bytes_of_str(entry->path),
-                                  .target = bytes_of_str(target)};
+    const struct tar_header head = {.type = (uint8_t)type,
+                                    .mode = status->st_mode & ALLPERMS,
+                                    .user = to_archive_id(status->st_uid),
+                                    .group = to_archive_id(status->st_gid),
+                                    .time = status->st_mtime > 0 ? (uint64_t)status->st_mtime : 0,
+                                    .size = type == TAR_FILE ? (uint64_t)status->st_size : 0,
+                                    .name = bytes_of_str(entry->path),
+                                    .target = bytes_of_str(target)};
     uint8_t *block = NULL;
     if (head.name.len >= PATH_MAX) {
         errno = ENAMETOOLONG;
@@ -90,7 +90,7 @@ static enum err write_tar_header(struct volume_packer *p, const struct volume_tr
     TRY(write_long_name(p, TAR_LONG_TARGET, head.target));
     TRY(write_long_name(p, TAR_LONG_NAME, head.name));
     TRY(next_output_block(p, &block));
-    tar_head_write(&head, block);
+    tar_header_encode(&head, block);
     return ERR_OK;
 }
 

@@ -277,7 +277,7 @@ static enum err create_member(struct volume_unpacker *u, uint8_t type, int paren
                : volume_errno_error(u->note, "create", path);
 }
 
-static enum err unpack_member(struct volume_unpacker *u, const struct tar_head *head)
+static enum err unpack_member(struct volume_unpacker *u, const struct tar_header *head)
 {
     struct tar_member *m = &u->member;
     const struct file_attributes a = {head->mode & ALLPERMS,
@@ -331,9 +331,9 @@ static enum err apply_directory_attributes(struct volume_unpacker *u)
 /* A compressed file can be shorter than one header. RFC 1952 defines the first bytes of gzip. */
 static enum err read_first_block(struct volume_unpacker *u)
 {
-    struct tar_head head;
+    struct tar_header head;
     const enum err err = read_chunk(u, TAR_BLOCK);
-    if (err == ERR_OK && tar_head_read(u->chunk, &head) == ERR_OK) {
+    if (err == ERR_OK && tar_header_decode(u->chunk, &head) == ERR_OK) {
         return ERR_OK;
     }
     if (u->chunk[0] == 0x1f && u->chunk[1] == 0x8b) {
@@ -358,10 +358,10 @@ static enum err read_end_marker(struct volume_unpacker *u)
 
 static enum err unpack_all(struct volume_unpacker *u)
 {
-    struct tar_head head;
+    struct tar_header head;
     enum err err = ERR_OK;
     TRY(read_first_block(u));
-    while ((err = tar_head_read(u->chunk, &head)) == ERR_OK) {
+    while ((err = tar_header_decode(u->chunk, &head)) == ERR_OK) {
         const bool extends = head.type == TAR_LONG_NAME || head.type == TAR_LONG_TARGET ||
                              head.type == TAR_PAX || head.type == TAR_PAX_GLOBAL;
         if (extends) {

@@ -18,7 +18,7 @@ enum {
     SUM_LINE_MAX = 2 * SUM_BYTES + 16,
     STEP_BYTES = 64 * 1024,
     /* maximum uncompressed size of everything in an archive except state.bin */
-    BESIDE_MAX = 1024 * 1024
+    NON_STATE_BYTES_MAX = 1024 * 1024
 };
 
 enum archive_member {
@@ -30,11 +30,11 @@ enum archive_member {
 
 static const char *const MEMBER_NAMES[] = {"meta.json", "state.bin", "SHA256SUMS"};
 
-struct archive_sums {
+struct archive_checksums {
     EVP_MD_CTX *of[MEMBER_SUMS];
 };
 
-static void sums_open(struct archive_sums *sums)
+static void checksums_init(struct archive_checksums *sums)
 {
     for (size_t i = 0; i < MEMBER_SUMS; i++) {
         sums->of[i] = EVP_MD_CTX_new();
@@ -43,7 +43,8 @@ static void sums_open(struct archive_sums *sums)
     }
 }
 
-static void sums_add(struct archive_sums *sums, enum archive_member member, struct bytes piece)
+static void checksums_update(struct archive_checksums *sums, enum archive_member member,
+                             struct bytes piece)
 {
     int rc = EVP_DigestUpdate(sums->of[member], piece.data, piece.len);
     CHECK(rc == 1);
@@ -51,8 +52,8 @@ static void sums_add(struct archive_sums *sums, enum archive_member member, stru
 
 /* Finalizes the member's SHA-256 and formats its line for SHA256SUMS. Call it only once per
  * member. */
-static struct bytes sums_line(struct archive_sums *sums, enum archive_member member,
-                              char dest[SUM_LINE_MAX])
+static struct bytes format_checksum_line(struct archive_checksums *sums, enum archive_member member,
+                                         char dest[SUM_LINE_MAX])
 {
     uint8_t sum[SUM_BYTES];
     int rc = EVP_DigestFinal_ex(sums->of[member], sum, NULL);
@@ -65,7 +66,7 @@ static struct bytes sums_line(struct archive_sums *sums, enum archive_member mem
     return bytes_of_str(dest);
 }
 
-static void sums_close(struct archive_sums *sums)
+static void checksums_free(struct archive_checksums *sums)
 {
     for (size_t i = 0; i < MEMBER_SUMS; i++) {
         EVP_MD_CTX_free(sums->of[i]);
@@ -76,18 +77,18 @@ static void sums_close(struct archive_sums *sums)
 
 struct archive_writer {
     z_stream zip;
-    struct archive_sums sums;
+    struct archive_checksums sums;
     struct buf plain; /* uncompressed tar data to write before the next piece of state.bin */
     uint64_t size;
     uint64_t written;
 };
 
-static void tar_write_head(struct writer *w, enum archive_member member, uint64_t size)
+static void write_member_header(struct writer *w, enum archive_member member, uint64_t size)
 {
     uint8_t head[TAR_BLOCK];
     const struct bytes name = bytes_of_str(MEMBER_NAMES[member]);
-    tar_head_write(&(struct tar_head){.type = TAR_FILE, .mode = 0600, .size = size, .name = name},
-                   head);
+    tar_header_encode(
+        &(struct tar_header){.type = TAR_FILE, .mode = 0600, .size = size, .name = name}, head);
     write_raw(w, bytes_of(head, sizeof(head)));
 }
 
@@ -106,20 +107,20 @@ struct archive_writer *archive_writer_new(struct bytes meta, uint64_t state_byte
         deflateInit2(&writer->zip, Z_BEST_SPEED, Z_DEFLATED, GZIP_WINDOW, 8, Z_DEFAULT_STRATEGY);
     check_allocated(rc == Z_OK);
     writer->size = state_bytes;
-    sums_open(&writer->sums);
-    sums_add(&writer->sums, MEMBER_META, meta);
+    checksums_init(&writer->sums);
+    checksums_update(&writer->sums, MEMBER_META, meta);
     buf_init(&writer->plain, ARCHIVE_META_MAX + 8 * TAR_BLOCK);
     struct writer w = writer_of(&writer->plain);
-    tar_write_head(&w, MEMBER_META, meta.len);
+    write_member_header(&w, MEMBER_META, meta.len);
     write_raw(&w, meta);
     tar_write_zeros(&w, tar_padding(meta.len));
-    tar_write_head(&w, MEMBER_STATE, state_bytes);
+    write_member_header(&w, MEMBER_STATE, state_bytes);
     CHECK(w.err == ERR_OK);
     return writer;
 }
 
-static enum err archive_pack(struct archive_writer *writer, struct bytes plain, int flush,
-                             struct buf *to)
+static enum err compress_into(struct archive_writer *writer, struct bytes plain, int flush,
+                              struct buf *to)
 {
     uint8_t step[4096];
     enum err err = ERR_OK;
@@ -144,31 +145,31 @@ enum err archive_write(struct archive_writer *writer, struct bytes piece, struct
     }
     if (piece.len == 0) {
         char lines[MEMBER_SUMS][SUM_LINE_MAX];
-        struct bytes meta = sums_line(&writer->sums, MEMBER_META, lines[MEMBER_META]);
-        struct bytes state = sums_line(&writer->sums, MEMBER_STATE, lines[MEMBER_STATE]);
+        struct bytes meta = format_checksum_line(&writer->sums, MEMBER_META, lines[MEMBER_META]);
+        struct bytes state = format_checksum_line(&writer->sums, MEMBER_STATE, lines[MEMBER_STATE]);
         struct writer w = writer_of(&writer->plain);
         tar_write_zeros(&w, tar_padding(writer->size));
-        tar_write_head(&w, MEMBER_SUMS, meta.len + state.len);
+        write_member_header(&w, MEMBER_SUMS, meta.len + state.len);
         write_raw(&w, meta);
         write_raw(&w, state);
         tar_write_zeros(&w, tar_padding(meta.len + state.len) + (size_t)2 * TAR_BLOCK);
         CHECK(w.err == ERR_OK);
-        return archive_pack(writer, buf_bytes(&writer->plain), Z_FINISH, to);
+        return compress_into(writer, buf_bytes(&writer->plain), Z_FINISH, to);
     }
-    enum err err = archive_pack(writer, buf_bytes(&writer->plain), Z_NO_FLUSH, to);
+    enum err err = compress_into(writer, buf_bytes(&writer->plain), Z_NO_FLUSH, to);
     buf_clear(&writer->plain);
-    sums_add(&writer->sums, MEMBER_STATE, piece);
+    checksums_update(&writer->sums, MEMBER_STATE, piece);
     TRY(err);
     /* Flush after each piece, so that zlib buffers nothing and one call never outputs much more
      * than its input. */
-    return archive_pack(writer, piece, Z_SYNC_FLUSH, to);
+    return compress_into(writer, piece, Z_SYNC_FLUSH, to);
 }
 
 void archive_writer_free(struct archive_writer *writer)
 {
     if (writer != NULL) {
         (void)deflateEnd(&writer->zip);
-        sums_close(&writer->sums);
+        checksums_free(&writer->sums);
         buf_done(&writer->plain);
         mem_free(writer);
     }
@@ -180,10 +181,10 @@ struct archive_reader {
     z_stream zip;
     bool unpacked;       /* the end of the gzip stream was read, and its checksum matched */
     struct bytes packed; /* input from archive_feed that zlib has not consumed yet */
-    struct archive_sums sums;
-    struct buf said; /* content of the SHA256SUMS file */
+    struct archive_checksums sums;
+    struct buf sums_file; /* content of the SHA256SUMS file */
     bool seen[MEMBER_NONE + 1];
-    uint64_t beside; /* number of uncompressed bytes read outside state.bin */
+    uint64_t non_state_bytes; /* number of uncompressed bytes read outside state.bin */
 
     enum archive_member member; /* the member being read, while `left` > 0 */
     uint64_t left;
@@ -198,8 +199,8 @@ struct archive_reader *archive_reader_new(void)
     struct archive_reader *reader = mem_alloc(sizeof(*reader));
     int rc = inflateInit2(&reader->zip, GZIP_WINDOW);
     check_allocated(rc == Z_OK);
-    sums_open(&reader->sums);
-    buf_init(&reader->said, BESIDE_MAX);
+    checksums_init(&reader->sums);
+    buf_init(&reader->sums_file, NON_STATE_BYTES_MAX);
     return reader;
 }
 
@@ -209,10 +210,10 @@ void archive_feed(struct archive_reader *reader, struct bytes packed)
     reader->packed = packed;
 }
 
-static enum err tar_read_head(struct archive_reader *reader, struct err_note *note)
+static enum err parse_member_header(struct archive_reader *reader, struct err_note *note)
 {
-    struct tar_head head;
-    enum err err = tar_head_read(reader->head, &head);
+    struct tar_header head;
+    enum err err = tar_header_decode(reader->head, &head);
     reader->head_len = 0;
     if (err == ERR_NOT_FOUND) {
         return ERR_OK;
@@ -238,13 +239,13 @@ static enum err tar_read_head(struct archive_reader *reader, struct err_note *no
 
 /* Decompresses the next bytes of the tar stream, but never beyond the end of the current header,
  * content or padding. */
-static enum err archive_unpack(struct archive_reader *reader, struct bytes *ret_plain,
-                               struct err_note *note)
+static enum err decompress_next(struct archive_reader *reader, struct bytes *ret_plain,
+                                struct err_note *note)
 {
     uint64_t wanted = reader->left > 0      ? reader->left
                       : reader->padding > 0 ? reader->padding
                                             : TAR_BLOCK - reader->head_len;
-    uInt room = wanted < STEP_BYTES ? (uInt)wanted : STEP_BYTES;
+    uInt capacity = wanted < STEP_BYTES ? (uInt)wanted : STEP_BYTES;
     uInt given = reader->packed.len < STEP_BYTES ? (uInt)reader->packed.len : STEP_BYTES;
     if (reader->unpacked) {
         return given == 0 ? ERR_INCOMPLETE
@@ -254,11 +255,11 @@ static enum err archive_unpack(struct archive_reader *reader, struct bytes *ret_
     reader->zip.next_in = reader->packed.data;
     reader->zip.avail_in = given;
     reader->zip.next_out = reader->step;
-    reader->zip.avail_out = room;
+    reader->zip.avail_out = capacity;
     int rc = inflate(&reader->zip, Z_NO_FLUSH);
     reader->packed = bytes_from(reader->packed, given - reader->zip.avail_in);
     reader->unpacked = rc == Z_STREAM_END;
-    *ret_plain = bytes_of(reader->step, room - reader->zip.avail_out);
+    *ret_plain = bytes_of(reader->step, capacity - reader->zip.avail_out);
     return rc == Z_OK || rc == Z_STREAM_END ? ERR_OK
            : rc == Z_BUF_ERROR && given == 0
                ? ERR_INCOMPLETE
@@ -269,19 +270,19 @@ static enum err archive_unpack(struct archive_reader *reader, struct bytes *ret_
 enum err archive_read(struct archive_reader *reader, struct bytes *ret_state, struct err_note *note)
 {
     struct bytes plain = {NULL, 0};
-    TRY(archive_unpack(reader, &plain, note));
+    TRY(decompress_next(reader, &plain, note));
     bool is_state = reader->left > 0 && reader->member == MEMBER_STATE;
-    reader->beside += is_state ? 0 : plain.len;
-    if (reader->beside > BESIDE_MAX) {
+    reader->non_state_bytes += is_state ? 0 : plain.len;
+    if (reader->non_state_bytes > NON_STATE_BYTES_MAX) {
         return err_note_set(note, ERR_CORRUPT, "the archive has too much data besides its state");
     }
     *ret_state = is_state ? plain : bytes_of(NULL, 0);
     if (reader->left > 0) {
         reader->left -= plain.len;
         if (reader->member < MEMBER_SUMS) {
-            sums_add(&reader->sums, reader->member, plain);
+            checksums_update(&reader->sums, reader->member, plain);
         }
-        return reader->member == MEMBER_SUMS ? buf_append(&reader->said, plain) : ERR_OK;
+        return reader->member == MEMBER_SUMS ? buf_append(&reader->sums_file, plain) : ERR_OK;
     }
     if (reader->padding > 0) {
         reader->padding -= plain.len;
@@ -289,7 +290,7 @@ enum err archive_read(struct archive_reader *reader, struct bytes *ret_state, st
     }
     memcpy(reader->head + reader->head_len, reader->step, plain.len);
     reader->head_len += plain.len;
-    return reader->head_len == TAR_BLOCK ? tar_read_head(reader, note) : ERR_OK;
+    return reader->head_len == TAR_BLOCK ? parse_member_header(reader, note) : ERR_OK;
 }
 
 enum err archive_end(struct archive_reader *reader, struct err_note *note)
@@ -299,9 +300,9 @@ enum err archive_end(struct archive_reader *reader, struct err_note *note)
     }
     for (enum archive_member member = MEMBER_META; member < MEMBER_SUMS; member++) {
         char text[SUM_LINE_MAX];
-        struct bytes line = sums_line(&reader->sums, member, text);
-        if (!reader->seen[member] || reader->said.len == 0 ||
-            memmem(reader->said.data, reader->said.len, line.data, line.len) == NULL) {
+        struct bytes line = format_checksum_line(&reader->sums, member, text);
+        if (!reader->seen[member] || reader->sums_file.len == 0 ||
+            memmem(reader->sums_file.data, reader->sums_file.len, line.data, line.len) == NULL) {
             return err_note_set(note, ERR_CORRUPT,
                                 "%s is missing from the archive or does not match SHA256SUMS",
                                 MEMBER_NAMES[member]);
@@ -314,8 +315,8 @@ void archive_reader_free(struct archive_reader *reader)
 {
     if (reader != NULL) {
         (void)inflateEnd(&reader->zip);
-        sums_close(&reader->sums);
-        buf_done(&reader->said);
+        checksums_free(&reader->sums);
+        buf_done(&reader->sums_file);
         mem_free(reader);
     }
 }

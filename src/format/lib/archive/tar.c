@@ -20,7 +20,7 @@ enum {
 static const uint8_t TAR_MAGIC[] = {'u', 's', 't', 'a', 'r', 0, '0', '0'};
 
 /* Returns the header's checksum, computed with the checksum field treated as spaces. */
-static unsigned tar_sum(const uint8_t block[TAR_BLOCK])
+static unsigned header_checksum(const uint8_t block[TAR_BLOCK])
 {
     unsigned sum = 0;
     for (size_t i = 0; i < TAR_BLOCK; i++) {
@@ -29,7 +29,7 @@ static unsigned tar_sum(const uint8_t block[TAR_BLOCK])
     return sum;
 }
 
-static void tar_put_number(uint8_t *field, size_t len, uint64_t number)
+static void write_numeric_field(uint8_t *field, size_t len, uint64_t number)
 {
     if (number >> 3 * (len - 1) != 0) {
         /* Use GNU tar's base-256 encoding for a number that has too many octal digits. */
@@ -42,29 +42,29 @@ static void tar_put_number(uint8_t *field, size_t len, uint64_t number)
     }
 }
 
-static void tar_put_text(uint8_t *field, struct bytes text)
+static void write_text_field(uint8_t *field, struct bytes text)
 {
     if (text.len > 0) {
         memcpy(field, text.data, text.len < TAR_NAME_BYTES ? text.len : TAR_NAME_BYTES);
     }
 }
 
-void tar_head_write(const struct tar_head *head, uint8_t block[TAR_BLOCK])
+void tar_header_encode(const struct tar_header *head, uint8_t block[TAR_BLOCK])
 {
     memset(block, 0, TAR_BLOCK);
-    tar_put_text(block, head->name);
-    tar_put_number(block + TAR_MODE_AT, TAR_SHORT, head->mode);
-    tar_put_number(block + TAR_USER_AT, TAR_SHORT, head->user);
-    tar_put_number(block + TAR_GROUP_AT, TAR_SHORT, head->group);
-    tar_put_number(block + TAR_SIZE_AT, TAR_LONG, head->size);
-    tar_put_number(block + TAR_TIME_AT, TAR_LONG, head->time);
+    write_text_field(block, head->name);
+    write_numeric_field(block + TAR_MODE_AT, TAR_SHORT, head->mode);
+    write_numeric_field(block + TAR_USER_AT, TAR_SHORT, head->user);
+    write_numeric_field(block + TAR_GROUP_AT, TAR_SHORT, head->group);
+    write_numeric_field(block + TAR_SIZE_AT, TAR_LONG, head->size);
+    write_numeric_field(block + TAR_TIME_AT, TAR_LONG, head->time);
     block[TAR_TYPE_AT] = head->type;
-    tar_put_text(block + TAR_TARGET_AT, head->target);
+    write_text_field(block + TAR_TARGET_AT, head->target);
     memcpy(block + TAR_MAGIC_AT, TAR_MAGIC, sizeof(TAR_MAGIC));
-    tar_put_number(block + TAR_SUM_AT, TAR_SHORT - 1, tar_sum(block));
+    write_numeric_field(block + TAR_SUM_AT, TAR_SHORT - 1, header_checksum(block));
 }
 
-static uint64_t tar_number(const uint8_t *field, size_t len)
+static uint64_t parse_numeric_field(const uint8_t *field, size_t len)
 {
     uint64_t number = 0;
     if (field[0] == 0x80) {
@@ -76,30 +76,30 @@ static uint64_t tar_number(const uint8_t *field, size_t len)
     return number;
 }
 
-static struct bytes tar_text(const uint8_t *field, size_t len)
+static struct bytes parse_text_field(const uint8_t *field, size_t len)
 {
     return bytes_of(field, strnlen((const char *)field, len));
 }
 
-enum err tar_head_read(const uint8_t block[TAR_BLOCK], struct tar_head *ret_head)
+enum err tar_header_decode(const uint8_t block[TAR_BLOCK], struct tar_header *ret_head)
 {
     static const uint8_t ZEROS[TAR_BLOCK];
     if (memcmp(block, ZEROS, TAR_BLOCK) == 0) {
         return ERR_NOT_FOUND;
     }
-    if (tar_number(block + TAR_SUM_AT, TAR_SHORT) != tar_sum(block)) {
+    if (parse_numeric_field(block + TAR_SUM_AT, TAR_SHORT) != header_checksum(block)) {
         return ERR_CORRUPT;
     }
     const bool is_ustar = memcmp(block + TAR_MAGIC_AT, TAR_MAGIC, sizeof(TAR_MAGIC)) == 0;
-    *ret_head = (struct tar_head){
+    *ret_head = (struct tar_header){
         .type = block[TAR_TYPE_AT] == 0 ? TAR_FILE : block[TAR_TYPE_AT],
-        .mode = (uint32_t)tar_number(block + TAR_MODE_AT, TAR_SHORT),
-        .user = (uint32_t)tar_number(block + TAR_USER_AT, TAR_SHORT),
-        .group = (uint32_t)tar_number(block + TAR_GROUP_AT, TAR_SHORT),
-        .time = tar_number(block + TAR_TIME_AT, TAR_LONG),
-        .size = tar_number(block + TAR_SIZE_AT, TAR_LONG),
-        .prefix = tar_text(block + TAR_PREFIX_AT, is_ustar ? TAR_PREFIX_BYTES : 0),
-        .name = tar_text(block, TAR_NAME_BYTES),
-        .target = tar_text(block + TAR_TARGET_AT, TAR_NAME_BYTES)};
+        .mode = (uint32_t)parse_numeric_field(block + TAR_MODE_AT, TAR_SHORT),
+        .user = (uint32_t)parse_numeric_field(block + TAR_USER_AT, TAR_SHORT),
+        .group = (uint32_t)parse_numeric_field(block + TAR_GROUP_AT, TAR_SHORT),
+        .time = parse_numeric_field(block + TAR_TIME_AT, TAR_LONG),
+        .size = parse_numeric_field(block + TAR_SIZE_AT, TAR_LONG),
+        .prefix = parse_text_field(block + TAR_PREFIX_AT, is_ustar ? TAR_PREFIX_BYTES : 0),
+        .name = parse_text_field(block, TAR_NAME_BYTES),
+        .target = parse_text_field(block + TAR_TARGET_AT, TAR_NAME_BYTES)};
     return ERR_OK;
 }

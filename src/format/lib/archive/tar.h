@@ -23,7 +23,7 @@ enum tar_type {
     TAR_LONG_NAME = 'L'    /* the content is the name of the next member */
 };
 
-struct tar_head {
+struct tar_header {
     /* an enum tar_type or any other type byte; the 0 of old tar programs is read as TAR_FILE */
     uint8_t type;
     uint32_t mode;
@@ -38,10 +38,10 @@ struct tar_head {
 };
 
 /* Encodes a header into `block`. The name and link target are truncated to TAR_NAME_BYTES. */
-void tar_head_write(const struct tar_head *head, uint8_t block[TAR_BLOCK]);
+void tar_header_encode(const struct tar_header *head, uint8_t block[TAR_BLOCK]);
 /* Decodes a header; its slices point into `block`. Returns ERR_NOT_FOUND if the block is all zeros,
  * as at the end of an archive, or ERR_CORRUPT if its checksum is wrong. */
-ERR_CHECKED enum err tar_head_read(const uint8_t block[TAR_BLOCK], struct tar_head *ret_head);
+ERR_CHECKED enum err tar_header_decode(const uint8_t block[TAR_BLOCK], struct tar_header *ret_head);
 
 /* Returns the number of zero bytes that pad `size` bytes of content to a whole block. */
 static inline size_t tar_padding(uint64_t size)

@@ -187,12 +187,12 @@ static enum err unpack_members(const struct member *members)
     static uint8_t packed[sizeof(tar)];
     memset(tar, 0, sizeof(tar));
     for (size_t i = 0; members[i].type != 0; i++) {
-        tar_head_write(&(struct tar_head){.type = members[i].type,
-                                          .mode = 06777,
-                                          .size = members[i].size,
-                                          .name = bytes_of_str(members[i].name),
-                                          .target = bytes_of_str(members[i].target)},
-                       tar + i * TAR_BLOCK);
+        tar_header_encode(&(struct tar_header){.type = members[i].type,
+                                               .mode = 06777,
+                                               .size = members[i].size,
+                                               .name = bytes_of_str(members[i].name),
+                                               .target = bytes_of_str(members[i].target)},
+                          tar + i * TAR_BLOCK);
     }
     int fd = memfd_create("packed", 0);
     OK(file_write_fd(fd,
@@ -301,8 +301,8 @@ static void append_members(int fd, uint8_t type, const char *name, size_t count,
     uint8_t packed[4096];
     uint8_t *tar = mem_alloc_array(count, TAR_BLOCK);
     for (size_t i = 0; i < count; i++) {
-        tar_head_write(&(struct tar_head){.type = type, .name = bytes_of_str(name)},
-                       tar + i * TAR_BLOCK);
+        tar_header_encode(&(struct tar_header){.type = type, .name = bytes_of_str(name)},
+                          tar + i * TAR_BLOCK);
     }
     const size_t size = ZSTD_compress(packed, sizeof(packed), tar, count * TAR_BLOCK, 1);
     assert_false(ZSTD_isError(size));

@@ -171,8 +171,8 @@ static bool send_and_replace(int to, const char *target)
     static const uint8_t zeros[1024 * 1024]; /* more than a pipe holds */
     const struct bytes half = bytes_of(zeros, sizeof(zeros));
     uint8_t block[TAR_BLOCK];
-    tar_head_write(
-        &(struct tar_head){
+    tar_header_encode(
+        &(struct tar_header){
             .type = TAR_FILE, .mode = 0777, .size = half.len + 1, .name = BYTES_LITERAL("file")},
         block);
     return file_write_fd(to, bytes_of(block, sizeof(block))) == ERR_OK &&
