@@ -300,7 +300,7 @@ static const struct shape_field ROLLOUT_FIELDS[] = {
 static const struct shape ROLLOUT = SHAPE_OF(ROLLOUT_FIELDS);
 
 static const struct shape_field JOB_FIELDS[] = {
-    {FIELD(_job, schedule, 1, TEXT), .most = WORD_MAX, .fault = cron_fault},
+    {FIELD(_job, schedule, 1, TEXT), .most = WORD_MAX, .fault = cron_validation_error},
     {FIELD(_job, count, 2, COUNT), .least = 1, .most = MANIFEST_COUNT_MAX},
     {FIELD(_job, each_node, 3, FLAG)},
     {FIELD(_job, parallel, 4, COUNT), .least = 1, .most = MANIFEST_COUNT_MAX},

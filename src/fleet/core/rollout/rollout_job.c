@@ -82,8 +82,8 @@ void rollout_schedule_job_run(struct rollout_evaluation *eval)
     if (deployment->scheduled_ms > date_ms + SET_BACK_MS) {
         deployment->scheduled_ms = date_ms;
     }
-    const clk_ms next_ms =
-        cron_next_local(schedule, eval->stable->manifest->timezone_rules, deployment->scheduled_ms);
+    const clk_ms next_ms = cron_next_local_run(schedule, eval->stable->manifest->timezone_rules,
+                                               deployment->scheduled_ms);
     if (!rollout_is_due(eval, eval->now_ms + (next_ms > date_ms ? next_ms - date_ms : 0))) {
         return;
     }

@@ -23,12 +23,12 @@ enum {
     CRON_SET_BACK_MAX_S = 2 * 24 * 3600 /* more than any change of a UTC offset */
 };
 
-struct cron_sets {
+struct cron_schedule {
     uint64_t bits[CRON_FIELDS];
     bool is_star[CRON_FIELDS];
 };
 
-static const struct cron_range {
+static const struct cron_field_range {
     uint64_t least;
     uint64_t most;
     const char *names; /* concatenated three-letter names of the values, starting at `least` */
@@ -54,7 +54,8 @@ static const char *const SHORT_FORMS[][2] = {
     {"@annually", "0 0 1 1 *"},
 };
 
-static bool read_cron_value(struct bytes text, const struct cron_range *range, uint64_t *ret_value)
+static bool parse_field_value(struct bytes text, const struct cron_field_range *range,
+                              uint64_t *ret_value)
 {
     for (size_t i = 0; range->names[i * CRON_NAME_BYTES] != '\0'; i++) {
         if (bytes_eq_nocase(text, bytes_of(range->names + i * CRON_NAME_BYTES, CRON_NAME_BYTES))) {
@@ -68,9 +69,9 @@ static bool read_cron_value(struct bytes text, const struct cron_range *range, u
 
 /* Returns the bit set of the values that one list item (such as "1-5/2") selects, or 0 if the item
  * is invalid. */
-static uint64_t bits_of_item(struct bytes item, enum cron_field field)
+static uint64_t parse_list_item(struct bytes item, enum cron_field field)
 {
-    const struct cron_range *range = &RANGES[field];
+    const struct cron_field_range *range = &RANGES[field];
     struct bytes span = bytes_of(item.data, bytes_find(item, '/'));
     size_t dash = bytes_find(span, '-');
     uint64_t first = range->least;
@@ -81,8 +82,8 @@ static uint64_t bits_of_item(struct bytes item, enum cron_field field)
         return 0;
     }
     if (!bytes_eq_str(span, "*")) {
-        if (!read_cron_value(bytes_of(span.data, dash), range, &first) ||
-            (dash < span.len && !read_cron_value(bytes_from(span, dash + 1), range, &last))) {
+        if (!parse_field_value(bytes_of(span.data, dash), range, &first) ||
+            (dash < span.len && !parse_field_value(bytes_from(span, dash + 1), range, &last))) {
             return 0;
         }
         last = dash == span.len && span.len == item.len ? first : last;
@@ -96,7 +97,7 @@ static uint64_t bits_of_item(struct bytes item, enum cron_field field)
     return bits;
 }
 
-static struct bytes take_cron_word(struct bytes *text)
+static struct bytes next_field_text(struct bytes *text)
 {
     struct bytes rest = text_trim(*text);
     size_t len = 0;
@@ -107,27 +108,27 @@ static struct bytes take_cron_word(struct bytes *text)
     return bytes_of(rest.data, len);
 }
 
-static const char *read_schedule(struct bytes text, struct cron_sets *ret_sets)
+static const char *parse_schedule(struct bytes text, struct cron_schedule *ret_sets)
 {
-    struct bytes words[CRON_FIELDS + 1];
+    struct bytes fields[CRON_FIELDS + 1];
     for (size_t i = 0; i < COUNT_OF(SHORT_FORMS); i++) {
         if (bytes_eq_nocase(text_trim(text), bytes_of_str(SHORT_FORMS[i][0]))) {
             text = bytes_of_str(SHORT_FORMS[i][1]);
         }
     }
     for (size_t i = 0; i <= CRON_FIELDS; i++) {
-        words[i] = take_cron_word(&text);
+        fields[i] = next_field_text(&text);
     }
-    if (words[CRON_WEEKDAY].len == 0 || words[CRON_FIELDS].len > 0) {
+    if (fields[CRON_WEEKDAY].len == 0 || fields[CRON_FIELDS].len > 0) {
         return "a schedule must have five fields (minute hour day month weekday), such as \"30 3 * "
                "* *\", or be @hourly, @daily, @weekly, @monthly or @yearly";
     }
     for (enum cron_field field = CRON_MINUTE; field < CRON_FIELDS; field++) {
         struct bytes item;
-        ret_sets->is_star[field] = words[field].data[0] == '*';
+        ret_sets->is_star[field] = fields[field].data[0] == '*';
         ret_sets->bits[field] = 0;
-        while (text_next_item(&words[field], &item)) {
-            uint64_t bits = bits_of_item(item, field);
+        while (text_next_item(&fields[field], &item)) {
+            uint64_t bits = parse_list_item(item, field);
             if (bits == 0) {
                 return RANGES[field].fault;
             }
@@ -137,45 +138,45 @@ static const char *read_schedule(struct bytes text, struct cron_sets *ret_sets)
     return NULL;
 }
 
-static bool cron_has(const struct cron_sets *sets, enum cron_field field, uint64_t value)
+static bool field_matches(const struct cron_schedule *sets, enum cron_field field, uint64_t value)
 {
     return (sets->bits[field] >> value & 1) != 0;
 }
 
-static uint64_t two_digits_at(const char *text)
+static uint64_t parse_two_digits(const char *text)
 {
     return (uint64_t)(text[0] - '0') * 10 + (uint64_t)(text[1] - '0');
 }
 
 /* True if the schedule is due on the given day. `days` counts from 1970-01-01, which was a
  * Thursday. */
-static bool is_due_on(const struct cron_sets *sets, uint64_t days)
+static bool is_due_on_day(const struct cron_schedule *sets, uint64_t days)
 {
     char date[25];
     text_utc(days * CRON_DAY_MINUTES * CRON_MINUTE_MS, date);
-    bool by_day = cron_has(sets, CRON_DAY, two_digits_at(date + strlen("1970-01-")));
-    bool by_weekday = cron_has(sets, CRON_WEEKDAY, (days + 4) % 7);
+    bool by_day = field_matches(sets, CRON_DAY, parse_two_digits(date + strlen("1970-01-")));
+    bool by_weekday = field_matches(sets, CRON_WEEKDAY, (days + 4) % 7);
     bool needs_both = sets->is_star[CRON_DAY] || sets->is_star[CRON_WEEKDAY];
-    return cron_has(sets, CRON_MONTH, two_digits_at(date + strlen("1970-"))) &&
+    return field_matches(sets, CRON_MONTH, parse_two_digits(date + strlen("1970-"))) &&
            (needs_both ? by_day && by_weekday : by_day || by_weekday);
 }
 
-clk_ms cron_next(struct bytes schedule, clk_ms after_ms)
+clk_ms cron_next_run(struct bytes schedule, clk_ms after_ms)
 {
-    struct cron_sets sets;
-    if (read_schedule(schedule, &sets) != NULL) {
+    struct cron_schedule sets;
+    if (parse_schedule(schedule, &sets) != NULL) {
         return 0;
     }
     uint64_t first = after_ms / CRON_MINUTE_MS + 1;
     uint64_t today = first / CRON_DAY_MINUTES;
     for (uint64_t day = today; day < today + CRON_DAYS_AHEAD; day++) {
-        if (!is_due_on(&sets, day)) {
+        if (!is_due_on_day(&sets, day)) {
             continue;
         }
         for (uint64_t minute = day == today ? first % CRON_DAY_MINUTES : 0;
              minute < CRON_DAY_MINUTES; minute++) {
-            if (cron_has(&sets, CRON_HOUR, minute / 60) &&
-                cron_has(&sets, CRON_MINUTE, minute % 60)) {
+            if (field_matches(&sets, CRON_HOUR, minute / 60) &&
+                field_matches(&sets, CRON_MINUTE, minute % 60)) {
                 return (day * CRON_DAY_MINUTES + minute) * CRON_MINUTE_MS;
             }
         }
@@ -184,7 +185,7 @@ clk_ms cron_next(struct bytes schedule, clk_ms after_ms)
 }
 
 /* Returns the latest local time that the zone's clocks have shown up to `time_s`. */
-static int64_t latest_local_s(struct bytes rules, int64_t time_s)
+static int64_t latest_local_time_s(struct bytes rules, int64_t time_s)
 {
     int64_t latest_s = 0;
     for (int64_t from_s = time_s - CRON_SET_BACK_MAX_S; from_s <= time_s;) {
@@ -197,18 +198,18 @@ static int64_t latest_local_s(struct bytes rules, int64_t time_s)
     return latest_s;
 }
 
-clk_ms cron_next_local(struct bytes schedule, struct bytes rules, clk_ms after_ms)
+clk_ms cron_next_local_run(struct bytes schedule, struct bytes rules, clk_ms after_ms)
 {
-    struct cron_sets sets;
-    if (read_schedule(schedule, &sets) != NULL) {
+    struct cron_schedule sets;
+    if (parse_schedule(schedule, &sets) != NULL) {
         return 0;
     }
     int64_t from_s = (int64_t)(after_ms / 1000) + 1;
-    const int64_t latest_s = latest_local_s(rules, from_s - 1);
+    const int64_t latest_s = latest_local_time_s(rules, from_s - 1);
     for (;;) {
         const struct timezone_period period = timezone_period_at(rules, from_s);
         const int64_t done_s = sets.is_star[CRON_HOUR] ? from_s - 1 + period.offset_s : latest_s;
-        const clk_ms local_ms = cron_next(schedule, done_s > 0 ? (clk_ms)done_s * 1000 : 0);
+        const clk_ms local_ms = cron_next_run(schedule, done_s > 0 ? (clk_ms)done_s * 1000 : 0);
         const int64_t due_s = (int64_t)(local_ms / 1000) - period.offset_s;
         if (local_ms == 0 || due_s < period.end_s) {
             return local_ms == 0 ? 0 : (clk_ms)(due_s > from_s ? due_s : from_s) * 1000;
@@ -217,11 +218,11 @@ clk_ms cron_next_local(struct bytes schedule, struct bytes rules, clk_ms after_m
     }
 }
 
-const char *cron_fault(struct bytes schedule)
+const char *cron_validation_error(struct bytes schedule)
 {
-    struct cron_sets sets;
-    const char *fault = read_schedule(schedule, &sets);
-    return fault == NULL && cron_next(schedule, 0) == 0
+    struct cron_schedule sets;
+    const char *fault = parse_schedule(schedule, &sets);
+    return fault == NULL && cron_next_run(schedule, 0) == 0
                ? "this schedule never runs: none of its months has that day"
                : fault;
 }

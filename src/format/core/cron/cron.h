@@ -16,13 +16,14 @@
 
 /* Validates a schedule. Returns a static error message if it is malformed or would never be due, or
  * NULL if it is valid. */
-const char *cron_fault(struct bytes schedule);
+const char *cron_validation_error(struct bytes schedule);
 /* Returns the first whole minute after `after_ms` at which the schedule is due in UTC, or 0 if the
  * schedule is invalid. */
-clk_ms cron_next(struct bytes schedule, clk_ms after_ms);
-/* Like cron_next, but in the local time of a zone with these rules (timezone.h). If the hour field
- * starts with a star, the schedule follows the local clock when the offset changes. Otherwise, as
- * in cron(8), a skipped time is due at the change, and a repeated time is due only once. */
-clk_ms cron_next_local(struct bytes schedule, struct bytes rules, clk_ms after_ms);
+clk_ms cron_next_run(struct bytes schedule, clk_ms after_ms);
+/* Like cron_next_run, but in the local time of a zone with these rules (timezone.h). If the hour
+ * field starts with a star, the schedule follows the local clock when the offset changes.
+ * Otherwise, as in cron(8), a skipped time is due at the change, and a repeated time is due only
+ * once. */
+clk_ms cron_next_local_run(struct bytes schedule, struct bytes rules, clk_ms after_ms);
 
 #endif

@@ -1071,12 +1071,12 @@ static void schedules_are_read_as_cron_does(void **state)
     };
     for (size_t i = 0; i < sizeof(next) / sizeof(next[0]); i++) {
         char when[25];
-        text_utc(cron_next(bytes_of_str(next[i][0]), BEGIN_MS), when);
+        text_utc(cron_next_run(bytes_of_str(next[i][0]), BEGIN_MS), when);
         when[strlen(next[i][1])] = '\0';
         assert_string_equal(when, next[i][1]);
     }
     for (size_t i = 0; i < sizeof(unsound) / sizeof(unsound[0]); i++) {
-        assert_non_null(cron_fault(bytes_of_str(unsound[i])));
+        assert_non_null(cron_validation_error(bytes_of_str(unsound[i])));
     }
     struct manifest manifest;
     const char *reason = NULL;

@@ -126,8 +126,9 @@ static void a_fixed_time_is_due_once_on_the_days_when_the_clocks_change(void **s
         char when[25];
         uint64_t after_ms = 0;
         assert_int_equal(text_parse_utc(bytes_of_str(cases[i][2]), &after_ms), ERR_OK);
-        text_utc(cron_next_local(bytes_of_str(cases[i][0]), bytes_of_str(cases[i][1]), after_ms),
-                 when);
+        text_utc(
+            cron_next_local_run(bytes_of_str(cases[i][0]), bytes_of_str(cases[i][1]), after_ms),
+            when);
         when[strlen(cases[i][3])] = '\0';
         assert_string_equal(when, cases[i][3]);
     }
