@@ -58,7 +58,7 @@ static enum err read_behind_snappy(struct bytes body, struct batch_writer *to,
 {
     struct buf plain;
     buf_init(&plain, BYTES_MAX);
-    enum err err = decompress(PACKING_SNAPPY, body, BYTES_MAX, &plain);
+    enum err err = decompress(COMPRESSION_SNAPPY, body, BYTES_MAX, &plain);
     if (err == ERR_OK) {
         err = lokimsg_read_protobuf(buf_bytes(&plain), to, note);
     } else {

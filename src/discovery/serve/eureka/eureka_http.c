@@ -93,7 +93,7 @@ bool eureka_request_body(const struct web_ask *web_request, struct bytes *ret_bo
         *ret_body = request->body;
         return true;
     }
-    enum err err = decompress(PACKING_GZIP, request->body, INFLATED_MAX, request->out);
+    enum err err = decompress(COMPRESSION_GZIP, request->body, INFLATED_MAX, request->out);
     if (err != ERR_OK) {
         eureka_respond_error(web_request, err, "the body must be valid gzip data of at most 4 MiB");
         return false;

@@ -9,17 +9,17 @@
 
 #include "bytes/bytes.h"
 
-enum packing {
-    PACKING_GZIP,    /* one or more concatenated gzip members */
-    PACKING_DEFLATE, /* zlib-wrapped or raw; clients call both formats "deflate" */
-    PACKING_ZSTD,    /* one or more zstd frames */
-    PACKING_SNAPPY   /* a single snappy block */
+enum compression_format {
+    COMPRESSION_GZIP,    /* one or more concatenated gzip members */
+    COMPRESSION_DEFLATE, /* zlib-wrapped or raw; clients call both formats "deflate" */
+    COMPRESSION_ZSTD,    /* one or more zstd frames */
+    COMPRESSION_SNAPPY   /* a single snappy block */
 };
 
 /* Decompresses `packed` (less than 4 GiB) and appends at most `max` bytes to `to`, whose limit must
  * allow that many. Returns ERR_TOO_LARGE if the output would exceed `max`, or ERR_BAD_INPUT if the
  * input is malformed. On failure, partial output may have been appended. */
-ERR_CHECKED enum err decompress(enum packing packing, struct bytes packed, size_t max,
+ERR_CHECKED enum err decompress(enum compression_format format, struct bytes compressed, size_t max,
                                 struct buf *to);
 
 #endif

@@ -54,7 +54,7 @@ struct push_request {
     bool is_grpc;
     bool is_json;
     bool is_packed;
-    enum packing packing;
+    enum compression_format packing;
     int64_t now;
     struct job job;
     struct ingest_push ingest;
@@ -160,7 +160,8 @@ static void on_push_stored(struct ingest_push *ingest, enum err err)
 
 /* ---- decoding, on a worker thread ------------------------------------------------------------ */
 
-static enum err decompress_push(struct push_request *push, enum packing packing, const char *if_not)
+static enum err decompress_push(struct push_request *push, enum compression_format packing,
+                                const char *if_not)
 {
     struct buf plain;
     buf_init(&plain, PUSH_BYTES_MAX);
@@ -180,11 +181,11 @@ static enum err decode_push(struct push_request *push)
         return otlp_read(otlp_format_of(push), buf_bytes(&push->body), push->now, to, &push->note);
     }
     if (push->frontend->api == TELEMETRY_API_PROMETHEUS && !push->is_packed) {
-        TRY(decompress_push(push, PACKING_SNAPPY,
+        TRY(decompress_push(push, COMPRESSION_SNAPPY,
                             "the body is not a snappy-compressed WriteRequest"));
     }
     if (push->frontend->api == TELEMETRY_API_LOKI && !push->is_json) {
-        TRY(decompress_push(push, PACKING_SNAPPY,
+        TRY(decompress_push(push, COMPRESSION_SNAPPY,
                             "the body is not snappy-compressed protobuf; JSON needs Content-Type: "
                             "application/json"));
     }
@@ -342,11 +343,11 @@ static bool parse_content_encoding(struct push_request *push, struct bytes codin
 {
     static const struct {
         const char *name;
-        enum packing packing;
-    } CODINGS[] = {{"gzip", PACKING_GZIP},
-                   {"deflate", PACKING_DEFLATE},
-                   {"zlib", PACKING_DEFLATE},
-                   {"zstd", PACKING_ZSTD}};
+        enum compression_format packing;
+    } CODINGS[] = {{"gzip", COMPRESSION_GZIP},
+                   {"deflate", COMPRESSION_DEFLATE},
+                   {"zlib", COMPRESSION_DEFLATE},
+                   {"zstd", COMPRESSION_ZSTD}};
 
     for (size_t i = 0; i < COUNT_OF(CODINGS); i++) {
         if (bytes_eq_nocase(coding, bytes_of_str(CODINGS[i].name))) {

@@ -14,13 +14,13 @@ enum {
 };
 
 static const struct form {
-    enum packing packing;
+    enum compression_format packing;
     int window; /* of zlib */
-} FORMS[] = {{PACKING_GZIP, 31},
-             {PACKING_DEFLATE, 15},
-             {PACKING_DEFLATE, -15},
-             {PACKING_ZSTD, 0},
-             {PACKING_SNAPPY, 0}};
+} FORMS[] = {{COMPRESSION_GZIP, 31},
+             {COMPRESSION_DEFLATE, 15},
+             {COMPRESSION_DEFLATE, -15},
+             {COMPRESSION_ZSTD, 0},
+             {COMPRESSION_SNAPPY, 0}};
 
 static uint8_t plain[PLAIN_BYTES];
 static uint8_t packed[PACKED_MAX];
@@ -31,10 +31,10 @@ static size_t pack(const struct form *form)
     for (size_t i = 0; i < sizeof(plain); i++) {
         plain[i] = (uint8_t)(i % 251);
     }
-    if (form->packing == PACKING_ZSTD) {
+    if (form->packing == COMPRESSION_ZSTD) {
         return ZSTD_compress(packed, len, plain, sizeof(plain), 1);
     }
-    if (form->packing == PACKING_SNAPPY) {
+    if (form->packing == COMPRESSION_SNAPPY) {
         assert_int_equal(snappy_compress((char *)plain, sizeof(plain), (char *)packed, &len), 0);
         return len;
     }
