@@ -13,16 +13,16 @@ enum {
     SHOWN_MAX = 60           /* bytes of an anchor's name in an error message */
 };
 
-#define NO_BREAK      "\xc2\xa0"
-#define SAYS_NO_BREAK "unexpected no-break space: use a regular space"
+#define NO_BREAK         "\xc2\xa0"
+#define NO_BREAK_MESSAGE "unexpected no-break space: use a regular space"
 
-struct anchor {
+struct yaml_anchor {
     struct map_node link;
     struct bytes name;
     const struct doc *node;
 };
 
-struct build {
+struct yaml_tree_builder {
     struct arena *arena;
     struct err_note *note;
     yaml_parser_t parser;
@@ -39,22 +39,24 @@ struct build {
     bool ended; /* the document */
 };
 
-static enum err refuse_note_at(struct build *build, const yaml_mark_t *mark)
+static enum err add_error_position(struct yaml_tree_builder *builder, const yaml_mark_t *mark)
 {
     const struct doc at = {.line = (uint32_t)mark->line + 1, .column = (uint32_t)mark->column + 1};
-    (void)doc_refuse(&at, build->note);
+    (void)doc_refuse(&at, builder->note);
     return ERR_BAD_INPUT;
 }
 
-static enum err refuse_at(struct build *build, const yaml_mark_t *mark, const char *text)
+static enum err report_error_at(struct yaml_tree_builder *builder, const yaml_mark_t *mark,
+                                const char *text)
 {
-    (void)err_note_set(build->note, ERR_BAD_INPUT, "%s", text);
-    return refuse_note_at(build, mark);
+    (void)err_note_set(builder->note, ERR_BAD_INPUT, "%s", text);
+    return add_error_position(builder, mark);
 }
 
-static struct doc *node_new(struct build *build, const yaml_event_t *event, enum doc_kind kind)
+static struct doc *node_new(struct yaml_tree_builder *builder, const yaml_event_t *event,
+                            enum doc_kind kind)
 {
-    struct doc *node = arena_alloc(build->arena, sizeof(*node));
+    struct doc *node = arena_alloc(builder->arena, sizeof(*node));
     if (node != NULL) {
         *node = (struct doc){
             .kind = (uint8_t)kind,
@@ -66,32 +68,32 @@ static struct doc *node_new(struct build *build, const yaml_event_t *event, enum
 }
 
 /* Into the list or mapping that is open; in a mapping every other node is a name. */
-static enum err add(struct build *build, struct doc *node)
+static enum err append_node(struct yaml_tree_builder *builder, struct doc *node)
 {
-    if (build->depth == 0) {
-        build->root = node;
+    if (builder->depth == 0) {
+        builder->root = node;
         return ERR_OK;
     }
-    struct doc *open = build->open[build->depth - 1];
-    if (open->kind == DOC_MAP && build->name == NULL) {
+    struct doc *open = builder->open[builder->depth - 1];
+    if (open->kind == DOC_MAP && builder->name == NULL) {
         if (node->kind != DOC_TEXT) {
-            (void)err_note_set(build->note, ERR_BAD_INPUT, "expected a key");
-            return doc_refuse(node, build->note);
+            (void)err_note_set(builder->note, ERR_BAD_INPUT, "expected a key");
+            return doc_refuse(node, builder->note);
         }
-        build->name = node;
+        builder->name = node;
         return ERR_OK;
     }
-    if (build->is_merge_next) {
-        build->merged[build->depth - 1] = node;
-        build->is_merge_next = false;
-        build->name = NULL;
+    if (builder->is_merge_next) {
+        builder->merged[builder->depth - 1] = node;
+        builder->is_merge_next = false;
+        builder->name = NULL;
         return ERR_OK;
     }
-    struct doc *last = build->last[build->depth - 1];
-    node->name = build->name;
-    build->name = NULL;
+    struct doc *last = builder->last[builder->depth - 1];
+    node->name = builder->name;
+    builder->name = NULL;
     *(last != NULL ? &last->next : &open->first) = node;
-    build->last[build->depth - 1] = node;
+    builder->last[builder->depth - 1] = node;
     open->count++;
     return ERR_OK;
 }
@@ -100,56 +102,57 @@ static enum err add(struct build *build, struct doc *node)
 
 static bool is_anchor_named(const struct map_node *link, const void *name)
 {
-    return bytes_eq(CONTAINER_OF_CONST(link, struct anchor, link)->name,
+    return bytes_eq(CONTAINER_OF_CONST(link, struct yaml_anchor, link)->name,
                     *(const struct bytes *)name);
 }
 
-static struct anchor *find_anchor(const struct build *build, struct bytes name)
+static struct yaml_anchor *find_anchor(const struct yaml_tree_builder *builder, struct bytes name)
 {
-    struct map_node *link =
-        map_find(&build->anchors, hash_bytes((struct hash_seed){0}, name), is_anchor_named, &name);
-    return link != NULL ? CONTAINER_OF(link, struct anchor, link) : NULL;
+    struct map_node *link = map_find(&builder->anchors, hash_bytes((struct hash_seed){0}, name),
+                                     is_anchor_named, &name);
+    return link != NULL ? CONTAINER_OF(link, struct yaml_anchor, link) : NULL;
 }
 
 /* Gives `node` the anchor `given`, unless that is NULL. The name may be reused for a later node. */
-static enum err set_anchor(struct build *build, const yaml_char_t *given, struct doc *node)
+static enum err set_anchor(struct yaml_tree_builder *builder, const yaml_char_t *given,
+                           struct doc *node)
 {
     if (given == NULL) {
         return ERR_OK;
     }
     const struct bytes name = bytes_of_str((const char *)given);
-    struct anchor *anchor = find_anchor(build, name);
+    struct yaml_anchor *anchor = find_anchor(builder, name);
     if (anchor == NULL) {
-        anchor = arena_alloc(build->arena, sizeof(*anchor));
-        const uint8_t *copy = arena_dup(build->arena, name);
+        anchor = arena_alloc(builder->arena, sizeof(*anchor));
+        const uint8_t *copy = arena_dup(builder->arena, name);
         if (anchor == NULL || copy == NULL) {
             return ERR_TOO_LARGE;
         }
         anchor->name = bytes_of(copy, name.len);
-        map_insert(&build->anchors, &anchor->link, hash_bytes((struct hash_seed){0}, name));
+        map_insert(&builder->anchors, &anchor->link, hash_bytes((struct hash_seed){0}, name));
     }
     anchor->node = node;
     node->has_anchor = true;
-    build->is_expanded = true;
+    builder->is_expanded = true;
     return ERR_OK;
 }
 
 /* Copies the tree `from` for the alias at `alias`. `depth` is the number of lists and mappings that
  * will enclose the copy. Keys and texts are shared. */
-static enum err copy_tree(struct build *build, const yaml_mark_t *alias, const struct doc *from,
-                          uint32_t depth, struct doc **ret_copy)
+static enum err copy_tree(struct yaml_tree_builder *builder, const yaml_mark_t *alias,
+                          const struct doc *from, uint32_t depth, struct doc **ret_copy)
 {
-    build->expansion += DOC_EXPANSION_PER_VALUE + from->text.len;
-    if (build->expansion > DOC_EXPANSION_MAX) {
-        (void)err_note_set(build->note, ERR_BAD_INPUT,
+    builder->expansion += DOC_EXPANSION_PER_VALUE + from->text.len;
+    if (builder->expansion > DOC_EXPANSION_MAX) {
+        (void)err_note_set(builder->note, ERR_BAD_INPUT,
                            "the aliases copy too much data: the limit is %d MiB",
                            DOC_EXPANSION_MAX >> 20);
-        return refuse_note_at(build, alias);
+        return add_error_position(builder, alias);
     }
     if (from->kind != DOC_TEXT && depth == DOC_DEPTH_MAX) {
-        return refuse_at(build, alias, DOC_TOO_DEEP);
+        return report_error_at(builder, alias, DOC_TOO_DEEP);
     }
-    struct doc *copy = arena_alloc(build->arena, sizeof(*copy));
+    struct doc *copy = arena_alloc(builder->arena, sizeof(*copy));
     if (copy == NULL) {
         return ERR_TOO_LARGE;
     }
@@ -158,40 +161,42 @@ static enum err copy_tree(struct build *build, const yaml_mark_t *alias, const s
     copy->has_anchor = false;
     struct doc **end = &copy->first;
     for (const struct doc *child = from->first; child != NULL; child = child->next) {
-        build->expansion += child->name != NULL ? child->name->text.len : 0;
-        TRY(copy_tree(build, alias, child, depth + 1, end));
+        builder->expansion += child->name != NULL ? child->name->text.len : 0;
+        TRY(copy_tree(builder, alias, child, depth + 1, end));
         end = &(*end)->next;
     }
     *ret_copy = copy;
     return ERR_OK;
 }
 
-static enum err add_alias(struct build *build, const yaml_event_t *event)
+static enum err add_alias(struct yaml_tree_builder *builder, const yaml_event_t *event)
 {
     const char *name = (const char *)event->data.alias.anchor;
-    const struct anchor *anchor = find_anchor(build, bytes_of_str(name));
+    const struct yaml_anchor *anchor = find_anchor(builder, bytes_of_str(name));
     if (anchor == NULL) {
-        (void)err_note_set(build->note, ERR_BAD_INPUT,
+        (void)err_note_set(builder->note, ERR_BAD_INPUT,
                            "unknown alias *%.*s: define its anchor above, or quote a string that "
                            "begins with *",
                            SHOWN_MAX, name);
-        return refuse_note_at(build, &event->start_mark);
+        return add_error_position(builder, &event->start_mark);
     }
-    for (uint32_t i = 0; i < build->depth; i++) {
-        if (build->open[i] == anchor->node) {
-            return refuse_at(build, &event->start_mark, "an alias cannot be inside its own anchor");
+    for (uint32_t i = 0; i < builder->depth; i++) {
+        if (builder->open[i] == anchor->node) {
+            return report_error_at(builder, &event->start_mark,
+                                   "an alias cannot be inside its own anchor");
         }
     }
     struct doc *copy = NULL;
-    TRY(copy_tree(build, &event->start_mark, anchor->node, build->depth, &copy));
+    TRY(copy_tree(builder, &event->start_mark, anchor->node, builder->depth, &copy));
     copy->name = NULL;
     copy->line = (uint32_t)event->start_mark.line + 1;
     copy->column = (uint32_t)event->start_mark.column + 1;
-    return add(build, copy);
+    return append_node(builder, copy);
 }
 
 /* Applies the merge key of a finished mapping. `value` is a mapping or a list of mappings. */
-static enum err merge(struct build *build, struct doc *map, struct doc *value)
+static enum err apply_merge_key(struct yaml_tree_builder *builder, struct doc *map,
+                                struct doc *value)
 {
     bool has_anchor = value->has_anchor;
     for (const struct doc *item = value->first; item != NULL; item = item->next) {
@@ -199,14 +204,14 @@ static enum err merge(struct build *build, struct doc *map, struct doc *value)
     }
     if (has_anchor) { /* Merging takes the mappings apart, but a later alias may need them. */
         const yaml_mark_t mark = {.line = value->line - 1, .column = value->column - 1};
-        TRY(copy_tree(build, &mark, value, 0, &value));
+        TRY(copy_tree(builder, &mark, value, 0, &value));
     }
     struct doc *sources = value->kind == DOC_LIST ? value->first : value;
     for (const struct doc *source = sources; source != NULL; source = source->next) {
         if (source->kind != DOC_MAP) {
-            (void)err_note_set(build->note, ERR_BAD_INPUT,
+            (void)err_note_set(builder->note, ERR_BAD_INPUT,
                                "the merge key << takes a mapping or a list of mappings");
-            return doc_refuse(source, build->note);
+            return doc_refuse(source, builder->note);
         }
     }
     doc_merge(map, sources);
@@ -215,34 +220,35 @@ static enum err merge(struct build *build, struct doc *map, struct doc *value)
 
 /* ---- events ---------------------------------------------------------------------------------- */
 
-static enum err open_node(struct build *build, const yaml_event_t *event, enum doc_kind kind,
-                          const yaml_char_t *anchor)
+static enum err open_container(struct yaml_tree_builder *builder, const yaml_event_t *event,
+                               enum doc_kind kind, const yaml_char_t *anchor)
 {
-    struct doc *node = node_new(build, event, kind);
+    struct doc *node = node_new(builder, event, kind);
     if (node == NULL) {
         return ERR_TOO_LARGE;
     }
-    TRY(add(build, node));
-    if (build->depth == DOC_DEPTH_MAX) {
-        return refuse_at(build, &event->start_mark, DOC_TOO_DEEP);
+    TRY(append_node(builder, node));
+    if (builder->depth == DOC_DEPTH_MAX) {
+        return report_error_at(builder, &event->start_mark, DOC_TOO_DEEP);
     }
-    build->open[build->depth] = node;
-    build->last[build->depth] = NULL;
-    build->merged[build->depth] = NULL;
-    build->depth++;
-    return set_anchor(build, anchor, node);
+    builder->open[builder->depth] = node;
+    builder->last[builder->depth] = NULL;
+    builder->merged[builder->depth] = NULL;
+    builder->depth++;
+    return set_anchor(builder, anchor, node);
 }
 
-static enum err close_node(struct build *build)
+static enum err close_container(struct yaml_tree_builder *builder)
 {
-    build->depth--;
-    struct doc *merged = build->merged[build->depth];
-    return merged != NULL ? merge(build, build->open[build->depth], merged) : ERR_OK;
+    builder->depth--;
+    struct doc *merged = builder->merged[builder->depth];
+    return merged != NULL ? apply_merge_key(builder, builder->open[builder->depth], merged)
+                          : ERR_OK;
 }
 
 /* Text that was copied from a web page may have no-break spaces where YAML wants blanks. In bytes;
  * as long as the text: there is none. */
-static size_t find_no_break(struct bytes text)
+static size_t find_no_break_space(struct bytes text)
 {
     const uint8_t *at = memmem(text.data, text.len, ":" NO_BREAK, 3);
     if (bytes_has_prefix(text, BYTES_LITERAL(NO_BREAK))) {
@@ -251,37 +257,37 @@ static size_t find_no_break(struct bytes text)
     return at != NULL ? (size_t)(at - text.data) + 1 : text.len;
 }
 
-static enum err add_text(struct build *build, const yaml_event_t *event)
+static enum err add_scalar(struct yaml_tree_builder *builder, const yaml_event_t *event)
 {
     const struct bytes text = bytes_of(event->data.scalar.value, event->data.scalar.length);
     const bool is_plain = event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE;
-    const bool is_key =
-        build->name == NULL && build->depth > 0 && build->open[build->depth - 1]->kind == DOC_MAP;
+    const bool is_key = builder->name == NULL && builder->depth > 0 &&
+                        builder->open[builder->depth - 1]->kind == DOC_MAP;
     const bool is_merge = is_plain && is_key && bytes_eq_str(text, "<<");
-    if (is_plain && find_no_break(text) < text.len) {
-        return refuse_at(build, &event->start_mark, SAYS_NO_BREAK);
+    if (is_plain && find_no_break_space(text) < text.len) {
+        return report_error_at(builder, &event->start_mark, NO_BREAK_MESSAGE);
     }
     /* Otherwise a password such as &abc123 would silently become an empty string. */
     if (is_plain && text.len == 0 && event->data.scalar.anchor != NULL) {
-        return refuse_at(build, &event->start_mark,
-                         "the anchor has no value: quote a string that begins with &");
+        return report_error_at(builder, &event->start_mark,
+                               "the anchor has no value: quote a string that begins with &");
     }
-    if (is_merge && build->merged[build->depth - 1] != NULL) {
-        return refuse_at(build, &event->start_mark,
-                         "the merge key is set twice: write <<: [*first, *second]");
+    if (is_merge && builder->merged[builder->depth - 1] != NULL) {
+        return report_error_at(builder, &event->start_mark,
+                               "the merge key is set twice: write <<: [*first, *second]");
     }
-    struct doc *node = node_new(build, event, DOC_TEXT);
-    uint8_t *copy = node != NULL ? arena_dup(build->arena, text) : NULL;
+    struct doc *node = node_new(builder, event, DOC_TEXT);
+    uint8_t *copy = node != NULL ? arena_dup(builder->arena, text) : NULL;
     if (copy == NULL) {
         return ERR_TOO_LARGE;
     }
     const bool is_null = is_plain && !is_key &&
                          (bytes_eq_str(text, "~") || bytes_eq_nocase(text, BYTES_LITERAL("null")));
     *(is_null ? &node->null : &node->text) = bytes_of(copy, text.len);
-    TRY(add(build, node));
-    build->is_merge_next = is_merge;
-    build->is_expanded |= is_merge;
-    return set_anchor(build, event->data.scalar.anchor, node);
+    TRY(append_node(builder, node));
+    builder->is_merge_next = is_merge;
+    builder->is_expanded |= is_merge;
+    return set_anchor(builder, event->data.scalar.anchor, node);
 }
 
 /* True for "!!merge <<", which is how yq and other programs that use go-yaml write a merge key. */
@@ -300,31 +306,31 @@ static bool has_unsupported_tag(const yaml_event_t *event)
            (event->type == YAML_MAPPING_START_EVENT && event->data.mapping_start.tag != NULL);
 }
 
-static enum err take(struct build *build, const yaml_event_t *event)
+static enum err handle_yaml_event(struct yaml_tree_builder *builder, const yaml_event_t *event)
 {
     if (has_unsupported_tag(event)) {
-        return refuse_at(build, &event->start_mark,
-                         "YAML tags are not supported: quote a string that begins with !");
+        return report_error_at(builder, &event->start_mark,
+                               "YAML tags are not supported: quote a string that begins with !");
     }
     switch ((int)event->type) {
     case YAML_DOCUMENT_START_EVENT:
-        return build->ended
-                   ? refuse_at(build, &event->start_mark, "only one YAML document is allowed")
-                   : ERR_OK;
+        return builder->ended ? report_error_at(builder, &event->start_mark,
+                                                "only one YAML document is allowed")
+                              : ERR_OK;
     case YAML_DOCUMENT_END_EVENT:
-        build->ended = true;
+        builder->ended = true;
         return ERR_OK;
     case YAML_SCALAR_EVENT:
-        return add_text(build, event);
+        return add_scalar(builder, event);
     case YAML_SEQUENCE_START_EVENT:
-        return open_node(build, event, DOC_LIST, event->data.sequence_start.anchor);
+        return open_container(builder, event, DOC_LIST, event->data.sequence_start.anchor);
     case YAML_MAPPING_START_EVENT:
-        return open_node(build, event, DOC_MAP, event->data.mapping_start.anchor);
+        return open_container(builder, event, DOC_MAP, event->data.mapping_start.anchor);
     case YAML_SEQUENCE_END_EVENT:
     case YAML_MAPPING_END_EVENT:
-        return close_node(build);
+        return close_container(builder);
     case YAML_ALIAS_EVENT:
-        return add_alias(build, event);
+        return add_alias(builder, event);
     default:
         return ERR_OK;
     }
@@ -333,7 +339,7 @@ static enum err take(struct build *build, const yaml_event_t *event)
 /* ---- faults ---------------------------------------------------------------------------------- */
 
 /* The text from here on (line and column from 0, in letters). */
-static struct bytes text_at(struct bytes text, size_t line, size_t column)
+static struct bytes text_from_position(struct bytes text, size_t line, size_t column)
 {
     size_t at = 0;
     for (; line > 0 && at < text.len; line--) {
@@ -350,7 +356,7 @@ static struct bytes text_at(struct bytes text, size_t line, size_t column)
 }
 
 /* The first tab among the blanks with which a line begins. */
-static bool find_tab(struct bytes line, size_t *ret_column)
+static bool find_indent_tab(struct bytes line, size_t *ret_column)
 {
     for (size_t i = 0; i < line.len && (line.data[i] == ' ' || line.data[i] == '\t'); i++) {
         if (line.data[i] == '\t') {
@@ -363,90 +369,92 @@ static bool find_tab(struct bytes line, size_t *ret_column)
 
 /* What the library could not read, in words that say what to write instead: it has no word for tabs
  * and for texts that begin or go on with YAML's own signs. */
-static enum err refuse_problem(struct build *build, struct bytes text)
+static enum err report_parser_error(struct yaml_tree_builder *builder, struct bytes text)
 {
-    yaml_mark_t mark = build->parser.problem_mark;
-    const char *problem = build->parser.problem != NULL ? build->parser.problem : "";
-    const yaml_mark_t *begin =
-        build->parser.context != NULL && strstr(build->parser.context, "while scanning a") != NULL
-            ? &build->parser.context_mark
-            : &mark;
-    struct bytes at = text_at(text, begin->line, begin->column);
+    yaml_mark_t mark = builder->parser.problem_mark;
+    const char *problem = builder->parser.problem != NULL ? builder->parser.problem : "";
+    const yaml_mark_t *begin = builder->parser.context != NULL &&
+                                       strstr(builder->parser.context, "while scanning a") != NULL
+                                   ? &builder->parser.context_mark
+                                   : &mark;
+    struct bytes at = text_from_position(text, begin->line, begin->column);
     uint8_t sign = at.len > 0 ? at.data[0] : 0;
     char why[WHY_MAX];
     for (size_t back = 0; back < 2 && back <= mark.line; back++) {
         yaml_mark_t cause = {.line = mark.line - back};
-        struct bytes line = text_at(text, cause.line, 0);
+        struct bytes line = text_from_position(text, cause.line, 0);
         line.len = bytes_find(line, '\n');
-        if (find_tab(line, &cause.column)) {
-            return refuse_at(build, &cause, "unexpected tab: indent with spaces only");
+        if (find_indent_tab(line, &cause.column)) {
+            return report_error_at(builder, &cause, "unexpected tab: indent with spaces only");
         }
-        if (find_no_break(line) < line.len) {
-            return refuse_at(build, &cause, SAYS_NO_BREAK);
+        if (find_no_break_space(line) < line.len) {
+            return report_error_at(builder, &cause, NO_BREAK_MESSAGE);
         }
     }
     if (sign == ':' && begin->column > IMPLICIT_KEY_MAX) {
-        return refuse_at(build, begin,
-                         "unexpected \":\": if the key has more than 1024 characters with its "
-                         "quotes, write \"? \" before it");
+        return report_error_at(
+            builder, begin,
+            "unexpected \":\": if the key has more than 1024 characters with its "
+            "quotes, write \"? \" before it");
     }
     if (strstr(problem, "mapping values are not allowed") != NULL) {
-        return refuse_at(build, &mark,
-                         "unexpected key and value: check the indentation, and quote a string that "
-                         "contains \": \"");
+        return report_error_at(
+            builder, &mark,
+            "unexpected key and value: check the indentation, and quote a string that "
+            "contains \": \"");
     }
     if (sign != 0 && strchr("%@`*&!|>", sign) != NULL) {
         (void)snprintf(why, sizeof(why), "a string that begins with %c must be quoted", sign);
-        return refuse_at(build, begin, why);
+        return report_error_at(builder, begin, why);
     }
-    return refuse_at(build, &mark, problem[0] != '\0' ? problem : "invalid YAML");
+    return report_error_at(builder, &mark, problem[0] != '\0' ? problem : "invalid YAML");
 }
 
-static enum err read_events(struct build *build, struct bytes text)
+static enum err read_events(struct yaml_tree_builder *builder, struct bytes text)
 {
     enum err err = ERR_OK;
     bool more = true;
     while (err == ERR_OK && more) {
         yaml_event_t event;
-        if (yaml_parser_parse(&build->parser, &event) == 0) {
-            return refuse_problem(build, text);
+        if (yaml_parser_parse(&builder->parser, &event) == 0) {
+            return report_parser_error(builder, text);
         }
-        err = take(build, &event);
+        err = handle_yaml_event(builder, &event);
         more = event.type != YAML_STREAM_END_EVENT;
         yaml_event_delete(&event);
     }
     return err;
 }
 
-static enum err parse_utf8(struct build *build, struct bytes text)
+static enum err parse_utf8(struct yaml_tree_builder *builder, struct bytes text)
 {
-    if (yaml_parser_initialize(&build->parser) == 0) {
-        return err_note_set(build->note, ERR_FULL, "not enough memory to parse the document");
+    if (yaml_parser_initialize(&builder->parser) == 0) {
+        return err_note_set(builder->note, ERR_FULL, "not enough memory to parse the document");
     }
-    yaml_parser_set_encoding(&build->parser, YAML_UTF8_ENCODING);
-    yaml_parser_set_input_string(&build->parser, text.data, text.len);
-    enum err err = read_events(build, text);
-    yaml_parser_delete(&build->parser);
-    map_done(&build->anchors);
+    yaml_parser_set_encoding(&builder->parser, YAML_UTF8_ENCODING);
+    yaml_parser_set_input_string(&builder->parser, text.data, text.len);
+    enum err err = read_events(builder, text);
+    yaml_parser_delete(&builder->parser);
+    map_done(&builder->anchors);
     return err;
 }
 
 static enum err parse_file(struct bytes file, struct arena *arena, struct doc **ret_root,
                            struct err_note *note)
 {
-    struct build build = {.arena = arena, .note = note};
+    struct yaml_tree_builder builder = {.arena = arena, .note = note};
     struct bytes text = {NULL, 0};
     struct buf scratch;
     buf_init(&scratch, file.len * 2 + 1); /* three bytes for two at most */
     enum err err = doc_utf8(file, &scratch, &text, note);
     if (err == ERR_OK && text.len > 0) { /* the library wants an address */
-        err = parse_utf8(&build, text);
+        err = parse_utf8(&builder, text);
         err = err == ERR_TOO_LARGE ? doc_refuse_size(arena, note) : err;
     }
     buf_done(&scratch);
-    if (err == ERR_OK && build.root != NULL) {
-        build.root->is_expanded = build.is_expanded;
-        *ret_root = build.root;
+    if (err == ERR_OK && builder.root != NULL) {
+        builder.root->is_expanded = builder.is_expanded;
+        *ret_root = builder.root;
     }
     return err;
 }
