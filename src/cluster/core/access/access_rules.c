@@ -79,7 +79,7 @@ struct nesting_level {
 };
 
 struct rules_parser {
-    struct hcl hcl;
+    struct hcl_lexer hcl;
     struct err_note *note;
     enum err unknown; /* ERR_UNSUPPORTED once a resource unknown to this version was seen */
     struct bytes path[PATH_MAX_NAMES];
@@ -100,9 +100,9 @@ static enum err syntax_error(struct rules_parser *p, const char *why, struct byt
 /* Advances to the next lexical token. */
 static enum err next_token(struct rules_parser *p)
 {
-    enum err err = hcl_next(&p->hcl);
+    enum err err = hcl_next_token(&p->hcl);
     if (err == ERR_BAD_INPUT) {
-        return syntax_error(p, p->hcl.why, p->hcl.word);
+        return syntax_error(p, p->hcl.error, p->hcl.token_text);
     }
     return err;
 }
@@ -223,11 +223,11 @@ static enum err close_bracket(struct rules_parser *p)
 
 static enum err parse_value(struct rules_parser *p)
 {
-    struct bytes word = p->hcl.word;
-    if (p->hcl.sign == HCL_OPEN || p->hcl.sign == HCL_LIST) {
-        return open_bracket(p, p->hcl.sign == HCL_LIST);
+    struct bytes word = p->hcl.token_text;
+    if (p->hcl.token == HCL_OPEN || p->hcl.token == HCL_LIST) {
+        return open_bracket(p, p->hcl.token == HCL_LIST);
     }
-    if (!hcl_is_text(&p->hcl)) {
+    if (!hcl_is_word_or_string(&p->hcl)) {
         return syntax_error(p, "expected a value after", p->path[p->names - 1]);
     }
     enum err err = emit_rule(p, word);
@@ -239,14 +239,14 @@ static enum err parse_value(struct rules_parser *p)
 /* Appends names to the path until the first token of the value is reached. */
 static enum err parse_path_names(struct rules_parser *p)
 {
-    while (hcl_is_text(&p->hcl)) {
+    while (hcl_is_word_or_string(&p->hcl)) {
         if (p->names == PATH_MAX_NAMES) {
             return syntax_error(p, "too many nested blocks in", p->path[0]);
         }
-        p->path[p->names++] = p->hcl.word;
+        p->path[p->names++] = p->hcl.token_text;
         TRY(next_token(p));
     }
-    if (p->hcl.sign == HCL_IS) {
+    if (p->hcl.token == HCL_EQUALS) {
         return next_token(p);
     }
     return ERR_OK;
@@ -255,17 +255,17 @@ static enum err parse_path_names(struct rules_parser *p)
 static enum err parse_next_item(struct rules_parser *p)
 {
     bool in_list = p->depth > 0 && p->open[p->depth - 1].is_list;
-    if (p->hcl.sign == HCL_COMMA) {
+    if (p->hcl.token == HCL_COMMA) {
         return next_token(p);
     }
-    if (p->depth > 0 && p->hcl.sign == (in_list ? HCL_LIST_END : HCL_CLOSE)) {
+    if (p->depth > 0 && p->hcl.token == (in_list ? HCL_LIST_END : HCL_CLOSE)) {
         return close_bracket(p);
     }
     if (in_list) {
         return parse_value(p);
     }
-    if (!hcl_is_text(&p->hcl)) {
-        return syntax_error(p, "expected a name", p->hcl.word);
+    if (!hcl_is_word_or_string(&p->hcl)) {
+        return syntax_error(p, "expected a name", p->hcl.token_text);
     }
     TRY(parse_path_names(p));
     return parse_value(p);
@@ -275,13 +275,13 @@ enum err access_rules_read(struct bytes text, struct arena *arena, access_rule_f
                            void *context, struct err_note *note)
 {
     struct rules_parser p = {
-        .hcl = hcl_of(text, arena), .note = note, .visit = visit, .context = context};
+        .hcl = hcl_lexer_of(text, arena), .note = note, .visit = visit, .context = context};
     enum err err = next_token(&p);
-    bool is_json = err == ERR_OK && p.hcl.sign == HCL_OPEN;
+    bool is_json = err == ERR_OK && p.hcl.token == HCL_OPEN;
     if (is_json) {
         err = open_bracket(&p, false);
     }
-    while (err == ERR_OK && !(p.hcl.sign == HCL_END && p.depth == 0)) {
+    while (err == ERR_OK && !(p.hcl.token == HCL_END && p.depth == 0)) {
         if (is_json && p.depth == 0) {
             return syntax_error(&p, "unexpected text after the closing brace", NOTHING);
         }

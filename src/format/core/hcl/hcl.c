@@ -3,24 +3,24 @@
 
 #include "text/text.h"
 
-struct hcl hcl_of(struct bytes text, struct arena *arena)
+struct hcl_lexer hcl_lexer_of(struct bytes text, struct arena *arena)
 {
-    return (struct hcl){.text = text, .arena = arena, .place = {1, 1}};
+    return (struct hcl_lexer){.text = text, .arena = arena, .place = {1, 1}};
 }
 
-static uint8_t hcl_byte(const struct hcl *hcl, size_t at)
+static uint8_t byte_at(const struct hcl_lexer *hcl, size_t at)
 {
     return at < hcl->text.len ? hcl->text.data[at] : 0;
 }
 
-static enum err hcl_fault(struct hcl *hcl, const char *why, struct bytes what)
+static enum err set_syntax_error(struct hcl_lexer *hcl, const char *why, struct bytes what)
 {
-    hcl->why = why;
-    hcl->word = what;
+    hcl->error = why;
+    hcl->token_text = what;
     return ERR_BAD_INPUT;
 }
 
-static void hcl_count(struct hcl *hcl)
+static void update_line_and_column(struct hcl_lexer *hcl)
 {
     for (; hcl->counted < hcl->at; hcl->counted++) {
         uint8_t c = hcl->text.data[hcl->counted];
@@ -33,7 +33,7 @@ static void hcl_count(struct hcl *hcl)
 }
 
 /* Skips white space and comments. Returns false if it stops at an unterminated comment. */
-static bool hcl_skip(struct hcl *hcl)
+static bool skip_space_and_comments(struct hcl_lexer *hcl)
 {
     while (hcl->at < hcl->text.len) {
         struct bytes rest = bytes_from(hcl->text, hcl->at);
@@ -61,7 +61,7 @@ static bool hcl_skip(struct hcl *hcl)
 /* ---- strings --------------------------------------------------------------------------------- */
 
 /* Reads four hexadecimal digits and returns their value, or 0 if they are invalid. */
-static uint32_t hcl_unit(struct reader *r)
+static uint32_t read_hex_code_unit(struct reader *r)
 {
     uint32_t unit = 0;
     for (size_t i = 0; i < 4; i++) {
@@ -76,7 +76,7 @@ static uint32_t hcl_unit(struct reader *r)
 
 /* Reads the escape sequence that follows a backslash. Returns its code point, or 0 if the sequence
  * is invalid. */
-static uint32_t hcl_escape(struct reader *r)
+static uint32_t decode_escape(struct reader *r)
 {
     static const char FROM[] = "\"\\/nrtbf";
     static const char INTO[] = "\"\\/\n\r\t\b\f";
@@ -85,18 +85,18 @@ static uint32_t hcl_escape(struct reader *r)
     if (c != 'u') {
         return found == NULL ? 0 : (uint8_t)INTO[found - FROM];
     }
-    uint32_t high = hcl_unit(r);
+    uint32_t high = read_hex_code_unit(r);
     if (high < 0xd800 || high >= 0xe000) {
         return high;
     }
-    uint32_t low = bytes_eq_str(read_raw(r, 2), "\\u") ? hcl_unit(r) : 0;
+    uint32_t low = bytes_eq_str(read_raw(r, 2), "\\u") ? read_hex_code_unit(r) : 0;
     bool pair = high < 0xdc00 && low >= 0xdc00 && low < 0xe000;
     return pair ? 0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00) : 0;
 }
 
 /* Decodes the escapes in `raw` into `hcl->token_text`. No escape is shorter than the character it
  * encodes, so the buffer never has to grow. */
-static enum err hcl_unescape(struct hcl *hcl, struct bytes raw)
+static enum err unescape_string(struct hcl_lexer *hcl, struct bytes raw)
 {
     struct buf plain = {.data = arena_alloc(hcl->arena, raw.len), .cap = raw.len, .max = raw.len};
     enum err err = plain.data == NULL ? ERR_FULL : ERR_OK;
@@ -106,31 +106,33 @@ static enum err hcl_unescape(struct hcl *hcl, struct bytes raw)
             err = buf_append(&plain, bytes_of(&c, 1));
             continue;
         }
-        uint32_t letter = hcl_escape(&r);
-        err = letter == 0 ? hcl_fault(hcl, "a string has a malformed escape:", raw)
-                          : text_append_utf8(letter, &plain);
+        uint32_t code_point = decode_escape(&r);
+        err = code_point == 0 ? set_syntax_error(hcl, "a string has a malformed escape:", raw)
+                              : text_append_utf8(code_point, &plain);
     }
-    hcl->word = err == ERR_OK ? buf_bytes(&plain) : raw;
+    hcl->token_text = err == ERR_OK ? buf_bytes(&plain) : raw;
     return err;
 }
 
-static enum err hcl_quoted(struct hcl *hcl)
+static enum err scan_quoted_string(struct hcl_lexer *hcl)
 {
     size_t start = hcl->at + 1;
     size_t end = start;
-    while (end < hcl->text.len && hcl_byte(hcl, end) != '"' && hcl_byte(hcl, end) != '\n') {
-        end += hcl_byte(hcl, end) == '\\' ? 2 : 1;
+    while (end < hcl->text.len && byte_at(hcl, end) != '"' && byte_at(hcl, end) != '\n') {
+        end += byte_at(hcl, end) == '\\' ? 2 : 1;
     }
-    if (hcl_byte(hcl, end) != '"') {
-        return hcl_fault(hcl, "unterminated string", BYTES_LITERAL(""));
+    if (byte_at(hcl, end) != '"') {
+        return set_syntax_error(hcl, "unterminated string", BYTES_LITERAL(""));
     }
-    hcl->word = bytes_of(hcl->text.data + start, end - start);
+    hcl->token_text = bytes_of(hcl->text.data + start, end - start);
     hcl->at = end + 1;
-    return bytes_find(hcl->word, '\\') < hcl->word.len ? hcl_unescape(hcl, hcl->word) : ERR_OK;
+    return bytes_find(hcl->token_text, '\\') < hcl->token_text.len
+               ? unescape_string(hcl, hcl->token_text)
+               : ERR_OK;
 }
 
 /* Removes the first line from `*text` and returns it, including its line feed. */
-static struct bytes hcl_line(struct bytes *text)
+static struct bytes pop_line(struct bytes *text)
 {
     size_t len = bytes_find(*text, '\n');
     struct bytes line = bytes_of(text->data, len < text->len ? len + 1 : len);
@@ -140,12 +142,12 @@ static struct bytes hcl_line(struct bytes *text)
 
 /* Copies `lines` into `hcl->token_text`. Removes the CR of each CRLF, and up to `indent` leading
  * spaces or tabs from each line. */
-static enum err hcl_join_lines(struct hcl *hcl, struct bytes lines, size_t indent)
+static enum err copy_heredoc_lines(struct hcl_lexer *hcl, struct bytes lines, size_t indent)
 {
     uint8_t *to = arena_alloc(hcl->arena, lines.len + 1);
     size_t len = 0;
     while (to != NULL && lines.len > 0) {
-        struct bytes line = hcl_line(&lines);
+        struct bytes line = pop_line(&lines);
         size_t i = 0;
         while (i < indent && i < line.len && (line.data[i] == ' ' || line.data[i] == '\t')) {
             i++;
@@ -155,28 +157,28 @@ static enum err hcl_join_lines(struct hcl *hcl, struct bytes lines, size_t inden
             len += line.data[i] == '\r' && i + 2 == line.len ? 0 : 1;
         }
     }
-    hcl->word = bytes_of(to, len);
+    hcl->token_text = bytes_of(to, len);
     return to == NULL ? ERR_FULL : ERR_OK;
 }
 
 /* Scans a heredoc: "<<MARK", lines of text, then "MARK". With "<<-MARK", the indentation of the
  * closing marker is removed from every line. */
-static enum err hcl_heredoc(struct hcl *hcl)
+static enum err scan_heredoc(struct hcl_lexer *hcl)
 {
     struct bytes rest = bytes_from(hcl->text, hcl->at + 2);
-    bool indented = hcl_byte(hcl, hcl->at + 2) == '-';
-    struct bytes mark = text_trim(bytes_from(hcl_line(&rest), indented ? 1 : 0));
+    bool indented = byte_at(hcl, hcl->at + 2) == '-';
+    struct bytes mark = text_trim(bytes_from(pop_line(&rest), indented ? 1 : 0));
     const uint8_t *first = rest.data;
     while (rest.len > 0 && mark.len > 0) {
-        struct bytes line = hcl_line(&rest);
+        struct bytes line = pop_line(&rest);
         struct bytes bare = text_trim(line);
         if (bytes_eq(bare, mark)) {
             hcl->at = hcl->text.len - rest.len;
-            return hcl_join_lines(hcl, bytes_of(first, (size_t)(line.data - first)),
-                                  indented ? (size_t)(bare.data - line.data) : 0);
+            return copy_heredoc_lines(hcl, bytes_of(first, (size_t)(line.data - first)),
+                                      indented ? (size_t)(bare.data - line.data) : 0);
         }
     }
-    return hcl_fault(hcl, "unterminated heredoc: the closing marker is missing", mark);
+    return set_syntax_error(hcl, "unterminated heredoc: the closing marker is missing", mark);
 }
 
 /* ---- tokens of any kind ---------------------------------------------------------------------- */
@@ -187,49 +189,51 @@ static bool hcl_is_word_byte(uint8_t c)
            c == '-' || c == '.';
 }
 
-static enum err hcl_punctuation(struct hcl *hcl, struct bytes rest)
+static enum err scan_punctuation(struct hcl_lexer *hcl, struct bytes rest)
 {
     static const char SIGNS[] = "{}[]=,";
     uint8_t c = rest.data[0] == ':' ? '=' : rest.data[0] == ';' ? ',' : rest.data[0];
     size_t len = text_letter_len(rest);
-    hcl->word = bytes_of(rest.data, len > 0 ? len : 1);
+    hcl->token_text = bytes_of(rest.data, len > 0 ? len : 1);
     if (bytes_has_prefix(rest, BYTES_LITERAL("\xc2\xa0"))) {
-        return hcl_fault(hcl, "unexpected no-break space: use a regular space", BYTES_LITERAL(""));
+        return set_syntax_error(hcl, "unexpected no-break space: use a regular space",
+                                BYTES_LITERAL(""));
     }
     if (c == '\'' || bytes_has_prefix(rest, BYTES_LITERAL("\xe2\x80\x9c"))) {
-        return hcl_fault(hcl, "strings must use straight double quotes, not", hcl->word);
+        return set_syntax_error(hcl, "strings must use straight double quotes, not",
+                                hcl->token_text);
     }
     if (c == 0 || memchr(SIGNS, c, sizeof(SIGNS) - 1) == NULL) {
-        return hcl_fault(hcl, "unexpected character", hcl->word);
+        return set_syntax_error(hcl, "unexpected character", hcl->token_text);
     }
-    hcl->sign = (enum hcl_sign)c;
+    hcl->token = (enum hcl_token_kind)c;
     hcl->at++;
     return ERR_OK;
 }
 
-enum err hcl_next(struct hcl *hcl)
+enum err hcl_next_token(struct hcl_lexer *hcl)
 {
-    bool ended = hcl_skip(hcl);
+    bool ended = skip_space_and_comments(hcl);
     struct bytes rest = bytes_from(hcl->text, hcl->at);
-    hcl_count(hcl);
-    hcl->word = BYTES_LITERAL("");
-    hcl->sign = HCL_END;
+    update_line_and_column(hcl);
+    hcl->token_text = BYTES_LITERAL("");
+    hcl->token = HCL_END;
     if (!ended || rest.len == 0) {
-        return ended ? ERR_OK : hcl_fault(hcl, "unterminated comment", hcl->word);
+        return ended ? ERR_OK : set_syntax_error(hcl, "unterminated comment", hcl->token_text);
     }
     if (rest.data[0] == '"' || bytes_has_prefix(rest, BYTES_LITERAL("<<"))) {
-        hcl->sign = HCL_STRING;
-        return rest.data[0] == '"' ? hcl_quoted(hcl) : hcl_heredoc(hcl);
+        hcl->token = HCL_STRING;
+        return rest.data[0] == '"' ? scan_quoted_string(hcl) : scan_heredoc(hcl);
     }
     size_t len = 0;
     while (len < rest.len && hcl_is_word_byte(rest.data[len])) {
         len++;
     }
     if (len == 0) {
-        return hcl_punctuation(hcl, rest);
+        return scan_punctuation(hcl, rest);
     }
-    hcl->sign = HCL_WORD;
-    hcl->word = bytes_of(rest.data, len);
+    hcl->token = HCL_WORD;
+    hcl->token_text = bytes_of(rest.data, len);
     hcl->at += len;
     return ERR_OK;
 }

@@ -11,7 +11,7 @@
 #include "mem/mem.h"
 #include "text/text.h"
 
-enum hcl_sign {
+enum hcl_token_kind {
     HCL_END = 0,
     HCL_WORD = 'w',
     HCL_STRING = 's', /* a quoted string or a heredoc */
@@ -19,16 +19,16 @@ enum hcl_sign {
     HCL_CLOSE = '}',
     HCL_LIST = '[',
     HCL_LIST_END = ']',
-    HCL_IS = '=',
+    HCL_EQUALS = '=',
     HCL_COMMA = ','
 };
 
-struct hcl {
-    enum hcl_sign sign; /* kind of the current token */
+struct hcl_lexer {
+    enum hcl_token_kind token; /* kind of the current token */
     /* text of the current token, in the input or the arena; after an error, the offending text */
-    struct bytes word;
+    struct bytes token_text;
     struct text_place place; /* position where the current token begins */
-    const char *why;         /* error message after a failure; a static string */
+    const char *error;       /* error message after a failure; a static string */
 
     /* The remaining fields are private to the scanner. */
     struct bytes text;
@@ -37,16 +37,16 @@ struct hcl {
     struct arena *arena;
 };
 
-/* Returns a scanner that borrows `text` and `arena`. There is no current token until hcl_next is
- * called. */
-struct hcl hcl_of(struct bytes text, struct arena *arena);
+/* Returns a scanner that borrows `text` and `arena`. There is no current token until hcl_next_token
+ * is called. */
+struct hcl_lexer hcl_lexer_of(struct bytes text, struct arena *arena);
 /* Advances to the next token. Returns ERR_BAD_INPUT on a syntax error, which the fields `error` and
  * `token_text` describe, or ERR_FULL if the arena is full. */
-ERR_CHECKED enum err hcl_next(struct hcl *hcl);
+ERR_CHECKED enum err hcl_next_token(struct hcl_lexer *hcl);
 
-static inline bool hcl_is_text(const struct hcl *hcl)
+static inline bool hcl_is_word_or_string(const struct hcl_lexer *hcl)
 {
-    return hcl->sign == HCL_WORD || hcl->sign == HCL_STRING;
+    return hcl->token == HCL_WORD || hcl->token == HCL_STRING;
 }
 
 #endif

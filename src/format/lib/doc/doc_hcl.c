@@ -11,7 +11,7 @@ enum {
 };
 
 struct hcl_parser {
-    struct hcl hcl;
+    struct hcl_lexer hcl;
     struct arena *arena;
     struct err_note *note;
 
@@ -43,9 +43,9 @@ static enum err report_syntax_error(struct hcl_parser *parser, const struct doc 
 
 static enum err next_token(struct hcl_parser *parser)
 {
-    enum err err = hcl_next(&parser->hcl);
+    enum err err = hcl_next_token(&parser->hcl);
     return err == ERR_BAD_INPUT
-               ? report_syntax_error(parser, NULL, parser->hcl.why, parser->hcl.word)
+               ? report_syntax_error(parser, NULL, parser->hcl.error, parser->hcl.token_text)
                : err;
 }
 
@@ -53,7 +53,7 @@ static enum err next_token(struct hcl_parser *parser)
 static struct doc *new_token_node(struct hcl_parser *parser, enum doc_kind kind)
 {
     struct doc *node = arena_alloc(parser->arena, sizeof(*node));
-    struct bytes text = kind == DOC_TEXT ? parser->hcl.word : BYTES_LITERAL("");
+    struct bytes text = kind == DOC_TEXT ? parser->hcl.token_text : BYTES_LITERAL("");
     uint8_t *copy = arena_dup(parser->arena, text);
     if (node == NULL || copy == NULL) {
         return NULL;
@@ -76,7 +76,7 @@ static enum err append_node(struct hcl_parser *parser, const struct doc *name, e
     if (kind != DOC_TEXT && parser->depth == DOC_DEPTH_MAX) {
         return report_syntax_error(parser, NULL, DOC_TOO_DEEP, BYTES_LITERAL(""));
     }
-    if (parser->hcl.sign == HCL_WORD && bytes_eq_str(node->text, "null")) {
+    if (parser->hcl.token == HCL_WORD && bytes_eq_str(node->text, "null")) {
         node->null = node->text;
         node->text.len = 0;
     }
@@ -104,29 +104,30 @@ static enum err finish_value(struct hcl_parser *parser)
     if (err != ERR_OK || parser->depth == 0) {
         return err;
     }
-    if (parser->hcl.sign == HCL_COMMA) {
+    if (parser->hcl.token == HCL_COMMA) {
         return next_token(parser);
     }
     bool in_list = parser->open[parser->depth - 1].doc->kind == DOC_LIST;
-    return in_list && parser->hcl.sign != HCL_LIST_END && parser->hcl.sign != HCL_END
-               ? report_syntax_error(parser, NULL, "expected a comma or ] before", parser->hcl.word)
+    return in_list && parser->hcl.token != HCL_LIST_END && parser->hcl.token != HCL_END
+               ? report_syntax_error(parser, NULL, "expected a comma or ] before",
+                                     parser->hcl.token_text)
                : ERR_OK;
 }
 
 static enum err parse_value(struct hcl_parser *parser, const struct doc *name)
 {
-    enum hcl_sign sign = parser->hcl.sign;
+    enum hcl_token_kind sign = parser->hcl.token;
     if (sign == HCL_OPEN || sign == HCL_LIST) {
         TRY(append_node(parser, name, sign == HCL_OPEN ? DOC_MAP : DOC_LIST));
         return next_token(parser);
     }
     /* A bare word on a later line than the key is the next key, not this key's value. */
     bool apart = name != NULL && sign == HCL_WORD && parser->hcl.place.line > name->line;
-    if (name != NULL && (!hcl_is_text(&parser->hcl) || (apart && !parser->in_braces))) {
+    if (name != NULL && (!hcl_is_word_or_string(&parser->hcl) || (apart && !parser->in_braces))) {
         return report_syntax_error(parser, name, "expected a value after", name->text);
     }
-    if (!hcl_is_text(&parser->hcl)) {
-        return report_syntax_error(parser, NULL, "expected a value, found", parser->hcl.word);
+    if (!hcl_is_word_or_string(&parser->hcl)) {
+        return report_syntax_error(parser, NULL, "expected a value, found", parser->hcl.token_text);
     }
     TRY(append_node(parser, name, DOC_TEXT));
     return finish_value(parser);
@@ -134,12 +135,12 @@ static enum err parse_value(struct hcl_parser *parser, const struct doc *name)
 
 static enum err parse_member(struct hcl_parser *parser)
 {
-    if (!hcl_is_text(&parser->hcl)) {
-        return report_syntax_error(parser, NULL, "expected a key, found", parser->hcl.word);
+    if (!hcl_is_word_or_string(&parser->hcl)) {
+        return report_syntax_error(parser, NULL, "expected a key, found", parser->hcl.token_text);
     }
-    for (size_t i = 0; i < parser->hcl.word.len; i++) {
+    for (size_t i = 0; i < parser->hcl.token_text.len; i++) {
         /* Keys are quoted in error messages, so they must be printable. */
-        if (parser->hcl.word.data[i] < ' ') {
+        if (parser->hcl.token_text.data[i] < ' ') {
             return report_syntax_error(parser, NULL, "the key contains a control character",
                                        BYTES_LITERAL(""));
         }
@@ -150,11 +151,11 @@ static enum err parse_member(struct hcl_parser *parser)
         return ERR_FULL;
     }
     TRY(next_token(parser));
-    if (parser->hcl.sign == HCL_IS) {
+    if (parser->hcl.token == HCL_EQUALS) {
         TRY(next_token(parser));
         return parse_value(parser, name);
     }
-    while (hcl_is_text(&parser->hcl)) {
+    while (hcl_is_word_or_string(&parser->hcl)) {
         TRY(append_node(parser, name, DOC_MAP));
         parser->open[parser->depth - 1].labelled = true;
         name = new_token_node(parser, DOC_TEXT);
@@ -163,7 +164,7 @@ static enum err parse_member(struct hcl_parser *parser)
         }
         TRY(next_token(parser));
     }
-    if (parser->hcl.sign != HCL_OPEN) {
+    if (parser->hcl.token != HCL_OPEN) {
         return report_syntax_error(
             parser, first, parser->in_braces ? "expected a colon after" : "expected = or { after",
             first->text);
@@ -175,12 +176,12 @@ static enum err parse_next_element(struct hcl_parser *parser)
 {
     const struct doc *open = parser->open[parser->depth - 1].doc;
     bool bare = parser->depth == 1 && !parser->in_braces;
-    enum hcl_sign end = bare ? HCL_END : open->kind == DOC_LIST ? HCL_LIST_END : HCL_CLOSE;
-    if (parser->hcl.sign == end) {
+    enum hcl_token_kind end = bare ? HCL_END : open->kind == DOC_LIST ? HCL_LIST_END : HCL_CLOSE;
+    if (parser->hcl.token == end) {
         parser->depth--;
         return finish_value(parser);
     }
-    if (parser->hcl.sign == HCL_END) {
+    if (parser->hcl.token == HCL_END) {
         return report_syntax_error(parser, open, "this bracket is never closed", BYTES_LITERAL(""));
     }
     return open->kind == DOC_LIST ? parse_value(parser, NULL) : parse_member(parser);
@@ -189,7 +190,7 @@ static enum err parse_next_element(struct hcl_parser *parser)
 static enum err parse_document(struct hcl_parser *parser)
 {
     TRY(next_token(parser));
-    parser->in_braces = parser->hcl.sign == HCL_OPEN;
+    parser->in_braces = parser->hcl.token == HCL_OPEN;
     TRY(append_node(parser, NULL, DOC_MAP));
     if (parser->in_braces) {
         TRY(next_token(parser));
@@ -197,9 +198,9 @@ static enum err parse_document(struct hcl_parser *parser)
     while (parser->depth > 0) {
         TRY(parse_next_element(parser));
     }
-    if (parser->hcl.sign != HCL_END) {
-        return report_syntax_error(parser, NULL,
-                                   "unexpected text after the closing bracket:", parser->hcl.word);
+    if (parser->hcl.token != HCL_END) {
+        return report_syntax_error(
+            parser, NULL, "unexpected text after the closing bracket:", parser->hcl.token_text);
     }
     return ERR_OK;
 }
@@ -216,7 +217,7 @@ enum err doc_parse_hcl(struct bytes file, struct arena *arena, const struct doc 
         /* Reject files whose lines end in CR only: a line comment would extend over the rest of the
          * file. */
         bool is_one_line = bytes_find(text, '\n') == text.len;
-        parser.hcl = hcl_of(text, arena);
+        parser.hcl = hcl_lexer_of(text, arena);
         err = is_one_line && bytes_find(text, '\r') < text.len
                   ? report_syntax_error(&parser, NULL,
                                         "CR line endings are not supported: save the file with LF",
