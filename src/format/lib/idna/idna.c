@@ -20,7 +20,7 @@ static bool is_host_name(const char *name)
     return valid;
 }
 
-static enum err convert_name(struct bytes name, struct buf *to, struct err_note *note)
+static enum err convert_host_to_ascii(struct bytes name, struct buf *to, struct err_note *note)
 {
     char unicode[UNICODE_NAME_MAX];
     char *ascii = NULL;
@@ -57,6 +57,6 @@ enum err idna_to_ascii(struct bytes text, struct buf *to, struct err_note *note)
         return buf_append(to, text);
     }
     TRY(buf_append(to, bytes_of(text.data, start)));
-    TRY(convert_name(bytes_of(text.data + start, end - start), to, note));
+    TRY(convert_host_to_ascii(bytes_of(text.data + start, end - start), to, note));
     return buf_append(to, bytes_from(text, end));
 }
