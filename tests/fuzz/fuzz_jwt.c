@@ -44,14 +44,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         put_part(next_part(&rest), "", &text);
         token = buf_bytes(&text);
     }
-    if (jwt_read(token, &jwt, &note) != ERR_OK) {
+    if (jwt_parse(token, &jwt, &note) != ERR_OK) {
         CHECK(note.text[0] != '\0');
     } else if (json_in_parse(next_part(&rest), 8, &keys, &note) == ERR_OK) {
-        const struct jwt_demands demands = {.audiences = keys, .skew_ms = 1000};
-        CHECK(!jwt_is_signed(&jwt, keys, &tried) ||
-              jwt_knows_algorithm(json_in_text(json_object_get(jwt.header, "alg"))));
+        const struct jwt_requirements demands = {.audiences = keys, .skew_ms = 1000};
+        CHECK(!jwt_verify_signature(&jwt, keys, &tried) ||
+              jwt_supports_algorithm(json_in_text(json_object_get(jwt.header, "alg"))));
         CHECK(tried <= JWT_KEYS_MAX);
-        CHECK(jwt_judge(&jwt, &demands, 1000000, &note) == ERR_OK || note.text[0] != '\0');
+        CHECK(jwt_validate_claims(&jwt, &demands, 1000000, &note) == ERR_OK ||
+              note.text[0] != '\0');
         (void)jwt_claim(&jwt, rest);
     }
     json_decref(keys);

@@ -32,7 +32,7 @@ struct consul_auth_method {
     struct bytes account;     /* kubernetes only: our bearer token for the API server */
     bool discovers;           /* `url` is an issuer, for OIDC discovery */
     const json_t *keys;
-    struct jwt_demands demands;
+    struct jwt_requirements demands;
     const json_t *values; /* maps each claim to its name in the identity */
     const json_t *lists;
 };

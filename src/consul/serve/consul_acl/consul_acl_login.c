@@ -371,7 +371,7 @@ static void request_token_review(struct login *login, const struct consul_auth_m
 {
     struct buf body;
     buf_init(&body, 2 * (size_t)JWT_TEXT_MAX);
-    /* jwt_read has verified that the bearer token has no characters that need escaping in JSON. */
+    /* jwt_parse has verified that the bearer token has no characters that need escaping in JSON. */
     CHECK_OK(buf_printf(&body,
                         "{\"kind\":\"TokenReview\",\"apiVersion\":\"authentication.k8s.io/"
                         "v1\",\"spec\":{\"token\":\"%.*s\"}}",
@@ -442,8 +442,8 @@ static void validate_and_map_claims(struct login *login, const struct consul_aut
     struct err_note note = {{0}};
     struct json_out out;
     struct buf identity;
-    if (jwt_judge(jwt, &method->demands, loop_wall_ms(login->request.frontend->web->loop), &note) !=
-        ERR_OK) {
+    if (jwt_validate_claims(jwt, &method->demands, loop_wall_ms(login->request.frontend->web->loop),
+                            &note) != ERR_OK) {
         refuse_login(login, "error validating claims", note.text);
         return;
     }
@@ -470,8 +470,8 @@ static void verify_jwt_signature(struct login *login, const struct consul_auth_m
     struct err_note unused;
     struct jwt jwt;
     uint32_t tried = 0;
-    bool is_signed =
-        jwt_read(login->bearer, &jwt, &unused) == ERR_OK && jwt_is_signed(&jwt, keys, &tried);
+    bool is_signed = jwt_parse(login->bearer, &jwt, &unused) == ERR_OK &&
+                     jwt_verify_signature(&jwt, keys, &tried);
     charge_login_cost(&login->request, tried * COST_OF_KEY);
     if (is_signed) {
         validate_and_map_claims(login, method, &jwt);
@@ -534,7 +534,7 @@ static void verify_bearer_token(struct login *login, const struct consul_auth_me
 {
     struct err_note note = {{0}};
     struct jwt jwt;
-    enum err err = jwt_read(login->bearer, &jwt, &note);
+    enum err err = jwt_parse(login->bearer, &jwt, &note);
     jwt_done(&jwt);
     if (err != ERR_OK) {
         refuse_login(login, "failed to parse and validate JWT", note.text);

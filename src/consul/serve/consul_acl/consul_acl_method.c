@@ -110,7 +110,7 @@ static enum err read_leeway(const json_t *value, uint64_t default_ms, uint64_t *
 
 static enum err read_jwt_config(struct consul_auth_method *method, struct err_note *note)
 {
-    struct jwt_demands *demands = &method->demands;
+    struct jwt_requirements *demands = &method->demands;
     struct bytes issuer_url = {NULL, 0};
     struct bytes issuer_authorities = {NULL, 0};
     const json_t *expiration = NULL;
@@ -132,7 +132,7 @@ static enum err read_jwt_config(struct consul_auth_method *method, struct err_no
         {"clockskewleeway", WEB_ANY, &skew},
     };
     TRY(web_json_fields_only(method->config, FIELDS(fields), note));
-    TRY(read_leeway(expiration, LEEWAY_DEFAULT_MS, &demands->life_ms, note));
+    TRY(read_leeway(expiration, LEEWAY_DEFAULT_MS, &demands->default_lifetime_ms, note));
     TRY(read_leeway(lead, LEEWAY_DEFAULT_MS, &demands->lead_ms, note));
     TRY(read_leeway(skew, SKEW_DEFAULT_MS, &demands->skew_ms, note));
     method->discovers = issuer_url.len > 0;
@@ -253,7 +253,7 @@ static bool mappings_ok(const json_t *mappings)
 static const char *jwt_config_fault(const struct consul_auth_method *method)
 {
     if (json_array_size(method->keys) > JWT_KEYS_MAX ||
-        !all_items_satisfy(method->keys, jwt_is_key)) {
+        !all_items_satisfy(method->keys, jwt_is_supported_key)) {
         return "error parsing public key JWTValidationPubKeys: expected at most 16 PEM keys of "
                "type RSA (2048 to 8192 bits), P-256, P-384, P-521 or Ed25519";
     }
@@ -264,7 +264,7 @@ static const char *jwt_config_fault(const struct consul_auth_method *method)
     if (method->authorities.len > 0 && !bytes_has_prefix(method->url, BYTES_LITERAL("https://"))) {
         return "a CA certificate is set, but the URL does not use https";
     }
-    if (!all_items_satisfy(method->demands.algorithms, jwt_knows_algorithm)) {
+    if (!all_items_satisfy(method->demands.algorithms, jwt_supports_algorithm)) {
         return "Invalid supported algorithm: use RS, PS or ES with 256, 384 or 512, or EdDSA";
     }
     if (!all_items_satisfy(method->demands.audiences, is_nonempty)) {
@@ -282,7 +282,7 @@ static const char *kubernetes_config_fault(const struct consul_auth_method *meth
     struct buf url;
     buf_init(&url, URL_FETCH_URL_MAX);
     bool is_url = consul_method_url(method, &url) == ERR_OK && url_fetch_takes(buf_bytes(&url));
-    bool is_token = jwt_read(method->account, &account, &unused) == ERR_OK;
+    bool is_token = jwt_parse(method->account, &account, &unused) == ERR_OK;
     buf_done(&url);
     jwt_done(&account);
     return method->url.len == 0           ? "Config.Host is required"

@@ -11,7 +11,7 @@ enum {
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-bool jwt_decode(struct bytes text, struct buf *to)
+bool jwt_base64url_decode(struct bytes text, struct buf *to)
 {
     struct buf plain;
     buf_init(&plain, text.len + 4);
@@ -27,18 +27,18 @@ bool jwt_decode(struct bytes text, struct buf *to)
     return ok;
 }
 
-static bool read_part(struct bytes coded, json_t **ret_object)
+static bool decode_json_part(struct bytes coded, json_t **ret_object)
 {
     struct err_note unused;
     struct buf text;
     buf_init(&text, JWT_TEXT_MAX);
-    bool ok = jwt_decode(coded, &text) && text.len > 0 &&
+    bool ok = jwt_base64url_decode(coded, &text) && text.len > 0 &&
               json_in_parse(buf_bytes(&text), CLAIMS_DEPTH_MAX, ret_object, &unused) == ERR_OK;
     buf_done(&text);
     return ok && json_is_object(*ret_object);
 }
 
-enum err jwt_read(struct bytes text, struct jwt *jwt, struct err_note *note)
+enum err jwt_parse(struct bytes text, struct jwt *jwt, struct err_note *note)
 {
     *jwt = (struct jwt){.header = NULL};
     buf_init(&jwt->signature, JWT_TEXT_MAX);
@@ -52,9 +52,9 @@ enum err jwt_read(struct bytes text, struct jwt *jwt, struct err_note *note)
         return err_note_set(note, ERR_BAD_INPUT, "compact JWS format must have three parts");
     }
     jwt->signed_text = bytes_of(text.data, second);
-    if (!read_part(bytes_of(text.data, first), &jwt->header) ||
-        !read_part(bytes_from(jwt->signed_text, first + 1), &jwt->claims) ||
-        !jwt_decode(bytes_from(text, second + 1), &jwt->signature)) {
+    if (!decode_json_part(bytes_of(text.data, first), &jwt->header) ||
+        !decode_json_part(bytes_from(jwt->signed_text, first + 1), &jwt->claims) ||
+        !jwt_base64url_decode(bytes_from(text, second + 1), &jwt->signature)) {
         return err_note_set(
             note, ERR_BAD_INPUT,
             "the token's parts must be two JSON objects and a signature in base64url");
@@ -76,7 +76,7 @@ void jwt_done(struct jwt *jwt)
 
 /* ---- claims ---------------------------------------------------------------------------------- */
 
-static const json_t *step_into(const json_t *value, struct bytes step)
+static const json_t *json_pointer_step(const json_t *value, struct bytes step)
 {
     char name[CLAIM_NAME_MAX];
     size_t len = 0;
@@ -104,13 +104,13 @@ const json_t *jwt_claim(const struct jwt *jwt, struct bytes name)
     while (name.len > 0 && value != NULL) {
         name = bytes_from(name, 1);
         size_t end = bytes_find(name, '/');
-        value = step_into(value, bytes_of(name.data, end));
+        value = json_pointer_step(value, bytes_of(name.data, end));
         name = bytes_from(name, end);
     }
     return value;
 }
 
-static bool is_among(const json_t *value, const json_t *list)
+static bool array_contains_string(const json_t *value, const json_t *list)
 {
     for (size_t i = 0; json_is_string(value) && i < json_array_size(list); i++) {
         if (json_equal(value, json_array_get(list, i))) {
@@ -122,24 +122,24 @@ static bool is_among(const json_t *value, const json_t *list)
 
 /* Validates the "aud" claim, which is a string or a list (RFC 7519 section 4.1.3). Returns an error
  * message, or NULL if the claim is acceptable. */
-static const char *audience_fault(const json_t *named, const struct jwt_demands *demands)
+static const char *audience_error(const json_t *named, const struct jwt_requirements *requirements)
 {
-    if (json_array_size(demands->audiences) == 0) {
+    if (json_array_size(requirements->audiences) == 0) {
         bool names_none = named == NULL || json_is_null(named) ||
                           (json_is_array(named) && json_array_size(named) == 0);
-        return names_none || demands->any_audience
+        return names_none || requirements->any_audience
                    ? NULL
                    : "audience claim found in JWT but no audiences are bound";
     }
-    bool fits = is_among(named, demands->audiences);
+    bool fits = array_contains_string(named, requirements->audiences);
     for (size_t i = 0; i < json_array_size(named); i++) {
-        fits = fits || is_among(json_array_get(named, i), demands->audiences);
+        fits = fits || array_contains_string(json_array_get(named, i), requirements->audiences);
     }
     return fits ? NULL : "aud claim does not match any bound audience";
 }
 
-static const char *time_fault(const json_t *claims, const struct jwt_demands *demands,
-                              clk_ms now_ms)
+static const char *time_claims_error(const json_t *claims,
+                                     const struct jwt_requirements *requirements, clk_ms now_ms)
 {
     const json_t *issued = json_object_get(claims, "iat");
     const json_t *begins = json_object_get(claims, "nbf");
@@ -154,29 +154,30 @@ static const char *time_fault(const json_t *claims, const struct jwt_demands *de
     double issued_ms = json_number_value(issued) * 1000;
     double begins_ms = json_number_value(begins) * 1000;
     double from_ms = begins_ms > issued_ms ? begins_ms : issued_ms;
-    double until_ms =
-        ends != NULL ? json_number_value(ends) * 1000 : from_ms + (double)demands->life_ms;
+    double until_ms = ends != NULL ? json_number_value(ends) * 1000
+                                   : from_ms + (double)requirements->default_lifetime_ms;
     if (issued == NULL && begins == NULL) {
-        from_ms = until_ms - (double)demands->lead_ms;
+        from_ms = until_ms - (double)requirements->lead_ms;
     }
-    if ((double)now_ms + (double)demands->skew_ms < from_ms) {
+    if ((double)now_ms + (double)requirements->skew_ms < from_ms) {
         return "token not valid yet (nbf)";
     }
-    return (double)now_ms - (double)demands->skew_ms > until_ms ? "token is expired (exp)" : NULL;
+    return (double)now_ms - (double)requirements->skew_ms > until_ms ? "token is expired (exp)"
+                                                                     : NULL;
 }
 
-enum err jwt_judge(const struct jwt *jwt, const struct jwt_demands *demands, clk_ms now_ms,
-                   struct err_note *note)
+enum err jwt_validate_claims(const struct jwt *jwt, const struct jwt_requirements *requirements,
+                             clk_ms now_ms, struct err_note *note)
 {
-    const char *fault = time_fault(jwt->claims, demands, now_ms);
-    if (json_array_size(demands->algorithms) > 0 &&
-        !is_among(json_object_get(jwt->header, "alg"), demands->algorithms)) {
+    const char *fault = time_claims_error(jwt->claims, requirements, now_ms);
+    if (json_array_size(requirements->algorithms) > 0 &&
+        !array_contains_string(json_object_get(jwt->header, "alg"), requirements->algorithms)) {
         fault = "unsupported signing algorithm (alg)";
-    } else if (demands->issuer.len > 0 &&
-               !bytes_eq(jwt_member(jwt->claims, "iss"), demands->issuer)) {
+    } else if (requirements->issuer.len > 0 &&
+               !bytes_eq(jwt_string_member(jwt->claims, "iss"), requirements->issuer)) {
         fault = "invalid issuer claim (iss)";
     } else if (fault == NULL) {
-        fault = audience_fault(json_object_get(jwt->claims, "aud"), demands);
+        fault = audience_error(json_object_get(jwt->claims, "aud"), requirements);
     }
     return fault == NULL ? ERR_OK : err_note_set(note, ERR_DENIED, "%s", fault);
 }

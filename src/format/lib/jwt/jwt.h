@@ -36,40 +36,42 @@ struct jwt {
 /* Parses a token without verifying it, so its contents cannot be trusted yet. Call jwt_done
  * afterwards, even on failure. Returns ERR_BAD_INPUT with a note that does not quote any part of
  * the token. */
-ERR_CHECKED enum err jwt_read(struct bytes text, struct jwt *jwt, struct err_note *note);
+ERR_CHECKED enum err jwt_parse(struct bytes text, struct jwt *jwt, struct err_note *note);
 void jwt_done(struct jwt *jwt);
 /* Decodes unpadded base64url (RFC 7515 section 2) and appends the result. Returns false if the text
  * is invalid. */
-bool jwt_decode(struct bytes text, struct buf *to);
+bool jwt_base64url_decode(struct bytes text, struct buf *to);
 
 /* True if the signature algorithm `name` (such as "RS256" or "EdDSA") is supported. */
-bool jwt_knows_algorithm(struct bytes name);
+bool jwt_supports_algorithm(struct bytes name);
 /* True if `pem` is a PEM public key or certificate of a supported type: RSA with 2048 to 8192 bits,
  * P-256, P-384, P-521 or Ed25519. */
-bool jwt_is_key(struct bytes pem);
+bool jwt_is_supported_key(struct bytes pem);
 /* True if the first block of `pem` is a PEM certificate. */
 bool jwt_is_certificate(struct bytes pem);
 /* True if one of `keys` verifies the token's signature. `keys` is a JSON array of PEM strings or
  * JSON Web Keys. Adds the number of keys tried to `*tried`. */
-bool jwt_is_signed(const struct jwt *jwt, const json_t *keys, uint32_t *tried);
+bool jwt_verify_signature(const struct jwt *jwt, const json_t *keys, uint32_t *tried);
 
 /* The requirements that a token's claims must meet. All pointers are borrowed. */
-struct jwt_demands {
+struct jwt_requirements {
     /* array of allowed algorithm names; if empty, all supported ones are allowed */
     const json_t *algorithms;
     struct bytes issuer;     /* required issuer; if empty, any issuer is accepted */
     const json_t *audiences; /* array of accepted audiences; the token must name one of them */
     /* applies if `audiences` is empty: true accepts any audience, false only tokens without one */
     bool any_audience;
-    uint64_t life_ms; /* lifetime of a token without "exp", counted from its "iat" or "nbf" */
+    /* lifetime of a token without "exp", counted from its "iat" or "nbf" */
+    uint64_t default_lifetime_ms;
     uint64_t lead_ms; /* how long before its "exp" a token without "iat" and "nbf" becomes valid */
     uint64_t skew_ms; /* tolerated clock skew */
 };
 
 /* Validates the token against `requirements` at the wall-clock time `now_ms`. Returns ERR_DENIED
  * with a note if a requirement is not met. */
-ERR_CHECKED enum err jwt_judge(const struct jwt *jwt, const struct jwt_demands *demands,
-                               clk_ms now_ms, struct err_note *note);
+ERR_CHECKED enum err jwt_validate_claims(const struct jwt *jwt,
+                                         const struct jwt_requirements *requirements, clk_ms now_ms,
+                                         struct err_note *note);
 /* Returns the claim called `name`, borrowed from `jwt`, or NULL if it is missing. A name such as
  * "/a/0/b" is a JSON Pointer (RFC 6901). */
 const json_t *jwt_claim(const struct jwt *jwt, struct bytes name);

@@ -17,7 +17,7 @@ enum {
     CURVE_NAME_MAX = 32
 };
 
-struct algorithm {
+struct signature_algorithm {
     const char *name;
     const char *type; /* OpenSSL's name for the key type */
     const char *digest;
@@ -27,7 +27,7 @@ struct algorithm {
 };
 
 /* clang-format off */
-static const struct algorithm algorithms[] = {
+static const struct signature_algorithm algorithms[] = {
     {"RS256", "RSA",     "SHA256", NULL,         0,  RSA_PKCS1_PADDING},
     {"RS384", "RSA",     "SHA384", NULL,         0,  RSA_PKCS1_PADDING},
     {"RS512", "RSA",     "SHA512", NULL,         0,  RSA_PKCS1_PADDING},
@@ -43,9 +43,9 @@ static const struct algorithm algorithms[] = {
 
 #define ALGORITHMS_END (algorithms + COUNT_OF(algorithms))
 
-static const struct algorithm *algorithm_called(struct bytes name)
+static const struct signature_algorithm *find_algorithm(struct bytes name)
 {
-    for (const struct algorithm *one = algorithms; one < ALGORITHMS_END; one++) {
+    for (const struct signature_algorithm *one = algorithms; one < ALGORITHMS_END; one++) {
         if (bytes_eq_str(name, one->name)) {
             return one;
         }
@@ -53,13 +53,13 @@ static const struct algorithm *algorithm_called(struct bytes name)
     return NULL;
 }
 
-bool jwt_knows_algorithm(struct bytes name)
+bool jwt_supports_algorithm(struct bytes name)
 {
-    return algorithm_called(name) != NULL;
+    return find_algorithm(name) != NULL;
 }
 
 /* True if the key's type, curve and size suit the algorithm, as RFC 8725 section 3.1 requires. */
-static bool is_key_for(const EVP_PKEY *key, const struct algorithm *algorithm)
+static bool key_fits_algorithm(const EVP_PKEY *key, const struct signature_algorithm *algorithm)
 {
     char curve[CURVE_NAME_MAX] = "";
     if (key == NULL || EVP_PKEY_is_a(key, algorithm->type) != 1) {
@@ -77,7 +77,7 @@ static bool is_key_for(const EVP_PKEY *key, const struct algorithm *algorithm)
 
 /* Returns the public key in the first PEM block, or NULL if that block holds none. With
  * `certified_only`, the block must be a certificate. */
-static EVP_PKEY *key_of_pem(struct bytes pem, bool certified_only)
+static EVP_PKEY *parse_pem_public_key(struct bytes pem, bool certified_only)
 {
     BIO *text = pem.len > 0 ? BIO_new_mem_buf(pem.data, (int)pem.len) : NULL;
     char *name = NULL;
@@ -103,12 +103,12 @@ static EVP_PKEY *key_of_pem(struct bytes pem, bool certified_only)
     return key;
 }
 
-bool jwt_is_key(struct bytes pem)
+bool jwt_is_supported_key(struct bytes pem)
 {
-    EVP_PKEY *key = key_of_pem(pem, false);
+    EVP_PKEY *key = parse_pem_public_key(pem, false);
     bool serves = false;
-    for (const struct algorithm *one = algorithms; one < ALGORITHMS_END; one++) {
-        serves = serves || is_key_for(key, one);
+    for (const struct signature_algorithm *one = algorithms; one < ALGORITHMS_END; one++) {
+        serves = serves || key_fits_algorithm(key, one);
     }
     EVP_PKEY_free(key);
     ERR_clear_error();
@@ -117,7 +117,7 @@ bool jwt_is_key(struct bytes pem)
 
 bool jwt_is_certificate(struct bytes pem)
 {
-    EVP_PKEY *key = key_of_pem(pem, true);
+    EVP_PKEY *key = parse_pem_public_key(pem, true);
     bool is_one = key != NULL;
     EVP_PKEY_free(key);
     return is_one;
@@ -125,7 +125,7 @@ bool jwt_is_certificate(struct bytes pem)
 
 /* ---- JSON Web Keys --------------------------------------------------------------------------- */
 
-static EVP_PKEY *key_of_parameters(const char *type, OSSL_PARAM *parameters)
+static EVP_PKEY *build_public_key(const char *type, OSSL_PARAM *parameters)
 {
     EVP_PKEY *key = NULL;
     EVP_PKEY_CTX *maker = EVP_PKEY_CTX_new_from_name(NULL, type, NULL);
@@ -136,20 +136,20 @@ static EVP_PKEY *key_of_parameters(const char *type, OSSL_PARAM *parameters)
     return key;
 }
 
-static BIGNUM *number_of(const json_t *jwk, const char *name)
+static BIGNUM *decode_jwk_bignum(const json_t *jwk, const char *name)
 {
     struct buf raw;
     buf_init(&raw, NUMBER_BYTES_MAX);
-    bool ok = jwt_decode(jwt_member(jwk, name), &raw) && raw.len > 0;
+    bool ok = jwt_base64url_decode(jwt_string_member(jwk, name), &raw) && raw.len > 0;
     BIGNUM *number = ok ? BN_bin2bn(raw.data, (int)raw.len, NULL) : NULL;
     buf_done(&raw);
     return number;
 }
 
-static EVP_PKEY *rsa_key_of(const json_t *jwk)
+static EVP_PKEY *parse_rsa_jwk(const json_t *jwk)
 {
-    BIGNUM *modulus = number_of(jwk, "n");
-    BIGNUM *exponent = number_of(jwk, "e");
+    BIGNUM *modulus = decode_jwk_bignum(jwk, "n");
+    BIGNUM *exponent = decode_jwk_bignum(jwk, "e");
     OSSL_PARAM_BLD *builder = OSSL_PARAM_BLD_new();
     /* An exponent of 1 would let anyone forge signatures, and a very large exponent makes
      * verification too slow. */
@@ -158,7 +158,7 @@ static EVP_PKEY *rsa_key_of(const json_t *jwk)
               OSSL_PARAM_BLD_push_BN(builder, OSSL_PKEY_PARAM_RSA_N, modulus) == 1 &&
               OSSL_PARAM_BLD_push_BN(builder, OSSL_PKEY_PARAM_RSA_E, exponent) == 1;
     OSSL_PARAM *parameters = ok ? OSSL_PARAM_BLD_to_param(builder) : NULL;
-    EVP_PKEY *key = key_of_parameters("RSA", parameters);
+    EVP_PKEY *key = build_public_key("RSA", parameters);
     OSSL_PARAM_free(parameters);
     OSSL_PARAM_BLD_free(builder);
     BN_free(modulus);
@@ -168,53 +168,53 @@ static EVP_PKEY *rsa_key_of(const json_t *jwk)
 
 /* Builds an EC or Ed25519 public key from a JSON Web Key; returns NULL if it is invalid. OpenSSL
  * accepts the JWK curve names, and rejects a point that is not on the curve. */
-static EVP_PKEY *curve_key_of(const json_t *jwk, bool is_edwards)
+static EVP_PKEY *parse_curve_jwk(const json_t *jwk, bool is_edwards)
 {
     char curve[CURVE_NAME_MAX];
     struct buf point;
     EVP_PKEY *key = NULL;
     buf_init(&point, NUMBER_BYTES_MAX);
-    bool ok = bytes_to_cstr(jwt_member(jwk, "crv"), curve, sizeof(curve)) == ERR_OK &&
+    bool ok = bytes_to_cstr(jwt_string_member(jwk, "crv"), curve, sizeof(curve)) == ERR_OK &&
               (is_edwards || buf_append(&point, BYTES_LITERAL("\x04")) == ERR_OK) &&
-              jwt_decode(jwt_member(jwk, "x"), &point);
+              jwt_base64url_decode(jwt_string_member(jwk, "x"), &point);
     if (ok && is_edwards && strcmp(curve, "Ed25519") == 0) {
         key = EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL, point.data, point.len);
-    } else if (ok && !is_edwards && jwt_decode(jwt_member(jwk, "y"), &point)) {
+    } else if (ok && !is_edwards && jwt_base64url_decode(jwt_string_member(jwk, "y"), &point)) {
         OSSL_PARAM parameters[] = {
             OSSL_PARAM_construct_utf8_string(OSSL_PKEY_PARAM_GROUP_NAME, curve, 0),
             OSSL_PARAM_construct_octet_string(OSSL_PKEY_PARAM_PUB_KEY, point.data, point.len),
             OSSL_PARAM_construct_end()};
-        key = key_of_parameters("EC", parameters);
+        key = build_public_key("EC", parameters);
     }
     buf_done(&point);
     return key;
 }
 
-static EVP_PKEY *key_of_jwk(const json_t *jwk)
+static EVP_PKEY *parse_jwk(const json_t *jwk)
 {
-    struct bytes type = jwt_member(jwk, "kty");
+    struct bytes type = jwt_string_member(jwk, "kty");
     bool is_edwards = bytes_eq_str(type, "OKP");
-    return bytes_eq_str(type, "RSA")                ? rsa_key_of(jwk)
-           : is_edwards || bytes_eq_str(type, "EC") ? curve_key_of(jwk, is_edwards)
+    return bytes_eq_str(type, "RSA")                ? parse_rsa_jwk(jwk)
+           : is_edwards || bytes_eq_str(type, "EC") ? parse_curve_jwk(jwk, is_edwards)
                                                     : NULL;
 }
 
 /* True if the key's "use", "alg" and "kid" parameters allow verifying this token with it (RFC 7517
  * section 4). */
-static bool is_meant_for(const json_t *jwk, const struct jwt *jwt)
+static bool jwk_matches_token(const json_t *jwk, const struct jwt *jwt)
 {
-    struct bytes use = jwt_member(jwk, "use");
-    struct bytes algorithm = jwt_member(jwk, "alg");
-    struct bytes id = jwt_member(jwt->header, "kid");
+    struct bytes use = jwt_string_member(jwk, "use");
+    struct bytes algorithm = jwt_string_member(jwk, "alg");
+    struct bytes id = jwt_string_member(jwt->header, "kid");
     return (use.len == 0 || bytes_eq_str(use, "sig")) &&
-           (algorithm.len == 0 || bytes_eq(algorithm, jwt_member(jwt->header, "alg"))) &&
-           (id.len == 0 || bytes_eq(id, jwt_member(jwk, "kid")));
+           (algorithm.len == 0 || bytes_eq(algorithm, jwt_string_member(jwt->header, "alg"))) &&
+           (id.len == 0 || bytes_eq(id, jwt_string_member(jwk, "kid")));
 }
 
 /* ---- signatures ------------------------------------------------------------------------------ */
 
-static bool verifies(EVP_PKEY *key, const struct algorithm *algorithm, struct bytes text,
-                     struct bytes signature)
+static bool verify_signature(EVP_PKEY *key, const struct signature_algorithm *algorithm,
+                             struct bytes text, struct bytes signature)
 {
     EVP_MD_CTX *digest = EVP_MD_CTX_new();
     EVP_PKEY_CTX *options = NULL;
@@ -230,8 +230,8 @@ static bool verifies(EVP_PKEY *key, const struct algorithm *algorithm, struct by
 
 /* Verifies an ECDSA signature. The token has R and S concatenated (RFC 7518 section 3.4), so they
  * are first converted to the DER form that OpenSSL needs. */
-static bool verifies_on_curve(EVP_PKEY *key, const struct algorithm *algorithm,
-                              const struct jwt *jwt)
+static bool verify_ecdsa_signature(EVP_PKEY *key, const struct signature_algorithm *algorithm,
+                                   const struct jwt *jwt)
 {
     size_t half = algorithm->half_bytes;
     if (jwt->signature.len != 2 * half) {
@@ -248,31 +248,33 @@ static bool verifies_on_curve(EVP_PKEY *key, const struct algorithm *algorithm,
         BN_free(r);
         BN_free(s);
     }
-    bool ok = len > 0 && verifies(key, algorithm, jwt->signed_text, bytes_of(der, (size_t)len));
+    bool ok =
+        len > 0 && verify_signature(key, algorithm, jwt->signed_text, bytes_of(der, (size_t)len));
     OPENSSL_free(der);
     ECDSA_SIG_free(pair);
     return ok;
 }
 
-bool jwt_is_signed(const struct jwt *jwt, const json_t *keys, uint32_t *tried)
+bool jwt_verify_signature(const struct jwt *jwt, const json_t *keys, uint32_t *tried)
 {
-    const struct algorithm *algorithm = algorithm_called(jwt_member(jwt->header, "alg"));
+    const struct signature_algorithm *algorithm =
+        find_algorithm(jwt_string_member(jwt->header, "alg"));
     uint32_t count = 0;
     bool is_signed = false;
     for (size_t i = 0;
          algorithm != NULL && !is_signed && count < JWT_KEYS_MAX && i < json_array_size(keys);
          i++) {
         const json_t *given = json_array_get(keys, i);
-        if (!json_is_string(given) && !is_meant_for(given, jwt)) {
+        if (!json_is_string(given) && !jwk_matches_token(given, jwt)) {
             continue;
         }
-        EVP_PKEY *key =
-            json_is_string(given) ? key_of_pem(json_in_text(given), false) : key_of_jwk(given);
+        EVP_PKEY *key = json_is_string(given) ? parse_pem_public_key(json_in_text(given), false)
+                                              : parse_jwk(given);
         count++;
-        is_signed = is_key_for(key, algorithm) &&
-                    (algorithm->curve != NULL
-                         ? verifies_on_curve(key, algorithm, jwt)
-                         : verifies(key, algorithm, jwt->signed_text, buf_bytes(&jwt->signature)));
+        is_signed = key_fits_algorithm(key, algorithm) &&
+                    (algorithm->curve != NULL ? verify_ecdsa_signature(key, algorithm, jwt)
+                                              : verify_signature(key, algorithm, jwt->signed_text,
+                                                                 buf_bytes(&jwt->signature)));
         EVP_PKEY_free(key);
     }
     ERR_clear_error();

@@ -7,7 +7,7 @@
 
 /* Returns the string member `name` of a JSON object, or an empty slice if it is missing or not a
  * string. */
-static inline struct bytes jwt_member(const json_t *object, const char *name)
+static inline struct bytes jwt_string_member(const json_t *object, const char *name)
 {
     return json_in_text(json_object_get(object, name));
 }

@@ -75,7 +75,7 @@ static void read_mac_key(struct orders_scan *scan, struct table_txn *txn, struct
     while (key.len > 0 && key.data[key.len - 1] == '=') {
         key.len--;
     }
-    if (err == ERR_OK && (key.len == 0 || !jwt_decode(key, &scan->eab_mac_key))) {
+    if (err == ERR_OK && (key.len == 0 || !jwt_base64url_decode(key, &scan->eab_mac_key))) {
         err = err_note_set(&note, ERR_BAD_INPUT,
                            "%.*s is not in base64url; store the key as the CA shows it",
                            BYTES_PRINT(reference));

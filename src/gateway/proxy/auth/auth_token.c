@@ -46,9 +46,9 @@ static bool check_signature(const struct gw_auth_ask *ask, const struct jwt *jwt
         if (has_mac(jwt, policy->hmac_key)) {
             return true;
         }
-    } else if (!jwt_knows_algorithm(text_of(jwt->header, "alg"))) {
+    } else if (!jwt_supports_algorithm(text_of(jwt->header, "alg"))) {
         fault = "the token's algorithm (alg) is not a supported public-key signature";
-    } else if (jwt_is_signed(jwt, gw_issuer_keys(ask, issuer), &tried)) {
+    } else if (jwt_verify_signature(jwt, gw_issuer_keys(ask, issuer), &tried)) {
         return true;
     } else if (tried == 0) {
         gw_issuer_lacks_key(ask, issuer);
@@ -228,7 +228,7 @@ struct gw_identity *gw_token_verify(const struct gw_auth_ask *ask)
     struct err_note note = {{0}};
     struct gw_identity *identity = NULL;
     const struct auth_issuer *issuer = NULL;
-    if (jwt_read(ask->credential, &jwt, &note) != ERR_OK) {
+    if (jwt_parse(ask->credential, &jwt, &note) != ERR_OK) {
         gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_MALFORMED, note.text);
     } else if ((issuer = issuer_of(&jwt, &ask->policy->jwt)) == NULL) {
         gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_INVALID, "the token is from another issuer (iss)");

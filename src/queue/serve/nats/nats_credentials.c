@@ -234,9 +234,9 @@ bool nats_verify_nkey_signature(struct bytes key, struct bytes nonce, struct byt
     uint8_t raw[KEY_BYTES + 3] = {0};
     struct buf decoded;
     buf_init(&decoded, signature.len + 1);
-    bool is_read =
-        nonce.len > 0 && decode_user_nkey(key, raw) &&
-        (jwt_decode(signature, &decoded) || text_base64_decode(signature, &decoded) == ERR_OK);
+    bool is_read = nonce.len > 0 && decode_user_nkey(key, raw) &&
+                   (jwt_base64url_decode(signature, &decoded) ||
+                    text_base64_decode(signature, &decoded) == ERR_OK);
     EVP_PKEY *public =
         is_read ? EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL, raw + 1, KEY_BYTES) : NULL;
     EVP_MD_CTX *check = EVP_MD_CTX_new();
