@@ -7,7 +7,7 @@ static inline uint64_t read_short_varint(struct reader *from)
     return from->at != from->end && *from->at < 0x80 ? *from->at++ : read_varint(from);
 }
 
-bool protobuf_next(struct reader *message, struct protobuf_field *ret_field)
+bool protobuf_next_field(struct reader *message, struct protobuf_field *ret_field)
 {
     if (reader_left(message) == 0) {
         return false;
@@ -38,11 +38,11 @@ bool protobuf_next(struct reader *message, struct protobuf_field *ret_field)
     return true;
 }
 
-bool protobuf_find(struct bytes message, uint64_t tag, struct protobuf_field *ret_field)
+bool protobuf_find_field(struct bytes message, uint64_t tag, struct protobuf_field *ret_field)
 {
     struct reader from = reader_of(message);
     *ret_field = (struct protobuf_field){0};
-    for (struct protobuf_field field; protobuf_next(&from, &field);) {
+    for (struct protobuf_field field; protobuf_next_field(&from, &field);) {
         if (field.tag == tag) {
             *ret_field = field;
         }
@@ -50,7 +50,7 @@ bool protobuf_find(struct bytes message, uint64_t tag, struct protobuf_field *re
     return reader_ok(&from);
 }
 
-void protobuf_write(struct writer *to, struct protobuf_field field)
+void protobuf_write_field(struct writer *to, struct protobuf_field field)
 {
     write_varint(to, field.tag);
     if (field.tag % 8 == PROTOBUF_BYTES(0)) {

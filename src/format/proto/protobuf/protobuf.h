@@ -26,11 +26,11 @@ struct protobuf_field {
 
 /* Reads the next field. Returns false at the end of the message, or if the field is malformed; in
  * that case the reader is marked as failed. */
-bool protobuf_next(struct reader *message, struct protobuf_field *ret_field);
+bool protobuf_next_field(struct reader *message, struct protobuf_field *ret_field);
 /* Finds the last field with this tag, since later occurrences override earlier ones. Zeroes
  * `*ret_field` if there is none. Returns false if the message is malformed. */
-bool protobuf_find(struct bytes message, uint64_t tag, struct protobuf_field *ret_field);
+bool protobuf_find_field(struct bytes message, uint64_t tag, struct protobuf_field *ret_field);
 /* Writes a field using the wire type in its tag. PROTOBUF_FIXED32 is not supported. */
-void protobuf_write(struct writer *to, struct protobuf_field field);
+void protobuf_write_field(struct writer *to, struct protobuf_field field);
 
 #endif

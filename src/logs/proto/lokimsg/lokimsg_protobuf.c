@@ -153,7 +153,7 @@ static bool read_first_two_fields(struct bytes message, uint64_t first_tag,
 {
     struct reader from = reader_of(message);
     two[0] = two[1] = (struct protobuf_field){0};
-    for (struct protobuf_field field; protobuf_next(&from, &field);) {
+    for (struct protobuf_field field; protobuf_next_field(&from, &field);) {
         if (field.tag == first_tag || field.tag == first_tag + PROTOBUF_VARINT(1)) {
             two[field.tag != first_tag] = field;
         }
@@ -168,7 +168,7 @@ static bool read_protobuf_line(struct protobuf_push_decoder *push, struct bytes 
     struct bytes text = {0};
     bool is_valid = true;
     push->pairs.count = 0;
-    for (struct protobuf_field field; is_valid && protobuf_next(&from, &field);) {
+    for (struct protobuf_field field; is_valid && protobuf_next_field(&from, &field);) {
         if (field.tag == PROTOBUF_BYTES(1)) {
             is_valid = read_first_two_fields(field.bytes, PROTOBUF_VARINT(1), stamp);
         } else if (field.tag == PROTOBUF_BYTES(2)) {
@@ -201,12 +201,12 @@ static void reject_protobuf_item(struct protobuf_push_decoder *push)
 static bool read_protobuf_stream(struct protobuf_push_decoder *push, struct bytes message)
 {
     struct protobuf_field field;
-    const bool is_valid = protobuf_find(message, PROTOBUF_BYTES(1), &field);
+    const bool is_valid = protobuf_find_field(message, PROTOBUF_BYTES(1), &field);
     const bool has_labels = parse_label_string(push, field.bytes);
     if (has_labels) {
         batch_begin_stream(push->to, push->pairs.list, push->pairs.count);
     }
-    for (struct reader from = reader_of(message); protobuf_next(&from, &field);) {
+    for (struct reader from = reader_of(message); protobuf_next_field(&from, &field);) {
         if (field.tag == PROTOBUF_BYTES(2) && !has_labels) {
             batch_reject_lines(push->to, 1, &BAD_LABELS_TEXT);
         } else if (field.tag == PROTOBUF_BYTES(2) && !read_protobuf_line(push, field.bytes)) {
@@ -221,7 +221,7 @@ enum err lokimsg_read_protobuf(struct bytes body, struct batch_writer *to, struc
     struct protobuf_push_decoder push = {.to = to};
     buf_init(&push.unquoted, body.len + 1);
     struct reader from = reader_of(body);
-    for (struct protobuf_field field; protobuf_next(&from, &field);) {
+    for (struct protobuf_field field; protobuf_next_field(&from, &field);) {
         if (field.tag == PROTOBUF_BYTES(1) && !read_protobuf_stream(&push, field.bytes)) {
             reject_protobuf_item(&push);
         }

@@ -25,7 +25,7 @@ static bool read_label(struct bytes message, struct label *ret_label)
 {
     struct reader from = reader_of(message);
     *ret_label = (struct label){BYTES_LITERAL(""), BYTES_LITERAL("")};
-    for (struct protobuf_field field; protobuf_next(&from, &field);) {
+    for (struct protobuf_field field; protobuf_next_field(&from, &field);) {
         if (field.tag == LABEL_NAME) {
             ret_label->name = field.bytes;
         } else if (field.tag == LABEL_VALUE) {
@@ -41,7 +41,7 @@ static bool begin_series_stream(struct bytes series, struct batch_writer *to)
     struct label labels[BATCH_LABELS_MAX + 2]; /* one too many, which the writer rejects */
     size_t count = 0;
     struct reader from = reader_of(series);
-    for (struct protobuf_field field; protobuf_next(&from, &field);) {
+    for (struct protobuf_field field; protobuf_next_field(&from, &field);) {
         if (field.tag == SERIES_LABELS && count < COUNT_OF(labels) &&
             !read_label(field.bytes, &labels[count++])) {
             return false;
@@ -56,7 +56,7 @@ static void read_sample(struct bytes message, struct batch_writer *to)
     uint64_t bits = 0;
     int64_t time_ms = 0;
     struct reader from = reader_of(message);
-    for (struct protobuf_field field; protobuf_next(&from, &field);) {
+    for (struct protobuf_field field; protobuf_next_field(&from, &field);) {
         if (field.tag == SAMPLE_VALUE) {
             bits = field.number;
         } else if (field.tag == SAMPLE_TIME_MS) {
@@ -77,7 +77,7 @@ static void read_series(struct bytes series, struct batch_writer *to)
         return;
     }
     struct reader from = reader_of(series);
-    for (struct protobuf_field field; protobuf_next(&from, &field);) {
+    for (struct protobuf_field field; protobuf_next_field(&from, &field);) {
         if (field.tag == SERIES_SAMPLES) {
             read_sample(field.bytes, to);
         } else if (field.tag == SERIES_HISTOGRAMS) {
@@ -89,7 +89,7 @@ static void read_series(struct bytes series, struct batch_writer *to)
 enum err remote_write_decode(struct bytes body, struct batch_writer *to, struct err_note *note)
 {
     struct reader from = reader_of(body);
-    for (struct protobuf_field field; to->err == ERR_OK && protobuf_next(&from, &field);) {
+    for (struct protobuf_field field; to->err == ERR_OK && protobuf_next_field(&from, &field);) {
         if (field.tag == REQUEST_SERIES) {
             read_series(field.bytes, to);
         } else if (field.tag == REQUEST_SERIES_V2) {

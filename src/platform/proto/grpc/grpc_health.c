@@ -9,7 +9,8 @@ enum err grpc_health_write(struct bytes service, struct buf *to)
     write_u8(&w, 0);
     write_u32(&w, 0);
     if (service.len > 0) {
-        protobuf_write(&w, (struct protobuf_field){.tag = PROTOBUF_BYTES(1), .bytes = service});
+        protobuf_write_field(&w,
+                             (struct protobuf_field){.tag = PROTOBUF_BYTES(1), .bytes = service});
     }
     if (w.err == ERR_OK) {
         put_u32_be(to->data + 1, (uint32_t)(to->len - GRPC_MESSAGE_HEAD));
@@ -26,7 +27,7 @@ enum err grpc_health_read(struct bytes message, uint64_t *ret_status)
         return ERR_BAD_INPUT;
     }
     struct protobuf_field status;
-    if (!protobuf_find(read.bytes, PROTOBUF_VARINT(1), &status)) {
+    if (!protobuf_find_field(read.bytes, PROTOBUF_VARINT(1), &status)) {
         return ERR_BAD_INPUT;
     }
     *ret_status = status.number;

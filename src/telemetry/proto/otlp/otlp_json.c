@@ -252,7 +252,7 @@ static bool translate_scalar(struct writer *out, const struct otlp_json_field *m
     } else if (member->type == AS_DOUBLE) {
         is_good = read_otlp_double(text, &field);
     }
-    protobuf_write(out, field);
+    protobuf_write_field(out, field);
     return is_good;
 }
 

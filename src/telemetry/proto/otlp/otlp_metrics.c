@@ -67,7 +67,7 @@ static struct protobuf_field find_field(struct metrics_request *request, struct 
                                         uint64_t tag)
 {
     struct protobuf_field field;
-    request->walk.state.is_malformed |= !protobuf_find(message, tag, &field);
+    request->walk.state.is_malformed |= !protobuf_find_field(message, tag, &field);
     return field;
 }
 

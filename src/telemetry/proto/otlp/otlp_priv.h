@@ -79,8 +79,8 @@ struct otlp_decode_state {
     bool is_malformed;
 };
 
-/* Wrappers for protobuf_next and protobuf_find that set `state->is_malformed` on malformed
- * input. */
+/* Wrappers for protobuf_next_field and protobuf_find_field that set `state->is_malformed` on
+ * malformed input. */
 bool otlp_next_field(struct otlp_decode_state *state, struct reader *message,
                      struct protobuf_field *ret_field);
 struct bytes otlp_find_bytes(struct otlp_decode_state *state, struct bytes message,

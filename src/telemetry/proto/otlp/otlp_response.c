@@ -10,8 +10,8 @@
 static void write_number_and_text(struct writer *out, uint64_t number, const char *text)
 {
     const struct bytes all = bytes_of_str(text);
-    protobuf_write(out, (struct protobuf_field){.tag = PROTOBUF_VARINT(1), .number = number});
-    protobuf_write(out, (struct protobuf_field){.tag = PROTOBUF_BYTES(2), .bytes = all});
+    protobuf_write_field(out, (struct protobuf_field){.tag = PROTOBUF_VARINT(1), .number = number});
+    protobuf_write_field(out, (struct protobuf_field){.tag = PROTOBUF_BYTES(2), .bytes = all});
     if (out->err == ERR_OK) {
         text_hide_controls(out->to->data + out->to->len - all.len, all.len);
     }
@@ -29,7 +29,7 @@ enum err otlp_write_response(struct otlp_format format, uint32_t refused, const 
         struct writer out = writer_of(&partial);
         write_number_and_text(&out, refused, why);
         out.to = to;
-        protobuf_write(
+        protobuf_write_field(
             &out, (struct protobuf_field){.tag = PROTOBUF_BYTES(1), .bytes = buf_bytes(&partial)});
         buf_done(&partial);
         return out.err;

@@ -62,7 +62,7 @@ static uint64_t find_number(struct otlp_decode_state *state, struct bytes messag
                             enum otlp_tag tag)
 {
     struct protobuf_field field;
-    state->is_malformed |= !protobuf_find(message, tag, &field);
+    state->is_malformed |= !protobuf_find_field(message, tag, &field);
     return field.number;
 }
 

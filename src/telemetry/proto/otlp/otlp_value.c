@@ -8,7 +8,7 @@
 bool otlp_next_field(struct otlp_decode_state *state, struct reader *message,
                      struct protobuf_field *ret_field)
 {
-    const bool has_one = protobuf_next(message, ret_field);
+    const bool has_one = protobuf_next_field(message, ret_field);
     state->is_malformed |= !reader_ok(message);
     return has_one;
 }
@@ -17,7 +17,7 @@ struct bytes otlp_find_bytes(struct otlp_decode_state *state, struct bytes messa
                              enum otlp_tag tag)
 {
     struct protobuf_field field;
-    state->is_malformed |= !protobuf_find(message, tag, &field);
+    state->is_malformed |= !protobuf_find_field(message, tag, &field);
     return field.bytes;
 }
 

@@ -60,7 +60,7 @@ static struct bytes field(uint64_t tag, uint64_t number, struct bytes bytes)
     struct buf made;
     buf_init(&made, BATCH_BYTES_MAX);
     struct writer out = writer_of(&made);
-    protobuf_write(&out, (struct protobuf_field){tag, number, bytes});
+    protobuf_write_field(&out, (struct protobuf_field){tag, number, bytes});
     return kept(&made);
 }
 
