@@ -28,12 +28,12 @@ struct regex {
     size_t groups;   /* number of groups set by the last search, including the whole match */
 };
 
-static void *take_memory(size_t size, void *arena)
+static void *pcre_arena_alloc(size_t size, void *arena)
 {
     return arena_alloc(arena, size);
 }
 
-static void leave_memory(void *memory, void *arena)
+static void pcre_arena_free(void *memory, void *arena)
 {
     (void)memory;
     (void)arena;
@@ -41,7 +41,7 @@ static void leave_memory(void *memory, void *arena)
 
 /* Returns the largest repeat count ("{N") in a pattern item, capped at `left`. The item may scan
  * that many characters and then fail, without any callout seeing how far it got. */
-static uint64_t run_of_item(struct bytes item, uint64_t left)
+static uint64_t max_repeat_count(struct bytes item, uint64_t left)
 {
     uint64_t most = 0;
     uint64_t count = 0;
@@ -56,7 +56,7 @@ static uint64_t run_of_item(struct bytes item, uint64_t left)
     return most < left ? most : left;
 }
 
-static int count_item(pcre2_callout_block *block, void *context)
+static int charge_match_steps(pcre2_callout_block *block, void *context)
 {
     struct regex *regex = context;
     size_t at = block->current_position;
@@ -65,7 +65,7 @@ static int count_item(pcre2_callout_block *block, void *context)
     uint64_t cost =
         ITEM_STEPS + (at > regex->at ? (at - regex->at) * regex->weight : regex->at - at);
     regex->weight = 1 + item.len / BYTES_PER_STEP;
-    cost += regex->weight * (1 + run_of_item(item, block->subject_length - at));
+    cost += regex->weight * (1 + max_repeat_count(item, block->subject_length - at));
     if (cost > regex->steps || bytes_has_prefix(item, BYTES_LITERAL("(*"))) {
         regex->steps = 0;
         return PCRE2_ERROR_CALLOUT;
@@ -75,12 +75,12 @@ static int count_item(pcre2_callout_block *block, void *context)
     return 0;
 }
 
-static const uint8_t *never_null(struct bytes text)
+static const uint8_t *non_null_data(struct bytes text)
 {
     return text.len > 0 ? text.data : (const uint8_t *)"";
 }
 
-static enum err explain(int code, size_t offset, struct err_note *note)
+static enum err report_compile_error(int code, size_t offset, struct err_note *note)
 {
     uint8_t text[ERR_NOTE_MAX];
     if (code == PCRE2_ERROR_HEAP_FAILED || pcre2_get_error_message(code, text, sizeof(text)) < 0) {
@@ -91,7 +91,7 @@ static enum err explain(int code, size_t offset, struct err_note *note)
 
 /* True if the pattern uses backreferences or lookbehind. A lookbehind of one character is allowed,
  * because \b needs it. */
-static bool looks_back(const pcre2_code *code)
+static bool has_backref_or_lookbehind(const pcre2_code *code)
 {
     uint32_t group = 0;
     uint32_t letters = 0;
@@ -112,7 +112,8 @@ enum err regex_compile(struct bytes pattern, struct arena *arena, struct regex *
                             REGEX_PATTERN_MAX);
     }
     struct regex *regex = arena_alloc(arena, sizeof(*regex));
-    pcre2_general_context *memory = pcre2_general_context_create(take_memory, leave_memory, arena);
+    pcre2_general_context *memory =
+        pcre2_general_context_create(pcre_arena_alloc, pcre_arena_free, arena);
     pcre2_compile_context *how = memory == NULL ? NULL : pcre2_compile_context_create(memory);
     if (regex == NULL || how == NULL) {
         return ERR_FULL;
@@ -120,21 +121,21 @@ enum err regex_compile(struct bytes pattern, struct arena *arena, struct regex *
     int code = 0;
     size_t offset = 0;
     *regex = (struct regex){
-        .code = pcre2_compile(never_null(pattern), pattern.len, options, &code, &offset, how),
+        .code = pcre2_compile(non_null_data(pattern), pattern.len, options, &code, &offset, how),
         .context = pcre2_match_context_create(memory),
         .data = pcre2_match_data_create(REGEX_GROUPS_MAX, memory),
         .pattern = {arena_dup(arena, pattern), pattern.len},
     };
     if (regex->code == NULL) {
-        return explain(code, offset, note);
+        return report_compile_error(code, offset, note);
     }
     if (regex->context == NULL || regex->data == NULL || regex->pattern.data == NULL) {
         return ERR_FULL;
     }
-    if (looks_back(regex->code)) {
+    if (has_backref_or_lookbehind(regex->code)) {
         return err_note_set(note, ERR_BAD_INPUT, "backreferences and lookbehind are not supported");
     }
-    (void)pcre2_set_callout(regex->context, count_item, regex);
+    (void)pcre2_set_callout(regex->context, charge_match_steps, regex);
     (void)pcre2_set_heap_limit(regex->context, HEAP_MAX_KIB);
     *ret_regex = regex;
     return ERR_OK;
@@ -146,7 +147,7 @@ enum err regex_search(struct regex *regex, struct bytes text, uint64_t *steps, b
     regex->at = 0;
     regex->weight = 1;
     int found =
-        pcre2_match(regex->code, never_null(text), text.len, 0, 0, regex->data, regex->context);
+        pcre2_match(regex->code, non_null_data(text), text.len, 0, 0, regex->data, regex->context);
     *steps = regex->steps;
     if (found < 0 && found != PCRE2_ERROR_NOMATCH) {
         return ERR_TOO_LARGE;

@@ -35,7 +35,7 @@ enum {
 struct regex_go {
     struct bytes pattern; /* copy of the pattern, owned by this struct */
     enum regex_go_mode mode;
-    struct regex_needles needles;
+    struct regex_required_literals literals;
     pcre2_general_context *memory;
     pcre2_match_context *context;
     pcre2_match_data *data;
@@ -48,28 +48,28 @@ struct regex_go {
     struct bytes text;
     uint64_t steps;
     uint64_t callout_steps;
-    size_t start;   /* start offset of the match attempt that made the last callout */
-    size_t at;      /* position in the text at the last callout */
-    size_t from;    /* offset where the previous match ended */
-    bool is_behind; /* there was a previous match in this text */
-    size_t groups;  /* number of groups set by the previous match */
-    struct bytes passed;
+    size_t start;            /* start offset of the match attempt that made the last callout */
+    size_t at;               /* position in the text at the last callout */
+    size_t from;             /* offset where the previous match ended */
+    bool has_previous_match; /* there was a previous match in this text */
+    size_t groups;           /* number of groups set by the previous match */
+    struct bytes skipped;
 };
 
-static void *pcre_takes(size_t size, void *context)
+static void *pcre_heap_alloc(size_t size, void *context)
 {
     struct regex_go *regex = context;
     regex->has_grown |= size > HEAP_KEPT;
     return mem_resize(NULL, size > 0 ? size : 1);
 }
 
-static void pcre_leaves(void *memory, void *context)
+static void pcre_heap_free(void *memory, void *context)
 {
     (void)context;
     mem_free(memory);
 }
 
-static int count_callout(pcre2_callout_block *block, void *context)
+static int charge_match_steps(pcre2_callout_block *block, void *context)
 {
     struct regex_go *regex = context;
     size_t at = block->current_position;
@@ -104,7 +104,7 @@ static enum err compile_translated(struct regex_go *regex, struct bytes text, ui
     return err_note_set(note, ERR_BAD_INPUT, "%s", (const char *)why);
 }
 
-static enum err compile_go(struct regex_go *regex, bool is_automaton, struct err_note *note)
+static enum err compile_go_pattern(struct regex_go *regex, bool is_automaton, struct err_note *note)
 {
     bool is_whole = regex->mode == REGEX_GO_WHOLE;
     struct buf text;
@@ -114,7 +114,7 @@ static enum err compile_go(struct regex_go *regex, bool is_automaton, struct err
     enum err err = buf_printf(&text, "%s(?:", is_whole ? "\\A" : is_automaton ? "\\A(?s:.)*" : "");
     if (err == ERR_OK) {
         err = regex_translate(regex->pattern, is_automaton, &text,
-                              is_automaton ? NULL : &regex->needles, note);
+                              is_automaton ? NULL : &regex->literals, note);
     }
     if (err == ERR_OK) {
         err = buf_printf(&text, ")%s", is_whole ? "\\z" : "");
@@ -138,9 +138,9 @@ enum err regex_go_new(struct bytes pattern, enum regex_go_mode mode, struct rege
     struct regex_go *regex = mem_alloc(sizeof(*regex));
     regex->pattern = bytes_of(mem_dup_bytes(pattern), pattern.len);
     regex->mode = mode;
-    regex->memory = pcre2_general_context_create(pcre_takes, pcre_leaves, regex);
+    regex->memory = pcre2_general_context_create(pcre_heap_alloc, pcre_heap_free, regex);
     buf_init(&regex->repaired, REPAIRED_MAX);
-    if (compile_go(regex, false, note) != ERR_OK) {
+    if (compile_go_pattern(regex, false, note) != ERR_OK) {
         regex_go_free(regex);
         pattern.len = pattern.len < 60 ? pattern.len : 60;
         return err_note_wrap(note, ERR_BAD_INPUT, "invalid regular expression `%.*s`",
@@ -148,7 +148,7 @@ enum err regex_go_new(struct bytes pattern, enum regex_go_mode mode, struct rege
     }
     regex->data = pcre2_match_data_create_from_pattern(regex->code, regex->memory);
     regex->context = pcre2_match_context_create(regex->memory);
-    (void)pcre2_set_callout(regex->context, count_callout, regex);
+    (void)pcre2_set_callout(regex->context, charge_match_steps, regex);
     (void)pcre2_set_heap_limit(regex->context, HEAP_MAX_KIB);
     *ret_regex = regex;
     return ERR_OK;
@@ -164,24 +164,24 @@ void regex_go_free(struct regex_go *regex)
     pcre2_match_data_free(regex->data);
     pcre2_match_context_free(regex->context);
     pcre2_general_context_free(regex->memory);
-    buf_done(&regex->needles.letters);
+    buf_done(&regex->literals.text);
     buf_done(&regex->repaired);
     mem_free((void *)(uintptr_t)regex->pattern.data);
     mem_free(regex);
 }
 
-size_t regex_go_needles(const struct regex_go *regex, const struct bytes **ret_needles)
+size_t regex_go_required_literals(const struct regex_go *regex, const struct bytes **ret_literals)
 {
-    *ret_needles = regex->needles.list;
-    return regex->needles.count;
+    *ret_literals = regex->literals.list;
+    return regex->literals.count;
 }
 
-size_t regex_go_groups(const struct regex_go *regex)
+size_t regex_go_group_count(const struct regex_go *regex)
 {
     return pcre2_get_ovector_count(regex->data) - 1;
 }
 
-struct bytes regex_go_name(const struct regex_go *regex, size_t group)
+struct bytes regex_go_group_name(const struct regex_go *regex, size_t group)
 {
     uint32_t count = 0;
     uint32_t size = 0;
@@ -200,7 +200,7 @@ struct bytes regex_go_name(const struct regex_go *regex, size_t group)
 /* ---- searching ------------------------------------------------------------------------------- */
 
 /* Returns the length of the longest prefix of `text` that is valid UTF-8. */
-static size_t sound_len(struct bytes text)
+static size_t valid_utf8_prefix_len(struct bytes text)
 {
     size_t at = 0;
     for (size_t len = 1; at < text.len && len > 0; at += len) {
@@ -213,16 +213,17 @@ static size_t sound_len(struct bytes text)
     return at;
 }
 
-static uint64_t steps_for(struct bytes text, uint64_t steps_per_byte)
+static uint64_t step_budget(struct bytes text, uint64_t steps_per_byte)
 {
     return STEPS_AT_LEAST + steps_per_byte * text.len;
 }
 
-static enum err begin_text(struct regex_go *regex, struct bytes text, uint64_t steps_per_byte)
+static enum err set_search_text(struct regex_go *regex, struct bytes text, uint64_t steps_per_byte)
 {
     buf_recycle(&regex->repaired, REPAIRED_KEPT);
     struct writer out = writer_of(&regex->repaired);
-    for (size_t len; (len = sound_len(text)) < text.len; text = bytes_from(text, len + 1)) {
+    for (size_t len; (len = valid_utf8_prefix_len(text)) < text.len;
+         text = bytes_from(text, len + 1)) {
         write_raw(&out, bytes_of(text.data, len));
         write_raw(&out, BYTES_LITERAL("\xef\xbf\xbd"));
     }
@@ -231,15 +232,15 @@ static enum err begin_text(struct regex_go *regex, struct bytes text, uint64_t s
         text = buf_bytes(&regex->repaired);
     }
     regex->text = text.len > 0 ? text : BYTES_LITERAL("");
-    regex->steps = steps_for(text, steps_per_byte);
+    regex->steps = step_budget(text, steps_per_byte);
     regex->from = 0;
-    regex->is_behind = false;
+    regex->has_previous_match = false;
     return out.err;
 }
 
 /* Replaces the match data with a fresh copy to free memory. PCRE2 keeps the heap of its deepest
  * search in the match data, and a query can have many expressions. */
-static void shed_heap(struct regex_go *regex)
+static void shrink_match_data(struct regex_go *regex)
 {
     pcre2_match_data *data = pcre2_match_data_create_from_pattern(regex->code, regex->memory);
     memcpy(pcre2_get_ovector_pointer(data), pcre2_get_ovector_pointer(regex->data),
@@ -249,7 +250,7 @@ static void shed_heap(struct regex_go *regex)
     regex->has_grown = false;
 }
 
-static int backtrack(struct regex_go *regex, size_t from)
+static int run_backtracking_match(struct regex_go *regex, size_t from)
 {
     if (++regex->searches == SEARCHES_BEFORE_JIT) {
         /* If the system forbids JIT compilation, PCRE2 keeps interpreting the pattern. */
@@ -265,31 +266,31 @@ static int backtrack(struct regex_go *regex, size_t from)
                             PCRE2_NO_UTF_CHECK | PCRE2_NO_JIT, regex->data, regex->context);
     }
     if (regex->has_grown) {
-        shed_heap(regex);
+        shrink_match_data(regex);
     }
     return found;
 }
 
-static int run_automaton(struct regex_go *regex)
+static int run_dfa_match(struct regex_go *regex)
 {
-    if (regex->automaton == NULL && compile_go(regex, true, NULL) != ERR_OK) {
+    if (regex->automaton == NULL && compile_go_pattern(regex, true, NULL) != ERR_OK) {
         return PCRE2_ERROR_CALLOUT;
     }
     int states[AUTOMATON_INTS];
     regex->callout_steps = AUTOMATON_CALLOUT_STEPS;
-    regex->steps = steps_for(regex->text, STEPS_PER_BYTE);
+    regex->steps = step_budget(regex->text, STEPS_PER_BYTE);
     regex->start = regex->at = 0;
     return pcre2_dfa_match(regex->automaton, regex->text.data, regex->text.len, 0,
                            PCRE2_NO_UTF_CHECK | PCRE2_DFA_SHORTEST, regex->data, regex->context,
                            states, AUTOMATON_INTS);
 }
 
-static bool has_given_up(int found)
+static bool is_match_aborted(int found)
 {
     return found < 0 && found != PCRE2_ERROR_NOMATCH;
 }
 
-static enum err too_costly(const struct regex_go *regex, struct err_note *note)
+static enum err report_too_expensive(const struct regex_go *regex, struct err_note *note)
 {
     return err_note_set(note, ERR_TOO_LARGE,
                         "the regular expression `%.*s` is too expensive to match against %zu "
@@ -298,65 +299,68 @@ static enum err too_costly(const struct regex_go *regex, struct err_note *note)
                         (const char *)regex->pattern.data, regex->text.len);
 }
 
-static bool lacks_needle(const struct regex_go *regex, struct bytes text)
+static bool misses_required_literal(const struct regex_go *regex, struct bytes text)
 {
-    struct bytes needle = regex->needles.list[0];
-    return regex->needles.count > 0 &&
-           (text.len < needle.len || memmem(text.data, text.len, needle.data, needle.len) == NULL);
+    struct bytes literal = regex->literals.list[0];
+    return regex->literals.count > 0 &&
+           (text.len < literal.len ||
+            memmem(text.data, text.len, literal.data, literal.len) == NULL);
 }
 
-enum err regex_go_test(struct regex_go *regex, struct bytes text, bool *ret_found,
-                       struct err_note *note)
+enum err regex_go_matches(struct regex_go *regex, struct bytes text, bool *ret_found,
+                          struct err_note *note)
 {
     int found = PCRE2_ERROR_NOMATCH;
-    if (!lacks_needle(regex, text)) {
-        if (begin_text(regex, text, TEST_STEPS_PER_BYTE) != ERR_OK) {
-            return too_costly(regex, note);
+    if (!misses_required_literal(regex, text)) {
+        if (set_search_text(regex, text, TEST_STEPS_PER_BYTE) != ERR_OK) {
+            return report_too_expensive(regex, note);
         }
-        found = backtrack(regex, 0);
-        found = has_given_up(found) ? run_automaton(regex) : found;
+        found = run_backtracking_match(regex, 0);
+        found = is_match_aborted(found) ? run_dfa_match(regex) : found;
         /* Counted repetitions need many automaton states but are cheap to backtrack, so retry with
          * a larger budget. */
-        if (has_given_up(found)) {
-            regex->steps = steps_for(regex->text, STEPS_PER_BYTE);
-            found = backtrack(regex, 0);
+        if (is_match_aborted(found)) {
+            regex->steps = step_budget(regex->text, STEPS_PER_BYTE);
+            found = run_backtracking_match(regex, 0);
         }
         buf_recycle(&regex->repaired, REPAIRED_KEPT);
     }
-    if (has_given_up(found)) {
-        return too_costly(regex, note);
+    if (is_match_aborted(found)) {
+        return report_too_expensive(regex, note);
     }
     *ret_found = found >= 0;
     return ERR_OK;
 }
 
-enum err regex_go_first(struct regex_go *regex, struct bytes text, bool *ret_found,
-                        struct err_note *note)
+enum err regex_go_find_first(struct regex_go *regex, struct bytes text, bool *ret_found,
+                             struct err_note *note)
 {
-    if (begin_text(regex, text, STEPS_PER_BYTE) != ERR_OK) {
-        return too_costly(regex, note);
+    if (set_search_text(regex, text, STEPS_PER_BYTE) != ERR_OK) {
+        return report_too_expensive(regex, note);
     }
-    return regex_go_next(regex, ret_found, note);
+    return regex_go_find_next(regex, ret_found, note);
 }
 
-enum err regex_go_next(struct regex_go *regex, bool *ret_found, struct err_note *note)
+enum err regex_go_find_next(struct regex_go *regex, bool *ret_found, struct err_note *note)
 {
     struct bytes rest = bytes_from(regex->text, regex->from);
-    int found = lacks_needle(regex, rest) ? PCRE2_ERROR_NOMATCH : backtrack(regex, regex->from);
-    if (found >= 0 && regex->is_behind &&
+    int found = misses_required_literal(regex, rest) ? PCRE2_ERROR_NOMATCH
+                                                     : run_backtracking_match(regex, regex->from);
+    if (found >= 0 && regex->has_previous_match &&
         pcre2_get_ovector_pointer(regex->data)[1] == regex->from) {
         /* An empty match directly after the previous match is skipped. */
         size_t letter = rest.len == 0 ? 0 : rest.data[0] < 0x80 ? 1 : text_letter_len(rest);
-        found = letter == 0 ? PCRE2_ERROR_NOMATCH : backtrack(regex, regex->from + letter);
+        found =
+            letter == 0 ? PCRE2_ERROR_NOMATCH : run_backtracking_match(regex, regex->from + letter);
     }
-    if (has_given_up(found) && run_automaton(regex) != PCRE2_ERROR_NOMATCH) {
-        return too_costly(regex, note);
+    if (is_match_aborted(found) && run_dfa_match(regex) != PCRE2_ERROR_NOMATCH) {
+        return report_too_expensive(regex, note);
     }
     const size_t *at = pcre2_get_ovector_pointer(regex->data);
     regex->groups = found > 0 ? (size_t)found : 0;
-    regex->passed = found > 0 ? bytes_of(rest.data, at[0] - regex->from) : rest;
+    regex->skipped = found > 0 ? bytes_of(rest.data, at[0] - regex->from) : rest;
     regex->from = found > 0 ? at[1] : regex->text.len;
-    regex->is_behind = true;
+    regex->has_previous_match = true;
     *ret_found = found > 0;
     return ERR_OK;
 }
@@ -369,7 +373,7 @@ struct bytes regex_go_group(const struct regex_go *regex, size_t group)
                   : bytes_of(NULL, 0);
 }
 
-static struct bytes group_called(const struct regex_go *regex, struct bytes name)
+static struct bytes group_by_name_or_number(const struct regex_go *regex, struct bytes name)
 {
     uint64_t group = UINT64_MAX;
     char copy[GROUP_NAME_MAX + 1];
@@ -401,10 +405,10 @@ struct bytes regex_go_expand(const struct regex_go *regex, struct bytes *replace
         return BYTES_LITERAL("$");
     }
     *replacement = bytes_from(text, end + brace);
-    return group_called(regex, bytes_of(text.data + start, end - start));
+    return group_by_name_or_number(regex, bytes_of(text.data + start, end - start));
 }
 
-struct bytes regex_go_passed(const struct regex_go *regex)
+struct bytes regex_go_skipped_text(const struct regex_go *regex)
 {
-    return regex->passed;
+    return regex->skipped;
 }

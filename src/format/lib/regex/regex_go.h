@@ -18,7 +18,7 @@
 
 enum {
     REGEX_GO_PATTERN_MAX = 16 * 1024, /* maximum pattern length in bytes */
-    REGEX_GO_NEEDLES_MAX = 4
+    REGEX_GO_LITERALS_MAX = 4
 };
 
 enum regex_go_mode {
@@ -35,25 +35,27 @@ ERR_CHECKED enum err regex_go_new(struct bytes pattern, enum regex_go_mode mode,
                                   struct regex_go **ret_regex, struct err_note *note);
 /* Frees the expression. Accepts NULL. */
 void regex_go_free(struct regex_go *regex);
-/* Sets `*ret_needles` to literal substrings that every match contains, and returns their number.
+/* Sets `*ret_literals` to literal substrings that every match contains, and returns their number.
  * They are borrowed from `regex`. */
-size_t regex_go_needles(const struct regex_go *regex, const struct bytes **ret_needles);
+size_t regex_go_required_literals(const struct regex_go *regex, const struct bytes **ret_literals);
 /* Returns the number of capture groups. Groups are numbered from 1. */
-size_t regex_go_groups(const struct regex_go *regex);
+size_t regex_go_group_count(const struct regex_go *regex);
 /* Returns the name of a capture group, borrowed from `regex`, or an empty slice if the group has no
  * name. */
-struct bytes regex_go_name(const struct regex_go *regex, size_t group);
+struct bytes regex_go_group_name(const struct regex_go *regex, size_t group);
 
 /* Sets `*ret_found` to whether the expression matches `text`. Returns ERR_TOO_LARGE with a note if
  * the search exceeds its cost limit. */
-ERR_CHECKED enum err regex_go_test(struct regex_go *regex, struct bytes text, bool *ret_found,
-                                   struct err_note *note);
-/* regex_go_first finds the first match in `text`, and regex_go_next finds each following match. The
- * text must stay valid meanwhile. Both return ERR_TOO_LARGE with a note if the search exceeds its
- * cost limit, or if only the fallback automaton finds a match, since it cannot capture groups. */
-ERR_CHECKED enum err regex_go_first(struct regex_go *regex, struct bytes text, bool *ret_found,
-                                    struct err_note *note);
-ERR_CHECKED enum err regex_go_next(struct regex_go *regex, bool *ret_found, struct err_note *note);
+ERR_CHECKED enum err regex_go_matches(struct regex_go *regex, struct bytes text, bool *ret_found,
+                                      struct err_note *note);
+/* regex_go_find_first finds the first match in `text`, and regex_go_find_next finds each following
+ * match. The text must stay valid meanwhile. Both return ERR_TOO_LARGE with a note if the search
+ * exceeds its cost limit, or if only the fallback automaton finds a match, since it cannot capture
+ * groups. */
+ERR_CHECKED enum err regex_go_find_first(struct regex_go *regex, struct bytes text, bool *ret_found,
+                                         struct err_note *note);
+ERR_CHECKED enum err regex_go_find_next(struct regex_go *regex, bool *ret_found,
+                                        struct err_note *note);
 /* Returns the text that a group captured in the current match; group 0 is the whole match. Returns
  * an empty slice if there is no such group. The result, like that of regex_go_expand, is valid
  * until another text is searched. */
@@ -64,6 +66,6 @@ struct bytes regex_go_group(const struct regex_go *regex, size_t group);
 struct bytes regex_go_expand(const struct regex_go *regex, struct bytes *replacement);
 /* Returns the text that the last search skipped before its match, or all remaining text if it found
  * no match. */
-struct bytes regex_go_passed(const struct regex_go *regex);
+struct bytes regex_go_skipped_text(const struct regex_go *regex);
 
 #endif

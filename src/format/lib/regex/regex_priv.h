@@ -6,9 +6,9 @@
 #include "regex/regex_go.h"
 
 /* Literal substrings that every match of an expression contains. */
-struct regex_needles {
-    struct buf letters;
-    struct bytes list[REGEX_GO_NEEDLES_MAX]; /* slices of `text`, longest first */
+struct regex_required_literals {
+    struct buf text;
+    struct bytes list[REGEX_GO_LITERALS_MAX]; /* slices of `text`, longest first */
     size_t count;
 };
 
@@ -19,6 +19,7 @@ struct regex_needles {
  * `literals` may be NULL. Otherwise it must be zeroed, and the caller frees its `text` buffer.
  * Returns ERR_BAD_INPUT with a note if the pattern is invalid. */
 ERR_CHECKED enum err regex_translate(struct bytes pattern, bool for_automaton, struct buf *to,
-                                     struct regex_needles *needles, struct err_note *note);
+                                     struct regex_required_literals *literals,
+                                     struct err_note *note);
 
 #endif

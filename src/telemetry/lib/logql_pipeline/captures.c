@@ -136,7 +136,7 @@ static bool run_regexp(const struct pipeline_step *step, struct line_fields *fie
 {
     const struct named_groups *groups = step->data;
     bool found = false;
-    fields->err = regex_go_first(groups->regex, fields->text, &found, fields->note);
+    fields->err = regex_go_find_first(groups->regex, fields->text, &found, fields->note);
     for (size_t i = 0; found && i < step->count; i++) {
         set_captured(fields, groups->fields[i], regex_go_group(groups->regex, i + 1));
     }
@@ -146,7 +146,7 @@ static bool run_regexp(const struct pipeline_step *step, struct line_fields *fie
 void prepare_regexp_step(struct pipeline_plan *plan, struct pipeline_step *step)
 {
     struct regex_go *regex = plan_compile_regex(plan, step->stage->text, REGEX_GO_PLAIN);
-    step->count = regex == NULL ? 0 : regex_go_groups(regex);
+    step->count = regex == NULL ? 0 : regex_go_group_count(regex);
     struct named_groups *groups =
         plan_alloc(plan, sizeof(*groups) + step->count * sizeof(uint16_t));
     groups->regex = regex;
@@ -155,7 +155,7 @@ void prepare_regexp_step(struct pipeline_plan *plan, struct pipeline_step *step)
     plan->labels_are_made = true;
     bool has_name = false;
     for (size_t i = 0; i < step->count; i++) {
-        struct bytes name = regex_go_name(regex, i + 1);
+        struct bytes name = regex_go_group_name(regex, i + 1);
         groups->fields[i] = name.len > 0 ? plan_declare_field(plan, name) : FIELD_NONE;
         has_name |= name.len > 0;
         if (name.len > 0 && !label_name_is_valid(name)) {

@@ -12,7 +12,7 @@ static bool regex_matches_text(struct regex_go *regex, struct bytes text,
 {
     bool found = false;
     if (fields_may_continue(fields)) {
-        fields->err = regex_go_test(regex, text, &found, fields->note);
+        fields->err = regex_go_matches(regex, text, &found, fields->note);
     }
     return found;
 }
@@ -82,7 +82,8 @@ void prepare_line_filter_step(struct pipeline_plan *plan, struct pipeline_step *
             each->addresses = address_range_compile(plan, one->text);
         } else if (stage->kind == LOGQL_MATCHES) {
             each->regex = plan_compile_regex(plan, one->text, REGEX_GO_ANYWHERE);
-            needle_count = each->regex == NULL ? 0 : regex_go_needles(each->regex, &needles);
+            needle_count =
+                each->regex == NULL ? 0 : regex_go_required_literals(each->regex, &needles);
         } else if (stage->kind == LOGQL_PATTERN_FILTER) {
             each->pattern = pattern_compile_filter(plan, one->text, is_needed);
         } else {

@@ -275,9 +275,9 @@ static struct template_value call_regex(struct template_call *call)
     struct text_builder out = {.fields = fields};
     int64_t count = 0;
     for (bool found = true; found && fields->err == ERR_OK; count += found) {
-        fields->err = count == 0 ? regex_go_first(call->regex, text, &found, fields->note)
-                                 : regex_go_next(call->regex, &found, fields->note);
-        text_builder_add(&out, regex_go_passed(call->regex));
+        fields->err = count == 0 ? regex_go_find_first(call->regex, text, &found, fields->note)
+                                 : regex_go_find_next(call->regex, &found, fields->note);
+        text_builder_add(&out, regex_go_skipped_text(call->regex));
         if ((uint64_t)count * new.len > FIELDS_ARENA_MAX) {
             /* references to empty groups cost time but produce no output, so they need this
              * separate limit */

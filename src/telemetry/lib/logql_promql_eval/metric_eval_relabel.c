@@ -44,7 +44,7 @@ static bool write_replaced_label(struct metric_evaluation *evaluation, const str
     const struct ql_string_operand *replacement = expr->texts->next;
     struct bytes source = labels_get(labels, replacement->next->text);
     bool fits = false;
-    if (regex_go_first(regex, source, &fits, NULL) != ERR_OK) {
+    if (regex_go_find_first(regex, source, &fits, NULL) != ERR_OK) {
         metric_eval_fail(evaluation,
                          "the regular expression of label_replace is too expensive; simplify it",
                          &(struct interned_labels){.labels = labels});

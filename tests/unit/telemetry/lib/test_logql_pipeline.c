@@ -547,7 +547,7 @@ static void expressions_mean_what_they_do_in_go(void **state)
         for (size_t k = 0; k < 40; k++) {
             bool found = false;
             struct bytes text = bytes_of_str(rows[i][1 + k % 2]);
-            assert_int_equal(regex_go_test(regex, text, &found, NULL), ERR_OK);
+            assert_int_equal(regex_go_matches(regex, text, &found, NULL), ERR_OK);
             if (found != (k % 2 == 0)) {
                 fail_msg("%s on %.*s", rows[i][0], BYTES_PRINT(text));
             }
