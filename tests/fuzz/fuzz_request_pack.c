@@ -16,8 +16,8 @@ static void read_pack(const struct request_pack *pack, uint8_t *room)
     request_cursor_init(&cursor, pack);
     for (uint32_t i = 0; request_cursor_next(&cursor); i++) {
         const size_t len = request_line_render(&cursor.entry, room).len;
-        CHECK(len <= REQUEST_LINE_BYTES_MAX && len == request_line_bytes(&cursor.entry));
-        CHECK(i < pack->count && request_line_shape(&cursor.entry) < REQUEST_SHAPES);
+        CHECK(len <= REQUEST_LINE_BYTES_MAX && len == request_line_json_size(&cursor.entry));
+        CHECK(i < pack->count && request_line_optional_fields(&cursor.entry) < REQUEST_SHAPES);
         if ((i + pack->time_ms) % 2 == 0) {
             request_packer_add(&packer, &cursor.entry);
         }

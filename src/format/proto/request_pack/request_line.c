@@ -68,7 +68,7 @@ static uint8_t *put_number(uint8_t *at, uint64_t value)
     return end;
 }
 
-static uint8_t *put_id(uint8_t *at, const uint8_t *id, size_t size)
+static uint8_t *put_hex_id(uint8_t *at, const uint8_t *id, size_t size)
 {
     request_id_to_hex(id, size, at);
     return at + 2 * size;
@@ -82,25 +82,25 @@ static uint8_t *put_time_and_ids(uint8_t *at, const struct request_entry *entry)
     at = put_bytes(PUT(at, "{\"time\":\""), bytes_of(stamp, sizeof(stamp) - 1));
     at = PUT(at, "\",\"request_id\":\"");
     at = (entry->flags & REQUEST_ID_IS_TRACE_ID) != 0
-             ? put_id(at, entry->trace_id, REQUEST_TRACE_ID_BYTES)
+             ? put_hex_id(at, entry->trace_id, REQUEST_TRACE_ID_BYTES)
              : put_bytes(at, entry->texts[REQUEST_ID]);
     at = PUT(at, "\",\"trace_id\":\"");
-    at = has_trace ? put_id(at, entry->trace_id, REQUEST_TRACE_ID_BYTES) : at;
+    at = has_trace ? put_hex_id(at, entry->trace_id, REQUEST_TRACE_ID_BYTES) : at;
     at = PUT(at, "\",\"span_id\":\"");
-    at = has_trace ? put_id(at, entry->span_id, REQUEST_SPAN_ID_BYTES) : at;
+    at = has_trace ? put_hex_id(at, entry->span_id, REQUEST_SPAN_ID_BYTES) : at;
     if ((entry->flags & REQUEST_HAS_PARENT) != 0) {
-        at = put_id(PUT(at, "\",\"parent_id\":\""), entry->parent_id, REQUEST_SPAN_ID_BYTES);
+        at = put_hex_id(PUT(at, "\",\"parent_id\":\""), entry->parent_id, REQUEST_SPAN_ID_BYTES);
     }
     return (entry->flags & REQUEST_IS_SAMPLED) != 0 ? PUT(at, "\",\"sampled\":true")
                                                     : PUT(at, "\",\"sampled\":false");
 }
 
 struct bytes request_line_render(const struct request_entry *entry,
-                                 uint8_t room[REQUEST_LINE_BYTES_MAX])
+                                 uint8_t buffer[REQUEST_LINE_BYTES_MAX])
 {
     const struct bytes *texts = entry->texts;
     const uint64_t *numbers = entry->numbers;
-    uint8_t *at = put_time_and_ids(room, entry);
+    uint8_t *at = put_time_and_ids(buffer, entry);
     at = put_bytes(PUT(at, ",\"client\":\""), texts[REQUEST_CLIENT]);
     at = put_bytes(PUT(at, "\",\"method\":\""), texts[REQUEST_METHOD]);
     at = put_bytes(PUT(at, "\",\"host\":\""), texts[REQUEST_HOST]);
@@ -126,10 +126,10 @@ struct bytes request_line_render(const struct request_entry *entry,
     at = put_number(PUT(at, ",\"upstream_us\":"), numbers[REQUEST_UPSTREAM_US]);
     at = put_number(PUT(at, ",\"bytes_in\":"), numbers[REQUEST_BYTES_IN]);
     at = put_number(PUT(at, ",\"bytes_out\":"), numbers[REQUEST_BYTES_OUT]);
-    return bytes_of(room, (size_t)(PUT(at, "}") - room));
+    return bytes_of(buffer, (size_t)(PUT(at, "}") - buffer));
 }
 
-size_t request_line_bytes(const struct request_entry *entry)
+size_t request_line_json_size(const struct request_entry *entry)
 {
     const struct bytes *texts = entry->texts;
     const unsigned flags = entry->flags;
@@ -152,7 +152,7 @@ size_t request_line_bytes(const struct request_entry *entry)
     return size + (texts[REQUEST_BREAKER].len > 0 ? LEN(",\"breaker\":\"\"") : 0);
 }
 
-unsigned request_line_shape(const struct request_entry *entry)
+unsigned request_line_optional_fields(const struct request_entry *entry)
 {
     return (entry->flags & (REQUEST_HAS_PARENT | REQUEST_IS_SAMPLED | REQUEST_HAS_GRPC_STATUS)) |
            (entry->texts[REQUEST_SUBJECT].len > 0 ? 1 : 0) |

@@ -7,7 +7,7 @@
 
 #include "bytes/bytes.h"
 
-enum request_text {
+enum request_text_field {
     REQUEST_ID,
     REQUEST_CLIENT,
     REQUEST_METHOD,
@@ -22,7 +22,7 @@ enum request_text {
     REQUEST_TEXTS
 };
 
-enum request_number {
+enum request_number_field {
     REQUEST_STATUS,
     REQUEST_GRPC_STATUS, /* left out of the line without REQUEST_HAS_GRPC_STATUS */
     REQUEST_ATTEMPTS,
@@ -68,11 +68,11 @@ void request_id_to_hex(const uint8_t *id, size_t size, uint8_t *digits);
 
 /* Writes the entry's line, without a line feed, to `buffer`, and returns the line. */
 struct bytes request_line_render(const struct request_entry *entry,
-                                 uint8_t room[REQUEST_LINE_BYTES_MAX]);
+                                 uint8_t buffer[REQUEST_LINE_BYTES_MAX]);
 /* Returns the length of the entry's line without rendering it. */
-size_t request_line_bytes(const struct request_entry *entry);
+size_t request_line_json_size(const struct request_entry *entry);
 /* Returns a number below REQUEST_SHAPES. Lines with the same number differ only in the values of
  * their strings and numbers. */
-unsigned request_line_shape(const struct request_entry *entry);
+unsigned request_line_optional_fields(const struct request_entry *entry);
 
 #endif

@@ -42,7 +42,7 @@ static inline bool is_same_text(struct bytes a, struct bytes b)
 }
 
 /* Counts one more entry in the last pack, or starts a pack if that is not possible. */
-static void count_entry(struct request_packer *packer, uint64_t time_ms)
+static void count_entry_in_pack(struct request_packer *packer, uint64_t time_ms)
 {
     uint8_t *pack = packer->pack;
     if (pack != NULL && get_u64(pack + AT_TIME) == time_ms &&
@@ -58,7 +58,7 @@ static void count_entry(struct request_packer *packer, uint64_t time_ms)
 
 void request_packer_add(struct request_packer *packer, const struct request_entry *entry)
 {
-    count_entry(packer, entry->time_ms);
+    count_entry_in_pack(packer, entry->time_ms);
     uint8_t *at = packer->end + sizeof(uint16_t);
     if ((entry->flags & REQUEST_HAS_TRACE) != 0) {
         memcpy(at, entry->trace_id, REQUEST_TRACE_ID_BYTES);
@@ -90,7 +90,7 @@ void request_packer_add(struct request_packer *packer, const struct request_entr
     put_u16(packer->end, (uint16_t)(changed | entry->flags << REQUEST_TEXTS));
     put_u32(pack + AT_SIZE, (uint32_t)(at - pack));
     put_u32(pack + AT_LINE_BYTES,
-            get_u32(pack + AT_LINE_BYTES) + (uint32_t)request_line_bytes(entry));
+            get_u32(pack + AT_LINE_BYTES) + (uint32_t)request_line_json_size(entry));
     packer->end = at;
 }
 
@@ -123,7 +123,7 @@ void request_cursor_init(struct request_cursor *cursor, const struct request_pac
 }
 
 /* Reads a varint, with an inline path for the values below 16,384. */
-static inline uint64_t take_varint(struct reader *from)
+static inline uint64_t read_short_varint(struct reader *from)
 {
     const uint8_t *at = from->at;
     if (reader_left(from) < 2 || (at[0] & at[1]) >= 0x80) {
@@ -137,7 +137,7 @@ static inline uint64_t take_varint(struct reader *from)
     return (at[0] & 0x7fu) | (unsigned)at[1] << 7;
 }
 
-static inline void take_id(struct reader *from, uint8_t *id, size_t size)
+static inline void read_id(struct reader *from, uint8_t *id, size_t size)
 {
     const uint8_t *stored = reader_take(from, size);
     if (stored != NULL) {
@@ -156,13 +156,13 @@ bool request_cursor_next(struct request_cursor *cursor)
     cursor->changed = bits & CHANGED_MASK;
     entry->flags = bits >> REQUEST_TEXTS;
     if ((entry->flags & REQUEST_HAS_TRACE) != 0) {
-        take_id(from, entry->trace_id, REQUEST_TRACE_ID_BYTES);
-        take_id(from, entry->span_id, REQUEST_SPAN_ID_BYTES);
+        read_id(from, entry->trace_id, REQUEST_TRACE_ID_BYTES);
+        read_id(from, entry->span_id, REQUEST_SPAN_ID_BYTES);
     } else if ((entry->flags & REQUEST_ID_IS_TRACE_ID) != 0) {
         return false;
     }
     if ((entry->flags & REQUEST_HAS_PARENT) != 0) {
-        take_id(from, entry->parent_id, REQUEST_SPAN_ID_BYTES);
+        read_id(from, entry->parent_id, REQUEST_SPAN_ID_BYTES);
     }
     for (unsigned rest = cursor->changed; rest != 0; rest &= rest - 1) {
         struct bytes *text = &entry->texts[__builtin_ctz(rest)];
@@ -171,7 +171,7 @@ bool request_cursor_next(struct request_cursor *cursor)
         cursor->text_bytes += text->len;
     }
     for (size_t i = 0; i < REQUEST_NUMBERS; i++) {
-        entry->numbers[i] = take_varint(from);
+        entry->numbers[i] = read_short_varint(from);
     }
     if (!reader_ok(from) || cursor->text_bytes > REQUEST_TEXTS_BYTES_MAX) {
         return false;
@@ -180,7 +180,7 @@ bool request_cursor_next(struct request_cursor *cursor)
     return true;
 }
 
-bool request_cursor_ok(const struct request_cursor *cursor)
+bool request_cursor_is_complete(const struct request_cursor *cursor)
 {
     return cursor->left == 0 && reader_left(&cursor->from) == 0;
 }

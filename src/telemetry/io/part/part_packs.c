@@ -121,13 +121,13 @@ void part_pack_index(const struct log_entry *line, struct part_templates *templa
     CHECK(part_parse_pack(line, &pack));
     request_cursor_init(&cursor, &pack);
     while (request_cursor_next(&cursor)) {
-        struct part_stream_stats **counts = &of_shape[request_line_shape(&cursor.entry)];
+        struct part_stream_stats **counts = &of_shape[request_line_optional_fields(&cursor.entry)];
         struct log_entry entry = {.time = line->time};
         if (*counts == NULL) {
             entry.text = request_line_render(&cursor.entry, scratch);
             *counts = part_templates_add(templates, &entry);
         } else {
-            entry.text.len = request_line_bytes(&cursor.entry);
+            entry.text.len = request_line_json_size(&cursor.entry);
             part_stream_count_line(*counts, &entry);
         }
         if (values != NULL) {
@@ -169,13 +169,13 @@ enum err part_pack_deliver(struct part_reader *reader, struct part_scan *scan,
     struct request_cursor cursor;
     for (request_cursor_init(&cursor, &pack); request_cursor_next(&cursor); line.order++) {
         line.line.text = has_text ? request_line_render(&cursor.entry, scratch)
-                                  : bytes_of(NULL, request_line_bytes(&cursor.entry));
+                                  : bytes_of(NULL, request_line_json_size(&cursor.entry));
         struct part_hint_matcher matcher;
         if (part_matcher_init(&matcher, scan, line.line.text) &&
             part_matcher_accepts(&matcher, &line)) {
             TRY(scan->line(scan, &line));
         }
     }
-    *ret_is_malformed |= !request_cursor_ok(&cursor);
+    *ret_is_malformed |= !request_cursor_is_complete(&cursor);
     return ERR_OK;
 }

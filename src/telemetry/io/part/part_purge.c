@@ -137,7 +137,7 @@ static enum err rebuild_pack(struct segment_rebuild *self, const struct part_lin
         }
     }
     *text = bytes_of(self->pack, (size_t)(packer.end - self->pack));
-    return request_cursor_ok(&cursor) ? ERR_OK : ERR_CORRUPT;
+    return request_cursor_is_complete(&cursor) ? ERR_OK : ERR_CORRUPT;
 }
 
 static enum err write_rebuilt_line(struct part_scan *scan, const struct part_line *line)
