@@ -5,7 +5,7 @@
 
 #define REQUIRES "requires feature version %u, but the cluster is at %u: see \"flotilla status\""
 
-enum cause {
+enum unsupported_cause {
     CAUSE_FIELD, /* the field itself is newer */
     CAUSE_VALUE, /* `was_fault` rejects a value */
     CAUSE_ITEMS,
@@ -15,68 +15,73 @@ enum cause {
     CAUSE_ROW_SIZE
 };
 
-struct finding {
+struct unsupported_field {
     const struct shape_field *field; /* NULL if the row is supported */
-    enum cause cause;
+    enum unsupported_cause cause;
 };
 
-static struct finding find_in_row(const struct shape *shape, struct bytes row, uint32_t level);
+static struct unsupported_field find_unsupported_in_row(const struct shape *shape, struct bytes row,
+                                                        uint32_t level);
 
-static bool exceeds(uint64_t value, uint64_t old_limit, uint32_t level)
+static bool exceeds_old_limit(uint64_t value, uint64_t old_limit, uint32_t level)
 {
     return level < SHAPE_LARGE_LEVEL && old_limit > 0 && value > old_limit;
 }
 
 /* Reads and checks the next item of a TEXTS or MAP field. */
-static struct finding find_in_item(const struct shape_field *field, struct reader *r,
-                                   uint32_t level)
+static struct unsupported_field find_unsupported_in_item(const struct shape_field *field,
+                                                         struct reader *r, uint32_t level)
 {
     struct bytes text = read_blob(r, reader_left(r));
     if (field->level > level && field->was_fault(text) != NULL) {
-        return (struct finding){field, CAUSE_VALUE};
+        return (struct unsupported_field){field, CAUSE_VALUE};
     }
-    if (exceeds(text.len, field->was_key_bytes, level)) {
-        return (struct finding){field, CAUSE_KEY_LENGTH};
+    if (exceeds_old_limit(text.len, field->was_key_bytes, level)) {
+        return (struct unsupported_field){field, CAUSE_KEY_LENGTH};
     }
     if (field->kind == SHAPE_MAP && field->of != SHAPE_TEXT && field->of != SHAPE_PART) {
-        return (struct finding){exceeds(read_varint(r), field->was_most, level) ? field : NULL,
-                                CAUSE_NUMBER};
+        return (struct unsupported_field){
+            exceeds_old_limit(read_varint(r), field->was_most, level) ? field : NULL, CAUSE_NUMBER};
     }
     text = field->kind == SHAPE_MAP ? read_blob(r, reader_left(r)) : text;
     if (field->kind == SHAPE_MAP && field->of == SHAPE_PART) {
-        return find_in_row(field->part, text, level);
+        return find_unsupported_in_row(field->part, text, level);
     }
-    return (struct finding){exceeds(text.len, field->was_most, level) ? field : NULL, CAUSE_LENGTH};
+    return (struct unsupported_field){
+        exceeds_old_limit(text.len, field->was_most, level) ? field : NULL, CAUSE_LENGTH};
 }
 
-static struct finding find_in_field(const struct shape_field *field, struct bytes value,
-                                    uint32_t level)
+static struct unsupported_field find_unsupported_in_field(const struct shape_field *field,
+                                                          struct bytes value, uint32_t level)
 {
     struct reader r = reader_of(value);
-    struct finding found = {NULL, CAUSE_FIELD};
+    struct unsupported_field found = {NULL, CAUSE_FIELD};
     if (field->level > level && field->was_fault == NULL) {
-        return (struct finding){field, CAUSE_FIELD};
+        return (struct unsupported_field){field, CAUSE_FIELD};
     }
     switch (field->kind) {
     case SHAPE_PART:
-        return find_in_row(field->part, value, level);
+        return find_unsupported_in_row(field->part, value, level);
     case SHAPE_TEXT:
-        return (struct finding){exceeds(value.len, field->was_most, level) ? field : NULL,
-                                CAUSE_LENGTH};
+        return (struct unsupported_field){
+            exceeds_old_limit(value.len, field->was_most, level) ? field : NULL, CAUSE_LENGTH};
     case SHAPE_TEXTS:
     case SHAPE_MAP:
         for (uint32_t count = 1; found.field == NULL && reader_left(&r) > 0; count++) {
-            found = exceeds(count, field->was_items, level) ? (struct finding){field, CAUSE_ITEMS}
-                                                            : find_in_item(field, &r, level);
+            found = exceeds_old_limit(count, field->was_items, level)
+                        ? (struct unsupported_field){field, CAUSE_ITEMS}
+                        : find_unsupported_in_item(field, &r, level);
         }
         return found;
     default:
-        return (struct finding){exceeds(read_varint(&r), field->was_most, level) ? field : NULL,
-                                CAUSE_NUMBER};
+        return (struct unsupported_field){
+            exceeds_old_limit(read_varint(&r), field->was_most, level) ? field : NULL,
+            CAUSE_NUMBER};
     }
 }
 
-static struct finding find_in_row(const struct shape *shape, struct bytes row, uint32_t level)
+static struct unsupported_field find_unsupported_in_row(const struct shape *shape, struct bytes row,
+                                                        uint32_t level)
 {
     const struct shape_field *field = NULL;
     const struct shape_field *largest = NULL;
@@ -84,7 +89,7 @@ static struct finding find_in_row(const struct shape *shape, struct bytes row, u
     struct bytes value;
     struct reader r = reader_of(row);
     while (shape_next(shape, &r, &field, &value)) {
-        const struct finding found = find_in_field(field, value, level);
+        const struct unsupported_field found = find_unsupported_in_field(field, value, level);
         if (found.field != NULL) {
             return found;
         }
@@ -93,19 +98,19 @@ static struct finding find_in_row(const struct shape *shape, struct bytes row, u
             largest_len = value.len;
         }
     }
-    return (struct finding){exceeds(row.len, SHAPE_WAS_BYTES_MAX, level) ? largest : NULL,
-                            CAUSE_ROW_SIZE};
+    return (struct unsupported_field){
+        exceeds_old_limit(row.len, SHAPE_WAS_BYTES_MAX, level) ? largest : NULL, CAUSE_ROW_SIZE};
 }
 
 const struct shape_field *shape_newer(const struct shape *shape, struct bytes row, uint32_t level)
 {
-    return find_in_row(shape, row, level).field;
+    return find_unsupported_in_row(shape, row, level).field;
 }
 
 enum err shape_check_level(const struct shape *shape, struct bytes row, uint32_t level,
                            struct err_note *note)
 {
-    const struct finding found = find_in_row(shape, row, level);
+    const struct unsupported_field found = find_unsupported_in_row(shape, row, level);
     if (found.field == NULL) {
         return ERR_OK;
     }

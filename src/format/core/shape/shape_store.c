@@ -1,7 +1,7 @@
 /* Serializes configuration structs into rows, as described by their schemas (shape.h). */
 #include "shape/shape.h"
 
-static uint64_t number_in(const struct shape_field *field, const void *from)
+static uint64_t numeric_field_value(const struct shape_field *field, const void *from)
 {
     switch (field->kind) {
     case SHAPE_FLAG:
@@ -17,8 +17,8 @@ static uint64_t number_in(const struct shape_field *field, const void *from)
     }
 }
 
-static void store_items(const struct shape_field *field, const struct shape_list *list,
-                        struct writer *w)
+static void encode_list_items(const struct shape_field *field, const struct shape_list *list,
+                              struct writer *w)
 {
     for (uint32_t i = 0; i < list->count; i++) {
         write_blob(w, list->at[i].name);
@@ -30,15 +30,16 @@ static void store_items(const struct shape_field *field, const struct shape_list
     }
 }
 
-static void store_value(const struct shape_field *field, const uint8_t *object, struct writer *w)
+static void encode_field_value(const struct shape_field *field, const uint8_t *object,
+                               struct writer *w)
 {
     const void *from = object + field->at;
     if (field->kind == SHAPE_TEXT) {
         write_raw(w, *(const struct bytes *)from);
     } else if (field->kind == SHAPE_TEXTS || field->kind == SHAPE_MAP) {
-        store_items(field, from, w);
-    } else if (field->kind != SHAPE_PART && shape_fits(field, number_in(field, from))) {
-        write_varint(w, number_in(field, from));
+        encode_list_items(field, from, w);
+    } else if (field->kind != SHAPE_PART && shape_fits(field, numeric_field_value(field, from))) {
+        write_varint(w, numeric_field_value(field, from));
     } else if (field->kind == SHAPE_PART && w->err == ERR_OK &&
                (field->given == 0 || *(const bool *)(object + field->given))) {
         w->err = shape_store(field->part, from, w->to);
@@ -47,7 +48,7 @@ static void store_value(const struct shape_field *field, const uint8_t *object, 
 
 /* True if a value of `len` bytes must be stored. An empty list of strings is stored too, because it
  * may override a non-empty default. */
-static bool says_something(const struct shape_field *field, size_t len)
+static bool must_store_value(const struct shape_field *field, size_t len)
 {
     return len > 0 || field->kind == SHAPE_TEXTS;
 }
@@ -82,9 +83,9 @@ enum err shape_store(const struct shape *shape, const void *object, struct buf *
     for (size_t i = 0; i < shape->count && w.err == ERR_OK; i++) {
         const size_t begin = to->len;
         const size_t value = shape_field_begin(&shape->fields[i], &w);
-        store_value(&shape->fields[i], object, &w);
+        encode_field_value(&shape->fields[i], object, &w);
         shape_field_end(value, &w);
-        to->len = says_something(&shape->fields[i], to->len - value) ? to->len : begin;
+        to->len = must_store_value(&shape->fields[i], to->len - value) ? to->len : begin;
     }
     return w.err;
 }
