@@ -402,7 +402,7 @@ static const struct shape_field FIELDS[] = {
     {THIRD(, protocol, 70, CHOICE), .names = PROTOCOL_NAMES},
     {THIRD(, auth, 80, TEXT), .form = SHAPE_LOWER, .fault = route_id_fault},
     {THIRD(, timezone_rules, MANIFEST_RULES_FIELD, TEXT), .most = TIMEZONE_RULES_MAX,
-     .fault = timezone_fault},
+     .fault = timezone_validation_error},
 };
 /* clang-format on */
 

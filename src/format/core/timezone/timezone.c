@@ -16,7 +16,7 @@ enum {
 
 /* A yearly change of the offset, at local time `time_s` on a weekday such as the last Sunday of
  * March. */
-struct zone_change {
+struct dst_transition {
     int64_t month;   /* 1 to 12 */
     int64_t week;    /* 1 to 4, or 5 for the last */
     int64_t weekday; /* 0 is Sunday */
@@ -24,10 +24,10 @@ struct zone_change {
 };
 
 /* A parsed TZ string. Index 0 is standard time and index 1 is daylight saving time. */
-struct zone_rule {
+struct posix_tz_rule {
     bool has_changes;
     int64_t offset_s[2];
-    struct zone_change end[2];
+    struct dst_transition end[2];
 };
 
 static bool skip_zone_byte(struct reader *r, uint8_t byte)
@@ -35,7 +35,7 @@ static bool skip_zone_byte(struct reader *r, uint8_t byte)
     return reader_left(r) > 0 && *r->at == byte && reader_take(r, 1) != NULL;
 }
 
-static void require_zone(struct reader *r, bool condition)
+static void fail_reader_unless(struct reader *r, bool condition)
 {
     (void)reader_take(r, condition ? 0 : SIZE_MAX);
 }
@@ -48,11 +48,11 @@ static bool is_at_zone_digit(const struct reader *r)
 static int64_t read_zone_number(struct reader *r, int64_t least, int64_t most)
 {
     int64_t number = 0;
-    require_zone(r, is_at_zone_digit(r));
+    fail_reader_unless(r, is_at_zone_digit(r));
     while (is_at_zone_digit(r) && number <= most) {
         number = number * 10 + (read_u8(r) - '0');
     }
-    require_zone(r, number >= least && number <= most);
+    fail_reader_unless(r, number >= least && number <= most);
     return number;
 }
 
@@ -78,17 +78,17 @@ static void skip_zone_name(struct reader *r)
     while (reader_left(r) > 0 && (*r->at | 0x20) >= 'a' && (*r->at | 0x20) <= 'z') {
         (void)read_u8(r);
     }
-    require_zone(r, reader_left(r) < left);
+    fail_reader_unless(r, reader_left(r) < left);
 }
 
-static struct zone_change read_zone_change(struct reader *r)
+static struct dst_transition read_dst_transition(struct reader *r)
 {
-    struct zone_change change;
-    require_zone(r, skip_zone_byte(r, ',') && skip_zone_byte(r, 'M'));
+    struct dst_transition change;
+    fail_reader_unless(r, skip_zone_byte(r, ',') && skip_zone_byte(r, 'M'));
     change.month = read_zone_number(r, 1, 12);
-    require_zone(r, skip_zone_byte(r, '.'));
+    fail_reader_unless(r, skip_zone_byte(r, '.'));
     change.week = read_zone_number(r, 1, 5);
-    require_zone(r, skip_zone_byte(r, '.'));
+    fail_reader_unless(r, skip_zone_byte(r, '.'));
     change.weekday = read_zone_number(r, 0, 6);
     change.time_s =
         skip_zone_byte(r, '/') ? read_zone_time(r, CHANGE_HOURS_MAX) : (int64_t)2 * HOUR_S;
@@ -96,9 +96,9 @@ static struct zone_change read_zone_change(struct reader *r)
 }
 
 /* Reads a TZ string, in which offsets count westward. */
-static struct zone_rule read_zone_rule(struct reader *r)
+static struct posix_tz_rule read_posix_tz_rule(struct reader *r)
 {
-    struct zone_rule rule = {.has_changes = false};
+    struct posix_tz_rule rule = {.has_changes = false};
     skip_zone_name(r);
     rule.offset_s[0] = -read_zone_time(r, OFFSET_HOURS_MAX);
     if (reader_left(r) > 0) {
@@ -107,16 +107,16 @@ static struct zone_rule read_zone_rule(struct reader *r)
         rule.has_changes = true;
         rule.offset_s[1] =
             has_offset ? -read_zone_time(r, OFFSET_HOURS_MAX) : rule.offset_s[0] + HOUR_S;
-        rule.end[0] = read_zone_change(r);
-        rule.end[1] = read_zone_change(r);
+        rule.end[0] = read_dst_transition(r);
+        rule.end[1] = read_dst_transition(r);
     }
-    require_zone(r, reader_left(r) == 0);
+    fail_reader_unless(r, reader_left(r) == 0);
     return rule;
 }
 
 /* Returns the days from 1970-01-01 to the first of a month, where 13 is January of the next year.
  * Source: H. Hinnant, "chrono-Compatible Low-Level Date Algorithms", days_from_civil. */
-static int64_t first_day_of(int64_t year, int64_t month)
+static int64_t days_to_month_start(int64_t year, int64_t month)
 {
     year -= month <= 2;
     return year * 365 + year / 4 - year / 100 + year / 400 + (153 * ((month + 9) % 12) + 2) / 5 -
@@ -124,24 +124,24 @@ static int64_t first_day_of(int64_t year, int64_t month)
 }
 
 /* Returns the local time of a change in the given year, in seconds since 1970. */
-static int64_t local_time_of(const struct zone_change *change, int64_t year)
+static int64_t transition_local_time(const struct dst_transition *change, int64_t year)
 {
-    const int64_t first = first_day_of(year, change->month);
+    const int64_t first = days_to_month_start(year, change->month);
     /* 1970-01-01 was a Thursday. */
     const int64_t ahead = ((change->weekday - first - 4) % 7 + 7) % 7;
     int64_t day = first + ahead + 7 * (change->week - 1);
-    day -= day >= first_day_of(year, change->month + 1) ? 7 : 0;
+    day -= day >= days_to_month_start(year, change->month + 1) ? 7 : 0;
     return day * DAY_S + change->time_s;
 }
 
 /* The period that contains `time_s` is the one that ends first after it. */
-static struct timezone_period period_by_rule(const struct zone_rule *rule, int64_t time_s)
+static struct timezone_period period_by_rule(const struct posix_tz_rule *rule, int64_t time_s)
 {
     struct timezone_period period = {rule->offset_s[0], INT64_MAX};
     const int64_t about = 1970 + time_s / MEAN_YEAR_S;
     for (int64_t year = about - 1; year <= about + 2 && rule->has_changes; year++) {
         for (size_t i = 0; i < COUNT_OF(rule->end); i++) {
-            const int64_t end_s = local_time_of(&rule->end[i], year) - rule->offset_s[i];
+            const int64_t end_s = transition_local_time(&rule->end[i], year) - rule->offset_s[i];
             if (end_s > time_s && end_s < period.end_s) {
                 period = (struct timezone_period){rule->offset_s[i], end_s};
             }
@@ -157,21 +157,21 @@ static bool find_zone_period(struct bytes rules, int64_t time_s, struct timezone
     struct timezone_period listed = {0, INT64_MAX};
     while (is_at_zone_digit(&r)) {
         const int64_t end_s = read_zone_number(&r, 0, END_MAX_S);
-        require_zone(&r, skip_zone_byte(&r, '='));
+        fail_reader_unless(&r, skip_zone_byte(&r, '='));
         const int64_t offset_s = read_zone_time(&r, OFFSET_HOURS_MAX);
-        require_zone(&r, skip_zone_byte(&r, ' '));
+        fail_reader_unless(&r, skip_zone_byte(&r, ' '));
         if (end_s > time_s && end_s < listed.end_s) {
             listed = (struct timezone_period){offset_s, end_s};
         }
     }
-    const struct zone_rule rule = read_zone_rule(&r);
+    const struct posix_tz_rule rule = read_posix_tz_rule(&r);
     if (reader_ok(&r)) {
         *ret_period = listed.end_s < INT64_MAX ? listed : period_by_rule(&rule, time_s);
     }
     return reader_ok(&r);
 }
 
-const char *timezone_fault(struct bytes rules)
+const char *timezone_validation_error(struct bytes rules)
 {
     struct timezone_period period;
     return find_zone_period(rules, 0, &period) ? NULL : "the rules of the time zone are malformed";

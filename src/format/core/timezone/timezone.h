@@ -26,7 +26,7 @@ struct timezone_period {
 };
 
 /* Returns a static error message if the rules are malformed, or NULL if they are valid. */
-const char *timezone_fault(struct bytes rules);
+const char *timezone_validation_error(struct bytes rules);
 /* Returns the period that contains `time_s`. Malformed rules are treated as UTC. */
 struct timezone_period timezone_period_at(struct bytes rules, int64_t time_s);
 /* Appends the rules of a TZif file, which are exact from 2026 on. Returns ERR_BAD_INPUT if the file

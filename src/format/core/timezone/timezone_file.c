@@ -49,7 +49,7 @@ static struct tzif_block read_tzif_block(struct reader *r, size_t time_bytes)
 }
 
 /* Returns the period that ends with transition `i`. */
-static struct timezone_period period_before(const struct tzif_block *block, size_t i)
+static struct timezone_period period_before_transition(const struct tzif_block *block, size_t i)
 {
     const size_t type = i > 0 ? block->indices.data[i - 1] : 0;
     return (struct timezone_period){(int32_t)get_u32_be(block->types.data + type * TZIF_TYPE_BYTES),
@@ -63,7 +63,7 @@ static enum err write_irregular_periods(const struct tzif_block *block, struct b
     size_t needed = to->len;
     int64_t start_s = EXACT_SINCE_S;
     for (size_t i = 0; i < block->indices.len; i++) {
-        const struct timezone_period period = period_before(block, i);
+        const struct timezone_period period = period_before_transition(block, i);
         if (period.end_s <= start_s || period.end_s > UINT32_MAX) {
             continue;
         }
@@ -95,5 +95,6 @@ enum err timezone_rules_of_file(struct bytes file, struct buf *to)
     }
     TRY(write_irregular_periods(&block, rule, to));
     TRY(buf_append(to, rule));
-    return timezone_fault(bytes_from(buf_bytes(to), start)) == NULL ? ERR_OK : ERR_BAD_INPUT;
+    return timezone_validation_error(bytes_from(buf_bytes(to), start)) == NULL ? ERR_OK
+                                                                               : ERR_BAD_INPUT;
 }

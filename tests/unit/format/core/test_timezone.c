@@ -97,7 +97,7 @@ static void truncated_files_and_malformed_rules_are_rejected(void **state)
         assert_int_equal(timezone_rules_of_file(bytes_of(file.data, len), &rules), ERR_BAD_INPUT);
     }
     for (size_t i = 0; i < COUNT_OF(malformed); i++) {
-        assert_non_null(timezone_fault(bytes_of_str(malformed[i])));
+        assert_non_null(timezone_validation_error(bytes_of_str(malformed[i])));
     }
     buf_done(&rules);
     buf_done(&file);
