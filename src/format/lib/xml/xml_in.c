@@ -4,7 +4,7 @@
 #include <expat.h>
 #include <limits.h>
 
-struct xml_reading {
+struct xml_tree_builder {
     XML_Parser parser;
     json_t *open[XML_DEPTH_MAX + 1]; /* stack of the document and its unclosed elements */
     size_t depth;
@@ -13,7 +13,7 @@ struct xml_reading {
     const char *fault; /* reason why parsing was aborted; NULL if it was not */
 };
 
-static void stop_reading(struct xml_reading *r, const char *fault)
+static void abort_parsing(struct xml_tree_builder *r, const char *fault)
 {
     r->fault = fault;
     (void)XML_StopParser(r->parser, XML_FALSE);
@@ -27,7 +27,7 @@ static void set_member(json_t *object, struct bytes key, json_t *value)
     CHECK(rc == 0);
 }
 
-static json_t *string_of(struct bytes text)
+static json_t *new_json_string(struct bytes text)
 {
     return json_stringn_nocheck(text.len == 0 ? "" : (const char *)text.data, text.len);
 }
@@ -49,12 +49,12 @@ static void add_child(json_t *parent, const char *name, json_t *child)
     CHECK(rc == 0);
 }
 
-static void on_element(void *self, const XML_Char *name, const XML_Char **attributes)
+static void on_element_start(void *self, const XML_Char *name, const XML_Char **attributes)
 {
-    struct xml_reading *r = self;
+    struct xml_tree_builder *r = self;
     (void)name;
     if (r->fault != NULL || r->depth == XML_DEPTH_MAX) {
-        stop_reading(r, "elements are nested too deeply: the limit is 16 levels");
+        abort_parsing(r, "elements are nested too deeply: the limit is 16 levels");
         return;
     }
     json_t *element = json_object();
@@ -62,7 +62,7 @@ static void on_element(void *self, const XML_Char *name, const XML_Char **attrib
     for (size_t i = 0; attributes[i] != NULL; i += 2) {
         buf_clear(&r->text);
         CHECK_OK(buf_printf(&r->text, "@%s", attributes[i]));
-        set_member(element, buf_bytes(&r->text), string_of(bytes_of_str(attributes[i + 1])));
+        set_member(element, buf_bytes(&r->text), new_json_string(bytes_of_str(attributes[i + 1])));
     }
     buf_clear(&r->text);
     r->is_leaf = true;
@@ -70,24 +70,24 @@ static void on_element(void *self, const XML_Char *name, const XML_Char **attrib
 
 static void on_element_end(void *self, const XML_Char *name)
 {
-    struct xml_reading *r = self;
+    struct xml_tree_builder *r = self;
     if (r->fault != NULL) {
         return;
     }
     json_t *element = r->open[r->depth--];
     if (r->is_leaf && json_object_size(element) == 0) {
         json_decref(element);
-        element = string_of(buf_bytes(&r->text));
+        element = new_json_string(buf_bytes(&r->text));
     } else if (r->is_leaf) {
-        set_member(element, BYTES_LITERAL("$"), string_of(buf_bytes(&r->text)));
+        set_member(element, BYTES_LITERAL("$"), new_json_string(buf_bytes(&r->text)));
     }
     add_child(r->open[r->depth], name, element);
     r->is_leaf = false;
 }
 
-static void on_letters(void *self, const XML_Char *letters, int len)
+static void on_character_data(void *self, const XML_Char *letters, int len)
 {
-    struct xml_reading *r = self;
+    struct xml_tree_builder *r = self;
     if (r->is_leaf) {
         CHECK_OK(buf_append(&r->text, bytes_of(letters, (size_t)len)));
     }
@@ -100,18 +100,18 @@ static void on_doctype(void *self, const XML_Char *name, const XML_Char *system,
     (void)system;
     (void)public;
     (void)has_subset;
-    stop_reading(self, "DOCTYPE declarations are not allowed");
+    abort_parsing(self, "DOCTYPE declarations are not allowed");
 }
 
 enum err xml_in_parse(struct bytes text, json_t **ret_root, struct err_note *note)
 {
     CHECK(text.len <= INT_MAX);
-    struct xml_reading r = {.parser = XML_ParserCreate(NULL), .open = {json_object()}};
+    struct xml_tree_builder r = {.parser = XML_ParserCreate(NULL), .open = {json_object()}};
     check_allocated(r.parser != NULL);
     buf_init(&r.text, 2 * text.len + 2); /* conversion to UTF-8 at most doubles the size */
     XML_SetUserData(r.parser, &r);
-    XML_SetElementHandler(r.parser, on_element, on_element_end);
-    XML_SetCharacterDataHandler(r.parser, on_letters);
+    XML_SetElementHandler(r.parser, on_element_start, on_element_end);
+    XML_SetCharacterDataHandler(r.parser, on_character_data);
     XML_SetStartDoctypeDeclHandler(r.parser, on_doctype);
     enum err err = ERR_OK;
     if (XML_Parse(r.parser, (const char *)text.data, (int)text.len, XML_TRUE) == XML_STATUS_OK) {
